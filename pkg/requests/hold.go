@@ -1,8 +1,10 @@
 package requests
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/clock"
@@ -23,27 +25,52 @@ const (
 // know where its VMs run, and its scheduler would start those that wait for a host a second time. conclude enables
 // the hosts again.
 func (s *Server) holdHosts(ctx context.Context) {
-	held := map[core.ServiceName]core.Epoch{}
+	failures := map[core.ServiceName]time.Time{} // the first one of a series; zero: it is in the log
 	for clock.Pause(ctx, holdEvery) == nil {
 		state := s.Cluster.State()
 		for _, spec := range state.Spec.Services {
 			service := state.Services[spec.Name]
-			if g := service.Grant; g == nil || g.Node != s.Node || held[spec.Name] == g.Epoch || !service.IsTurnedBack() {
+			if !service.IsTurnedBack() || service.Grant.Node != s.Node || s.repairs.heldAt(spec.Name) == service.Grant.Epoch {
+				delete(failures, spec.Name)
 				continue
 			}
-			if s.holdHostsOf(ctx, spec.Name) == nil {
-				held[spec.Name] = service.Epoch
+			err := s.holdHostsOf(ctx, service)
+			switch since, failing := failures[spec.Name]; {
+			case err == nil:
+				s.repairs.setHeld(spec.Name, service.Grant.Epoch)
+				s.Log.Info("OpenNebula's hosts are disabled until keepone knows which virtual machines run where", "service", string(spec.Name))
+			case !failing:
+				failures[spec.Name] = clock.Now(ctx)
+			case !since.IsZero() && service.Grant.Phase == core.PhaseRunning && clock.Since(ctx, since) > holdLimit:
+				failures[spec.Name] = time.Time{}
+				s.Log.Warn("can't disable OpenNebula's hosts: it may start virtual machines a second time", "service", string(spec.Name), "err", err)
 			}
 		}
 	}
 }
 
-// holdHostsOf returns an error until it has disabled every host. A host that has the mark and is enabled was
-// enabled by an operator.
-func (s *Server) holdHostsOf(ctx context.Context, service core.ServiceName) error {
+// heldAt returns the epoch under which this daemon has disabled all hosts of a front-end, or 0.
+func (r *repairs) heldAt(service core.ServiceName) core.Epoch {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.held[service]
+}
+
+func (r *repairs) setHeld(service core.ServiceName, epoch core.Epoch) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.held == nil {
+		r.held = map[core.ServiceName]core.Epoch{}
+	}
+	r.held[service] = epoch
+}
+
+// holdHostsOf returns an error until it has disabled every host. An enabled host with the mark of this turn
+// of the volume was enabled by an operator. The volume itself may have the marks of an earlier one.
+func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	ctx, cancel := clock.WithTimeout(ctx, holdLimit)
 	defer cancel()
-	client, err := s.frontEnd(service)
+	client, err := s.frontEnd(service.Name)
 	if err != nil {
 		return err
 	}
@@ -55,16 +82,15 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.ServiceName) erro
 	if err != nil {
 		return err
 	}
+	mark := strconv.FormatInt(int64(service.TurnedBack.At), 10)
+	var failed error
 	for _, h := range hosts {
-		if held[h.ID] || h.State == opennebula.HostDisabled || h.State == opennebula.HostOffline {
+		if held[h.ID] == mark || h.State == opennebula.HostDisabled || h.State == opennebula.HostOffline {
 			continue
 		}
-		if err := client.HoldHost(ctx, h.ID); err != nil {
-			return err
-		}
+		failed = cmp.Or(failed, client.HoldHost(ctx, h.ID, mark))
 	}
-	s.Log.Info("OpenNebula's hosts are disabled until keepone knows which virtual machines run where", "service", string(service))
-	return nil
+	return failed
 }
 
 // conclude ends the comparison that follows a turned back volume, if everything that runs is where OpenNebula has
@@ -75,6 +101,9 @@ func (r *repair) conclude(ctx context.Context) error {
 	}
 	service := r.facts.State.Services[r.service]
 	if !service.IsTurnedBack() || !r.compared.Agrees() || !r.isHere() {
+		return nil
+	}
+	if r.held != service.Grant.Epoch { // I3: the scheduler may have started a VM during the look
 		return nil
 	}
 	if err := r.restVMs(ctx); err != nil {
@@ -128,7 +157,7 @@ func (r *repair) releaseHosts(ctx context.Context) error {
 		return r.unanswered(err)
 	}
 	for _, h := range r.facts.Hosts {
-		if held[h.ID] {
+		if held[h.ID] != "" {
 			if err := r.client.ReleaseHost(ctx, h.ID, h.State == opennebula.HostDisabled && !drained[h.ID]); err != nil {
 				return r.unanswered(err)
 			}

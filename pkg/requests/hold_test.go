@@ -142,6 +142,40 @@ func TestOperatorEnablesHost(t *testing.T) {
 	})
 }
 
+// TestHoldIsCompleted: a host is disabled although the first attempt fails, or the volume has the mark of an
+// earlier rollback.
+func TestHoldIsCompleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		cloud.hosts[1].refuses, cloud.hosts[2].held = 1, "12345"
+		keep(t, s, 2*time.Second)
+		if cloud.hosts[1].state != opennebula.HostDisabled || cloud.hosts[2].state != opennebula.HostDisabled {
+			t.Errorf("hosts %v and %v", cloud.hosts[1].state, cloud.hosts[2].state)
+		}
+	})
+}
+
+// TestHoldDuringComparison: the hosts are disabled while a look waits for the hypervisors. In the end they are
+// enabled again.
+func TestHoldDuringComparison(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, _ := rolledBackCloud(t)
+		call := s.Call
+		s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
+			time.Sleep(2 * holdEvery)
+			return call(ctx, node, method, req, resp)
+		}
+		var looks sync.WaitGroup
+		looks.Go(func() { _, _ = must(s.newRepair("one", "root", silently)).look(t.Context()) })
+		keep(t, s, time.Minute)
+		looks.Wait()
+		if cloud.hosts[1].state != opennebula.HostMonitored || cloud.hosts[2].state != opennebula.HostMonitored || cluster.State().Services["one"].TurnedBack.Pending() {
+			t.Errorf("hosts %v and %v, %+v", cloud.hosts[1].state, cloud.hosts[2].state, cluster.State().Services["one"].TurnedBack)
+		}
+	})
+}
+
 // TestHostsOutside: a host that does not run keepone is asked from the front-end's container.
 func TestHostsOutside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

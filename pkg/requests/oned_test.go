@@ -46,6 +46,7 @@ type onedHost struct {
 	heard    time.Time
 	mark     string    // of a drain
 	held     string    // mark
+	refuses  int       // so many changes of its state
 	enabled  time.Time // the next monitoring follows
 	counting []int     // VMs that are migrated away
 }
@@ -211,6 +212,10 @@ func (o *oned) answer(method string, arguments []string) (payload, refusal strin
 		*map[string]*string{"KEEPONE_DRAINED": &o.host(number(0)).mark, "KEEPONE_HELD": &o.host(number(0)).held}[name] = strings.Trim(value, `"`)
 	case "one.host.status":
 		h := o.host(number(0))
+		if h.refuses > 0 {
+			h.refuses--
+			return "", "the database is locked"
+		}
 		h.state = map[string]opennebula.HostState{"0": opennebula.HostInit, "1": opennebula.HostDisabled}[arguments[1]]
 		if h.enabled = time.Now(); h.state == opennebula.HostInit && !h.dead {
 			h.state = opennebula.HostMonitored

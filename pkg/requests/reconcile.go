@@ -77,6 +77,7 @@ type repair struct {
 	say     func(string)
 	facts   reconcile.Facts // of the last look
 	checked []string        // hosts on which an operator has looked
+	held    core.Epoch      // under which the hosts had been disabled before the last look
 	// compared is what OpenNebula believes, and what runs, at the last look.
 	compared reconcile.Comparison
 }
@@ -98,6 +99,7 @@ func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off"}
 	}
 	state := r.server.Cluster.State()
+	r.held = r.server.repairs.heldAt(r.service)
 	settle, err := r.settle(ctx)
 	if err != nil {
 		return nil, r.unanswered(err)

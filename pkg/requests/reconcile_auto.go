@@ -27,10 +27,11 @@ const (
 	repeatAfter = 10 * time.Minute
 )
 
-// repairs has what is left to repair, for the status.
+// repairs has what this daemon knows of the front-ends that run here.
 type repairs struct {
 	mu   sync.Mutex
-	left map[core.ServiceName]op.RepairsLeft
+	left map[core.ServiceName]op.RepairsLeft // to repair, for the status
+	held map[core.ServiceName]core.Epoch     // see heldAt
 }
 
 // RepairsLeft returns what OpenNebula has to repair in the front-ends that this node runs.

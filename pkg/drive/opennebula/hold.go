@@ -6,8 +6,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/xmlrpc"
 )
 
-// HeldHosts returns the IDs of the hosts with the mark of HoldHost.
-func (c *Client) HeldHosts(ctx context.Context) (map[int]bool, error) {
+// holdBegun is the mark of a host that HoldHost is about to disable.
+const holdBegun = "begun"
+
+// HeldHosts returns the mark of each host that has one from HoldHost.
+func (c *Client) HeldHosts(ctx context.Context) (map[int]string, error) {
 	answer, err := c.call(ctx, "one.hostpool.info")
 	if err != nil {
 		return nil, err
@@ -16,22 +19,26 @@ func (c *Client) HeldHosts(ctx context.Context) (map[int]bool, error) {
 		ID   int    `xml:"ID"`
 		Mark string `xml:"TEMPLATE>KEEPONE_HELD"`
 	}
-	held := map[int]bool{}
+	held := map[int]string{}
 	err = parsePool(answer.Text(), "HOST_POOL", "HOST", func(h host) {
 		if h.Mark != "" {
-			held[h.ID] = true
+			held[h.ID] = h.Mark
 		}
 	})
 	return held, err
 }
 
-// HoldHost disables a host, so that OpenNebula's scheduler starts nothing there. The mark comes first:
-// ReleaseHost enables only what has it.
-func (c *Client) HoldHost(ctx context.Context, host int) error {
-	if err := c.markHeld(ctx, host, `KEEPONE_HELD="yes"`); err != nil {
+// HoldHost disables a host, so that OpenNebula's scheduler starts nothing there. The host has a
+// preliminary mark before it is disabled, so that it is released even after an interruption. It has
+// the given mark, a word, only after that.
+func (c *Client) HoldHost(ctx context.Context, host int, mark string) error {
+	if err := c.markHeld(ctx, host, holdBegun); err != nil {
 		return err
 	}
-	return c.SetHost(ctx, host, DisableHost)
+	if err := c.SetHost(ctx, host, DisableHost); err != nil {
+		return err
+	}
+	return c.markHeld(ctx, host, mark)
 }
 
 // ReleaseHost removes the mark. With enable it first enables the host.
@@ -41,11 +48,11 @@ func (c *Client) ReleaseHost(ctx context.Context, host int, enable bool) error {
 			return err
 		}
 	}
-	return c.markHeld(ctx, host, `KEEPONE_HELD=""`)
+	return c.markHeld(ctx, host, "")
 }
 
 func (c *Client) markHeld(ctx context.Context, host int, mark string) error {
 	const merge = 1
-	_, err := c.call(ctx, "one.host.update", xmlrpc.Int(host), xmlrpc.String(mark), xmlrpc.Int(merge))
+	_, err := c.call(ctx, "one.host.update", xmlrpc.Int(host), xmlrpc.String(`KEEPONE_HELD="`+mark+`"`), xmlrpc.Int(merge))
 	return err
 }
