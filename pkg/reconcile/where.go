@@ -162,8 +162,8 @@ func (f Comparison) misplaced() []Finding {
 				one.Reason = fmt.Sprintf("it runs there, and OpenNebula has given its number to another VM, %s, which would use the same disks. Shut one of them down", vm.Name)
 			case stranger:
 				one.Reason = "it runs there, and OpenNebula does not know it. A new VM can get its number and its disks. Save what you need from it, then shut it down on that host"
-			case vm.HostID == place.HostID && isOn(vm), vm.State == opennebula.StateActive && phaseOf(vm.LCM) == phaseMigrate:
-				continue // a live migration has it on two hosts
+			case vm.HostID == place.HostID && isOn(vm), f.migratesFrom(vm, place):
+				continue
 			default:
 				one.Name, one.State, one.Host = vm.Name, opennebula.StateName(vm.State, vm.LCM), cmp.Or(vm.Host, place.Name)
 				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then use `onevm resume %d`", place.Name, vm.ID)
@@ -172,6 +172,19 @@ func (f Comparison) misplaced() []Finding {
 		}
 	}
 	return all
+}
+
+// migratesFrom reports whether OpenNebula migrates a VM from a place, so that it may run on two hosts. In a volume
+// that was turned back the migration is long over, and the VM may run on any host (I3).
+func (f Comparison) migratesFrom(vm opennebula.VM, place Place) bool {
+	if vm.State != opennebula.StateActive || phaseOf(vm.LCM) != phaseMigrate {
+		return false
+	}
+	placements := f.Details[vm.ID].Placements
+	if len(placements) < 2 {
+		return !f.TurnedBack.Pending()
+	}
+	return placements[len(placements)-2].HostID == place.HostID
 }
 
 // isOn reports whether a VM can only be started on the host that OpenNebula has for it. The host's

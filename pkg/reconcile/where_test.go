@@ -95,6 +95,23 @@ func TestFirstDeploymentOutdated(t *testing.T) {
 	}
 }
 
+// TestMigrationOutdated: a VM that was being migrated at the time of the snapshot may run on one of these two hosts,
+// and on no other.
+func TestMigrationOutdated(t *testing.T) {
+	const migrate = 4
+	for place, agrees := range []bool{true, true, false} {
+		f := rolledBack()
+		f.VMs, f.Details = nil, map[int]opennebula.Details{}
+		d := f.add(aliveHost, opennebula.StateActive, migrate)
+		d.Placements = append([]opennebula.Placement{{HostID: outside}}, d.Placements...)
+		f.set(d)
+		f.Places[place].VMs = []libvirt.VM{{ID: 12}}
+		if f.Agrees() != agrees {
+			t.Errorf("it runs on %s: agrees %t: %s", f.Places[place].Name, !agrees, compared(f))
+		}
+	}
+}
+
 // TestCannotAsk: the finding names the command by which an operator confirms a host.
 func TestCannotAsk(t *testing.T) {
 	f := rolledBack()
