@@ -82,8 +82,8 @@ func (f Comparison) checked(one Finding) Finding {
 		return one.blocked(op.NeedsWait, "keepone first compares which VMs run where", "")
 	case f.TurnedBack.Pending() && unknown >= 0:
 		return one.blocked(op.NeedsWait, fmt.Sprintf("since %s it may run on %s, which keepone can't ask", f.turn(), f.Places[unknown].Name), "")
-	case one.Order == OrderRecreate && f.outdated(one):
-		return one.blocked(op.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes its disks", f.turn()), one.Command)
+	case one.makesDisks() && f.beganBefore(one):
+		return one.blocked(op.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes its disks or makes them again", f.turn()), one.Command)
 	case f.outdated(one):
 		return one.blocked(op.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It runs on no host. If it was not shut down or deleted since, start it", f.turn()), one.Command)
 	}
@@ -102,21 +102,31 @@ func (f Finding) blocked(needs op.Needs, reason, command string) Finding {
 	return f
 }
 
-// outdated reports whether OpenNebula's record of a VM is older than the state of its volume. A host that
-// was lost later ran the VM until then.
+// makesDisks reports whether the order replaces the disks of the VM with new ones from its images.
+func (f Finding) makesDisks() bool {
+	return f.Order == OrderRecreate || f.Order == OrderRetry && strings.TrimSuffix(f.State, failureSuffix) == "PROLOG"
+}
+
+// outdated reports whether OpenNebula may be wrong about whether a VM is meant to run. A host that was lost
+// after the turn of the volume ran the VM until then.
 func (f Comparison) outdated(one Finding) bool {
+	at := slices.IndexFunc(f.Hosts, func(h opennebula.Host) bool { return h.ID == one.HostID })
+	return f.beganBefore(one) && (at < 0 || !f.host(f.Hosts[at]).downSince.After(f.turned()))
+}
+
+// beganBefore reports whether OpenNebula's record of a VM is older than the turn of the volume.
+func (f Comparison) beganBefore(one Finding) bool {
 	turned := f.turned()
 	if turned.IsZero() {
 		return false
 	}
 	last := f.Details[one.VM].Last()
-	for _, began := range []time.Time{last.Start, last.Prolog, last.Run} {
+	for _, began := range []time.Time{last.Start, last.Prolog, last.Run, last.Epilog} {
 		if began.After(turned) {
 			return false
 		}
 	}
-	at := slices.IndexFunc(f.Hosts, func(h opennebula.Host) bool { return h.ID == one.HostID })
-	return at < 0 || !f.host(f.Hosts[at]).downSince.After(turned)
+	return true
 }
 
 // IsFromBefore reports whether a VM is older than the state that the volume has got.

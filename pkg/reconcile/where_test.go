@@ -87,11 +87,17 @@ func TestUnknownVM(t *testing.T) {
 
 // TestFirstDeploymentOutdated: a VM that was being deployed at the time of the snapshot may have data by now.
 func TestFirstDeploymentOutdated(t *testing.T) {
-	f := rolledBack()
-	f.VMs, f.Details = nil, map[int]opennebula.Details{}
-	f.add(lostHost, opennebula.StateActive, opennebula.LCMProlog)
-	if got := compared(f); !strings.HasPrefix(got, "operator  onevm recover --recreate 12: ") || !strings.Contains(got, "deletes its disks") {
-		t.Error(got)
+	for host, command := range map[int]string{lostHost: "--recreate", aliveHost: "--retry"} {
+		for _, ago := range []time.Duration{10 * time.Minute, 40 * time.Minute} { // after and before the host went down
+			f := rolledBack()
+			f.VMs, f.Details, f.TurnedBack.At = nil, map[int]opennebula.Details{}, now.Add(-ago)
+			d := f.add(host, opennebula.StateActive, opennebula.LCMProlog)
+			d.Placements[0].Start, d.Placements[0].Prolog, d.Placements[0].Run = at(-time.Hour), at(-time.Hour), time.Time{}
+			f.set(d)
+			if got := compared(f); !strings.HasPrefix(got, "operator  onevm recover "+command+" 12: ") || !strings.Contains(got, "deletes its disks") {
+				t.Errorf("rolled back %s ago: %s", ago, got)
+			}
+		}
 	}
 }
 
