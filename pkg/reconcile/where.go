@@ -22,6 +22,7 @@ type Place struct {
 	// Failure is why it could not be asked. Empty: VMs has all that run there. A machine that is proven
 	// off runs none.
 	Failure string
+	Checked bool // it could not be asked, and an operator has looked there
 }
 
 // NoHost is the HostID of a machine that OpenNebula does not know as a host.
@@ -208,6 +209,12 @@ func (f Comparison) unasked() []Finding {
 	if !f.TurnedBack.Pending() {
 		return nil
 	}
+	var names []string // a confirmation counts for one call, so each command has all of them
+	for _, place := range f.Places {
+		if place.Failure != "" || place.Checked {
+			names = append(names, place.Name)
+		}
+	}
 	var all []Finding
 	for _, place := range f.Places {
 		if place.Failure == "" {
@@ -216,8 +223,8 @@ func (f Comparison) unasked() []Finding {
 		all = append(all, Finding{HostID: place.HostID, Finding: op.Finding{
 			Host: place.Name, VM: op.NoVM, State: "not asked", Needs: op.NeedsOperator,
 			Reason: fmt.Sprintf("since %s keepone has to know which VMs run there, and it can't ask: %s. Run `virsh list` there. "+
-				"If it has only VMs that OpenNebula shows on this host, or none, confirm that", f.turn(), place.Failure),
-			Command: fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, place.Name),
+				"If it has only VMs that OpenNebula shows on this host, or none, confirm that. Look on every host that the command names", f.turn(), place.Failure),
+			Command: fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, strings.Join(names, ",")),
 		}})
 	}
 	return all

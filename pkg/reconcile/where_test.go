@@ -125,6 +125,10 @@ func TestCannotAsk(t *testing.T) {
 	if got := compared(f); !strings.Contains(got, "keepone opennebula reconcile one --checked kvm1") || !strings.Contains(got, "it can't ask: exit code 255") {
 		t.Error(got)
 	}
+	f.Places[0].Checked, f.Places[2].Failure = true, "no route"
+	if got := compared(f); strings.Count(got, "--checked n2,kvm1,n4:") != 2 {
+		t.Errorf("several hosts: %s", got)
+	}
 }
 
 // TestAsk: VMs may also run on machines that OpenNebula did not know at the time of the snapshot.

@@ -67,7 +67,9 @@ func (r *repair) places(ctx context.Context, f reconcile.Facts) []reconcile.Plac
 		asked.Go(ctx, func(ctx context.Context) {
 			defer func() { <-free }()
 			var err error
-			if places[i].VMs, err = r.askPlace(ctx, f, places[i]); err != nil && !slices.Contains(r.checked, places[i].Name) {
+			places[i].VMs, err = r.askPlace(ctx, f, places[i])
+			places[i].Checked = err != nil && slices.Contains(r.checked, places[i].Name)
+			if err != nil && !places[i].Checked {
 				places[i].Failure = err.Error()
 			}
 		})
