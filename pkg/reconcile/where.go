@@ -34,6 +34,8 @@ type Comparison struct {
 	Service    core.ServiceName
 	TurnedBack core.TurnedBack // of its volume
 	Places     []Place         // empty: not asked
+	// Later has OpenNebula's VMs after the Places have answered. Empty: they were not read again.
+	Later []opennebula.VM
 }
 
 // OrdersVM reports whether a command may start a VM, now or as a consequence. Then the Places are needed.
@@ -178,6 +180,11 @@ func (f Comparison) misplaced() []Finding {
 			default:
 				one.Name, one.State, one.Host = vm.Name, opennebula.StateName(vm.State, vm.LCM), cmp.Or(vm.Host, place.Name)
 				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then use `onevm resume %d`", place.Name, vm.ID)
+			}
+			if slices.ContainsFunc(f.Later, func(is opennebula.VM) bool {
+				return is.ID == runs.ID && (!has || is.HostID != vm.HostID || is.State != vm.State)
+			}) {
+				one = one.blocked(op.NeedsWait, "OpenNebula has just started or moved it", "")
 			}
 			all = append(all, one)
 		}

@@ -211,3 +211,25 @@ func TestHostsOutside(t *testing.T) {
 		}
 	})
 }
+
+// TestMovedWhileAsking: OpenNebula moves a VM of a lost host while the hypervisors are asked. The operator is not
+// told to shut it down.
+func TestMovedWhileAsking(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := newCloud(t, "")
+		cluster.change(func(state *core.State) { fenced(state, "n1", state.Now.Add(-30*time.Minute)) })
+		vm := cloud.add(1, opennebula.LCMUnknown)
+		(&hypervisors{runs: map[core.NodeName][]libvirt.VM{"n3": {{ID: vm.id}}}}).listVMs(s)
+		call := s.Call
+		s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
+			cloud.mu.Lock()
+			vm.host, vm.lcm = 3, opennebula.LCMRunning
+			cloud.mu.Unlock()
+			return call(ctx, node, method, req, resp)
+		}
+		found, err := must(s.newRepair("one", "root", silently)).look(t.Context())
+		if err != nil || len(found) != 1 || found[0].Needs != op.NeedsWait {
+			t.Errorf("found %+v, %v", found, err)
+		}
+	})
+}

@@ -48,6 +48,9 @@ func (r *repair) compare(ctx context.Context, f reconcile.Facts) []reconcile.Fin
 	}
 	if r.compared.TurnedBack.Pending() || reconcile.OrdersVM(found) {
 		r.compared.Places = r.places(ctx, f)
+		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were asked
+			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next look
+		}
 	}
 	return r.compared.Compare(found)
 }
