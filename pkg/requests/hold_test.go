@@ -233,3 +233,15 @@ func TestMovedWhileAsking(t *testing.T) {
 		}
 	})
 }
+
+// TestRolledBackIsReported: the status names a VM that runs elsewhere at once. Users see it as off meanwhile.
+func TestRolledBackIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		keep(t, s, 10*time.Second)
+		if left := s.RepairsLeft()["one"]; left.Count != 1 || !strings.Contains(left.First, "it runs on n2") {
+			t.Errorf("%+v", left)
+		}
+	})
+}

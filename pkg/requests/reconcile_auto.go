@@ -131,6 +131,7 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (op.R
 	}
 	var left op.RepairsLeft
 	settled := r.facts.Now.Sub(lastFailure(r.facts.State, spec.Name)) >= r.facts.Settle
+	settled = settled || r.compared.TurnedBack.Pending() && !r.compared.Agrees() // OpenNebula does not correct that
 	for _, f := range found {
 		if f.Needs == op.NeedsWait || !settled || auto && f.Done {
 			continue
