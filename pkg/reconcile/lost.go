@@ -19,6 +19,10 @@ const (
 	// longestMove is more than OpenNebula's scheduler needs for a VM that it can move. After a migration that has
 	// failed, OpenNebula 7 waits for 5 minutes.
 	longestMove = 10 * time.Minute
+	// hookTime is more than the host hook needs after a fence until all VMs of the host have moved.
+	hookTime = time.Hour
+	// doubtTime is how long a VM is listed that may have run until its host was lost.
+	doubtTime = 24 * time.Hour
 )
 
 // endedWith reports whether a VM ended together with this host. OpenNebula then has it in POWEROFF, as one that was
@@ -50,15 +54,22 @@ func (v judged) offOnLostHost(shared bool) []Finding {
 	return v.order(OrderResched, "it ran until its host was lost. OpenNebula moves it to another host, and then it can start")
 }
 
-// offSinceMove is for a VM that was moved while it was off, and has not been started since.
+// offSinceMove is for a VM that was moved while it was off, and has not been started since. The move replaces
+// the time at which the VM ended with its own. So only a move that keepone has ordered shows that the VM ran until
+// its host was lost: the host hook also moves those whose guests shut down long before.
 func (v judged) offSinceMove() []Finding {
 	n := len(v.d.Placements)
 	if n < 2 || !v.d.Last().Run.IsZero() {
 		return nil
 	}
 	before := v.d.Placements[n-2]
-	if h, known := v.host.f.hostWith(before.HostID); known && h.endedWith(before) {
+	switch h, known := v.host.f.hostWith(before.HostID); {
+	case !known || !h.endedWith(before):
+	case v.ordered(OrderResched).After(before.Run):
 		return v.order(OrderResume, "it ran until its earlier host, "+h.Name+", was lost")
+	case before.RunEnd.Sub(h.downSince) < hookTime && v.host.f.Wall.Sub(before.RunEnd) < doubtTime:
+		return v.operator("it was off when it was moved from "+h.Name+", which was lost. It ended with that host, or its guest shut down before. "+
+			"Start it if it is meant to run", OrderResume)
 	}
 	return nil
 }

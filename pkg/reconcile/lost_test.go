@@ -21,6 +21,11 @@ func TestEndedWithHost(t *testing.T) {
 			}
 		}
 	}
+	moved := func(f *Facts) {
+		d := f.Details[12]
+		d.Placements = append(d.Placements, opennebula.Placement{HostID: aliveHost, Datastore: sharedDS, Action: opennebula.ActionMigrate})
+		f.Details[12], f.VMs[0].HostID, f.VMs[0].Action = d, aliveHost, opennebula.ActionMigrate
+	}
 	for name, c := range map[string]struct {
 		host int
 		end  time.Duration
@@ -39,11 +44,16 @@ func TestEndedWithHost(t *testing.T) {
 		"its disks are on the host": {lostHost, -30 * time.Minute, machine(lostHost, -30*time.Minute, -30*time.Minute), func(f *Facts) {
 			f.Details[12].Placements[0].Datastore = localDS
 		}, "operator onevm resume 12"},
-		"moved while it was off": {lostHost, -30 * time.Minute, machine(lostHost, -30*time.Minute, -30*time.Minute), func(f *Facts) {
-			d := f.Details[12]
-			d.Placements = append(d.Placements, opennebula.Placement{HostID: aliveHost, Datastore: sharedDS, Action: opennebula.ActionMigrate})
-			f.Details[12], f.VMs[0].HostID = d, aliveHost
+		// OpenNebula stores the time of the move as the end of the VM.
+		"moved by keepone": {lostHost, -25 * time.Minute, machine(lostHost, -30*time.Minute, -30*time.Minute), func(f *Facts) {
+			moved(f)
+			f.State.History = append(f.State.History, core.Event{Kind: core.EventRepair, Reason: "onevm resched 12: ", At: now.Add(-26 * time.Minute)})
 		}, resume},
+		"moved by the host hook": {lostHost, -25 * time.Minute, machine(lostHost, -30*time.Minute, -30*time.Minute), moved, "operator onevm resume 12"},
+		"moved long after the loss": {lostHost, -25 * time.Minute, machine(lostHost, -5*time.Hour, -5*time.Hour), func(f *Facts) {
+			moved(f)
+			f.Details[12].Placements[0].Run = at(-6 * time.Hour)
+		}, ""},
 	} {
 		f := afterFailover()
 		c.machine(&f)
@@ -55,7 +65,7 @@ func TestEndedWithHost(t *testing.T) {
 			c.change(&f)
 		}
 		need := NeedDetails(f)
-		if got := said(f); got != c.want || c.want != "" && len(need) != 1 && name != "moved while it was off" {
+		if got := said(f); got != c.want || c.want != "" && len(need) != 1 {
 			t.Errorf("%s: %q, want %q; details needed of %v", name, got, c.want, need)
 		}
 	}
