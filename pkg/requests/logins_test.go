@@ -75,3 +75,22 @@ func TestDeploymentIsEnded(t *testing.T) {
 		}
 	})
 }
+
+// TestLoginsDoNotEnd: the repair fails in time, and OpenNebula is told nothing.
+func TestLoginsDoNotEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := newCloud(t, "")
+		cluster.change(func(state *core.State) { fenced(state, "n1", state.Now.Add(-30*time.Minute)) })
+		cloud.add(1, 2)
+		s.FrontEnds.Run = func(ctx context.Context, _ core.ServiceName, _ opennebula.User, _ []string, _ io.Reader) (int, string, error) {
+			<-ctx.Done()
+			return -1, "", ctx.Err()
+		}
+		ctx, end := context.WithTimeout(t.Context(), 2*loginsLimit)
+		defer end()
+		found, err := s.reconcile(ctx, root, op.Reconcile{Service: "one", Apply: true}, ignore)
+		if orders := cloud.taken(); err != nil || len(found.Findings) != 1 || found.Findings[0].Failure == "" || orders != nil {
+			t.Errorf("found %+v, did %q, %v", found, orders, err)
+		}
+	})
+}
