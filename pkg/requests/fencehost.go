@@ -85,7 +85,7 @@ func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host s
 		return op.Answer{}, api.Refuse("%s is not fenced, because the cluster is being upgraded. When every node runs the new version: `keepone upgrade finalize`", machine)
 	}
 	if state := s.Cluster.State(); state.Spec.Host(machine) != nil {
-		say(fmt.Sprintf("watching for up to %s whether %s runs", hostWatch, machine))
+		say(fmt.Sprintf("watching for at least %s whether %s runs", hostWatch, machine))
 	}
 	for tried := false; ; {
 		token, well, err := s.requestHostFence(ctx, service, machine)

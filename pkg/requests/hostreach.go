@@ -16,6 +16,8 @@ const (
 	// hostWatch is how long a host without keepone must send no monitoring data before it is fenced. OpenNebula
 	// has new data of a running VM every 30 s.
 	hostWatch = 40 * time.Second
+	// hostSilence is how old its newest data must be by then. A host without running VMs has new data every 2 minutes.
+	hostSilence = 130 * time.Second
 	// doubtLimit bounds how long a fence waits for a front-end that has lost its network, or does not answer.
 	doubtLimit = 2 * time.Minute
 	// vmsAsked VMs of a lost host are asked for. One is enough if its data arrives.
@@ -91,7 +93,7 @@ func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machin
 	if err != nil {
 		return err
 	}
-	ctx, cancel := clock.WithTimeout(ctx, doubtLimit+hostWatch)
+	ctx, cancel := clock.WithTimeout(ctx, doubtLimit+hostSilence)
 	defer cancel()
 	var first, watched time.Time // newest data at the start of the watch, and that start
 	for began := clock.Now(ctx); ; {
@@ -110,7 +112,7 @@ func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machin
 		case heard.After(first):
 			return api.Refuse("%s is not fenced, because it runs: OpenNebula receives its monitoring data. OpenNebula corrects the state of the host within 10 minutes. "+
 				"If it does not, `onehost show` has the error", machine)
-		case clock.Since(ctx, watched) >= watch:
+		case clock.Since(ctx, watched) >= watch && clock.Since(ctx, heard) >= min(hostSilence, f.Settle):
 			return nil
 		}
 		if clock.Pause(ctx, watch/8) != nil {

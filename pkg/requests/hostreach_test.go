@@ -33,9 +33,10 @@ func TestHostsStayOn(t *testing.T) {
 			c.lost = "no carrier"
 			time.AfterFunc(time.Minute, func() { c.setLost("") })
 		}, ""},
-		"kvm1 is back, and in ERROR": {func(_ *clouded, o *oned) { o.host(4).dead = false }, "it runs: OpenNebula receives its monitoring data"},
-		"oned hangs":                 {func(_ *clouded, o *oned) { o.mute = true }, "oned is too slow, or hangs"},
-		"no data is stored":          {func(_ *clouded, o *oned) { o.storesNone = true }, ""},
+		"kvm1 is back, and in ERROR":   {func(_ *clouded, o *oned) { o.host(4).dead = false }, "it runs: OpenNebula receives its monitoring data"},
+		"kvm1 is back, and has no VMs": {func(_ *clouded, o *oned) { o.host(4).dead, o.vms = false, nil }, "it runs: OpenNebula receives its monitoring data"},
+		"oned hangs":                   {func(_ *clouded, o *oned) { o.mute = true }, "oned is too slow, or hangs"},
+		"no data is stored":            {func(_ *clouded, o *oned) { o.storesNone = true }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
