@@ -9,6 +9,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // frontEndUser runs OpenNebula's daemon and hooks.
@@ -20,6 +22,25 @@ const maxUsers = 1 << 20
 // IsAdmin reports whether a user of a process is root or oneadmin in the container of the process. uid is that of
 // this process's user namespace.
 func IsAdmin(pid int, uid uint32) (bool, error) {
+	if admin, err := isNamedAdmin(pid, uid); !admin || err != nil {
+		return false, err
+	}
+	// Any user can make a user namespace, and be root there. This comes last: a process can enter such a
+	// namespace meanwhile, and can't leave it.
+	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", pid))
+	if err != nil {
+		return false, fmt.Errorf("open user namespace of process %d: %w", pid, err)
+	}
+	defer func() { _ = namespace.Close() }()
+	owner, err := unix.IoctlGetUint32(int(namespace.Fd()), unix.NS_GET_OWNER_UID)
+	if err != nil {
+		return false, fmt.Errorf("read owner of the user namespace of process %d: %w", pid, err)
+	}
+	return owner == 0, nil // root of the node makes that of a container
+}
+
+// isNamedAdmin reports whether the user is root or oneadmin as the process itself sees it.
+func isNamedAdmin(pid int, uid uint32) (bool, error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/uid_map", pid))
 	if err != nil {
 		return false, fmt.Errorf("read users of process %d: %w", pid, err)
@@ -33,7 +54,7 @@ func IsAdmin(pid int, uid uint32) (bool, error) {
 		return false, fmt.Errorf("read users of the container: %w", err)
 	}
 	defer func() { _ = root.Close() }()
-	list, err := root.Open("etc/passwd") // never a file outside of the container
+	list, err := root.OpenFile("etc/passwd", os.O_RDONLY|unix.O_NONBLOCK, 0) // never a file outside of the container
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
@@ -41,6 +62,9 @@ func IsAdmin(pid int, uid uint32) (bool, error) {
 		return false, fmt.Errorf("read users of the container: %w", err)
 	}
 	defer func() { _ = list.Close() }()
+	if info, err := list.Stat(); err != nil || !info.Mode().IsRegular() { // a pipe would never end
+		return false, err
+	}
 	return hasID(io.LimitReader(list, maxUsers), frontEndUser, inside), nil
 }
 

@@ -44,12 +44,23 @@ func TestOnlyAdminsFence(t *testing.T) {
 	if out, err := exec.Command("cp", own, program).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	cmd := exec.Command(program, "-test.run=^TestOnlyAdminsFence$", "-test.v")
-	cmd.Env, cmd.Dir = append(os.Environ(), "KEEPONE_TEST_SOCKET="+dir), "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
-	out, err := cmd.CombinedOutput()
-	if err != nil || asked != 1 || !strings.Contains(string(out), "fence: false refused: only root and oneadmin") || !strings.Contains(string(out), "state: true n3") {
-		t.Errorf("nobody has had %d hosts fenced: %v\n%s", asked-1, err, out)
+	asNobody := func(argv ...string) (string, error) {
+		cmd := exec.Command(argv[0], argv[1:]...)
+		cmd.Env, cmd.Dir = append(os.Environ(), "KEEPONE_TEST_SOCKET="+dir), "/"
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	for name, prefix := range map[string][]string{"nobody": {"env"}, "root of its own user namespace": {"unshare", "--map-root-user"}} {
+		t.Run(name, func(t *testing.T) {
+			if out, err := asNobody(append(prefix, "true")...); err != nil {
+				t.Skipf("the user nobody can't run %s here: %v: %s", prefix[0], err, out)
+			}
+			out, err := asNobody(append(prefix, program, "-test.run=^TestOnlyAdminsFence$", "-test.v")...)
+			if err != nil || asked != 1 || !strings.Contains(out, "fence: false refused: only root and oneadmin") || !strings.Contains(out, "state: true n3") {
+				t.Errorf("it has had %d hosts fenced: %v\n%s", asked-1, err, out)
+			}
+		})
 	}
 }
 
