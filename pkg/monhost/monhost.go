@@ -67,7 +67,9 @@ func (k Known) Extend(ctx context.Context, setting string) string {
 	}
 	entries := []string{setting}
 	if slices.ContainsFunc(hosts, isName) { // Ceph takes no addresses with a protocol beside names
-		hosts = resolve(ctx, hosts)
+		// A resolved address has no port. The entry of a known monitor has the right one.
+		known := Hosts(strings.Join(k.Monitors, ","))
+		hosts = slices.DeleteFunc(resolve(ctx, hosts), func(host string) bool { return slices.Contains(known, host) })
 		entries = slices.Clone(hosts)
 	}
 	for _, monitor := range k.Monitors {

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -35,6 +36,17 @@ func TestExtend(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+// TestExtendKeepsPorts: a setting with host names still leads to monitors that do not use Ceph's usual
+// ports.
+func TestExtendKeepsPorts(t *testing.T) {
+	const setting = "localhost:6790,10.0.0.3:6790"
+	known := Known{setting, []string{"[v1:127.0.0.1:6790]", "[v1:10.0.0.3:6790]"}}
+	got := strings.TrimPrefix(known.Extend(t.Context(), setting), "::1,") // this machine may have both
+	if want := strings.Join(known.Monitors, ","); got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }
 
