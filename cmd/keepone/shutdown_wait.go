@@ -37,12 +37,14 @@ type pending struct {
 // killed, and without Ceph's monitors and OSDs its data can't be written back. The reboot of one node
 // alone waits for nothing.
 func (c *cli) waitForHolders(ctx context.Context, self core.NodeName, began time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, began.Add(shutdownLimit))
+	defer cancel()
 	var last pending
 	since, told := time.Now(), false
 	for {
 		var snapshot op.Snapshot
 		next := pending{}
-		if err := c.daemon.Call(ctx, op.MethodSnapshot, struct{}{}, nil, &snapshot); err == nil {
+		if err := c.query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
 			next = pendingHolders(snapshot, self, told)
 		} else if told {
 			next = pending{"keeponed does not answer", announceLimit}
@@ -54,7 +56,7 @@ func (c *cli) waitForHolders(ctx context.Context, self core.NodeName, began time
 		if next.reason == "" || left <= 0 || ctx.Err() != nil {
 			return
 		}
-		if next.limit > announceLimit && last.reason != "" && time.Since(since) < holderPoll {
+		if next.limit > announceLimit && time.Since(since) < holderPoll {
 			told = true
 			c.printf("Waiting for at most %s: %s.\n", left.Round(time.Second), next.reason)
 		}

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -48,5 +51,29 @@ func TestWaitForHolders(t *testing.T) {
 		if got.limit != tt.want || (got.reason == "") != (tt.want == 0) || !strings.Contains(got.reason, tt.says) {
 			t.Errorf("%s: %+v, want %v", name, got, tt.want)
 		}
+	}
+}
+
+// hangingDaemon accepts a call and never answers.
+type hangingDaemon struct{}
+
+func (hangingDaemon) Call(ctx context.Context, _ string, _ any, _ func(json.RawMessage), _ any) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// TestShutdownWithHangingDaemon: a keeponed that hangs delays a shutdown by seconds, and never beyond
+// the timeout of the unit.
+func TestShutdownWithHangingDaemon(t *testing.T) {
+	for stopTook, most := range map[time.Duration]time.Duration{0: 10 * time.Second, shutdownLimit - time.Second: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			began := time.Now()
+			(&cli{daemon: hangingDaemon{}}).waitForHolders(ctx, "c", began.Add(-stopTook))
+			if took := time.Since(began); took > most {
+				t.Errorf("after a stop of %s the wait took %s, want at most %s", stopTook, took, most)
+			}
+		})
 	}
 }
