@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -25,8 +26,8 @@ const (
 type Network interface {
 	// CarrierProblem returns why the bridge is not connected to the network outside, or "".
 	CarrierProblem(bridge string) (string, error)
-	// DropProblem returns why this node's firewall lets no connection from outside reach an address of a
-	// container on the bridge, or "".
+	// DropProblem returns why this node's firewall lets no connection from outside reach an IPv4 address
+	// of a container on the bridge, or "".
 	DropProblem(ctx context.Context, bridge string, addr netip.Addr) (string, error)
 	// Reaches reports whether a host on the bridge's network answers for the address.
 	Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error)
@@ -104,8 +105,9 @@ func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec)
 	if found.noWay, err = u.network.CarrierProblem(network.Bridge); err != nil || found.noWay != "" {
 		return found, err
 	}
-	if len(network.Addresses) > 0 { // the gateway answers to ARP nevertheless
-		if found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[0].Addr()); found.noWay != "" {
+	// With such a firewall the gateway still answers to ARP.
+	if i := slices.IndexFunc(network.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() }); i >= 0 {
+		if found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr()); found.noWay != "" {
 			return found, nil
 		}
 	}

@@ -21,7 +21,8 @@ var (
 type fakeNetwork struct {
 	mu        sync.Mutex
 	noCarrier string
-	drops     string // by the firewall
+	drops     string     // by the firewall
+	judged    netip.Addr // the last one for which the firewall was read
 	silent    map[netip.Addr]bool
 	err       error
 }
@@ -32,9 +33,10 @@ func (f *fakeNetwork) CarrierProblem(string) (string, error) {
 	return f.noCarrier, f.err
 }
 
-func (f *fakeNetwork) DropProblem(context.Context, string, netip.Addr) (string, error) {
+func (f *fakeNetwork) DropProblem(_ context.Context, _ string, addr netip.Addr) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.judged = addr
 	return f.drops, nil
 }
 
@@ -138,4 +140,18 @@ func TestServiceUnreached(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestFirewallIsReadForIPv4: rules that drop IPv4, as those of Docker do, say nothing about an IPv6
+// address. A service without an IPv4 address keeps its node.
+func TestFirewallIsReadForIPv4(t *testing.T) {
+	v6 := netip.MustParsePrefix("2001:db8::50/64")
+	for want, addresses := range map[netip.Addr][]netip.Prefix{{}: {v6}, testAddress.Addr(): {v6, testAddress}} {
+		network := &fakeNetwork{drops: "all is dropped"}
+		svc := core.ServiceSpec{Name: "one", Network: core.NetworkSpec{Bridge: "br0", Addresses: addresses}}
+		found, err := NewUplinks("a", network).look(t.Context(), core.State{}, svc)
+		if err != nil || network.judged != want || (found.noWay != "") != want.IsValid() {
+			t.Errorf("%v: read for %v, found %q, %v", addresses, network.judged, found.noWay, err)
+		}
+	}
 }

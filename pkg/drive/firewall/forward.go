@@ -33,8 +33,8 @@ type Forwards struct {
 	err   error
 }
 
-// Drops returns which chain drops every new TCP connection to an address behind the bridge, or "". A rule
-// with a condition that keepone does not know may let some pass, so that it counts as open.
+// Drops returns which chain drops every new TCP connection to an IPv4 address behind the bridge, or "".
+// A rule with a condition that keepone does not know may let some pass, so that it counts as open.
 func (f *Forwards) Drops(ctx context.Context, bridge string, to netip.Addr) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
