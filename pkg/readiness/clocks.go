@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// clockOffsets compares the clocks of the other members with this node's, in the order of their names.
-// Members that do not answer, or run an older version, are left out.
+// clockOffsets compares the clocks of the other members with this node's. Members that do not answer,
+// or run an older version, are left out.
 func (c *Checker) clockOffsets(ctx context.Context, members []core.NodeName) map[core.NodeName]core.ClockOffset {
 	ctx, cancel := context.WithTimeout(ctx, machineLimit)
 	defer cancel()

@@ -60,11 +60,11 @@ func clockSynced(state unix.Timex) *bool {
 	return &synced
 }
 
-// networks checks whether clients could reach each service on a node.
+// networks reports what a node knows about its connection to the network of each service.
 func (e *examination) networks(name core.NodeName) {
 	for _, svc := range e.state.Spec.Services {
 		if u := e.facts.View.UplinkOf(name, svc.Name); u.For > 0 {
-			e.add(name, "network of "+string(svc.Name), u.Problem, "clients can reach it here")
+			e.add(name, "network of "+string(svc.Name), u.Problem, "its bridge is connected")
 		}
 	}
 }
@@ -158,7 +158,7 @@ func (e *examination) reboots() {
 	}
 }
 
-// hostNames checks that each host name resolves to the same addresses on every node that uses it.
+// monitors checks that the ceph.conf of each node leads to Ceph after the loss of one monitor.
 func (e *examination) monitors() {
 	for _, name := range slices.Sorted(maps.Keys(e.found)) {
 		if problem := e.found[name].Monitors; problem != nil {
@@ -167,6 +167,7 @@ func (e *examination) monitors() {
 	}
 }
 
+// hostNames checks that each host name resolves to the same addresses on every node that uses it.
 func (e *examination) hostNames() {
 	hosts := map[string]map[string][]string{} // host → addresses → nodes
 	for _, node := range slices.Sorted(maps.Keys(e.found)) {
