@@ -92,7 +92,7 @@ func (c *cli) drainCommand() *cobra.Command {
 	cmd := c.nodeRequestCommand(core.RequestDrain, &cobra.Command{
 		Use: "drain NODE", Short: "Move all services off a node and keep it empty",
 		Long: "The node stays a member and votes. It runs no service until `keepone undrain NODE`.\n\n" +
-			"The command asks first if the cluster would lose its quorum with the node, because other nodes are away.\n\n" +
+			"The command warns if other nodes are away, and the cluster would lose its quorum with this one. At a terminal it then asks first.\n\n" +
 			"With --guests OpenNebula first disables the node as a host, and migrates its VMs like `onehost flush`. " +
 			"If a VM can't move, the node is not drained, and the reason is shown. `keepone undrain NODE` enables the host again.",
 		Example: "keepone drain n1\nkeepone drain n1 --guests",
@@ -123,8 +123,9 @@ func (c *cli) drainCommand() *cobra.Command {
 	return cmd
 }
 
-// confirmQuorumRisk asks before work on a node whose reboot would cost the cluster its quorum. A new
-// leader needs a moment until it has heard from every node.
+// confirmQuorumRisk asks before work on a node whose reboot would cost the cluster its quorum. A script
+// gets a warning: the drain itself costs no vote, and scripts rely on its exit code. A new leader needs
+// a moment until it has heard from every node.
 func (c *cli) confirmQuorumRisk(ctx context.Context, node core.NodeName) error {
 	const limit, every = 5 * time.Second, 200 * time.Millisecond
 	began := clock.Now(ctx)
@@ -136,7 +137,10 @@ func (c *cli) confirmQuorumRisk(ctx context.Context, node core.NodeName) error {
 		f := snapshot.Facts
 		if f.View.Settled || f.FromFollower || clock.Since(ctx, began) > limit {
 			if risk := core.QuorumRisk(snapshot.State, f.View, f.Now, node); risk != "" {
-				return c.confirm(ctx, risk+".")
+				if c.isTerminal() && !c.yes {
+					return c.confirm(ctx, risk+".")
+				}
+				c.printNotice("Warning: %s.", risk)
 			}
 			return nil
 		}
