@@ -23,7 +23,7 @@ func (c *cli) whatIfCommand() *cobra.Command {
 		Use: "what-if --lose NODE", Short: "Predict what happens if a node is lost now",
 		Long: "Applies the leader's rules to a copy of the cluster's state. Nothing is changed. " +
 			"It shows each step, the proof, the expected time, and what would prevent the failover.\n\n" +
-			"The exit code is 1 if a service would stay down.",
+			"The exit code is 1 if a service would stay down or go down.",
 		Example: "keepone what-if --lose n1\nkeepone what-if --lose n1 --bmc-dead",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if lose == "" {
