@@ -188,13 +188,15 @@ install() { apt install -o Dpkg::Options::=--force-confold "$dir/keepone.deb" >"
 install || { apt update >/dev/null 2>&1 && install; } || { tail -n 15 "$dir/log"; exit 1; }`
 
 // joinScript runs `keepone join` with the files of secretsScript, whose folder is $1. It removes them
-// before the dialogue begins.
-const joinScript = `exec 3<"$1/line" || exit 1
+// before the dialogue begins. Ctrl-C at a terminal reaches only the node, so the script reports it by
+// an exit code that is not tried again.
+const joinScript = `trap 'exit 130' INT
+exec 3<"$1/line" || exit 1
 if [ -e "$1/answers" ]; then
 	exec 4<"$1/answers" || exit 1
 	set -- "$@" --answers /proc/self/fd/4
 fi
-rm -rf "$1" && shift && exec /usr/sbin/keepone join --line-file /proc/self/fd/3 "$@"`
+rm -rf "$1" && shift && /usr/sbin/keepone join --line-file /proc/self/fd/3 "$@"`
 
 // join runs `keepone join` on the node.
 func (a *remoteAdder) join(ctx context.Context, node remote, line string) error {

@@ -31,6 +31,9 @@ exec sh -c "$(printf '%%s' "$last" | sed 's#/run/keepone-join#%s/keepone-join#g'
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	if found, err := exec.LookPath("ssh"); found != filepath.Join(bin, "ssh") { // the real one would use the network
+		t.Fatalf("ssh is %q instead of the one in %s: %v", found, bin, err)
+	}
 	return run
 }
 
@@ -83,7 +86,7 @@ func TestSecretsReachNewNode(t *testing.T) {
 	const answers = "bmc-password = \"it's 100 % \\\\ secret\"\nlinks = [\"10.0.0.4\"]\n"
 	for _, answers := range []string{"", answers} {
 		got := filepath.Join(t.TempDir(), "got")
-		run := sshHere(t, `last=$(printf '%s' "$last" | sed 's#exec /usr/sbin/keepone join#exec sh `+got+`.sh#')`)
+		run := sshHere(t, `last=$(printf '%s' "$last" | sed 's#/usr/sbin/keepone join#sh `+got+`.sh#')`)
 		program := fmt.Sprintf("ls -A %s >%s.left; cat /proc/self/fd/3 >%[2]s.line; echo \"$*\" >%[2]s.args\n[ ! -e /proc/self/fd/4 ] || cat /proc/self/fd/4 >%[2]s.answers\n", run, got)
 		if err := os.WriteFile(got+".sh", []byte(program), 0o600); err != nil {
 			t.Fatal(err)
@@ -124,5 +127,34 @@ func TestAddRepeats(t *testing.T) {
 		if (err == nil) != c.ok || len(tries) != c.tries {
 			t.Errorf("%s: %d tries, %v\n%s", c.codes, len(tries), err, out)
 		}
+	}
+}
+
+// TestInterruptedJoinIsNotRepeated: at a terminal Ctrl-C goes to the processes on the new node, and
+// `keepone join` then ends with 1, as after a failure that is tried again.
+func TestInterruptedJoinIsNotRepeated(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "join.sh")
+	if err := os.WriteFile(program, []byte("trap 'exit 1' INT; kill -INT 0; exit 0\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	sshHere(t, `last="exec setsid -w env --default-signal=INT $(printf '%s' "$last" | sed 's#/usr/sbin/keepone join#sh `+program+`#')"`)
+	a, node, out := newRemoteAdder(t, "")
+	var exit *exec.ExitError
+	if err := a.join(t.Context(), node, a.invitation); !errors.As(err, &exit) || canRepeat(err) {
+		t.Errorf("it has no exit code, or would be repeated: %v\n%s", err, out)
+	}
+}
+
+// TestLostBeforeSecrets: a connection that is lost while the join line is sent is reported as that, and
+// tried again.
+func TestLostBeforeSecrets(t *testing.T) {
+	sshHere(t, "")
+	ssh, _ := exec.LookPath("ssh") // sshHere has found it
+	if err := os.WriteFile(ssh, []byte("#!/bin/sh\nexit 255\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	a, node, _ := newRemoteAdder(t, "")
+	if err := a.join(t.Context(), node, a.invitation); !errors.Is(err, errLostSSH) {
+		t.Errorf("%v, want %v", err, errLostSSH)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 )
@@ -34,9 +33,9 @@ timeout "$1" cat >/dev/null`
 // them. They are removed by close, or when the connection ends.
 func (r remote) putSecrets(ctx context.Context, line, answers string) (remoteSecrets, error) {
 	const closeLimit = 10 * time.Second
-	ctx, cancel := context.WithCancel(ctx)
+	session, cancel := context.WithCancel(ctx)
 	slow := time.AfterFunc(connectLimit, cancel)
-	cmd := r.command(ctx, nil, secretsScript, []string{fmt.Sprint(int(connectLimit.Seconds()))})
+	cmd := r.command(session, nil, secretsScript, []string{fmt.Sprint(int(connectLimit.Seconds()))})
 	cmd.Stderr = withoutReturns{r.err}
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -63,8 +62,11 @@ func (r remote) putSecrets(ctx context.Context, line, answers string) (remoteSec
 		dir, err = bufio.NewReader(out).ReadString('\n')
 	}
 	if stopped := !slow.Stop(); err != nil || stopped {
-		if ended := end(); ended != nil && (err == nil || errors.Is(err, io.EOF)) {
+		if ended := end(); ended != nil { // the exit code of ssh says more than a closed pipe
 			err = ended
+		}
+		if stopped {
+			return remoteSecrets{}, fmt.Errorf("send the join line: %s did not answer in time", r.target)
 		}
 		return remoteSecrets{}, fmt.Errorf("send the join line: %w", r.explain(ctx, err))
 	}
