@@ -13,81 +13,121 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
+// The folders of the programs, below the lab's work folder.
 const (
-	// firstRelease is the commit whose stored formats are version 1 (docs/formats.md).
-	firstRelease = "a25cc87"
-	firstDir     = "first" // its programs, below the lab's work folder
-	newDir       = "new"   // programs of this version
+	oldDir = "old" // of a release
+	newDir = "new" // of this version
 )
 
-func init() {
-	lab.Register(lab.Case{
-		Name: "upgrade/from-first", LogWriters: true, Limit: 5 * time.Minute, Needs: needs, Programs: firstDir,
-		Prepare: func(ctx context.Context, host *lab.Host, work string) error {
-			if err := host.CopyPrograms(filepath.Join(work, newDir)); err != nil {
-				return err
-			}
-			return host.BuildPrograms(ctx, firstRelease, filepath.Join(work, firstDir))
-		},
-		Run: func(ctx context.Context, t *lab.T) error {
-			u := &upgrade{}
-			err := u.run(ctx, t.Lab)
-			if two := twoWriters(t.Lab); len(two) > 0 {
-				err = errors.Join(err, fmt.Errorf("%w: %v", lab.ErrBroken, two))
-			}
-			return err
-		},
-	})
+const firstCommit = "a25cc87"
+
+// release is a released commit, from which a cluster can be upgraded (docs/formats.md).
+type release struct {
+	name, commit string
+	features     bool // it has snapshots, backups, notifications and the web page
+	long         bool // only with ALL=1
 }
 
-// upgrade is a cluster during its upgrade from the first release to this version.
+func init() {
+	for _, from := range []release{
+		{name: "first", commit: firstCommit},
+		{name: "second", commit: "092d305", features: true, long: true},
+	} {
+		lab.Register(lab.Case{
+			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Long: from.long, Needs: needs, Programs: oldDir,
+			Prepare: func(ctx context.Context, host *lab.Host, work string) error {
+				if err := host.CopyPrograms(filepath.Join(work, newDir)); err != nil {
+					return err
+				}
+				return host.BuildPrograms(ctx, from.commit, filepath.Join(work, oldDir))
+			},
+			Run: func(ctx context.Context, t *lab.T) error {
+				u := &upgrade{from: from}
+				err := u.run(ctx, t.Lab)
+				if two := twoWriters(t.Lab); len(two) > 0 {
+					err = errors.Join(err, fmt.Errorf("%w: %v", lab.ErrBroken, two))
+				}
+				return err
+			},
+		})
+	}
+}
+
+// upgrade is a cluster during its upgrade from a release to this version.
 type upgrade struct {
 	*cluster
+	from release
 	done []*lab.Node // nodes with this version
+
+	client  *lab.Client  // writes during the upgrade
+	written func() error // stops the client, and checks its records
+	made    features
 }
 
-// run forms a cluster with the first release's programs, and upgrades it node by node while clients
-// write. Its logs are too short for a Raft snapshot, which needs 1024 entries: TestFirstDisk opens
+// run forms a cluster with the release's programs, and upgrades it node by node while a client
+// writes. Its logs are too short for a Raft snapshot, which needs 1024 entries: TestFirstDisk opens
 // one of the first release.
 func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
-	var err error
 	// With a preference the order of candidates does not depend on the leader.
-	preferred := func(c *cluster) {
+	edits := []edit{func(c *cluster) {
 		c.document = strings.Replace(c.document, "[[service]]\n", "[[service]]\nprefer = [\"n1\", \"n2\"]\n", 1)
+	}}
+	if u.from.features {
+		stop, err := u.made.listen(ctx, l)
+		if err != nil {
+			return err
+		}
+		defer stop()
+		edits = append(edits, notified, dailySnapshots)
 	}
-	if u.cluster, err = form(ctx, l, preferred); err != nil {
+	var err error
+	if u.cluster, err = form(ctx, l, edits...); err != nil {
 		return err
 	}
-	before, err := u.stored(ctx)
-	if err != nil {
-		return err
-	}
-	client, written, err := u.writing(ctx)
-	if err != nil {
-		return err
-	}
-	defer client.Stop()
+	defer func() {
+		if u.client != nil {
+			u.client.Stop()
+		}
+	}()
+	var before stored
 	for _, step := range []struct {
-		name string
-		do   func(context.Context) error
+		name     string
+		features bool // only for a release that has them
+		do       func(context.Context) error
 	}{
-		{"upgrade the node that would take over", u.upgradeNext},
-		{"failover from the first release to this version", func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
-		{"failover from this version to the first release", func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
-		{"upgrade the node that waits", u.upgradeIdle},
-		{"this version leads the first release", u.leadOlder},
-		{"upgrade the holder under its running container", u.upgradeHolder},
-		{"finalize", u.finalize},
-		{"what was stored", func(ctx context.Context) error { return u.kept(ctx, before) }},
-		{"start all nodes from their disks", u.coldStart},
-		{"what was stored, after the start", func(ctx context.Context) error { return u.kept(ctx, before) }},
+		{"use the features of the release", true, u.useFeatures},
+		{"read what is stored", false, func(ctx context.Context) (err error) { before, err = u.stored(ctx); return err }},
+		{"start the client", false, u.write},
+		{"upgrade the node that would take over", false, u.upgradeNext},
+		{"this version works with the volume of an older holder", true, u.askOtherVersion},
+		{"failover from the release to this version", false, func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
+		{"the release works with the volume of a newer holder", true, u.askOtherVersion},
+		{"failover from this version to the release", false, func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
+		{"upgrade the node that waits", false, u.upgradeIdle},
+		{"this version leads the release", false, u.leadOlder},
+		{"upgrade the holder under its running container", false, u.upgradeHolder},
+		{"finalize", false, u.finalize},
+		{"what was stored", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
+		{"start all nodes from their disks", false, u.coldStart},
+		{"what was stored, after the start", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
+		{"what the client wrote", false, func(context.Context) error { return u.written() }},
+		{"what the features stored", true, u.featuresWork},
 	} {
+		if step.features && !u.from.features {
+			continue
+		}
 		u.Logf("== %s", step.name)
 		if err := step.do(ctx); err != nil {
 			return fmt.Errorf("%s: %w", step.name, err)
 		}
 	}
-	return written()
+	return nil
+}
+
+// write starts a client.
+func (u *upgrade) write(ctx context.Context) (err error) {
+	u.client, u.written, err = u.writing(ctx)
+	return err
 }
 
 // awaitWhole waits until the service runs and every other node could take it.
@@ -192,6 +232,9 @@ func (u *upgrade) failOverTo(ctx context.Context, newer bool) error {
 // dirsync. The first release did not use that option, and without it a power cut can undo the last
 // acknowledged record.
 func (u *upgrade) keepNames(ctx context.Context, holder *lab.Node) error {
+	if u.from.commit != firstCommit {
+		return nil
+	}
 	_, err := holder.Exec(ctx, "sh", "-c", "chattr +D $(dirname $(find "+volumeDir+"/rootfs -xdev -name one.db))")
 	return err
 }
@@ -209,7 +252,7 @@ func (u *upgrade) upgradeIdle(ctx context.Context) error {
 	return errors.New("no node is left but the holder")
 }
 
-// leadOlder restarts the holder's daemon, the last one of the first release, so that another node
+// leadOlder restarts the holder's daemon, the last one of the release, so that another node
 // leads. It follows, and applies a change of the document. While it is down, both versions apply
 // its log to a State.
 func (u *upgrade) leadOlder(ctx context.Context) error {
@@ -241,7 +284,7 @@ func (u *upgrade) leadOlder(ctx context.Context) error {
 	return errors.Join(err, u.staysAt(ctx, holder, epoch))
 }
 
-// upgradeHolder upgrades the last node. The first release's container continues, by the records in
+// upgradeHolder upgrades the last node. The release's container continues, by the records in
 // /run.
 func (u *upgrade) upgradeHolder(ctx context.Context) error {
 	holder, _, err := u.holder(ctx, u.anyUp())
@@ -269,17 +312,17 @@ func (u *upgrade) running(ctx context.Context, n *lab.Node) (string, error) {
 }
 
 // finalize enables the new version's features. There is nothing to finalise while this version has
-// the level of the first release.
+// the level of the release.
 func (u *upgrade) finalize(ctx context.Context) error {
 	levels := map[string]string{}
-	for _, dir := range []string{firstDir, newDir} {
+	for _, dir := range []string{oldDir, newDir} {
 		out, err := exec.CommandContext(ctx, filepath.Join(u.Work, dir, "keeponed"), "--version").Output()
 		if err != nil {
 			return fmt.Errorf("ask version: %w", err)
 		}
 		_, levels[dir], _ = strings.Cut(string(out), ", level ")
 	}
-	if levels[firstDir] == levels[newDir] {
+	if levels[oldDir] == levels[newDir] {
 		return u.says(ctx, u.Node(1), []string{"upgrade", "finalize", "--yes"}, "already")
 	}
 	return await(ctx, formLimit, "a report of every node's new version", func() error {

@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// stored is what users of the first release have stored, except for the volume's content.
+// stored is what users of the release have stored, except for the volume's content.
 type stored struct {
 	files    map[string]string // of every node: its own file and its identity
 	document string
@@ -85,16 +85,16 @@ func (u *upgrade) kept(ctx context.Context, before stored) error {
 	return errors.Join(errs...)
 }
 
-// applyAlike returns an error unless the first release and this version compute the same State from
+// applyAlike returns an error unless the release and this version compute the same State from
 // the log of a node whose daemon is stopped.
 func (u *upgrade) applyAlike(ctx context.Context, n *lab.Node) error {
-	first, err := u.state(ctx, n, firstDir)
+	old, err := u.state(ctx, n, oldDir)
 	if err != nil {
 		return err
 	}
 	now, err := u.state(ctx, n, newDir)
-	if err == nil && !reflect.DeepEqual(now, first) {
-		err = fmt.Errorf("%w: of the same log the first release makes\n%v\nand this version\n%v", lab.ErrBroken, first, now)
+	if err == nil && !reflect.DeepEqual(now, old) {
+		err = fmt.Errorf("%w: of the same log the release makes\n%v\nand this version\n%v", lab.ErrBroken, old, now)
 	}
 	return err
 }

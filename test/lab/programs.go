@@ -9,11 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
 // packaged lists the programs that an upgrade replaces on a node.
-var packaged = []string{string(Daemon), string(Guard), "keepone", "keepone-web"}
+var packaged = []string{string(Daemon), string(Guard), "keepone", "keepone-web", "keepone-notify", "keepone-host"}
 
 // CopyPrograms copies the packaged programs of BinDir into a folder.
 func (h *Host) CopyPrograms(into string) error {
@@ -71,11 +72,21 @@ func (h *Host) BuildPrograms(ctx context.Context, commit, into string) error {
 	defer func() { _ = os.RemoveAll(source) }()
 	archive := filepath.Join(source, "source.tar")
 	ldflags := "-s -w -X github.com/keepone-ha/keepone/pkg/version.Commit=" + commit
+	others, err := hostOutput(ctx, top, "git", "ls-tree", "--name-only", commit+":cmd")
+	if err != nil {
+		return fmt.Errorf("list the programs of commit %s: %w", commit, err)
+	}
+	withoutCgo := []string{source, "env", "CGO_ENABLED=0", "go", "build", "-ldflags", ldflags, "-o", into + "/"}
+	for name := range strings.FieldsSeq(others) {
+		if name != string(Daemon) && slices.Contains(packaged, name) {
+			withoutCgo = append(withoutCgo, "./cmd/"+name)
+		}
+	}
 	for _, step := range [][]string{
 		{top, "git", "archive", "--output", archive, commit},
 		{source, "tar", "-xf", archive},
 		{source, "env", "CGO_ENABLED=1", "go", "build", "-tags", tags, "-ldflags", ldflags, "-o", into + "/", "./cmd/keeponed"},
-		{source, "env", "CGO_ENABLED=0", "go", "build", "-ldflags", ldflags, "-o", into + "/", "./cmd/keepone", "./cmd/keepone-guard"},
+		withoutCgo,
 	} {
 		if _, err := hostOutput(ctx, step[0], step[1:]...); err != nil {
 			return fmt.Errorf("build commit %s: %w", commit, err)
@@ -112,7 +123,7 @@ func (n *Node) ownPrograms() (string, error) {
 func (n *Node) InstallPrograms(from string) error {
 	for _, name := range packaged {
 		if !present(filepath.Join(n.lab.Work, from, name)) {
-			continue // the first release has no web page
+			continue // the first release has fewer programs
 		}
 		path := filepath.Join(n.State, "programs", name)
 		fresh := path + ".new"
