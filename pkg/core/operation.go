@@ -106,6 +106,10 @@ func (o Operation) String() string {
 	return text
 }
 
+// suspended reports whether the operation is an unfinished rollback that no node carries out, and that
+// no request waits for.
+func (o Operation) suspended() bool { return o.Kind == OperationRollback && o.Node == "" && o.By == "" }
+
 // runs reports whether the operation may still run. Its node has neither rebooted nor been silent for
 // too long.
 func (s *State) runs(o Operation) bool {
@@ -164,6 +168,11 @@ func (s *State) openMove(svc Service) (Request, bool) {
 func (s *State) Excluding(service ServiceName, kind OperationKind, within string) (Operation, bool) {
 	own := s.ancestors(within)
 	for _, o := range s.RunningOperations(service) {
+		// These create a new image, and refuse an existing one. They are the way out of a rollback that
+		// can't be completed, because its image or its snapshots are lost.
+		if o.suspended() && (kind == OperationRestore || kind == OperationAdoption) {
+			continue
+		}
 		if !kind.MayBegin(o.Kind) && (o.Token == "" || !slices.Contains(own, o.Token)) {
 			return o, true
 		}
@@ -197,10 +206,10 @@ func ExcludedBy(running Operation, kind OperationKind) error {
 	if running.Kind == OperationDrain {
 		return fmt.Errorf("%s runs on %s, which is drained. A %s could leave it without a node: `keepone undrain %[2]s` first", running.Service, running.Node, kind)
 	}
-	if running.Kind == OperationRollback && running.Node == "" && running.By == "" {
+	if running.suspended() {
 		return fmt.Errorf("the volume of %s is only partly rolled back: `keepone service start %[1]s` completes that first", running.Service)
 	}
-	return fmt.Errorf("%s: a %s has to wait until that has ended", running, kind)
+	return fmt.Errorf("%s: the %s has to wait until that has ended", running, kind)
 }
 
 // checkOperations returns an error if a running operation excludes the request.

@@ -114,6 +114,26 @@ func TestRequestsDuringOperations(t *testing.T) {
 	}
 }
 
+// TestRestoreAfterUnfinishedRollback: a volume whose rollback can't be completed may be replaced once its
+// service is stopped. Nothing else may use it.
+func TestRestoreAfterUnfinishedRollback(t *testing.T) {
+	for _, held := range []bool{true, false} {
+		s := testState(t)
+		svc := s.Services["one"]
+		svc.Rollback = Rollback{At: s.Now, Percent: 40}
+		if !held {
+			svc.Stopped, svc.Grant = true, nil
+		}
+		s.Services["one"] = svc
+		for _, kind := range OperationKinds()[:8] {
+			replaces := kind == OperationRestore || kind == OperationAdoption
+			if _, err := Apply(s, Entry{Command: begin(kind, "1", "")}); (err == nil) != (replaces && !held) {
+				t.Errorf("%s, held %t: %v", kind, held, err)
+			}
+		}
+	}
+}
+
 // TestCommandIsNotInterrupted: a holder that is drained or has lost its network keeps the service until the
 // upgrade's command has ended.
 func TestCommandIsNotInterrupted(t *testing.T) {
