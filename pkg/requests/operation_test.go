@@ -307,3 +307,32 @@ func TestMoveDuringUpgrade(t *testing.T) {
 		}
 	})
 }
+
+// TestClaimAndUndoDuringBackup: a backup may take hours. What brings a front-end back does not wait for it.
+func TestClaimAndUndoDuringBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := newWithVolume(t)
+		if _, err := s.Do(t.Context(), operator, op.Request{Kind: core.RequestStop, Service: "one"}, ignore); err != nil {
+			t.Fatal(err)
+		}
+		backup, err := s.begin(t.Context(), "root", core.OperationBackup, "one", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer backup.end()
+		for name, c := range map[string]struct {
+			ask     op.Volume
+			refused bool
+		}{
+			"claim":    {op.Volume{Claim: true}, false},
+			"undo":     {op.Volume{Adoption: "1a", Undone: true}, false},
+			"adoption": {op.Volume{Adoption: "1a"}, true},
+			"create":   {op.Volume{From: "/root.tar", Size: 1 << 30}, true},
+		} {
+			c.ask.Service = "one"
+			if _, err := s.volume(t.Context(), operator, c.ask, ignore); refused(err) != c.refused || err != nil && !c.refused {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}

@@ -150,11 +150,7 @@ func (s *Server) runVolumeJob(ctx context.Context, c Caller, ask op.Volume, job 
 		what = "restore its volume from " + job.Restore.From.String()
 	}
 	what += ", requested by " + c.Name
-	kind := core.OperationRestore
-	if ask.Adoption != "" {
-		kind = core.OperationAdoption
-	}
-	making, err := s.begin(ctx, c.Name, kind, ask.Service, "")
+	making, err := s.beginVolumeJob(ctx, c, ask)
 	if err != nil {
 		return err
 	}
@@ -178,6 +174,18 @@ func (s *Server) runVolumeJob(ctx context.Context, c Caller, ask op.Volume, job 
 		return restoreError(err)
 	}
 	return err
+}
+
+// beginVolumeJob begins the operation of a job. A claim and the undo of an adoption have none: they
+// change no data, and the front-end is down until they are done.
+func (s *Server) beginVolumeJob(ctx context.Context, c Caller, ask op.Volume) (operation, error) {
+	switch {
+	case ask.Claim, ask.Undone:
+		return operation{end: func() {}}, nil
+	case ask.Adoption != "":
+		return s.begin(ctx, c.Name, core.OperationAdoption, ask.Service, "")
+	}
+	return s.begin(ctx, c.Name, core.OperationRestore, ask.Service, "")
 }
 
 // addEvent adds an event to the history. A failure is only logged.
