@@ -25,7 +25,7 @@ func (a *App) newRequests(daemon context.Context) *requests.Server {
 		},
 		Go:       func(f func(context.Context)) { a.wait.Go(func() { f(daemon) }) },
 		Call:     a.peers.Call,
-		Volumes:  requests.Volumes{Ceph: cephOf(a.file), Mounts: a.file.VolumesDir, RunDir: a.file.RunDir, Run: a.helpers.Volume, BackUp: a.helpers.Backup},
+		Volumes:  requests.Volumes{Ceph: cephOf(a.file), Mounts: a.file.VolumesDir, RunDir: a.file.RunDir, Run: a.helpers.Volume, BackUp: a.helpers.Backup, WriteBack: a.writeBack},
 		Rehearse: a.rehearsals.Run, DrillRestore: a.rehearsals.Drill, RunCommand: a.runInService,
 		Ceph: func(ctx context.Context) (op.Ceph, error) {
 			return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)

@@ -134,6 +134,7 @@ func newWithVolume(t *testing.T) (*Server, *withVolume) {
 		Go: func(f func(context.Context)) { running.Go(func() { f(ctx) }) },
 	}
 	s.Volumes.Run, s.FrontEnds = v.volumes, v.led.frontEnds
+	s.Volumes.WriteBack = func(context.Context, core.ServiceName) error { return nil }
 	s.Call = callItself(s)
 	t.Cleanup(func() { end(); running.Wait() })
 	return s, v
@@ -304,6 +305,22 @@ func TestMoveDuringUpgrade(t *testing.T) {
 		time.Sleep(time.Minute)
 		if now := v.State().Services["one"].Grant; ran != "b" || now == nil || now.Node == "b" {
 			t.Errorf("it was on %s during the command, and is now: %+v", ran, now)
+		}
+	})
+}
+
+// TestUpgradeThatIsNotWrittenBack: the holder loses Ceph before the command's last changes are there. The
+// next holder has half of the upgrade, which must not count as a success.
+func TestUpgradeThatIsNotWrittenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		s.Volumes.WriteBack = func(context.Context, core.ServiceName) error { return errors.New("input/output error") }
+		result, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+			v.put("c", core.PhaseStarting)
+			return 0, nil
+		})
+		if v.content != result.Snapshot || !strings.Contains(result.Failure, "may not be in Ceph") || err != nil {
+			t.Errorf("the volume has the state of %s: %+v, %v", v.content, result, err)
 		}
 	})
 }

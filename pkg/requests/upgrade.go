@@ -19,6 +19,8 @@ const (
 	workCommand = "command"
 	// commandLimit bounds the time for which failing probes have no consequence.
 	commandLimit = 4 * time.Hour
+	// writeBackLimit bounds the write-back of what a command has written, also on slow disks.
+	writeBackLimit = 10 * time.Minute
 	// lostHolderLimit is how long an upgrade waits for the failover if the holder is lost.
 	lostHolderLimit = 3 * time.Minute
 )
@@ -45,7 +47,16 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	s.Log.Info("an operator's command runs in the container; probes have no consequence meanwhile", "service", string(order.Service), "by", by)
 	exit, err = s.RunCommand(ctx, order.Service, order.Command, &output{ctx: ctx, say: say})
 	s.Log.Info("the operator's command has ended", "service", string(order.Service), "code", exit, "err", err)
-	return exit, err
+	if err != nil || exit != 0 {
+		return exit, err
+	}
+	// I8: a failover from now on counts as the restart, so the next holder must find all of the upgrade.
+	ctx, stop := clock.WithTimeout(daemon, writeBackLimit)
+	defer stop()
+	if err := s.Volumes.WriteBack(ctx, order.Service); err != nil {
+		return -1, fmt.Errorf("the command succeeded, but its changes may not be in Ceph: %w", err)
+	}
+	return 0, nil
 }
 
 // upgrade runs a command in the container of a running service, between a snapshot and a restart.

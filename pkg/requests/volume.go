@@ -35,6 +35,8 @@ type Volumes struct {
 	RunDir string
 	Run    func(context.Context, worker.VolumeJob, func(worker.VolumeProgress)) error
 	BackUp func(context.Context, worker.BackupJob, func(worker.BackupNews) error) error
+	// WriteBack returns when all that a service on this node has written is in Ceph.
+	WriteBack func(context.Context, core.ServiceName) error
 }
 
 // volume makes the volume of a service, or claims an existing one. The job continues if its caller

@@ -28,7 +28,10 @@ func (d *daemon) newRequests() *requests.Server {
 		Token: func() string { d.n.w.tokens++; return fmt.Sprint("request-", d.n.w.tokens) },
 		Go:    func(f func(context.Context)) { d.run(func(p *process) { f(p.ctx(p.within(0))) }) },
 		Call:  d.callMember, RunCommand: d.runCommand, FrontEnds: d.frontEnds(),
-		Volumes: requests.Volumes{RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp},
+		Volumes: requests.Volumes{
+			RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
+			WriteBack: func(context.Context, core.ServiceName) error { return nil }, // the volume has every write at once
+		},
 	}
 	s.Rehearse = func(_, daemon context.Context, o rehearsal.Order, say func(string), out io.Writer) (rehearsal.Result, error, error) {
 		return d.rehearse(daemon, requests.OwnSnapshots{Server: s}, o)
