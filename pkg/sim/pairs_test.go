@@ -3,6 +3,7 @@ package sim
 import (
 	"flag"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,13 +30,13 @@ var begins = map[core.OperationKind][]string{
 // anytime has the commands that no operation excludes.
 var anytime = []string{"ask-stop one", "ask-start one", "ask-failover one", "ask-fence holder", "ask-maintenance 20s"}
 
-// meanwhile has what happens to the cluster during half of the pairs.
+// meanwhile has what happens to the cluster during about half of the pairs.
 var meanwhile = []string{
 	"power-cut holder", "crash holder for 4s", "power-cut leader", "leader-change holder for 1s much 2", "isolate holder for 9s", "partition leader for 6s much 40",
 }
 
-// TestEachPairOfOperations: a second operator begins something while an operation runs. No guarantee
-// breaks, no request stays open, and the service runs again.
+// TestEachPairOfOperations: a second operator begins something while an operation runs, with and without
+// Pacemaker. No guarantee breaks, no request stays open, and the service runs again.
 func TestEachPairOfOperations(t *testing.T) {
 	var running [][]string
 	for _, kind := range core.OperationKinds() {
@@ -53,23 +54,32 @@ func TestEachPairOfOperations(t *testing.T) {
 		for _, a := range running {
 			for _, b := range running {
 				number++
-				playPair(t, a[0], b[len(b)-1], number)
+				for _, managed := range []bool{false, true} {
+					playPair(t, a[0], b[len(b)-1], managed, number)
+				}
 			}
 		}
 	}
 }
 
+// needStop has the commands that are refused while a node holds the service.
+var needStop = []string{"ask-restore one", "ask-adoption one"}
+
 // playPair plays a pair on a cluster, with times and a fault by its number.
-func playPair(t *testing.T, a, b string, number int) {
+func playPair(t *testing.T, a, b string, managed bool, number int) {
 	t.Helper()
 	seed := 4*number + 2 // other seeds have clusters of older versions, which know fewer operations
-	later := time.Duration(number%7*(number%5)) * 400 * time.Millisecond
+	later := time.Duration(number%7*(number%4+1)) * 400 * time.Millisecond
 	script := fmt.Sprintf("seed %d\n", seed)
-	if number%3 == 0 {
+	if managed {
 		script += "manager pacemaker\n"
 	}
-	script += fmt.Sprintf("at 30s ask-snapshot one monday\nat 40s %s\n", a)
-	if fault := number % (2 * len(meanwhile)); fault < len(meanwhile) {
+	script += "at 30s ask-snapshot one monday\n"
+	if slices.Contains(needStop, a) || slices.Contains(needStop, b) {
+		script += "at 33s ask-stop one\n"
+	}
+	script += fmt.Sprintf("at 40s %s\n", a)
+	if fault := number % (2*len(meanwhile) + 1); fault < len(meanwhile) {
 		script += fmt.Sprintf("at %s %s\n", 40*time.Second+later/2, meanwhile[fault])
 	}
 	script += fmt.Sprintf("at %s %s\nrun 70s\n", 40*time.Second+later, b)
