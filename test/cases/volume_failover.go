@@ -10,11 +10,14 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() { add("volume/failover-during", kind{long: true}, failoverDuring) }
+func init() {
+	add("volume/failover-during", kind{long: true}, failoverDuring)
+	add("volume/restore-cut", kind{long: true}, restoreCut)
+}
 
-// failoverDuring cuts the holder's power in the middle of a rehearsal, a drill of a restore and a drain, and
-// the power of a node that restores a volume. Other cases do that during a backup, a growth, an upgrade, a
-// rollback and an adoption.
+// failoverDuring cuts the holder's power in the middle of a rehearsal, a drill of a restore and a drain.
+// The other long operations have cases of their own: volume/rollback-cut, backup-cut, restore-cut, grow,
+// upgrade-lost and adopt-cut.
 func failoverDuring(ctx context.Context, c *cluster) error {
 	if err := c.backUp(ctx, c.anyUp(), "has a full backup", "--init"); err != nil {
 		return err
@@ -47,14 +50,22 @@ func failoverDuring(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
-	return c.restoreTwice(ctx)
+	return nil
 }
 
-// restoreTwice loses the node that restores the volume. Nothing starts the incomplete volume, and another
-// node restores it.
-func (c *cluster) restoreTwice(ctx context.Context) error {
-	c.Logf("== restore")
-	if _, err := c.keepone(ctx, c.anyUp(), "service", "stop", service, "--yes"); err != nil {
+// restoreCut cuts the power of the node that restores the volume. No node starts the incomplete volume.
+// The same command on another node replaces it, and all records of the backup are there.
+func restoreCut(ctx context.Context, c *cluster) error {
+	client, written, err := c.writing(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Stop()
+	first, second := c.Node(1), c.Node(2)
+	if err := errors.Join(written(), c.backUp(ctx, first, "has a full backup", "--init")); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, first, "service", "stop", service, "--yes"); err != nil {
 		return err
 	}
 	for _, args := range [][]string{{"snap", "purge", "--no-progress", image}, {"rm", "--no-progress", image}} {
@@ -62,60 +73,55 @@ func (c *cluster) restoreTwice(ctx context.Context) error {
 			return err
 		}
 	}
-	first := c.Node(1)
-	r, err := c.start(ctx, first, "volume", "restore", service, "--from", backupFolder)
+	restore := []string{"volume", "restore", service, "--from", backupFolder}
+	r, err := c.start(ctx, first, restore...)
 	if err != nil {
 		return err
 	}
 	if err := c.suspendRestore(ctx, first); err != nil {
 		return errors.Join(err, fmt.Errorf("it said: %s", r.Output()))
 	}
-	if err := first.PowerCut(ctx); err != nil {
+	if err := errors.Join(first.PowerCut(ctx), c.awaitSaid(ctx, takeoverBound, second, look, `"fenced"`)); err != nil {
 		return err
 	}
-	second := c.anyUp()
 	if _, err := c.keepone(ctx, second, "service", "start", service, "--no-wait"); err != nil {
 		return err
 	}
-	if err := c.awaitSaid(ctx, rehearseBound, second, look, `"reason": "image rbd/one `); err != nil {
+	// Ceph lists the client of the lost node for half a minute.
+	if err := c.awaitSaid(ctx, rehearseBound, second, look, "image rbd/one is incomplete", "keepone volume restore one"); err != nil {
 		return err
 	}
-	if _, err := c.keepone(ctx, second, "service", "stop", service, "--yes"); err != nil {
+	if _, err := c.keepone(ctx, second, restore...); err != nil {
 		return err
 	}
-	if _, err := c.RBD(ctx, "rm", "--no-progress", image); err != nil {
+	if err := c.awaitRunning(ctx, takeoverBound); err != nil {
 		return err
 	}
-	if _, err := c.keepone(ctx, second, "volume", "restore", service, "--from", backupFolder); err != nil {
-		return err
-	}
-	if _, err := c.keepone(ctx, second, "service", "start", service); err != nil {
-		return err
-	}
-	return c.answersNow(ctx)
+	v, err := client.Verify(ctx)
+	return errors.Join(err, nothingLost(v))
 }
 
-// suspendRestore suspends the process that restores a volume when its image exists. It lets the process run
-// for a moment at a time, because the whole restore takes less than a second.
+// suspendRestore suspends the process that restores a volume when it has begun to fill the image. It lets
+// the process run for a moment at a time, because the whole restore takes less than a second.
 func (c *cluster) suspendRestore(ctx context.Context, n *lab.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, rehearseBound)
 	defer cancel()
+	helper := 0
+	for helper == 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+		helper = processOf(n, "keeponed\x00helper\x00volume")
+	}
 	for ctx.Err() == nil {
-		helper := processOf(n, "keeponed\x00helper\x00volume")
-		if helper == 0 {
-			time.Sleep(time.Millisecond)
-			continue
-		}
 		if err := syscall.Kill(helper, syscall.SIGSTOP); err != nil {
 			return fmt.Errorf("suspend the restore: %w", err)
 		}
-		if images, err := c.RBD(ctx, "ls", lab.Pool); err != nil || images != "" {
-			return err
+		if _, err := c.RBD(ctx, "image-meta", "get", image, "keepone.making"); err == nil {
+			return nil
 		}
 		if err := syscall.Kill(helper, syscall.SIGCONT); err != nil {
 			return fmt.Errorf("continue the restore: %w", err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return errors.New("no image was created")
+	return errors.New("the restore has not begun to fill the image")
 }
