@@ -81,7 +81,7 @@ func rollbackCut(ctx context.Context, c *cluster) error {
 	if err := <-asked; err == nil {
 		return errors.New("the rollback was reported as done, and was stopped")
 	}
-	if err := c.refused(ctx, c.anyUp(), []string{"is being rolled back"}, "volume", "snapshot", service, "--name", "mixed"); err != nil {
+	if err := c.refused(ctx, c.anyUp(), []string{"only partly rolled back", "keepone service start one"}, "volume", "snapshot", service, "--name", "mixed"); err != nil {
 		return err
 	}
 	if _, err := c.keepone(ctx, c.anyUp(), "service", "start", service, "--yes"); err != nil {
