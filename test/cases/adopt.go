@@ -16,7 +16,7 @@ import (
 )
 
 func init() {
-	addAdopt("sqlite", adoptUnderLoad)
+	addAdopt("adopt/sqlite", adoptUnderLoad)
 }
 
 // adoptLimit includes the installation of the old machine's system, which happens once.
@@ -26,7 +26,7 @@ const adoptLimit = 30 * time.Minute
 // machine, which takes minutes, so make test runs them only with ALL=1.
 func addAdopt(name string, run func(ctx context.Context, s *adoptSite) error) {
 	lab.Register(lab.Case{
-		Name: "adopt/" + name, Nodes: 2, Limit: adoptLimit, Long: true, Needs: []string{"keeponed"}, Prepare: prepareOld,
+		Name: name, Nodes: 2, Limit: adoptLimit, Long: true, Needs: []string{"keeponed"}, Prepare: prepareOld,
 		Run: func(ctx context.Context, t *lab.T) error {
 			s, err := openSite(ctx, t)
 			if err != nil {

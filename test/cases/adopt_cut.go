@@ -11,8 +11,8 @@ import (
 )
 
 func init() {
-	addAdopt("power-cut-copy", func(ctx context.Context, s *adoptSite) error { return s.cutPower(ctx, moments[:3]) })
-	addAdopt("power-cut-switch", func(ctx context.Context, s *adoptSite) error { return s.cutPower(ctx, moments[3:]) })
+	addAdopt("volume/adopt-cut", func(ctx context.Context, s *adoptSite) error { return s.cutPower(ctx, moments[:3]) })
+	addAdopt("adopt/power-cut-switch", func(ctx context.Context, s *adoptSite) error { return s.cutPower(ctx, moments[3:]) })
 }
 
 // silenceBound is longer than the old machine waits for keepone before it starts its front-end

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-func init() { addAdopt("ordinary", adoptOrdinary) }
+func init() { addAdopt("adopt/ordinary", adoptOrdinary) }
 
 // ordinary gives the old machine what many front-ends have: a search domain for the short names of its
 // hosts, and a folder with images that is mounted at a second place.

@@ -10,8 +10,8 @@ import (
 )
 
 func init() {
-	addAdopt("mariadb", adoptMariaDB)
-	addAdopt("two-gib", adoptTwoGiB)
+	addAdopt("adopt/mariadb", adoptMariaDB)
+	addAdopt("adopt/two-gib", adoptTwoGiB)
 }
 
 // useMariaDB moves the records of the old front-end into MariaDB.
