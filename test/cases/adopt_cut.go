@@ -29,7 +29,7 @@ type moment struct {
 
 var moments = []moment{
 	{name: "image is created", says: "make image", old: true},
-	{name: "files are copied", says: " GB  ", old: true},
+	{name: "files are copied", says: "  at most ", old: true},
 	{name: "last copy", says: "stop the old front-end", old: true},
 	{name: "switch", says: "all data is in the volume"},
 	{name: "old one is off", says: "the old front-end is off", ours: true},
