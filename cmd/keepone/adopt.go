@@ -25,6 +25,7 @@ type adoptFlags struct {
 	service, size, bandwidth, answers string
 	skipStores                        bool
 	check, undo, commit, resume       bool
+	checked                           []string
 }
 
 func (c *cli) adoptCommand() *cobra.Command {
@@ -38,6 +39,9 @@ func (c *cli) adoptCommand() *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		target := strings.Join(args, "")
+		if len(flags.checked) > 0 && !flags.undo {
+			return usageError(cmd, errors.New("--checked needs --undo"))
+		}
 		if target != "" {
 			if err := adopt.CheckTarget(target); err != nil {
 				return usageError(cmd, err)
@@ -53,6 +57,7 @@ func (c *cli) adoptCommand() *cobra.Command {
 	f.BoolVar(&flags.skipStores, "skip-datastores", false, "do not copy the images in /var/lib/one/datastores")
 	f.BoolVar(&flags.check, "check", false, "only report what would be done")
 	f.BoolVar(&flags.undo, "undo", false, "stop the service and start the old front-end again")
+	f.StringSliceVar(&flags.checked, "checked", nil, "with --undo: `host` that is not asked, because it runs only VMs that it ran at the switch")
 	f.BoolVar(&flags.commit, "commit", false, "remove the way back to the old front-end")
 	f.BoolVar(&flags.resume, "resume", false, "continue after the switch, as this node does when it boots")
 	cmd.MarkFlagsMutuallyExclusive("check", "undo", "commit", "resume")
@@ -82,6 +87,7 @@ func (c *cli) adopt(cmd *cobra.Command, flags adoptFlags, target string) error {
 	case !begun && (flags.undo || flags.commit || flags.resume):
 		return fmt.Errorf("%w: %w. It is done on the node where the adoption began", errRefused, err)
 	case flags.undo:
+		a.Checked = flags.checked
 		return c.undoAdoption(ctx, a, spec)
 	case flags.commit:
 		return c.commitAdoption(ctx, a)
@@ -265,12 +271,14 @@ func (c *cli) undoAdoption(ctx context.Context, a *adopt.Adoption, spec core.Ser
 	before := a.Step
 	if before != adopt.Copying {
 		if err := c.confirm(ctx, fmt.Sprintf("Service %s stops, and the old front-end of %s starts again. Changes since the switch are lost there. "+
-			"It does not know virtual machines that were created or moved since, and may start them a second time, which destroys their disks: shut them down first.", spec.Name, a.Target)); err != nil {
+			"It does not know virtual machines that were created or moved since, and could start them a second time. The hosts are asked first, and nothing is done while such a machine runs.", spec.Name, a.Target)); err != nil {
 			return err
 		}
 	}
 	target := a.Target
-	if err := a.Undo(ctx); err != nil {
+	if err := a.Undo(ctx); errors.Is(err, adopt.ErrGuests) {
+		return fmt.Errorf("%w: %w", errRefused, err)
+	} else if err != nil {
 		return fmt.Errorf("%w: %w. Repeat the command", errFailed, err)
 	}
 	c.printf("Done: the old front-end on %s runs. Service %s stays stopped.\n", target, spec.Name)

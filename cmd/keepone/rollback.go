@@ -22,7 +22,7 @@ func (c *cli) volumeRollbackCommand() *cobra.Command {
 		if to == "" {
 			return usageError(cmd, errors.New("give --to with the name of a snapshot: `keepone volume snapshot list "+args[0]+"` shows them"))
 		}
-		if err := c.confirm(cmd.Context(), fmt.Sprintf("%s will be restarted as it was in snapshot %s. What was changed since then will only be in a new snapshot. %s", args[0], to, turnedBack)); err != nil {
+		if err := c.confirmTurnBack(cmd.Context(), fmt.Sprintf("%s will be restarted as it was in snapshot %s. What was changed since then will only be in a new snapshot.", args[0], to)); err != nil {
 			return err
 		}
 		var done op.RolledBack

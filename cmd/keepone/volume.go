@@ -83,8 +83,8 @@ func (c *cli) volumeClaimCommand() *cobra.Command {
 		Example: "keepone volume claim one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.confirm(cmd.Context(), fmt.Sprintf("Every other client that uses the image of %s will be cut off from its Ceph pool for years. "+
-			"Data that it has not written yet is lost. %s", args[0], turnedBack)); err != nil {
+		if err := c.confirmTurnBack(cmd.Context(), fmt.Sprintf("Every other client that uses the image of %s will be cut off from its Ceph pool for years. "+
+			"Data that it has not written yet is lost.", args[0])); err != nil {
 			return err
 		}
 		if err := c.callAndFollow(cmd.Context(), op.MethodVolume, op.Volume{Service: core.ServiceName(args[0]), Claim: true}, nil); err != nil {

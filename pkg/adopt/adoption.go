@@ -64,6 +64,7 @@ type Adoption struct {
 	Report  func(Progress)
 	// Confirm asks the operator whether to stop the old front-end. It is called after the copy.
 	Confirm func(ctx context.Context) error
+	Checked []string // hosts that an undo does not ask, because an operator has looked there
 
 	volume   *os.File // the mounted volume
 	reliable bool     // the volume has all that was written to it by earlier passes

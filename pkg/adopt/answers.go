@@ -27,6 +27,7 @@ const (
 type Answers struct {
 	Version string
 	Pools   map[string][]string
+	Guests  map[int]Guest // by ID: the VMs that can only be started on their host; nil: an older version asked
 }
 
 // pools has the calls that list objects, with their arguments after the session: all users, no
@@ -60,7 +61,10 @@ func ask(ctx context.Context, dial dialer, session string) (Answers, error) {
 		if err != nil {
 			return a, err
 		}
-		if a.Pools[pool.name], err = parsePool(text); err != nil {
+		if a.Pools[pool.name], err = parsePool(text); err == nil && pool.name == "VMs" {
+			a.Guests, err = parseGuests(text)
+		}
+		if err != nil {
 			return a, fmt.Errorf("%s: %w", pool.method, err)
 		}
 	}

@@ -182,6 +182,11 @@ func (a *Adoption) Undo(ctx context.Context) error {
 	if _, err := m.order(ctx, "state"); err != nil && !errors.Is(err, errNotInstalled) {
 		return err
 	}
+	if a.Step == Starting || a.Step == Running { // keepone's front-end may have started VMs
+		if err := a.compareGuests(ctx); err != nil {
+			return err
+		}
+	}
 	if a.Step != Copying {
 		if err := errors.Join(a.Cluster.Resume(ctx, true), a.enter(Undoing)); err != nil {
 			return err

@@ -329,7 +329,8 @@ func (s *adoptSite) awaitOld(ctx context.Context) error {
 // undo goes back to the old front-end, whose users go on, and removes the volume.
 func (s *adoptSite) undo(ctx context.Context) error {
 	s.users.Stop()
-	if _, err := s.keepone(ctx, s.node, "adopt", "--undo", "--yes"); err != nil {
+	// The hosts of the old front-end do not exist.
+	if _, err := s.keepone(ctx, s.node, "adopt", "--undo", "--yes", "--checked", "kvm1,kvm2"); err != nil {
 		return err
 	}
 	s.users = s.t.Client(ctx, s.address)

@@ -40,7 +40,7 @@ var may = map[string][]string{
 	"pkg/worker":     {"pkg/ceph", "pkg/core", "pkg/drive"},
 	"pkg/config":     {"pkg/core", "pkg/release"},
 	"pkg/backup":     {"pkg/atomicfile", "pkg/core"},
-	"pkg/adopt":      {"pkg/atomicfile", "pkg/core", "pkg/drive/debian"},
+	"pkg/adopt":      {"pkg/atomicfile", "pkg/core", "pkg/drive/debian", "pkg/drive/libvirt"},
 	"pkg/release":    {"pkg/atomicfile", "pkg/core"},
 	"pkg/guard":      {"pkg/atomicfile", "pkg/clock", "pkg/core", "pkg/boottime", "pkg/release", "pkg/version"},
 	"pkg/api":        {"pkg/core", "pkg/pki"},
