@@ -17,7 +17,8 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 	name := svc.Volume.Name()
 	switch {
 	case image.Adoption == worker.AdoptionUndone:
-		return fmt.Sprintf("image %s is that of an adoption that was undone, and the old front-end runs: `rbd rm %[1]s` removes it before another adoption", name)
+		return fmt.Sprintf("image %s is that of an adoption that was undone, and the old front-end runs: `rbd rm %[1]s` removes it before another adoption. "+
+			"Without Ceph's admin key, add --id and keepone's Ceph user", name)
 	case image.Adoption != "":
 		return fmt.Sprintf("image %s is incomplete: an adoption of a running front-end fills it since %s. `keepone adopt` continues it, on the node where it began", name, image.Making)
 	case image.Making != "" && len(image.Watchers) > 0:
