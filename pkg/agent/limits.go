@@ -113,6 +113,9 @@ func (r *runner) endStopped(spec core.ServiceSpec, s *streak) {
 	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) || r.cfg.Replica.State().Maintenance.On || r.cfg.suspended(r.name) {
 		return
 	}
+	if r.cfg.Replica.State().Spec.Manager == core.ManagerPacemaker { // its monitor decides, and the resource may be unmanaged
+		return
+	}
 	if name := r.cfg.EndStopped(spec); name != "" {
 		r.log.Warn("killed a process that a signal had stopped, because the service did not answer", "process", name)
 		s.reset()

@@ -273,13 +273,17 @@ func TestHealthy(t *testing.T) {
 // TestStoppedProcessIsEnded: a process that a signal has stopped never answers. It is killed after three probes, and
 // not while an operator works in the container.
 func TestStoppedProcessIsEnded(t *testing.T) {
-	for _, maintenance := range []bool{false, true} {
+	for name, change := range map[string]func(*testNode){
+		"as usual": func(*testNode) {},
+		"maintenance mode": func(b *testNode) {
+			b.commit(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour, By: "test"})
+		},
+		"under Pacemaker": func(b *testNode) { b.state.Spec.Manager = core.ManagerPacemaker },
+	} {
 		bubble(t, func(t *testing.T) {
 			b := newTestNode(t, in(core.PhaseRunning, 5, 1))
 			b.runs(5, 1)
-			if maintenance {
-				b.commit(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour, By: "test"})
-			}
+			change(b)
 			b.health = because(core.ProbeTimeout)
 			began, ended := time.Now(), time.Duration(0)
 			a := b.agent()
@@ -293,8 +297,8 @@ func TestStoppedProcessIsEnded(t *testing.T) {
 			time.Sleep(noAnswerLimit / 2)
 			cancel()
 			<-over
-			if killed := ended > 0; killed == maintenance || ended > 4*probing {
-				t.Errorf("maintenance %t: killed after %s", maintenance, ended)
+			if killed := ended > 0; killed != (name == "as usual") || ended > 4*probing {
+				t.Errorf("%s: killed after %s", name, ended)
 			}
 			absent(t, b.events(), "run failed")
 		})
