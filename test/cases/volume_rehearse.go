@@ -113,7 +113,7 @@ func rehearseBadly(ctx context.Context, c *cluster, holder *lab.Node) error {
 		words []string
 	}{
 		{[]string{"--snapshot", "monday", "--", "sh", "-c", "echo no such table >&2; exit 3"}, []string{"no such table", "the command ended with exit code 3"}},
-		{[]string{"--snapshot", "monday", "--", "rm", "/usr/bin/" + lab.FrontendProgram}, []string{"after the command the clone does not pass its probes"}},
+		{[]string{"--snapshot", "monday", "--", "rm", "/usr/bin/" + lab.FrontendProgram}, []string{"after the command the clone does not work: it does not pass its probes"}},
 		{[]string{"--snapshot", "friday", "--", "true"}, []string{`has no snapshot "friday"`}},
 	} {
 		out, err := c.keepone(ctx, n, append([]string{"service", "rehearse", service}, bad.args...)...)
