@@ -51,7 +51,7 @@ func (c *cli) joinInvited(ctx context.Context, invitation pki.Invitation, answer
 	for i, address := range invitation.Members {
 		members[i] = netip.AddrPortFrom(address, invitation.Port)
 	}
-	cluster, err := api.AskCluster(ctx, invitation.Token, members, nil)
+	cluster, err := api.AskCluster(ctx, invitation.Token, "", members, nil)
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (c *cli) prepareDocumented(ctx context.Context, answersFile string, node *c
 	}
 	asking, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	cluster, err := api.AskCluster(asking, token, members, nil)
+	cluster, err := api.AskCluster(asking, token, node.Name, members, nil)
 	if err != nil {
 		return nil
 	}

@@ -198,11 +198,12 @@ type introduced struct {
 	Error        *Error
 }
 
-// AskCluster returns what an invited node must know to describe itself. It does not use up the token.
-func AskCluster(ctx context.Context, token pki.Token, addrs []netip.AddrPort, dial DialFunc) (pki.Introduction, error) {
+// AskCluster returns what a new node must know to describe itself and to check its machine. It does not
+// use up the token. For name see pki.NewInquirer.
+func AskCluster(ctx context.Context, token pki.Token, name core.NodeName, addrs []netip.AddrPort, dial DialFunc) (pki.Introduction, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	n := pki.NewInquirer(token)
+	n := pki.NewInquirer(token, name)
 	conn, addr, err := dialCluster(ctx, n, true, addrs, dial)
 	if err != nil {
 		return pki.Introduction{}, fmt.Errorf("ask cluster: %w", err)

@@ -113,7 +113,7 @@ func TestAskCluster(t *testing.T) {
 					return pki.Welcome{}, nil
 				})
 				synctest.Wait()
-				about, err := AskCluster(t.Context(), token, []netip.AddrPort{link("a", 0)}, func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
+				about, err := AskCluster(t.Context(), token, "", []netip.AddrPort{link("a", 0)}, func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 					return network.Dial(ctx, link("b", 0).Addr(), to)
 				})
 				if row.words == "" && (err != nil || about.Name != "b") {

@@ -116,10 +116,16 @@ type CephFiles struct {
 // Issued reports whether the token is of this member's cluster.
 func (id *Identity) Issued(t Token) bool { return HashEqual(fingerprint(id.ca), t.Fingerprint) }
 
-// NewInquirer returns a node that asks for an Introduction. It can't join.
-func NewInquirer(token Token) *Newcomer {
+// NewInquirer returns a node that asks for an Introduction. It can't join. name is empty for
+// an invitation. Any other token is for one node, and a member greets only a request that could
+// join: one with that name and an incarnation.
+func NewInquirer(token Token, name core.NodeName) *Newcomer {
 	Conceal()
-	return &Newcomer{Request: JoinRequest{TokenID: token.ID, Secret: token.Secret, Level: core.Level}, token: token}
+	request := JoinRequest{Name: name, TokenID: token.ID, Secret: token.Secret, Level: core.Level}
+	if name != "" {
+		request.Incarnation = "inquiry"
+	}
+	return &Newcomer{Request: request, token: token}
 }
 
 // Welcome returns what the cluster sent to its new member.

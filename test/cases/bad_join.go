@@ -124,7 +124,7 @@ func tokenUsed(ctx context.Context, l *lab.Lab) error {
 		return err
 	}
 	join := []string{"join", "--token", token, "--server", l.Node(1).Address(0)}
-	if _, err := c.keepone(ctx, n, join...); err != nil {
+	if err := c.says(ctx, n, join, "watchdog"); err != nil { // this way to join checks the machine too
 		return err
 	}
 	if err := os.RemoveAll(n.Path(identityDir)); err != nil {
