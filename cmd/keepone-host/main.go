@@ -1,5 +1,5 @@
-// Command keepone-host asks keepone from within the container of an OpenNebula front-end to fence hosts.
-// OpenNebula's host hook runs it.
+// Command keepone-host is keepone's program in the container of an OpenNebula front-end. OpenNebula's
+// host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"text/tabwriter"
 
+	"github.com/keepone-ha/keepone/pkg/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/version"
 )
@@ -19,10 +20,12 @@ import (
 const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until it is proven off
        keepone-host state HOST     is the host fenced now?
        keepone-host list           show the hosts that keepone can fence
+       keepone-host drivers        show OpenNebula's drivers that can't start
        keepone-host version
 
 Without HOST, fence reads from standard input what OpenNebula passes to fence_host.sh.
-HOST is the host's name in OpenNebula. Exit codes: 0 fenced, 1 not fenced, 2 wrong usage.`
+HOST is the host's name in OpenNebula. Exit codes: 0 fenced, 1 not fenced, 2 wrong usage.
+drivers waits until each driver has loaded. Its exit code is 3 if one can't start.`
 
 const maxInput = 16 << 20 // XML of one host
 
@@ -34,10 +37,15 @@ var (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	err := run(ctx, hostsocket.Inside, os.Args[1:], os.Stdin, os.Stdout)
+	err := runForDrivers(ctx, driver.Dir, os.Args[1:], os.Stdin, os.Stdout)
+	if errors.Is(err, errOtherCommand) {
+		err = run(ctx, hostsocket.Inside, os.Args[1:], os.Stdin, os.Stdout)
+	}
 	switch {
 	case err == nil:
 		return
+	case errors.Is(err, errDriversFailed):
+		os.Exit(driver.ExitFailed)
 	case errors.Is(err, errUsage):
 		fmt.Fprintf(os.Stderr, "%v\n\n%s\n", err, usage)
 		os.Exit(2)

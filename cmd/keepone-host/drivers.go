@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+
+	"github.com/keepone-ha/keepone/pkg/faststart/driver"
+)
+
+var (
+	errOtherCommand  = errors.New("not a command for drivers")
+	errDriversFailed = errors.New("drivers can't start") // they were printed
+)
+
+// runForDrivers carries out a command about OpenNebula's drivers. Two of them are not for people:
+// a driver's script runs "start-driver PID PROGRAM ARGUMENTS", and that starts "watch-driver" with
+// the same arguments.
+func runForDrivers(ctx context.Context, records driver.Records, args []string, in *os.File, out io.Writer) error {
+	if len(args) == 1 && args[0] == "drivers" {
+		return printFailed(ctx, records, out)
+	}
+	if len(args) < 3 || args[0] != "start-driver" && args[0] != "watch-driver" {
+		return errOtherCommand
+	}
+	pid, err := strconv.Atoi(args[1])
+	if err != nil || pid <= 0 {
+		return fmt.Errorf("%w: %q is no process ID", errUsage, args[1])
+	}
+	d := driver.Driver{Name: driver.Name(args[2:]), PID: pid, Input: in, Records: records, Limits: driver.DefaultLimits}
+	if args[0] == "watch-driver" {
+		return d.Watch(ctx)
+	}
+	return d.Answer(ctx, out, func() error {
+		// The watcher outlives this process. It does not get the driver's standard output: oned
+		// notices the end of a driver when that is closed.
+		watcher := exec.Command("/proc/self/exe", append([]string{"watch-driver"}, args[1:]...)...) //nolint:noctx
+		watcher.Args[0], watcher.Stdin = "keepone-host", in
+		return watcher.Start()
+	})
+}
+
+func printFailed(ctx context.Context, records driver.Records, out io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, driver.SettleLimit)
+	defer cancel()
+	failed, err := records.Failed(ctx)
+	for _, text := range failed {
+		fmt.Fprintln(out, text)
+	}
+	if len(failed) > 0 {
+		return errDriversFailed
+	}
+	return err
+}

@@ -1,0 +1,48 @@
+// Package faststart has the files that make OpenNebula answer sooner after the start of its
+// container. They are drop-ins for systemd and a script. No file of OpenNebula is changed, so they
+// also apply after its upgrade, and they have no effect before it is installed.
+package faststart
+
+import (
+	"embed"
+	"path"
+)
+
+//go:embed files
+var texts embed.FS
+
+// File is a file of root in the container, with mode 644.
+type File struct {
+	Path string
+	Text []byte
+}
+
+const units = "/etc/systemd/system/"
+
+// Boot returns the files with which systemd starts oned and its database first.
+func Boot() []File {
+	return []File{
+		file(units+"opennebula.service.d/keepone-boot.conf", "oned.conf"),
+		file(units+"mariadb.service.d/keepone-boot.conf", "mariadb.conf"),
+	}
+}
+
+// Drivers returns the files with which OpenNebula's drivers load at the same time. They need
+// keepone-host beside the script, see package driver.
+func Drivers() []File {
+	return []File{
+		file("/usr/local/lib/keepone/start-driver.sh", "start-driver.sh"),
+		file(units+"opennebula.service.d/keepone-drivers.conf", "drivers.conf"),
+	}
+}
+
+// All returns Boot and Drivers.
+func All() []File { return append(Boot(), Drivers()...) }
+
+func file(at, name string) File {
+	text, err := texts.ReadFile(path.Join("files", name))
+	if err != nil {
+		panic(err) // they are part of the program
+	}
+	return File{at, text}
+}

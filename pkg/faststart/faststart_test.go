@@ -1,0 +1,79 @@
+package faststart
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o755)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestScriptOfDrivers: keepone-host runs for the scripts that oned and onemonitord start, and for
+// no other. The script continues whatever keepone-host does.
+func TestScriptOfDrivers(t *testing.T) {
+	sh, err := exec.LookPath("sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const host, ran = "#!/bin/sh\n[ $2 = $PPID ] && echo $1 ${3##*/} \"$4\"; exit 1\n", "driver -t 15\nchild\n"
+	for name, c := range map[string]struct{ parent, host, want string }{
+		"oned":            {"oned", host, "start-driver one_tm -t 15\n" + ran},
+		"onemonitord":     {"onemonitord", host, "start-driver one_tm -t 15\n" + ran},
+		"another program": {"other", host, ran},
+		"no keepone-host": {"oned", "", ran},
+	} {
+		dir := t.TempDir()
+		write(t, dir+"/start-driver.sh", string(Drivers()[0].Text))
+		write(t, dir+"/one_tm", "#!/bin/bash\necho driver \"$@\"\nbash -c 'echo child'\n")
+		if c.host != "" {
+			write(t, dir+"/keepone-host", c.host)
+		}
+		if err := os.Symlink(sh, dir+"/"+c.parent); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), dir+"/"+c.parent, "-c", `BASH_ENV=$0/start-driver.sh $0/one_tm "-t 15"; exit`, dir)
+		if out, err := cmd.CombinedOutput(); err != nil || string(out) != c.want {
+			t.Errorf("%s: %q, %v", name, out, err)
+		}
+	}
+}
+
+// TestMariaDBIsLeftOut runs the condition of MariaDB's unit. In any doubt MariaDB starts.
+func TestMariaDBIsLeftOut(t *testing.T) {
+	condition := regexp.MustCompile(`(?s)ExecCondition=\+/bin/sh -c '(.*)'`).FindSubmatch(Boot()[1].Text)[1]
+	const sqlite = "DB = [ BACKEND = \"sqlite\",\n TIMEOUT = 2500 ]\n# DB = [ BACKEND = \"mysql\",\n"
+	for name, c := range map[string]struct {
+		conf, databases, state string
+		leftOut                bool
+	}{
+		"SQLite":           {sqlite, "mysql sys performance_schema", "initializing", true},
+		"other spelling":   {"db=[\r\n\tbackend\t=\t\"SQLite\"]\r\n", "mysql opennebula", "starting", true},
+		"after the boot":   {sqlite, "mysql", "running", false},
+		"another database": {sqlite, "mysql mysql_of_wiki", "starting", false},
+		"data elsewhere":   {sqlite, "", "starting", false},
+		"MariaDB":          {"# DB = [ BACKEND = \"sqlite\" ]\nDB = [ BACKEND = \"mysql\" ]\n", "mysql opennebula", "starting", false},
+		"both":             {sqlite + "DB = [ BACKEND = \"mysql\" ]\n", "mysql", "starting", false},
+		"no OpenNebula":    {"", "mysql", "starting", false},
+	} {
+		dir := t.TempDir()
+		if c.conf != "" {
+			write(t, dir+"/etc/one/oned.conf", c.conf)
+		}
+		for database := range strings.FieldsSeq(c.databases) {
+			write(t, dir+"/var/lib/mysql/"+database+"/db.opt", "")
+		}
+		script := strings.NewReplacer("/etc/", dir+"/etc/", "/var/", dir+"/var/", "systemctl is-system-running", "echo "+c.state).Replace(string(condition))
+		if out, err := exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput(); (err != nil) != c.leftOut {
+			t.Errorf("%s: %v: %s", name, err, out)
+		}
+	}
+}
