@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/faststart"
 )
 
 // containerConfig is LXC's configuration of the adopted front-end.
@@ -45,6 +47,10 @@ func writeFiles(root *os.Root, f Front, p Plan) error {
 		config += fmt.Sprintf("lxc.mount.entry = %s %s none bind,relative,create=dir 0 0\n", entryPath(m.SameAs), entryPath(m.Path))
 	}
 	var errs []error
+	for _, file := range faststart.Boot() {
+		at := "rootfs" + file.Path
+		errs = append(errs, root.MkdirAll(filepath.Dir(at), 0o755), replace(root, at, func() error { return root.WriteFile(at, file.Text, 0o644) }))
+	}
 	for path, text := range map[string]string{
 		"config":                 config,
 		"rootfs/etc/fstab":       fstab,

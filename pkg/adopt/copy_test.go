@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/faststart"
 )
 
 // TestFollow reads the progress of rsync 3.5.0, which overwrites its line.
@@ -208,10 +210,11 @@ func TestFurnish(t *testing.T) {
 		}
 	}
 	for path, want := range map[string]string{
-		volume + "/rootfs/etc/resolv.conf":           f.Resolver,
-		volume + "/rootfs/root/.ssh/authorized_keys": "A operator\n",
-		volume + "/rootfs/etc/fstab":                 fstab,
-		outside + "/resolv.conf":                     "mine",
+		volume + "/rootfs/etc/resolv.conf":            f.Resolver,
+		volume + "/rootfs/root/.ssh/authorized_keys":  "A operator\n",
+		volume + "/rootfs/etc/fstab":                  fstab,
+		volume + "/rootfs" + faststart.Boot()[1].Path: string(faststart.Boot()[1].Text),
+		outside + "/resolv.conf":                      "mine",
 	} {
 		if text, err := os.ReadFile(path); err != nil || string(text) != want {
 			t.Errorf("%s: %q, %v", path, text, err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/faststart"
 )
 
 // minSystemd is the first systemd that runs in a container on a node with cgroup v2 alone.
@@ -201,6 +202,9 @@ func (p *Plan) files(f Front, skipStores bool) {
 	}
 	for _, unit := range p.Mask {
 		p.Exclude = append(p.Exclude, "- "+literal("/etc/systemd/system/"+unit))
+	}
+	for _, file := range faststart.Boot() {
+		p.Exclude = append(p.Exclude, "- "+file.Path)
 	}
 	for _, file := range f.Swap {
 		p.Exclude = append(p.Exclude, "- "+literal(file))

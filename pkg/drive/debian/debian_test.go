@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/faststart"
 )
 
 func TestRelease(t *testing.T) {
@@ -27,6 +29,22 @@ func TestResolvConf(t *testing.T) {
 	} {
 		if got := ResolvConf(text); got != want {
 			t.Errorf("%q: %q", text, got)
+		}
+	}
+}
+
+// TestConfigure: a new container starts oned first as soon as OpenNebula is installed in it.
+func TestConfigure(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.MkdirAll(dir+"/rootfs/etc/systemd/system", 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := (Container{HostName: "one"}).configure(dir, dir+"/rootfs"); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range faststart.Boot() {
+		if text, err := os.ReadFile(dir + "/rootfs" + file.Path); err != nil || !slices.Equal(text, file.Text) {
+			t.Errorf("%s: %q, %v", file.Path, text, err)
 		}
 	}
 }
