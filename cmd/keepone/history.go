@@ -56,11 +56,11 @@ func (c *cli) explainCommand() *cobra.Command {
 		if err != nil {
 			return usageError(cmd, fmt.Errorf("%q is not an ID: `keepone history` shows them", args[0]))
 		}
-		h, err := c.fetchHistory(cmd.Context(), "", 0)
-		if err != nil {
+		var snapshot op.Snapshot
+		if err := c.query(cmd.Context(), op.MethodSnapshot, struct{}{}, &snapshot); err != nil {
 			return err
 		}
-		return report.Explain(c.out, h, id, c.style())
+		return report.Explain(c.out, report.NewHistory(snapshot.State.History, "", 0), snapshot.State.Spec, id, c.style())
 	}
 	return cmd
 }

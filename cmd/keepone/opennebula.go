@@ -26,12 +26,14 @@ type openNebulaFlags struct {
 func (c *cli) openNebulaSetupCommand() *cobra.Command {
 	var f openNebulaFlags
 	cmd := &cobra.Command{
-		Use: "setup SERVICE", Short: "Connect OpenNebula's host hook with keepone", Args: cobra.ExactArgs(1),
+		Use: "setup SERVICE", Short: "Connect OpenNebula's host hook with keepone, and make OpenNebula start fast", Args: cobra.ExactArgs(1),
 		Long: "When OpenNebula has lost a KVM host, its host hook asks keepone to fence it, and then restarts the host's VMs elsewhere. " +
 			"The command installs a program, a script and the hook in the front-end's container. A script of yours is kept as a backup. " +
 			"A hook of yours is not changed. Repeat the command after an upgrade of OpenNebula.\n\n" +
 			"The hook runs ft/host_error.rb with -m: it restarts VMs with their disks. VMs on a datastore that is not shared stay down. With -p it waits " +
 			"before the fence, and does nothing if the host comes back.\n\n" +
+			"It also installs drop-ins for the container's systemd, so that OpenNebula answers sooner after a failover: oned starts first, and its " +
+			"drivers load at the same time. They apply from the next start on, and change no file of OpenNebula.\n\n" +
 			"With --check it changes nothing. It compares the installation, and OpenNebula's hosts with the nodes and [[host]] of the cluster document. " +
 			"The exit code is 1 if something is missing.",
 		Example: "keepone opennebula setup one\nkeepone opennebula setup one --check",

@@ -25,6 +25,20 @@ const (
 	noteRollbackEvery  = 5 * time.Second        // well within the shortest limit of a start
 )
 
+// activityBooting lasts from the start of the container until the first probe passes.
+const activityBooting = "starting; its container runs"
+
+// Booting returns the services whose container runs, and that have not answered since its start.
+func (a *Agent) Booting() (all []core.ServiceName) {
+	for name, activity := range a.Health() {
+		if activity == activityBooting {
+			all = append(all, name)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
 // phaseTimes has the duration of each phase of an activation.
 type phaseTimes struct {
 	storage, start, probe time.Duration
@@ -54,10 +68,12 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 			}
 		}
 		r.announce(ctx, plan.Epoch, Announcement{Network: spec.Network, Link: plan.Container.Link, Contested: contested})
+		r.setActivity(activityBooting)
 		// A rollback has extended the limit. The front-end does not need more than usual.
 		answers, ended := clock.WithTimeout(bounded, spec.StartLimit)
 		failure = r.awaitHealthy(answers, spec, plan, &times)
 		ended()
+		r.setActivity("starting")
 	}
 	limit.End()
 	followed()

@@ -277,12 +277,17 @@ func TestSlowToAnswer(t *testing.T) {
 		b := newTestNode(t, starts(5))
 		b.health = errAway
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := b.start(ctx)
+		a := b.agent()
+		ended := b.work(ctx, a)
 		time.Sleep(starting - time.Second)
+		booting := a.Booting()
 		b.mu.Lock()
 		b.health = nil
 		b.mu.Unlock()
 		time.Sleep(5 * time.Second)
+		if after := a.Booting(); len(booting) != 1 || len(after) != 0 {
+			t.Errorf("booting before the answer: %v, after it: %v", booting, after)
+		}
 		cancel()
 		<-ended
 		if events := b.events(); !slices.Contains(events, "started 5/1") {

@@ -19,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/fence"
+	"github.com/keepone-ha/keepone/pkg/frontend"
 	"github.com/keepone-ha/keepone/pkg/leader"
 	"github.com/keepone-ha/keepone/pkg/membership"
 	"github.com/keepone-ha/keepone/pkg/monhost"
@@ -68,6 +69,7 @@ type App struct {
 	suspended suspensions
 
 	unconnected unconnected
+	drivers     frontend.DriverWatch
 	agent       *agent.Agent
 	leader      *leader.Leader
 	guard       *guardLink
@@ -319,7 +321,7 @@ func (a *App) work(ctx context.Context) {
 				_ = a.agent.Run(ctx)
 			}
 		},
-		a.pacemaker.monitor.Run, a.pacemaker.power.Run, a.consoles, a.thaw, a.keepSnapshots, a.keepBackups, a.sendMessages, a.keepReconciled,
+		a.pacemaker.monitor.Run, a.pacemaker.power.Run, a.consoles, a.thaw, a.keepSnapshots, a.keepBackups, a.sendMessages, a.keepReconciled, a.watchDrivers,
 	} {
 		a.wait.Go(func() { loop(ctx) })
 	}

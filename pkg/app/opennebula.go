@@ -11,9 +11,11 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/opennebula"
+	"github.com/keepone-ha/keepone/pkg/frontend"
 	"github.com/keepone-ha/keepone/pkg/requests"
 )
 
@@ -85,4 +87,16 @@ func (b *beginning) text() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return string(b.kept)
+}
+
+// watchDrivers looks for drivers of OpenNebula that can't start, once State is current.
+func (a *App) watchDrivers(ctx context.Context) {
+	if _, err := clock.Wait(ctx, clock.Ever, a.current); err != nil {
+		return
+	}
+	a.drivers.Run(ctx, a.instance, a.replica.Watch, func(service core.ServiceName) frontend.Exec {
+		return func(ctx context.Context, argv []string) (int, string, error) {
+			return a.runWith(ctx, service, opennebula.User{}, argv, nil)
+		}
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
+	"github.com/keepone-ha/keepone/pkg/frontend"
 	"github.com/keepone-ha/keepone/pkg/rehearsal"
 	"github.com/keepone-ha/keepone/pkg/release"
 	"github.com/keepone-ha/keepone/pkg/worker"
@@ -29,7 +30,7 @@ func (a *App) newRehearsals() *rehearsal.Runner {
 		Start: func(ctx context.Context, order worker.RehearseOrder, say func(string)) (rehearsal.Clone, error) {
 			return a.helpers.Rehearse(ctx, order, say)
 		},
-		Exec: a.execInClone, Boot: a.bootOfClone, Probe: a.probeClone,
+		Exec: a.execInClone, Boot: a.bootOfClone, Probe: a.probeClone, Drivers: a.driversOfClone,
 	}}
 	if systemd.Running() && a.file.CgroupRoot == release.DefaultCgroupRoot {
 		r.Scope = func(service core.ServiceName) string {
@@ -69,6 +70,13 @@ func (a *App) bootOfClone(ctx context.Context, clone worker.CloneRun) error {
 		return rehearsal.ErrBooting
 	}
 	return parseBoot(out)
+}
+
+// driversOfClone returns the drivers of OpenNebula that can't start in a clone.
+func (a *App) driversOfClone(ctx context.Context, clone worker.CloneRun) ([]string, error) {
+	return frontend.FailedDrivers(ctx, func(ctx context.Context, argv []string) (int, string, error) {
+		return a.execAt(ctx, filepath.Dir(clone.Dir), core.ServiceName(filepath.Base(clone.Dir)), argv)
+	})
 }
 
 // parseBoot reads what `systemctl is-system-running` prints. Before systemd answers, that is an error.

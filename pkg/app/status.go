@@ -18,6 +18,7 @@ func (a *App) newStatus() *status.Collector {
 		Self: a.file.Name, Links: a.file.Links, Replica: a.replica, Observer: a.observer, Agent: nodeAgent{a}, Pacemaker: a.pacemaker.monitor,
 		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: readiness.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) }, Volumes: a.checks.volumes.Use,
 		Certificate: op.Validity{Node: certificate, CA: ca}, Repairs: a.requests.RepairsLeft, Unconnected: a.unconnected.list,
+		Booting: func() []core.ServiceName { return a.agent.Booting() }, Drivers: a.drivers.Failed,
 		AskLeader: func(ctx context.Context, leader core.NodeName, facts *op.Facts) error {
 			return a.peers.Call(ctx, leader, status.Method, struct{}{}, facts)
 		},

@@ -80,6 +80,14 @@ func (s ServiceSpec) IsFrontEnd() bool {
 	return slices.ContainsFunc(s.Probes, func(p ProbeSpec) bool { return p.Kind == "opennebula" || p.Kind == "raftstatus" })
 }
 
+// Software returns a name for what starts in the service's container. Its start is Phases.Probe.
+func (s *Spec) Software(service ServiceName) string {
+	if spec := s.Service(service); spec != nil && spec.IsFrontEnd() {
+		return "OpenNebula"
+	}
+	return "the service"
+}
+
 // hostBoot begins the BootID in a fence of a host that does not run keepone. Its boots are not known,
 // so each order stands for one.
 const hostBoot = "host:"

@@ -22,7 +22,7 @@ type Machines struct {
 	BMC func(core.NodeName) (problem string, tried bool)
 }
 
-// Check compares the front-end with what a fence of its hosts needs.
+// Check compares the front-end with what a fence of its hosts and a fast start need.
 func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
 	hooks, err := f.API.Hooks(ctx)
 	if err != nil {
@@ -42,7 +42,8 @@ func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
 			"Run `keepone upgrade finalize` when every node has this version of keepone"})
 	}
 	checks = append(checks, f.checkProgram(have), f.checkScript(have), f.checkHook(hooks), f.checkSocket(ctx, have))
-	return append(checks, checkHosts(hosts, m)...), nil
+	start, err := f.checkStart(ctx, have.program)
+	return slices.Concat(checks, start, checkHosts(hosts, m)), err
 }
 
 // again is the command that repairs the setup.

@@ -1,5 +1,6 @@
 // Package frontend connects OpenNebula in a service's container with keepone, so that OpenNebula's host
-// hook can fence hosts. It installs a program, a script and a hook, compares and removes them.
+// hook can fence hosts, and so that it starts fast. It installs a program, a script, a hook and the
+// files of package faststart, compares and removes them.
 package frontend
 
 import (
@@ -95,12 +96,17 @@ func (f *FrontEnd) Setup(ctx context.Context, pause *int) ([]string, error) {
 	if have.hookScript.Kind != opennebula.KindFile || have.hooksDir.Kind != opennebula.KindDir {
 		return nil, ErrNoOpenNebula
 	}
-	var did []string
-	for _, step := range []func() (string, error){
+	return carryOut(nil,
 		func() (string, error) { return f.putProgram(ctx, have) },
 		func() (string, error) { return f.putScript(ctx, have) },
 		func() (string, error) { return f.putHook(ctx, hooks, pause) },
-	} {
+		func() (string, error) { return f.putStart(ctx) },
+	)
+}
+
+// carryOut runs steps until one fails, and adds what each one did to did.
+func carryOut(did []string, steps ...func() (string, error)) ([]string, error) {
+	for _, step := range steps {
 		text, err := step()
 		if text != "" {
 			did = append(did, text)
@@ -193,17 +199,21 @@ func (f *FrontEnd) Remove(ctx context.Context) ([]string, error) {
 		}
 		did = append(did, fmt.Sprintf("Removed the hook %s (%d).", hook.Name, hook.ID))
 	}
-	text, err := f.removeScript(ctx, have)
-	if text != "" {
-		did = append(did, text)
-	}
-	if err != nil || have.program.Kind != opennebula.KindFile {
-		return did, err
+	return carryOut(did,
+		func() (string, error) { return f.removeScript(ctx, have) },
+		func() (string, error) { return f.removeStart(ctx) },
+		func() (string, error) { return f.removeProgram(ctx, have) },
+	)
+}
+
+func (f *FrontEnd) removeProgram(ctx context.Context, have files) (string, error) {
+	if have.program.Kind != opennebula.KindFile {
+		return "", nil
 	}
 	if err := errors.Join(f.Files.Remove(ctx, opennebula.User{}, program), f.Files.RemoveDir(ctx, programDir)); err != nil {
-		return did, fmt.Errorf("remove %s: %w", program, err)
+		return "", fmt.Errorf("remove %s: %w", program, err)
 	}
-	return append(did, "Removed the program "+program+"."), nil
+	return "Removed the program " + program + ".", nil
 }
 
 // removeScript restores the newest backup. A script that is not keepone's stays.

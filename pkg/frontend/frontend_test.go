@@ -79,7 +79,7 @@ func (f *fake) files() (all []string) {
 func (f *fake) exec(ctx context.Context, _ opennebula.User, argv []string, in io.Reader) (int, string, error) {
 	argv = append([]string{}, argv...)
 	for i := range argv {
-		for _, top := range []string{"/usr/local/", "/var/", "/dev/keepone/"} {
+		for _, top := range []string{"/usr/local/", "/var/", "/dev/keepone/", "/etc/", "/run/", "/bin/systemctl"} {
 			if strings.HasPrefix(argv[i], top) {
 				argv[i] = filepath.Join(f.root, argv[i])
 				break

@@ -38,6 +38,9 @@ func (p *present) answers(e core.Event, o outage, on core.NodeName, known bool) 
 		n.title = fmt.Sprintf("%s restarted on %s", name, on)
 		n.what = fmt.Sprintf("%s was restarted on %s in %s%s.", name, on, lasted(took), cause)
 	}
+	if !first {
+		n.what += p.ownStart(e)
+	}
 	if first || o.planned != "" && o.failure == "" && o.lost == "" {
 		n.severity, n.next = core.SeverityInfo, ""
 	}
@@ -46,6 +49,15 @@ func (p *present) answers(e core.Event, o outage, on core.NodeName, known bool) 
 		n.reach = core.SeverityCritical // it was reported as down, or would have been
 	}
 	return n.drill(o.drill)
+}
+
+// ownStart returns a sentence about the part of an outage in which the container ran and the service
+// did not answer yet. Less than a second is not worth one.
+func (p *present) ownStart(e core.Event) string {
+	if e.Phases == nil || e.Phases.Probe < time.Second {
+		return ""
+	}
+	return fmt.Sprintf(" The start of %s itself took %s of that time.", p.Spec.Software(e.Service), lasted(e.Phases.Probe))
 }
 
 func (n note) drill(is bool) note {
@@ -166,7 +178,7 @@ func (p *present) withoutQuorum(e core.Event) note {
 	name := p.name(e.Service)
 	return note{
 		service: e.Service, node: e.Node, severity: core.SeverityWarning, reach: core.SeverityCritical, title: name + " runs again",
-		what: fmt.Sprintf("%s was down for %s because the cluster had no quorum. It runs again on %s.", name, lasted(e.Phases.Total()), e.Node),
+		what: fmt.Sprintf("%s was down for %s because the cluster had no quorum. It runs again on %s.%s", name, lasted(e.Phases.Total()), e.Node, p.ownStart(e)),
 		next: "Find out why so many nodes were off or disconnected at the same time.",
 	}
 }

@@ -48,7 +48,7 @@ func TestKinds(t *testing.T) {
 // TestTexts compares the messages about events that the simulator does not have.
 func TestTexts(t *testing.T) {
 	at := time.Date(2026, 1, 1, 3, 12, 0, 0, time.UTC)
-	spec := core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one"}}}
+	spec := core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one", Probes: []core.ProbeSpec{{Kind: "opennebula"}}}}}
 	running := map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "n2", Phase: core.PhaseRunning}}}
 	problem := func(kind core.EventKind, service core.ServiceName, node core.NodeName, reason string) core.Event {
 		return core.Event{Kind: kind, Service: service, Node: node, Reason: reason}
@@ -85,6 +85,11 @@ func TestTexts(t *testing.T) {
 			[]core.Event{drill, moved},
 			0, core.SeverityWarning,
 			"Drill: Front-end moved from n1 to n2 in 2.1 s because n1 lost power. `keepone status` shows what the next failover needs.",
+		},
+		"a slow start": {
+			[]core.Event{{Kind: core.EventFailover, Service: "one", From: "n1", To: "n2", Proof: core.ProofBMCOff, Phases: &core.Phases{Detect: 1300 * time.Millisecond, Probe: 4800 * time.Millisecond}}},
+			0, core.SeverityWarning,
+			"Front-end moved from n1 to n2 in 6.1 s because n1 lost power. The start of OpenNebula itself took 4.8 s of that time. `keepone status` shows what the next failover needs.",
 		},
 		"restore drill": {
 			[]core.Event{problem(core.EventVolume, "one", "n1", core.RestoreDrill+" from /mnt/nas, requested by root: failed: no answer")},

@@ -19,9 +19,17 @@ type Own struct {
 	// can't ask to fence hosts.
 	Unconnected []core.ServiceName               `json:",omitempty"`
 	Repairs     map[core.ServiceName]RepairsLeft `json:",omitempty"` // of the OpenNebula front-ends that run here
+	// Booting has the services whose container runs here, and that have not answered since its start.
+	Booting []core.ServiceName `json:",omitempty"`
+	// Drivers has a sentence for each driver of an OpenNebula here that can't start.
+	Drivers map[core.ServiceName][]string `json:",omitempty"`
 	// ShuttingDown: the machine shuts down, and its services stop or have stopped.
 	ShuttingDown bool `json:",omitempty"`
 }
+
+// DriverAdvice says how to find out why a driver in Own.Drivers can't start.
+const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
+	"The driver then writes its error to its log in /var/log/one"
 
 // Validity says when certificates end, by the wall clock. A zero time is unknown.
 type Validity struct {

@@ -71,6 +71,9 @@ func (r *Runner) inRestored(ctx, daemon context.Context, service core.ServiceSpe
 	say("the restored service has started; waiting until it has booted" + andProbes(service))
 	unhealthy, err := r.awaitHealthy(ctx, service, run, say)
 	result.Start = time.Since(run.Restored.Ended)
+	if unhealthy == nil && err == nil {
+		unhealthy, err = r.brokenDrivers(ctx, run, nil)
+	}
 	if unhealthy != nil {
 		result.Failure = fmt.Sprintf("the restored service does not work without a network: %v", unhealthy)
 	}

@@ -32,17 +32,19 @@ func TestDrill(t *testing.T) {
 		health  func(int) error
 		failure string // of the drill
 		prevent bool
+		drivers []string
 	}{
 		"works":                 {health: slowly(5)},
 		"a damaged backup":      {failed: &worker.Failure{Code: worker.CodeBackupBad, Message: "damaged"}, failure: "damaged"},
 		"never answers":         {health: func(int) error { return errors.New("no answer") }, failure: "the restored service does not work without a network: it does not pass its probes"},
+		"a driver fails":        {health: slowly(5), drivers: []string{"a"}, failure: "the restored service does not work without a network: a driver of OpenNebula can't start: a"},
 		"the share is away":     {failed: &worker.Failure{Code: worker.CodeBackupTarget, Message: "not mounted"}, prevent: true},
 		"the pool has no room":  {failed: &worker.Failure{Code: worker.CodeVolumeFull, Message: "no room"}, prevent: true},
 		"the helper was killed": {failed: worker.ErrControl, prevent: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := &node{health: c.health}
+				n := &node{health: c.health, drivers: [2][]string{c.drivers}}
 				r := newRunner(t, n)
 				from := core.BackupPlace{To: "/mnt/nas"}
 				r.Start = func(_ context.Context, o worker.RehearseOrder, _ func(string)) (Clone, error) {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/worker"
 )
 
@@ -49,7 +50,9 @@ type Config struct {
 	Boot func(ctx context.Context, clone worker.CloneRun) error
 	// Probe runs the service's probes in the clone's network once, without those that only warn.
 	Probe func(ctx context.Context, service core.ServiceSpec, clone worker.CloneRun) error
-	Log   *slog.Logger
+	// Drivers returns the drivers of OpenNebula that can't start in the clone. oned answers without them.
+	Drivers func(ctx context.Context, clone worker.CloneRun) ([]string, error)
+	Log     *slog.Logger
 }
 
 // Runner runs the rehearsals of a node, one at a time for each service.
@@ -159,6 +162,10 @@ func (r *Runner) inClone(ctx, daemon context.Context, o Order, say func(string),
 		}
 		return result, nil, err
 	}
+	before, err := r.Drivers(ctx, run)
+	if err != nil {
+		return result, nil, fmt.Errorf("look at OpenNebula's drivers: %w", err)
+	}
 	say("run the command")
 	if result.Exit, err = r.Exec(ctx, run, o.Command, out); err != nil {
 		return result, nil, err
@@ -172,10 +179,25 @@ func (r *Runner) inClone(ctx, daemon context.Context, o Order, say func(string),
 		return result, nil, err
 	}
 	failure, err := r.awaitHealthy(ctx, o.Service, run, say)
+	if failure == nil && err == nil {
+		failure, err = r.brokenDrivers(ctx, run, before)
+	}
 	if failure != nil {
 		result.Failure = fmt.Sprintf("after the command the clone does not work: %v", failure)
 	}
 	return result, nil, err
+}
+
+// brokenDrivers returns a failure if a driver can't start that is not in before.
+func (r *Runner) brokenDrivers(ctx context.Context, run worker.CloneRun, before []string) (failure, err error) {
+	after, err := r.Drivers(ctx, run)
+	if err != nil {
+		return nil, fmt.Errorf("look at OpenNebula's drivers: %w", err)
+	}
+	if why := driver.Broken(before, after); why != "" {
+		return errors.New(why), nil
+	}
+	return nil, nil
 }
 
 // end removes the clone.

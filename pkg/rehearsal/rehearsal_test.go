@@ -24,6 +24,7 @@ type node struct {
 	boot      func() error
 	health    func(runs int) error
 	exit      int
+	drivers   [2][]string               // that fail in the first run and in the second
 	command   func(ctx context.Context) // while the command runs
 }
 
@@ -84,7 +85,8 @@ func newRunner(t *testing.T, n *node) *Runner {
 			}
 			return n.boot()
 		},
-		Probe: func(_ context.Context, _ core.ServiceSpec, run worker.CloneRun) error { return n.health(run.InitPID) },
+		Probe:   func(_ context.Context, _ core.ServiceSpec, run worker.CloneRun) error { return n.health(run.InitPID) },
+		Drivers: func(_ context.Context, run worker.CloneRun) ([]string, error) { return n.drivers[run.InitPID-1], nil },
 	}}
 }
 
@@ -108,6 +110,8 @@ func TestRun(t *testing.T) {
 		want string
 	}{
 		"succeeds":                {node{}, ""},
+		"a driver breaks":         {node{drivers: [2][]string{{"a"}, {"a", "b"}}}, "after the command the clone does not work: a driver of OpenNebula can't start: b"},
+		"a driver stays broken":   {node{drivers: [2][]string{{"a"}, {"a"}}}, ""},
 		"the command fails":       {node{exit: 3}, "the command ended with exit code 3"},
 		"never answers":           {node{health: func(int) error { return away }}, "the command was not run"},
 		"not after the command":   {node{health: func(runs int) error { return map[int]error{2: away}[runs] }}, "after the command the clone does not work: it does not pass its probes: no answer"},

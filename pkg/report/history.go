@@ -168,7 +168,7 @@ var ErrNoEvent = errors.New("no such event in the history; `keepone history` sho
 
 // Explain writes one event and the events that belong to it. For a failover or switchover it also
 // writes how long each phase took.
-func Explain(w io.Writer, h History, id uint64, style Style) error {
+func Explain(w io.Writer, h History, spec core.Spec, id uint64, style Style) error {
 	at := -1
 	for i, e := range h.Events {
 		if e.ID == id {
@@ -184,7 +184,7 @@ func Explain(w io.Writer, h History, id uint64, style Style) error {
 	if e.Proof != "" {
 		p.wrap("", "", proofSentence(e), 0)
 	}
-	p.phases(e)
+	p.phases(e, spec.Software(core.ServiceName(e.Service)))
 	if whole := h.outageOf(e); whole != nil {
 		p.wrap("", "", fmt.Sprintf("This is only the time of its start. Users waited %.2f s: `keepone explain %d`.", whole.Phases.Total, whole.ID), 0)
 	}
@@ -215,13 +215,16 @@ func (h History) outageOf(e Event) *Event {
 	return nil
 }
 
-func (p *printer) phases(e Event) {
+func (p *printer) phases(e Event, software string) {
 	if e.Phases == nil {
 		return
 	}
 	p.line("\nPhases of the %.2f s:", e.Phases.Total)
 	for _, phase := range e.PhaseList() {
 		p.line("  %-8s %6.2f s  %s", phase.Name, phase.Took, p.style.paint(dim, phase.About))
+	}
+	if own := e.Phases.Probe; own > 0 {
+		p.wrap("", "", fmt.Sprintf("keepone needed %.2f s until the container ran, and %s %.2f s to start in it.", e.Phases.Total-own, software, own), 0)
 	}
 }
 

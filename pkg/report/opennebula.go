@@ -28,6 +28,19 @@ func NewOpenNebula(service core.ServiceName, done op.OpenNebulaDone) OpenNebula 
 	return r
 }
 
+// driverProblems reports the drivers of OpenNebula that can't start.
+func (b builder) driverProblems(svc Service) []Problem {
+	failed := b.facts.Own[core.NodeName(svc.Holder)].Drivers[core.ServiceName(svc.Name)]
+	if len(failed) == 0 || svc.State != StateRunning {
+		return nil
+	}
+	text := "a driver of OpenNebula can't start, so what needs it is not carried out: " + failed[0]
+	if len(failed) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(failed)-1)
+	}
+	return []Problem{newProblem("service "+svc.Name, text, op.DriverAdvice)}
+}
+
 // OpenNebulaText writes an OpenNebula as text. Problems come last, where a long list ends on the
 // screen.
 func OpenNebulaText(w io.Writer, r OpenNebula, style Style) error {

@@ -38,6 +38,7 @@ func (b builder) problems(s Status) []Problem {
 		}
 		list.add(at, b.serviceProblems(svc)...)
 		list.add(rankAtRisk, b.repairProblems(svc)...)
+		list.add(rankAtRisk, b.driverProblems(svc)...)
 		list.add(rankMinor, svc.cacheProblems()...)
 		list.add(rankMinor, svc.backupProblems()...)
 		list.add(rankMinor, svc.volumeProblems()...)

@@ -463,7 +463,7 @@ func TestGolden(t *testing.T) {
 		"history.txt": func(b *bytes.Buffer) error {
 			return HistoryText(b, NewHistory(events(), "", 0), style)
 		},
-		"explain.txt": func(b *bytes.Buffer) error { return Explain(b, NewHistory(events(), "", 0), 37, style) },
+		"explain.txt": func(b *bytes.Buffer) error { return Explain(b, NewHistory(events(), "", 0), frontEnd, 37, style) },
 		"local.txt": func(b *bytes.Buffer) error {
 			return LocalStatusText(b, LocalStatus{
 				Node: "a", Daemon: "keeponed does not answer on this node", Guard: "answers", Leader: "b", AckAge: 4.2,
@@ -532,7 +532,7 @@ func TestPacemakerMaintenanceAdvice(t *testing.T) {
 }
 
 func TestExplainUnknown(t *testing.T) {
-	if err := Explain(&bytes.Buffer{}, NewHistory(events(), "", 0), 99, Style{}); err == nil {
+	if err := Explain(&bytes.Buffer{}, NewHistory(events(), "", 0), frontEnd, 99, Style{}); err == nil {
 		t.Error("an event that is not there is explained")
 	}
 }

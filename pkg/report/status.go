@@ -106,7 +106,11 @@ type Service struct {
 
 	Backup *Newest `json:"backup,omitempty"` // missing if it has none, and no schedule
 
-	holderSilent bool // no heartbeat from its holder
+	Booting   bool       `json:"booting,omitempty"`   // it is starting, and its container runs
+	LastStart *LastStart `json:"lastStart,omitempty"` // missing unless it runs
+
+	holderSilent bool   // no heartbeat from its holder
+	software     string // see core.Spec.Software
 }
 
 // Cache is the cache of a service's volume on its holder.
@@ -303,6 +307,7 @@ func (b builder) service(svc core.Service) Service {
 		out.Since = since
 	}
 	out.Backup = b.newestBackup(svc)
+	b.addStart(&out)
 	if spec := b.state.Spec.Service(svc.Name); spec != nil {
 		for _, prefix := range spec.Network.Addresses {
 			out.Addresses = append(out.Addresses, prefix.Addr().String())

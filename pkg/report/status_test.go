@@ -217,7 +217,7 @@ func TestTimeZones(t *testing.T) {
 	f := NewFences(fenced())
 	h := NewHistory(events(), "", 0)
 	for _, err := range []error{
-		FenceText(&fence, f.Fences[0], Style{}), HistoryText(&history, h, Style{}), Explain(&explain, h, 37, Style{}), StatusText(&status, NewStatus(healthy()), Style{}),
+		FenceText(&fence, f.Fences[0], Style{}), HistoryText(&history, h, Style{}), Explain(&explain, h, core.Spec{}, 37, Style{}), StatusText(&status, NewStatus(healthy()), Style{}),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -251,7 +251,7 @@ func TestExplainOutage(t *testing.T) {
 		72: {"Phases of the 29.75 s", "detect    28.00 s  no leader had a quorum", "its lease has ended", "answers on a"},
 	} {
 		var b bytes.Buffer
-		if err := Explain(&b, h, id, Style{Width: 200}); err != nil {
+		if err := Explain(&b, h, core.Spec{}, id, Style{Width: 200}); err != nil {
 			t.Fatal(err)
 		}
 		for _, words := range want {

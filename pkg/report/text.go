@@ -101,6 +101,7 @@ func (p *printer) services(status Status) {
 	}
 	p.table(t)
 	for _, s := range status.Services {
+		p.start(s, status.Seen.At)
 		if b := s.Backup; b != nil && b.Time != "" {
 			p.wrap("", "  ", fmt.Sprintf("Newest backup of %s: %s ago, to %s.", s.Name, formatDuration(b.Age), b.To), 0)
 		}

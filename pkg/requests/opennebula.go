@@ -23,6 +23,9 @@ const (
 	workFrontEndCheck = "opennebula-check"
 )
 
+// workDrivers is the work of a holder that looks for drivers of OpenNebula that can't start.
+const workDrivers = "opennebula-drivers"
+
 // frontEndLimit bounds a setup: some ten commands in the container, and calls of oned that may take
 // seconds.
 const frontEndLimit = 2 * time.Minute
@@ -130,6 +133,24 @@ func (s *Server) checkFrontEndHere(ctx context.Context, _ string, ask op.OpenNeb
 	}
 	checks, err := f.Check(ctx, s.machines(ctx))
 	return op.OpenNebulaDone{Node: s.Node, Checks: checks}, frontEndError(ask.Service, err, nil)
+}
+
+// failedDrivers returns the drivers that can't start in a front-end. known is false for another
+// service, and if its holder does not say.
+func (s *Server) failedDrivers(ctx context.Context, c Caller, service core.ServiceName) (failed []string, known bool) {
+	state := s.Cluster.State()
+	holder, err := s.holderOf(service)
+	if spec := state.Spec.Service(service); err != nil || holder == "" || spec == nil || !spec.IsFrontEnd() {
+		return nil, false
+	}
+	failed, err = askHolder[[]string](ctx, s, c, holder, workDrivers, service, func(string) {})
+	return failed, err == nil
+}
+
+func (s *Server) driversHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]string, error) {
+	return frontend.FailedDrivers(ctx, func(ctx context.Context, argv []string) (int, string, error) {
+		return s.FrontEnds.Run(ctx, service, opennebula.User{}, argv, nil)
+	})
 }
 
 // frontEndError adds to an error what to do, and what had been done before it.

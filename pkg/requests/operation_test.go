@@ -17,6 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/opennebula"
+	"github.com/keepone-ha/keepone/pkg/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/op"
 	"github.com/keepone-ha/keepone/pkg/worker"
 )
@@ -24,6 +26,7 @@ import (
 // withVolume is a led cluster whose holders need 8 s to stop the service and 2 s to start it. Its image
 // has an order to roll back, with the rules of pkg/drive/rbd.
 type withVolume struct {
+	failedDrivers string // one on each line
 	*led
 	mu        sync.Mutex
 	to, saved string // the order in the image
@@ -135,6 +138,9 @@ func newWithVolume(t *testing.T) (*Server, *withVolume) {
 	}
 	s.Volumes.Run, s.FrontEnds = v.volumes, v.led.frontEnds
 	s.Volumes.WriteBack = func(context.Context, core.ServiceName) error { return nil }
+	s.FrontEnds.Run = func(context.Context, core.ServiceName, opennebula.User, []string, io.Reader) (int, string, error) {
+		return driver.ExitFailed, v.failedDrivers, nil
+	}
 	s.Call = callItself(s)
 	t.Cleanup(func() { end(); running.Wait() })
 	return s, v
@@ -352,4 +358,22 @@ func TestClaimAndUndoDuringBackup(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestUpgradeBreaksADriver: oned answers although a driver can't start. That is a failure of the
+// upgrade, unless the driver failed before it.
+func TestUpgradeBreaksADriver(t *testing.T) {
+	for before, undone := range map[string]bool{"one_hm ends\n": true, "one_hm ends\none_tm ends\n": false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, v := newWithVolume(t)
+			v.failedDrivers = before
+			result, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+				v.failedDrivers = "one_hm ends\none_tm ends\n"
+				return 0, nil
+			})
+			if v.content == result.Snapshot != undone || strings.HasSuffix(result.Failure, "can't start: one_tm ends") != undone || err != nil {
+				t.Errorf("%q: the volume has the state of %s: %+v, %v", before, v.content, result, err)
+			}
+		})
+	}
 }

@@ -159,6 +159,7 @@ func (s *Server) holderWorks() map[string]holderWork {
 		workMoveGuests:     onHolder(s.moveGuestsHere),
 		workEnableHost:     onHolder(s.enableHostHere),
 		workFrontEndSetup:  onHolder(s.setUpFrontEndHere),
+		workDrivers:        onHolder(s.driversHere),
 		workFrontEndCheck:  onHolder(s.checkFrontEndHere),
 	}
 }

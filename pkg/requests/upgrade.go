@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/api"
 	"github.com/keepone-ha/keepone/pkg/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/op"
 )
 
@@ -94,6 +95,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c Caller, holder core.No
 	}
 	defer upgrade.end()
 	result := op.Upgraded{Snapshot: "before-upgrade-" + core.TimeInName(clock.Now(daemon))}
+	failedBefore, known := s.failedDrivers(daemon, c, ask.Service)
 	progress.Say("take snapshot " + result.Snapshot)
 	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: ask.Service, Name: result.Snapshot, Within: upgrade.token}, func(string) {}); err != nil {
 		return op.Upgraded{}, fmt.Errorf("the command was not run: %w", err)
@@ -112,6 +114,12 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c Caller, holder core.No
 		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), spoilt: true}
 	default:
 		outcome = s.restartUpgraded(daemon, c, ask.Service, ran, upgrade.token, send)
+	}
+	if outcome.failure == "" && known { // with the fast start, oned answers although a driver fails
+		failed, _ := s.failedDrivers(daemon, c, ask.Service)
+		if why := driver.Broken(failedBefore, failed); why != "" {
+			outcome = upgradeOutcome{failure: "after the command and a restart, " + why, spoilt: true}
+		}
 	}
 	result.Failure = outcome.failure
 	text := "succeeded"

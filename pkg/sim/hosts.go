@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/xml"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -90,9 +91,15 @@ func (c *checks) spares(n *node) {
 
 // frontEnds reaches the OpenNebula that runs on a node.
 func (d *daemon) frontEnds() requests.FrontEnds {
-	return requests.FrontEnds{Client: func(core.ServiceSpec, core.ProbeSpec) (*opennebula.Client, error) {
-		return opennebula.New(opennebula.Options{Host: serviceAddr(0), User: "oneadmin", Password: "x", Dial: d.dialOned}), nil
-	}}
+	return requests.FrontEnds{
+		Client: func(core.ServiceSpec, core.ProbeSpec) (*opennebula.Client, error) {
+			return opennebula.New(opennebula.Options{Host: serviceAddr(0), User: "oneadmin", Password: "x", Dial: d.dialOned}), nil
+		},
+		// Each command succeeds without output: no driver fails, and no login to a host hangs.
+		Run: func(context.Context, core.ServiceName, opennebula.User, []string, io.Reader) (int, string, error) {
+			return 0, "", nil
+		},
+	}
 }
 
 // dialOned connects to oned. It reads one call and answers it, while the caller waits.

@@ -61,6 +61,8 @@ type Collector struct {
 	Unconnected func() []core.ServiceName                                              // front-ends here that can't ask to fence hosts
 	Volumes     func() map[core.ServiceName]op.VolumeUse                               // mounted on this node
 	Repairs     func() map[core.ServiceName]op.RepairsLeft                             // in OpenNebula on this node
+	Booting     func() []core.ServiceName                                              // see op.Own
+	Drivers     func() map[core.ServiceName][]string                                   // see op.Own
 	AskLeader   func(ctx context.Context, leader core.NodeName, facts *op.Facts) error // by Method
 
 	Members     Members
@@ -71,7 +73,7 @@ type Collector struct {
 func (c *Collector) Own() op.Own {
 	return op.Own{
 		Links: c.Links, ClockSynced: c.ClockSynced(), Ended: c.EndedLeases.All(time.Now()), Volumes: c.Volumes(), Certificate: c.Certificate,
-		Repairs: c.Repairs(), Unconnected: c.Unconnected(), ShuttingDown: c.Leaving(),
+		Repairs: c.Repairs(), Unconnected: c.Unconnected(), ShuttingDown: c.Leaving(), Booting: c.Booting(), Drivers: c.Drivers(),
 	}
 }
 
