@@ -39,7 +39,6 @@ func addAdopt(name string, run func(ctx context.Context, s *adoptSite) error) {
 }
 
 const (
-	oldSystem  = "old-system" // link in the work folder to the Debian system of the old machine
 	oldAddress = "10.77.0.60" // of the old machine, besides the front-end's
 	oldFolder  = "/var/lib/lxc/old"
 	target     = "root@" + oldAddress
@@ -47,16 +46,12 @@ const (
 
 // prepareOld makes the Debian system from which the old machine is copied.
 func prepareOld(ctx context.Context, host *lab.Host, work string) error {
-	for _, tool := range []string{"mmdebstrap", "rsync", "ssh", "ssh-keygen"} {
+	for _, tool := range []string{"rsync", "ssh", "ssh-keygen"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			return lab.Skip(tool + " is not installed: test/deps.sh")
 		}
 	}
-	root, err := lab.DebianSystem(ctx, host.Stdio.Out, "openssh-server", "rsync", "iproute2", "procps", "mariadb-server", "libcap2-bin", "acl", "attr")
-	if err != nil {
-		return err
-	}
-	return os.Symlink(root, filepath.Join(work, oldSystem))
+	return prepareSystem(ctx, host, work)
 }
 
 // adoptSite has a cluster of one node, and a second node on which a whole Debian system runs as a
@@ -104,7 +99,7 @@ func (s *adoptSite) buildOld(ctx context.Context) error {
 	if err := os.MkdirAll(filepath.Dir(root), 0o755); err != nil {
 		return fmt.Errorf("make old machine: %w", err)
 	}
-	system, err := os.Readlink(filepath.Join(s.Work, oldSystem))
+	system, err := os.Readlink(filepath.Join(s.Work, systemLink))
 	if err != nil {
 		return fmt.Errorf("find the old machine's system: %w", err)
 	}

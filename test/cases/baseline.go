@@ -31,7 +31,7 @@ func measureStock(ctx context.Context, host *lab.Host, b benchCase, runs int) (b
 	if b.stock == nil || runs <= 0 {
 		return stock, nil
 	}
-	text, err := inOwnLab(ctx, host, "baseline-inside", b.name, runs)
+	text, err := inOwnLab(ctx, host, "baseline-inside", b, runs)
 	if err != nil {
 		return stock, err
 	}
@@ -42,14 +42,19 @@ func measureStock(ctx context.Context, host *lab.Host, b benchCase, runs int) (b
 }
 
 // inOwnLab runs one of bench's commands in a new lab, and returns the content of its result file.
-func inOwnLab(ctx context.Context, host *lab.Host, command, name string, runs int) ([]byte, error) {
+func inOwnLab(ctx context.Context, host *lab.Host, command string, b benchCase, runs int) ([]byte, error) {
 	work, err := os.MkdirTemp("", "keepone-lab-bench-")
 	if err != nil {
 		return nil, fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
+	if b.system != nil {
+		if err := prepareSystem(ctx, host, work); err != nil {
+			return nil, err
+		}
+	}
 	result := filepath.Join(work, "result.json")
-	args := []string{name, strconv.Itoa(runs), result}
+	args := []string{b.name, strconv.Itoa(runs), result}
 	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: command, Args: args, Work: work, Keep: true}); err != nil {
 		return nil, keepLogs(host, "demo", work, err)
 	}
@@ -87,7 +92,7 @@ func baselineInside(ctx context.Context, ns *lab.Namespaces, args []string) erro
 		return err
 	}
 	defer func() { _ = l.Down(context.WithoutCancel(ctx)) }()
-	s, err := formStock(ctx, l, b.stockTotem)
+	s, err := formStock(ctx, l, b.stockTotem, b.system)
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,8 @@ type benchCase struct {
 	name       string
 	unit       string
 	nodes      int
-	edit       edit // changes keepone's document; nil: no change
+	edit       edit    // changes keepone's document; nil: no change
+	system     *system // the container of keepone and of the stock stack; nil: the front-end starts at once
 	opts       lab.Options
 	mark       mark
 	ratioMark  float64 // the baseline must be at least this many times as large; 0: no such requirement
@@ -201,7 +202,7 @@ func measureCase(ctx context.Context, host *lab.Host, b benchCase, runs int) (fi
 		runs = b.runs
 	}
 	var f figures
-	text, err := inOwnLab(ctx, host, "bench-inside", b.name, runs)
+	text, err := inOwnLab(ctx, host, "bench-inside", b, runs)
 	if err != nil {
 		return f, err
 	}
@@ -251,7 +252,7 @@ func (b benchCase) begin(ctx context.Context, l *lab.Lab) (run func(context.Cont
 		return func(ctx context.Context) (sample, error) { return b.runManaged(ctx, m) },
 			func(ctx context.Context) error { return m.recover(ctx) }, err
 	}
-	var edits []edit
+	edits := []edit{b.system.use}
 	if b.edit != nil {
 		edits = append(edits, b.edit)
 	}

@@ -37,9 +37,10 @@ type cluster struct {
 	cli      string // folder of the operator's program on nodes; empty: BinDir
 	tokens   []string
 
-	hosts      int    // how many nodes at the end are KVM hosts without keepone
-	emptyFiles int    // in the service's volume from its creation
-	volumeSize string // empty: 256M
+	hosts      int     // how many nodes at the end are KVM hosts without keepone
+	emptyFiles int     // in the service's volume from its creation
+	volumeSize string  // empty: enough for the container
+	system     *system // nil: the front-end starts at once
 
 	settings func(n *lab.Node) string // more of the node file, in tables; nil: nothing
 }
@@ -111,7 +112,7 @@ func form(ctx context.Context, l *lab.Lab, edits ...edit) (*cluster, error) {
 	if err := c.createVolume(ctx); err != nil {
 		return nil, err
 	}
-	if err := c.awaitRunning(ctx, formLimit); err != nil {
+	if err := c.awaitRunning(ctx, c.system.startBound()); err != nil {
 		return nil, err
 	}
 	return c, c.awaitCandidates(ctx, formLimit)
@@ -221,10 +222,15 @@ func boot(ctx context.Context, n *lab.Node) error {
 // createVolume creates the service's image, file system and container from a tarball.
 func (c *cluster) createVolume(ctx context.Context) error {
 	tar := c.Node(1).Path(frontendTar)
-	if err := c.Tarball(tar, lab.Payload{Credentials: session, EmptyFiles: c.emptyFiles}); err != nil {
+	payload, size, err := c.system.payload(c.Lab)
+	if err != nil {
 		return err
 	}
-	_, err := c.keepone(ctx, c.Node(1), "volume", "create", service, "--size", cmp.Or(c.volumeSize, "256M"), "--from", frontendTar)
+	payload.EmptyFiles = c.emptyFiles
+	if err := c.Tarball(tar, payload); err != nil {
+		return err
+	}
+	_, err = c.keepone(ctx, c.Node(1), "volume", "create", service, "--size", cmp.Or(c.volumeSize, fmt.Sprintf("%dM", size)), "--from", frontendTar)
 	return err
 }
 

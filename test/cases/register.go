@@ -24,6 +24,7 @@ type kind struct {
 	long   bool           // only with ALL=1
 	bare   bool           // no volume and no running service: the case creates them
 	edit   edit           // changes the document; nil: no change
+	system *system        // nil: the front-end starts at once
 	// clients: the service is in the clients' network, where the nodes have no address
 	clients bool
 }
@@ -31,14 +32,20 @@ type kind struct {
 // add registers a case that gets a formed cluster. After the case no storage client may have
 // written after a later one had (I6). That is checked with one OSD.
 func add(name string, k kind, run func(ctx context.Context, c *cluster) error) {
+	limit, before := caseLimit, prepareSystem
+	if k.system == nil {
+		before = nil
+	} else {
+		limit = systemLimit
+	}
 	lab.Register(lab.Case{
-		Name: name, Nodes: k.nodes, CephSpread: k.spread, CephTiming: k.timing, LogWriters: !k.spread, Limit: caseLimit, Long: k.long, Needs: needs,
+		Prepare: before, Name: name, Nodes: k.nodes, CephSpread: k.spread, CephTiming: k.timing, LogWriters: !k.spread, Limit: limit, Long: k.long, Needs: needs,
 		Run: func(ctx context.Context, t *lab.T) error {
 			begin := form
 			if k.bare {
 				begin = prepare
 			}
-			var edits []edit
+			edits := []edit{k.system.use}
 			if k.edit != nil {
 				edits = append(edits, k.edit)
 			}

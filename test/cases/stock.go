@@ -35,12 +35,12 @@ const (
 )
 
 // formStock forms the cluster with the service running. totem is as in lab.Pacemaker.
-func formStock(ctx context.Context, l *lab.Lab, totem string) (*stock, error) {
+func formStock(ctx context.Context, l *lab.Lab, totem string, inside *system) (*stock, error) {
 	s := &stock{Lab: l, address: lab.ServiceAddress(1)}
 	if err := l.Install(stockAgent, lab.RBDAgent); err != nil {
 		return nil, err
 	}
-	if err := s.createVolume(ctx); err != nil {
+	if err := s.createVolume(ctx, inside); err != nil {
 		return nil, err
 	}
 	resources := s.group()
@@ -58,15 +58,19 @@ func formStock(ctx context.Context, l *lab.Lab, totem string) (*stock, error) {
 
 // createVolume fills the image with the same content as keepone's: the container's configuration
 // and root file system.
-func (s *stock) createVolume(ctx context.Context) error {
+func (s *stock) createVolume(ctx context.Context, inside *system) error {
 	n := s.Node(1)
 	network := fmt.Sprintf("lxc.net.0.type = veth\nlxc.net.0.link = svc0\nlxc.net.0.flags = up\nlxc.net.0.name = eth0\n"+
 		"lxc.net.0.hwaddr = 02:00:00:aa:00:01\nlxc.net.0.ipv4.address = %s/24\n", s.address)
-	payload := lab.Payload{Rootfs: "dir:" + stockDirectory + "/rootfs", ExtraConfig: network, Credentials: session}
+	payload, size, err := inside.payload(s.Lab)
+	if err != nil {
+		return err
+	}
+	payload.Rootfs, payload.ExtraConfig = "dir:"+stockDirectory+"/rootfs", network
 	if err := s.Tarball(n.Path("/var/lib/lxc/one.tar"), payload); err != nil {
 		return err
 	}
-	if err := s.CreateImage(ctx, service, 256); err != nil {
+	if err := s.CreateImage(ctx, service, size); err != nil {
 		return err
 	}
 	script := fmt.Sprintf(`set -e
@@ -78,7 +82,7 @@ mount /run/rbd/%[2]s/%[1]s %[4]s
 tar -xf /var/lib/lxc/one.tar -C %[4]s
 umount %[4]s
 %[3]s stop`, service, lab.Pool, stockAgent, stockDirectory)
-	ctx, cancel := context.WithTimeout(ctx, formLimit)
+	ctx, cancel := context.WithTimeout(ctx, stockBound)
 	defer cancel()
 	if out, err := n.Exec(ctx, "sh", "-c", script); err != nil {
 		return fmt.Errorf("fill the stock stack's volume: %w: %s", err, out)

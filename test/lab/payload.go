@@ -2,6 +2,7 @@ package lab
 
 import (
 	"archive/tar"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,11 @@ type Payload struct {
 	ExtraConfig string // more lines for the container's config
 	Credentials string // "user:password" that the front-end requires; "": none
 	EmptyFiles  int    // number of files in /var/empty, which use inodes
+	// System is a folder from DebianSystem. With it the container has systemd, and the front-end
+	// starts as slowly as oned. Without it the container has busybox, and the front-end starts at once.
+	System  string
+	MariaDB bool              // with System: it has the records, instead of SQLite
+	Files   map[string][]byte // more files, by their path in the container
 }
 
 // containerConfig has no cgroup keys. The caller adds the network. Its init halts on SIGUSR1.
@@ -55,7 +61,9 @@ const (
 	// hookFolder has OpenNebula's host hook, and the script that it calls to fence a host.
 	hookFolder = "/var/lib/one/remotes/hooks/ft"
 	// oneadmin is the user of OpenNebula's programs.
-	oneadmin = 9869
+	oneadmin      = 9869
+	oneadminUser  = "oneadmin:x:9869:9869::/var/lib/one:/bin/sh\n"
+	oneadminGroup = "oneadmin:x:9869:\n"
 )
 
 // applets are the names of busybox that the container has.
@@ -71,10 +79,6 @@ func (l *Lab) Tarball(path string, p Payload) (err error) {
 	if err != nil {
 		return err
 	}
-	busybox, err := exec.LookPath("busybox")
-	if err != nil {
-		return fmt.Errorf("find busybox: %w", err)
-	}
 	f, err := os.Create(path)
 	if err != nil {
 		return fmt.Errorf("make tarball: %w", err)
@@ -83,7 +87,6 @@ func (l *Lab) Tarball(path string, p Payload) (err error) {
 	t := &tarWriter{w: tar.NewWriter(f)}
 	p.write(t)
 	t.file("rootfs/etc/hosts", l.hostNames(), 0o644)
-	t.copy("rootfs/bin/busybox", busybox)
 	t.copy("rootfs/usr/bin/"+FrontendProgram, frontend)
 	if t.err == nil {
 		t.err = t.w.Close()
@@ -104,25 +107,11 @@ func (l *Lab) frontend() (string, error) {
 }
 
 func (p Payload) write(t *tarWriter) {
-	name := p.Hostname
-	if name == "" {
-		name = "one"
+	if name := cmp.Or(p.Hostname, "one"); p.System != "" {
+		p.writeSystem(t, name)
+	} else {
+		p.writeBusybox(t, name)
 	}
-	config := fmt.Sprintf(containerConfig, name)
-	if p.Rootfs != "" {
-		config += "lxc.rootfs.path = " + p.Rootfs + "\n"
-	}
-	t.file("config", config+p.ExtraConfig, 0o644)
-	for _, dir := range []string{
-		"", "bin", "sbin", "usr", "usr/bin", "etc", "dev", "proc", "sys", "run", "tmp", "root", "var", "var/lib", "var/lib/one",
-		"var/lib/one/.one", "var/lib/one/remotes", "var/lib/one/remotes/hooks", "var/lib/one/remotes/hooks/ft", "var/log",
-	} {
-		t.dir("rootfs/" + dir)
-	}
-	t.file("rootfs/etc/hostname", name+"\n", 0o644)
-	t.file("rootfs/etc/passwd", "root::0:0:root:/root:/bin/sh\noneadmin:x:9869:9869::/var/lib/one:/bin/sh\n", 0o644)
-	t.file("rootfs/etc/group", "root:x:0:\noneadmin:x:9869:\n", 0o644)
-	t.file("rootfs/sbin/init", initScript, 0o755)
 	t.file("rootfs"+hookFolder+"/host_error.rb", "#!/bin/sh\nexec /usr/bin/"+FrontendProgram+" host-error\n", 0o755)
 	t.file("rootfs"+hookFolder+"/fence_host.sh", "#!/bin/sh\necho no fence device is set up\nexit 1\n", 0o755)
 	if p.Credentials != "" {
@@ -132,6 +121,40 @@ func (p Payload) write(t *tarWriter) {
 	for i := range p.EmptyFiles {
 		t.file(fmt.Sprintf("rootfs/var/empty/%d", i), "", 0o644)
 	}
+	for path, text := range p.Files {
+		mode := int64(0o755)
+		if strings.HasPrefix(path, "/etc/") {
+			mode = 0o644
+		}
+		t.file("rootfs"+path, string(text), mode)
+	}
+}
+
+// config returns the container's configuration from a template that has a place for its name.
+func (p Payload) config(template, name string) string {
+	config := fmt.Sprintf(template, name)
+	if p.Rootfs != "" {
+		config += "lxc.rootfs.path = " + p.Rootfs + "\n"
+	}
+	return config + p.ExtraConfig
+}
+
+// writeBusybox writes a small system in which a script keeps the front-end running.
+func (p Payload) writeBusybox(t *tarWriter, name string) {
+	t.file("config", p.config(containerConfig, name), 0o644)
+	for _, dir := range []string{
+		"", "bin", "sbin", "usr", "usr/bin", "etc", "dev", "proc", "sys", "run", "tmp", "root", "var", "var/lib", "var/lib/one",
+		"var/lib/one/.one", "var/lib/one/remotes", "var/lib/one/remotes/hooks", "var/lib/one/remotes/hooks/ft", "var/log",
+	} {
+		t.dir("rootfs/" + dir)
+	}
+	t.file("rootfs/etc/hostname", name+"\n", 0o644)
+	t.file("rootfs/etc/passwd", "root::0:0:root:/root:/bin/sh\n"+oneadminUser, 0o644)
+	t.file("rootfs/etc/group", "root:x:0:\n"+oneadminGroup, 0o644)
+	t.file("rootfs/sbin/init", initScript, 0o755)
+	busybox, err := exec.LookPath("busybox")
+	t.fail(err)
+	t.copy("rootfs/bin/busybox", busybox)
 	t.link("rootfs/usr/bin/runuser", FrontendProgram) // the container logs in to hosts with it
 	for _, applet := range applets {
 		t.link("rootfs/"+applet, strings.Repeat("../", strings.Count(applet, "/"))+"bin/busybox")

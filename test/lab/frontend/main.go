@@ -22,8 +22,14 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	start := run
-	if name := filepath.Base(os.Args[0]); name == "virsh" || name == "runuser" {
+	switch name := filepath.Base(os.Args[0]); name {
+	case "virsh", "runuser":
 		start = func(ctx context.Context, args []string) error { return runAs(ctx, name, args) }
+	case "oned":
+		start = runAsOned
+	case monitord:
+		stop() // it reads its input until a signal ends it
+		ctx, start = context.Background(), runAsMonitord
 	}
 	err := start(ctx, os.Args[1:])
 	stop()
@@ -35,11 +41,15 @@ func main() {
 
 // run runs the front-end. With "commits DIR N" it prints how many milliseconds each of N commits to
 // a database in DIR took. "kvm" runs on the nodes, and starts "guest ID". "host-error" is the
-// front-end's hook. "say SOCKET TEXT" sends a line to a Unix socket and prints the answer.
+// front-end's hook. "say SOCKET TEXT" sends a line to a Unix socket and prints the answer. "driver"
+// is a driver of oned.
 func run(ctx context.Context, args []string) error {
 	switch {
 	case len(args) == 0:
 		return serveAtPace(ctx, "/var/lib/one")
+	case len(args) == 1 && args[0] == "driver":
+		signal.Reset()
+		return runDriver(os.Stdin, os.Stdout)
 	case len(args) == 1 && args[0] == "kvm":
 		return serveHost(ctx)
 	case len(args) == 2 && args[0] == "guest":
@@ -53,7 +63,7 @@ func run(ctx context.Context, args []string) error {
 			return timeCommits(os.Stdout, args[1], n)
 		}
 	}
-	return errors.New("usage: keepone-frontend [kvm | guest ID | host-error | say SOCKET TEXT | commits DIR N]")
+	return errors.New("usage: keepone-frontend [driver | kvm | guest ID | host-error | say SOCKET TEXT | commits DIR N]")
 }
 
 func timeCommits(out io.Writer, dir string, n int) error {

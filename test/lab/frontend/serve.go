@@ -36,7 +36,10 @@ func serve(ctx context.Context, dir string) error {
 	pages.Handle("/", &oned{credentials: filepath.Join(dir, ".one", "one_auth"), objects: filepath.Join(dir, "objects"), cloud: cloud})
 	pages.HandleFunc("GET /well", well)
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second}
-	ended := make(chan error, 2)
+	ended := make(chan error, 3)
+	if err := notifyReady(); err != nil {
+		ended <- err
+	}
 	go func() { ended <- server.Serve(calls) }()
 	go func() { ended <- log.serve(records) }()
 	select {

@@ -1,0 +1,184 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Under the name oned the front-end starts as OpenNebula 7.4 does: it starts the drivers of
+// oned.conf one after the other, sleeps, and starts onemonitord, which has drivers of its own. The
+// processor times make it as slow as a real one on the machine of docs/bench.md.
+const (
+	onedCPU     = 250 * time.Millisecond
+	driverCPU   = 250 * time.Millisecond
+	onedSleep   = 2500 * time.Millisecond
+	driverLimit = 10 * time.Second // for the answer to INIT
+
+	driverDir = "/usr/lib/one/mads"
+	monitord  = "onemonitord"
+)
+
+// runAsOned runs the front-end after a start like that of oned. It fails if a driver does not answer.
+func runAsOned(ctx context.Context, _ []string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	all, err := readDrivers("/etc/one/oned.conf")
+	if err != nil {
+		return err
+	}
+	compute(onedCPU)
+	for _, d := range all {
+		if filepath.Base(d.program) == monitord {
+			time.Sleep(onedSleep)
+		}
+		if err := d.keepRunning(ctx, &running); err != nil {
+			return err
+		}
+	}
+	return serve(ctx, "/var/lib/one")
+}
+
+// runAsMonitord is a driver that answers when its own drivers have.
+func runAsMonitord(ctx context.Context, _ []string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	all, err := readDrivers("/etc/one/monitord.conf")
+	if err != nil {
+		return err
+	}
+	for _, d := range all {
+		if err := d.keepRunning(ctx, &running); err != nil {
+			return err
+		}
+	}
+	return answerInit(os.Stdin, os.Stdout)
+}
+
+// runDriver takes as long to load as a driver in Ruby.
+func runDriver(in io.Reader, out io.Writer) error {
+	compute(driverCPU)
+	return answerInit(in, out)
+}
+
+// answerInit answers each INIT until the input ends.
+func answerInit(in io.Reader, out io.Writer) error {
+	lines := bufio.NewScanner(in)
+	for lines.Scan() {
+		if lines.Text() == "INIT" {
+			fmt.Fprintln(out, "INIT SUCCESS - -")
+		}
+	}
+	return lines.Err()
+}
+
+// compute returns when the process has used that much processor time. A sleep would hide that
+// drivers which load together share the processors.
+func compute(total time.Duration) {
+	for {
+		var used syscall.Rusage
+		if syscall.Getrusage(syscall.RUSAGE_SELF, &used) != nil || time.Duration(used.Utime.Nano()+used.Stime.Nano()) >= total {
+			return
+		}
+	}
+}
+
+// driver is an entry of oned.conf or monitord.conf.
+type driver struct{ program, arguments string }
+
+var driverEntry = regexp.MustCompile(`EXECUTABLE\s*=\s*"([^"]+)",\s*ARGUMENTS\s*=\s*"([^"]*)"`)
+
+func readDrivers(path string) ([]driver, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read drivers: %w", err)
+	}
+	var all []driver
+	for _, match := range driverEntry.FindAllStringSubmatch(string(text), -1) {
+		d := driver{match[1], match[2]}
+		if !filepath.IsAbs(d.program) {
+			d.program = filepath.Join(driverDir, d.program)
+		}
+		all = append(all, d)
+	}
+	return all, nil
+}
+
+// keepRunning starts the driver and waits for its answer. Until ctx ends it starts the driver
+// again whenever its output ends, without a pause, as oned does.
+func (d driver) keepRunning(ctx context.Context, running *sync.WaitGroup) error {
+	wait, err := d.start(ctx)
+	if err != nil {
+		return fmt.Errorf("start driver %s: %w", d.program, err)
+	}
+	running.Go(func() {
+		for ctx.Err() == nil {
+			if err == nil {
+				wait()
+			}
+			wait, err = d.start(ctx)
+		}
+		if err == nil {
+			wait()
+		}
+	})
+	return nil
+}
+
+// start returns when the driver has answered. wait returns when it has ended.
+func (d driver) start(ctx context.Context) (wait func(), err error) {
+	out, toOned, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, d.program, d.arguments) // oned passes all arguments as one
+	cmd.Stdout = toOned
+	in, err := cmd.StdinPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err = errors.Join(err, toOned.Close()); err != nil {
+		return nil, errors.Join(err, out.Close())
+	}
+	end := func() { _, _, _ = cmd.Process.Kill(), cmd.Wait(), out.Close() }
+	_, _ = io.WriteString(in, "INIT\n")
+	_ = out.SetReadDeadline(time.Now().Add(driverLimit))
+	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "INIT SUCCESS") {
+		end()
+		return nil, errors.Join(fmt.Errorf("its answer to INIT is %q", line), err)
+	}
+	_ = out.SetReadDeadline(time.Time{})
+	return func() {
+		_, _ = io.Copy(io.Discard, out)
+		end()
+	}, nil
+}
+
+// notifyReady tells systemd that the ports are open, if it waits for that.
+func notifyReady() error {
+	socket := os.Getenv("NOTIFY_SOCKET")
+	if socket == "" {
+		return nil
+	}
+	conn, err := net.Dial("unixgram", socket)
+	if err != nil {
+		return fmt.Errorf("notify systemd: %w", err)
+	}
+	_, err = io.WriteString(conn, "READY=1")
+	return errors.Join(err, conn.Close())
+}
