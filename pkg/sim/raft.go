@@ -221,8 +221,13 @@ func (r *raft) crown(n *node) {
 	doubt := r.doubt
 	r.doubt = nil
 	term := r.term
-	r.w.on(n, r.w.between(2*time.Millisecond, 10*time.Millisecond), func() {
-		if n.daemon != d || !r.holds(n, term) {
+	var barrier func()
+	barrier = func() {
+		if n.daemon != d || !d.leads || r.term != term {
+			return
+		}
+		if !r.holds(n, term) { // it waits until the majority is back, or the leader steps down
+			r.w.on(n, election/10, barrier)
 			return
 		}
 		for _, e := range doubt {
@@ -236,7 +241,8 @@ func (r *raft) crown(n *node) {
 		for _, o := range r.w.nodes {
 			r.tell(o, r.w.between(time.Millisecond, 5*time.Millisecond))
 		}
-	})
+	}
+	r.w.on(n, r.w.between(2*time.Millisecond, 10*time.Millisecond), barrier)
 }
 
 // transfer transfers the leadership, if the log of the other node is complete. It returns whether
