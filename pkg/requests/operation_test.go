@@ -87,7 +87,10 @@ func (v *withVolume) run(ctx context.Context) {
 		case g.Phase == core.PhaseReleasing && age > 8*time.Second:
 			_, _ = v.Propose(ctx, core.Vacated{Service: "one", Epoch: g.Epoch, BootID: g.BootID})
 		case g.Phase == core.PhaseStarting && age > 2*time.Second:
-			v.rollBack()
+			if v.rollBack(); v.isBroken() {
+				_, _ = v.Propose(ctx, core.RunFailed{Service: "one", Epoch: g.Epoch, BootID: g.BootID, Run: g.Run, Reason: "no answer"})
+				break
+			}
 			_, _ = v.Propose(ctx, core.Started{Service: "one", Epoch: g.Epoch, BootID: g.BootID, Run: g.Run})
 		}
 		time.Sleep(100 * time.Millisecond)
@@ -95,6 +98,13 @@ func (v *withVolume) run(ctx context.Context) {
 		v.state.Now = v.state.Now.Add(100 * time.Millisecond)
 		v.led.mu.Unlock()
 	}
+}
+
+// isBroken reports whether the service can't start from the volume.
+func (v *withVolume) isBroken() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.content == "broken"
 }
 
 // rollBack does what pkg/activate does before it maps the image.
@@ -376,4 +386,26 @@ func TestUpgradeBreaksADriver(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestUpgradeThatDoesNotStart: the rollback does not wait for a failover while starts fail, because the
+// front-end is down meanwhile.
+func TestUpgradeThatDoesNotStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		v.led.mu.Lock()
+		v.state.Spec.Services[0].Restart = core.RestartSpec{Failures: 3, Window: 10 * time.Minute, Backoff: time.Second, MaxBackoff: 10 * time.Second}
+		v.led.mu.Unlock()
+		began := time.Now()
+		result, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+			v.mu.Lock()
+			defer v.mu.Unlock()
+			v.content = "broken"
+			return 0, nil
+		})
+		const restartLimit = 150 * time.Second // of the request
+		if took := time.Since(began); v.content != result.Snapshot || took > restartLimit+time.Minute || err != nil {
+			t.Errorf("after %s the volume has the state of %s: %+v, %v", took, v.content, result, err)
+		}
+	})
 }

@@ -195,6 +195,7 @@ func (s *Server) runOf(service core.ServiceName) serviceRun {
 // it passes its probes. A failover since the command counts as the restart.
 func (s *Server) restartUpgraded(ctx context.Context, c Caller, service core.ServiceName, ran serviceRun, within string, send func(any) error) upgradeOutcome {
 	var err error
+	since := s.Cluster.State().Now
 	if s.runOf(service) == ran {
 		var answer op.Answer
 		answer, err = s.doWithin(ctx, c, op.Request{Kind: core.RequestRestart, Service: service}, within, send)
@@ -202,7 +203,7 @@ func (s *Server) restartUpgraded(ctx context.Context, c Caller, service core.Ser
 			return upgradeOutcome{}
 		}
 	}
-	state, answers := s.awaitLaterRun(ctx, service, ran)
+	state, answers := s.awaitLaterRun(ctx, service, ran, since)
 	svc := state.Services[service]
 	where := whereIs(state, service)
 	switch {
@@ -226,9 +227,22 @@ func lastRunFailure(svc core.Service) string {
 	return fmt.Sprintf(" (%s: %s)", last.Node, last.Reason)
 }
 
+// failsToStart reports whether the restart on the same node has failed, or two starts anywhere. The
+// loss of the holder alone is neither.
+func failsToStart(svc core.Service, ran serviceRun, since core.Time) bool {
+	failures := 0
+	for _, f := range svc.Failures {
+		if f.At > since {
+			failures++
+		}
+	}
+	g := svc.Grant // without one the cause may be that no node can take it
+	return g != nil && (failures > 1 || failures > 0 && g.Epoch == ran.epoch && g.Run > ran.run+1)
+}
+
 // awaitLaterRun waits until the service answers in a later run than ran. It gives up when an operator
-// stops the service, or when a failover and a start would have ended.
-func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ran serviceRun) (core.State, bool) {
+// stops the service, when starts after since fail, or when a failover and a start would have ended.
+func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ran serviceRun, since core.Time) (core.State, bool) {
 	limit := lostHolderLimit
 	state := s.Cluster.State()
 	if spec := state.Spec.Service(service); spec != nil {
@@ -243,7 +257,7 @@ func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ra
 			return state, true
 		}
 		same := g != nil && !later && g.Phase == core.PhaseRunning && state.Nodes[g.Node].State == core.NodeOnline
-		if same || svc.Stopped || clock.Since(ctx, began) >= limit {
+		if same || svc.Stopped || failsToStart(svc, ran, since) || clock.Since(ctx, began) >= limit {
 			return state, false
 		}
 		if _, err := clock.Wait(ctx, followEvery, changed); err != nil {
