@@ -48,5 +48,17 @@ func manySnapshots(ctx context.Context, c *cluster) error {
 	if _, err := c.RBD(ctx, "snap", "rm", "--no-progress", image+"@foreign"); err != nil {
 		return err
 	}
-	return c.awaitRunning(ctx, vmStep)
+	if err := c.awaitRunning(ctx, vmStep); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, n, stop...); err != nil {
+		return err
+	}
+	for i := range ceph.MappableSnapshots { // the next case gets the same image
+		if _, err := c.RBD(ctx, "snap", "rm", "--no-progress", fmt.Sprintf("%s@s%d", image, i)); err != nil {
+			return err
+		}
+	}
+	_, err = c.keepone(ctx, n, "service", "start", service)
+	return err
 }
