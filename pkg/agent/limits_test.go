@@ -276,6 +276,7 @@ func TestStoppedProcessIsEnded(t *testing.T) {
 	for name, change := range map[string]func(*testNode){
 		"as usual": func(*testNode) {},
 		"maintenance mode": func(b *testNode) {
+			b.state.Spec.Services[0].Probes[0].Failures = 1 // failures do not add up in this mode
 			b.commit(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour, By: "test"})
 		},
 		"under Pacemaker": func(b *testNode) { b.state.Spec.Manager = core.ManagerPacemaker },
