@@ -283,6 +283,9 @@ func (w *World) heard(was, is *core.State) {
 const (
 	stormCommands = 300
 	stormWindow   = 10 * time.Second
+	// Under Pacemaker each node may add this many for each service. If no node can map a volume,
+	// Pacemaker tries each one three times without a pause, and each attempt commits up to five.
+	stormCommandsPerNode = 15
 )
 
 // quiet checks that the leader does not commit commands without end.
@@ -290,7 +293,11 @@ func (c *checks) quiet() {
 	if c.w.now-c.counted > stormWindow {
 		c.counted, c.commits = c.w.now, 0
 	}
-	if c.commits++; c.commits == stormCommands {
+	most := stormCommands
+	if c.w.managed() {
+		most += stormCommandsPerNode * len(c.w.nodes) * len(c.down)
+	}
+	if c.commits++; c.commits == most {
 		c.stalls("%d commands were committed within %s", c.commits, c.w.now-c.counted)
 	}
 }

@@ -26,6 +26,8 @@ func (c *checks) progress() {
 		switch since := c.down[i]; {
 		case !c.w.listed(i) || c.w.serves(i) || c.lone == 0 && c.w.hindrance(i) != "":
 			c.down[i] = 0
+		case c.w.ceph.images[i].order != "": // also beside a lone fault: an earlier upgrade may end in a rollback
+			c.down[i] = 0
 		case since == 0:
 			c.down[i] = c.w.now
 		case c.w.now-since > bound:
