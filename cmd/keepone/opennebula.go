@@ -26,7 +26,7 @@ type openNebulaFlags struct {
 func (c *cli) openNebulaSetupCommand() *cobra.Command {
 	var f openNebulaFlags
 	cmd := &cobra.Command{
-		Use: "setup SERVICE", Short: "Connect OpenNebula's host hook with keepone, and make OpenNebula start fast", Args: cobra.ExactArgs(1),
+		Use: "setup SERVICE", Short: "Connect OpenNebula's host hook, and install the fast start", Args: cobra.ExactArgs(1),
 		Long: "When OpenNebula has lost a KVM host, its host hook asks keepone to fence it, and then restarts the host's VMs elsewhere. " +
 			"The command installs a program, a script and the hook in the front-end's container. A script of yours is kept as a backup. " +
 			"A hook of yours is not changed. Repeat the command after an upgrade of OpenNebula.\n\n" +
