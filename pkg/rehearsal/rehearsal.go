@@ -85,8 +85,9 @@ type Result struct {
 
 const (
 	// probeEvery is between two tries of the clone's probes, and bootEvery between two looks at its boot.
-	probeEvery = 500 * time.Millisecond
-	bootEvery  = time.Second
+	probeEvery   = 500 * time.Millisecond
+	bootEvery    = time.Second
+	longestPause = 20 * time.Second // after a try or look that took long
 	// cleanLimit bounds a clean-up. The helper takes a part of it.
 	cleanLimit = 3 * time.Minute
 )
@@ -244,7 +245,10 @@ func (r *Runner) awaitHealthy(ctx context.Context, service core.ServiceSpec, run
 // await repeats a check until it passes, limit is over or ctx ends. failure is that of the last check.
 func await(ctx context.Context, limit, every time.Duration, check func() error) (failure, err error) {
 	for end := time.Now().Add(limit); ; {
+		began := time.Now()
 		failure = check()
+		// The clone has a low priority. On a slow node the checks would leave it no time to boot.
+		pause := min(max(every, 4*time.Since(began)), longestPause)
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
@@ -253,7 +257,7 @@ func await(ctx context.Context, limit, every time.Duration, check func() error) 
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(every):
+		case <-time.After(pause):
 		}
 	}
 }

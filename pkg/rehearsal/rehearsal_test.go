@@ -245,3 +245,18 @@ func TestApartFromServices(t *testing.T) {
 		t.Error("the clone has the name of the volume")
 	}
 }
+
+// TestSlowChecksLeaveTime: most of the time of a slow node is left for the clone.
+func TestSlowChecksLeaveTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		checks := 0
+		_, err := await(t.Context(), time.Minute, bootEvery, func() error {
+			checks++
+			time.Sleep(3 * time.Second)
+			return ErrBooting
+		})
+		if checks != 5 || err != nil {
+			t.Errorf("%d checks of 3 s within a minute, %v", checks, err)
+		}
+	})
+}

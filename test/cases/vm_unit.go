@@ -145,8 +145,9 @@ func rehearsedWithSystemd(ctx context.Context, c *cluster) error {
 		return fmt.Errorf("the clone's scope has no limits: %s", limits)
 	}
 	out := ""
-	if err := await(ctx, vmFormLimit, "the end of the rehearsal", func() (err error) {
-		out, err = sh(ctx, n, "cat /root/trial; ls -d /sys/fs/cgroup/keepone-rehearsals/*/ /sys/fs/cgroup/system.slice/keepone-rehearsal* 2>/dev/null; true")
+	if err := await(ctx, 2*vmFormLimit, "the end of the rehearsal", func() (err error) {
+		// Each login takes processor time from the clone, which has a low priority.
+		out, err = sh(ctx, n, "sleep 15; cat /root/trial; ls -d /sys/fs/cgroup/keepone-rehearsals/*/ /sys/fs/cgroup/system.slice/keepone-rehearsal* 2>/dev/null; true")
 		return errors.Join(err, contains("it", "\n"+out+"\n", []string{"\nended\n"}))
 	}); err != nil {
 		return err
