@@ -330,11 +330,19 @@ func (r *runner) report(ctx context.Context, c core.Command) {
 	}
 }
 
+// epochReported is the time in which this node reads an image's epoch and reports it, so that the next
+// grant is above it. Pacemaker repeats a start without a pause, and would use up the attempts of all nodes
+// before that.
+const epochReported = 2 * time.Second
+
 // stopAfter takes down what a failed start left, and reports the failure.
 func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
 	r.log.Error("activation failed", "epoch", grant.Epoch, "code", string(failure.Code), "err", failure.Message)
 	r.failedStart = failedStart{grant.Epoch, failure.Message}
 	r.cfg.StartFailed()
+	if failure.Code == worker.CodeEpochAhead && state.Spec.Manager == core.ManagerPacemaker {
+		_ = clock.Pause(ctx, epochReported)
+	}
 	here, err := r.cfg.Node.Inspect(r.name)
 	if err != nil {
 		return recheckInterval
