@@ -123,7 +123,9 @@ func rehearsedWithSystemd(ctx context.Context, c *cluster) error {
 	if _, err := sh(ctx, n, debianInside+withLimits); err != nil {
 		return err
 	}
-	if err := c.refused(ctx, n, []string{"a rehearsal needs a node that may run one, is online and does not run it"}, "service", "rehearse", service, "--", "true"); err != nil {
+	// Not c.refused, whose time limit is too short for an emulated machine.
+	refusal, _ := c.keepone(ctx, n, "service", "rehearse", service, "--", "true")
+	if err := contains("the refusal", refusal, []string{"a rehearsal needs a node that may run one, is online and does not run it"}); err != nil {
 		return err
 	}
 	if _, err := c.keepone(ctx, n, "service", "stop", service, "--yes"); err != nil {
