@@ -7,12 +7,11 @@ CEPH_MAJOR = $(shell dpkg-query -W -f '$${Version}' librbd-dev 2>/dev/null | sed
 CEPH_TAG = $(or $(and $(filter 16,$(CEPH_MAJOR)),pacific),$(and $(filter 17,$(CEPH_MAJOR)),quincy),$(and $(filter 18,$(CEPH_MAJOR)),reef),squid)
 TOOL := go tool -modfile=tools/go.mod
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo unknown)
-LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/version.Commit=$(COMMIT)
+LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMMIT)
 # Packages that bind Ceph or LXC: linted and tested in `make test`.
-CGO := ./pkg/drive/rbd/... ./pkg/drive/lxc/... ./cmd/keeponed/...
-PURE = $(shell go list ./... | grep -vE '/pkg/drive/(rbd|lxc)(/|$$)|/cmd/keeponed(/|$$)')
+PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
-SINGLE := %/pkg/core %/pkg/sim %/test/scenario
+SINGLE := %/pkg/core %/test/sim %/test/scenario
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
 N ?= 3
@@ -23,12 +22,13 @@ RUNS ?= 10
 BASELINE ?= 3
 SEEDS ?= 500
 SEED ?= 1
-VERSION ?= $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' pkg/version/version.go)
+VERSION ?= $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' pkg/base/version/version.go)
 
 TIME ?= 30s
 DURATION ?= 15m
+MINUTES ?= 30
 
-.PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build
+.PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 16
@@ -48,9 +48,11 @@ deps: ## install what build, demo and test need from Debian
 build: deps ## all programs of the package, and the lab, in build/
 	@$(MAKE) --no-print-directory binaries
 
-.PHONY: ceph-tag
+.PHONY: ceph-tag pure-packages
 ceph-tag:
 	@echo $(CEPH_TAG)
+pure-packages:
+	@echo $(PURE)
 
 .PHONY: binaries
 binaries:
@@ -67,7 +69,7 @@ binaries:
 MAIN_CASES := lab/pacemaker power-cut i6/stopped-holder i5/lease-end-contained fence/bmc operator/day \
 	pcmk/conformance pcmk/power-cut-promotable pcmk/manager-changed-promotable pcmk/operator-one pcmk/fence-level-2 pcmk/host-names
 
-test: ## check, then every lab; CASE=name runs one case, RELEASE=trixie runs cases in a clean root of that release
+test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 15 minutes; ALL=1 runs everything, CASE=name one case, RELEASE=trixie runs cases in a clean root of that release
 ifeq ($(RELEASE),)
 	@test/run.sh '$(CASE)'
 else
@@ -75,9 +77,12 @@ else
 	@build/keepone-lab release '$(RELEASE)' make --no-print-directory test RELEASE= COMMIT='$(COMMIT)' CASE='$(or $(CASE),$(MAIN_CASES))'
 endif
 
+test-others: ## of what make test leaves out, as much as fits into MINUTES=30; the commit chooses the cases
+	@test/run.sh --others '$(MINUTES)'
+
 sim: ## play SEEDS=n seeds of whole clusters in virtual time, from SEED=n (0: fresh ones)
 	@mkdir -p build
-	CGO_ENABLED=0 go build -o build/sim ./test/sim
+	CGO_ENABLED=0 go build -o build/sim ./test/sim/cmd/sim
 	@build/sim -seeds $(SEEDS) -first $(SEED) -jobs $(shell nproc) -save build
 
 chaos: $(if $(filter vm,$(LAB)),vm-build,build) ## faults on real parts for DURATION=15m by SEED=n (0: a fresh one), then a verdict; LAB=vm strikes virtual machines, MANAGER=pacemaker has Pacemaker order
@@ -90,14 +95,16 @@ mutants: ## take each safety check out, one at a time, and see a test fail; CASE
 fuzz: ## every fuzz target for TIME=30s, on its corpus and beyond; CASE=part of a name
 	@test/fuzz.sh '$(TIME)' '$(CASE)'
 
-golden: ## write the output that tests expect (scenarios, reports, web pages, metadata, setup, the dashboard, the tables of cluster-document.md). Read the difference before you commit it
-	GOLDEN=write go test -count=1 ./test/scenario ./pkg/notify ./pkg/report ./pkg/config ./pkg/pacemaker/setup ./pkg/web/page ./fencing/fence_keepone ./packaging/monitoring/dashboard -run '^Test(Scenarios|Messages|README|Golden|Metadata|ReferencePage)$$'
+golden: ## write the output that tests expect (scenarios, reports, web pages, metadata, setup, the dashboard, the tables of cluster-document.md and outputs.md). Read the difference before you commit it
+	GOLDEN=write go test -count=1 ./test/scenario ./pkg/notify ./pkg/operate/report ./pkg/cluster/config ./pkg/pacemaker ./pkg/pacemaker/setup ./pkg/volume ./pkg/install/cephsetup ./cmd/features ./pkg/web/page ./fencing/fence_keepone ./packaging/monitoring/dashboard -run '^Test(Scenarios|Messages|README|Golden|Metadata|ReferencePage|OutputsPage)$$'
 	@git diff --stat
 
-demo: build ## a cluster of N=3 nodes loses its holder, and the front-end answers again; MANAGER=pacemaker has Pacemaker order it
-	@build/keepone-lab demo -bin build -json build/demo.json -manager $(MANAGER) -n $(N)
+demo: build ## a cluster of N=3 nodes loses its holder, and the front-end answers again; MANAGER=pacemaker has Pacemaker order it, GUESTS=1 adds virtual machines
+	@$(if $(GUESTS),test/deps.sh --guests)
+	@build/keepone-lab demo -bin build -json build/demo.json -manager $(MANAGER) -n $(N) $(if $(GUESTS),-guests)
 
 bench: build ## measure, and the stock stack beside it; CASE=name RUNS=n BASELINE=n (0: no stock stack)
+	@$(if $(filter guests%,$(or $(CASE),guests)),test/deps.sh --guests)
 	@build/keepone-lab bench -bin build -json build/bench.json -case '$(CASE)' -runs $(RUNS) -baseline $(BASELINE)
 
 lab: build ## keep a cluster of N=3 nodes up for a person; MANAGER=pacemaker has corosync and Pacemaker order it
@@ -133,8 +140,11 @@ vmlab: vm-build ## keep N=3 virtual machines with the package installed up for a
 vmlab-ssh: ## a shell in machine N=1 of make vmlab
 	@sh build/vmlab/shell $(if $(filter file,$(origin N)),1,$(N))
 
-test-vm: vm-build ## the scenarios on virtual machines; CASE=vm/name runs one, DAILY=1 those that make test runs, KEEP=1 keeps every log
+# The second package has the next level, for the upgrades.
+vm-packages: vm-build
 	@DPKG_DEB_COMPRESSOR_TYPE=gzip packaging/deb/build.sh '$(VERSION).1' '$(CEPH_TAG),ahead' '$(COMMIT)'
+
+test-vm: $(if $(DAILY),vm-build,vm-packages) ## the scenarios on virtual machines; CASE=vm/name runs one, DAILY=1 the one that make test runs, KEEP=1 keeps every log
 	@test/lab.sh '$(or $(CASE),vm/*)' $(if $(DAILY),-short)
 
 clean: ## remove what was built

@@ -12,10 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/release"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
 func TestOCFTester(t *testing.T) {
@@ -102,16 +102,16 @@ func (d *daemon) serve(t *testing.T) {
 			return do(body)
 		})
 	}
-	handle(op.MethodHealth, func(json.RawMessage) (any, error) {
-		return op.Health{
+	handle(pacemaker.MethodHealth, func(json.RawMessage) (any, error) {
+		return pacemaker.Health{
 			Healthy: true, Manager: core.ManagerPacemaker, Leader: "a", Quorum: true,
-			Services: map[core.ServiceName]op.Eligibility{"one": {OK: true, Score: 10}},
+			Services: map[core.ServiceName]pacemaker.Eligibility{"one": {OK: true, Score: 10}},
 		}, nil
 	})
-	handle(op.MethodProbe, func(json.RawMessage) (any, error) { return op.Probed{OK: true}, nil })
-	handle(op.MethodWake, func(json.RawMessage) (any, error) { return nil, nil })
-	handle(op.MethodPublish, func(json.RawMessage) (any, error) { return nil, nil })
-	handle(op.MethodClaim, d.claim)
+	handle(pacemaker.MethodProbe, func(json.RawMessage) (any, error) { return pacemaker.Probed{OK: true}, nil })
+	handle(pacemaker.MethodWake, func(json.RawMessage) (any, error) { return nil, nil })
+	handle(pacemaker.MethodPublish, func(json.RawMessage) (any, error) { return nil, nil })
+	handle(pacemaker.MethodClaim, d.claim)
 	if err := local.Listen(filepath.Join(d.run, "keeponed.sock")); err != nil {
 		t.Fatal(err)
 	}
@@ -128,13 +128,13 @@ func (d *daemon) serve(t *testing.T) {
 const device = "/dev/null"
 
 func (d *daemon) claim(body json.RawMessage) (any, error) {
-	var c op.Claim
+	var c pacemaker.Claim
 	if err := json.Unmarshal(body, &c); err != nil {
 		return nil, err
 	}
 	if r, err := release.Load(d.run, c.Service); err == nil {
 		if f, err := release.ReadFacts(d.run, r); err != nil || f.MapperAlive {
-			return op.Claimed{Epoch: r.Epoch, Device: device}, err
+			return pacemaker.Claimed{Epoch: r.Epoch, Device: device}, err
 		}
 	}
 	if d.up != nil {
@@ -149,11 +149,11 @@ func (d *daemon) claim(body json.RawMessage) (any, error) {
 		return nil, err
 	}
 	d.epoch++
-	return op.Claimed{Epoch: d.epoch, Device: device}, d.record(c, process)
+	return pacemaker.Claimed{Epoch: d.epoch, Device: device}, d.record(c, process)
 }
 
 // record is what a starter and a mapper that ended well leave behind.
-func (d *daemon) record(c op.Claim, process release.Process) error {
+func (d *daemon) record(c pacemaker.Claim, process release.Process) error {
 	group := filepath.Join(d.cgroups, "keepone-conformance", string(c.Service))
 	r := release.Record{
 		Service: c.Service, Epoch: d.epoch, Run: 1, Mapper: process,

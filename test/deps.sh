@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Installs what build, demo and test need from Debian, if it is not there. deps.sh --list RELEASE prints the packages of that
-# release instead, and of a root that has nothing else. deps.sh --test also installs what only a full test run needs.
+# release instead, and of a root that has nothing else. deps.sh --test also installs what only a full test run needs,
+# and deps.sh --guests what real virtual machines need.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 release=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
 [ "${1:-}" != --list ] || release=$2
 case $release in
-bookworm) fence_ipmilan=fence-agents ;; # all agents are one package there
-*) fence_ipmilan=fence-agents-ipmilan ;;
+bookworm) fence_agents=(fence-agents) ;; # all agents are one package there
+*) fence_agents=(fence-agents-ipmilan fence-agents-redfish) ;;
 esac
 packages=(
 	ceph-common ceph-mon ceph-osd librados-dev librbd-dev # real Ceph, and what go-ceph binds
@@ -16,9 +17,10 @@ packages=(
 	libxml2-utils resource-agents strace                  # xmllint, ocf-tester and a count of forks, for the resource agents
 	rsync                                                 # keepone adopt copies with it
 	restic                                                # a place for backups
+	nut-server ceph-mgr                                   # a UPS, and who tells a roll that Ceph has caught up
 	busybox-static e2fsprogs iproute2 nftables xfsprogs   # containers, file systems and networks of the lab
 	corosync pacemaker pacemaker-cli-utils crmsh pcs      # the stock stack on the lab's nodes
-	"$fence_ipmilan" psmisc kmod rbd-fuse                 # its agents, what they call, and its block device without krbd
+	"${fence_agents[@]}" psmisc kmod rbd-fuse             # its agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
 	debhelper lintian apt-utils gpg                       # the package that they install, and its repository
 )
@@ -26,8 +28,9 @@ if [ "${1:-}" = --list ]; then
 	printf '%s\n' "${packages[@]}" make ca-certificates procps
 	exit 0
 fi
-# Chromium opens the web page, promtool tests the alert rules, and libvirt lists real virtual machines.
-[ "${1:-}" != --test ] || packages+=(chromium prometheus libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu)
+# Chromium opens the web page, promtool tests the alert rules, and libvirt runs real virtual machines.
+[ "${1:-}" != --test ] || packages+=(chromium prometheus)
+case ${1:-} in --test | --guests) packages+=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra) ;; esac
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)
 have=$(go env GOVERSION 2>&1) || true

@@ -1,104 +1,171 @@
 #!/usr/bin/env bash
-# Runs all tests and prints how long each part took. With an argument it runs only the lab cases that match it.
+# Runs tests, and prints how long each part took.
+#   run.sh                    what `make test` runs: about 15 minutes on two cores. With ALL=1 everything
+#   run.sh 'GLOB …'           only the lab cases that match
+#   run.sh --others MINUTES   of what `make test` leaves out, as much as fits into that time
 set -uo pipefail
 cd "$(dirname "$0")/.."
 mkdir -p build
 # The same flags as in packaging/deb/build.sh. With others everything would be compiled again for the package.
 export GOFLAGS="${GOFLAGS:+$GOFLAGS }-trimpath" CGO_CFLAGS="-g0 -O2 -ffile-prefix-map=$PWD=." CGO_LDFLAGS="-Wl,-z,relro,-z,now"
+make() { command make --no-print-directory "$@"; }
+
 check_machine() { # reports what this machine lacks before the long parts begin
 	test/deps.sh "$@" && CGO_ENABLED=0 go build -o build/keepone-lab ./test/lab/cmd/keepone-lab && build/keepone-lab sweep
 }
 refuse() {
-	echo "nothing was tested; make check needs Go alone"
+	echo "$1"
 	echo "0 passed, 1 failed, 0 skipped"
 	exit 1
 }
-if [[ ${1:-} == vm/* ]]; then exec make --no-print-directory test-vm CASE="$1"; fi
-if [ -n "${1:-}" ]; then
-	browser=
-	if [[ " $1" == *" web"* ]]; then browser=--test; fi
-	check_machine $browser || refuse
-	make --no-print-directory binaries && exec test/lab.sh "$1"
+case ${1:-} in
+'' | --others) ;;
+vm/*) exec make --no-print-directory test-vm CASE="$1" ;;
+*)
+	more=
+	if [[ " $1" == *" web"* ]]; then more=--test; elif [[ " $1" == *" guests"* ]]; then more=--guests; fi
+	check_machine $more || refuse "nothing was tested; make check needs Go alone"
+	make binaries && exec test/lab.sh "$1"
 	exit 1
-fi
-machines= # the process group of the part vm
+	;;
+esac
+
 log=$(mktemp -d)
-trap 'rm -rf "$log"' EXIT
-trap '[ -z "$machines" ] || { kill -INT -- "-$machines"; wait "$machines"; } 2>/dev/null; exit 130' INT # otherwise the next part would begin when this one has ended
-echo '{"schema":1,"parts":{},"cases":[]}' >build/test.json
+declare -A running # the process group of each part that runs beside others
 shares=()
 failed=()
+interrupt() { # otherwise the next part would begin when this one has ended
+	for group in "${running[@]}"; do kill -INT -- "-$group"; done 2>/dev/null
+	wait
+	exit 130
+}
+trap 'rm -rf "$log"' EXIT
+trap interrupt INT
+
 part() { # name, command
 	local name=$1 began=$SECONDS
 	shift
 	echo "== $name"
-	"$@" || failed+=("$name")
+	"$@" | tee "$log/$name" || failed+=("$name")
 	shares+=("$name $((SECONDS - began)) s")
 }
-bound=(./pkg/drive/rbd/... ./pkg/drive/lxc/... ./cmd/keeponed/...) # the packages that bind Ceph and LXC
-lint_cgo() {
+begin() { # name, command: a part that runs beside the next ones, until finish
+	local name=$1 began=$SECONDS
+	shift
+	set -m # gives it a process group, which Ctrl-C can end
+	{
+		"$@"
+		local status=$?
+		echo "$name $((SECONDS - began)) s" >"$log/$name.share"
+		exit $status
+	} >"$log/$name" 2>&1 </dev/null &
+	running[$name]=$!
+	set +m
+}
+finish() { # name
+	echo "== $1"
+	wait "${running[$1]}" || failed+=("$1")
+	unset "running[$1]"
+	cat "$log/$1"
+	shares+=("$(cat "$log/$1.share")")
+}
+
+bound=(./pkg/drive/rbd/... ./pkg/drive/lxc/... ./pkg/volume/helper ./cmd/keeponed) # the packages that bind Ceph and LXC
+slow="^($(sed 's/#.*//' test/slow.txt 2>/dev/null | xargs | tr ' ' '|'))\$"
+lint_bound() {
 	local tag
 	tag=$(make -s ceph-tag)
 	go vet -tags "$tag" "${bound[@]}" && go tool -modfile=tools/go.mod staticcheck -tags "$tag,lab" "${bound[@]}"
 }
-drivers() { # with the real programs and devices: all tests of what binds Ceph and LXC, and of the rest those that make check leaves out
-	local flags files tests status=0
-	flags=(-tags "$(make -s ceph-tag),lab" -count=1 -p 1 -timeout 300s)
-	[ -n "${ALL:-}" ] || flags+=(-short)
-	files=$(grep -rl --include='*_test.go' '^//go:build lab$' pkg/{replica,release,guard,fence,drive,pacemaker,backup} cmd/keepone | grep -vE '^pkg/drive/(rbd|lxc)/')
-	tests=$(sed -n 's/^func \(Test[A-Za-z0-9_]*\)(t .*/\1/p' $files | sort -u | paste -sd '|')
+fast() { # the tests of make check without its race detector, so that they use what the build has compiled
+	CGO_ENABLED=0 go test -vet=off -p $(($(nproc) + 1)) -skip "$slow" $(make -s pure-packages) &&
+		CGO_ENABLED=0 go -C test/lab/frontend test -vet=off .
+}
+drivers() { # pattern, flags of go test. With the real programs: what binds Ceph and LXC, and of the rest what make check leaves out
+	local only=$1 flags files tests status=0
+	flags=(-tags "$(make -s ceph-tag),lab" -vet=off -count=1 -p 2 -timeout 600s "${@:2}")
+	files=$(grep -rl --include='*_test.go' '^//go:build lab$' pkg cmd/keepone | grep -vE '^pkg/(drive/rbd|drive/lxc|volume/helper)/')
+	files=$(grep -lE "^func $(tr -d '^$' <<<"$only")" $files)
+	tests=$(sed -n 's/^func \(Test[A-Za-z0-9_]*\)(t .*/\1/p' $files </dev/null | grep -E "$only" | sort -u | paste -sd '|')
 	[ -n "$tests" ] || { echo "no tests of drivers found" >&2; return 1; }
-	go test "${flags[@]}" -run "^($tests)\$" $(dirname $files | sort -u | sed 's|^|./|') || status=1
-	go test "${flags[@]}" "${bound[@]}" || status=1
+	CGO_ENABLED=0 go test "${flags[@]}" -run "^($tests)\$" $(dirname $files | sort -u | sed 's|^|./|') || status=1
+	go test "${flags[@]}" -run "$only" "${bound[@]}" || status=1
 	return $status
 }
-spare=$(($(nproc) > 1 ? $(nproc) - 1 : 1)) # processors that an emulated machine leaves
-simulate() { # only the fixed seeds can fail the tests; new ones report what they find
-	CGO_ENABLED=0 go build -o build/sim ./test/sim || return 1
-	build/sim -first 1 -seeds 200 -limit 480s -jobs "$spare" -save build
+simulate() { # first seed, seeds, time for new ones. Only the fixed seeds can fail the tests; new ones report what they find
+	CGO_ENABLED=0 go build -o build/sim ./test/sim/cmd/sim || return 1
+	local spare=$(($(nproc) > 1 ? $(nproc) - 1 : 1)) # another part runs beside it
+	build/sim -first "$1" -seeds "$2" -limit 480s -jobs "$spare" -save build
 	local fixed=$?
-	echo "new seeds:"
-	build/sim -first 0 -seeds 0 -limit 50s -jobs "$spare" -save build || true
+	if [ -n "${3:-}" ]; then
+		echo "new seeds:"
+		build/sim -first 0 -seeds 0 -limit "$3" -jobs "$spare" -save build || true
+	fi
 	return $fixed
 }
+
+# The emulated machine takes one processor, and the drivers mostly wait. The lab needs the machine for itself.
+short() {
+	begin vm make test-vm DAILY=1
+	begin drivers drivers Test -short -skip "$slow"
+	part fast fast
+	part sim simulate 1 60
+	finish drivers
+	finish vm
+	part lab test/lab.sh '*' -skip '^TestLab$/^vm$' -short
+}
+all() {
+	part check make check
+	begin drivers drivers Test
+	part bindings lint_bound
+	part sim simulate 1 200 50s
+	finish drivers
+	part lab test/lab.sh '*' -skip '^TestLab$/^vm$'
+	part vm make test-vm
+}
+others() { # minutes
+	local end=$((SECONDS + $1 * 60))
+	begin drivers drivers "$slow" -short
+	part check make check
+	part bindings lint_bound
+	part sim simulate 61 140 20s
+	finish drivers
+	part package make vm-packages
+	part others test/lab.sh '*' -others -for "$((end > SECONDS ? end - SECONDS : 1))s" -from "$(git rev-parse HEAD)"
+}
+
+# The last line counts lab cases. Each other part that failed counts as one more failed case, and so does a lab without a count.
+count() {
+	local passed=0 bad=0 skipped=0 name counts p b s
+	for name in "${failed[@]}"; do [[ " lab others vm " == *" $name "* ]] || bad=$((bad + 1)); done
+	for name in lab others vm; do
+		[ -e "$log/$name" ] || continue
+		if [ $name = vm ]; then
+			counts=$(sed -n 's/^vm: scenarios=[0-9]* passed=\([0-9]*\) failed=\([0-9]*\) skipped=\([0-9]*\).*/\1 \2 \3/p' "$log/$name" | tail -1)
+		else
+			counts=$(sed -n 's/^\([0-9]*\) passed, \([0-9]*\) failed, \([0-9]*\) skipped$/\1 \2 \3/p' "$log/$name" | tail -1)
+		fi
+		read -r p b s <<<"${counts:-0 1 0}"
+		passed=$((passed + p)) bad=$((bad + b)) skipped=$((skipped + s))
+	done
+	echo "$passed passed, $bad failed, $skipped skipped"
+}
+
+echo '{"schema":1,"parts":{},"cases":[]}' >build/test.json
 part deps check_machine --test
-[ ${#failed[@]} -eq 0 ] || refuse
-part check make --no-print-directory check
-part build make --no-print-directory binaries
-[[ " ${failed[*]} " == *" build "* ]] && { echo "0 passed, 1 failed, 0 skipped"; exit 1; }
-# The emulated machine of the part vm has one processor. Meanwhile the others do what needs no exact times.
-set -m # gives vm a process group, which Ctrl-C can end
-{
-	began=$SECONDS
-	make --no-print-directory test-vm DAILY=1
-	status=$?
-	echo "vm $((SECONDS - began)) s" >"$log/share"
-	exit $status
-} >"$log/vm" 2>&1 </dev/null &
-machines=$!
-set +m
-GOMAXPROCS=$spare part sim simulate
-GOMAXPROCS=$spare part bindings lint_cgo
-GOMAXPROCS=$spare part drivers drivers
-echo "== vm"
-wait "$machines" || failed+=(vm)
-machines=
-cat "$log/vm"
-shares+=("$(cat "$log/share")")
-echo "== lab"
-began=$SECONDS
-test/lab.sh '*' -skip '^TestLab$/^vm$' $([ -n "${ALL:-}" ] || echo -short) | tee "$log/lab" || failed+=(lab)
-shares+=("lab $((SECONDS - began)) s")
+[ ${#failed[@]} -eq 0 ] || refuse "nothing was tested; make check needs Go alone"
+part build make binaries
+[ ${#failed[@]} -eq 0 ] || refuse "nothing was tested, because the build failed"
+if [ "${1:-}" = --others ]; then
+	others "${2:?how many minutes?}"
+elif [ -n "${ALL:-}" ]; then
+	all
+else
+	short
+fi
 echo
-printf 'share: %s\n' "${shares[@]}"
+printf 'share: %s\n' "${shares[@]}" "all $SECONDS s"
 build/keepone-lab shares -json build/test.json "${shares[@]}"
 [ ${#failed[@]} -gt 0 ] && echo "failed parts: ${failed[*]}"
-# The last line counts lab cases. Each other part that failed counts as one more failed case, and so does a lab without a count.
-counts=$(grep -xE '[0-9]+ passed, [0-9]+ failed, [0-9]+ skipped' "$log/lab" | tail -1)
-read -r passed bad skipped < <(tr -dc '0-9 \n' <<<"${counts:-0 passed, 1 failed, 0 skipped}")
-scenarios=$(grep '^vm: scenarios=' "$log/vm" | tail -1)
-read -r _ more worse left < <(tr -c '0-9\n' ' ' <<<"${scenarios:-scenarios=1 passed=0 failed=1 skipped=0}")
-passed=$((passed + more)) bad=$((bad + worse)) skipped=$((skipped + left))
-for name in "${failed[@]}"; do [ "$name" = lab ] || [ "$name" = vm ] || bad=$((bad + 1)); done
-echo "$passed passed, $bad failed, $skipped skipped"
+count
 [ ${#failed[@]} -eq 0 ]

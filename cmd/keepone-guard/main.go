@@ -13,32 +13,33 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/keepone-ha/keepone/pkg/base/journal"
 	"github.com/keepone-ha/keepone/pkg/drive/pulse"
 	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
-	"github.com/keepone-ha/keepone/pkg/guard"
-	"github.com/keepone-ha/keepone/pkg/journal"
-	"github.com/keepone-ha/keepone/pkg/release"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
 func main() {
 	runDir := flag.String("run-dir", release.DefaultRunDir, "directory of guard.conf, records and sockets")
+	conf := flag.String("conf", "", "`file` that keepone host add has written, on a KVM host without keeponed")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	lines := journal.NewLossy("keepone-guard", os.Stderr, slog.LevelInfo)
 	log := slog.New(lines)
-	if err := run(ctx, *runDir, log, lines.ReportDropped); err != nil {
+	if err := run(ctx, *runDir, *conf, log, lines.ReportDropped); err != nil {
 		log.Error("the guard can't start: this node can't run services", "err", err) // not to stderr, which may block
 		os.Exit(1)
 	}
 }
 
 // run runs the guard until ctx ends. reportLost logs how many messages the journal did not take.
-func run(ctx context.Context, runDir string, log *slog.Logger, reportLost func()) error {
+func run(ctx context.Context, runDir, conf string, log *slog.Logger, reportLost func()) error {
 	notify := pulse.New(daemon.SdNotifyReady + "\n" + daemon.SdNotifyWatchdog) // systemd ignores all but the first READY
 	guard.Harden(log)
 	p, err := guard.NewProcess(guard.Options{
-		RunDir: runDir, Log: log, OpenWatchdog: openWatchdog, OnBeat: func() { notify(); reportLost() },
+		RunDir: runDir, ConfFile: conf, Log: log, OpenWatchdog: openWatchdog, OnBeat: func() { notify(); reportLost() },
 	})
 	if err != nil {
 		return err

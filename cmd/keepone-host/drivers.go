@@ -9,7 +9,7 @@ import (
 	"os/exec"
 	"strconv"
 
-	"github.com/keepone-ha/keepone/pkg/faststart/driver"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 )
 
 var (

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"text/tabwriter"
 
-	"github.com/keepone-ha/keepone/pkg/faststart/driver"
-	"github.com/keepone-ha/keepone/pkg/hostsocket"
-	"github.com/keepone-ha/keepone/pkg/version"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
 const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until it is proven off

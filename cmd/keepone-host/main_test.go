@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/hostsocket"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
 // only has one machine that is off.

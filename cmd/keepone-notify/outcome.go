@@ -3,11 +3,9 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/textproto"
 	"net/url"
 	"strings"
 	"sync"
@@ -105,27 +103,4 @@ func harmless(text string, u *url.URL) string {
 	}
 	text = strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), func(r rune) bool { return r <= ' ' || r == 0x7f }), " ")
 	return core.Truncate(text, most)
-}
-
-// mailFailure describes an error of the library for SMTP.
-func mailFailure(err error, u *url.URL) string {
-	var answer *textproto.Error
-	switch {
-	case err == nil:
-		return ""
-	case errors.As(err, &answer):
-		detail := harmless(answer.Msg, u)
-		if detail != "" {
-			detail = ": " + detail
-		}
-		if answer.Code == 534 || answer.Code == 535 {
-			return fmt.Sprintf("the mail server refused user or password (%d)%s", answer.Code, detail)
-		}
-		return fmt.Sprintf("the mail server answered %d%s", answer.Code, detail)
-	case strings.Contains(err.Error(), "unencrypted connection"):
-		return "the mail server offers no encryption, and the password is not sent without it"
-	case strings.Contains(err.Error(), "doesn't support AUTH"):
-		return "the mail server takes no user and password on this port"
-	}
-	return notify.ConnectionFailure(err)
 }

@@ -33,6 +33,9 @@ func send(order notify.Order) (failure string) {
 }
 
 func (t target) send(order notify.Order) error {
+	if t.deliver != nil {
+		return t.deliver(t.url, order)
+	}
 	service := t.open()
 	if err := service.Initialize(t.url, nil); err != nil {
 		return fmt.Errorf("open: %w", err)

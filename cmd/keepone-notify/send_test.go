@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -17,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -308,12 +310,12 @@ func TestProxyAndAuthorities(t *testing.T) {
 			return
 		}
 		w.WriteHeader(http.StatusOK)
-		from, _, err := http.NewResponseController(w).Hijack()
+		from, buffered, err := http.NewResponseController(w).Hijack()
 		if err != nil {
 			t.Error(err)
 			return
 		}
-		go func() { _, _ = io.Copy(to, from); _ = to.Close() }()
+		go func() { _, _ = io.Copy(to, buffered.Reader); _ = to.Close() }() // the server may have read the first byte
 		_, _ = io.Copy(from, to)
 		_ = from.Close()
 	}))
@@ -384,7 +386,7 @@ func TestMail(t *testing.T) {
 	}
 	got := mail()
 	for _, want := range []string{
-		"MAIL FROM:<keepone@example.org>", "RCPT TO:<anna@example.org>", "Subject: =?utf-8?q?garage:_=C3=9Cmlaut", "Content-Type: text/plain",
+		"MAIL FROM:<keepone@example.org>", "RCPT TO:<anna@example.org>", "Subject: =?UTF-8?q?garage:_=C3=9Cmlaut", "Content-Type: text/plain",
 		"\nn1 lost power & <b>rebooted</b>.\nNo action needed.\n",
 	} {
 		if !strings.Contains(got, want) {
@@ -411,6 +413,54 @@ func TestMail(t *testing.T) {
 	}
 	if got := sendTo(t, "smtp://127.0.0.1:1/?from=keepone@example.org&to=anna@example.org"); got != "connection refused" {
 		t.Errorf("%q", got)
+	}
+}
+
+// TestStrictMailServer: the mail has what Gmail asks for, and the login is one that Exchange takes.
+func TestStrictMailServer(t *testing.T) {
+	user, password := base64.StdEncoding.EncodeToString([]byte("keepone")), base64.StdEncoding.EncodeToString([]byte("secretpw"))
+	for _, option := range []string{"", "&auth=login", "&auth=plain"} {
+		address, mail := mailServer(t, map[string]string{
+			"EHLO": "250-mail.example.org\r\n250 AUTH LOGIN XOAUTH2", "AUTH": "334 VXNlcm5hbWU6", user: "334 UGFzc3dvcmQ6", password: "235 ok",
+			"DATA": "354 go on", "QUIT": "554 too late to matter",
+		})
+		if failure := sendTo(t, "smtp://keepone:secretpw@"+address+"/?from=keepone@example.org&to=anna@example.org"+option); failure != "" {
+			t.Fatal(failure)
+		}
+		got := mail()
+		for _, want := range []string{`^EHLO \S+\.\S+$`, `^AUTH LOGIN\n` + user + `\n` + password + `$`, `^Message-ID: <keepone\.7\.\w+@\S+\.\S+>$`, `^Date: \w{3}, \d`} {
+			if !regexp.MustCompile("(?m)" + want).MatchString(got) {
+				t.Errorf("%s is missing in\n%s", want, got)
+			}
+		}
+	}
+}
+
+// TestMatrixBySpecification: a server that takes only what the specification has gets the message, and can
+// tell a repetition.
+func TestMatrixBySpecification(t *testing.T) {
+	var transactions []string
+	routes := http.NewServeMux()
+	routes.HandleFunc("POST /_matrix/client/v3/login", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, `{"access_token":"syt_x"}`) })
+	routes.HandleFunc("POST /_matrix/client/v3/join/{room}", func(w http.ResponseWriter, r *http.Request) {
+		if r.PathValue("room") == "#ops:example.org" {
+			_, _ = io.WriteString(w, `{"room_id":"!a/b:example.org"}`)
+		}
+	})
+	routes.HandleFunc("PUT /_matrix/client/v3/rooms/{room}/send/m.room.message/{id}", func(w http.ResponseWriter, r *http.Request) {
+		if r.PathValue("room") == "!a/b:example.org" && r.Header.Get("Authorization") == "Bearer syt_x" {
+			transactions = append(transactions, r.PathValue("id"))
+			_, _ = io.WriteString(w, `{"event_id":"$1"}`)
+		}
+	})
+	address, _ := serve(t, false, routes.ServeHTTP)
+	for _, login := range []string{":syt_x", "anna:password"} {
+		if failure := sendTo(t, "matrix://"+login+"@"+address+"/?rooms=ops:example.org"); failure != "" {
+			t.Errorf("%s: %s", login, failure)
+		}
+	}
+	if len(transactions) != 2 || transactions[0] != transactions[1] {
+		t.Errorf("transactions %q", transactions)
 	}
 }
 

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"mime"
@@ -27,6 +29,8 @@ type kind struct {
 	// check parses a URL without a connection.
 	check func(*url.URL) error
 	open  func() types.Service
+	// deliver sends without the library, which only reads the URL then.
+	deliver func(*url.URL, notify.Order) error
 	// single has options that must have one value, each with its names. The last name is that of the
 	// documentation. With several recipients the library reports a failure if one of them refuses a
 	// message, and the others would get each repetition.
@@ -74,9 +78,8 @@ var kinds = map[string]kind{
 	"matrix": {
 		example: "matrix://:TOKEN@matrix.example.org/?rooms=!ROOM:example.org",
 		check:   func(u *url.URL) error { return (&matrix.Config{}).SetURL(u) },
-		open:    func() types.Service { return &matrix.Service{} },
+		deliver: sendMatrix,
 		single:  [][]string{{"room", "rooms"}}, password: true,
-		text: withTitle,
 	},
 	"slack": {
 		example: "slack://hook:AAAAAAAAA-BBBBBBBBB-CCCCCCCCCCCCCCCCCCCCCCCC@webhook",
@@ -107,18 +110,24 @@ var kinds = map[string]kind{
 	"smtp": {
 		example: "smtp://USER:PASSWORD@mail.example.org:587/?from=keepone@example.org&to=anna@example.org",
 		check:   func(u *url.URL) error { return (&smtp.Service{}).Initialize(u, nil) },
-		open:    func() types.Service { return &smtp.Service{} },
+		deliver: sendMail,
 		single:  [][]string{{"fromaddress", "from"}, {"toaddresses", "to"}},
 		ignored: []string{"usehtml"},
-		params:  func(o notify.Order) types.Params { return types.Params{"title": header(o.Title)} },
-		text:    func(o notify.Order) string { return wrap(o.Text) },
 	},
 }
 
 // slackText replaces characters that would begin a link or call users.
 var slackText = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
-func withTitle(o notify.Order) string { return o.Title + "\n" + o.Text }
+// identify returns a text that is equal when a message is repeated to the same target, so that its server can
+// drop the second one. A test message is never a repetition.
+func identify(u *url.URL, o notify.Order) string {
+	if o.Event == 0 {
+		return "keepone." + rand.Text()
+	}
+	sum := sha256.Sum256(fmt.Append(nil, u.Host, u.RawQuery, o.Title, o.Text))
+	return fmt.Sprintf("keepone.%d.%x", o.Event, sum[:12])
+}
 
 // header returns text that is valid in a header of HTTP and mail.
 func header(text string) string {
@@ -129,30 +138,6 @@ func header(text string) string {
 		return r
 	}, text)
 	return mime.QEncoding.Encode("utf-8", text)
-}
-
-// wrap breaks lines between words. A mail may have no lines of more than 998 bytes.
-func wrap(text string) string {
-	const width = 76
-	var b strings.Builder
-	for line := range strings.Lines(text) {
-		at := 0
-		for i, word := range strings.Fields(line) {
-			switch {
-			case i == 0:
-			case at+1+len(word) > width:
-				b.WriteByte('\n')
-				at = 0
-			default:
-				b.WriteByte(' ')
-				at++
-			}
-			b.WriteString(word)
-			at += len(word)
-		}
-		b.WriteByte('\n')
-	}
-	return b.String()
 }
 
 // gotifyToken is the form of an application token. The library checks it only when it sends.

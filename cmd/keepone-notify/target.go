@@ -139,8 +139,12 @@ func genericQuery(query url.Values, inner string) url.Values {
 	return query
 }
 
-// smtpQuery sets a time limit, without which the library gives up at once.
+// smtpQuery sets a time limit. It drops auth=login, which the library does not know: that method is used
+// whenever the server has no PLAIN.
 func smtpQuery(query url.Values) url.Values {
+	maps.DeleteFunc(query, func(name string, values []string) bool {
+		return strings.EqualFold(name, "auth") && strings.EqualFold(values[0], "login")
+	})
 	if len(valuesOf(query, []string{"timeout"})) == 0 {
 		query.Set("timeout", "20s")
 	}

@@ -11,18 +11,19 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/keepone-ha/keepone/pkg/journal"
-	"github.com/keepone-ha/keepone/pkg/web"
+	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/base/journal"
+	"github.com/keepone-ha/keepone/pkg/web/server"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	log := slog.New(journal.New("keepone-web", os.Stderr, slog.LevelInfo))
-	web.Yield()
+	server.Yield()
 	const listener = 3
-	err := web.Process{Setup: os.Stdin, Listener: os.NewFile(listener, "listener"), Log: log}.Run(ctx)
-	if errors.Is(err, web.ErrAlone) {
+	err := server.Process{Setup: os.Stdin, Listener: os.NewFile(listener, "listener"), Views: features.Views, Log: log}.Run(ctx)
+	if errors.Is(err, server.ErrAlone) {
 		fmt.Fprintln(os.Stderr, "keepone-web:", err)
 		os.Exit(2)
 	}

@@ -6,21 +6,24 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/backup"
-	"github.com/keepone-ha/keepone/pkg/backup/place"
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/monhost"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
+	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
 )
 
-func (c *cli) volumeBackupCommand() *cobra.Command {
-	var ask op.Backup
+func volumeBackupCommand(c *console.Console) *cobra.Command {
+	var ask volume.BackupRequest
 	cmd := &cobra.Command{
 		Use: "backup SERVICE", Short: "Back up a service's volume while the service runs", Args: cobra.ExactArgs(1),
 		Long: "It writes what has changed since the last backup to a directory of this node, such as a mounted share, and reads it back. " +
@@ -33,22 +36,22 @@ func (c *cli) volumeBackupCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if ask.Place != (core.BackupPlace{}) {
 			if err := completePlace(&ask.Place, "--to"); err != nil {
-				return usageError(cmd, err)
+				return console.WrongUsage(err)
 			}
 		}
 		if ask.FullAfter < 0 || ask.Keep < 1 {
-			return usageError(cmd, errors.New("--full-after can't be negative, and --keep must be at least 1"))
+			return console.WrongUsage(errors.New("--full-after can't be negative, and --keep must be at least 1"))
 		}
 		ask.Service = core.ServiceName(args[0])
-		var done op.BackupDone
-		if err := c.callAndFollow(cmd.Context(), op.MethodBackup, ask, &done); err != nil {
+		var done volume.BackupDone
+		if err := c.CallAndFollow(cmd.Context(), volume.MethodBackup, ask, &done); err != nil {
 			return err
 		}
 		kind := "the changes since the last backup"
 		if done.Full {
 			kind = "a full backup"
 		}
-		c.printf("Done: %s has %s of %s, %s. It was read back.\n", done.File, kind, args[0], report.Size(done.Bytes))
+		c.Printf("Done: %s has %s of %s, %s. It was read back.\n", done.File, kind, args[0], terminal.Size(done.Bytes))
 		return nil
 	}
 	placeFlags(cmd, &ask.Place, "to")
@@ -56,7 +59,7 @@ func (c *cli) volumeBackupCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&ask.Full, "full", false, "back up the whole volume")
 	cmd.Flags().IntVar(&ask.FullAfter, "full-after", backup.DefaultPolicy.FullAfter, "`count` of incremental backups between two full ones")
 	cmd.Flags().IntVar(&ask.Keep, "keep", backup.DefaultPolicy.Keep, "`count` of full backups to keep, each with the incremental ones after it")
-	cmd.AddCommand(c.volumeBackupListCommand())
+	cmd.AddCommand(volumeBackupListCommand(c))
 	return cmd
 }
 
@@ -95,17 +98,17 @@ func completePlace(place *core.BackupPlace, option string) error {
 	return place.Check()
 }
 
-func (c *cli) volumeBackupListCommand() *cobra.Command {
+func volumeBackupListCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
-	cmd := c.reportCommand(&cobra.Command{
+	cmd := reportCommand(c, &cobra.Command{
 		Use: "list", Short: "List the backups in a directory or another place", Args: cobra.NoArgs,
 		Long:    "It reads only that place, and works on any machine. The exit code is 1 if a backup can't be used.",
 		Example: "keepone volume backup list --to /mnt/nas/keepone",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if err := completePlace(&from, "--to"); err != nil {
-			return result{}, usageError(cmd, err)
+			return result{}, console.WrongUsage(err)
 		}
-		node, _ := c.nodeSettingsOrDefaults()
+		node, _ := c.NodeSettingsOrDefaults()
 		store, err := place.Open(cmd.Context(), from, cephcli.Client{
 			Conf: node.Ceph.Conf, Keyring: node.Ceph.Keyring, User: node.Ceph.User, MonitorsFile: filepath.Join(node.DataDir, monhost.File),
 		})
@@ -116,17 +119,17 @@ func (c *cli) volumeBackupListCommand() *cobra.Command {
 		if err != nil {
 			return result{}, errors.New(place.Explain(from, err))
 		}
-		found := report.NewBackups(lists)
+		found := volume.NewBackupList(lists)
 		return result{
 			value: found, problems: found.Bad > 0,
-			text: func(w io.Writer, s report.Style) error { return report.BackupsText(w, found, s) },
+			text: func(w io.Writer, s terminal.Style) error { return volume.BackupsText(w, found, s) },
 		}, nil
 	})
 	placeFlags(cmd, &from, "to")
 	return cmd
 }
 
-func (c *cli) volumeRestoreCommand() *cobra.Command {
+func volumeRestoreCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
 	var at string
 	cmd := &cobra.Command{
@@ -138,7 +141,7 @@ func (c *cli) volumeRestoreCommand() *cobra.Command {
 		Example: "keepone volume restore one --from /mnt/nas/keepone\nkeepone volume restore one --from /mnt/nas/keepone --at '2026-01-31 14:00'",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ask := op.Volume{Service: core.ServiceName(args[0]), Restore: &from}
+		ask := volume.CreateRequest{Service: core.ServiceName(args[0]), Restore: &from}
 		var err error
 		if from != (core.BackupPlace{}) {
 			err = completePlace(&from, "--from")
@@ -147,13 +150,13 @@ func (c *cli) volumeRestoreCommand() *cobra.Command {
 			ask.At, err = parseMoment(at)
 		}
 		if err != nil {
-			return usageError(cmd, err)
+			return console.WrongUsage(err)
 		}
-		c.printNotice("keepone: %s", turnedBack)
-		if err := c.callAndFollow(cmd.Context(), op.MethodVolume, ask, nil); err != nil {
+		c.Notice("keepone: %s", turnedBack)
+		if err := c.CallAndFollow(cmd.Context(), volume.MethodCreate, ask, nil); err != nil {
 			return err
 		}
-		c.printf("Done: the volume of %s is restored. keepone starts the service, unless it was stopped.\n", args[0])
+		c.Printf("Done: the volume of %s is restored. keepone starts the service, unless it was stopped.\n", args[0])
 		return nil
 	}
 	placeFlags(cmd, &from, "from")
@@ -161,8 +164,8 @@ func (c *cli) volumeRestoreCommand() *cobra.Command {
 	return cmd
 }
 
-// parseMoment returns a local time. A day alone stands for its end. An empty text stands for the zero
-// time.
+// parseMoment returns a local time. A day alone stands for its end. An empty text stands for the
+// zero time.
 func parseMoment(text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
@@ -176,4 +179,20 @@ func parseMoment(text string) (time.Time, error) {
 		}
 	}
 	return time.Time{}, fmt.Errorf("%q is not a time such as 2026-01-31 or '2026-01-31 14:00'", text)
+}
+
+// storeVariables begin the names of the variables with which restic logs in to a store.
+var storeVariables = []string{"AWS_", "AZURE_", "B2_", "GOOGLE_", "OS_", "RCLONE_", "RESTIC_REST_", "ST_", "SWIFT_"}
+
+// storeKeys returns the variables of the operator's shell that restic needs. keeponed runs restic,
+// and does not have them.
+func storeKeys(environ []string) string {
+	var lines []string
+	for _, variable := range environ {
+		named := slices.ContainsFunc(storeVariables, func(begin string) bool { return strings.HasPrefix(variable, begin) })
+		if named && !strings.Contains(variable, "\n") {
+			lines = append(lines, variable)
+		}
+	}
+	return strings.Join(lines, "\n")
 }

@@ -6,6 +6,9 @@ import (
 	"errors"
 	"io"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/console/consoletest"
 )
 
 // daemonWithoutA reports three voters, of which a is away.
@@ -16,16 +19,16 @@ func (daemonWithoutA) Call(_ context.Context, _ string, _ any, _ func(json.RawMe
 		"a": {"Live": "suspect"}, "b": {"Live": "online", "Report": {}}, "c": {"Live": "online", "Report": {}}}}}}`), answer)
 }
 
-// TestDrainAsksAtTerminal: an operator has to confirm the drain of a node whose reboot would cost the
-// quorum.
+// TestDrainAsksAtTerminal: an operator has to confirm the drain of a node whose reboot would cost
+// the quorum.
 func TestDrainAsksAtTerminal(t *testing.T) {
-	for typed, want := range map[string]error{"yes\n": nil, "\n": errNotConfirmed} {
-		person, program := openTerminal(t)
+	for typed, want := range map[string]error{"yes\n": nil, "\n": console.ErrNotConfirmed} {
+		person, program := consoletest.OpenTerminal(t)
 		if _, err := io.WriteString(person, typed); err != nil {
 			t.Fatal(err)
 		}
-		c := &cli{stdio: stdio{in: program, out: io.Discard, err: io.Discard}, daemon: daemonWithoutA{}}
-		if err := c.confirmQuorumRisk(t.Context(), "b"); !errors.Is(err, want) {
+		c := &console.Console{In: program, Out: io.Discard, Err: io.Discard, Daemon: daemonWithoutA{}}
+		if err := confirmQuorumRisk(t.Context(), c, "b"); !errors.Is(err, want) {
 			t.Errorf("after %q: %v, want %v", typed, err, want)
 		}
 	}

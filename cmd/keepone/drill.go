@@ -10,13 +10,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drill"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/whatif"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/drill"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-func (c *cli) drillCommand() *cobra.Command {
+func drillCommand(c *console.Console) *cobra.Command {
 	failover := &cobra.Command{
 		Use: "failover SERVICE", Short: "Rehearse the failover of a service", Args: cobra.ExactArgs(1),
 		Long: "keepone treats the service's node as if it hung: it cuts off the node's storage client and starts the service on another node. " +
@@ -24,7 +26,7 @@ func (c *cli) drillCommand() *cobra.Command {
 		Example: "keepone drill failover one",
 	}
 	failover.RunE = func(cmd *cobra.Command, args []string) error {
-		return c.drill(cmd.Context(), whatif.Drill{Service: core.ServiceName(args[0])})
+		return runDrill(cmd.Context(), c, whatif.Drill{Service: core.ServiceName(args[0])})
 	}
 	fence := &cobra.Command{
 		Use: "fence [NODE]", Short: "Rehearse the fence of a node", Args: cobra.MaximumNArgs(1),
@@ -32,23 +34,23 @@ func (c *cli) drillCommand() *cobra.Command {
 		Example: "keepone drill fence\nkeepone drill fence n1",
 	}
 	fence.RunE = func(cmd *cobra.Command, args []string) error {
-		return c.drill(cmd.Context(), whatif.Drill{Node: core.NodeName(strings.Join(args, ""))})
+		return runDrill(cmd.Context(), c, whatif.Drill{Node: core.NodeName(strings.Join(args, ""))})
 	}
-	cmd := commandGroup("drill", "Rehearse a failover, a fence or a restore", "keepone drill failover one", failover, fence, c.drillRestoreCommand())
+	cmd := commandGroup("drill", "Rehearse a failover, a fence, a restore or a power cut", "keepone drill failover one", failover, fence, drillRestoreCommand(c), drillPowerCommand(c))
 	cmd.Long = "A drill of a failover or a fence does on the real cluster what keepone does after a failure. It is refused while the cluster has a problem or a request is running, " +
 		"and if a service would stay down. A node that was powered off is powered on again. The history marks each drill.\n\n" +
 		"A drill of a restore touches no service."
 	return cmd
 }
 
-// drill fences a node on purpose, and waits until the cluster is as before.
-func (c *cli) drill(ctx context.Context, d whatif.Drill) error {
-	node, err := c.nodeSettings()
+// runDrill fences a node on purpose, and waits until the cluster is as before.
+func runDrill(ctx context.Context, c *console.Console, d whatif.Drill) error {
+	node, err := c.NodeSettings()
 	if err != nil {
 		return err
 	}
 	d.AskedOn = node.Name
-	snapshot, plan, err := c.planDrill(ctx, d)
+	snapshot, plan, err := planDrill(ctx, c, d)
 	if err != nil {
 		return err
 	}
@@ -56,7 +58,7 @@ func (c *cli) drill(ctx context.Context, d whatif.Drill) error {
 	if d.Service != "" {
 		name = string(d.Service)
 	}
-	if err := c.confirmDrill(ctx, report.DrillText(snapshot, plan), name); err != nil {
+	if err := confirmDrill(ctx, c, report.DrillText(snapshot, plan), name); err != nil {
 		return err
 	}
 	request := op.Request{Kind: core.RequestFence, Node: plan.Node, Drill: true}
@@ -65,66 +67,104 @@ func (c *cli) drill(ctx context.Context, d whatif.Drill) error {
 		request = op.Request{Kind: core.RequestFailover, Service: d.Service, Drill: true}
 	}
 	start := time.Now()
-	answer, err := c.sendRequest(ctx, request)
+	answer, err := c.SendRequest(ctx, request)
 	switch {
-	case errors.Is(err, errRefused):
+	case errors.Is(err, console.ErrRefused):
 		return err
 	case err != nil:
 		return fmt.Errorf("%w. %s may be powered off: `keepone status` shows it. Power it on through its BMC", err, plan.Node)
 	}
-	say := func(text string) { c.printf("%7.2f s  %s\n", time.Since(start).Seconds(), text) }
+	say := func(text string) { c.Printf("%7.2f s  %s\n", time.Since(start).Seconds(), text) }
 	if request.Kind == core.RequestFence { // a failover's times follow
 		say(answer.Text)
 	}
-	return c.followDrill(ctx, plan, say)
+	return followDrill(ctx, c, plan, say)
 }
 
 // followDrill prints the progress of a drill until its node can take services again.
-func (c *cli) followDrill(ctx context.Context, plan whatif.DrillPlan, say func(string)) error {
+func followDrill(ctx context.Context, c *console.Console, plan whatif.DrillPlan, say func(string)) error {
 	say("Ctrl-C ends only the waiting")
 	if err := (drill.Follower{Cluster: drilledCluster{c}, Node: plan.Node, Say: say}).Follow(ctx, plan); err != nil {
 		return err
 	}
-	c.printf("Done: the drill is complete. `keepone history` shows it.\n")
+	c.Printf("Done: the drill is complete. `keepone history` shows it.\n")
 	return nil
 }
 
 // planDrill makes the plan from what the leader sees, like what-if.
-func (c *cli) planDrill(ctx context.Context, d whatif.Drill) (snapshot op.Snapshot, plan whatif.DrillPlan, err error) {
-	d.Ceph = c.cephSurvey(ctx)
-	err = c.retryUntilSettled(ctx, func() error {
-		if snapshot, err = c.leaderSnapshot(ctx); err == nil {
-			plan, err = report.PrepareDrill(snapshot, d)
+func planDrill(ctx context.Context, c *console.Console, d whatif.Drill) (snapshot op.Snapshot, plan whatif.DrillPlan, err error) {
+	d.Ceph = cephSurvey(ctx, c)
+	err = retryUntilSettled(ctx, func() error {
+		if snapshot, err = leaderSnapshot(ctx, c); err == nil {
+			plan, err = report.PrepareDrill(snapshot, c.Views, d)
 		}
 		return err
 	})
 	if errors.Is(err, whatif.ErrDrillRefused) {
-		err = fmt.Errorf("%w: %w", errRefused, err)
+		err = fmt.Errorf("%w: %w", console.ErrRefused, err)
 	}
 	return snapshot, plan, err
 }
 
 // confirmDrill prints what will happen, and waits until the name of the node or service is typed. A
 // "yes" is typed too easily.
-func (c *cli) confirmDrill(ctx context.Context, what, name string) error {
-	if c.yes || !c.isTerminal() {
-		if c.yes {
-			c.printf("%s\n", what)
+func confirmDrill(ctx context.Context, c *console.Console, what, name string) error {
+	if c.Yes || !c.IsTerminal() {
+		if c.Yes {
+			c.Printf("%s\n", what)
 		}
-		return c.confirm(ctx, what)
+		return c.Confirm(ctx, what)
 	}
-	return c.confirmByTyping(ctx, what, name)
+	return c.ConfirmByTyping(ctx, what, name)
 }
 
 // drilledCluster implements drill.Cluster with keeponed on this node.
-type drilledCluster struct{ c *cli }
+type drilledCluster struct{ c *console.Console }
 
 func (d drilledCluster) Snapshot(ctx context.Context) (op.Snapshot, error) {
-	return d.c.leaderSnapshot(ctx)
+	return leaderSnapshot(ctx, d.c)
 }
 
 func (d drilledCluster) PowerOn(ctx context.Context, node core.NodeName) bool {
 	var power op.Powered
-	err := d.c.query(ctx, op.MethodPower, op.Power{Node: node, On: true}, &power)
+	err := d.c.Query(ctx, op.MethodPower, op.Power{Node: node, On: true}, &power)
 	return err == nil && power.On
+}
+
+func drillRestoreCommand(c *console.Console) *cobra.Command {
+	var from core.BackupPlace
+	cmd := &cobra.Command{
+		Use: "restore SERVICE", Short: "Restore and start the newest backup for a trial", Args: cobra.ExactArgs(1),
+		Long: "It restores the newest backup into a temporary image, on a node that does not run the service, and starts it there without a network. " +
+			"It must pass the service's probes. Then everything is removed. The running service is not touched.\n\n" +
+			"Without --from it uses the place in [service.backup] of the cluster document. The node that restores must reach it.\n\n" +
+			"The exit code is 0 if the backup works, and 1 if it does not. Ctrl-C ends the drill.",
+		Example: "keepone drill restore one\nkeepone drill restore one --from /mnt/nas/keepone",
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ask := volume.DrillRequest{Service: core.ServiceName(args[0])}
+		if from != (core.BackupPlace{}) {
+			if err := completePlace(&from, "--from"); err != nil {
+				return console.WrongUsage(err)
+			}
+			ask.From = &from
+		}
+		var result volume.RestoreDrilled
+		if err := c.CallAttended(cmd.Context(), volume.MethodDrillRestore, ask, &result, "keeponed removes the restored volume"); err != nil {
+			return err
+		}
+		if result.Left != "" {
+			c.Notice("keepone: the restored volume is not completely removed: %s. keeponed on %s tries again", result.Left, result.Node)
+		}
+		if text := volume.RestoreDrillText(result); text != "" {
+			c.Printf("%s\n", text)
+		}
+		if result.Failure != "" {
+			return fmt.Errorf("the drill %w: %s. %s itself was not touched", console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0])
+		}
+		c.Printf("%s.\n", volume.RestoreDrillDone(result, ask.Service))
+		return nil
+	}
+	placeFlags(cmd, &from, "from")
+	return cmd
 }

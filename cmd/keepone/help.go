@@ -7,74 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/version"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // helpWidth is the width of a help text, in columns.
 const helpWidth = 80
-
-// The groups of commands in `keepone --help`.
-const (
-	groupLook    = "look"
-	groupOperate = "operate"
-	groupSetUp   = "set-up"
-)
-
-// command returns the whole tree of commands. The manual pages and the shell completions are made
-// from it too.
-func (c *cli) command() *cobra.Command {
-	root := &cobra.Command{
-		Use: "keepone COMMAND", Short: "Keep exactly one OpenNebula front-end running on a cluster",
-		Long: "If something is wrong, run `keepone status`. It shows the cause and what to do. " +
-			"/usr/share/doc/keepone/troubleshooting.md.gz explains each problem.\n\n" +
-			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 outcome unknown, 5 no quorum or no daemon.",
-		Example:               "keepone status",
-		DisableFlagsInUseLine: true,
-		Version:               fmt.Sprintf("%s (%s)", version.Version, version.Commit),
-		SilenceUsage:          true, SilenceErrors: true,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usageError(cmd, err) })
-	flags := root.PersistentFlags()
-	flags.StringVar(&c.nodeFile, "node-file", config.DefaultNodePath, "`file` with this node's settings")
-	flags.StringVar(&c.runDir, "run-dir", "", "`directory` of keeponed's socket (default: run_dir of the node file)")
-	flags.BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
-	addGroup(root, groupLook, "See what is wrong:",
-		c.statusCommand(), c.historyCommand(), c.explainCommand(), c.doctorCommand(), c.whatIfCommand())
-	addGroup(root, groupOperate, "Operate services and nodes:",
-		c.serviceCommand(), c.switchoverCommand(), c.failoverCommand(), c.nodeCommand(), c.drainCommand(), c.undrainCommand(),
-		c.fenceCommand(), c.drillCommand(), c.maintenanceCommand())
-	addGroup(root, groupSetUp, "Set up and maintain the cluster:",
-		c.initCommand(), c.joinCommand(), c.adoptCommand(), c.configCommand(), c.secretCommand(), c.volumeCommand(), c.cephCommand(), c.bridgeCommand(),
-		c.notifyCommand(), c.webCommand(), c.openNebulaCommand(), c.pacemakerCommand(), c.upgradeCommand(), c.recoverCommand(), c.resetCommand())
-	root.SetHelpCommandGroupID(groupLook)
-	root.SetCompletionCommandGroupID(groupSetUp)
-	c.addNameChecks(root)
-	strictArgs(root)
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), helpText(cmd)) })
-	return root
-}
-
-func addGroup(root *cobra.Command, id, title string, cmds ...*cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: id, Title: title})
-	for _, cmd := range cmds {
-		cmd.GroupID = id
-		root.AddCommand(cmd)
-	}
-}
-
-// commandGroup returns a command that only has subcommands.
-func commandGroup(name, short, example string, subs ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: name + " COMMAND", Short: short, Example: example, DisableFlagsInUseLine: true,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
-	cmd.AddCommand(subs...)
-	return cmd
-}
 
 // helpText returns what --help prints: the purpose, the syntax, examples, subcommands and options.
 func helpText(cmd *cobra.Command) string {
@@ -104,7 +42,7 @@ func wrapParagraph(text string) string {
 	if strings.ContainsAny(text[:1], " \t") || strings.Contains(text, "\n\t") {
 		return text
 	}
-	return report.Wrap(text, helpWidth)
+	return terminal.Wrap(text, helpWidth)
 }
 
 func indent(text string) string { return "  " + strings.ReplaceAll(text, "\n", "\n  ") }
@@ -136,7 +74,7 @@ func strictArgs(cmd *cobra.Command) {
 			check = cobra.NoArgs
 		}
 		if err := check(cmd, args); err != nil {
-			return usageError(cmd, withSuggestion(cmd, args, err))
+			return console.WrongUsage(withSuggestion(cmd, args, err))
 		}
 		return nil
 	}
@@ -154,8 +92,4 @@ func withSuggestion(cmd *cobra.Command, args []string, err error) error {
 		return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(like, " or "))
 	}
 	return err
-}
-
-func usageError(cmd *cobra.Command, err error) error {
-	return fmt.Errorf("%w; %w: %s", err, errUsage, cmd.UseLine())
 }

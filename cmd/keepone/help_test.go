@@ -9,24 +9,27 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/test/released"
 )
 
 // placeholders are the types that an option's value may have in the help.
 var placeholders = []string{
-	"address", "count", "directory", "duration", "file", "format", "host", "name", "node", "program", "service", "size", "style", "time", "token", "user", "version",
+	"address", "count", "directory", "duration", "file", "format", "host", "name", "node", "number", "program", "service", "size", "style", "time", "token", "user", "version",
 }
 
 // TestHelp: the help of each command has an example, a type for each option's value, and lines of
 // at most 80 columns.
 func TestHelp(t *testing.T) {
-	root := (&cli{}).command()
+	root := rootCommand(&console.Console{})
 	root.InitDefaultCompletionCmd()
 	var check func(cmd *cobra.Command)
 	check = func(cmd *cobra.Command) {
 		path := strings.Fields(cmd.CommandPath())[1:]
 		var out bytes.Buffer
-		c := &cli{stdio: stdio{in: strings.NewReader(""), out: &out, err: &out}}
-		if code := c.run(t.Context(), append(path, "--help")); code != exitDone {
+		c := console.New(strings.NewReader(""), &out, &out)
+		if code := run(t.Context(), c, append(path, "--help")); code != console.ExitDone {
 			t.Errorf("%v --help ends with %d", path, code)
 		}
 		for line := range strings.Lines(out.String()) {
@@ -49,4 +52,25 @@ func TestHelp(t *testing.T) {
 		}
 	}
 	check(root)
+}
+
+// TestReleasedCommands keeps the commands and flags of the first release.
+func TestReleasedCommands(t *testing.T) {
+	released.Want(t, "testdata/released.txt", commandLines(rootCommand(&console.Console{})))
+}
+
+// commandLines lists a command, its flags and its subcommands: "keepone drain --for duration".
+func commandLines(cmd *cobra.Command) []string {
+	lines := []string{cmd.CommandPath()}
+	add := func(f *pflag.Flag) {
+		lines = append(lines, cmd.CommandPath()+" --"+f.Name+" "+f.Value.Type())
+		if f.Shorthand != "" {
+			lines = append(lines, cmd.CommandPath()+" -"+f.Shorthand+" = --"+f.Name)
+		}
+	}
+	cmd.LocalFlags().VisitAll(add)
+	for _, sub := range cmd.Commands() {
+		lines = append(lines, commandLines(sub)...)
+	}
+	return lines
 }

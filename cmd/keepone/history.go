@@ -8,59 +8,77 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // fetchHistory returns the newest events. An empty service means all services, limit 0 all events.
-func (c *cli) fetchHistory(ctx context.Context, service string, limit int) (report.History, error) {
-	var snapshot op.Snapshot
-	if err := c.query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err != nil {
+func fetchHistory(ctx context.Context, c *console.Console, service string, limit int) (report.History, error) {
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
 		return report.History{}, err
 	}
 	return report.NewHistory(snapshot.State.History, core.ServiceName(service), limit), nil
 }
 
-func (c *cli) historyCommand() *cobra.Command {
+func historyCommand(c *console.Console) *cobra.Command {
 	var service string
 	var limit int
-	var all bool
-	cmd := c.reportCommand(&cobra.Command{
+	var all, sum bool
+	cmd := reportCommand(c, &cobra.Command{
 		Use: "history", Short: "List what keepone did and why, newest last",
-		Example: "keepone history\nkeepone history --service one -n 100",
+		Example: "keepone history\nkeepone history --service one -n 100\nkeepone history --summary",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if limit < 0 {
-			return result{}, usageError(cmd, fmt.Errorf("-n %d: the count can't be negative. --all shows every event", limit))
+			return result{}, console.WrongUsage(fmt.Errorf("-n %d: the count can't be negative. --all shows every event", limit))
+		}
+		if sum {
+			return summary(cmd.Context(), c, service)
 		}
 		if all {
 			limit = 0
 		}
-		h, err := c.fetchHistory(cmd.Context(), service, limit)
-		return result{value: h, text: func(w io.Writer, s report.Style) error { return report.HistoryText(w, h, s) }}, err
+		h, err := fetchHistory(cmd.Context(), c, service, limit)
+		return result{value: h, text: func(w io.Writer, s terminal.Style) error { return report.HistoryText(w, h, s) }}, err
 	})
 	cmd.Flags().StringVar(&service, "service", "", "only events of this `service`")
-	cmd.Flags().IntVarP(&limit, "lines", "n", 40, "`count` of the newest events to show")
+	cmd.Flags().IntVarP(&limit, "lines", "n", 40, "`count` of the newest events to show. Without it, text has what fits on a screen")
 	cmd.Flags().BoolVar(&all, "all", false, "show every event that is stored")
+	cmd.Flags().BoolVar(&sum, "summary", false, "show the availability of each service over 30 days instead")
 	return cmd
 }
 
-func (c *cli) explainCommand() *cobra.Command {
-	cmd := &cobra.Command{
+// summary returns the answer of `keepone history --summary`.
+func summary(ctx context.Context, c *console.Console, service string) (result, error) {
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
+		return result{}, err
+	}
+	if service != "" && snapshot.State.Spec.Service(core.ServiceName(service)) == nil {
+		return result{}, console.WrongUsage(fmt.Errorf("there is no service %q: `keepone service list` shows them", service))
+	}
+	s := availability.NewSummary(report.NewStatus(snapshot, c.Views), service)
+	return result{value: s, text: func(w io.Writer, style terminal.Style) error { return availability.SummaryText(w, s, style) }}, nil
+}
+
+func explainCommand(c *console.Console) *cobra.Command {
+	return nightCommand(c, &cobra.Command{
 		Use: "explain ID", Short: "Show one failover or other event, step by step", Args: cobra.ExactArgs(1),
 		Long:    "`keepone history` shows the ID of each event.",
 		Example: "keepone explain 37",
-	}
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	}, func(cmd *cobra.Command, args []string) (result, error) {
 		id, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil {
-			return usageError(cmd, fmt.Errorf("%q is not an ID: `keepone history` shows them", args[0]))
+			return result{}, console.WrongUsage(fmt.Errorf("%q is not an ID: `keepone history` shows them", args[0]))
 		}
-		var snapshot op.Snapshot
-		if err := c.query(cmd.Context(), op.MethodSnapshot, struct{}{}, &snapshot); err != nil {
-			return err
+		snapshot, err := c.Snapshot(cmd.Context())
+		if err != nil {
+			return result{}, err
 		}
-		return report.Explain(c.out, report.NewHistory(snapshot.State.History, "", 0), snapshot.State.Spec, id, c.style())
-	}
-	return cmd
+		x, err := report.NewExplanation(report.NewHistory(snapshot.State.History, "", 0), snapshot.State.Spec, id)
+		return result{value: x, text: func(w io.Writer, s terminal.Style) error { return report.ExplanationText(w, x, s) }}, err
+	})
 }

@@ -1,12 +1,23 @@
 // Command keepone is the command line for operators of a keepone cluster. It asks keeponed on its
 // own node.
+//
+// Each file has one top-level command, or the few of one topic. A command is a function that takes
+// the console and returns a cobra command, and rootCommand has one line for it.
 package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 func main() { os.Exit(execute()) }
@@ -14,5 +25,101 @@ func main() { os.Exit(execute()) }
 func execute() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return run(ctx, os.Args[1:], stdio{in: os.Stdin, out: os.Stdout, err: os.Stderr})
+	return run(ctx, console.New(os.Stdin, os.Stdout, os.Stderr), os.Args[1:])
+}
+
+// run runs one command and returns its exit code.
+func run(ctx context.Context, c *console.Console, args []string) int {
+	c.Views = features.Views
+	root := rootCommand(c)
+	root.SetArgs(args)
+	root.SetIn(c.In)
+	root.SetOut(c.Out)
+	root.SetErr(c.Err)
+	cmd, err := root.ExecuteContextC(ctx)
+	c.PrintError(err, cmd.UseLine())
+	return console.ExitCode(err)
+}
+
+// The groups of commands in `keepone --help`.
+const (
+	groupLook    = "look"
+	groupOperate = "operate"
+	groupSetUp   = "set-up"
+)
+
+// rootCommand returns the whole tree of commands. The manual pages and the shell completions are
+// made from it too.
+func rootCommand(c *console.Console) *cobra.Command {
+	root := &cobra.Command{
+		Use: "keepone COMMAND", Short: "Keep exactly one OpenNebula front-end running on a cluster",
+		Long: "If something is wrong, run `keepone status`. It shows the cause and what to do. " +
+			"/usr/share/doc/keepone/troubleshooting.md.gz explains each problem.\n\n" +
+			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 outcome unknown, 5 no quorum or no daemon.",
+		Example:               "keepone status",
+		DisableFlagsInUseLine: true,
+		Version:               fmt.Sprintf("%s (%s)", version.Version, version.Commit),
+		SilenceUsage:          true, SilenceErrors: true,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return console.WrongUsage(err) })
+	flags := root.PersistentFlags()
+	flags.StringVar(&c.NodeFile, "node-file", config.DefaultNodePath, "`file` with this node's settings")
+	flags.StringVar(&c.RunDir, "run-dir", "", "`directory` of keeponed's socket (default: run_dir of the node file)")
+	flags.BoolVarP(&c.Yes, "yes", "y", false, "do not ask for confirmation")
+	addGroup(root, groupLook, "See what is wrong:",
+		statusCommand(c),
+		historyCommand(c),
+		explainCommand(c),
+		doctorCommand(c),
+		whatIfCommand(c),
+	)
+	addGroup(root, groupOperate, "Operate services and nodes:",
+		serviceCommand(c),
+		switchoverCommand(c),
+		failoverCommand(c),
+		nodeCommand(c),
+		drainCommand(c),
+		undrainCommand(c),
+		fenceCommand(c),
+		drillCommand(c),
+		maintenanceCommand(c),
+		rollCommand(c),
+		powerCommand(c),
+		muteCommand(c),
+		unmuteCommand(c),
+	)
+	addGroup(root, groupSetUp, "Set up and maintain the cluster:",
+		initCommand(c),
+		joinCommand(c),
+		adoptCommand(c),
+		configCommand(c),
+		secretCommand(c),
+		volumeCommand(c),
+		cephCommand(c),
+		bridgeCommand(c),
+		notifyCommand(c),
+		webCommand(c),
+		openNebulaCommand(c),
+		hostCommand(c),
+		pacemakerCommand(c),
+		upgradeCommand(c),
+		recoverCommand(c),
+		resetCommand(c),
+	)
+	root.SetHelpCommandGroupID(groupLook)
+	root.SetCompletionCommandGroupID(groupSetUp)
+	addNameChecks(c, root)
+	strictArgs(root)
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), helpText(cmd)) })
+	return root
+}
+
+func addGroup(root *cobra.Command, id, title string, cmds ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: id, Title: title})
+	for _, cmd := range cmds {
+		cmd.GroupID = id
+		root.AddCommand(cmd)
+	}
 }

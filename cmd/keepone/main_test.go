@@ -16,8 +16,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 func TestMain(m *testing.M) {
@@ -109,9 +110,10 @@ func TestInterruptLeavesRequestRunning(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var out, errs bytes.Buffer
-	c := &cli{stdio: stdio{in: strings.NewReader(""), out: &out, err: &errs}, daemon: interruptedDaemon{cancel}}
-	if code := c.run(ctx, []string{"switchover", "front"}); code != exitUnknown {
-		t.Errorf("exit code %d, want %d", code, exitUnknown)
+	c := console.New(strings.NewReader(""), &out, &errs)
+	c.Daemon = interruptedDaemon{cancel}
+	if code := run(ctx, c, []string{"switchover", "front"}); code != console.ExitUnknown {
+		t.Errorf("exit code %d, want %d", code, console.ExitUnknown)
 	}
 	if want := "   1.50 s  told a to stop\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
@@ -135,9 +137,10 @@ func (hostileDaemon) Call(_ context.Context, method string, _ any, onLine func(j
 
 func TestAnswersArePrintable(t *testing.T) {
 	var out, errs bytes.Buffer
-	c := &cli{stdio: stdio{in: strings.NewReader(""), out: &out, err: &errs}, daemon: hostileDaemon{}}
-	if code := c.run(t.Context(), []string{"switchover", "front"}); code != exitRefused {
-		t.Errorf("exit code %d, want %d", code, exitRefused)
+	c := console.New(strings.NewReader(""), &out, &errs)
+	c.Daemon = hostileDaemon{}
+	if code := run(t.Context(), c, []string{"switchover", "front"}); code != console.ExitRefused {
+		t.Errorf("exit code %d, want %d", code, console.ExitRefused)
 	}
 	if want := "   1.50 s  �[2J�gone\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)

@@ -12,10 +12,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // The names that commands take. An argument is written NODE in the usage, the value of an option
@@ -39,15 +40,15 @@ func namesFor(cmd *cobra.Command, kind string, have map[string][]string) []strin
 
 // addNameChecks makes cmd and its subcommands refuse a node or service that the cluster does not
 // have, before they ask or do anything. It also makes shells complete these names.
-func (c *cli) addNameChecks(cmd *cobra.Command) {
+func addNameChecks(c *console.Console, cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
-		c.addNameChecks(sub)
+		addNameChecks(c, sub)
 	}
 	kind := nameArgument(cmd)
 	switch {
 	case kind != "":
 		several := strings.Contains(cmd.Use, "...") && !strings.Contains(cmd.Use, " -- ")
-		cmd.ValidArgsFunction = c.completeNames(kind, func(args []string) bool { return several || len(args) == 0 })
+		cmd.ValidArgsFunction = completeNames(c, kind, func(args []string) bool { return several || len(args) == 0 })
 	case !strings.Contains(cmd.Use, "FILE"):
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
@@ -57,7 +58,7 @@ func (c *cli) addNameChecks(cmd *cobra.Command) {
 		if kind := strings.ToUpper(name); kind == nodeArgument || kind == serviceArgument {
 			kindOfFlag[f.Name] = kind
 			// It only fails for an unknown flag.
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, c.completeNames(kind, func([]string) bool { return true }))
+			_ = cmd.RegisterFlagCompletionFunc(f.Name, completeNames(c, kind, func([]string) bool { return true }))
 		}
 	})
 	run := cmd.RunE
@@ -65,7 +66,7 @@ func (c *cli) addNameChecks(cmd *cobra.Command) {
 		return
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.checkKnownNames(cmd, kind, args, kindOfFlag); err != nil {
+		if err := checkKnownNames(c, cmd, kind, args, kindOfFlag); err != nil {
 			return err
 		}
 		return run(cmd, args)
@@ -87,7 +88,7 @@ func nameArgument(cmd *cobra.Command) string {
 
 // checkKnownNames returns a usage error for a name that is not in the cluster document. It does not
 // check the arguments of `service stop --local`, which must work without a cluster (I7).
-func (c *cli) checkKnownNames(cmd *cobra.Command, kind string, args []string, kindOfFlag map[string]string) error {
+func checkKnownNames(c *console.Console, cmd *cobra.Command, kind string, args []string, kindOfFlag map[string]string) error {
 	if dash := cmd.ArgsLenAtDash(); dash > 0 && strings.Contains(cmd.Use, " -- ") {
 		args = args[:dash] // a command for a container follows
 	}
@@ -108,7 +109,7 @@ func (c *cli) checkKnownNames(cmd *cobra.Command, kind string, args []string, ki
 	if len(wanted[nodeArgument])+len(wanted[serviceArgument]) == 0 || local != nil && local.Changed {
 		return nil
 	}
-	have, err := c.fetchNames(cmd.Context())
+	have, err := fetchNames(cmd.Context(), c)
 	if errors.Is(err, api.ErrNoDaemon) || errors.Is(err, api.ErrNoAccess) {
 		return err
 	}
@@ -119,7 +120,7 @@ func (c *cli) checkKnownNames(cmd *cobra.Command, kind string, args []string, ki
 		for _, name := range wanted[kind] {
 			if known := namesFor(cmd, kind, have); !slices.Contains(known, name) {
 				err := fmt.Errorf("there is no %s %q, the cluster has %s", strings.ToLower(kind), name, listOrNone(known))
-				return usageError(cmd, withSuggestion(cmd, []string{name}, err))
+				return console.WrongUsage(withSuggestion(cmd, []string{name}, err))
 			}
 		}
 	}
@@ -138,11 +139,11 @@ func listOrNone(names []string) string {
 const namesTimeout = time.Second
 
 // fetchNames returns the names in the cluster document, by kind.
-func (c *cli) fetchNames(ctx context.Context) (map[string][]string, error) {
+func fetchNames(ctx context.Context, c *console.Console) (map[string][]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
 	var have core.Document
-	if err := c.daemon.Call(ctx, op.MethodConfig, struct{}{}, nil, &have); err != nil {
+	if err := c.Daemon.Call(ctx, op.MethodConfig, struct{}{}, nil, &have); err != nil {
 		return nil, err
 	}
 	spec, err := config.Parse(have.Text, config.Options{File: "cluster document", Growing: true})
@@ -164,13 +165,13 @@ func (c *cli) fetchNames(ctx context.Context) (map[string][]string, error) {
 
 // completeNames returns a completion that offers the names that args do not have yet, if another
 // one is wanted. If keeponed does not answer, it offers none and prints nothing.
-func (c *cli) completeNames(kind string, wanted func(args []string) bool) cobra.CompletionFunc {
+func completeNames(c *console.Console, kind string, wanted func(args []string) bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if !wanted(args) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		c.err = io.Discard
-		names, _ := c.fetchNames(cmd.Context())
+		c.Err = io.Discard
+		names, _ := fetchNames(cmd.Context(), c)
 		offered := slices.DeleteFunc(namesFor(cmd, kind, names), func(name string) bool {
 			return !strings.HasPrefix(name, begun) || slices.Contains(args, name)
 		})

@@ -8,14 +8,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/pkg/drive/corosync"
-	"github.com/keepone-ha/keepone/pkg/drive/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
 )
 
 const corosyncConf = "/etc/corosync/corosync.conf"
 
-func (c *cli) pacemakerCommand() *cobra.Command {
-	return commandGroup("pacemaker", "Configure Pacemaker to run the services", "keepone pacemaker setup --check", c.pacemakerSetupCommand())
+func pacemakerCommand(c *console.Console) *cobra.Command {
+	return commandGroup("pacemaker", "Configure Pacemaker to run the services", "keepone pacemaker setup --check", pacemakerSetupCommand(c))
 }
 
 // pacemakerFlags are the options of `keepone pacemaker setup`.
@@ -26,7 +27,7 @@ type pacemakerFlags struct {
 	options                 setup.Options
 }
 
-func (c *cli) pacemakerSetupCommand() *cobra.Command {
+func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 	var f pacemakerFlags
 	cmd := &cobra.Command{
 		Use: "setup", Short: "Print or check the configuration of Pacemaker and corosync",
@@ -35,7 +36,7 @@ func (c *cli) pacemakerSetupCommand() *cobra.Command {
 			"Use the same options as for the setup. The exit code is 1 if there are differences.",
 		Example: "keepone pacemaker setup > setup.sh\nkeepone pacemaker setup --check",
 	}
-	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return c.pacemakerSetup(cmd, f) }
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return pacemakerSetup(cmd.Context(), c, f) }
 	flags := cmd.Flags()
 	flags.StringVar(&f.style, "style", string(setup.StylePromotable), "`style` of the resources: promotable (volume, file system and container), or one (a single resource)")
 	flags.StringVar(&f.format, "format", "pcs", "`format` of the output: pcs, xml (a CIB) or corosync (corosync.conf)")
@@ -50,44 +51,44 @@ func (c *cli) pacemakerSetupCommand() *cobra.Command {
 	return cmd
 }
 
-func (c *cli) pacemakerSetup(cmd *cobra.Command, f pacemakerFlags) error {
+func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) error {
 	f.options.Style = setup.Style(f.style)
 	switch {
 	case f.options.Style != setup.StylePromotable && f.options.Style != setup.StyleOne:
-		return usageError(cmd, fmt.Errorf("unknown style %q: it must be promotable or one", f.style))
+		return console.WrongUsage(fmt.Errorf("unknown style %q: it must be promotable or one", f.style))
 	case f.format != "pcs" && f.format != "xml" && f.format != "corosync":
-		return usageError(cmd, fmt.Errorf("unknown format %q: it must be pcs, xml or corosync", f.format))
+		return console.WrongUsage(fmt.Errorf("unknown format %q: it must be pcs, xml or corosync", f.format))
 	case !f.check && (f.cib != "" || f.corosync != ""):
-		return usageError(cmd, fmt.Errorf("--cib and --corosync need --check"))
+		return console.WrongUsage(fmt.Errorf("--cib and --corosync need --check"))
 	}
-	node, err := c.nodeSettings()
+	node, err := c.NodeSettings()
 	if err != nil {
 		return err
 	}
-	spec, err := c.documentOrPresent(cmd.Context(), f.document)
+	spec, err := c.DocumentOrPresent(ctx, f.document)
 	if err != nil {
 		return err
 	}
 	f.options.Run, f.options.Volumes = node.RunDir, node.VolumesDir
-	f.options.Hosts = pacemaker.Hosts(cmd.Context())
+	f.options.Hosts = crm.Hosts(ctx)
 	made := setup.New(spec, f.options)
 	switch {
 	case f.check:
-		return c.pacemakerCheck(cmd.Context(), made, f)
+		return pacemakerCheck(ctx, c, made, f)
 	case f.remove:
-		c.printf("%s", made.Removal())
+		c.Printf("%s", made.Removal())
 	case f.format == "corosync":
-		c.printf("%s", made.Corosync.Text())
+		c.Printf("%s", made.Corosync.Text())
 	case f.format == "xml":
-		c.printf("%s", made.XML())
+		c.Printf("%s", made.XML())
 	default:
-		c.printf("%s", made.PCS())
+		c.Printf("%s", made.PCS())
 	}
 	return nil
 }
 
 // pacemakerCheck prints every difference. If a file is named, it checks only that.
-func (c *cli) pacemakerCheck(ctx context.Context, made setup.Setup, f pacemakerFlags) error {
+func pacemakerCheck(ctx context.Context, c *console.Console, made setup.Setup, f pacemakerFlags) error {
 	live := f.cib == "" && f.corosync == ""
 	var found []string
 	if live || f.cib != "" {
@@ -105,14 +106,14 @@ func (c *cli) pacemakerCheck(ctx context.Context, made setup.Setup, f pacemakerF
 		found = append(found, differences...)
 	}
 	if len(found) == 0 {
-		c.printf("No differences.\n")
+		c.Printf("No differences.\n")
 		return nil
 	}
 	for _, line := range found {
-		c.printf("%s\n", line)
+		c.Printf("%s\n", line)
 	}
-	c.printf("\nDifferences: %d. `keepone pacemaker setup` prints the right settings. Change them with pcs.\n", len(found))
-	return errProblemsFound
+	c.Printf("\nDifferences: %d. `keepone pacemaker setup` prints the right settings. Change them with pcs.\n", len(found))
+	return console.ErrProblemsFound
 }
 
 // readCIB reads a file, or asks Pacemaker if file is empty.
@@ -122,7 +123,7 @@ func readCIB(ctx context.Context, file string) (setup.CIB, error) {
 	if file != "" {
 		text, err = os.ReadFile(file)
 	} else {
-		text, err = pacemaker.ReadCIB(ctx)
+		text, err = crm.ReadCIB(ctx)
 	}
 	if err != nil {
 		return setup.CIB{}, err

@@ -15,7 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 
-	"github.com/keepone-ha/keepone/pkg/version"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // init replaces the program if it is built with the tag pages. It then writes keepone's manual
@@ -37,7 +38,7 @@ func writePages(args []string) error {
 		return fmt.Errorf("read date: %w", err)
 	}
 	dir := args[1]
-	root := (&cli{}).command()
+	root := rootCommand(&console.Console{})
 	root.DisableAutoGenTag = true
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make directory: %w", err)

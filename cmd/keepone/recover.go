@@ -8,18 +8,22 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/install"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // daemonCommandTimeout is for the replay of a log and one snapshot on a slow disk.
 const daemonCommandTimeout = 2 * time.Minute
 
-func (c *cli) recoverCommand() *cobra.Command {
+func recoverCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
 		Use: "recover", Short: "Continue with this node alone after a majority is destroyed",
 		Long: "Makes this node the only voter of its cluster. Stop keeponed on all remaining nodes first. " +
@@ -28,36 +32,36 @@ func (c *cli) recoverCommand() *cobra.Command {
 			"Services, history and cluster document stay. If a lost node ran a service, the node is fenced or confirmed off before the service starts again.\n\n" +
 			"troubleshooting.md describes each step, under \"Quorum lost for good\".",
 		Example: "systemctl stop keeponed\nkeepone recover",
-		RunE:    func(cmd *cobra.Command, _ []string) error { return c.recover(cmd.Context()) },
+		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverCluster(cmd.Context(), c) },
 	}
 }
 
-// recover lets keeponed's binary do the work, because this program does not link Raft.
-func (c *cli) recover(ctx context.Context) error {
-	node, err := c.nodeSettings()
+// recoverCluster lets keeponed's binary do the work, because this program does not link Raft.
+func recoverCluster(ctx context.Context, c *console.Console) error {
+	node, err := c.NodeSettings()
 	if err != nil {
 		return err
 	}
-	if c.daemonRuns(ctx) {
+	if daemonRuns(ctx, c) {
 		return fmt.Errorf("%w: keeponed runs on this node. If `keepone status` shows a quorum, there is nothing to recover. "+
-			"If a majority of the nodes is destroyed, run `systemctl stop keeponed` and repeat the command", errRefused)
+			"If a majority of the nodes is destroyed, run `systemctl stop keeponed` and repeat the command", console.ErrRefused)
 	}
 	if _, err := os.Stat(filepath.Join(node.DataDir, "raft", "raft.db")); err != nil {
-		return fmt.Errorf("%w: this node has no log of a cluster: %w", errRefused, err)
+		return fmt.Errorf("%w: this node has no log of a cluster: %w", console.ErrRefused, err)
 	}
 	name := string(node.Name)
 	if name == "" {
 		name = "this node"
 	}
-	if err := c.confirm(ctx, fmt.Sprintf("The cluster will continue with %s alone. First make sure that a majority of the nodes is destroyed, "+
+	if err := c.Confirm(ctx, fmt.Sprintf("The cluster will continue with %s alone. First make sure that a majority of the nodes is destroyed, "+
 		"that keeponed is stopped on the remaining ones, and that no destroyed node will ever start with its old data. "+
 		"Otherwise there are two clusters.", name)); err != nil {
 		return err
 	}
-	if err := c.runDaemonCommand(ctx, "recover"); err != nil {
+	if err := runDaemonCommand(ctx, c, "recover"); err != nil {
 		return fmt.Errorf("%w; nothing has started yet, and the command can be repeated", err)
 	}
-	c.printf(`Done. Next steps:
+	c.Printf(`Done. Next steps:
   1. systemctl start keeponed       here. This node leads within seconds
   2. keepone status                 if a lost node ran a service: make sure that
                                     it is off, then keepone fence confirm NODE
@@ -69,30 +73,63 @@ func (c *cli) recover(ctx context.Context) error {
 }
 
 // daemonRuns reports whether keeponed runs. One that does not answer in time counts as running.
-func (c *cli) daemonRuns(ctx context.Context) bool {
+func daemonRuns(ctx context.Context, c *console.Console) bool {
 	var any json.RawMessage
-	return !errors.Is(c.query(ctx, op.MethodSnapshot, struct{}{}, &any), api.ErrNoDaemon)
+	return !errors.Is(c.Query(ctx, op.MethodSnapshot, struct{}{}, &any), api.ErrNoDaemon)
 }
 
 // runDaemonCommand runs keeponed's binary on the data of the stopped daemon.
-func (c *cli) runDaemonCommand(ctx context.Context, command string) error {
+func runDaemonCommand(ctx context.Context, c *console.Console, command string) error {
 	ctx, cancel := context.WithTimeout(ctx, daemonCommandTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, daemonBinary(), "--node-file", c.nodeFile, command)
-	cmd.Stdout, cmd.Stderr = c.out, c.err
+	cmd := exec.CommandContext(ctx, console.DaemonBinary(), "--node-file", c.NodeFile, command)
+	cmd.Stdout, cmd.Stderr = c.Out, c.Err
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("%w: keeponed %s: %w", errFailed, command, err)
+		return fmt.Errorf("%w: keeponed %s: %w", console.ErrFailed, command, err)
 	}
 	return nil
 }
 
-// daemonBinary returns the keeponed in the directory of this program, or else the one on the PATH.
-func daemonBinary() string {
-	if self, err := os.Executable(); err == nil {
-		beside := filepath.Join(filepath.Dir(self), "keeponed")
-		if _, err := os.Stat(beside); err == nil {
-			return beside
-		}
+func resetCommand(c *console.Console) *cobra.Command {
+	return &cobra.Command{
+		Use: "reset", Short: "Make this node forget its cluster",
+		Long: "Removes this node's identity and its copy of the cluster's log, so that it can join a cluster again. " +
+			"Volumes and the node file stay. The other members still know the node.\n\n" +
+			"It is refused while keeponed, its guard or a part of a service runs on this node.",
+		Example: "systemctl stop keeponed keepone-guard\nkeepone reset",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return reset(cmd.Context(), c) },
 	}
-	return "keeponed"
+}
+
+func reset(ctx context.Context, c *console.Console) error {
+	node, err := c.NodeSettings()
+	if err != nil {
+		return err
+	}
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(node.DataDir, name))
+		return !errors.Is(err, os.ErrNotExist)
+	}
+	if !slices.ContainsFunc([]string{"pki", "raft", config.FirstDocumentFile}, exists) {
+		c.Printf("Done: %s has no data of a cluster.\n", node.DataDir)
+		return nil
+	}
+	// A guard that still sends heartbeats would make the cluster refuse the next join.
+	if _, err := askGuard(ctx, node.RunDir); err == nil || daemonRuns(ctx, c) {
+		return fmt.Errorf("%w: keepone runs on this node. If it runs a service, first run `keepone drain %s`. Then run "+
+			"`systemctl stop keeponed keepone-guard` and repeat the command", console.ErrRefused, node.Name)
+	}
+	if err := c.Confirm(ctx, fmt.Sprintf("%s will forget its cluster: its identity and its copy of the cluster's log are removed. If no other member has "+
+		"the log, the cluster is lost.", node.Name)); err != nil {
+		return err
+	}
+	if err := runDaemonCommand(ctx, c, "reset"); err != nil {
+		return err
+	}
+	c.Printf(`Done: %[1]s is in no cluster. To join one:
+  1. keepone node add %[1]s              on a member. It prints a token
+  2. keepone join --server ADDRESS       here, with the address of a member
+  3. `+install.StartCommand+`
+`, node.Name)
+	return nil
 }

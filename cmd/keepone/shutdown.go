@@ -3,12 +3,15 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/release"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // releaseTimeout bounds the wait until the cluster has recorded the stop: a report of keeponed, one
@@ -18,25 +21,25 @@ const releaseTimeout = 10 * time.Second
 // stopForShutdown stops every service on a node that shuts down, and waits until the cluster has
 // recorded it. Otherwise the silent holder would count as lost and be fenced. Like every local stop
 // it needs neither daemon nor quorum, and ends within a time limit (I7).
-func (c *cli) stopForShutdown(ctx context.Context) error {
-	node, damaged := c.nodeSettingsOrDefaults()
+func stopForShutdown(ctx context.Context, c *console.Console) error {
+	node, damaged := c.NodeSettingsOrDefaults()
 	began := time.Now()
-	if err := c.confirm(ctx, "Every service on this node will be stopped. None is started here before the next boot."); err != nil {
+	if err := c.Confirm(ctx, "Every service on this node will be stopped. None is started here before the next boot."); err != nil {
 		return err
 	}
 	if err := release.AnnounceShutdown(node.RunDir); err != nil {
-		c.printNotice("keepone: %v; continuing", err)
+		c.Notice("keepone: %v; continuing", err)
 	}
 	records, err := release.List(node.RunDir)
 	if err != nil {
-		c.printNotice("keepone: %v; stopping the others", err)
+		c.Notice("keepone: %v; stopping the others", err)
 	}
 	if len(records) == 0 && damaged != nil {
 		return errors.Join(err, damaged)
 	}
 	if len(records) == 0 {
-		c.printf("Done: no service was started on this node since it booted.\n")
-		c.waitForHolders(ctx, node.Name, began)
+		c.Printf("Done: no service was started on this node since it booted.\n")
+		waitForHolders(ctx, c, node.Name, began)
 		return err
 	}
 	results := make([]release.Result, len(records))
@@ -49,21 +52,21 @@ func (c *cli) stopForShutdown(ctx context.Context) error {
 	wait.Wait()
 	errs := []error{err}
 	for i, r := range records {
-		errs = append(errs, c.printStopResult(r.Service, results[i]))
+		errs = append(errs, printStopResult(c, r.Service, results[i]))
 	}
-	c.waitUntilReleased(ctx, records)
-	c.waitForHolders(ctx, node.Name, began)
+	waitUntilReleased(ctx, c, records)
+	waitForHolders(ctx, c, node.Name, began)
 	return errors.Join(errs...)
 }
 
 // waitUntilReleased waits until the cluster has no grant for any of the records. After
 // releaseTimeout it prints a warning and returns.
-func (c *cli) waitUntilReleased(ctx context.Context, records []release.Record) {
+func waitUntilReleased(ctx context.Context, c *console.Console, records []release.Record) {
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()
 	for {
 		var snapshot op.Snapshot
-		err := c.daemon.Call(ctx, op.MethodSnapshot, struct{}{}, nil, &snapshot)
+		err := c.Daemon.Call(ctx, op.MethodSnapshot, struct{}{}, nil, &snapshot)
 		if err == nil && !hasGrant(snapshot.State, records) {
 			return
 		}
@@ -75,7 +78,7 @@ func (c *cli) waitUntilReleased(ctx context.Context, records []release.Record) {
 			err = errors.New("the cluster still has this node as the holder")
 		}
 		if ctx.Err() != nil {
-			c.printf("The cluster may not have recorded the stop: %v. It may count this node as lost and fence it.\n", err)
+			c.Printf("The cluster may not have recorded the stop: %v. It may count this node as lost and fence it.\n", err)
 			return
 		}
 	}
@@ -89,4 +92,103 @@ func hasGrant(s core.State, records []release.Record) bool {
 		}
 	}
 	return false
+}
+
+// The limits of a node's wait for the others, if several shut down at once.
+const (
+	// shutdownLimit is for all that keepone-shutdown.service does. It is below the unit's timeout.
+	shutdownLimit = 190 * time.Second
+	// announceLimit is how long the leader may need to learn that this node shuts down.
+	announceLimit = 3 * time.Second
+	// joinLimit is for a holder that may shut down too: the nodes of one UPS begin within seconds.
+	joinLimit = 15 * time.Second
+	// blindLimit is for a cluster without a leader, which records no stop.
+	blindLimit = 30 * time.Second
+	// recently is how long a node that shut down counts after it fell silent.
+	recently = time.Minute
+
+	holderPoll = 200 * time.Millisecond
+)
+
+// pending is what a node waits for before it shuts down.
+type pending struct {
+	reason string // empty: nothing
+	limit  time.Duration
+}
+
+// waitForHolders lets this node run until no service runs on a node that shuts down with it, as
+// after a power failure with a UPS. A holder needs the others: without a quorum its lease ends and
+// the service is killed, and without Ceph's monitors and OSDs its data can't be written back. The
+// reboot of one node alone waits for nothing.
+func waitForHolders(ctx context.Context, c *console.Console, self core.NodeName, began time.Time) {
+	ctx, cancel := context.WithDeadline(ctx, began.Add(shutdownLimit))
+	defer cancel()
+	var last pending
+	since, told := time.Now(), false
+	for {
+		var snapshot op.Snapshot
+		next := pending{}
+		if err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
+			next = pendingHolders(snapshot, self, told)
+		} else if told {
+			next = pending{"keeponed does not answer", announceLimit}
+		}
+		if next.reason != last.reason {
+			last, since = next, time.Now()
+		}
+		left := min(next.limit-time.Since(since), shutdownLimit-time.Since(began))
+		if next.reason == "" || left <= 0 || ctx.Err() != nil {
+			return
+		}
+		if next.limit > announceLimit && time.Since(since) < holderPoll {
+			told = true
+			c.Printf("Waiting for at most %s: %s.\n", left.Round(time.Second), next.reason)
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(holderPoll):
+		}
+	}
+}
+
+// pendingHolders returns what a node that shuts down waits for. waits is true if it has waited for
+// other nodes already.
+func pendingHolders(s op.Snapshot, self core.NodeName, waits bool) pending {
+	if waits && (s.Facts.FromFollower || !s.Facts.Quorum || !s.Facts.View.Settled) {
+		return pending{"no leader knows which nodes have stopped their services", blindLimit}
+	}
+	leaves := func(name core.NodeName) bool {
+		return s.Facts.Own[name].ShuttingDown && s.Facts.View.Nodes[name].Silent < recently
+	}
+	if !leaves(self) || !s.Facts.View.Settled {
+		// Two nodes that begin at the same time must not both miss the other.
+		return pending{"the leader does not know yet that this node shuts down", announceLimit}
+	}
+	var others, stopping, running []string
+	for _, name := range s.State.NodeNames() {
+		if name != self && leaves(name) {
+			others = append(others, string(name))
+		}
+	}
+	if len(others) == 0 {
+		return pending{}
+	}
+	for _, name := range s.State.ServiceNames() {
+		g := s.State.Services[name].Grant
+		switch {
+		case g == nil || g.Node == self:
+		case leaves(g.Node):
+			stopping = append(stopping, fmt.Sprintf("%s on %s", name, g.Node))
+		default:
+			running = append(running, fmt.Sprintf("%s on %s", name, g.Node))
+		}
+	}
+	wait := pending{}
+	switch {
+	case len(stopping) > 0:
+		wait = pending{"other nodes shut down too, and have not stopped " + strings.Join(stopping, ", "), shutdownLimit}
+	case len(running) > 0:
+		wait = pending{fmt.Sprintf("%s shuts down too, and the node of %s may follow", strings.Join(others, ", "), strings.Join(running, ", ")), joinLimit}
+	}
+	return wait
 }

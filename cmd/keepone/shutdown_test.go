@@ -1,13 +1,19 @@
 package main
 
 import (
+	"context"
+	"encoding/json"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/release"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestShutdownUnitTimeout: systemd must wait longer than a stop can take.
@@ -48,5 +54,71 @@ func TestHasGrant(t *testing.T) {
 		if got := hasGrant(state, records); got != tt.want {
 			t.Errorf("%s: %t", name, got)
 		}
+	}
+}
+
+// TestWaitForHolders: node c shuts down. It waits only if other nodes do so too and a service has
+// not stopped there.
+func TestWaitForHolders(t *testing.T) {
+	type silent = map[core.NodeName]time.Duration
+	for name, tt := range map[string]struct {
+		leaving  silent // with the time since the last heartbeat
+		holder   core.NodeName
+		noQuorum bool
+		want     time.Duration
+		says     string
+	}{
+		"reboot of this node alone":                {leaving: silent{"c": 0}, holder: "a"},
+		"not announced yet":                        {leaving: silent{"a": 0}, holder: "a", want: announceLimit, says: "does not know yet"},
+		"all at once":                              {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", want: shutdownLimit, says: "front on a"},
+		"the holder has stopped":                   {leaving: silent{"a": 0, "b": 0, "c": 0}},
+		"this node is the holder":                  {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "c"},
+		"the holder may follow":                    {leaving: silent{"b": 0, "c": 0}, holder: "a", want: joinLimit, says: "b shuts down too"},
+		"another node is off since a moment":       {leaving: silent{"b": 20 * time.Second, "c": 0}, holder: "a", want: joinLimit},
+		"another node was shut down some time ago": {leaving: silent{"b": time.Hour, "c": 0}, holder: "a"},
+		"the quorum is lost meanwhile":             {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", noQuorum: true, want: blindLimit},
+	} {
+		s := op.Snapshot{
+			State: core.State{
+				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
+				Services: map[core.ServiceName]core.Service{"front": {Name: "front"}},
+			},
+			Facts: op.Facts{Quorum: !tt.noQuorum, Own: map[core.NodeName]op.Own{}, View: core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}},
+		}
+		if tt.holder != "" {
+			s.State.Services["front"] = core.Service{Name: "front", Grant: &core.Grant{Node: tt.holder}}
+		}
+		for node, silence := range tt.leaving {
+			s.Facts.Own[node] = op.Own{ShuttingDown: true}
+			s.Facts.View.Nodes[node] = core.NodeView{Silent: silence}
+		}
+		got := pendingHolders(s, "c", tt.noQuorum)
+		if got.limit != tt.want || (got.reason == "") != (tt.want == 0) || !strings.Contains(got.reason, tt.says) {
+			t.Errorf("%s: %+v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// hangingDaemon accepts a call and never answers.
+type hangingDaemon struct{}
+
+func (hangingDaemon) Call(ctx context.Context, _ string, _ any, _ func(json.RawMessage), _ any) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+// TestShutdownWithHangingDaemon: a keeponed that hangs delays a shutdown by seconds, and never
+// beyond the timeout of the unit.
+func TestShutdownWithHangingDaemon(t *testing.T) {
+	for stopTook, most := range map[time.Duration]time.Duration{0: 10 * time.Second, shutdownLimit - time.Second: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			began := time.Now()
+			waitForHolders(ctx, &console.Console{Daemon: hangingDaemon{}}, "c", began.Add(-stopTook))
+			if took := time.Since(began); took > most {
+				t.Errorf("after a stop of %s the wait took %s, want at most %s", stopTook, took, most)
+			}
+		})
 	}
 }

@@ -5,75 +5,83 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/terminal"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-func (c *cli) statusCommand() *cobra.Command {
+func statusCommand(c *console.Console) *cobra.Command {
 	var output string
 	var watch bool
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show what runs where, what is wrong and what to do",
 		Long: "If keeponed does not answer, it shows what this node knows without it.\n\n" +
 			"The exit code is 5 if there is no quorum or no daemon.",
-		Example: "keepone status\nkeepone status --watch",
+		Example: "keepone status\nkeepone status --all\nkeepone status --watch",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(cmd, output); err != nil {
+		if err := checkOutput(output); err != nil {
 			return err
 		}
 		if watch {
-			return c.watchStatus(cmd.Context(), output)
+			return watchStatus(cmd.Context(), c, cmd, output)
 		}
-		return c.showStatus(cmd.Context(), output)
+		return showStatus(cmd.Context(), c, cmd, output)
 	}
 	outputFlag(cmd, &output)
+	allFlag(cmd)
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat every second until Ctrl-C")
 	return cmd
 }
 
-func (c *cli) showStatus(ctx context.Context, output string) error {
-	status, err := c.fetchStatus(ctx)
+func showStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, output string) error {
+	status, err := fetchStatus(ctx, c)
 	switch {
 	case errors.Is(err, api.ErrNoDaemon) || api.CodeOf(err) == api.CodeUnknown:
-		return c.localStatus(ctx, output, err)
+		return showLocalStatus(ctx, c, output, err)
 	case err != nil:
 		return err
 	}
 	if output == "json" {
-		err = c.printJSON(status)
+		err = c.PrintJSON(status)
 	} else {
-		err = report.StatusText(c.out, status, c.style())
+		err = report.StatusText(c.Out, status, styleOf(c, cmd))
 	}
 	if err == nil && !status.Quorum {
-		err = errNoQuorum
+		err = console.ErrNoQuorum
 	}
 	return err
 }
 
 // fetchStatus returns the status that keeponed has.
-func (c *cli) fetchStatus(ctx context.Context) (report.Status, error) {
-	var snapshot op.Snapshot
-	if err := c.query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err != nil {
+func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error) {
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
 		return report.Status{}, err
 	}
-	return report.NewStatus(snapshot), nil
+	return report.NewStatus(snapshot, c.Views), nil
 }
 
 // watchStatus shows the status every second until ctx ends, which is not an error.
-func (c *cli) watchStatus(ctx context.Context, output string) error {
+func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, output string) error {
 	const interval = time.Second
-	screen, style := c.out, c.style()
+	screen, style := c.Out, c.Style()
 	for {
 		var page bytes.Buffer
-		one := &cli{stdio: stdio{in: c.in, out: &page, err: c.err}, daemon: c.daemon, nodeFile: c.nodeFile, runDir: c.runDir}
-		if err := one.showStatus(ctx, output); err != nil && ctx.Err() == nil {
+		paged := *c
+		paged.Out = &page
+		if err := showStatus(ctx, &paged, cmd, output); err != nil && ctx.Err() == nil {
 			fmt.Fprintf(terminal.Writer(&page), "keepone: %v\n", err)
 		}
 		if ctx.Err() != nil {
@@ -89,4 +97,97 @@ func (c *cli) watchStatus(ctx context.Context, output string) error {
 		case <-time.After(interval):
 		}
 	}
+}
+
+// showLocalStatus shows what this node knows without keeponed: the records of its run directory,
+// the kernel's view of them, and the answer of the guard.
+func showLocalStatus(ctx context.Context, c *console.Console, output string, cause error) error {
+	node, err := c.NodeSettings()
+	if err != nil {
+		return err
+	}
+	local := report.LocalStatus{Schema: report.Schema, Node: string(node.Name), Services: []report.LocalService{}}
+	local.Daemon, local.NoCluster = cause.Error(), console.InNoCluster(node)
+	guardStatus, err := askGuard(ctx, node.RunDir)
+	if err != nil {
+		local.Guard = err.Error()
+	} else {
+		local.Guard, local.Leader = "answers", string(guardStatus.Leader)
+		local.AckAge = guardStatus.AckAge.Seconds()
+		local.Maintenance = guardStatus.Maintenance.Seconds()
+		if local.Watchdog = guardStatus.Watchdog.Reason; guardStatus.Watchdog.Armed {
+			local.Watchdog = "armed"
+		}
+	}
+	records, err := release.List(node.RunDir)
+	if err != nil {
+		local.Problem = err.Error()
+	}
+	for _, r := range records {
+		local.Services = append(local.Services, localService(node.RunDir, r, guardStatus))
+	}
+	if output == "json" {
+		err = c.PrintJSON(local)
+	} else {
+		err = report.LocalStatusText(c.Out, local, c.Style())
+	}
+	return errors.Join(err, console.ErrNoDaemon)
+}
+
+func askGuard(ctx context.Context, runDir string) (guard.Status, error) {
+	client, err := guard.Dial(runDir)
+	if err != nil {
+		return guard.Status{}, err
+	}
+	defer client.Close()
+	return client.Status(ctx)
+}
+
+func localService(runDir string, r release.Record, g guard.Status) report.LocalService {
+	s := report.LocalService{Name: string(r.Service), Epoch: uint64(r.Epoch), State: "unknown"}
+	if info, err := os.Stat(filepath.Join(release.Dir(runDir, r.Service), release.RecordFile)); err == nil {
+		s.Since = info.ModTime().UTC().Format(time.RFC3339)
+	}
+	if facts, err := release.ReadFacts(runDir, r); err != nil {
+		s.Reason = err.Error()
+	} else {
+		s.State = localState(facts)
+	}
+	for _, known := range g.Services {
+		if known.Service == r.Service {
+			s.Lease = known.Lease.Seconds()
+			s.Guard = known.State
+		}
+	}
+	return s
+}
+
+// localState returns the state of a service as the kernel shows it.
+func localState(f release.Facts) string {
+	switch {
+	case f.InitAlive:
+		return "running"
+	case f.HasProcesses:
+		return "starting or stopping"
+	case f.Mounted || f.MapperAlive || f.MapperHasProcesses:
+		return "not running, volume in use"
+	}
+	return "not running"
+}
+
+func doctorCommand(c *console.Console) *cobra.Command {
+	return nightCommand(c, &cobra.Command{
+		Use: "doctor", Short: "Check everything that a failover needs",
+		Long: "Every node tests its links, BMCs, storage and services' configuration. Nothing is changed.\n\n" +
+			"The exit code is 1 if a check fails.",
+		Example: "keepone doctor",
+	}, func(cmd *cobra.Command, _ []string) (result, error) {
+		var found op.Doctor
+		err := c.QueryAllNodes(cmd.Context(), op.MethodDoctor, &found)
+		doctor := report.NewDoctorReport(found)
+		return result{
+			value: doctor, problems: doctor.Bad > 0,
+			text: func(w io.Writer, s terminal.Style) error { return report.DoctorText(w, doctor, s) },
+		}, err
+	})
 }

@@ -10,25 +10,25 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/keepone-ha/keepone/pkg/config"
-	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
-func (c *cli) webCommand() *cobra.Command {
-	cmd := commandGroup("web", "Give people access to the web page", "keepone web token add ann", c.webTokenCommand(), c.webCACommand())
+func webCommand(c *console.Console) *cobra.Command {
+	cmd := commandGroup("web", "Give people access to the web page", "keepone web token add ann", webTokenCommand(c), webCACommand(c))
 	cmd.Long = "The web page is off until node.toml has `listen` in [web]. /usr/share/doc/keepone/web.md.gz explains it."
 	return cmd
 }
 
-func (c *cli) webTokenCommand() *cobra.Command {
+func webTokenCommand(c *console.Console) *cobra.Command {
 	return commandGroup("token", "Create, list and revoke tokens for the web page", "keepone web token list",
-		c.webTokenAddCommand(), c.webTokenListCommand(), c.webTokenRevokeCommand())
+		webTokenAddCommand(c), webTokenListCommand(c), webTokenRevokeCommand(c))
 }
 
-func (c *cli) webTokenAddCommand() *cobra.Command {
-	ask, role := op.AddWebToken{}, ""
+func webTokenAddCommand(c *console.Console) *cobra.Command {
+	ask, role := web.AddToken{}, ""
 	lasts := days(90 * day)
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Create a token for a person or a display", Args: cobra.ExactArgs(1),
@@ -38,47 +38,47 @@ func (c *cli) webTokenAddCommand() *cobra.Command {
 		Example: "keepone web token add ann --role operate\nkeepone web token add office-display --for 365d",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ask.Name, ask.Role, ask.For = args[0], core.WebRole(role), time.Duration(lasts)
-		var made op.WebTokenMade
-		if err := c.callAndFollow(cmd.Context(), op.MethodAddWebToken, ask, &made); err != nil {
+		ask.Name, ask.Role, ask.For = args[0], web.Role(role), time.Duration(lasts)
+		var made web.TokenMade
+		if err := c.CallAndFollow(cmd.Context(), web.MethodAddToken, ask, &made); err != nil {
 			return err
 		}
-		c.printf("%s\n", made.Token)
-		c.printNotice("%s can log in with this token for %s. It can't be shown again.", ask.Name, lasts.String())
+		c.Printf("%s\n", made.Token)
+		c.Notice("%s can log in with this token for %s. It can't be shown again.", ask.Name, lasts.String())
 		return nil
 	}
-	cmd.Flags().StringVar(&role, "role", string(core.WebView), "`name` of the role: view or operate")
+	cmd.Flags().StringVar(&role, "role", string(web.RoleView), "`name` of the role: view or operate")
 	cmd.Flags().Var(&lasts, "for", "`duration` after which the token expires")
 	return cmd
 }
 
-func (c *cli) webTokenListCommand() *cobra.Command {
-	return c.reportCommand(&cobra.Command{
+func webTokenListCommand(c *console.Console) *cobra.Command {
+	return reportCommand(c, &cobra.Command{
 		Use: "list", Short: "List the tokens, without their secrets", Example: "keepone web token list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
-		var found op.WebTokens
-		err := c.query(cmd.Context(), op.MethodListWebTokens, struct{}{}, &found)
-		all := report.NewWebTokens(found, time.Now())
-		return result{value: all, text: func(w io.Writer, s report.Style) error { return report.WebTokensText(w, all, s) }}, err
+		var found web.Tokens
+		err := c.Query(cmd.Context(), web.MethodListTokens, struct{}{}, &found)
+		all := web.NewTokenList(found, time.Now())
+		return result{value: all, text: func(w io.Writer, s terminal.Style) error { return web.TokensText(w, all, s) }}, err
 	})
 }
 
-func (c *cli) webTokenRevokeCommand() *cobra.Command {
+func webTokenRevokeCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "revoke NAME", Short: "Revoke a token", Args: cobra.ExactArgs(1),
 		Long: "Pages that are open with the token end within seconds. Requests that were made with it continue.", Example: "keepone web token revoke ann",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.callAndFollow(cmd.Context(), op.MethodRevokeWebToken, op.RevokeWebToken{Name: args[0]}, nil); err != nil {
+		if err := c.CallAndFollow(cmd.Context(), web.MethodRevokeToken, web.RevokeToken{Name: args[0]}, nil); err != nil {
 			return err
 		}
-		c.printf("Done: the token of %s is revoked.\n", args[0])
+		c.Printf("Done: the token of %s is revoked.\n", args[0])
 		return nil
 	}
 	return cmd
 }
 
-func (c *cli) webCACommand() *cobra.Command {
+func webCACommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "ca", Short: "Print the certificate that browsers have to trust", Args: cobra.NoArgs,
 		Long: "Browsers warn about the web page until they trust this certificate, unless node.toml names certificate files for the page. " +
@@ -86,11 +86,11 @@ func (c *cli) webCACommand() *cobra.Command {
 		Example: "keepone web ca > keepone.crt",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var ca op.WebCA
-		if err := c.query(cmd.Context(), op.MethodWebCA, struct{}{}, &ca); err != nil {
+		var ca web.CA
+		if err := c.Query(cmd.Context(), web.MethodCA, struct{}{}, &ca); err != nil {
 			return err
 		}
-		c.printf("%s", ca.PEM)
+		c.Printf("%s", ca.PEM)
 		return nil
 	}
 	return cmd

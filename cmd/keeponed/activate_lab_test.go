@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func median(d []time.Duration) time.Duration {

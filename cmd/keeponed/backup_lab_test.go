@@ -13,18 +13,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
 // backups backs one image up to one directory, as keeponed does.
 type backups struct {
 	t   *testing.T
-	job worker.BackupJob
+	job volume.BackupJob
 }
 
 func newBackups(t *testing.T, v core.VolumeSpec) *backups {
 	t.Helper()
-	return &backups{t: t, job: worker.BackupJob{
+	return &backups{t: t, job: volume.BackupJob{
 		Ceph: cluster.Client("ha"), Volume: v, Service: "one", Place: core.BackupPlace{To: filepath.Join(t.TempDir(), "backups")}, Prepare: true, FullAfter: 5, Keep: 1,
 	}}
 }
@@ -39,11 +41,11 @@ func (b *backups) rbd(args ...string) string {
 }
 
 // run makes a backup. The image has one snapshot of it afterwards.
-func (b *backups) run() (worker.BackupDone, error) {
+func (b *backups) run() (volume.BackupDone, error) {
 	b.t.Helper()
-	var done worker.BackupDone
+	var done volume.BackupDone
 	image := b.job.Volume.Name()
-	err := helpers(b.t).Backup(b.t.Context(), b.job, func(news worker.BackupNews) error {
+	err := volume.RunBackup(b.t.Context(), helpers(b.t), b.job, func(news volume.BackupNews) error {
 		if news.Step != "" {
 			b.t.Log("backup:", news.Step)
 		}
@@ -84,7 +86,7 @@ func TestBackup(t *testing.T) {
 		t.Fatalf("%+v, %v", later, err)
 	}
 	b.rbd("create", "--size", "1", "--image-feature", "layering,exclusive-lock", image+"-new")
-	for _, done := range []worker.BackupDone{full, later} {
+	for _, done := range []volume.BackupDone{full, later} {
 		b.rbd("import-diff", "--no-progress", done.File, image+"-new")
 	}
 	restored := b.job.Volume
@@ -181,11 +183,11 @@ func TestRestoreVolume(t *testing.T) {
 		t.Fatal(err)
 	}
 	image := b.job.Volume.Name()
-	restore := func(order worker.RestoreVolume) error {
-		job := worker.VolumeJob{Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: b.job.Volume, RunDir: t.TempDir()}, Restore: &order}
-		return helpers(t).Volume(t.Context(), job, func(p worker.VolumeProgress) { t.Log("restore:", p.Step) })
+	restore := func(order backup.Wanted) error {
+		job := volume.Job{Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: b.job.Volume, RunDir: t.TempDir()}, Restore: &order}
+		return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log("restore:", p.Step) })
 	}
-	newest := worker.RestoreVolume{From: b.job.Place, Service: "one"}
+	newest := backup.Wanted{From: b.job.Place, Service: "one"}
 	wantFailure(t, restore(newest), worker.CodeImageExists)
 	b.rbd("rename", image, image+"-old")
 	if err := restore(newest); err != nil {
@@ -197,7 +199,7 @@ func TestRestoreVolume(t *testing.T) {
 		t.Error("the newest backup differs from the image")
 	}
 	b.rbd("rm", "--no-progress", image)
-	if err := restore(worker.RestoreVolume{From: b.job.Place, Service: "one", At: first.Time}); err != nil {
+	if err := restore(backup.Wanted{From: b.job.Place, Service: "one", At: first.Time}); err != nil {
 		t.Fatal(err)
 	}
 	if digest(t, b.job.Volume) != was {

@@ -15,8 +15,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 func rbdTool(t *testing.T, args ...string) {
@@ -171,13 +172,13 @@ func TestCreateVolume(t *testing.T) {
 // job must still end, leave nothing on the node, and be repeatable.
 func TestCreateWithoutEnd(t *testing.T) {
 	v, run := spec(), t.TempDir()
-	job := worker.VolumeJob{
+	job := volume.Job{
 		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: run},
-		Create: &worker.CreateVolume{Size: 64 << 20, From: source}, Limit: 5 * time.Second,
+		Create: &volume.CreateJob{Size: 64 << 20, From: source}, Limit: 5 * time.Second,
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	err := helpers(t).Volume(ctx, job, func(p worker.VolumeProgress) {
+	err := volume.RunJob(ctx, helpers(t), job, func(p volume.JobProgress) {
 		t.Log(p.Step)
 		if strings.HasPrefix(p.Step, "make file system") {
 			if err := cluster.Signal(unix.SIGSTOP); err != nil {
@@ -202,9 +203,9 @@ func TestClaim(t *testing.T) {
 	v, old := newVolume(t), newNode(t)
 	plan := old.plan(v, 1)
 	mustActivate(t, plan)
-	job := worker.VolumeJob{Volume: plan.Volume, Claim: &worker.ClaimVolume{Epoch: 0}, Limit: 10 * time.Second}
+	job := volume.Job{Volume: plan.Volume, Claim: &volume.ClaimJob{Epoch: 0}, Limit: 10 * time.Second}
 	claim := func() error {
-		return helpers(t).Volume(t.Context(), job, func(p worker.VolumeProgress) { t.Log(p.Step) })
+		return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log(p.Step) })
 	}
 	wantCode(t, claim(), worker.CodeEpochAhead) // this node does not know the newest grant
 	job.Claim.Epoch = 1

@@ -1,23 +1,35 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strconv"
 
-	"github.com/keepone-ha/keepone/pkg/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/guard"
-	"github.com/keepone-ha/keepone/pkg/pki"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/volume/helper"
 )
 
-var errHelper = errors.New("usage: keeponed helper activate|map|rollback|blocklist|volume|resume|backup|rehearse|exec: started by the daemon, not by hand")
+var errHelper = errors.New("usage: keeponed helper NAME: started by the daemon, not by hand")
+
+// helperSets has the processes that start and fence services, and those of each feature.
+var helperSets = []map[string]worker.Helper{
+	{
+		"activate":  {Run: worker.WithoutArguments(helperActivate), Inherited: true},
+		"map":       {Run: worker.WithoutArguments(helperMap)},
+		"rollback":  {Run: worker.WithoutArguments(helperRollback)},
+		"blocklist": {Run: helperBlocklist},
+		"exec":      {Run: helperExec, Inherited: true},
+	},
+	helper.Helpers,
+	{frontend.LocksHelper: {Run: worker.WithoutArguments(helperLocks)}},
+}
 
 // runHelper runs one of the helper processes, which call Ceph and LXC for the daemon, so that the
 // daemon itself can't hang in them.
@@ -27,53 +39,15 @@ func runHelper(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	}
 	// The kernel named the process after its path: exe, for worker.Self.
 	_ = os.WriteFile("/proc/self/comm", []byte("keeponed"), 0o600)
-	if args[0] != "activate" && args[0] != "exec" && args[0] != "rehearse-start" { // these hold no keys, and the container's processes inherit from them
-		pki.Conceal()
-	}
-	switch args[0] {
-	case "activate":
-		return helperActivate(ctx, stdin, stdout)
-	case "map":
-		return helperMap(ctx, stdin, stdout)
-	case "rollback":
-		return helperRollback(ctx, stdin, stdout)
-	case "blocklist":
-		return helperBlocklist(args[1:], stdin, stdout, stderr)
-	case "volume":
-		return helperVolume(ctx, stdin, stdout)
-	case "backup":
-		return helperBackup(ctx, stdin, stdout)
-	case "resume":
-		return helperResume(args[1:], stdin)
-	case "rehearse":
-		return helperRehearse(ctx, stdin, stdout)
-	case "rehearse-start":
-		return helperRehearseStart(ctx, stdin, stdout)
-	case "exec":
-		return helperExec(args[1:], stderr)
+	for _, byName := range helperSets {
+		if h, known := byName[args[0]]; known {
+			if !h.Inherited {
+				pki.Conceal()
+			}
+			return h.Run(ctx, args[1:], stdin, stdout, stderr)
+		}
 	}
 	return errHelper
-}
-
-// readLine decodes one JSON line and leaves the rest in the reader.
-func readLine(in *bufio.Reader, into any) error {
-	line, err := in.ReadBytes('\n')
-	if err != nil && len(line) == 0 {
-		return fmt.Errorf("read order: %w", err)
-	}
-	if err := json.Unmarshal(line, into); err != nil {
-		return fmt.Errorf("read order: %w", err)
-	}
-	return nil
-}
-
-// asFailure converts an error to a Failure for the caller. Without a code the outcome is unknown.
-func asFailure(err error) *worker.Failure {
-	var failure *worker.Failure
-	if errors.As(err, &failure) {
-		return &worker.Failure{Code: failure.Code, Message: err.Error()}
-	}
-	return &worker.Failure{Code: worker.CodeUnknown, Message: err.Error()}
 }
 
 // guardLease asks this node's guard, which may start later than this process.

@@ -5,12 +5,12 @@ import (
 	"context"
 	"io"
 
-	"github.com/keepone-ha/keepone/pkg/activate"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
-	"github.com/keepone-ha/keepone/pkg/hostsocket"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
 // helperActivate carries out one Plan. It reports a failure to the caller as a line, and not as an
@@ -18,7 +18,7 @@ import (
 func helperActivate(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in := bufio.NewReader(stdin)
 	var plan worker.Plan
-	if err := readLine(in, &plan); err != nil {
+	if err := worker.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	_ = activate.Run(ctx, plan, activate.Parts{

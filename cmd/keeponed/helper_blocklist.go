@@ -10,9 +10,10 @@ import (
 	"io"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // requestLimit is the time limit of a request without one.
@@ -23,7 +24,7 @@ var errHung = errors.New("a call into Ceph hangs")
 
 // helperBlocklist answers each Request line with a Response line within its Limit, until its input
 // ends.
-func helperBlocklist(args []string, stdin io.Reader, stdout, stderr io.Writer) error {
+func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	var ceph worker.Ceph
 	flags := flag.NewFlagSet("keeponed helper blocklist", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -36,7 +37,7 @@ func helperBlocklist(args []string, stdin io.Reader, stdout, stderr io.Writer) e
 	}
 	requests, answers := make(chan worker.Request), make(chan worker.Response, 1)
 	defer close(requests)
-	go (&controller{ceph: ceph}).serve(requests, answers) // ends with requests, or hangs in Ceph until the process ends
+	go (&controller{ceph: ceph, tended: lun.Tended{}}).serve(requests, answers) // ends with requests, or hangs in Ceph until the process ends
 	lines, out := json.NewDecoder(bufio.NewReader(stdin)), json.NewEncoder(stdout)
 	for {
 		var r worker.Request
@@ -66,6 +67,9 @@ func ask(r worker.Request, requests chan<- worker.Request, answers <-chan worker
 	away := worker.Response{ID: r.ID, Failure: &worker.Failure{
 		Code: worker.CodeCephAway, Message: fmt.Sprintf("Ceph gave no answer within %v: look at ceph status", r.Limit),
 	}}
+	if volume := volumeOf(r); volume.LUN != "" {
+		away.Failure.Message = fmt.Sprintf("LUN %s gave no answer within %v: check its target and its paths", volume.Name(), r.Limit)
+	}
 	select {
 	case requests <- r:
 	case <-timer.C: // still connecting
@@ -81,15 +85,16 @@ func ask(r worker.Request, requests chan<- worker.Request, answers <-chan worker
 
 // controller owns the open connection.
 type controller struct {
-	ceph worker.Ceph
-	conn *rbd.Conn
+	ceph   worker.Ceph
+	conn   *rbd.Conn
+	tended lun.Tended
 }
 
 func (c *controller) serve(requests <-chan worker.Request, answers chan<- worker.Response) {
 	for r := range requests {
 		answer := worker.Response{ID: r.ID}
 		if err := c.answer(r, &answer); err != nil {
-			answer.Failure = asFailure(err)
+			answer.Failure = worker.AsFailure(err)
 			c.forget(answer.Failure.Code)
 		}
 		answers <- answer
@@ -126,6 +131,9 @@ func (c *controller) forget(code worker.Code) {
 }
 
 func (c *controller) answer(r worker.Request, answer *worker.Response) (err error) {
+	if volumeOf(r).LUN != "" {
+		return c.answerForLUN(r, answer)
+	}
 	if err := c.connect(r.Limit); err != nil {
 		return err
 	}
@@ -144,6 +152,10 @@ func (c *controller) answer(r worker.Request, answer *worker.Response) (err erro
 		answer.Cost, err = c.conn.Costs(*r.Costs)
 	case r.OSDs != nil:
 		answer.Up, err = c.conn.OSDsUp(*r.OSDs)
+	case r.Health != nil:
+		answer.Health, err = c.conn.Health(*r.Health)
+	case r.NoOut != nil:
+		err = c.conn.SetNoOut(*r.NoOut)
 	case r.Survey != nil:
 		answer.Survey, err = c.conn.Survey(*r.Survey)
 	default:
@@ -157,7 +169,7 @@ func (c *controller) cutOff(ctx context.Context, order worker.CutOff) (*worker.C
 	if err != nil {
 		return nil, err
 	}
-	did, err := takeover.CutOff(ctx, img, order)
+	did, err := takeover.RBD{Image: img}.CutOff(ctx, order)
 	if err := errors.Join(err, img.Close()); err != nil {
 		return nil, err
 	}

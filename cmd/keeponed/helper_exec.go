@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -27,7 +28,7 @@ type streamedFailed struct{ commandFailed }
 func (s streamedFailed) Unwrap() error { return s.commandFailed }
 
 // helperExec runs a command in a service's container, for exec probes and for operators.
-func helperExec(args []string, stderr io.Writer) error {
+func helperExec(_ context.Context, args []string, _ io.Reader, _, stderr io.Writer) error {
 	flags := flag.NewFlagSet("keeponed helper exec", flag.ContinueOnError)
 	flags.SetOutput(stderr)
 	service := flags.String("service", "", "the service whose container it is")

@@ -17,13 +17,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 var (
@@ -132,11 +133,11 @@ func newVolume(t *testing.T) core.VolumeSpec {
 
 func makeVolume(t *testing.T, v core.VolumeSpec, size uint64, from string) error {
 	t.Helper()
-	job := worker.VolumeJob{
+	job := volume.Job{
 		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: v, RunDir: t.TempDir()},
-		Create: &worker.CreateVolume{Size: size, From: from}, Limit: time.Minute,
+		Create: &volume.CreateJob{Size: size, From: from}, Limit: time.Minute,
 	}
-	return helpers(t).Volume(t.Context(), job, func(p worker.VolumeProgress) { t.Log("volume:", p.Step) })
+	return volume.RunJob(t.Context(), helpers(t), job, func(p volume.JobProgress) { t.Log("volume:", p.Step) })
 }
 
 // activation is the result of one activation.
@@ -145,7 +146,7 @@ type activation struct {
 	failure *worker.Failure
 }
 
-// activate runs the helper to its end. each, if not nil, is called at each step before the helper
+// activateHere runs the helper to its end. each, if not nil, is called at each step before the helper
 // may continue.
 func activateHere(t *testing.T, plan worker.Plan, each func(worker.Progress)) activation {
 	t.Helper()

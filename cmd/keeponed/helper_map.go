@@ -13,13 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/activate"
-	"github.com/keepone-ha/keepone/pkg/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // unmountLimit is how long a mapper that was told to end waits for its file's last user. The caller
@@ -43,7 +43,7 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
 	var plan worker.Plan
-	if err := readLine(in, &plan); err != nil {
+	if err := worker.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	limited, cancel := context.WithTimeout(ctx, plan.Limit)
@@ -52,6 +52,13 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		_, _ = in.ReadByte()
 		cancel()
 	}()
+	if plan.Volume.Spec.LUN != "" {
+		answer, err := mapLUN(limited, plan)
+		if err != nil {
+			answer.Failure = worker.AsFailure(err)
+		}
+		return say(stdout, answer)
+	}
 	if plan.Volume.Spec.Mapper == "krbd" {
 		return say(stdout, mapKernel(limited, plan))
 	}
@@ -103,7 +110,7 @@ func mapUser(ctx context.Context, plan worker.Plan) (*mapped, worker.Mapped) {
 	if err == nil {
 		return m, answer
 	}
-	failure := asFailure(err)
+	failure := worker.AsFailure(err)
 	if m.holder != nil {
 		if err := m.end(); err != nil {
 			failure.Message += "; " + err.Error()
@@ -244,11 +251,11 @@ func mapKernel(ctx context.Context, plan worker.Plan) worker.Mapped {
 	cache := activate.BeginCache(ctx, plan)
 	device, address, err := acquireKernel(ctx, plan)
 	if err != nil {
-		return worker.Mapped{Failure: asFailure(err)}
+		return worker.Mapped{Failure: worker.AsFailure(err)}
 	}
 	mapped, err := cache.Over(ctx, worker.Mapped{Device: device, Address: address})
 	if err != nil {
-		return worker.Mapped{Failure: asFailure(errors.Join(err, krbd.Unmap(context.WithoutCancel(ctx), device)))}
+		return worker.Mapped{Failure: worker.AsFailure(errors.Join(err, krbd.Unmap(context.WithoutCancel(ctx), device)))}
 	}
 	return mapped
 }

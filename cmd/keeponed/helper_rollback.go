@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // helperRollback rolls back the image of a Plan, as the image's metadata says. It takes the lock
@@ -26,18 +26,17 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
 	var plan worker.Plan
-	if err := readLine(in, &plan); err != nil {
+	if err := worker.ReadOrder(in, &plan); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	lastToKill()
-	m := &mapped{plan: plan, rollsBack: true}
 	approved := make(chan struct{})
 	go func() { // ends when the parent ends or closes the pipe
 		defer cancel()
 		var order worker.Go
-		if readLine(in, &order) == nil && order.Go {
+		if worker.ReadOrder(in, &order) == nil && order.Go {
 			close(approved)
 			_, _ = in.ReadByte()
 		}
@@ -49,29 +48,42 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 		defer mu.Unlock()
 		_ = lines.Encode(p) // a missing parent ends ctx
 	}
-	limited, end := context.WithTimeout(ctx, plan.Limit)
-	err := m.acquire(limited)
-	end()
-	if err == nil {
-		say(worker.RollbackProgress{Address: m.holder.Address()})
-		err = m.rollBack(ctx, approved, say)
+	approve := func(address string) error {
+		say(worker.RollbackProgress{Address: address})
+		select {
+		case <-approved:
+			return nil
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the client's address to be committed: %w", ctx.Err())
+		}
 	}
-	if m.holder != nil {
-		err = errors.Join(err, m.end())
+	var err error
+	if plan.Volume.Spec.LUN != "" {
+		err = rollBackLUN(ctx, plan, approve)
+	} else {
+		err = (&mapped{plan: plan, rollsBack: true}).rollBack(ctx, approve, say)
 	}
 	last := worker.RollbackProgress{Done: err == nil}
 	if err != nil {
-		last.Failure = asFailure(err)
+		last.Failure = worker.AsFailure(err)
 	}
 	say(last)
 	return nil
 }
 
-func (m *mapped) rollBack(ctx context.Context, approved <-chan struct{}, say func(worker.RollbackProgress)) error {
-	select {
-	case <-approved:
-	case <-ctx.Done():
-		return fmt.Errorf("wait for the client's address to be committed: %w", ctx.Err())
+func (m *mapped) rollBack(ctx context.Context, approve func(address string) error, say func(worker.RollbackProgress)) (err error) {
+	defer func() {
+		if m.holder != nil {
+			err = errors.Join(err, m.end())
+		}
+	}()
+	limited, end := context.WithTimeout(ctx, m.plan.Limit)
+	defer end()
+	if err := m.acquire(limited); err != nil {
+		return err
+	}
+	if err := approve(m.holder.Address()); err != nil {
+		return err
 	}
 	said := progress{every: worker.RollbackReportEvery, say: func(percent int) {
 		say(worker.RollbackProgress{Percent: percent})

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/terminal"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
 func main() {

@@ -18,17 +18,17 @@ import (
 	"github.com/mdlayher/packet"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/activate"
-	"github.com/keepone-ha/keepone/pkg/activate/activatetest"
-	"github.com/keepone-ha/keepone/pkg/agent/agenttest"
-	"github.com/keepone-ha/keepone/pkg/app"
+	"github.com/keepone-ha/keepone/cmd/keeponed/app"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
-	"github.com/keepone-ha/keepone/pkg/release"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/activate/activatetest"
+	"github.com/keepone-ha/keepone/pkg/node/agent/agenttest"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// TestRealParts runs the tests of pkg/activate's fakes with librbd, the kernel's disks and LXC.
+// TestRealParts runs the tests of pkg/node/activate's fakes with librbd, the kernel's disks and LXC.
 func TestRealParts(t *testing.T) {
 	activatetest.Run(t, func(t *testing.T) activatetest.World {
 		v, n := newVolume(t), newNode(t)
@@ -55,7 +55,7 @@ func TestRealParts(t *testing.T) {
 	})
 }
 
-// TestRealNode runs the tests of pkg/agent's fake node with this machine.
+// TestRealNode runs the tests of pkg/node/agent's fake node with this machine.
 func TestRealNode(t *testing.T) {
 	agenttest.Run(t, func(t *testing.T) agenttest.World {
 		n := newNode(t)
@@ -71,7 +71,7 @@ func TestRealNode(t *testing.T) {
 	})
 }
 
-// TestRealNet runs the tests of pkg/agent's fake network with the kernel's network.
+// TestRealNet runs the tests of pkg/node/agent's fake network with the kernel's network.
 func TestRealNet(t *testing.T) {
 	own, others := net.HardwareAddr{2, 0, 0, 0x5e, 0x10, 1}, net.HardwareAddr{2, 0, 0, 0x5e, 0x10, 2}
 	addr := netip.MustParsePrefix("192.0.2.9/24")

@@ -5,11 +5,11 @@ import (
 	"io"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/app"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/cmd/keeponed/app"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/pki"
-	"github.com/keepone-ha/keepone/pkg/replica"
 )
 
 // runRecover does the work of `keepone recover`: it makes this node the only voter in its log. The

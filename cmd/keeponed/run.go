@@ -12,14 +12,14 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"github.com/keepone-ha/keepone/pkg/app"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/cmd/keeponed/app"
+	"github.com/keepone-ha/keepone/pkg/base/journal"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/pulse"
-	"github.com/keepone-ha/keepone/pkg/journal"
-	"github.com/keepone-ha/keepone/pkg/replica"
-	"github.com/keepone-ha/keepone/pkg/version"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // The exit codes of keeponed. docs/outputs.md lists them. systemd restarts it after each of them.

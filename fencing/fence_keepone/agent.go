@@ -10,16 +10,16 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/fence"
-	"github.com/keepone-ha/keepone/pkg/fence/relay"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/pki"
-	"github.com/keepone-ha/keepone/pkg/terminal"
-	"github.com/keepone-ha/keepone/pkg/version"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
 
 // Exit codes of the FenceAgentAPI.
@@ -316,10 +316,7 @@ func (a *agent) openSealed(spec core.BMCSpec) (bmc, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ipmi.New(ipmi.Config{
-		Address: spec.Address, User: spec.User, CipherSuite: spec.CipherSuite,
-		Password: func() (string, error) { return id.Unseal(spec.Password) },
-	})
+	return fence.Open(spec, id.Unseal)
 }
 
 // sleep waits, or returns why ctx ended.

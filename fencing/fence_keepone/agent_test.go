@@ -17,16 +17,17 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/api/pipenet"
-	"github.com/keepone-ha/keepone/pkg/boottime"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/api/pipenet"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/fence"
-	"github.com/keepone-ha/keepone/pkg/fence/relay"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/pki"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -172,7 +173,7 @@ func answers(v any, err error) func(json.RawMessage) (any, error) {
 	return func(json.RawMessage) (any, error) { return v, err }
 }
 
-var offProven = op.Fenced{Proof: core.ProofBMCOff, Scope: core.ScopeNode, Text: "read off twice"}
+var offProven = pacemaker.Fenced{Proof: core.ProofBMCOff, Scope: core.ScopeNode, Text: "read off twice"}
 
 func TestByDaemon(t *testing.T) {
 	switchedOn, later := 0, false
@@ -197,9 +198,9 @@ func TestByDaemon(t *testing.T) {
 		"off":                     {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(offProven, nil), "power": power(true, nil)}, says: "bmc-off of node scope"},
 		"reboot":                  {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(offProven, nil), "power": power(true, nil)}, says: "is fenced", on: 1},
 		"reboot, on fails":        {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(offProven, nil), "power": power(false, errors.New("BMC busy"))}, says: "was not switched on", on: 1},
-		"reboot, came back":       {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(op.Fenced{Proof: core.ProofRebooted, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "rebooted"},
-		"reboot, a human's word":  {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(op.Fenced{Proof: core.ProofHuman, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "human"},
-		"enough by client scope":  {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(op.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient}, nil)}, says: "client scope"},
+		"reboot, came back":       {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofRebooted, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "rebooted"},
+		"reboot, a human's word":  {call: "action=reboot plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofHuman, Scope: core.ScopeNode}, nil), "power": power(true, nil)}, says: "human"},
+		"enough by client scope":  {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(pacemaker.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient}, nil)}, says: "client scope"},
 		"not fenced":              {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(nil, api.Refuse("n2 is not fenced: only client scope"))}, code: 1, says: "only client scope"},
 		"an answer without proof": {call: "action=off plug=n2", methods: map[string]func(json.RawMessage) (any, error){"fence": answers(struct{}{}, nil)}, code: 1, says: "proves nothing"},
 		"on":                      {call: "action=on plug=n2", methods: map[string]func(json.RawMessage) (any, error){"power": power(true, nil)}, on: 1},
@@ -368,12 +369,12 @@ func TestRelay(t *testing.T) {
 				mux := api.NewMux(n3, nil, quiet)
 				node := api.NewNode("n3", mux, api.NewDialer(n3, func(core.NodeName) []netip.AddrPort { return nil }, nil, nil), quiet)
 				asked := 0
-				node.Handle(op.MethodLeader, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
+				node.Handle(pacemaker.MethodLeader, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
 					asked++
-					return op.Leads{Leader: row.leader(asked)}, nil
+					return pacemaker.Leads{Leader: row.leader(asked)}, nil
 				})
-				node.Handle(op.MethodFence, func(_ context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
-					var in op.Fence
+				node.Handle(pacemaker.MethodFence, func(_ context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
+					var in pacemaker.Fence
 					if err := json.Unmarshal(body, &in); err != nil || in.Node != "n2" || peer != "n1" {
 						t.Errorf("%s asks for %+v, %v", peer, in, err)
 					}

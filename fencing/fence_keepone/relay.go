@@ -4,22 +4,24 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/fence"
-	"github.com/keepone-ha/keepone/pkg/fence/relay"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/pki"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
 
 // off has the node fenced, see relay.Relay.
-func (a *agent) off(ctx context.Context) (op.Fenced, error) {
+func (a *agent) off(ctx context.Context) (pacemaker.Fenced, error) {
 	peers, err := a.openPeers()
 	if err != nil {
 		a.say("other nodes can't be asked: %v", err)
@@ -30,37 +32,37 @@ func (a *agent) off(ctx context.Context) (op.Fenced, error) {
 	return relay.Relay{
 		Target: a.Plug, Self: a.file.Name, Election: settings.Timing.RaftElection, NoSettings: noSettings,
 		AloneDelay: a.AloneDelay, ShellTimeout: a.ShellTimeout, PowerTimeout: a.PowerTimeout,
-		Ask:     func(ctx context.Context) (op.Fenced, bool, error) { return a.ask(ctx, peers) },
+		Ask:     func(ctx context.Context) (pacemaker.Fenced, bool, error) { return a.ask(ctx, peers) },
 		Quorate: a.quorate, Say: a.say,
-		PowerOff: func(ctx context.Context) (op.Fenced, error) { return a.powerOff(ctx, settings) },
+		PowerOff: func(ctx context.Context) (pacemaker.Fenced, error) { return a.powerOff(ctx, settings) },
 	}.Off(ctx)
 }
 
 // ask tries this node's daemon, then those of the others that follow a leader. led reports whether any knew one.
-func (a *agent) ask(ctx context.Context, peers *peers) (fenced op.Fenced, led bool, err error) {
+func (a *agent) ask(ctx context.Context, peers *peers) (fenced pacemaker.Fenced, led bool, err error) {
 	return relay.Daemons{
 		Local: a.askDaemon, Say: a.say,
 		Led: func(ctx context.Context) []core.NodeName { return peers.led(ctx, a.LoginTimeout, a.Plug) },
-		Through: func(ctx context.Context, name core.NodeName) (answer op.Fenced, err error) {
-			err = peers.node.Call(ctx, name, op.MethodFence, a.request(), &answer)
+		Through: func(ctx context.Context, name core.NodeName) (answer pacemaker.Fenced, err error) {
+			err = peers.node.Call(ctx, name, pacemaker.MethodFence, a.request(), &answer)
 			return answer, err
 		},
 	}.Ask(ctx)
 }
 
-func (a *agent) request() op.Fence { return op.Fence{Node: a.Plug, By: core.FenceAgent} }
+func (a *agent) request() pacemaker.Fence { return pacemaker.Fence{Node: a.Plug, By: core.FenceAgent} }
 
 // askDaemon asks this node's daemon, which confirms the request at once. A daemon that does not do
 // so within shell_timeout hangs, and another node's is asked. If the first one acts later, it uses
 // the same order.
-func (a *agent) askDaemon(ctx context.Context) (op.Fenced, error) {
+func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	deaf := time.AfterFunc(a.ShellTimeout, func() { cancel(relay.ErrDeaf) })
 	defer deaf.Stop()
-	var fenced op.Fenced
+	var fenced pacemaker.Fenced
 	last := ""
-	err := api.CallLocal(ctx, a.socket(), op.MethodFence, a.request(), func(line json.RawMessage) {
+	err := api.CallLocal(ctx, a.socket(), pacemaker.MethodFence, a.request(), func(line json.RawMessage) {
 		deaf.Stop()
 		var p op.Progress
 		if json.Unmarshal(line, &p) == nil {
@@ -149,8 +151,8 @@ func (p *peers) led(ctx context.Context, limit time.Duration, target core.NodeNa
 			wait = &last
 		}
 		wait.Go(func() {
-			var follows op.Leads
-			if err := p.node.Call(ctx, name, op.MethodLeader, struct{}{}, &follows); err == nil && follows.Leader != "" {
+			var follows pacemaker.Leads
+			if err := p.node.Call(ctx, name, pacemaker.MethodLeader, struct{}{}, &follows); err == nil && follows.Leader != "" {
 				mu.Lock()
 				defer mu.Unlock()
 				found = append(found, name)
@@ -176,4 +178,26 @@ func (p *peers) led(ctx context.Context, limit time.Duration, target core.NodeNa
 		return 1
 	})
 	return found
+}
+
+// powerOff makes one attempt with only the BMC: it orders power-off until off was read twice, or ctx
+// ends.
+func (a *agent) powerOff(ctx context.Context, settings fence.Settings) (pacemaker.Fenced, error) {
+	var fenced pacemaker.Fenced
+	err := a.withBMC(a.Plug, func(b bmc, guid string) error {
+		began := time.Now()
+		result := fence.Attempt(ctx, fence.Order{
+			Node: a.Plug, By: string(a.file.Name), MayPowerOff: true, WholeNode: true, GUID: guid, Gap: settings.Timing.OffReadings, Limit: a.PowerTimeout,
+		}, fence.Parts{
+			BMC: b, Now: func() core.Time { return core.Time(time.Since(began)) },
+			Proved: func(p core.Proof) {
+				fenced = pacemaker.Fenced{Proof: p.Kind, Scope: p.Kind.Scope(), Text: p.Reading + ", by this node alone"}
+			},
+		})
+		if !result.Confirmed {
+			return fmt.Errorf("power %s off alone: %s", a.Plug, result.Note)
+		}
+		return nil
+	})
+	return fenced, err
 }

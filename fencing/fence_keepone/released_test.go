@@ -7,7 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/test/released"
 )
 
-// TestReleasedMetadata keeps the parameters and actions of the first release's fence agent.
+// TestReleasedMetadata keeps the parameters and actions of the released versions's fence agent.
 func TestReleasedMetadata(t *testing.T) {
 	var text bytes.Buffer
 	printMetadata(&text)

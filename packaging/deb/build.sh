@@ -16,7 +16,7 @@ root=$work/root
 sbin=$root/usr/sbin ocf=$root/usr/lib/ocf/resource.d/keepone
 mkdir -p "$sbin" "$ocf" "$work/pages" "$root"/usr/share/{bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d,doc/keepone/examples}
 
-module=github.com/keepone-ha/keepone/pkg/version
+module=github.com/keepone-ha/keepone/pkg/base/version
 build() { go build -trimpath -buildvcs=false -tags "$1" -ldflags "-s -w -buildid= -X $module.Version=$version -X $module.Commit=$commit" -o "$2" "${@:3}"; }
 CGO_ENABLED=1 CGO_CFLAGS="-g0 -O2 -ffile-prefix-map=$PWD=." CGO_LDFLAGS="-Wl,-z,relro,-z,now" build "$tag" "$sbin/" ./cmd/keeponed
 export CGO_ENABLED=0
@@ -50,7 +50,7 @@ go run ./packaging/man "$date" "$version" "$pages" packaging/man/*.md "$work"/*.
 mv "$pages/keepone.bash" "$root/usr/share/bash-completion/completions/keepone"
 mv "$pages/_keepone" "$root/usr/share/zsh/vendor-completions/"
 mv "$pages/keepone.fish" "$root/usr/share/fish/vendor_completions.d/"
-cp README.md docs/{installation,adoption,troubleshooting,administration,notifications,volumes,cluster-document,probes,monitoring,opennebula,outputs,safety,pacemaker,web}.md "$root/usr/share/doc/keepone/"
+cp README.md docs/{installation,adoption,troubleshooting,administration,notifications,volumes,cluster-document,probes,monitoring,opennebula,outputs,safety,pacemaker,web,guests,lun,roll,power,fence-devices}.md "$root/usr/share/doc/keepone/"
 cp packaging/deb/{answers,cluster}.toml "$root/usr/share/doc/keepone/examples/"
 install -D -m 644 -t "$root/usr/share/keepone/monitoring" packaging/monitoring/keepone.{rules.yml,dashboard.json}
 

@@ -16,7 +16,7 @@ func Authority(s State, by NodeName, leader NodeName, c Command) error {
 	if p, ok := c.(AddProof); ok && p.Proof.Kind == ProofHuman {
 		return fmt.Errorf("an operator confirms it by a request: %w", ErrRefused)
 	}
-	if forAnyMember(c) {
+	if row, ok := c.(SetRow); ok && !row.needsLeader(&s) || forAnyMember(c) {
 		return nil
 	}
 	node, report := s.reporter(c, by, leader)

@@ -105,55 +105,12 @@ func (b BackupSpec) Late(last, now time.Time) bool {
 	return b.Every > 0 && now.Sub(last) > 2*b.Every
 }
 
-// LastBackup is the newest backup of a service.
-type LastBackup struct {
-	Time    time.Time // wall clock; zero: there is none
-	To      string
-	Failure string `json:",omitempty"` // of a later attempt by the schedule
-}
-
 // The reasons of events about backups by schedule. State stores them, so the texts must not change.
 // The first one is followed by the cause.
 const (
-	backupFailed = "its backup failed: "
-	backupWorks  = "its backups work again"
+	BackupFailed = "its backup failed: "
+	BackupWorks  = "its backups work again"
 )
-
-// NoteBackup records a backup that was read back, or an attempt by the schedule that failed.
-type NoteBackup struct {
-	Service ServiceName
-	Time    time.Time `json:",omitzero"`
-	To      string
-	Failure string `json:",omitempty"`
-}
-
-func init() { kinds[NoteBackup{}.Kind()] = func() Command { return &NoteBackup{} } }
-
-// Kind names the command on the wire.
-func (NoteBackup) Kind() string { return "note-backup" }
-
-func (c NoteBackup) apply(n *nextState) error {
-	if n.Level < level11 {
-		return ErrLevel // a member of an older version does not know the command
-	}
-	svc, err := n.service(c.Service)
-	if err != nil {
-		return err
-	}
-	if c.Failure != "" {
-		if n.Level >= level12 && svc.Backup.Failure == "" {
-			n.addEvent(Event{Kind: EventBackup, Service: c.Service, Reason: backupFailed + c.Failure})
-		}
-		svc.Backup.Failure = c.Failure
-	} else if !c.Time.Before(svc.Backup.Time) {
-		if n.Level >= level12 && svc.Backup.Failure != "" {
-			n.addEvent(Event{Kind: EventBackup, Service: c.Service, Reason: backupWorks})
-		}
-		svc.Backup = LastBackup{Time: c.Time, To: c.To}
-	}
-	n.putService(svc)
-	return nil
-}
 
 // sealedPrefix marks a sealed secret in the cluster document.
 const sealedPrefix = "sealed:"

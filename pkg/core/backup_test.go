@@ -1,7 +1,6 @@
 package core
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -74,24 +73,5 @@ func TestBackupDue(t *testing.T) {
 	}
 	if !nightly.Due(time.Time{}, at("2026-01-01 00:00:00")) {
 		t.Error("the first one is not due")
-	}
-}
-
-// TestNoteBackup: a failure keeps the newest backup, and the next success ends it.
-func TestNoteBackup(t *testing.T) {
-	s := testState(t)
-	name := s.ServiceNames()[0]
-	day := time.Date(2026, 1, 1, 2, 0, 0, 0, time.UTC)
-	s = apply(t, s, NoteBackup{Service: name, Time: day, To: "/mnt"}, NoteBackup{Service: name, Failure: "full"})
-	if got := s.Services[name].Backup; got != (LastBackup{Time: day, To: "/mnt", Failure: "full"}) {
-		t.Errorf("after a failure: %+v", got)
-	}
-	s = apply(t, s, NoteBackup{Service: name, Time: day.Add(time.Hour), To: "/usb"}, NoteBackup{Service: name, Time: day, To: "/mnt"})
-	if got := s.Services[name].Backup; got != (LastBackup{Time: day.Add(time.Hour), To: "/usb"}) {
-		t.Errorf("after a success: %+v", got)
-	}
-	s.Level = level11 - 1
-	if _, err := Apply(s, Entry{Command: NoteBackup{Service: name, Time: day}}); !errors.Is(err, ErrLevel) {
-		t.Errorf("below its level: %v", err)
 	}
 }

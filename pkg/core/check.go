@@ -32,10 +32,22 @@ func Check(was State, e Entry, is State) error {
 			fail("I2: %s was removed with epoch %d", name, before.Epoch)
 		}
 	}
-	if len(is.History) > maxEvents && (len(is.Deliveries) == 0 || len(is.History) > maxUnsent) {
+	if len(is.History) > maxEvents && (!hasCursor(is) || len(is.History) > maxUnread) {
 		fail("history is not bounded: %d events", len(is.History))
 	}
 	return errors.Join(broken...)
+}
+
+// hasCursor reports whether anything may hold the history back.
+func hasCursor(s State) bool {
+	for _, rows := range s.Tables {
+		for _, row := range rows {
+			if row.Cursor != nil {
+				return true
+			}
+		}
+	}
+	return len(s.Deliveries) > 0
 }
 
 // checkGrant checks the step of one service.

@@ -1,15 +1,15 @@
 package core
 
 import (
-	"maps"
+	"reflect"
 	"slices"
 	"time"
 )
 
-// Command is one change of State. All commands are in this package. pkg/wire encodes them by their
-// Kind.
+// Command is one change of State. All commands are in this package. pkg/cluster/wire encodes them
+// by their Kind.
 type Command interface {
-	// Kind returns the name of the command in the log. It never changes.
+	// Kind returns the name of the command's type. Raft's log and the daemon's log have this name.
 	Kind() string
 	// apply makes the change to n. After an error, Apply discards n.
 	apply(n *nextState) error
@@ -23,54 +23,80 @@ type Entry struct {
 	Command
 }
 
-// kinds has a constructor for each kind of command, for decoding.
-var kinds = map[string]func() Command{
-	Init{}.Kind():              func() Command { return &Init{} },
-	IssueToken{}.Kind():        func() Command { return &IssueToken{} },
-	Join{}.Kind():              func() Command { return &Join{} },
-	Leave{}.Kind():             func() Command { return &Leave{} },
-	Configure{}.Kind():         func() Command { return &Configure{} },
-	SetNodeState{}.Kind():      func() Command { return &SetNodeState{} },
-	Boot{}.Kind():              func() Command { return &Boot{} },
-	SetWatchdog{}.Kind():       func() Command { return &SetWatchdog{} },
-	GrantService{}.Kind():      func() Command { return &GrantService{} },
-	CommitClient{}.Kind():      func() Command { return &CommitClient{} },
-	Started{}.Kind():           func() Command { return &Started{} },
-	Promoted{}.Kind():          func() Command { return &Promoted{} },
-	StartContainer{}.Kind():    func() Command { return &StartContainer{} },
-	RunFailed{}.Kind():         func() Command { return &RunFailed{} },
-	Restart{}.Kind():           func() Command { return &Restart{} },
-	Release{}.Kind():           func() Command { return &Release{} },
-	Vacated{}.Kind():           func() Command { return &Vacated{} },
-	Contained{}.Kind():         func() Command { return &Contained{} },
-	EndLostGrant{}.Kind():      func() Command { return &EndLostGrant{} },
-	BlockService{}.Kind():      func() Command { return &BlockService{} },
-	RaiseEpoch{}.Kind():        func() Command { return &RaiseEpoch{} },
-	OrderFence{}.Kind():        func() Command { return &OrderFence{} },
-	AssignFence{}.Kind():       func() Command { return &AssignFence{} },
-	ConfirmLeaseEnd{}.Kind():   func() Command { return &ConfirmLeaseEnd{} },
-	AddProof{}.Kind():          func() Command { return &AddProof{} },
-	StartPowerOff{}.Kind():     func() Command { return &StartPowerOff{} },
-	PowerOn{}.Kind():           func() Command { return &PowerOn{} },
-	EndAttempt{}.Kind():        func() Command { return &EndAttempt{} },
-	CloseFence{}.Kind():        func() Command { return &CloseFence{} },
-	AddRequest{}.Kind():        func() Command { return &AddRequest{} },
-	AnswerRequest{}.Kind():     func() Command { return &AnswerRequest{} },
-	EndMaintenance{}.Kind():    func() Command { return &EndMaintenance{} },
-	AcceptMaintenance{}.Kind(): func() Command { return &AcceptMaintenance{} },
-	AddEvent{}.Kind():          func() Command { return &AddEvent{} },
-	Finalize{}.Kind():          func() Command { return &Finalize{} },
+// commands has one command of each kind, for decoding.
+var commands = []Command{
+	// members and the cluster document
+	Init{},
+	IssueToken{},
+	Join{},
+	Leave{},
+	Configure{},
+	Finalize{},
+	SetNodeState{},
+	Boot{},
+	SetWatchdog{},
+	// grants
+	GrantService{},
+	CommitClient{},
+	Started{},
+	Promoted{},
+	StartContainer{},
+	RunFailed{},
+	Restart{},
+	Release{},
+	Vacated{},
+	Contained{},
+	EndLostGrant{},
+	BlockService{},
+	RaiseEpoch{},
+	// fences
+	OrderFence{},
+	AssignFence{},
+	ConfirmLeaseEnd{},
+	AddProof{},
+	StartPowerOff{},
+	PowerOn{},
+	EndAttempt{},
+	CloseFence{},
+	// requests and long operations
+	AddRequest{},
+	AnswerRequest{},
+	EndMaintenance{},
+	AcceptMaintenance{},
+	BeginOperation{},
+	RenewOperation{},
+	EndOperation{},
+	NoteRollback{},
+	TurnBack{},
+	Compared{},
+	// history, and data of features
+	AddEvent{},
+	AddOutage{},
+	SetRow{},
+	// only below level 15, see before_tables.go
+	NoteBackup{},
+	NoteDelivery{},
+	AddWebToken{},
+	RevokeWebToken{},
 }
 
 // NewCommand returns a pointer to an empty command of the kind, to decode into. It returns false if
 // the kind is unknown.
 func NewCommand(kind string) (Command, bool) {
-	make, ok := kinds[kind]
-	if !ok {
-		return nil, false
+	for _, c := range commands {
+		if c.Kind() == kind {
+			return reflect.New(reflect.TypeOf(c)).Interface().(Command), true
+		}
 	}
-	return make(), true
+	return nil, false
 }
 
 // Kinds returns every kind of command, sorted.
-func Kinds() []string { return slices.Sorted(maps.Keys(kinds)) }
+func Kinds() []string {
+	var kinds []string
+	for _, c := range commands {
+		kinds = append(kinds, c.Kind())
+	}
+	slices.Sort(kinds)
+	return kinds
+}

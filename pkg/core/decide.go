@@ -118,10 +118,18 @@ func (d *decider) addOffProof(name NodeName) {
 	if v.OffProof == nil || v.Live == LiveOnline || v.Live == LiveUnknown {
 		return
 	}
-	if v.OffProof.BootID != node.BootID || node.State == NodeFenced {
+	if v.OffProof.BootID != node.BootID || node.State == NodeFenced || d.s.AtRest() {
 		return
 	}
 	d.propose(AddProof{Node: name, LastHeartbeat: d.lastHeartbeat(name), Ordered: node.Since, Proof: *v.OffProof})
+}
+
+// AtRest reports whether every service is stopped in maintenance mode, as before the whole cluster is
+// switched off. A node that goes off then is not lost.
+func (s *State) AtRest() bool {
+	return s.Maintenance.On && !slices.ContainsFunc(s.Spec.Services, func(spec ServiceSpec) bool {
+		return !s.Services[spec.Name].Stopped || s.Services[spec.Name].Grant != nil
+	})
 }
 
 // lastHeartbeat returns the time of the node's last heartbeat. An earlier leader may have committed

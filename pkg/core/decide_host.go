@@ -52,8 +52,11 @@ func (d *decider) hostFenceEnd(f Fence) string {
 	return ""
 }
 
-// answerOutsideHost answers a request for a host that does not run keepone. Only its BMC can tell
-// whether it is on.
+// hostIsHeard is why a host whose guard sends heartbeats is not fenced for a front-end.
+const hostIsHeard = "keepone receives its heartbeats, so the host runs"
+
+// answerOutsideHost answers a request for a host that does not run keeponed. Only its BMC can tell
+// that it is off.
 func (d *decider) answerOutsideHost(r Request) (RequestState, string) {
 	at := slices.IndexFunc(d.s.Fences, func(f Fence) bool { return f.BootID == r.BootID })
 	if at < 0 {
@@ -62,6 +65,8 @@ func (d *decider) answerOutsideHost(r Request) (RequestState, string) {
 	switch f := d.s.Fences[at]; {
 	case f.Open() && d.s.Maintenance.On && !d.s.powerOffStarted(f) && !d.s.wantedByOperator(f):
 		return d.withdrawOutsideHost(r, f, "maintenance mode has begun")
+	case f.Open() && d.s.isOnlyForFrontEnd(f) && d.s.IsHeard(d.v, r.Node) && !d.s.isGoingDown(f, d.now):
+		return d.withdrawOutsideHost(r, f, hostIsHeard)
 	case f.State == FenceConfirmed:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, f.Proofs[len(f.Proofs)-1].Reading)
 	case f.State == FenceObsolete:
@@ -91,6 +96,8 @@ func (d *decider) orderOutsideHost(r Request) (RequestState, string) {
 		return RequestFailed, fmt.Sprintf("%s was removed from the cluster document", r.Node)
 	case d.s.Maintenance.On && r.Kind == RequestHostFence:
 		return refuseHostFence(r, "maintenance mode has begun")
+	case d.s.IsHeard(d.v, r.Node) && r.Kind == RequestHostFence:
+		return refuseHostFence(r, hostIsHeard)
 	case d.now.Sub(r.At) > fenceOrderTimeout:
 		return RequestFailed, fmt.Sprintf("other machines were being powered off for %s", fenceOrderTimeout)
 	case errors.Is(err, ErrOtherPowerOff):

@@ -14,8 +14,8 @@ type Configure struct {
 	Spec     Spec
 }
 
-// Kind names the command on the wire.
-func (Configure) Kind() string { return "configure" }
+// Kind implements Command.
+func (Configure) Kind() string { return "Configure" }
 
 func (c Configure) apply(n *nextState) error {
 	if c.Expect != n.Document.Version {
@@ -51,7 +51,7 @@ func (c Configure) apply(n *nextState) error {
 		// A service that had a grant keeps its epoch, in case its name is used again (I2).
 		return c.Spec.Service(name) == nil && svc.Epoch == 0
 	})
-	n.setTargets()
+	n.matchTablesToDocument()
 	n.addEvent(Event{Kind: EventConfig, Reason: fmt.Sprintf("cluster document version %d", n.Document.Version)})
 	return nil
 }
@@ -122,7 +122,7 @@ func (n *nextState) checkVolumeChanges(spec Spec) error {
 			continue
 		}
 		a, b := was.Volume, now.Volume
-		if a.Pool != b.Pool || a.Namespace != b.Namespace || a.Image != b.Image {
+		if a.Pool != b.Pool || a.Namespace != b.Namespace || a.Image != b.Image || a.LUN != b.LUN {
 			return fmt.Errorf("service %q: its volume can be changed only while it is stopped and vacated: %w", now.Name, ErrRefused)
 		}
 	}

@@ -1,6 +1,10 @@
 package core
 
-import "time"
+import (
+	"slices"
+	"strings"
+	"time"
+)
 
 // Event is one entry of the replicated history.
 type Event struct {
@@ -50,22 +54,60 @@ const (
 	EventBackup   EventKind = "backup"  // a backup by schedule failed, or works again after that
 	// a command repairs what the loss of a front-end or a host has left in OpenNebula
 	EventRepair EventKind = "repair"
+	EventGuests EventKind = "guests" // virtual machines of a lost host run again, or why they do not
+	// most nodes were off at the same time, so that no node knows exactly for how long
+	EventBlackout EventKind = "blackout"
+	EventRoll     EventKind = "roll"  // a roll through the nodes has begun, has done a node, or has ended
+	EventPower    EventKind = "power" // a UPS has changed, or what keepone does about that
 )
+
+// The beginnings of reasons that tell how serious an event of a roll or of the power is. State stores them, so
+// they must not change.
+const (
+	RollHalted   = "the roll has halted"
+	OnBattery    = "on battery"
+	BatteryIsLow = "the battery is low"
+	PowerIsBack  = "power is back"
+)
+
+// LeavesGuestsDown reports whether the event is about virtual machines of a lost host that do not all run
+// again. Its reason then has a second sentence, which says why.
+func (e Event) LeavesGuestsDown() bool {
+	return e.Kind == EventGuests && strings.Contains(e.Reason, ". ")
+}
 
 // Phases are the parts of a failover or switchover and the time that each one took.
 type Phases struct {
 	// from the last heartbeat until the node was suspect, or the order of a fence
-	Detect time.Duration `json:"detect"`
+	Detect time.Duration
 	// from there to the order of the fence, and from the proof to the grant
-	Decide  time.Duration `json:"decide"`
-	Fence   time.Duration `json:"fence"`   // from the order to the proof
-	Stop    time.Duration `json:"stop"`    // of a switchover: from the order to release to vacated
-	Storage time.Duration `json:"storage"` // from the grant to the mounted volume
-	Start   time.Duration `json:"start"`   // from there to the running container
-	Probe   time.Duration `json:"probe"`   // from there to passed probes
+	Decide  time.Duration
+	Fence   time.Duration // from the order to the proof
+	Stop    time.Duration // of a switchover: from the order to release to vacated
+	Storage time.Duration // from the grant to the mounted volume
+	Start   time.Duration // from there to the running container
+	Probe   time.Duration // from there to passed probes
 }
 
 // Total returns the sum of all phases.
 func (p Phases) Total() time.Duration {
 	return p.Detect + p.Decide + p.Fence + p.Stop + p.Storage + p.Start + p.Probe
+}
+
+// Severity is how serious a problem or an event is.
+type Severity string
+
+// The severities, from the lowest.
+const (
+	SeverityInfo     Severity = "info"     // nothing has to be done
+	SeverityWarning  Severity = "warning"  // services run, something should be done soon
+	SeverityCritical Severity = "critical" // a service is down, or nothing can be started or moved
+)
+
+// Severities lists them from the lowest.
+var Severities = []Severity{SeverityInfo, SeverityWarning, SeverityCritical}
+
+// AtLeast reports whether s is as serious as minimum, or more.
+func (s Severity) AtLeast(minimum Severity) bool {
+	return slices.Index(Severities, s) >= slices.Index(Severities, minimum)
 }

@@ -11,7 +11,7 @@ type FenceForecast struct {
 	Known bool // another node has tried it; before that, OK false means little
 	// proofs that are not possible, and why; also set if OK, for proofs that the policy does not
 	// need
-	Problem string `json:"Why"`
+	Problem string
 }
 
 // Fenceable returns whether the node could be fenced for the service if it were lost now. It uses

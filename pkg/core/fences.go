@@ -8,20 +8,20 @@ import (
 // OrderFence orders one fence of a node's boot.
 type OrderFence struct {
 	Node            NodeName
-	BootID          BootID `json:"Instance"`
+	BootID          BootID
 	Targets         []Target
 	Executor        NodeName
-	MayPowerOff     bool `json:"Shoot"`
-	WholeNode       bool `json:"Whole"`
-	LastHeartbeat   Time `json:"Heard"`
+	MayPowerOff     bool
+	WholeNode       bool
+	LastHeartbeat   Time
 	Ordered         Time // zero: now; earlier if the proof was read before the order
 	Reason          string
 	Request         uint64
-	RecordsPowerOff bool `json:"Booked,omitempty"`
+	RecordsPowerOff bool `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (OrderFence) Kind() string { return "order-fence" }
+// Kind implements Command.
+func (OrderFence) Kind() string { return "OrderFence" }
 
 func (c OrderFence) apply(n *nextState) error {
 	if _, ok := n.Nodes[c.Node]; !ok && n.Spec.Host(c.Node) == nil {
@@ -54,16 +54,16 @@ type AssignFence struct {
 	Fence       uint64
 	Attempt     int // the attempt before
 	Executor    NodeName
-	MayPowerOff bool `json:"Shoot"`
+	MayPowerOff bool
 	Targets     []Target
 	// from now on only a proof of node scope confirms the fence
-	WholeNode       bool   `json:"Whole"`
+	WholeNode       bool
 	Request         uint64 // with WholeNode: the request that needs it
-	RecordsPowerOff bool   `json:"Booked,omitempty"`
+	RecordsPowerOff bool   `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (AssignFence) Kind() string { return "assign-fence" }
+// Kind implements Command.
+func (AssignFence) Kind() string { return "AssignFence" }
 
 func (c AssignFence) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)
@@ -90,8 +90,8 @@ type ConfirmLeaseEnd struct {
 	Services []ServiceName
 }
 
-// Kind names the command on the wire.
-func (ConfirmLeaseEnd) Kind() string { return "settle-lease" }
+// Kind implements Command.
+func (ConfirmLeaseEnd) Kind() string { return "ConfirmLeaseEnd" }
 
 func (c ConfirmLeaseEnd) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)
@@ -117,13 +117,13 @@ func (c ConfirmLeaseEnd) apply(n *nextState) error {
 type AddProof struct {
 	Fence         uint64
 	Node          NodeName // if Fence is 0
-	LastHeartbeat Time     `json:"Heard"` // if Fence is 0
+	LastHeartbeat Time     // if Fence is 0
 	Ordered       Time     // if Fence is 0: when reading began
 	Proof         Proof
 }
 
-// Kind names the command on the wire.
-func (AddProof) Kind() string { return "add-proof" }
+// Kind implements Command.
+func (AddProof) Kind() string { return "AddProof" }
 
 func (c AddProof) apply(n *nextState) error {
 	f, err := n.fenceForProof(c)
@@ -252,8 +252,8 @@ type EndAttempt struct {
 	Note    string
 }
 
-// Kind names the command on the wire.
-func (EndAttempt) Kind() string { return "end-attempt" }
+// Kind implements Command.
+func (EndAttempt) Kind() string { return "EndAttempt" }
 
 func (c EndAttempt) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)
@@ -281,8 +281,8 @@ type CloseFence struct {
 	Reason string
 }
 
-// Kind names the command on the wire.
-func (CloseFence) Kind() string { return "close-fence" }
+// Kind implements Command.
+func (CloseFence) Kind() string { return "CloseFence" }
 
 func (c CloseFence) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)

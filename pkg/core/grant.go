@@ -10,14 +10,14 @@ import (
 type GrantService struct {
 	Service ServiceName
 	Node    NodeName
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Expect  Epoch
 	Cause   Cause
 	Stage   Stage
 }
 
-// Kind names the command on the wire.
-func (GrantService) Kind() string { return "give" }
+// Kind implements Command.
+func (GrantService) Kind() string { return "GrantService" }
 
 // apply returns an error unless the last holder has vacated or is fenced (I1, I3).
 func (c GrantService) apply(n *nextState) error {
@@ -64,12 +64,12 @@ func (c GrantService) apply(n *nextState) error {
 type CommitClient struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Address string // IP:0/NONCE
 }
 
-// Kind names the command on the wire.
-func (CommitClient) Kind() string { return "commit-client" }
+// Kind implements Command.
+func (CommitClient) Kind() string { return "CommitClient" }
 
 func (c CommitClient) apply(n *nextState) error {
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -109,15 +109,15 @@ func (s *State) clientsCutOff(svc Service) bool {
 type Started struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Run     int
 	Storage time.Duration // from grant to mounted volume
 	Start   time.Duration // from there to running container
 	Probe   time.Duration // from there to passed probes
 }
 
-// Kind names the command on the wire.
-func (Started) Kind() string { return "started" }
+// Kind implements Command.
+func (Started) Kind() string { return "Started" }
 
 func (c Started) apply(n *nextState) error {
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -197,13 +197,13 @@ func durationBetween(a, b Time) time.Duration {
 type RunFailed struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Run     int
 	Reason  string
 }
 
-// Kind names the command on the wire.
-func (RunFailed) Kind() string { return "run-failed" }
+// Kind implements Command.
+func (RunFailed) Kind() string { return "RunFailed" }
 
 func (c RunFailed) apply(n *nextState) error {
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -268,8 +268,8 @@ type Restart struct {
 	Reason  string
 }
 
-// Kind names the command on the wire.
-func (Restart) Kind() string { return "restart" }
+// Kind implements Command.
+func (Restart) Kind() string { return "Restart" }
 
 func (c Restart) apply(n *nextState) error {
 	svc, err := n.grantedService(c.Service, c.Epoch)
@@ -293,8 +293,8 @@ type BlockService struct {
 	Reason  string
 }
 
-// Kind names the command on the wire.
-func (BlockService) Kind() string { return "block" }
+// Kind implements Command.
+func (BlockService) Kind() string { return "BlockService" }
 
 func (c BlockService) apply(n *nextState) error {
 	svc, err := n.service(c.Service)
@@ -320,8 +320,8 @@ type RaiseEpoch struct {
 	Epoch   Epoch
 }
 
-// Kind names the command on the wire.
-func (RaiseEpoch) Kind() string { return "raise-epoch" }
+// Kind implements Command.
+func (RaiseEpoch) Kind() string { return "RaiseEpoch" }
 
 func (c RaiseEpoch) apply(n *nextState) error {
 	svc, err := n.service(c.Service)
@@ -343,4 +343,39 @@ func (c RaiseEpoch) apply(n *nextState) error {
 		Reason: fmt.Sprintf("the image has epoch %d: the next grant is above it", c.Epoch),
 	})
 	return nil
+}
+
+// grantOf returns the target's grant, or nil if it has ended.
+func (s *State) grantOf(t Target) *Grant {
+	if g := s.Services[t.Service].Grant; g != nil && g.Epoch == t.Epoch {
+		return g
+	}
+	return nil
+}
+
+// Leases returns the grants of the boot whose leases the leader may renew.
+func (s *State) Leases(boot BootID) []Target {
+	return slices.DeleteFunc(s.grantsOf(boot), func(t Target) bool { return !s.LeaseRenewable(t.Service) })
+}
+
+// LeaseRenewable reports whether acknowledgements may renew the lease of the service's grant. They
+// may not if the grant is contained, proven harmless, the target of an open fence, or of an earlier
+// boot. A storage proof relies on the end of that lease, which must not be renewed meanwhile (I3,
+// I5).
+func (s *State) LeaseRenewable(name ServiceName) bool {
+	svc := s.Services[name]
+	g := svc.Grant
+	if g == nil || g.Phase == PhaseContained || s.Nodes[g.Node].BootID != g.BootID {
+		return false
+	}
+	_, off := s.FencedOff(svc)
+	return !off && !s.isFenceTarget(g.BootID, Target{Service: name, Epoch: g.Epoch})
+}
+
+// isFenceTarget reports whether an open fence of the boot has to cut off the grant.
+func (s *State) isFenceTarget(boot BootID, grant Target) bool {
+	f := s.openFence(boot)
+	return f != nil && slices.ContainsFunc(f.Targets, func(t Target) bool {
+		return t.Service == grant.Service && t.Epoch == grant.Epoch
+	})
 }

@@ -1,10 +1,12 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 )
 
 // HostSpec is a KVM host that does not run keepone, one [[host]] of the cluster document. keepone can
@@ -74,6 +76,30 @@ func (s *Spec) usesHosts() bool {
 // after each failover by itself.
 const ReconcileAuto = "auto"
 
+// GuestsSpec says how the virtual machines of a front-end's lost host start again. A zero field means
+// the default.
+type GuestsSpec struct {
+	ByHook        bool          `json:",omitempty"` // keepone leaves that to OpenNebula's host hook
+	After         time.Duration `json:",omitempty"` // silence after which a host with virtual machines is powered off
+	StartsPerHost int           `json:",omitempty"` // at the same time
+}
+
+// The defaults of GuestsSpec.
+const (
+	DefaultGuestsAfter   = 15 * time.Second
+	DefaultStartsPerHost = 4
+)
+
+// WithDefaults returns the settings with a value in each field.
+func (g GuestsSpec) WithDefaults() GuestsSpec {
+	return GuestsSpec{ByHook: g.ByHook, After: cmp.Or(g.After, DefaultGuestsAfter), StartsPerHost: cmp.Or(g.StartsPerHost, DefaultStartsPerHost)}
+}
+
+// setsGuests reports whether a service has other values than the defaults.
+func (s *Spec) setsGuests() bool {
+	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Guests != GuestsSpec{} })
+}
+
 // IsFrontEnd reports whether the service is a front-end of OpenNebula: it has a probe of oned. Only its
 // container may ask keepone to fence hosts.
 func (s ServiceSpec) IsFrontEnd() bool {
@@ -135,11 +161,14 @@ func (s *State) FencedNode(v View, name NodeName) (Proof, bool) {
 	return proof, proven && node.State == NodeFenced && s.signOfRunning(v, name) == "" && !v.SeenOn(name, proof.At)
 }
 
-// signOfRunning returns how a member hears the node, or "" if none does. A node without a working
+// IsHeard reports whether a member hears the node, or the leader the guard of the host.
+func (s *State) IsHeard(v View, name NodeName) bool { return s.signOfRunning(v, name) != "" }
+
+// signOfRunning returns how a member hears the node or host, or "" if none does. A node without a working
 // guard sends no heartbeats, but its daemon sends reports.
 func (s *State) signOfRunning(v View, name NodeName) string {
 	switch {
-	case v.Nodes[name].Live == LiveOnline, len(s.heardBy(v, name)) > 0:
+	case v.Nodes[name].Live == LiveOnline, v.Hosts[name].Live == LiveOnline, len(s.heardBy(v, name)) > 0:
 		return "keepone receives its heartbeats"
 	case v.Nodes[name].OnlyReports:
 		return "its keeponed sends reports"
@@ -157,7 +186,7 @@ func (s *State) isOnlyForFrontEnd(f Fence) bool {
 		}
 		requested = requested || r.Kind == RequestHostFence && r.ID == f.Request
 	}
-	return requested && f.WholeNode && !f.BootID.ofHost()
+	return requested && f.WholeNode
 }
 
 // checkStillSilent returns an error if a node would be powered off only for a front-end, and is heard.
@@ -170,7 +199,7 @@ func (s *State) checkStillSilent(c StartPowerOff, v View) error {
 		if sign := s.signOfRunning(v, f.Node); sign != "" {
 			return fmt.Errorf("%s, so %s runs: %w", sign, f.Node, ErrRefused)
 		}
-		if !v.Settled {
+		if !v.Settled && !f.BootID.ofHost() {
 			return fmt.Errorf("the leader is new and has not heard from every node yet: %w", ErrRefused)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 // Level is the number of the features that this version knows. It rises by one whenever an older
 // version would halt at something that this one may commit: a command, a field of a command, or a
 // field of State. New features are not used until State.Level shows that every member knows them.
-const Level = level14 + ahead
+const Level = level15 + ahead
 
 // The levels, and what each one added.
 const (
@@ -33,7 +33,11 @@ const (
 	level12 = 12 // notifications, and tokens for the web page
 	level13 = 13 // front-ends may fence hosts
 	level14 = 14 // long operations on a service, and what a turned back volume leaves behind
+	level15 = 15 // format 2 of log entries and snapshots; tables; settings for virtual machines
 )
+
+// LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
+const LevelFormat2 = level15
 
 // LevelOf returns the lowest State.Level at which the command may be committed.
 func LevelOf(c Command) int {
@@ -49,7 +53,8 @@ func LevelOf(c Command) int {
 	case IssueToken:
 		return levelIf(c.Invites, level10)
 	case AddRequest:
-		return max(levelIf(c.RequestKind == RequestRollback, level11), levelIf(c.RequestKind == RequestHostFence, level13), levelIf(c.Operation != "", level14))
+		return max(levelIf(c.RequestKind == RequestRollback, level11), levelIf(c.RequestKind == RequestHostFence, level13), levelIf(c.Operation != "", level14),
+			levelIf(c.Epoch != 0, level15))
 	case Join:
 		if c.Configure != nil {
 			return max(LevelOf(*c.Configure), level10)
@@ -63,6 +68,8 @@ func LevelOf(c Command) int {
 		return level12
 	case TurnBack, Compared, NoteRollback, BeginOperation, RenewOperation, EndOperation:
 		return level14
+	case SetRow:
+		return level15
 	case Release:
 		return levelIf(c.To != "", level8)
 	case Contained:
@@ -75,7 +82,7 @@ func LevelOf(c Command) int {
 		return max(levelIf(c.Spec.PowerOffsPerHour != 0, levelPowerOffs), levelIf(c.Spec.UsesWatchdogProof(), levelWatchdog), levelIf(c.Spec.PowerOn, levelPowerOn),
 			levelIf(c.Spec.hasCache(), levelCache), levelIf(c.Spec.probesNeedLevel8(), level8), levelIf(c.Spec.movesAfterOwnLimit(), level9),
 			levelIf(c.Spec.schedulesSnapshots() || c.Spec.schedulesBackups(), level11), levelIf(c.Spec.notifies(), level12), levelIf(c.Spec.usesHosts(), level13),
-			levelIf(c.Spec.sealsPlaces(), level14))
+			levelIf(c.Spec.sealsPlaces(), level14), levelIf(c.Spec.setsGuests() || c.Spec.usesFenceDevices() || c.Spec.Power != nil || c.Spec.usesLUNs(), level15))
 	}
 	return 0
 }
@@ -202,12 +209,15 @@ type Finalize struct {
 	Keys    map[NodeName][]byte `json:",omitempty"` // public keys of the members' certificates
 }
 
-// Kind names the command on the wire.
-func (Finalize) Kind() string { return "finalize" }
+// Kind implements Command.
+func (Finalize) Kind() string { return "Finalize" }
 
 func (c Finalize) apply(n *nextState) error {
 	if c.Level < n.Level || c.Level == n.Level && !n.lacksCertificateKey(c.Keys) {
 		return fmt.Errorf("the last upgrade is finalised already: %w", ErrRefused)
+	}
+	if !n.HasTables() && c.Level >= level15 {
+		n.moveIntoTables()
 	}
 	n.Level = c.Level
 	n.addCertificateKeys(c.Keys)

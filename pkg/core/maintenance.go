@@ -44,11 +44,11 @@ func (n *nextState) endMaintenance() {
 // EndMaintenance ends maintenance mode when its time is over.
 type EndMaintenance struct {
 	// ManagerResumed: maintenance mode has ended, and the cluster manager has resumed too.
-	ManagerResumed bool `json:"Told,omitempty"`
+	ManagerResumed bool `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (EndMaintenance) Kind() string { return "end-maintenance" }
+// Kind implements Command.
+func (EndMaintenance) Kind() string { return "EndMaintenance" }
 
 func (c EndMaintenance) apply(n *nextState) error {
 	if c.ManagerResumed {
@@ -70,12 +70,12 @@ func (c EndMaintenance) apply(n *nextState) error {
 // hears of it (I5). Ended: the guard knows that maintenance mode has ended.
 type AcceptMaintenance struct {
 	Node   NodeName
-	BootID BootID `json:"Instance"`
-	Ended  bool   `json:"Off"`
+	BootID BootID
+	Ended  bool
 }
 
-// Kind names the command on the wire.
-func (AcceptMaintenance) Kind() string { return "accept-maintenance" }
+// Kind implements Command.
+func (AcceptMaintenance) Kind() string { return "AcceptMaintenance" }
 
 func (c AcceptMaintenance) apply(n *nextState) error {
 	was, had := n.Maintenance.Accepted[c.Node]

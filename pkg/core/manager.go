@@ -20,13 +20,13 @@ const demoteDelay = 5 * time.Second
 type Promoted struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Run     int
 	Storage time.Duration // from grant to mapped volume
 }
 
-// Kind names the command on the wire.
-func (Promoted) Kind() string { return "promoted" }
+// Kind implements Command.
+func (Promoted) Kind() string { return "Promoted" }
 
 func (c Promoted) apply(n *nextState) error {
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -62,8 +62,8 @@ type StartContainer struct {
 	Run     int // the run before
 }
 
-// Kind names the command on the wire.
-func (StartContainer) Kind() string { return "raise" }
+// Kind implements Command.
+func (StartContainer) Kind() string { return "StartContainer" }
 
 func (c StartContainer) apply(n *nextState) error {
 	svc, err := n.grantedService(c.Service, c.Epoch)
@@ -88,7 +88,7 @@ type Eligibility struct {
 	OK       bool   // it has the grant, or could get it
 	Reason   string // why not
 	Score    int    // higher is better; 0 if not OK
-	Excluded bool   `json:"Barred"` // by the cluster document, so that waiting does not help
+	Excluded bool   // by the cluster document, so that waiting does not help
 }
 
 // Scores for the cluster manager. The holder's score is above that of any other node.

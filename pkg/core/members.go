@@ -16,8 +16,8 @@ type Init struct {
 	Level    int `json:",omitempty"` // level of the first node; there are no older members
 }
 
-// Kind names the command on the wire.
-func (Init) Kind() string { return "init" }
+// Kind implements Command.
+func (Init) Kind() string { return "Init" }
 
 func (c Init) apply(n *nextState) error {
 	if n.Cluster != "" {
@@ -33,7 +33,7 @@ func (c Init) apply(n *nextState) error {
 		n.Services[svc.Name] = Service{Name: svc.Name}
 	}
 	n.addEvent(Event{Kind: EventConfig, Reason: "cluster created"})
-	n.setTargets()
+	n.matchTablesToDocument()
 	return nil
 }
 
@@ -48,8 +48,8 @@ type IssueToken struct {
 	Invites bool `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (IssueToken) Kind() string { return "issue-token" }
+// Kind implements Command.
+func (IssueToken) Kind() string { return "IssueToken" }
 
 func (c IssueToken) apply(n *nextState) error {
 	switch {
@@ -82,8 +82,8 @@ type Join struct {
 	Configure *Configure `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (Join) Kind() string { return "join" }
+// Kind implements Command.
+func (Join) Kind() string { return "Join" }
 
 func (c Join) apply(n *nextState) error {
 	if c.Configure != nil {
@@ -186,8 +186,8 @@ type Leave struct {
 	Node NodeName
 }
 
-// Kind names the command on the wire.
-func (Leave) Kind() string { return "leave" }
+// Kind implements Command.
+func (Leave) Kind() string { return "Leave" }
 
 func (c Leave) apply(n *nextState) error {
 	if _, ok := n.Nodes[c.Node]; !ok {

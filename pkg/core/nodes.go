@@ -2,20 +2,23 @@ package core
 
 import (
 	"fmt"
+	"maps"
+	"net/netip"
 	"slices"
+	"strings"
 )
 
 // SetNodeState records the state of a node's boot as the leader observes it.
 type SetNodeState struct {
 	Node          NodeName
-	BootID        BootID    `json:"Instance"`
-	State         NodeState `json:"Life"`
-	LastHeartbeat Time      `json:"Heard"` // if the node is silent
+	BootID        BootID
+	State         NodeState
+	LastHeartbeat Time // if the node is silent
 	Reason        string
 }
 
-// Kind names the command on the wire.
-func (SetNodeState) Kind() string { return "set-life" }
+// Kind implements Command.
+func (SetNodeState) Kind() string { return "SetNodeState" }
 
 func (c SetNodeState) apply(n *nextState) error {
 	node, ok := n.Nodes[c.Node]
@@ -50,11 +53,11 @@ const ReasonBooted = "booted"
 // harmless (I3).
 type Boot struct {
 	Node   NodeName
-	BootID BootID `json:"Instance"`
+	BootID BootID
 }
 
-// Kind names the command on the wire.
-func (Boot) Kind() string { return "boot" }
+// Kind implements Command.
+func (Boot) Kind() string { return "Boot" }
 
 func (c Boot) apply(n *nextState) error {
 	node, ok := n.Nodes[c.Node]
@@ -88,4 +91,51 @@ func (c Boot) apply(n *nextState) error {
 	n.noteMachine(c.Node, func(m *Machine) { m.Booted, m.Heard = n.Now, heard })
 	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: "online: booted"})
 	return nil
+}
+
+// NodeFromHostName returns the node's name in the cluster document for a host name of corosync or
+// Pacemaker. It removes the domain and capital letters, which the document does not allow. It
+// returns an address unchanged.
+func NodeFromHostName(host string) NodeName {
+	if _, err := netip.ParseAddr(host); err == nil {
+		return NodeName(host)
+	}
+	name, _, _ := strings.Cut(host, ".")
+	if name == "" { // not a host name: returned unchanged for the caller's error message
+		return NodeName(host)
+	}
+	return NodeName(strings.ToLower(name))
+}
+
+// Machine is what State keeps of a node, or of a host that does not run keepone. The history and the
+// closed fences are limited, and a host may need this for longer.
+type Machine struct {
+	Booted Time  `json:",omitempty"` // when keepone saw its last boot begin
+	Proof  Proof `json:",omitzero"`  // the newest one for the whole machine
+	// Heard is the last heartbeat before that boot or proof. 0: the machine sends none.
+	Heard Time `json:",omitempty"`
+}
+
+// LastDown returns when the machine was last proven off or booted. Nothing that was started on it
+// before runs there any more. Zero: not known.
+func (m Machine) LastDown() Time { return max(m.Booted, m.Proof.At) }
+
+// noteMachine changes what State keeps of a machine. It drops those that are not in the cluster any
+// more.
+func (n *nextState) noteMachine(name NodeName, change func(*Machine)) {
+	if n.Level < level14 {
+		return
+	}
+	all := maps.Clone(n.Machines)
+	if all == nil {
+		all = map[NodeName]Machine{}
+	}
+	maps.DeleteFunc(all, func(name NodeName, _ Machine) bool {
+		_, member := n.Nodes[name]
+		return !member && n.Spec.Host(name) == nil
+	})
+	m := all[name]
+	change(&m)
+	all[name] = m
+	n.Machines = all
 }

@@ -267,20 +267,14 @@ type RenewOperation struct{ Token string }
 // EndOperation records that an operation has ended.
 type EndOperation struct{ Token string }
 
-func init() {
-	kinds[BeginOperation{}.Kind()] = func() Command { return &BeginOperation{} }
-	kinds[RenewOperation{}.Kind()] = func() Command { return &RenewOperation{} }
-	kinds[EndOperation{}.Kind()] = func() Command { return &EndOperation{} }
-}
+// Kind implements Command.
+func (BeginOperation) Kind() string { return "BeginOperation" }
 
-// Kind names the command on the wire.
-func (BeginOperation) Kind() string { return "begin-operation" }
+// Kind implements Command.
+func (RenewOperation) Kind() string { return "RenewOperation" }
 
-// Kind names the command on the wire.
-func (RenewOperation) Kind() string { return "renew-operation" }
-
-// Kind names the command on the wire.
-func (EndOperation) Kind() string { return "end-operation" }
+// Kind implements Command.
+func (EndOperation) Kind() string { return "EndOperation" }
 
 func (c BeginOperation) apply(n *nextState) error {
 	if n.Level < level14 {

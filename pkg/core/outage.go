@@ -29,10 +29,8 @@ type AddOutage struct {
 	Phases  Phases // Detect is the time without a grant
 }
 
-func init() { kinds[AddOutage{}.Kind()] = func() Command { return &AddOutage{} } }
-
-// Kind names the command on the wire.
-func (AddOutage) Kind() string { return "outage" }
+// Kind implements Command.
+func (AddOutage) Kind() string { return "AddOutage" }
 
 func (c AddOutage) apply(n *nextState) error {
 	if n.Level < level8 {
@@ -67,7 +65,8 @@ func Outages(s State, ends []LeaseEnd) []AddOutage {
 // covers all of it: a failover counts from the last heartbeat of the old holder.
 func (s *State) answerAfter(end LeaseEnd) (Event, bool) {
 	var back Event
-	if len(s.History) == 0 || s.History[0].At > end.At {
+	// A leader that has booted continues the cluster time of the last entry, so end.At may be before all events.
+	if len(s.History) >= maxEvents && s.History[0].At > end.At {
 		return back, false
 	}
 	for _, e := range s.History {

@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,8 +50,10 @@ func TestOutageIsReportedOnce(t *testing.T) {
 // TestNoOutage has interruptions that other events report, or that are unknown.
 func TestNoOutage(t *testing.T) {
 	for name, change := range map[string]func(*State, *LeaseEnd){
-		"still down":                  func(s *State, _ *LeaseEnd) { s.History = s.History[:1] },
-		"the history begins after it": func(s *State, _ *LeaseEnd) { s.History = s.History[1:] },
+		"still down": func(s *State, _ *LeaseEnd) { s.History = s.History[:1] },
+		"the history begins after it": func(s *State, _ *LeaseEnd) {
+			s.History = append(slices.Repeat([]Event{{At: s.History[1].At}}, maxEvents), s.History[1:]...)
+		},
 		"members of an older version": func(s *State, _ *LeaseEnd) { s.Level = level8 - 1 },
 		"a later run ended":           func(_ *State, end *LeaseEnd) { end.Epoch = 2 },
 		"a failover that counts it all": func(s *State, _ *LeaseEnd) {

@@ -29,7 +29,7 @@ var (
 // PowerOff records that an attempt began to power off a node.
 type PowerOff struct {
 	Node    NodeName
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Fence   uint64
 	Attempt int
 	At      Time
@@ -43,8 +43,8 @@ type StartPowerOff struct {
 	Attempt int
 }
 
-// Kind names the command on the wire.
-func (StartPowerOff) Kind() string { return "fire" }
+// Kind implements Command.
+func (StartPowerOff) Kind() string { return "StartPowerOff" }
 
 func (c StartPowerOff) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)

@@ -27,8 +27,8 @@ type PowerOn struct {
 	By    NodeName
 }
 
-// Kind names the command on the wire.
-func (PowerOn) Kind() string { return "power-on" }
+// Kind implements Command.
+func (PowerOn) Kind() string { return "PowerOn" }
 
 func (c PowerOn) apply(n *nextState) error {
 	f, err := n.fence(c.Fence)

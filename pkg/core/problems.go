@@ -10,14 +10,14 @@ import (
 // AddEvent adds an event to the history and changes nothing else. The event is a problem that the
 // next failover would have, the end of such a problem, or the result of a job on a volume.
 type AddEvent struct {
-	EventKind EventKind `json:"What"` // EventProblem, EventResolved, EventVolume or EventRepair
+	EventKind EventKind // EventProblem, EventResolved, EventVolume or EventRepair
 	Service   ServiceName
 	Node      NodeName
 	Reason    string
 }
 
-// Kind names the command on the wire.
-func (AddEvent) Kind() string { return "tell" }
+// Kind implements Command.
+func (AddEvent) Kind() string { return "AddEvent" }
 
 func (c AddEvent) apply(n *nextState) error {
 	if !slices.Contains([]EventKind{EventProblem, EventResolved, EventVolume, EventRepair}, c.EventKind) || c.Reason == "" {

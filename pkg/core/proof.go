@@ -46,7 +46,7 @@ func (k ProofKind) Scope() Scope {
 // Proof is one confirmed reading. The fence that it belongs to keeps it.
 type Proof struct {
 	Kind    ProofKind
-	BootID  BootID      `json:"Instance"` // the boot that was fenced
+	BootID  BootID      // the boot that was fenced
 	Service ServiceName // the service, if the proof is not of node scope
 	Epoch   Epoch       // the epoch of its grant, if the proof is not of node scope
 	By      string      // node or operator that read it
@@ -145,7 +145,7 @@ func (p Proof) covers(boot BootID, service ServiceName, epoch Epoch) bool {
 // ProofStatus describes the proofs about a boot for one of its grants.
 type ProofStatus struct {
 	Accepted   bool
-	AcceptedBy ProofKind   `json:"By"` // the kind of proof that counted
+	AcceptedBy ProofKind   // the kind of proof that counted
 	Missing    []ProofKind // kinds that the policy uses and that are not proven
 	Ended      bool        // the grant has ended, by these proofs or otherwise
 }

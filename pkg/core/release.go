@@ -12,14 +12,14 @@ type Release struct {
 	Epoch     Epoch
 	Cause     Cause // cause of the next grant
 	Reason    string
-	AvoidNode bool `json:"Avoid"` // avoid this node for one restart window
+	AvoidNode bool // avoid this node for one restart window
 	// To is the node that should get the service next. The event shows it. It is empty below level
 	// 8, and if no node was chosen.
 	To NodeName `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (Release) Kind() string { return "release" }
+// Kind implements Command.
+func (Release) Kind() string { return "Release" }
 
 func (c Release) apply(n *nextState) error {
 	svc, err := n.grantedService(c.Service, c.Epoch)
@@ -68,12 +68,12 @@ func (svc Service) avoidNode(node NodeName, until Time) Service {
 type Vacated struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Failure string // why the activation failed, if it did
 }
 
-// Kind names the command on the wire.
-func (Vacated) Kind() string { return "vacated" }
+// Kind implements Command.
+func (Vacated) Kind() string { return "Vacated" }
 
 func (c Vacated) apply(n *nextState) error {
 	// I3: only the boot that has the grant can report this
@@ -109,13 +109,13 @@ func (n *nextState) addActivationFailure(svc Service, node NodeName, failure str
 type Contained struct {
 	Service ServiceName
 	Epoch   Epoch
-	BootID  BootID `json:"Instance"`
+	BootID  BootID
 	Reason  string
 	Failure string `json:",omitempty"` // why the activation failed, if it did
 }
 
-// Kind names the command on the wire.
-func (Contained) Kind() string { return "contained" }
+// Kind implements Command.
+func (Contained) Kind() string { return "Contained" }
 
 func (c Contained) apply(n *nextState) error {
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -138,8 +138,8 @@ type EndLostGrant struct {
 	Epoch   Epoch
 }
 
-// Kind names the command on the wire.
-func (EndLostGrant) Kind() string { return "lose" }
+// Kind implements Command.
+func (EndLostGrant) Kind() string { return "EndLostGrant" }
 
 // apply returns an error unless the policy accepts the proofs for this boot and grant (I3).
 func (c EndLostGrant) apply(n *nextState) error {

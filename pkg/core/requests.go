@@ -7,7 +7,7 @@ import (
 
 // AddRequest records a request of an operator or of Pacemaker. Its ID is the next NextID.
 type AddRequest struct {
-	RequestKind RequestKind `json:"What"`
+	RequestKind RequestKind
 	Service     ServiceName
 	Node        NodeName
 	By          string
@@ -15,10 +15,12 @@ type AddRequest struct {
 	Token       string // random value of the client, to find its request again
 	// Operation is the token of the operation that the request is a part of. It is empty below level 14.
 	Operation string `json:",omitempty"`
+	// Epoch refuses the request if the service has had another grant since. It is 0 below level 15.
+	Epoch Epoch `json:",omitempty"`
 }
 
-// Kind names the command on the wire.
-func (AddRequest) Kind() string { return "ask" }
+// Kind implements Command.
+func (AddRequest) Kind() string { return "AddRequest" }
 
 func (c AddRequest) apply(n *nextState) error {
 	if LevelOf(c) > n.Level {
@@ -37,6 +39,9 @@ func (c AddRequest) apply(n *nextState) error {
 	}
 	if err := n.checkNames(r); err != nil {
 		return err
+	}
+	if now := n.Services[c.Service].Epoch; c.Epoch != 0 && c.Epoch != now {
+		return fmt.Errorf("service %q has moved meanwhile, and has epoch %d: %w", c.Service, now, ErrRefused)
 	}
 	if err := n.checkOperations(c); err != nil {
 		return err
@@ -261,8 +266,8 @@ type AnswerRequest struct {
 	Answer  string
 }
 
-// Kind names the command on the wire.
-func (AnswerRequest) Kind() string { return "answer" }
+// Kind implements Command.
+func (AnswerRequest) Kind() string { return "AnswerRequest" }
 
 func (c AnswerRequest) apply(n *nextState) error {
 	for _, r := range n.Requests {

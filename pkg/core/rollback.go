@@ -39,10 +39,8 @@ type NoteRollback struct {
 	Percent int
 }
 
-func init() { kinds[NoteRollback{}.Kind()] = func() Command { return &NoteRollback{} } }
-
-// Kind names the command on the wire.
-func (NoteRollback) Kind() string { return "note-rollback" }
+// Kind implements Command.
+func (NoteRollback) Kind() string { return "NoteRollback" }
 
 func (c NoteRollback) apply(n *nextState) error {
 	if n.Level < level14 {

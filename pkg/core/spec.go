@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Spec is the cluster document in the form that core uses. pkg/config validates it. Every member
+// Spec is the cluster document in the form that core uses. pkg/cluster/config validates it. Every member
 // has the same one.
 type Spec struct {
 	Cluster  string
@@ -22,13 +22,38 @@ type Spec struct {
 	ClientScope bool
 	// PowerOffsPerHour is how many nodes may be powered off within an hour without a request of an
 	// operator. 0: DefaultPowerOffLimit.
-	PowerOffsPerHour int `json:"ShotsPerHour,omitempty"`
+	PowerOffsPerHour int `json:",omitempty"`
 	// PowerOn: switch on a node again that keepone powered off without a request.
 	PowerOn bool         `json:",omitempty"`
 	Notify  []NotifySpec `json:",omitempty"`
 	Hosts   []HostSpec   `json:",omitempty"` // that do not run keepone
 	// HeartbeatURL is called every minute while the cluster is healthy. Sealed; empty: none.
-	HeartbeatURL string `json:",omitempty"`
+	HeartbeatURL string     `json:",omitempty"`
+	Power        *PowerSpec `json:",omitempty"` // nil: keepone reads no UPS
+}
+
+// PowerSpec says what the cluster does on batteries. No decision of this package depends on it.
+type PowerSpec struct {
+	UPSes       []UPSSpec
+	Shed        []NodeName // may be switched off on battery, in this order
+	ShedAfter   time.Duration
+	LowBelow    int           // per cent of charge at which a battery counts as low, also if its UPS does not say so
+	StartAbove  int           // per cent of charge that a start needs
+	GuestsLimit time.Duration // for the shutdown of the virtual machines
+}
+
+// UPSSpec is a UPS that a server of Network UPS Tools knows.
+type UPSSpec struct {
+	Name     string
+	Address  string     // host:port of upsd
+	Nodes    []NodeName // that it feeds; empty: all
+	User     string     // empty: keepone only reads
+	Password string     // sealed
+}
+
+// Feeds reports whether the UPS feeds a node.
+func (u UPSSpec) Feeds(node NodeName) bool {
+	return len(u.Nodes) == 0 || slices.Contains(u.Nodes, node)
 }
 
 // notifies reports whether the document has a field of notifications.
@@ -48,7 +73,7 @@ const (
 // node where it is lower or not defined.
 func ElectionAttribute(service ServiceName) string { return "keepone-" + string(service) }
 
-// Timing has the intervals and limits of failure detection and leases. pkg/config validates them.
+// Timing has the intervals and limits of failure detection and leases. pkg/cluster/config validates them.
 type Timing struct {
 	Heartbeat time.Duration // between two heartbeats of a guard on each link
 	// silence after which a node is suspect, and the leader looks for signs of life
@@ -64,12 +89,21 @@ type Timing struct {
 
 // AckInterval returns how often the leader acknowledges heartbeats. A lease counts from when its
 // heartbeat was sent. If the leader is lost, at least five sixths of the lease less one heartbeat
-// remain. An election takes less, see pkg/config.
+// remain. An election takes less, see pkg/cluster/config.
 func (t Timing) AckInterval() time.Duration { return t.Lease / 6 }
 
 // Late returns the silence after which the leader may read a node's BMC: two heartbeats were missed
 // on every link. Nothing else follows from such a short silence.
 func (t Timing) Late() time.Duration { return min(2*t.Heartbeat+t.Heartbeat/4, t.Suspect) }
+
+// OfHosts returns the timing for the guards of hosts that do not run keeponed. They keep no lease, and
+// there may be a hundred of them, so they send less often.
+func (t Timing) OfHosts() Timing {
+	t.Heartbeat = max(t.Heartbeat, 500*time.Millisecond)
+	t.Suspect = max(t.Suspect, 3*t.Heartbeat)
+	t.Down, t.Lease = max(t.Down, t.Suspect), max(t.Lease, t.Heartbeat)
+	return t
+}
 
 // NodeSpec describes one member in the cluster document.
 type NodeSpec struct {
@@ -88,6 +122,44 @@ type BMCSpec struct {
 	Password    string // sealed: "sealed:..."
 	CipherSuite int    // IPMI 2.0 cipher suite ID, usually 3 or 17
 	GUID        string // system GUID that the BMC must report; empty: not checked
+	Key         string `json:",omitempty"` // K_g, sealed; empty: the BMC has none
+	// Devices cut the power if the BMC does not. Without an Address there are only these.
+	Devices []FenceDevice `json:",omitempty"`
+}
+
+// FenceDevice is a device that an agent of the package fence-agents drives.
+type FenceDevice struct {
+	Agent   string
+	Options map[string]string // secret values are sealed
+	// Level: devices of one level must all be off, and a level is used if those before it fail.
+	Level  int
+	Limit  time.Duration // of one call
+	Tested bool          `json:",omitempty"` // an operator has seen that it cuts the power of this machine
+}
+
+// TellsIdentity reports whether the device can report the system UUID of its machine.
+func (d FenceDevice) TellsIdentity() bool { return d.Agent == "fence_redfish" }
+
+// IdentifiedDevice returns the index of the device to which GUID applies, or -1 if that is the BMC or none.
+func (b BMCSpec) IdentifiedDevice() int {
+	if b.Address != "" {
+		return -1
+	}
+	return slices.IndexFunc(b.Devices, FenceDevice.TellsIdentity)
+}
+
+// WithoutSecrets returns a copy without password, key and options.
+func (b BMCSpec) WithoutSecrets() *BMCSpec {
+	b.Password, b.Key, b.Devices = "", "", slices.Clone(b.Devices)
+	for i := range b.Devices {
+		b.Devices[i].Options = nil
+	}
+	return &b
+}
+
+// usesFenceDevices reports whether the document has a fence device or a K_g.
+func (s *Spec) usesFenceDevices() bool {
+	return slices.ContainsFunc(s.Machines(), func(n NodeSpec) bool { return n.BMC != nil && (n.BMC.Key != "" || len(n.BMC.Devices) > 0) })
 }
 
 // ServiceSpec describes one service in the cluster document.
@@ -108,10 +180,11 @@ type ServiceSpec struct {
 	Backup    BackupSpec    `json:",omitzero"`
 	// Reconcile: ReconcileAuto, or empty if keepone only reports what to repair in OpenNebula after a
 	// failover.
-	Reconcile string `json:",omitempty"`
+	Reconcile string     `json:",omitempty"`
+	Guests    GuestsSpec `json:",omitzero"`
 }
 
-// VolumeSpec describes the RBD image with a service's container.
+// VolumeSpec describes the RBD image or the LUN with a service's container.
 type VolumeSpec struct {
 	Pool      string
 	Namespace string
@@ -120,6 +193,28 @@ type VolumeSpec struct {
 	Mapper    string       // krbd or librbd
 	Cache     CacheSpec    `json:",omitzero"`
 	Snapshots SnapshotSpec `json:",omitzero"`
+	// LUN begins with LUNPrefix. A volume on it has only FS and Owner, and if it is Thin, Snapshots.
+	LUN   string `json:",omitempty"`
+	Owner string `json:",omitempty"` // cluster/service, for the keys of its reservations
+	Thin  bool   `json:",omitempty"` // a new volume is a thin volume of LVM
+}
+
+// HasSnapshots is false for a plain volume on a LUN.
+func (v VolumeSpec) HasSnapshots() bool { return v.LUN == "" || v.Thin }
+
+// LUNPrefix is followed by the LUN's world wide name, in hexadecimal digits.
+const LUNPrefix = "/dev/disk/by-id/wwn-0x"
+
+// WWN returns the digits of the LUN's name, or "".
+func (v VolumeSpec) WWN() string { return strings.TrimPrefix(v.LUN, LUNPrefix) }
+
+func (s *Spec) usesLUNs() bool {
+	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN != "" })
+}
+
+// UsesCeph is false if there are services, and all of them are on LUNs. keepone then asks Ceph nothing.
+func (s *Spec) UsesCeph() bool {
+	return len(s.Services) == 0 || slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN == "" })
 }
 
 // SnapshotSpec is how many snapshots of each kind are kept. 0: none is taken.
@@ -127,8 +222,15 @@ type SnapshotSpec struct {
 	Hourly, Daily, Weekly int
 }
 
-// Name returns the image as Ceph's commands take it.
+// ScheduledSnapshots is how many snapshots the schedules of one volume may keep in all. The kernel maps
+// no image with more than 510. The rest is for manual ones, upgrades, rollbacks and backups.
+const ScheduledSnapshots = 350
+
+// Name returns the image as Ceph's commands take it, or the name of the LUN.
 func (v VolumeSpec) Name() string {
+	if v.LUN != "" {
+		return "wwn-0x" + v.WWN()
+	}
 	if v.Namespace != "" {
 		return v.Pool + "/" + v.Namespace + "/" + v.Image
 	}
@@ -169,7 +271,7 @@ type ProbeSpec struct {
 const ActionWarn = "warn"
 
 // DefaultProbeFailures is the number of failures if the document names none. With this number a
-// service that does not answer at all gets more time, see pkg/agent.
+// service that does not answer at all gets more time, see pkg/node/agent.
 const DefaultProbeFailures = 3
 
 // WarnOnly reports whether a failure of the probe is only reported and does not restart the
@@ -216,9 +318,9 @@ type FailedProbe struct {
 	Cause    ProbeCause
 	Reason   string
 	For      time.Duration // since it last passed
-	WarnOnly bool          `json:"Warns,omitempty"` // the service is not restarted for it
+	WarnOnly bool          `json:",omitempty"` // the service is not restarted for it
 	// unit that the container's init is starting or stopping; the restart waits for it
-	WaitsForUnit string `json:"Waits,omitempty"`
+	WaitsForUnit string `json:",omitempty"`
 }
 
 // RestartSpec limits restarts on the same node.

@@ -16,17 +16,20 @@ type State struct {
 	Services    map[ServiceName]Service
 	Fences      []Fence    // open ones and the newest closed ones, oldest first
 	Requests    []Request  // open ones and the newest closed ones, oldest first
-	PowerOffs   []PowerOff `json:"Shots,omitempty"` // of the last hour, oldest first
+	PowerOffs   []PowerOff `json:",omitempty"` // of the last hour, oldest first
 	Maintenance Maintenance
 	Tokens      map[string]Token
 	History     []Event // limited, oldest first
-	// by the name of the target of notifications
+	// only below level 15, see before_tables.go
 	Deliveries map[string]Delivery `json:",omitempty"`
-	WebTokens  map[string]WebToken `json:",omitempty"` // by name
+	WebTokens  map[string]WebToken `json:",omitempty"`
 	// of the nodes, and of the hosts that do not run keepone
 	Machines   map[NodeName]Machine `json:",omitempty"`
 	Operations []Operation          `json:",omitempty"` // long ones on services, oldest first
 	NextID     uint64               // last ID of a fence, request or event
+	// data of features, see Rows
+	Tables        map[TableName]map[string]Row `json:",omitempty"`
+	TablesVersion uint64                       `json:",omitempty"` // highest Version that a row has had
 }
 
 // Token lets one node join, once.
@@ -50,13 +53,13 @@ type Document struct {
 // Node is a member.
 type Node struct {
 	Name        NodeName
-	Incarnation string    // random, new with each empty disk
-	PublicKey   []byte    // see PublicKeys
-	BootID      BootID    `json:"Instance"`
-	State       NodeState `json:"Life"`
-	Since       Time      // of State
+	Incarnation string // random, new with each empty disk
+	PublicKey   []byte // see PublicKeys
+	BootID      BootID
+	State       NodeState
+	Since       Time // of State
 	// last heartbeat before it fell silent; 0: not silent since it was online
-	LastHeartbeat Time   `json:"Heard"`
+	LastHeartbeat Time
 	Reason        string // of State, as text
 	Standby       bool   // drained: gets no grants
 	// Watchdog is the timeout of the watchdog that this boot has armed. 0: none that counts as
@@ -86,31 +89,31 @@ type Service struct {
 	Failures   []Failure // within the restart window, oldest first
 	NotBefore  Time      // back-off: no grant or restart before this time
 	// storage clients of lost grants; the next holder cuts them off first
-	LostClients []Client  `json:"Uncut"`
-	LastGrant   LastGrant `json:"From"` // how the last grant ended
+	LostClients []Client
+	LastGrant   LastGrant // how the last grant ended
 	Blocked     string    // why it can't be granted now, as text; empty if it can
 	// nodes on which it failed, avoided until this time
-	AvoidUntil map[NodeName]Time `json:"Avoid"`
-	Move       *Move             // requested move, until it is done
-	Backup     LastBackup        `json:",omitzero"`
-	Rollback   Rollback          `json:",omitzero"` // newest one of its volume
-	TurnedBack TurnedBack        `json:",omitzero"`
+	AvoidUntil map[NodeName]Time
+	Move       *Move      // requested move, until it is done
+	Backup     LastBackup `json:",omitzero"` // only below level 15, see before_tables.go
+	Rollback   Rollback   `json:",omitzero"` // newest one of its volume
+	TurnedBack TurnedBack `json:",omitzero"`
 }
 
 // Grant is the committed right of one boot of a node to run the service at one epoch (I1).
 type Grant struct {
 	Node     NodeName
-	BootID   BootID `json:"Instance"`
+	BootID   BootID
 	Epoch    Epoch
 	Phase    Phase
 	Run      int  // number of the run; rises with each restart in place
-	Answered bool `json:"Ran"` // passed its probes in some run
+	Answered bool // passed its probes in some run
 	// addresses of its storage clients, committed before the first write (I6)
 	Clients       []string
 	Cause         Cause  // why it was given
 	Stage         Stage  // how far the holder has to start it
 	Staged        bool   // the cluster manager starts and stops volume and container separately
-	ReleaseReason string `json:"Release"` // set when the release was ordered
+	ReleaseReason string // set when the release was ordered
 	Times         Times
 	Since         Time // of Phase
 }
@@ -153,21 +156,21 @@ const (
 // Times are the times of the steps that led to a grant, for the phases in its event. 0: the step
 // did not happen.
 type Times struct {
-	LastHeartbeat  Time `json:"Heard"`   // last heartbeat of the lost holder
-	FenceOrdered   Time `json:"Ordered"` // or when the node became suspect
+	LastHeartbeat  Time // last heartbeat of the lost holder
+	FenceOrdered   Time // or when the node became suspect
 	Proven         Time // proof accepted
-	ReleaseOrdered Time `json:"Released"` // the last holder was ordered to stop
+	ReleaseOrdered Time // the last holder was ordered to stop
 	Vacated        Time
 	Granted        Time
 	Promoted       Time // its volume was mapped, and the container was not wanted yet
 	// the last order to start its container before its first answer
-	ContainerOrdered Time `json:"Raised"`
+	ContainerOrdered Time
 }
 
 // Client is a storage client that may still write.
 type Client struct {
 	Node      NodeName
-	BootID    BootID `json:"Instance"`
+	BootID    BootID
 	Epoch     Epoch
 	Addresses []string
 }
@@ -179,7 +182,7 @@ type LastGrant struct {
 	Proof ProofKind
 	Times Times
 	// the node that should get the next grant; empty: none was named
-	NextHolder NodeName `json:"To,omitempty"`
+	NextHolder NodeName `json:",omitempty"`
 }
 
 // Failure is one failed run.
@@ -196,33 +199,33 @@ type Move struct {
 	Epoch   Epoch // of the grant that has to end
 	Request uint64
 	// failover: an operator declared the holder lost, so it is fenced and not asked to stop
-	FenceHolder bool `json:"Lost"`
+	FenceHolder bool
 }
 
 // Fence is one order to make a boot of a node harmless.
 type Fence struct {
 	ID             uint64
 	Node           NodeName
-	BootID         BootID   `json:"Instance"`
+	BootID         BootID
 	Targets        []Target // grants that it has to cut off
 	Executor       NodeName
 	Attempt        int // number of the attempt
 	Reason         string
-	LastHeartbeat  Time `json:"Heard"` // the boot's last heartbeat
+	LastHeartbeat  Time // the boot's last heartbeat
 	Ordered        Time
-	AttemptStarted Time `json:"Tried"` // when the current attempt was assigned
+	AttemptStarted Time // when the current attempt was assigned
 	// otherwise it only reads the BMC and cuts off storage clients
-	MayPowerOff bool `json:"Shoot"`
+	MayPowerOff bool
 	// an operator or Pacemaker needs the whole node off: only a proof of node scope counts
-	WholeNode bool `json:"Whole"`
+	WholeNode bool
 	// each attempt commits StartPowerOff first; false: a member does not know that command
-	RecordsPowerOff bool `json:"Booked,omitempty"`
+	RecordsPowerOff bool `json:",omitempty"`
 	Proofs          []Proof
 	State           FenceState
 	Note            string // result of the last attempt
 	Closed          Time
 	Request         uint64
-	PowerOn         *PowerOnAttempt `json:"On,omitempty"` // last order to switch the node on again
+	PowerOn         *PowerOnAttempt `json:",omitempty"` // last order to switch the node on again
 }
 
 // Target is one grant that a fence has to cut off.
@@ -232,7 +235,7 @@ type Target struct {
 	LeaseOver bool // the grant can't have a valid lease any more; a storage proof needs that (I3)
 	// LeaseOverSince is when LeaseOver was committed. It is set if a watchdog proof counts from
 	// then.
-	LeaseOverSince Time `json:"Over,omitempty"`
+	LeaseOverSince Time `json:",omitempty"`
 }
 
 // FenceState is the state of a fence.
@@ -283,11 +286,11 @@ type Maintenance struct {
 	End    Time
 	Reason string
 	// End plus one lease: until then a holder that accepted it may run without a lease (I5)
-	LeaselessUntil Time `json:"Until"`
+	LeaselessUntil Time
 	// boots that it was offered to and that have not confirmed its end
 	Accepted map[NodeName]BootID
 	// ManagerSuspended: the cluster manager is suspended too, and has not been resumed yet.
-	ManagerSuspended bool `json:"Managed,omitempty"`
+	ManagerSuspended bool `json:",omitempty"`
 }
 
 // Request is what an operator or Pacemaker requested. It is committed before anything is done for
@@ -297,7 +300,7 @@ type Request struct {
 	Kind    RequestKind
 	Service ServiceName
 	Node    NodeName
-	BootID  BootID `json:"Instance"` // of a fence: the node's boot at the time of the request
+	BootID  BootID // of a fence: the node's boot at the time of the request
 	By      string // who requested it, as text
 	At      Time
 	For     time.Duration

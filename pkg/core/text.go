@@ -73,6 +73,9 @@ func TruncateTexts(c Command) Command {
 	case AddOutage:
 		cut(&c.Reason)
 		return c
+	case SetRow:
+		cut(&c.Reason)
+		return c
 	case NoteBackup:
 		cut(&c.To, &c.Failure)
 		return c

@@ -64,13 +64,8 @@ type TurnBack struct {
 	Cause   TurnCause
 }
 
-func init() {
-	kinds[TurnBack{}.Kind()] = func() Command { return &TurnBack{} }
-	kinds[Compared{}.Kind()] = func() Command { return &Compared{} }
-}
-
-// Kind names the command on the wire.
-func (TurnBack) Kind() string { return "turn-back" }
+// Kind implements Command.
+func (TurnBack) Kind() string { return "TurnBack" }
 
 func (c TurnBack) apply(n *nextState) error {
 	if n.Level < level14 {
@@ -90,8 +85,8 @@ type Compared struct {
 	Epoch   Epoch // of the grant under which the front-end was asked
 }
 
-// Kind names the command on the wire.
-func (Compared) Kind() string { return "compared" }
+// Kind implements Command.
+func (Compared) Kind() string { return "Compared" }
 
 func (c Compared) apply(n *nextState) error {
 	if n.Level < level14 {

@@ -9,7 +9,8 @@ import (
 type View struct {
 	Self   NodeName
 	Nodes  map[NodeName]NodeView
-	Voters []NodeName // Raft's voters, sorted
+	Hosts  map[NodeName]HostView `json:",omitempty"` // that do not run keeponed
+	Voters []NodeName            // Raft's voters, sorted
 	// Settled: this leader has led for long enough to have a report from each node that is up.
 	// Before that a missing report means nothing, and no service or request is blocked or refused
 	// for it.
@@ -47,17 +48,17 @@ func (v View) votes(without ...NodeName) (live, all int) {
 type NodeView struct {
 	Live Liveness
 	// not heard since this leader's node began to listen, or since it last heard no node at all
-	NeverHeard bool          `json:"Unheard"`
+	NeverHeard bool
 	Silent     time.Duration // since its last heartbeat on any link
-	BootID     BootID        `json:"Instance"` // in its last heartbeat
+	BootID     BootID        // in its last heartbeat
 	Daemon     bool          // its guard reports that its daemon is healthy
 	// how long the daemon has not been healthy or has not reported; 0: it is and does
-	DaemonSilent time.Duration `json:"DaemonAway"`
+	DaemonSilent time.Duration
 	// reports of its daemon arrive, its heartbeats do not
-	OnlyReports bool `json:"Mute"`
+	OnlyReports bool
 	Maintenance bool // its guard does not enforce leases
 	// an acknowledgement with maintenance mode may still reach its guard
-	MaintenanceSent bool `json:"Told"`
+	MaintenanceSent bool
 	// timeout of its armed watchdog, in its last heartbeat; 0: none that counts as proof
 	Watchdog time.Duration
 	// services that it can't contain, in its newest heartbeat: a process or a network link does not
@@ -65,10 +66,18 @@ type NodeView struct {
 	Stuck []ServiceName
 	// services of which nothing has run there for longer than a stop takes, in its newest heartbeat
 	Contained   []ServiceName
-	SignsOfLife SignsOfLife `json:"Signs"` // other observations while it is silent
+	SignsOfLife SignsOfLife // other observations while it is silent
 	// bmc-off proof for this boot, read since it fell silent; nil: none
-	OffProof *Proof  `json:"Off"`
+	OffProof *Proof
 	Report   *Report // the newest report of its daemon; nil: none or too old
+}
+
+// HostView is what a node observes of a host that does not run keeponed. A host without a guard is
+// always silent.
+type HostView struct {
+	Live   Liveness
+	Silent time.Duration // since its last heartbeat, or since this node began to listen
+	BootID BootID        `json:",omitempty"` // in its last heartbeat
 }
 
 // Liveness is the state of a node as its heartbeats show it.
@@ -86,30 +95,30 @@ const (
 
 // Report is the report of a node's daemon about its node.
 type Report struct {
-	BootID BootID `json:"Instance"`
+	BootID BootID
 	// services that the kernel shows traces of, with the epoch on record; epoch 0: no record
 	Holds []Target
 	// Leftovers describes, as text, what is left of services that the node should not run.
-	Leftovers map[ServiceName]string `json:"Left,omitempty"`
+	Leftovers map[ServiceName]string `json:",omitempty"`
 	Ready     map[ServiceName]Ready
 	// Claims has the services that a cluster manager is starting there now, and how far. A claim
 	// ends when the manager's agent ends.
 	Claims  map[ServiceName]Stage
 	Version string
 	// version of its guard, which an upgrade restarts separately; empty: not known yet
-	GuardVersion   string `json:"Guard,omitempty"`
-	DocumentDigest string `json:"Digest"` // digest of the cluster document that it uses
+	GuardVersion   string `json:",omitempty"`
+	DocumentDigest string // digest of the cluster document that it uses
 	// Uptime is how long the node has been up and in contact with another node. 0: an older version
 	// does not report it.
-	Uptime time.Duration `json:"Up,omitempty"`
+	Uptime time.Duration `json:",omitempty"`
 	// HeartbeatsFrom are the members whose heartbeats reach this node, with itself. Empty: an older
 	// version does not report it.
-	HeartbeatsFrom []NodeName `json:"Hears,omitempty"`
+	HeartbeatsFrom []NodeName `json:",omitempty"`
 	// BMCs has, for each other node, what this node last found wrong with its BMC. An empty text
 	// means no problem, a missing entry that it has not tried.
 	BMCs map[NodeName]string `json:",omitempty"`
 	// BMCIdentities has the identity of each BMC that it could use while the BMC's node was up.
-	BMCIdentities map[NodeName]Identity `json:"Identities,omitempty"`
+	BMCIdentities map[NodeName]Identity `json:",omitempty"`
 	// SeenOn has, for machines that send no heartbeats, the cluster time at which their BMC last reported
 	// on to this node.
 	SeenOn map[NodeName]Time `json:",omitempty"`
@@ -137,19 +146,21 @@ type Identity struct {
 	GUID string // reported GUID; empty: none
 	// it is the BMC of that node: the cluster document has the GUID, or the node has the same
 	// system UUID
-	Verified bool `json:"Sure"`
+	Verified bool
+	// Degraded says which of several fence devices does not work, while another one does.
+	Degraded string `json:",omitempty"`
 }
 
 // Ready says whether a node could take a service now.
 type Ready struct {
 	OK         bool
 	Reason     string // why not, and what to do
-	ImageEpoch Epoch  `json:"Epoch"` // epoch in the image (I2)
+	ImageEpoch Epoch  // epoch in the image (I2)
 	// CanCutOff: its key has cut off a client before, and Ceph answers. It could get a storage
 	// proof, whatever OK says.
-	CanCutOff bool `json:"Cuts,omitempty"`
+	CanCutOff bool `json:",omitempty"`
 	// FixesBlocklist: it could extend an entry in Ceph's blocklist that an operator made too short.
-	FixesBlocklist bool `json:"Relists,omitempty"`
+	FixesBlocklist bool `json:",omitempty"`
 	// Snapshots is how many snapshots the image has. 0: not so many that more are a risk.
 	Snapshots int `json:",omitempty"`
 }

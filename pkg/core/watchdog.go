@@ -21,12 +21,12 @@ const (
 // counts as proof.
 type SetWatchdog struct {
 	Node     NodeName
-	BootID   BootID `json:"Instance"`
+	BootID   BootID
 	Watchdog time.Duration
 }
 
-// Kind names the command on the wire.
-func (SetWatchdog) Kind() string { return "arm" }
+// Kind implements Command.
+func (SetWatchdog) Kind() string { return "SetWatchdog" }
 
 func (c SetWatchdog) apply(n *nextState) error {
 	node, ok := n.Nodes[c.Node]

@@ -1,4 +1,3 @@
-// Package drive runs other programs. Only the drivers below it do so.
 package drive
 
 import (

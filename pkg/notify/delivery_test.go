@@ -35,10 +35,6 @@ func newCluster(t *testing.T, targets ...string) *cluster {
 		spec.Notify = append(spec.Notify, core.NotifySpec{Name: name, Severity: core.SeverityInfo})
 	}
 	c.must(core.Init{Cluster: "garage-1", Spec: spec, Level: core.Level})
-	for name, d := range c.state.Deliveries {
-		d.Event = c.state.NextID
-		c.state.Deliveries[name] = d
-	}
 	return c
 }
 
@@ -70,9 +66,9 @@ func (c *cluster) Watch() (core.State, <-chan struct{}) {
 
 func (c *cluster) now() core.Time { return core.Time(time.Since(c.began) + time.Second) }
 
-func (c *cluster) delivery(target string) core.Delivery {
+func (c *cluster) delivery(target string) notify.Delivery {
 	state, _ := c.Watch()
-	return state.Deliveries[target]
+	return notify.Deliveries(&state)[target]
 }
 
 // member is the cluster as one node sees it.
@@ -206,7 +202,7 @@ func TestLeaderLostWhileSending(t *testing.T) {
 					t.Errorf("%d attempts, got %+v", i.calls(), i.all("phone"))
 				}
 				if state, _ := c.Watch(); c.delivery("phone").Event != state.NextID {
-					t.Errorf("the delivery is not committed: %+v", state.Deliveries)
+					t.Errorf("the delivery is not committed: %+v", c.delivery("phone"))
 				}
 			})
 		})
@@ -280,7 +276,7 @@ func TestThousandEvents(t *testing.T) {
 					t.Errorf("%d bytes: %q", len(m.Text), m.Title)
 				}
 			}
-			if events != 1001 || len(messages) > core.MessagesPerHour {
+			if events != 1001 || len(messages) > notify.MessagesPerHour {
 				t.Errorf("%s: %d events in %d messages", target, events, len(messages))
 			}
 			if !i.has(target, "the pool is full") || messages[len(messages)-1].at.Sub(c.began) > 3*time.Minute {

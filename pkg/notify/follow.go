@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // class says how an event is reported.
@@ -23,7 +24,7 @@ var classes = map[core.EventKind]class{
 	core.EventNode: classNode, core.EventFence: classNode,
 	core.EventRequest: classOwn, core.EventMaintenance: classOwn, core.EventConfig: classOwn, core.EventMember: classOwn,
 	core.EventProblem: classOwn, core.EventResolved: classOwn, core.EventVolume: classOwn, core.EventUpgrade: classOwn, core.EventBackup: classOwn,
-	core.EventRepair: classOwn,
+	core.EventRepair: classOwn, core.EventGuests: classOwn, core.EventBlackout: classOwn, core.EventRoll: classOwn, core.EventPower: classOwn,
 }
 
 // Knows reports whether messages exist for events of this kind. A test calls it for every kind of core.
@@ -41,15 +42,7 @@ type outage struct {
 	failure     string     // of the newest run
 	blocked     core.Event // the newest reason why only a person can help
 	drill       bool
-}
-
-// absence is a time in which a node does not answer.
-type absence struct {
-	first    core.Event
-	state    core.NodeState
-	reason   string
-	reported bool // with an outage that it caused
-	unfenced core.Event
+	orderedBy   string // the person that had its holder fenced
 }
 
 type problemKey struct {
@@ -63,27 +56,34 @@ type problemKey struct {
 type problem struct {
 	core.Event
 	ofLost bool
+	at     int  // its place in found, if the target has not got it
+	told   bool // the target knows that virtual machines are down
 }
 
 // request is what an operator asked for.
 type request struct {
 	kind    core.RequestKind
 	service core.ServiceName
+	node    core.NodeName
 	by      string
 	drill   bool
+	late    bool // its node was lost before it, so it is not the cause
 }
 
 // follower reads the history and collects what a target has not got.
 type follower struct {
-	since    uint64 // newest event that the target has got
-	holders  map[core.ServiceName]core.NodeName
-	outages  map[core.ServiceName]*outage
-	stopping map[core.ServiceName]string // by whom
-	absent   map[core.NodeName]*absence
-	problems map[problemKey]problem
-	requests map[uint64]request
-	found    []func(*present) note
-	answered map[core.ServiceName]answer
+	since      uint64 // newest event that the target has got
+	holders    map[core.ServiceName]core.NodeName
+	outages    map[core.ServiceName]*outage
+	stopping   map[core.ServiceName]string // by whom
+	absent     map[core.NodeName]*absence
+	problems   map[problemKey]problem
+	requests   map[uint64]request
+	found      []func(*present) note
+	answered   map[core.ServiceName]answer
+	returned   []comeback
+	ordered    map[core.NodeName]string // the person whose order has begun a fence of the node
+	poweredOff map[core.NodeName]bool
 }
 
 // answer is the newest first answer of a service, and its place in found.
@@ -98,7 +98,7 @@ func follow(s core.State, since uint64) *follower {
 	f := &follower{
 		since: since, holders: map[core.ServiceName]core.NodeName{}, outages: map[core.ServiceName]*outage{}, stopping: map[core.ServiceName]string{},
 		absent: map[core.NodeName]*absence{}, problems: map[problemKey]problem{}, requests: map[uint64]request{},
-		answered: map[core.ServiceName]answer{},
+		answered: map[core.ServiceName]answer{}, ordered: map[core.NodeName]string{}, poweredOff: map[core.NodeName]bool{},
 	}
 	for _, e := range s.History {
 		switch classes[e.Kind] {
@@ -170,6 +170,9 @@ func (f *follower) service(e core.Event) {
 	switch e.Kind {
 	case core.EventGrant:
 		o := f.begin(e)
+		if by := f.orderFor(f.holders[e.Service]); by != "" {
+			o.orderedBy = by
+		}
 		f.holders[e.Service] = e.To
 		if o.first.ID == e.ID && e.Reason == string(core.CauseStart) {
 			o.planned = "it was started"
@@ -208,7 +211,8 @@ func (f *follower) service(e core.Event) {
 		if last, ok := f.answered[e.Service]; ok && last.epoch == e.Epoch {
 			f.found[last.at] = nil
 		}
-		f.add(e, func(p *present) note { return p.withoutQuorum(e) })
+		away := f.explainReturns(e)
+		f.add(e, func(p *present) note { return p.withoutQuorum(e, away) })
 	}
 }
 
@@ -246,93 +250,20 @@ func (f *follower) answers(e core.Event) {
 	for _, r := range f.requests {
 		o.drill = o.drill || r.drill
 	}
+	// A move away from a lost network ends that problem too.
+	lostNetwork := problemKey{service: e.Service, node: e.From, kind: core.EventProblem, network: true}
+	if began, open := f.problems[lostNetwork]; open && e.From != on {
+		delete(f.problems, lostNetwork)
+		if o.first = began.Event; began.ID > f.since {
+			f.found[began.at] = nil
+		}
+	}
 	was, known := *o, o.first.ID <= f.since
 	delete(f.answered, e.Service)
 	if e.ID > f.since {
 		f.answered[e.Service] = answer{e.Epoch, len(f.found)}
 	}
 	f.add(e, func(p *present) note { return p.answers(e, was, on, known) })
-}
-
-func (f *follower) node(e core.Event) {
-	state := e.NodeState()
-	switch {
-	case e.Kind == core.EventFence:
-		f.fence(e)
-	case state == core.NodeOnline:
-		f.back(e)
-	default:
-		a := f.absent[e.Node]
-		if a == nil {
-			a = &absence{first: e}
-			f.absent[e.Node] = a
-		}
-		_, a.reason, _ = strings.Cut(e.Reason, ": ")
-		a.state = state
-		f.lose(e, state)
-	}
-}
-
-// lose begins an outage of the services that the node held.
-func (f *follower) lose(e core.Event, state core.NodeState) {
-	for service, holder := range f.holders {
-		if holder != e.Node {
-			continue
-		}
-		o := f.outages[service]
-		if o == nil {
-			o = &outage{first: e, last: e}
-			f.outages[service] = o
-		}
-		if o.planned == "" {
-			o.lost = e.Node
-		}
-		if state == core.NodeFenced {
-			o.proof = e.Proof
-		}
-	}
-}
-
-func (f *follower) fence(e core.Event) {
-	failed := strings.HasPrefix(e.Reason, "fence failed")
-	for service, holder := range f.holders {
-		o := f.outages[service]
-		if o == nil || holder != e.Node {
-			continue
-		}
-		o.poweredOff = o.poweredOff || strings.HasPrefix(e.Reason, "power-off ordered")
-		if failed && o.blocked.ID == 0 {
-			o.blocked = e
-		}
-	}
-	if a := f.absent[e.Node]; a != nil && failed && a.unfenced.ID == 0 {
-		a.unfenced = e
-	}
-}
-
-// back ends the absence of a node.
-func (f *follower) back(e core.Event) {
-	booted := strings.HasSuffix(e.Reason, core.ReasonBooted)
-	for service, holder := range f.holders {
-		o := f.outages[service]
-		switch {
-		case holder != e.Node:
-		case booted && o == nil:
-			f.outages[service] = &outage{first: e, last: e, lost: e.Node, rebooted: true}
-		case booted:
-			o.rebooted = true
-		case o != nil && o.last.Kind == core.EventNode: // nothing has happened to the service
-			delete(f.outages, service)
-		}
-	}
-	a := f.absent[e.Node]
-	delete(f.absent, e.Node)
-	if a == nil {
-		a = &absence{first: e}
-	}
-	was := *a
-	was.reported = was.reported || was.first.ID <= f.since && was.first.ID != e.ID
-	f.add(e, func(p *present) note { return p.back(e, was, booted) })
 }
 
 func (f *follower) own(e core.Event) {
@@ -342,12 +273,32 @@ func (f *follower) own(e core.Event) {
 		f.request(e)
 	case core.EventProblem:
 		a := f.absent[e.Node]
-		f.problems[key] = problem{e, a != nil && e.Service == ""}
-		was := f.problems[key]
+		was := problem{Event: e, ofLost: a != nil && e.Service == "", at: len(f.found)}
+		f.problems[key] = was
 		f.add(e, func(p *present) note { return p.problem(e, was.ofLost) })
 	case core.EventResolved:
-		began := f.problems[key]
-		f.add(e, func(p *present) note { return p.resolved(e, began.Event, began.ofLost) })
+		f.resolve(key, e)
+	case core.EventRoll, core.EventPower:
+		key = problemKey{kind: e.Kind}
+		low := f.problems[key].ID != 0 && f.problems[key].ID <= f.since
+		if strings.HasPrefix(e.Reason, core.BatteryIsLow) {
+			f.problems[key] = problem{Event: e}
+		} else if e.Phases != nil {
+			delete(f.problems, key)
+		}
+		f.add(e, func(p *present) note { return p.planned(e, low) })
+	case core.EventBlackout:
+		away := f.explainReturns(e)
+		f.add(e, func(p *present) note { return p.blackout(e, away) })
+	case core.EventGuests:
+		key = problemKey{service: e.Service, node: e.Node, kind: e.Kind}
+		before := f.problems[key]
+		if before.ID > f.since {
+			f.found[before.at] = nil // this one has the newer numbers
+		}
+		told := before.told || before.ID != 0 && before.ID <= f.since && before.LeavesGuestsDown()
+		f.problems[key] = problem{Event: e, at: len(f.found), told: told && e.LeavesGuestsDown()}
+		f.add(e, func(p *present) note { return p.guests(e, told) })
 	case core.EventBackup:
 		key = problemKey{service: e.Service, kind: e.Kind}
 		began := f.problems[key]
@@ -361,14 +312,26 @@ func (f *follower) own(e core.Event) {
 	}
 }
 
+// resolve ends a problem. If the target has not got its beginning, it gets only the end.
+func (f *follower) resolve(key problemKey, e core.Event) {
+	began, open := f.problems[key]
+	if !open {
+		return // the move of its service has ended it
+	}
+	delete(f.problems, key)
+	if began.ID > f.since {
+		f.found[began.at] = nil
+	}
+	f.add(e, func(p *present) note { return p.resolved(e, began, began.ID <= f.since) })
+}
+
 // request remembers who requested something, until it is answered.
 func (f *follower) request(e core.Event) {
-	kind, rest, _ := strings.Cut(e.Reason, " ")
-	by, asked := strings.CutPrefix(rest, "requested by ")
-	switch {
+	kind, _, _ := strings.Cut(e.Reason, " ")
+	switch _, by, asked := event.Requested(e); {
 	case asked:
-		by = strings.TrimSuffix(by, core.DrillSuffix)
-		f.requests[e.Request] = request{core.RequestKind(kind), e.Service, by, e.IsDrill()}
+		late := f.absent[f.holders[e.Service]] != nil || kind == string(core.RequestFence) && f.absent[e.Node] != nil
+		f.requests[e.Request] = request{core.RequestKind(kind), e.Service, e.Node, by, e.IsDrill(), late}
 		switch core.RequestKind(kind) {
 		case core.RequestStop:
 			f.stopping[e.Service] = by

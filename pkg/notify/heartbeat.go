@@ -5,8 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/clock"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 const (
@@ -38,19 +39,34 @@ func (n *Notifier) heartbeat(ctx context.Context, state core.State) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	d, note := state.Deliveries[core.HeartbeatTarget], core.NoteDelivery{Target: core.HeartbeatTarget}
+	d, note := Deliveries(&state)[core.HeartbeatTarget], attempt{target: core.HeartbeatTarget}
 	if err != nil {
-		note.Failure = err.Error()
+		note.failure, note.worked = err.Error(), n.calledAt()
+	} else {
+		n.locked(func() { n.called = clock.Now(ctx).UTC() })
 	}
-	if d.Failure == note.Failure && (err != nil || !d.Sent.IsZero()) {
+	if d.Failure == note.failure && (err != nil || !d.Sent.IsZero()) {
 		return err == nil
 	}
-	ctx, cancel = clock.WithTimeout(ctx, commitLimit)
-	defer cancel()
-	if _, err := n.Cluster.Propose(ctx, note); err != nil && !errors.Is(err, core.ErrLevel) {
+	if err := n.record(ctx, note); err != nil && !errors.Is(err, core.ErrLevel) {
 		n.Log.Warn("result of heartbeat_url was not recorded", "err", err)
 	}
 	return err == nil
+}
+
+// OwnCall is the newest call of heartbeat_url by a node that worked. State has only the first one.
+var OwnCall op.Field[time.Time] = "HeartbeatCall"
+
+func (n *Notifier) calledAt() (at time.Time) {
+	n.locked(func() { at = n.called })
+	return at
+}
+
+// AddOwn adds OwnCall to what this node reports about itself.
+func (n *Notifier) AddOwn(own *op.Own) {
+	if at := n.calledAt(); !at.IsZero() {
+		OwnCall.Set(&own.Extra, at)
+	}
 }
 
 // Healthy reports whether every service that should run does, on a node that answers.

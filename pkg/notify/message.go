@@ -1,7 +1,3 @@
-// Package notify turns the replicated history into short messages for people. The leader sends them
-// to the targets in the cluster document. A message is delivered when the target has accepted it and
-// that is committed. If the leader is lost before, the next one sends the message again, so each event
-// is delivered at least once.
 package notify
 
 import (
@@ -11,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // Message is what a target gets.
@@ -21,6 +19,7 @@ type Message struct {
 	Severity core.Severity
 	Title    string // one line
 	Text     string
+	Ends     bool // it reports the end of a critical problem that the target knows, so no limit delays it
 }
 
 // A message waits for events that belong together. Most failovers are complete within these times.
@@ -57,31 +56,92 @@ type note struct {
 	title    string
 	what     string // what happened
 	next     string // whether the service runs, and what to do
+	steps    []string
+	detail   string // an error of another program. It comes last
+	ends     bool   // see Message.Ends
+	card     string // ID of its card in the status, by which it is muted
+	alike    alike
+	// needsTitle: what does not repeat the title, because a lock screen has little room.
+	needsTitle bool
+	joined     int // number of further notes that it stands for
+}
+
+// alike says how notes with one cause become one, such as those about the services of a lost node.
+type alike struct {
+	cause string // empty: the note stays alone
+	name  string // of its service, node or host
+	title string // has %d for their number
+	what  string // has %s for their names
+}
+
+// urgency is higher for what a person has to read first.
+func (n note) urgency() int {
+	if n.ends {
+		return 2*slices.Index(core.Severities, core.SeverityCritical) - 1
+	}
+	return 2 * slices.Index(core.Severities, n.severity)
 }
 
 // Next returns the next message for a target that has got d, and from when on it may be sent. There
 // is none if Message.Event is 0. view is called only if there is one.
-func Next(s core.State, view func() core.View, now core.Time, target core.NotifySpec, d core.Delivery) (Message, core.Time) {
+func Next(s core.State, view func() core.View, now core.Time, target core.NotifySpec, d Delivery) (Message, core.Time) {
 	wanted := unsent(s, view, now, target, d.Event)
 	if len(wanted) == 0 {
 		return Message{}, 0
 	}
 	m := digest(s, wanted, d.Missed)
 	m.Title, m.Text = core.HidePasswords(m.Title), core.HidePasswords(m.Text) // a record may have an address
+	if m.Ends {
+		return m, min(sendTime(wanted), endTime(wanted))
+	}
+	if m.Severity == core.SeverityInfo && !s.HasTables() { // older members count all messages together
+		return m, max(sendTime(wanted), d.NextMessage(core.SeverityWarning))
+	}
 	return m, max(sendTime(wanted), d.NextMessage(m.Severity))
 }
 
 // unsent returns the notes that the target wants and has not got, the most serious first, then the
 // newest.
 func unsent(s core.State, view func() core.View, now core.Time, target core.NotifySpec, since uint64) []note {
-	f := follow(s, since)
+	f, mutes := follow(s, since), report.Mutes(&s, now)
 	wanted := slices.DeleteFunc(f.notes(&present{State: s, view: view, now: now}), func(n note) bool {
-		return n.event <= since || !target.Wants(n.reach, n.service)
+		return n.event <= since || !target.Wants(n.reach, n.service) || mutes.Of(n.card, n.reach) != nil
 	})
-	slices.SortStableFunc(wanted, func(a, b note) int {
-		return cmp.Or(slices.Index(core.Severities, b.severity)-slices.Index(core.Severities, a.severity), cmp.Compare(b.event, a.event))
-	})
-	return wanted
+	slices.SortStableFunc(wanted, func(a, b note) int { return cmp.Or(b.urgency()-a.urgency(), cmp.Compare(b.event, a.event)) })
+	return joinAlike(wanted)
+}
+
+// joinAlike makes one note of those with the same cause.
+func joinAlike(notes []note) []note {
+	var joined []note
+	place, names := map[string]int{}, map[string][]string{}
+	for _, n := range notes {
+		cause := fmt.Sprint(n.alike.cause, n.urgency())
+		at, seen := place[cause]
+		if n.alike.cause == "" || !seen || slices.Contains(names[cause], n.alike.name) {
+			if !seen {
+				place[cause], names[cause] = len(joined), []string{n.alike.name}
+			}
+			joined = append(joined, n)
+			continue
+		}
+		names[cause] = append(names[cause], n.alike.name)
+		all := &joined[at]
+		all.title, all.what = fmt.Sprintf(all.alike.title, len(names[cause])), strings.Replace(all.alike.what, "%s", terminal.Names(names[cause], "and"), 1)
+		all.ready, all.joined = min(all.ready, n.ready), all.joined+1
+	}
+	return joined
+}
+
+// endTime returns when the end of a critical problem is sent. It waits only for the events of its own moment.
+func endTime(notes []note) core.Time {
+	at := core.Time(1 << 62)
+	for _, n := range notes {
+		if n.ends {
+			at = min(at, n.at.Add(lookGap))
+		}
+	}
+	return at
 }
 
 // sendTime returns when the notes may be sent together.
@@ -96,22 +156,28 @@ func sendTime(notes []note) core.Time {
 	return max(alone, open, min(newest.Add(settleTime), oldest.Add(reportLimit)))
 }
 
-// digest returns one message for all notes.
+// digest returns one message for all notes. It begins with the worst one: a lock screen shows two lines.
 func digest(s core.State, notes []note, missed int) Message {
-	m := Message{Event: s.NextID, Events: len(notes), Severity: notes[0].severity}
-	if len(notes) == 1 && missed == 0 {
-		n := notes[0]
-		m.Title, m.Text = line(s.Spec.Cluster+": "+n.title, maxTitle), n.text(4*maxPart)
-		return m
+	m := Message{Event: s.NextID, Severity: core.SeverityInfo, Title: line(s.Spec.Cluster+": "+notes[0].title, maxTitle)}
+	for _, n := range notes {
+		m.Events, m.Ends = m.Events+1+n.joined, m.Ends || n.ends
+		if n.severity.AtLeast(m.Severity) {
+			m.Severity = n.severity
+		}
 	}
-	m.Title = line(fmt.Sprintf("%s: %s, and %d more", s.Spec.Cluster, notes[0].title, len(notes)-1), maxTitle)
-	if len(notes) == 1 {
-		m.Title = line(s.Spec.Cluster+": "+notes[0].title, maxTitle)
+	if len(notes) > 1 {
+		m.Title = line(fmt.Sprintf("%s: %s, and %d more", s.Spec.Cluster, notes[0].title, len(notes)-1), maxTitle)
 	}
 	var b strings.Builder
-	named := slices.Clone(notes[:min(len(notes), maxNamed)])
-	slices.SortStableFunc(named, func(a, b note) int { return cmp.Compare(a.event, b.event) })
-	for _, n := range named {
+	b.WriteString(notes[0].text(3*maxPart) + "\n")
+	named := notes[:min(len(notes), maxNamed)]
+	for _, n := range named[1:] {
+		if strings.Contains(b.String(), oneLine(n.next)) { // the state of the cluster, once
+			n.next = ""
+		}
+		if n.needsTitle {
+			n.what = n.title + ". " + n.what
+		}
 		fmt.Fprintf(&b, "%s: %s\n", n.clock, n.text(maxPart))
 	}
 	if rest := notes[len(named):]; len(rest) > 0 {
@@ -141,13 +207,18 @@ func count(notes []note) string {
 	return strings.Join(parts, ", ")
 }
 
+// text returns the note in about most bytes. What to do is the last to be cut.
 func (n note) text(most int) string {
-	next := n.next
-	what := core.Truncate(oneLine(n.what), max(most-len(next), most/4))
-	if next == "" {
-		return what
+	next := oneLine(n.next)
+	for i, step := range n.steps {
+		next += fmt.Sprintf("\n%d. %s", i+1, oneLine(step))
 	}
-	return what + " " + core.Truncate(oneLine(next), most)
+	next = core.Truncate(next, most*3/4)
+	text := strings.TrimSpace(core.Truncate(oneLine(n.what), most-len(next)) + " " + next)
+	if left := most - len(text); n.detail != "" && left > len("Cause: ")*4 {
+		text += "\n" + core.Truncate("Cause: "+terminal.WithFullStop(oneLine(n.detail)), min(left, maxPart))
+	}
+	return text
 }
 
 // line returns text as one line of limited length. Titles become headers of HTTP and mail.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/clock"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -63,6 +63,7 @@ type Notifier struct {
 	mu    sync.Mutex
 	// by the name of the target, see forget
 	targets map[string]*progress
+	called  time.Time // newest call of heartbeat_url by this node that worked
 }
 
 // progress is what the leader knows of one target. The State has what the next leader needs.
@@ -140,8 +141,9 @@ func (n *Notifier) look(ctx context.Context, state core.State) time.Duration {
 			sending++
 		}
 	}
+	deliveries := Deliveries(&state)
 	for _, target := range state.Spec.Notify {
-		d, known := state.Deliveries[target.Name]
+		d, known := deliveries[target.Name]
 		free := maxSends - sending
 		if d.Failure != "" {
 			free--
@@ -173,15 +175,16 @@ func (n *Notifier) look(ctx context.Context, state core.State) time.Duration {
 }
 
 // due returns the work for a target. Without work it returns the time until there may be some.
-func (n *Notifier) due(ctx context.Context, state core.State, view func() core.View, target core.NotifySpec, d core.Delivery, p *progress) (time.Duration, func(context.Context)) {
+func (n *Notifier) due(ctx context.Context, state core.State, view func() core.View, target core.NotifySpec, d Delivery, p *progress) (time.Duration, func(context.Context)) {
 	if p.sending || p.looked == state.NextID {
 		return idleLook, nil
 	}
-	if left := p.next.Sub(clock.Now(ctx)); left > 0 {
+	left := p.next.Sub(clock.Now(ctx))
+	if left > 0 && (p.failures > 0 || p.accepted > d.Event) {
 		return left, nil
 	}
 	if p.accepted > d.Event { // it was not committed
-		accepted := core.NoteDelivery{Target: target.Name, Event: p.accepted}
+		accepted := attempt{target: target.Name, event: p.accepted}
 		return 0, func(ctx context.Context) { n.commit(ctx, p, accepted) }
 	}
 	now := n.Cluster.Now()
@@ -189,11 +192,13 @@ func (n *Notifier) due(ctx context.Context, state core.State, view func() core.V
 	switch {
 	case m.Event != 0 && at > now:
 		return at.Sub(now), nil
+	case left > 0 && !m.Ends:
+		return left, nil
 	case m.Event != 0:
 		return 0, func(ctx context.Context) { n.deliver(ctx, target, d, m, p) }
 	case unsentEvents(state, d.Event) > maxSkipped:
 		return 0, func(ctx context.Context) {
-			n.commit(ctx, p, core.NoteDelivery{Target: target.Name, Event: state.NextID, Skipped: true})
+			n.commit(ctx, p, attempt{target: target.Name, event: state.NextID, skipped: true})
 		}
 	}
 	p.looked = state.NextID
@@ -210,7 +215,7 @@ func unsentEvents(s core.State, since uint64) int {
 
 // deliver sends one message. It is committed only after the target has accepted it. If this node is
 // lost in between, the next leader sends it again.
-func (n *Notifier) deliver(ctx context.Context, target core.NotifySpec, d core.Delivery, m Message, p *progress) {
+func (n *Notifier) deliver(ctx context.Context, target core.NotifySpec, d Delivery, m Message, p *progress) {
 	limited, cancel := clock.WithTimeout(ctx, sendLimit)
 	defer cancel()
 	err := n.Send(limited, target, m)
@@ -219,14 +224,14 @@ func (n *Notifier) deliver(ctx context.Context, target core.NotifySpec, d core.D
 	}
 	if err == nil {
 		n.locked(func() { p.accepted, p.failures, p.next = m.Event, 0, clock.Now(ctx).Add(messageGap) })
-		n.commit(ctx, p, core.NoteDelivery{Target: target.Name, Event: m.Event})
+		n.commit(ctx, p, sent(target.Name, m))
 		return
 	}
 	retry := retryAfter(p.failures)
 	n.locked(func() { p.failures, p.next = p.failures+1, clock.Now(ctx).Add(retry) })
 	n.Log.Warn("notification failed", "target", target.Name, "retry", retry, "err", err)
 	if d.Failure != err.Error() {
-		n.commit(ctx, p, core.NoteDelivery{Target: target.Name, Failure: err.Error()})
+		n.commit(ctx, p, attempt{target: target.Name, failure: err.Error()})
 	}
 }
 
@@ -243,17 +248,15 @@ func retryAfter(failures int) time.Duration {
 }
 
 // commit records a delivery. What the target has accepted is committed later if that fails now.
-func (n *Notifier) commit(ctx context.Context, p *progress, c core.NoteDelivery) {
-	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
-	defer cancel()
-	_, err := n.Cluster.Propose(ctx, c)
+func (n *Notifier) commit(ctx context.Context, p *progress, a attempt) {
+	err := n.record(ctx, a)
 	switch {
 	case err == nil:
 		return
-	case errors.Is(err, core.ErrStale): // another leader has sent it too, or the target was removed
+	case errors.Is(err, errOutdated): // another leader has sent it too, or the target was removed
 		n.locked(func() { p.accepted = 0 })
 	default:
 		n.locked(func() { p.next = clock.Now(ctx).Add(messageGap) })
 	}
-	n.Log.Warn("delivery of a notification was not recorded", "target", c.Target, "err", err)
+	n.Log.Warn("delivery of a notification was not recorded", "target", a.target, "err", err)
 }

@@ -21,7 +21,7 @@ func TestMessageHidesRepositoryPassword(t *testing.T) {
 		}},
 	}
 	target := core.NotifySpec{Name: "phone", Severity: core.SeverityInfo}
-	m, _ := Next(state, func() core.View { return core.View{} }, state.Now, target, core.Delivery{Event: 1})
+	m, _ := Next(state, func() core.View { return core.View{} }, state.Now, target, Delivery{Event: 1})
 	if text := m.Title + m.Text; strings.Contains(text, "hunter2") || !strings.Contains(text, "keepone:***@nas") {
 		t.Errorf("the message is %q", text)
 	}

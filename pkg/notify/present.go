@@ -2,11 +2,14 @@ package notify
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // present is the cluster now. Texts use it to say whether services run and what to do.
@@ -15,8 +18,8 @@ type present struct {
 	view func() core.View
 	now  core.Time
 
-	summary  string // result of running
-	survived *bool  // result of survives
+	summary string         // result of running
+	shown   *report.Status // result of status
 }
 
 // clock returns a time as the sending node's clock shows it. It has a date if the newest event is
@@ -31,21 +34,8 @@ func (p *present) clock(t time.Time) string {
 
 const shortTime = "15:04 MST"
 
-// name returns the service as the subject of a sentence. Most clusters have one service.
-func (p *present) name(service core.ServiceName) string {
-	if len(p.Spec.Services) == 1 && p.Spec.Services[0].Name == service {
-		return "Front-end"
-	}
-	return "Service " + string(service)
-}
-
-// all returns all services as a subject.
-func (p *present) all() string {
-	if len(p.Spec.Services) == 1 {
-		return "the front-end"
-	}
-	return "services"
-}
+// name returns the service as the subject of a sentence.
+func (p *present) name(service core.ServiceName) string { return event.Subject(p.Spec, service) }
 
 // running returns whether every service runs, as a sentence.
 func (p *present) running() string {
@@ -73,8 +63,10 @@ func (p *present) runningNow() string {
 		}
 	}
 	switch {
+	case len(down) > 1:
+		return fmt.Sprintf("%d services do not run.", len(down))
 	case len(down) > 0:
-		return strings.Join(down, ", ") + " does not run."
+		return down[0] + " does not run."
 	case len(p.Spec.Services) == 1 && p.Services[p.Spec.Services[0].Name].Grant != nil:
 		return fmt.Sprintf("The front-end runs on %s.", p.Services[p.Spec.Services[0].Name].Grant.Node)
 	case len(p.Spec.Services) > 1:
@@ -83,46 +75,52 @@ func (p *present) runningNow() string {
 	return ""
 }
 
-// survives reports whether every service would run again if one more node were lost.
-func (p *present) survives() bool {
-	if p.survived == nil {
-		yes := p.survivesNow()
-		p.survived = &yes
-	}
-	return *p.survived
-}
-
-func (p *present) survivesNow() bool {
-	view := p.view()
-	live, all := 0, len(view.Voters)
-	for _, name := range view.Voters {
-		if view.CanVote(name) {
-			live++
+// status returns what `keepone status` would show, as far as the leader's view has it. Messages use its cards.
+func (p *present) status() report.Status {
+	if p.shown == nil {
+		facts := op.Facts{Quorum: true, View: p.view(), Now: p.now, BMC: map[core.NodeName]string{}}
+		if last := len(p.History) - 1; last >= 0 {
+			facts.At = p.History[last].Wall.Add(p.now.Sub(p.History[last].At))
 		}
+		s := report.NewStatus(op.Snapshot{State: p.State, Facts: facts}, nil)
+		p.shown = &s
 	}
-	if live-1 <= all/2 {
-		return false
-	}
-	return !slices.ContainsFunc(p.Spec.Services, func(svc core.ServiceSpec) bool {
-		g := p.Services[svc.Name].Grant
-		if g == nil {
-			return false
-		}
-		found, _ := core.Candidates(p.State, view, p.now, svc.Name, g.Node)
-		return len(found) == 0
-	})
+	return *p.shown
 }
 
 // outlook returns what to do while the node is missing. The services run.
 func (p *present) outlook(lost core.NodeName) string {
+	risk := p.status().Risk()
 	switch {
+	case (lost == "" || p.Nodes[lost].State == core.NodeOnline) && risk == "":
+		return "No action needed."
 	case lost == "" || p.Nodes[lost].State == core.NodeOnline:
-		if p.survives() {
-			return "No action needed."
-		}
-		return "`keepone status` shows what the next failover needs."
-	case p.survives():
+		return risk + " `keepone status` shows why."
+	case risk == "":
 		return fmt.Sprintf("No action needed tonight. Check %s tomorrow.", lost)
 	}
-	return fmt.Sprintf("No action needed tonight. Repair %s tomorrow: until then another failure would stop %s.", lost, p.all())
+	return fmt.Sprintf("No action needed tonight. %s Repair %s tomorrow.", risk, lost)
+}
+
+// planned reports an event of a roll or of the power. low: the target knows that the cluster has stopped for a
+// low battery.
+func (p *present) planned(e core.Event, low bool) note {
+	title, _, _ := strings.Cut(strings.Replace(e.Reason, ". ", ": ", 1), ": ")
+	n := note{severity: core.SeverityInfo, reach: core.SeverityInfo, title: terminal.Capitalize(title), what: terminal.Sentence(e.Reason)}
+	if e.Node != "" { // it begins with that name
+		n.title, n.what = title, terminal.WithFullStop(e.Reason)
+	}
+	switch {
+	case strings.HasPrefix(e.Reason, core.RollHalted):
+		n.severity, n.reach, n.next = core.SeverityWarning, core.SeverityWarning, p.running()+" Then: `keepone roll resume`, or `keepone roll stop`."
+	case strings.HasPrefix(e.Reason, core.OnBattery):
+		n.severity, n.reach, n.next = core.SeverityWarning, core.SeverityWarning, p.running()+" keepone stops the cluster in order when the battery is low."
+	case strings.HasPrefix(e.Reason, core.BatteryIsLow):
+		n.severity, n.reach = core.SeverityCritical, core.SeverityCritical
+	case e.Phases != nil:
+		n.reach, n.ends = core.SeverityCritical, low
+	case strings.HasPrefix(e.Reason, core.PowerIsBack):
+		n.reach = core.SeverityWarning
+	}
+	return n
 }

@@ -6,12 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
-	"github.com/keepone-ha/keepone/pkg/sim"
+	"github.com/keepone-ha/keepone/test/sim"
 )
 
 // TestMessages compares the messages about simulated failures with testdata/*.txtar. A target gets
@@ -50,13 +51,11 @@ func messages(t *testing.T, plan sim.Plan) string {
 	t.Helper()
 	var b strings.Builder
 	targets := []core.NotifySpec{{Name: "phone", Severity: core.SeverityWarning}, {Name: "log", Severity: core.SeverityInfo}}
-	got := map[string]core.Delivery{}
-	began := core.Time(0)
+	got := map[string]notify.Delivery{}
 	sim.Watch(plan, func(s core.State, v core.View, now core.Time) {
-		if began == 0 {
-			began = now.Add(-sim.FirstLook)
+		if len(got) == 0 {
 			for _, target := range targets {
-				got[target.Name] = core.Delivery{Event: s.NextID}
+				got[target.Name] = notify.Delivery{Event: s.NextID}
 			}
 		}
 		for _, target := range targets {
@@ -64,8 +63,9 @@ func messages(t *testing.T, plan sim.Plan) string {
 			if m.Event == 0 || at > now {
 				continue
 			}
-			got[target.Name] = core.Delivery{Event: m.Event}
-			fmt.Fprintf(&b, "%4.0fs %-5s %s: %s\n", now.Sub(began).Seconds(), target.Name, m.Severity, m.Title)
+			got[target.Name] = got[target.Name].After(m, now, time.Time{})
+			last := s.History[len(s.History)-1] // cluster time stands still without a leader
+			fmt.Fprintf(&b, "%s %-5s %s: %s\n", last.Wall.Add(now.Sub(last.At)).Format(time.TimeOnly), target.Name, m.Severity, m.Title)
 			for line := range strings.Lines(m.Text) {
 				fmt.Fprintf(&b, "      %s\n", strings.TrimSpace(line))
 			}

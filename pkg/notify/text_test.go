@@ -1,6 +1,7 @@
 package notify_test
 
 import (
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // TestKinds: every kind of event has a meaning for people. A new kind needs an entry in classes.
@@ -64,12 +66,12 @@ func TestTexts(t *testing.T) {
 		"pool full": {
 			[]core.Event{problem(core.EventProblem, "one", "", "no node could take it now: the pool is full")},
 			0, core.SeverityCritical,
-			"Front-end: no node could take it now: the pool is full. It may hang, and can't start again on any node. Fix the cause: `ceph status` and `ceph df` show it.",
+			"It may hang, and can't start again on any node. Fix the cause: `ceph status` and `ceph df` show it.\nCause: the pool is full.",
 		},
 		"pool has space": {
 			[]core.Event{problem(core.EventProblem, "one", "", "no node could take it now: the pool is full"), problem(core.EventResolved, "one", "", "it could be taken over again")},
 			1, core.SeverityInfo,
-			"Front-end: it could be taken over again. The problem began at 03:12 UTC. No action needed.",
+			"The problem lasted 0.0 s, from 03:12 UTC. No action needed.",
 		},
 		"backup": {
 			[]core.Event{problem(core.EventBackup, "one", "", "its backup failed: the share is not mounted")},
@@ -84,12 +86,12 @@ func TestTexts(t *testing.T) {
 		"drill": {
 			[]core.Event{drill, moved},
 			0, core.SeverityWarning,
-			"Drill: Front-end moved from n1 to n2 in 2.1 s because n1 lost power. `keepone status` shows what the next failover needs.",
+			"Drill: Front-end moved from n1 to n2 in 2.1 s because n1 lost power. Another failure would stop the front-end. `keepone status` shows why.",
 		},
 		"a slow start": {
 			[]core.Event{{Kind: core.EventFailover, Service: "one", From: "n1", To: "n2", Proof: core.ProofBMCOff, Phases: &core.Phases{Detect: 1300 * time.Millisecond, Probe: 4800 * time.Millisecond}}},
 			0, core.SeverityWarning,
-			"Front-end moved from n1 to n2 in 6.1 s because n1 lost power. The start of OpenNebula itself took 4.8 s of that time. `keepone status` shows what the next failover needs.",
+			"Front-end moved from n1 to n2 in 6.1 s because n1 lost power. The start of OpenNebula itself took 4.8 s of that time. Another failure would stop the front-end. `keepone status` shows why.",
 		},
 		"restore drill": {
 			[]core.Event{problem(core.EventVolume, "one", "n1", core.RestoreDrill+" from /mnt/nas, requested by root: failed: no answer")},
@@ -118,7 +120,7 @@ func TestTexts(t *testing.T) {
 				e.ID, e.At, e.Wall = s.NextID, s.Now, at
 				s.History = append(s.History, e)
 			}
-			m, _ := notify.Next(s, func() core.View { return core.View{} }, s.Now, core.NotifySpec{Severity: core.SeverityInfo}, core.Delivery{Event: uint64(c.old)})
+			m, _ := notify.Next(s, func() core.View { return core.View{} }, s.Now, core.NotifySpec{Severity: core.SeverityInfo}, notify.Delivery{Event: uint64(c.old)})
 			if m.Text != c.want || m.Severity != c.severity {
 				t.Errorf("%s: %q\n%s", m.Severity, m.Title, m.Text)
 			}
@@ -126,5 +128,85 @@ func TestTexts(t *testing.T) {
 				t.Errorf("title %q", m.Title)
 			}
 		})
+	}
+}
+
+// night is a cluster whose front-end runs, and that has had these events, one in each second.
+func night(events ...core.Event) core.State {
+	s := core.State{
+		Level: core.Level, Spec: core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one"}}},
+		Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "n2", Phase: core.PhaseRunning}}},
+	}
+	for _, e := range events {
+		s.NextID, s.Now = s.NextID+1, s.Now.Add(time.Second)
+		e.ID, e.At, e.Wall = s.NextID, s.Now, time.Unix(int64(s.NextID), 0)
+		s.History = append(s.History, e)
+	}
+	return s
+}
+
+func nextOf(s core.State, d notify.Delivery) (notify.Message, time.Duration) {
+	m, at := notify.Next(s, func() core.View { return core.View{} }, s.Now, core.NotifySpec{Severity: core.SeverityInfo}, d)
+	return m, at.Sub(s.Now)
+}
+
+var (
+	changed  = core.Event{Kind: core.EventConfig, Reason: "cluster document version 3"}
+	deadBMC  = core.Event{Kind: core.EventProblem, Node: "n3", Reason: "its BMC can't be used to fence it: no answer"}
+	poolFull = core.Event{Kind: core.EventProblem, Service: "one", Reason: "no node could take it now: the pool is full"}
+	poolFree = core.Event{Kind: core.EventResolved, Service: "one", Reason: "it could be taken over again"}
+)
+
+// TestWorstLineFirst: a lock screen shows only the beginning.
+func TestWorstLineFirst(t *testing.T) {
+	m, _ := nextOf(night(changed, poolFull, deadBMC, changed), notify.Delivery{})
+	if m.Title != "garage: Front-end has a storage problem, and 3 more" || !strings.HasPrefix(m.Text, "It may hang") ||
+		strings.Index(m.Text, "BMC of n3") > strings.Index(m.Text, "version 3") {
+		t.Errorf("%s\n%s", m.Title, m.Text)
+	}
+	if m, _ := nextOf(night(poolFull, poolFree), notify.Delivery{}); m.Severity != core.SeverityInfo || m.Events != 1 || m.Ends {
+		t.Errorf("a problem that is over: %+v", m)
+	}
+}
+
+// TestEndIsSentAtOnce: no quota delays the end of a critical problem, and it names that problem.
+func TestEndIsSentAtOnce(t *testing.T) {
+	spent := notify.Delivery{Event: 1, Quota: core.Time(time.Hour), InfoQuota: core.Time(time.Hour)}
+	m, wait := nextOf(night(poolFull, deadBMC, poolFree), spent)
+	if wait > time.Second || m.Title != "garage: Resolved: Front-end has a storage problem, and 1 more" {
+		t.Errorf("after %s: %+v", wait, m)
+	}
+}
+
+// TestInfoHasItsOwnQuota: many messages that need no action do not delay a warning.
+func TestInfoHasItsOwnQuota(t *testing.T) {
+	var d notify.Delivery
+	for range 10 {
+		d = d.After(notify.Message{Severity: core.SeverityInfo}, 0, time.Time{})
+	}
+	_, info := nextOf(night(changed), d)
+	if _, warning := nextOf(night(deadBMC), d); warning > 5*time.Second || info < 5*time.Minute {
+		t.Errorf("a warning waits for %s, and an info for %s", warning, info)
+	}
+}
+
+func TestMutedProblemSendsNothing(t *testing.T) {
+	s := night(deadBMC)
+	put, err := report.MuteTable.Put(&s, "bmc/n3", report.StoredMute{For: time.Hour})
+	s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
+	if m, _ := nextOf(s, notify.Delivery{}); err != nil || m.Event != 0 {
+		t.Errorf("%+v, %v", m, err)
+	}
+}
+
+// TestManyHostsAreOneLine: 100 BMCs behind one switch.
+func TestManyHostsAreOneLine(t *testing.T) {
+	var events []core.Event
+	for i := range 100 {
+		events = append(events, deadBMC)
+		events[i].Node = core.NodeName(fmt.Sprint("kvm", i+1))
+	}
+	if m, _ := nextOf(night(events...), notify.Delivery{}); m.Title != "garage: 100 BMCs can't be used" || !strings.Contains(m.Text, "kvm1, kvm2, kvm3 and 97 more") {
+		t.Errorf("%+v", m)
 	}
 }

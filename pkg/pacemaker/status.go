@@ -4,69 +4,287 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	crm "github.com/keepone-ha/keepone/pkg/drive/pacemaker"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// addStatus adds the parts of Pacemaker's status that concern keepone.
-func addStatus(f *op.Pacemaker, s crm.Status, fileSystems []string) {
-	f.DC, f.Maintenance, f.Stonith = s.DC, s.Options.MaintenanceMode, s.Options.StonithEnabled
-	for _, n := range s.Nodes {
-		f.Nodes = append(f.Nodes, op.PacemakerNode{
-			Name: n.Name, Online: n.Online, Standby: n.Standby, Maintenance: n.Maintenance, Unclean: n.Unclean, Pending: n.Pending,
+// StatusOf is missing unless Pacemaker manages the cluster.
+const StatusOf op.Field[*Cluster] = "pacemaker"
+
+// Status is this feature's part of a status.
+var Status = report.Feature{
+	Fields: []report.Member{StatusOf}, Excludes: excludedNodes, Problems: problems, Print: printCluster,
+	Describe: func(snapshot op.Snapshot, s *report.Status) {
+		StatusOf.Set(&s.Extra, newCluster(FactsOf.Of(snapshot.Facts.Extra)))
+	},
+}
+
+// excludedNodes returns the nodes on which Pacemaker would start nothing, each with the reason.
+func excludedNodes(snapshot op.Snapshot) map[core.NodeName]string {
+	all := map[core.NodeName]string{}
+	if p := newCluster(FactsOf.Of(snapshot.Facts.Extra)); p != nil {
+		for _, n := range p.Nodes {
+			if words := n.Condition(); words != "" {
+				all[core.NodeName(n.Name)] = "Pacemaker: " + words
+			}
+		}
+	}
+	return all
+}
+
+func problems(_ op.Snapshot, s report.Status, list *report.Problems) {
+	p := StatusOf.Of(s.Extra)
+	if p == nil {
+		return
+	}
+	list.Add(report.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
+	for _, node := range s.Nodes {
+		stopped := func(n Node) bool { return n.Name == node.Name && !n.Online && !n.Unclean }
+		if core.NodeState(node.State) == core.NodeOnline && slices.ContainsFunc(p.Nodes, stopped) {
+			list.Add(report.RankMinor, report.NewProblem(
+				"pacemaker", "node "+node.Name, "Pacemaker does not run on it, so it can't take a service", "on "+node.Name+": `systemctl start corosync pacemaker`"))
+		}
+	}
+}
+
+// Cluster is the state of Pacemaker and corosync, as read by the node in report.Status.Seen. It is
+// missing unless Pacemaker manages the cluster.
+type Cluster struct {
+	DC              string   `json:"dc"`              // empty: none
+	CorosyncQuorate *bool    `json:"corosyncQuorate"` // null if corosync did not answer in the last 5 s
+	Members         []string `json:"members"`         // names of corosync's members
+	MaintenanceMode bool     `json:"maintenanceMode"` // cluster property
+	StonithEnabled  bool     `json:"stonithEnabled"`  // cluster property
+	Age             float64  `json:"ageSeconds"`      // of Pacemaker's newest answer. -1: there was none
+	Problem         string   `json:"problem"`         // why the newest query failed, or empty
+	Nodes           []Node   `json:"nodes"`
+	// keepone's resources, its file systems and its fence devices, with one entry for each instance
+	// of a clone
+	Resources []Resource `json:"resources"`
+	Fencing   []string   `json:"fencing"` // names of nodes that Pacemaker is fencing
+	// constraints that "pcs resource move-with-constraint" or "ban" has left
+	Bans []Ban `json:"bans"`
+}
+
+// Ban keeps a resource off a node until an operator removes it.
+type Ban struct {
+	Resource string `json:"resource"`
+	Node     string `json:"node"`
+}
+
+// Node is a member of the Pacemaker cluster.
+type Node struct {
+	Name        string `json:"name"`
+	Online      bool   `json:"online"`
+	Standby     bool   `json:"standby"`
+	Maintenance bool   `json:"maintenance"`
+	Unclean     bool   `json:"unclean"` // it has to be fenced
+}
+
+// Resource is a resource, or one instance of a clone.
+type Resource struct {
+	ID    string `json:"id"`
+	Agent string `json:"agent"`
+	// "Started", "Stopped", "Promoted", "Unpromoted", or a transition
+	Role    string   `json:"role"`
+	Nodes   []string `json:"nodes"`
+	Managed bool     `json:"managed"`
+	Failed  bool     `json:"failed"`
+	Blocked bool     `json:"blocked"`
+	// the resource, group or clone that an operator disabled, or empty
+	Disabled string `json:"disabled"`
+}
+
+func newCluster(f *Facts) *Cluster {
+	if f == nil {
+		return nil
+	}
+	out := &Cluster{
+		DC: f.DC, MaintenanceMode: f.Maintenance, StonithEnabled: f.Stonith, Age: -1, Problem: f.Problem,
+		Members: []string{}, Nodes: []Node{}, Resources: []Resource{}, Fencing: append([]string{}, f.Fencing...),
+		Bans: []Ban{},
+	}
+	if f.Age >= 0 {
+		out.Age = report.Seconds(f.Age)
+	}
+	if f.Corosync != nil {
+		quorate := f.Corosync.Quorate
+		out.CorosyncQuorate, out.Members = &quorate, append(out.Members, f.Corosync.Members...)
+	}
+	for _, n := range f.Nodes {
+		out.Nodes = append(out.Nodes, Node{Name: n.Name, Online: n.Online && !n.Pending, Standby: n.Standby, Maintenance: n.Maintenance, Unclean: n.Unclean})
+	}
+	for _, r := range f.Resources {
+		out.Resources = append(out.Resources, Resource{
+			ID: r.ID, Agent: r.Agent, Role: r.Role, Nodes: append([]string{}, r.Nodes...), Managed: r.Managed, Failed: r.Failed, Blocked: r.Blocked, Disabled: r.Disabled,
 		})
 	}
-	ours := addResources(f, s, fileSystems)
-	for _, b := range s.Bans {
-		if ours[b.Resource] && strings.HasPrefix(b.ID, crm.BanPrefix) {
-			f.Bans = append(f.Bans, op.PacemakerBan{Resource: b.Resource, Node: b.Node})
-		}
+	for _, b := range f.Bans {
+		out.Bans = append(out.Bans, Ban(b))
 	}
-	for _, e := range s.Fencing {
-		// After `stonith_admin --confirm` a fence stays pending in the history although the node is
-		// no longer unclean.
-		if n := s.Node(e.Target); e.Status == "pending" && n != nil && n.Unclean {
-			f.Fencing = append(f.Fencing, e.Target)
-		}
-	}
+	return out
 }
 
-// addResources adds keepone's resources, and returns their names with those of their groups and
-// clones. It leaves out instances of a clone that run on no node, unless an operator disabled them.
-func addResources(f *op.Pacemaker, s crm.Status, fileSystems []string) (ours map[string]bool) {
-	ours = map[string]bool{}
+const controllerAgent = "ocf:keepone:controller"
+
+// problems returns what is wrong with Pacemaker, as seen by the node by. maintenance says whether
+// keepone's maintenance mode is on, which also sets Pacemaker's.
+func (p *Cluster) problems(by string, maintenance bool) []report.Problem {
+	var list []report.Problem
+	add := func(kind, text, next string) { list = append(list, report.NewProblem(kind, "pacemaker", text, next)) }
+	switch {
+	case p.CorosyncQuorate == nil:
+		add("pacemaker", "corosync on "+by+" does not answer, so its quorum is not known", "on "+by+": `systemctl status corosync`, `corosync-quorumtool -s`")
+	case !*p.CorosyncQuorate:
+		add(report.KindQuorum, "corosync on "+by+" has no quorum. Pacemaker stops its resources there and starts nothing", "power on the missing nodes, or repair their links")
+	}
+	if p.Age < 0 || p.Problem != "" {
+		text := "Pacemaker on " + by + " does not answer"
+		if p.Problem != "" {
+			text += ": " + p.Problem
+		}
+		add("pacemaker", text, "on "+by+": `systemctl status pacemaker`, `crm_mon -1`")
+	}
+	if p.Age < 0 {
+		return list
+	}
+	if p.DC == "" {
+		add("pacemaker", "Pacemaker has no DC. Nothing is started or moved", "wait a few seconds for an election, then run `keepone status` again")
+	}
+	if p.MaintenanceMode {
+		end := "`pcs property set maintenance-mode=false`"
+		if maintenance {
+			end = "`keepone maintenance off`, which ends Pacemaker's maintenance mode too"
+		}
+		add("maintenance", "Pacemaker is in maintenance-mode. Nothing is started, stopped or monitored", "when the work is done: "+end)
+	}
+	if !p.StonithEnabled {
+		add("stonith", "stonith-enabled is false. Pacemaker would start a service again before the lost node is fenced. keepone refuses that start",
+			"`pcs property set stonith-enabled=true`. `keepone pacemaker setup --check` shows other differences")
+	}
+	for _, agent := range []string{controllerAgent, "stonith:fence_keepone"} {
+		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
+			add("setup", "Pacemaker has no resource of "+agent,
+				"`keepone pacemaker setup` prints the command that adds it. `keepone pacemaker setup --check` shows other differences")
+		}
+	}
+	return append(list, p.resourceProblems()...)
+}
+
+func (p *Cluster) resourceProblems() []report.Problem {
+	var list []report.Problem
+	var disabled []string // already reported
+	for _, r := range p.Resources {
+		about := "resource " + r.ID
+		switch {
+		case r.Blocked:
+			list = append(list, report.NewProblem("failed", about, "it is blocked: Pacemaker could not stop it", "find out why on "+terminal.Dash(strings.Join(r.Nodes, ", "))+". Then: `pcs resource cleanup "+r.ID+"`"))
+		case r.Failed:
+			list = append(list, report.NewProblem("failed", about, "it failed on "+strings.Join(r.Nodes, ", "), "wait: Pacemaker tries again. `crm_mon -1rf` shows the reason"))
+		case !r.Managed && !p.MaintenanceMode:
+			list = append(list, report.NewProblem("unmanaged", about, "Pacemaker does not manage it", "when the work is done: `pcs resource manage "+r.ID+"`"))
+		}
+		if r.Disabled != "" && !slices.Contains(disabled, r.Disabled) {
+			disabled = append(disabled, r.Disabled)
+			text := "it is disabled in Pacemaker, so it does not start"
+			if r.Agent == controllerAgent {
+				text = "it is disabled in Pacemaker. Running services continue, but can't move to another node"
+			}
+			list = append(list, report.NewProblem("disabled", "resource "+r.Disabled, text, "when the work is done: `pcs resource enable "+r.Disabled+"`"))
+		}
+	}
+	for _, b := range p.Bans {
+		list = append(list, report.NewProblem(
+			"ban", "resource "+b.Resource, "it can't run on "+b.Node+": a command such as `pcs resource move` or `ban` has left a constraint",
+			"if you don't need the constraint: `pcs resource clear "+b.Resource+"`"))
+	}
+	return list
+}
+
+// printCluster writes the section about Pacemaker, if Pacemaker manages the cluster.
+func printCluster(p *terminal.Printer, status report.Status) {
+	s := StatusOf.Of(status.Extra)
+	if s == nil {
+		return
+	}
+	quorate := terminal.Yellow.Paint("corosync unknown")
+	switch {
+	case s.CorosyncQuorate != nil && *s.CorosyncQuorate:
+		quorate = terminal.Green.Paint("corosync quorate")
+	case s.CorosyncQuorate != nil:
+		quorate = terminal.Red.Paint("corosync NOT QUORATE")
+	}
+	dc := "no DC"
+	switch {
+	case s.Age < 0:
+		dc = "DC unknown"
+	case s.DC != "":
+		dc = "DC " + s.DC
+	}
+	p.Line("\n%s   %s   %s   members %s", terminal.Bold.Paint("Pacemaker"), dc, quorate, terminal.Dash(strings.Join(s.Members, " ")))
+	if s.Problem != "" && s.Age >= 0 {
+		p.Line("%s", terminal.Yellow.Paint("This is "+terminal.Duration(s.Age)+" old."))
+	}
+	var away []string
+	for _, n := range s.Nodes {
+		if words := n.Condition(); words != "" {
+			away = append(away, n.Name+" "+words)
+		}
+	}
+	if len(away) > 0 {
+		p.Line("%s", terminal.Yellow.Paint(strings.Join(away, ", ")))
+	}
+	if len(s.Resources) == 0 {
+		return
+	}
+	t := terminal.Table{{"RESOURCE", "ROLE", "NODE", ""}}
 	for _, r := range s.Resources {
-		fileSystem := slices.Contains(fileSystems, r.ID)
-		if !fileSystem && !strings.HasPrefix(r.Agent, "ocf:keepone:") && r.Agent != "stonith:fence_keepone" {
-			continue
-		}
-		for _, id := range slices.Concat(r.Parents, []string{r.ID}) {
-			ours[id] = true
-		}
-		shown := op.PacemakerResource{
-			ID: r.ID, Agent: r.Agent, Role: r.Role, Nodes: r.Nodes, Managed: r.Managed, Failed: r.Failed, Blocked: r.Blocked, Disabled: disabled(r),
-		}
-		idle := len(r.Nodes) == 0 && len(r.Parents) > 0 && !r.Failed && !fileSystem && !strings.HasPrefix(r.Agent, "ocf:keepone:container")
-		listed := func(other op.PacemakerResource) bool { return other.ID == r.ID }
-		if !idle || shown.Disabled != "" && !slices.ContainsFunc(f.Resources, listed) {
-			f.Resources = append(f.Resources, shown)
-		}
+		t = append(t, []string{terminal.Bold.Paint(r.ID), r.color().Paint(r.Role), terminal.Dash(strings.Join(r.Nodes, " ")), terminal.Red.Paint(r.Flags())})
 	}
-	return ours
+	p.Table(t)
 }
 
-// disabled returns what an operator disabled: the resource, or the group or clone that it is in.
-func disabled(r crm.Resource) string {
-	if r.TargetRole != "Stopped" {
+// Condition returns why Pacemaker would start nothing on the node, or "".
+func (n Node) Condition() string {
+	switch {
+	case n.Unclean:
+		return "to be fenced"
+	case !n.Online:
+		return "offline"
+	case n.Standby:
+		return "standby"
+	case n.Maintenance:
+		return "in maintenance"
+	}
+	return ""
+}
+
+func (r Resource) color() terminal.Color {
+	switch r.Role {
+	case "Promoted", "Started":
+		return terminal.Green
+	case "Unpromoted":
 		return ""
 	}
-	return slices.Concat(r.Parents, []string{r.ID})[0]
+	return terminal.Yellow
 }
 
-// online returns the other members that answer.
-func online(state core.State, self core.NodeName) []core.NodeName {
-	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
-		return name == self || state.Nodes[name].State != core.NodeOnline
-	})
+// Flags returns what is wrong with the resource, or "".
+func (r Resource) Flags() string {
+	var list []string
+	if r.Failed {
+		list = append(list, "failed")
+	}
+	if r.Blocked {
+		list = append(list, "blocked")
+	}
+	if !r.Managed {
+		list = append(list, "unmanaged")
+	}
+	if r.Disabled != "" {
+		list = append(list, "disabled")
+	}
+	return strings.Join(list, ", ")
 }

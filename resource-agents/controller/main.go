@@ -8,9 +8,9 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/keepone-ha/keepone/pkg/ocf"
-	"github.com/keepone-ha/keepone/pkg/ocf/controller"
-	"github.com/keepone-ha/keepone/pkg/ocf/node"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/controller"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
 func main() { os.Exit(execute()) }

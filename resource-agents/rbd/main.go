@@ -8,9 +8,9 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/keepone-ha/keepone/pkg/ocf"
-	"github.com/keepone-ha/keepone/pkg/ocf/node"
-	"github.com/keepone-ha/keepone/pkg/ocf/rbd"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/rbd"
 )
 
 func main() { os.Exit(execute()) }

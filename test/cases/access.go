@@ -7,8 +7,8 @@ import (
 	"os"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/pki"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 

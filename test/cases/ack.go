@@ -26,7 +26,7 @@ const (
 
 func init() {
 	lab.Register(lab.Case{
-		Name: "ack", Limit: ackLimit, Needs: needs,
+		Name: "ack", Limit: ackLimit, Takes: time.Minute, Needs: needs,
 		Run: func(ctx context.Context, t *lab.T) error {
 			a := &ackCase{cluster: planned(t.Lab), services: []ackService{
 				{name: service, fs: "ext4"}, {name: "two", fs: "xfs"}, {name: ackCompared, fs: "ext4"}, {name: "four", fs: "xfs"},

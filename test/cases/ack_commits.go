@@ -139,3 +139,6 @@ func keepsNames(n *lab.Node) error {
 	}
 	return nil
 }
+
+// slowTar is a pipe, so that the case decides how long the unpacking takes.
+const slowTar = "/var/lib/keepone/slow.tar"

@@ -23,10 +23,10 @@ func init() {
 const adoptLimit = 30 * time.Minute
 
 // addAdopt registers a case with a machine whose front-end is adopted. The first one installs that
-// machine, which takes minutes, so make test runs them only with ALL=1.
+// machine, which takes minutes.
 func addAdopt(name string, run func(ctx context.Context, s *adoptSite) error) {
 	lab.Register(lab.Case{
-		Name: name, Nodes: 2, Limit: adoptLimit, Long: true, Needs: []string{"keeponed"}, Prepare: prepareOld,
+		Name: name, Nodes: 2, Limit: adoptLimit, Takes: 4 * time.Minute, Needs: []string{"keeponed"}, Prepare: prepareOld,
 		Run: func(ctx context.Context, t *lab.T) error {
 			s, err := openSite(ctx, t)
 			if err != nil {

@@ -9,14 +9,14 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/backup"
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
 func init() {
-	add("volume/backup", kind{}, volumeBackup)
 	add("volume/backup-cut", kind{}, backupCut)
 	add("volume/backup-schedule", kind{edit: scheduleBackups}, backupSchedule)
+	add("volume/restore-cut", kind{}, restoreCut)
 }
 
 // backupFolder is on a share that all nodes have mounted.
@@ -37,54 +37,6 @@ func (c *cluster) oneSnapshot(ctx context.Context) error {
 		err = fmt.Errorf("the snapshots are %q: expected that of the newest backup", names)
 	}
 	return err
-}
-
-// volumeBackup backs the volume up under load, from each node. Then the image is lost. The restored
-// one has every record that was acknowledged before the last backup.
-func volumeBackup(ctx context.Context, c *cluster) error {
-	if err := c.refused(ctx, c.Node(1), []string{"check that the share is mounted", "--init"}, "volume", "backup", service, "--to", backupFolder); err != nil {
-		return err
-	}
-	client, written, err := c.writing(ctx)
-	if err != nil {
-		return err
-	}
-	defer client.Stop()
-	full, changes := "has a full backup", "has the changes since the last backup"
-	if err := errors.Join(c.backUp(ctx, c.Node(1), full, "--init"), c.backUp(ctx, c.Node(2), changes)); err != nil {
-		return err
-	}
-	if err := written(); err != nil { // the client stops
-		return err
-	}
-	err = c.undisturbed(ctx, 0, func(ctx context.Context, _ *lab.Node) error { return c.backUp(ctx, c.Node(3), changes) })
-	if err = errors.Join(err, c.oneSnapshot(ctx)); err != nil {
-		return err
-	}
-
-	ask := c.anyUp()
-	if _, err := c.keepone(ctx, ask, "service", "stop", service, "--yes"); err != nil {
-		return err
-	}
-	if err := c.refused(ctx, ask, []string{"exists already"}, "volume", "restore", service, "--from", backupFolder); err != nil {
-		return err
-	}
-	for _, args := range [][]string{{"snap", "purge", "--no-progress", image}, {"rm", "--no-progress", image}} {
-		if _, err := c.RBD(ctx, args...); err != nil {
-			return err
-		}
-	}
-	if _, err := c.keepone(ctx, ask, "volume", "restore", service, "--from", backupFolder); err != nil {
-		return err
-	}
-	if _, err := c.keepone(ctx, ask, "service", "start", service); err != nil {
-		return err
-	}
-	if err := c.awaitRunning(ctx, takeoverBound); err != nil {
-		return err
-	}
-	v, err := client.Verify(ctx)
-	return errors.Join(err, nothingLost(v), c.backUp(ctx, ask, full), c.oneSnapshot(ctx))
 }
 
 // scheduleBackups adds a schedule to the cluster document, and prepares its directory.
@@ -187,4 +139,80 @@ func (c *cluster) duringBackup(ctx context.Context, n *lab.Node, do func(helper 
 		return err
 	}
 	return <-ended
+}
+
+// restoreBound is for a restore on a busy machine. Ceph lists the client of a lost node for half a minute.
+const restoreBound = 90 * time.Second
+
+// restoreCut cuts the power of the node that restores the volume. No node starts the incomplete volume.
+// The same command on another node replaces it, and all records of the backup are there.
+func restoreCut(ctx context.Context, c *cluster) error {
+	client, written, err := c.writing(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Stop()
+	first, second := c.Node(1), c.Node(2)
+	if err := errors.Join(written(), c.backUp(ctx, first, "has a full backup", "--init")); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, first, "service", "stop", service, "--yes"); err != nil {
+		return err
+	}
+	for _, args := range [][]string{{"snap", "purge", "--no-progress", image}, {"rm", "--no-progress", image}} {
+		if _, err := c.RBD(ctx, args...); err != nil {
+			return err
+		}
+	}
+	restore := []string{"volume", "restore", service, "--from", backupFolder}
+	r, err := c.start(ctx, first, restore...)
+	if err != nil {
+		return err
+	}
+	if err := c.suspendRestore(ctx, first); err != nil {
+		return errors.Join(err, fmt.Errorf("it said: %s", r.Output()))
+	}
+	if err := errors.Join(first.PowerCut(ctx), c.awaitSaid(ctx, takeoverBound, second, look, `"fenced"`)); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, second, "service", "start", service, "--no-wait"); err != nil {
+		return err
+	}
+	// Ceph lists the client of the lost node for half a minute.
+	if err := c.awaitSaid(ctx, restoreBound, second, look, "image rbd/one is incomplete", "keepone volume restore one"); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, second, restore...); err != nil {
+		return err
+	}
+	if err := c.awaitRunning(ctx, takeoverBound); err != nil {
+		return err
+	}
+	v, err := client.Verify(ctx)
+	return errors.Join(err, nothingLost(v))
+}
+
+// suspendRestore suspends the process that restores a volume when it has begun to fill the image. It lets
+// the process run for a moment at a time, because the whole restore takes less than a second.
+func (c *cluster) suspendRestore(ctx context.Context, n *lab.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, restoreBound)
+	defer cancel()
+	helper := 0
+	for helper == 0 && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+		helper = processOf(n, "keeponed\x00helper\x00volume")
+	}
+	for ctx.Err() == nil {
+		if err := syscall.Kill(helper, syscall.SIGSTOP); err != nil {
+			return fmt.Errorf("suspend the restore: %w", err)
+		}
+		if _, err := c.RBD(ctx, "image-meta", "get", image, "keepone.making"); err == nil {
+			return nil
+		}
+		if err := syscall.Kill(helper, syscall.SIGCONT); err != nil {
+			return fmt.Errorf("continue the restore: %w", err)
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return errors.New("the restore has not begun to fill the image")
 }

@@ -53,6 +53,11 @@ func inOwnLab(ctx context.Context, host *lab.Host, command string, b benchCase, 
 			return nil, err
 		}
 	}
+	if b.prepare != nil {
+		if err := b.prepare(ctx, work); err != nil {
+			return nil, err
+		}
+	}
 	result := filepath.Join(work, "result.json")
 	args := []string{b.name, strconv.Itoa(runs), result}
 	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: command, Args: args, Work: work, Keep: true}); err != nil {

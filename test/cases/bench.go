@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/version"
+	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -46,6 +46,7 @@ type benchCase struct {
 	stockTotem string                                                // of the stock stack's corosync; empty: Debian's defaults
 	stockOf    string                                                // replaces stock, as in view
 	views      []view
+	prepare    func(ctx context.Context, work string) error // on the machine itself, before the lab; nil: nothing
 }
 
 // view is another line from the same runs.
@@ -280,20 +281,4 @@ func (c *cluster) recover(ctx context.Context) error {
 		return err
 	}
 	return c.awaitSettled(ctx)
-}
-
-// awaitSettled waits until the holder no longer leads and the other nodes can take over.
-func (c *cluster) awaitSettled(ctx context.Context) error {
-	return await(ctx, formLimit, "leader apart from holder", func() error {
-		s, err := c.status(ctx, c.anyUp())
-		if err != nil {
-			return err
-		}
-		for _, svc := range s.Services {
-			if svc.Holder == s.Leader {
-				return fmt.Errorf("%s leads and holds", s.Leader)
-			}
-		}
-		return nil
-	})
 }

@@ -22,7 +22,7 @@ func init() {
 		{Lab: "namespaces", Manager: "pacemaker", Seed: 2, Faults: 5, Duration: 3 * time.Minute},
 	} {
 		lab.Register(lab.Case{
-			Name: "chaos/" + fixed.Manager, Limit: 6 * time.Minute, Needs: managedNeeds, Parallel: true,
+			Name: "chaos/" + fixed.Manager, Limit: 6 * time.Minute, Takes: 90 * time.Second, Needs: managedNeeds, Parallel: true,
 			OnHost: func(ctx context.Context, host *lab.Host) error { return fixed.run(ctx, host, "") },
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -12,7 +13,7 @@ import (
 
 func init() {
 	add("converged/nodes-lost", kind{spread: true, timing: lab.CephDefaults}, nodesLost)
-	add("converged/no-right", kind{spread: true, timing: lab.CephDefaults, long: true}, noRight)
+	add("converged/no-right", kind{spread: true, timing: lab.CephDefaults, edit: limitsByDefault}, noRight)
 }
 
 // nodesLost loses a node that runs a monitor and an OSD: first one that only holds data, then the
@@ -81,6 +82,11 @@ func noRight(ctx context.Context, c *cluster) error {
 		return err
 	}
 	return errors.Join(nothingLost(t.Verdict), c.neverFailed(ctx, t.To))
+}
+
+// limitsByDefault gives a start the time that it has on a real cluster. It may wait for Ceph for half of that.
+func limitsByDefault(c *cluster) {
+	c.document = strings.Replace(c.text(), "start_limit = \"30s\"\n", "", 1)
 }
 
 // awaitDead waits until Ceph was told that the OSD of a node is dead. Ceph itself never decides that.

@@ -18,25 +18,27 @@ import (
 )
 
 func init() {
-	lab.Handle(lab.Command{Name: "demo", Help: "demo [-json file] [-manager keepone] [-n 3]: a cluster loses its holder, and the front-end answers again", OnHost: demo})
-	lab.Handle(lab.Command{Name: "demo-inside", Help: "demo-inside MANAGER NODES: the demo in its own lab (used by demo)", InLab: demoInside})
+	lab.Handle(lab.Command{Name: "demo", Help: "demo [-json file] [-manager keepone] [-n 3] [-guests]: a cluster loses its holder, and the front-end answers again", OnHost: demo})
+	lab.Handle(lab.Command{Name: "demo-inside", Help: "demo-inside MANAGER NODES GUESTS: the demo in its own lab (used by demo)", InLab: demoInside})
 }
 
 // demoResult is build/demo.json.
 type demoResult struct {
-	Schema           int                `json:"schema"`
-	Manager          string             `json:"manager"`
-	Acknowledged     int                `json:"acknowledged"`
-	Present          int                `json:"present"`
-	AfterTakeover    int                `json:"after_takeover_by_old_holder"`
-	FailoverSeconds  float64            `json:"failover_seconds"`
-	From             string             `json:"from"`
-	To               string             `json:"to"`
-	Proof            string             `json:"proof"`
-	Phases           map[string]float64 `json:"phases"`
-	PausedSeconds    float64            `json:"paused_failover_seconds"`
-	PausedProof      string             `json:"paused_proof"`
-	FormationSeconds float64            `json:"formation_seconds"`
+	Schema              int                `json:"schema"`
+	Manager             string             `json:"manager"`
+	Acknowledged        int                `json:"acknowledged"`
+	Present             int                `json:"present"`
+	AfterTakeover       int                `json:"after_takeover_by_old_holder"`
+	FailoverSeconds     float64            `json:"failover_seconds"`
+	From                string             `json:"from"`
+	To                  string             `json:"to"`
+	Proof               string             `json:"proof"`
+	Phases              map[string]float64 `json:"phases"`
+	PausedSeconds       float64            `json:"paused_failover_seconds"`
+	PausedProof         string             `json:"paused_proof"`
+	FormationSeconds    float64            `json:"formation_seconds"`
+	GuestSeconds        float64            `json:"guest_seconds,omitempty"`
+	GuestWrittenSeconds float64            `json:"guest_written_seconds,omitempty"`
 }
 
 const demoFile = "demo.json"
@@ -47,6 +49,7 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 	to := flags.String("json", "", "write the figures to this file")
 	manager := flags.String("manager", "keepone", "who orders the service: keepone, or pacemaker with corosync")
 	nodes := flags.Int("n", 3, "number of nodes")
+	guests := flags.Bool("guests", false, "at the end, a node with a virtual machine loses its power")
 	if err := flags.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", lab.ErrUsage, err)
 	}
@@ -58,7 +61,12 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 		return fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
-	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: "demo-inside", Args: []string{*manager, strconv.Itoa(*nodes)}, Work: work, Keep: true}); err != nil {
+	if *guests {
+		if err := lab.PrepareGuests(ctx, work); err != nil {
+			return err
+		}
+	}
+	if err := host.RunInNamespaces(ctx, lab.Invocation{Command: "demo-inside", Args: []string{*manager, strconv.Itoa(*nodes), strconv.FormatBool(*guests)}, Work: work, Keep: true}); err != nil {
 		return keepLogs(host, "demo", work, err)
 	}
 	if *to == "" {
@@ -107,9 +115,9 @@ func (t teller) say(format string, args ...any) {
 }
 
 func demoInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
-	const limit = 4 * time.Minute
-	if len(args) != 2 {
-		return fmt.Errorf("%w: MANAGER NODES", lab.ErrUsage)
+	const limit = 6 * time.Minute
+	if len(args) != 3 {
+		return fmt.Errorf("%w: MANAGER NODES GUESTS", lab.ErrUsage)
 	}
 	nodes, err := strconv.Atoi(args[1])
 	if err != nil {
@@ -129,7 +137,7 @@ func demoInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
 		return err
 	}
 	defer func() { _ = l.Down(context.WithoutCancel(ctx)) }()
-	result, err := tell(ctx, t, l, plays[args[0]])
+	result, err := tell(ctx, t, l, plays[args[0]], args[2] == "true")
 	if err != nil {
 		return err
 	}
@@ -198,7 +206,7 @@ func (c *cluster) steps(takeover) []string { return nil }
 
 // tell runs the demo: it forms a cluster, cuts the holder's power, then suspends the next holder
 // and continues it after the failover.
-func tell(ctx context.Context, t teller, l *lab.Lab, p play) (demoResult, error) {
+func tell(ctx context.Context, t teller, l *lab.Lab, p play, guests bool) (demoResult, error) {
 	r := demoResult{Schema: 1}
 	t.say("Ceph: %s", l.CephSettings())
 	t.say("%s", p.forming)
@@ -243,7 +251,45 @@ func tell(ctx context.Context, t teller, l *lab.Lab, p play) (demoResult, error)
 	}
 	fmt.Fprintf(t.out, "records: acknowledged=%d present=%d after-takeover-by-old-holder=%d\n", r.Acknowledged, r.Present, r.AfterTakeover)
 	fmt.Fprintf(t.out, "failover: power cut to answering %.2f s\n", r.FailoverSeconds)
+	if guests {
+		return r, tellGuests(ctx, t, all, &r)
+	}
 	return r, nil
+}
+
+// tellGuests starts a real virtual machine, and cuts the power of its node.
+func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error {
+	c := all.keepones()
+	fmt.Fprintln(t.out)
+	for _, n := range c.Nodes() {
+		if err := all.rejoin(ctx, n); err != nil {
+			return err
+		}
+	}
+	t.say("making every node a KVM host with libvirt; keepone opennebula setup")
+	s, err := addEstate(ctx, c, true)
+	if err != nil {
+		return err
+	}
+	t.say("starting a virtual machine with a disk on Ceph; its processor is emulated")
+	n, ids, err := s.victim(ctx, "")
+	if err != nil {
+		return err
+	}
+	t.say("the virtual machine writes numbers to its disk; cutting the power of its node %s now", n.Name)
+	began := time.Now()
+	if err := n.PowerCut(ctx); err != nil {
+		return err
+	}
+	runs, written, err := s.timeBoot(ctx, 1)
+	if err := errors.Join(err, s.awaitRestart(ctx, ids, n)); err != nil {
+		return err
+	}
+	lives := s.GuestLives(ids[0])
+	r.GuestSeconds, r.GuestWrittenSeconds = runs.Sub(began).Seconds(), written.Sub(began).Seconds()
+	t.say("it had written %d on %s, and has found %d on %s", lives[0].Wrote, n.Name, lives[1].Found, lives[1].Node)
+	fmt.Fprintf(t.out, "guest: power cut to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.GuestSeconds, r.GuestWrittenSeconds)
+	return nil
 }
 
 // timeline prints the phases of a failover from the history, and what others did meanwhile.

@@ -98,25 +98,6 @@ func awaitAnswerElsewhere(ctx context.Context, address string, bound time.Durati
 	return lab.AwaitAnswer(ctx, address, session, bound-time.Since(after))
 }
 
-// lastEvent returns the newest event of a kind about the service.
-func (c *cluster) lastEvent(ctx context.Context, ask *lab.Node, kind string) (event, error) {
-	var found event
-	err := await(ctx, 5*time.Second, kind+" in the history", func() error {
-		events, err := c.history(ctx, ask)
-		if err != nil {
-			return err
-		}
-		for i := len(events) - 1; i >= 0; i-- {
-			if events[i].Kind == kind && events[i].Service == service {
-				found = events[i]
-				return nil
-			}
-		}
-		return fmt.Errorf("no %s event", kind)
-	})
-	return found, err
-}
-
 // nothingLost returns an error if an acknowledged record is missing.
 func nothingLost(v lab.Verdict) error {
 	if len(v.Missing) > 0 {

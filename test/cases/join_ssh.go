@@ -210,3 +210,10 @@ func installKeepone(ctx context.Context, l *lab.Lab, n *lab.Node) error {
 	}
 	return nil
 }
+
+// answersFor returns the answers of a node, with the BMC of another one.
+func (c *cluster) answersFor(n, bmcOf *lab.Node) string {
+	bmc := bmcOf.BMC()
+	return fmt.Sprintf("name = %q\nlinks = [%q, %q]\nbmc-address = %q\nbmc-user = %q\nbmc-password = %q\n",
+		n.Name, n.Address(0), n.Address(1), bmc.Address, bmc.User, bmc.Password)
+}

@@ -13,4 +13,4 @@ import (
 func TestMain(m *testing.M) { labtest.Main(m) }
 
 // TestLab runs all cases on real clusters, each as a subtest: -run 'TestLab/i6/stopped-holder'.
-func TestLab(t *testing.T) { labtest.Run(t, "../../build") }
+func TestLab(t *testing.T) { labtest.Run(t, "../../build", selection()) }

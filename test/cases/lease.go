@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -16,57 +16,6 @@ func init() {
 	add("quorum-lost-and-back", kind{}, quorumLost)
 	add("i5/lease-end-contained", kind{}, leaseEnd)
 	add("i5/guard-killed", kind{}, guardKilled)
-	add("deaf-leader", kind{}, deafLeader)
-}
-
-// deafLeader drops the leader's heartbeats in both directions and nothing else, as a wrong firewall
-// does. Another node becomes the leader, and the service is not affected.
-func deafLeader(ctx context.Context, c *cluster) error {
-	holder, leader, epoch, err := c.holderAndLeader(ctx)
-	if err != nil {
-		return err
-	}
-	client, written, err := c.writing(ctx)
-	if err != nil {
-		return err
-	}
-	defer client.Stop()
-	if err := leader.BlockTraffic(ctx, lab.HeartbeatTraffic); err != nil {
-		return err
-	}
-	if err := await(ctx, takeoverBound, "another leader", func() error {
-		s, err := c.status(ctx, holder)
-		if err == nil && (s.Leader == "" || s.Leader == leader.Name) {
-			err = fmt.Errorf("%q leads", s.Leader)
-		}
-		return err
-	}); err != nil {
-		return err
-	}
-	// Longer than a lease and the down limit: the new leader must renew the lease and fence no one.
-	if err := errors.Join(pass(ctx, 8*time.Second), written()); err != nil {
-		return err
-	}
-	now, at, err := c.holder(ctx, holder)
-	if err == nil && (now != holder || at != epoch) {
-		err = fmt.Errorf("the service went from %s to %s, epoch %d to %d", holder.Name, now.Name, epoch, at)
-	}
-	return errors.Join(err, leader.Heal(ctx), c.awaitOnline(ctx, formLimit))
-}
-
-// holderAndLeader waits until the holder does not lead, and returns both and the grant's epoch.
-func (c *cluster) holderAndLeader(ctx context.Context) (holder, leader *lab.Node, epoch uint64, err error) {
-	if holder, epoch, err = c.holder(ctx, c.anyUp()); err != nil {
-		return nil, nil, 0, err
-	}
-	err = await(ctx, formLimit, "a leader that is not the holder", func() error {
-		s, err := c.status(ctx, holder)
-		if leader = c.named(s.Leader); err == nil && (leader == nil || leader == holder) {
-			err = fmt.Errorf("%q leads", s.Leader)
-		}
-		return err
-	})
-	return holder, leader, epoch, err
 }
 
 // quorumLost stops the daemons of all other nodes for longer than a lease. The holder stops the
@@ -103,29 +52,6 @@ func quorumLost(ctx context.Context, c *cluster) error {
 		return err
 	}
 	return errors.Join(c.outageTold(ctx, stopped), written())
-}
-
-// each does the same on several nodes at the same time.
-func each(nodes []*lab.Node, do func(*lab.Node) error) error {
-	errs := make([]error, len(nodes))
-	var work sync.WaitGroup
-	for i, n := range nodes {
-		work.Go(func() { errs[i] = do(n) })
-	}
-	work.Wait()
-	return errors.Join(errs...)
-}
-
-// awaitAnew waits until the service runs with a newer grant than the given one. It does not query
-// the named nodes.
-func (c *cluster) awaitAnew(ctx context.Context, bound time.Duration, epoch uint64, not ...*lab.Node) error {
-	return await(ctx, bound, "service running again at a higher epoch", func() error {
-		_, now, err := c.holder(ctx, c.anyUp(not...))
-		if err == nil && now <= epoch {
-			err = fmt.Errorf("still at epoch %d", now)
-		}
-		return err
-	})
 }
 
 // awaitContained waits until a node that was suspended has no process of the service.
@@ -216,4 +142,36 @@ func guardKilled(ctx context.Context, c *cluster) error {
 		}
 	}
 	return c.containedByLease(ctx, holder, cut)
+}
+
+// statusBound is how soon status must be right.
+const statusBound = 2 * time.Second
+
+// saysStopped returns an error unless the status of a holder without a leader says that its guard
+// stopped the service.
+func (c *cluster) saysStopped(ctx context.Context, holder *lab.Node) error {
+	return await(ctx, statusBound, "a status that says that the guard stopped the service", func() error {
+		out, err := c.keepone(ctx, holder, "status", "--all")
+		if err == nil {
+			return fmt.Errorf("status without quorum ended with 0: %s", out)
+		}
+		return contains("status of "+holder.Name, out, []string{"no leader renewed its lease"})
+	})
+}
+
+// outageTold checks that the history says how long users waited since the service was stopped.
+func (c *cluster) outageTold(ctx context.Context, stopped time.Time) error {
+	waited := time.Since(stopped)
+	if err := c.told(ctx, "outage", "users waited"); err != nil {
+		return err
+	}
+	e, err := c.lastEvent(ctx, c.anyUp(), "outage")
+	if err != nil {
+		return err
+	}
+	const slack = 1.5 // seconds, for reading the status on a busy machine
+	if total := e.Phases["total"]; math.Abs(total-waited.Seconds()) > slack {
+		err = fmt.Errorf("the history says that users waited %.1f s, it was %.1f s: %v", total, waited.Seconds(), e.Phases)
+	}
+	return errors.Join(err, c.explains(ctx, c.anyUp(), "started", "Users waited"))
 }

@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,7 +24,16 @@ const notifyAddress = lab.LabAddress + ":8480"
 
 func init() {
 	add("notify/leader-lost", kind{edit: notified}, leaderLostWhileSending)
-	lab.Register(lab.Case{Name: "notify/virtual-time", Limit: caseLimit, Parallel: true, OnHost: deliveries})
+	add("notify/true-causes", kind{edit: notified}, trueCauses)
+	for name, tests := range map[string]map[string]string{
+		// A target refuses or hangs for an hour, the leader is lost, and 1,000 events arrive within a minute.
+		"virtual-time": {"./pkg/notify": "TestLeaderLostWhileSending|TestTargetReturns|TestThousandEvents|TestQuiet"},
+		"bad-night":    {"./pkg/notify": "TestMessages|TestWorstLineFirst|TestEndIsSentAtOnce|TestInfoHasItsOwnQuota"},
+		"mail":         {"./cmd/keepone-notify": "TestMail|TestStrictMailServer"},
+		"matrix":       {"./cmd/keepone-notify": "TestMatrixBySpecification"},
+	} {
+		lab.Register(lab.Case{Name: "notify/" + name, Limit: caseLimit, Parallel: true, OnHost: goTests(tests)})
+	}
 }
 
 // notified adds a target and a heartbeat, both at the lab's own address.
@@ -81,13 +93,11 @@ func (p *phone) got(text string) (messages, pings int) {
 func leaderLostWhileSending(ctx context.Context, c *cluster) error {
 	const drained = "drain done"
 	p := &phone{log: c.Logf, hold: drained, held: make(chan struct{})}
-	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", notifyAddress)
+	stop, err := p.listen(ctx)
 	if err != nil {
-		return fmt.Errorf("listen for notifications: %w", err)
+		return err
 	}
-	server := &http.Server{Handler: p, ReadHeaderTimeout: time.Second}
-	go func() { _ = server.Serve(l) }()
-	defer func() { _ = server.Close() }()
+	defer stop()
 
 	if err := c.targetsWork(ctx, p); err != nil {
 		return err
@@ -137,20 +147,76 @@ func (c *cluster) targetsWork(ctx context.Context, p *phone) error {
 	return nil
 }
 
-// deliveries runs the tests in virtual time: a target refuses or hangs for an hour, the leader is
-// lost, and 1,000 events arrive within a minute.
-func deliveries(ctx context.Context, host *lab.Host) error {
-	tests := "TestLeaderLostWhileSending|TestTargetReturns|TestThousandEvents|TestQuiet"
-	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-v", "-run", "^("+tests+")$", "./pkg/notify")
-	cmd.Dir = filepath.Dir(host.BinDir)
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
+// goTests returns a case that runs tests of packages, and fails if one of them does not exist.
+func goTests(byPackage map[string]string) func(context.Context, *lab.Host) error {
+	return func(ctx context.Context, host *lab.Host) error {
+		tests := strings.Join(slices.Collect(maps.Values(byPackage)), "|")
+		cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-count=1", "-vet=off", "-v", "-run", "^(" + tests + ")$"}, slices.Collect(maps.Keys(byPackage))...)...)
+		cmd.Dir, cmd.Env = filepath.Dir(host.BinDir), append(cmd.Environ(), "CGO_ENABLED=0")
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			return fmt.Errorf("%w\n%s", err, out)
+		}
+		for name := range strings.SplitSeq(tests, "|") {
+			if !strings.Contains(string(out), "--- PASS: "+name) {
+				return fmt.Errorf("%s did not run:\n%s", name, out)
+			}
+		}
+		return nil
 	}
-	for _, name := range strings.Split(tests, "|") {
-		if !strings.Contains(string(out), "--- PASS: "+name) {
-			return fmt.Errorf("%s did not run:\n%s", name, out)
+}
+
+// listen serves the phone until the function that it returns is called.
+func (p *phone) listen(ctx context.Context) (func(), error) {
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", notifyAddress)
+	if err != nil {
+		return nil, fmt.Errorf("listen for notifications: %w", err)
+	}
+	server := &http.Server{Handler: p, ReadHeaderTimeout: time.Second}
+	go func() { _ = server.Serve(l) }()
+	return func() { _ = server.Close() }, nil
+}
+
+// trueCauses has an operator order a failover, then loses the quorum, and then all nodes. Each message has the
+// true cause, and the time that users waited.
+func trueCauses(ctx context.Context, c *cluster) error {
+	const dark = 15 * time.Second
+	p := &phone{log: c.Logf}
+	stop, err := p.listen(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	gets := func(pattern string) func() error {
+		return func() error {
+			return await(ctx, time.Minute, "a message like "+pattern, func() error {
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				if !slices.ContainsFunc(p.texts, regexp.MustCompile(pattern).MatchString) {
+					return fmt.Errorf("only %q", p.texts)
+				}
+				return nil
+			})
 		}
 	}
-	return nil
+	cut := func(keepHolder bool) func() error {
+		return func() error {
+			holder, _, err := c.holder(ctx, c.anyUp())
+			lost := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *lab.Node) bool { return keepHolder && n == holder })
+			return errors.Join(err, each(lost, func(n *lab.Node) error { return n.PowerCut(ctx) }), pause(ctx, dark), c.recover(ctx))
+		}
+	}
+	err = inTurn(
+		func() error { return c.recover(ctx) },
+		func() error { _, err := c.keepone(ctx, c.anyUp(), "failover", service, "--yes"); return err },
+		gets(`Front-end moved from n. to n. in .*, as ordered by root\.`),
+		cut(true), gets(`Front-end was down for [1-4]\d s because the cluster had no quorum`),
+		cut(false), gets(`Most nodes were off at the same time, for up to \d\d+ s`),
+	)
+	for _, wrong := range []string{"lost its connection", "away for 0."} {
+		if messages, _ := p.got(wrong); messages > 0 {
+			err = errors.Join(err, fmt.Errorf("a message says %q", wrong))
+		}
+	}
+	return err
 }

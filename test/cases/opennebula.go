@@ -13,7 +13,13 @@ import (
 )
 
 func init() {
-	add("opennebula/hosts", kind{nodes: 4, edit: withKVMHost}, hostsOfOpenNebula)
+	add("opennebula/hosts", kind{nodes: 4, edit: byHook}, hostsOfOpenNebula)
+}
+
+// byHook leaves the virtual machines of lost hosts to OpenNebula's host hook.
+func byHook(c *cluster) {
+	withKVMHost(c)
+	c.document = strings.Replace(c.document, "\n[[host]]", "\n[service.opennebula]\nrestart_by = \"hook\"\n\n[[host]]", 1)
 }
 
 // hostsOfOpenNebula breaks one KVM host after the other, and then the node of the front-end. From the

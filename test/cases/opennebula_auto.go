@@ -13,7 +13,7 @@ import (
 )
 
 func init() {
-	add("opennebula/auto", kind{nodes: 4, long: true, edit: repairsItself}, repairedByItself)
+	add("opennebula/auto", kind{nodes: 4, edit: repairsItself}, repairedByItself)
 }
 
 // repairsItself has keepone repair OpenNebula after each failure.

@@ -12,7 +12,7 @@ import (
 )
 
 func init() {
-	add("opennebula/rollback", kind{nodes: 4, long: true, edit: repairsItself}, rolledBackCloud)
+	add("opennebula/rollback", kind{nodes: 4, edit: repairsItself}, rolledBackCloud)
 }
 
 // rolledBackCloud returns the front-end's volume to the time before a host was lost. OpenNebula then believes that

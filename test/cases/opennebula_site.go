@@ -128,7 +128,7 @@ func (o *cloud) guestsOn(ctx context.Context, n *lab.Node) ([]int, error) {
 
 // awaitGuests waits until virtual machines run on another node than the lost one, which may be nil.
 func (o *cloud) awaitGuests(ctx context.Context, ids []int, lost *lab.Node) error {
-	return await(ctx, restartLimit, fmt.Sprintf("virtual machines %v running", ids), func() error {
+	return await(ctx, restartLimit+time.Duration(len(ids))*time.Second/2, fmt.Sprintf("virtual machines %v running", ids), func() error {
 		all, err := o.guests(ctx)
 		if err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 
 func init() {
 	add("opennebula/fast-start", kind{system: &system{}}, fastStart)
-	add("opennebula/broken-driver", kind{system: &system{mariaDB: true, fast: true}, long: true}, brokenDriver)
+	add("opennebula/broken-driver", kind{system: &system{mariaDB: true, fast: true}}, brokenDriver)
 }
 
 const (

@@ -45,18 +45,13 @@ type managedKind struct {
 	edit  edit
 	// clients: the service is in the clients' network
 	clients bool
-	long    bool // only with ALL=1
-	row     bool // the case leaves nothing that can't be repaired: make test runs it on a shared cluster
+	row     bool // the case leaves nothing that can't be repaired: it runs on a shared cluster
 }
 
 // addManaged registers a case that gets a formed cluster with Pacemaker.
 func addManaged(name string, k managedKind, run func(ctx context.Context, m *managed) error) {
-	lab.Register(managedCase(name, k, run))
-}
-
-func managedCase(name string, k managedKind, run func(ctx context.Context, m *managed) error) lab.Case {
 	c := lab.Case{
-		Name: "pcmk/" + name, Nodes: k.nodes, Limit: managedLimit, Long: k.long, Needs: managedNeeds,
+		Name: "pcmk/" + name, Nodes: k.nodes, Limit: managedLimit, Needs: managedNeeds,
 		Run: func(ctx context.Context, t *lab.T) error {
 			m, formed := t.Formed.(*managed)
 			if !formed {
@@ -72,7 +67,7 @@ func managedCase(name string, k managedKind, run func(ctx context.Context, m *ma
 	if k.row {
 		c.Group = managedRows[k.style]
 	}
-	return c
+	lab.Register(c)
 }
 
 // managedRows are the shared clusters, by style.
@@ -106,6 +101,9 @@ func (m *managed) repair(ctx context.Context) error {
 	if err := m.awaitManaged(ctx, managedBound); err != nil {
 		return err
 	}
+	for _, n := range m.Nodes() { // a case counts only its own power-offs
+		n.BMC().ForgetOffOrders()
+	}
 	return await(ctx, formLimit, "every other node ready to take over", func() error {
 		now, err := m.status(ctx, m.anyUp())
 		if err == nil && (len(now.Services) != 1 || len(now.Services[0].Next) < len(m.Nodes())-1) {
@@ -115,17 +113,10 @@ func (m *managed) repair(ctx context.Context) error {
 	})
 }
 
-// onlyAll is for cases that make test has no time for.
-const onlyAll = ""
-
-// addBothStyles registers a case for each of the two styles. make test runs the style daily, and none
-// for onlyAll. make test ALL=1 runs both.
-func addBothStyles(name, daily string, k managedKind, run func(ctx context.Context, m *managed) error) {
-	for _, style := range []string{styleOne, stylePromotable} {
-		k.style = style
-		c := managedCase(name+"-"+style, k, run)
-		c.Long = style != daily
-		lab.Register(c)
+// addBothStyles registers a case for each of the two styles.
+func addBothStyles(name string, k managedKind, run func(ctx context.Context, m *managed) error) {
+	for _, k.style = range []string{styleOne, stylePromotable} {
+		addManaged(name+"-"+k.style, k, run)
 	}
 }
 
@@ -167,10 +158,10 @@ func formManaged(ctx context.Context, l *lab.Lab, k managedKind) (*managed, erro
 // the service yet.
 func foundManaged(ctx context.Context, l *lab.Lab, change edit) (*cluster, error) {
 	c, err := prepare(ctx, l, func(c *cluster) {
-		c.document = strings.Replace(c.document, `manager = "keepone"`, `manager = "pacemaker"`, 1)
 		if change != nil {
 			change(c)
 		}
+		c.document = strings.Replace(c.document, `manager = "keepone"`, `manager = "pacemaker"`, 1)
 	})
 	if err != nil {
 		return nil, err

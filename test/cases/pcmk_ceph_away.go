@@ -10,7 +10,7 @@ import (
 )
 
 func init() {
-	addBothStyles("ceph-away-stop", onlyAll, managedKind{cib: quickMonitors, edit: quickStop}, cephAwayStop)
+	addBothStyles("ceph-away-stop", managedKind{cib: quickMonitors, edit: quickStop}, cephAwayStop)
 }
 
 // cephAwayStop: Ceph does not answer, and the service is stopped nevertheless (I7). First its

@@ -13,7 +13,7 @@ import (
 func init() {
 	for _, style := range []string{styleOne, stylePromotable} {
 		lab.Register(lab.Case{
-			Name: "pcmk/manager-changed-" + style, Limit: managedLimit, Needs: managedNeeds, Long: style == styleOne,
+			Name: "pcmk/manager-changed-" + style, Limit: managedLimit, Needs: managedNeeds, Takes: time.Minute,
 			Run: func(ctx context.Context, t *lab.T) error { return managerChanged(ctx, t.Lab, style) },
 		})
 	}

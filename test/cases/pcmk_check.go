@@ -205,10 +205,15 @@ func populated(n *lab.Node) bool {
 // Pacemaker promises: the service runs elsewhere with another Ceph client, the old client is cut
 // off, nothing is lost, and Pacemaker and keepone agree.
 func (m *managed) loses(ctx context.Context, bad func(context.Context, *lab.Node) error) (before, after stand, err error) {
+	return m.losesWithin(ctx, managedBound, bad)
+}
+
+// losesWithin is loses with a time limit for the front-end's next answer.
+func (m *managed) losesWithin(ctx context.Context, bound time.Duration, bad func(context.Context, *lab.Node) error) (before, after stand, err error) {
 	if before, err = m.stand(ctx); err != nil {
 		return before, after, err
 	}
-	t, err := outage(ctx, m.Lab, m.address, managedBound, before.node, bad)
+	t, err := outage(ctx, m.Lab, m.address, bound, before.node, bad)
 	if err != nil {
 		return before, after, err
 	}
@@ -218,63 +223,4 @@ func (m *managed) loses(ctx context.Context, bad func(context.Context, *lab.Node
 	}
 	after, err = m.stand(ctx)
 	return before, after, errors.Join(err, movedOn(before, after), m.cutOff(ctx, before.client))
-}
-
-// moves has the service moved in good order while a client writes.
-func (m *managed) moves(ctx context.Context, do func(context.Context, *lab.Node) error) (before, after stand, err error) {
-	if before, err = m.stand(ctx); err != nil {
-		return before, after, err
-	}
-	_, written, err := m.writing(ctx)
-	if err != nil {
-		return before, after, err
-	}
-	if err := do(ctx, before.node); err != nil {
-		return before, after, err
-	}
-	if _, err := m.awaitHolder(ctx, managedBound, before.node); err != nil {
-		return before, after, err
-	}
-	if err := errors.Join(m.agree(ctx, managedBound), written()); err != nil {
-		return before, after, err
-	}
-	after, err = m.stand(ctx)
-	return before, after, errors.Join(err, movedOn(before, after))
-}
-
-// rests does something while a client writes, and expects that nothing of the service changes for a
-// while.
-func (m *managed) rests(ctx context.Context, watch time.Duration, do func(context.Context, *lab.Node) error) error {
-	before, err := m.stand(ctx)
-	if err != nil {
-		return err
-	}
-	client, written, err := m.writing(ctx)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if err := do(ctx, before.node); err != nil {
-		client.Stop()
-		return err
-	}
-	if err := pass(ctx, watch); err != nil {
-		return err
-	}
-	if err := written(); err != nil {
-		return err
-	}
-	m.Logf("longest gap %s", client.GapAround(began).Length())
-	after, err := m.stand(ctx, before.node)
-	return errors.Join(err, untouched(before, after))
-}
-
-// pass waits, to give time to what must not happen.
-func pass(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -13,7 +13,7 @@ import (
 
 func init() {
 	lab.Register(lab.Case{
-		Name: "pcmk/conformance", Limit: managedLimit, Needs: managedNeeds,
+		Name: "pcmk/conformance", Limit: managedLimit, Takes: time.Minute, Needs: managedNeeds,
 		Run: func(ctx context.Context, t *lab.T) error { return conformance(ctx, t.Lab) },
 	})
 }

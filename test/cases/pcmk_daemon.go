@@ -12,11 +12,9 @@ import (
 )
 
 func init() {
-	addBothStyles("daemon-stopped", onlyAll, managedKind{cib: quickController}, daemonStopped)
-	addBothStyles("controller-stopped", stylePromotable, managedKind{row: true}, controllerStopped)
-	addManaged("daemons-restarted", managedKind{style: stylePromotable, row: true}, daemonsRestarted)
+	addBothStyles("daemon-stopped", managedKind{cib: quickController}, daemonStopped)
+	addBothStyles("controller-stopped", managedKind{row: true}, controllerStopped)
 	addManaged("verdict-pushed", managedKind{style: stylePromotable, cib: slowMonitors, edit: fenceableOnly}, verdictPushed)
-	addManaged("stale-attribute", managedKind{style: styleOne, row: true}, staleAttribute)
 	addManaged("rejoined-without-daemon", managedKind{style: stylePromotable, nodes: 5, cib: quickController}, rejoinedWithoutDaemon)
 	addManaged("daemon-stopped-elsewhere", managedKind{style: styleOne, nodes: 5, cib: quickController}, daemonStoppedElsewhere)
 }
@@ -28,27 +26,6 @@ func quickController(cib string) string {
 	cib = strings.Replace(cib, monitor+"10s", monitor+"1s", 1)
 	return strings.Replace(cib, `type="controller">`, `type="controller">
           <instance_attributes id="keepone-controller-params">`+lab.NVPair("keepone-controller-grace", "grace", "2")+`</instance_attributes>`, 1)
-}
-
-// daemonsRestarted: keeponed of the holder dies and is started again. Then every daemon of every
-// node is restarted in turn, as in an upgrade, except for the holder's Pacemaker, which would stop
-// the service. Users notice nothing.
-func daemonsRestarted(ctx context.Context, m *managed) error {
-	if err := m.rests(ctx, 4*time.Second, func(ctx context.Context, n *lab.Node) error { return n.Kill(ctx, lab.Daemon) }); err != nil {
-		return fmt.Errorf("killed: %w", err)
-	}
-	return m.rests(ctx, 2*time.Second, func(ctx context.Context, holder *lab.Node) error {
-		for _, n := range m.Nodes() {
-			restart := m.restartAll
-			if n == holder {
-				restart = m.restartKeepone
-			}
-			if err := restart(ctx, n); err != nil {
-				return fmt.Errorf("restart daemons of %s: %w", n.Name, err)
-			}
-		}
-		return m.nothingShot()
-	})
 }
 
 // daemonStopped: keeponed of the holder stays dead. The service continues, whatever Pacemaker does
@@ -158,55 +135,6 @@ func rejoinedWithoutDaemon(ctx context.Context, m *managed) error {
 		return err
 	}
 	_, _, err = m.loses(ctx, powerCut)
-	return err
-}
-
-// staleAttribute: a node crashes and returns with Pacemaker and without keeponed. It has no valid
-// attribute, so Pacemaker starts nothing there, even if no other node is left.
-func staleAttribute(ctx context.Context, m *managed) error {
-	before, after, err := m.loses(ctx, powerCut)
-	if err != nil {
-		return err
-	}
-	back := before.node
-	if err := errors.Join(back.PowerOn(ctx), back.Stop(ctx, lab.Daemon), back.StartPacemaker(ctx), m.AwaitPacemaker(ctx, formLimit)); err != nil {
-		return err
-	}
-	if err := m.ineligible(ctx, back); err != nil {
-		return err
-	}
-	for _, n := range m.Nodes() {
-		if n == back {
-			continue
-		}
-		if err := m.crm(ctx, after.node, "crm_standby", "--node", n.Name, "--update", "on"); err != nil {
-			return err
-		}
-	}
-	if err := await(ctx, managedBound, "the service stopped", func() error {
-		if at := m.twins(); len(at) > 0 {
-			return fmt.Errorf("it runs on %v", at)
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); {
-		if at := m.twins(); len(at) > 0 {
-			return fmt.Errorf("it runs on %v", at)
-		}
-		if err := errors.Join(m.ineligible(ctx, back), pass(ctx, 300*time.Millisecond)); err != nil {
-			return err
-		}
-	}
-	// With keeponed it may take the service.
-	if err := errors.Join(back.Start(ctx, lab.Daemon), m.awaitManaged(ctx, managedBound)); err != nil {
-		return err
-	}
-	last, err := m.stand(ctx)
-	if err == nil && last.node != back {
-		err = fmt.Errorf("it is on %s, which is in standby", last.node.Name)
-	}
 	return err
 }
 

@@ -12,13 +12,14 @@ import (
 )
 
 func init() {
-	addBothStyles("cold-start", styleOne, managedKind{row: true}, managedColdStart)
-	addBothStyles("power-cut", stylePromotable, managedKind{row: true}, managedPowerCut)
+	addBothStyles("cold-start", managedKind{row: true}, managedColdStart)
+	addBothStyles("power-cut", managedKind{row: true}, managedPowerCut)
 	addManaged("dc-lost", managedKind{style: styleOne, row: true}, dcLost)
 	addManaged("leader-lost", managedKind{style: stylePromotable, row: true}, leaderLost)
-	addBothStyles("all-lost", styleOne, managedKind{row: true}, allLost)
+	addBothStyles("all-lost", managedKind{row: true}, allLost)
 	addManaged("others-lost", managedKind{style: styleOne, row: true}, othersLost)
-	addManaged("five-nodes", managedKind{style: stylePromotable, nodes: 5, long: true}, managedPowerCut)
+	addManaged("five-nodes", managedKind{style: stylePromotable, nodes: 5}, managedPowerCut)
+	addBothStyles("unplugged", managedKind{clients: true}, managerMoves)
 }
 
 // managedBound is for a failover with Pacemaker and the recommended totem settings, on a machine
@@ -266,5 +267,27 @@ func (m *managed) crm(ctx context.Context, n *lab.Node, argv ...string) error {
 	defer cancel()
 	out, err := n.Exec(ctx, argv...)
 	m.Logf("%s: %s → %s", n.Name, strings.Join(argv, " "), strings.TrimSpace(out))
+	return err
+}
+
+// managerMoves unplugs the holder's cable to the clients' network. Pacemaker moves the service once.
+func managerMoves(ctx context.Context, m *managed) error {
+	holder, epoch, err := m.holder(ctx, m.anyUp())
+	if err != nil {
+		return err
+	}
+	if err := holder.PlugClients(false); err != nil {
+		return err
+	}
+	if _, err := m.awaitHolder(ctx, moveAfter+managedBound, holder); err != nil {
+		return err
+	}
+	if _, err := lab.AwaitAnswer(ctx, m.address, session, managedBound); err != nil {
+		return err
+	}
+	now, after, err := m.holder(ctx, m.anyUp())
+	if err == nil && (now == holder || after != epoch+1) {
+		err = fmt.Errorf("on %s at epoch %d after %s at epoch %d: more than one move", now.Name, after, holder.Name, epoch)
+	}
 	return err
 }

@@ -11,7 +11,7 @@ import (
 )
 
 func init() {
-	addBothStyles("bmc-dead", styleOne, managedKind{edit: clientScope}, clientScopeEnough)
+	addBothStyles("bmc-dead", managedKind{edit: clientScope}, clientScopeEnough)
 	addManaged("bmc-dead-with-others", managedKind{style: styleOne, more: dummy, cib: besideService, edit: clientScope}, clientScopeNotEnough)
 	addManaged("double-fence", managedKind{style: stylePromotable}, doubleFence)
 }

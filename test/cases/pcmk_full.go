@@ -11,7 +11,7 @@ import (
 )
 
 func init() {
-	addBothStyles("volume-full", stylePromotable, managedKind{cib: oneFailure, edit: fewInodes}, managedVolumeFull)
+	addBothStyles("volume-full", managedKind{cib: oneFailure, edit: fewInodes}, managedVolumeFull)
 }
 
 // fewInodes leaves some hundred of the 65,536 inodes of ext4 on 256 MB free. Using up all of them

@@ -116,3 +116,19 @@ func ownResources(ctx context.Context, m *managed) error {
 		return nil
 	})
 }
+
+func managedSwitchover(ctx context.Context, m *managed) error {
+	from, epoch, err := m.holder(ctx, m.anyUp())
+	if err != nil {
+		return err
+	}
+	to := m.anyUp(from)
+	if _, err := m.keepone(ctx, m.Node(1), "switchover", service, "--to", to.Name); err != nil {
+		return err
+	}
+	at, now, err := m.holder(ctx, m.anyUp())
+	if err != nil || at != to || now <= epoch {
+		return errors.Join(err, fmt.Errorf("on %v at epoch %d after a switchover to %s", at, now, to.Name))
+	}
+	return nil
+}

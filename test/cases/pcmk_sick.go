@@ -12,11 +12,11 @@ import (
 )
 
 func init() {
-	addBothStyles("front-end-dead", styleOne, managedKind{cib: quickMonitors, edit: quickStop}, frontEndDead)
-	addBothStyles("blocklisted", stylePromotable, managedKind{cib: quickMonitors, edit: quickStop}, blocklisted)
-	addBothStyles("failed-start", styleOne, managedKind{cib: quickFailures}, failedStart)
-	addBothStyles("raft-away-at-start", stylePromotable, managedKind{}, raftAwayAtStart)
-	addBothStyles("lease-ended", styleOne, managedKind{cib: quickMonitors}, leaseEnded)
+	addBothStyles("front-end-dead", managedKind{cib: quickMonitors, edit: quickStop}, frontEndDead)
+	addBothStyles("blocklisted", managedKind{cib: quickMonitors, edit: quickStop}, blocklisted)
+	addBothStyles("failed-start", managedKind{cib: quickFailures}, failedStart)
+	addBothStyles("raft-away-at-start", managedKind{}, raftAwayAtStart)
+	addBothStyles("lease-ended", managedKind{cib: quickMonitors}, leaseEnded)
 }
 
 // quickMonitors has the monitors with higher depths run every other second.

@@ -3,32 +3,15 @@ package cases
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
 func init() {
-	addManaged("split-corosync-holder", managedKind{style: styleOne}, corosyncWithoutHolder)
 	addManaged("split-corosync-other", managedKind{style: stylePromotable}, corosyncWithoutOther)
-	addBothStyles("split-raft-holder", onlyAll, managedKind{cib: quickController}, raftWithoutHolder)
+	addBothStyles("split-raft-holder", managedKind{cib: quickController}, raftWithoutHolder)
 	addManaged("split-both", managedKind{style: styleOne}, differentMajorities)
-	addManaged("split-link", managedKind{style: stylePromotable, row: true}, oneLink)
-}
-
-// corosyncWithoutHolder: only corosync loses the holder. Pacemaker's majority has keepone fence it,
-// although keepone receives its heartbeats. The holder's own Pacemaker may stop the service
-// meanwhile.
-func corosyncWithoutHolder(ctx context.Context, m *managed) error {
-	before, _, err := m.moves(ctx, func(ctx context.Context, n *lab.Node) error { return n.BlockTraffic(ctx, lab.CorosyncTraffic) })
-	if err != nil {
-		return err
-	}
-	if powerOffs := before.node.BMC().OffOrders(); powerOffs != 1 {
-		return fmt.Errorf("%s was powered off %d times, expected 1", before.node.Name, powerOffs)
-	}
-	return nil
 }
 
 // corosyncWithoutOther: only corosync loses a node without the service. That node is fenced, and
@@ -75,29 +58,4 @@ func differentMajorities(ctx context.Context, m *managed) error {
 			holder.Heal(ctx), other.Heal(ctx), m.awaitOnline(ctx, formLimit),
 		)
 	})
-}
-
-// oneLink: one of two links is cut, on the holder and on another node, without any effect.
-func oneLink(ctx context.Context, m *managed) error {
-	if err := m.rests(ctx, 5*time.Second, func(ctx context.Context, holder *lab.Node) error {
-		return errors.Join(holder.Isolate(ctx, 1, lab.BothWays), m.last(holder).Isolate(ctx, 1, lab.BothWays))
-	}); err != nil {
-		return err
-	}
-	var errs []error
-	for _, n := range m.Nodes() {
-		errs = append(errs, n.Heal(ctx))
-	}
-	return errors.Join(append(errs, m.AwaitPacemaker(ctx, 10*time.Second), m.nothingShot())...)
-}
-
-// last returns the last running node except one. The first nodes are used for queries.
-func (c *cluster) last(not *lab.Node) *lab.Node {
-	var last *lab.Node
-	for _, n := range c.Nodes() {
-		if n != not && n.IsUp() {
-			last = n
-		}
-	}
-	return last
 }

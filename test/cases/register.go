@@ -21,25 +21,23 @@ type kind struct {
 	nodes  int
 	spread bool
 	timing lab.CephTiming // with spread
-	long   bool           // only with ALL=1
 	bare   bool           // no volume and no running service: the case creates them
 	edit   edit           // changes the document; nil: no change
 	system *system        // nil: the front-end starts at once
-	// clients: the service is in the clients' network, where the nodes have no address
-	clients bool
+	takes  time.Duration  // if it is far above half a minute
 }
 
 // add registers a case that gets a formed cluster. After the case no storage client may have
 // written after a later one had (I6). That is checked with one OSD.
 func add(name string, k kind, run func(ctx context.Context, c *cluster) error) {
-	limit, before := caseLimit, prepareSystem
+	limit, takes, before := caseLimit+3*k.takes, k.takes, prepareSystem
 	if k.system == nil {
 		before = nil
 	} else {
-		limit = systemLimit
+		limit, takes = systemLimit, systemTakes
 	}
 	lab.Register(lab.Case{
-		Prepare: before, Name: name, Nodes: k.nodes, CephSpread: k.spread, CephTiming: k.timing, LogWriters: !k.spread, Limit: limit, Long: k.long, Needs: needs,
+		Prepare: before, Name: name, Nodes: k.nodes, CephSpread: k.spread, CephTiming: k.timing, LogWriters: !k.spread, Limit: limit, Takes: takes, Needs: needs,
 		Run: func(ctx context.Context, t *lab.T) error {
 			begin := form
 			if k.bare {
@@ -49,12 +47,6 @@ func add(name string, k kind, run func(ctx context.Context, c *cluster) error) {
 			if k.edit != nil {
 				edits = append(edits, k.edit)
 			}
-			if k.clients {
-				if err := t.AddClients(ctx); err != nil {
-					return err
-				}
-				edits = append(edits, amongClients)
-			}
 			c, err := begin(ctx, t.Lab, edits...)
 			if err != nil {
 				return err
@@ -63,10 +55,23 @@ func add(name string, k kind, run func(ctx context.Context, c *cluster) error) {
 			if k.spread { // several OSDs have no common order of their answers
 				return err
 			}
-			if said := twoWriters(t.Lab); len(said) > 0 {
-				err = errors.Join(err, fmt.Errorf("%w: %s", lab.ErrBroken, strings.Join(said, "; ")))
-			}
-			return err
+			return errors.Join(err, oneWriter(t.Lab))
 		},
+	})
+}
+
+// oneWriter returns an error if a storage client wrote after a later one had (I6).
+func oneWriter(l *lab.Lab) error {
+	if said := twoWriters(l); len(said) > 0 {
+		return fmt.Errorf("%w: %s", lab.ErrBroken, strings.Join(said, "; "))
+	}
+	return nil
+}
+
+// addBad registers a case of bad input. It gets a lab without a cluster.
+func addBad(name string, noCeph bool, nodes int, run func(ctx context.Context, l *lab.Lab) error) {
+	lab.Register(lab.Case{
+		Name: "bad/" + name, Nodes: nodes, NoCeph: noCeph, Limit: caseLimit, Needs: needs,
+		Run: func(ctx context.Context, t *lab.T) error { return run(ctx, t.Lab) },
 	})
 }

@@ -12,6 +12,10 @@ import (
 
 func init() {
 	add("volume/rollback", kind{}, volumeRollback)
+	add("volume/rollback-xfs", kind{bare: true, edit: func(c *cluster) {
+		c.document = strings.Replace(c.document, `fs = "ext4"`, `fs = "xfs"`, 1)
+	}}, rollbackXFS)
+	addManaged("volume-rollback", managedKind{style: styleOne}, managedRollback)
 }
 
 // twoStates has a client before a snapshot and one after it. Both have stopped.
@@ -103,4 +107,47 @@ func volumeRollback(ctx context.Context, c *cluster) error {
 		return err
 	}
 	return states.present(ctx, true)
+}
+
+// rollbackXFS freezes XFS for a snapshot, and rolls it back and forth.
+func rollbackXFS(ctx context.Context, c *cluster) error {
+	if err := c.Tarball(c.Node(1).Path(frontendTar), lab.Payload{Credentials: session}); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, c.Node(1), "volume", "create", service, "--size", ackSize, "--from", frontendTar); err != nil {
+		return err
+	}
+	if err := c.awaitRunning(ctx, formLimit); err != nil {
+		return err
+	}
+	states, err := c.snapshotBetween(ctx)
+	if err != nil {
+		return err
+	}
+	saved, err := c.rollBack(ctx, c.Node(2), "x")
+	if err := errors.Join(err, states.present(ctx, false)); err != nil {
+		return err
+	}
+	_, err = c.rollBack(ctx, c.Node(3), saved)
+	return errors.Join(err, states.present(ctx, true))
+}
+
+// managedRollback rolls the volume back and forth. Pacemaker stops and starts the service each
+// time.
+func managedRollback(ctx context.Context, m *managed) error {
+	states, err := m.snapshotBetween(ctx)
+	if err != nil {
+		return err
+	}
+	saved, err := m.rollBack(ctx, m.Node(1), "x")
+	if err := errors.Join(err, m.awaitManaged(ctx, managedBound)); err != nil {
+		return err
+	}
+	if err := states.present(ctx, false); err != nil {
+		return err
+	}
+	if _, err := m.rollBack(ctx, m.Node(2), saved); err != nil {
+		return err
+	}
+	return errors.Join(m.awaitManaged(ctx, managedBound), states.present(ctx, true))
 }

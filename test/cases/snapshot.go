@@ -17,15 +17,8 @@ import (
 )
 
 func init() {
-	add("volume/snapshot", kind{edit: func(c *cluster) {
-		c.document = strings.Replace(c.document, "mapper = \"librbd\"\n", "mapper = \"librbd\"\ndaily_snapshots = 2\n", 1)
-	}}, volumeSnapshot)
 	add("volume/snapshot-killed", kind{}, snapshotKilled)
 }
-
-// longestFreeze is what an operator is promised. What else delays a record counts to the client's
-// gap.
-const longestFreeze = 200 * time.Millisecond
 
 // snapshots is `keepone volume snapshot list -o json`.
 type snapshots struct {
@@ -70,66 +63,6 @@ func (c *cluster) takeSnapshot(ctx context.Context, n *lab.Node, name string) (t
 		return 0, fmt.Errorf("the answer has no time: %s", out)
 	}
 	return time.Duration(ms) * time.Millisecond, nil
-}
-
-// volumeSnapshot waits for the first one of the schedule, and takes snapshots under load from each
-// node. The service continues, and waits for a moment only. keepone does not remove the snapshot of
-// another program.
-func volumeSnapshot(ctx context.Context, c *cluster) error {
-	err := await(ctx, formLimit, "the daily snapshot", func() error {
-		names, err := c.snapshots(ctx, c.anyUp())
-		if err == nil && names != "daily" {
-			err = fmt.Errorf("the snapshots are %q", names)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	err = c.undisturbed(ctx, time.Second, func(ctx context.Context, holder *lab.Node) error {
-		for _, n := range c.Nodes() {
-			frozen, err := c.takeSnapshot(ctx, n, "from-"+n.Name)
-			if err != nil {
-				return err
-			}
-			if frozen > longestFreeze {
-				return fmt.Errorf("the service's writes waited for %s, expected %s at most", frozen, longestFreeze)
-			}
-		}
-		_, err := c.RBD(ctx, "snap", "create", image+"@monday")
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	ask := c.anyUp()
-	if names, err := c.snapshots(ctx, ask); err != nil || names != "daily, from-n1, from-n2, from-n3, monday (another program)" {
-		return errors.Join(err, fmt.Errorf("the snapshots are %s", names))
-	}
-	for _, bad := range [][]string{
-		{"keepone did not create", "remove", service, "monday"},
-		{"no snapshot", "remove", service, "tuesday"},
-		{"already", service, "--name", "from-n1"},
-		{"can't be the name", service, "--name", "a/b"},
-	} {
-		if err := c.refused(ctx, ask, bad[:1], append([]string{"volume", "snapshot"}, bad[1:]...)...); err != nil {
-			return err
-		}
-	}
-	if _, err := c.keepone(ctx, ask, "volume", "snapshot", "remove", service, "from-n2"); err != nil {
-		return err
-	}
-	if _, err := c.keepone(ctx, ask, "service", "stop", service, "--yes"); err != nil {
-		return err
-	}
-	if out, err := c.keepone(ctx, ask, "volume", "snapshot", service, "--name", "stopped"); err != nil || !strings.Contains(out, "nothing was writing") {
-		return errors.Join(err, fmt.Errorf("a snapshot of a stopped service: %s", out))
-	}
-	names, err := c.snapshots(ctx, ask)
-	if names != "daily, from-n1, from-n3, monday (another program), stopped" {
-		err = errors.Join(err, fmt.Errorf("the snapshots are %s", names))
-	}
-	return err
 }
 
 // frozenRecord is there while the service's file system is frozen.

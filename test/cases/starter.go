@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -15,6 +16,7 @@ import (
 func init() {
 	add("i6/paused-before-map", kind{}, func(ctx context.Context, c *cluster) error { return c.pausedStarter(ctx, "record.json") })
 	add("i6/lost-between-map-and-commit", kind{}, func(ctx context.Context, c *cluster) error { return c.pausedStarter(ctx, "mapper.json") })
+	add("i7/stop-paused-starter", kind{}, stopPausedStarter)
 }
 
 // pausedStarter suspends every process of a node while it starts the service, as soon as a file of
@@ -124,4 +126,44 @@ func complete(text []byte) bool {
 		Address string
 	}
 	return json.Unmarshal(text, &m) == nil && (m.Epoch > 0 || m.Address != "")
+}
+
+// stopsHere has an operator stop the service on a node with that node's means alone. It must end
+// within the limit, with exit code 0 and the right output, and nothing of the service may run
+// afterwards (I7).
+func (c *cluster) stopsHere(ctx context.Context, n *lab.Node, bound time.Duration, words ...string) error {
+	began := time.Now()
+	out, err := c.keepone(ctx, n, "service", "stop", service, "--local", "--yes")
+	runs, took := populated(n), time.Since(began)
+	c.Logf("local stop took %s", took)
+	if runs {
+		err = errors.Join(err, fmt.Errorf("something of the service runs on %s after the stop: %s", n.Name, out))
+	}
+	if took > bound {
+		err = errors.Join(err, fmt.Errorf("the stop took %s, expected %s at most", took, bound))
+	}
+	return errors.Join(err, contains("the stop", out, words))
+}
+
+// stopPausedStarter suspends the starter alone, then stops the service on that node. The stop must
+// not wait for the starter, which must never continue (I7).
+func stopPausedStarter(ctx context.Context, c *cluster) error {
+	starter, _, err := c.startAndCatch(ctx, "record.json")
+	if err != nil {
+		return err
+	}
+	if _, err := starter.Exec(ctx, "sh", "-c", "for p in $(cat /sys/fs/cgroup/keepone/one/run/cgroup.procs); do kill -STOP $p; done"); err != nil {
+		return err
+	}
+	if err := starter.Stop(ctx, lab.Daemon); err != nil {
+		return err
+	}
+	if err := c.stopsHere(ctx, starter, 5*time.Second, "Done: "); err != nil {
+		return err
+	}
+	out, err := starter.Exec(ctx, "sh", "-c", "grep -c ' /var/lib/keepone/volumes/one ' /proc/mounts || true")
+	if err == nil && strings.TrimSpace(out) != "0" {
+		return fmt.Errorf("mounts left on %s: %s", starter.Name, out)
+	}
+	return nil
 }

@@ -92,10 +92,12 @@ umount %[4]s
 
 // group returns the service as Pacemaker's resources: image, file system and container.
 func (s *stock) group() string {
-	volume := primitive("volume", "lab", "rbd", map[string]string{"name": service, "pool": lab.Pool, "user": "keepone"})
-	files := primitive("files", "heartbeat", "Filesystem", map[string]string{
-		"device": "/run/rbd/" + lab.Pool + "/" + service, "directory": stockDirectory, "fstype": "ext4",
-	})
+	return stockGroupOf(primitive("volume", "lab", "rbd", map[string]string{"name": service, "pool": lab.Pool, "user": "keepone"}), "/run/rbd/"+lab.Pool+"/"+service)
+}
+
+// stockGroupOf returns the group for a resource that provides a device.
+func stockGroupOf(volume, device string) string {
+	files := primitive("files", "heartbeat", "Filesystem", map[string]string{"device": device, "directory": stockDirectory, "fstype": "ext4"})
 	container := primitive(service, "heartbeat", "lxc", map[string]string{"container": service, "config": stockDirectory + "/config"})
 	// It stays where it is when a node comes back.
 	stickiness := lab.NVPair(stockGroup+"-stickiness", "resource-stickiness", "100")

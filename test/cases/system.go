@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/faststart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -18,6 +18,8 @@ const (
 	systemLink = "debian-system"
 	// systemLimit bounds a case with such a container: each start of it takes 5 to 20 s.
 	systemLimit = 6 * time.Minute
+	// systemTakes is its usual duration, with the making of the system.
+	systemTakes = 3 * time.Minute
 
 	hostProgram = "/usr/local/lib/keepone/keepone-host"
 )

@@ -4,31 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
 func init() {
-	add("power-cut", kind{}, editedBeforePowerCut)
-	add("bmc-dead", kind{}, func(ctx context.Context, c *cluster) error {
-		return c.expectTakeover(ctx, "storage", func(ctx context.Context, n *lab.Node) error {
-			n.BMC().StopAnswering()
-			return n.PowerCut(ctx)
-		})
-	})
-	add("isolated", kind{}, func(ctx context.Context, c *cluster) error {
-		return c.expectTakeover(ctx, "storage", func(ctx context.Context, n *lab.Node) error {
-			return errors.Join(n.Isolate(ctx, 0, lab.BothWays), n.Isolate(ctx, 1, lab.BothWays))
-		})
-	})
-	add("five-nodes", kind{nodes: 5, long: true}, func(ctx context.Context, c *cluster) error {
-		return c.expectTakeover(ctx, "bmc-off", powerCut)
-	})
-	add("ceph-daemon-lost", kind{spread: true, long: true}, func(ctx context.Context, c *cluster) error {
-		return c.expectTakeover(ctx, "bmc-off", powerCut)
-	})
-	add("leader-and-holder-lost", kind{nodes: 5}, leaderAndHolderLost)
 	add("leader-is-holder", kind{}, func(ctx context.Context, c *cluster) error {
 		if _, err := loseLeadingHolder(ctx, c); err != nil {
 			return err
@@ -36,34 +18,7 @@ func init() {
 		return nil
 	})
 	add("i6/stopped-holder", kind{}, stoppedHolder)
-	add("reboot", kind{}, reboot)
-}
-
-const takeoverBound = 30 * time.Second
-
-// editedBeforePowerCut cuts the holder's power some seconds after a file in the container was edited. The
-// new holder has the file with its content, though no program has synced it.
-func editedBeforePowerCut(ctx context.Context, c *cluster) error {
-	const writtenBack = 12 * time.Second // two write-backs, on a busy machine
-	holder, _, err := c.holder(ctx, c.anyUp())
-	if err != nil {
-		return err
-	}
-	if _, err := c.insideWith(ctx, holder, `echo "$0" >/edited`, "by an operator"); err != nil {
-		return err
-	}
-	time.Sleep(writtenBack)
-	if err := c.expectTakeover(ctx, "bmc-off", powerCut); err != nil {
-		return err
-	}
-	if holder, _, err = c.holder(ctx, c.anyUp()); err != nil {
-		return err
-	}
-	text, err := c.insideWith(ctx, holder, `cat "$0"`, "/edited")
-	if err == nil {
-		err = contains("the edited file", text, []string{"by an operator"})
-	}
-	return err
+	add("ipv6/failover", kind{edit: ipv6Only}, ipv6Failover)
 }
 
 func powerCut(ctx context.Context, n *lab.Node) error { return n.PowerCut(ctx) }
@@ -93,25 +48,6 @@ func explained(t takeover, proof string) error {
 	return nil
 }
 
-// leaderAndHolderLost cuts the power of both at once: three of five voters are left.
-func leaderAndHolderLost(ctx context.Context, c *cluster) error {
-	if err := c.awaitSettled(ctx); err != nil {
-		return err
-	}
-	return c.expectTakeover(ctx, "bmc-off", func(ctx context.Context, holder *lab.Node) error {
-		s, err := c.status(ctx, holder)
-		if err != nil {
-			return err
-		}
-		for _, n := range c.Nodes() {
-			if n.Name == s.Leader {
-				return errors.Join(n.PowerCut(ctx), holder.PowerCut(ctx))
-			}
-		}
-		return fmt.Errorf("no node is the leader %q", s.Leader)
-	})
-}
-
 // stoppedHolder suspends every process of the holder, waits for the failover, and resumes the old
 // holder. Its writes in progress must fail, and no byte of them may reach the image (I6).
 func stoppedHolder(ctx context.Context, c *cluster) error {
@@ -137,7 +73,11 @@ func stoppedHolder(ctx context.Context, c *cluster) error {
 	if err := errors.Join(late.refused(ctx, t.To), c.awaitContained(ctx, t.From), c.sameRecords(ctx, before, t.To)); err != nil {
 		return err
 	}
-	return c.nothingLate(ctx)
+	// It is a KVM host too, so it has to reach the next holder.
+	return errors.Join(c.nothingLate(ctx), await(ctx, 10*time.Second, "an answer of the front-end to "+t.From.Name, func() error {
+		_, err := t.From.Exec(ctx, "busybox", "ping", "-c1", "-W1", c.address)
+		return err
+	}))
 }
 
 // sameRecords returns an error if an earlier record is missing or the service moved.
@@ -168,15 +108,26 @@ func (c *cluster) sameRecords(ctx context.Context, before []uint64, at *lab.Node
 	return nil
 }
 
-// reboot resets the holder before it counts as down. Its return is the proof.
-func reboot(ctx context.Context, c *cluster) error {
-	holder, epoch, err := c.holder(ctx, c.anyUp())
-	if err != nil {
+// ipv6Failover loses the holder while a client has its old address in the neighbour cache. The new
+// holder's unsolicited neighbour advertisement corrects it without a query.
+func ipv6Failover(ctx context.Context, c *cluster) error {
+	mac, err := c.Neighbour(c.address)
+	if err != nil || mac == nil {
+		return errors.Join(fmt.Errorf("%s answered and is no neighbour", c.address), err)
+	}
+	wrong := net.HardwareAddr{2, 0, 0, 0, 0, 0x99}
+	if err := c.expectTakeover(ctx, "bmc-off", func(ctx context.Context, n *lab.Node) error {
+		return errors.Join(n.PowerCut(ctx), c.SetNeighbour(c.address, wrong))
+	}); err != nil {
 		return err
 	}
-	holder.BMC().StopAnswering() // so that the power can't be read meanwhile
-	if err := holder.Reset(ctx); err != nil {
+	now, err := c.Neighbour(c.address)
+	if err == nil && now.String() != mac.String() {
+		err = fmt.Errorf("the client sends to %s, the service is at %s", now, mac)
+	}
+	holder, _, err2 := c.holder(ctx, c.anyUp())
+	if err := errors.Join(err, err2); err != nil {
 		return err
 	}
-	return c.awaitAnew(ctx, takeoverBound, epoch, holder)
+	return c.inside(ctx, holder, "/bin/sh", "-c", "ip -6 route | busybox grep -q '^default via "+gateway6+" '")
 }

@@ -25,16 +25,15 @@ const firstCommit = "a25cc87"
 type release struct {
 	name, commit string
 	features     bool // it has snapshots, backups, notifications and the web page
-	long         bool // only with ALL=1
 }
 
 func init() {
 	for _, from := range []release{
 		{name: "first", commit: firstCommit},
-		{name: "second", commit: "092d305", features: true, long: true},
+		{name: "second", commit: "092d305", features: true},
 	} {
 		lab.Register(lab.Case{
-			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Long: from.long, Needs: needs, Programs: oldDir,
+			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: needs, Programs: oldDir,
 			Prepare: func(ctx context.Context, host *lab.Host, work string) error {
 				if err := host.CopyPrograms(filepath.Join(work, newDir)); err != nil {
 					return err
@@ -198,6 +197,10 @@ func (u *upgrade) next(ctx context.Context, fits func(*lab.Node) bool) (next *la
 // failOverTo cuts the holder's power, and expects the service on a node of the other version. The
 // old holder returns with its programs.
 func (u *upgrade) failOverTo(ctx context.Context, newer bool) error {
+	undrain, err := u.lineUp(ctx, newer)
+	if err != nil {
+		return err
+	}
 	if _, err := u.next(ctx, func(n *lab.Node) bool { return u.isNew(n) == newer }); err != nil {
 		return err
 	}
@@ -222,10 +225,36 @@ func (u *upgrade) failOverTo(ctx context.Context, newer bool) error {
 	if u.isNew(t.From) == newer || u.isNew(t.To) != newer {
 		return fmt.Errorf("%s and %s have the same version", t.From.Name, t.To.Name)
 	}
-	if err := t.From.PowerOn(ctx); err != nil {
+	if err := errors.Join(t.From.PowerOn(ctx), undrain()); err != nil {
 		return err
 	}
 	return u.awaitWhole(ctx)
+}
+
+// lineUp moves the service to a node of the version that is to be lost, and drains the others of that version. A
+// rollback or a change of leaders may have changed the holder and the order of candidates.
+func (u *upgrade) lineUp(ctx context.Context, newer bool) (undrain func() error, err error) {
+	holder, _, err := u.holder(ctx, u.anyUp())
+	if err != nil {
+		return nil, err
+	}
+	same := slices.DeleteFunc(slices.Clone(u.Nodes()), func(n *lab.Node) bool { return u.isNew(n) == newer })
+	if !slices.Contains(same, holder) {
+		holder = same[0]
+		if _, err := u.keepone(ctx, holder, "switchover", service, "--to", holder.Name, "--yes"); err != nil {
+			return nil, err
+		}
+	}
+	each := func(command ...string) (err error) {
+		for _, n := range same {
+			if n != holder {
+				_, failed := u.keepone(ctx, n, append(command, n.Name)...)
+				err = errors.Join(err, failed)
+			}
+		}
+		return err
+	}
+	return func() error { return each("undrain") }, each("drain", "--yes")
 }
 
 // keepNames sets the attribute on the records' folder that has the effect of the mount option

@@ -15,8 +15,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/wire"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/wire"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -184,7 +184,7 @@ func withoutWords(state core.State) (map[string]any, error) {
 	clean = func(v any) {
 		switch v := v.(type) {
 		case map[string]any:
-			for _, words := range []string{"Reason", "Answer", "Note", "Blocked", "Release", "Reading"} {
+			for _, words := range []string{"Reason", "Answer", "Note", "Blocked", "ReleaseReason", "Reading"} {
 				delete(v, words)
 			}
 			for _, below := range v {

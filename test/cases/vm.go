@@ -23,6 +23,8 @@ const (
 	vmTakeover  = 3 * time.Minute
 	vmStep      = 2 * time.Minute
 
+	vmAloneTakes = 3 * time.Minute // a case that boots a machine of its own
+
 	watchdogTimeout = 15 * time.Second
 
 	kernelVolume = "/var/lib/keepone/volumes/one"
@@ -48,28 +50,21 @@ var (
 
 // addVM registers a case on a formed cluster of virtual machines.
 func addVM(name string, group *lab.Group, run func(ctx context.Context, c *cluster) error) {
-	c := vmCase(name, group, run)
-	c.Long = true
-	lab.Register(c)
-}
-
-// addDailyVM is addVM for a case that make test runs too.
-func addDailyVM(name string, group *lab.Group, run func(ctx context.Context, c *cluster) error) {
-	lab.Register(vmCase(name, group, run))
-}
-
-func vmCase(name string, group *lab.Group, run func(ctx context.Context, c *cluster) error) lab.Case {
-	return lab.Case{
+	lab.Register(lab.Case{
 		Name: "vm/" + name, Nodes: group.Nodes, Machines: true, Limit: vmCaseLimit, Group: group,
 		Run: func(ctx context.Context, t *lab.T) error {
-			c := t.Formed.(*cluster) // the result of formShared
-			err := run(ctx, c)
-			if err != nil || lab.KeepsLogs() {
-				c.keepJournals(ctx, strings.ReplaceAll(name, "/", "-"))
-			}
-			return err
+			return t.Formed.(*cluster).withJournals(ctx, name, run) // the result of formShared
 		},
+	})
+}
+
+// withJournals runs a case, and saves the nodes' journals if its logs are kept.
+func (c *cluster) withJournals(ctx context.Context, name string, run func(ctx context.Context, c *cluster) error) error {
+	err := run(ctx, c)
+	if err != nil || lab.KeepsLogs() {
+		c.keepJournals(ctx, strings.ReplaceAll(name, "/", "-"))
 	}
+	return err
 }
 
 // formShared forms a cluster and stops its service, because a snapshot of the nodes does not
@@ -126,8 +121,22 @@ func (c *cluster) rewindImage(ctx context.Context) error {
 }
 
 // formVM forms a cluster by the manual, on nodes with the installed package.
-func formVM(ctx context.Context, l *lab.Lab, edits ...edit) (c *cluster, err error) {
-	c = &cluster{Lab: l, address: lab.ServiceAddress(1), cli: "/usr/sbin/keepone"}
+func formVM(ctx context.Context, l *lab.Lab, edits ...edit) (*cluster, error) {
+	c := &cluster{Lab: l}
+	return c, c.formMachines(ctx, true, edits...)
+}
+
+// formMachines is formVM. Without usual the nodes get neither Ceph nor a watchdog.
+func (c *cluster) formMachines(ctx context.Context, usual bool, edits ...edit) (err error) {
+	c.address, c.cli = lab.ServiceAddress(1), "/usr/sbin/keepone"
+	equip := func(n *lab.Node) error {
+		if usual {
+			if err := watched(ctx, n); err != nil {
+				return err
+			}
+		}
+		return enable(ctx, n)
+	}
 	c.document = strings.NewReplacer("manager = \"keepone\"\n", "manager = \"keepone\"\n"+slowTiming, `"librbd"`, `"krbd"`, `"svc0"`, `"br0"`, `start_limit = "30s"`, `start_limit = "3m"`,
 		`stop_limit = "10s"`, `stop_limit = "30s"`, `timeout = "1s"`, `timeout = "3s"`).Replace(c.text())
 	for _, change := range edits {
@@ -138,70 +147,72 @@ func formVM(ctx context.Context, l *lab.Lab, edits ...edit) (c *cluster, err err
 			c.keepJournals(ctx, "form")
 		}
 	}()
-	for _, n := range l.Nodes() {
+	for _, n := range c.Nodes() {
+		if !usual {
+			break
+		}
 		if err := c.giveCeph(ctx, n); err != nil {
-			return c, err
+			return err
 		}
 	}
-	first := l.Node(1)
+	first := c.Node(1)
 	if err := put(ctx, first, clusterFile, c.document); err != nil {
-		return c, err
+		return err
 	}
 	if _, err := c.keepone(ctx, first, append([]string{"init", "--config", clusterFile}, identity(first)...)...); err != nil {
-		return c, err
+		return err
 	}
-	if err := watched(ctx, first); err != nil {
-		return c, err
+	if err := equip(first); err != nil {
+		return err
 	}
-	if err := enable(ctx, first); err != nil {
-		return c, err
-	}
-	for _, n := range l.Nodes()[1:] {
+	for _, n := range c.Nodes()[1:] {
 		token, err := c.keepone(ctx, first, "node", "add", n.Name, "--quiet")
 		if err != nil {
-			return c, err
+			return err
 		}
 		join := append([]string{"join", "--token", strings.TrimSpace(token), "--server", first.Address(0)}, identity(n)...)
 		if _, err := c.keepone(ctx, n, join...); err != nil {
-			return c, err
+			return err
 		}
-		if err := watched(ctx, n); err != nil {
-			return c, err
-		}
-		if err := enable(ctx, n); err != nil {
-			return c, err
+		if err := equip(n); err != nil {
+			return err
 		}
 	}
 	if err := c.awaitOnline(ctx, vmFormLimit); err != nil {
-		return c, err
+		return err
 	}
 	// A new node applies the document's raft_election to its own leadership only at its next start.
-	for _, n := range l.Nodes()[1:] {
+	for _, n := range c.Nodes()[1:] {
 		if _, err := sh(ctx, n, "systemctl restart keeponed"); err != nil {
-			return c, err
+			return err
 		}
 	}
 	if err := c.awaitOnline(ctx, vmFormLimit); err != nil {
-		return c, err
+		return err
 	}
 	tar := filepath.Join(c.Work, "one.tar")
 	if err := c.Tarball(tar, lab.Payload{Credentials: session}); err != nil {
-		return c, err
+		return err
 	}
 	text, err := os.ReadFile(tar)
 	if err != nil {
-		return c, err
+		return err
 	}
 	if err := put(ctx, first, "/root/front-end.tar", string(text)); err != nil {
-		return c, err
+		return err
+	}
+	if c.beforeVolume != nil {
+		if err := c.beforeVolume(); err != nil {
+			return err
+		}
 	}
 	if _, err := c.keepone(ctx, first, "volume", "create", service, "--size", cmp.Or(c.volumeSize, "256M"), "--from", "/root/front-end.tar"); err != nil {
-		return c, err
+		return err
 	}
 	if err := c.awaitRunning(ctx, vmFormLimit); err != nil {
-		return c, err
+		return err
 	}
-	return c, c.awaitCandidates(ctx, vmFormLimit)
+	return c.awaitCandidates(ctx, vmFormLimit)
 }
 
 // identity returns the arguments that identify a node for init and join.

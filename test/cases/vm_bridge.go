@@ -9,8 +9,8 @@ import (
 )
 
 func init() {
-	lab.Register(lab.Case{Name: "vm/bridge", Nodes: 1, NoCeph: true, Machines: true, Long: true, Limit: vmCaseLimit, Run: bridgesCreated})
-	lab.Register(lab.Case{Name: "vm/own-bmc", Nodes: 1, NoCeph: true, Machines: true, Long: true, Limit: vmCaseLimit, Run: ownBMC})
+	lab.Register(lab.Case{Name: "vm/bridge", Nodes: 1, NoCeph: true, Machines: true, Takes: vmAloneTakes, Limit: vmCaseLimit, Run: bridgesCreated})
+	lab.Register(lab.Case{Name: "vm/own-bmc", Nodes: 1, NoCeph: true, Machines: true, Takes: vmAloneTakes, Limit: vmCaseLimit, Run: ownBMC})
 }
 
 // ownNetwork configures link 0 of a node without a bridge, as users of the tool do. The lab reaches the

@@ -14,7 +14,7 @@ import (
 
 func init() {
 	lab.Register(lab.Case{
-		Name: "vm/first-evening", Nodes: 3, Machines: true, Long: true, Limit: vmEveningLimit,
+		Name: "vm/first-evening", Nodes: 3, Machines: true, Takes: 8 * time.Minute, Limit: vmEveningLimit,
 		Run: func(ctx context.Context, t *lab.T) error {
 			c := &cluster{Lab: t.Lab, address: lab.ServiceAddress(1), cli: "/usr/sbin/keepone"}
 			err := c.firstEvening(ctx)

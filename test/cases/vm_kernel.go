@@ -12,12 +12,23 @@ import (
 
 // One node is enough to see what the kernel and systemd do with the service.
 func init() {
-	addDailyVM("kernel/form", vmOne, formed)
-	addDailyVM("kernel/power-cut", vmOne, func(ctx context.Context, c *cluster) error {
+	// make test runs this case alone. A cluster of its own saves the stop, the snapshot and the second
+	// start that a shared one needs.
+	lab.Register(lab.Case{
+		Name: "vm/kernel/form", Nodes: 1, Machines: true, Limit: vmLimit, Takes: vmAloneTakes,
+		Run: func(ctx context.Context, t *lab.T) error {
+			c, err := formVM(ctx, t.Lab)
+			if err != nil {
+				return err
+			}
+			return c.withJournals(ctx, "kernel/form", formed)
+		},
+	})
+	addVM("kernel/power-cut", vmOne, func(ctx context.Context, c *cluster) error {
 		return c.expectBack(ctx, func(ctx context.Context, n *lab.Node) error { return errors.Join(n.PowerCut(ctx), n.PowerOn(ctx)) })
 	})
-	addDailyVM("kernel/watchdog", vmOne, guardHangsAlone)
-	addDailyVM("kernel/upgrade", vmOne, upgradeInTurn)
+	addVM("kernel/watchdog", vmOne, guardHangsAlone)
+	addVM("kernel/upgrade", vmOne, upgradeInTurn)
 	addVM("kernel/noshare", vmOne, noShare)
 	addVM("kernel/daemon-restart", vmOne, func(ctx context.Context, c *cluster) error {
 		return c.livesThrough(ctx, "systemctl restart keeponed", "systemctl restart keepone-guard", "systemctl kill -s KILL keeponed")

@@ -13,7 +13,7 @@ import (
 )
 
 func init() {
-	lab.Register(lab.Case{Name: "vm/monitor-lost", Nodes: 1, Machines: true, Long: true, Limit: vmCaseLimit, Run: monitorLost})
+	lab.Register(lab.Case{Name: "vm/monitor-lost", Nodes: 1, Machines: true, Takes: vmAloneTakes, Limit: vmCaseLimit, Run: monitorLost})
 }
 
 const (

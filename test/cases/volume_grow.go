@@ -14,9 +14,7 @@ import (
 )
 
 func init() {
-	add("volume/grow", kind{edit: withGrowingFS}, growUnderLoad)
-	add("volume/grow-xfs", kind{edit: withFS("xfs"), long: true}, growUnderLoad)
-	addBothStyles("volume-grow", onlyAll, managedKind{edit: withGrowingFS}, managedGrow)
+	addBothStyles("volume-grow", managedKind{edit: withGrowingFS}, managedGrow)
 }
 
 // withFS sets the file system of the service's volume.
@@ -59,86 +57,6 @@ func (c *cluster) awaitVolume(ctx context.Context, size uint64) error {
 		}
 		return contains("it", out, nil)
 	})
-}
-
-// growUnderLoad grows a volume while its front-end is written to. Then it cuts the holder's power in the
-// middle of another growth, and grows the volume of the stopped service.
-func growUnderLoad(ctx context.Context, c *cluster) error {
-	if err := errors.Join(c.awaitVolume(ctx, 320*mib), c.refusesToGrow(ctx)); err != nil {
-		return err
-	}
-	err := c.undisturbed(ctx, 2*time.Second, func(ctx context.Context, holder *lab.Node) error {
-		began := time.Now()
-		out, err := c.keepone(ctx, c.anyUp(holder), "volume", "grow", service, "--size", "640M")
-		c.Logf("grown after %s", time.Since(began))
-		return errors.Join(err, contains("volume grow", out, []string{"grow image", "grow the file system", "have grown from 320 MiB to 640 MiB"}))
-	})
-	if err != nil {
-		return err
-	}
-	for _, again := range []struct{ size, want string }{{"640M", "The volume of one and its file system have 640 MiB"}, {"+60M", "to 700 MiB"}} {
-		out, err := c.keepone(ctx, c.anyUp(), "volume", "grow", service, "--size", again.size)
-		if err := errors.Join(err, contains("volume grow", out, []string{again.want})); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(c.awaitVolume(ctx, 700*mib), c.told(ctx, "volume", "from 320 to 640 MiB", "requested by root", "done")); err != nil {
-		return err
-	}
-	if err := c.cutWhileGrowing(ctx); err != nil {
-		return err
-	}
-	return c.growStopped(ctx)
-}
-
-// refusesToGrow asks for sizes that a volume can't get.
-func (c *cluster) refusesToGrow(ctx context.Context) error {
-	for _, wrong := range []struct{ size, want string }{{"100M", "can only grow"}, {"0G", "is not a size"}, {"big", "is not a size"}} {
-		out, err := c.keepone(ctx, c.anyUp(), "volume", "grow", service, "--size", wrong.size)
-		if err == nil {
-			return fmt.Errorf("--size %s was accepted: %s", wrong.size, out)
-		}
-		if err := contains("volume grow", out, []string{wrong.want}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// cutWhileGrowing cuts the holder's power when the image has grown, and its file system has not. The next
-// holder completes it, and the repeated command finds nothing to do.
-func (c *cluster) cutWhileGrowing(ctx context.Context) error {
-	t, err := c.failOver(ctx, takeoverBound, func(ctx context.Context, holder *lab.Node) error {
-		_, err := c.RBD(ctx, "resize", lab.Pool+"/one", "--size", "900M", "--no-progress")
-		return errors.Join(err, holder.PowerCut(ctx))
-	})
-	if err := errors.Join(err, nothingLost(t.Verdict)); err != nil {
-		return err
-	}
-	if err := c.awaitVolume(ctx, 900*mib); err != nil {
-		return err
-	}
-	out, err := c.keepone(ctx, t.To, "volume", "grow", service, "--size", "900M")
-	if err := errors.Join(err, contains("volume grow", out, []string{"its file system have 900 MiB"}), t.From.PowerOn(ctx)); err != nil {
-		return err
-	}
-	return errors.Join(c.awaitOnline(ctx, formLimit), c.awaitCandidates(ctx, formLimit))
-}
-
-// growStopped grows the volume of a stopped service. Its file system grows with the next start.
-func (c *cluster) growStopped(ctx context.Context) error {
-	n := c.anyUp()
-	if _, err := c.keepone(ctx, n, "service", "stop", service, "--yes"); err != nil {
-		return err
-	}
-	out, err := c.keepone(ctx, n, "volume", "grow", service, "--size", "1200M")
-	if err := errors.Join(err, contains("volume grow", out, []string{"Its file system grows with the next start"})); err != nil {
-		return err
-	}
-	if _, err := c.keepone(ctx, n, "service", "start", service, "--yes"); err != nil {
-		return err
-	}
-	return errors.Join(c.awaitRunning(ctx, formLimit), c.awaitVolume(ctx, 1200*mib))
 }
 
 // managedGrow grows the volume of a service that Pacemaker manages, while its front-end is written to.

@@ -14,7 +14,6 @@ import (
 
 func init() {
 	add("web/browser", kind{}, webBrowser)
-	add("web/no-quorum", kind{long: true}, webNoQuorum)
 }
 
 var (
@@ -59,7 +58,7 @@ func webBrowser(ctx context.Context, c *cluster) (err error) {
 	}{
 		{"log in", func() error { return w.logIn(operator) }},
 		{"watch a failover", func() error { return w.watchFailover(ctx, holder) }},
-		{"take pictures", w.takePictures},
+		{"take pictures", w.pictures("failover")},
 		{"move the service", func() error { return w.moveService(ctx) }},
 		{"lose the connection", func() error { return w.loseConnection(ctx, page) }},
 		{"log in to look", func() error { return errors.Join(w.logOut(), w.logIn(viewer)) }},
@@ -72,52 +71,6 @@ func webBrowser(ctx context.Context, c *cluster) (err error) {
 		}
 	}
 	return nil
-}
-
-// webNoQuorum cuts the power of two nodes. The page of the third one says that nobody leads, what the node
-// itself knows, and how old that is. A login is possible.
-func webNoQuorum(ctx context.Context, c *cluster) (err error) {
-	holder, _, err := c.holder(ctx, c.anyUp())
-	if err != nil {
-		return err
-	}
-	at, err := c.serveWeb(ctx, holder)
-	if err != nil {
-		return err
-	}
-	if err := c.awaitCandidates(ctx, formLimit); err != nil {
-		return err
-	}
-	token, err := c.webToken(ctx, "ann", "operate")
-	if err != nil {
-		return err
-	}
-	b, err := c.openBrowser(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.close()) }()
-	w := webVisit{c, b, "https://" + at}
-	text := func(selector, words string) string {
-		return fmt.Sprintf(`document.querySelector(%q)?.textContent.includes(%q)`, selector, words)
-	}
-	steps := []func() error{func() error { return w.logIn(token) }, w.sees(runsOn(holder.Name))}
-	for _, n := range c.Nodes() {
-		if n != holder {
-			steps = append(steps, func() error { return n.PowerCut(ctx) })
-		}
-	}
-	return inTurn(append(
-		steps,
-		w.sees(text("#live", "No leader answers. This is only what "+holder.Name+" knows.")),
-		w.sees(text("#live", holder.Name+" last heard from another node ")),
-		w.sees(text("h1", "Service "+service+" is down")), // its lease has ended
-		w.sees(`!document.querySelector('a[href^="/do/"]')`),
-		w.isAccessible,
-		w.logOut,
-		func() error { return w.logIn(token) },
-		w.noFaults,
-	)...)
 }
 
 // webVisit is a visit to the web page of one node.
@@ -172,7 +125,7 @@ func (w webVisit) logOut() error {
 
 // runsOn is true when the page's main heading says where the service runs.
 func runsOn(node string) string {
-	return fmt.Sprintf(`document.querySelector("h1").textContent === "Service %s runs on %s"`, service, node)
+	return fmt.Sprintf(`document.querySelector("h1").textContent === "Front-end runs on %s"`, node)
 }
 
 // watchFailover cuts the holder's power. The open page shows the failover, and keeps what its reader has
@@ -196,7 +149,7 @@ func (w webVisit) watchFailover(ctx context.Context, holder *lab.Node) error {
 	if err != nil {
 		return err
 	}
-	title := fmt.Sprintf("Service %s failed over from %s to %s in", service, holder.Name, t.To.Name)
+	title := fmt.Sprintf("Front-end failed over from %s to %s in", holder.Name, t.To.Name)
 	err = inTurn(
 		func() error { return nothingLost(t.Verdict) },
 		w.sees(runsOn(t.To.Name)),
@@ -217,29 +170,31 @@ func (w webVisit) picture(name string) string {
 	return filepath.Join(w.Work, lab.ResultFolder, name+".png")
 }
 
-// takePictures saves what a phone and a desktop show after the failover.
-func (w webVisit) takePictures() error {
-	for _, picture := range []struct {
-		name string
-		size [2]int
-		dark bool
-	}{{"web-phone", phoneSize, false}, {"web-phone-dark", phoneSize, true}, {"web-desktop", desktop, false}} {
-		var wide bool
-		err := inTurn(
-			w.orders(
-				browserOrder{Do: "window", Size: picture.size, Dark: picture.dark},
-				browserOrder{Do: "evaluate", In: "getSelection().removeAllRanges(); document.activeElement.blur(); scrollTo(0, 0)"},
-				browserOrder{Do: "screenshot", In: w.picture(picture.name)}),
-			func() error { return w.evaluate("document.documentElement.scrollWidth > innerWidth", &wide) },
-		)
-		if err != nil {
-			return err
+// pictures saves what a phone and a desktop show now.
+func (w webVisit) pictures(name string) func() error {
+	return func() error {
+		for _, picture := range []struct {
+			name string
+			size [2]int
+			dark bool
+		}{{"desktop", desktop, false}, {"phone-dark", phoneSize, true}, {"phone", phoneSize, false}} {
+			var wide bool
+			err := inTurn(
+				w.orders(
+					browserOrder{Do: "window", Size: picture.size, Dark: picture.dark},
+					browserOrder{Do: "evaluate", In: "getSelection().removeAllRanges(); document.activeElement.blur(); scrollTo(0, 0)"},
+					browserOrder{Do: "screenshot", In: w.picture(name + "-" + picture.name)}),
+				func() error { return w.evaluate("document.documentElement.scrollWidth > innerWidth", &wide) },
+			)
+			if err != nil {
+				return err
+			}
+			if wide {
+				return fmt.Errorf("%s on a %s: the page is wider than the window", name, picture.name)
+			}
 		}
-		if wide {
-			return fmt.Errorf("%s: the page is wider than the window", picture.name)
-		}
+		return nil
 	}
-	return w.do(browserOrder{Do: "window", Size: phoneSize})
 }
 
 // moveService moves the service by the page. The history says who did it.

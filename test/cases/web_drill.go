@@ -63,7 +63,7 @@ func webDrill(ctx context.Context, c *cluster) error {
 	}); err != nil {
 		return err
 	}
-	return c.says(ctx, seat, []string{"history"}, "drill: "+service+" "+holder.Name+" → ", "ann (web page) on "+seat.Name, "power-off ordered")
+	return c.says(ctx, seat, []string{"history", "--all"}, "drill: "+service+" failed over from "+holder.Name+" to ", "ann (web page) on "+seat.Name, "power-off ordered")
 }
 
 // postPage sends a form, and returns the answer without its redirect.

@@ -95,8 +95,26 @@ func TestUnfitMachineIsToldFirst(t *testing.T) {
 func TestLabThatDiesCountsAsFailed(t *testing.T) {
 	m := newMachine(t)
 	m.write("test/deps.sh", "#!/bin/sh\n")
-	m.write("bin/go", "#!/bin/sh\nprintf '#!/bin/sh\\n[ $1 = test ] && echo ok lab/x && kill -9 $$; exit 0' >build/keepone-lab; chmod +x build/keepone-lab\ncp /bin/true build/sim\n")
+	m.write("bin/go", "#!/bin/sh\n[ \"$1\" != build ] || cp /bin/true \"$3\"\n") // go build -o PROGRAM
+	m.write("test/lab.sh", "#!/bin/sh\necho ok lab/x; kill -9 $$\n")
 	m.write("bin/make", "#!/bin/sh\n[ \"$2\" != test-vm ] || echo vm: scenarios=4 passed=3 failed=0 skipped=1 accel=tcg\n")
-	m.write("pkg/fence/sim_lab_test.go", "//go:build lab\n\nfunc TestSim(t *testing.T) {}\n")
+	m.write("pkg/cluster/fence/sim_lab_test.go", "//go:build lab\n\nfunc TestSim(t *testing.T) {}\n")
 	m.expect(m.run("test/run.sh"), "failed parts: lab\n3 passed, 1 failed, 1 skipped\n")
+}
+
+// TestSlowTestsExist: a name in test/slow.txt that no test has would make `make test` slow again.
+func TestSlowTestsExist(t *testing.T) {
+	list, err := os.ReadFile("../slow.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(list)) {
+		name, _, _ := strings.Cut(line, "#")
+		if name = strings.TrimSpace(name); name == "" {
+			continue
+		}
+		if out, err := exec.Command("grep", "-rl", "--include=*_test.go", "^func "+name+"(", "../../pkg", "../../cmd").Output(); err != nil || strings.Count(string(out), "\n") != 1 {
+			t.Errorf("%s must be the name of one test, and is in %q: %v", name, out, err)
+		}
+	}
 }

@@ -5,8 +5,13 @@ package imports
 import (
 	"encoding/json"
 	"errors"
+	"go/parser"
+	"go/token"
 	"io"
+	"maps"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,115 +27,39 @@ type pkg struct {
 	CgoFiles   []string
 }
 
-// may lists what each package may import of the project. A new package needs an entry.
-var may = map[string][]string{
-	"pkg/core":       {},
-	"pkg/atomicfile": {},
-	"pkg/boottime":   {},
-	"pkg/clock":      {},
-	"pkg/version":    {},
-	"pkg/terminal":   {},
-	"pkg/journal":    {"pkg/terminal"},
-	"pkg/keyring":    {},
-	"pkg/hostsocket": {},
-	"pkg/wire":       {"pkg/core"},
-	"pkg/pki":        {"pkg/atomicfile", "pkg/core"},
-	"pkg/ceph":       {"pkg/core"},
-	"pkg/op":         {"pkg/ceph", "pkg/core"},
-	"pkg/worker":     {"pkg/ceph", "pkg/core", "pkg/drive"},
-	"pkg/config":     {"pkg/core", "pkg/release"},
-	"pkg/backup":     {"pkg/atomicfile", "pkg/core"},
-	"pkg/adopt":      {"pkg/atomicfile", "pkg/core", "pkg/drive/debian", "pkg/drive/libvirt", "pkg/faststart"},
-	"pkg/release":    {"pkg/atomicfile", "pkg/core"},
-	"pkg/guard":      {"pkg/atomicfile", "pkg/clock", "pkg/core", "pkg/boottime", "pkg/release", "pkg/version"},
-	"pkg/api":        {"pkg/core", "pkg/pki"},
-	"pkg/replica":    {"pkg/core", "pkg/boottime", "pkg/wire"},
-	"pkg/observe":    {"pkg/core", "pkg/boottime", "pkg/clock", "pkg/guard"},
-	"pkg/leader":     {"pkg/boottime", "pkg/clock", "pkg/core", "pkg/fence", "pkg/guard", "pkg/observe", "pkg/replica"},
-	"pkg/agent":      {"pkg/clock", "pkg/core", "pkg/release", "pkg/worker"},
-	"pkg/fence":      {"pkg/clock", "pkg/core", "pkg/boottime", "pkg/drive/ipmi", "pkg/worker"},
-	"pkg/pacemaker": {
-		"pkg/agent", "pkg/api", "pkg/boottime", "pkg/clock", "pkg/core", "pkg/drive/corosync", "pkg/drive/ipmi", "pkg/drive/pacemaker", "pkg/fence",
-		"pkg/op", "pkg/pacemaker/setup", "pkg/release",
-	},
-	"pkg/membership": {
-		"pkg/atomicfile", "pkg/api", "pkg/clock", "pkg/config", "pkg/core", "pkg/pki", "pkg/replica", "pkg/requests",
-	},
-	"pkg/requests": {
-		"pkg/api", "pkg/ceph", "pkg/clock", "pkg/config", "pkg/core", "pkg/drill", "pkg/drive/libvirt", "pkg/drive/opennebula", "pkg/drive/pacemaker", "pkg/faststart/driver", "pkg/frontend", "pkg/op", "pkg/pacemaker", "pkg/pacemaker/setup", "pkg/pki",
-		"pkg/reconcile", "pkg/rehearsal", "pkg/release", "pkg/replica", "pkg/report", "pkg/snapshot", "pkg/whatif", "pkg/worker",
-	},
-	"pkg/reconcile":       {"pkg/core", "pkg/drive/libvirt", "pkg/drive/opennebula", "pkg/op"},
-	"pkg/rehearsal":       {"pkg/atomicfile", "pkg/core", "pkg/faststart/driver", "pkg/worker"},
-	"pkg/backup/place":    {"pkg/backup", "pkg/core", "pkg/drive", "pkg/drive/cephcli", "pkg/drive/restic"},
-	"pkg/snapshot":        {"pkg/ceph", "pkg/clock", "pkg/core"},
-	"pkg/status":          {"pkg/boottime", "pkg/core", "pkg/guard", "pkg/op", "pkg/release"},
-	"pkg/fence/relay":     {"pkg/api", "pkg/clock", "pkg/core", "pkg/op"},
-	"pkg/pacemaker/setup": {"pkg/core", "pkg/release"},
-	"pkg/report":          {"pkg/backup", "pkg/ceph", "pkg/core", "pkg/op", "pkg/terminal", "pkg/whatif"},
-	"pkg/whatif":          {"pkg/ceph", "pkg/core"},
-	"pkg/drill":           {"pkg/clock", "pkg/core", "pkg/op", "pkg/report", "pkg/whatif"},
-	"pkg/drive":           {},
-	"pkg/drive/corosync":  {"pkg/core", "pkg/drive"},
-	"pkg/drive/ipmi":      {"pkg/boottime", "pkg/drive"},
-	"pkg/drive/pacemaker": {"pkg/core", "pkg/drive"},
-	"pkg/drive/netif":     {"pkg/core", "pkg/drive"},
-	"pkg/drive/probe":     {"pkg/core", "pkg/drive", "pkg/xmlrpc"},
-	"pkg/drive/blockfs":   {"pkg/drive", "pkg/worker"},
-	"pkg/drive/debian":    {"pkg/drive", "pkg/faststart"},
-	"pkg/drive/watchdog":  {},
-	"pkg/drive/dpkg":      {"pkg/drive"},
-	"pkg/drive/libvirt":   {"pkg/drive"},
-	"pkg/drive/localbmc":  {"pkg/drive"},
-	"pkg/drive/hostnet":   {},
-	"pkg/drive/firewall":  {"pkg/drive"},
-	"pkg/drive/dmcache":   {"pkg/core", "pkg/drive"},
-	"pkg/drive/systemd":   {},
-	"pkg/drive/pulse":     {},
-	"pkg/drive/restic":    {"pkg/drive"},
-	"pkg/drive/cephcli":   {"pkg/drive", "pkg/keyring", "pkg/monhost"},
-	"pkg/monhost":         {"pkg/atomicfile"},
-	"pkg/pace":            {"pkg/clock"},
-	"pkg/drive/cephmon":   {},
-	"pkg/drive/notifier":  {"pkg/drive", "pkg/notify"},
-	"pkg/bridge":          {"pkg/atomicfile", "pkg/drive", "pkg/drive/hostnet", "pkg/drive/netif"},
-	"pkg/notify":          {"pkg/clock", "pkg/core"},
-	"pkg/cephnotify":      {"pkg/clock", "pkg/core", "pkg/worker"},
-	"pkg/ocf":             {"pkg/clock", "pkg/terminal"},
-	"pkg/ocf/node":        {"pkg/atomicfile", "pkg/api", "pkg/clock", "pkg/core", "pkg/ocf", "pkg/op", "pkg/release"},
-	"pkg/ocf/rbd":         {"pkg/clock", "pkg/core", "pkg/ocf", "pkg/ocf/node", "pkg/op", "pkg/version"},
-	"pkg/ocf/container":   {"pkg/clock", "pkg/core", "pkg/ocf", "pkg/ocf/node", "pkg/op", "pkg/version"},
-	"pkg/ocf/controller":  {"pkg/clock", "pkg/core", "pkg/ocf", "pkg/ocf/node", "pkg/op", "pkg/version"},
+// layers are the folders of pkg that are no feature, from the lowest to the highest. Each may import those
+// before it. A feature may import all of them.
+var layers = []string{"core", "base", "drive", "node", "cluster", "operate"}
 
-	"pkg/xmlrpc":           {"pkg/core"},
-	"pkg/drive/opennebula": {"pkg/core", "pkg/xmlrpc"},
-	"pkg/frontend":         {"pkg/clock", "pkg/core", "pkg/drive/opennebula", "pkg/faststart", "pkg/faststart/driver", "pkg/op", "pkg/xmlrpc"},
-	"pkg/faststart":        {},
-	"pkg/faststart/driver": {},
+// features has each feature, and what it may import of other features.
+var features = map[string][]string{
+	"volume":       nil,
+	"opennebula":   nil,
+	"pacemaker":    nil,
+	"notify":       nil,
+	"availability": nil,
+	"planned":      {"opennebula"},                          // it has the virtual machines moved, stopped and started
+	"web":          {"volume", "pacemaker", "availability"}, // the page shows their parts of a status
+	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
+}
 
-	"pkg/web":        {"pkg/api", "pkg/ceph", "pkg/clock", "pkg/core", "pkg/op", "pkg/pki", "pkg/report", "pkg/web/page", "pkg/whatif"},
-	"pkg/web/launch": {"pkg/api", "pkg/clock", "pkg/config", "pkg/core", "pkg/drive", "pkg/op", "pkg/pki"},
-	"pkg/web/page":   {"pkg/core", "pkg/report", "pkg/terminal"},
-	"pkg/metrics":    {"pkg/atomicfile", "pkg/api", "pkg/clock", "pkg/core", "pkg/op", "pkg/report", "pkg/version"},
-	"pkg/readiness": {
-		"pkg/activate/takeover", "pkg/boottime", "pkg/ceph", "pkg/cephnotify", "pkg/clock", "pkg/core", "pkg/drive/blockfs", "pkg/drive/dmcache", "pkg/drive/systemd", "pkg/fence", "pkg/monhost", "pkg/op", "pkg/pace", "pkg/release",
-		"pkg/report", "pkg/version", "pkg/worker",
-	},
+// upwards has the few imports that point to a higher folder.
+var upwards = map[string][]string{
+	"drive":        {"node/worker"},            // orders and failures of helper processes
+	"drive/rbd":    {"node/activate/takeover"}, // the interface that it implements
+	"drive/lun":    {"node/activate/takeover", "node/activate/rollback"},
+	"drive/lxc":    {"opennebula/hostsocket"}, // a path in the container
+	"drive/debian": {"opennebula/faststart"},  // files for a new container
+}
 
-	// The simulator is for tests: nothing of the product imports it.
-	"pkg/sim": {
-		"pkg/activate", "pkg/activate/takeover", "pkg/agent", "pkg/api", "pkg/backup", "pkg/boottime", "pkg/ceph", "pkg/clock", "pkg/core",
-		"pkg/drive/corosync", "pkg/drive/ipmi", "pkg/drive/opennebula", "pkg/drive/pacemaker",
-		"pkg/fence", "pkg/fence/relay",
-		"pkg/guard", "pkg/leader", "pkg/observe", "pkg/ocf", "pkg/ocf/container", "pkg/ocf/controller", "pkg/ocf/node", "pkg/ocf/rbd", "pkg/op",
-		"pkg/pacemaker", "pkg/pacemaker/setup", "pkg/readiness", "pkg/rehearsal", "pkg/release", "pkg/replica", "pkg/requests",
-		"pkg/sim/rollback", "pkg/wire", "pkg/worker",
-	},
-	"pkg/sim/rollback": {"pkg/ceph", "pkg/worker"},
-	"fencing/fence_keepone": {
-		"pkg/api", "pkg/config", "pkg/core", "pkg/drive", "pkg/drive/ipmi", "pkg/fence", "pkg/fence/relay", "pkg/op", "pkg/pki",
-		"pkg/terminal", "pkg/version",
-	},
+// only has the packages on which a guarantee rests if all else has failed, and all that they may import.
+var only = map[string][]string{
+	"node/release":         {"core", "base/atomicfile"},                           // I7
+	"node/guard":           {"core", "base", "node/release"},                      // I5
+	"node/agent":           {"core", "base", "node/release", "node/worker"},       // I4
+	"cluster/replica":      {"core", "base", "cluster/api", "cluster/wire"},       // commits, and decides nothing
+	"opennebula/reconcile": {"core", "drive/libvirt", "drive/oned", "opennebula"}, // decides, and does no I/O
+	"operate/whatif":       {"core", "base"},                                      // changes nothing
 }
 
 func list(t *testing.T, args ...string) []pkg {
@@ -161,33 +90,78 @@ func list(t *testing.T, args ...string) []pkg {
 	return all
 }
 
+// below reports whether a package is one of the folders, or in one.
+func below(name string, folders ...string) bool {
+	return slices.ContainsFunc(folders, func(folder string) bool { return name == folder || strings.HasPrefix(name, folder+"/") })
+}
+
+// allowed returns the folders that a package in pkg may import. It returns false for a new folder.
+func allowed(name string) ([]string, bool) {
+	if list, strict := only[name]; strict {
+		return list, true
+	}
+	folder, _, _ := strings.Cut(name, "/")
+	if others, is := features[folder]; is {
+		return slices.Concat(layers, []string{folder}, others), true
+	}
+	at := slices.Index(layers, folder)
+	list := slices.Clone(layers[:at+1])
+	for from, to := range upwards {
+		if below(name, from) {
+			list = append(list, to...)
+		}
+	}
+	return list, at >= 0
+}
+
 func TestImportsPointDown(t *testing.T) {
-	for _, p := range list(t, "./pkg/...", "./fencing/...") {
-		name := strings.TrimPrefix(p.ImportPath, module)
-		allowed, named := may[name]
-		if !named {
-			if exempt(name) {
-				continue
-			}
-			t.Errorf("%s is a new package: add what it may import to this test", name)
+	for _, p := range list(t, "./pkg/...") {
+		name := strings.TrimPrefix(p.ImportPath, module+"pkg/")
+		may, known := allowed(name)
+		if !known {
+			t.Errorf("pkg/%s is in a new folder: add it to the features or the layers of this test", name)
 			continue
 		}
 		for _, i := range p.Imports {
-			if inside, ok := strings.CutPrefix(i, module); ok && !slices.Contains(allowed, inside) {
-				t.Errorf("%s imports %s, which is not below it", name, inside)
+			if inside, ok := strings.CutPrefix(i, module); ok && !below(strings.TrimPrefix(inside, "pkg/"), may...) {
+				t.Errorf("pkg/%s imports %s, and may import only %s", name, inside, strings.Join(may, ", "))
 			}
 		}
 	}
 }
 
-// exempt reports whether a package needs no entry: it connects others, binds C, or helps tests.
-func exempt(name string) bool {
-	for _, prefix := range []string{"pkg/app", "pkg/activate", "pkg/drive/rbd", "pkg/drive/lxc"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
+// TestFeaturesRegister: one file of the daemon's wiring names the features.
+func TestFeaturesRegister(t *testing.T) {
+	files, err := filepath.Glob("../../cmd/keeponed/app/*.go")
+	if err != nil || len(files) < 2 {
+		t.Fatalf("%d files: %v", len(files), err)
+	}
+	for _, path := range files {
+		if filepath.Base(path) == "features.go" || strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, i := range file.Imports {
+			name := strings.TrimPrefix(strings.Trim(i.Path.Value, `"`), module+"pkg/")
+			if below(name, slices.Collect(maps.Keys(features))...) {
+				t.Errorf("%s imports the feature %s: let it register what it needs, see pkg/operate/feature", path, name)
+			}
 		}
 	}
-	return strings.HasSuffix(name, "test") || strings.HasSuffix(name, "pipenet")
+}
+
+// TestFoldersAreDescribed: each folder of pkg says what is decided there.
+func TestFoldersAreDescribed(t *testing.T) {
+	for _, folder := range slices.AppendSeq(slices.Clone(layers), maps.Keys(features)) {
+		_, noDoc := os.Stat(filepath.Join("../../pkg", folder, "doc.go"))
+		_, noReadme := os.Stat(filepath.Join("../../pkg", folder, "README.md"))
+		if noDoc != nil && noReadme != nil {
+			t.Errorf("pkg/%s has neither doc.go nor README.md", folder)
+		}
+	}
 }
 
 func TestDriversNeverImportEachOther(t *testing.T) {
@@ -207,7 +181,7 @@ func TestRaftIsKnownToReplicaAlone(t *testing.T) {
 	for _, p := range list(t, "./...") {
 		name := strings.TrimPrefix(p.ImportPath, module)
 		for _, i := range p.Imports {
-			if strings.HasPrefix(i, "github.com/hashicorp/raft") && name != "pkg/replica" {
+			if strings.HasPrefix(i, "github.com/hashicorp/raft") && name != "pkg/cluster/replica" {
 				t.Errorf("%s imports %s", name, i)
 			}
 		}
@@ -216,13 +190,10 @@ func TestRaftIsKnownToReplicaAlone(t *testing.T) {
 
 // TestResourceAgentsKnowLittle: they need only a socket, the kernel and the records.
 func TestResourceAgentsKnowLittle(t *testing.T) {
-	allowed := []string{
-		"pkg/ocf", "pkg/api", "pkg/atomicfile", "pkg/clock", "pkg/op", "pkg/release", "pkg/core", "pkg/terminal", "pkg/version",
-		"pkg/ocf/node", "pkg/ocf/rbd", "pkg/ocf/container", "pkg/ocf/controller",
-	}
-	for _, p := range list(t, "./resource-agents/...", "./pkg/ocf/...") {
+	may := []string{"pkg/core", "pkg/base", "pkg/node/release", "pkg/cluster/api", "pkg/cluster/wire/format1", "pkg/operate/op", "pkg/pacemaker/ocf"}
+	for _, p := range list(t, "./resource-agents/...", "./pkg/pacemaker/ocf/...") {
 		for _, i := range p.Imports {
-			if inside, ok := strings.CutPrefix(i, module); ok && !slices.Contains(allowed, inside) {
+			if inside, ok := strings.CutPrefix(i, module); ok && !below(inside, may...) && inside != "pkg/pacemaker" {
 				t.Errorf("%s imports %s", strings.TrimPrefix(p.ImportPath, module), inside)
 			}
 		}
@@ -258,8 +229,8 @@ func TestSmallProgramsStaySmall(t *testing.T) {
 // TestSetupStandsAlone: `keepone` prints Pacemaker's configuration without the daemon's code for Pacemaker.
 func TestSetupStandsAlone(t *testing.T) {
 	for _, p := range list(t, "./cmd/keepone") {
-		if slices.Contains(p.Deps, module+"pkg/pacemaker") {
-			t.Error("./cmd/keepone links pkg/pacemaker")
+		if slices.Contains(p.Deps, module+"pkg/pacemaker/daemon") {
+			t.Error("./cmd/keepone links pkg/pacemaker/daemon")
 		}
 	}
 }
@@ -267,8 +238,8 @@ func TestSetupStandsAlone(t *testing.T) {
 // TestSimulatorIsForTests: no installed program links it.
 func TestSimulatorIsForTests(t *testing.T) {
 	for _, p := range list(t, "./pkg/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
-		if slices.Contains(p.Imports, module+"pkg/sim") {
-			t.Errorf("%s imports pkg/sim", strings.TrimPrefix(p.ImportPath, module))
+		if slices.Contains(p.Imports, module+"test/sim") {
+			t.Errorf("%s imports test/sim", strings.TrimPrefix(p.ImportPath, module))
 		}
 	}
 }

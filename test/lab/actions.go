@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -38,11 +39,17 @@ var actions = []action{
 	{"continue", "", "end pause", withoutArgs((*Node).Continue)},
 	{"isolate", "[1|2] [in|out]", "cut its links, or one of them, or one way alone", isolateAction},
 	{"silence", "heartbeats|raft|corosync", "cut it off from this conversation alone", silenceAction},
-	{"heal", "", "take back what isolate and silence did", withoutArgs((*Node).Heal)},
+	{"partition", "NODE", "cut it off from this node alone", partitionAction},
+	{"heal", "", "take back what isolate, silence and partition did", withoutArgs((*Node).Heal)},
 	{"kill", "PROGRAM", "SIGKILL; it starts again after a second, as by systemd", programAction((*Node).Kill)},
 	{"stop", "PROGRAM", "end it; it stays away", programAction((*Node).Stop)},
+	{"halt", "PROGRAM", "SIGKILL; it stays away", programAction((*Node).Halt)},
 	{"start", "PROGRAM", "run it again", programAction((*Node).Start)},
-	{"bmc", "dead|slow [2s]|wrong-password|heal", "break its BMC, or heal it", bmcAction},
+	{"start-pacemaker", "", "start corosync, then Pacemaker", withoutArgs((*Node).StartPacemaker)},
+	{"signal", "STOP|CONT|TERM|KILL NAME", "signal each process of this name, also in containers", signalAction},
+	{"unplug", "", "unplug its cable to the clients' network, if the lab has one", plugAction(false)},
+	{"plug", "", "plug it in again", plugAction(true)},
+	{"bmc", "FAULT|heal", "break its BMC, or heal it", bmcAction},
 }
 
 func actionList() string {
@@ -51,6 +58,7 @@ func actionList() string {
 		fmt.Fprintf(&list, "    %-40s %s\n", strings.TrimSpace(v.name+" "+v.args), v.help)
 	}
 	fmt.Fprintf(&list, "  PROGRAM is one of %s, %s, %s, %s\n", Daemon, Guard, Corosync, Pacemakerd)
+	fmt.Fprintf(&list, "  FAULT is one of %s\n", bmcFaults)
 	return list.String()
 }
 
@@ -98,6 +106,28 @@ func silenceAction(ctx context.Context, n *Node, args []string) error {
 	return n.BlockTraffic(ctx, talk)
 }
 
+func partitionAction(ctx context.Context, n *Node, args []string) error {
+	other := n.lab.nodeNamed(strings.Join(args, " "))
+	if other == nil || other == n {
+		return fmt.Errorf("%w: partition from another node", ErrUsage)
+	}
+	return n.Partition(ctx, other)
+}
+
+func signalAction(_ context.Context, n *Node, args []string) error {
+	signals := map[string]syscall.Signal{"STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT, "TERM": syscall.SIGTERM, "KILL": syscall.SIGKILL}
+	if len(args) != 2 || signals[args[0]] == 0 {
+		return fmt.Errorf("%w: signal STOP, CONT, TERM or KILL, and the name of a process", ErrUsage)
+	}
+	return n.SignalProgram(args[1], signals[args[0]])
+}
+
+func plugAction(in bool) func(context.Context, *Node, []string) error {
+	return withoutArgs(func(n *Node, _ context.Context) error { return n.PlugClients(in) })
+}
+
+const bmcFaults = "dead, slow [2s], wrong-password, says-off, ignores-off, slow-off [2s], swapped NODE"
+
 func bmcAction(ctx context.Context, n *Node, args []string) error {
 	b := n.BMC()
 	switch words := strings.Join(args, " "); {
@@ -107,14 +137,38 @@ func bmcAction(ctx context.Context, n *Node, args []string) error {
 		return b.WrongPassword(ctx)
 	case words == "heal":
 		return b.Heal(ctx)
-	case len(args) > 0 && len(args) < 3 && args[0] == "slow":
+	case words == "says-off":
+		b.ReportOff()
+	case words == "ignores-off":
+		b.IgnorePowerOff()
+	case len(args) == 2 && args[0] == "swapped" && n.lab.nodeNamed(args[1]) != nil:
+		b.Swap(n.lab.nodeNamed(args[1]).BMC())
+	case len(args) > 0 && len(args) < 3 && (args[0] == "slow" || args[0] == "slow-off"):
 		by, err := time.ParseDuration(append(args, "2s")[1])
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrUsage, err)
 		}
-		b.DelayAnswers(by)
+		if args[0] == "slow" {
+			b.DelayAnswers(by)
+		} else {
+			b.DelayPowerOff(by)
+		}
 	default:
-		return fmt.Errorf("%w: bmc dead, slow, wrong-password or heal", ErrUsage)
+		return fmt.Errorf("%w: bmc heal, or one of %s", ErrUsage, bmcFaults)
+	}
+	return nil
+}
+
+// Do runs an action of `keepone-lab do` on the node, such as "bmc", "dead".
+func (n *Node) Do(ctx context.Context, words ...string) error {
+	i := slices.IndexFunc(actions, func(v action) bool { return len(words) > 0 && v.name == words[0] })
+	if i < 0 {
+		return fmt.Errorf("%w: no action %q:\n%s", ErrUsage, strings.Join(words[:min(1, len(words))], ""), actionList())
+	}
+	ctx, cancel := context.WithTimeout(ctx, actionBound)
+	defer cancel()
+	if err := actions[i].do(ctx, n, words[1:]); err != nil {
+		return fmt.Errorf("%s of %s: %w", words[0], n.Name, err)
 	}
 	return nil
 }
@@ -124,19 +178,13 @@ func (l *Lab) runAction(ctx context.Context, words []string) (string, error) {
 	if len(words) < 2 {
 		return "", fmt.Errorf("%w: NODE VERB", ErrUsage)
 	}
-	ctx, cancel := context.WithTimeout(ctx, actionBound)
-	defer cancel()
 	n := l.nodeNamed(words[0])
-	i := slices.IndexFunc(actions, func(v action) bool { return v.name == words[1] })
-	switch {
-	case n == nil:
+	if n == nil {
 		return "", fmt.Errorf("%w: no node %q: there are n1 to n%d", ErrUsage, words[0], len(l.nodes))
-	case i < 0:
-		return "", fmt.Errorf("%w: no action %q:\n%s", ErrUsage, words[1], actionList())
 	}
 	began := time.Now()
-	if err := actions[i].do(ctx, n, words[2:]); err != nil {
-		return "", fmt.Errorf("%s of %s: %w", words[1], n.Name, err)
+	if err := n.Do(ctx, words[1:]...); err != nil {
+		return "", err
 	}
 	return fmt.Sprintf("%s: done after %v\n", strings.Join(words, " "), time.Since(began).Round(time.Millisecond)), nil
 }

@@ -26,6 +26,7 @@ type BMC struct {
 	User     string
 	Password string
 	GUID     string // 32 hex digits
+	key      string // K_g; empty: none
 
 	node  *Node
 	relay *relay
@@ -118,6 +119,9 @@ func (b *BMC) startSim(ctx context.Context, password string) error {
 	exe := b.node.lab.ns.exe
 	lan := fmt.Sprintf(lanConfig, b.node.Name, 16230+b.node.Index, b.GUID, exe+" chassis "+b.node.Name, password,
 		exe+" bmc-lan "+b.Address, b.SystemPort())
+	if b.key != "" {
+		lan = strings.Replace(lan, "  endlan", "    bmc_key \""+b.key+"\"\n  endlan", 1) // ipmi_sim takes no key in hexadecimal digits
+	}
 	err := errors.Join(
 		writeFile(filepath.Join(b.dir, "lan.conf"), lan, 0o600),
 		writeFile(filepath.Join(b.dir, "sim.emu"), emulatorConfig, 0o600),
@@ -179,6 +183,9 @@ func pingBMC(addr string) bool {
 // OffOrders returns how often the BMC was ordered to switch the node off.
 func (b *BMC) OffOrders() int { return int(b.node.offOrders.Load()) }
 
+// ForgetOffOrders makes OffOrders count from 0 again.
+func (b *BMC) ForgetOffOrders() { b.node.offOrders.Store(0) }
+
 // PowerReads returns how often the power of the node was read.
 func (b *BMC) PowerReads() int { return int(b.node.powerReads.Load()) }
 
@@ -198,6 +205,12 @@ func (b *BMC) DelayAnswers(d time.Duration) {
 func (b *BMC) WrongPassword(ctx context.Context) error {
 	b.node.lab.Logf("%s: BMC has another password", b.node.Name)
 	return errors.Join(b.stopSim(), b.startSim(ctx, "not-"+b.Password))
+}
+
+// SetKey restarts the BMC with a key K_g of 16 bytes.
+func (b *BMC) SetKey(ctx context.Context, key string) error {
+	b.key = key
+	return errors.Join(b.stopSim(), b.startSim(ctx, b.Password))
 }
 
 // Swap exchanges the addresses of two BMCs, as if their cables were swapped. Users and passwords

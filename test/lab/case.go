@@ -21,7 +21,7 @@ type Case struct {
 	Machines   bool          // the nodes are virtual machines
 	Limit      time.Duration // 0 means a minute
 	Group      *Group        // the cluster that it shares with other cases; nil: it has a lab of its own
-	Long       bool          // go test -short leaves it out, and so does make test without ALL=1
+	Takes      time.Duration // roughly, on two cores; needed only if it is far above half a minute, or 90 s with Machines
 	// Needs names the programs in BinDir without which the case is skipped.
 	Needs []string
 	// Prepare runs on the machine itself before the lab exists. It may write to the lab's work

@@ -141,6 +141,8 @@ mon_data_avail_crit = 1
 %[4]s[osd]
 osd_data = %[1]s/osd-$id
 osd_objectstore = memstore
+# Without it an OSD that is ended does not write its memory to the disk.
+osd_fast_shutdown = false
 memstore_device_bytes = 4294967296
 osd_memory_target = 1073741824
 osd_class_update_on_start = true

@@ -172,12 +172,17 @@ func (c *ceph) register(ctx context.Context) error {
 // startDaemon runs a mon or OSD in the foreground: on a node, in its namespaces and cgroup, or
 // beside the nodes.
 func (c *ceph) startDaemon(kind, id string, n *Node) error {
+	return c.startWith(kind, id, c.dataDir(), n)
+}
+
+// startWith is startDaemon with the ceph.conf of another folder.
+func (c *ceph) startWith(kind, id, dir string, n *Node) error {
 	name, watched := kind+"."+id, kind == "osd" && c.lab.writers != nil
 	log, err := c.logOf(name, watched)
 	if err != nil {
 		return fmt.Errorf("open log: %w", err)
 	}
-	argv := []string{"ceph-" + kind, "-f", "-i", id, "-c", filepath.Join(c.dataDir(), "ceph.conf")}
+	argv := []string{"ceph-" + kind, "-f", "-i", id, "-c", filepath.Join(dir, "ceph.conf")}
 	attr := &syscall.SysProcAttr{Setsid: true}
 	if n != nil {
 		group := filepath.Join(n.group(), "ceph-"+name)
@@ -222,8 +227,10 @@ func (c *ceph) nodeBooted(ctx context.Context, n *Node) error {
 	if err := c.startDaemon("mon", monName(i), n); err != nil {
 		return err
 	}
-	if err := c.makeStore(ctx, i); err != nil {
-		return err
+	if os.Remove(c.savedMark(i)) != nil {
+		if err := c.makeStore(ctx, i); err != nil {
+			return err
+		}
 	}
 	return c.startDaemon("osd", strconv.Itoa(i), n)
 }

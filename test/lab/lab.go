@@ -94,7 +94,10 @@ func (l *Lab) build(ctx context.Context) error {
 	if l.chassis, err = serveChassis(l); err != nil {
 		return err
 	}
-	steps := []func(context.Context) error{l.startBMCs}
+	if err := l.startBMCs(ctx); err != nil { // a virtual machine needs its BMC to start
+		return err
+	}
+	var steps []func(context.Context) error
 	if l.ceph != nil && !l.opts.CephSpread {
 		steps = append(steps, l.ceph.start)
 	}

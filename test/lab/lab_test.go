@@ -110,3 +110,13 @@ func TestTools(t *testing.T) {
 		seen[tool.name] = true
 	}
 }
+
+func TestSlowest(t *testing.T) {
+	r := Report{Cases: []Result{{Name: "a", Seconds: 1}, {Name: "b", Seconds: 9, Skipped: "no tool"}, {Name: "c", Seconds: 3}, {Name: "d", Seconds: 2}}}
+	if got := r.Slowest(2); len(got) != 2 || got[0].Name != "c" || got[1].Name != "d" {
+		t.Errorf("got %+v, want c and d", got)
+	}
+	if got := r.Slowest(10); len(got) != 3 {
+		t.Errorf("got %+v, want all that ran", got)
+	}
+}

@@ -71,7 +71,8 @@ func (h *Host) BuildPrograms(ctx context.Context, commit, into string) error {
 	}
 	defer func() { _ = os.RemoveAll(source) }()
 	archive := filepath.Join(source, "source.tar")
-	ldflags := "-s -w -X github.com/keepone-ha/keepone/pkg/version.Commit=" + commit
+	// The linker ignores a package that the commit does not have.
+	ldflags := fmt.Sprintf("-s -w -X %[1]s/version.Commit=%[2]s -X %[1]s/base/version.Commit=%[2]s", "github.com/keepone-ha/keepone/pkg", commit)
 	others, err := hostOutput(ctx, top, "git", "ls-tree", "--name-only", commit+":cmd")
 	if err != nil {
 		return fmt.Errorf("list the programs of commit %s: %w", commit, err)

@@ -1,12 +1,14 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -72,6 +74,13 @@ func (r *Report) Count() (passed, failed, skipped int) {
 	return passed, failed, skipped
 }
 
+// Slowest returns the n cases that took longest, the slowest first.
+func (r *Report) Slowest(n int) []Result {
+	ran := slices.DeleteFunc(slices.Clone(r.Cases), func(c Result) bool { return c.Skipped != "" })
+	slices.SortStableFunc(ran, func(a, b Result) int { return cmp.Compare(b.Seconds, a.Seconds) })
+	return ran[:min(n, len(ran))]
+}
+
 // UpdateReport changes the report in a file. It begins a new one if there is none.
 func UpdateReport(path string, change func(*Report) error) error {
 	r := &Report{Schema: 1}
@@ -98,10 +107,10 @@ func UpdateReport(path string, change func(*Report) error) error {
 }
 
 func init() {
-	Handle(Command{Name: "shares", Help: "shares -json FILE 'NAME SECONDS s'…: record how long each part of the tests took", OnHost: recordShares, NoLab: true})
+	Handle(Command{Name: "shares", Help: "shares -json FILE 'NAME SECONDS s'…: record how long each part of the tests took, and print the slowest cases", OnHost: recordShares, NoLab: true})
 }
 
-// recordShares writes the seconds of each part into build/test.json.
+// recordShares writes the seconds of each part into build/test.json, and prints its slowest cases.
 func recordShares(_ context.Context, host *Host, args []string) error {
 	flags := flag.NewFlagSet("shares", flag.ContinueOnError)
 	flags.SetOutput(host.Stdio.Err)
@@ -120,6 +129,9 @@ func recordShares(_ context.Context, host *Host, args []string) error {
 				return fmt.Errorf("%w: share %q", ErrUsage, share)
 			}
 			r.Parts[fields[0]] = took
+		}
+		for _, c := range r.Slowest(10) {
+			fmt.Fprintf(host.Stdio.Out, "slow: %s %.0f s\n", c.Name, c.Seconds)
 		}
 		return nil
 	})

@@ -25,9 +25,14 @@ const (
 	Pacemakerd Program = "pacemakerd"
 	// Hypervisor makes the node a KVM host of the stand-in front-end.
 	Hypervisor Program = "kvm"
+	// HostGuard is the guard that `keepone host add` installs on a KVM host.
+	HostGuard Program = "keepone-host-guard"
 )
 
 const (
+	// HostGuardConf is the configuration of HostGuard.
+	HostGuardConf = "/etc/keepone/host-guard.conf"
+
 	controlSocket = "/run/lab.sock"
 	nodeFile      = "/etc/keepone/node.toml"
 	// restartDelay is that of systemd with Restart=always and RestartSec=1. guardDelay is that of
@@ -48,6 +53,8 @@ func (p Program) newUnit(c nodeConfig) *unit {
 	switch p {
 	case Guard:
 		u.argv, u.delay = []string{path, "--run-dir", "/run/keepone"}, guardDelay
+	case HostGuard:
+		u.argv, enabled = []string{filepath.Join(c.BinDir, string(Guard)), "--run-dir", "/run/keepone", "--conf", HostGuardConf}, HostGuardConf
 	case Daemon:
 		u.argv = []string{path, "--node-file", nodeFile}
 	case Hypervisor:
@@ -91,7 +98,7 @@ func newSupervisor(c nodeConfig) (*supervisor, error) {
 		return nil, fmt.Errorf("listen for the lab: %w", err)
 	}
 	s := &supervisor{reaper: newReaper(), units: map[Program]*unit{}, listener: listener}
-	for _, p := range []Program{Guard, Daemon, Corosync, Pacemakerd, Hypervisor} {
+	for _, p := range []Program{Guard, Daemon, Corosync, Pacemakerd, Hypervisor, HostGuard} {
 		s.units[p] = p.newUnit(c)
 	}
 	return s, os.MkdirAll("/var/log/keepone", 0o755)

@@ -1,5 +1,6 @@
-// Package released compares what programs rely on with the first release, commit a25cc87: commands,
-// flags, keys, fields, metrics and parameters. Each list was written by that release's own code.
+// Package released compares what programs rely on with the releases, commits a25cc87 and 092d305:
+// commands, flags, fields, metrics and parameters. Each list has the lines that the code of these
+// commits wrote, sorted by bytes.
 package released
 
 import (
@@ -25,7 +26,7 @@ func Want(t *testing.T, file string, offers []string) {
 	}
 	for _, line := range lines {
 		if !slices.Contains(offers, line) {
-			t.Errorf("released with the first version and missing now: %s", line)
+			t.Errorf("released, and missing in this version: %s", line)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/sim"
+	"github.com/keepone-ha/keepone/test/sim"
 	"github.com/rogpeppe/go-internal/txtar"
 )
 

@@ -22,7 +22,7 @@ import (
 var guest embed.FS
 
 // recipe must change if this file makes a different image from the same inputs.
-const recipe = "3"
+const recipe = "4"
 
 // imageSize is the size of the guest's disk. The file is sparse.
 const imageSize = 4 << 30
@@ -201,8 +201,10 @@ func (b *builder) makeBase(ctx context.Context, base string, depends []string) e
 		for _, dir := range withoutDrivers {
 			argv = append(argv, "--dpkgopt=path-exclude="+modules+dir+"/*")
 		}
-		// The multipath target of the device mapper needs it.
-		argv = append(argv, "--dpkgopt=path-include="+modules+"drivers/scsi/scsi_*")
+		// The multipath target of the device mapper needs the first, and a LUN over iSCSI all of them.
+		for _, name := range []string{"scsi_*", "sd_mod*", "sg.*", "*iscsi*", "device_handler/*"} {
+			argv = append(argv, "--dpkgopt=path-include="+modules+"drivers/scsi/"+name)
+		}
 	}
 	argv = append(argv, b.suite, filepath.Join(base, "root"))
 	if _, err := lab.RunToolIsolated(ctx, append(argv, b.apt...)...); err != nil {

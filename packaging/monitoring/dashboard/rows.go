@@ -106,15 +106,20 @@ var rows = []row{
 	}},
 	{"Data", 8, []panel{
 		{
-			width: 8, kind: kindGraph, title: "Volume use", help: "When a volume is full, its service fails.", unit: "percentunit",
+			width: 6, kind: kindGraph, title: "Volume use", help: "When a volume is full, its service fails.", unit: "percentunit",
 			queries: []query{{`max by (service) (keepone_volume_used_bytes{cluster="$cluster"} / ` + seen("keepone_volume_size_bytes", "") + `)`, "{{service}}"}},
 		},
 		{
-			width: 8, kind: kindGraph, title: "Age of the newest backup", unit: "s",
+			width: 6, kind: kindGraph, title: "Age of the newest backup", unit: "s", none: "NO BACKUP YET",
 			queries: []query{{`min by (service) (` + seen("keepone_backup_age_seconds", "") + `)`, "{{service}}"}},
 		},
 		{
-			width: 8, kind: kindTimeline, title: "Caches", help: "Without its cache a volume is slower.", none: "no service has a cache",
+			width: 6, kind: kindTimeline, title: "Backups", help: "Result of the newest backup by schedule.", none: "no backup is scheduled",
+			queries: []query{{`max by (service) (` + seen("keepone_backup_failing", "") + `)`, "{{service}}"}},
+			texts:   []valueText{{0, "no failure", green}, {1, "FAILING", red}},
+		},
+		{
+			width: 6, kind: kindTimeline, title: "Caches", help: "Without its cache a volume is slower.", none: "no service has a cache",
 			queries: []query{{`min by (service) (` + seen("keepone_cache_working", "") + `)`, "{{service}}"}},
 			texts:   []valueText{{1, "works", green}, {0, "NOT USED", red}},
 		},

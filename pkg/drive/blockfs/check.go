@@ -6,7 +6,7 @@ import (
 	"os/exec"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Exit codes of e2fsck(8) are a sum of bits.

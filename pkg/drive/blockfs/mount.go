@@ -10,11 +10,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Mount mounts the device at dir for a container. It creates dir. The mount is private, so that no
-// existing namespace gets a copy that would keep the volume busy. (pkg/release handles namespaces
+// existing namespace gets a copy that would keep the volume busy. (pkg/node/release handles namespaces
 // that get one nevertheless.) The mount replays the file system's journal.
 func Mount(ctx context.Context, device, dir, fs string) error {
 	flags, options := containerOptions(fs)
@@ -84,7 +84,7 @@ func privateParent(dir string) error {
 //
 // It also binds nothing if there are mounts below parent, as those of a cluster manager. The bind
 // would hide them from the process that must write them back and unmount them, and a recursive bind
-// would mount them twice. A mount that propagates does no harm, since pkg/release removes its
+// would mount them twice. A mount that propagates does no harm, since pkg/node/release removes its
 // copies.
 func MakePrivate(parent string) (bound bool, err error) {
 	text, err := os.ReadFile("/proc/self/mountinfo")

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/keyring"
 )
 
 // RBD runs `rbd` for as long as Ceph needs, and returns what it printed.

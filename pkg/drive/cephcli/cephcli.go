@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/keyring"
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/keyring"
-	"github.com/keepone-ha/keepone/pkg/monhost"
 )
 
 // Errors that an operator can correct.

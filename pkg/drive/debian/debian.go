@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/faststart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 )
 
 // limit bounds the installation of about 100 packages over a slow line.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/faststart"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
 )
 
 func TestRelease(t *testing.T) {

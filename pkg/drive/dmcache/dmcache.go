@@ -32,7 +32,7 @@ type Run func(ctx context.Context, argv ...string) ([]byte, error)
 type Cache struct {
 	Service core.ServiceName
 	Epoch   core.Epoch
-	Name    string // of the device with the file system; pkg/release finds it by this name
+	Name    string // of the device with the file system; pkg/node/release finds it by this name
 	Spec    core.CacheSpec
 	Run     Run // nil: this machine
 }

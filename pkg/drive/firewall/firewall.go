@@ -1,14 +1,13 @@
-// Package firewall finds out whether this machine's firewall lets other nodes reach keepone's ports,
-// and opens them with firewalld or ufw. It never edits rules that a person wrote.
+// Package firewall tests whether this machine's firewall lets other nodes reach keepone's ports, and
+// opens them with firewalld or ufw. It also finds rules that drop all traffic across a bridge. It
+// never edits rules that a person wrote.
 package firewall
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,7 +34,7 @@ const (
 
 // Access is what other machines must be able to reach.
 type Access struct {
-	From      netip.Prefix // their network
+	From      netip.Prefix // their network, with the address of this machine in it
 	Interface string       // through which their packets arrive
 	TCP, UDP  []uint16
 }
@@ -59,30 +58,34 @@ func (h Host) call(ctx context.Context, argv ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// Closed returns the accesses that the firewall prevents, and the tool with which they can be opened.
+// Closed returns the accesses that the firewall prevents, and the tool with which they can be
+// opened. It sends a packet to each port, which needs root. A closed access takes a second.
 func (h Host) Closed(ctx context.Context, wanted []Access) (Tool, []Access, error) {
-	if status, err := h.call(ctx, "ufw", "status"); err == nil && strings.HasPrefix(status, "Status: active") {
-		closed, err := h.closedByUFW(ctx, wanted)
-		return UFW, closed, err
+	var closed []Access
+	for _, access := range wanted {
+		open, err := isOpen(ctx, access)
+		if err != nil {
+			return "", nil, fmt.Errorf("test the firewall on %s: %w", access.Interface, err)
+		}
+		if !open {
+			closed = append(closed, access)
+		}
 	}
-	text, err := h.call(ctx, "nft", "-j", "list", "ruleset")
-	if errors.Is(err, exec.ErrNotFound) {
+	if len(closed) == 0 {
 		return "", nil, nil
 	}
-	if err != nil {
-		return "", nil, fmt.Errorf("read the firewall's rules: %w", err)
+	return h.tool(ctx), closed, nil
+}
+
+// tool returns the program that manages the rules now.
+func (h Host) tool(ctx context.Context) Tool {
+	if status, err := h.call(ctx, "ufw", "status"); err == nil && strings.HasPrefix(status, "Status: active") {
+		return UFW
 	}
-	rules, err := parseRules([]byte(text))
-	if err != nil {
-		return "", nil, fmt.Errorf("read the firewall's rules: %w", err)
-	}
-	closed := slices.DeleteFunc(slices.Clone(wanted), func(a Access) bool {
-		return !slices.ContainsFunc(a.packets(), func(p packet) bool { return !rules.accept(p) })
-	})
 	if state, err := h.call(ctx, "firewall-cmd", "--state"); err == nil && state == "running" {
-		return Firewalld, closed, nil
+		return Firewalld
 	}
-	return ByHand, closed, nil
+	return ByHand
 }
 
 // Open opens the accesses now and for later boots. It can be repeated.
@@ -116,7 +119,7 @@ func (h Host) openFirewalld(ctx context.Context, access Access) error {
 		family = "ipv6"
 	}
 	for _, port := range access.ports() {
-		rule := fmt.Sprintf(`rule family=%q source address=%q port port=%q protocol=%q accept`, family, access.From.Masked(), port.number, port.protocol)
+		rule := fmt.Sprintf(`rule family=%q source address=%q port port="%d" protocol=%q accept`, family, access.From.Masked(), port.number, port.protocol)
 		for _, how := range [][]string{{"--permanent"}, nil} { // the second one changes the running firewall
 			argv := append([]string{"firewall-cmd", "--quiet", "--zone=" + zone}, how...)
 			if _, err := h.call(ctx, append(argv, "--add-rich-rule="+rule)...); err != nil {
@@ -129,30 +132,12 @@ func (h Host) openFirewalld(ctx context.Context, access Access) error {
 
 func (h Host) openUFW(ctx context.Context, access Access) error {
 	for _, port := range access.ports() {
-		if _, err := h.call(ctx, append([]string{"ufw"}, ufwRule(access, port)...)...); err != nil {
+		from, number := access.From.Masked().String(), strconv.Itoa(int(port.number))
+		if _, err := h.call(ctx, "ufw", "allow", "from", from, "to", "any", "port", number, "proto", port.protocol); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func ufwRule(access Access, port port) []string {
-	return []string{"allow", "from", access.From.Masked().String(), "to", "any", "port", port.number, "proto", port.protocol}
-}
-
-// closedByUFW compares the rules that were added with ufw. Those of others may open more.
-func (h Host) closedByUFW(ctx context.Context, wanted []Access) ([]Access, error) {
-	text, err := h.call(ctx, "ufw", "show", "added")
-	if err != nil {
-		return nil, fmt.Errorf("read the firewall's rules: %w", err)
-	}
-	added := strings.Split(text, "\n")
-	return slices.DeleteFunc(slices.Clone(wanted), func(a Access) bool {
-		return slices.Contains(added, "ufw allow from "+a.From.Masked().String()) ||
-			!slices.ContainsFunc(a.ports(), func(p port) bool {
-				return !slices.Contains(added, "ufw "+strings.Join(ufwRule(a, p), " "))
-			})
-	}), nil
 }
 
 // Rules returns the lines for a table of nftables that open the accesses.
@@ -164,31 +149,24 @@ func Rules(accesses []Access) string {
 			family = "ip6"
 		}
 		for _, port := range access.ports() {
-			lines = append(lines, fmt.Sprintf("%s saddr %s %s dport %s accept", family, access.From.Masked(), port.protocol, port.number))
+			lines = append(lines, fmt.Sprintf("%s saddr %s %s dport %d accept", family, access.From.Masked(), port.protocol, port.number))
 		}
 	}
 	return strings.Join(lines, "\n")
 }
 
-type port struct{ protocol, number string }
+type port struct {
+	protocol string // tcp or udp
+	number   uint16
+}
 
 func (a Access) ports() []port {
 	var all []port
 	for _, number := range a.TCP {
-		all = append(all, port{"tcp", strconv.Itoa(int(number))})
+		all = append(all, port{"tcp", number})
 	}
 	for _, number := range a.UDP {
-		all = append(all, port{"udp", strconv.Itoa(int(number))})
-	}
-	return all
-}
-
-// packets returns the first packet of another machine to each port.
-func (a Access) packets() []packet {
-	var all []packet
-	for _, p := range a.ports() {
-		number, _ := strconv.Atoi(p.number)
-		all = append(all, packet{from: a.From.Masked().Addr().Next(), through: a.Interface, protocol: p.protocol, port: number})
+		all = append(all, port{"udp", number})
 	}
 	return all
 }

@@ -21,6 +21,11 @@ const forwardEvery = 20 * time.Second
 // Forwards finds out whether the firewall drops what crosses a bridge, as the FORWARD policy of Docker does
 // if the kernel module br_netfilter is loaded. The address of a container behind the bridge then still
 // answers to ARP. Its zero value works, also for several goroutines.
+//
+// It reads the rules and sends no packet. A lost packet would not show that all connections are
+// dropped: the rules may allow just the clients and ports that matter. And on a node without the
+// container, a packet would need the service's address and a new port of the bridge, which with STP
+// changes the topology of the network.
 type Forwards struct {
 	Host Host
 	Sys  string // "": /sys

@@ -1,5 +1,5 @@
 // Package ipmi controls one BMC over IPMI 2.0 LAN (RMCP+): it reads the chassis' power, orders it
-// off or on, and reads the BMC's identity. pkg/fence decides what a reading proves.
+// off or on, and reads the BMC's identity. pkg/cluster/fence decides what a reading proves.
 package ipmi
 
 import (
@@ -9,9 +9,10 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
 )
 
 // The errors of a BMC. Each one says what to do.
@@ -53,6 +54,7 @@ type Config struct {
 	Address     string // host or host:port; the port is 623 if not given
 	User        string // at most 16 bytes (IPMI 2.0 §13.20)
 	Password    Secret // at most 20 bytes (IPMI 2.0 §22.30)
+	Key         Secret // K_g (IPMI 2.0 §13.33), see ParseKey. Nil: the BMC has none
 	CipherSuite int    // 3, 8 or 17: those that authenticate and encrypt (IPMI 2.0 table 22-20)
 
 	// Limit is how long the BMC may be silent before a call ends. 0: DefaultLimit. A call that logs in to a slow BMC
@@ -90,12 +92,16 @@ func (s State) String() string {
 type Reading struct {
 	State State
 	At    boottime.Time // when it was asked for
+	// Device names another device that has answered, and says whether its identity is checked.
+	Device string
 }
 
 // Report is the result of Check for a working BMC.
 type Report struct {
 	GUID  string // system GUID, empty if the BMC has none
 	Power Reading
+	// Degraded says which of several devices does not work.
+	Degraded string
 }
 
 // New returns the handle of one BMC without talking to it. An error is ErrConfig and names the setting.
@@ -181,4 +187,40 @@ func (b *BMC) Check(ctx context.Context) (Report, error) {
 		return Report{}, err
 	}
 	return Report{GUID: guid, Power: power}, nil
+}
+
+// SameGUID reports whether a GUID as Identity reads it is the one that an operator wrote down. Tools print
+// the same sixteen bytes in three orders (RFC 4122, SMBIOS, IPMI §20.8), so each of them counts as the same.
+// Nothing equals an empty, all-zero or malformed GUID.
+func SameGUID(read, written string) bool {
+	a, b := plainGUID(read), plainGUID(written)
+	if a == "" || b == "" {
+		return false
+	}
+	return a == b || smbiosOrder(a) == b || reversed(a) == b
+}
+
+// plainGUID returns 32 lower-case digits, or nothing if s is not a GUID that tells a machine apart.
+func plainGUID(s string) string {
+	s = strings.ToLower(strings.ReplaceAll(strings.TrimSpace(s), "-", ""))
+	if len(s) != 32 || strings.Trim(s, "0123456789abcdef") != "" {
+		return ""
+	}
+	if strings.Trim(s, "0") == "" || strings.Trim(s, "f") == "" {
+		return "" // SMBIOS 3.2 §7.2.1: not present, or not set
+	}
+	return s
+}
+
+// smbiosOrder swaps the first three fields, which SMBIOS stores with the least significant byte first.
+func smbiosOrder(s string) string {
+	return reversed(s[:8]) + reversed(s[8:12]) + reversed(s[12:16]) + s[16:]
+}
+
+func reversed(s string) string {
+	var out strings.Builder
+	for i := len(s); i >= 2; i -= 2 {
+		out.WriteString(s[i-2 : i])
+	}
+	return out.String()
 }

@@ -1,11 +1,14 @@
 package ipmi
 
 import (
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"encoding/binary"
+	"encoding/hex"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -32,7 +35,7 @@ const (
 // login lets both sides verify each other's password, and secures the session (IPMI 2.0 §13.18 to
 // 13.23, and §13.31 for the signatures). The letters are those of the standard: M is this side, C
 // the BMC.
-func (s *session) login(ctx context.Context, suite suite, user, password string) error {
+func (s *session) login(ctx context.Context, suite suite, user, password string, kg []byte) error {
 	sidM, sidC := binary.LittleEndian.AppendUint32(nil, s.ours), binary.LittleEndian.AppendUint32(nil, s.theirs)
 	rM := make([]byte, 16)
 	_, _ = rand.Read(rM) // never fails
@@ -53,19 +56,50 @@ func (s *session) login(ctx context.Context, suite suite, user, password string)
 	}
 	s.system = [16]byte(guidC)
 
-	session := suite.mac(key, rM, rC, who)
+	if kg == nil {
+		kg = key
+	}
+	session := suite.mac(kg, rM, rC, who)
 	proof := append(append([]byte{0, 0, 0, 0}, sidC...), suite.mac(key, rC, sidM, who)...)
 	answer, err = s.greet(ctx, rakp3, proof, 8+suite.code)
 	if err != nil {
 		return err
 	}
 	if !hmac.Equal(answer[8:], suite.mac(session, rM, sidC, guidC)[:suite.code]) {
-		return fmt.Errorf("%w (the BMC's last answer is signed wrongly)", ErrPassword)
+		return fmt.Errorf("%w (the password is right, but the BMC has another K_g: check kg_key)", ErrPassword)
 	}
 	if s.seal, err = newSeal(suite, session); err != nil {
 		return err
 	}
 	return s.raise(ctx)
+}
+
+// ParseKey reads a K_g of up to 20 bytes: a text, or hexadecimal digits after "0x", as ipmitool takes them.
+func ParseKey(text string) ([]byte, error) {
+	key, err := []byte(text), error(nil)
+	if digits, isHex := strings.CutPrefix(text, "0x"); isHex {
+		key, err = hex.DecodeString(digits)
+	}
+	if err != nil || len(key) == 0 || len(key) > maxPassword {
+		return nil, fmt.Errorf("%w: kg_key must be a text of up to 20 bytes, or 0x and up to 40 hexadecimal digits", ErrConfig)
+	}
+	return append(key, make([]byte, maxPassword-len(key))...), nil
+}
+
+// key returns K_g, or nil. One of zeros means that the BMC has none.
+func (c Config) key() ([]byte, error) {
+	if c.Key == nil {
+		return nil, nil
+	}
+	text, err := c.Key()
+	if err != nil {
+		return nil, fmt.Errorf("%w: read kg_key: %w", ErrConfig, err)
+	}
+	key, err := ParseKey(text)
+	if len(bytes.Trim(key, "\x00")) == 0 {
+		return nil, err
+	}
+	return key, nil
 }
 
 // keyOf returns the key of a login that the BMC signed with: the whole password, or as much of it as some BMCs keep. nil:

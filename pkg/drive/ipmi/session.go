@@ -61,6 +61,10 @@ func (b *BMC) open(ctx context.Context) (*session, error) {
 	if len(password) > maxPassword {
 		return nil, fmt.Errorf("%w: password is longer than %d bytes", ErrConfig, maxPassword)
 	}
+	kg, err := b.cfg.key()
+	if err != nil {
+		return nil, err
+	}
 	s, err := b.dial(ctx)
 	if err != nil {
 		return nil, err
@@ -71,7 +75,7 @@ func (b *BMC) open(ctx context.Context) (*session, error) {
 		err = b.refusedSuite(ctx, code)
 	}
 	if err == nil {
-		err = s.login(ctx, suite, b.cfg.User, password)
+		err = s.login(ctx, suite, b.cfg.User, password, kg)
 	}
 	if err != nil {
 		s.close()

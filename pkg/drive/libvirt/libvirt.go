@@ -80,6 +80,41 @@ func VMs(ctx context.Context, run Exec) ([]VM, error) {
 	return all, nil
 }
 
+// Domains has the IDs of the VMs of OpenNebula that have a process on a host. The value is true for one that is
+// paused, as at the target of a migration that has not ended.
+type Domains map[int]bool
+
+// Has reports whether the VM has a process on the host.
+func (d Domains) Has(vm int) bool {
+	_, has := d[vm]
+	return has
+}
+
+// pausedEnd stands between the two lists of List.
+const pausedEnd = "keepone-paused"
+
+// List returns the VMs of OpenNebula on a host with one command, and so faster than VMs. It returns within Limit.
+func List(ctx context.Context, run Exec) (Domains, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not answered for %s", Limit))
+	defer cancel()
+	// Of several commands, only the last one gives virsh its exit code. The paused ones come first, so that a VM
+	// whose migration ends between the two lists counts as paused.
+	out, err := virsh(ctx, run, "list --name --state-paused; echo "+pausedEnd+"; list --name")
+	if err != nil {
+		return nil, err
+	}
+	paused, all, whole := strings.Cut(string(out), pausedEnd)
+	if !whole {
+		return nil, fmt.Errorf("ask libvirt: unexpected answer %q", out[:min(len(out), 100)])
+	}
+	found := Domains{}
+	for _, name := range parseNames(all) {
+		id, _ := idOf(name)
+		found[id] = slices.Contains(parseNames(paused), name)
+	}
+	return found, nil
+}
+
 // virsh asks the libvirt of the whole system, which OpenNebula uses.
 func virsh(ctx context.Context, run Exec, command ...string) ([]byte, error) {
 	out, err := run(ctx, append([]string{"virsh", "--readonly", "--quiet", "--connect", "qemu:///system"}, command...)...)
@@ -146,5 +181,20 @@ func parseDomains(text []byte) ([]VM, error) {
 			vm.Created = time.Unix(domain.VM.Created, 0)
 		}
 		all = append(all, vm)
+	}
+}
+
+// Remote returns an Exec for a host that is reached by a shell on it. It keeps only the lines of a
+// domain that are needed, because a front-end's container returns little output.
+func Remote(shell func(ctx context.Context, script string) ([]byte, error)) Exec {
+	return func(ctx context.Context, argv ...string) ([]byte, error) {
+		var script strings.Builder
+		for _, word := range argv {
+			script.WriteString("'" + strings.ReplaceAll(word, "'", `'\''`) + "' ")
+		}
+		if strings.HasPrefix(argv[len(argv)-1], "dumpxml ") {
+			script.WriteString(`2>/dev/null | grep -e '<domain ' -e '</domain>' -e '<name>' -e '<uuid>' -e 'metadata>' -e 'one:'`)
+		}
+		return shell(ctx, script.String())
 	}
 }

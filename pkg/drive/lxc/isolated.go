@@ -9,7 +9,7 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // isolate removes each way out of the container from its configuration: links, shared namespaces,

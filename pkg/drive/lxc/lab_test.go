@@ -21,7 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestMain also runs as the short-lived process that starts a container.

@@ -10,7 +10,7 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"github.com/vishvananda/netlink"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // linkItems returns the configuration of the container's links. The service's own link replaces

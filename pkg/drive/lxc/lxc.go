@@ -1,6 +1,6 @@
 // Package lxc starts a service's container, whose files are all on the volume, and runs commands in
 // it. Only short-lived helper processes call it: LXC forks, and its monitor must not be a child of
-// the daemon. Stopping a container needs no LXC, but signals and the cgroup (pkg/release).
+// the daemon. Stopping a container needs no LXC, but signals and the cgroup (pkg/node/release).
 package lxc
 
 import (
@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/hostsocket"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
 // Options of a start. LXC takes the last part of Dir as the container's name and the rest as its

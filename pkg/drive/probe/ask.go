@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
 // Limits for what is read of an answer. The expected ones have a few hundred bytes.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
 // parseVersion parses the answer of one.system.version.

@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/xmlrpc"
 )
 
 // Result of one probe.

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // cloneFormat is that of clones whose snapshot needs no protection.

@@ -12,8 +12,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/ceph"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // listedPerObject bounds the list of a pool's objects, in relation to the image's size. To list an

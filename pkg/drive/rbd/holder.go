@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Holder is the new holder's data client. It implements takeover.Holder, and imagefs.Device once it has the lock.
@@ -139,4 +139,9 @@ func ioErrno(err error) error {
 		return n
 	}
 	return unix.EIO
+}
+
+// Resize sets the size of an image that is being restored. The lock is held.
+func (h *Holder) Resize(size uint64) error {
+	return classify(h.img.Resize(size), "give image "+h.volume.Name()+" its size")
 }

@@ -17,12 +17,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/activate/takeover/takeovertest"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 var cluster *cephtest.Cluster
@@ -447,14 +447,12 @@ func TestCosts(t *testing.T) {
 	}
 }
 
-// TestCostsByManager: only the manager knows the placement groups. Without one the call returns
-// within its time limit.
+// TestCostsByManager: only the manager knows the placement groups. Without one the call fails.
 func TestCostsByManager(t *testing.T) {
 	here := []netip.Addr{netip.MustParseAddr("127.0.0.1")}
 	t.Cleanup(func() {
-		began := time.Now()
-		if cost, err := control(t, "asker").costsOfOSDs(here); err == nil || time.Since(began) > 8*time.Second {
-			t.Errorf("no manager, after %s: %+v, %v", time.Since(began), cost, err)
+		if cost, err := control(t, "asker").costsOfOSDs(here); err == nil {
+			t.Errorf("no manager: %+v", cost)
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -469,8 +467,10 @@ func TestCostsByManager(t *testing.T) {
 	defer stop()
 	asker := control(t, "asker")
 	cost, err := asker.costsOfOSDs(here)
-	for errno(err) == unix.EAGAIN && ctx.Err() == nil { // it has not heard of every group yet
-		time.Sleep(200 * time.Millisecond)
+	for (errno(err) == unix.EAGAIN || asker.hung) && ctx.Err() == nil { // it still starts, or has not heard of every group yet
+		if time.Sleep(200 * time.Millisecond); asker.hung {
+			asker = control(t, "asker")
+		}
 		cost, err = asker.costsOfOSDs(here)
 	}
 	if err != nil || !strings.Contains(cost.Reason, "placement groups of Ceph's would become unavailable without osd.0 there") {

@@ -11,18 +11,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // runSetup runs the script of `keepone ceph setup` as admin, with dir in place of /etc/ceph.
 func runSetup(t *testing.T, dir string, uses []ceph.Use) worker.Ceph {
 	t.Helper()
-	script := report.CephScript(report.CephSetup{User: "keepone", Uses: uses, Settings: ceph.DefaultSettings()})
+	script := cephsetup.Script{User: "keepone", Uses: uses, Settings: ceph.DefaultSettings()}.Text()
 	file := filepath.Join(dir, "setup.sh")
 	if err := os.WriteFile(file, []byte(strings.ReplaceAll(script, "/etc/ceph", dir)), 0o600); err != nil {
 		t.Fatal(err)

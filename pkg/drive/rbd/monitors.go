@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/monhost"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // addMonitors lets the client look for Ceph at the monitors that Ceph has reported earlier, too.

@@ -4,7 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // mapEvery is how often a client asks for the newest map of the OSDs while it waits for one of them.
@@ -48,4 +49,34 @@ func (c *Conn) FollowMaps() (stop func()) {
 			c.hung = true
 		}
 	}
+}
+
+// Health asks whether Ceph has all of its monitors, OSDs and copies.
+func (c *Conn) Health(of worker.Health) (*ceph.Health, error) {
+	layout, err := c.layout()
+	if err != nil {
+		return nil, err
+	}
+	var answers [2][]byte
+	for i, question := range []string{"status", "osd dump"} {
+		if answers[i], err = c.command(map[string]any{"prefix": question, "format": "json"}); err != nil {
+			return nil, classify(err, "ask Ceph for `"+question+"`")
+		}
+	}
+	health, err := ceph.ParseHealth(answers[0], answers[1], layout, of.Nodes)
+	return &health, err
+}
+
+// SetNoOut sets or removes the flag noout of some OSDs.
+func (c *Conn) SetNoOut(r worker.NoOut) error {
+	command := map[bool]string{true: "osd set-group", false: "osd unset-group"}[r.Set]
+	var who []string
+	for _, id := range r.OSDs {
+		who = append(who, "osd."+id)
+	}
+	_, err := c.command(map[string]any{"prefix": command, "flags": "noout", "who": who})
+	if isRefusal(err) {
+		return fail(worker.CodeNoCap, "keepone's key may not run `ceph %s noout`: run the script that `keepone ceph setup` prints", command)
+	}
+	return classify(err, "change the flag noout")
 }

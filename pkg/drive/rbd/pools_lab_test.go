@@ -11,7 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // tool runs one of Ceph's programs as admin, also in a clean-up.

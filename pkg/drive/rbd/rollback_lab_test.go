@@ -14,10 +14,10 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
-	"github.com/keepone-ha/keepone/pkg/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestRollBack: the image gets its old content, and the state before is kept. An interrupted

@@ -9,8 +9,8 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
-	"github.com/keepone-ha/keepone/pkg/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // ownFeatures are the arguments for an image with the features that keepone uses.

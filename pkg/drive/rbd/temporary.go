@@ -6,7 +6,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // temporaryKey is in the metadata of an image that a drill fills from backups. It has the name of the

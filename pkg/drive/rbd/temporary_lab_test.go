@@ -5,7 +5,7 @@ package rbd
 import (
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestTemporary: a temporary image is removed only for the image that it belongs to. An existing image

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/release"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
 // Style is how a service is divided into resources.
@@ -84,7 +84,7 @@ const (
 	depthProbes = "20"
 )
 
-// New makes the setup. pkg/config must have checked the spec.
+// New makes the setup. pkg/cluster/config must have checked the spec.
 func New(spec core.Spec, o Options) Setup {
 	b := builder{spec: spec, o: o}
 	b.properties()
@@ -265,7 +265,7 @@ func start(name string, svc core.ServiceSpec) op {
 	return op{name: name, timeout: startBound(svc) + rollbackReserve, least: startBound(svc)}
 }
 
-// stopBound is longer than a stop that hangs at every step. pkg/release ends it, and reports
+// stopBound is longer than a stop that hangs at every step. pkg/node/release ends it, and reports
 // "stopped" only if that is so (I7).
 func stopBound(svc core.ServiceSpec) time.Duration {
 	return max(stopAdvertised, release.Options{ShutdownTimeout: svc.StopLimit}.MaxStopTime()+grace)
@@ -321,7 +321,7 @@ func (b *builder) fencing() {
 			continue
 		}
 		b.level(n.Name, 1, device)
-		if b.o.PasswordScript != "" {
+		if b.o.PasswordScript != "" && n.BMC.Address != "" && n.BMC.Key == "" { // the CIB must have no secret
 			b.level(n.Name, 2, b.fenceBMC(n))
 		}
 	}

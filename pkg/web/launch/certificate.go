@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/pki"
 )
 
 // readLimit is for files on a disk that may hang.

@@ -17,12 +17,11 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/api"
-	"github.com/keepone-ha/keepone/pkg/clock"
-	"github.com/keepone-ha/keepone/pkg/config"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/op"
 )
 
 const (
@@ -45,7 +44,7 @@ type Options struct {
 	Node    core.NodeName
 	Web     config.Web
 	Links   []netip.Addr
-	Socket  string // serves op.MethodWeb
+	Socket  string // serves web.Method
 	Keys    Keys
 	Log     *slog.Logger
 	Stderr  io.Writer
@@ -137,8 +136,8 @@ func (l *Launcher) listenAndRun(ctx context.Context) error {
 	return l.renew(ctx, p, first)
 }
 
-func (l *Launcher) setup(c certificate) op.WebSetup {
-	return op.WebSetup{Node: l.o.Node, Socket: l.o.Socket, Certificate: string(c.chain), Key: string(c.key)}
+func (l *Launcher) setup(c certificate) Setup {
+	return Setup{Node: l.o.Node, Socket: l.o.Socket, Certificate: string(c.chain), Key: string(c.key)}
 }
 
 // renew passes each new certificate to the program, until it ends.
@@ -212,7 +211,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 }
 
 // send writes one line. It is much smaller than the pipe, so that it does not wait for the program.
-func (p *process) send(setup op.WebSetup) error {
+func (p *process) send(setup Setup) error {
 	if err := json.NewEncoder(p.stdin).Encode(setup); err != nil {
 		return fmt.Errorf("pass settings to keepone-web: %w", err)
 	}
@@ -239,4 +238,13 @@ func OpenSocket(path string) error {
 		return fmt.Errorf("open %s to keepone-web: %w", path, err)
 	}
 	return nil
+}
+
+// Setup is one line that keepone-web reads from standard input: its settings at first, and later
+// each new certificate.
+type Setup struct {
+	Node        core.NodeName
+	Socket      string // serves web.Method
+	Certificate string // PEM
+	Key         string // PEM
 }

@@ -2,52 +2,55 @@ package page
 
 import (
 	"strings"
-	"unicode"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// problem is a problem with its advice in parts.
-type problem struct {
-	report.Problem
-	Key     string // identifies the problem when the page is updated
+// card is a cause with its steps in parts.
+type card struct {
+	report.Card
 	Urgency urgency
 	Word    string // for Urgency
-	Advice  []part
+	Parts   [][]part
+	Offers  []offer
+	Link    string // to Manual
 }
 
-// part is a text, or a command that can be copied.
+// part is a text, or a command that can be copied. The page has a button for some commands.
 type part struct {
 	Text    string
 	Command bool
+	Offers  []offer
 }
 
-// Problems returns the problems, the worst first.
-func (v View) Problems() []problem {
-	var list []problem
-	for _, p := range v.Status.Problems {
-		out := problem{Problem: p, Key: p.About + " " + withoutNumbers(p.Text), Urgency: urgencySoon, Word: "Warning", Advice: parts(p.Next)}
-		switch p.Severity {
-		case core.SeverityCritical:
-			out.Urgency, out.Word = urgencyNow, "Critical"
-		case core.SeverityInfo:
+const manual = "https://github.com/keepone-ha/keepone/blob/main/docs/"
+
+// Cards returns the cards, the worst first. The first one may be in the statement already.
+func (v View) Cards() []card {
+	var list []card
+	for _, c := range v.Status.Cards {
+		out := card{Card: c, Urgency: urgencySoon, Word: "Warning", Offers: v.muteOffers(c)}
+		switch {
+		case c.Muted != nil:
+			out.Urgency, out.Word = "muted", "Muted by "+event.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
+		case c.Severity == core.SeverityInfo:
 			out.Urgency, out.Word = urgencyNone, "Notice"
-		case core.SeverityWarning:
+		case c.Wait:
+			out.Urgency, out.Word = urgencyWait, "Wait"
+		case c.Severity == core.SeverityCritical:
+			out.Urgency, out.Word = urgencyNow, "Act now"
+		}
+		for _, step := range c.Steps {
+			out.Parts = append(out.Parts, v.parts(step))
+		}
+		if m := c.Manual; m != nil {
+			out.Link = manual + m.Page + "#" + strings.ReplaceAll(strings.ToLower(m.Section), " ", "-")
 		}
 		list = append(list, out)
 	}
 	return list
-}
-
-// withoutNumbers returns a text without the numbers, such as an age that changes each second.
-func withoutNumbers(text string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsDigit(r) {
-			return -1
-		}
-		return r
-	}, text)
 }
 
 // inline splits a text at its commands, which are in backquotes.
@@ -55,29 +58,24 @@ func inline(text string) []part {
 	var list []part
 	for i, text := range strings.Split(text, "`") {
 		if text != "" {
-			list = append(list, part{text, i%2 == 1})
+			list = append(list, part{Text: text, Command: i%2 == 1})
 		}
 	}
 	return list
 }
 
-// parts splits advice at its commands, which are in backquotes. Each command gets a line of its own,
-// so punctuation around it is left out.
-func parts(advice string) []part {
-	if advice == "" {
-		return nil
-	}
+// parts splits a step at its commands. Each command gets a line of its own, so punctuation around it is left
+// out.
+func (v View) parts(step string) []part {
 	var list []part
-	for i, text := range strings.Split(report.FullSentence(advice), "`") {
-		if i%2 == 1 {
-			list = append(list, part{text, true})
-			continue
+	for _, p := range inline(step) {
+		if p.Command {
+			p.Offers = v.commandOffers(p.Text)
+		} else {
+			p.Text = strings.TrimSpace(strings.TrimLeft(p.Text, ".,; "))
 		}
-		if i > 0 {
-			text = strings.TrimLeft(text, ".,; ")
-		}
-		if text = strings.TrimSpace(text); text != "" {
-			list = append(list, part{text, false})
+		if p.Text != "" {
+			list = append(list, p)
 		}
 	}
 	return list

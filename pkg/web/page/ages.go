@@ -5,31 +5,34 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 // Backups returns the newest backup of each service, the oldest first.
 func (v View) Backups() []field {
-	services := slices.DeleteFunc(slices.Clone(v.Status.Services), func(s report.Service) bool { return s.Backup == nil })
+	services := slices.DeleteFunc(slices.Clone(v.Status.Services), func(s report.Service) bool { return volume.BackupOf.Of(s.Extra) == nil })
 	slices.SortStableFunc(services, func(a, b report.Service) int {
-		if none := cmp.Compare(len(a.Backup.Time), len(b.Backup.Time)); none != 0 {
+		one, other := volume.BackupOf.Of(a.Extra), volume.BackupOf.Of(b.Extra)
+		if none := cmp.Compare(len(one.Time), len(other.Time)); none != 0 {
 			return none
 		}
-		return cmp.Compare(b.Backup.Age, a.Backup.Age)
+		return cmp.Compare(other.Age, one.Age)
 	})
 	var list []field
 	for _, s := range services {
-		text := "no backup yet"
-		if s.Backup.Time != "" {
-			text = report.Duration(s.Backup.Age) + " old"
+		b, text := volume.BackupOf.Of(s.Extra), "no backup yet"
+		if b.Time != "" {
+			text = terminal.Duration(b.Age) + " old"
 		}
-		if s.Backup.To != "" {
-			text += ", in " + s.Backup.To
+		if b.To != "" {
+			text += ", in " + b.To
 		}
-		if s.Backup.Failure != "" {
-			text += ". The last attempt failed: " + s.Backup.Failure
+		if b.Failure != "" {
+			text += ". The last attempt failed: " + b.Failure
 		}
-		list = append(list, field{s.Name, text, s.Backup.Late || s.Backup.Failure != ""})
+		list = append(list, field{s.Name, text, b.Late || b.Failure != ""})
 	}
 	return list
 }
@@ -37,12 +40,13 @@ func (v View) Backups() []field {
 // certificateWarning is how long before its end a certificate is marked, as in the problems.
 const certificateWarning = 90 * 24 * time.Hour
 
-// Certificates returns when the certificate of each node ends, the first one first.
+// Certificates returns the certificates of the nodes that end first.
 func (v View) Certificates() []field {
 	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n report.Node) bool { return n.CertificateEnds == "" })
 	slices.SortStableFunc(nodes, func(a, b report.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })
+	const most = 3
 	var list []field
-	for _, n := range nodes {
+	for _, n := range nodes[:min(len(nodes), most)] {
 		ends, known := parseTime(n.CertificateEnds)
 		if !known {
 			continue

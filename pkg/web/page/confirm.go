@@ -31,6 +31,10 @@ func (c confirmation) Question() string {
 		return "Rehearse a failover of service " + c.Action.Service + "?"
 	case DrillRestore:
 		return "Test the newest backup of service " + c.Action.Service + "?"
+	case Mute:
+		return "Mute this problem?"
+	case Unmute:
+		return "Show this problem again?"
 	}
 	return "Continue?"
 }
@@ -59,6 +63,10 @@ func (c confirmation) Button() string {
 		return "Start the rehearsal"
 	case DrillRestore:
 		return "Start the test"
+	case Mute:
+		return "Mute it"
+	case Unmute:
+		return "Show it again"
 	}
 	return "Continue"
 }
@@ -81,12 +89,14 @@ func (c confirmation) Targets() []choice {
 	return nil
 }
 
-// Durations returns how long maintenance mode can last.
+// Durations returns how long maintenance mode or a mute can last.
 func (c confirmation) Durations() []choice {
-	if c.Action.Kind != MaintenanceOn {
+	list := []choice{{"30m", "30 minutes"}, {"1h", "1 hour"}, {"2h", "2 hours"}, {"4h", "4 hours"}, {"8h", "8 hours"}, {"24h", "1 day"}}
+	if c.Action.Kind == Mute {
+		list = []choice{{"8h", "8 hours"}, {"24h", "1 day"}, {"72h", "3 days"}, {"168h", "1 week"}, {"720h", "30 days"}}
+	} else if c.Action.Kind != MaintenanceOn {
 		return nil
 	}
-	list := []choice{{"30m", "30 minutes"}, {"1h", "1 hour"}, {"2h", "2 hours"}, {"4h", "4 hours"}, {"8h", "8 hours"}, {"24h", "1 day"}}
 	for _, c2 := range list {
 		if c2.Value == c.Action.For {
 			return list

@@ -3,15 +3,17 @@ package page
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const (
-	maxMoves  = 20
-	maxEvents = 60
+	maxMoves    = 8
+	maxEvents   = 60
+	shownEvents = 10
 )
 
 // move is a failover, a switchover or an outage with the timeline of its phases.
@@ -19,12 +21,13 @@ type move struct {
 	report.Event
 	Open   bool // at first
 	Title  string
+	Why    string
 	Phases []bar
 }
 
 // bar is a phase as a part of the timeline. Start and Length are percentages.
 type bar struct {
-	report.Phase
+	event.Phase
 	Start  string
 	Length string
 }
@@ -36,45 +39,27 @@ func (v View) Moves() []move {
 		if len(list) == maxMoves {
 			break
 		}
-		if title := moveTitle(e); title != "" {
-			list = append(list, move{Event: e, Open: len(list) == 0, Title: title, Phases: bars(e)})
+		subject := "Service " + e.Service
+		if s := v.Status.Services; len(s) == 1 && s[0].Name == e.Service {
+			subject = s[0].Subject
+		}
+		if e.Drill {
+			subject = "Drill: " + subject
+		}
+		if title := event.Headline(e.Stored, subject); title != "" && e.Phases != nil && e.Phases.Total > 0 {
+			why := strings.TrimSpace(event.Why(e.Stored) + ". " + event.Proof(e.Stored))
+			list = append(list, move{Event: e, Open: len(list) == 0, Title: title, Why: why, Phases: bars(e)})
 		}
 	}
 	return list
 }
 
-// moveTitle returns "" for other events.
-func moveTitle(e report.Event) string {
-	if e.Phases == nil || e.Phases.Total <= 0 {
-		return ""
-	}
-	took := fmt.Sprintf("%.2f s", e.Phases.Total)
-	if e.Phases.Total >= time.Minute.Seconds() {
-		took = report.Duration(e.Phases.Total)
-	}
-	title := ""
-	switch core.EventKind(e.Kind) {
-	case core.EventFailover:
-		title = fmt.Sprintf("Service %s failed over from %s to %s in %s", e.Service, e.From, e.To, took)
-	case core.EventSwitchover:
-		title = fmt.Sprintf("Service %s was moved from %s to %s in %s", e.Service, e.From, e.To, took)
-	case core.EventOutage:
-		title = fmt.Sprintf("Service %s was down for %s without a quorum", e.Service, took)
-	default:
-		return ""
-	}
-	if e.Drill {
-		title = "Drill: s" + title[1:]
-	}
-	return title
-}
-
 func bars(e report.Event) []bar {
 	var list []bar
 	start := 0.0
-	for _, phase := range e.PhaseList() {
+	for _, phase := range event.Phases(e.Stored) {
 		const visible = 0.8 // a short phase is still seen
-		length := 100 * phase.Took / e.Phases.Total
+		length := 100 * phase.Took.Seconds() / e.Phases.Total
 		list = append(list, bar{phase, fmt.Sprintf("%.1f", min(start, 100-visible)), fmt.Sprintf("%.1f", max(length, visible))})
 		start += length
 	}
@@ -95,39 +80,34 @@ func (v View) Recent() *move {
 // day has the events of one day, the newest first.
 type day struct {
 	Date   string
-	Events []event
+	Events []dayEvent
 }
 
-type event struct {
+type dayEvent struct {
 	report.Event
 	Time    string
 	Urgency urgency
 }
 
-// Days returns the newest events.
-func (v View) Days() []day {
+var toneUrgencies = map[event.Tone]urgency{event.Bad: urgencyNow, event.Notable: urgencyWait, event.Neutral: urgencyWait, event.Good: urgencyNone}
+
+// Newest returns the events that are shown at once, and Older those that are folded.
+func (v View) Newest() []day { return v.days(0, shownEvents) }
+
+// Older returns the events that follow those of Newest.
+func (v View) Older() []day { return v.days(shownEvents, maxEvents) }
+
+// days returns events, counted from the newest one.
+func (v View) days(from, to int) []day {
 	var list []day
-	for i, e := range slices.Backward(v.History.Events) {
-		if i < len(v.History.Events)-maxEvents {
-			break
-		}
-		at, _ := parseTime(e.At)
-		at = at.In(v.Now.Location())
+	n := len(v.History.Events)
+	for _, e := range slices.Backward(v.History.Events[max(0, n-to):max(0, n-from)]) {
+		at := e.Stored.Wall.In(v.Now.Location())
 		if date := at.Format("Monday, 2 January 2006"); len(list) == 0 || list[len(list)-1].Date != date {
 			list = append(list, day{Date: date})
 		}
 		last := &list[len(list)-1]
-		last.Events = append(last.Events, event{e, at.Format("15:04:05"), eventUrgency(e.Kind)})
+		last.Events = append(last.Events, dayEvent{e, at.Format("15:04:05"), toneUrgencies[event.ToneOf(e.Stored.Kind)]})
 	}
 	return list
-}
-
-func eventUrgency(kind string) urgency {
-	switch core.EventKind(kind) {
-	case core.EventFailover, core.EventFailed, core.EventBlocked, core.EventFence, core.EventProblem, core.EventOutage:
-		return urgencyNow
-	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved:
-		return urgencyNone
-	}
-	return urgencyWait
 }

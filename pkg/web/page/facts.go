@@ -5,7 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
 // Title is the title of the window.
@@ -42,14 +44,14 @@ func (v View) Facts() string {
 func (v View) DownFor() string {
 	var longest time.Duration
 	for _, s := range v.Status.Services {
-		if since, known := v.downSince(s); known && isDown(s) {
+		if since, known := parseTime(s.DownSince); known && isDown(s) {
 			longest = max(longest, v.Now.Sub(since))
 		}
 	}
 	if longest <= 0 {
 		return ""
 	}
-	return "Down for " + report.Duration(longest.Seconds()) + "."
+	return "Down for " + terminal.Duration(longest.Seconds()) + "."
 }
 
 // Own says whose view this is if no leader answers, and how old its knowledge of other nodes is.
@@ -66,21 +68,42 @@ func (v View) Own() string {
 		}
 	}
 	if silent >= 0 {
-		text += fmt.Sprintf(" %s last heard from another node %s ago.", by, report.Duration(silent))
+		text += fmt.Sprintf(" %s last heard from another node %s ago.", by, terminal.Duration(silent))
 	}
 	return text
 }
 
-// Pacemaker returns the state of Pacemaker.
+// peer is the page of another node.
+type peer struct{ Name, URL string }
+
+// Peers returns the pages of the other nodes, those that answer first.
+func (v View) Peers() []peer {
+	var heard, silent []peer
+	for _, n := range v.Status.Nodes {
+		switch address := v.Pages[core.NodeName(n.Name)]; {
+		case n.Name == v.Node || !strings.HasPrefix(address, "https://"):
+		case n.Heard:
+			heard = append(heard, peer{n.Name, address})
+		default:
+			silent = append(silent, peer{n.Name, address})
+		}
+	}
+	return append(heard, silent...)
+}
+
+// Pacemaker returns the state of Pacemaker, or nothing if keepone manages the cluster.
 func (v View) Pacemaker() []field {
-	p := v.Status.Pacemaker
+	p := pacemaker.StatusOf.Of(v.Status.Extra)
+	if p == nil {
+		return nil
+	}
 	var list []field
 	add := func(name, text string, bad bool) { list = append(list, field{name, text, bad}) }
 	switch {
 	case p.Age < 0:
 		add("Answer", "none: "+p.Problem, true)
 	case p.Problem != "":
-		add("Answer", report.Duration(p.Age)+" old: "+p.Problem, true)
+		add("Answer", terminal.Duration(p.Age)+" old: "+p.Problem, true)
 	}
 	if p.Age >= 0 {
 		if p.DC == "" {

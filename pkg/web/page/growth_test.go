@@ -3,9 +3,10 @@ package page
 import (
 	"testing"
 
+	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/whatif"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
 // predict predicts the loss of each node, as an open page needs it every few seconds.
@@ -14,7 +15,7 @@ func predict(tb testing.TB, nodes, services int) {
 	s := cluster(nodes, services)
 	s.State.Level = core.Level
 	for _, node := range s.State.Spec.Nodes {
-		if _, err := report.NewWhatIf(s, whatif.Loss{Node: node.Name}); err != nil {
+		if _, err := report.NewWhatIf(s, features.Views, whatif.Loss{Node: node.Name}); err != nil {
 			tb.Fatal(err)
 		}
 	}

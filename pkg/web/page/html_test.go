@@ -15,6 +15,8 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 func parse(t testing.TB, write func(io.Writer) error) *html.Node {
@@ -31,7 +33,7 @@ func parse(t testing.TB, write func(io.Writer) error) *html.Node {
 }
 
 // TestPolicy: the pages work under a content security policy that allows only this server's files.
-// They have no inline style or script, and refer to no other host.
+// They have no inline style or script, and load nothing from another host.
 func TestPolicy(t *testing.T) {
 	for name, write := range pages(t) {
 		for n := range parse(t, write).Descendants() {
@@ -45,6 +47,7 @@ func TestPolicy(t *testing.T) {
 				switch {
 				case a.Key == "style" || strings.HasPrefix(a.Key, "on"):
 					t.Errorf("%s: <%s %s=%q>", name, n.Data, a.Key, a.Val)
+				case n.Data == "a" && strings.HasPrefix(a.Val, "https://"): // the manual, and other nodes
 				case slices.Contains([]string{"src", "href", "action"}, a.Key) && (a.Val == "" || !strings.HasPrefix(a.Val, "/") && a.Val[0] != '#' || strings.HasPrefix(a.Val, "//")):
 					t.Errorf("%s: %s=%q is not on this server", name, a.Key, a.Val)
 				}
@@ -116,7 +119,7 @@ func FuzzTextsStayInTheirElements(f *testing.F) {
 	} {
 		f.Add(text)
 	}
-	samples := []View{view(f, stuck(), core.WebOperate), view(f, moved(), core.WebOperate), view(f, maintenance(), core.WebView)}
+	samples := []View{view(f, stuck(), web.RoleOperate), view(f, moved(), web.RoleOperate), view(f, maintenance(), web.RoleView)}
 	f.Fuzz(func(t *testing.T, text string) {
 		text = "x" + strings.ReplaceAll(text, "`", "'") + "x" // backquotes mark commands
 		for i, sample := range samples {
@@ -124,7 +127,7 @@ func FuzzTextsStayInTheirElements(f *testing.F) {
 				"document": Document,
 				"confirm": func(w io.Writer, v View) error {
 					s := v.Notice
-					return Confirm(w, v, Action{s, s, s, s, s, s, s, s})
+					return Confirm(w, v, Action{s, s, s, s, s, s, s, s, s, op.Shown{Holder: core.NodeName(s)}})
 				},
 				"login": func(w io.Writer, v View) error { return Login(w, v.Notice) },
 			} {

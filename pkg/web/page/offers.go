@@ -1,10 +1,15 @@
 package page
 
 import (
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 // offer is a link to the confirmation page of an action.
@@ -13,12 +18,47 @@ type offer struct {
 	Service string
 	Node    string
 	Text    string
-	About   string // service or node, for screen readers
+	About   string // service, node or card, for screen readers
+}
+
+// Link returns the address of the confirmation page.
+func (o offer) Link() string {
+	query := url.Values{"service": {o.Service}, "node": {o.Node}}
+	if o.Kind == Mute || o.Kind == Unmute {
+		query = url.Values{"id": {o.About}}
+	}
+	return "/do/" + o.Kind + "?" + query.Encode()
+}
+
+// commandOffers returns the button that does the same as a command in the steps of a card, if it is offered now.
+func (v View) commandOffers(command string) []offer {
+	all := v.ClusterOffers()
+	for _, s := range v.Status.Services {
+		if strings.HasSuffix(command, " "+s.Name) {
+			all = append(all, v.ServiceOffers(s)...)
+		}
+	}
+	for _, n := range v.Status.Nodes {
+		all = append(all, v.NodeOffers(n)...)
+	}
+	return slices.DeleteFunc(all, func(o offer) bool {
+		return command != strings.TrimSpace("keepone "+strings.ReplaceAll(o.Kind, "-", " ")+" "+o.About)
+	})
+}
+
+func (v View) muteOffers(c report.Card) []offer {
+	switch {
+	case !v.mayAct() || c.Severity == core.SeverityCritical || c.Wait:
+		return nil
+	case c.Muted != nil:
+		return []offer{{Kind: Unmute, Text: "Show it again", About: c.Muted.ID}}
+	}
+	return []offer{{Kind: Mute, Text: "Mute", About: c.ID}}
 }
 
 // mayAct reports whether the page offers actions: to an operator, while a leader can carry them out.
 func (v View) mayAct() bool {
-	return v.User.Role == core.WebOperate && v.Status.Seen.FromLeader && v.Status.Quorum
+	return v.User.Role == web.RoleOperate && v.Status.Seen.FromLeader && v.Status.Quorum
 }
 
 // ServiceOffers returns the actions for a service that make sense now.
@@ -31,10 +71,10 @@ func (v View) ServiceOffers(s report.Service) []offer {
 	if movable {
 		list = append(list, offer{Switchover, s.Name, "", "Move to another node", s.Name})
 	}
-	if movable && v.calm() && v.Status.Pacemaker == nil { // under Pacemaker only the command line can do it
+	if movable && v.calm() && v.Drills[s.Name] && pacemaker.StatusOf.Of(v.Status.Extra) == nil { // under Pacemaker only the command line can do it
 		list = append(list, offer{DrillFailover, s.Name, "", "Rehearse a failover", s.Name})
 	}
-	if s.Backup != nil && s.Backup.Time != "" {
+	if b := volume.BackupOf.Of(s.Extra); b != nil && b.Time != "" {
 		list = append(list, offer{DrillRestore, s.Name, "", "Test the newest backup", s.Name})
 	}
 	return list
@@ -52,9 +92,9 @@ func (v View) NodeOffers(n report.Node) []offer {
 	case !v.mayAct() || n.Witness:
 		return nil
 	case n.Standby:
-		return []offer{{Undrain, "", n.Name, "Let it run services again", n.Name}}
+		return []offer{{Undrain, "", n.Name, "Undrain " + n.Name, n.Name}}
 	}
-	return []offer{{Drain, "", n.Name, "Drain this node", n.Name}}
+	return []offer{{Drain, "", n.Name, "Drain " + n.Name, n.Name}}
 }
 
 // ClusterOffers returns the actions for the whole cluster.

@@ -4,21 +4,25 @@ package page
 
 import (
 	"bytes"
+	"cmp"
 	"embed"
 	"fmt"
 	"html/template"
 	"io"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 // User is the owner of the token that opened the page.
 type User struct {
 	Name string
-	Role core.WebRole
+	Role web.Role
+	Pass string // lets the user view the page of another node
 }
 
 // View is what the page shows.
@@ -27,6 +31,9 @@ type View struct {
 	Status  report.Status
 	History report.History  // oldest first
 	WhatIf  []report.WhatIf // one for each node, if a leader answers
+	// Drills has the services for which a failover drill would not be refused.
+	Drills  map[string]bool
+	Pages   map[core.NodeName]string // address of each node's page
 	User    User
 	Now     time.Time
 	Notice  string // result of the last action
@@ -40,9 +47,11 @@ type Action struct {
 	Node    string
 	For     string // duration of maintenance mode
 	Reason  string
-	Text    string // what will happen, in the words of the command line
-	Type    string // word to type to confirm; empty: a button is enough
-	Problem string // why the last attempt to confirm was not accepted
+	Text    string   // what will happen, in the words of the command line
+	Type    string   // word to type to confirm; empty: a button is enough
+	Problem string   // why the last attempt to confirm was not accepted
+	ID      string   // of the card that is muted
+	Shown   op.Shown // the state that the form was made for
 }
 
 // The kinds of Action.
@@ -54,30 +63,36 @@ const (
 	MaintenanceOff = "maintenance-off"
 	DrillFailover  = "drill-failover"
 	DrillRestore   = "drill-restore"
+	Mute           = "mute"
+	Unmute         = "unmute"
 )
 
 // Actions lists the kinds of Action.
-var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore}
+var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore, Mute, Unmute}
 
 //go:embed templates
 var templateFiles embed.FS
 
-var templates = template.Must(template.New("").Funcs(template.FuncMap{"asset": assetPath, "inline": inline, "sentence": report.FullSentence}).ParseFS(templateFiles, "templates/*.html"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{"asset": assetPath, "inline": inline}).ParseFS(templateFiles, "templates/*.html"))
 
 // Document writes the whole page.
-func Document(w io.Writer, v View) error { return render(w, "document.html", v) }
+func Document(w io.Writer, v View) error {
+	v.Status = v.Status.Sorted()
+	return render(w, "document.html", v)
+}
 
 // Live writes the element with the ID "live". An open page replaces its own with it.
-func Live(w io.Writer, v View) error { return render(w, "live.html", v) }
+func Live(w io.Writer, v View) error {
+	v.Status = v.Status.Sorted()
+	return render(w, "live.html", v)
+}
 
 // Login writes the page that asks for a token. problem says why the last one was not accepted.
 func Login(w io.Writer, problem string) error { return render(w, "login.html", problem) }
 
 // Confirm writes the page that says what an action will do, and asks for a confirmation.
 func Confirm(w io.Writer, v View, a Action) error {
-	if a.Kind == MaintenanceOn && a.For == "" {
-		a.For = "1h" // selected at first
-	}
+	a.For = cmp.Or(a.For, map[string]string{MaintenanceOn: "1h", Mute: "24h"}[a.Kind]) // selected at first
 	return render(w, "confirm.html", confirmation{v, a})
 }
 

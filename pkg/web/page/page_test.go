@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 // pages are the samples, each as a whole page.
@@ -23,15 +23,15 @@ func pages(t testing.TB) map[string]func(io.Writer) error {
 		"login-failed": func(w io.Writer) error { return Login(w, "This token is not valid. It may have expired.") },
 	}
 	for name, sample := range map[string]func() op.Snapshot{
-		"healthy": healthy, "moving": moving, "moved": moved, "stuck": stuck, "alone": alone, "maintenance": maintenance, "large": large, "hostile": hostile, "pacemaker": pacemaker,
+		"healthy": healthy, "moving": moving, "moved": moved, "stuck": stuck, "alone": alone, "maintenance": maintenance, "large": large, "hostile": hostile, "pacemaker": managed,
 		"empty": func() op.Snapshot { return op.Snapshot{Facts: op.Facts{Self: "n2"}} },
 	} {
-		v := view(t, sample(), core.WebOperate)
+		v := view(t, sample(), web.RoleOperate)
 		all[name] = func(w io.Writer) error { return Document(w, v) }
 	}
-	looks := view(t, healthy(), core.WebView)
+	looks := view(t, healthy(), web.RoleView)
 	all["view"] = func(w io.Writer) error { return Document(w, looks) }
-	refused := view(t, healthy(), core.WebOperate)
+	refused := view(t, healthy(), web.RoleOperate)
 	refused.Notice, refused.Refused = "Refused: no drill now: n2 is not healthy, so that two nodes would be missing: see `keepone status`", true
 	all["refused"] = func(w io.Writer) error { return Document(w, refused) }
 	for name, a := range map[string]Action{

@@ -7,8 +7,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
 // row is a service, node or prediction: one line that opens to its details.
@@ -30,8 +33,47 @@ type field struct {
 	Bad  bool
 }
 
+// rows is a list whose rows that are fine are folded if there are many.
+type rows struct {
+	Shown  []row
+	Folded []row
+	Fine   string // says what is folded
+}
+
+// foldRows sorts the worst first. what has %d for the number of rows that are fine.
+func foldRows(list []row, what string) *rows {
+	const most = 6
+	if len(list) == 0 {
+		return nil
+	}
+	order := []urgency{urgencyNow, urgencySoon, urgencyWait, urgencyNone}
+	slices.SortStableFunc(list, func(a, b row) int { return slices.Index(order, a.Urgency) - slices.Index(order, b.Urgency) })
+	fine := slices.IndexFunc(list, func(r row) bool { return r.Urgency == urgencyNone })
+	if fine < 0 || len(list)-fine <= most {
+		return &rows{Shown: list}
+	}
+	return &rows{Shown: list[:fine], Folded: list[fine:], Fine: fmt.Sprintf(what, len(list)-fine)}
+}
+
+// Hosts returns the KVM hosts that are no nodes.
+func (v View) Hosts() *rows {
+	var list []row
+	for _, h := range v.Status.Hosts {
+		r := row{Key: "host " + h.Name, Urgency: urgencyNone, State: "fine", Name: h.Name}
+		r.Fields = []field{{"In OpenNebula", h.HostName, false}, {"BMC", h.BMC, h.BMC != "ready" && h.BMC != "not tried"}}
+		switch {
+		case h.Fenced:
+			r.Urgency, r.State, r.Text = urgencyNow, "fenced", "for "+v.ago(h.Since)
+		case v.Status.HasProblem("host " + h.Name):
+			r.Urgency, r.State = urgencySoon, "problem"
+		}
+		list = append(list, r)
+	}
+	return foldRows(list, "%d hosts are fine")
+}
+
 // Services returns the services, as in the status.
-func (v View) Services() []row {
+func (v View) Services() *rows {
 	var list []row
 	for _, s := range v.Status.Services {
 		r := row{Key: "service " + s.Name, Urgency: serviceUrgency(s.State), State: s.State, Name: s.Name, Open: len(v.Status.Services) == 1, Offers: v.ServiceOffers(s)}
@@ -47,14 +89,7 @@ func (v View) Services() []row {
 		r.Fields = v.serviceFields(s)
 		list = append(list, r)
 	}
-	return worstFirst(list)
-}
-
-// worstFirst keeps the order of rows that are equally urgent.
-func worstFirst(list []row) []row {
-	order := []urgency{urgencyNow, urgencySoon, urgencyWait, urgencyNone}
-	slices.SortStableFunc(list, func(a, b row) int { return slices.Index(order, a.Urgency) - slices.Index(order, b.Urgency) })
-	return list
+	return foldRows(list, "%d services run")
 }
 
 func serviceUrgency(state string) urgency {
@@ -74,31 +109,36 @@ func (v View) serviceFields(s report.Service) []field {
 			list = append(list, field{name, text, bad})
 		}
 	}
-	add("Reason", s.Reason, isDown(s))
+	if s.State != report.StateFencing { // its card has that in its details
+		add("Reason", s.Reason, isDown(s))
+	}
 	add("Address", strings.Join(s.Addresses, ", "), false)
 	switch {
 	case len(s.Next) > 0:
-		add("Could move to", strings.Join(s.Next, ", "), false)
+		add("Could move to", strings.Join(s.Next[:min(len(s.Next), 5)], ", "), false)
 	case v.Status.Seen.FromLeader && s.State != report.StateStopped:
 		add("Could move to", "no other node", true)
 	}
-	if s.Volume != nil {
-		usage := s.Volume.Usage()
-		add("Volume", fmt.Sprintf("%s, %.0f%% used", report.FormatSize(s.Volume.Size), math.Floor(100*usage)), usage >= report.VolumeWarning)
+	if space := volume.SpaceOf.Of(s.Extra); space != nil {
+		usage := space.Usage()
+		add("Volume", fmt.Sprintf("%s, %.0f%% used", terminal.FormatSize(space.Size), math.Floor(100*usage)), usage >= volume.UsageWarning)
 	}
 	if c := s.Cache; c != nil {
 		if c.State == report.CacheWorking {
-			add("Cache", fmt.Sprintf("answers %.0f%% of the reads, %s of %s used", 100*c.HitRate, report.FormatSize(c.Used), report.FormatSize(c.Size)), false)
+			add("Cache", fmt.Sprintf("answers %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.FormatSize(c.Used), terminal.FormatSize(c.Size)), false)
 		} else {
 			add("Cache", c.State+": "+c.Reason, true)
 		}
+	}
+	if a := availability.Of.Of(s.Extra); a != nil {
+		add("Available", a.Text(v.Now), false)
 	}
 	add("Epoch", fmt.Sprint(s.Epoch), false)
 	return list
 }
 
 // Nodes returns the nodes, as in the status.
-func (v View) Nodes() []row {
+func (v View) Nodes() *rows {
 	var list []row
 	for _, n := range v.Status.Nodes {
 		r := row{Key: "node " + n.Name, State: n.State, Name: n.Name, Urgency: nodeUrgency(n.State), Fields: v.nodeFields(n), Offers: v.NodeOffers(n)}
@@ -116,7 +156,7 @@ func (v View) Nodes() []row {
 			about = append(about, "drained")
 		}
 		if silent, lost := v.silence(n.Name); lost && n.State != "new" {
-			about = append(about, "no heartbeat for "+report.Duration(silent.Seconds()))
+			about = append(about, "no heartbeat for "+terminal.Duration(silent.Seconds()))
 		}
 		bad := 0
 		for _, f := range r.Fields {
@@ -130,10 +170,13 @@ func (v View) Nodes() []row {
 				r.Urgency = urgencySoon
 			}
 		}
+		if n.Standby && r.Urgency == urgencyNone {
+			r.Urgency = urgencyWait // it is never folded
+		}
 		r.Text = strings.Join(about, ", ")
 		list = append(list, r)
 	}
-	return worstFirst(list)
+	return foldRows(list, "%d nodes are online")
 }
 
 func nodeUrgency(state string) urgency {
@@ -149,17 +192,17 @@ func nodeUrgency(state string) urgency {
 func (v View) nodeFields(n report.Node) []field {
 	var list []field
 	add := func(name, text string, bad bool) { list = append(list, field{name, text, bad}) }
-	if n.Reason != "" {
-		add("Reason", n.Reason, n.State != string(core.NodeOnline))
+	if n.Reason != "" && n.State != string(core.NodeOnline) {
+		add("Reason", n.Reason, true)
 	}
 	if n.Since != "" {
-		add(report.Capitalize(n.State)+" for", v.ago(n.Since), false)
+		add(terminal.Capitalize(n.State)+" for", v.ago(n.Since), false)
 	}
 	switch {
 	case n.Heard: // its exact age would change each second
 		add("Heartbeat", "arrives", false)
 	case n.State != "new":
-		add("Heartbeat", "none for "+report.Duration(n.Silent), true)
+		add("Heartbeat", "none for "+terminal.Duration(n.Silent), true)
 	}
 	up := 0
 	for _, link := range n.Links {
@@ -184,91 +227,13 @@ func (v View) nodeFields(n report.Node) []field {
 	}
 	for _, u := range n.Uplinks {
 		if !u.Connected {
-			add("Network of "+u.Service, "lost for "+report.Duration(u.For)+": "+u.Reason, true)
+			add("Network of "+u.Service, "lost for "+terminal.Duration(u.For)+": "+u.Reason, true)
 		}
 	}
 	if n.Watchdog > 0 {
-		add("Watchdog", "armed, "+report.Duration(n.Watchdog), false)
+		add("Watchdog", "armed, "+terminal.Duration(n.Watchdog), false)
 	}
 	return list
-}
-
-// Predictions returns what would follow from the loss of each node.
-func (v View) Predictions() []row {
-	var list []row
-	for _, w := range v.WhatIf {
-		r := row{Key: "what-if " + w.Lose, Name: w.Lose, Urgency: urgencyNone}
-		r.predict(w)
-		list = append(list, r)
-	}
-	return list
-}
-
-func (r *row) predict(w report.WhatIf) {
-	var moves, stay []report.WhatIfService
-	add := func(name, text string, bad bool) { r.Fields = append(r.Fields, field{name, text, bad}) }
-	for _, s := range w.Services {
-		switch {
-		case s.Missing != "" || s.Affected && s.To == "" && len(s.Next) == 0:
-			stay = append(stay, s)
-			down := "stays down: "
-			if !s.Affected {
-				down = "goes down: "
-			}
-			add(s.Name, strings.TrimSuffix(down+s.Missing, ": "), true)
-		case s.Affected:
-			moves = append(moves, s)
-			add(s.Name, moveText(s), false)
-		}
-		for _, veto := range s.Vetoes {
-			add(veto.Node, "can't take "+s.Name+": "+veto.Reason, true)
-		}
-	}
-	switch {
-	case w.NoAction != "":
-		r.Urgency, r.Text = urgencyNow, "keepone would do nothing: "+w.NoAction
-	case len(stay) == 1:
-		r.Urgency, r.Text = urgencyNow, "service "+stay[0].Name+" stays down."
-	case len(stay) > 0:
-		r.Urgency, r.Text = urgencyNow, fmt.Sprintf("%d services stay down.", len(stay))
-	case len(moves) == 0:
-		r.Text = "no service stops."
-	case len(moves) == 1:
-		r.Text = "service " + moves[0].Name + " " + moveText(moves[0]) + "."
-	default:
-		longest := 0.0
-		for _, s := range moves {
-			if s.Phases != nil {
-				longest = max(longest, s.Phases.Total)
-			}
-		}
-		r.Text = fmt.Sprintf("%d services move to other nodes within about %s.", len(moves), report.Duration(longest))
-	}
-	if w.Election > 0 {
-		add("Leader", fmt.Sprintf("%s is the leader. The others elect a new one in about %s", w.Lose, report.Duration(w.Election)), false)
-	}
-	if w.BMC != "" {
-		add("BMC", "can't prove that "+w.Lose+" is off: "+w.BMC, true)
-	}
-	if len(w.Ceph) > 0 {
-		add("Ceph", "loses "+strings.Join(w.Ceph, ", "), false)
-	}
-	if w.NotPoweredOff != "" {
-		add("If it hangs", "keepone does not power it off: "+w.NotPoweredOff, true)
-	}
-}
-
-// moveText says where a service would go, and for how long it would be down.
-func moveText(s report.WhatIfService) string {
-	to := s.To
-	if to == "" {
-		to = strings.Join(s.Next, " or ") // Pacemaker chooses
-	}
-	text := "moves to " + to
-	if s.Phases != nil {
-		text += " in about " + report.Duration(s.Phases.Total)
-	}
-	return text
 }
 
 // ago returns how long ago a time of a report was.
@@ -277,7 +242,7 @@ func (v View) ago(text string) string {
 	if !known {
 		return "an unknown time"
 	}
-	return report.Duration(max(0, v.Now.Sub(at).Seconds()))
+	return terminal.Duration(max(0, v.Now.Sub(at).Seconds()))
 }
 
 // Clock returns a time of a report in the time zone of the node. It has a date unless it is of today.

@@ -7,10 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
-	"github.com/keepone-ha/keepone/pkg/report"
-	"github.com/keepone-ha/keepone/pkg/whatif"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 // now is the time of all samples: a Saturday night.
@@ -62,7 +66,7 @@ func cluster(nodes, services int) op.Snapshot {
 		s.State.Spec.Services = append(s.State.Spec.Services, core.ServiceSpec{Name: name, Network: core.NetworkSpec{Addresses: []netip.Prefix{address}}})
 		s.State.Services[name] = core.Service{Name: name, Epoch: 7, Grant: &core.Grant{Node: node, BootID: "boot/" + core.BootID(node), Epoch: 7, Phase: core.PhaseRunning, Since: at(290 * time.Hour)}}
 		own := s.Facts.Own[node]
-		own.Volumes = map[core.ServiceName]op.VolumeUse{name: {Size: 60 << 30, FileSystem: 59 << 30, Used: 21 << 30, Free: 38 << 30}}
+		volume.OwnUse.Set(&own.Extra, map[core.ServiceName]volume.Use{name: {Size: 60 << 30, FileSystem: 59 << 30, Used: 21 << 30, Free: 38 << 30}})
 		s.Facts.Own[node] = own
 	}
 	for i := range nodes {
@@ -93,6 +97,7 @@ func lose(s *op.Snapshot, node core.NodeName, silent time.Duration) {
 		state, live = core.NodeDown, core.LiveDown
 	}
 	n := s.State.Nodes[node]
+	n.LastHeartbeat = at(silent)
 	n.State, n.Since, n.Reason = state, at(silent-time.Second), "silent for 1s on every link"
 	s.State.Nodes[node] = n
 	s.Facts.View.Nodes[node] = core.NodeView{Live: live, Silent: silent}
@@ -137,7 +142,7 @@ func healthy() op.Snapshot {
 func moving() op.Snapshot {
 	s := healthy()
 	lose(&s, "n1", 1200*time.Millisecond)
-	s.State.Fences = []core.Fence{{ID: 40, Node: "n1", BootID: "boot/n1", State: core.FenceRequested, Reason: "power reads off", Targets: []core.Target{{Service: "one", Epoch: 7}}}}
+	s.State.Fences = []core.Fence{{ID: 40, Node: "n1", BootID: "boot/n1", State: core.FenceRequested, Ordered: at(100 * time.Millisecond), Reason: "power reads off", Targets: []core.Target{{Service: "one", Epoch: 7}}}}
 	s.State.History = append(s.State.History, failover(0)[:2]...)
 	return s
 }
@@ -196,25 +201,34 @@ func maintenance() op.Snapshot {
 	return s
 }
 
-// pacemaker is a cluster that Pacemaker manages.
-func pacemaker() op.Snapshot {
+// managed is a cluster that Pacemaker manages.
+func managed() op.Snapshot {
 	s := healthy()
 	s.State.Spec.Manager = core.ManagerPacemaker
-	s.Facts.Manager = &op.Pacemaker{
-		Age: 800 * time.Millisecond, DC: "n2", Stonith: true, Corosync: &op.Corosync{Quorate: true, Members: []string{"n1", "n2", "n3"}},
-		Nodes: []op.PacemakerNode{{Name: "n1", Online: true}, {Name: "n2", Online: true}, {Name: "n3", Online: true}},
-		Resources: []op.PacemakerResource{
+	pacemaker.FactsOf.Set(&s.Facts.Extra, &pacemaker.Facts{
+		Age: 800 * time.Millisecond, DC: "n2", Stonith: true, Corosync: &pacemaker.Corosync{Quorate: true, Members: []string{"n1", "n2", "n3"}},
+		Nodes: []pacemaker.NodeFacts{{Name: "n1", Online: true}, {Name: "n2", Online: true}, {Name: "n3", Online: true}},
+		Resources: []pacemaker.ResourceFacts{
 			{ID: "fence-keepone", Agent: "stonith:fence_keepone", Role: "Started", Nodes: []string{"n2"}, Managed: true},
 			{ID: "keepone-controller", Agent: "ocf:keepone:controller", Role: "Started", Nodes: []string{"n1"}, Managed: true},
 			{ID: "container-one", Agent: "ocf:keepone:container", Role: "Stopped", Managed: true, Failed: true, Nodes: []string{"n1"}},
 		},
-	}
+	})
 	return s
 }
 
 func large() op.Snapshot {
 	s := cluster(15, 32)
 	lose(&s, "n4", 20*time.Second)
+	for i := range 100 {
+		s.State.Spec.Hosts = append(s.State.Spec.Hosts, core.HostSpec{Name: core.NodeName(fmt.Sprint("kvm", i+1))})
+		for _, seen := range s.Facts.View.Nodes {
+			if seen.Report != nil {
+				seen.Report.BMCs[s.State.Spec.Hosts[i].Name] = ""
+			}
+		}
+	}
+	s.Facts.BMC["kvm17"] = "n1 says: login refused: check the BMC's user and password"
 	return s
 }
 
@@ -235,11 +249,12 @@ func hostile() op.Snapshot {
 }
 
 // view returns what the page shows of a snapshot.
-func view(t testing.TB, s op.Snapshot, role core.WebRole) View {
+func view(t testing.TB, s op.Snapshot, role web.Role) View {
 	t.Helper()
 	v := View{
-		Node: string(s.Facts.Self), Status: report.NewStatus(s), History: report.NewHistory(s.State.History, "", 0),
-		User: User{Name: "anna", Role: role}, Now: now.Add(400 * time.Millisecond),
+		Node: string(s.Facts.Self), Status: report.NewStatus(s, features.Views), History: report.NewHistory(s.State.History, "", 0),
+		User: User{Name: "anna", Role: role}, Now: now.Add(400 * time.Millisecond), Drills: map[string]bool{"one": true},
+		Pages: map[core.NodeName]string{"n1": "https://10.0.0.1:7443", "n2": "https://10.0.0.2:7443", "n3": "https://10.0.0.3:7443"},
 	}
 	for _, name := range s.State.NodeNames() {
 		if len(v.WhatIf) == 3 { // a prediction for a large cluster takes long
@@ -248,7 +263,7 @@ func view(t testing.TB, s op.Snapshot, role core.WebRole) View {
 		if s.Facts.FromFollower || s.State.Nodes[name].State != core.NodeOnline {
 			continue // only a leader predicts, and only the loss of a node that is online
 		}
-		answer, err := report.NewWhatIf(s, whatif.Loss{Node: name})
+		answer, err := report.NewWhatIf(s, features.Views, whatif.Loss{Node: name})
 		if err != nil {
 			t.Fatal(err)
 		}

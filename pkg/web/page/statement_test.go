@@ -6,7 +6,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/op"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/web"
 )
 
 func TestStatement(t *testing.T) {
@@ -27,6 +28,11 @@ func TestStatement(t *testing.T) {
 			return s
 		}
 	}
+	suspect := func() op.Snapshot {
+		s := healthy()
+		lose(&s, "n1", 1500*time.Millisecond)
+		return s
+	}
 	election := func() op.Snapshot {
 		s := alone()
 		s.Facts.View.Nodes["n1"] = core.NodeView{Live: core.LiveOnline, Daemon: true}
@@ -38,22 +44,23 @@ func TestStatement(t *testing.T) {
 		text   string
 		want   urgency
 	}{
-		"healthy":                  {healthy, "Service one runs on n1", urgencyNone},
-		"fence begins":             {moving, "Service one is down: its node n1 is lost", urgencyWait},
-		"fence takes long":         {silent(2 * time.Minute), "Service one is down: its node n1 is lost", urgencyNow},
-		"after the failover":       {moved, "Service one runs on n3", urgencySoon},
-		"fence is not possible":    {stuck, "Service one is down: its node n1 is lost", urgencyNow},
-		"it restarts":              {failing(3 * time.Second), "Service one is down", urgencyWait},
-		"it restarts since long":   {failing(6 * time.Minute), "Service one is down", urgencyNow},
-		"election":                 {election, "Service one may run on n1", urgencyWait},
-		"no quorum since long":     {alone, "Service one may run on n1", urgencyNow},
-		"maintenance mode":         {maintenance, "Service one runs on n1", urgencySoon},
-		"two of 32 are down":       {large, "2 of 32 services are down: zone-19, zone-4", urgencyWait},
+		"healthy":                  {healthy, "Front-end runs on n1", urgencyNone},
+		"fence begins":             {moving, "Front-end is down", urgencyWait},
+		"fence takes long":         {silent(2 * time.Minute), "Front-end is down", urgencyNow},
+		"after the failover":       {moved, "Front-end runs on n3", urgencySoon},
+		"fence is not possible":    {stuck, "Front-end is down", urgencyNow},
+		"it restarts":              {failing(3 * time.Second), "Front-end is down", urgencyWait},
+		"it restarts since long":   {failing(6 * time.Minute), "Front-end is down", urgencyNow},
+		"election":                 {election, "Front-end may be down", urgencyWait},
+		"no quorum since long":     {alone, "Front-end may be down", urgencyNow},
+		"the holder is silent":     {suspect, "Front-end may be down", urgencyWait},
+		"maintenance mode":         {maintenance, "Front-end runs on n1", urgencySoon},
+		"two of 32 are down":       {large, "2 of 32 services are down: zone-4 and zone-19", urgencyWait},
 		"daemon has just started":  {func() op.Snapshot { return op.Snapshot{Facts: op.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
 		"services on all nodes":    {func() op.Snapshot { return cluster(3, 3) }, "All 3 services run", urgencyNone},
 		"cluster without services": {func() op.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
 	} {
-		if got := view(t, c.sample(), core.WebView).Statement(); got.Text != c.text || got.Urgency != c.want || got.ToDo == "" {
+		if got := view(t, c.sample(), web.RoleView).Statement(); got.Text != c.text || got.Urgency != c.want || got.ToDo == "" {
 			t.Errorf("%s: %+v, want %q, %s", name, got, c.text, c.want)
 		}
 	}
@@ -71,19 +78,19 @@ func TestOffers(t *testing.T) {
 	everything := []string{MaintenanceOn, Switchover, DrillFailover, DrillRestore, Drain, Drain, Drain}
 	for name, c := range map[string]struct {
 		sample func() op.Snapshot
-		role   core.WebRole
+		role   web.Role
 		want   []string
 	}{
-		"operator":              {healthy, core.WebOperate, everything},
-		"viewer":                {healthy, core.WebView, nil},
+		"operator":              {healthy, web.RoleOperate, everything},
+		"viewer":                {healthy, web.RoleView, nil},
 		"no role":               {healthy, "", nil},
-		"no leader":             {alone, core.WebOperate, nil},
-		"maintenance":           {maintenance, core.WebOperate, []string{MaintenanceOff, MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
-		"a drained node":        {drained, core.WebOperate, []string{MaintenanceOn, Switchover, DrillFailover, DrillRestore, Drain, Drain, Undrain}},
-		"a node is lost":        {moved, core.WebOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
-		"the service is down":   {moving, core.WebOperate, []string{MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
-		"under Pacemaker":       {pacemaker, core.WebOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
-		"no other node is left": {func() op.Snapshot { return cluster(1, 1) }, core.WebOperate, []string{MaintenanceOn, Drain}},
+		"no leader":             {alone, web.RoleOperate, nil},
+		"maintenance":           {maintenance, web.RoleOperate, []string{MaintenanceOff, MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
+		"a drained node":        {drained, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillFailover, DrillRestore, Drain, Drain, Undrain}},
+		"a node is lost":        {moved, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
+		"the service is down":   {moving, web.RoleOperate, []string{MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
+		"under Pacemaker":       {managed, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
+		"no other node is left": {func() op.Snapshot { return cluster(1, 1) }, web.RoleOperate, []string{MaintenanceOn, Drain}},
 	} {
 		v := view(t, c.sample(), c.role)
 		offers := v.ClusterOffers()

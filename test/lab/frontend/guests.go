@@ -22,9 +22,12 @@ const (
 	lcmProlog               = 1
 	lcmBoot                 = 2
 	lcmRunning              = 3
+	lcmMigrate              = 4
 	lcmSaveMigrate          = 7
 	lcmPrologMigrate        = 8
 	lcmUnknown              = 16
+	lcmShutdownPoweroff     = 18
+	lcmBootUnknown          = 19
 	lcmBootPoweroff         = 20
 	lcmBootMigrate          = 35
 	lcmBootFailure          = 36
@@ -39,14 +42,16 @@ const (
 
 // guest is a virtual machine.
 type guest struct {
-	ID      int
-	Name    string
-	State   int
-	LCM     int
-	Resched bool
-	Places  []place       // its history: the last one has its host
-	Copy    time.Duration // how long its disks take to copy before it boots
+	ID       int
+	Name     string
+	State    int
+	LCM      int
+	Resched  bool
+	Places   []place       // its history: the last one has its host
+	Copy     time.Duration // how long its disks take to copy before it boots
+	Template template      // as it was allocated
 
+	forced  bool      // by a test: monitoring leaves it alone until its next change
 	changed time.Time // of its state
 	data    time.Time // when its newest monitoring data came
 	turn    int       // grows with each change, so that a driver notices another one
@@ -67,11 +72,11 @@ const (
 	actionMonitor  = 44 // the guest was not found on its host
 )
 
-func (p place) xml(guest, number int) string {
+func (p place) xml(guest, number, datastore int) string {
 	return fmt.Sprintf("<HISTORY><OID>%d</OID><SEQ>%d</SEQ><HOSTNAME>%s</HOSTNAME><HID>%d</HID><CID>0</CID><STIME>%d</STIME><ETIME>0</ETIME>"+
 		"<VM_MAD>kvm</VM_MAD><TM_MAD>ceph</TM_MAD><DS_ID>%d</DS_ID><PSTIME>%d</PSTIME><PETIME>%d</PETIME><RSTIME>%[8]d</RSTIME><RETIME>%d</RETIME>"+
 		"<ESTIME>0</ESTIME><EETIME>0</EETIME><ACTION>%d</ACTION></HISTORY>",
-		guest, number, escape(p.Name), p.Host, p.Start, systemDatastore, p.Prolog, p.Run, p.RunEnd, p.Action)
+		guest, number, escape(p.Name), p.Host, p.Start, datastore, p.Prolog, p.Run, p.RunEnd, p.Action)
 }
 
 // on reports whether the guest belongs to a host.
@@ -82,11 +87,11 @@ func (g *guest) on(h *host) bool {
 // needs reports whether a host has the guest in its list. One that is being saved for a migration is in
 // the lists of both hosts.
 func (g *guest) needs(h *host) bool {
-	return g.on(h) || g.State == stateActive && g.LCM == lcmSaveMigrate && g.Places[len(g.Places)-2].Host == h.ID
+	return g.on(h) || g.State == stateActive && (g.LCM == lcmSaveMigrate || g.LCM == lcmMigrate) && g.Places[len(g.Places)-2].Host == h.ID
 }
 
 func (g *guest) booting() bool {
-	return slices.Contains([]int{lcmBoot, lcmBootPoweroff, lcmBootMigrate, lcmBootFailure, lcmBootMigrateFailure}, g.LCM)
+	return slices.Contains([]int{lcmBoot, lcmBootUnknown, lcmBootPoweroff, lcmBootMigrate, lcmBootFailure, lcmBootMigrateFailure}, g.LCM)
 }
 
 // here returns the last record of the history.
@@ -97,7 +102,7 @@ func (g *guest) xml(from int) string {
 	history := ""
 	for i, p := range g.Places {
 		if i >= from {
-			history += p.xml(g.ID, i)
+			history += p.xml(g.ID, i, g.datastore())
 		}
 	}
 	resched, polled := 0, int64(0)
@@ -109,7 +114,7 @@ func (g *guest) xml(from int) string {
 	}
 	return fmt.Sprintf("<VM><ID>%d</ID><UID>0</UID><GID>0</GID><UNAME>oneadmin</UNAME><GNAME>oneadmin</GNAME><NAME>%s</NAME><LAST_POLL>%d</LAST_POLL>"+
 		"<STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><STIME>0</STIME><ETIME>0</ETIME><DEPLOY_ID>one-%[1]d</DEPLOY_ID>"+
-		"<TEMPLATE/><MONITORING/><USER_TEMPLATE/><HISTORY_RECORDS>%[7]s</HISTORY_RECORDS></VM>", g.ID, escape(g.Name), polled, g.State, g.LCM, resched, history)
+		"%[8]s<MONITORING/><HISTORY_RECORDS>%[7]s</HISTORY_RECORDS></VM>", g.ID, escape(g.Name), polled, g.State, g.LCM, resched, history, g.templates())
 }
 
 func (c *cloud) guestList() string {
@@ -156,7 +161,7 @@ func (c *cloud) allocateGuest(call methodCall) (any, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	g := &guest{ID: len(c.guests), Name: t.get("NAME"), State: statePending, Copy: lasts}
+	g := &guest{ID: len(c.guests), Name: t.get("NAME"), State: statePending, Copy: lasts, Template: t}
 	if call.Params[len(call.Params)-1].Boolean == "1" {
 		g.State = stateHold
 	}
@@ -168,7 +173,7 @@ func (c *cloud) allocateGuest(call methodCall) (any, error) {
 // setGuest stores a new state and its time, and begins what follows from it. Without an LCM state the
 // guest is powered off. It needs c.mu.
 func (c *cloud) setGuest(g *guest, lcm int) {
-	g.State, g.LCM = stateActive, lcm
+	g.State, g.LCM, g.forced = stateActive, lcm, false
 	if lcm == lcmInit {
 		g.State = statePoweroff
 	}

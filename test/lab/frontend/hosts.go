@@ -26,6 +26,14 @@ const systemInterval = 8 * monitorInterval
 // hostSilence is the time without an answer after which the monitoring of a host has failed.
 const hostSilence = 2 * monitorInterval
 
+// silence returns hostSilence, or LAB_SILENCE of the host's template.
+func (h *host) silence() time.Duration {
+	if d, err := time.ParseDuration(h.Template.get("LAB_SILENCE")); err == nil {
+		return d
+	}
+	return hostSilence
+}
+
 // host is a KVM host.
 type host struct {
 	ID    int
@@ -56,8 +64,8 @@ func (c *cloud) hostXML(h *host) string {
 		t = append(slices.Clone(t), attribute{"ERROR", h.Error})
 	}
 	return fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><PREV_STATE>%[3]d</PREV_STATE><IM_MAD>kvm</IM_MAD><VM_MAD>kvm</VM_MAD>"+
-		"<CLUSTER_ID>0</CLUSTER_ID><CLUSTER>default</CLUSTER><HOST_SHARE><RUNNING_VMS>%d</RUNNING_VMS></HOST_SHARE><VMS>%s</VMS>"+
-		"%s<MONITORING/></HOST>", h.ID, escape(h.Name), h.State, running, ids.String(), t.xml())
+		"<CLUSTER_ID>0</CLUSTER_ID><CLUSTER>default</CLUSTER><HOST_SHARE><RUNNING_VMS>%d</RUNNING_VMS>%s</HOST_SHARE><VMS>%s</VMS>"+
+		"%s<MONITORING/></HOST>", h.ID, escape(h.Name), h.State, running, c.shareXML(h), ids.String(), t.xml())
 }
 
 func (c *cloud) hostList() string {
@@ -188,7 +196,7 @@ func (c *cloud) monitorHosts() {
 			case c.ctx.Err() != nil || h.State == hostOffline:
 			case err == nil:
 				c.hostAnswered(h, asked, running)
-			case time.Since(h.heard) > hostSilence:
+			case time.Since(h.heard) > h.silence():
 				c.hostFailed(h, err)
 			}
 		})
@@ -234,7 +242,7 @@ func (c *cloud) hostAnswered(h *host, asked time.Time, running []int) {
 		if g.on(h) && slices.Contains(running, g.ID) {
 			g.data = now
 		}
-		if !g.on(h) || g.changed.After(asked.Add(-monitorInterval)) {
+		if !g.on(h) || g.forced || g.changed.After(asked.Add(-monitorInterval)) {
 			continue // the answer may be older than the state
 		}
 		runs := slices.Contains(running, g.ID)

@@ -22,7 +22,7 @@ const (
 	// listLimit bounds the answer to "list", after which monitoring tries again.
 	listLimit = time.Second
 	// orderLimit bounds every other order.
-	orderLimit = 10 * time.Second
+	orderLimit = 30 * time.Second
 	// guestFolder is shared by all nodes and survives them. It has a file for each guest.
 	guestFolder = "/srv/shared/guests"
 
@@ -71,8 +71,9 @@ func askHost(ctx context.Context, name, order string) ([]int, error) {
 // serveHost is "keepone-frontend kvm": it takes a front-end's orders on a node. Guests continue when
 // it ends, and it finds them again.
 func serveHost(ctx context.Context) error {
-	if err := installVirsh(); err != nil {
-		return fmt.Errorf("install virsh: %w", err)
+	hypervisor, err := newHypervisor(ctx)
+	if err != nil {
+		return err
 	}
 	listener, err := net.Listen("tcp", ":"+hostPort)
 	if err != nil {
@@ -92,14 +93,26 @@ func serveHost(ctx context.Context) error {
 			_ = conn.SetDeadline(time.Now().Add(orderLimit))
 			line, err := bufio.NewReader(io.LimitReader(conn, 100)).ReadString('\n')
 			if err == nil {
-				fmt.Fprintln(conn, obey(strings.Fields(line)))
+				fmt.Fprintln(conn, obey(hypervisor, strings.Fields(line)))
 			}
 		}()
 	}
 }
 
+// newHypervisor returns what starts a guest on this node: libvirt if the lab has a kernel for guests, and otherwise
+// a process that stands for one.
+func newHypervisor(ctx context.Context) (start func(id string) error, err error) {
+	if _, err := os.Stat(guestKernel); err == nil {
+		return startDomain, startLibvirt(ctx)
+	}
+	if err := installVirsh(); err != nil {
+		return nil, fmt.Errorf("install virsh: %w", err)
+	}
+	return startGuest, nil
+}
+
 // obey carries out an order and returns the answer.
-func obey(words []string) string {
+func obey(start func(id string) error, words []string) string {
 	running := guestsHere()
 	if len(words) == 2 {
 		id, err := strconv.Atoi(words[1])
@@ -111,12 +124,12 @@ func obey(words []string) string {
 		case words[0] == "start" && runs:
 			return "error the domain is active already"
 		case words[0] == "start":
-			err = startGuest(words[1])
+			err = start(words[1])
 		case words[0] == "stop" && runs:
 			err = stopGuest(words[1], pid)
 		}
 		if err != nil {
-			return "error " + err.Error()
+			return "error " + strings.ReplaceAll(err.Error(), "\n", " ")
 		}
 		running = guestsHere()
 	}
@@ -134,7 +147,9 @@ func guestsHere() map[int]int {
 	for _, path := range lines {
 		text, _ := os.ReadFile(path) // empty if it has ended
 		words := strings.Split(string(text), "\x00")
-		if len(words) < 3 || words[1] != "guest" || filepath.Base(words[0]) != "keepone-frontend" {
+		if len(words) > 2 && strings.HasPrefix(words[2], qemuName) {
+			words[2], _, _ = strings.Cut(strings.TrimPrefix(words[2], qemuName), ",")
+		} else if len(words) < 3 || words[1] != "guest" || filepath.Base(words[0]) != "keepone-frontend" {
 			continue
 		}
 		id, errID := strconv.Atoi(words[2])

@@ -43,6 +43,10 @@ func virsh(command string, running []int, out io.Writer) error {
 	}
 	switch {
 	case strings.Contains(command, "list"):
+		if _, text, has := strings.Cut(command, "echo "); has { // after the paused ones, of which there are none
+			text, _, _ = strings.Cut(text, ";")
+			fmt.Fprintln(out, text)
+		}
 		for _, id := range running {
 			fmt.Fprintf(out, "one-%d\n", id)
 		}

@@ -40,7 +40,7 @@ var (
 	configuration = fmt.Sprintf("<OPENNEBULA_CONFIGURATION><MONITORING_INTERVAL_HOST><![CDATA[%d]]></MONITORING_INTERVAL_HOST></OPENNEBULA_CONFIGURATION>",
 		monitorInterval/time.Second)
 	datastores = fmt.Sprintf("<DATASTORE_POOL><DATASTORE><ID>%d</ID><NAME>ceph_system</NAME><TM_MAD><![CDATA[ceph]]></TM_MAD><TYPE>1</TYPE>"+
-		"<TEMPLATE><SHARED><![CDATA[YES]]></SHARED></TEMPLATE></DATASTORE></DATASTORE_POOL>", systemDatastore)
+		"<TEMPLATE><SHARED><![CDATA[YES]]></SHARED><POOL_NAME><![CDATA[%s]]></POOL_NAME></TEMPLATE></DATASTORE></DATASTORE_POOL>", systemDatastore, guestPool)
 )
 
 // oned answers as the real daemon does, with an array: success, value or message, error code.
@@ -170,13 +170,19 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 		"one.vm.info":             c.guestInfo,
 		"one.vm.allocate":         c.allocateGuest,
 		"one.vm.deploy":           c.deployGuest,
-		"one.vm.action":           c.actOnGuest,
-		"one.vm.recover":          c.recoverGuest,
-		"one.hookpool.info":       func(methodCall) (any, error) { return o.pool("HOOK", c.hookList()), nil },
-		"one.hook.info":           c.hookInfo,
-		"one.hook.allocate":       c.allocateHook,
-		"one.hook.update":         c.updateHook,
-		"one.hook.delete":         c.deleteHook,
+		"one.vm.migrate":          c.migrateGuest,
+		"lab.vm.force":            c.forceGuest,
+		"one.clusterpool.info": func(methodCall) (any, error) {
+			return "<CLUSTER_POOL><CLUSTER><ID>0</ID><TEMPLATE/></CLUSTER></CLUSTER_POOL>", nil
+		},
+		"one.vmgrouppool.info": func(methodCall) (any, error) { return c.groups(), nil },
+		"one.vm.action":        c.actOnGuest,
+		"one.vm.recover":       c.recoverGuest,
+		"one.hookpool.info":    func(methodCall) (any, error) { return o.pool("HOOK", c.hookList()), nil },
+		"one.hook.info":        c.hookInfo,
+		"one.hook.allocate":    c.allocateHook,
+		"one.hook.update":      c.updateHook,
+		"one.hook.delete":      c.deleteHook,
 	}
 }
 

@@ -32,6 +32,12 @@ func serve(ctx context.Context, dir string) error {
 		return errors.Join(err, records.Close(), calls.Close())
 	}
 	defer cloud.close()
+	reports, err := net.Listen("tcp", ":4124")
+	if err != nil {
+		return errors.Join(fmt.Errorf("listen for reports of hosts: %w", err), records.Close(), calls.Close())
+	}
+	defer reports.Close()
+	go cloud.serveReports(reports)
 	pages := http.NewServeMux()
 	pages.Handle("/", &oned{credentials: filepath.Join(dir, ".one", "one_auth"), objects: filepath.Join(dir, "objects"), cloud: cloud})
 	pages.HandleFunc("GET /well", well)

@@ -15,14 +15,16 @@ type step struct {
 
 // steps has all states that pass. Only a running front-end leaves them.
 var steps = map[int]step{
-	lcmProlog:         {copyDisks, lcmBoot, lcmPrologFailure},
-	lcmPrologPoweroff: {copyDisks, lcmInit, lcmPrologPoweroffFailed},
-	lcmPrologMigrate:  {copyDisks, lcmBootMigrate, lcmPrologMigrateFailure},
-	lcmPrologUnknown:  {copyDisks, lcmBoot, lcmPrologUnknownFailure},
-	lcmBoot:           {start, lcmRunning, lcmBootFailure},
-	lcmBootMigrate:    {start, lcmRunning, lcmBootMigrateFailure},
-	lcmBootPoweroff:   {start, lcmRunning, lcmInit},
-	lcmSaveMigrate:    {save, lcmPrologMigrate, lcmRunning},
+	lcmProlog:           {copyDisks, lcmBoot, lcmPrologFailure},
+	lcmPrologPoweroff:   {copyDisks, lcmInit, lcmPrologPoweroffFailed},
+	lcmPrologMigrate:    {copyDisks, lcmBootMigrate, lcmPrologMigrateFailure},
+	lcmPrologUnknown:    {copyDisks, lcmBoot, lcmPrologUnknownFailure},
+	lcmBoot:             {start, lcmRunning, lcmBootFailure},
+	lcmBootMigrate:      {start, lcmRunning, lcmBootMigrateFailure},
+	lcmBootPoweroff:     {start, lcmRunning, lcmInit},
+	lcmBootUnknown:      {start, lcmRunning, lcmUnknown},
+	lcmShutdownPoweroff: {shutDown, lcmInit, lcmUnknown},
+	lcmSaveMigrate:      {save, lcmPrologMigrate, lcmRunning},
 }
 
 func copyDisks(c *cloud, g guest) error {
@@ -35,6 +37,11 @@ func copyDisks(c *cloud, g guest) error {
 
 func start(c *cloud, g guest) error {
 	_, err := c.ask(c.ctx, g.here().Name, fmt.Sprintf("start %d", g.ID))
+	return err
+}
+
+func shutDown(c *cloud, g guest) error {
+	_, err := c.ask(c.ctx, g.here().Name, fmt.Sprintf("stop %d", g.ID))
 	return err
 }
 
@@ -146,7 +153,7 @@ func wrongState(action string, g *guest) error {
 	return refusal{codeAction, g.ID, fmt.Sprintf("Error performing action %q: This action is not available for state %d, LCM state %d", action, g.State, g.LCM)}
 }
 
-// actOnGuest knows the actions resched, unresched, hold and resume.
+// actOnGuest knows the actions resched, unresched, hold, poweroff, poweroff-hard and resume.
 func (c *cloud) actOnGuest(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,11 +174,20 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 		}
 		g.State = stateHold
 		c.storeGuest(g)
-	case "resume":
-		if g.State != statePoweroff {
+	case "poweroff", "poweroff-hard":
+		if g.LCM != lcmRunning && g.LCM != lcmUnknown {
 			return nil, wrongState(action, g)
 		}
-		c.setGuest(g, lcmBootPoweroff)
+		c.setGuest(g, lcmShutdownPoweroff)
+	case "resume":
+		switch {
+		case g.State == statePoweroff:
+			c.setGuest(g, lcmBootPoweroff)
+		case g.LCM == lcmUnknown:
+			c.setGuest(g, lcmBootUnknown)
+		default:
+			return nil, wrongState(action, g)
+		}
 	default:
 		return nil, refusal{codeAction, g.ID, fmt.Sprintf("Action %q is not supported", action)}
 	}
@@ -203,7 +219,7 @@ func (c *cloud) recoverGuest(call methodCall) (any, error) {
 func (c *cloud) recover(g *guest, how int) {
 	passing, failed := g.LCM, false
 	for lcm, s := range steps {
-		if g.LCM == s.failed && g.LCM != lcmRunning {
+		if g.LCM == s.failed && g.LCM != lcmRunning && g.LCM != lcmUnknown {
 			passing, failed = lcm, true
 		}
 	}
@@ -216,6 +232,7 @@ func (c *cloud) recover(g *guest, how int) {
 	case g.LCM == lcmUnknown && how < 2:
 		c.setGuest(g, lcmRunning)
 	case !known:
+		c.recoverForced(g, how)
 	case how == 2:
 		c.setGuest(g, passing)
 	case how == 1:

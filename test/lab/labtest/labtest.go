@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -40,15 +41,22 @@ type suite struct {
 	pace     *pace
 	machines func() error // prepares virtual machines once
 
+	deadline time.Time // for cases to end; zero: there is none
+	always   []string  // the cases that begin in spite of it
+
 	mu      sync.Mutex
+	left    int // cases for which there was no time
 	results []lab.Result
 	again   []lab.Case // failed while others ran
 	ran     bool
 }
 
-// Run runs each case as a subtest with the case's name. binDir has the product's programs. With
-// -short it leaves out the long cases. The results are added to test.json in binDir.
-func Run(t *testing.T, binDir string) {
+// Run runs each case as a subtest with the case's name. binDir has the product's programs. The flags
+// -short and -others choose cases by the selection. The results are added to test.json in binDir.
+func Run(t *testing.T, binDir string, selection Selection) {
+	if *othersFlag && testing.Short() || !*othersFlag && (*forFlag != 0 || *fromFlag != "") {
+		t.Fatal("use either -short or -others; -for and -from need -others")
+	}
 	if _, err := os.Stat(binDir); err != nil {
 		t.Skipf("the programs are not built: make build: %v", err)
 	}
@@ -61,20 +69,65 @@ func Run(t *testing.T, binDir string) {
 	} else if err != nil {
 		t.Fatal(err)
 	}
-	p := newPlan(lab.Cases(), testing.Short())
-	began := time.Now()
-	s.run(p.alone, 1)
-	s.run(p.parallel, jobs())
-	s.runAgain()
-	s.report("lab", began)
-	began = time.Now()
-	s.run(p.machines, 1)
-	s.report("vm", began)
+	switch {
+	case *othersFlag:
+		s.runOthers(selection)
+	case testing.Short():
+		s.runAll(selection.short(lab.Cases()))
+	default:
+		s.runAll(ordered(lab.Cases()))
+	}
 	if ctx.Err() != nil {
 		t.Errorf("stopped: %v", context.Cause(ctx))
 	} else if !s.ran {
 		t.Errorf("no case matches -run %s: cases have names like i6/stopped-holder; test/cases defines them", flag.Lookup("test.run").Value)
 	}
+}
+
+// runAll runs the cases in namespaces, and then those on virtual machines. Each part has its count.
+func (s *suite) runAll(list []lab.Case) {
+	for _, part := range []string{"lab", "vm"} {
+		began := time.Now()
+		s.runStages(slices.DeleteFunc(slices.Clone(list), func(c lab.Case) bool { return c.Machines != (part == "vm") }))
+		s.report(part, began)
+	}
+}
+
+// runOthers runs as many of the cases that -short leaves out as fit into the time of -for.
+func (s *suite) runOthers(selection Selection) {
+	began := time.Now()
+	if *forFlag > 0 {
+		s.deadline, s.always = began.Add(*forFlag), selection.Always
+	}
+	list := selection.others(lab.Cases(), *fromFlag)
+	s.runStages(list)
+	if s.left > 0 {
+		fmt.Printf("others: %d of %d cases are left for other commits\n", s.left, len(list))
+	}
+	s.report("others", began)
+}
+
+func (s *suite) runStages(list []lab.Case) {
+	for _, stage := range stages(list) {
+		n := 1
+		if stage.way == parallel {
+			n = jobs()
+		}
+		s.run(stage.rows, n)
+		s.runAgain()
+	}
+}
+
+// hasTime reports whether a case may begin, and counts it as left otherwise. formed is true if its
+// shared cluster exists.
+func (s *suite) hasTime(c lab.Case, formed bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.deadline.IsZero() || slices.Contains(s.always, c.Name) || fits(c, formed, s.again, time.Until(s.deadline)) {
+		return true
+	}
+	s.left++
+	return false
 }
 
 // jobs returns the value of go test's -parallel.
@@ -139,17 +192,29 @@ func (s *suite) runRow(row []lab.Case, n int) {
 	if row[0].Group != nil {
 		shared = s.host.Share(row[0].Group)
 	}
-	end := func() {}
-	began := false
+	var end func()
+	begin := func() {
+		if end == nil {
+			end = s.pace.begin(s.ctx)
+		}
+	}
+	formed := false
 	for _, c := range row {
 		if s.ctx.Err() != nil {
 			break
 		}
-		s.t.Run(c.Name, func(t *testing.T) { // does nothing if -run does not match
-			if !began {
-				end, began = s.pace.begin(s.ctx), true
+		if !s.hasTime(c, formed) {
+			continue
+		}
+		if !s.deadline.IsZero() { // the wait for the processors may use up the time
+			if begin(); !s.hasTime(c, formed) {
+				continue
 			}
-			s.runCase(t, c, shared, n > 1 && s.pace.begun.Load() > 1)
+		}
+		s.t.Run(c.Name, func(t *testing.T) { // does nothing if -run does not match
+			begin()
+			s.runCase(t, c, shared, n > 1)
+			formed = true
 		})
 	}
 	if shared != nil {
@@ -157,11 +222,13 @@ func (s *suite) runRow(row []lab.Case, n int) {
 			s.t.Error(err)
 		}
 	}
-	end()
+	if end != nil {
+		end()
+	}
 }
 
-// runCase runs one case. beside is true if others ran at the same time. A failure may then be one
-// of time alone, and the case runs again later.
+// runCase runs one case. beside is true if others may run at the same time. If one did, a failure may
+// be one of time alone, and the case runs again later.
 func (s *suite) runCase(t *testing.T, c lab.Case, shared *lab.SharedCluster, beside bool) {
 	if s.ctx.Err() != nil {
 		t.Skipf("not run: %v", context.Cause(s.ctx))
@@ -171,7 +238,7 @@ func (s *suite) runCase(t *testing.T, c lab.Case, shared *lab.SharedCluster, bes
 	if r.Logs != "" {
 		logs = "\nlogs: " + r.Logs
 	}
-	again := r.Err != nil && beside && !r.Broken && s.ctx.Err() == nil
+	again := r.Err != nil && beside && s.pace.begun.Load() > 1 && !r.Broken && s.ctx.Err() == nil
 	s.mu.Lock()
 	s.results = append(s.results, r)
 	if again {

@@ -8,66 +8,89 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// plan has the cases in the order in which they run. The cases of a row share a cluster.
-type plan struct {
-	alone    [][]lab.Case // need the machine for themselves
-	parallel [][]lab.Case
-	machines [][]lab.Case // on virtual machines, one after the other
+// way says how a case shares the machine with other cases.
+type way int
+
+const (
+	alone      way = iota // it needs the machine for itself
+	parallel              // it runs beside others
+	onMachines            // it has virtual machines, and runs alone
+)
+
+func wayOf(c lab.Case) way {
+	switch {
+	case c.Machines:
+		return onMachines
+	case c.OnHost != nil && !c.Parallel:
+		return alone
+	}
+	return parallel
 }
 
-func newPlan(list []lab.Case, short bool) plan {
-	var p plan
-	var namespaces, machines []lab.Case
-	for _, c := range list {
-		switch {
-		case short && c.Long:
-		case c.Machines:
-			machines = append(machines, c)
-		case c.OnHost != nil && !c.Parallel:
-			p.alone = append(p.alone, []lab.Case{c})
-		default:
-			namespaces = append(namespaces, c)
-		}
-	}
-	rows, single := byGroup(namespaces)
-	p.parallel = append(rows, mixed(single)...) // the rows take longest
-	rows, single = byGroup(machines)
-	p.machines = append(single, rows...)
-	return p
+// stage has cases that run in the same way. The cases of a row share a cluster.
+type stage struct {
+	way  way
+	rows [][]lab.Case
 }
 
-// byGroup puts the cases of each group into a row, and each other case into a row of its own.
-func byGroup(list []lab.Case) (rows, single [][]lab.Case) {
-	at := map[*lab.Group]int{}
+// ordered returns the cases in the order in which they run.
+func ordered(list []lab.Case) []lab.Case {
+	of := map[way][]lab.Case{}
 	for _, c := range list {
-		i, known := at[c.Group]
-		switch {
-		case c.Group == nil:
-			single = append(single, []lab.Case{c})
-		case known:
-			rows[i] = append(rows[i], c)
-		default:
-			at[c.Group] = len(rows)
-			rows = append(rows, []lab.Case{c})
-		}
+		of[wayOf(c)] = append(of[wayOf(c)], c)
 	}
-	return rows, single
+	shared, single := byGroup(of[parallel])
+	sharedMachines, singleMachines := byGroup(of[onMachines])
+	return slices.Concat(of[alone], shared, mixed(single), singleMachines, sharedMachines) // rows take longest
+}
+
+// stages cuts a list of cases into stages and rows, and keeps its order.
+func stages(list []lab.Case) []stage {
+	var all []stage
+	for i, c := range list {
+		if i == 0 || wayOf(c) != wayOf(list[i-1]) {
+			all = append(all, stage{way: wayOf(c)})
+		}
+		s := &all[len(all)-1]
+		if len(s.rows) == 0 || c.Group == nil || c.Group != list[i-1].Group {
+			s.rows = append(s.rows, nil)
+		}
+		row := &s.rows[len(s.rows)-1]
+		*row = append(*row, c)
+	}
+	return all
+}
+
+// byGroup returns the cases that share a cluster, one group after the other, and all other cases.
+func byGroup(list []lab.Case) (shared, single []lab.Case) {
+	var groups []*lab.Group
+	of := map[*lab.Group][]lab.Case{}
+	for _, c := range list {
+		if c.Group != nil && of[c.Group] == nil {
+			groups = append(groups, c.Group)
+		}
+		of[c.Group] = append(of[c.Group], c)
+	}
+	for _, g := range groups {
+		shared = append(shared, of[g]...)
+	}
+	return shared, of[nil]
 }
 
 // mixed spreads the cases of each topic over the whole list. Cases of one topic need the processors
 // about equally, and some topics need them all the time.
-func mixed(rows [][]lab.Case) [][]lab.Case {
+func mixed(list []lab.Case) []lab.Case {
 	size, place := map[string]int{}, map[string]float64{}
-	topic := func(row []lab.Case) string { before, _, _ := strings.Cut(row[0].Name, "/"); return before }
-	for _, row := range rows {
-		size[topic(row)]++
+	topic := func(c lab.Case) string { before, _, _ := strings.Cut(c.Name, "/"); return before }
+	for _, c := range list {
+		size[topic(c)]++
 	}
 	seen := map[string]int{}
-	for _, row := range rows {
-		place[row[0].Name] = (float64(seen[topic(row)]) + 0.5) / float64(size[topic(row)])
-		seen[topic(row)]++
+	for _, c := range list {
+		place[c.Name] = (float64(seen[topic(c)]) + 0.5) / float64(size[topic(c)])
+		seen[topic(c)]++
 	}
-	rows = slices.Clone(rows)
-	slices.SortStableFunc(rows, func(a, b []lab.Case) int { return cmp.Compare(place[a[0].Name], place[b[0].Name]) })
-	return rows
+	list = slices.Clone(list)
+	slices.SortStableFunc(list, func(a, b lab.Case) int { return cmp.Compare(place[a.Name], place[b.Name]) })
+	return list
 }

@@ -2,22 +2,30 @@ package labtest
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func names(rows [][]lab.Case) string {
-	var list []string
-	for _, row := range rows {
-		var names []string
-		for _, c := range row {
-			names = append(names, c.Name)
+// names prints stages apart by |, rows by spaces, and the cases of a row by +.
+func names(list []lab.Case) string {
+	var all []string
+	for _, s := range stages(list) {
+		var rows []string
+		for _, row := range s.rows {
+			var names []string
+			for _, c := range row {
+				names = append(names, c.Name)
+			}
+			rows = append(rows, strings.Join(names, "+"))
 		}
-		list = append(list, strings.Join(names, "+"))
+		all = append(all, strings.Join(rows, " "))
 	}
-	return strings.Join(list, " ")
+	return strings.Join(all, " | ")
 }
 
 func TestPlan(t *testing.T) {
@@ -26,33 +34,93 @@ func TestPlan(t *testing.T) {
 	list := []lab.Case{
 		{Name: "a/1"},
 		{Name: "a/2", Group: row},
-		{Name: "a/3", Long: true},
+		{Name: "a/3"},
 		{Name: "b/1", Group: row},
 		{Name: "clean", OnHost: onHost},
 		{Name: "storm", OnHost: onHost, Parallel: true},
 		{Name: "vm/1", Machines: true, Group: machines},
-		{Name: "vm/2", Machines: true, Group: machines, Long: true},
+		{Name: "vm/2", Machines: true, Group: machines},
 	}
+	s := Selection{Short: []string{"vm/1", "a/1"}, Always: []string{"a/3"}}
+	all := ordered(list)
 	for _, test := range []struct {
-		short                     bool
-		alone, parallel, machines string
+		list []lab.Case
+		want string
 	}{
-		{false, "clean", "a/2+b/1 a/1 storm a/3", "vm/1+vm/2"},
-		{true, "clean", "a/2+b/1 a/1 storm", "vm/1"},
+		{all, "clean | a/2+b/1 a/1 storm a/3 | vm/1+vm/2"},
+		{slices.Concat(all[2:], all[:2]), "b/1 a/1 storm a/3 | vm/1+vm/2 | clean | a/2"},
+		{s.short(list), "a/1 | vm/1"},
+		{s.others(list, ""), "a/3 | clean | a/2+b/1 storm | vm/2"},
 	} {
-		p := newPlan(list, test.short)
-		if names(p.alone) != test.alone || names(p.parallel) != test.parallel || names(p.machines) != test.machines {
-			t.Errorf("short %v: alone %q, parallel %q, machines %q", test.short, names(p.alone), names(p.parallel), names(p.machines))
+		if got := names(test.list); got != test.want {
+			t.Errorf("got %s, want %s", got, test.want)
 		}
 	}
 }
 
 func TestMixed(t *testing.T) {
-	var rows [][]lab.Case
+	var list []lab.Case
 	for _, name := range strings.Fields("a/1 a/2 b/1 b/2 b/3 b/4 b/5 b/6") {
-		rows = append(rows, []lab.Case{{Name: name}})
+		list = append(list, lab.Case{Name: name})
 	}
-	if got, want := names(mixed(rows)), "b/1 a/1 b/2 b/3 b/4 a/2 b/5 b/6"; got != want {
+	if got, want := names(mixed(list)), "b/1 a/1 b/2 b/3 b/4 a/2 b/5 b/6"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestFits(t *testing.T) {
+	minute := lab.Case{Takes: time.Minute}
+	shared := lab.Case{Takes: time.Minute, Machines: true, Group: &lab.Group{}}
+	for _, test := range []struct {
+		name   string
+		c      lab.Case
+		formed bool
+		again  []lab.Case
+		needs  time.Duration
+	}{
+		{"a parallel case may run twice", minute, false, nil, 2 * time.Minute},
+		{"a failed one must", minute, false, []lab.Case{minute}, 3 * time.Minute},
+		{"machines that exist", shared, true, nil, time.Minute},
+		{"machines that don't", shared, false, nil, time.Minute + machinesForming},
+	} {
+		if !fits(test.c, test.formed, test.again, test.needs) || fits(test.c, test.formed, test.again, test.needs-time.Second) {
+			t.Errorf("%s: it does not need exactly %s", test.name, test.needs)
+		}
+	}
+}
+
+// TestEachCaseGetsItsTurn plays runs of a quarter of the time that all cases need. No case may have
+// much less than that share of the runs, however long it takes and wherever it is in the order.
+func TestEachCaseGetsItsTurn(t *testing.T) {
+	const commits, limit = 400, 25 * time.Minute
+	var list []lab.Case
+	group := &lab.Group{}
+	for i := range 180 {
+		list = append(list, lab.Case{Name: fmt.Sprintf("a/%d", i)})
+	}
+	for i := range 34 {
+		list = append(list, lab.Case{Name: fmt.Sprintf("vm/%d", i), Machines: true, Group: group})
+	}
+	list = append(list, lab.Case{Name: "b/slow", Takes: 5 * time.Minute})
+	runs := map[string]int{}
+	for commit := range commits {
+		left := limit
+		for _, s := range stages(Selection{}.others(list, fmt.Sprintf("%07x", commit))) {
+			for _, row := range s.rows {
+				formed := false
+				for _, c := range row {
+					if fits(c, formed, nil, left) {
+						left -= share(c) + takes(c, formed) - takes(c, true)
+						runs[c.Name]++
+						formed = true
+					}
+				}
+			}
+		}
+	}
+	for _, c := range list {
+		if n := runs[c.Name]; n < commits/7 {
+			t.Errorf("%s is in %d of %d runs", c.Name, n, commits)
+		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/clock"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 

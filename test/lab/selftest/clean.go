@@ -17,7 +17,7 @@ import (
 )
 
 func init() {
-	lab.Register(lab.Case{Name: "lab/clean-after-end", OnHost: cleanAfter(syscall.SIGTERM), Long: true})
+	lab.Register(lab.Case{Name: "lab/clean-after-end", OnHost: cleanAfter(syscall.SIGTERM)})
 	lab.Register(lab.Case{Name: "lab/clean-after-ctrl-c", OnHost: cleanAfter(syscall.SIGINT)})
 	lab.Register(lab.Case{Name: "lab/clean-after-kill", OnHost: cleanAfter(syscall.SIGKILL)})
 	lab.Register(lab.Case{Name: "lab/side-by-side", OnHost: sideBySide})

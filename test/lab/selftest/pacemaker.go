@@ -13,7 +13,7 @@ import (
 )
 
 func init() {
-	lab.Register(lab.Case{Name: "lab/pacemaker", NoCeph: true, Limit: 90 * time.Second, Long: true, Run: pacemaker})
+	lab.Register(lab.Case{Name: "lab/pacemaker", NoCeph: true, Limit: 90 * time.Second, Run: pacemaker})
 }
 
 const (

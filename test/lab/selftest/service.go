@@ -13,7 +13,7 @@ import (
 
 func init() {
 	lab.Register(lab.Case{Name: "lab/ceph", Nodes: 1, Run: ceph})
-	lab.Register(lab.Case{Name: "lab/ceph-spread", CephSpread: true, Limit: 2 * time.Minute, Long: true, Run: cephSpread})
+	lab.Register(lab.Case{Name: "lab/ceph-spread", CephSpread: true, Limit: 2 * time.Minute, Run: cephSpread})
 	lab.Register(lab.Case{Name: "lab/writers", Nodes: 2, LogWriters: true, Run: writers})
 	lab.Register(lab.Case{Name: "lab/container", Nodes: 1, NoCeph: true, Needs: []string{lab.FrontendProgram}, Run: container})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/worker"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // growPause is between two readings of the image's header.

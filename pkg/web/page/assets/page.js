@@ -79,21 +79,62 @@ function show(html) {
   if (inside && document.activeElement !== focused) {
     (focused.isConnected ? focused : live).focus({ preventScroll: true });
   }
-  document.title = live.dataset.title;
 }
 
-// follow shows each state that the node sends. While nothing changes, the node sends "same" every few
-// seconds. If it is silent, the page says how old its state is, and connects again.
+// patch returns the lines of the next state. Each part is a new line, or the start and the number of lines
+// that the last state has.
+const patch = (lines, parts) => parts.flatMap((part) => typeof part === "string" ? part : lines.slice(part[0], part[0] + part[1]));
+
+// moveOn opens the page of the first other node that answers. The pass is in the fragment, which no server
+// gets and no log has.
+async function moveOn(stillLost) {
+  const pages = [...document.querySelectorAll("#peers a")].map((link) => link.href);
+  const answers = (page) => fetch(page + "alive", { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(3000) }).then(() => page);
+  const page = await Promise.any(pages.map(answers)).catch(() => null);
+  if (page && stillLost()) location.assign(withPass(page, document.body.dataset.node));
+}
+
+const withPass = (page, from) => `${page}#${new URLSearchParams({ pass: document.getElementById("live").dataset.pass, from })}`;
+
+document.addEventListener("click", (event) => {
+  const link = event.target.closest("#peers a");
+  if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  location.assign(withPass(link.href, ""));
+});
+
+// arrive uses the pass of a page that has moved here, and says where it came from.
+async function arrive() {
+  const brought = new URLSearchParams(location.hash.slice(1));
+  const pass = brought.get("pass"), from = brought.get("from"), note = document.getElementById("moved");
+  if (!pass && !from) return;
+  if (pass && !note) { // the login page
+    const answer = await fetch("/login", { method: "POST", body: new URLSearchParams({ pass }), redirect: "manual" });
+    history.replaceState(null, "", `/#${new URLSearchParams({ from })}`);
+    if (answer.type === "opaqueredirect") location.reload();
+    return;
+  }
+  history.replaceState(null, "", "/");
+  if (note && /^[\w.-]{1,63}$/.test(from)) {
+    note.querySelector("b").textContent = from;
+    note.hidden = false;
+  }
+}
+
+// follow shows each state that the node sends, which it does every second. If the node is silent, the page
+// turns grey, connects again, and then looks for another node.
 function follow(path) {
-  const silence = 10_000, shortBreak = 4_000, maxPause = 15_000;
+  const silence = 4_000, shortBreak = 1_500, moveAfter = 8_000, maxPause = 15_000;
   const banner = document.getElementById("connection");
-  let source, opened, pause = 1_000, last = Date.now(), failed = false;
+  let source, opened, lines = [], pause = 1_000, last = Date.now(), failed = false, moving = false;
 
   const alive = () => {
     last = Date.now();
     failed = false;
     pause = 1_000;
     banner.hidden = true;
+    document.documentElement.classList.remove("stale");
+    document.title = document.getElementById("live").dataset.title;
     document.getElementById("updates").textContent = "This page updates itself.";
   };
 
@@ -103,8 +144,14 @@ function follow(path) {
     source = new EventSource(path);
     source.addEventListener("same", alive);
     source.addEventListener("live", (event) => {
-      alive();
+      lines = event.data.split("\n");
       show(event.data);
+      alive();
+    });
+    source.addEventListener("patch", (event) => {
+      lines = patch(lines, JSON.parse(event.data));
+      show(lines.join("\n"));
+      alive();
     });
     source.addEventListener("error", () => {
       failed = true;
@@ -116,23 +163,32 @@ function follow(path) {
     const now = Date.now(), age = now - last;
     if (age > (failed ? shortBreak : silence)) {
       if (banner.hidden) { // the words are read aloud once, the age is not
-        banner.querySelector("time").textContent = new Date(last).toLocaleTimeString();
+        banner.querySelector("time").textContent = new Date(last).toLocaleTimeString([], { hourCycle: "h23" });
         banner.hidden = false;
+        document.documentElement.classList.add("stale");
+        document.title = `No connection to ${document.body.dataset.node} - keepone`;
       }
-      banner.querySelector(".age").textContent = `${Math.round(age / 1000)} s old`;
+      banner.querySelector(".age").textContent = `${Math.round(age / 1000)} s ago`;
     }
     const closed = source.readyState === EventSource.CLOSED;
-    if (now - opened > (closed ? pause : silence) && (closed || age > silence)) {
+    if (now - opened > (closed ? pause : moveAfter) && (closed || age > silence)) {
       pause = Math.min(2 * pause, maxPause);
       open();
     }
+    // A phone that wakes up has an old page too, and its own node gets the first try.
+    if (age > moveAfter && !moving && (now - woke > moveAfter)) {
+      moving = true;
+      moveOn(() => Date.now() - last > moveAfter).finally(() => setTimeout(() => { moving = false; }, 2_000));
+    }
   };
 
+  let woke = 0;
   open();
-  const timer = setInterval(check, 1000);
-  document.addEventListener("visibilitychange", check);
+  const timer = setInterval(check, 500);
+  document.addEventListener("visibilitychange", () => { woke = Date.now(); check(); });
   addEventListener("pagehide", () => { clearInterval(timer); source.close(); });
   addEventListener("pageshow", (event) => { if (event.persisted) location.reload(); });
 }
 
+arrive();
 if (document.body.dataset.live) follow(document.body.dataset.live);

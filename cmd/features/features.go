@@ -1,0 +1,23 @@
+// Package features lists what the features add to a status. keepone, keepone-web and the metrics of keeponed
+// show it. cmd/keeponed/app/features.go lists their parts in keeponed, which the other programs must not link.
+package features
+
+import (
+	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/notify"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// Views has each feature with a part in a status, in the order of its lines and problems.
+var Views = []report.Feature{
+	opennebula.Status,
+	volume.Status,
+	pacemaker.Status,
+	notify.Status,
+	availability.Status,
+	planned.Status,
+}

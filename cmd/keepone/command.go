@@ -1,0 +1,137 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// commandGroup returns a command that only has subcommands.
+func commandGroup(name, short, example string, subs ...*cobra.Command) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: name + " COMMAND", Short: short, Example: example, DisableFlagsInUseLine: true,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(subs...)
+	return cmd
+}
+
+// result is the answer of a command that only reads.
+type result struct {
+	value    any // written as JSON, in a format that docs/outputs.md guarantees
+	text     func(io.Writer, terminal.Style) error
+	problems bool // the exit code is 1
+}
+
+// reportCommand makes cmd print what find returns, as text or JSON.
+func reportCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.Command, args []string) (result, error)) *cobra.Command {
+	var output string
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := checkOutput(output); err != nil {
+			return err
+		}
+		found, err := find(cmd, args)
+		switch {
+		case err != nil:
+			return err
+		case output == "json":
+			err = c.PrintJSON(found.value)
+		default:
+			err = found.text(c.Out, styleOf(c, cmd))
+		}
+		if err == nil && found.problems {
+			err = console.ErrProblemsFound
+		}
+		return err
+	}
+	outputFlag(cmd, &output)
+	return cmd
+}
+
+// nightCommand is reportCommand for a command that operators run at night. Its text fits on a small screen
+// without --all.
+func nightCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.Command, args []string) (result, error)) *cobra.Command {
+	allFlag(cmd)
+	return reportCommand(c, cmd, find)
+}
+
+func allFlag(cmd *cobra.Command) {
+	cmd.Flags().Bool("all", false, fmt.Sprintf("show everything, also if that takes more than %d lines", terminal.Screen))
+}
+
+// styleOf limits the lines of a command that has --all, unless that or --lines is given.
+func styleOf(c *console.Console, cmd *cobra.Command) terminal.Style {
+	style := c.Style()
+	if all, err := cmd.Flags().GetBool("all"); err == nil && !all && !cmd.Flags().Changed("lines") {
+		style.Lines = terminal.Screen
+	}
+	return style
+}
+
+func outputFlag(cmd *cobra.Command, output *string) {
+	cmd.Flags().StringVarP(output, "output", "o", "text", "`format` of the output: text or json")
+}
+
+func checkOutput(output string) error {
+	if output != "text" && output != "json" {
+		return console.WrongUsage(fmt.Errorf("unknown output %q: it must be text or json", output))
+	}
+	return nil
+}
+
+func noWaitFlag(cmd *cobra.Command, noWait *bool) {
+	cmd.Flags().BoolVar(noWait, "no-wait", false, "return as soon as the request is accepted")
+}
+
+// serviceRequestCommand returns a command that sends a request about one service.
+func serviceRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra.Command) *cobra.Command {
+	var noWait bool
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return runRequest(cmd.Context(), c, op.Request{Kind: kind, Service: core.ServiceName(args[0]), NoWait: noWait})
+	}
+	noWaitFlag(cmd, &noWait)
+	return cmd
+}
+
+// nodeRequestCommand returns a command that sends a request about one node. If question is not
+// empty, it must be confirmed first; %[1]s in it is the node.
+func nodeRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra.Command, question string) *cobra.Command {
+	var noWait bool
+	cmd.Args = cobra.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if question != "" {
+			if err := c.Confirm(cmd.Context(), fmt.Sprintf(question, args[0])); err != nil {
+				return err
+			}
+		}
+		return runRequest(cmd.Context(), c, op.Request{Kind: kind, Node: core.NodeName(args[0]), NoWait: noWait})
+	}
+	noWaitFlag(cmd, &noWait)
+	return cmd
+}
+
+// runRequest commits a request, prints its progress, and prints its answer.
+func runRequest(ctx context.Context, c *console.Console, request op.Request) error {
+	answer, err := c.SendRequest(ctx, request)
+	text := terminal.WithFullStop(cmp.Or(answer.Text, "as requested"))
+	switch {
+	case err != nil:
+		return err
+	case answer.Same:
+		c.Printf("%s\n", text)
+	case answer.State == core.RequestOpen:
+		c.Printf("Request %d is accepted and still running. `keepone status --watch` shows its progress.\n", answer.Request)
+	default:
+		c.Printf("Done: %s\n", text)
+	}
+	return nil
+}

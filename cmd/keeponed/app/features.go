@@ -1,0 +1,80 @@
+package app
+
+import (
+	"context"
+
+	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/node/prober"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/notify/sender"
+	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/steward"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/web"
+)
+
+// registered has the features, in the order in which they register. No other file here names one.
+var registered = []func(*feature.Daemon){
+	frontend.Register,
+	volume.Register,
+	daemon.Register,
+	sender.Register,
+	web.Register,
+	availability.Register,
+	steward.Register,
+}
+
+// register lets each feature add its part. The replica and the server of requests must exist.
+func (a *App) register() feature.Offers {
+	d := &feature.Daemon{
+		Node: feature.Node{
+			File: a.file, BootID: a.instance, Keys: a.id, Programs: a.programs, Log: a.log, Stderr: a.helpers.Log,
+			Helpers: a.helpers, Ceph: cephOf(a.file), Containers: a.containers, Services: services{a.prober, a},
+		},
+		Cluster: feature.Cluster{
+			Requests: a.requests, Local: a.local, Peers: a.peers, Power: a.power, Views: features.Views,
+			Leads: a.leads, VerifyQuorum: a.replica.VerifyQuorum,
+			View: func(state core.State) core.View { return a.observer.View(state, boottime.Now(), a.voters()) },
+			Survey: func(ctx context.Context) (op.Ceph, error) {
+				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
+			},
+			AskCeph:   func(ctx context.Context, r worker.Request) (worker.Response, error) { return a.checks.ceph.Ask(ctx, r) },
+			DecideNow: func() { nudge(a.decideNow) }, ReportNow: func() { nudge(a.reportNow) },
+		},
+	}
+	for _, register := range registered {
+		register(d)
+	}
+	return d.Offers
+}
+
+// services implements feature.Services and status.Agent. The agent starts after the daemon's ports.
+type services struct {
+	*prober.Prober
+	app *App
+}
+
+func (s services) Failed(name core.ServiceName) (reason string, probed bool) {
+	return s.app.agent.ProbeFailure(name)
+}
+func (s services) Wake(name core.ServiceName)                      { s.app.agent.Recheck(name) }
+func (s services) Health() map[core.ServiceName]string             { return s.app.agent.Health() }
+func (s services) Probes() map[core.ServiceName][]core.FailedProbe { return s.app.agent.Probes() }
+
+func (s services) GuardAnswers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, guardLimit)
+	defer cancel()
+	client, err := guard.Dial(s.app.file.RunDir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = client.Close() }()
+	return client.ReportHealthy(ctx)
+}

@@ -1,0 +1,115 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
+)
+
+// newExecutor connects the execution of fences with this daemon.
+func (a *App) newExecutor() *fence.Executor {
+	return fence.NewExecutor(fence.ExecutorConfig{
+		Self: a.file.Name, Replica: a.replica, BMCs: a.bmcs, Storage: a.checks.ceph, Costs: a.costs, PowerOn: a.power.OnLater, Log: a.log,
+	})
+}
+
+func openBMC(unseal func(string) (string, error)) func(core.NodeName, core.BMCSpec) (fence.Handle, error) {
+	return func(_ core.NodeName, spec core.BMCSpec) (fence.Handle, error) {
+		return fence.Open(spec, unseal)
+	}
+}
+
+// checkNewBMC tests the BMC of a node that wants to join, see fence.CheckNew. It returns the settings
+// that work. machine is the system UUID of that node.
+func (a *App) checkNewBMC(ctx context.Context, node core.NodeSpec, machine string) (core.BMCSpec, error) {
+	machines, state := map[core.NodeName]string{}, a.replica.State()
+	for _, name := range state.NodeNames() {
+		machines = a.checks.machines.Machines(ctx, name)
+	}
+	machines[node.Name] = machine
+	bmc, err := newBMC(ctx, node, *node.BMC, machines)
+	if errors.Is(err, ipmi.ErrCipher) {
+		const older = 3 // of BMCs that do not have suite 17
+		bmc = *node.BMC
+		bmc.CipherSuite = older
+		return newBMC(ctx, node, bmc, machines)
+	}
+	return bmc, err
+}
+
+// newBMC returns the settings with the GUID, if that identifies the node.
+func newBMC(ctx context.Context, node core.NodeSpec, spec core.BMCSpec, machines map[core.NodeName]string) (core.BMCSpec, error) {
+	plain := func(password string) (string, error) { return password, nil }
+	bmc, err := openBMC(plain)(node.Name, spec)
+	if err != nil {
+		return spec, err
+	}
+	defer bmc.Close()
+	spec.GUID, err = fence.CheckNew(ctx, bmc, node, machines)
+	return spec, err
+}
+
+// costs returns what Ceph would lose if the node were powered off now. A Ceph that does not answer
+// does not keep a node on.
+func (a *App) costs(ctx context.Context, node core.NodeName) string {
+	state := a.replica.State()
+	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node))
+	if err != nil {
+		a.log.Info("ask Ceph what it would lose by a power-off", "node", string(node), "err", err)
+	}
+	return why
+}
+
+// saveFencing saves what fence_keepone needs if this daemon is dead and no leader answers.
+func (a *App) saveFencing(state core.State) error {
+	text, err := fence.SettingsOf(state).Encode()
+	if err == nil {
+		err = atomicfile.Write(filepath.Join(a.file.DataDir, fence.SettingsFile), text, 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("save fencing settings: %w", err)
+	}
+	return nil
+}
+
+// newCephNotifier connects what tells Ceph about lost nodes with this daemon.
+func (a *App) newCephNotifier() cephnotify.Notifier {
+	return cephnotify.Notifier{
+		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
+	}
+}
+
+// cephMachine implements cephnotify.Machine.
+type cephMachine struct{}
+
+// cephSockets is where Ceph's daemons have their admin sockets.
+const cephSockets = "/run/ceph"
+
+func (cephMachine) LeaveMonitors(off []netip.Addr) error {
+	_, err := netif.Disconnect(off, cephmon.IsMonitorPort)
+	return err
+}
+
+func (cephMachine) LeaveOSDs(off []netip.Addr) error {
+	_, err := netif.Disconnect(off, cephmon.IsOSDPort)
+	return err
+}
+
+func (cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error {
+	var errs []error
+	for _, socket := range cephmon.Sockets(cephSockets) {
+		_, err := cephmon.Monitor{Socket: socket}.ReplaceQuorum(ctx, off)
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}

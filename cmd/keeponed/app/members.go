@@ -1,0 +1,157 @@
+package app
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/leader"
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+)
+
+// newClusterID returns an ID that no other cluster of that name has.
+func newClusterID(name string) string {
+	const most = 40
+	if len(name) > most {
+		name = name[:most]
+	}
+	return name + "-" + rand.Text()[:8]
+}
+
+// addresses returns where a node's daemon listens.
+func (a *App) addresses(name core.NodeName) []netip.AddrPort {
+	return withPort(a.members.Links(name), a.file.Ports.API)
+}
+
+// authority refuses commands that the node must not propose: those of another node, and the
+// leader's decisions.
+func (a *App) authority(by core.NodeName, c core.Command) error {
+	return core.Authority(a.replica.State(), by, a.file.Name, c)
+}
+
+// closeRemoved closes the connections of nodes that were removed from the cluster.
+func (a *App) closeRemoved(ctx context.Context) {
+	const every = time.Second
+	for ctx.Err() == nil {
+		a.mux.CloseRemoved()
+		a.peers.CloseRemoved()
+		_ = clock.Pause(ctx, boottime.Together(boottime.Now(), every))
+	}
+}
+
+// Methods of the node protocol. A leader with a quorum answers how far it has applied, and what the
+// cluster time is.
+const (
+	methodApplied = "applied"
+	methodTime    = "time"
+)
+
+func (a *App) serveApplied(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) {
+	if !a.leads() {
+		return nil, replica.ErrNotLeader
+	}
+	if err := a.replica.VerifyQuorum(ctx); err != nil {
+		return nil, err
+	}
+	return a.replica.Applied(), nil
+}
+
+func (a *App) serveTime(context.Context, core.NodeName, json.RawMessage) (any, error) {
+	if !a.leads() {
+		return nil, replica.ErrNotLeader
+	}
+	return a.replica.Now(), nil
+}
+
+// askLimit bounds one question to the leader.
+const askLimit = time.Second
+
+// catchUp waits until this node has applied all that was committed when it was called. Before that
+// its State may lack a grant that it has, and the agent would stop a service that it should adopt.
+// The log does not show how long ago its last entry was made, so the leader is asked for the
+// cluster time.
+func (a *App) catchUp(ctx context.Context) error {
+	const between = 50 * time.Millisecond
+	var target uint64
+	for {
+		if leader := a.replica.Leader(); leader != "" && target == 0 {
+			bounded, cancel := context.WithTimeout(ctx, askLimit)
+			if err := a.peers.Call(bounded, leader, methodApplied, struct{}{}, &target); err != nil {
+				a.log.Debug("ask the leader for its applied index", "err", err)
+			}
+			cancel()
+		}
+		if target > 0 && a.replica.Applied() >= target {
+			a.askTime(ctx)
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(between):
+		}
+	}
+}
+
+// askTime advances the cluster time to the leader's. Older versions don't answer. Then the time is
+// late until the next entry.
+func (a *App) askTime(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	var now core.Time
+	if err := a.peers.Call(ctx, a.replica.Leader(), methodTime, struct{}{}, &now); err != nil {
+		a.log.Debug("ask the leader for the cluster time", "err", err)
+		return
+	}
+	a.replica.AdvanceTime(now)
+}
+
+// warnIdentity logs a warning if this node's log was made with another identity, for instance if
+// one of the two came from a backup. The other members refuse this node then, and it would only see
+// that none answers.
+func (a *App) warnIdentity() {
+	for _, m := range a.replica.Members() {
+		if m.Name == a.file.Name && m.Incarnation == a.id.Incarnation {
+			return
+		}
+	}
+	for _, m := range a.replica.Members() {
+		if m.Name == a.file.Name {
+			a.log.Warn("the identity in "+filepath.Join(a.file.DataDir, "pki")+" does not belong to this node's log: the cluster refuses this node "+
+				"unless it has just joined again; restore the right identity, or stop keepone here, use keepone reset, and join again",
+				"identity", a.id.Incarnation, "log", m.Incarnation)
+			return
+		}
+	}
+}
+
+// newLeader connects the duties of a leader with this daemon.
+func (a *App) newLeader() *leader.Leader {
+	return leader.New(leader.Config{
+		Self: a.file.Name, Replica: a.replica, Raft: a.replica, Members: a.replica, Observer: a.observer, BMCs: a.bmcs,
+		BootTime: boottime.Now, Wake: a.decideNow,
+		SendAck: func(to core.NodeName, ack guard.Ack) error { return a.guard.receiver.SendAck(to, ack) },
+		Signs: func(ctx context.Context, state core.State, node core.NodeName) ([]core.ServiceName, bool) {
+			return a.checks.ceph.WatchedBy(ctx, state, node), a.offers.Manager.Member(node)
+		},
+		LeaseEnds:       func() []core.LeaseEnd { return a.status.Members.LeaseEnds(boottime.Now(), a.replica.Now()) },
+		CorosyncQuorate: func() *bool { return a.offers.Manager.Quorate() },
+		Idle:            a.replica.SetIdle,
+		TermBegins: func(ctx context.Context) {
+			a.wait.Go(func() { a.offers.Manager.Lead(ctx) }) // the next term does not wait for it
+		},
+		Log: a.log,
+	})
+}
+
+// leads reports whether this node leads and has passed the barrier of its term.
+func (a *App) leads() bool { return a.leader.Leads() }
+
+func (a *App) voters() []core.NodeName { return a.leader.Voters() }

@@ -1,0 +1,193 @@
+package app
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
+	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
+	"github.com/keepone-ha/keepone/pkg/drive/firewall"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// checks has the parts of pkg/operate/readiness. Operators with read access may ask for checks that cost BMCs
+// or Ceph work, so each of them runs once for all who ask meanwhile.
+type checks struct {
+	ceph        *readiness.Ceph
+	storage     *readiness.Storage
+	bmcs        *readiness.BMCs
+	machines    *readiness.Machines
+	caches      *readiness.Caches
+	uplinks     *readiness.Uplinks
+	checker     readiness.Checker
+	startFailed chan struct{} // 1: check storage now
+
+	findings    shared[core.NodeName, readiness.Findings] // by this node's name, like the next three
+	doctors     shared[core.NodeName, op.Doctor]
+	fenceChecks shared[core.NodeName, op.FenceCheck]
+	surveys     shared[core.NodeName, op.Ceph]
+	costs       shared[core.NodeName, op.Cost] // by the node that would be powered off
+}
+
+// newChecks connects the checks. They use the other parts of a when they run.
+func newChecks(a *App) *checks {
+	c := &checks{startFailed: make(chan struct{}, 1), ceph: readiness.NewCeph(func() readiness.Connection {
+		return storageHelper{worker.NewControl(a.helpers, cephOf(a.file)), a}
+	})}
+	state := func() core.State { return a.replica.State() }
+	report := func() { nudge(a.reportNow) }
+	call := func(ctx context.Context, member core.NodeName, method string, in, out any) error {
+		return a.peers.Call(ctx, member, method, in, out)
+	}
+	heard := func(name core.NodeName) boottime.Time {
+		_, heard, _ := a.observer.Beat(name)
+		return heard
+	}
+	c.storage = readiness.NewStorage(c.ceph, a.file.Links, host{a})
+	c.machines = readiness.NewMachines(a.file.Name, heard, call, a.log)
+	a.bmcs.Know(c.machines)
+	c.bmcs = readiness.NewBMCs(
+		a.file.Name, a.bmcs, c.machines,
+		func() (core.State, <-chan struct{}) { return a.replica.Watch() }, report,
+	)
+	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
+	c.uplinks = readiness.NewUplinks(a.file.Name, &bridges{})
+	c.checker = readiness.Checker{
+		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.file.Ceph.User) },
+		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
+		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
+		CephConf: a.file.Ceph.Conf, Monitors: cephOf(a.file).Monitors, Watchdog: a.file.Watchdog.Device,
+	}
+	return c
+}
+
+// storageHelper answers the questions about Ceph's daemons itself in a cluster without Ceph.
+type storageHelper struct {
+	*worker.Control
+	app *App
+}
+
+func (h storageHelper) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+	if r.Costs != nil || r.OSDs != nil || r.Health != nil {
+		if state := h.app.replica.State(); !state.Spec.UsesCeph() {
+			return worker.Response{Cost: &worker.Cost{}, Up: &worker.Up{}, Health: &ceph.Health{}}, nil
+		}
+	}
+	return h.Control.Do(ctx, r)
+}
+
+// serve answers other members.
+func (c *checks) serve(peers *api.Node) {
+	peers.Handle(readiness.MethodFindings, c.serveFindings)
+	peers.Handle(readiness.MethodMachine, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
+		return readiness.LocalMachine(), nil
+	})
+}
+
+// loops returns what runs as long as the daemon.
+func (c *checks) loops(a *App) []func(context.Context) {
+	return []func(context.Context){
+		c.bmcs.Watch, c.caches.Watch,
+		func(ctx context.Context) {
+			c.storage.Watch(ctx, c.startFailed, a.replica.State, func() { nudge(a.reportNow) })
+		},
+		func(ctx context.Context) { c.uplinks.Watch(ctx, a.replica.State, func() { nudge(a.reportNow) }) },
+	}
+}
+
+func (c *checks) serveFindings(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) {
+	return c.findings.do(ctx, c.checker.Self, c.checker.Findings)
+}
+
+func (c *checks) opDoctor(ctx context.Context, _ api.Caller, _ json.RawMessage, send func(any) error) (any, error) {
+	ctx, stop := readiness.WithProgress(ctx, send)
+	defer stop()
+	return c.doctors.do(ctx, c.checker.Self, c.checker.Doctor)
+}
+
+func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessage, send func(any) error) (any, error) {
+	ctx, stop := readiness.WithProgress(ctx, send)
+	defer stop()
+	return c.fenceChecks.do(ctx, c.checker.Self, func(ctx context.Context) op.FenceCheck {
+		check := c.checker.FenceCheck(ctx)
+		check.Look.State = requests.WithoutSecrets(check.Look.State)
+		return check
+	})
+}
+
+// survey asks Ceph about its layout and this node's key.
+func (c *checks) survey(ctx context.Context, spec core.Spec, user string) op.Ceph {
+	found, err := c.ceph.Survey(ctx, spec)
+	answer := op.Ceph{User: user, Survey: found}
+	if err != nil {
+		answer.Problem = err.Error()
+	}
+	return answer
+}
+
+func (c *checks) opCeph(ctx context.Context, _ api.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+	return c.surveys.do(ctx, c.checker.Self, c.checker.Ceph)
+}
+
+// opCosts returns what Ceph would lose if a node were powered off.
+func (a *App) opCosts(ctx context.Context, _ api.Caller, in op.Costs, _ func(any) error) (any, error) {
+	return a.checks.costs.do(ctx, in.Node, func(ctx context.Context) op.Cost { return op.Cost{Reason: a.costs(ctx, in.Node)} })
+}
+
+// bridges implements readiness.Network with pkg/drive/netif and pkg/drive/firewall.
+type bridges struct {
+	carriers netif.Carriers
+	forwards firewall.Forwards
+}
+
+func (b *bridges) CarrierProblem(bridge string) (string, error) { return b.carriers.Problem(bridge) }
+
+func (b *bridges) DropProblem(ctx context.Context, bridge string, addr netip.Addr) (string, error) {
+	chain, err := b.forwards.Drops(ctx, bridge, addr)
+	if chain == "" || err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("the node's firewall drops all connections that cross %s (%s): with Docker run `iptables -I DOCKER-USER -i %[1]s -o %[1]s -j ACCEPT`, "+
+		"else allow them in that chain", bridge, chain), nil
+}
+
+func (*bridges) Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
+	return netif.Reaches(ctx, bridge, addr)
+}
+
+// host implements readiness.Host.
+type host struct{ app *App }
+
+func (host) HasBridge(name string) bool {
+	_, err := net.InterfaceByName(name)
+	return err == nil
+}
+
+func (host) MapsVolumes(ctx context.Context) error { return dmcache.CheckKernel(ctx, nil) }
+
+func (h host) VolumeFull(ctx context.Context, service core.ServiceName) bool {
+	return h.app.volumeFull(ctx, service)
+}
+
+// volumeFull reports whether a service's volume is mounted here and full.
+func (a *App) volumeFull(ctx context.Context, name core.ServiceName) bool {
+	record, err := release.Load(a.file.RunDir, name)
+	if err != nil {
+		return false
+	}
+	facts, err := release.ReadFacts(a.file.RunDir, record)
+	return err == nil && facts.Mounted && blockfs.Full(ctx, record.Storage.Mount)
+}

@@ -1,0 +1,83 @@
+package app
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/status"
+)
+
+// newRequests returns the server for operators' requests. daemon ends with this daemon.
+func (a *App) newRequests(daemon context.Context) *requests.Server {
+	return &requests.Server{
+		Node: a.file.Name, Cluster: a.replica, Keys: a.id, Log: a.log, Port: a.file.Ports.API, Started: a.began, Current: a.current, Token: rand.Text,
+		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) },
+		AddLocal: func(ctx context.Context, facts *op.Facts, spec core.Spec) {
+			a.offers.Manager.CorrectFacts(facts, spec)
+			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
+		},
+		Go:   func(f func(context.Context)) { a.wait.Go(func() { f(daemon) }) },
+		Call: a.peers.Call, Views: features.Views,
+	}
+}
+
+// openLocal serves the socket for operators and programs on this node.
+func (a *App) openLocal() error {
+	local := a.local
+	a.requests.ServeLocal(local)
+	local.Handle(op.MethodPower, api.AccessChange, api.Typed(func(ctx context.Context, c api.Caller, ask op.Power, _ func(any) error) (any, error) {
+		return a.power.Do(ctx, ask, c.Name())
+	}))
+	local.Handle(op.MethodFinalize, api.AccessChange, a.whenCurrent(a.opFinalize))
+	local.Handle(op.MethodDoctor, api.AccessRead, a.whenCurrent(a.checks.opDoctor))
+	local.Handle(op.MethodFenceCheck, api.AccessRead, a.whenCurrent(a.checks.opFenceCheck))
+	local.Handle(op.MethodCosts, api.AccessRead, a.whenCurrent(api.Typed(a.opCosts)))
+	local.Handle(op.MethodCeph, api.AccessRead, a.checks.opCeph)
+	if err := local.Listen(api.Socket(a.file.RunDir)); err != nil {
+		return err
+	}
+	a.onStop(func() { _ = local.Close() })
+	return nil
+}
+
+// whenCurrent makes a request that comes right after the start of this daemon wait for State.
+func (a *App) whenCurrent(h api.LocalHandler) api.LocalHandler {
+	return func(ctx context.Context, c api.Caller, body json.RawMessage, send func(any) error) (any, error) {
+		a.requests.AwaitCurrent(ctx)
+		return h(ctx, c, body, send)
+	}
+}
+
+// opFinalize raises the cluster to this version's level. The leader checks that too, but an older
+// leader does not know the command. So this node checks first.
+func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+	command := core.Finalize{Level: core.Level, Version: version.Version, By: fmt.Sprintf("%s on %s", c.Name(), a.file.Name)}
+	if facts := a.requests.SettledFacts(ctx); !facts.FromFollower {
+		if err := core.CheckMemberLevels(a.replica.State(), command, func() core.View { return facts.View }); err != nil {
+			return nil, &api.Error{Code: api.CodeRefused, Message: api.Refusal(err)}
+		}
+		if a.replica.State().Level >= command.Level {
+			return op.Finalized{Version: version.Version, Same: true}, nil
+		}
+	}
+	var err error
+	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
+		if a.replica.Leader() == "" {
+			return nil, &api.Error{Code: api.CodeNoQuorum, Message: replica.ErrNoLeader.Error()}
+		}
+		return nil, err
+	}
+	if err := a.requests.Commit(ctx, command); err != nil {
+		return nil, err
+	}
+	return op.Finalized{Version: version.Version}, nil
+}

@@ -1,0 +1,53 @@
+package app
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/cmd/features"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/metrics"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/status"
+)
+
+// newStatus returns the collector of what a status shows, and serves it to the other members.
+func (a *App) newStatus() *status.Collector {
+	certificate, ca := a.id.Ends()
+	c := &status.Collector{
+		Self: a.file.Name, Links: a.file.Links, Replica: a.replica, Observer: a.observer, Agent: services{app: a},
+		Voters: a.voters, BMCProblems: a.checks.bmcs.Problems, ClockSynced: readiness.ClockSynced, Leaving: func() bool { return release.ShuttingDown(a.file.RunDir) },
+		Certificate: op.Validity{Node: certificate, CA: ca}, AddOwn: append(a.offers.Own, a.checks.bmcs.AddFailing), AddFacts: a.offers.Manager.AddFacts,
+		Booting: func() []core.ServiceName { return a.agent.Booting() },
+		AskLeader: func(ctx context.Context, leader core.NodeName, facts *op.Facts) error {
+			return a.peers.Call(ctx, leader, status.Method, struct{}{}, facts)
+		},
+	}
+	a.peers.Handle(status.Method, func(ctx context.Context, _ core.NodeName, _ json.RawMessage) (any, error) { return c.Serve(ctx) })
+	return c
+}
+
+// startMetrics serves Prometheus if the node file has an address for it.
+func (a *App) startMetrics(ctx context.Context) error {
+	if a.file.Metrics == "" {
+		return nil
+	}
+	server, err := metrics.New(metrics.Options{
+		Address: a.file.Metrics, DataDir: a.file.DataDir, Features: features.Views, Log: a.log,
+		Status: func() op.Snapshot {
+			ctx, cancel := context.WithTimeout(context.Background(), status.Limit)
+			defer cancel()
+			facts := a.status.Best(ctx)
+			facts.Guarded = status.Guarded(ctx, a.file.RunDir)
+			return op.Snapshot{State: a.replica.State(), Facts: facts}
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("start keeponed: %w", err)
+	}
+	a.wait.Go(func() { server.Run(ctx) })
+	return nil
+}

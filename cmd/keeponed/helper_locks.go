@@ -1,0 +1,43 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+)
+
+// helperLocks carries out one frontend.LocksJob. The daemon kills it if it hangs.
+func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	var job frontend.LocksJob
+	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
+		return err
+	}
+	done := frontend.LocksDone{Owners: map[string][]string{}}
+	if err := doLocksJob(ctx, job, done.Owners); err != nil {
+		done.Failure = worker.AsFailure(err)
+	}
+	return json.NewEncoder(stdout).Encode(done)
+}
+
+// doLocksJob goes on after an image that it can't read, and returns the first error. The connection ends with
+// the process.
+func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]string) (failed error) {
+	conn, err := rbd.Control(job.Ceph)
+	if err != nil {
+		return err
+	}
+	for _, pool := range job.Pools {
+		failed = cmp.Or(failed, conn.CheckReadable(pool))
+	}
+	for _, image := range job.Images {
+		owners[image], err = conn.LockOwners(image)
+		failed = cmp.Or(failed, err)
+	}
+	return cmp.Or(failed, conn.BlocklistAll(ctx, job.Blocklist))
+}

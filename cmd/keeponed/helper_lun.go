@@ -1,0 +1,140 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// holdLUN takes the LUN, and only then lays a device over it. thin is nil for a plain volume. The devices stay only
+// if use returns true.
+func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped, thin *lun.Thin) (keep bool, err error)) error {
+	u, err := lun.Open(ctx, plan.Volume.Spec)
+	if err != nil {
+		return err
+	}
+	unlock, err := u.Lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	storage, err := u.Storage(ctx)
+	if err == nil {
+		_, err = u.Volume(ctx)
+	}
+	if err == nil {
+		err = storage.Take(ctx, worker.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error {
+			return activate.Ready(ctx, activate.RunDir(plan.Run), guardLease{plan.Run}, plan)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	header, err := u.Volume(ctx) // the last holder may have grown it until now
+	if header.Started = plan.Epoch; err == nil {
+		err = u.SetHeader(header)
+	}
+	if err != nil {
+		return err
+	}
+	name, held := lun.DeviceName(release.DeviceMapperName(plan.Service, plan.Epoch)), worker.Mapped{Address: u.Key(plan.Epoch).String()}
+	var thin *lun.Thin
+	keep := false
+	if held.Device, err = u.Attach(ctx, name, header.Size); header.Group != "" {
+		thin = new(u.Thin(header, name, held.Device))
+	}
+	if err == nil {
+		keep, err = use(held, thin)
+	}
+	if !keep {
+		err = errors.Join(err, lun.Remove(context.WithoutCancel(ctx), name))
+	}
+	return err
+}
+
+// mapLUN leaves no process.
+func mapLUN(ctx context.Context, plan worker.Plan) (mapped worker.Mapped, err error) {
+	err = holdLUN(ctx, plan, func(held worker.Mapped, thin *lun.Thin) (_ bool, err error) {
+		if thin != nil {
+			if err = rollback.Check(ctx, thin, plan.Rollback); err == nil {
+				held.Device, err = thin.Activate(ctx)
+			}
+		}
+		if err == nil {
+			mapped, err = activate.BeginCache(ctx, plan).Over(ctx, held)
+		}
+		return err == nil, err
+	})
+	return mapped, err
+}
+
+// rollBackLUN carries out the order in the LUN's first block. It leaves no device.
+func rollBackLUN(ctx context.Context, plan worker.Plan, approve func(address string) error) error {
+	return holdLUN(ctx, plan, func(held worker.Mapped, thin *lun.Thin) (bool, error) {
+		if err := approve(held.Address); err != nil || thin == nil {
+			return false, err
+		}
+		note, err := rollback.Carry(ctx, thin)
+		if note != "" {
+			fmt.Fprintln(os.Stderr, note) // mapper.log
+		}
+		return false, err
+	})
+}
+
+// volumeOf returns the volume that a request is about, or the zero one.
+func volumeOf(r worker.Request) core.VolumeSpec {
+	switch {
+	case r.Inspect != nil:
+		return r.Inspect.Volume
+	case r.Check != nil:
+		return r.Check.Volume
+	case r.CutOff != nil:
+		return r.CutOff.Volume
+	}
+	return core.VolumeSpec{}
+}
+
+// answerForLUN needs no Ceph.
+func (c *controller) answerForLUN(r worker.Request, answer *worker.Response) error {
+	ctx, cancel := context.WithTimeout(context.Background(), r.Limit)
+	defer cancel()
+	u, err := lun.Open(ctx, volumeOf(r))
+	switch {
+	case err != nil:
+	case r.Check != nil:
+		answer.Checked, err = u.Check(ctx)
+	case r.Inspect != nil:
+		if err = c.tended.Tend(ctx, u); err == nil {
+			answer.Image, err = u.Inspect(ctx)
+		}
+	default:
+		answer.CutOff, err = cutOffLUN(ctx, u, *r.CutOff)
+	}
+	return err
+}
+
+func cutOffLUN(ctx context.Context, u *lun.Unit, order worker.CutOff) (*worker.CutOffDid, error) {
+	unlock, err := u.Lock(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	storage, err := u.Storage(ctx)
+	if err == nil {
+		_, err = u.Content(ctx) // a LUN with foreign data gets no reservation
+	}
+	if err != nil {
+		return nil, err
+	}
+	did, err := storage.CutOff(ctx, order)
+	return &did, err
+}

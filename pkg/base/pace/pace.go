@@ -1,0 +1,61 @@
+// Package pace sets time limits by the speed of this node. A fixed limit that suits a fast node keeps a
+// slow one from ever completing a step: each attempt would end at the same point.
+package pace
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+)
+
+// margin is how many times as long as the last one a step may take.
+const margin = 4
+
+// Pace sets the time limit of one kind of step. The limit is the usual one, or longer if the last step
+// took long. It doubles after each step that ran out of time, up to a maximum.
+type Pace struct {
+	usual, most time.Duration
+
+	mu    sync.Mutex
+	limit time.Duration
+}
+
+// New returns a Pace that starts with the usual limit.
+func New(usual, most time.Duration) *Pace { return &Pace{usual: usual, most: most, limit: usual} }
+
+// Limit returns the time limit of the next step.
+func (p *Pace) Limit() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.limit
+}
+
+// Took sets the next limit after a step that was completed.
+func (p *Pace) Took(took time.Duration) { p.set(margin * took) }
+
+// Expired doubles the limit that a step has used up. Steps that ran at the same time count once.
+func (p *Pace) Expired(limit time.Duration) { p.set(max(p.Limit(), 2*limit)) }
+
+func (p *Pace) set(limit time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.limit = min(max(limit, p.usual), p.most)
+}
+
+// Run runs a step within the limit, and learns from it. It waits by the clock of ctx.
+func (p *Pace) Run(ctx context.Context, step func(ctx context.Context, limit time.Duration) error) error {
+	limit, began := p.Limit(), clock.Now(ctx)
+	within, cancel := clock.WithTimeout(ctx, limit)
+	defer cancel()
+	err := step(within, limit)
+	took := clock.Since(ctx, began)
+	switch {
+	case err == nil:
+		p.Took(took)
+	case ctx.Err() == nil && took >= limit*9/10: // the step may have kept the limit by itself
+		p.Expired(limit)
+	}
+	return err
+}

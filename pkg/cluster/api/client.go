@@ -1,0 +1,92 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
+)
+
+// Errors of the local client. They say what to do.
+var (
+	ErrNoDaemon = errors.New("keeponed does not answer on this node; see: systemctl status keeponed, journalctl -u keeponed")
+	ErrNoAccess = errors.New("only root may use keeponed's socket, and members of group keepone to look: try sudo, or join the group")
+)
+
+// CallLocal sends a request to the daemon behind the socket at path. It passes every line but the
+// last to onEvent, and decodes the last one into resp. Both may be nil. Only the connection has a
+// time limit here; ctx bounds the rest. When ctx ends, the operation continues. Errors are
+// ErrNoDaemon, ErrNoAccess, or an *Error with the handler's code, which is CodeUnknown if the
+// daemon ended before the last line.
+func CallLocal(ctx context.Context, path, method string, req any, onEvent func(json.RawMessage), resp any) error {
+	body, err := format1.Marshal(req)
+	if err != nil {
+		return fmt.Errorf("ask keeponed: encode: %w", err)
+	}
+	text, err := json.Marshal(localRequest{Method: method, Body: body})
+	if err != nil {
+		return fmt.Errorf("ask keeponed: encode: %w", err)
+	}
+	d := net.Dialer{Timeout: dialLocalLimit}
+	conn, err := d.DialContext(ctx, "unix", path)
+	if err != nil {
+		return dialError(path, err)
+	}
+	defer conn.Close()
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer stop()
+	if _, err := conn.Write(append(text, '\n')); err != nil {
+		return lostLocal(ctx, err)
+	}
+	lines := bufio.NewReader(io.LimitReader(conn, 1<<30))
+	for {
+		text, err := lines.ReadBytes('\n')
+		if err != nil {
+			return lostLocal(ctx, err)
+		}
+		var l line
+		if err := json.Unmarshal(text, &l); err != nil {
+			return fmt.Errorf("ask keeponed: decode answer: %w", err)
+		}
+		switch {
+		case l.Error != nil:
+			return l.Error
+		case l.Event != nil:
+			if onEvent != nil {
+				onEvent(l.Event)
+			}
+		case resp == nil:
+			return nil
+		default:
+			if err := format1.Unmarshal(l.Result, resp); err != nil {
+				return fmt.Errorf("ask keeponed: decode answer: %w", err)
+			}
+			return nil
+		}
+	}
+}
+
+func dialError(path string, err error) error {
+	if errors.Is(err, os.ErrPermission) {
+		return fmt.Errorf("open %s: %w", path, ErrNoAccess)
+	}
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || os.IsTimeout(err) || errors.Is(err, unix.EAGAIN) {
+		return fmt.Errorf("%w (%w)", ErrNoDaemon, err)
+	}
+	return fmt.Errorf("open %s: %w", path, err)
+}
+
+func lostLocal(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause != nil {
+		err = cause
+	}
+	return &Error{Code: CodeUnknown, Message: fmt.Sprintf("no answer from keeponed (%v); the request may still be in progress: see keepone status", err)}
+}

@@ -1,0 +1,184 @@
+package cephnotify
+
+import (
+	"context"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// cluster is a State that changes, this node, and Ceph.
+type cluster struct {
+	mu      sync.Mutex
+	state   core.State
+	changed chan struct{}
+	began   time.Time
+	leads   bool
+	did     []string
+	up      bool // the lost OSD is, for Ceph
+	away    int  // requests without an answer, before Ceph has a quorum again
+	refuses bool // the key has no right to mark OSDs down
+}
+
+func newCluster() *cluster {
+	spec := core.Spec{Nodes: []core.NodeSpec{{Name: "a"}, {Name: "b", Links: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
+	nodes := map[core.NodeName]core.Node{"a": {Name: "a", State: core.NodeOnline}, "b": {Name: "b", BootID: "b1", State: core.NodeOnline}}
+	return &cluster{state: core.State{Spec: spec, Nodes: nodes}, changed: make(chan struct{}), began: time.Now(), leads: true, up: true}
+}
+
+func (c *cluster) lock() func() {
+	c.mu.Lock()
+	return c.mu.Unlock
+}
+
+// set changes node b, with a proof of this kind about its last boot.
+func (c *cluster) set(node core.Node, kind core.ProofKind) {
+	defer c.lock()()
+	next := core.State{Spec: c.state.Spec, Nodes: map[core.NodeName]core.Node{"a": c.state.Nodes["a"], "b": node}}
+	next.Fences = []core.Fence{{Node: "b", BootID: "b1", Proofs: []core.Proof{{Kind: kind, BootID: "b1", At: core.Time(time.Since(c.began))}}}}
+	c.state = next
+	close(c.changed)
+	c.changed = make(chan struct{})
+}
+
+func (c *cluster) note(what string) {
+	defer c.lock()()
+	c.did = append(c.did, what)
+}
+
+func (c *cluster) LeaveMonitors([]netip.Addr) error { c.note("leave monitors"); return nil }
+func (c *cluster) LeaveOSDs([]netip.Addr) error     { c.note("leave OSDs"); return nil }
+func (c *cluster) Close()                           {}
+
+func (c *cluster) ReplaceQuorum(context.Context, []netip.Addr) error {
+	c.note("elect")
+	return nil
+}
+
+func (c *cluster) Up(_ context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+	defer c.lock()()
+	if c.away > 0 {
+		c.away--
+		return nil, &worker.Failure{Code: worker.CodeCephAway}
+	}
+	if !c.up || !slices.Contains(at, netip.MustParseAddr("192.0.2.2")) {
+		return nil, nil
+	}
+	if markDown && c.refuses {
+		return nil, &worker.Failure{Code: worker.CodeNoCap}
+	}
+	if markDown {
+		c.up = false
+		c.did = append(c.did, "mark down")
+	}
+	return []string{"1"}, nil
+}
+
+func (c *cluster) notifier() Notifier {
+	return Notifier{
+		Watch:   func() (core.State, <-chan struct{}) { defer c.lock()(); return c.state, c.changed },
+		Now:     func() core.Time { return core.Time(time.Since(c.began)) },
+		Leads:   func() bool { defer c.lock()(); return c.leads },
+		Machine: c, Connect: func() OSDs { return c }, Log: slog.New(slog.DiscardHandler),
+	}
+}
+
+// run returns what was done within a minute after node b was lost. then runs between two requests
+// about its OSDs, which are 5 and 7 s after the loss.
+func run(t *testing.T, c *cluster, node core.Node, kind core.ProofKind, then func()) []string {
+	t.Helper()
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() { defer close(ended); c.notifier().Run(ctx) }()
+	synctest.Wait()
+	c.set(node, kind)
+	time.Sleep(6 * time.Second)
+	if then != nil {
+		then()
+	}
+	time.Sleep(time.Minute)
+	stop()
+	<-ended
+	slices.Sort(c.did) // some of it happens at the same time
+	return c.did
+}
+
+var off = core.Node{Name: "b", BootID: "b1", State: core.NodeFenced}
+
+// What a node does, sorted.
+var (
+	begun = []string{"elect", "leave monitors"}               // Ceph does not know it yet
+	waits = []string{"elect", "leave OSDs", "leave monitors"} // another node has told Ceph
+	tells = []string{"elect", "leave OSDs", "leave monitors", "mark down"}
+)
+
+func TestNotifier(t *testing.T) {
+	for name, c := range map[string]struct {
+		node  core.Node
+		kind  core.ProofKind
+		given func(*cluster)
+		then  func(*cluster)
+		want  []string
+	}{
+		"the leader":                         {off, core.ProofBMCOff, nil, nil, tells},
+		"an operator confirms it":            {off, core.ProofHuman, nil, nil, tells},
+		"Ceph has no quorum yet":             {off, core.ProofBMCOff, func(c *cluster) { c.away = 9 }, nil, tells},
+		"only cut off":                       {off, core.ProofStorage, nil, nil, nil},
+		"another node, and Ceph is not told": {off, core.ProofBMCOff, func(c *cluster) { c.leads = false }, nil, begun},
+		"another node": {
+			off, core.ProofBMCOff, func(c *cluster) { c.leads = false },
+			func(c *cluster) { defer c.lock()(); c.up = false }, waits,
+		},
+		"the leadership moves here": {
+			off, core.ProofBMCOff, func(c *cluster) { c.leads = false },
+			func(c *cluster) { defer c.lock()(); c.leads = true }, tells,
+		},
+		"without the right, Ceph notices by itself": {
+			off, core.ProofBMCOff, func(c *cluster) { c.refuses = true },
+			func(c *cluster) { defer c.lock()(); c.up = false }, waits,
+		},
+		"it is back before Ceph answers": {
+			off, core.ProofBMCOff, func(c *cluster) { c.away = 1000 },
+			func(c *cluster) {
+				c.set(core.Node{Name: "b", BootID: "b2", State: core.NodeOnline}, core.ProofBMCOff)
+				defer c.lock()()
+				c.away = 0
+			}, begun,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				is := newCluster()
+				if c.given != nil {
+					c.given(is)
+				}
+				got := run(t, is, c.node, c.kind, func() {
+					if c.then != nil {
+						c.then(is)
+					}
+				})
+				if !slices.Equal(got, c.want) {
+					t.Errorf("did %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+// TestOffBefore: after a restart of the daemon, a node that is off already may be booting.
+func TestOffBefore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster()
+		c.set(off, core.ProofBMCOff)
+		if got := run(t, c, off, core.ProofBMCOff, nil); len(got) != 0 {
+			t.Errorf("did %q", got)
+		}
+	})
+}

@@ -1,0 +1,289 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// checkDocument adds the problems that concern several parts of a document.
+func checkDocument(r *reader, doc document, opts Options) {
+	checkTiming(doc)
+	checkMembers(doc, opts)
+	checkUnique(r, doc)
+	checkPasswords(doc, opts)
+	checkNotify(r, doc, opts)
+	checkBatteries(r, doc, opts)
+	checkLUNs(doc)
+	for _, service := range doc.services {
+		checkPlacement(r, doc, service)
+		checkFenceable(doc, service)
+	}
+}
+
+// maxTimeWithoutLeader is how long no leader may acknowledge heartbeats. The others notice a silent
+// leader within two election timeouts. The election takes up to two more, because Raft draws each
+// timeout between one and two.
+func maxTimeWithoutLeader(t core.Timing) time.Duration { return 4 * t.RaftElection }
+
+func checkTiming(doc document) {
+	t := doc.timing
+	at := doc.root.table("timing")
+	for _, rule := range []struct {
+		broken     bool
+		key        string
+		rule, have string
+	}{
+		{
+			3*t.Heartbeat > t.Suspect, "suspect", "suspect must be at least 3 × heartbeat, so that one lost packet does no harm",
+			fmt.Sprintf("suspect is %s, heartbeat %s", FormatDuration(t.Suspect), FormatDuration(t.Heartbeat)),
+		},
+		{
+			t.Suspect >= t.Lease, "lease", "lease must be more than suspect",
+			fmt.Sprintf("lease is %s, suspect %s", FormatDuration(t.Lease), FormatDuration(t.Suspect)),
+		},
+		{
+			t.Lease > t.Down, "down", "down must be at least lease, so that a node has stopped its services before it may be powered off",
+			fmt.Sprintf("down is %s, lease %s", FormatDuration(t.Down), FormatDuration(t.Lease)),
+		},
+		{
+			t.Lease-t.AckInterval() < maxTimeWithoutLeader(t)+t.Heartbeat, "lease",
+			"five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a change of leader",
+			fmt.Sprintf("lease is %s, raft_election %s, heartbeat %s", FormatDuration(t.Lease), FormatDuration(t.RaftElection), FormatDuration(t.Heartbeat)),
+		},
+		{
+			t.LeaseMargin < 100*time.Millisecond, "lease_margin",
+			"lease_margin must be at least 100ms: the guard needs time to stop a service", "lease_margin is " + FormatDuration(t.LeaseMargin),
+		},
+		{t.Lease > time.Minute, "lease", "lease must be at most 1m: clocks drift apart", "lease is " + FormatDuration(t.Lease)},
+		{t.Heartbeat < 10*time.Millisecond, "heartbeat", "heartbeat must be at least 10ms", "heartbeat is " + FormatDuration(t.Heartbeat)},
+		{
+			t.RaftElection < 50*time.Millisecond, "raft_election", "raft_election must be at least 50ms",
+			"raft_election is " + FormatDuration(t.RaftElection),
+		},
+		{t.OffReadings > 5*time.Second, "off_readings", "off_readings must be at most 5s", "off_readings is " + FormatDuration(t.OffReadings)},
+	} {
+		if rule.broken {
+			at.problem(rule.key, fmt.Sprintf("timing: %s; %s", rule.have, rule.rule))
+		}
+	}
+}
+
+// checkMembers checks the number of nodes, and that each has the same number of links.
+func checkMembers(doc document, opts Options) {
+	data := 0
+	for _, node := range doc.nodes {
+		if !node.Witness {
+			data++
+		}
+		if len(node.Links) == 0 && len(node.links) == 0 {
+			node.at.problem("links", fmt.Sprintf("node %s has no links: links = [\"10.0.0.1\"]", node.Name))
+		}
+		if len(node.Links) != len(doc.nodes[0].Links) && len(node.links) > 0 {
+			node.at.problem("links", fmt.Sprintf("node %s has %s and node %s has %s: each node needs one address for each link",
+				node.Name, count(len(node.Links), "link"), doc.nodes[0].Name, count(len(doc.nodes[0].Links), "link")))
+		}
+	}
+	switch {
+	case len(doc.nodes) == 0:
+		doc.root.problem("node", "no node: a cluster needs at least one [[node]]")
+	case data == 0:
+		doc.root.problem("node", "every node is a witness, so no service can run")
+	case len(doc.nodes) == 2 && !opts.Growing:
+		doc.nodes[1].at.problem("name", "with two nodes, neither knows whether the other one or the cable has failed. Add a third [[node]]. "+
+			"It may be small and have witness = true")
+	case len(doc.nodes) > maxNodes:
+		doc.nodes[maxNodes].at.problem("name", fmt.Sprintf("%d nodes: at most %d are allowed", len(doc.nodes), maxNodes))
+	}
+	if len(doc.services) > maxServices {
+		doc.services[maxServices].at.problem("name", fmt.Sprintf("%d services: at most %d are allowed", len(doc.services), maxServices))
+	}
+}
+
+// uniqueValues has the values that only one part of the document may use.
+type uniqueValues map[string]struct {
+	by string
+	place
+}
+
+func (t uniqueValues) claim(r *reader, what, key, by string, where place) {
+	if have, ok := t[what+key]; ok {
+		r.add(where, "%s %s of %s is already used by %s, line %d", what, key, by, have.by, have.line)
+		return
+	}
+	t[what+key] = struct {
+		by string
+		place
+	}{by, where}
+}
+
+// checkUnique reports values that two parts of the document use.
+func checkUnique(r *reader, doc document) {
+	used := uniqueValues{}
+	name := func(kind, name string, at section) {
+		if have, ok := used[kind+name]; ok {
+			r.add(at.place("name"), "two %ss have the name %s: the other one is on line %d", kind, name, have.line)
+		}
+		used.claim(&reader{}, kind, name, "", at.place("name"))
+	}
+	for _, node := range doc.nodes {
+		if node.Name != "" {
+			name("node", string(node.Name), node.at)
+		}
+		for i, link := range node.Links {
+			where := node.at.place("links")
+			if i < len(node.links) {
+				where = node.links[i].place
+			}
+			used.claim(r, "address", link.String(), "node "+string(node.Name), where)
+		}
+		if node.BMC != nil && node.BMC.Address != "" {
+			bmc := node.at.table("bmc")
+			used.claim(r, "BMC address", node.BMC.Address, "node "+string(node.Name), bmc.place("address"))
+			checkUniqueGUID(r, used, *node.BMC, "node "+string(node.Name), bmc.place("guid"))
+		}
+	}
+	checkHosts(r, doc, used)
+	for _, service := range doc.services {
+		if service.Name != "" {
+			name("service", string(service.Name), service.at)
+		}
+		checkUniqueService(r, used, service)
+	}
+}
+
+// checkUniqueGUID reports a GUID that two machines have. It would not identify either of them.
+func checkUniqueGUID(r *reader, used uniqueValues, bmc core.BMCSpec, by string, where place) {
+	guid := strings.ToLower(bmc.GUID)
+	if have, ok := used["BMC GUID"+guid]; ok && guid != "" {
+		r.add(where, "BMC GUID %s of %s is already used by %s, line %d. If both BMCs report it, leave out guid for both", guid, by, have.by, have.line)
+		return
+	}
+	if guid != "" {
+		used.claim(r, "BMC GUID", guid, by, where)
+	}
+}
+
+func checkUniqueService(r *reader, used uniqueValues, service servicePart) {
+	by := "service " + string(service.Name)
+	network, volume := service.at.table("network"), service.at.table("volume")
+	if service.Volume.Image != "" {
+		used.claim(r, "volume", service.Volume.Name(), by, volume.place("image"))
+	}
+	if service.Volume.LUN != "" {
+		used.claim(r, "volume", service.Volume.Name(), by, volume.place("lun"))
+		if service.at.has("backup") && !service.Volume.Thin {
+			service.at.problem("backup", "a schedule of backups needs snapshots: set `thin = true` for the LUN, or stop the service for `keepone volume backup --to`")
+		}
+	}
+	if network.has("mac") {
+		used.claim(r, "MAC", service.Network.MAC, by, network.place("mac"))
+	}
+	for _, prefix := range service.Network.Addresses {
+		used.claim(r, "address", prefix.Addr().String(), by, network.place("addresses"))
+	}
+}
+
+// checkPasswords reports missing passwords, and plain-text ones where they must be sealed. No
+// message may contain a password.
+func checkPasswords(doc document, opts Options) {
+	check := func(s section, password, whose string) {
+		switch {
+		case password == "":
+			s.problem("password", whose+" has no password. Add password = \"...\". keepone seals it before it leaves this node")
+		case opts.Sealed && !strings.HasPrefix(password, SealedPrefix):
+			s.problem("password", whose+" has a plain-text password, but only sealed ones are replicated")
+		}
+	}
+	bmc := func(at section, password, whose string) {
+		check(at, password, whose)
+		if n := len(password); n > maxBMCPassword && !strings.HasPrefix(password, SealedPrefix) {
+			at.problem("password", fmt.Sprintf("%s has a password of %d bytes: IPMI 2.0 allows at most %d", whose, n, maxBMCPassword))
+		}
+	}
+	for _, node := range doc.nodes {
+		if node.at.has("bmc") {
+			bmc(node.at.table("bmc"), node.BMC.Password, fmt.Sprintf("the BMC of node %s", node.Name))
+		}
+		checkPowerSecrets(node.at, bmcOrEmpty(node.BMC), opts)
+	}
+	for _, host := range doc.hosts {
+		if host.at.has("bmc") {
+			bmc(host.at.table("bmc"), host.BMC.Password, fmt.Sprintf("the BMC of host %s", host.Name))
+		}
+		checkPowerSecrets(host.at, *host.BMC, opts)
+	}
+	for _, service := range doc.services {
+		for i, at := range service.at.list("probe") {
+			if probe := service.Probes[i]; probe.User != "" || probe.Password != "" || probe.Kind == "opennebula" {
+				check(at, probe.Password, fmt.Sprintf("the %s probe of service %s", probe.Kind, service.Name))
+				if probe.User == "" {
+					at.problem("user", fmt.Sprintf("the %s probe of service %s has no user", probe.Kind, service.Name))
+				}
+			}
+		}
+	}
+}
+
+// checkPlacement reports unknown nodes in a service, and a service that no node may run.
+func checkPlacement(r *reader, doc document, service servicePart) {
+	eligible := 0
+	for _, node := range doc.nodes {
+		if !node.Witness && (len(service.Nodes) == 0 || slices.Contains(service.Nodes, node.Name)) {
+			eligible++
+		}
+	}
+	for _, key := range []string{"nodes", "prefer"} {
+		for _, p := range service.at.texts(key) {
+			if why := invalidPlacement(doc, service, key, core.NodeName(p.text)); why != "" {
+				r.add(p.place, "%s of service %s names %s, %s", key, service.Name, p.text, why)
+			}
+		}
+	}
+	if eligible == 0 && len(doc.nodes) > 0 {
+		service.at.problem("nodes", fmt.Sprintf("service %s has no node that may run it", service.Name))
+	}
+}
+
+func invalidPlacement(doc document, service servicePart, key string, name core.NodeName) string {
+	i := slices.IndexFunc(doc.nodes, func(n nodePart) bool { return n.Name == name })
+	switch {
+	case i < 0:
+		return "which is not a node of this document"
+	case doc.nodes[i].Witness:
+		return "which is a witness and runs no services"
+	case key == "prefer" && len(service.Nodes) > 0 && !slices.Contains(service.Nodes, name):
+		return "which is not among its nodes"
+	}
+	return ""
+}
+
+// checkFenceable reports a fencing policy that one of the service's nodes can never fulfil.
+func checkFenceable(doc document, service servicePart) {
+	policy := doc.fencing
+	if service.Policy != nil {
+		policy = *service.Policy
+	}
+	needsBMC := slices.Contains(policy.Proofs, core.ProofBMCOff) &&
+		(policy.Require == core.RequireAll || len(policy.Proofs) == 1)
+	if !needsBMC || len(doc.nodes) == 1 {
+		return
+	}
+	for _, node := range doc.nodes {
+		if node.Witness || node.BMC != nil || len(service.Nodes) > 0 && !slices.Contains(service.Nodes, node.Name) {
+			continue
+		}
+		service.at.problem("fencing", fmt.Sprintf("service %s needs the proof bmc-off, but node %s has no [node.bmc]: "+
+			"add one, or accept the proof storage too (require = \"any\", proofs = [\"bmc-off\", \"storage\"])", service.Name, node.Name))
+	}
+}
+
+func count(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}

@@ -1,0 +1,192 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+)
+
+const (
+	maxDevices = 6 // of one machine
+	// The limits of one call of an agent. An attempt to fence has 15 s for a reading and an order.
+	defaultDeviceLimit = 10 * time.Second
+	maxDeviceLimit     = 15 * time.Second
+)
+
+// secretOptions are the options of fence agents whose values are sealed, besides "password".
+var secretOptions = []string{
+	"passwd", "community", "snmp_priv_passwd", "hexadecimal_kg", "token", "apikey", "api_key", "access_key", "secret_key",
+}
+
+// notPower are agents with all the actions of a power switch whose "off" is no state of the machine (I3).
+var notPower = []string{"fence_dummy", "fence_sbd", "fence_watchdog", "fence_kdump", "fence_heuristics_ping", "fence_compute", "fence_evacuate", "fence_keepone"}
+
+var agentName, optionName = regexp.MustCompile(`^fence_[a-z0-9_]+$`), regexp.MustCompile(`^[a-zA-Z][-\w]*$`)
+
+// readPower reads [bmc] and [fence] of a node or host. It returns nil if it has neither.
+func readPower(s section) *core.BMCSpec {
+	hasBMC, hasDevices := s.has("bmc"), s.has("fence")
+	if !hasBMC && !hasDevices {
+		return nil
+	}
+	bmc := &core.BMCSpec{}
+	if hasBMC {
+		bmc = readBMC(s.table("bmc"))
+	}
+	for i, at := range deviceSections(s) {
+		device, guid := readDevice(at), at.str("guid", "")
+		bmc.Devices = append(bmc.Devices, device)
+		switch {
+		case i == maxDevices:
+			at.problem("agent", fmt.Sprintf("a machine may have at most %d fence devices", maxDevices))
+		case i > 0 && device.Level < bmc.Devices[i-1].Level:
+			at.problem("level", fmt.Sprintf("%s is %d after %d: write the devices in the order of their levels", at.fullKey("level"), device.Level, bmc.Devices[i-1].Level))
+		case guid != "" && bmc.IdentifiedDevice() != i:
+			at.problem("guid", at.fullKey("guid")+" can be checked only for the first fence_redfish of a machine without a BMC: leave it out")
+		case guid != "":
+			bmc.GUID = guid
+		}
+	}
+	return bmc
+}
+
+// deviceSections returns the one [fence] of a machine, or each [[fence]].
+func deviceSections(s section) []section {
+	if entry := s.entry.entries["fence"]; entry != nil && !entry.array && entry.value == nil {
+		return []section{s.table("fence")}
+	}
+	return s.list("fence")
+}
+
+func readDevice(s section) core.FenceDevice {
+	d := core.FenceDevice{
+		Agent: s.required("agent", "fence_redfish"), Level: s.number("level", 1, 1, maxDevices), Limit: s.duration("limit", defaultDeviceLimit),
+		Tested: s.boolean("tested"), Options: readOptions(s.table("options")),
+	}
+	switch {
+	case d.Agent != "" && !agentName.MatchString(d.Agent):
+		s.problem("agent", fmt.Sprintf("%s is %q: it must be the name of a program such as fence_redfish, without a path", s.fullKey("agent"), d.Agent))
+	case slices.Contains(notPower, d.Agent):
+		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its answer proves nothing", d.Agent))
+	}
+	if d.Limit > maxDeviceLimit {
+		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into an attempt to fence", s.fullKey("limit"), FormatDuration(d.Limit), FormatDuration(maxDeviceLimit)))
+	}
+	return d
+}
+
+// readOptions reads a table with any keys. An agent takes numbers, and 1 for true.
+func readOptions(s section) map[string]string {
+	options := map[string]string{}
+	for _, key := range s.entry.keys {
+		s.known[key] = true
+		switch v := s.entry.entries[key].value; {
+		case key == "action" || key == "option":
+			s.problem(key, s.fullKey(key)+" is set by keepone: leave it out")
+		case !optionName.MatchString(key):
+			s.problem(key, fmt.Sprintf("%q is not the name of an option: `man AGENT` lists them under STDIN PARAMETERS", key))
+		case v != nil && v.kind == unstable.String && !strings.ContainsAny(v.text, "\r\n"):
+			options[key] = v.text
+		case isSecretKey(key):
+			s.problem(key, s.fullKey(key)+" must be a text in quotes, on one line")
+		case v != nil && v.kind == unstable.Integer:
+			options[key] = v.text
+		case v != nil && v.kind == unstable.Bool:
+			if v.text == "true" { // an agent takes any value of some flags for true
+				options[key] = "1"
+			}
+		default:
+			s.problem(key, s.fullKey(key)+" must be a text on one line, a number, true or false")
+		}
+	}
+	return options
+}
+
+// checkPowerSecrets reports secrets of a machine's BMC and fence devices that are wrong, or that must be sealed.
+func checkPowerSecrets(at section, bmc core.BMCSpec, opts Options) {
+	isPlain := func(value string) bool { return value != "" && !strings.HasPrefix(value, SealedPrefix) }
+	if _, err := ipmi.ParseKey(bmc.Key); isPlain(bmc.Key) && err != nil {
+		at.table("bmc").problem("kg_key", "kg_key must be a text of up to 20 bytes, or 0x and up to 40 hexadecimal digits")
+	} else if isPlain(bmc.Key) && opts.Sealed {
+		at.table("bmc").problem("kg_key", "kg_key is plain text, but only sealed ones are replicated")
+	}
+	for _, d := range bmc.Devices {
+		for key, value := range d.Options {
+			if isSecretKey(key) && isPlain(value) && opts.Sealed {
+				at.problem("fence", fmt.Sprintf("the option %s of %s is plain text, but only sealed ones are replicated", key, d.Agent))
+			}
+		}
+	}
+}
+
+// checkDevices reports a device that two machines have: a fence of one would stop the other.
+func checkDevices(r *reader, doc document) {
+	used := uniqueValues{}
+	claim := func(at section, bmc *core.BMCSpec, by string) {
+		for _, d := range bmcOrEmpty(bmc).Devices {
+			if name := deviceName(d); name != d.Agent {
+				used.claim(r, "fence device", name, by, at.place("fence"))
+			}
+		}
+	}
+	for _, node := range doc.nodes {
+		claim(node.at, node.BMC, "node "+string(node.Name))
+	}
+	for _, host := range doc.hosts {
+		claim(host.at, host.BMC, "host "+string(host.Name))
+	}
+}
+
+// deviceName returns the agent, and the options that say what it switches.
+func deviceName(d core.FenceDevice) string {
+	o := d.Options
+	parts := []string{d.Agent, cmp.Or(o["ip"], o["ipaddr"]), o["ipport"], o["switch"], cmp.Or(o["plug"], o["port"]), o["target"], cmp.Or(o["systems_uri"], o["systems-uri"])}
+	return strings.Join(strings.Fields(strings.Join(parts, " ")), " ")
+}
+
+// power writes [bmc] and [[fence]] of a node or host.
+func (w *documentWriter) power(table string, bmc core.BMCSpec) {
+	if bmc.Address != "" {
+		w.line("[%s.bmc]", table)
+		w.bmc(bmc)
+	}
+	for i, d := range bmc.Devices {
+		w.line("[[%s.fence]]", table)
+		w.text("agent", d.Agent)
+		w.line("level = %d\ntested = %t", d.Level, d.Tested)
+		w.duration("limit", d.Limit)
+		if i == bmc.IdentifiedDevice() {
+			w.text("guid", bmc.GUID)
+		}
+		w.line("[%s.fence.options]", table)
+		for _, key := range slices.Sorted(maps.Keys(d.Options)) {
+			if isSecretKey(key) {
+				w.text(key, hiddenText)
+			} else {
+				w.text(key, d.Options[key])
+			}
+		}
+	}
+}
+
+func (d *differ) devices(old, changed []core.FenceDevice) {
+	names := func(devices []core.FenceDevice) string {
+		var list []string
+		for _, device := range devices {
+			list = append(list, fmt.Sprintf("%s (level %d)", deviceName(device), device.Level))
+		}
+		return strings.Join(list, ", ")
+	}
+	if d.value("fence devices", names(old), names(changed), EffectAtOnce, "`keepone fence check` tests them"); names(old) == names(changed) {
+		d.secret("settings of its fence devices", fmt.Sprint(old), fmt.Sprint(changed), EffectAtOnce)
+	}
+}

@@ -1,0 +1,241 @@
+package config
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+)
+
+// example has the values by which an unchanged packaging/deb/cluster.toml is recognised.
+var example = struct {
+	cluster   string
+	addresses []string
+}{"garage", []string{"10.0.0.1", "10.1.0.1", "10.1.0.101", "10.0.0.50/24", "10.0.0.254"}}
+
+// maxStored is the size of an entry in Raft's log, see pkg/cluster/wire. It has the document and its settings.
+const maxStored = 1 << 20
+
+// checkSize reports a document that the cluster could not store.
+func checkSize(r *reader, doc document) {
+	const (
+		sealing = 100     // bytes that a sealed password may need more
+		others  = 4 << 10 // the rest of the entry
+	)
+	text, err := json.Marshal(r.text)
+	settings, err2 := json.Marshal(doc.spec())
+	if err != nil || err2 != nil {
+		return // both have valid texts only
+	}
+	if len(text)+len(settings)+sealing*len(r.root.secrets(nil, ""))+others > maxStored {
+		r.add(place{}, "the document is too large: its text and its settings may have 1 MiB together. Shorten its comments")
+	}
+}
+
+// checkUserInput reports values that are valid, but can't be what the operator wants.
+func checkUserInput(r *reader, doc document) {
+	checkCopiedTexts(r, doc)
+	checkDevices(r, doc)
+	for _, node := range doc.nodes {
+		if node.BMC != nil {
+			checkBMC(node.at.table("bmc"), node)
+		}
+	}
+	checkSharedBMCs(r, doc)
+	checkAddresses(r, doc)
+	checkSize(r, doc)
+	for _, service := range doc.services {
+		if service.at.isEmpty("nodes") {
+			service.at.problem("nodes", fmt.Sprintf("nodes of service %s is empty: name the nodes that may run it, "+
+				"or delete the line to allow all nodes except witnesses", service.Name))
+		}
+	}
+}
+
+// checkCopiedTexts reports placeholders, hidden passwords, and characters that were copied from a
+// web page. It reports each kind once, because a file may have many of them.
+func checkCopiedTexts(r *reader, doc document) {
+	var dots, hiddenAt []locatedText
+	for _, t := range r.root.texts(nil, "") {
+		text := strings.TrimSpace(t.text)
+		switch {
+		case text == "…" || text == "...":
+			dots = append(dots, t)
+		case t.isPassword() && (text == hiddenText || text == hiddenPassword):
+			hiddenAt = append(hiddenAt, t)
+		default:
+			r.checkCharacters(t)
+		}
+	}
+	if len(hiddenAt) > 0 {
+		r.add(hiddenAt[0].place, "the passwords are hidden in this file. As root, run `keepone config show --document` and edit its output instead")
+	}
+	switch untouched := untouchedExample(doc); {
+	case untouched && len(dots) > 0:
+		r.add(doc.nodes[0].at.place("links"), "this is the unchanged example: write your own addresses, and your passwords instead of \"…\" (line %s)",
+			lineNumbers(dots))
+	case untouched:
+		r.add(doc.nodes[0].at.place("links"), "every address is that of the example: write your own. If these are yours, change the cluster's name %s",
+			example.cluster)
+	case len(dots) > 0:
+		r.add(dots[0].place, "%s is a placeholder, \"%s\"%s: write the real value", dots[0].path, strings.TrimSpace(dots[0].text), otherLines(dots))
+	}
+}
+
+// checkCharacters reports characters that were copied from a web page or a word processor. A text
+// that needs such a character can have it as an escape sequence, such as \u00A0.
+func (r *reader) checkCharacters(t locatedText) {
+	raw := string(r.parser.Raw(t.raw))
+	for _, c := range raw {
+		if strings.ContainsRune(invisible, c) {
+			r.add(t.place, "%s: %s. If you need it, write \\u%04X", t.path, characterProblem(c), c)
+			return
+		}
+	}
+	text := []rune(t.text)
+	if len(text) < 2 {
+		return
+	}
+	first, last := text[0], text[len(text)-1]
+	if strings.ContainsRune(typographicQuotes, first) && strings.ContainsRune(typographicQuotes, last) && strings.ContainsRune(raw, first) {
+		r.add(t.place, "%s has typographic quotes inside its quotes: delete them. If you need them, write \\u%04X and \\u%04X",
+			t.path, first, last)
+	}
+}
+
+// locatedText is a text with its position and key.
+type locatedText struct {
+	textAt
+	path string
+	raw  unstable.Range
+}
+
+func (f locatedText) isPassword() bool {
+	return slices.Contains(secretKeys, f.path[strings.LastIndexByte(f.path, '.')+1:])
+}
+
+// texts adds every text in t to found, in the order of the file.
+func (t *table) texts(found []locatedText, path string) []locatedText {
+	if t.value != nil && t.value.kind == unstable.String {
+		found = append(found, locatedText{textAt{t.value.text, t.place}, path, t.value.raw})
+	}
+	for _, key := range t.keys {
+		found = t.entries[key].texts(found, joinPath(path, key))
+	}
+	for _, element := range t.elements {
+		found = element.texts(found, path)
+	}
+	if path == "" {
+		slices.SortStableFunc(found, func(a, b locatedText) int { return int(a.raw.Offset) - int(b.raw.Offset) })
+	}
+	return found
+}
+
+func lineNumbers(found []locatedText) string {
+	var numbers []string
+	for _, f := range found {
+		if n := strconv.Itoa(f.line); !slices.Contains(numbers, n) {
+			numbers = append(numbers, n)
+		}
+	}
+	return strings.Join(numbers, ", ")
+}
+
+// otherLines returns the lines of all texts except the first.
+func otherLines(found []locatedText) string {
+	if len(found) < 2 {
+		return ""
+	}
+	return " (also on line " + lineNumbers(found[1:]) + ")"
+}
+
+// untouchedExample reports whether the document has the name and all addresses of the example.
+func untouchedExample(doc document) bool {
+	if doc.cluster != example.cluster || len(doc.nodes) == 0 {
+		return false
+	}
+	var have []string
+	for _, node := range doc.nodes {
+		have = append(have, stringers(node.Links)...)
+		if node.BMC != nil {
+			have = append(have, node.BMC.Address)
+		}
+	}
+	for _, service := range doc.services {
+		have = append(have, stringers(service.Network.Addresses)...)
+		if service.Network.Gateway.IsValid() {
+			have = append(have, service.Network.Gateway.String())
+		}
+	}
+	return slices.Equal(have, example.addresses)
+}
+
+func checkBMC(at section, node nodePart) {
+	address, full := node.BMC.Address, at.fullKey("address")
+	host, port := splitBMC(address)
+	number, err := strconv.Atoi(port)
+	switch _, notIP := netip.ParseAddr(host); {
+	case address == "":
+	case strings.Contains(address, "://"):
+		at.problem("address", fmt.Sprintf("%s is %q, a URL: write only the host, without %s", full, address, address[:strings.Index(address, "://")+3]))
+	case strings.Trim(host, "0123456789.") == "" && notIP != nil:
+		at.problem("address", fmt.Sprintf("%s is %q: that is not an IPv4 address, which has four numbers from 0 to 255", full, address))
+	case err != nil || number < 1 || number > 65535:
+		at.problem("address", fmt.Sprintf("%s is %q: the port must be a number from 1 to 65535", full, address))
+	}
+	if guid := plainGUID(node.BMC.GUID); guid != "" && guid != "…" && guid != "..." {
+		switch {
+		case len(guid) != 32 || strings.Trim(guid, "0123456789abcdef") != "":
+			at.problem("guid", fmt.Sprintf("%s is %q: a GUID has 32 hexadecimal digits. Leave it out if you don't know it", at.fullKey("guid"), node.BMC.GUID))
+		case strings.Trim(guid, "0") == "" || strings.Trim(guid, "f") == "":
+			at.problem("guid", fmt.Sprintf("%s is %q, which many BMCs report: leave it out", at.fullKey("guid"), node.BMC.GUID))
+		}
+	}
+}
+
+func plainGUID(guid string) string {
+	return strings.ToLower(strings.ReplaceAll(strings.TrimSpace(guid), "-", ""))
+}
+
+// bmcPort is the default port of a BMC.
+const bmcPort = "623"
+
+func splitBMC(address string) (host, port string) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return address, bmcPort
+	}
+	return host, port
+}
+
+// checkSharedBMCs reports two nodes with the same BMC, also if its address is written in two ways.
+// checkUnique finds equal texts. I3: such a BMC would prove one node off although only the other
+// one is.
+func checkSharedBMCs(r *reader, doc document) {
+	seen := map[string]nodePart{}
+	for _, node := range doc.nodes {
+		if node.BMC == nil || node.BMC.Address == "" {
+			continue
+		}
+		host, port := splitBMC(node.BMC.Address)
+		host = strings.ToLower(strings.TrimSuffix(host, "."))
+		if ip, err := netip.ParseAddr(host); err == nil {
+			host = ip.Unmap().String()
+		}
+		key := net.JoinHostPort(host, port)
+		other, ok := seen[key]
+		if !ok {
+			seen[key] = node
+			continue
+		}
+		if other.BMC.Address != node.BMC.Address {
+			r.add(node.at.table("bmc").place("address"), "nodes %s and %s have the same BMC: %s is %s, line %d. Each node needs its own",
+				other.Name, node.Name, node.BMC.Address, other.BMC.Address, other.at.table("bmc").place("address").line)
+		}
+	}
+}

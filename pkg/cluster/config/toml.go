@@ -1,0 +1,298 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pelletier/go-toml/v2"
+	"github.com/pelletier/go-toml/v2/unstable"
+)
+
+// maxText is the maximum size of a file. A document with 15 nodes and 32 services has about 20 KiB.
+const maxText = 1 << 20
+
+// place is a position in a file.
+type place struct{ line, column int }
+
+// value is a plain value or an array.
+type value struct {
+	kind unstable.Kind
+	text string         // decoded for strings, unchanged for the others
+	raw  unstable.Range // position of a string in the text
+}
+
+// reader builds the tree of a document and collects its problems. Syntax, values and positions come
+// from go-toml's parser. Its decoder can't replace the tree: it stops at the first wrong type or
+// duplicate, and has positions only for its own errors. Most problems are about valid TOML, such as
+// an address that two nodes have, and edits need the position of a valid value.
+type reader struct {
+	file     string
+	text     string
+	lists    []string // tables that may be there several times, such as [[node]]
+	parser   unstable.Parser
+	root     *table
+	headers  []header // in the order of the file
+	problems Problems
+	broken   bool // the text is not valid TOML, so it can't be checked further
+}
+
+// header is the start of a [section] or [[section]].
+type header struct {
+	top    string // the first part of its key
+	offset int    // of its line
+}
+
+// table is a node of the tree: a table, an array or a plain value.
+type table struct {
+	place
+	keys     []string
+	entries  map[string]*table
+	elements []*table
+	value    *value // nil for tables and arrays of tables
+	explicit bool
+	array    bool
+}
+
+func newTable(at place) *table { return &table{place: at, entries: map[string]*table{}} }
+
+// newDocumentReader reads a cluster document.
+func newDocumentReader(file, text string) *reader {
+	return newReader(file, text, "node", "service", "service.probe")
+}
+
+// newReader reads a file. A syntax error sets broken. Duplicate keys and tables are ordinary
+// problems.
+func newReader(file, text string, lists ...string) *reader {
+	r := &reader{file: file, text: text, lists: lists, root: newTable(place{1, 1})}
+	if len(text) > maxText {
+		r.broken = true
+		r.add(place{}, "the file has %d bytes: at most %d are read", len(text), maxText)
+		return r
+	}
+	data := []byte(text)
+	if strings.HasPrefix(text, "\ufeff") { // stored documents may begin with it; blanks keep the positions
+		copy(data, "   ")
+	}
+	if strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) == "" {
+		r.broken = true
+		r.add(place{1, 0}, "the file is empty")
+		return r
+	}
+	r.parser.Reset(data)
+	current := r.root
+	for r.parser.NextExpression() {
+		expr := r.parser.Expression()
+		switch expr.Kind {
+		case unstable.Table, unstable.ArrayTable:
+			current = r.header(expr)
+		case unstable.KeyValue:
+			r.keyValue(current, expr)
+		}
+	}
+	r.finish(data)
+	return r
+}
+
+// finish reports errors in the TOML syntax. It also runs the decoder, which checks more than the
+// grammar.
+func (r *reader) finish(data []byte) {
+	if err := r.parser.Error(); err != nil {
+		r.broken = true
+		var syntax *unstable.ParserError
+		where := place{}
+		if errors.As(err, &syntax) && len(syntax.Highlight) > 0 {
+			where = r.startOf(r.parser.Range(syntax.Highlight))
+		}
+		at, why := r.findOddCharacter(where)
+		if why == "" {
+			why = strings.TrimPrefix(err.Error(), "toml: ")
+		}
+		r.add(at, "not valid TOML: %s", why)
+		return
+	}
+	if len(r.problems) > 0 {
+		return // duplicates, which the decoder would report again without a position
+	}
+	var whole map[string]any
+	if err := toml.Unmarshal(data, &whole); err != nil {
+		r.broken = true
+		where := place{}
+		var decode *toml.DecodeError
+		if errors.As(err, &decode) {
+			where.line, where.column = decode.Position()
+		}
+		r.add(where, "not valid TOML: %s", strings.TrimPrefix(err.Error(), "toml: "))
+	}
+}
+
+// findOddCharacter looks for a typographic or invisible character as the cause of a syntax error.
+// It returns the character's position and problem. The parser itself names only a byte.
+func (r *reader) findOddCharacter(where place) (place, string) {
+	if where.line == 0 {
+		return where, ""
+	}
+	line := strings.Split(string(r.parser.Data()), "\n")[where.line-1]
+	if rest := line[min(where.column-1, len(line)):]; rest != "" {
+		c, _ := utf8.DecodeRuneInString(rest)
+		if why := characterProblem(c); why != "" {
+			return where, why
+		}
+		if strings.HasPrefix(rest, "```") {
+			return where, "this line was copied from a Markdown text: delete it"
+		}
+		if c >= utf8.RuneSelf && c != utf8.RuneError {
+			return where, fmt.Sprintf("%c is outside of quotes", c)
+		}
+	}
+	for i, c := range line {
+		if why := characterProblem(c); why != "" && !strings.ContainsRune(apostrophes, c) {
+			return place{where.line, i + 1}, why
+		}
+	}
+	return where, ""
+}
+
+func (r *reader) add(at place, format string, args ...any) {
+	r.problems = append(r.problems, Problem{r.file, at.line, at.column, fmt.Sprintf(format, args...)})
+}
+
+func (r *reader) startOf(of unstable.Range) place {
+	start := r.parser.Shape(of).Start
+	return place{start.Line, start.Column}
+}
+
+// header returns the table of a [header] or [[header]].
+func (r *reader) header(expr *unstable.Node) *table {
+	at, path := r.root, "" // the table that contains the last key
+	for keys := expr.Key(); keys.Next(); {
+		key := keys.Node()
+		name, where := string(key.Data), r.startOf(key.Raw)
+		if at == r.root {
+			r.headers = append(r.headers, header{name, int(key.Raw.Offset) - (where.column - 1)})
+		}
+		path = joinPath(path, name)
+		if keys.IsLast() {
+			return r.open(at, expr.Kind == unstable.ArrayTable, name, path, where)
+		}
+		at = at.child(name, where).last()
+	}
+	return at
+}
+
+func (r *reader) open(in *table, array bool, name, path string, where place) *table {
+	if !array && slices.Contains(r.lists, path) {
+		r.add(where, "[%[1]s] must be [[%[1]s]], because there may be several", path)
+		array = true // so that its keys are checked too
+	}
+	have, ok := in.entries[name]
+	switch {
+	case !ok && array:
+		have = in.child(name, where)
+		have.array = true
+	case !ok:
+		have = in.child(name, where)
+	case have.value != nil || have.array != array:
+		r.add(where, "%s is already on line %d, with another type", path, have.line)
+		return newTable(where)
+	case have.explicit && !array:
+		r.add(where, "[%s] is already on line %d: merge the two", path, have.line)
+		return have
+	}
+	if array {
+		element := newTable(where)
+		have.elements = append(have.elements, element)
+		return element
+	}
+	have.explicit, have.place = true, where
+	return have
+}
+
+// child returns an entry, and creates it if it is missing.
+func (t *table) child(name string, where place) *table {
+	if have, ok := t.entries[name]; ok {
+		return have
+	}
+	made := newTable(where)
+	t.entries[name] = made
+	t.keys = append(t.keys, name)
+	return made
+}
+
+// last returns the table to which a header or key below t belongs. In an array of tables it is the newest one.
+func (t *table) last() *table {
+	if t.array && len(t.elements) > 0 {
+		return t.elements[len(t.elements)-1]
+	}
+	return t
+}
+
+func (r *reader) keyValue(in *table, expr *unstable.Node) {
+	path := ""
+	for keys := expr.Key(); keys.Next(); {
+		key := keys.Node()
+		name, where := string(key.Data), r.startOf(key.Raw)
+		path = joinPath(path, name)
+		if !keys.IsLast() {
+			in = in.child(name, where).last()
+			continue
+		}
+		if have, ok := in.entries[name]; ok {
+			r.add(where, "%s is already set on line %d", path, have.line)
+			return
+		}
+		r.fill(in.child(name, where), expr.Value())
+	}
+}
+
+// fill sets the value of an entry.
+func (r *reader) fill(entry *table, from *unstable.Node) {
+	switch from.Kind {
+	case unstable.InlineTable:
+		entry.explicit = true
+		for children := from.Children(); children.Next(); {
+			r.keyValue(entry, children.Node())
+		}
+	case unstable.Array:
+		entry.value = &value{kind: unstable.Array}
+		for children := from.Children(); children.Next(); {
+			child := children.Node()
+			element := newTable(entry.place)
+			if child.Raw.Length > 0 {
+				element.place = r.startOf(child.Raw)
+			}
+			r.fill(element, child)
+			entry.elements = append(entry.elements, element)
+		}
+	default:
+		entry.value = &value{kind: from.Kind, text: string(from.Data), raw: from.Raw}
+	}
+}
+
+func joinPath(path, name string) string {
+	if path == "" {
+		return name
+	}
+	return path + "." + name
+}
+
+// quoteTOML returns s as a basic string of TOML.
+func quoteTOML(s string) string {
+	var b strings.Builder
+	b.WriteByte('"')
+	for _, c := range s {
+		switch {
+		case c == '"' || c == '\\':
+			b.WriteByte('\\')
+			b.WriteRune(c)
+		case c < ' ' || c == 0x7f:
+			fmt.Fprintf(&b, "\\u%04X", c)
+		default:
+			b.WriteRune(c)
+		}
+	}
+	b.WriteByte('"')
+	return b.String()
+}

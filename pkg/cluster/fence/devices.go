@@ -1,0 +1,325 @@
+package fence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/fenceagent"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+)
+
+// Open returns the handle of everything that cuts a machine's power, without talking to it. unseal opens a
+// sealed secret.
+func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error) {
+	c := &chain{turn: make(chan struct{}, 1), guid: spec.GUID, pinned: spec.GUID != ""}
+	if spec.Address != "" {
+		cfg := ipmi.Config{Address: spec.Address, User: spec.User, CipherSuite: spec.CipherSuite, Password: func() (string, error) { return unseal(spec.Password) }}
+		if spec.Key != "" {
+			cfg.Key = func() (string, error) { return unseal(spec.Key) }
+		}
+		bmc, err := ipmi.New(cfg)
+		if err != nil {
+			return nil, err
+		}
+		if len(spec.Devices) == 0 {
+			return bmc, nil
+		}
+		c.steps, c.close = []*step{{devices: []device{ofBMC{bmc}}, identity: bmc.Identity}}, bmc.Close
+	}
+	option := func(value string) (string, error) {
+		if !strings.HasPrefix(value, "sealed:") {
+			return value, nil
+		}
+		return unseal(value)
+	}
+	for i, d := range spec.Devices { // they are sorted by level
+		if i == 0 || d.Level != spec.Devices[i-1].Level {
+			c.steps = append(c.steps, &step{})
+		}
+		agent, last := fenceagent.New(d, option), c.steps[len(c.steps)-1]
+		if last.devices = append(last.devices, agent); i == spec.IdentifiedDevice() {
+			last.identity = agent.Identity
+		}
+	}
+	return c, nil
+}
+
+// device is a BMC, an outlet or a hypervisor.
+type device interface {
+	fmt.Stringer
+	IsOn(context.Context) (bool, error)
+	Switch(ctx context.Context, on bool) error
+}
+
+type ofBMC struct{ *ipmi.BMC }
+
+func (ofBMC) String() string { return "BMC" }
+
+func (b ofBMC) IsOn(ctx context.Context) (bool, error) {
+	reading, err := b.Power(ctx)
+	return reading.State != ipmi.Off, err
+}
+
+func (b ofBMC) Switch(ctx context.Context, on bool) error {
+	if on {
+		return b.On(ctx)
+	}
+	return b.Off(ctx)
+}
+
+// step has the devices of one level. The machine is off if all of them are.
+type step struct {
+	devices  []device
+	identity func(context.Context) (string, error) // nil: they can't tell it
+	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
+	failed   time.Time                             // when it last did not answer
+	ordered  time.Time                             // when it took the first order of the present power-off
+}
+
+const (
+	// restAfterFailure keeps a dead device from using up the time of each reading of a fence.
+	restAfterFailure = 30 * time.Second
+	// escalateAfter is how long a level may report on after its order, before the next one is used.
+	escalateAfter = 5 * time.Second
+	// orderLife is longer than the attempts of one fence are apart.
+	orderLife = time.Minute
+)
+
+// chain is a Handle for several levels. The first one that answers decides: an outlet is still on when the
+// BMC has switched the machine off, and a BMC does not answer when its outlet is off.
+type chain struct {
+	turn   chan struct{} // 1: one call at a time. Its holder owns the fields
+	steps  []*step
+	guid   string // of the cluster document, or else the newest one that was read
+	pinned bool   // it is of the cluster document
+	close  func() error
+}
+
+func (c *chain) take(ctx context.Context) (release func(), err error) {
+	select {
+	case c.turn <- struct{}{}:
+		return func() { <-c.turn }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("another call of the fence devices has not ended: %w", ctx.Err())
+	}
+}
+
+// usable returns the levels in order, without those that have just failed. If all have, it returns all.
+func (c *chain) usable(now time.Time) []*step {
+	proven := slices.DeleteFunc(slices.Clone(c.steps), func(s *step) bool { return s.unproven })
+	if rested := slices.DeleteFunc(slices.Clone(proven), func(s *step) bool { return now.Sub(s.failed) < restAfterFailure }); len(rested) > 0 {
+		return rested
+	}
+	return proven
+}
+
+// each calls all devices of a level at the same time.
+func (s *step) each(ctx context.Context, call func(device) error) error {
+	errs := make([]error, len(s.devices))
+	var calls sync.WaitGroup
+	for i, d := range s.devices {
+		calls.Go(func() { errs[i] = call(d) })
+	}
+	calls.Wait()
+	err := oneLine(errs)
+	if s.failed = (time.Time{}); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		s.failed = clock.Now(ctx)
+	}
+	return err
+}
+
+// oneLine joins errors as text: that one device refuses for good must not end the attempts with the others.
+func oneLine(errs []error) error {
+	var texts []string
+	for _, err := range errs {
+		if err != nil {
+			texts = append(texts, err.Error())
+		}
+	}
+	if len(texts) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(texts, "; "))
+}
+
+// read returns the state of a level, and the names of its devices that are off.
+func (s *step) read(ctx context.Context, checked bool) (reading ipmi.Reading, off []string, err error) {
+	var mu sync.Mutex
+	reading = ipmi.Reading{State: ipmi.On, At: boottime.Now()}
+	err = s.each(ctx, func(d device) error {
+		on, err := d.IsOn(ctx)
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil && !on {
+			off = append(off, d.String())
+		}
+		return err
+	})
+	if slices.Sort(off); len(off) == len(s.devices) {
+		reading.State, reading.Device = ipmi.Off, strings.Join(off, " and ")+" (identity not checked)"
+		if checked && s.identity != nil {
+			reading.Device = strings.Join(off, " and ") + " (its GUID matches)"
+		}
+	}
+	return reading, off, err
+}
+
+var errNoLevel = errors.New("no fence device has shown that it belongs to this machine")
+
+// Power implements BMC.
+func (c *chain) Power(ctx context.Context) (ipmi.Reading, error) {
+	release, err := c.take(ctx)
+	if err != nil {
+		return ipmi.Reading{}, err
+	}
+	defer release()
+	var errs []error
+	for _, s := range c.usable(clock.Now(ctx)) {
+		reading, _, err := s.read(ctx, c.guid != "")
+		if err == nil {
+			return reading, nil
+		}
+		errs = append(errs, err)
+	}
+	return ipmi.Reading{}, cmp.Or(oneLine(errs), errNoLevel)
+}
+
+// Off implements BMC. It goes on to the next level if one refuses the order, or has had no effect.
+func (c *chain) Off(ctx context.Context) error {
+	release, err := c.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var errs []error
+	steps := c.usable(clock.Now(ctx))
+	for i, s := range steps {
+		age := clock.Since(ctx, s.ordered)
+		if age >= escalateAfter && age < orderLife && i < len(steps)-1 {
+			continue
+		}
+		if err := s.each(ctx, func(d device) error { return d.Switch(ctx, false) }); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		if age >= orderLife {
+			s.ordered = clock.Now(ctx)
+		}
+		return nil
+	}
+	return cmp.Or(oneLine(errs), errNoLevel)
+}
+
+// On implements Starter. Outlets come before the BMC that they feed.
+func (c *chain) On(ctx context.Context) error {
+	release, err := c.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var errs []error
+	steps := c.usable(clock.Now(ctx))
+	for _, s := range slices.Backward(steps) {
+		s.ordered = time.Time{}
+		if err := s.each(ctx, func(d device) error { return d.Switch(ctx, true) }); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	if len(errs) < len(steps) {
+		return nil
+	}
+	return cmp.Or(oneLine(errs), errNoLevel)
+}
+
+// Identity implements BMC. If the device that tells it does not answer, that device is not used, and the
+// others go on: they can't tell theirs in any case.
+func (c *chain) Identity(ctx context.Context) (string, error) {
+	release, err := c.take(ctx)
+	if err != nil {
+		return "", err
+	}
+	defer release()
+	at := slices.IndexFunc(c.steps, func(s *step) bool { return s.identity != nil })
+	if at < 0 {
+		return "", ipmi.ErrGUID
+	}
+	alone := len(c.steps) == 1 || c.guid == ""
+	if s := c.steps[at]; !alone && s.unproven && clock.Since(ctx, s.failed) < restAfterFailure {
+		return c.guid, nil
+	}
+	guid, err := c.identify(ctx, c.steps[at])
+	if err != nil && !alone {
+		return c.guid, nil
+	}
+	return guid, err
+}
+
+// identify reads the identity of a level, and decides whether the level may be used.
+func (c *chain) identify(ctx context.Context, s *step) (string, error) {
+	guid, err := s.identity(ctx)
+	if errors.Is(err, ipmi.ErrGUID) {
+		guid, err = "", nil
+	}
+	s.unproven = c.guid != "" && (err != nil || !ipmi.SameGUID(guid, c.guid))
+	if err != nil {
+		s.failed = clock.Now(ctx)
+	} else if !c.pinned {
+		c.guid = guid // the Reader compares it with what it has learned
+	}
+	return guid, err
+}
+
+// Check implements Handle. It reads every device, and succeeds if one level works. It reports off if any level
+// does: for a node that runs, that is the wrong device.
+func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
+	release, err := c.take(ctx)
+	if err != nil {
+		return ipmi.Report{}, err
+	}
+	defer release()
+	report := ipmi.Report{GUID: c.guid}
+	var faults []error
+	for _, s := range c.steps {
+		if s.identity != nil {
+			guid, err := c.identify(ctx, s)
+			if err != nil {
+				faults = append(faults, err)
+				continue
+			}
+			report.GUID = guid
+		}
+		reading, off, err := s.read(ctx, false)
+		if err == nil && (report.Power.State == ipmi.Unknown || reading.State == ipmi.Off) {
+			report.Power = reading
+		}
+		if err == nil && reading.State == ipmi.On && len(off) > 0 {
+			err = fmt.Errorf("%s is off", strings.Join(off, " and "))
+		}
+		faults = append(faults, err)
+	}
+	fault := oneLine(faults)
+	if report.Power.State == ipmi.Unknown {
+		return ipmi.Report{}, fault
+	}
+	if fault != nil {
+		report.Degraded = fault.Error()
+	}
+	return report, nil
+}
+
+// Close implements Handle.
+func (c *chain) Close() error {
+	if c.close == nil {
+		return nil
+	}
+	return c.close()
+}

@@ -1,0 +1,193 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// ProposeLimit bounds the commit of a proof, and of a power-off before it is ordered.
+const ProposeLimit = 3 * time.Second
+
+// ErrCosts refuses a power-off without which Ceph would lose data or its quorum.
+var ErrCosts = errors.New("powering it off would cost more than the node")
+
+// Replica is the replicated state as the executor's node knows it.
+type Replica interface {
+	State() core.State
+	// Watch returns State, and a channel that is closed when there is a newer one.
+	Watch() (core.State, <-chan struct{})
+	// Now returns the cluster time.
+	Now() core.Time
+	// Propose has c committed. After Unknown it may be committed later.
+	Propose(ctx context.Context, c core.Command) (core.Outcome, error)
+}
+
+// BMCs has the BMCs of the cluster document; *Reader is one.
+type BMCs interface {
+	Update(nodes []core.NodeSpec)
+	// BMC returns a node's BMC, and the GUID that it must report. Empty: any.
+	BMC(node core.NodeName) (BMC, string, error)
+}
+
+// ExecutorConfig has what an executor works with.
+type ExecutorConfig struct {
+	Self    core.NodeName
+	Replica Replica
+	BMCs    BMCs
+	Storage Storage
+	// Costs returns what Ceph would lose if the node were powered off. Empty: nothing, or not
+	// known.
+	Costs func(ctx context.Context, node core.NodeName) string
+	// PowerOn switches a node on in the background. It returns false if it can't now.
+	PowerOn func(node core.NodeName) bool
+	Log     *slog.Logger
+}
+
+// Executor carries out the fences that the leader orders from this node, each attempt once. The
+// simulator runs it too: it waits through pkg/base/clock only.
+type Executor struct {
+	cfg        ExecutorConfig
+	attempts   clock.Group
+	begun      map[uint64]int // newest attempt, by fence
+	switchedOn map[uint64]int // newest order of power-on, by fence
+}
+
+// NewExecutor returns an executor. Run starts it.
+func NewExecutor(cfg ExecutorConfig) *Executor {
+	return &Executor{cfg: cfg, begun: map[uint64]int{}, switchedOn: map[uint64]int{}}
+}
+
+// Run follows the committed orders until ctx ends.
+func (x *Executor) Run(ctx context.Context) {
+	defer x.attempts.Wait()
+	for ctx.Err() == nil {
+		state, changed := x.cfg.Replica.Watch()
+		x.cfg.BMCs.Update(state.Spec.Machines())
+		for _, order := range state.Fences {
+			if order.State == core.FenceRequested && order.Executor == x.cfg.Self && x.begin(order) {
+				x.attempts.Go(ctx, func(ctx context.Context) { x.attempt(ctx, order) })
+			}
+			if state.ShouldPowerOn(x.cfg.Self, order, x.cfg.Replica.Now()) && x.switchedOn[order.ID] < order.PowerOn.Attempt && x.cfg.PowerOn(order.Node) {
+				x.switchedOn[order.ID] = order.PowerOn.Attempt
+			}
+		}
+		_, _ = clock.Wait(ctx, clock.Ever, changed)
+	}
+}
+
+// begin reports whether this attempt is new here.
+func (x *Executor) begin(order core.Fence) bool {
+	if x.begun[order.ID] >= order.Attempt {
+		return false
+	}
+	x.begun[order.ID] = order.Attempt
+	return true
+}
+
+// attempt makes one attempt and commits what it proved. If the outcome of a commit is unknown, the
+// leader's next attempt reads the proof again.
+func (x *Executor) attempt(ctx context.Context, order core.Fence) {
+	state := x.cfg.Replica.State()
+	targets := Targets(state, order)
+	if len(targets) == 0 && !order.WholeNode {
+		return // its grants have ended otherwise: an attempt without a target would fence the whole node
+	}
+	log := x.cfg.Log.With("fence", order.ID, "node", string(order.Node), "attempt", order.Attempt)
+	log.Info("fencing", "reason", order.Reason, "may_power_off", order.MayPowerOff)
+	ctx, cancel := clock.WithCancel(ctx)
+	over := make(chan struct{})
+	if LeasesOver(state, order.ID) {
+		close(over)
+	}
+	defer clock.Go(ctx, func(ctx context.Context) { x.follow(ctx, cancel, order, over) })()
+	defer cancel()
+	parts := Parts{Storage: x.cfg.Storage, Now: x.cfg.Replica.Now, Proved: func(p core.Proof) {
+		log.Info("proof", "proof", string(p.Kind), "reading", p.Reading)
+		x.propose(ctx, core.AddProof{Fence: order.ID, Proof: p})
+	}}
+	var guid string
+	if bmc, expected, err := x.cfg.BMCs.BMC(order.Node); err == nil {
+		check := powerOffCheck{
+			costs:  func(ctx context.Context) string { return x.cfg.Costs(ctx, order.Node) },
+			commit: func(ctx context.Context) error { return x.commitPowerOff(ctx, order) },
+		}
+		parts.BMC, guid = Booked(bmc, check.pass), expected
+	}
+	result := Attempt(ctx, Order{
+		Node: order.Node, BootID: order.BootID, By: string(x.cfg.Self), Targets: targets,
+		MayPowerOff: order.MayPowerOff, WholeNode: order.WholeNode, GUID: guid, Proofs: order.Proofs, LeaseEnded: over,
+		Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order),
+	}, parts)
+	log.Info("fencing ended", "confirmed", result.Confirmed, "note", result.Note)
+	if c, ok := Ended(x.cfg.Replica.State(), order, result); ok && ctx.Err() == nil {
+		x.propose(ctx, c)
+	}
+}
+
+// follow ends an attempt when its order was closed or replaced: no power-off may come after that
+// (I3). It closes over once the leases of all targets have ended.
+func (x *Executor) follow(ctx context.Context, cancel func(), order core.Fence, over chan struct{}) {
+	for ctx.Err() == nil {
+		state, changed := x.cfg.Replica.Watch()
+		if !Stands(state, order) {
+			cancel()
+			return
+		}
+		if LeasesOver(state, order.ID) && !isClosed(over) {
+			close(over)
+		}
+		_, _ = clock.Wait(ctx, clock.Ever, changed)
+	}
+}
+
+// commitPowerOff commits that the node is powered off now. Unless that is certain, it must not be.
+func (x *Executor) commitPowerOff(ctx context.Context, order core.Fence) error {
+	if !order.RecordsPowerOff {
+		return nil // a member's version does not know the command
+	}
+	ctx, cancel := clock.WithTimeout(ctx, ProposeLimit)
+	defer cancel()
+	outcome, err := x.cfg.Replica.Propose(ctx, core.StartPowerOff{Fence: order.ID, Attempt: order.Attempt})
+	if outcome == core.Done {
+		return nil
+	}
+	state := x.cfg.Replica.State()
+	if refused := state.MayPowerOff(order, x.cfg.Replica.Now()); refused != nil {
+		return refused // a refusal by another node has no error that can be compared
+	}
+	return fmt.Errorf("commit power-off: %s: %w", outcome, err)
+}
+
+func (x *Executor) propose(ctx context.Context, c core.Command) {
+	ctx, cancel := clock.WithTimeout(ctx, ProposeLimit)
+	defer cancel()
+	if outcome, err := x.cfg.Replica.Propose(ctx, c); outcome != core.Done {
+		x.cfg.Log.Warn("result of a fence was not committed", "command", c.Kind(), "outcome", outcome.String(), "err", err)
+	}
+}
+
+// powerOffCheck is made before each order of power-off. Ceph is asked only until the first order
+// was committed: after that the node is going down.
+type powerOffCheck struct {
+	costs     func(context.Context) string // what Ceph would lose; empty: nothing, or not known
+	commit    func(context.Context) error
+	committed bool
+}
+
+// pass returns why power-off must not be ordered.
+func (c *powerOffCheck) pass(ctx context.Context) error {
+	if !c.committed {
+		if loss := c.costs(ctx); loss != "" {
+			return fmt.Errorf("%w: %s", ErrCosts, loss)
+		}
+	}
+	err := c.commit(ctx)
+	c.committed = c.committed || err == nil
+	return err
+}

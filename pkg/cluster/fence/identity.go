@@ -1,0 +1,209 @@
+package fence
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+)
+
+// Nodes has facts about nodes that their BMCs can't report.
+type Nodes interface {
+	// Heard is when the node's last heartbeat arrived; zero: never.
+	Heard(node core.NodeName) boottime.Time
+	// Machines returns the system UUIDs that nodes have read from their own firmware, with the
+	// current one of node.
+	Machines(ctx context.Context, node core.NodeName) map[core.NodeName]string
+}
+
+// acquaintance is what was learned about a node's BMC while the node was running.
+type acquaintance struct {
+	core.Identity
+	made   bool
+	odd    error         // why its readings are not trusted; nil: they are
+	seenOn boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
+}
+
+const (
+	// A heartbeat that was sent before the BMC was read arrives within transit. A running node
+	// sends more of them before goesOn is over.
+	transit = 500 * time.Millisecond
+	goesOn  = time.Second
+)
+
+// meet compares a BMC's report with the node's state, if the node is running. Otherwise it learns
+// only that the machine is on.
+func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
+	if nodes.Heard(node) < report.Power.At.Add(-goesOn) {
+		if report.Power.State == ipmi.On {
+			k.met.seenOn = report.Power.At
+		}
+		if k.host {
+			return meetHost(ctx, node, k, report, nodes)
+		}
+		return k.met
+	}
+	if report.Power.State == ipmi.Off {
+		if heardAfter(ctx, nodes, node, report.Power.At) {
+			k.met.odd = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
+		}
+		return k.met
+	}
+	owner := ownerOf(report.GUID, nodes.Machines(ctx, node))
+	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != "" || owner == node}}
+	if owner != "" && owner != node {
+		met.Verified = false
+		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+	}
+	return met
+}
+
+// meetHost is meet for a host that does not run keepone. The host itself can't tell its system UUID, but
+// the BMC must not be that of a node.
+func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
+	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != ""}, seenOn: k.met.seenOn}
+	if owner := ownerOf(report.GUID, nodes.Machines(ctx, host)); owner != "" {
+		met.Verified = false
+		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+	}
+	return met
+}
+
+// heardAfter reports whether the node's heartbeats continue after its BMC was read.
+func heardAfter(ctx context.Context, nodes Nodes, node core.NodeName, read boottime.Time) bool {
+	const steps = 10
+	for range steps {
+		if clock.Pause(ctx, goesOn/steps) != nil {
+			return false
+		}
+		if nodes.Heard(node) > read.Add(transit) {
+			return true
+		}
+	}
+	return false
+}
+
+// ownerOf returns the node whose machine has that GUID; empty if none or several have it. Some
+// boards all have the same GUID.
+func ownerOf(guid string, machines map[core.NodeName]string) core.NodeName {
+	var owner core.NodeName
+	for name, machine := range machines {
+		if !ipmi.SameGUID(guid, machine) {
+			continue
+		}
+		if owner != "" {
+			return ""
+		}
+		owner = name
+	}
+	return owner
+}
+
+// remember keeps what was learned, unless the BMC's settings have changed.
+func (r *Reader) remember(node core.NodeName, k kept, met acquaintance) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now, ok := r.handles[node]; ok && now.handle == k.handle {
+		now.met = met
+		r.handles[node] = now
+	}
+}
+
+// Identities returns which node each BMC belongs to, for BMCs that worked while their nodes were
+// running.
+func (r *Reader) Identities() map[core.NodeName]core.Identity {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[core.NodeName]core.Identity{}
+	for name, k := range r.handles {
+		if k.met.made {
+			all[name] = k.met.Identity
+		}
+	}
+	return all
+}
+
+// SeenOn returns when the BMCs of machines that send no heartbeats last reported on.
+func (r *Reader) SeenOn() map[core.NodeName]boottime.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[core.NodeName]boottime.Time{}
+	for name, k := range r.handles {
+		if k.met.seenOn != 0 {
+			all[name] = k.met.seenOn
+		}
+	}
+	return all
+}
+
+// unmet is the BMC of a host without keepone that has not been checked yet. Each call checks it first: it may
+// be the BMC of a node (I3).
+type unmet struct {
+	reader *Reader
+	host   core.NodeName
+}
+
+func (u unmet) meet(ctx context.Context) (BMC, error) {
+	if err := u.reader.Ready(ctx, u.host, u.reader.facts); err != nil {
+		return nil, err
+	}
+	k, err := u.reader.kept(u.host)
+	return k.handle, err
+}
+
+func (u unmet) Power(ctx context.Context) (ipmi.Reading, error) {
+	bmc, err := u.meet(ctx)
+	if err != nil {
+		return ipmi.Reading{}, err
+	}
+	return bmc.Power(ctx)
+}
+
+func (u unmet) Off(ctx context.Context) error {
+	bmc, err := u.meet(ctx)
+	if err != nil {
+		return err
+	}
+	return bmc.Off(ctx)
+}
+
+func (u unmet) Identity(ctx context.Context) (string, error) {
+	bmc, err := u.meet(ctx)
+	if err != nil {
+		return "", err
+	}
+	return bmc.Identity(ctx)
+}
+
+// doubted is a BMC whose readings are not trusted, because it may belong to another machine (I3).
+type doubted struct{ why error }
+
+func (d doubted) Power(context.Context) (ipmi.Reading, error) { return ipmi.Reading{}, d.why }
+func (d doubted) Off(context.Context) error                   { return d.why }
+func (d doubted) Identity(context.Context) (string, error)    { return "", d.why }
+
+// CheckNew tests the BMC of a node that wants to join and therefore runs. It returns the BMC's GUID
+// if that identifies the node, and "" if it does not. machines has the system UUIDs of all nodes,
+// with that of the new one. The error is ErrIdentity if the BMC is that of another machine (I3).
+func CheckNew(ctx context.Context, bmc Handle, node core.NodeSpec, machines map[core.NodeName]string) (guid string, err error) {
+	report, err := bmc.Check(ctx)
+	if err != nil {
+		return "", err
+	}
+	owner := ownerOf(report.GUID, machines)
+	switch want := node.BMC.GUID; {
+	case report.Power.State == ipmi.Off:
+		return "", fmt.Errorf("%w: it says off, and %s runs", ErrIdentity, node.Name)
+	case want != "" && !ipmi.SameGUID(report.GUID, want):
+		return "", fmt.Errorf("%w: its GUID is %s, and that of the node's own BMC is %s", ErrIdentity, report.GUID, want)
+	case owner != "" && owner != node.Name:
+		return "", fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+	case want == "" && owner == "":
+		return "", nil
+	}
+	return report.GUID, nil
+}

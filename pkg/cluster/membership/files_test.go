@@ -1,0 +1,72 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// TestSaveAddresses: the next daemon of the node has the addresses and the election timeout.
+func TestSaveAddresses(t *testing.T) {
+	dir := t.TempDir()
+	first, err := Load(Config{DataDir: dir})
+	if err != nil || first.ElectionTimeout() != 0 || first.Links("n1") != nil {
+		t.Fatalf("from an empty directory: %+v, %v", first, err)
+	}
+	spec := core.Spec{
+		Nodes:  []core.NodeSpec{{Name: "n1", Links: []netip.Addr{netip.MustParseAddr("10.0.0.1")}}},
+		Timing: core.Timing{RaftElection: 2500 * time.Millisecond},
+	}
+	if err := first.SaveAddresses(spec); err != nil {
+		t.Fatal(err)
+	}
+	next, err := Load(Config{DataDir: dir})
+	if err != nil || len(next.Links("n1")) != 1 || next.ElectionTimeout() != spec.Timing.RaftElection {
+		t.Errorf("addresses %v, election timeout %s, %v", next.Links("n1"), next.ElectionTimeout(), err)
+	}
+}
+
+// TestFirstFormat reads the files that the first release wrote. docs/formats.md explains how a
+// format is changed.
+func TestFirstFormat(t *testing.T) {
+	const dir = "testdata/format1"
+	if err := CheckLevel(dir); err != nil {
+		t.Errorf("level: %v", err)
+	}
+	m, err := Load(Config{DataDir: dir})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(m.Links("n1"), m.Links("n2"), m.Links("n3")); got != "[10.0.0.1 10.1.0.1] [fd00::2] []" {
+		t.Errorf("addresses: %s", got)
+	}
+	if got := m.ElectionTimeout(); got != 1500*time.Millisecond {
+		t.Errorf("election timeout: %s", got)
+	}
+}
+
+// TestCheckLevel: a version that is older than the cluster's level does not start.
+func TestCheckLevel(t *testing.T) {
+	dir := t.TempDir()
+	if err := CheckLevel(dir); err != nil {
+		t.Errorf("without a file: %v", err)
+	}
+	for level, want := range map[string]error{
+		"0\n": nil, strconv.Itoa(core.Level) + "\n": nil, strconv.Itoa(core.Level+1) + "\n": replica.ErrHalt, "": strconv.ErrSyntax,
+	} {
+		if err := os.WriteFile(filepath.Join(dir, levelFile), []byte(level), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := CheckLevel(dir); !errors.Is(err, want) {
+			t.Errorf("%q: %v", level, err)
+		}
+	}
+}

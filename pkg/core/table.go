@@ -1,0 +1,299 @@
+package core
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Features keep their data in tables. core does not read the values, and no decision depends on
+// them. So a new table, or a new field in a value, needs no new level. pkg/cluster/table gives the
+// values their types.
+
+// TableName is the name of a table: lower-case letters, digits and dashes.
+type TableName string
+
+// Row is one value in a table.
+type Row struct {
+	Value   string
+	Version uint64    // State.TablesVersion of its last change
+	At      Time      `json:",omitempty"` // of its last SetRow
+	Wall    time.Time `json:",omitzero"`  // of the leader at that time; only shown to operators
+	Secret  bool      `json:",omitempty"` // see WithoutSecretRows
+	// Service is the service that the row belongs to. The row is removed with that service.
+	Service ServiceName `json:",omitempty"`
+	Cursor  *Cursor     `json:",omitempty"` // nil: the row does not hold the history back
+}
+
+// Cursor is a position in the history. The events after it are kept, up to maxUnread in all. If one
+// of them is removed nevertheless, Apply moves the cursor past it.
+type Cursor struct {
+	Event  uint64 // newest event that is not needed any more
+	Missed int    `json:",omitempty"` // events that were removed before the cursor had passed them
+}
+
+// Limits of the tables. They are part of level 15: all members must refuse the same commands.
+const (
+	maxTables     = 32
+	maxRows       = 256      // of one table
+	maxName       = 32       // bytes
+	maxKey        = 256      // bytes
+	maxValue      = 32 << 10 // has room for two texts of MaxText, even if each byte is escaped
+	maxTableBytes = 1 << 20  // of all keys and values in all tables
+	// maxUnread replaces maxEvents while a cursor holds the history back.
+	maxUnread = 1536
+)
+
+// isName reports whether a text may name a table or a kind of event.
+func isName(text string) bool {
+	return text != "" && len(text) <= maxName && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
+}
+
+// HasTables reports whether every member knows SetRow.
+func (s *State) HasTables() bool { return s.Level >= level15 }
+
+// Rows returns the rows of a table by their keys. The caller must not change them.
+func (s *State) Rows(table TableName) map[string]Row {
+	if rows, has := s.Tables[table]; has {
+		return rows
+	}
+	return s.rowsBeforeTables(table)
+}
+
+// WithoutSecretRows returns a copy of State without the rows that only keeponed may see.
+func (s *State) WithoutSecretRows() State {
+	public := *s
+	public.Tables = nil
+	for table, rows := range s.Tables {
+		for key, row := range rows {
+			if row.Secret {
+				continue
+			}
+			if public.Tables == nil {
+				public.Tables = map[TableName]map[string]Row{}
+			}
+			if public.Tables[table] == nil {
+				public.Tables[table] = map[string]Row{}
+			}
+			public.Tables[table][key] = row
+		}
+	}
+	public.hideSecretsBeforeTables()
+	return public
+}
+
+// SetRow creates, replaces or removes one row. It is refused with ErrStale if the row has changed
+// since the proposer has read it. So a proposal takes effect at most once, and of two proposals for
+// the same row only the first does.
+type SetRow struct {
+	Table  TableName
+	Key    string
+	Expect uint64 `json:",omitempty"` // Version of the row that was read; 0: there was none
+	Remove bool   `json:",omitempty"`
+
+	Value   string      `json:",omitempty"`
+	Secret  bool        `json:",omitempty"`
+	Service ServiceName `json:",omitempty"` // of the row and of the event
+	Cursor  *Cursor     `json:",omitempty"`
+
+	// An event that is added to the history in the same step. Without a kind there is none.
+	EventKind EventKind `json:",omitempty"`
+	Reason    string    `json:",omitempty"`
+	Node      NodeName  `json:",omitempty"`
+	Proof     ProofKind `json:",omitempty"`
+	Phases    *Phases   `json:",omitempty"`
+}
+
+// Kind implements Command.
+func (SetRow) Kind() string { return "SetRow" }
+
+func (c SetRow) apply(n *nextState) error {
+	if !n.HasTables() {
+		return ErrLevel // a member of an older version does not know the command
+	}
+	if err := c.checkLengths(); err != nil {
+		return err
+	}
+	old, had := n.Tables[c.Table][c.Key]
+	switch {
+	case c.Expect != old.Version:
+		return fmt.Errorf("row %q of table %s has changed: %w", c.Key, c.Table, ErrStale)
+	case c.Service != "" && n.Spec.Service(c.Service) == nil:
+		return fmt.Errorf("service %q: %w", c.Service, ErrUnknown)
+	case c.Remove && !had:
+		return fmt.Errorf("row %q of table %s: %w", c.Key, c.Table, ErrUnknown)
+	case c.Remove:
+		n.removeRow(c.Table, c.Key)
+	default:
+		if err := c.checkRoom(n.Tables); err != nil {
+			return err
+		}
+		n.putRow(c.Table, c.Key, Row{
+			Value: c.Value, Version: n.TablesVersion + 1, At: n.Now, Wall: n.entry.Wall, Secret: c.Secret, Service: c.Service, Cursor: c.Cursor,
+		})
+	}
+	if c.EventKind != "" {
+		n.addEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Proof: c.Proof, Reason: c.Reason, Phases: c.Phases})
+	}
+	return nil
+}
+
+func (c SetRow) checkLengths() error {
+	switch {
+	case !isName(string(c.Table)):
+		return fmt.Errorf("%q is no name for a table: use up to %d lower-case letters, digits and dashes: %w", Truncate(string(c.Table), maxKey), maxName, ErrRefused)
+	case c.Key == "" || len(c.Key) > maxKey:
+		return fmt.Errorf("a key of table %s has %d bytes: it must have 1 to %d: %w", c.Table, len(c.Key), maxKey, ErrRefused)
+	case len(c.Value) > maxValue:
+		return fmt.Errorf("row %q of table %s has %d bytes: at most %d are allowed: %w", c.Key, c.Table, len(c.Value), maxValue, ErrRefused)
+	case len(c.Node) > maxKey || len(c.Proof) > maxName:
+		return fmt.Errorf("the event for table %s has a node or a proof that is too long: %w", c.Table, ErrRefused)
+	case c.EventKind != "" && (!isName(string(c.EventKind)) || c.Reason == "" || Truncate(c.Reason, MaxText) != c.Reason):
+		return fmt.Errorf("the event for table %s needs a short kind, and a reason of 1 to %d bytes: %w", c.Table, MaxText, ErrRefused)
+	}
+	return nil
+}
+
+// checkRoom returns an error if the tables have no room for the row. There is always room for a row
+// that does not grow.
+func (c SetRow) checkRoom(tables map[TableName]map[string]Row) error {
+	rows, hasTable := tables[c.Table]
+	old, had := rows[c.Key]
+	growth := len(c.Value) - len(old.Value)
+	if !had {
+		growth += len(c.Key)
+	}
+	used := 0
+	for _, rows := range tables {
+		for key, row := range rows {
+			used += len(key) + len(row.Value)
+		}
+	}
+	switch {
+	case !hasTable && len(tables) >= maxTables:
+		return fmt.Errorf("there is no room for table %s: the cluster has %d tables already: %w", c.Table, len(tables), ErrRefused)
+	case !had && len(rows) >= maxRows:
+		return fmt.Errorf("table %s has %d rows already: remove those that are not needed: %w", c.Table, len(rows), ErrRefused)
+	case growth > 0 && used+growth > maxTableBytes:
+		return fmt.Errorf("there is no room for row %q of table %s: all tables together may have %d bytes: %w", c.Key, c.Table, maxTableBytes, ErrRefused)
+	}
+	return nil
+}
+
+// needsLeader reports whether only the leader may propose the command. The leader alone follows the
+// history, and its other kinds of event tell of decisions. Apply does not use this, so a feature can
+// add a kind without a new level.
+func (c SetRow) needsLeader(s *State) bool {
+	return c.Cursor != nil || s.Tables[c.Table][c.Key].Cursor != nil ||
+		!slices.Contains([]EventKind{"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower}, c.EventKind)
+}
+
+// putRow stores a row. Rows that change in a loop over a map must all get the same version, because
+// the order of that loop differs between members.
+func (n *nextState) putRow(table TableName, key string, row Row) {
+	n.changeTable(table)[key] = row
+	n.TablesVersion = row.Version
+}
+
+func (n *nextState) removeRow(table TableName, key string) {
+	delete(n.changeTable(table), key)
+	if len(n.Tables[table]) == 0 {
+		delete(n.Tables, table)
+	}
+	if len(n.Tables) == 0 {
+		n.Tables = nil // as after a snapshot
+	}
+}
+
+// changeTable replaces a table by a copy that may be changed, and returns that.
+func (n *nextState) changeTable(table TableName) map[string]Row {
+	tables, rows := map[TableName]map[string]Row{}, map[string]Row{}
+	maps.Copy(tables, n.Tables)
+	maps.Copy(rows, n.Tables[table])
+	n.Tables, tables[table] = tables, rows
+	return rows
+}
+
+// matchTablesToDocument removes the rows of what the cluster document does not have any more, and
+// creates those that it lists. A new cursor gets the events from now on.
+func (n *nextState) matchTablesToDocument() {
+	if !n.HasTables() {
+		n.matchDeliveriesToDocument()
+		return
+	}
+	listed := n.Spec.listedRows()
+	for table, rows := range n.Tables {
+		keys, isListed := listed[table]
+		for key, row := range rows {
+			if _, stays := keys[key]; isListed && !stays || row.Service != "" && n.Spec.Service(row.Service) == nil {
+				n.removeRow(table, key)
+			}
+		}
+	}
+	version := n.TablesVersion + 1
+	for table, keys := range listed {
+		for key, hasCursor := range keys {
+			if _, has := n.Tables[table][key]; has {
+				continue
+			}
+			row := Row{Version: version}
+			if hasCursor {
+				row.Cursor = &Cursor{Event: n.NextID}
+			}
+			n.putRow(table, key, row)
+		}
+	}
+}
+
+// trimHistory removes old events. It keeps up to maxUnread while a cursor has not passed them.
+func (n *nextState) trimHistory() {
+	over := len(n.History) - maxEvents
+	if over <= 0 {
+		return
+	}
+	read := n.oldestDelivery()
+	for _, rows := range n.Tables {
+		for _, row := range rows {
+			if row.Cursor != nil {
+				read = min(read, row.Cursor.Event)
+			}
+		}
+	}
+	if unread := slices.IndexFunc(n.History[:over], func(e Event) bool { return e.ID > read }); unread >= 0 {
+		over = max(unread, len(n.History)-maxUnread)
+	}
+	if over <= 0 {
+		return
+	}
+	n.moveCursorsPast(n.History[:over])
+	n.moveDeliveriesPast(n.History[:over])
+	n.History = slices.Clone(n.History[over:])
+}
+
+// moveCursorsPast counts the removed events in each cursor that has not passed them. Such a row gets
+// a new version, so that a SetRow with the old count is refused.
+func (n *nextState) moveCursorsPast(removed []Event) {
+	version := n.TablesVersion + 1
+	for table, rows := range n.Tables {
+		for key, row := range rows {
+			if row.Cursor == nil {
+				continue
+			}
+			if moved := row.Cursor.past(removed); moved != *row.Cursor {
+				row.Cursor, row.Version = &moved, version
+				n.putRow(table, key, row)
+			}
+		}
+	}
+}
+
+func (c Cursor) past(removed []Event) Cursor {
+	for _, e := range removed {
+		if e.ID > c.Event {
+			c = Cursor{Event: e.ID, Missed: c.Missed + 1}
+		}
+	}
+	return c
+}

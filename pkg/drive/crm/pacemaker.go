@@ -1,0 +1,175 @@
+// Package crm runs Pacemaker's command line tools. It reads the state of the cluster, sets
+// node attributes, and moves, stops and starts resources. Each call has a time limit.
+package crm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive"
+)
+
+// Errors of Pacemaker's tools.
+var (
+	ErrNotRunning = errors.New("no Pacemaker answers on this node: see `systemctl status pacemaker`, or start it with `systemctl start pacemaker`")
+	ErrUnknown    = errors.New("no such node or resource in Pacemaker: `crm_mon -1` lists them, `keepone pacemaker setup --check` shows what is missing")
+	ErrAlready    = errors.New("it exists already")
+	ErrNoQuorum   = errors.New("no quorum in Pacemaker, so it changes nothing: `corosync-quorumtool -s` shows the votes")
+)
+
+const (
+	// attributeBound bounds a call of this node's pacemaker-attrd. It takes 30 ms and waits for no
+	// other node.
+	attributeBound = 3 * time.Second
+	// askBound bounds crm_mon or a change of the CIB. They take 50 ms, or seconds during an
+	// election of the DC.
+	askBound = 20 * time.Second
+)
+
+// ReadStatus reads the state of the cluster, with the history of fences.
+func ReadStatus(ctx context.Context) (Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, askBound)
+	defer cancel()
+	out, err := drive.Output(ctx, "crm_mon", "-1", "--output-as=xml", "--fence-history=2")
+	if err == nil {
+		return Parse(out)
+	}
+	if _, said := Parse(out); said != nil && errors.Is(said, ErrNotRunning) {
+		return Status{}, said
+	}
+	return Status{}, fmt.Errorf("read Pacemaker's status: %w", explain(err))
+}
+
+// ReadCIB reads the present CIB, in XML.
+func ReadCIB(ctx context.Context) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, askBound)
+	defer cancel()
+	out, err := drive.Output(ctx, "cibadmin", "--query")
+	if err != nil {
+		return nil, fmt.Errorf("read the CIB: %w", explain(err))
+	}
+	return out, nil
+}
+
+// SetAttribute sets a transient attribute of this node. It ends when the node leaves the cluster.
+func SetAttribute(ctx context.Context, name, value string) error {
+	return run(ctx, attributeBound, "set node attribute "+name, "attrd_updater", "--name", name, "--update", value)
+}
+
+// DeleteAttribute deletes a transient attribute of this node, if it exists.
+func DeleteAttribute(ctx context.Context, name string) error {
+	return run(ctx, attributeBound, "delete node attribute "+name, "attrd_updater", "--name", name, "--delete")
+}
+
+// Role is a resource, or only the promoted role of a promotable one.
+type Role struct {
+	Resource string
+	Promoted bool
+}
+
+func (r Role) args() []string {
+	args := []string{"--resource", r.Resource}
+	if r.Promoted {
+		args = append(args, "--promoted")
+	}
+	return args
+}
+
+// Move adds a constraint that puts the resource on a node. It ends after the given time, or with
+// Clear if that is 0.
+func Move(ctx context.Context, r Role, node string, ends time.Duration) error {
+	return forNode(ctx, node, func(host string) error {
+		argv := append([]string{"crm_resource", "--move", "--node", host}, r.args()...)
+		return run(ctx, askBound, fmt.Sprintf("move %s to %s", r.Resource, host), append(argv, lifetime(ends)...)...)
+	})
+}
+
+// Clear removes the constraint of Move, if there is one. A ban of another node stays.
+func Clear(ctx context.Context, r Role, node string) error {
+	return forNode(ctx, node, func(host string) error {
+		return run(ctx, askBound, "clear constraints of "+r.Resource, append([]string{"crm_resource", "--clear", "--node", host}, r.args()...)...)
+	})
+}
+
+// lifetime returns the option for a lifetime: ISO 8601, rounded up to seconds.
+func lifetime(d time.Duration) []string {
+	if d <= 0 {
+		return nil
+	}
+	return []string{"--lifetime", "PT" + strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10) + "S"}
+}
+
+// Standby sets or ends the standby of a node. A node on standby runs no resources. The setting
+// survives a reboot.
+func Standby(ctx context.Context, node string, on bool) error {
+	value := map[bool]string{true: "on", false: "off"}[on]
+	return forNode(ctx, node, func(host string) error {
+		return run(ctx, askBound, fmt.Sprintf("set standby of %s %s", host, value),
+			"crm_attribute", "--node", host, "--name", "standby", "--update", value, "--lifetime", "forever")
+	})
+}
+
+// settleBound bounds Settle. Pacemaker probes every resource on every node, which takes a second on
+// a quiet machine.
+const settleBound = 20 * time.Second
+
+// Settle waits until Pacemaker has nothing left to do. In maintenance-mode it has then probed every
+// resource. When that mode ends, a resource that was not found counts as stopped, and Pacemaker
+// stops what depends on it. An error means that Pacemaker is still at work, or may never finish.
+func Settle(ctx context.Context) error {
+	return run(ctx, settleBound, "wait for Pacemaker", "crm_resource", "--wait", "--timeout", strconv.Itoa(int(settleBound.Seconds())-1))
+}
+
+// MaintenanceMode sets or ends maintenance-mode, in which Pacemaker starts, stops and moves
+// nothing. Call Settle before it ends.
+func MaintenanceMode(ctx context.Context, on bool) error {
+	return run(ctx, askBound, "set maintenance-mode", "crm_attribute", "--name", "maintenance-mode", "--update", strconv.FormatBool(on))
+}
+
+// Stop disables a resource until Start.
+func Stop(ctx context.Context, resource string) error {
+	return run(ctx, askBound, "set target-role of "+resource,
+		"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", "Stopped")
+}
+
+// Start enables a resource again. Pacemaker decides where it runs.
+func Start(ctx context.Context, resource string) error {
+	err := run(ctx, askBound, "delete target-role of "+resource,
+		"crm_resource", "--resource", resource, "--meta", "--delete-parameter", "target-role")
+	if errors.Is(err, ErrUnknown) && exists(ctx, resource) {
+		return nil // Pacemaker 3.0 reports an error if there is nothing to delete
+	}
+	return err
+}
+
+// exists reports whether Pacemaker has the resource. Its tools use the same exit code for a missing
+// resource and a missing attribute.
+func exists(ctx context.Context, resource string) bool {
+	return run(ctx, askBound, "find "+resource, "crm_resource", "--resource", resource, "--query-xml") == nil
+}
+
+// run runs a tool. After a timeout the change may have been made or not.
+func run(ctx context.Context, bound time.Duration, what string, argv ...string) error {
+	ctx, cancel := context.WithTimeout(ctx, bound)
+	defer cancel()
+	if _, err := drive.Run(ctx, argv...); err != nil {
+		return fmt.Errorf("%s: %w", what, explain(err))
+	}
+	return nil
+}
+
+// explain adds the meaning of the exit code to a tool's error (crm_error -X -l).
+func explain(err error) error {
+	var fail *drive.Error
+	if !errors.As(err, &fail) {
+		return err
+	}
+	meaning := map[int]error{notConnected: ErrNotRunning, 105: ErrUnknown, 106: ErrNoQuorum, 108: ErrAlready}[fail.Code]
+	if meaning == nil {
+		return err
+	}
+	return fmt.Errorf("%w (%w)", meaning, err)
+}

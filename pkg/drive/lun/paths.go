@@ -1,0 +1,136 @@
+package lun
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// path is one way from this node to the LUN.
+type path struct {
+	name    string // such as sda
+	block   string // its device
+	generic string // the device of the driver sg, whose commands a process can abandon. Without that driver: block
+	running bool   // the kernel has not noticed that it is down
+}
+
+// Names of the device mapper. release.DeviceMapperName has the first part of a service's device.
+const (
+	deviceSuffix = "-lun"
+	jobPrefix    = "keeponejob-"
+	readerPrefix = "keeponeread-" // it is read-only
+)
+
+// layout is how the kernel has the LUN.
+type layout struct {
+	sys       string
+	paths     []path
+	multipath string   // dm-N of multipathd; empty: there is none
+	own       []string // dm-N of keepone
+	foreign   []string // descriptions of its other users
+}
+
+func (l layout) read(device, file string) string {
+	text, _ := os.ReadFile(filepath.Join(l.sys, "block", device, file)) // it has not that file, or is gone
+	return strings.TrimSpace(string(text))
+}
+
+func (l layout) list(device, pattern string) (names []string) {
+	found, _ := filepath.Glob(filepath.Join(l.sys, "block", device, pattern))
+	for _, file := range found {
+		names = append(names, filepath.Base(file))
+	}
+	return names
+}
+
+// named returns the dm-N with a name, or "".
+func (l layout) named(name string) string {
+	for _, device := range l.list("", "dm-*") {
+		if l.read(device, "dm/name") == name {
+			return device
+		}
+	}
+	return ""
+}
+
+// poolBelow returns the name of the thin pool that a device uses, or "".
+func (l layout) poolBelow(device string) string {
+	if strings.HasSuffix(l.read(device, "dm/uuid"), "-tpool") {
+		return l.read(device, "dm/name")
+	}
+	if below := l.list(device, "slaves/dm-*"); len(below) == 1 {
+		return l.poolBelow(below[0])
+	}
+	return ""
+}
+
+// readLayout reads only sysfs, and so does not hang.
+func readLayout(sys, wwn string) layout {
+	l := layout{sys: sys}
+	for _, name := range l.list("", "sd*") {
+		if l.read(name, "device/wwid") != "naa."+wwn {
+			continue
+		}
+		p := path{name: name, block: "/dev/" + name, generic: "/dev/" + name, running: l.read(name, "device/state") == "running"}
+		if generic := l.list(name, "device/scsi_generic/*"); len(generic) > 0 {
+			p.generic = "/dev/" + generic[0]
+		}
+		l.paths = append(l.paths, p)
+	}
+	for _, p := range l.paths {
+		l.addHolders(p.name)
+	}
+	return l
+}
+
+func (l *layout) addHolders(device string) {
+	for _, holder := range slices.Concat(l.list(device, "holders/*"), l.list(device, device+"*/holders/*")) {
+		name, uuid := l.read(holder, "dm/name"), l.read(holder, "dm/uuid")
+		foreignPath := slices.ContainsFunc(l.list(holder, "slaves/*"), func(slave string) bool {
+			return !slices.ContainsFunc(l.paths, func(p path) bool { return p.name == slave })
+		})
+		switch {
+		case holder == l.multipath || slices.Contains(l.own, holder) || strings.HasPrefix(uuid, readerPrefix):
+		case strings.HasPrefix(uuid, "mpath-") && l.multipath == "" && !foreignPath:
+			l.multipath = holder
+			l.addHolders(holder)
+		case strings.HasPrefix(uuid, "keepone-") && strings.HasSuffix(uuid, deviceSuffix), strings.HasPrefix(uuid, jobPrefix):
+			l.own = append(l.own, holder)
+		case strings.HasPrefix(uuid, "mpath-"):
+			l.foreign = append(l.foreign, fmt.Sprintf("the multipath device %s, which has other paths too: see `multipath -ll`", name))
+		case strings.HasPrefix(uuid, "LVM-"):
+			l.foreign = append(l.foreign, fmt.Sprintf("the logical volume %s: `vgchange -an` deactivates its group", name))
+		case strings.HasPrefix(holder, "md"):
+			l.foreign = append(l.foreign, fmt.Sprintf("the RAID %s: `mdadm --stop /dev/%[1]s` stops it", holder))
+		default:
+			l.foreign = append(l.foreign, fmt.Sprintf("the device %s %s: see `lsblk`", holder, name))
+		}
+	}
+}
+
+// Found is a LUN of this node.
+type Found struct {
+	Name  string // as the cluster document has it
+	Size  uint64
+	Paths int
+}
+
+// List returns the LUNs of iSCSI, Fibre Channel and SAS that have no partitions, and that only multipathd uses.
+func List(sys string) (all []Found) {
+	disks := layout{sys: sys}
+	for _, disk := range disks.list("", "sd*") {
+		wwn, has := strings.CutPrefix(disks.read(disk, "device/wwid"), "naa.")
+		at, _ := filepath.EvalSymlinks(filepath.Join(sys, "block", disk)) // one that is gone has no transport
+		shared := strings.Contains(at, "/session") || strings.Contains(at, "/rport-") || strings.Contains(at, "/end_device-")
+		if l := readLayout(sys, wwn); has && shared && len(l.paths) > 0 && l.paths[0].name == disk && len(l.foreign)+len(l.own)+len(l.list(disk, disk+"*")) == 0 {
+			sectors, _ := strconv.ParseUint(l.read(disk, "size"), 10, 64)
+			all = append(all, Found{core.LUNPrefix + wwn, sectors * 512, len(l.paths)})
+		}
+	}
+	return all
+}

@@ -1,0 +1,193 @@
+package lun
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+)
+
+// sgHeader is struct sg_io_hdr of <scsi/sg.h>.
+type sgHeader struct {
+	id, direction        int32
+	cdbLen, senseCap     uint8
+	_                    uint16
+	dataLen              uint32
+	data, cdb, sense     *byte
+	timeout, _           uint32
+	_                    int32
+	_                    uintptr
+	status, _, _, senseN uint8
+	host, driver         uint16
+	_                    int32
+	_, _                 uint32
+}
+
+const (
+	sgIO               = 0x2285
+	toDevice, toMemory = -2, -3
+	commandMillis      = 15000
+
+	statusCheck, statusBusy, statusConflict = 0x02, 0x08, 0x18
+	senseIllegal, senseAttention            = 0x05, 0x06
+	// attentions is more than a target queues for a path, such as after a reset and a preemption.
+	attentions = 16
+)
+
+// errIllegal is the answer to a command that the target does not have.
+var errIllegal = errors.New("illegal request")
+
+// send sends one command. It repeats one that the target has answered only with a unit attention.
+func send(device string, cdb []byte, direction int32, data []byte) error {
+	fd, err := unix.Open(device, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", device, err)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	for range attentions {
+		sense := make([]byte, 32)
+		h := sgHeader{
+			id: 'S', direction: direction, cdbLen: uint8(len(cdb)), senseCap: uint8(len(sense)), dataLen: uint32(len(data)),
+			data: &data[0], cdb: &cdb[0], sense: &sense[0], timeout: commandMillis,
+		}
+		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), sgIO, uintptr(unsafe.Pointer(&h)))
+		runtime.KeepAlive(&h)
+		key, code := sense[2]&0xf, sense[12:14]
+		if sense[0]&0x7f >= 0x72 { // descriptor format
+			key, code = sense[1]&0xf, sense[2:4]
+		}
+		switch {
+		case errno != 0:
+			return fmt.Errorf("%s: %w", device, errno)
+		case h.status == statusConflict:
+			return takeover.ErrConflict
+		case h.status == statusBusy, h.status == statusCheck && key == senseAttention:
+		case h.status == statusCheck && key == senseIllegal:
+			return fmt.Errorf("%s: %w (code %x)", device, errIllegal, code)
+		case h.status != 0 || h.host != 0 || h.driver != 0:
+			return fmt.Errorf("%s: command %#x has failed with status %#x, sense %x/%x and host status %#x", device, cdb[0], h.status, key, code, h.host)
+		default:
+			return nil
+		}
+	}
+	return fmt.Errorf("%s stays busy", device)
+}
+
+var big = binary.BigEndian
+
+// identity returns the NAA identifiers of the logical unit, from INQUIRY's page 0x83.
+func (p path) identity() ([]string, error) {
+	data := make([]byte, 1024)
+	err := send(p.generic, []byte{0x12, 1, 0x83, 4, 0, 0}, toMemory, data)
+	return parseIdentity(data), err
+}
+
+func parseIdentity(page []byte) (names []string) {
+	const naaOfUnit = 0x03
+	rest := page[4:min(len(page), 4+int(big.Uint16(page[2:])))]
+	for len(rest) >= 4 && len(rest) >= 4+int(rest[3]) {
+		if rest[1]&0x3f == naaOfUnit {
+			names = append(names, hex.EncodeToString(rest[4:4+int(rest[3])]))
+		}
+		rest = rest[4+int(rest[3]):]
+	}
+	return names
+}
+
+// capacity is READ CAPACITY (16).
+func (p path) capacity() (size uint64, block uint32, err error) {
+	data := make([]byte, 32)
+	err = send(p.generic, []byte{0x9e, 0x10, 13: 32, 15: 0}, toMemory, data)
+	block = big.Uint32(data[8:])
+	return (big.Uint64(data) + 1) * uint64(block), block, err
+}
+
+// The service actions of PERSISTENT RESERVE IN and OUT (SPC-4).
+const (
+	readKeys, readReservation, reportCapabilities = 0, 1, 2
+	register, reserve, preemptAndAbort            = 0, 1, 5
+	registerAndIgnore                             = 6
+	// registrantsOnly is the type "write exclusive, registrants only".
+	registrantsOnly = 5
+)
+
+func (p path) reserveIn(action byte) ([]byte, error) {
+	data := make([]byte, 8<<10)
+	err := send(p.generic, []byte{0x5e, action, 7: 0x20, 9: 0}, toMemory, data)
+	if errors.Is(err, errIllegal) {
+		err = takeover.ErrNoReservations
+	}
+	return data, err
+}
+
+// lasts reports whether the target can keep reservations without power, and whether it does.
+func (p path) lasts() (can, does bool, err error) {
+	data, err := p.reserveIn(reportCapabilities)
+	if errors.Is(err, takeover.ErrNoReservations) { // SPC-2 has reservations, and not this question
+		_, err = p.reserveIn(readKeys)
+	}
+	if hasMask := data[3]&0x80 != 0; err == nil && hasMask && data[4]&(1<<registrantsOnly) == 0 {
+		err = takeover.ErrNoReservations
+	}
+	return data[2]&1 != 0, data[3]&1 != 0, err
+}
+
+func (p path) reservation() (r takeover.Reservation, err error) {
+	if _, r.Lasting, err = p.lasts(); err != nil {
+		return r, err
+	}
+	keys, err := p.reserveIn(readKeys)
+	if err != nil {
+		return r, err
+	}
+	end := 8 + int64(big.Uint32(keys[4:]))
+	if end > int64(len(keys)) {
+		return r, errors.New("the LUN has more than 1000 keys")
+	}
+	for at := int64(8); at+8 <= end; at += 8 {
+		r.Keys = append(r.Keys, takeover.Key(big.Uint64(keys[at:])))
+	}
+	held, err := p.reserveIn(readReservation)
+	if big.Uint32(held[4:]) > 0 {
+		r.Holder = takeover.Key(big.Uint64(held[8:]))
+	}
+	return r, err
+}
+
+// reserveOut uses the block device. A process can't end while it waits there, so its lock lasts until the command
+// can't arrive any more (I6).
+func (p path) reserveOut(action byte, own, other takeover.Key, lasting bool) error {
+	data := make([]byte, 24)
+	big.PutUint64(data, uint64(own))
+	big.PutUint64(data[8:], uint64(other))
+	cdb := []byte{0x5f, action, registrantsOnly, 8: byte(len(data)), 9: 0}
+	if action == register || action == registerAndIgnore {
+		cdb[2] = 0
+	}
+	if lasting {
+		data[20] = 1
+	}
+	return send(p.block, cdb, toDevice, data)
+}
+
+// forceAccess is the bit FUA: the command passes the target's cache.
+const forceAccess = 0x08
+
+// readFirst and writeFirst use the first block.
+func (p path) readFirst(block []byte) error {
+	return send(p.generic, []byte{0x88, 13: 1, 15: 0}, toMemory, block)
+}
+
+func (p path) writeFirst(block []byte) error {
+	err := send(p.block, []byte{0x8a, forceAccess, 13: 1, 15: 0}, toDevice, block)
+	if errors.Is(err, errIllegal) { // a target without a cache may refuse the bit
+		err = send(p.block, []byte{0x8a, 13: 1, 15: 0}, toDevice, block)
+	}
+	return err
+}

@@ -1,0 +1,126 @@
+// Package nut reads a UPS from upsd, the server of Network UPS Tools (RFC 9271).
+package nut
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Reading is what a UPS reports.
+type Reading struct {
+	OnBattery bool
+	Low       bool // by the UPS's own limit, or because upsmon has ordered a shutdown
+	Charge    int  // per cent; -1: it does not say
+	Runtime   int  // seconds; -1: it does not say
+}
+
+// refusal is an answer that begins with ERR.
+type refusal string
+
+func (r refusal) Error() string {
+	advice := map[refusal]string{
+		"UNKNOWN-UPS": ": `upsc -l HOST` shows the names", "ACCESS-DENIED": ": check the user, its password and its instcmds in upsd.users",
+		"DATA-STALE": ": its driver does not reach the UPS", "DRIVER-NOT-CONNECTED": ": its driver does not run",
+	}[r]
+	return fmt.Sprintf("upsd answers %.40s%s", string(r), advice)
+}
+
+type session struct {
+	conn  net.Conn
+	lines *bufio.Reader
+}
+
+// talk runs f with a connection that ends with ctx.
+func talk(ctx context.Context, address string, f func(session) error) error {
+	const most = 64 << 10
+	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+	if err == nil {
+		defer func() { _ = conn.Close() }()
+		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+		s := session{conn, bufio.NewReader(io.LimitReader(conn, most))}
+		if err = f(s); err == nil {
+			_, _ = s.ask("LOGOUT") // otherwise upsd logs a lost connection
+		}
+	}
+	var failed *net.OpError
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("upsd at %s does not answer in time", address)
+	case errors.As(err, &failed): // without the port of this side, which differs each time
+		return fmt.Errorf("upsd at %s: %w", address, failed.Err)
+	}
+	return err
+}
+
+func (s session) ask(line string) (string, error) {
+	if _, err := io.WriteString(s.conn, line+"\n"); err != nil {
+		return "", err
+	}
+	answer, err := s.lines.ReadString('\n')
+	if answer = strings.TrimSpace(answer); strings.HasPrefix(answer, "ERR ") {
+		return "", refusal(strings.Fields(answer)[1])
+	}
+	return answer, err
+}
+
+func (s session) get(ups, name string) (string, error) {
+	answer, err := s.ask("GET VAR " + ups + " " + name)
+	value, is := strings.CutPrefix(answer, "VAR "+ups+" "+name+" ")
+	if err == nil && !is {
+		err = fmt.Errorf("the answer %.40q is not that of upsd", answer)
+	}
+	return strings.Trim(value, `"`), err
+}
+
+// number returns -1 for a variable that the UPS does not have.
+func (s session) number(ups, name string) (int, error) {
+	text, err := s.get(ups, name)
+	if n, bad := strconv.ParseFloat(text, 64); err == nil && bad == nil && n >= 0 && n < 1e9 {
+		return int(n), nil
+	}
+	if errors.Is(err, refusal("VAR-NOT-SUPPORTED")) {
+		err = nil
+	}
+	return -1, err
+}
+
+// Read returns the state of a UPS. During its own calibration a UPS runs on battery, and counts as on mains.
+func Read(ctx context.Context, address, ups string) (r Reading, err error) {
+	err = talk(ctx, address, func(s session) error {
+		status, err := s.get(ups, "ups.status")
+		if err != nil {
+			return err
+		}
+		has := func(flag string) bool { return slices.Contains(strings.Fields(status), flag) }
+		r.OnBattery = has("OB") && !has("CAL") || has("FSD")
+		if r.Low = r.OnBattery && has("LB") || has("FSD"); !r.OnBattery && !has("OL") && !has("OB") && !has("BYPASS") {
+			return fmt.Errorf("the UPS reports %.40q, which is neither on mains nor on battery", status)
+		}
+		if r.Charge, err = s.number(ups, "battery.charge"); err != nil {
+			return err
+		}
+		r.Runtime, err = s.number(ups, "battery.runtime")
+		return err
+	})
+	return r, err
+}
+
+// CutAndReturn has the UPS switch its outlets off after its delay, and on again when it has mains.
+func CutAndReturn(ctx context.Context, address, ups, user, password string) error {
+	quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "", "\r", "").Replace(password) + `"`
+	return talk(ctx, address, func(s session) error {
+		for _, line := range []string{"USERNAME " + user, "PASSWORD " + quoted, "INSTCMD " + ups + " shutdown.return"} {
+			if _, err := s.ask(line); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

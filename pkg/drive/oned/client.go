@@ -1,0 +1,170 @@
+// Package oned calls the API of OpenNebula 6 and 7: hosts, virtual machines and hooks. It uses
+// XML-RPC, which both versions have, and reads only what keepone needs.
+package oned
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+)
+
+// Dial connects to an address, like net.Dialer.DialContext.
+type Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
+// Options of a Client.
+type Options struct {
+	Host netip.Addr // the front-end's address
+	Port int        // 0: 2633
+	Path string     // empty: /RPC2
+	User string
+	// Password in clear text. It never appears in an error.
+	Password    string
+	Dial        Dial // nil: over the network of this process
+	MonitorPort int  // of monitord. 0: 4124
+}
+
+const (
+	defaultPort = 2633
+	defaultPath = "/RPC2"
+	// callTimeout bounds one call. oned answers from its database, and pauses for seconds while an
+	// image is uploaded.
+	callTimeout = 20 * time.Second
+	// maxAnswer limits one answer. A host takes up to 40 KiB with its devices, so it is enough for
+	// some 800 hosts. VMs are read in pages.
+	maxAnswer = 32 << 20
+)
+
+// Client calls oned. It keeps no connection.
+type Client struct {
+	url, session, user string
+	http               *http.Client
+	monitord           string // its address
+	dial               Dial
+}
+
+// New returns a client. It connects only when a method is called.
+func New(o Options) *Client {
+	if o.Port == 0 {
+		o.Port = defaultPort
+	}
+	if o.Path == "" {
+		o.Path = defaultPath
+	}
+	if o.Dial == nil {
+		o.Dial = (&net.Dialer{}).DialContext
+	}
+	return &Client{
+		url:      "http://" + net.JoinHostPort(o.Host.String(), strconv.Itoa(o.Port)) + "/" + strings.TrimPrefix(o.Path, "/"),
+		session:  o.User + ":" + o.Password,
+		user:     o.User,
+		monitord: net.JoinHostPort(o.Host.String(), strconv.Itoa(cmp.Or(o.MonitorPort, defaultMonitorPort))),
+		dial:     o.Dial,
+		http: &http.Client{
+			Transport:     &http.Transport{DialContext: o.Dial, DisableKeepAlives: true, DisableCompression: true},
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
+	}
+}
+
+// ErrLogin means that oned refuses the user, or does not permit the call.
+var ErrLogin = errors.New("login refused")
+
+// ErrNotPermitted is the ErrLogin of a user who lacks a right.
+var ErrNotPermitted = fmt.Errorf("%w: OpenNebula does not permit it", ErrLogin)
+
+// ErrTooLarge means that an answer is larger than keepone reads.
+var ErrTooLarge = fmt.Errorf("the answer has more than %d MiB", maxAnswer>>20)
+
+// call calls a method with the session as its first argument.
+func (c *Client) call(ctx context.Context, method string, arguments ...xmlrpc.Argument) (xmlrpc.Answer, error) {
+	body, err := c.post(ctx, xmlrpc.Encode(method, append([]xmlrpc.Argument{xmlrpc.String(c.session)}, arguments...)...))
+	if err != nil {
+		return xmlrpc.Answer{}, fmt.Errorf("%s: %w", method, err)
+	}
+	answer, err := xmlrpc.Parse(body)
+	var refusal *xmlrpc.Refusal
+	switch {
+	case err == nil:
+		return answer, nil
+	case !errors.As(err, &refusal):
+	case refusal.Code == xmlrpc.CodeAuthentication:
+		err = fmt.Errorf("%w: OpenNebula does not accept the password in the cluster document for %s", ErrLogin, c.user)
+	case refusal.Code == xmlrpc.CodeAuthorization:
+		err = fmt.Errorf("%w to %s: %w", ErrNotPermitted, c.user, refusal)
+	}
+	return xmlrpc.Answer{}, fmt.Errorf("%s: %w", method, err)
+}
+
+func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(call))
+	if err != nil {
+		return nil, fmt.Errorf("make request: %w", err)
+	}
+	request.Header.Set("Content-Type", "text/xml")
+	response, err := c.http.Do(request)
+	if err != nil {
+		return nil, late(err)
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("HTTP status %d %s", response.StatusCode, http.StatusText(response.StatusCode))
+	}
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("read answer: %w", late(err))
+	case len(body) > maxAnswer:
+		return nil, ErrTooLarge
+	}
+	return body, nil
+}
+
+// late says what a timeout means. oned may still do what a call has asked for.
+func late(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("oned is too slow, or hangs: %w", err)
+	}
+	return err
+}
+
+// Version returns oned's version, such as "7.0.1".
+func (c *Client) Version(ctx context.Context) (string, error) {
+	answer, err := c.call(ctx, "one.system.version")
+	return answer.Text(), err
+}
+
+// checkGroup returns ErrNotPermitted if the user is not in the group oneadmin. oned shows an empty list
+// of hosts and hooks to such a user, and does not refuse the call.
+func (c *Client) checkGroup(ctx context.Context) error {
+	const self, oneadmin = -1, 0
+	answer, err := c.call(ctx, "one.user.info", xmlrpc.Int(self))
+	if err != nil {
+		return err
+	}
+	var user struct {
+		XMLName xml.Name `xml:"USER"`
+		Groups  []int    `xml:"GROUPS>ID"`
+	}
+	if err := xml.Unmarshal([]byte(answer.Text()), &user); err != nil { // the text has a hash of the password
+		return fmt.Errorf("read OpenNebula's user %s: %s", c.user, xmlrpc.SyntaxError(err))
+	}
+	if !slices.Contains(user.Groups, oneadmin) {
+		return fmt.Errorf("%w to %s: it hides its hosts and hooks", ErrNotPermitted, c.user)
+	}
+	return nil
+}

@@ -1,0 +1,86 @@
+package oned
+
+import (
+	"bytes"
+	"compress/zlib"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// monitord takes the reports of hosts. keepone sends it those that a lost host can't send. Plain messages
+// are accepted also if monitord.conf has a key.
+
+// MonitorConf is the path of monitord's configuration in the front-end.
+const MonitorConf = "/etc/one/monitord.conf"
+
+const (
+	defaultMonitorPort = 4124
+	reportLimit        = 5 * time.Second
+)
+
+// ReportLost has OpenNebula set the VMs of a host from RUNNING to UNKNOWN, except for those in others.
+// monitord does not answer, and the state changes some milliseconds later.
+func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
+	var text strings.Builder
+	for _, vm := range others { // oned ignores a state that it does not know, and does not miss the VM
+		fmt.Fprintf(&text, "VM=[ID=%d,STATE=\"UNCHANGED\"]\n", vm)
+	}
+	text.WriteString("SYNC_STATE=yes\nMISSING_STATE=UNKNOWN\n")
+	return c.report(ctx, host, text.String())
+}
+
+// ReportRunning has OpenNebula set a VM from POWEROFF to RUNNING. From version 7.2 on it ignores that for 30
+// seconds after the VM has ended. oned stores deployID as the VM's name in libvirt.
+func (c *Client) ReportRunning(ctx context.Context, host, vm int, deployID string) error {
+	if strings.ContainsAny(deployID, "\"\\\n") {
+		return fmt.Errorf("report VM %d to monitord: %q is no name in libvirt", vm, deployID)
+	}
+	return c.report(ctx, host, fmt.Sprintf("VM=[ID=%d,DEPLOY_ID=\"%s\",STATE=\"RUNNING\"]\n", vm, deployID))
+}
+
+// report sends a message twice. With the present time it makes monitord drop older messages of the host
+// that arrive late. With time 0 it passes also if the clock of the host was ahead.
+func (c *Client) report(ctx context.Context, host int, payload string) error {
+	ctx, cancel := context.WithTimeout(ctx, reportLimit)
+	defer cancel()
+	for _, at := range []int64{time.Now().Unix(), 0} {
+		conn, err := c.dial(ctx, "tcp", c.monitord)
+		if err == nil {
+			_ = conn.SetDeadline(time.Now().Add(reportLimit)) // without it the write still ends when the container does
+			_, err = conn.Write(stateMessage(host, at, payload))
+			_ = conn.Close()
+		}
+		if err != nil {
+			return fmt.Errorf("send to OpenNebula's monitord at %s: %w", c.monitord, err)
+		}
+	}
+	return nil
+}
+
+func stateMessage(host int, at int64, payload string) []byte {
+	var packed bytes.Buffer
+	w := zlib.NewWriter(&packed)
+	_, _ = w.Write([]byte(payload)) // a bytes.Buffer returns no error
+	_ = w.Close()
+	return fmt.Appendf(nil, "STATE_VM SUCCESS %d %d %s", host, at, base64.StdEncoding.EncodeToString(packed.Bytes()))
+}
+
+var (
+	confComment = regexp.MustCompile(`#.*`)
+	monitorPort = regexp.MustCompile(`(?is)(?:^|\s)NETWORK\s*=\s*\[(?:[^\]]*[\s,])?PORT\s*=\s*"?([0-9]{1,5})`)
+)
+
+// MonitorPort returns the port in the text of monitord.conf, or 0 if it has none.
+func MonitorPort(conf string) int {
+	match := monitorPort.FindStringSubmatch(confComment.ReplaceAllString(conf, ""))
+	if match == nil {
+		return 0
+	}
+	port, _ := strconv.Atoi(match[1]) // it has only digits
+	return port
+}

@@ -1,0 +1,102 @@
+package oned
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Needs is what a VM needs of a host, and what its template says about a restart.
+type Needs struct {
+	Size
+	Requirements []string // expressions that a host must meet, see Meets
+	PCI          bool     // it has a device of its host
+	// Images are its disks on Ceph that only it writes, as POOL/IMAGE.
+	Images []string
+	// Drivers has TM_MAD of each of its disks.
+	Drivers   []string
+	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
+	NoRestart bool // KEEPONE_RESTART = "no"
+}
+
+// Size is an amount of memory and processors, in the units of OpenNebula's hosts.
+type Size struct {
+	Memory int64 // KiB
+	CPU    int64 // hundredths of a processor
+}
+
+// vmTemplate is what keepone reads of the template of a VM.
+type vmTemplate struct {
+	Memory       string     `xml:"MEMORY"` // MiB
+	CPU          string     `xml:"CPU"`
+	Requirements string     `xml:"AUTOMATIC_REQUIREMENTS"`
+	Firmware     string     `xml:"OS>FIRMWARE"`
+	TPM          *struct{}  `xml:"TPM"`
+	PCI          []struct{} `xml:"PCI"`
+	Disks        []vmDisk   `xml:"DISK"`
+}
+
+// userTemplate has the attributes that the owner of a VM can change.
+type userTemplate struct {
+	Scheduler    string `xml:"SCHED_MESSAGE"`
+	Error        string `xml:"ERROR"`
+	Requirements string `xml:"SCHED_REQUIREMENTS"`
+	Priority     string `xml:"KEEPONE_PRIORITY"`
+	Restart      string `xml:"KEEPONE_RESTART"`
+}
+
+type vmDisk struct {
+	ID        string `xml:"DISK_ID"`
+	Type      string `xml:"TYPE"`
+	DiskType  string `xml:"DISK_TYPE"`
+	Driver    string `xml:"TM_MAD"`
+	Source    string `xml:"SOURCE"`
+	Clone     string `xml:"CLONE"`
+	Pool      string `xml:"POOL_NAME"`
+	ReadOnly  string `xml:"READONLY"`
+	Shareable string `xml:"SHAREABLE"`
+}
+
+// defaultPool is that of a Ceph datastore without POOL_NAME.
+const defaultPool = "one"
+
+func isYes(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "yes") }
+
+func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
+	// A value that is no number counts as 0: oned checks the capacity again.
+	memory, _ := strconv.ParseInt(strings.TrimSpace(t.Memory), 10, 32)
+	cpu, _ := strconv.ParseFloat(strings.TrimSpace(t.CPU), 32)
+	n := Needs{Size: Size{Memory: memory << 10, CPU: int64(math.Round(cpu * 100))}, PCI: len(t.PCI) > 0}
+	n.Priority, _ = strconv.Atoi(strings.TrimSpace(u.Priority))
+	n.NoRestart = slices.Contains([]string{"no", "false", "0"}, strings.ToLower(strings.TrimSpace(u.Restart)))
+	for _, text := range []string{t.Requirements, u.Requirements} {
+		if strings.TrimSpace(text) != "" {
+			n.Requirements = append(n.Requirements, text)
+		}
+	}
+	for _, d := range t.Disks {
+		if d.Driver != "" {
+			n.Drivers = append(n.Drivers, d.Driver)
+		}
+		if image := d.image(vm); image != "" && !isYes(d.ReadOnly) && !isYes(d.Shareable) {
+			n.Images = append(n.Images, image)
+		}
+	}
+	return n
+}
+
+// image returns the RBD image that OpenNebula gives libvirt for the disk, or "" if it is not on Ceph.
+func (d vmDisk) image(vm int) string {
+	switch {
+	case !strings.EqualFold(d.Type, "RBD") && !strings.EqualFold(d.DiskType, "RBD"):
+		return ""
+	case d.Source == "":
+		return fmt.Sprintf("%s/one-sys-%d-%s", cmp.Or(d.Pool, defaultPool), vm, d.ID)
+	case isYes(d.Clone):
+		return fmt.Sprintf("%s-%d-%s", d.Source, vm, d.ID)
+	}
+	return d.Source
+}

@@ -1,0 +1,127 @@
+package oned
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+)
+
+// VM is a virtual machine that is not done.
+type VM struct {
+	ID      int
+	Name    string
+	State   int    // such as StateActive
+	LCM     int    // state of an active VM, such as LCMRunning
+	Host    string // name of its host, or of its last one; empty: it had none
+	HostID  int    // -1: it had none
+	Resched bool   // the scheduler is to move it to another host
+	Action  Action // that ended its time on the host
+	Created time.Time
+}
+
+// States of a VM.
+const (
+	StatePending   = 1
+	StateHold      = 2
+	StateActive    = 3
+	StateStopped   = 4
+	StateSuspended = 5
+	StateDone      = 6
+	StatePoweroff  = 8
+)
+
+const (
+	// vmPage VMs are read with one call. A VM takes 1 to 4 KiB in the short form.
+	vmPage = 500
+	// vmOverlap VMs are read twice. VMs that end between two calls move the next page by their
+	// number, and so many may end without a gap.
+	vmOverlap = 50
+	// maxPages bounds the time for an oned that never sends a short page.
+	maxPages = 400
+)
+
+// Filters of one.vmpool.info.
+const (
+	allOwners = -2
+	notDone   = -1
+)
+
+// VMs returns all VMs that are not done and that the user may see, by pages.
+func (c *Client) VMs(ctx context.Context) ([]VM, error) {
+	var all []VM
+	seen := map[int]bool{}
+	for page := range maxPages {
+		answer, err := c.call(ctx, "one.vmpool.info", xmlrpc.Int(allOwners),
+			xmlrpc.Int(page*(vmPage-vmOverlap)), xmlrpc.Int(-vmPage), xmlrpc.Int(notDone))
+		if err != nil {
+			return nil, err
+		}
+		vms, err := parseVMs(answer.Text())
+		if err != nil {
+			return nil, err
+		}
+		for _, vm := range vms {
+			if !seen[vm.ID] {
+				seen[vm.ID] = true
+				all = append(all, vm)
+			}
+		}
+		if len(vms) < vmPage {
+			return all, nil
+		}
+	}
+	return nil, errors.New("one.vmpool.info: more VMs than keepone reads")
+}
+
+func parseVMs(payload string) ([]VM, error) {
+	type record struct {
+		Host   string `xml:"HOSTNAME"`
+		ID     int    `xml:"HID"`
+		Action int    `xml:"ACTION"`
+	}
+	type vm struct {
+		ID      int      `xml:"ID"`
+		Name    string   `xml:"NAME"`
+		State   int      `xml:"STATE"`
+		LCM     int      `xml:"LCM_STATE"`
+		Resched int      `xml:"RESCHED"`
+		Created int64    `xml:"STIME"`
+		History []record `xml:"HISTORY_RECORDS>HISTORY"`
+	}
+	var all []VM
+	err := parsePool(payload, "VM_POOL", "VM", func(v vm) {
+		one := VM{ID: v.ID, Name: v.Name, State: v.State, LCM: v.LCM, HostID: -1, Resched: v.Resched == 1, Created: unixTime(v.Created)}
+		if n := len(v.History); n > 0 {
+			last := v.History[n-1]
+			one.Host, one.HostID, one.Action = last.Host, last.ID, Action(last.Action)
+		}
+		all = append(all, one)
+	})
+	return all, err
+}
+
+// Act does an action with a VM, such as "resched", "unresched" or "poweroff-hard".
+func (c *Client) Act(ctx context.Context, vm int, action string) error {
+	_, err := c.call(ctx, "one.vm.action", xmlrpc.String(action), xmlrpc.Int(vm))
+	return err
+}
+
+// Recovery says how OpenNebula continues with a VM whose driver has not answered.
+type Recovery int
+
+// Values of Recover.
+const (
+	RecoverFailure Recovery = 0 // as if the driver's action had failed
+	RecoverSuccess Recovery = 1 // as if it had succeeded
+	RecoverRetry   Recovery = 2 // do it again
+	// RecoverRecreate removes the VM from its host, and deploys it from the beginning.
+	RecoverRecreate Recovery = 4
+)
+
+// Recover ends the wait for a driver.
+func (c *Client) Recover(ctx context.Context, vm int, how Recovery) error {
+	_, err := c.call(ctx, "one.vm.recover", xmlrpc.Int(vm), xmlrpc.Int(int(how)))
+	return err
+}

@@ -1,0 +1,91 @@
+package rbd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/ceph/go-ceph/rbd"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// LockOwners returns the clients that have the exclusive lock of a virtual machine's disk, POOL/IMAGE. It needs
+// only the right to read.
+func (c *Conn) LockOwners(image string) ([]string, error) {
+	pool, name, _ := strings.Cut(image, "/")
+	ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
+	if err != nil {
+		return nil, err
+	}
+	img, err := rbd.OpenImageReadOnly(ioctx, name, rbd.NoSnapshot)
+	switch {
+	case errors.Is(err, rbd.ErrNotFound):
+		return nil, nil // its deployment had not made it yet
+	case isRefusal(err):
+		return nil, c.unreadablePool(pool)
+	case err != nil:
+		return nil, classify(err, "open image "+image)
+	}
+	defer func() { _ = img.Close() }()
+	_, lockers, err := img.ListLockers() // a read-only handle can't be asked for owners
+	if err != nil {
+		return nil, classify(err, "list lockers of "+image)
+	}
+	var all []string
+	for _, l := range lockers {
+		if strings.HasPrefix(l.Cookie, "auto ") { // any other lock was made by hand
+			all = append(all, normal(l.Addr))
+		}
+	}
+	return all, nil
+}
+
+// CheckReadable returns an error if this client may not look at the images of a pool.
+func (c *Conn) CheckReadable(pool string) error {
+	ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
+	if err != nil {
+		return err
+	}
+	switch _, err = ioctx.Stat("rbd_directory"); {
+	case isRefusal(err):
+		return c.unreadablePool(pool)
+	case isNoOwner(err): // the pool has had no image yet
+		return nil
+	}
+	return classify(err, "read pool "+pool)
+}
+
+func (c *Conn) unreadablePool(pool string) error {
+	return fail(worker.CodeNoCap, "client.%s may not read the pool %s", c.user, pool)
+}
+
+// addedAtOnce entries wait for the same commit of the monitors, which takes up to a second.
+const addedAtOnce = 64
+
+// BlocklistAll puts clients on Ceph's blocklist for years. Ceph then drops their watches, and the next client of
+// their images takes the lock at once.
+func (c *Conn) BlocklistAll(ctx context.Context, addresses []string) error {
+	errs := make([]error, len(addresses))
+	free := make(chan struct{}, addedAtOnce)
+	var adding sync.WaitGroup
+	for i, address := range addresses {
+		free <- struct{}{}
+		adding.Go(func() { // librados allows commands for the monitors from several threads
+			defer func() { <-free }()
+			if errs[i] = ctx.Err(); errs[i] == nil {
+				errs[i] = c.blocklistAdd(address, blocklistFor)
+			}
+		})
+	}
+	adding.Wait()
+	for _, err := range errs {
+		if err != nil {
+			return fmt.Errorf("cut off clients: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+package adopt
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// localCluster implements Cluster for one service, with keeponed on this node.
+type localCluster struct {
+	c       *console.Console
+	service core.ServiceName
+}
+
+// Mount is part of Cluster. keeponed keeps the volume mounted until the call ends.
+func (k localCluster) Mount(ctx context.Context, adoption string, size uint64, use func(ctx context.Context, mount string) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	mounted, ended := make(chan string, 1), make(chan error, 1)
+	go func() {
+		ended <- k.c.Daemon.Call(ctx, volume.MethodCreate, volume.CreateRequest{Service: k.service, Size: size, Adoption: adoption}, func(line json.RawMessage) {
+			var m volume.Mounted
+			var p op.Progress
+			if json.Unmarshal(line, &m) == nil && m.Mount != "" {
+				mounted <- m.Mount
+			} else if json.Unmarshal(line, &p) == nil && p.Text != "" {
+				k.c.Printf("%7.2f s  %s\n", p.After.Seconds(), p.Text)
+			}
+		}, nil)
+	}()
+	var dir string
+	select {
+	case dir = <-mounted:
+	case err := <-ended:
+		if err == nil {
+			err = errors.New("keeponed did not mount the volume")
+		}
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { done <- use(ctx, dir) }()
+	select {
+	case err := <-done:
+		cancel(nil)
+		<-ended // always an error: the call was cancelled
+		return err
+	case err := <-ended:
+		cancel(fmt.Errorf("keeponed no longer mounts the volume: %w", err))
+		return <-done
+	}
+}
+
+// Mark is part of Cluster.
+func (k localCluster) Mark(ctx context.Context, adoption string, complete bool) error {
+	err := k.c.CallAndFollow(ctx, volume.MethodCreate, volume.CreateRequest{Service: k.service, Adoption: adoption, Undone: !complete}, nil)
+	var remote *api.Error
+	if errors.As(err, &remote) && !remote.NotSent() { // keeponed has begun, so that no node held the volume
+		return fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	return err
+}
+
+// lookLimit is how long the nodes may need to see that the volume is complete. They look every
+// second.
+const lookLimit = 5 * time.Second
+
+// Start is part of Cluster. It waits until a node can take the service, which would otherwise
+// be reported as incomplete.
+func (k localCluster) Start(ctx context.Context) error {
+	for end := time.Now().Add(lookLimit); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		snapshot, err := k.c.Snapshot(ctx)
+		if err == nil && slices.ContainsFunc(report.NewStatus(snapshot, k.c.Views).Services, func(s report.Service) bool { return s.Name == string(k.service) && len(s.Next) > 0 }) {
+			break
+		}
+	}
+	return k.request(ctx, core.RequestStart)
+}
+
+// Stop is part of Cluster.
+func (k localCluster) Stop(ctx context.Context) error { return k.request(ctx, core.RequestStop) }
+
+func (k localCluster) request(ctx context.Context, kind core.RequestKind) error {
+	answer, err := k.c.SendRequest(ctx, op.Request{Kind: kind, Service: k.service})
+	if err == nil && answer.State == core.RequestOpen {
+		err = fmt.Errorf("the request to %s service %s is %w", kind, k.service, console.ErrInProgress)
+	}
+	return err
+}
+
+const (
+	resumeUnit = "keepone-adopt.service"
+	unitDir    = "/etc/systemd/system"
+)
+
+// resumeText is the unit that continues an adoption after a reboot of this node.
+const resumeText = `[Unit]
+Description=Continue the adoption of a front-end by keepone
+After=keeponed.service network-online.target
+Wants=network-online.target
+StartLimitIntervalSec=0
+
+[Service]
+ExecStart=%s adopt --resume --service %s
+Restart=on-failure
+RestartSec=10
+
+[Install]
+WantedBy=multi-user.target
+`
+
+// Resume is part of Cluster. A node without systemd continues only by the command.
+func (k localCluster) Resume(ctx context.Context, on bool) error {
+	if _, err := os.Stat("/run/systemd/system"); err != nil {
+		return nil
+	}
+	path := filepath.Join(unitDir, resumeUnit)
+	if !on {
+		if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+		if _, err := drive.Run(ctx, "systemctl", "disable", "--quiet", resumeUnit); err != nil {
+			return err
+		}
+		return os.Remove(path)
+	}
+	program, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("continue after a reboot: %w", err)
+	}
+	if err := atomicfile.Write(path, fmt.Appendf(nil, resumeText, program, k.service), 0o644); err != nil {
+		return fmt.Errorf("continue after a reboot: %w", err)
+	}
+	if _, err := drive.Run(ctx, "systemctl", "enable", "--quiet", resumeUnit); err != nil {
+		return err
+	}
+	return errors.Join(atomicfile.SyncDir(filepath.Join(unitDir, "multi-user.target.wants")), atomicfile.SyncDir(unitDir))
+}

@@ -1,0 +1,203 @@
+package adopt
+
+import (
+	"context"
+	_ "embed" // for the scripts
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/drive/debian"
+)
+
+//go:embed inspect.sh
+var inspectScript string
+
+//go:embed old.sh
+var oldScript string
+
+// oldPath is where old.sh is on the old machine.
+const oldPath = "/etc/keepone-adopt/old.sh"
+
+// notInstalled is the exit code if the old machine has no old.sh.
+const notInstalled = 7
+
+var errNotInstalled = errors.New("the old machine knows nothing of an adoption")
+
+// wrongState is old.sh's exit code if the machine is not in the state that a command needs.
+const wrongState = 6
+
+// ErrState is returned if the old machine refuses a command because of its state. During the last
+// copy this means that the old front-end was started again.
+var ErrState = errors.New("the old machine refuses it")
+
+// stateError has the reason that old.sh gives.
+type stateError string
+
+func (e stateError) Error() string        { return string(e) }
+func (e stateError) Is(target error) bool { return target == ErrState } //nolint:errorlint // this is errors.Is
+
+// Inspect returns what is on the old machine. It changes nothing there.
+func (m Machine) Inspect(ctx context.Context) (Front, error) {
+	greeting, text, err := m.run(ctx, strings.NewReader(inspectScript), "sh", "-s")
+	var failed *exitError
+	if err != nil && !errors.As(err, &failed) { // the last command of a section may fail
+		return Front{}, err
+	}
+	f, err := parseFront(text)
+	if err != nil {
+		return f, err
+	}
+	f.Greeting = firstLine(greeting)
+	if f.Resolver == "" {
+		f.ResolverOfNode = true
+		if f.Resolver, err = debian.NodeResolvConf(); err != nil {
+			return f, err
+		}
+	}
+	if f.User == "0" {
+		f.Version = m.version(ctx)
+	}
+	return f, nil
+}
+
+// version returns OpenNebula's version, and "" if it does not answer.
+func (m Machine) version(ctx context.Context) string {
+	session, err := m.session(ctx)
+	if err != nil {
+		return ""
+	}
+	version, err := call(ctx, m.dial, "one.system.version", session, nil)
+	if err != nil {
+		return ""
+	}
+	return version
+}
+
+// order runs a command of old.sh on the old machine.
+func (m Machine) order(ctx context.Context, argv ...string) (string, error) {
+	const run = `[ -e "$0" ] || exit 7; exec sh "$0" "$@"`
+	out, err := m.Run(ctx, nil, append([]string{"sh", "-c", run, oldPath}, argv...)...)
+	var failed *exitError
+	if errors.As(err, &failed) && failed.code == wrongState {
+		return "", stateError(failed.text)
+	}
+	if errors.As(err, &failed) && failed.code == notInstalled {
+		return "", errNotInstalled
+	}
+	if err != nil {
+		return "", fmt.Errorf("%s on the old machine: %w", argv[0], err)
+	}
+	return strings.TrimSpace(out), nil
+}
+
+// access gives the adoption a key of its own on the old machine, and keeps the machine's host keys.
+// So it can continue after a reboot of this node.
+func (m Machine) access(ctx context.Context, id string) error {
+	if _, err := os.Stat(m.keyFile()); errors.Is(err, os.ErrNotExist) {
+		fresh := m.keyFile() + ".new"
+		_ = os.Remove(fresh) // left by an interruption
+		if out, err := exec.CommandContext(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", keyComment(id), "-f", fresh).CombinedOutput(); err != nil {
+			return fmt.Errorf("make key: %w: %s", err, out)
+		}
+		public, err := os.ReadFile(fresh + ".pub")
+		if err != nil {
+			return fmt.Errorf("make key: %w", err)
+		}
+		const add = `umask 077; mkdir -p ~/.ssh; printf '%s\n' "$1" >>~/.ssh/authorized_keys`
+		if _, err := m.Run(ctx, nil, "sh", "-c", add, "sh", strings.TrimSpace(string(public))); err != nil {
+			return fmt.Errorf("add key on the old machine: %w", err)
+		}
+		if err := os.Rename(fresh, m.keyFile()); err != nil {
+			return fmt.Errorf("make key: %w", err)
+		}
+	}
+	keys, err := m.Run(ctx, nil, "sh", "-c", "cat /etc/ssh/ssh_host_*_key.pub")
+	if err != nil {
+		return fmt.Errorf("read host keys of the old machine: %w", err)
+	}
+	var known strings.Builder
+	for line := range strings.Lines(keys) {
+		known.WriteString("keepone-adopt " + line)
+	}
+	if err := atomicfile.Write(m.hostsFile(), []byte(known.String()), 0o600); err != nil {
+		return fmt.Errorf("write host keys: %w", err)
+	}
+	return nil
+}
+
+// install puts old.sh on the old machine, and names the units and addresses of the front-end.
+func (m Machine) install(ctx context.Context, id string, p Plan) error {
+	const put = `umask 077; mkdir -p /etc/keepone-adopt && cat >"$1.new" && mv "$1.new" "$1"`
+	if _, err := m.Run(ctx, strings.NewReader(oldScript), "sh", "-c", put, "sh", oldPath); err != nil {
+		return fmt.Errorf("prepare the old machine: %w", err)
+	}
+	argv := append([]string{"install", id}, p.Stop...)
+	argv = append(argv, "--")
+	for _, address := range p.Yield {
+		argv = append(argv, address.String())
+	}
+	_, err := m.order(ctx, argv...)
+	return err
+}
+
+// now returns the old machine's time.
+func (m Machine) now(ctx context.Context) (time.Time, error) {
+	text, err := m.Run(ctx, nil, "date", "+%s")
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read time of the old machine: %w", err)
+	}
+	seconds, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	if err != nil {
+		return time.Time{}, fmt.Errorf("read time of the old machine: %w", err)
+	}
+	return time.Unix(seconds, 0), nil
+}
+
+// session returns the login of oneadmin, as OpenNebula's API wants it.
+func (m Machine) session(ctx context.Context) (string, error) {
+	text, err := m.Run(ctx, nil, "cat", "/var/lib/one/.one/one_auth")
+	if err != nil {
+		return "", fmt.Errorf("read the password of oneadmin on the old machine: %w", err)
+	}
+	return strings.TrimSpace(text), nil
+}
+
+// dial connects to oned on the old machine through SSH, whatever address it listens on.
+func (m Machine) dial(ctx context.Context) (io.ReadWriteCloser, error) {
+	cmd := exec.CommandContext(ctx, "ssh", append(m.options(), "-W", "127.0.0.1:"+onedPort, "--", m.Target)...)
+	cmd.WaitDelay = endDelay
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		return nil, fmt.Errorf("connect to oned: %w", err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, fmt.Errorf("connect to oned: %w", err)
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, fmt.Errorf("connect to oned: %w", err)
+	}
+	return &tunnel{in, out, cmd}, nil
+}
+
+// tunnel is a connection through ssh.
+type tunnel struct {
+	io.WriteCloser
+	io.Reader
+	cmd *exec.Cmd
+}
+
+// Close ends ssh.
+func (t *tunnel) Close() error {
+	err := t.WriteCloser.Close()
+	_ = t.cmd.Process.Kill()
+	_ = t.cmd.Wait() // it was killed
+	return err
+}

@@ -1,0 +1,262 @@
+package adopt
+
+import (
+	"fmt"
+	"net/netip"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
+)
+
+// minSystemd is the first systemd that runs in a container on a node with cgroup v2 alone.
+const minSystemd = 233
+
+// Plan is what an adoption will do with the old machine and the container.
+type Plan struct {
+	Refusals []string // why the front-end can't be adopted, and what to do
+	Notes    []string // what the operator should know before the switch
+	Stop     []string // units of the front-end: they stop on the old machine and run in the container
+	Mask     []string // units that do not start in the container
+	Exclude  []string // rsync's filter rules
+	Yield    []netip.Addr
+	Bind     []Mount // folders of the copy that are mounted at a second place of the container
+	Bytes    uint64  // to copy
+}
+
+// Units of the old machine, by what happens to them. Units that no pattern has stay on the old
+// machine only, so that no service runs twice.
+var (
+	// Sunstone may run behind a web server, with its sessions in memcached.
+	frontUnits = regexp.MustCompile(`^(opennebula.*|mariadb.*|mysql.*|apache2|httpd|nginx|memcached|guacd)\.(service|socket|timer)$`)
+	// These belong to every system.
+	systemUnits = regexp.MustCompile(`^(systemd-.*|dbus.*|cron|crond|anacron|rsyslog|syslog|ssh|sshd|ssh@.*|sshd@.*|user@.*|user-runtime-dir@.*|session-.*|polkit|` +
+		`getty@.*|serial-getty@.*|console-getty|e2scrub.*|fstrim|logrotate|apt-daily.*|dpkg-db-backup|man-db|dnf-makecache|unattended-upgrades|postfix.*|exim4.*|keepone-adopt.*)\.(service|socket|timer)$`)
+)
+
+// hardwareUnits need a machine of their own. keepone sets the addresses of the container, and the
+// node sets the clock.
+var hardwareUnits = []string{
+	"systemd-networkd.service", "systemd-networkd.socket", "systemd-networkd-wait-online.service", "networking.service", "NetworkManager.service",
+	"NetworkManager-wait-online.service", "network.service", "ifupdown-wait-online.service", "systemd-udevd.service", "systemd-udevd-control.socket",
+	"systemd-udevd-kernel.socket", "systemd-udev-trigger.service", "systemd-udev-settle.service", "systemd-timesyncd.service", "chrony.service",
+	"chronyd.service", "ntp.service", "ntpd.service", "ntpsec.service", "getty.target", "systemd-modules-load.service", "lvm2-monitor.service",
+	"multipathd.service", "mdmonitor.service", "smartmontools.service", "smartd.service", "irqbalance.service", "kdump.service", "cloud-init.service",
+	"cloud-init-local.service", "cloud-config.service", "cloud-final.service", "qemu-guest-agent.service", "open-vm-tools.service",
+}
+
+// withoutCopy lists what the container does not need, or what keepone writes there.
+var withoutCopy = []string{
+	"/proc/*", "/sys/*", "/dev/*", "/run/*", "/tmp/*", "/lost+found", "/boot/*", "/lib/modules/*", "/usr/lib/modules/*", "/lib/firmware/*", "/usr/lib/firmware/*",
+	"/etc/fstab", "/etc/resolv.conf", "/etc/keepone-adopt", "/etc/systemd/system/keepone-adopt*", "/etc/systemd/system/*/keepone-adopt*",
+}
+
+var (
+	diskTypes = []string{"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "jfs", "reiserfs", "overlay"}
+	netTypes  = regexp.MustCompile(`^(nfs|nfs4|cifs|smb3|ceph|glusterfs|fuse\..*|ocfs2|gfs2|lustre|9p|virtiofs)$`)
+)
+
+// datastores is OpenNebula's folder for images and running guests.
+const datastores = "/var/lib/one/datastores"
+
+// MakePlan returns how to adopt the front-end as a service. skipStores leaves out the images.
+func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
+	var p Plan
+	p.Refusals = append(refuseMachine(f), refuseFront(f)...)
+	p.addresses(f, service)
+	if f.Resolver == "" {
+		p.refuse("%s asks only a name server of its own, which the container would not have, and this node has none either. Write one into "+
+			"/etc/resolv.conf of either machine, such as: nameserver 10.0.0.1", f.Host)
+	} else if f.ResolverOfNode {
+		p.note("%s asks only a name server of its own. The container asks those of this node: %s. Names that only its own server knows must be in %[1]s's /etc/hosts.",
+			f.Host, strings.Join(strings.Fields(strings.ReplaceAll(f.Resolver, "nameserver", "")), ", "))
+	}
+	var alone []string
+	for _, unit := range f.Units {
+		switch {
+		case frontUnits.MatchString(unit):
+			p.Stop = append(p.Stop, unit)
+		case !systemUnits.MatchString(unit) && !slices.Contains(hardwareUnits, unit):
+			alone = append(alone, unit)
+		}
+	}
+	if !slices.ContainsFunc(p.Stop, func(unit string) bool { return strings.HasPrefix(unit, "opennebula") }) {
+		p.refuse("no unit of OpenNebula is active on %s: start it with systemctl, so that it can be stopped and started in the same way", f.Host)
+	}
+	p.Mask = slices.Concat(hardwareUnits, alone)
+	if len(alone) > 0 {
+		p.note("These services stay on %s and do not start in the container: %s.", f.Host, strings.Join(alone, ", "))
+	}
+	p.files(f, skipStores)
+	return p
+}
+
+func (p *Plan) refuse(format string, args ...any) {
+	p.Refusals = append(p.Refusals, fmt.Sprintf(format, args...))
+}
+
+func (p *Plan) note(format string, args ...any) {
+	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
+}
+
+// refuseMachine returns why this machine can't be adopted by orders to its systemd.
+func refuseMachine(f Front) []string {
+	var p Plan
+	if f.User != "0" {
+		p.refuse("the login on %s is not root: the whole system must be read, and services be stopped. Use root@HOST", f.Host)
+	}
+	if f.Greeting != "" {
+		p.refuse("the login shell on %s prints %q before each command, and rsync takes that for data. Write this line at the top of .bashrc there: "+
+			"case $- in *i*) ;; *) return ;; esac", f.Host, f.Greeting)
+	}
+	switch {
+	case f.Init != "systemd" || f.Systemd == 0:
+		p.refuse("%s runs no systemd, which must stop and start the front-end: install a container and move the front-end as described in "+
+			"installation.md, \"Move an existing front-end\"", f.Host)
+	case f.Systemd < minSystemd:
+		p.refuse("%s has systemd %d, which does not run in a container on a node with cgroup v2: upgrade its release first (systemd %d or later)", f.Host, f.Systemd, minSystemd)
+	}
+	if want := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH]; f.Architecture != want {
+		p.refuse("%s has a %s processor, and this node %s: its programs do not run here", f.Host, f.Architecture, want)
+	}
+	if len(f.Missing) > 0 {
+		p.refuse("install on %s: %s", f.Host, strings.Join(f.Missing, ", "))
+	}
+	return p.Refusals
+}
+
+// refuseFront returns why this front-end can't be adopted as it is now.
+func refuseFront(f Front) []string {
+	var p Plan
+	if !f.HasOned {
+		p.refuse("%s has no OpenNebula front-end: /etc/one/oned.conf is missing or empty", f.Host)
+	}
+	if f.ServerID >= 0 {
+		p.refuse("%s is server %d of an OpenNebula HA zone: adopt a single front-end. OpenNebula's manual describes how to remove the other servers", f.Host, f.ServerID)
+	}
+	if at := f.Database.Server; f.Database.Backend == "mysql" && at != "" && at != "localhost" && !isLoopback(at) {
+		p.refuse("the database of OpenNebula is on another host, %s: keepone adopt copies only a local one. Move it to %s first, or move the front-end "+
+			"as described in installation.md", at, f.Host)
+	}
+	if len(f.Backups) > 0 {
+		p.refuse("a backup of the database runs on %s: %s. Wait until it has ended", f.Host, strings.Join(f.Backups, ", "))
+	}
+	return p.Refusals
+}
+
+func isLoopback(host string) bool {
+	address, err := netip.ParseAddr(host)
+	return err == nil && address.IsLoopback()
+}
+
+// addresses decides which addresses the old machine gives away.
+func (p *Plan) addresses(f Front, service core.ServiceSpec) {
+	var own []netip.Addr
+	for _, prefix := range service.Network.Addresses {
+		own = append(own, prefix.Addr())
+		if f.has(prefix.Addr()) {
+			p.Yield = append(p.Yield, prefix.Addr())
+		}
+	}
+	if len(p.Yield) == 0 {
+		p.note("The front-end gets a new address: %s. Hosts, guests and users that use the address of %s must be changed.", join(own), f.Host)
+		return
+	}
+	if !slices.Contains(p.Yield, f.SSH) {
+		p.note("%s gives %s to the service, and stays reachable at %s.", f.Host, join(p.Yield), f.SSH)
+		return
+	}
+	others := f.OtherAddresses(p.Yield)
+	if len(others) > 0 {
+		p.refuse("the SSH connection uses %s, which the service takes over: connect to another address of %s, such as %s", f.SSH, f.Host, strings.Join(others, " or "))
+		return
+	}
+	p.refuse("the SSH connection uses %s, which the service takes over, and %s has no other address. Give it a second one, also in its network "+
+		"configuration, and connect to that: ip address add ADDRESS dev %s", f.SSH, f.Host, f.device(f.SSH))
+}
+
+func (f Front) device(address netip.Addr) string {
+	for _, a := range f.Addresses {
+		if a.Prefix.Addr() == address {
+			return a.Device
+		}
+	}
+	return "DEVICE"
+}
+
+func join(addresses []netip.Addr) string {
+	texts := make([]string, 0, len(addresses))
+	for _, a := range addresses {
+		texts = append(texts, a.String())
+	}
+	return strings.Join(texts, ", ")
+}
+
+// files decides what is copied.
+func (p *Plan) files(f Front, skipStores bool) {
+	for _, pattern := range withoutCopy {
+		p.Exclude = append(p.Exclude, "- "+pattern)
+	}
+	for _, unit := range p.Mask {
+		p.Exclude = append(p.Exclude, "- "+literal("/etc/systemd/system/"+unit))
+	}
+	for _, file := range faststart.Boot() {
+		p.Exclude = append(p.Exclude, "- "+file.Path)
+	}
+	for _, file := range f.Swap {
+		p.Exclude = append(p.Exclude, "- "+literal(file))
+	}
+	if skipStores {
+		p.Exclude = append(p.Exclude, "- "+datastores+"/*")
+		p.note("The datastores below %s are not copied: mount or copy them there before guests are started.", datastores)
+	}
+	for _, m := range f.Mounts {
+		if m.SameAs != "" && !left(m.Path) { // copied once, and mounted again
+			p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(m.Path, `\$0`)+"/*")
+			p.Bind = append(p.Bind, m)
+			continue
+		}
+		local := slices.Contains(diskTypes, m.Type)
+		if m.Path == "/" || local && !left(m.Path) {
+			p.Bytes += m.Used
+			continue
+		}
+		if left(m.Path) {
+			continue
+		}
+		p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(m.Path, `\$0`)+"/*")
+		if netTypes.MatchString(m.Type) {
+			p.note("%s (%s) is not copied. Mount it on every node, for example at /mnt/shared, and add this line to the container's config: "+
+				"lxc.mount.entry = /mnt/shared %s none bind,create=dir 0 0", m.Path, m.Source, strings.TrimPrefix(m.Path, "/"))
+		}
+	}
+	if skipStores {
+		for _, store := range f.Stores {
+			p.Bytes -= min(p.Bytes, store.Bytes)
+		}
+	}
+}
+
+// left reports whether a path is in a folder that is never copied.
+func left(at string) bool {
+	for _, dir := range []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot"} {
+		if below(at, dir) {
+			return true
+		}
+	}
+	return false
+}
+
+var wildcards = regexp.MustCompile(`[*?[\\]`)
+
+// literal returns a path as a filter rule. rsync reads a backslash as an escape only if the rule
+// has a wildcard.
+func literal(at string) string {
+	if !strings.ContainsAny(at, `*?[`) {
+		return at
+	}
+	return wildcards.ReplaceAllString(at, `\$0`)
+}

@@ -1,0 +1,266 @@
+package bridge
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
+)
+
+const (
+	askLimit = 10 * time.Second
+	// commandLimit is longer than ifup waits for a DHCP server, a minute.
+	commandLimit = 90 * time.Second
+	// workLimit is longer than a switch with spanning tree needs to use a port again, 30 to 50 s.
+	workLimit = 75 * time.Second
+	// Limit bounds the change with its check. A revert after that takes as long at most.
+	Limit     = 5 * time.Minute
+	pollEvery = time.Second
+)
+
+// ErrReverted means that the network did not work with the bridge, and that it is as it was.
+var ErrReverted = errors.New("the network did not work with the bridge, so the change was undone")
+
+// Change is a plan in a folder of its own, so that another process can revert it after a crash.
+type Change struct{ Dir string }
+
+// The states of a change, in the file "state".
+const (
+	begun    = "begun"
+	kept     = "kept"
+	reverted = "reverted"
+)
+
+// Save writes the plan to the folder, which replaces an older one.
+func (c Change) Save(p Plan) error {
+	text, err := json.MarshalIndent(p, "", "  ")
+	if err != nil {
+		return err
+	}
+	if c.state() == begun {
+		return errors.New("an earlier change was not finished: run `keepone bridge revert` first")
+	}
+	if err := errors.Join(os.RemoveAll(c.Dir), os.MkdirAll(c.Dir, 0o700)); err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(c.Dir, "plan.json"), text, 0o600)
+}
+
+func (c Change) state() string {
+	text, _ := os.ReadFile(filepath.Join(c.Dir, "state")) // missing: not begun
+	return string(text)
+}
+
+func (c Change) mark(state string) error {
+	return atomicfile.Write(filepath.Join(c.Dir, "state"), []byte(state), 0o600)
+}
+
+func (c Change) plan() (Plan, error) {
+	var p Plan
+	text, err := os.ReadFile(filepath.Join(c.Dir, "plan.json"))
+	if err == nil {
+		err = json.Unmarshal(text, &p)
+	}
+	return p, err
+}
+
+// Failure returns why a change was not made, or "" if it was.
+func (c Change) Failure() string {
+	if c.state() == kept {
+		return ""
+	}
+	text, err := os.ReadFile(filepath.Join(c.Dir, "failure"))
+	if err != nil {
+		return "the change was interrupted and undone"
+	}
+	return string(text)
+}
+
+// Run makes the change and checks the network. If it does not work, Run reverts the change and returns
+// ErrReverted with the reason. The network is interrupted for some seconds.
+func (c Change) Run(ctx context.Context) (err error) {
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, atomicfile.Write(filepath.Join(c.Dir, "failure"), []byte(err.Error()), 0o600))
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, Limit)
+	defer cancel()
+	p, err := c.plan()
+	if err != nil {
+		return fmt.Errorf("read the planned bridge: %w", err)
+	}
+	if p.Neighbours = answering(ctx, p.Port, p.Neighbours); len(p.Neighbours) == 0 {
+		return fmt.Errorf("no other machine answers on %s, so keepone could not tell whether the bridge works: "+
+			"ping another node or the gateway, then repeat this", p.Port)
+	}
+	if err := c.mark(begun); err != nil {
+		return err
+	}
+	if err = p.apply(ctx); err == nil {
+		err = p.await(ctx)
+	}
+	if err == nil {
+		err = c.mark(kept)
+	}
+	if err != nil {
+		return errors.Join(fmt.Errorf("%w: %w", ErrReverted, err), c.Revert(context.WithoutCancel(ctx)))
+	}
+	return nil
+}
+
+// Revert undoes a change that was begun and not kept. Otherwise it does nothing.
+func (c Change) Revert(ctx context.Context) error {
+	if c.state() != begun {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, Limit)
+	defer cancel()
+	p, err := c.plan()
+	if err != nil {
+		return err
+	}
+	_ = runAll(ctx, p.Undo, true) // a part that was not made can't be undone
+	var errs []error
+	for _, f := range p.Files {
+		if f.Created {
+			if err := os.Remove(f.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				errs = append(errs, err)
+			}
+			if dir := filepath.Dir(f.Path); strings.HasSuffix(dir, additions) {
+				_ = os.Remove(dir) // unless it has other files
+			}
+			continue
+		}
+		errs = append(errs, atomicfile.Write(f.Path, []byte(f.Old), f.Mode))
+	}
+	errs = append(errs, runAll(ctx, p.Restore, true))
+	if err := errors.Join(errs...); err != nil {
+		return fmt.Errorf("undo the bridge %s: %w. The old files are in %s", p.Bridge, err, c.Dir)
+	}
+	return c.mark(reverted)
+}
+
+// additions is the end of a folder whose files add to a file of networkd.
+const additions = ".d"
+
+func (p Plan) apply(ctx context.Context) error {
+	if err := runAll(ctx, p.Before, false); err != nil {
+		return err
+	}
+	for _, f := range p.Files {
+		err := os.MkdirAll(filepath.Dir(f.Path), 0o755)
+		if err == nil {
+			err = atomicfile.Write(f.Path, []byte(f.New), f.Mode)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return runAll(ctx, p.After, false)
+}
+
+// runAll runs commands in order. It ends at the first one that fails, unless all is set.
+func runAll(ctx context.Context, commands [][]string, all bool) error {
+	var errs []error
+	for _, argv := range commands {
+		ctx, cancel := context.WithTimeout(ctx, commandLimit)
+		_, err := drive.Run(ctx, argv...)
+		cancel()
+		if err != nil {
+			errs = append(errs, err)
+			if !all {
+				break
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// await waits until the bridge works.
+func (p Plan) await(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, workLimit)
+	defer cancel()
+	for {
+		err := p.works(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(pollEvery):
+		}
+	}
+}
+
+// works returns an error unless the bridge has the port's addresses and default routes, and a
+// neighbour answers.
+func (p Plan) works(ctx context.Context) error {
+	host, err := hostnet.Read()
+	if err != nil {
+		return err
+	}
+	bridge := host.Named(p.Bridge)
+	if bridge == nil {
+		return fmt.Errorf("there is no bridge %s", p.Bridge)
+	}
+	for _, address := range p.Addresses {
+		if !has(bridge.Addresses, address) {
+			return fmt.Errorf("%s does not have the address %s", p.Bridge, address)
+		}
+	}
+	for _, gateway := range p.Gateways {
+		if !slices.Contains(host.Gateways, hostnet.Gateway{Interface: bridge.Index, Address: gateway}) {
+			return fmt.Errorf("the default route by %s is missing", gateway)
+		}
+	}
+	if len(answering(ctx, p.Bridge, p.Neighbours)) == 0 {
+		return fmt.Errorf("%s does not answer on %s", joined(p.Neighbours), p.Bridge)
+	}
+	return nil
+}
+
+// has reports whether an interface has an address. Of IPv6 the network is enough: an address that the
+// kernel made itself may differ on a bridge.
+func has(addresses []netip.Prefix, wanted netip.Prefix) bool {
+	return wanted.Addr().IsLinkLocalUnicast() || slices.ContainsFunc(addresses, func(is netip.Prefix) bool {
+		return is == wanted || wanted.Addr().Is6() && is.Masked() == wanted.Masked()
+	})
+}
+
+// enough neighbours are asked. A busy network has hundreds.
+const enough = 8
+
+func answering(ctx context.Context, through string, neighbours []netip.Addr) []netip.Addr {
+	var found []netip.Addr
+	for _, address := range neighbours {
+		if answers, err := netif.Reaches(ctx, through, address); err == nil && answers {
+			found = append(found, address)
+		}
+		if len(found) == enough || ctx.Err() != nil {
+			break
+		}
+	}
+	return found
+}
+
+func joined(addresses []netip.Addr) string {
+	var texts []string
+	for _, address := range addresses {
+		texts = append(texts, address.String())
+	}
+	return strings.Join(texts, ", ")
+}

@@ -1,0 +1,118 @@
+// Package cephsetup writes the shell script that creates keepone's Ceph user and recommends
+// settings, and checks a Ceph cluster against it. pkg/base/ceph decides the caps and the settings.
+package cephsetup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Options say for which pools the script is written.
+type Options struct {
+	Document  string   // file with a cluster document; empty: the present one, and Ceph is asked
+	Pools     []string // further ones, each POOL or POOL/NAMESPACE
+	ReadPools []string // that keepone only looks at
+}
+
+// Print prints the script of `keepone ceph setup`. It changes nothing.
+func Print(ctx context.Context, c *console.Console, o Options) error {
+	node, err := c.NodeSettings()
+	if err != nil {
+		return err
+	}
+	spec, err := c.DocumentOrPresent(ctx, o.Document)
+	if err != nil {
+		return err
+	}
+	script := Script{User: node.Ceph.User, Uses: ceph.Volumes(spec), Settings: ceph.DefaultSettings(), Elsewhere: true}
+	for _, pool := range o.Pools {
+		name, namespace, _ := strings.Cut(pool, "/")
+		script.Uses = append(script.Uses, ceph.Use{Pool: name, Namespace: namespace})
+	}
+	script.Uses = append(script.Uses, readOnly(o.ReadPools)...)
+	if o.Document != "" {
+		script.Unknown = "Ceph was not asked"
+		c.Printf("%s", script.Text())
+		return nil
+	}
+	var found op.Ceph
+	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+		return err
+	}
+	switch {
+	case found.Problem != "":
+		script.Unknown = found.Problem
+	case len(found.Survey.Unopened) > 0:
+		script.Unknown = fmt.Sprintf("client.%s may not open %s", script.User, strings.Join(found.Survey.Unopened, ", "))
+	}
+	if found.Problem == "" {
+		script.Uses = append(script.Uses, found.Survey.Uses...)
+		script.Settings, script.Elsewhere = found.Survey.Recommended(spec.Nodes), false
+	}
+	c.Printf("%s", script.Text())
+	return nil
+}
+
+// Check prints the caps that this node's key lacks, and the settings that slow down a failover. It
+// returns console.ErrProblemsFound if a cap is missing.
+func Check(ctx context.Context, c *console.Console) error {
+	spec, err := c.DocumentOrPresent(ctx, "")
+	if err != nil {
+		return err
+	}
+	var found op.Ceph
+	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
+		return err
+	}
+	if found.Problem != "" {
+		return errors.New(found.Problem)
+	}
+	missing := found.Survey.MissingCaps(found.User)
+	for _, line := range missing {
+		c.Printf("%s.\n", line)
+	}
+	for _, line := range found.Survey.SlowSettings(spec.Nodes) {
+		c.Printf("Optional: %s.\n", line)
+	}
+	if len(missing) > 0 {
+		c.Printf("\nMissing caps: %d. `keepone ceph setup` prints the command that sets all of them.\n", len(missing))
+		return console.ErrProblemsFound
+	}
+	c.Printf("client.%s has all caps.\n", found.User)
+	return nil
+}
+
+func readOnly(pools []string) (uses []ceph.Use) {
+	for _, pool := range pools {
+		uses = append(uses, ceph.Use{Pool: pool, ReadOnly: true})
+	}
+	return uses
+}
+
+// AllowReading lets keepone's user read the pools, if this node has the key of Ceph's administrator. It returns
+// false if it has not. The user keeps its other caps.
+func AllowReading(ctx context.Context, c *console.Console, pools []string) (bool, error) {
+	node, err := c.NodeSettings()
+	if err != nil {
+		return false, err
+	}
+	admin := cephcli.Client{Conf: node.Ceph.Conf, Keyring: filepath.Join(filepath.Dir(node.Ceph.Conf), "ceph.client.admin.keyring"), User: "admin"}
+	if _, err := os.Stat(admin.Keyring); err != nil {
+		return false, nil
+	}
+	caps := ceph.NewCaps(readOnly(pools))
+	if _, err := admin.PutUser(ctx, node.Ceph.User, cephcli.Caps{Mon: caps.Mon, OSD: caps.OSD, Mgr: caps.Mgr}); err != nil {
+		return false, err
+	}
+	c.Printf("Allowed Ceph's user client.%s to read %s.\n", node.Ceph.User, strings.Join(pools, ", "))
+	return true, nil
+}

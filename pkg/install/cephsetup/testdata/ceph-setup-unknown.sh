@@ -1,0 +1,58 @@
+#!/bin/sh
+# Ceph's part of keepone. Run this once on a machine with Ceph's admin key, and
+# again after a change of pools.
+set -e
+
+# The user client.keepone. It keeps its key, and these caps replace all that it
+# has. They allow it to:
+# - use images, and put a lost node's client on the blocklist
+# - replace a blocklist entry that would end too soon
+# - mark the OSDs of a node down that is proven to be off
+# - keep the data on the OSDs of a node that a roll or a low battery switches
+#   off
+# - end that
+# - use the pools of the volumes
+# - ask whether data would become unavailable, before a power-off
+# Only the pools in the cluster document are known: Ceph was not asked. If an
+# image has its data in another pool, or was cloned from one, add --pool POOL.
+umask 077
+ceph auth get-or-create client.keepone > /etc/ceph/ceph.client.keepone.keyring.new
+ceph auth caps client.keepone \
+  mon 'profile rbd, allow command "osd blocklist" with blocklistop=rm, allow command "osd down", allow command "osd set-group" with flags=noout, allow command "osd unset-group" with flags=noout' \
+  osd 'profile rbd pool=rbd namespace=cloud' \
+  mgr 'allow r'
+mv /etc/ceph/ceph.client.keepone.keyring.new /etc/ceph/ceph.client.keepone.keyring
+# Copy this file to the same place on every node.
+
+# Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes. It
+# then answers sooner after the loss of a node. Remove the # before those that
+# you want.
+
+# paxos_propose_interval: 0.25 s instead of 1 s.
+#   Benefit: Ceph's maps can change four times a second. A failover needs
+#            several changes, one after the other.
+#   Risk: While many OSDs start or fail, the monitors write more maps. Their
+#         disks should be SSDs.
+# ceph config set mon paxos_propose_interval 0.25
+
+# mon_election_timeout: 2 s instead of 5 s.
+#   Benefit: Without the monitor of a lost node, the others elect a leader in
+#            2 s. This counts if keepone can't prove that the node is off, for
+#            example because its BMC lost power too.
+#   Risk: If messages between monitors take longer than 2 s, elections are
+#         repeated.
+# ceph config set mon mon_election_timeout 2
+
+# mon_lease: 2 s instead of 5 s.
+#   Benefit: Monitors notice a lost one after 4 s instead of 10 s. This counts
+#            in the same case.
+#   Risk: A monitor that pauses for more than 4 s, for example because its disk
+#         is slow, causes an election. Ceph's maps can't change meanwhile.
+# ceph config set mon mon_lease 2
+
+# osd_heartbeat_grace: 10 s instead of 20 s.
+#   Benefit: Ceph notices lost OSDs after 10 s instead of 20 s. This counts in
+#            the same case.
+#   Risk: An OSD that pauses for more than 10 s, for example under heavy load,
+#         is marked down and has to recover.
+# ceph config set global osd_heartbeat_grace 10

@@ -1,0 +1,25 @@
+// Package install turns machines into a cluster: `keepone init` creates one, and `keepone join`
+// adds a node with an invitation or a token. It runs in the command line, never in a daemon.
+//
+// It decides what is asked and proposed, what is changed on a machine, and in which order files are
+// written, so that an interrupted command can be repeated.
+//
+//	init*.go   the first node, from answers or from a cluster document
+//	join*.go   every further node
+//	dialogue   questions, answered at a terminal or by a file
+//	machine    name, links and BMC of this machine; its firewall and watchdog
+//	remote     `keepone node add root@HOST`: package and join over SSH
+//	bridge     the bridge into the front-end's network
+//	cephsetup  the script that creates keepone's Ceph user
+//	adopt      a running front-end moves into a service
+//
+// Do not change these without a test in the lab:
+//
+//   - The order in which init and join write files and call the cluster. A node's identity comes
+//     last in a join: until then the same line joins again.
+//   - Which GUID a node's BMC gets. I3: with that of another machine, the wrong one is powered off.
+//   - The way of secrets. The line of a join is in no arguments while it waits, and neither it nor
+//     a password stays on a new node after a lost connection.
+//   - The switch and the way back of an adoption, which keep two front-ends from running.
+//   - The change of a machine's network, which must undo itself if the machine is cut off.
+package install

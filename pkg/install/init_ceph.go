@@ -1,0 +1,357 @@
+package install
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
+	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+)
+
+// cephPlan is what `keepone init` found of Ceph, and what it will do there.
+type cephPlan struct {
+	conf     string // text of the ceph.conf to write; empty: there is one
+	asked    cephcli.Client
+	isAdmin  bool // asked may create pools and users
+	later    bool // the operator connects this node to Ceph later
+	pools    []cephcli.Pool
+	newPool  bool // the pool has to be created
+	initPool bool // the pool has to be prepared for images
+	needUser bool // keepone's user has to be created, or to get the caps for the pool
+}
+
+// shortestKey is the size of a key in bytes: type, time, length, and a secret of 16 bytes.
+const shortestKey = 28
+
+// errLater is returned if the operator leaves Ceph for later.
+var errLater = errors.New("left for later")
+
+// findCeph finds Ceph's configuration, a key, and the pools. It asks for what is missing.
+func (f *firstNode) findCeph(ctx context.Context) error {
+	err := f.askCeph(ctx)
+	for err != nil && !errors.Is(err, console.ErrNotConfirmed) && !errors.Is(err, console.ErrRefused) && !errors.Is(err, errLater) {
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: nothing was done", console.ErrNotConfirmed)
+		}
+		if err = f.offerRetry(ctx, err); err == nil {
+			err = f.askCeph(ctx)
+		}
+	}
+	if errors.Is(err, errLater) {
+		f.ceph = cephPlan{later: true, conf: f.ceph.conf}
+		return nil
+	}
+	return err
+}
+
+func (f *firstNode) askCeph(ctx context.Context) error {
+	conf, err := f.cephConf(ctx)
+	if err != nil {
+		return err
+	}
+	if err := f.cephKey(ctx, conf); err != nil {
+		return err
+	}
+	if f.ceph.pools, err = f.ceph.asked.Pools(ctx); err == nil {
+		f.reportMonitors(ctx)
+	}
+	return err
+}
+
+// offerRetry lets the operator correct a problem. It returns nil if Ceph is to be asked again.
+func (f *firstNode) offerRetry(ctx context.Context, problem error) error {
+	advice := "Check Ceph's configuration and key"
+	switch {
+	case errors.Is(problem, cephcli.ErrSilent):
+		advice = "Check the addresses of the monitors, and the network to them"
+	case errors.Is(problem, cephcli.ErrDenied):
+		advice = "Check the key of client." + f.ceph.asked.User
+	}
+	if !f.a.Asks {
+		return fmt.Errorf("%w: Ceph can't be used: %w. %s", console.ErrRefused, problem, advice)
+	}
+	f.c.Notice("\nCeph can't be used: %v. %s.", problem, advice)
+	again, err := f.a.Again(ctx, "ceph-again", "try again")
+	if err == nil && !again {
+		return errLater
+	}
+	return err
+}
+
+// cephConf returns the path of a ceph.conf. Without one it makes a temporary one from the addresses
+// of the monitors.
+func (f *firstNode) cephConf(ctx context.Context) (string, error) {
+	path := f.node.Ceph.Conf
+	f.ceph.conf = ""
+	if isFile(path) {
+		return path, nil
+	}
+	if f.a.Asks {
+		f.c.Notice("\nThis node has no %s. Copy it from a machine that uses Ceph, in another shell, and press Enter:", path)
+		f.c.Show("  scp root@MONITOR:/etc/ceph/ceph.conf root@MONITOR:/etc/ceph/ceph.client.admin.keyring %s/\n", filepath.Dir(path))
+		f.c.Notice("Or type the addresses of Ceph's monitors. To connect Ceph later, type later.")
+	}
+	answer, err := f.a.Text(ctx, dialogue.Question{Key: "ceph-monitors", Text: "Ceph's monitors, with commas", Check: func(answer string) error {
+		switch {
+		case answer == "" && isFile(path), answer == dialogue.Later:
+			return nil
+		case answer == "":
+			return fmt.Errorf("there is no %s, and the addresses of the monitors are not known", path)
+		}
+		_, err := monitorHosts(answer)
+		return err
+	}})
+	switch {
+	case err != nil:
+		return "", err
+	case answer == "":
+		return path, nil
+	case answer == dialogue.Later:
+		return "", errLater
+	}
+	hosts, err := monitorHosts(answer)
+	if err != nil {
+		return "", err
+	}
+	f.ceph.conf = newCephConf(strings.Join(hosts, ","))
+	return f.temporary("ceph.conf", f.ceph.conf)
+}
+
+func newCephConf(monitors string) string {
+	return fmt.Sprintf("# Written by keepone init.\n[global]\nmon_host = %s\n", monitors)
+}
+
+// monitorHosts returns the parts of a list of addresses or host names, each with or without a port.
+func monitorHosts(text string) ([]string, error) {
+	hosts := strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
+	for _, host := range hosts {
+		if strings.Trim(strings.ToLower(host), "abcdefghijklmnopqrstuvwxyz0123456789.-:[]") != "" {
+			return nil, fmt.Errorf("%s is not an address", host)
+		}
+	}
+	if len(hosts) == 0 {
+		return nil, errors.New("at least one address is needed")
+	}
+	return hosts, nil
+}
+
+// cephKey chooses the key with which keepone asks Ceph: the administrator's, or else its own. It
+// asks for the administrator's if there is none.
+func (f *firstNode) cephKey(ctx context.Context, conf string) error {
+	own := f.node.Ceph.Keyring
+	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
+	use := func() bool {
+		switch {
+		case isFile(admin):
+			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: admin, User: "admin"}, true
+		case isFile(own):
+			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: own, User: f.node.Ceph.User}, false
+		default:
+			return false
+		}
+		return true
+	}
+	if use() {
+		return nil
+	}
+	if f.a.Asks {
+		f.c.Notice("\nkeepone needs a Ceph user of its own. To create it, keepone uses the administrator's key once and does not store it. "+
+			"Copy %s here and press Enter, or type the key. `ceph auth get-key client.admin` prints it on a monitor. To create the user yourself later, type later.", admin)
+	}
+	key, err := f.a.Password(ctx, dialogue.Question{Key: "ceph-admin-key", Text: "Key of client.admin", Check: func(key string) error {
+		if key == "" && !use() {
+			return fmt.Errorf("there is neither %s nor %s", admin, own)
+		}
+		if data, err := base64.StdEncoding.DecodeString(key); key != "" && key != dialogue.Later && (err != nil || len(data) < shortestKey) {
+			return errors.New("that is no complete key: it has about 40 letters and digits, such as AQCQ...Jsg==")
+		}
+		return nil
+	}})
+	switch {
+	case err != nil || key == "":
+		return err
+	case key == dialogue.Later:
+		return errLater
+	}
+	path, err := f.temporary("keyring", fmt.Sprintf("[client.admin]\n\tkey = %s\n", key))
+	f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: path, User: "admin"}, true
+	return err
+}
+
+func (f *firstNode) reportMonitors(ctx context.Context) {
+	monitors, err := f.ceph.asked.Monitors(ctx)
+	if err != nil { // it has answered for the pools, so this is no reason to stop
+		f.c.Notice("Ceph's monitors are not known: %v.", err)
+		return
+	}
+	f.c.Notice("Ceph answers. Its monitors are %s.", strings.Join(monitors, ", "))
+	known := monhost.Known{Monitors: monitors}
+	if f.ceph.conf != "" { // keepone writes it
+		f.ceph.conf = newCephConf(known.Complete(ctx, monhost.Setting(f.ceph.conf)))
+	} else if text, err := os.ReadFile(f.node.Ceph.Conf); err == nil {
+		if problem := known.Problem(ctx, monhost.Setting(string(text)), f.node.Ceph.Conf); problem != "" {
+			f.c.Notice("%s.", problem)
+		}
+	}
+}
+
+// choosePool asks for the pool of the front-end's image, and whether keepone may prepare Ceph for
+// it.
+func (f *firstNode) choosePool(ctx context.Context) (string, error) {
+	q := dialogue.Question{Key: "ceph-pool", Text: "Ceph pool for the front-end's image", Proposal: "rbd", Check: f.checkPool}
+	if names := f.ceph.imagePools(); len(names) > 0 {
+		q.Source = "found in Ceph: " + strings.Join(names, ", ")
+		if !slices.Contains(names, q.Proposal) {
+			q.Proposal = names[0]
+		}
+	} else if !f.ceph.later {
+		q.Source = "none for images yet"
+	}
+	for {
+		name, err := f.a.Text(ctx, q)
+		if err != nil || f.ceph.later {
+			return name, err
+		}
+		i := slices.IndexFunc(f.ceph.pools, func(p cephcli.Pool) bool { return p.Name == name })
+		f.ceph.newPool = i < 0
+		f.ceph.initPool = i < 0 || f.ceph.isAdmin && !f.ceph.pools[i].HasImages()
+		if f.ceph.newPool {
+			create, err := f.a.Agree(ctx, "ceph-create-pool", "Ceph has no pool "+name+". Create it?")
+			if err != nil {
+				return "", err
+			}
+			if !create && !f.a.Asks {
+				return "", fmt.Errorf("%w: Ceph has no pool %s. Set ceph-pool to another one, or ceph-create-pool = true, in the file of --answers", console.ErrRefused, name)
+			}
+			if !create {
+				continue
+			}
+		}
+		return name, f.offerUser(ctx, name)
+	}
+}
+
+func (p cephPlan) imagePools() []string {
+	var names []string
+	for _, pool := range p.pools {
+		if pool.HasImages() {
+			names = append(names, pool.Name)
+		}
+	}
+	return names
+}
+
+func (f *firstNode) checkPool(name string) error {
+	if name == "" || strings.ContainsAny(name, "/@ \t\"'") {
+		return errors.New("the name of a pool is needed, without /, @, quotes and blanks")
+	}
+	for _, pool := range f.ceph.pools {
+		if pool.Name == name && pool.Problem() != "" {
+			return errors.New(pool.Problem())
+		}
+		if pool.Name == name {
+			return nil
+		}
+	}
+	if !f.ceph.isAdmin && !f.ceph.later {
+		return fmt.Errorf("there is no pool %s, and this node has no key to create it", name)
+	}
+	return nil
+}
+
+// offerUser asks whether keepone may create its user, if that can't use the pool yet.
+func (f *firstNode) offerUser(ctx context.Context, pool string) error {
+	user := f.node.Ceph.User
+	if isFile(f.node.Ceph.Keyring) && !f.ceph.newPool {
+		own := cephcli.Client{Conf: f.ceph.asked.Conf, Keyring: f.node.Ceph.Keyring, User: user}
+		err := own.CheckPool(ctx, pool)
+		if err == nil {
+			return nil
+		}
+		if !f.ceph.isAdmin {
+			f.c.Notice("keepone's Ceph user can't use this pool yet: %v.", err)
+		}
+	}
+	var err error
+	if f.ceph.isAdmin {
+		f.ceph.needUser, err = f.a.AgreeOr(ctx, "ceph-user", fmt.Sprintf("keepone needs the Ceph user client.%s, which may use the pool %s and cut off lost nodes. Create it?", user, pool), "yes")
+	}
+	f.ceph.later = !f.ceph.needUser
+	return err
+}
+
+// prepareCeph writes ceph.conf, and creates the pool and the user, as far as they are missing.
+func (f *firstNode) prepareCeph(ctx context.Context) error {
+	settings, admin := f.node.Ceph, f.ceph.asked
+	if f.ceph.conf != "" {
+		if err := os.MkdirAll(filepath.Dir(settings.Conf), 0o755); err != nil {
+			return fmt.Errorf("write Ceph's configuration: %w", err)
+		}
+		if err := writeNewFile(settings.Conf, f.ceph.conf, 0o644); err != nil {
+			return err
+		}
+		f.c.Notice("%s is written.", settings.Conf)
+	}
+	if f.plan.service == nil || f.plan.service.Volume.LUN != "" {
+		return nil
+	}
+	pool := f.plan.service.Volume.Pool
+	if f.ceph.initPool {
+		if err := admin.CreatePool(ctx, pool); err != nil {
+			return err
+		}
+		f.c.Notice("Ceph's pool %s is ready for images.", pool)
+	}
+	if !f.ceph.needUser {
+		return nil
+	}
+	caps := ceph.NewCaps([]ceph.Use{{Pool: pool}})
+	keyring, err := admin.PutUser(ctx, settings.User, cephcli.Caps{Mon: caps.Mon, OSD: caps.OSD, Mgr: caps.Mgr})
+	if err != nil {
+		return err
+	}
+	if err := atomicfile.Write(settings.Keyring, []byte(keyring), 0o600); err != nil {
+		return fmt.Errorf("write keyring: %w", err)
+	}
+	own := cephcli.Client{Conf: settings.Conf, Keyring: settings.Keyring, User: settings.User}
+	if err := own.CheckPool(ctx, pool); err != nil {
+		return fmt.Errorf("%w: the new user does not work: %w", console.ErrFailed, err)
+	}
+	f.c.Notice("Ceph's user client.%s can use the pool %s. Its key is in %s.", settings.User, pool, settings.Keyring)
+	return nil
+}
+
+// temporary writes a file that is removed when init ends.
+func (f *firstNode) temporary(name, text string) (string, error) {
+	if f.scratch == "" {
+		dir, err := os.MkdirTemp("", "keepone-init-")
+		if err != nil {
+			return "", fmt.Errorf("make temporary directory: %w", err)
+		}
+		f.scratch = dir
+	}
+	path := filepath.Join(f.scratch, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		return "", fmt.Errorf("write temporary file: %w", err)
+	}
+	return path, nil
+}
+
+func (f *firstNode) removeScratch() {
+	if f.scratch == "" {
+		return
+	}
+	if err := os.RemoveAll(f.scratch); err != nil {
+		f.c.Notice("Remove %s, which may have a key: %v.", f.scratch, err)
+	}
+}

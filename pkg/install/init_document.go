@@ -1,0 +1,146 @@
+package install
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"reflect"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/install/machine"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+)
+
+// plan is the cluster that the answers of `keepone init` describe.
+type plan struct {
+	cluster string
+	node    core.NodeSpec
+	service *core.ServiceSpec // nil: none yet
+}
+
+// newProbe returns the probe of a new front-end. Without a password it only warns: OpenNebula may
+// still have to be installed in the container, which must not be restarted meanwhile.
+func newProbe(password string) core.ProbeSpec {
+	const port = 2633 // of oned
+	if password == "" {
+		return core.ProbeSpec{Kind: "tcp", Port: port, Action: core.ActionWarn}
+	}
+	return core.ProbeSpec{Kind: "opennebula", Port: port, User: "oneadmin", Password: password}
+}
+
+// The note about passwords in the document. Until the cluster has keys, its passwords can't be
+// sealed.
+const (
+	sealedNote = "# Passwords are sealed: only the nodes of this cluster can read them.\n"
+	clearNote  = "# `keepone init` WAS NOT COMPLETED. THIS FILE HAS PASSWORDS IN CLEAR. Run it again, or remove the file.\n"
+)
+
+// document returns the cluster document, with the source of each answer as a comment.
+func (p plan) document(sources map[string]string) string {
+	var b strings.Builder
+	b.WriteString("# The cluster document, as keepone init has written it. The cluster has a copy of its own.\n" +
+		"# To change that one:\n" +
+		"#   keepone config show --document > cluster.toml     then edit the file\n" +
+		"#   keepone config apply cluster.toml\n" +
+		"# /usr/share/doc/keepone/cluster-document.md.gz explains every key.\n" + sealedNote)
+	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\n", p.cluster, core.ManagerKeepone), map[string]string{"cluster": sources["cluster"]}))
+	b.WriteString("\n# Each node has such a section. links are its addresses for heartbeats.\n")
+	b.WriteString(commented(config.NodeSection(p.node), map[string]string{
+		"name": sources["name"], "links": sources["links"], "address": sources["bmc-address"], "user": sources["bmc-user"],
+	}))
+	if p.service == nil {
+		return b.String()
+	}
+	b.WriteString("\n# The front-end: a container that runs on one node at a time.\n")
+	b.WriteString(commented(config.ServiceSection(*p.service), map[string]string{
+		"name": sources["service"], "pool": sources["ceph-pool"], "image": sources["image"], "mapper": sources["mapper"], "thin": sources["thin"],
+		"bridge": sources["bridge"], "addresses": sources["address"], "gateway": sources["gateway"],
+		"action": "a failure is only reported",
+	}))
+	if p.service.Probes[0].Kind == "tcp" {
+		b.WriteString("# Once OpenNebula is installed, replace the probe. keepone then restarts a front-end that hangs:\n" +
+			"#   kind = \"opennebula\"\n#   user = \"oneadmin\"\n#   password = \"its password\"\n")
+	}
+	return b.String()
+}
+
+// commented adds a comment to the lines with these keys. All comments begin in the same column.
+func commented(section string, comments map[string]string) string {
+	const column, width = 34, 100
+	var b strings.Builder
+	for line := range strings.Lines(section) {
+		line = strings.TrimSuffix(line, "\n")
+		key, _, _ := strings.Cut(line, " = ")
+		comment := strings.Join(strings.Fields(comments[key]), " ")
+		switch {
+		case comment == "":
+			fmt.Fprintf(&b, "%s\n", line)
+		case max(len(line), column)+len(" # ")+len(comment) > width:
+			fmt.Fprintf(&b, "# %s\n%s\n", comment, line)
+		default:
+			fmt.Fprintf(&b, "%-*s # %s\n", column, line, comment)
+		}
+	}
+	return b.String()
+}
+
+// answers returns the plan as answers. They become the proposals if init is repeated.
+func (p plan) answers() map[string]string {
+	all := map[string]string{"cluster": p.cluster, "name": string(p.node.Name), "links": machine.JoinAddresses(p.node.Links), "service": noService}
+	if bmc := p.node.BMC; bmc != nil {
+		all["bmc-address"], all["bmc-user"], all["bmc-password"] = bmc.Address, bmc.User, bmc.Password
+	}
+	if s := p.service; s != nil {
+		all["service"], all["ceph-pool"], all["image"], all["mapper"] = string(s.Name), s.Volume.Pool, s.Volume.Image, s.Volume.Mapper
+		if s.Volume.LUN != "" {
+			all["lun"], all["thin"] = s.Volume.LUN, map[bool]string{true: "yes", false: "no"}[s.Volume.Thin]
+		}
+		all["bridge"], all["address"], all["gateway"] = s.Network.Bridge, s.Network.Addresses[0].String(), noGateway
+		if s.Network.Gateway.IsValid() {
+			all["gateway"] = s.Network.Gateway.String()
+		}
+		all["oneadmin-password"] = s.Probes[0].Password
+	}
+	for key, answer := range all {
+		if answer == "" || strings.HasPrefix(answer, config.SealedPrefix) { // only the cluster that sealed it can use it
+			delete(all, key)
+		}
+	}
+	return all
+}
+
+// earlierAnswers returns the answers of a document that an earlier init has written. It refuses any
+// other document, because the questions don't cover all of it and it would be lost.
+func earlierAnswers(path string) (map[string]string, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read cluster document: %w", err)
+	}
+	spec, err := config.Parse(string(text), config.Options{File: path})
+	if err == nil && len(spec.Nodes) == 1 && len(spec.Services) < 2 {
+		earlier := plan{cluster: spec.Cluster, node: spec.Nodes[0]}
+		if len(spec.Services) == 1 {
+			earlier.service = &spec.Services[0]
+		}
+		if earlier.describes(spec) {
+			return earlier.answers(), nil
+		}
+	}
+	return nil, fmt.Errorf("%w: there is a cluster document already, %s. To create the cluster from it, run `keepone init --name NODE --config %[2]s`. "+
+		"To answer questions instead, move it away first", console.ErrRefused, path)
+}
+
+// describes reports whether the plan's document has all that is in spec.
+func (p plan) describes(spec core.Spec) bool {
+	if s := p.service; s != nil && (len(s.Probes) != 1 || len(s.Network.Addresses) != 1) {
+		return false
+	}
+	again, err := config.Parse(p.document(nil), config.Options{File: "cluster document"})
+	return err == nil && reflect.DeepEqual(again, spec)
+}

@@ -1,0 +1,286 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/install/bridge"
+	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+)
+
+// Answers that leave something out.
+const (
+	noService = "none"
+	noGateway = "none"
+)
+
+// serviceKeys are the answers that describeService may need.
+var serviceKeys = []string{
+	"service", "lun", "thin", "image", "mapper", "bridge", "create-bridge", "bridge-port", "address", "address-taken", "gateway", "oneadmin-password",
+	"ceph-monitors", "ceph-admin-key", "ceph-pool", "ceph-create-pool", "ceph-user",
+}
+
+// describeService asks for the front-end's service. It returns nil if there is to be none yet.
+func (f *firstNode) describeService(ctx context.Context) (*core.ServiceSpec, error) {
+	name, err := f.a.Text(ctx, dialogue.Question{
+		Key: "service", Text: "Name of the front-end's service, or none to add it later", Proposal: "one", Check: checkServiceName,
+	})
+	if err != nil || name == noService {
+		return nil, err
+	}
+	service := &core.ServiceSpec{Name: core.ServiceName(name), Volume: core.VolumeSpec{FS: "ext4"}}
+	if service.Volume.LUN, err = f.offerLUN(ctx); err == nil && service.Volume.LUN == "" {
+		err = f.describeImage(ctx, name, &service.Volume)
+	} else if err == nil {
+		service.Volume.Thin, err = f.a.AgreeOr(ctx, "thin", "Use a thin volume of LVM? It has snapshots, and backups while the front-end runs", "no")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if service.Network, err = f.describeNetwork(ctx); err != nil {
+		return nil, err
+	}
+	password, err := f.a.Password(ctx, dialogue.Question{
+		Key: "oneadmin-password", Text: "Password of OpenNebula's oneadmin, or Enter if it is not installed yet", Check: checkPassword,
+	})
+	service.Probes = []core.ProbeSpec{newProbe(password)}
+	return service, err
+}
+
+func (f *firstNode) describeImage(ctx context.Context, service string, volume *core.VolumeSpec) (err error) {
+	if err := f.findCeph(ctx); err != nil {
+		return err
+	}
+	if volume.Pool, err = f.choosePool(ctx); err != nil {
+		return err
+	}
+	if volume.Image, err = f.a.Detected(dialogue.Question{Key: "image", Text: "Name of the image", Proposal: service, Source: "name of the service"}); err != nil {
+		return err
+	}
+	volume.Mapper, err = f.a.Detected(mapperQuestion(ctx))
+	return err
+}
+
+// offerLUN asks for a LUN if the node has one, and no Ceph. It returns "" for Ceph. The proposal is never a LUN: one
+// that is empty here may have a use elsewhere.
+func (f *firstNode) offerLUN(ctx context.Context) (string, error) {
+	const useCeph = "ceph"
+	found := lun.List(cmp.Or(f.sys, "/sys"))
+	if len(found) == 0 || isFile(f.node.Ceph.Conf) {
+		return "", nil
+	}
+	if f.a.Asks {
+		f.c.Notice("\nThis node has no Ceph. The front-end can also be on a LUN that every node reaches:")
+		for _, one := range found {
+			f.c.Show("  %s  %s, paths: %d\n", one.Name, terminal.Size(one.Size), one.Paths)
+		}
+	}
+	answer, err := f.a.Text(ctx, dialogue.Question{Key: "lun", Text: "LUN of the front-end, or ceph", Proposal: useCeph, Check: func(answer string) error {
+		if answer != useCeph && !slices.ContainsFunc(found, func(one lun.Found) bool { return one.Name == answer }) {
+			return fmt.Errorf("this node has no LUN %s that is not in use: write it as %s", answer, found[0].Name)
+		}
+		return nil
+	}})
+	if answer == useCeph {
+		answer = ""
+	}
+	return answer, err
+}
+
+func checkServiceName(name string) error {
+	const most = 12 // as the cluster document allows
+	if len(name) > most || strings.ToLower(name) != name {
+		return fmt.Errorf("%s is not a valid name: use at most %d lower-case letters and digits", name, most)
+	}
+	return checkName(name)
+}
+
+func checkPassword(password string) error {
+	if strings.HasPrefix(password, config.SealedPrefix) {
+		return fmt.Errorf("a password must not begin with %s", config.SealedPrefix)
+	}
+	return nil
+}
+
+// mapperQuestion proposes the kernel's RBD client if this node's kernel has it.
+func mapperQuestion(ctx context.Context) dialogue.Question {
+	const limit = 5 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	q := dialogue.Question{Key: "mapper", Text: "Client that maps the image", Proposal: "krbd", Source: "this kernel has the module rbd", Check: func(name string) error {
+		if name != "krbd" && name != "librbd" {
+			return errors.New("it must be krbd or librbd")
+		}
+		return nil
+	}}
+	if _, err := os.Stat("/sys/module/rbd"); err == nil {
+		return q
+	}
+	if _, err := drive.Run(ctx, "modprobe", "--dry-run", "rbd"); err != nil {
+		q.Proposal, q.Source = "librbd", "this kernel has no module rbd"
+	}
+	return q
+}
+
+// describeNetwork asks for the bridge, the front-end's address and its gateway.
+func (f *firstNode) describeNetwork(ctx context.Context) (core.NetworkSpec, error) {
+	var network core.NetworkSpec
+	var err error
+	if network.Bridge, err = bridge.Choose(ctx, f.a); err != nil {
+		return network, err
+	}
+	host, err := hostnet.Read()
+	if err != nil {
+		f.c.Notice("The network of %s is not known: %v.", network.Bridge, err)
+	}
+	own, gateway := host.Network(network.Bridge)
+	address, err := f.frontendAddress(ctx, network.Bridge, own, gateway)
+	if err != nil {
+		return network, err
+	}
+	network.Addresses = []netip.Prefix{address}
+	network.Gateway, err = f.frontendGateway(ctx, address, gateway)
+	return network, err
+}
+
+// frontendAddress asks for the front-end's address until it is a free one. An address that is in
+// use is accepted if it is that of a front-end which this cluster will replace.
+func (f *firstNode) frontendAddress(ctx context.Context, bridge string, own []netip.Prefix, gateway netip.Addr) (netip.Prefix, error) {
+	q := dialogue.Question{Key: "address", Text: "Address of the front-end, where its users reach it", Check: func(text string) error {
+		address, err := withPrefix(text, own)
+		if err != nil {
+			return err
+		}
+		return f.addressProblem(address, own, gateway)
+	}}
+	if len(own) > 0 {
+		q.Source = fmt.Sprintf("a free one in the network of %s, %s", bridge, own[0].Masked())
+	}
+	f.monitors = f.cephMonitors(ctx)
+	for {
+		text, err := f.a.Text(ctx, q)
+		if err != nil {
+			return netip.Prefix{}, err
+		}
+		address, err := withPrefix(text, own)
+		if err != nil {
+			return address, err
+		}
+		if !hasBridge(bridge) { // it has been printed that the bridge is missing
+			f.c.Notice("Make sure that no other machine has the address %s. keepone can't check that without the bridge.", address.Addr())
+			return address, nil
+		}
+		owner, err := netif.FindDuplicate(ctx, bridge, address.Addr())
+		if err != nil {
+			f.c.Notice("keepone could not check whether %s is free: %v.", address.Addr(), err)
+		}
+		if owner == nil {
+			return address, nil
+		}
+		taken, err := f.a.Doubt(ctx, "address-taken", fmt.Sprintf("%s is in use by %s. Is that the front-end which this cluster will replace?", address.Addr(), owner))
+		switch {
+		case err != nil || taken:
+			return address, err
+		case !f.a.Asks:
+			return address, fmt.Errorf("%w: the address %s is in use by %s. If that is the front-end which this cluster will replace, set address-taken = true in the file of --answers",
+				console.ErrRefused, address.Addr(), owner)
+		}
+	}
+}
+
+// hasBridge reports whether this machine has an interface of that name.
+func hasBridge(name string) bool {
+	_, err := net.InterfaceByName(name)
+	return err == nil
+}
+
+// addressProblem refuses an address that a container can't have here.
+func (f *firstNode) addressProblem(address netip.Prefix, own []netip.Prefix, gateway netip.Addr) error {
+	addr := address.Addr()
+	isOwn := func(p netip.Prefix) bool { return p.Addr() == addr }
+	switch {
+	case address.Masked().Addr() == addr && !address.IsSingleIP(), addr == config.Broadcast(address):
+		return fmt.Errorf("%s is the address of the whole network", addr)
+	case slices.ContainsFunc(own, isOwn), slices.Contains(f.plan.node.Links, addr):
+		return fmt.Errorf("%s is the address of this node. The front-end needs its own, which moves with it", addr)
+	case addr == gateway:
+		return fmt.Errorf("%s is the address of the gateway", addr)
+	case f.plan.node.BMC != nil && f.plan.node.BMC.Address == addr.String():
+		return fmt.Errorf("%s is the address of this node's BMC", addr)
+	case slices.Contains(f.monitors, addr.String()):
+		return fmt.Errorf("%s is the address of a Ceph monitor. The front-end needs its own, which moves with it", addr)
+	}
+	return nil
+}
+
+// cephMonitors returns the addresses of Ceph's monitors, which often run on the nodes to be added.
+func (f *firstNode) cephMonitors(ctx context.Context) []string {
+	if f.ceph.later {
+		return nil
+	}
+	monitors, _ := f.ceph.asked.Monitors(ctx) // reportMonitors has reported a failure
+	return monitors
+}
+
+func (f *firstNode) frontendGateway(ctx context.Context, address netip.Prefix, known netip.Addr) (netip.Addr, error) {
+	q := dialogue.Question{Key: "gateway", Text: "Gateway of the front-end, or none", Proposal: noGateway, Check: func(text string) error {
+		gateway, err := netip.ParseAddr(text)
+		switch {
+		case text == noGateway:
+			return nil
+		case err != nil:
+			return fmt.Errorf("%s is not an IP address", text)
+		case !address.Contains(gateway) || gateway == address.Addr():
+			return fmt.Errorf("%s is not another host in the front-end's network, %s", gateway, address.Masked())
+		}
+		return nil
+	}}
+	if known.IsValid() && address.Contains(known) {
+		q.Proposal, q.Source = known.String(), "default route of this node"
+	}
+	text, err := f.a.Text(ctx, q)
+	if err != nil || text == noGateway {
+		return netip.Addr{}, err
+	}
+	return netip.ParseAddr(text)
+}
+
+// withPrefix returns an address with the length of its network's prefix. Without one of its own it
+// has that of the network that contains it.
+func withPrefix(text string, networks []netip.Prefix) (netip.Prefix, error) {
+	if text == "" {
+		return netip.Prefix{}, errors.New("an address is needed")
+	}
+	if prefix, err := netip.ParsePrefix(text); err == nil {
+		return prefix, nil
+	}
+	addr, err := netip.ParseAddr(text)
+	if err != nil {
+		return netip.Prefix{}, fmt.Errorf("%s is not an IP address", text)
+	}
+	for _, network := range networks {
+		if network.Contains(addr) {
+			return netip.PrefixFrom(addr, network.Bits()), nil
+		}
+	}
+	if len(networks) > 0 {
+		return netip.Prefix{}, fmt.Errorf("%s is not in the bridge's network, %s. If it is in another one, add the length of its prefix, such as %[1]s/24", text, networks[0])
+	}
+	return netip.Prefix{}, fmt.Errorf("add the length of the network's prefix, such as %s/24", text)
+}

@@ -1,0 +1,175 @@
+package install
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/install/remote"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// leadLimit is for the first election, on a busy machine. It usually takes a second.
+const leadLimit = time.Minute
+
+// startFirst starts keepone and returns when keeponed leads its new cluster. Without systemd it
+// returns false.
+func startFirst(ctx context.Context, c *console.Console) (bool, error) {
+	c.Notice("Waiting until keepone has started ...")
+	started, err := startUnits(ctx)
+	if err != nil {
+		return false, fmt.Errorf("%w. Then run `keepone init` again", err)
+	}
+	if !started {
+		return false, nil
+	}
+	return true, awaitLeader(ctx, c)
+}
+
+// awaitLeader waits until the cluster has a leader that this node knows.
+func awaitLeader(ctx context.Context, c *console.Console) error {
+	ctx, cancel := context.WithTimeout(ctx, leadLimit)
+	defer cancel()
+	for {
+		status, err := fetchStatus(ctx, c)
+		if err == nil && status.Quorum && status.Leader != "" {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			if err == nil {
+				err = console.ErrNoQuorum
+			}
+			return fmt.Errorf("%w: keeponed does not lead its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, leadLimit, err)
+		case <-time.After(300 * time.Millisecond):
+		}
+	}
+}
+
+// start starts the new cluster's first member, checks it, and prints what is left to do.
+func (f *firstNode) start(ctx context.Context) error {
+	started, err := f.startUnits(ctx, f.c)
+	if err != nil {
+		return err
+	}
+	invitation, complete := "", false
+	if started {
+		f.c.Printf("\nDone: the cluster is created, and keepone runs on this node.\n")
+		showProblems(ctx, f.c)
+		if f.a.Asks {
+			if complete, err = f.addOthers(ctx); err != nil {
+				return err
+			}
+			if !complete { // a log must not have it
+				invitation = invitationLine(ctx, f.c)
+			}
+		}
+	} else {
+		f.c.Printf("\nDone: the cluster is created.\nThis machine does not run systemd: start keepone-guard and keeponed.\n")
+	}
+	f.nextSteps(complete, invitation)
+	return nil
+}
+
+// addOthers asks for nodes to add over SSH. complete reports whether the cluster has at least three
+// nodes then.
+func (f *firstNode) addOthers(ctx context.Context) (complete bool, err error) {
+	const fewest = 2
+	f.c.Notice("\nA cluster needs at least three nodes. keepone can install itself on the others over SSH, and add them.")
+	text, err := f.a.Text(ctx, dialogue.Question{
+		Key: "other-nodes", Text: "Other nodes, such as root@n2 root@n3, or Enter to add them later",
+		Check: func(text string) error {
+			for _, target := range strings.Fields(text) {
+				if !remote.IsTarget(target) {
+					return fmt.Errorf("%s has no user: write it as root@%[1]s", target)
+				}
+			}
+			return nil
+		},
+	})
+	targets := strings.Fields(text)
+	if err != nil || len(targets) == 0 {
+		return false, err
+	}
+	if err := remote.Add(ctx, f.c, targets, ""); err != nil {
+		f.c.Notice("keepone: %v", err)
+		return false, nil
+	}
+	return len(targets) >= fewest, nil
+}
+
+// showProblems runs doctor and prints what has to be corrected now.
+func showProblems(ctx context.Context, c *console.Console) {
+	var found op.Doctor
+	if err := c.QueryAllNodes(ctx, op.MethodDoctor, &found); err != nil {
+		c.Notice("keepone doctor does not answer: %v.", err)
+		return
+	}
+	wrong := problemsNow(found)
+	if len(wrong) == 0 {
+		return
+	}
+	c.Printf("\nThis is wrong. `keepone doctor` checks it again:\n")
+	for _, check := range wrong {
+		c.Printf("%s", item("  - ", terminal.WithFullStop(check.What+": "+check.Text)))
+	}
+}
+
+// problemsNow returns the failed checks that a cluster of one node without a volume can pass.
+func problemsNow(found op.Doctor) []op.Check {
+	return slices.DeleteFunc(slices.Clone(found.Checks), func(check op.Check) bool {
+		return check.OK ||
+			check.What == "BMC" || strings.HasPrefix(check.What, "fence for ") || // only another node can test it
+			strings.HasPrefix(check.What, "storage of ") && strings.Contains(check.Text, "has no image") // it follows: keepone volume create
+	})
+}
+
+// nextSteps prints the commands that complete the cluster. complete: it has all its nodes.
+// invitation is the command with which the next node joins; empty: the operator gets it with
+// `keepone node add`.
+func (f *firstNode) nextSteps(complete bool, invitation string) {
+	number := 0
+	step := func(format string, args ...any) {
+		number++
+		f.c.Printf("  %d. "+format, append([]any{number}, args...)...)
+	}
+	f.c.Printf("\nNext steps:\n")
+	if f.ceph.later {
+		step("Connect Ceph. This prints a script for a machine with Ceph's admin key:\n"+
+			"       keepone ceph setup --document %s\n"+
+			"     Copy ceph.conf and the keyring that it writes to %s here.\n", f.document, filepath.Dir(f.node.Ceph.Conf))
+	}
+	if s := f.plan.service; s != nil && !hasBridge(s.Network.Bridge) {
+		step("Create the bridge of the front-end on this node:\n       keepone bridge create %s\n", s.Network.Bridge)
+	}
+	if !complete {
+		step("Add at least two other nodes, from here over SSH:\n" +
+			"       keepone node add root@NODE root@NODE\n")
+		if invitation == "" {
+			f.c.Printf("     Or without SSH. This prints a command for each of them:\n       keepone node add\n")
+		} else {
+			f.c.Printf("     Or without SSH. Install the package on the next node, and run there:\n       %s\n"+
+				"     `keepone node add` prints such a command for each further node.\n", invitation)
+		}
+	}
+	if f.plan.service == nil {
+		step("Add the front-end's service to the cluster document:\n" +
+			"       keepone config show --document > cluster.toml\n" +
+			"       keepone config apply cluster.toml\n" +
+			"     /usr/share/doc/keepone/examples/cluster.toml has an example.\n")
+		return
+	}
+	if f.plan.service.Volume.LUN != "" {
+		step("Create the front-end, with at most four fifths of the LUN if it is thin:\n       keepone volume create %s --size 40G\n", f.plan.service.Name)
+		return
+	}
+	step("Create the front-end, or move a running one into the cluster:\n"+
+		"       keepone volume create %s --size 40G\n"+
+		"       keepone adopt root@OLD-FRONT-END\n", f.plan.service.Name)
+}

@@ -1,0 +1,121 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// LineFileFlag names a file with the line. The line has a secret, and every user can see the
+// arguments of a running program.
+const LineFileFlag = "line-file"
+
+// readInvitation returns the line that `keepone node add` has printed: from the arguments, a file,
+// or standard input. A line that is only a token is returned as such.
+func readInvitation(ctx context.Context, c *console.Console, args []string, file string) (invitation pki.Invitation, token string, err error) {
+	text := strings.Join(args, "")
+	switch {
+	case text != "" && file != "":
+		return invitation, "", errors.New("give the line or --line-file, not both")
+	case file != "":
+		source, err := os.Open(file)
+		if err != nil {
+			return invitation, "", fmt.Errorf("read the line of `keepone node add`: %w", err)
+		}
+		defer source.Close()
+		text, err = console.ReadPipedSecret(source)
+		if err != nil {
+			return invitation, "", fmt.Errorf("read the line of `keepone node add`: %w", err)
+		}
+	case text == "":
+		if text, err = c.ReadSecret(ctx, "Line that `keepone node add` has printed: "); err != nil {
+			return invitation, "", fmt.Errorf("no line: %w. `keepone node add` on a member prints one", err)
+		}
+		if !pki.IsInvitation(text) {
+			return invitation, text, nil
+		}
+	}
+	invitation, err = pki.ParseInvitation(text)
+	return invitation, "", err
+}
+
+// hideArguments starts this program again with the line in a pipe instead of its arguments, which
+// other users can see while it waits for an operator. It returns only if that fails, or if the line
+// is not in the arguments of this process.
+func hideArguments(line []string) error {
+	if len(line) == 0 || len(os.Args) < 2 || !slices.Contains(os.Args[1:], line[0]) {
+		return nil
+	}
+	program, err := os.Executable()
+	if err != nil {
+		return fmt.Errorf("hide the line from other users: %w", err)
+	}
+	read, write, err := os.Pipe()
+	if err != nil {
+		return fmt.Errorf("hide the line from other users: %w", err)
+	}
+	_, err = write.WriteString(strings.Join(line, "") + "\n") // less than a pipe holds
+	err = errors.Join(err, write.Close())
+	if err == nil {
+		_, err = unix.FcntlInt(read.Fd(), unix.F_SETFD, 0) // the pipe stays open in the next program
+	}
+	if err == nil {
+		args := slices.DeleteFunc(slices.Clone(os.Args), func(arg string) bool { return slices.Contains(line, arg) })
+		args = append(args, fmt.Sprintf("--%s=/proc/self/fd/%d", LineFileFlag, read.Fd()))
+		err = syscall.Exec(program, args, os.Environ())
+	}
+	return errors.Join(fmt.Errorf("hide the line from other users: %w", err), read.Close())
+}
+
+// invitationLine returns the command with which one new node can join within a day. It returns ""
+// if the cluster can't invite a node that its document does not have.
+func invitationLine(ctx context.Context, c *console.Console) string {
+	var made struct{ Invitation string }
+	if err := c.Query(ctx, op.MethodToken, op.Token{For: 24 * time.Hour}, &made); err != nil || made.Invitation == "" {
+		return ""
+	}
+	return "keepone join " + made.Invitation
+}
+
+// PrintInvitation prints what a new node needs to join: a command, or a token if the cluster
+// document has the node already.
+func PrintInvitation(ctx context.Context, c *console.Console, ask op.Token, quiet bool) error {
+	var made op.TokenMade
+	if err := c.CallAndFollow(ctx, op.MethodToken, ask, &made); err != nil {
+		return err
+	}
+	lasts := config.FormatDuration(ask.For)
+	next := fmt.Sprintf("The token works once, within %s. On %s run this command, with the address of a member. It asks for the token:\n"+
+		"  keepone join --name %[2]s%s --server ADDRESS\n", lasts, ask.Node, linkFlags(made.Token))
+	if made.Invitation == "" {
+		c.Printf("%s\n", made.Token)
+	} else {
+		c.Printf("keepone join %s\n", made.Invitation)
+		next = fmt.Sprintf("Run this command as root on the new node, within %s. It works for one node.\n", lasts)
+	}
+	if !quiet {
+		fmt.Fprint(c.Err, next)
+	}
+	return nil
+}
+
+// linkFlags returns the options with which a new node names its links, if the cluster does not send
+// them.
+func linkFlags(token string) string {
+	if t, err := pki.ParseToken(token); err == nil && t.Proven() {
+		return ""
+	}
+	return " --link ADDRESS-OF-THIS-NODE"
+}

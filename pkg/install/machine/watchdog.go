@@ -1,0 +1,70 @@
+package machine
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/drive/watchdog"
+)
+
+const (
+	watchdogTimeout = 30 * time.Second
+	watchdogManual  = "\"A watchdog\" in /usr/share/doc/keepone/administration.md.gz explains it."
+	softdog         = "Software Watchdog" // a kernel timer; its module has to be loaded at boot
+)
+
+// offerWatchdog offers to let keepone use a free watchdog of this machine. Enter means no: it
+// resets the node with all its guests.
+func (m *Machine) offerWatchdog(ctx context.Context, devices []watchdog.Found) error {
+	m.Watchdog = ""
+	if file, err := config.LoadNode(m.c.NodeFile); err == nil && file.Watchdog.Device != "" {
+		return nil
+	}
+	var free, other *watchdog.Found
+	for i, device := range devices {
+		switch {
+		case device.Unfit != "":
+		case device.Active:
+			other = &devices[i]
+		case free == nil || free.Driver == softdog:
+			free = &devices[i]
+		}
+	}
+	switch {
+	case free == nil && other == nil:
+		m.c.Notice("This node has no watchdog that keepone can use. keepone works without one. %s", watchdogManual)
+		return nil
+	case free == nil:
+		m.c.Notice("Another program uses this node's watchdog, %s (%s), so keepone can't: often systemd's RuntimeWatchdogSec=.", other.Path, other.Driver)
+		return nil
+	case free.Driver == softdog:
+		m.c.Notice("This node has only a watchdog of the kernel, %s. %s", free.Path, watchdogManual)
+		return nil
+	}
+	agreed, err := m.a.Doubt(ctx, "watchdog", fmt.Sprintf("This node has a watchdog, %s (%s). Let keepone use it? It resets the node, with all its virtual machines, "+
+		"if keepone-guard hangs for %s or can't stop a service that must not run here any more", free.Path, free.Driver, watchdogTimeout))
+	switch {
+	case err != nil:
+		return err
+	case !agreed:
+		m.c.Notice("The watchdog %s stays unused. %s", free.Path, watchdogManual)
+		return nil
+	}
+	m.Watchdog = free.Path
+	return nil
+}
+
+// UseWatchdog writes the chosen watchdog to the settings of a new node file. An existing file is
+// not changed.
+func (m *Machine) UseWatchdog(file *config.NodeFile, created bool) {
+	switch {
+	case m.Watchdog == "":
+	case created:
+		file.Watchdog = config.Watchdog{Device: m.Watchdog, Timeout: watchdogTimeout}
+	default:
+		m.c.Notice("%s exists already. To use the watchdog, add this to it, and restart keeponed:", m.c.NodeFile)
+		m.c.Show("\n[watchdog]\ndevice = %q\n\n", m.Watchdog)
+	}
+}

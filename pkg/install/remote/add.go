@@ -1,0 +1,264 @@
+// Package remote adds nodes over SSH: it installs this node's package on each of them, and runs
+// `keepone join` there. On other KVM hosts it installs keepone-guard alone.
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/drive/dpkg"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+const (
+	connectLimit = 2 * time.Minute // with a password or passphrase that the operator types
+	installLimit = 15 * time.Minute
+	dialogLimit  = time.Hour
+	joinTries    = 4
+)
+
+// adder adds nodes over ssh.
+type adder struct {
+	c       *console.Console
+	dir     string // for the package and the sockets of ssh
+	answers string // text of the answers file
+	here    machineFacts
+	deb     string        // empty: not packed yet
+	pause   time.Duration // before another try
+
+	invitation string // for the node that is being added; empty: none yet
+}
+
+// Add installs keepone on each target and joins it. A target that fails does not stop the others.
+func Add(ctx context.Context, c *console.Console, targets []string, answersFile string) error {
+	dir, err := os.MkdirTemp("", "keepone-")
+	if err != nil {
+		return fmt.Errorf("add nodes: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	a := &adder{c: c, dir: dir, pause: 5 * time.Second}
+	if answersFile != "" {
+		text, err := os.ReadFile(answersFile)
+		if err != nil {
+			return fmt.Errorf("read answers: %w", err)
+		}
+		a.answers = string(text)
+	}
+	nodes, err := newSSHNodes(targets, dir, c.Err)
+	if err != nil {
+		return err
+	}
+	out, err := drive.Output(ctx, "sh", "-c", factsScript)
+	if err != nil {
+		return fmt.Errorf("add nodes: %w", err)
+	}
+	a.here = parseFacts(string(out))
+	var failed []string
+	for _, node := range nodes {
+		c.Printf("%s:\n", node.target)
+		a.invitation = ""
+		if err := a.add(ctx, node); err != nil {
+			c.Notice("keepone: %s: %v", node.target, err)
+			failed = append(failed, node.target)
+		}
+		node.close()
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("%w: %d of %d nodes were not added. Correct the cause, then run `keepone node add %s`", console.ErrFailed, len(failed), len(targets), strings.Join(failed, " "))
+	}
+	return nil
+}
+
+// add installs keepone on one node and joins it. If that is interrupted, or the node is not ready
+// in time, it continues from where it was: each step can be repeated.
+func (a *adder) add(ctx context.Context, node sshNode) error {
+	for tries := 1; ; tries++ {
+		connected, err := a.tryAdd(ctx, node)
+		if err == nil || !connected || tries == joinTries || !canRepeat(err) || ctx.Err() != nil {
+			return err
+		}
+		a.c.Notice("  %v. Trying again (%d of %d) ...", err, tries+1, joinTries)
+		if clock.Pause(ctx, a.pause) != nil {
+			return err
+		}
+	}
+}
+
+// tryAdd does the steps that are left. connected reports whether the node has answered at all.
+func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err error) {
+	out, err := node.run(ctx, connectLimit, nil, factsScript)
+	if err != nil {
+		return false, err
+	}
+	there := parseFacts(out)
+	if err := a.here.accepts(there); err != nil {
+		return true, err
+	}
+	if !there.member && there.version != a.here.version {
+		if err := a.install(ctx, node); err != nil {
+			return true, err
+		}
+	}
+	if a.invitation == "" {
+		var made op.TokenMade
+		if err := a.c.CallAndFollow(ctx, op.MethodToken, op.Token{For: dialogLimit}, &made); err != nil {
+			return true, err
+		}
+		a.invitation = made.Invitation
+	}
+	return true, a.join(ctx, node, a.invitation)
+}
+
+// canRepeat reports whether the same steps may succeed later. An answer of the operator, a refusal
+// and a wrong argument stay as they are.
+func canRepeat(err error) bool {
+	var exit *exec.ExitError
+	switch {
+	case errors.Is(err, errLostSSH):
+		return true
+	case errors.As(err, &exit):
+		return slices.Contains([]int{console.ExitFailed, console.ExitUnknown, console.ExitNoQuorum}, exit.ExitCode())
+	}
+	return false
+}
+
+// install copies the package of this node, and installs it with the dependencies that Debian has.
+func (a *adder) install(ctx context.Context, node sshNode) error {
+	if a.deb == "" {
+		done := a.working("packing keepone " + a.here.version + ", as it is installed here")
+		deb, err := dpkg.Repack(ctx, "/", "keepone", a.dir)
+		done()
+		if err != nil {
+			return err
+		}
+		a.deb = deb
+	}
+	file, err := os.Open(a.deb)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	defer a.working("installing keepone " + a.here.version + " and what it needs")()
+	out, err := node.run(ctx, installLimit, file, installScript)
+	if err != nil && !errors.Is(err, errLostSSH) {
+		return fmt.Errorf("install the package: %v:\n%s", err, strings.TrimSpace(out)) // apt would fail again
+	}
+	return err
+}
+
+// working prints what is being done, and every few seconds that it still is. The returned function
+// ends that.
+func (a *adder) working(what string) (done func()) {
+	const every = 15 * time.Second
+	a.c.Printf("  %s\n", what)
+	began, stop := time.Now(), make(chan struct{})
+	var reporter sync.WaitGroup
+	reporter.Go(func() {
+		for {
+			select {
+			case <-stop:
+				return
+			case <-time.After(every):
+				a.c.Printf("  still %s (%s)\n", what, time.Since(began).Round(time.Second))
+			}
+		}
+	})
+	return func() {
+		close(stop)
+		reporter.Wait()
+	}
+}
+
+// installScript reads the package from standard input. It prints the end of apt's output if that
+// fails. A new machine often installs its first updates by itself, so it waits for that.
+const installScript = `set -eu
+dir=$(mktemp -d /var/tmp/keepone.XXXXXX)
+trap 'rm -rf "$dir"' EXIT
+cat >"$dir/keepone.deb"
+export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+apt() { apt-get -q -y -o DPkg::Lock::Timeout=600 "$@" </dev/null; }
+install() { apt install -o Dpkg::Options::=--force-confold "$dir/keepone.deb" >"$dir/log" 2>&1; }
+install || { apt update >/dev/null 2>&1 && install; } || { tail -n 15 "$dir/log"; exit 1; }`
+
+// joinScript runs `keepone join` with the files of secretsScript, whose folder is $1. It removes
+// them before the dialogue begins. Ctrl-C at a terminal reaches only the node, so the script
+// reports it by an exit code that is not tried again.
+const joinScript = `trap 'exit 130' INT
+exec 3<"$1/line" || exit 1
+if [ -e "$1/answers" ]; then
+	exec 4<"$1/answers" || exit 1
+	set -- "$@" --answers /proc/self/fd/4
+fi
+rm -rf "$1" && shift && /usr/sbin/keepone join --line-file /proc/self/fd/3 "$@"`
+
+// join runs `keepone join` on the node.
+func (a *adder) join(ctx context.Context, node sshNode, line string) error {
+	secrets, err := node.putSecrets(ctx, line+"\n", a.answers)
+	if err != nil {
+		return err
+	}
+	defer secrets.close()
+	args := []string{secrets.dir}
+	if a.c.Yes {
+		args = append(args, "--yes")
+	}
+	if err := node.runInteractive(ctx, dialogLimit, a.c, joinScript, args...); err != nil {
+		return fmt.Errorf("`keepone join` did not succeed there: %w", err)
+	}
+	return nil
+}
+
+// machineFacts are what two nodes need to have in common, and whether one is a member.
+type machineFacts struct {
+	release, architecture, version string // version is that of keepone; empty: not installed
+	root, member                   bool
+}
+
+const factsScript = `PATH=$PATH:/usr/sbin:/sbin
+[ ! -r /etc/os-release ] || . /etc/os-release
+echo "release ${VERSION_CODENAME:-${ID:-unknown}}"
+echo "architecture $(dpkg --print-architecture)"
+echo "user $(id -u)"
+[ ! -e /var/lib/keepone/pki ] || echo "member yes"
+version=$(keepone --version 2>/dev/null) && echo "version $version" || true`
+
+func parseFacts(text string) machineFacts {
+	var f machineFacts
+	for line := range strings.Lines(text) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		switch key {
+		case "release":
+			f.release = value
+		case "architecture":
+			f.architecture = value
+		case "version":
+			f.version = strings.TrimPrefix(value, "keepone version ")
+		case "user":
+			f.root = value == "0"
+		case "member":
+			f.member = value == "yes"
+		}
+	}
+	return f
+}
+
+// accepts returns an error if the package of this node can't be used on the other one.
+func (f machineFacts) accepts(there machineFacts) error {
+	switch {
+	case !there.root:
+		return errors.New("the user is not root, and only root can install keepone")
+	case f.release != there.release || f.architecture != there.architecture:
+		return fmt.Errorf("it runs %s (%s), and this node %s (%s): all nodes need the same release of Debian", there.release, there.architecture, f.release, f.architecture)
+	}
+	return nil
+}

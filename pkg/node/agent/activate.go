@@ -1,0 +1,446 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+const (
+	leasePollInterval  = 10 * time.Millisecond  // an acknowledgement arrives 1 to 5 ms after the grant
+	leaseTimeout       = 20 * time.Second       // after that, acknowledgements don't reach this node: another one can take the service
+	firstProbeTimeout  = 250 * time.Millisecond // doubles with each probe
+	maxProbeTimeout    = time.Minute            // the probe's own timeout ends earlier
+	startProbeInterval = 50 * time.Millisecond  // between probes until the first one passes
+	commitTimeout      = 5 * time.Second        // one attempt to commit a client's address
+	noteRollbackEvery  = 5 * time.Second        // well within the shortest limit of a start
+)
+
+// activityBooting lasts from the start of the container until the first probe passes.
+const activityBooting = "starting; its container runs"
+
+// Booting returns the services whose container runs, and that have not answered since its start.
+func (a *Agent) Booting() (all []core.ServiceName) {
+	for name, activity := range a.Health() {
+		if activity == activityBooting {
+			all = append(all, name)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// phaseTimes has the duration of each phase of an activation.
+type phaseTimes struct {
+	storage, start, probe time.Duration
+}
+
+// activate starts the service and waits until it answers. If that fails, it takes down what was
+// started and reports the failure.
+func (r *runner) activate(ctx context.Context, state core.State, grant core.Grant, mounted bool) time.Duration {
+	plan, ok := r.plan(state, grant)
+	if !ok {
+		return recheckInterval
+	}
+	plan.Restart = mounted
+	spec := *state.Spec.Service(r.name)
+	r.setActivity("starting")
+	r.resetProbes()
+	r.log.Info("starting", "epoch", grant.Epoch, "run", grant.Run, "cause", string(grant.Cause))
+	bounded, limit := clock.WithLimit(ctx, plan.Limit)
+	defer limit.End()
+	followed := r.cancelWhenUnwanted(bounded, limit.Cancel, grant)
+	began := clock.Now(ctx)
+	times, contested, failure := r.startContainer(bounded, limit, plan, spec)
+	if ctx.Err() == nil && failure == nil && plan.Stage == core.StageRunning {
+		if contested {
+			if err := r.cfg.Node.MarkContested(r.name, plan.Epoch, plan.Attempt); err != nil {
+				r.log.Warn("a restarted keeponed will not know that another host answers for the service's addresses", "err", err)
+			}
+		}
+		r.announce(ctx, plan.Epoch, Announcement{Network: spec.Network, Link: plan.Container.Link, Contested: contested})
+		r.setActivity(activityBooting)
+		// A rollback has extended the limit. The front-end does not need more than usual.
+		answers, ended := clock.WithTimeout(bounded, spec.StartLimit)
+		failure = r.awaitHealthy(answers, spec, plan, &times)
+		ended()
+		r.setActivity("starting")
+	}
+	limit.End()
+	followed()
+	switch {
+	case ctx.Err() != nil:
+		return 0 // the daemon is stopping; the next one adopts or takes down what is here
+	case failure == nil:
+	case !r.wanted(r.cfg.Replica.State(), grant):
+		return r.abandonStart(ctx, state, grant, failure)
+	case mounted || failure.Message == core.VolumeHasSpaceAgain:
+		return r.reportFailedRestart(ctx, state, grant, failure)
+	default:
+		return r.stopAfter(ctx, state, grant, failure)
+	}
+	if plan.Stage == core.StagePromoted {
+		r.log.Info("promoted", "epoch", grant.Epoch, "after", clock.Since(ctx, began))
+		r.report(ctx, core.Promoted{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Storage: times.storage})
+		return retryShort
+	}
+	r.log.Info("answers", "epoch", grant.Epoch, "run", grant.Run, "after", clock.Since(ctx, began))
+	r.report(ctx, core.Started{
+		Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run,
+		Storage: times.storage, Start: times.start, Probe: times.probe,
+	})
+	return retryShort
+}
+
+// wanted reports whether State still assigns this run to this node, and its claim still waits.
+func (r *runner) wanted(state core.State, grant core.Grant) bool {
+	d, now := dutyOf(state, r.cfg.Self, r.cfg.BootID, r.name)
+	return d == dutyRun && now.Epoch == grant.Epoch && now.Run == grant.Run && r.claimed(state)
+}
+
+// abandonStart takes down an activation that is no longer wanted. It does not count as a failure.
+func (r *runner) abandonStart(ctx context.Context, state core.State, grant core.Grant, why *worker.Failure) time.Duration {
+	if d, now := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); d != dutyRun || now.Epoch != grant.Epoch || now.Run != grant.Run {
+		r.log.Info("start canceled: the grant was withdrawn", "epoch", grant.Epoch, "err", why.Message)
+		return 0 // the next step takes down what was started
+	}
+	r.log.Info("start canceled: Pacemaker stopped waiting for it", "epoch", grant.Epoch, "run", grant.Run, "err", why.Message)
+	here, err := r.cfg.Node.Inspect(r.name)
+	switch {
+	case err != nil:
+		return recheckInterval
+	case here.Record == nil || here.Record.Marks.Vacated || here.Record.Epoch != grant.Epoch:
+		return 0 // the next step returns the grant
+	case grant.Staged && here.Record.Storage.ExternalMount:
+		if r.stopRun(ctx, state, *here.Record).Contained {
+			return 0 // the next step reports Promoted
+		}
+	}
+	r.reportStop(ctx, grant, r.stop(ctx, state, *here.Record), "")
+	return retryShort
+}
+
+// cancelWhenUnwanted cancels an activation when State assigns the run elsewhere. Otherwise the node
+// would continue until its start limit, and would be fenced for it.
+func (r *runner) cancelWhenUnwanted(ctx context.Context, cancel context.CancelFunc, grant core.Grant) (join func()) {
+	return clock.Go(ctx, func(ctx context.Context) {
+		for {
+			var claims <-chan struct{} // nil without a cluster manager: never ready
+			if r.cfg.Claims != nil {
+				_, claims = r.cfg.Claims.Claimed(r.name)
+			}
+			state, changed := r.cfg.Replica.Watch()
+			if !r.wanted(state, grant) {
+				cancel()
+				return
+			}
+			if _, err := clock.Wait(ctx, clock.Ever, changed, claims); err != nil {
+				return
+			}
+		}
+	})
+}
+
+// reportFailedRestart reports that a restart in place failed. The volume stays mapped for the next
+// run.
+func (r *runner) reportFailedRestart(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
+	r.log.Error("restart failed", "epoch", grant.Epoch, "run", grant.Run, "err", failure.Message)
+	here, err := r.cfg.Node.Inspect(r.name)
+	if err != nil {
+		return recheckInterval
+	}
+	if here.Record != nil {
+		if result := r.stopRun(ctx, state, *here.Record); !result.Contained {
+			return r.stopAfter(ctx, state, grant, failure)
+		}
+	}
+	r.report(ctx, core.RunFailed{
+		Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Reason: failure.Message,
+	})
+	return retryShort
+}
+
+// startContainer runs the helper until the container's init runs. contested is true if an old
+// holder's kernel answers for the service's addresses too.
+func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan worker.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *worker.Failure) {
+	failed := func(code worker.Code, format string, args ...any) (phaseTimes, bool, *worker.Failure) {
+		return times, false, &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+	}
+	last := clock.Now(ctx) // the storage phase includes the wait for the lease
+	ctx, cancel := clock.WithCancel(ctx)
+	duplicate, answered := r.askDuplicate(ctx, spec.Network)
+	defer func() {
+		cancel()
+		answered()
+	}()
+	if !r.awaitLease(ctx, plan) {
+		return failed(worker.CodeLease, "no lease from the leader within 20 s: heartbeats or their acknowledgements (UDP) are lost; run `keepone doctor`")
+	}
+	helper, err := r.cfg.Starter.Start(ctx, plan)
+	if err != nil {
+		return failed(worker.CodeUnknown, "%v", err)
+	}
+	defer helper.Kill() // does nothing if it has ended
+	var step worker.Step
+	var noted time.Time // when the progress of a rollback was last committed
+	for {
+		p, open, err := clock.Receive(ctx, helper.Progress())
+		switch {
+		case err != nil:
+			return failed(worker.CodeUnknown, "not up within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
+		case !open:
+			if here, err := r.cfg.Node.Inspect(r.name); err == nil {
+				if failure := whoStopped(here, plan); failure != nil { // a stop on this node kills the helper
+					return times, false, failure
+				}
+			}
+			return failed(worker.CodeUnknown, "the activation helper ended without a result; see the journal of keeponed")
+		}
+		r.log.Debug("step", "step", string(p.Step), "took", p.Took)
+		step = p.Step
+		switch step {
+		case worker.StepFailed:
+			return times, false, p.Failure
+		case worker.StepMapped:
+			bearer, failure := r.approveMount(ctx, plan, p.Address, duplicate)
+			if failure != nil {
+				return times, false, failure
+			}
+			contested = bearer.OldHolder
+			if err := helper.Go(); err != nil {
+				return failed(worker.CodeUnknown, "%v", err)
+			}
+		case worker.StepRollback:
+			r.setActivity("rolling back the volume")
+			err := r.commitClient(ctx, plan, p.Address) // I6: before the first write
+			if err == nil {
+				err = helper.Go()
+			}
+			if err != nil {
+				return failed(worker.CodeUnknown, "%v", err)
+			}
+			limit.Extend(ctx, worker.RollbackStall+plan.Limit)
+		case worker.StepRollingBack:
+			limit.Extend(ctx, worker.RollbackStall+plan.Limit) // the helper itself notices when it stalls
+			if clock.Since(ctx, noted) >= noteRollbackEvery {
+				noted = clock.Now(ctx)
+				r.noteRollback(ctx, plan)
+			}
+		case worker.StepPromoted:
+			times.storage = clock.Since(ctx, last)
+			return times, contested, nil
+		case worker.StepMounted:
+			times.storage, last = clock.Since(ctx, last), clock.Now(ctx)
+		case worker.StepStarted:
+			times.start = clock.Since(ctx, last)
+			return times, contested, nil
+		case worker.StepLease:
+		}
+	}
+}
+
+// noteRollback lets the leader know that the start makes progress.
+func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
+	percent := release.LoadRollback(plan.Run, plan.Service)
+	note := core.NoteRollback{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Percent: percent}
+	if r.cfg.Replica.State().Level >= core.LevelOf(note) {
+		r.report(ctx, note)
+	}
+}
+
+// whoStopped returns the failure for a start that was stopped on this node, nil if it was not.
+func whoStopped(here LocalService, plan worker.Plan) *worker.Failure {
+	rec := here.Record
+	switch {
+	case rec == nil || rec.Epoch != plan.Epoch || rec.Run != plan.Attempt || !here.Stopped:
+		return nil
+	case here.StoppedByGuard:
+		return &worker.Failure{Code: worker.CodeLease, Message: "its lease ended during the start, and the guard stopped it"}
+	}
+	why := cmp.Or(rec.Marks.Reason, "another program on this node stopped it") // the mark is written after the kill
+	return &worker.Failure{Code: worker.CodeTombstone, Message: "the start ended early: " + why}
+}
+
+// unfinishedStep names the step that did not end, and what to do. The helper's own report may come
+// too late: its limit starts after the agent's.
+func unfinishedStep(plan worker.Plan, last worker.Step) string {
+	switch {
+	case plan.Restart || last == worker.StepMounted:
+		return "its container did not start: see " + filepath.Join(plan.Volume.RunDir, "lxc.log")
+	case last == worker.StepRollback || last == worker.StepRollingBack:
+		return "its volume is rolled back in part, and the next start continues: look at ceph status"
+	case last == worker.StepMapped:
+		return "the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md.gz, Repair it)"
+	}
+	return "its volume could not be mapped: Ceph hangs, or is very slow; look at ceph status"
+}
+
+// awaitLease waits until the guard has a live lease for the grant (I4).
+func (r *runner) awaitLease(ctx context.Context, plan worker.Plan) bool {
+	ctx, cancel := clock.WithTimeout(ctx, leaseTimeout)
+	defer cancel()
+	for !r.cfg.Leased(plan.Service, plan.Epoch) {
+		if clock.Pause(ctx, leasePollInterval) != nil {
+			return false
+		}
+	}
+	return true
+}
+
+// approveMount lets the helper mount the volume. Before that the storage client must be committed
+// with the grant (I6), and no other host may answer for the service's addresses.
+func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *worker.Failure) {
+	if err := r.commitClient(ctx, plan, address); err != nil {
+		return AddressOwner{}, &worker.Failure{Code: worker.CodeUnknown, Message: err.Error()}
+	}
+	bearer, _, err := clock.Receive(ctx, duplicate)
+	switch {
+	case bearer.Other != "":
+		return bearer, &worker.Failure{Code: worker.CodeAddressInUse, Message: bearer.Other}
+	case err != nil || ctx.Err() != nil:
+		return bearer, &worker.Failure{Code: worker.CodeUnknown, Message: "the check for duplicate addresses did not end in time"}
+	}
+	return bearer, nil
+}
+
+// commitClient commits the client's address and waits until this node has applied it. After an
+// unknown outcome it tries again until State has the address.
+func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address string) error {
+	if address == "" {
+		return errors.New("the mapper names no client address")
+	}
+	c := core.CommitClient{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Address: address}
+	for {
+		bounded, cancel := clock.WithTimeout(ctx, commitTimeout)
+		outcome, err := r.cfg.Replica.Propose(bounded, c)
+		cancel()
+		if outcome == core.Refused {
+			return fmt.Errorf("commit storage client %s: %w", address, err)
+		}
+		now, changed := r.cfg.Replica.Watch() // read after the answer, so that no change is missed
+		if g := now.Services[plan.Service].Grant; g != nil && g.Epoch == plan.Epoch && slices.Contains(g.Clients, address) {
+			return nil
+		}
+		// This node applies an entry a moment after the leader.
+		if _, err := clock.Wait(ctx, retryShort, changed); err != nil {
+			return fmt.Errorf("commit storage client %s: no quorum answered in time: %w", address, err)
+		}
+	}
+}
+
+// askDuplicate looks for another host with the service's addresses while the storage is taken over.
+// The channel delivers one answer.
+func (r *runner) askDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
+	answer := make(chan AddressOwner, 1)
+	return answer, goBounded(ctx, func(ctx context.Context) {
+		defer close(answer)
+		bearer, err := r.cfg.Net.Duplicate(ctx, n)
+		if err != nil && ctx.Err() == nil {
+			r.log.Warn("can't check for duplicate addresses; the start continues", "err", err)
+		}
+		answer <- bearer
+	})
+}
+
+// joinTimeout is thousands of times as long as sending a frame takes. The kernel has one lock for
+// all links, and a network driver may hold it.
+const joinTimeout = 2 * time.Second
+
+// goBounded is clock.Go for calls that may hang in the kernel. join waits at most joinTimeout, so
+// that a service can always be stopped (I7).
+func goBounded(ctx context.Context, f func(context.Context)) (join func()) {
+	ended := make(chan struct{})
+	clock.Go(ctx, func(ctx context.Context) {
+		defer close(ended)
+		f(ctx)
+	})
+	return func() { _, _ = clock.Wait(context.WithoutCancel(ctx), joinTimeout, ended) }
+}
+
+// announcement is a running announcement of addresses. It must end before the service is taken
+// down: its lease may still be live when the next holder announces the same addresses.
+type announcement struct {
+	cancel context.CancelFunc
+	join   func()
+}
+
+func (a *announcement) stop() {
+	if a.cancel != nil {
+		a.cancel()
+		a.join()
+		*a = announcement{}
+	}
+}
+
+// announce announces the service's addresses while its lease is live, until the run ends.
+func (r *runner) announce(ctx context.Context, epoch core.Epoch, a Announcement) {
+	r.announcing.stop()
+	ctx, cancel := clock.WithCancel(ctx)
+	r.announcing = announcement{cancel, goBounded(ctx, func(ctx context.Context) {
+		r.cfg.Net.Announce(ctx, a, func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) })
+	})}
+}
+
+// withCurrentProbes returns the service with the probes of the current cluster document. A password
+// may change during a start.
+func (r *runner) withCurrentProbes(spec core.ServiceSpec) core.ServiceSpec {
+	state := r.cfg.Replica.State()
+	if now := state.Spec.Service(r.name); now != nil {
+		spec.Probes = now.Probes
+	}
+	return spec
+}
+
+// awaitHealthy probes the service until it is healthy.
+func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan worker.Plan, times *phaseTimes) *worker.Failure {
+	began := clock.Now(ctx)
+	var last error
+	var volume fullVolume
+	// The first timeouts are short: switches learn the address now and may lose a frame.
+	for patience := firstProbeTimeout; ; patience = min(2*patience, maxProbeTimeout) {
+		impatient, cancel := clock.WithTimeout(ctx, patience)
+		err := r.cfg.Prober.Probe(impatient, r.withCurrentProbes(spec).WithProbes(false))
+		cancel()
+		if Healthy(err) {
+			r.recordProbe(ctx, err, "", "")
+			times.probe = clock.Since(ctx, began)
+			return nil
+		}
+		if ctx.Err() == nil || last == nil { // a canceled probe says nothing about the service
+			last = err
+		}
+		if clock.Pause(ctx, startProbeInterval) != nil {
+			return &worker.Failure{Code: worker.CodeUnknown, Message: fmt.Sprintf("does not answer within its start limit of %s: %v", spec.StartLimit, last)}
+		}
+		here, err := r.cfg.Node.Inspect(r.name)
+		if err != nil || here.Record == nil {
+			continue
+		}
+		if !here.Facts.InitAlive {
+			if failure := whoStopped(here, plan); failure != nil {
+				return failure
+			}
+			if r.rebooting(ctx, here) {
+				continue
+			}
+			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the container ended before it answered"}
+		}
+		if r.volumeHasSpaceAgain(ctx, &volume) {
+			return &worker.Failure{Code: worker.CodeVolumeFull, Message: core.VolumeHasSpaceAgain}
+		}
+		// With Pacemaker the volume stays mapped between runs. A container can't start on a volume
+		// whose storage client was cut off.
+		if here.VolumeError != "" {
+			return &worker.Failure{Code: worker.CodeContainerStart, Message: "its volume fails: " + here.VolumeError}
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// The limits of a service that does not pass its probes. docs/probes.md lists them.
+const (
+	// noAnswerLimit is for a service that accepts connections and does not answer. After the loss
+	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A
+	// restarted service would wait on the same volume.
+	noAnswerLimit = 45 * time.Second
+	// unitLimit is for a container whose init is stopping or starting a unit. It is systemd's
+	// default limit for a stop, and for a start. A restart may need both.
+	unitLimit = 90 * time.Second
+	// initLimit bounds one query to that init. It delays the restart of a service that has failed.
+	initLimit = 3 * time.Second
+)
+
+// StoppingUnit ends the text that BusyUnit returns for a unit that is being stopped.
+const StoppingUnit = " (stopping)"
+
+// ProbeError is a failed probe. An error of another type counts as a wrong answer.
+type ProbeError struct {
+	Probe  core.ProbeSpec
+	Cause  core.ProbeCause
+	Reason string
+}
+
+func (e *ProbeError) Error() string { return e.Probe.Kind + " probe: " + e.Reason }
+
+// describeFailure returns a probe's error as it is reported.
+func describeFailure(err error) core.FailedProbe {
+	var is *ProbeError
+	if !errors.As(err, &is) {
+		return core.FailedProbe{Cause: core.ProbeWrongAnswer, Reason: err.Error()}
+	}
+	return core.FailedProbe{Probe: is.Probe.Label(), Cause: is.Cause, Reason: is.Reason, WarnOnly: is.Probe.WarnOnly()}
+}
+
+// Healthy reports whether a service is healthy after this probe result. A refused login counts as
+// healthy: a restarted service would refuse it too.
+func Healthy(err error) bool { return err == nil || describeFailure(err).Cause == core.ProbeLogin }
+
+// streak counts failed probes since a run last answered.
+type streak struct {
+	total        int       // failed probes in a row
+	counted      int       // of total: those that count towards the limits
+	timeouts     int       // of counted: timeouts
+	first        time.Time // time of the first counted failure
+	unit         string    // the restart waits for this unit of the container's init
+	waitingSince time.Time // start of that wait; zero: no wait
+	stopping     bool      // the unit was being stopped during that wait, so its start follows
+}
+
+func (s *streak) add(err error, now time.Time) {
+	if s.counted == 0 {
+		s.first = now
+	}
+	s.total++
+	s.counted++
+	if describeFailure(err).Cause == core.ProbeTimeout {
+		s.timeouts++
+	}
+}
+
+// reset makes all failures so far count no further towards the limits.
+func (s *streak) reset() { s.counted, s.timeouts = 0, 0 }
+
+// exceeds reports whether the service has reached its limits. A `failures` value in the cluster
+// document is a number of probes in a row, whatever their cause. Only with the default value does a
+// service that does not answer get more time.
+func (s *streak) exceeds(spec core.ServiceSpec, now time.Time) bool {
+	most := maxFailures(spec)
+	if most == core.DefaultProbeFailures && s.counted-s.timeouts < most && now.Sub(s.first) < noAnswerLimit {
+		return false
+	}
+	return s.counted >= most
+}
+
+// busyUnit returns the unit of the container's init for which a restart waits. It is empty if there
+// is none, if it is unknown, or if the restart has waited long enough.
+func (r *runner) busyUnit(ctx context.Context, s *streak) string {
+	now, limit := clock.Now(ctx), unitLimit
+	if s.stopping {
+		limit *= 2
+	}
+	if r.cfg.BusyUnit == nil || !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= limit {
+		return ""
+	}
+	ctx, cancel := clock.WithTimeout(ctx, initLimit)
+	defer cancel()
+	unit := r.cfg.BusyUnit(ctx, r.name)
+	if unit != "" && s.waitingSince.IsZero() {
+		s.waitingSince = now
+	}
+	unit, stopping := strings.CutSuffix(unit, StoppingUnit)
+	s.stopping = s.stopping || stopping
+	return unit
+}
+
+// endStopped kills what a signal has stopped in a service that does not answer. It is certain that this does not
+// answer later, so there is no need to wait for noAnswerLimit. If the container's init does not start it again, the
+// next failures restart the service.
+func (r *runner) endStopped(spec core.ServiceSpec, s *streak) {
+	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) || r.cfg.Replica.State().Maintenance.On || r.cfg.suspended(r.name) {
+		return
+	}
+	if r.cfg.Replica.State().Spec.Manager == core.ManagerPacemaker { // its monitor decides, and the resource may be unmanaged
+		return
+	}
+	if name := r.cfg.EndStopped(spec); name != "" {
+		r.log.Warn("killed a process that a signal had stopped, because the service did not answer", "process", name)
+		s.reset()
+	}
+}
+
+// defaultInterval is between checks of a service without probes that may restart it.
+const defaultInterval = 2 * time.Second
+
+// probeInterval returns the shortest interval of the service's probes.
+func probeInterval(spec core.ServiceSpec) time.Duration {
+	shortest := time.Duration(0)
+	for _, p := range spec.Probes {
+		if p.Interval > 0 && (shortest == 0 || p.Interval < shortest) {
+			shortest = p.Interval
+		}
+	}
+	return cmp.Or(shortest, defaultInterval)
+}
+
+// maxFailures returns how many probes in a row may fail.
+func maxFailures(spec core.ServiceSpec) int {
+	most := 1
+	for _, p := range spec.Probes {
+		most = max(most, p.Failures)
+	}
+	return most
+}

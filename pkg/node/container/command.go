@@ -1,0 +1,103 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive"
+)
+
+// termGrace is how long a command in a container may take to end after SIGTERM.
+const termGrace = 10 * time.Second
+
+// Stream runs a command in the container in dir, and returns its exit code. At the end of ctx the
+// command gets SIGTERM, as Ctrl-C on a terminal ends it. Programs that it started in a session of
+// their own, such as daemons, continue.
+func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out io.Writer) (int, error) {
+	helper := c.enter(dir, argv, "--streamed")
+	cmd := exec.Command(helper[0], helper[1:]...)
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.WaitDelay = termGrace // for a process that keeps the output open
+	if err := drive.Start(context.WithoutCancel(ctx), cmd); err != nil {
+		return -1, fmt.Errorf("run %s: %w", argv[0], err)
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	var err error
+	select {
+	case err = <-ended:
+	case <-ctx.Done():
+		endGroup(cmd.Process.Pid, ended)
+		return -1, fmt.Errorf("run %s: %w", argv[0], context.Cause(ctx))
+	}
+	var exit *exec.ExitError
+	switch {
+	case errors.As(err, &exit) && exit.Exited():
+		return exit.ExitCode(), nil
+	case err != nil && !errors.Is(err, exec.ErrWaitDelay):
+		return -1, fmt.Errorf("run %s: %w", argv[0], err)
+	}
+	return 0, nil
+}
+
+// endGroup ends a command with its process group, and returns when it has ended. One that hangs in
+// the kernel is left.
+func endGroup(pid int, ended <-chan error) {
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
+		_ = syscall.Kill(-pid, sig)
+		select {
+		case <-ended:
+			return
+		case <-time.After(termGrace):
+		}
+	}
+}
+
+// maxOutput is kept of a command's output.
+const maxOutput = 64 << 10
+
+// ExecAs runs a command in a service's container as a user, with a standard input. It returns the exit code and
+// the first 64 KiB of the output.
+func (c *Containers) ExecAs(ctx context.Context, service core.ServiceName, uid, gid int, argv []string, in io.Reader) (int, string, error) {
+	full := c.enter(c.Dir(service), argv, "--streamed", "--uid", strconv.Itoa(uid), "--gid", strconv.Itoa(gid))
+	out := &beginning{limit: maxOutput}
+	err := drive.Stream(ctx, in, out, full...)
+	var failed *drive.Error
+	switch {
+	case err == nil:
+		return 0, out.text(), nil
+	case errors.As(err, &failed) && failed.Code >= 0:
+		return failed.Code, out.text() + failed.Output, nil
+	}
+	return -1, "", err
+}
+
+// beginning keeps the first bytes that are written to it. Root in the container decides how much a
+// command prints.
+type beginning struct {
+	limit int
+	mu    sync.Mutex
+	kept  []byte
+}
+
+func (b *beginning) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.kept = append(b.kept, p[:min(len(p), b.limit-len(b.kept))]...)
+	return len(p), nil
+}
+
+func (b *beginning) text() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return string(b.kept)
+}

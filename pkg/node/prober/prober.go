@@ -1,0 +1,177 @@
+// Package prober runs the probes of the services on this node, and of their clones. The agent decides
+// what follows from a result.
+package prober
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/drive/probe"
+	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/node/container"
+)
+
+// Prober implements agent.Prober with pkg/drive/probe. It makes the probes of a service once for each
+// cluster document.
+type Prober struct {
+	unseal func(string) (string, error)
+	exec   func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error)
+	// dial connects to a service; nil: over this node's network
+	dial func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
+	log  *slog.Logger
+
+	databases databases
+
+	mu     sync.Mutex
+	probes map[string]probe.Probe
+}
+
+// New returns the Prober of the services in containers. unseal decrypts the passwords of probes.
+func New(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
+	return &Prober{
+		unseal: unseal, dial: containers.Dial, log: log,
+		exec: func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
+			return containers.In(containers.Dir(service))(ctx, argv)
+		},
+	}
+}
+
+// ProbeClone runs the service's probes once in a clone of it, without those that only warn. The network
+// of a clone has a loopback device only.
+func (p *Prober) ProbeClone(ctx context.Context, service core.ServiceSpec, exec container.Exec, initPID int) error {
+	clone := Prober{
+		unseal: p.unseal,
+		exec: func(ctx context.Context, _ core.ServiceName, argv []string) (int, string, error) {
+			return exec(ctx, argv)
+		},
+		dial: func(ctx context.Context, _ core.ServiceName, network, address string) (net.Conn, error) {
+			namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", initPID))
+			if err != nil {
+				return nil, fmt.Errorf("the clone's init has ended: %w", err)
+			}
+			defer func() { _ = namespace.Close() }()
+			return netif.DialInside(ctx, namespace, network, address)
+		},
+	}
+	service = service.WithProbes(false)
+	service.Network.Addresses = []netip.Prefix{netip.MustParsePrefix("127.0.0.1/8")}
+	if err := clone.Probe(ctx, service); !agent.Healthy(err) {
+		return err
+	}
+	return nil
+}
+
+// Probe implements agent.Prober. It reports a refused login only if all other probes pass.
+func (p *Prober) Probe(ctx context.Context, svc core.ServiceSpec) error {
+	var login error
+	for _, spec := range svc.Probes {
+		probe, err := p.probe(svc, spec)
+		if err != nil {
+			return err
+		}
+		switch result := p.explain(ctx, svc.Name, spec, probe.Probe(ctx)); result.Cause {
+		case "":
+		case core.ProbeLogin:
+			login = cmp.Or(login, error(&agent.ProbeError{Probe: spec, Cause: result.Cause, Reason: result.Reason}))
+		default:
+			return &agent.ProbeError{Probe: spec, Cause: result.Cause, Reason: result.Reason}
+		}
+	}
+	return login
+}
+
+// explain returns what a refused login of OpenNebula means. If its database is down, the service has failed.
+func (p *Prober) explain(ctx context.Context, service core.ServiceName, spec core.ProbeSpec, r probe.Result) probe.Result {
+	isOpenNebula := spec.Kind == probe.KindOpenNebula || spec.Kind == probe.KindRaftStatus
+	if p.exec == nil || !isOpenNebula || r.Cause != core.ProbeLogin && !r.Anonymous {
+		return r
+	}
+	valid := databaseValid
+	if r.Anonymous { // this is so all the time
+		valid = databaseValidLong
+	}
+	switch is := p.databases.look(ctx, p.exec, service, valid); {
+	case is.down != "":
+		r.Cause, r.Reason = core.ProbeWrongAnswer, "OpenNebula refuses every login, because its database is down: "+is.down
+	case is.hint != "" && r.Cause != "":
+		r.Reason += ". " + is.hint
+	}
+	return r
+}
+
+func (p *Prober) probe(svc core.ServiceSpec, spec core.ProbeSpec) (probe.Probe, error) {
+	var host netip.Addr
+	if len(svc.Network.Addresses) > 0 {
+		host = svc.Network.Addresses[0].Addr()
+	}
+	key := fmt.Sprintf("%s %s %+v", svc.Name, host, spec)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if known, ok := p.probes[key]; ok {
+		return known, nil
+	}
+	parts := probe.Parts{
+		Host:   host,
+		Secret: func() (string, error) { return p.unseal(spec.Password) },
+		Exec: func(ctx context.Context, argv []string) (int, string, error) {
+			return p.exec(ctx, svc.Name, argv)
+		},
+	}
+	if p.dial != nil {
+		parts.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			return p.dial(ctx, svc.Name, network, address)
+		}
+	}
+	made, err := probe.New(spec, parts)
+	if err != nil {
+		return nil, fmt.Errorf("make %s probe of %s: %w", spec.Kind, svc.Name, err)
+	}
+	if p.probes == nil || len(p.probes) > 64 {
+		p.probes = map[string]probe.Probe{}
+	}
+	p.probes[key] = made
+	return made, nil
+}
+
+// listBusyUnits makes systemd, if it is the container's init, list the services that it starts or stops
+// now.
+var listBusyUnits = []string{
+	"systemctl", "list-units", "--type=service", "--state=activating,deactivating,reloading", "--plain", "--no-legend", "--no-pager",
+}
+
+// BusyUnit implements agent.Units. It returns nothing for a container with another init.
+func (p *Prober) BusyUnit(ctx context.Context, name core.ServiceName) string {
+	code, output, err := p.exec(ctx, name, listBusyUnits)
+	if err != nil || code != 0 {
+		p.log.Debug("can't list the units of the container's init", "service", string(name), "code", code, "err", err)
+		return ""
+	}
+	return firstUnit(output)
+}
+
+// maxUnit limits the length of a unit's name in messages.
+const maxUnit = 80
+
+// firstUnit returns the first unit in the output of systemctl, which has one on each line with its
+// states. The text ends with agent.StoppingUnit if it is being stopped.
+func firstUnit(output string) string {
+	for line := range strings.Lines(output) {
+		if fields := strings.Fields(line); len(fields) >= 4 && strings.HasSuffix(fields[0], ".service") {
+			unit := core.Truncate(fields[0], maxUnit)
+			if fields[2] == "deactivating" {
+				unit += agent.StoppingUnit
+			}
+			return unit
+		}
+	}
+	return ""
+}

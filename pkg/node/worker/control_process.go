@@ -1,0 +1,163 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+)
+
+// Control runs `helper blocklist` as one process, which is restarted when it ends or does not
+// answer in time. It is safe for concurrent use. Each call is bounded by its context.
+type Control struct {
+	helpers Helpers
+	args    []string
+
+	mu      sync.Mutex
+	process *controlProcess
+	leaving []*controlProcess // killed helpers that have not ended yet
+	nextID  uint64
+}
+
+// maxLeaving limits the number of killed helpers that have not ended. One that hangs in the kernel
+// never ends, and each timeout would add another one.
+const maxLeaving = 3
+
+// ErrControl is returned when the helper ended or did not answer. The outcome of the call is
+// unknown.
+var ErrControl = errors.New("storage helper gave no answer")
+
+// NewControl returns a control client. Its process starts with the first call.
+func NewControl(h Helpers, c Ceph) *Control {
+	return &Control{helpers: h, args: []string{"blocklist", "--conf", c.Conf, "--keyring", c.Keyring, "--user", c.User, "--monitors", c.Monitors}}
+}
+
+// Do sends a request and waits for the answer. A Failure is returned as the error. After any other
+// error the outcome is unknown.
+func (c *Control) Do(ctx context.Context, r Request) (Response, error) {
+	p, id, err := c.started(ctx)
+	if err != nil {
+		return Response{}, err
+	}
+	r.ID = id
+	answer, err := p.ask(ctx, r)
+	if err != nil {
+		c.drop(p)
+		return Response{}, fmt.Errorf("%w: %w", ErrControl, err)
+	}
+	if answer.Failure != nil {
+		return answer, answer.Failure
+	}
+	return answer, nil
+}
+
+// Close ends the helper.
+func (c *Control) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.process != nil {
+		c.end(c.process)
+	}
+}
+
+// end kills a helper. The caller holds the lock.
+func (c *Control) end(p *controlProcess) {
+	p.Kill()
+	if c.process == p {
+		c.process = nil
+		c.leaving = append(c.leaving, p)
+	}
+}
+
+// started returns the running helper, which it starts if necessary, and the next request's ID.
+func (c *Control) started(ctx context.Context) (*controlProcess, uint64, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.nextID++
+	if c.process != nil && !c.process.ended() {
+		return c.process, c.nextID, nil
+	}
+	c.leaving = slices.DeleteFunc(c.leaving, (*controlProcess).ended)
+	if n := len(c.leaving); n >= maxLeaving {
+		return nil, 0, fmt.Errorf("%w: %d earlier ones were killed and hang in the kernel", ErrControl, n)
+	}
+	p, err := startControl(ctx, c.helpers, c.args)
+	if err != nil {
+		return nil, 0, err
+	}
+	c.process = p
+	return p, c.nextID, nil
+}
+
+func (c *Control) drop(p *controlProcess) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.end(p)
+}
+
+// controlProcess is one process of the helper.
+type controlProcess struct {
+	*Process[Response]
+	done chan struct{}
+
+	mu      sync.Mutex
+	waiting map[uint64]chan Response
+}
+
+func startControl(ctx context.Context, h Helpers, args []string) (*controlProcess, error) {
+	cmd := Command(h.Binary, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	process, err := spawn(ctx, h, cmd, func(error) Response {
+		_ = cmd.Process.Kill() // a caller would wait for this answer in vain
+		return Response{}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("start storage helper: %w", err)
+	}
+	p := &controlProcess{Process: process, done: make(chan struct{}), waiting: map[uint64]chan Response{}}
+	go p.deliver()
+	return p, nil
+}
+
+// deliver passes each answer to the call that waits for it, until the helper has ended.
+func (p *controlProcess) deliver() {
+	defer close(p.done)
+	for r := range p.News() {
+		p.mu.Lock()
+		if to, ok := p.waiting[r.ID]; ok {
+			to <- r // buffered, and removed with the first answer
+			delete(p.waiting, r.ID)
+		}
+		p.mu.Unlock()
+	}
+}
+
+func (p *controlProcess) ask(ctx context.Context, r Request) (Response, error) {
+	answer := make(chan Response, 1)
+	p.mu.Lock()
+	p.waiting[r.ID] = answer
+	err := p.Send(r)
+	p.mu.Unlock()
+	if err != nil {
+		return Response{}, fmt.Errorf("write request: %w", err)
+	}
+	select {
+	case got := <-answer:
+		return got, nil
+	case <-p.done:
+		return Response{}, errors.New("it ended")
+	case <-ctx.Done():
+		return Response{}, ctx.Err()
+	}
+}
+
+func (p *controlProcess) ended() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,268 @@
+// Package worker runs the daemon's helper processes, and has the messages of those that start a service
+// or cut off its storage. The daemon makes no call that can hang in Ceph or LXC. Helpers do, and one
+// that hangs is killed with the outcome Unknown.
+package worker
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"os/exec"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// CephTimeout is for one request to Ceph. Below it monitors re-form their quorum often enough, above it a
+// failover has lost its bound. Only on a cluster that was measured to be slower a request gets more time.
+const CephTimeout = 5 * time.Second
+
+// Ceph has the settings for the connection to the cluster.
+type Ceph struct {
+	Conf    string // ceph.conf
+	Keyring string
+	User    string // without "client."
+	// Monitors is the file with the monitors that Ceph has reported, in addition to those of ceph.conf.
+	Monitors string `json:",omitempty"`
+	// Timeout is for one request on a control connection. It is at least CephTimeout.
+	Timeout time.Duration `json:",omitempty"`
+}
+
+// Volume is a service's RBD image, with its mount point on this node.
+type Volume struct {
+	Ceph   Ceph
+	Spec   core.VolumeSpec
+	Mount  string // mount point in the node's own mount namespace
+	RunDir string // /run/keepone/services/NAME: fuse mount, sockets, records
+}
+
+// Takeover lists what the new holder cuts off before it takes the lock. A grant is committed only
+// after an accepted proof, or after the last holder has vacated (I3).
+type Takeover struct {
+	Epoch     core.Epoch
+	Addresses []string     // committed client addresses (IP:0/NONCE) of holders that did not vacate
+	From      []netip.Addr // all link addresses of those holders: owners from there belong to them
+}
+
+// Plan is the order for one activation: JSON on the helper's standard input. The helper answers
+// with one Progress per line, and after Mapped it waits for one Go line.
+type Plan struct {
+	Run       string // /run/keepone
+	Service   core.ServiceName
+	Epoch     core.Epoch
+	BootID    core.BootID
+	Attempt   int // run number within the grant; rises with each restart in place
+	Volume    Volume
+	Takeover  Takeover
+	Container Container
+	Cgroup    string        // absolute path of the cgroup for the container and this helper
+	MapCgroup string        // of the mapper, which survives a containment
+	Limit     time.Duration // time limit of the activation
+	StopLimit time.Duration // for the record: time for a graceful shutdown
+	Restart   bool          // the volume is mounted: only start the container
+	Stage     core.Stage    // promoted ends with the mapped device, which then stays
+	// CephPatience is how long the image is mapped again and again if Ceph gives no answer. It may be
+	// recovering from the loss of a node.
+	CephPatience time.Duration `json:",omitempty"`
+	// Rollback: an operator has requested a rollback. Otherwise an order in the image counts only if an
+	// earlier holder has begun to carry it out.
+	Rollback bool `json:",omitempty"`
+}
+
+// Mapped is the mapper's only line of output: when its device is ready, or after a failure. It
+// reads its Plan as one line from standard input. If that is closed before the answer, the mapper
+// ends.
+type Mapped struct {
+	PID        int      `json:",omitempty"` // 0: no process stays (krbd)
+	Address    string   `json:",omitempty"` // storage client address IP:0/NONCE
+	File       string   `json:",omitempty"` // librbd: the image as a file, for a loop device
+	Device     string   `json:",omitempty"` // krbd: the block device to use
+	Image      string   `json:",omitempty"` // krbd: the image's own device, if a cache lies over it
+	NoCache    string   `json:",omitempty"` // why the configured cache is not used
+	Connection uint32   `json:",omitempty"` // librbd: FUSE connection number
+	Failure    *Failure `json:",omitempty"`
+}
+
+// Container says how to start the container. Its files are on the volume: <mount>/config,
+// <mount>/rootfs.
+type Container struct {
+	Name    string
+	Network core.NetworkSpec
+	Link    string // name of the host's end of its veth pair; at most 15 bytes
+}
+
+// Step is a step of an activation.
+type Step string
+
+// The steps, in order.
+const (
+	StepLease    Step = "lease"    // lease and grant are live
+	StepRollback Step = "rollback" // the image is locked and will be rolled back: Progress.Address
+	StepMapped   Step = "mapped"   // image checked, lock taken, epoch written and read again, mapped: Progress.Address
+	StepPromoted Step = "promoted" // end of a plan for the volume alone: the device stays until a stop
+	StepMounted  Step = "mounted"  // file system checked and mounted
+	StepStarted  Step = "started"  // the container's init runs: Progress.InitPID
+	StepFailed   Step = "failed"   // Progress.Failure says why; the helper ends
+)
+
+// Progress is one line of the helper's standard output.
+type Progress struct {
+	Step       Step
+	Took       time.Duration // since the last step
+	Address    string        `json:",omitempty"` // storage client address IP:0/NONCE, at StepMapped
+	Device     string        `json:",omitempty"` // block device, at StepMapped
+	InitPID    int           `json:",omitempty"` // in the node's PID namespace, at StepStarted
+	HaltSignal int           `json:",omitempty"` // the signal that shuts down that init, at StepStarted
+	Failure    *Failure      `json:",omitempty"`
+}
+
+// Go lets the helper continue after StepMapped: the client's address is committed with the grant
+// (I6).
+type Go struct {
+	Go bool
+}
+
+// Failure is an error from a helper process: what is wrong, where, and what to do.
+type Failure struct {
+	Code    Code
+	Message string
+}
+
+func (f *Failure) Error() string { return f.Message }
+
+// Code identifies the cause of a Failure for programs.
+type Code string
+
+// The codes.
+const (
+	CodeUnknown         Code = "unknown"          // timed out or lost: it may have happened
+	CodeImageMissing    Code = "image-missing"    //
+	CodeImageEmpty      Code = "image-empty"      // size 0
+	CodeImageExists     Code = "image-exists"     // asked to create an existing image
+	CodeImageUnfinished Code = "image-unfinished" // being created, or that was interrupted
+	CodeImageFeatures   Code = "image-features"   // exclusive-lock is not enabled
+	CodeImageLarger     Code = "image-larger"     // the image is larger than the size that was asked for
+	CodeImageCopy       Code = "image-copy"       // the image is a copy and accepts no writes
+	CodeImageStranger   Code = "image-stranger"   // an owner or watcher that is not of this cluster
+	CodeEpochAhead      Code = "epoch-ahead"      // the image has a higher epoch than the grant (I2)
+	CodeBlocklisted     Code = "blocklisted"      // this client has been cut off
+	CodeNoCap           Code = "no-cap"           // the key lacks a right that a takeover needs
+	CodeCephAway        Code = "ceph-away"        // no answer in time
+	CodeCephConfig      Code = "ceph-config"      // a setting of Ceph that makes takeover unsafe
+	CodeLease           Code = "lease"            // no live lease for this epoch
+	CodeTombstone       Code = "tombstone"        // stopped meanwhile
+	CodeBusy            Code = "busy"             // another activation has the lock
+	CodeFileSystem      Code = "filesystem"       // fsck or mount
+	CodeVolumeFull      Code = "volume-full"      //
+	CodeContainerConfig Code = "container-config" // configuration missing or wrong
+	CodeContainerStart  Code = "container-start"  //
+	CodeAddressInUse    Code = "address-in-use"   // another host answers for the service's address
+	CodeRollback        Code = "rollback"         // the image has to be rolled back before it is mapped
+	CodeSnapshot        Code = "snapshot"         // there is no such snapshot, or there is one already, or it must stay
+	CodeBackupTarget    Code = "backup-target"    // of the place for backups; earlier backups are unchanged
+	CodeBackupBad       Code = "backup-bad"       // a backup is missing or damaged
+)
+
+// Activation is a running `helper activate`.
+type Activation struct{ *Process[Progress] }
+
+// Start starts the activation helper in the plan's cgroup, or in a scope of systemd. The helper
+// gets its plan when it is there, so that a containment reaches it from its first step on (I5).
+func (h Helpers) Start(ctx context.Context, plan Plan) (*Activation, error) {
+	group, err := FreshCgroup(plan.Cgroup)
+	if err != nil {
+		return nil, err
+	}
+	cmd := Command(h.Binary, "activate")
+	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd()), Setsid: true}
+	return h.begin(ctx, cmd, plan, func() { _ = group.Close() })
+}
+
+// begin starts the helper and sends the plan when the helper is in the right cgroup.
+func (h Helpers) begin(ctx context.Context, cmd *exec.Cmd, plan Plan, started func()) (*Activation, error) {
+	p, err := spawn(ctx, h, cmd, func(err error) Progress {
+		return Progress{Step: StepFailed, Failure: &Failure{Code: CodeUnknown, Message: "the activation helper wrote what is no progress: " + err.Error()}}
+	}, started)
+	if err != nil {
+		return nil, fmt.Errorf("start activation helper: %w", err)
+	}
+	a := &Activation{p}
+	if h.Scope != nil {
+		path, err := h.Scope(ctx, plan.Service, cmd.Process.Pid)
+		if err != nil {
+			a.Kill() // I5: a containment must be able to find it
+			return nil, fmt.Errorf("start activation helper: %w", err)
+		}
+		if path != "" {
+			plan.Cgroup = path
+		}
+	}
+	if err := a.Send(plan); err != nil {
+		a.Kill()
+	}
+	return a, nil
+}
+
+// Progress returns the reports. The channel is closed when the helper has ended. The caller must
+// read it to the end, or kill the helper.
+func (a *Activation) Progress() <-chan Progress { return a.News() }
+
+// Go lets the helper pass StepMapped.
+func (a *Activation) Go() error {
+	if err := a.Send(Go{Go: true}); err != nil {
+		return fmt.Errorf("continue the activation helper: %w", err)
+	}
+	return nil
+}
+
+// MaxLinks is the maximum number of a container's links: lxc.net.0, the service's own, and those in
+// its configuration.
+const MaxLinks = 4
+
+// HostLinks returns the names of the host's ends of a container's links, lxc.net.0 first. They are
+// derived from the first one, so that a record can name all of them before the container's
+// configuration is read. A containment sets each link down (I5). A missing link counts as down.
+func HostLinks(first string) []string {
+	if len(first) < 2 {
+		return nil
+	}
+	links := []string{first}
+	for i := 1; i < MaxLinks; i++ {
+		links = append(links, first[:1]+strconv.Itoa(i)+first[2:]) // same length as the first: ko-one, k1-one
+	}
+	return links
+}
+
+// StepRollingBack follows StepRollback again and again while the rollback makes progress.
+const StepRollingBack Step = "rolling-back"
+
+// RollbackStall is how long a rollback may make no progress. The start fails after that, and the next
+// one continues. It is longer than Ceph needs to recover from the loss of a node.
+const RollbackStall = 2 * time.Minute
+
+// RollbackReportEvery is between two reports of a rollback's progress.
+const RollbackReportEvery = time.Second
+
+// Rollback is an order in the metadata of an image. The next holder carries it out before it maps
+// the image. Once it has begun, any later holder completes it.
+type Rollback struct {
+	To    uint64 // Ceph's number of the snapshot
+	Name  string // of that snapshot
+	Saved string // name of the snapshot that keeps the state before the rollback
+	Begun bool   `json:",omitempty"` // the image may be incomplete, and Saved exists
+	// Done is how many objects of the image, from the first one on, are as in the snapshot. An older
+	// version ignores it and begins with the first one.
+	Done uint64 `json:",omitempty"`
+}
+
+// RollbackProgress is one line of `keeponed helper rollback`. The first one has the address of its
+// storage client. After that it waits for one Go line.
+type RollbackProgress struct {
+	Address string   `json:",omitempty"`
+	Percent int      `json:",omitempty"`
+	Note    string   `json:",omitempty"` // what was done instead of the rollback, and why
+	Done    bool     `json:",omitempty"`
+	Failure *Failure `json:",omitempty"`
+}

@@ -1,0 +1,83 @@
+// Package notifier runs keepone-notify, which sends notifications and checks the URLs of their
+// targets.
+package notifier
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/notify"
+)
+
+const (
+	name = "keepone-notify"
+	// limit is longer than the program's own limit.
+	limit = 30 * time.Second
+)
+
+// ErrMissing is returned if keepone-notify is not installed.
+var ErrMissing = errors.New("install the package keepone again on this node")
+
+// Program is the path of keepone-notify.
+type Program string
+
+// Installed returns the keepone-notify that is installed beside the running program.
+func Installed() Program {
+	own, err := os.Executable()
+	if err != nil {
+		return Program("/usr/sbin/" + name)
+	}
+	return In(filepath.Dir(own))
+}
+
+// In returns the keepone-notify in a directory.
+func In(dir string) Program { return Program(filepath.Join(dir, name)) }
+
+// Send returns once the target has accepted the message.
+func (p Program) Send(ctx context.Context, target string, order notify.Order) error {
+	return p.run(ctx, "send", target, order)
+}
+
+// Check returns an error if the URL can't be that of a target. It makes no connection.
+func (p Program) Check(ctx context.Context, target, url string) error {
+	return p.run(ctx, "check", target, notify.Order{URL: url})
+}
+
+// run starts keepone-notify. No error contains its output, which may have secrets after a crash.
+func (p Program) run(ctx context.Context, verb, target string, order notify.Order) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	text, err := json.Marshal(order)
+	if err != nil {
+		return errors.New("the message can't be encoded")
+	}
+	var out bytes.Buffer
+	err = drive.Stream(ctx, bytes.NewReader(text), &out, string(p), verb, target)
+	var failed *drive.Error
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("%s is missing: %w", p, ErrMissing)
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("no answer within %s", limit)
+	case errors.As(err, &failed) && failed.Code >= 0:
+		return fmt.Errorf("%s failed with exit code %d", name, failed.Code)
+	case err != nil:
+		return fmt.Errorf("%s can't be started on this node", name)
+	}
+	var outcome notify.Outcome
+	if err := json.Unmarshal(out.Bytes(), &outcome); err != nil {
+		return fmt.Errorf("%s gave no answer", name)
+	}
+	if outcome.Error != "" {
+		return errors.New(outcome.Error)
+	}
+	return nil
+}

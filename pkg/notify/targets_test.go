@@ -1,0 +1,46 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+// TestFailingTarget: the status reports a target once it has failed for some minutes.
+func TestFailingTarget(t *testing.T) {
+	at := time.Date(2026, 1, 1, 3, 0, 0, 0, time.UTC)
+	state := core.State{
+		Spec: core.Spec{Notify: []core.NotifySpec{{Name: "phone"}, {Name: "mail"}}},
+		Deliveries: map[string]core.Delivery{
+			"phone": {}, "mail": {Failure: "connection refused", Failing: at}, core.HeartbeatTarget: {Failure: "no answer in time", Failing: at},
+		},
+	}
+	for after, want := range map[time.Duration]int{time.Minute: 0, notifyPatience: 2} {
+		var found []string
+		for _, p := range report.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Quorum: true, At: at.Add(after)}}, []report.Feature{Status}).Problems {
+			if strings.Contains(p.Text, " fail since ") && p.Severity == core.SeverityWarning && p.Next != "" {
+				found = append(found, p.Text)
+			}
+		}
+		text := strings.Join(found, "\n")
+		if len(found) != want || want > 0 && (!strings.Contains(text, "notifications to mail") || !strings.Contains(text, "calls of heartbeat_url")) {
+			t.Errorf("after %s: %q", after, found)
+		}
+	}
+}
+
+// TestLastCallOfHeartbeat: the list has the newest call, and not the first one that State keeps.
+func TestLastCallOfHeartbeat(t *testing.T) {
+	snapshot, own := reporttest.Healthy(), op.Own{}
+	snapshot.State.Deliveries = map[string]core.Delivery{core.HeartbeatTarget: {Sent: reporttest.StartTime}}
+	OwnCall.Set(&own.Extra, reporttest.StartTime.Add(time.Hour))
+	snapshot.Facts.Own = map[core.NodeName]op.Own{"b": own}
+	if got := NewTargets(snapshot).Targets; len(got) != 1 || got[0].Success != "2026-03-14T03:50:00Z" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -1,0 +1,155 @@
+package frontend
+
+import (
+	"context"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Root in the container decides what the program prints, and each report of the node has it.
+const (
+	maxDrivers    = 16
+	maxDriverText = 100
+)
+
+// FailedDrivers waits until OpenNebula's drivers have loaded, and returns a sentence for each one
+// that can't start. It returns none for a container without keepone's setup, where oned itself
+// ends if a driver fails. An error means that it is not known.
+func FailedDrivers(ctx context.Context, exec container.Exec) ([]string, error) {
+	ctx, cancel := clock.WithTimeout(ctx, driver.SettleLimit+askLimit)
+	defer cancel()
+	code, output, err := exec(ctx, []string{"/bin/sh", "-c", `[ ! -x "$0" ] || exec "$0" drivers`, program})
+	if err != nil || code != driver.ExitFailed {
+		return nil, err
+	}
+	var failed []string
+	for line := range strings.Lines(output) {
+		if line = strings.TrimSpace(line); line != "" && len(failed) < maxDrivers {
+			failed = append(failed, core.Truncate(line, maxDriverText))
+		}
+	}
+	return failed, nil
+}
+
+// Each look starts a process in the container, so a healthy front-end gets few of them.
+const (
+	driversEvery       = time.Minute
+	failedDriversEvery = 10 * time.Second
+)
+
+// DriverWatch knows which drivers of the front-ends on this node can't start. The zero value is
+// ready for use.
+type DriverWatch struct {
+	mu     sync.Mutex
+	failed map[core.ServiceName][]string
+}
+
+// Failed returns the newest result of FailedDrivers for each front-end that has any.
+func (w *DriverWatch) Failed() map[core.ServiceName][]string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.failed)
+}
+
+// look is when the drivers of one run are looked at next.
+type look struct {
+	epoch core.Epoch
+	run   int
+	due   time.Time
+}
+
+// Run looks at the drivers of each front-end that this boot runs: after its start, and then at
+// intervals. It returns when ctx ends.
+func (w *DriverWatch) Run(ctx context.Context, boot core.BootID, watch func() (core.State, <-chan struct{}), exec func(core.ServiceName) container.Exec) {
+	looks := map[core.ServiceName]look{}
+	for ctx.Err() == nil {
+		state, changed := watch()
+		wait := clock.Ever
+		for _, name := range state.ServiceNames() {
+			spec, g := state.Spec.Service(name), state.Services[name].Grant
+			if spec == nil || !spec.IsFrontEnd() || g == nil || g.BootID != boot || g.Phase != core.PhaseRunning {
+				delete(looks, name)
+				w.set(name, nil)
+				continue
+			}
+			next, known := looks[name]
+			if !known || next.epoch != g.Epoch || next.run != g.Run || !clock.Now(ctx).Before(next.due) {
+				pause := w.look(ctx, name, exec(name))
+				next = look{g.Epoch, g.Run, clock.Now(ctx).Add(pause)}
+				looks[name] = next
+			}
+			if left := max(0, -clock.Since(ctx, next.due)); wait == clock.Ever || left < wait {
+				wait = left
+			}
+		}
+		_, _ = clock.Wait(ctx, wait, changed)
+	}
+}
+
+// look returns the pause until the next one. After an error the last result stays.
+func (w *DriverWatch) look(ctx context.Context, name core.ServiceName, exec container.Exec) time.Duration {
+	failed, err := FailedDrivers(ctx, exec)
+	if err == nil {
+		w.set(name, failed)
+	}
+	if len(failed) > 0 {
+		return failedDriversEvery
+	}
+	return driversEvery
+}
+
+func (w *DriverWatch) set(name core.ServiceName, failed []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(failed) == 0 {
+		delete(w.failed, name)
+		return
+	}
+	if w.failed == nil {
+		w.failed = map[core.ServiceName][]string{}
+	}
+	w.failed[name] = failed
+}
+
+// workDrivers is the work of a holder that looks for drivers of OpenNebula that can't start.
+const workDrivers = "opennebula-drivers"
+
+// FaultsOf implements feature.Inspector. It returns the drivers that can't start in a front-end. known is false for another
+// service, and if its holder does not say.
+func (s *Server) FaultsOf(ctx context.Context, c requests.Caller, service core.ServiceName) (failed []string, known bool) {
+	state := s.Cluster.State()
+	holder, err := s.HolderOf(service)
+	if spec := state.Spec.Service(service); err != nil || holder == "" || spec == nil || !spec.IsFrontEnd() {
+		return nil, false
+	}
+	failed, err = requests.Ask[[]string](ctx, s.Server, c, holder, workDrivers, service, func(string) {})
+	return failed, err == nil
+}
+
+func (s *Server) driversHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]string, error) {
+	return FailedDrivers(ctx, s.execIn(service))
+}
+
+// execIn runs commands as root in the container of a service.
+func (s *Server) execIn(service core.ServiceName) container.Exec {
+	return func(ctx context.Context, argv []string) (int, string, error) {
+		return s.FrontEnds.Run(ctx, service, oned.User{}, argv, nil)
+	}
+}
+
+// Faults implements feature.Inspector. With the fast start, oned answers although a driver fails.
+func (*Server) Faults(ctx context.Context, exec container.Exec) ([]string, error) {
+	return FailedDrivers(ctx, exec)
+}
+
+// Broken implements feature.Inspector.
+func (*Server) Broken(before, after []string) string { return driver.Broken(before, after) }

@@ -1,0 +1,279 @@
+package frontend
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+const (
+	// hostFenceLimit bounds a front-end's request to fence a host. The leader answers each request
+	// earlier, unless there is no leader.
+	hostFenceLimit = 5 * time.Minute
+	hostFenceAgain = time.Second // between two attempts to commit it
+	// hostPowerLimit bounds the reading of a BMC for the state of a host.
+	hostPowerLimit = 10 * time.Second
+	// stateLag is how long the State of this node may lack a request that was committed.
+	stateLag = 10 * time.Second
+	// answerValid is how long an answer is repeated without another request. It limits what a front-end
+	// that repeats a request writes to the log and the history. No machine boots in that time.
+	answerValid = 5 * time.Second
+)
+
+// hostFences has the newest request to fence each node or host that this daemon committed. Equal
+// requests at the same time follow it.
+type hostFences struct {
+	mu  sync.Mutex
+	all map[core.NodeName]*hostFence
+}
+
+type hostFence struct {
+	token string
+	ended chan struct{} // closed when the commit has ended
+	at    time.Time     // of that end
+	err   error         // of the check before the commit, or of the commit
+	well  bool          // the check found that the machine may be well
+}
+
+// isOver reports whether a new caller needs another request for the machine.
+func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now time.Time) bool {
+	select {
+	case <-f.ended:
+	default:
+		return false
+	}
+	state := cluster.State()
+	if r, ok := requestWith(state, f.token); ok {
+		return r.State != core.RequestOpen && cluster.Now().Sub(r.Closed) > answerValid
+	}
+	if api.IsRefused(f.err) { // perhaps because of another node's request, which this one did not know yet
+		_, open := state.OpenHostFence(machine)
+		return open || now.Sub(f.at) > answerValid
+	}
+	return f.err != nil || now.Sub(f.at) > stateLag
+}
+
+// FenceHost fences the node or host that the front-end of a service knows as host, and returns when it is
+// proven off as a whole, or why it is not. Only the holder of the service may ask. The fence continues
+// if the caller hangs up.
+func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
+	ctx, cancel := clock.WithTimeout(ctx, hostFenceLimit)
+	defer cancel()
+	machine, err := s.machineOf(service, host)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	// A leader of an older version does not check the level of a request.
+	if s.Cluster.State().Level < core.LevelOf(core.AddRequest{RequestKind: core.RequestHostFence}) {
+		return op.Answer{}, api.Refuse("%s is not fenced, because the cluster is being upgraded. When every node runs the new version: `keepone upgrade finalize`", machine)
+	}
+	if state := s.Cluster.State(); state.Spec.Host(machine) != nil && state.Rows(opennebula.Guards.Name)[string(machine)].Version == 0 {
+		say(fmt.Sprintf("watching for at least %s whether %s runs", hostWatch, machine))
+	}
+	for tried := false; ; {
+		token, well, err := s.requestHostFence(ctx, service, machine)
+		if well {
+			return op.Answer{}, err
+		}
+		if err == nil {
+			answer, err := requests.Request{Server: s.Server, Token: token, Progress: requests.ProgressTo(say)}.Follow(ctx)
+			if err != nil {
+				err = fmt.Errorf("%s is not fenced yet. `keepone status` shows its fence: %w", machine, err)
+			}
+			if answer.State == core.RequestFailed {
+				answer.Text = fmt.Sprintf("%s is not fenced: %s. %s", machine, strings.TrimSuffix(answer.Text, "."), s.afterFailedFence(service, machine))
+			}
+			return answer, err
+		}
+		if api.IsRefused(err) {
+			// another node's request may be open that this one does not know yet
+			if tried {
+				return op.Answer{}, err
+			}
+			tried = true
+		} else {
+			say(fmt.Sprintf("%s is not fenced yet: %v", machine, err))
+		}
+		if clock.Pause(ctx, hostFenceAgain) != nil {
+			return op.Answer{}, fmt.Errorf("%s is not fenced: %w", machine, err)
+		}
+	}
+}
+
+const vmsStay = "Its virtual machines stay as they are"
+
+// afterFailedFence returns what an operator can do so that the virtual machines of a lost host start
+// elsewhere.
+func (s *Server) afterFailedFence(service core.ServiceName, machine core.NodeName) string {
+	reconcile := fmt.Sprintf("`keepone opennebula reconcile %s --apply`", service)
+	state := s.Cluster.State()
+	if state.Spec.Host(machine) != nil {
+		return vmsStay + fmt.Sprintf(". Fix the cause, then run on a node: %s", reconcile)
+	}
+	return vmsStay + fmt.Sprintf(". Fix the cause, or make sure that %[1]s is off and run `keepone fence confirm %[1]s`. Then run on a node: %[2]s", machine, reconcile)
+}
+
+// machineOf returns the machine that the service's front-end knows as host. It returns an error if this
+// node does not hold the service.
+func (s *Server) machineOf(service core.ServiceName, host string) (core.NodeName, error) {
+	state := s.Cluster.State()
+	if g := state.Services[service].Grant; g == nil || g.Node != s.Node {
+		return "", api.Refuse("nothing was done, because %s is leaving %s: ask again when it runs on another node", service, s.Node)
+	}
+	machine, known := state.Spec.MachineOf(host)
+	if !known {
+		return "", api.Refuse("keepone does not know the host %q: set host_name of its [[node]] in the cluster document, or add a [[host]]", core.Truncate(host, maxHostName))
+	}
+	return machine, nil
+}
+
+const maxHostName = 100 // in messages
+
+// requestHostFence returns the token of an open request to fence the machine. It commits one if there is
+// none. well: it has not, because the machine may be well.
+func (s *Server) requestHostFence(ctx context.Context, service core.ServiceName, machine core.NodeName) (token string, well bool, err error) {
+	f, first := s.joinHostFence(ctx, machine)
+	if first {
+		s.Go(func(daemon context.Context) { // the others wait for it, so it must not end with the first caller
+			defer close(f.ended)
+			if f.err = s.checkLost(daemon, service, machine); f.err != nil {
+				f.well = true
+			} else {
+				f.err = s.Commit(daemon, core.AddRequest{
+					RequestKind: core.RequestHostFence, Service: service, Node: machine, Token: f.token, By: "front-end " + string(service),
+				})
+			}
+			f.at = clock.Now(daemon)
+		})
+	}
+	if _, err := clock.Wait(ctx, clock.Ever, f.ended); err != nil {
+		return "", false, fmt.Errorf("commit request: %w", err)
+	}
+	if _, committed := requestWith(s.Cluster.State(), f.token); committed {
+		return f.token, false, nil // also if the leader was lost before it could confirm that
+	}
+	return f.token, f.well, f.err
+}
+
+// joinHostFence returns the request that a caller follows. first: the caller has to commit it.
+func (s *Server) joinHostFence(ctx context.Context, machine core.NodeName) (f *hostFence, first bool) {
+	s.hostFences.mu.Lock()
+	defer s.hostFences.mu.Unlock()
+	now := clock.Now(ctx)
+	if f = s.hostFences.all[machine]; f != nil && !f.isOver(s.Cluster, machine, now) {
+		return f, false
+	}
+	f = &hostFence{at: now, ended: make(chan struct{})}
+	if s.hostFences.all == nil {
+		s.hostFences.all = map[core.NodeName]*hostFence{}
+	}
+	s.hostFences.all[machine] = f
+	state := s.Cluster.State()
+	if open, ok := state.OpenHostFence(machine); ok { // of an earlier holder, or an earlier daemon
+		f.token = open.Token
+		close(f.ended)
+		return f, false
+	}
+	f.token = s.Token()
+	return f, true
+}
+
+// HostState returns whether the machine that the front-end of a service knows as host is fenced now.
+func (s *Server) HostState(ctx context.Context, service core.ServiceName, host string) (opennebula.HostState, error) {
+	machine, err := s.machineOf(service, host)
+	if err != nil {
+		return opennebula.HostState{}, err
+	}
+	view, err := s.leaderView(ctx)
+	if err != nil {
+		return opennebula.HostState{}, err
+	}
+	return s.hostState(ctx, s.Cluster.State(), view, machine), nil
+}
+
+// leaderView returns what a leader with a quorum sees. Without one, a fenced node may run again unnoticed
+// (I3).
+func (s *Server) leaderView(ctx context.Context) (core.View, error) {
+	if facts := s.SettledFacts(ctx); facts.Quorum && !facts.FromFollower && facts.View.Settled {
+		return facts.View, nil
+	}
+	return core.View{}, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off: try again in a few seconds"}
+}
+
+// HostStates returns the state of every node and host that may run virtual machines.
+func (s *Server) HostStates(ctx context.Context) ([]opennebula.HostState, error) {
+	view, err := s.leaderView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	state := s.Cluster.State()
+	var machines []core.NodeSpec
+	for _, m := range state.Spec.Machines() {
+		if !m.Witness {
+			machines = append(machines, m)
+		}
+	}
+	states := make([]opennebula.HostState, len(machines))
+	var readings clock.Group
+	for i, m := range machines {
+		readings.Go(ctx, func(ctx context.Context) { states[i] = s.hostState(ctx, state, view, m.Name) })
+	}
+	readings.Wait()
+	return states, nil
+}
+
+// hostState returns whether a machine is fenced now. A host that does not run keepone sends no
+// heartbeats, so its BMC is read: it may have been switched on since its fence.
+func (s *Server) hostState(ctx context.Context, state core.State, view core.View, machine core.NodeName) opennebula.HostState {
+	out := opennebula.HostState{Name: machine}
+	if host := state.Spec.Host(machine); host != nil {
+		out.HostName, out.Outside, out.State = host.HostName, true, opennebula.HostNotFenced
+		proof, fenced := state.FencedHost(machine)
+		if !fenced {
+			return out
+		}
+		ctx, cancel := clock.WithTimeout(ctx, hostPowerLimit)
+		defer cancel()
+		switch off, err := s.IsOff(ctx, machine); {
+		case err != nil:
+			out.Text = fmt.Sprintf("it was fenced, and its BMC does not confirm now that it is off: %v", err)
+		case !off:
+			out.Text = "it was fenced, and has been switched on since"
+		default:
+			out.State, out.Fenced, out.Text = string(core.NodeFenced), true, proof.Reading
+		}
+		return out
+	}
+	if node := state.Spec.Node(machine); node != nil {
+		out.HostName = node.HostName
+	}
+	out.State = string(state.Nodes[machine].State)
+	if proof, fenced := state.FencedNode(view, machine); fenced {
+		out.Fenced, out.Text = true, proof.Reading
+	} else if out.State == string(core.NodeFenced) {
+		out.State, out.Text = string(core.NodeDown), "it was fenced, and has been switched on since"
+		if view.Nodes[machine].Live == core.LiveOnline {
+			out.State = string(core.NodeOnline)
+		}
+	}
+	return out
+}
+
+// requestWith returns the request with the token. It returns false if State does not have it.
+func requestWith(state core.State, token string) (core.Request, bool) {
+	for _, r := range state.Requests {
+		if r.Token == token {
+			return r, true
+		}
+	}
+	return core.Request{}, false
+}

@@ -1,0 +1,310 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// led is a cluster whose front-end has lost kvm7.
+type led struct {
+	*requeststest.Led
+	t         *testing.T
+	oned      *fakeOned
+	frontEnds FrontEnds
+	daemon    context.Context
+	running   sync.WaitGroup
+}
+
+func newLed(t *testing.T, level int) *led {
+	l := &led{Led: requeststest.NewLed(t, level), t: t}
+	l.oned = &fakeOned{hosts: []*onedHost{
+		{id: 1, name: "a", state: oned.HostMonitored}, {id: 2, name: "kvm7.example.org", state: oned.HostError, dead: true},
+	}}
+	l.frontEnds = serveOned(t, l.oned)
+	daemon, end := context.WithCancel(t.Context())
+	l.daemon = daemon
+	t.Cleanup(func() { end(); l.running.Wait() })
+	return l
+}
+
+// front returns the server of the node, whose BMCs report what the test wants.
+func (l *led) front(node core.NodeName, off bool, power error) *Server {
+	return handled(&Server{Server: &requests.Server{
+		Node: node, Cluster: l, Token: func() string { return fmt.Sprint(l.Tokens.Add(1)) },
+		Facts: func(context.Context) op.Facts {
+			l.Lock()
+			defer l.Unlock()
+			return op.Facts{View: l.View(), Quorum: !l.NoLeader}
+		}, Go: func(f func(context.Context)) { l.running.Go(func() { f(l.daemon) }) },
+	}, IsOff: func(context.Context, core.NodeName) (bool, error) { return off, power }, FrontEnds: l.frontEnds})
+}
+
+// run calls f while the cluster has a leader.
+func (l *led) run(f func(ctx context.Context)) {
+	ctx, cancel := context.WithCancel(l.t.Context())
+	var leader sync.WaitGroup
+	leader.Go(func() { l.Lead(ctx) })
+	f(ctx)
+	cancel()
+	leader.Wait()
+}
+
+// TestHundredRequestsOneOrder: equal requests at the same time are one committed request and one
+// order, also for a host that does not run keepone.
+func TestHundredRequestsOneOrder(t *testing.T) {
+	for _, host := range []string{"c", "kvm7.example.org"} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLed(t, core.Level)
+			l.Silent["c"] = true
+			s := l.front("b", true, nil)
+			l.run(func(ctx context.Context) {
+				var all sync.WaitGroup
+				for range 100 {
+					all.Go(func() {
+						answer, err := s.FenceHost(ctx, "one", host, requeststest.Silently)
+						if err != nil || answer.State != core.RequestDone || !strings.Contains(answer.Text, "off twice") {
+							t.Errorf("%s: %+v, %v", host, answer, err)
+						}
+					})
+				}
+				all.Wait()
+				for range 100 {
+					if answer, err := s.FenceHost(ctx, "one", host, requeststest.Silently); err != nil || answer.State != core.RequestDone {
+						t.Errorf("%s once more: %+v, %v", host, answer, err)
+					}
+				}
+			})
+			if state := l.State(); len(state.Requests) != 1 || len(state.Fences) != 1 || state.Fences[0].Attempt != 1 || l.Refusals[core.RequestHostFence] != 0 {
+				t.Errorf("%s: %d requests, %d refused, fences %+v", host, len(state.Requests), l.Refusals[core.RequestHostFence], state.Fences)
+			}
+		})
+	}
+}
+
+// TestFenceHostAnswers: the answer is what the log of the hook shows.
+func TestFenceHostAnswers(t *testing.T) {
+	for name, c := range map[string]struct {
+		host    string
+		prepare func(*led)
+		want    core.RequestState // empty: refused before it was committed
+		says    string
+	}{
+		"healthy":                 {"c.example.org", nil, core.RequestRefused, "c is not fenced: keepone receives its heartbeats"},
+		"dead":                    {"c", func(l *led) { l.Silent["c"] = true }, core.RequestDone, "c is fenced: off twice"},
+		"dead with its BMC":       {"c", func(l *led) { l.Silent["c"], l.DeadBMCs = true, true }, core.RequestFailed, "c is not fenced: bmc: no answer. Its virtual machines stay as they are. Fix the cause, or make sure that c is off"},
+		"outside, dead BMC":       {"kvm7.example.org", func(l *led) { l.DeadBMCs = true }, core.RequestFailed, "kvm7 is not fenced: bmc: no answer. Its virtual machines stay as they are. Fix the cause, then"},
+		"outside":                 {"kvm7.example.org", nil, core.RequestDone, "kvm7 is fenced: off twice"},
+		"unknown":                 {"kvm8", nil, "", `does not know the host "kvm8"`},
+		"the front-end's node":    {"b", func(l *led) { l.Silent["b"] = true }, "", "b is not fenced, because it runs the front-end that asks"},
+		"in maintenance mode":     {"c", func(l *led) { l.Apply(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour}) }, "", "maintenance mode"},
+		"the service has left":    {"c", func(l *led) { g := *l.Has.Services["one"].Grant; g.Node = "a"; l.grant(&g) }, "", "one is leaving b"},
+		"the upgrade is not done": {"c", func(l *led) { l.Has.Level = 12 }, "", "keepone upgrade finalize"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLed(t, core.Level)
+				if c.prepare != nil {
+					c.prepare(l)
+				}
+				l.run(func(ctx context.Context) {
+					answer, err := l.front("b", true, nil).FenceHost(ctx, "one", c.host, requeststest.Silently)
+					if err != nil {
+						answer.Text = err.Error()
+					}
+					if answer.State != c.want || !strings.Contains(answer.Text, c.says) {
+						t.Errorf("%s %q", answer.State, answer.Text)
+					}
+					if l.State().Level < 13 && l.Refusals[core.RequestHostFence] > 0 {
+						t.Error("a leader of an older version would have committed it")
+					}
+				})
+			})
+		})
+	}
+}
+
+func (l *led) grant(g *core.Grant) {
+	service := l.Has.Services["one"]
+	service.Grant = g
+	l.Has.Services = map[core.ServiceName]core.Service{"one": service}
+}
+
+// TestFenceHostAfterFailover: the front-end's next holder follows the request of the last one.
+func TestFenceHostAfterFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.Silent["c"] = true
+		l.Apply(core.AddRequest{RequestKind: core.RequestHostFence, Service: "one", Node: "c", Token: "of the last holder", By: "front-end one"})
+		l.run(func(ctx context.Context) {
+			if answer, err := l.front("b", true, nil).FenceHost(ctx, "one", "c", requeststest.Silently); err != nil || answer.State != core.RequestDone {
+				t.Errorf("%+v, %v", answer, err)
+			}
+		})
+		if n := len(l.State().Requests); n != 1 {
+			t.Errorf("%d requests", n)
+		}
+	})
+}
+
+// TestLeaderLostAfterCommit: the leader commits the request, and is lost before it can confirm that. The
+// caller follows this request.
+func TestLeaderLostAfterCommit(t *testing.T) {
+	for _, host := range []string{"c", "kvm7.example.org"} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLed(t, core.Level)
+			l.Silent["c"], l.LosesAnswer = true, true
+			l.run(func(ctx context.Context) {
+				if answer, err := l.front("b", true, nil).FenceHost(ctx, "one", host, func(text string) {
+					if strings.Contains(text, "not fenced yet") {
+						t.Errorf("%s: said %q", host, text)
+					}
+				}); err != nil || answer.State != core.RequestDone {
+					t.Errorf("%s: %+v, %v", host, answer, err)
+				}
+			})
+			if state := l.State(); len(state.Requests) != 1 || len(state.Fences) != 1 {
+				t.Errorf("%s: %d requests, %d fences", host, len(state.Requests), len(state.Fences))
+			}
+		})
+	}
+}
+
+// TestRefusalIsRepeated: a container that repeats a request in a loop writes little to the log. The request is
+// made again when it could succeed.
+func TestRefusalIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.Apply(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour})
+		s := l.front("b", true, nil)
+		l.run(func(ctx context.Context) {
+			var all sync.WaitGroup
+			for range 100 {
+				all.Go(func() {
+					if answer, err := s.FenceHost(ctx, "one", "kvm7.example.org", requeststest.Silently); err == nil {
+						t.Errorf("%+v", answer)
+					}
+				})
+			}
+			all.Wait()
+			if n := l.Refusals[core.RequestHostFence]; n != 1 {
+				t.Errorf("%d requests", n)
+			}
+			l.Apply(core.AddRequest{RequestKind: core.RequestMaintenanceOff})
+			time.Sleep(answerValid)
+			if answer, err := s.FenceHost(ctx, "one", "kvm7.example.org", requeststest.Silently); err != nil || answer.State != core.RequestDone {
+				t.Errorf("after maintenance mode: %+v, %v", answer, err)
+			}
+		})
+	})
+}
+
+// TestAnswerExpires: an answer is repeated only for a moment. The host may have been switched on since.
+func TestAnswerExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		s := l.front("b", true, nil)
+		l.run(func(ctx context.Context) {
+			for range 2 {
+				if answer, err := s.FenceHost(ctx, "one", "kvm7.example.org", requeststest.Silently); err != nil || answer.State != core.RequestDone {
+					t.Errorf("%+v, %v", answer, err)
+				}
+				time.Sleep(answerValid + time.Second)
+			}
+		})
+		if state := l.State(); len(state.Fences) != 2 {
+			t.Errorf("%d fences", len(state.Fences))
+		}
+	})
+}
+
+// TestHostStateWithoutLeader: only a leader knows whether a fenced node runs again.
+func TestHostStateWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.NoLeader = true
+		s := l.front("b", true, nil)
+		if is, err := s.HostState(t.Context(), "one", "c"); err == nil {
+			t.Errorf("%+v", is)
+		}
+		if all, err := s.HostStates(t.Context()); err == nil {
+			t.Errorf("%+v", all)
+		}
+	})
+}
+
+// TestFenceHostWithoutLeader: the request waits for a leader until its time limit.
+func TestFenceHostWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.Silent["c"], l.NoLeader = true, true
+		s := l.front("b", true, nil)
+		began := time.Now()
+		if answer, err := s.FenceHost(t.Context(), "one", "c", requeststest.Silently); err == nil || time.Since(began) > hostFenceLimit+10*time.Second {
+			t.Errorf("%+v after %s", answer, time.Since(began))
+		}
+		time.AfterFunc(10*time.Second, func() { l.Lock(); defer l.Unlock(); l.NoLeader = false })
+		l.run(func(ctx context.Context) {
+			if answer, err := s.FenceHost(ctx, "one", "c", requeststest.Silently); err != nil || answer.State != core.RequestDone {
+				t.Errorf("%+v, %v", answer, err)
+			}
+		})
+	})
+}
+
+// TestHostStates: a host without keepone counts as fenced only while its BMC reports off.
+func TestHostStates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.Silent["c"] = true
+		l.run(func(ctx context.Context) {
+			for _, host := range []string{"c", "kvm7.example.org"} {
+				if is, err := l.front("b", true, nil).HostState(ctx, "one", host); err != nil || is.Fenced {
+					t.Errorf("%s before its fence: %+v, %v", host, is, err)
+				}
+				if answer, err := l.front("b", true, nil).FenceHost(ctx, "one", host, requeststest.Silently); err != nil || answer.State != core.RequestDone {
+					t.Fatalf("%s: %+v, %v", host, answer, err)
+				}
+			}
+			for name, c := range map[string]struct {
+				server *Server
+				fenced string
+			}{
+				"both off":              {l.front("b", true, nil), "c kvm7"},
+				"switched on since":     {l.front("b", false, nil), "c"},
+				"the BMC has no answer": {l.front("b", false, errors.New("no answer")), "c"},
+			} {
+				var fenced []string
+				states, err := c.server.HostStates(ctx)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, is := range states {
+					if is.Fenced {
+						fenced = append(fenced, string(is.Name))
+					}
+				}
+				if got := strings.Join(fenced, " "); got != c.fenced {
+					t.Errorf("%s: %q are fenced", name, got)
+				}
+			}
+			l.Lock()
+			l.Silent["c"] = false
+			l.Unlock()
+			if is, err := l.front("b", true, nil).HostState(ctx, "one", "c"); err != nil || is.Fenced {
+				t.Errorf("heard again: %+v, %v", is, err)
+			}
+		})
+	})
+}

@@ -1,0 +1,422 @@
+package frontend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// The work of a front-end's holder for a drain.
+const (
+	workCountGuests = "opennebula-count-guests"
+	workMoveGuests  = "opennebula-move-guests"
+	workEnableHost  = "opennebula-enable-host"
+)
+
+const (
+	// guestsLimit bounds what a drain without --guests, or an undrain, waits for OpenNebula.
+	guestsLimit = 4 * time.Second
+	// guestsEvery is between two looks at the VMs that have to leave a node.
+	guestsEvery = 2 * time.Second
+	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
+	// of OpenNebula 7: for so long its scheduler moves no VM if one migration has failed.
+	stuckGuests = 7 * time.Minute
+	// reachLimit is how long the front-end may be away while VMs are migrated, for example because it
+	// fails over.
+	reachLimit = 2 * time.Minute
+)
+
+// runningFrontEnds returns the OpenNebula front-ends that run and that keepone can log in to, with
+// their holders.
+func (s *Server) runningFrontEnds() map[core.ServiceName]core.NodeName {
+	all := map[core.ServiceName]core.NodeName{}
+	state := s.Cluster.State()
+	for _, spec := range state.Spec.Services {
+		if g := state.Services[spec.Name].Grant; g != nil && g.Phase == core.PhaseRunning {
+			if _, err := frontEndLogin(spec); err == nil {
+				all[spec.Name] = g.Node
+			}
+		}
+	}
+	return all
+}
+
+// guestOrder names a front-end, and the node that the work is about.
+type guestOrder struct {
+	Service core.ServiceName
+	Node    core.NodeName
+	For     time.Duration
+}
+
+// guestCount is the number of VMs that OpenNebula runs on a node.
+type guestCount struct{ Running int }
+
+// remark tells the operator of a drain how many VMs stay on the node, and enables the host after an
+// undrain. It is one of requests.Server.Remarks.
+func (s *Server) remark(ctx context.Context, c requests.Caller, ask op.Request) func(error) string {
+	switch ask.Kind {
+	case core.RequestDrain:
+		count := s.countGuests(ctx, c, ask.Node)
+		return func(error) string { return count() }
+	case core.RequestUndrain:
+		return func(err error) string {
+			if err != nil {
+				return ""
+			}
+			return s.enableHost(ctx, c, ask.Node)
+		}
+	}
+	return nil
+}
+
+// countGuests begins to ask how many VMs OpenNebula runs on a node. The returned function waits for a
+// short time, and returns the answer as a text. A drain does not depend on it.
+func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.NodeName) func() string {
+	frontEnds := s.runningFrontEnds()
+	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	var mu sync.Mutex
+	var asked clock.Group
+	sum, silent := 0, false
+	for service, holder := range frontEnds {
+		asked.Go(ctx, func(ctx context.Context) {
+			count, err := requests.Ask[guestCount](ctx, s.Server, c, holder, workCountGuests, guestOrder{Service: service, Node: node}, func(string) {})
+			mu.Lock()
+			defer mu.Unlock()
+			sum, silent = sum+count.Running, silent || err != nil
+		})
+	}
+	return func() string {
+		defer cancel()
+		asked.Wait() // ctx ends it
+		if silent {
+			return "OpenNebula has not reported how many virtual machines run there"
+		}
+		if sum == 0 {
+			return ""
+		}
+		return fmt.Sprintf("OpenNebula still runs %s there, which `keepone drain %s --guests` migrates", virtualMachines(sum), node)
+	}
+}
+
+func virtualMachines(n int) string {
+	if n == 1 {
+		return "1 virtual machine"
+	}
+	return fmt.Sprintf("%d virtual machines", n)
+}
+
+// enableHost enables a node in OpenNebula again if a drain has disabled it. It returns a text for the
+// operator.
+func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.NodeName) string {
+	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	defer cancel()
+	var texts []string
+	for service, holder := range s.runningFrontEnds() {
+		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, guestOrder{Service: service, Node: node}, func(string) {})
+		if err != nil {
+			text = fmt.Sprintf("%s has not answered: if `onehost list` shows %s as disabled, run `onehost enable %[2]s`", service, node)
+		}
+		if text != "" {
+			texts = append(texts, text)
+		}
+	}
+	return strings.Join(texts, "; ")
+}
+
+// moveGuests has every front-end migrate its VMs from a node. It ends with its caller.
+func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebula.Guests, send func(any) error) (opennebula.GuestsMoved, error) {
+	state := s.Cluster.State()
+	if _, member := state.Nodes[ask.Node]; !member {
+		return opennebula.GuestsMoved{}, api.Refuse("node %q is not a member: `keepone node list` shows them", ask.Node)
+	}
+	frontEnds := s.runningFrontEnds()
+	if len(frontEnds) == 0 {
+		return opennebula.GuestsMoved{}, api.Refuse("no service with an opennebula probe runs now, so keepone can't have the virtual machines migrated. Without --guests they stay")
+	}
+	var all opennebula.GuestsMoved
+	for service := range frontEnds {
+		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For}, send)
+		if err != nil {
+			return all, err
+		}
+		all.Moved += moved.Moved
+		all.Left = append(all.Left, moved.Left...)
+	}
+	return all, nil
+}
+
+// moveGuestsOf follows the front-end if it fails over meanwhile: its next holder continues.
+func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order guestOrder, send func(any) error) (opennebula.GuestsMoved, error) {
+	progress := requests.NewProgress(ctx, send)
+	for began := clock.Now(ctx); ; {
+		holder := s.runningFrontEnds()[order.Service]
+		err := error(api.Refuse("%s does not run now: see `keepone status`", order.Service))
+		var moved opennebula.GuestsMoved
+		if holder == "" {
+			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))
+		} else {
+			moved, err = requests.AskAttended[opennebula.GuestsMoved](ctx, s.Server, c, holder, workMoveGuests, order, send)
+		}
+		if err == nil || ctx.Err() != nil || s.runningFrontEnds()[order.Service] == holder && holder != "" || clock.Since(ctx, began) > order.For {
+			return moved, err
+		}
+		if err := clock.Pause(ctx, guestsEvery); err != nil {
+			return moved, err
+		}
+	}
+}
+
+// hostOf returns the host that a front-end has for a node, or false.
+func (s *Server) hostOf(ctx context.Context, client *oned.Client, service core.ServiceName, node core.NodeName) (oned.Host, bool, error) {
+	hosts, err := client.Hosts(ctx)
+	if err != nil {
+		return oned.Host{}, false, unanswered(service, err)
+	}
+	spec := s.Cluster.State().Spec
+	at := slices.IndexFunc(hosts, func(h oned.Host) bool {
+		name, known := spec.MachineOf(h.Name)
+		return known && name == node
+	})
+	if at < 0 {
+		return oned.Host{}, false, nil
+	}
+	return hosts[at], true, nil
+}
+
+func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (guestCount, error) {
+	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	defer cancel()
+	client, err := s.frontEnd(order.Service)
+	if err != nil {
+		return guestCount{}, err
+	}
+	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
+	guests, err := e.look(ctx)
+	return guestCount{len(guests)}, err
+}
+
+func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (string, error) {
+	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	defer cancel()
+	client, err := s.frontEnd(order.Service)
+	if err != nil {
+		return "", err
+	}
+	host, known, err := s.hostOf(ctx, client, order.Service, order.Node)
+	if err != nil || !known {
+		return "", err
+	}
+	drained, err := client.DrainedHosts(ctx)
+	if err != nil || !drained[host.ID] {
+		return "", err
+	}
+	text := ""
+	if host.State == oned.HostDisabled {
+		if err := stayHere(ctx, client, host.ID); err != nil {
+			return "", err
+		}
+		if err := client.SetHost(ctx, host.ID, oned.EnableHost); err != nil {
+			return "", err
+		}
+		text = "OpenNebula uses it as a host again"
+	}
+	return text, client.MarkDrained(ctx, host.ID, false)
+}
+
+// stayHere takes back what an interrupted drain has asked for: otherwise the scheduler would still
+// migrate VMs from the host after the undrain.
+func stayHere(ctx context.Context, client *oned.Client, host int) error {
+	vms, err := client.VMs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, vm := range vms {
+		if vm.HostID == host && vm.State == oned.StateActive && vm.LCM == oned.LCMRunning && vm.Resched {
+			if err := client.Act(ctx, vm.ID, "unresched"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// evacuation has OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for it.
+type evacuation struct {
+	server  *Server
+	client  *oned.Client
+	service core.ServiceName
+	node    core.NodeName
+	host    oned.Host
+	asked   map[int]time.Time // when the scheduler was asked to move a VM
+}
+
+// moveGuestsHere disables the host first, so that OpenNebula places no VM on it. A VM whose host is not
+// known to run is not moved: it could then run twice (I3).
+func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder, say func(string)) (opennebula.GuestsMoved, error) {
+	ctx, end := requests.Attend(ctx)
+	defer end()
+	client, err := s.frontEnd(order.Service)
+	if err != nil {
+		return opennebula.GuestsMoved{}, err
+	}
+	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, asked: map[int]time.Time{}}
+	guests, err := e.look(ctx)
+	switch {
+	case err != nil:
+		return opennebula.GuestsMoved{}, err
+	case e.host.Name == "":
+		say(fmt.Sprintf("%s has no host for %s", order.Service, order.Node))
+		return opennebula.GuestsMoved{}, nil
+	case e.host.State.Failed() || s.Facts(ctx).View.Nodes[order.Node].Live != core.LiveOnline:
+		return opennebula.GuestsMoved{}, api.Refuse("%s is not online, or OpenNebula does not reach it, so its virtual machines can't be migrated. If it is lost: `keepone fence %[1]s`", order.Node)
+	}
+	if err := e.disable(ctx); err != nil {
+		return opennebula.GuestsMoved{}, err
+	}
+	return e.follow(ctx, guests, order.For, say)
+}
+
+// disable disables the host. The mark comes first: `keepone undrain` enables only what a drain has
+// disabled.
+func (e *evacuation) disable(ctx context.Context) error {
+	if e.host.State == oned.HostDisabled || e.host.State == oned.HostOffline {
+		return nil
+	}
+	if err := e.client.MarkDrained(ctx, e.host.ID, true); err != nil {
+		return err
+	}
+	return e.client.SetHost(ctx, e.host.ID, oned.DisableHost)
+}
+
+// guest is a VM that needs the node.
+type guest struct {
+	oned.VM
+	moving bool // OpenNebula is migrating it
+}
+
+// look returns the VMs that need the node: those that run there, and those whose migration from it has
+// not ended.
+func (e *evacuation) look(ctx context.Context) ([]guest, error) {
+	host, known, err := e.server.hostOf(ctx, e.client, e.service, e.node)
+	if err != nil || !known {
+		return nil, err
+	}
+	e.host = host
+	vms, err := e.client.VMs(ctx)
+	if err != nil {
+		return nil, unanswered(e.service, err)
+	}
+	var guests []guest
+	for _, vm := range vms {
+		if vm.State != oned.StateActive {
+			continue
+		}
+		state := oned.StateName(vm.State, vm.LCM)
+		moving := strings.Contains(state, "MIGRATE")
+		here := vm.HostID == host.ID && !moving || slices.Contains(host.VMs, vm.ID)
+		if moving && !here { // its files may still be copied from its earlier host
+			d, err := e.client.Details(ctx, vm.ID)
+			if err != nil {
+				return nil, unanswered(e.service, err)
+			}
+			here = vm.HostID == host.ID || len(d.Placements) > 1 && d.Placements[len(d.Placements)-2].HostID == host.ID
+		}
+		if here {
+			guests = append(guests, guest{vm, moving && !strings.HasSuffix(state, "_FAILURE")})
+		}
+	}
+	return guests, nil
+}
+
+// follow waits until no VM needs the node, or until the rest can't move.
+func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Duration, say func(string)) (opennebula.GuestsMoved, error) {
+	all := len(guests)
+	began := clock.Now(ctx)
+	progress, reached := began, began // when a VM moved last, and when the front-end answered last
+	var took time.Duration            // the last look
+	for {
+		switch now := clock.Now(ctx); {
+		case len(guests) == 0:
+			return opennebula.GuestsMoved{Moved: all}, nil
+		case now.Sub(began) > limit, now.Sub(progress) > stuckGuests:
+			return opennebula.GuestsMoved{Moved: max(0, all-len(guests)), Left: e.reasons(ctx, guests)}, nil
+		}
+		e.resched(ctx, guests)
+		say(fmt.Sprintf("%s left on %s: %s", virtualMachines(len(guests)), e.node, guestNames(guests)))
+		if err := clock.Pause(ctx, max(guestsEvery, restFactor*took)); err != nil {
+			return opennebula.GuestsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
+		}
+		looked := clock.Now(ctx)
+		next, err := e.look(ctx)
+		took = clock.Since(ctx, looked)
+		if err != nil {
+			if clock.Since(ctx, reached) > reachLimit {
+				return opennebula.GuestsMoved{}, err
+			}
+			continue
+		}
+		reached = clock.Now(ctx)
+		if len(next) < len(guests) || slices.ContainsFunc(next, func(g guest) bool { return g.moving }) {
+			progress = reached
+		}
+		all, guests = max(all, len(next)), next
+	}
+}
+
+// resched asks the scheduler to move the VMs that run. It asks again if a migration has failed.
+func (e *evacuation) resched(ctx context.Context, guests []guest) {
+	for _, g := range guests {
+		if g.LCM != oned.LCMRunning || g.Resched || clock.Since(ctx, e.asked[g.ID]) < time.Minute {
+			continue
+		}
+		e.asked[g.ID] = clock.Now(ctx)
+		if err := e.client.Act(ctx, g.ID, "resched"); err != nil {
+			e.server.Log.Warn("migrate a virtual machine", "vm", g.ID, "node", string(e.node), "err", err)
+		}
+	}
+}
+
+func guestNames(guests []guest) string {
+	const most = 5
+	var names []string
+	for _, g := range guests[:min(len(guests), most)] {
+		names = append(names, fmt.Sprintf("%s (%s)", g.Name, oned.StateName(g.State, g.LCM)))
+	}
+	if len(guests) > most {
+		names = append(names, fmt.Sprintf("and %d more", len(guests)-most))
+	}
+	return strings.Join(names, ", ")
+}
+
+// reasons returns why each VM stays.
+func (e *evacuation) reasons(ctx context.Context, guests []guest) []opennebula.GuestLeft {
+	var left []opennebula.GuestLeft
+	for _, g := range guests {
+		one := opennebula.GuestLeft{VM: g.ID, Name: g.Name, State: oned.StateName(g.State, g.LCM)}
+		d, err := e.client.Details(ctx, g.ID)
+		switch {
+		case err != nil:
+			one.Reason = err.Error()
+		case g.LCM == oned.LCMUnknown:
+			one.Reason = "OpenNebula does not know whether it runs. Check with `virsh list`"
+		case g.moving:
+			one.Reason = "its migration has not ended. `keepone opennebula reconcile` shows whether it was interrupted"
+		default:
+			one.Reason = cmp.Or(d.Message, "OpenNebula's scheduler found no other host for it")
+		}
+		left = append(left, one)
+	}
+	return left
+}

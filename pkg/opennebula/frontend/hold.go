@@ -1,0 +1,166 @@
+package frontend
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+const (
+	// holdEvery is between two attempts to disable OpenNebula's hosts. Its scheduler starts nothing in the first 10
+	// seconds: SCHED_INTERVAL of OpenNebula 6 and SCHED_MAX_WND_TIME of OpenNebula 7 are at least that by default.
+	holdEvery = 500 * time.Millisecond
+	// holdLimit bounds one attempt.
+	holdLimit = 30 * time.Second
+)
+
+// holdHosts disables the hosts of each front-end whose volume was turned back, as soon as it answers. It may not
+// know where its VMs run, and its scheduler would start those that wait for a host a second time. conclude enables
+// the hosts again.
+func (s *Server) holdHosts(ctx context.Context) {
+	failures := map[core.ServiceName]time.Time{} // the first one of a series; zero: it is in the log
+	for clock.Pause(ctx, holdEvery) == nil {
+		state := s.Cluster.State()
+		for _, spec := range state.Spec.Services {
+			service := state.Services[spec.Name]
+			if !service.IsTurnedBack() || service.Grant.Node != s.Node || s.repairs.heldAt(spec.Name) == service.Grant.Epoch {
+				delete(failures, spec.Name)
+				continue
+			}
+			err := s.holdHostsOf(ctx, service)
+			switch since, failing := failures[spec.Name]; {
+			case err == nil:
+				s.repairs.setHeld(spec.Name, service.Grant.Epoch)
+				s.Log.Info("OpenNebula's hosts are disabled until keepone knows which virtual machines run where", "service", string(spec.Name))
+			case !failing:
+				failures[spec.Name] = clock.Now(ctx)
+			case !since.IsZero() && service.Grant.Phase == core.PhaseRunning && clock.Since(ctx, since) > holdLimit:
+				failures[spec.Name] = time.Time{}
+				s.Log.Warn("can't disable OpenNebula's hosts: it may start virtual machines a second time", "service", string(spec.Name), "err", err)
+			}
+		}
+	}
+}
+
+// heldAt returns the epoch under which this daemon has disabled all hosts of a front-end, or 0.
+func (r *repairs) heldAt(service core.ServiceName) core.Epoch {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.held[service]
+}
+
+func (r *repairs) setHeld(service core.ServiceName, epoch core.Epoch) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.held == nil {
+		r.held = map[core.ServiceName]core.Epoch{}
+	}
+	r.held[service] = epoch
+}
+
+// holdHostsOf returns an error until it has disabled every host. An enabled host with the mark of this turn
+// of the volume was enabled by an operator. The volume itself may have the marks of an earlier one.
+func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
+	ctx, cancel := clock.WithTimeout(ctx, holdLimit)
+	defer cancel()
+	client, err := s.frontEnd(service.Name)
+	if err != nil {
+		return err
+	}
+	hosts, err := client.Hosts(ctx)
+	if err != nil {
+		return err
+	}
+	held, err := client.HeldHosts(ctx)
+	if err != nil {
+		return err
+	}
+	mark := strconv.FormatInt(int64(service.TurnedBack.At), 10)
+	var failed error
+	for _, h := range hosts {
+		if held[h.ID] == mark || h.State == oned.HostDisabled || h.State == oned.HostOffline {
+			continue
+		}
+		failed = cmp.Or(failed, client.HoldHost(ctx, h.ID, mark))
+	}
+	return failed
+}
+
+// conclude ends the comparison that follows a turned back volume, if everything that runs is where OpenNebula has
+// it. Then OpenNebula may start VMs again.
+func (r *repair) conclude(ctx context.Context) error {
+	if err := r.checkNames(); err != nil {
+		return err
+	}
+	service := r.facts.State.Services[r.service]
+	if !service.IsTurnedBack() || !r.compared.Agrees() || !r.isHere() {
+		return nil
+	}
+	if r.held != service.Grant.Epoch { // I3: the scheduler may have started a VM during the look
+		return nil
+	}
+	if err := r.restVMs(ctx); err != nil {
+		return err
+	}
+	if err := r.releaseHosts(ctx); err != nil {
+		return err
+	}
+	if err := r.server.Commit(ctx, core.Compared{Service: r.service, Epoch: service.Grant.Epoch}); err != nil {
+		return err
+	}
+	r.server.AddEvent(ctx, core.AddEvent{
+		EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
+		Reason: "every virtual machine that runs is where OpenNebula has it: its hosts are enabled again",
+	})
+	return nil
+}
+
+// restVMs keeps the scheduler from VMs that waited for a host when the state of the volume was stored. They may
+// have run since, and their first deployment would make their disks again.
+func (r *repair) restVMs(ctx context.Context) error {
+	for _, vm := range r.facts.VMs {
+		action := ""
+		switch {
+		case vm.Resched:
+			action = "unresched"
+		case vm.State == oned.StatePending && r.compared.IsFromBefore(vm):
+			action = "hold"
+		default:
+			continue
+		}
+		if err := r.client.Act(ctx, vm.ID, action); err != nil {
+			return r.unanswered(err)
+		}
+		r.server.AddEvent(ctx, core.AddEvent{
+			EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
+			Reason: fmt.Sprintf("onevm %s %d: VM %s waited for a host in the state of the volume, and may have run since", action, vm.ID, vm.Name),
+		})
+	}
+	return nil
+}
+
+// releaseHosts enables the hosts that holdHosts has disabled. Those that a drain has disabled meanwhile stay so.
+func (r *repair) releaseHosts(ctx context.Context) error {
+	held, err := r.client.HeldHosts(ctx)
+	if err != nil {
+		return r.unanswered(err)
+	}
+	drained, err := r.client.DrainedHosts(ctx)
+	if err != nil {
+		return r.unanswered(err)
+	}
+	for _, h := range r.facts.Hosts {
+		if held[h.ID] != "" {
+			if err := r.client.ReleaseHost(ctx, h.ID, h.State == oned.HostDisabled && !drained[h.ID]); err != nil {
+				return r.unanswered(err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,249 @@
+package frontend
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// hypervisors have what really runs on each node.
+type hypervisors struct {
+	mu    sync.Mutex
+	runs  map[core.NodeName][]libvirt.VM
+	fails core.NodeName // its libvirt does not answer
+}
+
+func (h *hypervisors) set(node core.NodeName, vms ...int) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.runs[node] = nil
+	for _, id := range vms {
+		h.runs[node] = append(h.runs[node], libvirt.VM{ID: id})
+	}
+}
+
+// listVMs replaces the answers of the nodes to workListVMs.
+func (h *hypervisors) listVMs(s *Server) {
+	call := s.Call
+	s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
+		ask, ok := req.(requests.HolderAsk)
+		if !ok || ask.Method != workListVMs {
+			return call(ctx, node, method, req, resp)
+		}
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		answer := requests.HolderAnswer{Ended: true, Result: must(json.Marshal(runningVMs{VMs: h.runs[node]}))}
+		if h.fails == node {
+			answer.Error = &api.Error{Code: api.CodeInternal, Message: "libvirt has not answered for 10s"}
+		}
+		*resp.(*requests.HolderAnswer) = answer
+		return nil
+	}
+}
+
+// rolledBackCloud is a front-end that was rolled back a minute ago. By its database VM 1 ran on n3, which has rebooted
+// since, and VM 2 waits for a host.
+func rolledBackCloud(t *testing.T) (*Server, *clouded, *fakeOned, *hypervisors) {
+	t.Helper()
+	s, cluster, cloud := newCloud(t, core.ReconcileAuto)
+	cluster.Change(func(state *core.State) {
+		fenced(state, "n1", state.Now.Add(-30*time.Minute))
+		state.Machines = map[core.NodeName]core.Machine{"n3": {Booted: state.Now.Add(-20 * time.Minute)}}
+		service := state.Services["one"]
+		service.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: state.Now.Add(-time.Minute), Epoch: 7}
+		state.Services = map[core.ServiceName]core.Service{"one": service}
+		state.History = []core.Event{{ID: 1, Kind: core.EventGrant, Service: "one", Epoch: 8, At: state.Now.Add(-time.Minute)}}
+	})
+	moved, waits := cloud.add(3, 0), cloud.add(2, 0)
+	moved.state, moved.ended = oned.StatePoweroff, time.Now().Add(-30*time.Second)
+	waits.state, waits.host = oned.StatePending, 0
+	vms := &hypervisors{runs: map[core.NodeName][]libvirt.VM{}}
+	vms.listVMs(s)
+	return s, cluster, cloud, vms
+}
+
+// TestRolledBack: a VM that runs on n2 is not started on n3, where the database has it. Until it is put right,
+// OpenNebula's scheduler starts nothing either.
+func TestRolledBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		keep(t, s, 10*time.Minute)
+		orders := cloud.taken()
+		if slices.ContainsFunc(orders, func(o string) bool { return strings.HasPrefix(o, "vm.") }) || cloud.hosts[1].state != oned.HostDisabled || cloud.hosts[2].state != oned.HostDisabled {
+			t.Fatalf("did %q; hosts %v and %v", orders, cloud.hosts[1].state, cloud.hosts[2].state)
+		}
+		found, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore)
+		if err != nil || len(found.Findings) != 1 || !strings.Contains(found.Findings[0].Reason, "it runs on n2") {
+			t.Fatalf("found %+v, %v", found, err)
+		}
+		if fenced := cluster.State().Services["one"].TurnedBack; !fenced.Pending() {
+			t.Fatal("the comparison counts as done")
+		}
+		vms.set("n2") // an operator has shut it down
+		keep(t, s, time.Minute)
+		if cloud.hosts[1].state != oned.HostMonitored || cloud.hosts[2].state != oned.HostMonitored || cluster.State().Services["one"].TurnedBack.Pending() {
+			t.Errorf("hosts %v and %v, %+v", cloud.hosts[1].state, cloud.hosts[2].state, cluster.State().Services["one"].TurnedBack)
+		}
+		if cloud.vms[1].state != oned.StateHold { // its disks may have data by now
+			t.Errorf("the VM that waited is in state %d", cloud.vms[1].state)
+		}
+	})
+}
+
+// TestRolledBackUnasked: without the answer of one node nothing starts, until an operator has looked there.
+func TestRolledBackUnasked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, vms := rolledBackCloud(t)
+		vms.fails = "n2"
+		keep(t, s, 10*time.Minute)
+		if orders := cloud.taken(); slices.ContainsFunc(orders, func(o string) bool { return strings.HasPrefix(o, "vm.") }) {
+			t.Fatalf("did %q", orders)
+		}
+		found, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one"}, requeststest.Ignore)
+		if text := strings.Join(summary(found), "; "); err != nil || !strings.Contains(text, "keepone opennebula reconcile one --checked n2: operator") {
+			t.Fatalf("found %q, %v", text, err)
+		}
+		if _, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one", Checked: []string{"n9"}}, requeststest.Ignore); !api.IsRefused(err) {
+			t.Errorf("an unknown host: %v", err)
+		}
+		if _, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one", Checked: []string{"n2"}}, requeststest.Ignore); err != nil || cluster.State().Services["one"].TurnedBack.Pending() {
+			t.Errorf("after an operator has looked: %v, %+v", err, cluster.State().Services["one"].TurnedBack)
+		}
+	})
+}
+
+// TestOperatorEnablesHost: a host that an operator has enabled is not disabled again.
+func TestOperatorEnablesHost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		keep(t, s, time.Minute)
+		cloud.mu.Lock()
+		cloud.hosts[2].state = oned.HostMonitored
+		cloud.mu.Unlock()
+		keep(t, s, time.Minute)
+		if cloud.hosts[1].state != oned.HostDisabled || cloud.hosts[2].state != oned.HostMonitored {
+			t.Errorf("hosts %v and %v", cloud.hosts[1].state, cloud.hosts[2].state)
+		}
+	})
+}
+
+// TestHoldIsCompleted: a host is disabled although the first attempt fails, or the volume has the mark of an
+// earlier rollback.
+func TestHoldIsCompleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		cloud.hosts[1].refuses, cloud.hosts[2].held = 1, "12345"
+		keep(t, s, 2*time.Second)
+		if cloud.hosts[1].state != oned.HostDisabled || cloud.hosts[2].state != oned.HostDisabled {
+			t.Errorf("hosts %v and %v", cloud.hosts[1].state, cloud.hosts[2].state)
+		}
+	})
+}
+
+// TestHoldDuringComparison: the hosts are disabled while a look waits for the hypervisors. In the end they are
+// enabled again.
+func TestHoldDuringComparison(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, _ := rolledBackCloud(t)
+		call := s.Call
+		s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
+			time.Sleep(2 * holdEvery)
+			return call(ctx, node, method, req, resp)
+		}
+		var looks sync.WaitGroup
+		looks.Go(func() { _, _ = must(s.newRepair("one", "root", requeststest.Silently)).look(t.Context()) })
+		keep(t, s, time.Minute)
+		looks.Wait()
+		if cloud.hosts[1].state != oned.HostMonitored || cloud.hosts[2].state != oned.HostMonitored || cluster.State().Services["one"].TurnedBack.Pending() {
+			t.Errorf("hosts %v and %v, %+v", cloud.hosts[1].state, cloud.hosts[2].state, cluster.State().Services["one"].TurnedBack)
+		}
+	})
+}
+
+// TestHostsOutside: a host that does not run keepone is asked from the front-end's container.
+func TestHostsOutside(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud, _ := rolledBackCloud(t)
+		cloud.hosts = append(cloud.hosts, &onedHost{id: 4, name: "kvm7", state: oned.HostMonitored})
+		answer, failure := "one-1\n", error(nil)
+		s.FrontEnds.Run = func(_ context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
+			switch {
+			case !slices.Contains(argv, "kvm7"):
+				return 0, "", nil
+			case strings.Contains(argv[len(argv)-1], "dumpxml"):
+				return 0, "<domain type='kvm'>\n<name>one-1</name>\n</domain>\n", failure
+			}
+			return 0, answer, failure
+		}
+		look := func() string {
+			found, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one"}, requeststest.Ignore)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var all []string
+			for _, f := range found.Findings {
+				all = append(all, f.Reason)
+			}
+			return strings.Join(all, "; ")
+		}
+		if got := look(); !strings.Contains(got, "it runs on kvm7") {
+			t.Error(got)
+		}
+		failure = errors.New("the container is gone")
+		if got := look(); !strings.Contains(got, "it may run on kvm7") || !strings.Contains(got, "the container is gone") {
+			t.Error(got)
+		}
+	})
+}
+
+// TestMovedWhileAsking: OpenNebula moves a VM of a lost host while the hypervisors are asked. The operator is not
+// told to shut it down.
+func TestMovedWhileAsking(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := newCloud(t, "")
+		cluster.Change(func(state *core.State) { fenced(state, "n1", state.Now.Add(-30*time.Minute)) })
+		vm := cloud.add(1, oned.LCMUnknown)
+		(&hypervisors{runs: map[core.NodeName][]libvirt.VM{"n3": {{ID: vm.id}}}}).listVMs(s)
+		call := s.Call
+		s.Call = func(ctx context.Context, node core.NodeName, method string, req, resp any) error {
+			cloud.mu.Lock()
+			vm.host, vm.lcm = 3, oned.LCMRunning
+			cloud.mu.Unlock()
+			return call(ctx, node, method, req, resp)
+		}
+		found, err := must(s.newRepair("one", "root", requeststest.Silently)).look(t.Context())
+		if err != nil || len(found) != 1 || found[0].Needs != opennebula.NeedsWait {
+			t.Errorf("found %+v, %v", found, err)
+		}
+	})
+}
+
+// TestRolledBackIsReported: the status names a VM that runs elsewhere at once. Users see it as off meanwhile.
+func TestRolledBackIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _, vms := rolledBackCloud(t)
+		vms.set("n2", 1)
+		keep(t, s, 10*time.Second)
+		if left := s.RepairsLeft()["one"]; left.Count != 1 || !strings.Contains(left.First, "it runs on n2") {
+			t.Errorf("%+v", left)
+		}
+	})
+}

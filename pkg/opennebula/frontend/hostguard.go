@@ -1,0 +1,221 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// This file is about KVM hosts that run keepone-guard alone.
+
+// workHostView is the work of any node: it reports what it hears of one host.
+const workHostView = "host-view"
+
+const (
+	// firstHeartbeatLimit is how long a new guard has to reach every node that is online.
+	firstHeartbeatLimit = 10 * time.Second
+	// viewLimit bounds the question to the other nodes, and loginLimit the attempt to log in to a silent host.
+	viewLimit  = 2 * time.Second
+	loginLimit = 3 * time.Second
+)
+
+// hostGuard carries out a step of `keepone host add` or `keepone host remove`.
+func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebula.HostGuardRequest, _ func(any) error) (opennebula.HostGuard, error) {
+	if err := s.CheckLevel(core.SetRow{}); err != nil {
+		return opennebula.HostGuard{}, err
+	}
+	state := s.Cluster.State()
+	name, err := hostNamed(state.Spec, ask.Names)
+	if err != nil {
+		return opennebula.HostGuard{}, err
+	}
+	answer := opennebula.HostGuard{Name: name}
+	switch ask.Action {
+	case opennebula.GuardConf:
+		answer.Conf, err = s.guardConf(state, name)
+	case opennebula.GuardAdd:
+		err = s.addGuard(ctx, name)
+	case opennebula.GuardRemove:
+		err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+			if _, has := opennebula.Guards.Get(s, string(name)); !has {
+				return nil, nil
+			}
+			return opennebula.Guards.Remove(s, string(name)), nil
+		})
+	default:
+		err = api.Refuse("unknown step %q", ask.Action)
+	}
+	return answer, err
+}
+
+// hostNamed returns the first [[host]] that has one of the names.
+func hostNamed(spec core.Spec, names []string) (core.NodeName, error) {
+	for _, name := range names {
+		machine, known := spec.MachineOf(name)
+		switch {
+		case spec.Host(core.NodeName(name)) != nil:
+			return core.NodeName(name), nil
+		case known && spec.Host(machine) != nil:
+			return machine, nil
+		case known:
+			return "", api.Refuse("%s is a node of the cluster, so it has a guard already", machine)
+		}
+	}
+	if len(names) == 0 {
+		return "", api.Refuse("the request names no host")
+	}
+	last := core.Truncate(names[len(names)-1], maxHostName)
+	return "", api.Refuse("the cluster document has no [[host]] with the name %s. Add these lines with `keepone config edit`, then repeat the command:\n\n"+
+		"[[host]]\nname = %q\nhost_name = %q    # as in `onehost list`\n[host.bmc]\naddress = \"…\"\nuser = \"…\"\npassword = \"…\"",
+		core.Truncate(strings.Join(slices.Compact(names), " or "), maxHostName), core.NodeFromHostName(last), last)
+}
+
+// guardConf returns the configuration with which the guard of a host sends heartbeats to every node. It sends from
+// any address of the host.
+func (s *Server) guardConf(state core.State, host core.NodeName) (string, error) {
+	key, err := s.HostKey(host)
+	if err != nil {
+		return "", err
+	}
+	timing := state.Spec.Timing.OfHosts()
+	conf := guard.Conf{Cluster: state.Cluster, Node: host, Heartbeat: timing.Heartbeat, Lease: timing.Lease}
+	for _, node := range state.Spec.Nodes {
+		peer := guard.Peer{Node: node.Name, Key: guard.Key(key)}
+		for i, link := range node.Links {
+			if peer.Links = append(peer.Links, netip.AddrPortFrom(link, s.HeartbeatPort)); i < len(conf.Links) {
+				continue
+			}
+			own := netip.IPv4Unspecified()
+			if link.Is6() {
+				own = netip.IPv6Unspecified()
+			}
+			conf.Links = append(conf.Links, netip.AddrPortFrom(own, 0))
+		}
+		conf.Peers = append(conf.Peers, peer)
+	}
+	return string(conf.Marshal()), nil
+}
+
+// addGuard stores that a host has a guard, once every node that is online hears it.
+func (s *Server) addGuard(ctx context.Context, host core.NodeName) error {
+	for began := clock.Now(ctx); ; {
+		views := s.hostViews(ctx, host)
+		var deaf []string
+		var boot core.BootID
+		for node, view := range views {
+			if view.Live != core.LiveOnline {
+				deaf = append(deaf, string(node))
+			} else {
+				boot = view.BootID
+			}
+		}
+		slices.Sort(deaf)
+		switch {
+		case len(deaf) == 0 && boot != "":
+			return s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+				if _, has := opennebula.Guards.Get(s, string(host)); has { // a Restarter notes a new boot
+					return nil, nil
+				}
+				return opennebula.Guards.Put(s, string(host), opennebula.Guard{Boot: boot})
+			})
+		case clock.Since(ctx, began) >= firstHeartbeatLimit || clock.Pause(ctx, hostFenceAgain/2) != nil:
+			return fmt.Errorf("the heartbeats of %s do not reach %s. The host needs a route to a link of each node, and UDP port %d must be open there",
+				host, strings.Join(deaf, ", "), s.HeartbeatPort)
+		}
+	}
+}
+
+func (s *Server) hostViewHere(_ context.Context, _ string, host core.NodeName, _ func(string)) (core.HostView, error) {
+	return s.OwnView(s.Cluster.State()).Hosts[host], nil
+}
+
+// hostViews returns what each node that answers hears of a host.
+func (s *Server) hostViews(ctx context.Context, host core.NodeName) map[core.NodeName]core.HostView {
+	ctx, cancel := clock.WithTimeout(ctx, viewLimit)
+	defer cancel()
+	state := s.Cluster.State()
+	views := map[core.NodeName]core.HostView{s.Node: s.OwnView(state).Hosts[host]}
+	var mu sync.Mutex
+	var asked clock.Group
+	for _, name := range state.NodeNames() {
+		if name == s.Node || state.Nodes[name].State != core.NodeOnline {
+			continue
+		}
+		asked.Go(ctx, func(ctx context.Context) {
+			if view, err := requests.Ask[core.HostView](ctx, s.Server, requests.Caller{Name: "keepone"}, name, workHostView, host, func(string) {}); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				views[name] = view
+			}
+		})
+	}
+	asked.Wait()
+	return views
+}
+
+// checkGuardedLost returns an error if a host with a guard may be well. OpenNebula's monitoring does not count for it.
+func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName, host core.HostSpec) error {
+	if off, err := s.IsOff(ctx, host.Name); err == nil && off {
+		return nil // the fence reads it again, and only commits the proof
+	}
+	state := s.Cluster.State()
+	after := state.Spec.Service(service).Guests.WithDefaults().After
+	views := s.hostViews(ctx, host.Name)
+	for _, node := range state.NodeNames() {
+		// A node that has never heard the host may have listened for a short time only.
+		switch view, answered := views[node]; {
+		case view.Live == core.LiveOnline:
+			return api.Refuse("%s is not fenced, because it runs: %s receives its heartbeats", host.Name, node)
+		case answered && (view.BootID != "" || node == s.Node) && view.Silent+viewLimit < after:
+			return api.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
+		}
+	}
+	login, cancel := clock.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	if _, err := (restartParts{s, service}).Domains(login, "", s.hostName(ctx, service, host)); err == nil || errors.Is(err, libvirt.ErrNone) {
+		return api.Refuse("%s is not fenced, because it runs: the front-end can log in there. Only its guard is silent: run `keepone host add root@%[1]s` again", host.Name)
+	}
+	return s.checkNetwork(ctx, service, host.Name)
+}
+
+// hostName returns the name by which OpenNebula logs in to a host.
+func (s *Server) hostName(ctx context.Context, service core.ServiceName, host core.HostSpec) string {
+	if host.HostName != "" {
+		return host.HostName
+	}
+	if client, err := s.frontEnd(service); err == nil {
+		if found, known, _ := s.hostOf(ctx, client, service, host.Name); known { // it may have a domain there
+			return found.Name
+		}
+	}
+	return string(host.Name)
+}
+
+// forgetGuards removes the rows of hosts that the cluster document does not have any more. A new host with such a
+// name may have no guard. Only the leader does it.
+func (s *Server) forgetGuards(ctx context.Context) {
+	for {
+		state, changed := s.Cluster.Watch()
+		for name := range state.Rows(opennebula.Guards.Name) {
+			if state.Spec.Host(core.NodeName(name)) == nil && s.Cluster.Leader() == s.Node {
+				_ = s.Commit(ctx, opennebula.Guards.Remove(&state, name)) // the next change of State repeats it
+			}
+		}
+		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+			return
+		}
+	}
+}

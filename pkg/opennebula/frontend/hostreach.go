@@ -1,0 +1,128 @@
+package frontend
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
+)
+
+const (
+	// hostWatch is how long a host without keepone must send no monitoring data before it is fenced. OpenNebula
+	// has new data of a running VM every 30 s.
+	hostWatch = 40 * time.Second
+	// hostSilence is how old its newest data must be by then. A host without running VMs has new data every 2 minutes.
+	hostSilence = 130 * time.Second
+	// doubtLimit bounds how long a fence waits for a front-end that has lost its network, or does not answer.
+	doubtLimit = 2 * time.Minute
+	// vmsAsked VMs of a lost host are asked for. One is enough if its data arrives.
+	vmsAsked = 5
+)
+
+// reach returns what the front-end hears of its hosts, and of the VMs on some machines.
+func (s *Server) reach(ctx context.Context, client *oned.Client, service core.ServiceName, f reconcile.Facts, machines []core.NodeName) (reconcile.Reach, error) {
+	r := reconcile.Reach{Holder: s.Node, CutOff: core.MaybeCutOff(f.State, f.View, f.Now, service), Clock: clock.Now(ctx)}
+	var err error
+	if r.Heard, err = client.HostsHeard(ctx); err != nil {
+		return r, err
+	}
+	for _, machine := range machines {
+		host, vms := f.HearsOf(machine)
+		for _, vm := range vms[:min(len(vms), vmsAsked)] {
+			switch d, err := client.Details(ctx, vm); {
+			case ctx.Err() != nil:
+				return r, err
+			case err == nil && d.Heard.After(r.Heard[host]): // an error: it may have been deleted meanwhile
+				r.Heard[host] = d.Heard
+			}
+		}
+	}
+	return r, nil
+}
+
+// listen returns what the front-end hears of a machine.
+func (r *repair) listen(ctx context.Context, machine core.NodeName) (f reconcile.Facts, err error) {
+	f = reconcile.Facts{State: r.server.Cluster.State(), Now: r.server.Cluster.Now()}
+	if f.View, err = r.server.leaderView(ctx); err != nil {
+		return f, err
+	}
+	if f.Settle, err = r.settle(ctx); err != nil {
+		return f, err
+	}
+	if f.Hosts, err = r.client.Hosts(ctx); err != nil {
+		return f, r.unanswered(err)
+	}
+	if f.VMs, err = r.client.VMs(ctx); err != nil {
+		return f, r.unanswered(err)
+	}
+	f.Reach, err = r.server.reach(ctx, r.client, r.service, f, []core.NodeName{machine})
+	return f, err
+}
+
+// checkNetwork returns an error if the front-end has lost its network, and not got it back within doubtLimit. Other nodes
+// may be silent for the same reason.
+func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, machine core.NodeName) error {
+	for began := clock.Now(ctx); ; {
+		view, err := s.leaderView(ctx)
+		if err != nil {
+			return nil // nothing is fenced without a leader
+		}
+		lost := core.MaybeCutOff(s.Cluster.State(), view, s.Cluster.Now(), service)
+		if lost == "" {
+			return nil
+		}
+		if clock.Since(ctx, began) >= doubtLimit || clock.Pause(ctx, hostFenceAgain) != nil {
+			return api.Refuse("%s is not fenced, because the front-end may have lost its network on %s: %s", machine, s.Node, lost)
+		}
+	}
+}
+
+// checkLost returns an error if a machine may be well although OpenNebula has lost it. A node, or a host with a
+// guard, is judged by its heartbeats. Any other host must send no monitoring data for some time, while the front-end has its
+// network and reaches others.
+func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machine core.NodeName) error {
+	state := s.Cluster.State()
+	host := state.Spec.Host(machine)
+	if host == nil {
+		return s.checkNetwork(ctx, service, machine)
+	}
+	if _, guarded := opennebula.Guards.Get(&state, string(machine)); guarded && state.Spec.Service(service) != nil {
+		return s.checkGuardedLost(ctx, service, *host)
+	}
+	r, err := s.newRepair(service, "", nil)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := clock.WithTimeout(ctx, doubtLimit+hostSilence)
+	defer cancel()
+	var first, watched time.Time // newest data at the start of the watch, and that start
+	for began := clock.Now(ctx); ; {
+		f, err := r.listen(ctx, machine)
+		doubt, heard, watch := f.Doubt(machine), f.HeardFrom(machine), min(hostWatch, f.Settle)
+		if err != nil {
+			doubt, watch = err.Error(), hostWatch
+		}
+		switch {
+		case doubt != "" && (api.IsRefused(err) || clock.Since(ctx, began) >= doubtLimit):
+			return api.Refuse("%s is not fenced: %s", machine, doubt)
+		case doubt != "":
+			watched = time.Time{}
+		case watched.IsZero():
+			first, watched = heard, clock.Now(ctx)
+		case heard.After(first):
+			return api.Refuse("%s is not fenced, because it runs: OpenNebula receives its monitoring data. OpenNebula corrects the state of the host within 10 minutes. "+
+				"If it does not, `onehost show` has the error", machine)
+		case clock.Since(ctx, watched) >= watch && clock.Since(ctx, heard) >= min(hostSilence, f.Settle):
+			return nil
+		}
+		if clock.Pause(ctx, watch/8) != nil {
+			return fmt.Errorf("%s is not fenced: time limit reached: %w", machine, ctx.Err())
+		}
+	}
+}

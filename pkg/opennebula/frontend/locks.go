@@ -1,0 +1,77 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// LocksHelper is the name of the helper process that looks at the disks of virtual machines.
+const LocksHelper = "guest-locks"
+
+// LocksJob is its order: one line of JSON. The helper answers with one LocksDone.
+type LocksJob struct {
+	Ceph      worker.Ceph
+	Pools     []string `json:",omitempty"` // check the right to read them
+	Images    []string `json:",omitempty"` // list the owners of their locks
+	Blocklist []string `json:",omitempty"` // addresses of clients
+}
+
+// LocksDone is the answer. With a Failure, Owners has those that were found.
+type LocksDone struct {
+	Owners  map[string][]string
+	Failure *worker.Failure `json:",omitempty"`
+}
+
+// Locks reaches the pools of OpenNebula's datastores.
+type Locks interface {
+	Owners(ctx context.Context, images []string) (map[string][]string, error)
+	Blocklist(ctx context.Context, addresses []string) error
+	// Check returns an error if keepone's user may not read one of the pools.
+	Check(ctx context.Context, pools []string) error
+}
+
+// helperLocks implements Locks with a process for each call, which is killed when ctx ends.
+type helperLocks struct {
+	helpers worker.Helpers
+	ceph    worker.Ceph
+}
+
+func (h helperLocks) Owners(ctx context.Context, images []string) (map[string][]string, error) {
+	return h.run(ctx, LocksJob{Images: images})
+}
+
+func (h helperLocks) Blocklist(ctx context.Context, addresses []string) error {
+	_, err := h.run(ctx, LocksJob{Blocklist: addresses})
+	return err
+}
+
+func (h helperLocks) Check(ctx context.Context, pools []string) error {
+	_, err := h.run(ctx, LocksJob{Pools: pools})
+	return err
+}
+
+func (h helperLocks) run(ctx context.Context, job LocksJob) (map[string][]string, error) {
+	helper, err := worker.Spawn[LocksDone](ctx, h.helpers, LocksHelper)
+	if err != nil {
+		return nil, fmt.Errorf("start the helper for Ceph: %w", err)
+	}
+	defer helper.Kill()
+	job.Ceph = h.ceph
+	job.Ceph.Timeout = 4 * worker.CephTimeout // the lost host may have had a monitor
+	_ = helper.Send(job)                      // an error means that it has ended, which its news show
+	select {
+	case <-ctx.Done():
+		return nil, errors.New("no answer from Ceph in time")
+	case done, answered := <-helper.News():
+		switch {
+		case !answered:
+			return nil, worker.ErrControl
+		case done.Failure != nil:
+			return done.Owners, done.Failure
+		}
+		return done.Owners, nil
+	}
+}

@@ -1,0 +1,192 @@
+package frontend
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+)
+
+const (
+	// reconcileEvery is between two looks at OpenNebula after a failure.
+	reconcileEvery = 10 * time.Second
+	// reconcileFor is how long after a failure keepone looks. A host may be fenced later: that is the
+	// next failure.
+	reconcileFor = time.Hour
+	// leftEvery is between two looks after that, as long as something is left to repair.
+	leftEvery = 5 * time.Minute
+	// restFactor is how many times as long as a look took keepone leaves OpenNebula alone after it. With
+	// thousands of VMs, or while oned is busy, a look takes many seconds.
+	restFactor = 4
+	// repeatAfter is how long keepone does not repeat a command that had no effect.
+	repeatAfter = 10 * time.Minute
+)
+
+// repairs has what this daemon knows of the front-ends that run here.
+type repairs struct {
+	mu   sync.Mutex
+	left map[core.ServiceName]opennebula.RepairsLeft // to repair, for the status
+	held map[core.ServiceName]core.Epoch             // see heldAt
+}
+
+// RepairsLeft returns what OpenNebula has to repair in the front-ends that this node runs.
+func (s *Server) RepairsLeft() map[core.ServiceName]opennebula.RepairsLeft {
+	s.repairs.mu.Lock()
+	defer s.repairs.mu.Unlock()
+	return s.repairs.left
+}
+
+// KeepReconciled looks at the OpenNebula front-ends that this node runs, after each failure. It repairs
+// what a failure has left if reconcile = "auto". Everything that it needs to know is in State and in
+// OpenNebula, so a restart or another holder continues.
+func (s *Server) KeepReconciled(ctx context.Context) {
+	defer clock.Go(ctx, s.holdHosts)()
+	next := map[core.ServiceName]time.Time{}
+	failures := map[core.ServiceName]lookFailure{}
+	for clock.Pause(ctx, reconcileEvery/4) == nil {
+		state := s.Cluster.State()
+		left := map[core.ServiceName]opennebula.RepairsLeft{}
+		for _, spec := range state.Spec.Services {
+			if s.runningFrontEnds()[spec.Name] != s.Node {
+				delete(next, spec.Name)
+				delete(failures, spec.Name)
+				continue
+			}
+			was, looked := s.RepairsLeft()[spec.Name], !next[spec.Name].IsZero()
+			left[spec.Name] = was
+			recent := s.Cluster.Now().Sub(lastFailure(state, spec.Name)) < reconcileFor || state.Services[spec.Name].IsTurnedBack()
+			if looked && !recent && was.Count == 0 || clock.Now(ctx).Before(next[spec.Name]) {
+				continue
+			}
+			began := clock.Now(ctx)
+			now, err := s.reconcileOnce(ctx, spec)
+			if err == nil {
+				left[spec.Name] = now
+			}
+			failures[spec.Name] = s.logLook(ctx, spec.Name, failures[spec.Name], err)
+			wait := max(reconcileEvery, restFactor*clock.Since(ctx, began))
+			if !recent {
+				wait = leftEvery
+			}
+			next[spec.Name] = clock.Now(ctx).Add(wait)
+		}
+		s.repairs.mu.Lock()
+		s.repairs.left = left
+		s.repairs.mu.Unlock()
+	}
+}
+
+// lookFailure is a series of looks that have failed.
+type lookFailure struct {
+	since  time.Time
+	logged bool
+}
+
+// logLook logs once that keepone can't look at OpenNebula. A front-end that starts does not answer for
+// some minutes.
+func (s *Server) logLook(ctx context.Context, service core.ServiceName, f lookFailure, err error) lookFailure {
+	now := clock.Now(ctx)
+	switch {
+	case err == nil:
+		return lookFailure{}
+	case f.since.IsZero():
+		f.since = now
+	case !f.logged && now.Sub(f.since) >= reconcile.Settle:
+		f.logged = true
+		s.Log.Warn("can't see whether OpenNebula has something to repair", "service", string(service), "err", err)
+	}
+	return f
+}
+
+// lastFailure returns when the front-end was started last, or a machine was proven off or booted, or
+// a front-end asked for its fence.
+func lastFailure(state core.State, service core.ServiceName) core.Time {
+	last := restart.StartOrdered(state, service)
+	for _, e := range slices.Backward(state.History) {
+		if e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted || e.Kind == core.EventFence && e.Proof.Scope() == core.ScopeNode {
+			return max(last, e.At)
+		}
+	}
+	return last
+}
+
+// reconcileOnce makes one look, and with reconcile = "auto" runs what is safe.
+func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (opennebula.RepairsLeft, error) {
+	r, err := s.newRepair(spec.Name, "keepone", func(string) {})
+	if err != nil {
+		return opennebula.RepairsLeft{}, err
+	}
+	found, err := r.look(ctx)
+	if err != nil {
+		return opennebula.RepairsLeft{}, err
+	}
+	auto := spec.Reconcile == core.ReconcileAuto && !r.facts.State.Maintenance.On
+	if auto {
+		r.runDue(ctx, found)
+	}
+	var left opennebula.RepairsLeft
+	settled := r.facts.Now.Sub(lastFailure(r.facts.State, spec.Name)) >= r.facts.Settle
+	settled = settled || r.compared.TurnedBack.Pending() && !r.compared.Agrees() // OpenNebula does not correct that
+	for _, f := range found {
+		if f.Needs == opennebula.NeedsWait || !settled || auto && f.Done {
+			continue
+		}
+		if left.Count++; left.First == "" {
+			left.First = f.Text()
+		}
+	}
+	return left, nil
+}
+
+// runDue runs the safe commands that were not run a short time ago.
+func (r *repair) runDue(ctx context.Context, found []reconcile.Finding) {
+	ctx, cancel := clock.WithTimeout(ctx, passLimit)
+	defer cancel()
+	var due []*reconcile.Finding
+	var orders []reconcile.Finding
+	for i := range found {
+		if f := &found[i]; f.Order != "" && !r.isRecent(*f) && len(due) < ordersPerPass {
+			due, orders = append(due, f), append(orders, *f)
+		}
+	}
+	if err := r.record(ctx, orders); err != nil {
+		r.server.Log.Warn("record commands to repair OpenNebula", "service", string(r.service), "err", err)
+		return
+	}
+	for _, f := range due {
+		if ctx.Err() != nil || !r.isHere() || r.server.Cluster.State().Maintenance.On {
+			return
+		}
+		if f.Order == reconcile.OrderFence { // it takes up to some minutes, and the next look sees its result
+			r.server.Go(func(daemon context.Context) { r.runLogged(daemon, *f) })
+			continue
+		}
+		f.Done = r.runLogged(ctx, *f)
+	}
+}
+
+// runLogged runs a command, and reports whether that worked.
+func (r *repair) runLogged(ctx context.Context, f reconcile.Finding) bool {
+	err := r.run(ctx, f)
+	if err != nil {
+		r.server.Log.Warn("a command to repair OpenNebula failed", "service", string(r.service), "command", f.Command, "retry", repeatAfter, "err", err)
+	}
+	return err == nil
+}
+
+// isRecent reports whether the command was run a short time ago.
+func (r *repair) isRecent(f reconcile.Finding) bool {
+	if f.Order != reconcile.OrderFence {
+		return r.facts.Wall.Sub(r.facts.Ordered(f.Command)) < repeatAfter
+	}
+	return slices.ContainsFunc(r.facts.State.Requests, func(request core.Request) bool {
+		asked := request.Kind == core.RequestHostFence || request.Kind == core.RequestFence
+		return asked && request.Node == f.Node && (request.State == core.RequestOpen || r.facts.Now.Sub(request.At) < repeatAfter)
+	})
+}

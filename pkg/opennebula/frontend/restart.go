@@ -1,0 +1,204 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// This file connects package restart with the daemon.
+
+const (
+	workDomains  = "list-domains"        // of any node: the IDs of the VMs that its hypervisor runs
+	workForecast = "opennebula-forecast" // of a holder
+)
+
+// forecastLimit bounds a forecast, which reads each VM of the node.
+const forecastLimit = 15 * time.Second
+
+// KeepRestarting runs a restart.Restarter for each run of a front-end on this node, until ctx ends.
+func (s *Server) KeepRestarting(ctx context.Context) {
+	type run struct {
+		key  string
+		stop context.CancelFunc
+		join func()
+	}
+	runs := map[core.ServiceName]run{}
+	end := func(name core.ServiceName) {
+		runs[name].stop()
+		runs[name].join()
+		delete(runs, name)
+	}
+	defer func() {
+		for _, name := range slices.Sorted(maps.Keys(runs)) {
+			end(name)
+		}
+	}()
+	for {
+		state, changed := s.Cluster.Watch()
+		for _, name := range state.ServiceNames() {
+			key := s.runKey(&state, name)
+			if was, has := runs[name]; has && was.key != key {
+				end(name)
+			}
+			if _, has := runs[name]; has || key == "" {
+				continue
+			}
+			r, err := s.newRestarter(name)
+			if err != nil {
+				s.Log.Warn("the virtual machines of lost hosts are not restarted", "service", string(name), "err", err)
+				continue
+			}
+			own, stop := clock.WithCancel(ctx)
+			runs[name] = run{key, stop, clock.Go(own, r.Run)}
+		}
+		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+			return
+		}
+	}
+}
+
+// runKey returns a text that changes when a front-end on this node needs another Restarter. It is empty if it needs
+// none.
+func (s *Server) runKey(state *core.State, service core.ServiceName) string {
+	setup, on := opennebula.Restarts(state, service)
+	g := state.Services[service].Grant
+	if !on || g == nil || g.Node != s.Node || g.Phase != core.PhaseRunning {
+		return ""
+	}
+	login, err := frontEndLogin(*state.Spec.Service(service))
+	if err != nil {
+		return ""
+	}
+	return fmt.Sprint(g.Epoch, g.Run, g.Since, setup, login.User, login.Password, login.Port, state.Document.Version)
+}
+
+func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, error) {
+	cloud, err := s.Cloud(service)
+	if err != nil {
+		return nil, err
+	}
+	parts := restartParts{s, service}
+	return &restart.Restarter{Node: s.Node, Service: service, Cluster: parts, Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}, nil
+}
+
+// restartParts implements restart.Cluster and restart.Machines.
+type restartParts struct {
+	server  *Server
+	service core.ServiceName
+}
+
+func (p restartParts) Watch() (core.State, <-chan struct{}) { return p.server.Cluster.Watch() }
+func (p restartParts) Now() core.Time                       { return p.server.Cluster.Now() }
+func (p restartParts) OwnView(state core.State) core.View   { return p.server.OwnView(state) }
+
+func (p restartParts) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
+	return p.server.Cluster.Propose(ctx, c)
+}
+
+func (p restartParts) LeaderView(ctx context.Context) (core.View, error) {
+	return p.server.leaderView(ctx)
+}
+
+func (p restartParts) IsOff(ctx context.Context, name core.NodeName) (bool, error) {
+	return p.server.IsOff(ctx, name)
+}
+
+func (p restartParts) EndLogins(ctx context.Context, host string) error {
+	return p.server.endLogins(ctx, p.service, host)
+}
+
+func (p restartParts) Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error) {
+	if node != "" {
+		return requests.Ask[libvirt.Domains](ctx, p.server.Server, requests.Caller{Name: "keepone"}, node, workDomains, struct{}{}, func(string) {})
+	}
+	return libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return p.server.login(ctx, p.service, host, script)
+	}))
+}
+
+func (p restartParts) Fence(ctx context.Context, host string) error {
+	answer, err := p.server.FenceHost(ctx, p.service, host, func(string) {})
+	if err == nil && answer.State != core.RequestDone {
+		cause, _, _ := strings.Cut(answer.Text, ". "+vmsStay) // the Restarter has its own advice
+		err = errors.New(cause)
+	}
+	return err
+}
+
+func (s *Server) domainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (libvirt.Domains, error) {
+	return s.ListDomains(ctx)
+}
+
+// forecast asks the holder of each front-end whose virtual machines keepone restarts.
+func (s *Server) forecast(ctx context.Context, c requests.Caller, ask opennebula.ForecastRequest, _ func(any) error) ([]opennebula.Forecast, error) {
+	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	defer cancel()
+	var all []opennebula.Forecast
+	state, holders := s.Cluster.State(), s.runningFrontEnds()
+	for _, name := range state.ServiceNames() {
+		if _, on := opennebula.Restarts(&state, name); !on || ask.Service != "" && ask.Service != name {
+			continue
+		}
+		one, err := opennebula.Forecast{}, fmt.Errorf("%s does not run", name)
+		if holder := holders[name]; holder != "" {
+			one, err = requests.Ask[opennebula.Forecast](ctx, s.Server, c, holder, workForecast, opennebula.ForecastRequest{Node: ask.Node, Service: name}, func(string) {})
+		}
+		if err != nil {
+			one = opennebula.Forecast{Service: string(name), Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: err.Error()}
+		}
+		all = append(all, one)
+	}
+	return all, nil
+}
+
+func (s *Server) forecastHere(ctx context.Context, _ string, ask opennebula.ForecastRequest, _ func(string)) (opennebula.Forecast, error) {
+	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	defer cancel()
+	r, err := s.newRestarter(ask.Service)
+	if err != nil {
+		return opennebula.Forecast{}, err
+	}
+	return r.Forecast(ctx, ask.Node)
+}
+
+// leaveToRestarter takes the orders from the findings about what a Restarter is working on.
+func leaveToRestarter(state *core.State, service core.ServiceName, found []reconcile.Finding) []reconcile.Finding {
+	if _, on := opennebula.Restarts(state, service); !on || state.Maintenance.On {
+		return found
+	}
+	pending, lost := map[int]bool{}, map[core.NodeName]bool{}
+	for _, m := range state.Spec.Machines() {
+		row, _ := opennebula.Losses.Get(state, opennebula.LossKey(service, m.Name))
+		if lost[m.Name] = row.Value.Open && row.Value.Down != 0; !lost[m.Name] {
+			continue
+		}
+		for _, vm := range slices.Concat(row.Value.Pending, row.Value.Left) {
+			pending[vm] = slices.Contains(row.Value.Pending, vm)
+		}
+	}
+	for i, f := range found {
+		switch isPending, known := pending[f.VM]; {
+		case f.Order == "":
+		case isPending, f.VM == opennebula.NoVM && lost[f.Node]:
+			found[i].Order, found[i].Command, found[i].Needs = "", "", opennebula.NeedsWait
+			found[i].Reason = "its host was lost, and keepone starts it again. `keepone status` shows what it waits for"
+		case known:
+			found[i].Order, found[i].Needs = "", opennebula.NeedsOperator
+			found[i].Reason = "its host was lost. keepone does not start it again, because it was being shut down or has KEEPONE_RESTART = no"
+		}
+	}
+	return found
+}

@@ -1,0 +1,135 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// poolsLimit bounds the check of the rights on the datastores' pools.
+const poolsLimit = 15 * time.Second
+
+// readMonitorConf prints the lines of monitord.conf that can have its port. A container returns little output.
+var readMonitorConf = []string{"/bin/sh", "-c", `while read -r line; do case $line in "#"*|"") ;; *NETWORK*|*PORT*|*"]"*) echo "$line";; esac; done <"$0"`, oned.MonitorConf}
+
+// beginRestarts stores that keepone restarts the virtual machines of the front-end's lost hosts. Below level 15 it
+// does nothing, and the check says so.
+func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, err error) {
+	if state := s.Cluster.State(); !state.HasTables() {
+		return "", nil
+	}
+	var setup opennebula.Setup
+	if setup.Pools, err = f.API.CephPools(ctx); err != nil {
+		return "", err
+	}
+	if code, conf, err := f.Files.Exec(ctx, oned.User{}, readMonitorConf, nil); err == nil && code == 0 {
+		setup.MonitorPort = oned.MonitorPort(conf)
+	}
+	err = s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		old, had := opennebula.Setups.Get(state, string(f.Service))
+		switch did, setup.Since = "", old.Value.Since; {
+		case had && slices.Equal(old.Value.Pools, setup.Pools) && old.Value.MonitorPort == setup.MonitorPort:
+			return nil, nil
+		case had:
+			did = "Noted the pools of OpenNebula's datastores and the port of its monitoring."
+		default:
+			did, setup.Since = "Switched on the restart of the VMs of lost hosts.", s.Cluster.Now()
+		}
+		c, err := opennebula.Setups.Put(state, string(f.Service), setup)
+		c.Service = f.Service
+		return c, err
+	})
+	if state := s.Cluster.State(); err != nil || state.Spec.Service(f.Service).Guests.ByHook {
+		return "", err
+	}
+	return did, nil
+}
+
+// endRestarts removes what State has about the restarts of a front-end. Hosts that are lost stay disabled.
+func (s *Server) endRestarts(ctx context.Context, f *FrontEnd) (string, error) {
+	state := s.Cluster.State()
+	if _, has := opennebula.Setups.Get(&state, string(f.Service)); !has {
+		return "", nil
+	}
+	did := "Switched off the restart of the VMs of lost hosts."
+	if err := s.CommitChange(ctx, func(s *core.State) (core.Command, error) { return opennebula.Setups.Remove(s, string(f.Service)), nil }); err != nil {
+		return "", err
+	}
+	for _, m := range state.Spec.Machines() {
+		key := opennebula.LossKey(f.Service, m.Name)
+		row, has := opennebula.Losses.Get(&state, key)
+		if !has {
+			continue
+		}
+		if row.Value.Open && row.Value.Down != 0 {
+			did += fmt.Sprintf(" %s may be disabled in OpenNebula: when it is back, run `onehost enable`.", m.Name)
+		}
+		if err := s.CommitChange(ctx, func(s *core.State) (core.Command, error) { return opennebula.Losses.Remove(s, key), nil }); err != nil {
+			return did, err
+		}
+	}
+	return did, nil
+}
+
+// checkAll adds the checks of the container and of the restarts.
+func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.SetupDone) (opennebula.SetupDone, error) {
+	var err error
+	if done.Checks, err = f.Check(ctx, s.machines(ctx)); err != nil {
+		return done, err
+	}
+	state := s.Cluster.State()
+	setup, on := opennebula.Restarts(&state, f.Service)
+	check := op.Check{What: "restart", OK: true}
+	switch guests := state.Spec.Service(f.Service).Guests.WithDefaults(); {
+	case guests.ByHook:
+		check.Text = `with restart_by = "hook", only OpenNebula's host hook restarts the VMs of a lost host`
+	case !state.HasTables():
+		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after `keepone upgrade finalize` and " + f.again()
+	case !on:
+		check.Text = "only OpenNebula's host hook restarts the VMs of a lost host. keepone does it within seconds after " + f.again()
+	default:
+		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(guests.After))
+	}
+	if done.Checks = append(done.Checks, check); !on {
+		return done, nil
+	}
+	pools, err := f.API.CephPools(ctx)
+	if err != nil || len(pools) == 0 {
+		return done, err
+	}
+	check, refused := s.checkPools(ctx, f, pools, setup)
+	if done.Checks = append(done.Checks, check); refused {
+		done.Unreadable = pools
+	}
+	return done, nil
+}
+
+// checkPools checks that keepone can find the locks of the VMs' disks. refused: its user lacks a right.
+func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, setup opennebula.Setup) (check op.Check, refused bool) {
+	ctx, cancel := clock.WithTimeout(ctx, poolsLimit)
+	defer cancel()
+	const slow = ". The first write of a restarted VM then waits for 30 s"
+	var failure *worker.Failure
+	switch err := s.Locks.Check(ctx, pools); {
+	case err == nil:
+		return op.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
+	case !errors.As(err, &failure) || failure.Code != worker.CodeNoCap:
+		// The datastores may be in another Ceph cluster, which is no fault of the setup.
+		return op.Check{What: "pools", OK: true, Text: "keepone can't look at the pools of the datastores: " + err.Error() + slow}, false
+	case !slices.Equal(pools, setup.Pools):
+		return op.Check{What: "pools", Text: err.Error() + slow + ". Run " + f.again()}, true
+	default:
+		return op.Check{What: "pools", Text: err.Error() + slow + ". `keepone ceph setup` prints the command that adds the right"}, true
+	}
+}

@@ -1,0 +1,174 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// The work of a holder that sets up the OpenNebula in its container, or checks that.
+const (
+	workFrontEndSetup = "opennebula-setup"
+	workFrontEndCheck = "opennebula-check"
+)
+
+// frontEndLimit bounds a setup: some ten commands in the container, and calls of oned that may take
+// seconds.
+const frontEndLimit = 2 * time.Minute
+
+// frontEnd returns a client for the OpenNebula that runs in a service on this node.
+func (s *Server) frontEnd(service core.ServiceName) (*oned.Client, error) {
+	state := s.Cluster.State()
+	spec := state.Spec.Service(service)
+	if spec == nil {
+		return nil, requests.NoService(service)
+	}
+	login, err := frontEndLogin(*spec)
+	if err != nil {
+		return nil, err
+	}
+	return s.FrontEnds.Client(*spec, login)
+}
+
+// frontEndLogin returns the probe with which keepone logs in to OpenNebula. It refuses a service
+// without one.
+func frontEndLogin(spec core.ServiceSpec) (core.ProbeSpec, error) {
+	at := slices.IndexFunc(spec.Probes, func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" && p.Password != "" })
+	if at < 0 {
+		return core.ProbeSpec{}, api.Refuse("keepone can't log in to OpenNebula, because service %q has no probe of kind opennebula with a password. "+
+			"Add these lines to the service in the cluster document, then run `keepone config apply FILE`:\n\n"+
+			"[[service.probe]]\nkind = \"opennebula\"\nuser = \"oneadmin\"\npassword = \"…\"    # from /var/lib/one/.one/one_auth in the container", spec.Name)
+	}
+	return spec.Probes[at], nil
+}
+
+// frontEndHolder returns the node that runs the OpenNebula front-end in a service.
+func (s *Server) frontEndHolder(service core.ServiceName) (core.NodeName, error) {
+	holder, err := s.HolderOf(service)
+	if err != nil {
+		return "", err
+	}
+	state := s.Cluster.State()
+	if _, err := frontEndLogin(*state.Spec.Service(service)); err != nil {
+		return "", err
+	}
+	if holder == "" {
+		return "", api.Refuse("service %q runs on no node: `keepone service start %[1]s` first", service)
+	}
+	return holder, nil
+}
+
+// setUpFrontEnd has the holder install or remove what OpenNebula's host hook needs.
+func (s *Server) setUpFrontEnd(ctx context.Context, c requests.Caller, ask opennebula.SetupRequest, send func(any) error) (opennebula.SetupDone, error) {
+	holder, err := s.frontEndHolder(ask.Service)
+	if err != nil {
+		return opennebula.SetupDone{}, err
+	}
+	return requests.Ask[opennebula.SetupDone](ctx, s.Server, c, holder, workFrontEndSetup, ask, requests.NewProgress(ctx, send).Say)
+}
+
+// checkFrontEnd has the holder compare the setup.
+func (s *Server) checkFrontEnd(ctx context.Context, c requests.Caller, ask opennebula.CheckRequest, send func(any) error) (opennebula.SetupDone, error) {
+	holder, err := s.frontEndHolder(ask.Service)
+	if err != nil {
+		return opennebula.SetupDone{}, err
+	}
+	return requests.Ask[opennebula.SetupDone](ctx, s.Server, c, holder, workFrontEndCheck, ask, requests.NewProgress(ctx, send).Say)
+}
+
+func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebula.SetupRequest, _ func(string)) (opennebula.SetupDone, error) {
+	if !s.settingUp.TryLock() {
+		return opennebula.SetupDone{}, api.Refuse("%s is setting up a front-end already: repeat the command when that has ended", s.Node)
+	}
+	defer s.settingUp.Unlock()
+	ctx, cancel := clock.WithTimeout(ctx, frontEndLimit)
+	defer cancel()
+	f, err := s.openFrontEnd(ask.Service)
+	if err != nil {
+		return opennebula.SetupDone{}, err
+	}
+	done := opennebula.SetupDone{Node: s.Node}
+	if ask.Remove {
+		// First, because it needs no answer of OpenNebula.
+		if done.Did, err = carryOut(nil, func() (string, error) { return s.endRestarts(ctx, f) }); err == nil {
+			var did []string
+			did, err = f.Remove(ctx)
+			done.Did = append(done.Did, did...)
+		}
+	} else if done.Did, err = f.Setup(ctx, ask.Pause); err == nil {
+		done.Did, err = carryOut(done.Did, func() (string, error) { return s.beginRestarts(ctx, f) })
+	}
+	s.Log.Info("set up OpenNebula's host hook", "service", string(ask.Service), "remove", ask.Remove, "by", by, "did", done.Did, "err", err)
+	if err == nil && !ask.Remove {
+		done, err = s.checkAll(ctx, f, done)
+	}
+	return done, frontEndError(ask.Service, err, done.Did)
+}
+
+func (s *Server) checkFrontEndHere(ctx context.Context, _ string, ask opennebula.CheckRequest, _ func(string)) (opennebula.SetupDone, error) {
+	ctx, cancel := clock.WithTimeout(ctx, frontEndLimit)
+	defer cancel()
+	f, err := s.openFrontEnd(ask.Service)
+	if err != nil {
+		return opennebula.SetupDone{}, err
+	}
+	done, err := s.checkAll(ctx, f, opennebula.SetupDone{Node: s.Node})
+	return done, frontEndError(ask.Service, err, nil)
+}
+
+// frontEndError adds to an error what to do, and what had been done before it.
+func frontEndError(service core.ServiceName, err error, did []string) error {
+	switch {
+	case !errors.Is(err, oned.ErrLogin):
+	case errors.Is(err, oned.ErrNotPermitted):
+		err = fmt.Errorf("%w. The user must be in the group oneadmin of OpenNebula: `oneuser addgroup USER oneadmin`", err)
+	default:
+		err = fmt.Errorf("%w. `keepone secret set --service %s` sets the password", err, service)
+	}
+	switch {
+	case err == nil:
+		return nil
+	case len(did) > 0:
+		return fmt.Errorf("%w. Done before that: %s Repeat the command, which completes what is left", err, strings.Join(did, " "))
+	case errors.Is(err, ErrNoOpenNebula), errors.Is(err, oned.ErrLogin):
+		return api.Refuse("%v", err)
+	}
+	return err
+}
+
+// openFrontEnd returns the OpenNebula that runs in a service on this node.
+func (s *Server) openFrontEnd(service core.ServiceName) (*FrontEnd, error) {
+	if holder, err := s.HolderOf(service); err != nil || holder != s.Node {
+		return nil, errors.Join(api.Refuse("%s has just moved away from %s: repeat the command", service, s.Node), err)
+	}
+	client, err := s.frontEnd(service)
+	if err != nil {
+		return nil, err
+	}
+	program, err := s.FrontEnds.Program()
+	if err != nil {
+		return nil, fmt.Errorf("read the program for the container: %w", err)
+	}
+	return &FrontEnd{
+		Service: service, API: client, Program: program,
+		Files: oned.Files{Exec: func(ctx context.Context, as oned.User, argv []string, in io.Reader) (int, string, error) {
+			return s.FrontEnds.Run(ctx, service, as, argv, in)
+		}},
+	}, nil
+}
+
+func (s *Server) machines(ctx context.Context) Machines {
+	state, view := s.Cluster.State(), s.Facts(ctx).View
+	return Machines{Spec: state.Spec, Level: state.Level, BMC: func(name core.NodeName) (string, bool) { return state.BMCProblem(view, name) }}
+}

@@ -1,0 +1,24 @@
+package frontend
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+func TestSwitchOrders(t *testing.T) {
+	runs, boots, off := oned.VM{State: oned.StateActive, LCM: oned.LCMRunning}, oned.VM{State: oned.StateActive}, oned.VM{State: oned.StatePoweroff}
+	vms := []oned.VM{runs, boots, off, off, off, runs} // the last two are not keepone's
+	for i := range vms {
+		vms[i].ID = i
+	}
+	for action, want := range map[string]string{
+		opennebula.ListRunning: "[] [0 1 5]", opennebula.ShutDown: "[0] [0 1]", opennebula.CutOff: "[0 1] [0 1]", opennebula.Start: "[2] [1 2 3]",
+	} {
+		if got := fmt.Sprint(switchOrders(vms, opennebula.SwitchGuests{Action: action, VMs: []int{0, 1, 2, 3}}, 2)); got != want {
+			t.Errorf("%q: due and open are %s, and not %s", action, got, want)
+		}
+	}
+}

@@ -1,0 +1,88 @@
+package opennebula
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// MethodGuests has OpenNebula migrate the VMs of a node to other hosts: Guests → Progress lines →
+// GuestsMoved.
+const MethodGuests = "opennebula-guests"
+
+// Guests names the node whose VMs have to leave it.
+type Guests struct {
+	Node core.NodeName
+	For  time.Duration // limit
+}
+
+// GuestsMoved is the answer to Guests.
+type GuestsMoved struct {
+	Moved int
+	Left  []GuestLeft // those that could not be migrated
+}
+
+// GuestLeft is a VM that stays on its node.
+type GuestLeft struct {
+	VM     int
+	Name   string
+	State  string
+	Reason string
+}
+
+// GuestsLeftText writes which VMs stay on a node, and why.
+func GuestsLeftText(w io.Writer, left []GuestLeft, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	for _, g := range left {
+		p.Problem(fmt.Sprintf("VM %s (%d, %s) stays: %s", g.Name, g.VM, g.State, g.Reason), "")
+	}
+	return p.Print(w)
+}
+
+// MethodHostGuard returns the configuration for the guard of a host, and records whether the host has one:
+// HostGuardRequest → HostGuard.
+const MethodHostGuard = "host-guard"
+
+// HostGuardRequest names a host that runs keepone-guard alone.
+type HostGuardRequest struct {
+	Names  []string // by which the host is known; the first one that is a [[host]] counts
+	Action HostGuardAction
+}
+
+// HostGuardAction is a step of `keepone host add` or `keepone host remove`.
+type HostGuardAction string
+
+// The steps.
+const (
+	GuardConf   HostGuardAction = "conf"   // only return the configuration
+	GuardAdd    HostGuardAction = "add"    // wait for its heartbeats, then rely on them
+	GuardRemove HostGuardAction = "remove" // do not expect heartbeats any more
+)
+
+// HostGuard is the answer.
+type HostGuard struct {
+	Name core.NodeName
+	Conf string // text of the guard's configuration. It has the host's key
+}
+
+// MethodSwitchGuests switches the VMs of a front-end off or on, for a stop of the whole cluster: SwitchGuests →
+// the IDs of those that are not yet as wanted. It gives the orders that are due, and does not wait for them.
+const MethodSwitchGuests = "opennebula-switch-guests"
+
+// SwitchGuests is one round of orders.
+type SwitchGuests struct {
+	Service core.ServiceName
+	Action  string // one of the following
+	VMs     []int
+}
+
+// The actions of SwitchGuests. All but the first are those of OpenNebula.
+const (
+	ListRunning = "list" // orders nothing, and returns all VMs that are active
+	ShutDown    = "poweroff"
+	CutOff      = "poweroff-hard"
+	Start       = "resume"
+)

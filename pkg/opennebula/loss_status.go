@@ -1,0 +1,155 @@
+package opennebula
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// The members of a report.Status.
+const (
+	// Each node or host whose virtual machines keepone restarts now, or has restarted in the last day.
+	// Missing if there is none.
+	LostHosts op.Field[[]LostHost] = "lostHosts"
+	// Each "[[host]]" with keepone-guard. Missing if there is none.
+	GuardedHosts op.Field[[]GuardedHost] = "guardedHosts"
+)
+
+// LostHost is what has become of the virtual machines of a lost node or host.
+type LostHost struct {
+	Service string `json:"service"` // the front-end
+	Name    string `json:"name"`    // of the node or "[[host]]"
+	Open    bool   `json:"open"`    // OpenNebula does not use it as a host again yet
+	Text    string `json:"text"`    // the numbers below as a sentence
+	Running int    `json:"running"` // VMs that run again
+	Down    int    `json:"down"`    // VMs that are to run again, and do not
+	// from its last heartbeat until the last of those VMs ran. 0: none runs
+	Seconds float64 `json:"seconds"`
+	Waits   []Wait  `json:"waits"` // of "down", those that can't start now
+	// why keepone can do nothing about the whole host, or empty
+	Obstacle string `json:"obstacle"`
+
+	loss Loss
+}
+
+// GuardedHost is a KVM host that runs keepone-guard alone.
+type GuardedHost struct {
+	Name   string  `json:"name"`
+	Heard  bool    `json:"heard"`         // the leader receives its heartbeats
+	Silent float64 `json:"silentSeconds"` // since the last one
+}
+
+// SlowStart is how long after OpenNebula's first answer it is reported that VMs are still being started.
+const SlowStart = time.Minute
+
+// shownFor is how long a status has a loss that is over.
+const shownFor = 24 * time.Hour
+
+func describe(snapshot op.Snapshot, s *report.Status) {
+	var lost []LostHost
+	rows := Losses.All(&snapshot.State)
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		service, machine, _ := strings.Cut(key, "/")
+		l, text := rows[key].Value, rows[key].Value.Summary(core.NodeName(machine))
+		if text == "" && l.Obstacle == "" || !l.Open && snapshot.Facts.Now.Sub(rows[key].At) > shownFor {
+			continue
+		}
+		one := LostHost{Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.Pending), Waits: append([]Wait{}, l.Waits...), Obstacle: l.Obstacle, loss: l}
+		if one.Running, _ = l.Counts(); one.Running > 0 {
+			one.Seconds = report.Seconds(l.Times.Ran.Sub(l.Times.Heard))
+		}
+		lost = append(lost, one)
+	}
+	LostHosts.Set(&s.Extra, lost)
+	var guarded []GuardedHost
+	for _, host := range snapshot.State.Spec.Hosts {
+		if _, has := Guards.Get(&snapshot.State, string(host.Name)); has {
+			view := snapshot.Facts.View.Hosts[host.Name]
+			guarded = append(guarded, GuardedHost{Name: string(host.Name), Heard: view.Live == core.LiveOnline, Silent: report.Seconds(view.Silent)})
+		}
+	}
+	GuardedHosts.Set(&s.Extra, guarded)
+}
+
+func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+	named := map[string]bool{}
+	for _, h := range LostHosts.Of(s.Extra) {
+		if !h.Open {
+			continue
+		}
+		about, rank := "host "+h.Name, report.RankServiceDown
+		if named[h.Name] = true; h.Down == 0 {
+			rank = report.RankMinor
+		}
+		if h.Obstacle != "" {
+			list.Add(rank, report.Problem{Kind: "guests", About: about, Text: strings.TrimPrefix(h.Text+": ", ": ") + h.Obstacle, Next: h.loss.Advice})
+		}
+		for _, w := range h.Waits {
+			list.Add(rank, report.Problem{Kind: "guests", About: about, Text: w.Text(), Next: w.advice(h)})
+		}
+		if _, waiting := h.loss.Counts(); h.Obstacle == "" && h.Down > waiting && h.loss.Times.Answered != 0 && snapshot.Facts.Now.Sub(h.loss.Times.Answered) > SlowStart {
+			list.Add(rank, report.Problem{
+				Kind: "guests", About: about, Text: fmt.Sprintf("OpenNebula has not started %d of its VMs yet", h.Down-waiting),
+				Next: "`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for",
+			})
+		}
+		if h.loss.Uncut != "" {
+			list.Add(report.RankNotice, report.Problem{
+				Kind: "locks", About: about, Text: "the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken: " + h.loss.Uncut,
+				Next: fmt.Sprintf("`keepone opennebula setup %s` checks the rights", h.Service),
+			})
+		}
+	}
+	for _, h := range GuardedHosts.Of(s.Extra) {
+		if !named[h.Name] && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
+			list.Add(report.RankAtRisk, report.Problem{
+				Kind: report.KindLost, About: "host " + h.Name, Text: "its guard has sent no heartbeat to the leader for " + terminal.Duration(h.Silent),
+				Next: fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
+			})
+		}
+	}
+}
+
+// advice returns what an operator can do about the Wait.
+func (w Wait) advice(h LostHost) string {
+	switch w.For {
+	case ForCapacity:
+		return fmt.Sprintf("make room on another host, or power %s on. keepone then starts them", h.Name)
+	case ForHost:
+		return fmt.Sprintf("power %s on. keepone then starts them there", h.Name)
+	case ForOperator:
+	}
+	return fmt.Sprintf("`keepone opennebula reconcile %s` and `onevm show %d` have more", h.Service, w.VMs[0])
+}
+
+func printLosses(p *terminal.Printer, s report.Status) {
+	lines := terminal.Printer{Style: p.Style}
+	if guarded := GuardedHosts.Of(s.Extra); len(guarded) > 0 {
+		heard := len(slices.DeleteFunc(slices.Clone(guarded), func(h GuardedHost) bool { return !h.Heard }))
+		lines.Line("Hosts with keepone-guard: %d of %d send heartbeats.", heard, len(guarded))
+	}
+	for _, h := range LostHosts.Of(s.Extra) {
+		if h.Text != "" {
+			lines.Wrap("", "  ", h.Text+".", 0)
+		}
+	}
+	p.Paragraph(&lines)
+}
+
+var guestsDown = report.Metric{
+	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing while the host is in use.", Labels: []string{"service", "host"},
+	Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+		for _, h := range LostHosts.Of(s.Extra) {
+			if h.Open {
+				gauge(float64(h.Down), h.Service, h.Name)
+			}
+		}
+	},
+}

@@ -1,0 +1,162 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// power is what keepone knows of a host's power.
+type power int
+
+const (
+	powerUnknown power = iota // neither heard nor proven off
+	powerOn
+	powerOff // proven for the whole node, and not heard since
+)
+
+// host is a host of OpenNebula with what keepone knows of it.
+type host struct {
+	oned.Host
+	f       Facts
+	machine core.NodeName // empty: no node or [[host]] has its name
+	power   power
+	silent  bool // keepone may fence it
+	// downSince is when the host was last proven off or booted. No VM that was started before it runs
+	// there any more. Zero: not known.
+	downSince time.Time
+	vms       []oned.VM
+}
+
+func (f Facts) host(h oned.Host) host {
+	all := host{Host: h, f: f}
+	for _, vm := range f.VMs {
+		if vm.HostID == h.ID {
+			all.vms = append(all.vms, vm)
+		}
+	}
+	name, known := f.State.Spec.MachineOf(h.Name)
+	if !known {
+		return all
+	}
+	all.machine, all.downSince = name, f.lastDown(name)
+	if f.State.Spec.Host(name) != nil {
+		all.power, all.silent = all.outsidePower()
+	} else {
+		all.power, all.silent = f.nodePower(name)
+	}
+	return all
+}
+
+// nodePower returns the power of a node, and whether it is silent without a proof.
+func (f Facts) nodePower(name core.NodeName) (is power, silent bool) {
+	_, fenced := f.State.FencedNode(f.View, name)
+	switch live := f.View.Nodes[name].Live; {
+	case live == core.LiveOnline:
+		return powerOn, false
+	case live != core.LiveDown: // it may have booted, and a new leader has not heard it yet
+		return powerUnknown, false
+	case fenced: // I3
+		return powerOff, false
+	}
+	return powerUnknown, f.State.Nodes[name].State == core.NodeDown
+}
+
+// outsidePower returns the power of a host that does not run keepone, and whether OpenNebula has lost it.
+func (h host) outsidePower() (is power, silent bool) {
+	_, fenced := h.f.State.FencedHost(h.machine)
+	switch {
+	case fenced && h.f.Off[h.machine]: // I3: it may have been switched on after the fence
+		return powerOff, false
+	case h.lost():
+		return powerUnknown, h.f.settled(h.f.Started) && !h.heardLately()
+	case h.State == oned.HostMonitored || h.State == oned.HostDisabled:
+		return powerOn, false
+	}
+	return powerUnknown, false
+}
+
+// lost reports whether OpenNebula's monitoring of the host has failed. A disabled host keeps its state
+// then, and only its VMs change: OpenNebula runs no host hook for it.
+func (h host) lost() bool {
+	is := func(lcm int) func(oned.VM) bool {
+		return func(vm oned.VM) bool { return runs(vm) && vm.LCM == lcm }
+	}
+	return h.State.Failed() || h.State == oned.HostDisabled &&
+		slices.ContainsFunc(h.vms, is(oned.LCMUnknown)) && !slices.ContainsFunc(h.vms, is(oned.LCMRunning))
+}
+
+// heardLately reports whether a host that does not run keepone has new monitoring data, so that it runs.
+func (h host) heardLately() bool { return h.f.Reach.since(h.ID, min(heardLately, h.f.Settle)) }
+
+// lastDown returns when a machine was last proven off or booted. Below level 14 only the history has that.
+func (f Facts) lastDown(name core.NodeName) time.Time {
+	if down := f.State.Machines[name].LastDown(); down > 0 {
+		return f.wall(down)
+	}
+	for _, e := range slices.Backward(f.State.History) {
+		booted := e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted
+		if e.Node == name && (booted || e.Kind == core.EventFence && e.Proof.Scope() == core.ScopeNode) {
+			return f.wall(e.At)
+		}
+	}
+	return time.Time{}
+}
+
+// runs reports whether OpenNebula counts a VM as running on the host.
+func runs(vm oned.VM) bool { return vm.State == oned.StateActive }
+
+// findings returns what is to do about the host itself. A host without VMs needs nothing.
+func (h host) findings() []Finding {
+	running := slices.ContainsFunc(h.vms, func(vm oned.VM) bool { return runs(vm) && vm.LCM == oned.LCMRunning })
+	switch {
+	case !slices.ContainsFunc(h.vms, runs):
+		return nil
+	case h.power == powerOff && running && h.State == oned.HostOffline:
+		return h.operator("keepone has proven that it is off. OpenNebula does not monitor it, and counts its VMs as running", OrderEnable.command(0, h))
+	case h.power == powerOff && running && h.State.Failed():
+		return h.order(OrderEnable, "it is off, but OpenNebula counts VMs on it as running. It corrects that when it monitors the host again")
+	case h.power == powerOff && running:
+		return h.wait("it is off, but OpenNebula counts VMs on it as running. It corrects that within minutes. Then they can start on other hosts")
+	case h.power == powerOff || !h.lost():
+		return nil
+	case h.machine == "":
+		return h.operator("keepone can't fence it, because no node and no [[host]] in the cluster document has this name. Set host_name there", "keepone config edit")
+	case h.power == powerOn && h.f.settled(h.f.Started):
+		return h.operator("keepone receives its heartbeats, so it runs. Only OpenNebula's monitoring of it has failed: see its error", fmt.Sprintf("onehost show %d", h.ID))
+	case h.silent && h.f.Reach.CutOff != "":
+		return h.wait(h.f.Reach.cutOff())
+	case h.silent && !h.f.othersAnswer(h.ID):
+		return h.operator(alone+". Check that network. Fence the host only if it works", "onehost list")
+	case h.silent && h.State == oned.HostDisabled:
+		return h.operator("it does not answer, and is disabled in OpenNebula. If nobody works on it, fence it. Then its VMs can start on other hosts", OrderFence.command(0, h))
+	case h.silent:
+		return h.order(OrderFence, "it does not answer, and is not proven off. Its VMs can start on other hosts after a fence")
+	}
+	if h.heardLately() && h.f.settled(h.f.Started) {
+		return h.operator("its monitoring data arrives, so it runs. OpenNebula corrects its state within 10 minutes. If it does not, see its error", fmt.Sprintf("onehost show %d", h.ID))
+	}
+	return h.wait("keepone or OpenNebula is still finding out whether it runs")
+}
+
+func (h host) finding(needs opennebula.Needs, reason, command string) []Finding {
+	return []Finding{{HostID: h.ID, Finding: opennebula.Finding{
+		Host: h.Name, Node: h.machine, VM: opennebula.NoVM, State: h.State.String(), Reason: reason, Command: command, Needs: needs,
+	}}}
+}
+
+func (h host) wait(reason string) []Finding { return h.finding(opennebula.NeedsWait, reason, "") }
+
+func (h host) operator(reason, command string) []Finding {
+	return h.finding(opennebula.NeedsOperator, reason, command)
+}
+
+func (h host) order(o Order, reason string) []Finding {
+	found := h.finding(opennebula.NeedsCommand, reason, o.command(0, h))
+	found[0].Order = o
+	return found
+}

@@ -1,0 +1,187 @@
+// Package reconcile finds what the loss of an OpenNebula front-end or of a host has left in OpenNebula,
+// and the command that repairs each. It only decides.
+//
+// OpenNebula forgets two things when oned ends: the host hook that it was running, and each operation
+// that a driver was carrying out. The VMs of the host then stay down, and the operation never ends.
+//
+// A VM may start on another host only if its host is proven off (I3). That OpenNebula or keepone does
+// not hear the host is no proof.
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+const (
+	// Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
+	// report all VMs every 3 minutes.
+	Settle = 4 * time.Minute
+	// longestBoot is more than a hypervisor takes to start a VM.
+	longestBoot = 15 * time.Minute
+)
+
+// Facts are what Find decides from.
+type Facts struct {
+	State core.State
+	View  core.View // of a leader
+	Now   core.Time
+	Wall  time.Time // the wall clock at Now
+	// Started is when the front-end was started last. Earlier operations have lost their driver.
+	Started time.Time
+	Settle  time.Duration
+	// Off has the hosts without keepone whose BMC reports off now.
+	Off   map[core.NodeName]bool
+	Reach Reach
+
+	Hosts   []oned.Host
+	VMs     []oned.VM
+	Details map[int]oned.Details // of the VMs that NeedDetails returns
+	Shared  map[int]bool         // datastores that every host can use
+}
+
+// Finding is a finding with the order that carries out its command.
+type Finding struct {
+	opennebula.Finding
+	Order  Order // empty: none is safe
+	HostID int
+}
+
+// Order is what Command does.
+type Order string
+
+// The orders.
+const (
+	OrderFence    Order = "fence"    // keepone fences the host
+	OrderEnable   Order = "enable"   // OpenNebula monitors the host again
+	OrderResched  Order = "resched"  // OpenNebula moves the VM to another host
+	OrderResume   Order = "resume"   // OpenNebula starts the VM on its host
+	OrderRetry    Order = "retry"    // OpenNebula repeats the operation
+	OrderSuccess  Order = "success"  // OpenNebula continues as if the operation had succeeded
+	OrderFailure  Order = "failure"  // OpenNebula continues as if it had failed
+	OrderRecreate Order = "recreate" // OpenNebula deletes the VM's disks and deploys it from the beginning
+	// OrderShow changes nothing. It stands for a choice that only an operator can make.
+	OrderShow Order = "show"
+)
+
+// command returns the order as an operator types it.
+func (o Order) command(vm int, host host) string {
+	switch o {
+	case OrderFence:
+		return "keepone fence " + string(host.machine)
+	case OrderEnable:
+		return fmt.Sprintf("onehost enable %d", host.ID)
+	case OrderResched, OrderResume, OrderShow:
+		return fmt.Sprintf("onevm %s %d", o, vm)
+	case OrderRetry, OrderSuccess, OrderFailure, OrderRecreate:
+		return fmt.Sprintf("onevm recover --%s %d", o, vm)
+	}
+	return ""
+}
+
+// Find returns the findings, by host and VM.
+func Find(f Facts) []Finding {
+	var all []Finding
+	for _, h := range f.Hosts {
+		host := f.host(h)
+		all = append(all, host.findings()...)
+		for _, vm := range host.vms {
+			if d, known := f.Details[vm.ID]; known && sameState(vm, d) {
+				all = append(all, host.judge(vm, d)...)
+			}
+		}
+	}
+	return all
+}
+
+// sameState reports whether the details, which are read later, still describe the VM.
+func sameState(vm oned.VM, d oned.Details) bool {
+	return vm.State == d.State && vm.LCM == d.LCM && vm.HostID == d.Last().HostID
+}
+
+// NeedDetails returns the VMs whose details Find needs: those that do not simply run or rest. Active
+// ones come first.
+func NeedDetails(f Facts) []int {
+	var active, off []int
+	for _, h := range f.Hosts {
+		host := f.host(h)
+		for _, vm := range host.vms {
+			switch {
+			case host.power == powerUnknown || vm.State == oned.StateActive && vm.LCM == oned.LCMRunning:
+			case vm.State == oned.StateActive:
+				active = append(active, vm.ID)
+			case vm.State != oned.StatePoweroff:
+			case vm.Action == oned.ActionMonitor && !host.downSince.IsZero(), vm.Action == oned.ActionMigrate && host.power == powerOn:
+				off = append(off, vm.ID)
+			}
+		}
+	}
+	return append(active, off...)
+}
+
+// Events returns the events by which a service's holder records orders, before they are carried out. Find reads them
+// again: an operation that was repeated is not stuck since its first attempt. Equal orders share an event, because
+// the history is limited.
+func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by string) []core.AddEvent {
+	type kind struct {
+		order       Order
+		host, state string
+	}
+	groups, kinds := map[kind][]Finding{}, []kind{}
+	for _, f := range orders {
+		k := kind{f.Order, f.Host, f.State}
+		if len(groups[k]) == 0 {
+			kinds = append(kinds, k)
+		}
+		groups[k] = append(groups[k], f)
+	}
+	var all []core.AddEvent
+	for _, k := range kinds {
+		group := groups[k]
+		subject, command := "host "+k.host+" was", group[0].Command
+		if group[0].VM != opennebula.NoVM {
+			var names []string
+			for i, f := range group {
+				names = append(names, f.Name)
+				if i > 0 {
+					command += fmt.Sprintf(",%d", f.VM) // as onevm takes them
+				}
+			}
+			subject = fmt.Sprintf("VM %s on %s was", names[0], k.host)
+			if len(names) > 1 {
+				subject = fmt.Sprintf("VMs %s on %s were", strings.Join(names, ", "), k.host)
+			}
+		}
+		all = append(all, core.AddEvent{
+			EventKind: core.EventRepair, Service: service, Node: holder, Reason: fmt.Sprintf("%s: %s %s; requested by %s", command, subject, k.state, by),
+		})
+	}
+	return all
+}
+
+// Ordered returns when keepone last ran a command, or the zero time.
+func (f Facts) Ordered(command string) time.Time {
+	verb, number := command[:strings.LastIndex(command, " ")+1], command[strings.LastIndex(command, " ")+1:]
+	for i := len(f.State.History) - 1; i >= 0; i-- {
+		e := f.State.History[i]
+		if numbers, is := strings.CutPrefix(e.Reason, verb); is && e.Kind == core.EventRepair {
+			numbers, _, _ = strings.Cut(numbers, ": ")
+			if slices.Contains(strings.Split(numbers, ","), number) {
+				return f.wall(e.At)
+			}
+		}
+	}
+	return time.Time{}
+}
+
+// wall returns the wall clock at a cluster time.
+func (f Facts) wall(t core.Time) time.Time { return f.Wall.Add(-f.Now.Sub(t)) }
+
+// settled reports whether OpenNebula has had time to correct what has changed since.
+func (f Facts) settled(since time.Time) bool { return f.Wall.Sub(since) >= f.Settle }

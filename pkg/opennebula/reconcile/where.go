@@ -1,0 +1,261 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// Place is a machine that may run VMs, with those that its hypervisor reports.
+type Place struct {
+	Name    string        // in OpenNebula, or in the cluster document
+	HostID  int           // in OpenNebula; NoHost: it is none of its hosts
+	Machine core.NodeName // empty: the cluster document does not have it
+	VMs     []libvirt.VM
+	// Failure is why it could not be asked. Empty: VMs has all that run there. A machine that is proven
+	// off runs none.
+	Failure string
+	Checked bool // it could not be asked, and an operator has looked there
+}
+
+// NoHost is the HostID of a machine that OpenNebula does not know as a host.
+const NoHost = -1
+
+// Comparison is what Compare decides from, beside the Facts.
+type Comparison struct {
+	Facts
+	Service    core.ServiceName
+	TurnedBack core.TurnedBack // of its volume
+	Places     []Place         // empty: not asked
+	// Later has OpenNebula's VMs after the Places have answered. Empty: they were not read again.
+	Later []oned.VM
+}
+
+// OrdersVM reports whether a command may start a VM, now or as a consequence. Then the Places are needed.
+func OrdersVM(found []Finding) bool {
+	return slices.ContainsFunc(found, func(f Finding) bool { return f.VM != opennebula.NoVM && f.Order != "" })
+}
+
+// Agrees reports whether every machine was asked, and runs only VMs that OpenNebula has there.
+func (f Comparison) Agrees() bool {
+	return len(f.Places) > 0 && !slices.ContainsFunc(f.Places, func(p Place) bool { return p.Failure != "" }) && len(f.misplaced()) == 0
+}
+
+// Compare returns the findings without orders for VMs that run, or may run, elsewhere than OpenNebula
+// believes. A second start would destroy their disks (I3).
+func (f Comparison) Compare(found []Finding) []Finding {
+	misplaced := f.misplaced()
+	all := make([]Finding, 0, len(found)+len(misplaced))
+	for _, one := range found {
+		switch {
+		case one.VM == opennebula.NoVM && (one.Order != OrderEnable || !f.TurnedBack.Pending()):
+		case one.VM == opennebula.NoVM: // the host hook would start its VMs elsewhere
+			one = one.blocked(opennebula.NeedsWait, "keepone first compares which VMs run where", "")
+		case slices.ContainsFunc(misplaced, func(m Finding) bool { return m.VM == one.VM }):
+			continue
+		default:
+			one = f.checked(one)
+		}
+		all = append(all, one)
+	}
+	return append(append(all, misplaced...), f.unasked()...)
+}
+
+// checked returns the finding about a VM without its order if that could start a second copy.
+func (f Comparison) checked(one Finding) Finding {
+	runs := slices.ContainsFunc(f.Places, func(p Place) bool {
+		return p.HostID == one.HostID && slices.ContainsFunc(p.VMs, func(vm libvirt.VM) bool { return vm.ID == one.VM })
+	})
+	unknown := slices.IndexFunc(f.Places, func(p Place) bool { return p.Failure != "" })
+	switch {
+	case one.Order == "":
+	case runs && one.Order != OrderFailure:
+		return one.blocked(opennebula.NeedsWait, "it runs there. OpenNebula corrects its state with the next report of the host", "")
+	case one.Order == OrderRetry && !f.settledFor(one.HostID):
+		// The hypervisor would refuse a second start, and OpenNebula would then remove the security groups of the VM.
+		return one.blocked(opennebula.NeedsWait, "it may run there already. OpenNebula corrects its state with the first full report of the host", "")
+	case f.TurnedBack.Pending() && len(f.Places) == 0:
+		return one.blocked(opennebula.NeedsWait, "keepone first compares which VMs run where", "")
+	case f.TurnedBack.Pending() && unknown >= 0:
+		return one.blocked(opennebula.NeedsWait, fmt.Sprintf("since %s it may run on %s, which keepone can't ask", f.turn(), f.Places[unknown].Name), "")
+	case one.makesDisks() && f.beganBefore(one):
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes its disks or makes them again", f.turn()), one.Command)
+	case f.outdated(one):
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It runs on no host. If it was not shut down or deleted since, start it", f.turn()), one.Command)
+	}
+	return one
+}
+
+// settledFor reports whether keepone or OpenNebula knows which VMs run on a host. Hosts report them all every 3
+// minutes, whatever MONITORING_INTERVAL_HOST is.
+func (f Comparison) settledFor(host int) bool {
+	asked := slices.ContainsFunc(f.Places, func(p Place) bool { return p.HostID == host && p.Failure == "" })
+	return asked || f.Wall.Sub(f.Started) >= Settle
+}
+
+func (f Finding) blocked(needs opennebula.Needs, reason, command string) Finding {
+	f.Needs, f.Reason, f.Command, f.Order = needs, reason, command, ""
+	return f
+}
+
+// makesDisks reports whether the order replaces the disks of the VM with new ones from its images.
+func (f Finding) makesDisks() bool {
+	return f.Order == OrderRecreate || f.Order == OrderRetry && strings.TrimSuffix(f.State, failureSuffix) == "PROLOG"
+}
+
+// outdated reports whether OpenNebula may be wrong about whether a VM is meant to run. A host that was lost
+// after the turn of the volume ran the VM until then.
+func (f Comparison) outdated(one Finding) bool {
+	at := slices.IndexFunc(f.Hosts, func(h oned.Host) bool { return h.ID == one.HostID })
+	return f.beganBefore(one) && (at < 0 || !f.host(f.Hosts[at]).downSince.After(f.turned()))
+}
+
+// beganBefore reports whether OpenNebula's record of a VM is older than the turn of the volume.
+func (f Comparison) beganBefore(one Finding) bool {
+	turned := f.turned()
+	if turned.IsZero() {
+		return false
+	}
+	last := f.Details[one.VM].Last()
+	for _, began := range []time.Time{last.Start, last.Prolog, last.Run, last.Epilog} {
+		if began.After(turned) {
+			return false
+		}
+	}
+	return true
+}
+
+// IsFromBefore reports whether a VM is older than the state that the volume has got.
+func (f Comparison) IsFromBefore(vm oned.VM) bool { return vm.Created.Before(f.turned()) }
+
+// turned returns when the volume got another state, or the zero time.
+func (f Comparison) turned() time.Time {
+	if f.TurnedBack.Cause == "" {
+		return time.Time{}
+	}
+	return f.wall(f.TurnedBack.At)
+}
+
+// turn names what has given the volume another state.
+func (f Comparison) turn() string {
+	switch f.TurnedBack.Cause {
+	case core.TurnRollback:
+		return "the rollback of the volume"
+	case core.TurnRestore:
+		return "the restore of the volume"
+	case core.TurnClaim:
+	}
+	return "the volume was taken over"
+}
+
+// misplaced returns what to do about each VM that runs where OpenNebula does not have it.
+func (f Comparison) misplaced() []Finding {
+	known := make(map[int]oned.VM, len(f.VMs))
+	for _, vm := range f.VMs {
+		known[vm.ID] = vm
+	}
+	var all []Finding
+	for _, place := range f.Places {
+		for _, runs := range place.VMs {
+			vm, has := known[runs.ID]
+			stranger := !has || !runs.Created.IsZero() && !vm.Created.IsZero() && !runs.Created.Equal(vm.Created)
+			stop := fmt.Sprintf("virsh --connect qemu:///system shutdown one-%d", runs.ID)
+			one := Finding{HostID: place.HostID, Finding: opennebula.Finding{
+				Host: place.Name, VM: runs.ID, Name: strings.TrimSpace(runs.Name), State: "not in OpenNebula", Needs: opennebula.NeedsOperator, Command: stop,
+			}}
+			switch {
+			case stranger && has:
+				one.Reason = fmt.Sprintf("it runs there, and OpenNebula has given its number to another VM, %s, which would use the same disks. Shut one of them down", vm.Name)
+			case stranger:
+				one.Reason = "it runs there, and OpenNebula does not know it. A new VM can get its number and its disks. Save what you need from it, then shut it down on that host"
+			case vm.HostID == place.HostID && isOn(vm), f.migratesFrom(vm, place):
+				continue
+			default:
+				one.Name, one.State, one.Host = vm.Name, oned.StateName(vm.State, vm.LCM), cmp.Or(vm.Host, place.Name)
+				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then use `onevm resume %d`", place.Name, vm.ID)
+			}
+			if slices.ContainsFunc(f.Later, func(is oned.VM) bool {
+				return is.ID == runs.ID && (!has || is.HostID != vm.HostID || is.State != vm.State)
+			}) {
+				one = one.blocked(opennebula.NeedsWait, "OpenNebula has just started or moved it", "")
+			}
+			all = append(all, one)
+		}
+	}
+	return all
+}
+
+// migratesFrom reports whether OpenNebula migrates a VM from a place, so that it may run on two hosts. In a volume
+// that was turned back the migration is long over, and the VM may run on any host (I3).
+func (f Comparison) migratesFrom(vm oned.VM, place Place) bool {
+	if vm.State != oned.StateActive || phaseOf(vm.LCM) != phaseMigrate {
+		return false
+	}
+	placements := f.Details[vm.ID].Placements
+	if len(placements) < 2 {
+		return !f.TurnedBack.Pending()
+	}
+	return placements[len(placements)-2].HostID == place.HostID
+}
+
+// isOn reports whether a VM can only be started on the host that OpenNebula has for it. The host's
+// hypervisor refuses a second copy there.
+func isOn(vm oned.VM) bool {
+	return slices.Contains([]int{oned.StateActive, oned.StatePoweroff, oned.StateSuspended}, vm.State)
+}
+
+// unasked returns what to do about machines that could not be asked while that holds VMs back.
+func (f Comparison) unasked() []Finding {
+	if !f.TurnedBack.Pending() {
+		return nil
+	}
+	var names []string // a confirmation counts for one call, so each command has all of them
+	for _, place := range f.Places {
+		if place.Failure != "" || place.Checked {
+			names = append(names, place.Name)
+		}
+	}
+	var all []Finding
+	for _, place := range f.Places {
+		if place.Failure == "" {
+			continue
+		}
+		all = append(all, Finding{HostID: place.HostID, Finding: opennebula.Finding{
+			Host: place.Name, VM: opennebula.NoVM, State: "not asked", Needs: opennebula.NeedsOperator,
+			Reason: fmt.Sprintf("since %s keepone has to know which VMs run there, and it can't ask: %s. Run `virsh list` there. "+
+				"If it has only VMs that OpenNebula shows on this host, or none, confirm that. Look on every host that the command names", f.turn(), place.Failure),
+			Command: fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, strings.Join(names, ",")),
+		}})
+	}
+	return all
+}
+
+// Ask returns the machines that may run VMs: OpenNebula's hosts, and those of the cluster document that it does
+// not know. off has those that are proven off.
+func (f Facts) Ask() (places []Place, off []bool) {
+	known := map[core.NodeName]bool{}
+	for _, h := range f.Hosts {
+		host := f.host(h)
+		known[host.machine] = true
+		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == powerOff)
+	}
+	for _, m := range f.State.Spec.Machines() {
+		if !known[m.Name] && !m.Witness {
+			host := f.host(oned.Host{ID: NoHost, Name: string(m.Name)})
+			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == powerOff)
+		}
+	}
+	return places, off
+}
+
+// IsOff reports whether a host of OpenNebula is proven off.
+func (f Facts) IsOff(host int) bool {
+	return slices.ContainsFunc(f.Hosts, func(h oned.Host) bool { return h.ID == host && f.host(h).power == powerOff })
+}

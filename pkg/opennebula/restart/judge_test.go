@@ -1,0 +1,317 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// The whole loop runs in the scenarios guests-* of test/scenario. These tests are about single decisions.
+
+var began = time.Unix(1_800_000_000, 0) // of the front-end
+
+// newSurvey has the hosts 0, which is off, and 1 and 2, which run nothing and have room for two VMs each.
+func newSurvey() *survey {
+	s := &survey{now: began.Add(time.Hour), started: began, details: map[int]oned.Details{}, shared: map[int]bool{0: true}, asked: true}
+	for id, name := range []string{"n1", "n2", "n3"} {
+		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: machine{name: core.NodeName(name), power: powerOff}}
+		if id > 0 {
+			h.machine.power, h.domains = powerUp, libvirt.Domains{}
+		}
+		s.hosts = append(s.hosts, h)
+	}
+	return s
+}
+
+// add adds a VM in a state, with a placement on each of the hosts. Its last operation has a driver.
+func (s *survey) add(state string, hosts ...int) int {
+	d := oned.Details{State: oned.StatePoweroff, Needs: oned.Needs{Size: oned.Size{Memory: 1}}}
+	for lcm := range 100 {
+		if oned.StateName(oned.StateActive, lcm) == state {
+			d.State, d.LCM = oned.StateActive, lcm
+		}
+	}
+	for _, h := range hosts {
+		d.Placements = append(d.Placements, oned.Placement{HostID: h, Start: s.now, Prolog: s.now, Run: s.now})
+	}
+	id := len(s.vms)
+	s.vms, s.details[id] = append(s.vms, oned.VM{ID: id, State: d.State, LCM: d.LCM, HostID: d.Last().HostID}), d
+	return id
+}
+
+func (s *survey) change(vm int, do func(*oned.Details)) {
+	d := s.details[vm]
+	do(&d)
+	s.details[vm] = d
+}
+
+func (s *survey) planned(atOnce int) plan {
+	p, memory := plan{}, map[int]*vmMemory{}
+	for vm := range s.details {
+		memory[vm] = &vmMemory{since: s.now}
+		p[vm] = s.judge(vm, *memory[vm])
+	}
+	s.place(p, memory, atOnce)
+	return p
+}
+
+func TestStatesOnADeadHost(t *testing.T) {
+	for want, states := range map[verdict][]string{
+		{order: orderLose}:                    {"RUNNING"},
+		{order: orderMigrate}:                 {"UNKNOWN"},
+		{order: orderRevive}:                  {"POWEROFF"},
+		{}:                                    {"BOOT", "BOOT_POWEROFF", "BOOT_UNKNOWN", "PROLOG_MIGRATE_UNKNOWN"}, // the driver has to fail first
+		{order: orderSuccess}:                 {"BOOT_FAILURE", "BOOT_MIGRATE_FAILURE", "PROLOG_MIGRATE_UNKNOWN_FAILURE"},
+		{order: orderFailure}:                 {"MIGRATE", "SAVE_STOP", "SAVE_SUSPEND", "HOTPLUG", "HOTPLUG_NIC", "DISK_SNAPSHOT", "DISK_RESIZE", "BACKUP"},
+		{fate: fateLeft, order: orderSuccess}: {"SHUTDOWN_POWEROFF"},
+		{fate: fateLeft, order: orderFailure}: {"BACKUP_POWEROFF", "HOTPLUG_PROLOG_POWEROFF", "DISK_SNAPSHOT_SUSPENDED"},
+		{fate: fateLeft}:                      {"SHUTDOWN", "SHUTDOWN_UNDEPLOY", "EPILOG", "CLEANUP_DELETE", "RESTORE", "PROLOG_MIGRATE_POWEROFF", "PROLOG_FAILURE"}, // the last one has run
+		{fate: fateWaits}:                     {"SAVE_MIGRATE", "PROLOG_MIGRATE", "PROLOG_RESUME"},
+	} {
+		for _, state := range states {
+			s := newSurvey()
+			vm := s.add(state, 1, 0)
+			if got := s.planned(4)[vm]; got.fate != want.fate || got.order != want.order {
+				t.Errorf("%s: %+v, want %+v", state, got, want)
+			}
+		}
+	}
+}
+
+func TestOnlyANewVMIsRecreated(t *testing.T) {
+	s := newSurvey()
+	vm := s.add("PROLOG_FAILURE", 0)
+	s.details[vm].Placements[0].Run = time.Time{}
+	if got := s.planned(4)[vm]; got.order != orderRecreate {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestNoStartOfAVMThatMayRun(t *testing.T) {
+	for name, change := range map[string]func(*survey){
+		"its host is silent":   func(s *survey) { s.hosts[0].machine.power = powerSilent },
+		"its host may boot":    func(s *survey) { s.hosts[0].machine.power = powerUnknown },
+		"another host runs it": func(s *survey) { s.hosts[2].domains[0] = false },
+		"libvirt is silent":    func(s *survey) { s.hosts[0].machine.power = powerUp },
+		"its disks are local":  func(s *survey) { s.shared = nil },
+		"one disk is local":    func(s *survey) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
+		"it has a TPM": func(s *survey) {
+			s.change(0, func(d *oned.Details) { d.HostFiles, d.Placements[0].Driver = true, "ceph" })
+		},
+	} {
+		s := newSurvey()
+		vm := s.add("UNKNOWN", 0)
+		change(s)
+		if got := s.planned(4)[vm]; got.fate != fateWaits || got.order != "" {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestAStartWithoutADriverEndsTheLogins(t *testing.T) {
+	s := newSurvey()
+	vm := s.add("BOOT_POWEROFF", 0)
+	s.details[vm].Placements[0].Run = began.Add(-time.Second)
+	if got := s.planned(4)[vm]; got.order != orderSuccess || !got.hangs {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestARunningVMDoesNotStayInPoweroff(t *testing.T) {
+	s := newSurvey()
+	vm := s.add("POWEROFF", 1)
+	s.hosts[1].domains[vm] = false
+	if got := s.planned(4)[vm]; got.order != orderRevive || got.fate != fateWorking {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestMigrationFromADeadHost(t *testing.T) {
+	for want, domains := range map[order]libvirt.Domains{orderSuccess: {0: false}, "": {0: true}, orderFailure: {}} {
+		s := newSurvey()
+		vm := s.add("MIGRATE", 0, 1)
+		s.hosts[1].domains = domains
+		if got := s.planned(4)[vm]; got.order != want {
+			t.Errorf("its target has %v: %+v", domains, got)
+		}
+	}
+}
+
+func TestPlacement(t *testing.T) {
+	s := newSurvey()
+	for range 5 {
+		s.add("UNKNOWN", 0)
+	}
+	s.change(4, func(d *oned.Details) { d.Needs.Priority, d.LCM = 1, oned.LCMRunning }) // it keeps its room until it can start
+	s.rules = map[int]oned.Rules{0: {With: []int{0, 4}}, 1: {Never: []int{1}}, 4: {With: []int{0, 4}}}
+	p := s.planned(1)
+	for vm, want := range []struct {
+		host  string
+		order order
+	}{{"n2", orderMigrate}, {"n3", orderMigrate}, {"n3", ""}, {"", ""}, {"n2", orderLose}} {
+		if got := p[vm]; got.order != want.order || (got.target == nil) != (want.host == "") || got.target != nil && got.target.Name != want.host {
+			t.Errorf("VM %d: %+v, want %+v", vm, got, want)
+		}
+	}
+	if p[3].waits != opennebula.ForCapacity {
+		t.Errorf("%+v", p[3])
+	}
+}
+
+// TestHostWithoutLogin: a host that OpenNebula's drivers can't reach is the last choice.
+func TestHostWithoutLogin(t *testing.T) {
+	s := newSurvey()
+	s.hosts[1].noLogin = true
+	for range 3 {
+		s.add("UNKNOWN", 0)
+	}
+	p := s.planned(4)
+	if got := []string{p[0].target.Name, p[1].target.Name, p[2].target.Name}; !slices.Equal(got, []string{"n3", "n3", "n2"}) {
+		t.Errorf("the VMs go to %v", got)
+	}
+}
+
+func TestOnlyAProofIsOff(t *testing.T) {
+	proof := core.Proof{Kind: core.ProofBMCOff, BootID: "b", At: 5}
+	for name, c := range map[string]struct {
+		proof core.Proof
+		state core.NodeState
+		view  core.NodeView
+		off   bool
+	}{
+		"proven":            {proof, core.NodeFenced, core.NodeView{Live: core.LiveSuspect}, true},
+		"silent":            {core.Proof{}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
+		"storage":           {core.Proof{Kind: core.ProofStorage, BootID: "b"}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
+		"heard again":       {proof, core.NodeFenced, core.NodeView{Live: core.LiveOnline, BootID: "b"}, false},
+		"the leader is new": {proof, core.NodeFenced, core.NodeView{}, false},
+	} {
+		state := core.State{Nodes: map[core.NodeName]core.Node{"n1": {BootID: "b", State: c.state}}, Fences: []core.Fence{{BootID: "b", Proofs: []core.Proof{c.proof}}}}
+		if m := nodeOf(&state, core.View{Nodes: map[core.NodeName]core.NodeView{"n1": c.view}}, "n1", 9); (m.power == powerOff) != c.off || m.power == powerUp {
+			t.Errorf("%s: %+v", name, m)
+		}
+	}
+}
+
+// outside is what a Restarter on n2 reaches. It records what is changed.
+type outside struct {
+	Cloud
+	Cluster
+	state   core.State
+	details map[int]oned.Details
+	changed []string
+	now     core.Time
+}
+
+func (o *outside) Now() core.Time { return o.now }
+
+func (o *outside) Watch() (core.State, <-chan struct{}) { return o.state, nil }
+
+func (o *outside) Details(_ context.Context, vm int) (oned.Details, error) { return o.details[vm], nil }
+
+func (o *outside) Migrate(context.Context, int, int) error {
+	o.changed = append(o.changed, "migrate")
+	return nil
+}
+
+func (o *outside) Owners(context.Context, []string) (map[string][]string, error) {
+	return map[string][]string{"disk": {"10.0.0.1:0/1", "10.0.0.2:0/2"}}, nil
+}
+
+func (o *outside) Blocklist(_ context.Context, addresses []string) error {
+	o.changed = append(o.changed, addresses...)
+	return nil
+}
+
+func newState() core.State {
+	return core.State{
+		Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one"}}, Nodes: []core.NodeSpec{{Name: "n2", Links: []netip.Addr{netip.MustParseAddr("10.0.0.2")}}}},
+		Nodes:    map[core.NodeName]core.Node{"n1": {State: core.NodeFenced}},
+		Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Node: "n2", Phase: core.PhaseRunning}}},
+		Tables:   map[core.TableName]map[string]core.Row{opennebula.Setups.Name: {"one": {}}},
+	}
+}
+
+// TestChangeDuringAPass: only the lost client is cut off, and only while everything is as it was surveyed.
+func TestChangeDuringAPass(t *testing.T) {
+	for name, change := range map[string]func(*outside){
+		"nothing": nil,
+		"the VM has moved": func(o *outside) {
+			o.details[0] = oned.Details{State: oned.StateActive, LCM: oned.LCMUnknown, Placements: []oned.Placement{{}, {HostID: 2}}}
+		},
+		"the host is heard":        func(o *outside) { o.state.Nodes["n1"] = core.Node{State: core.NodeOnline} },
+		"the host can have booted": func(o *outside) { o.now = o.now.Add(offValid + 1) },
+		"maintenance mode":         func(o *outside) { o.state.Maintenance.On = true },
+		"a rollback": func(o *outside) {
+			o.state.Services["one"] = core.Service{Grant: o.state.Services["one"].Grant, TurnedBack: core.TurnedBack{Cause: core.TurnRollback}}
+		},
+	} {
+		s, state := newSurvey(), newState()
+		vm := s.add("UNKNOWN", 0)
+		s.change(vm, func(d *oned.Details) { d.Needs.Images = []string{"disk"} })
+		o := &outside{state: newState(), details: map[int]oned.Details{vm: s.details[vm]}}
+		want := []string{"10.0.0.1:0/1", "migrate"}
+		if change != nil {
+			change(o)
+			want = nil
+		}
+		r := Restarter{Node: "n2", Service: "one", Cluster: o, Cloud: o, Locks: o, Log: slog.New(slog.DiscardHandler), memory: memory{vms: map[int]*vmMemory{}}}
+		err := errors.Join(r.cutOffClients(t.Context(), &state, s, s.hosts[0], []int{vm}), r.command(t.Context(), &state, s, vm, s.planned(4)[vm]))
+		if !slices.Equal(o.changed, want) || err != nil && !errors.Is(err, errChanged) {
+			t.Errorf("%s: %v, %v", name, o.changed, err)
+		}
+	}
+}
+
+// bmc implements the reading of Machines.
+type bmc struct {
+	Machines
+	off bool
+	err error
+}
+
+func (b bmc) IsOff(context.Context, core.NodeName) (bool, error) { return b.off, b.err }
+
+func TestOldProofIsReadAgain(t *testing.T) {
+	dead := bmc{err: errors.New("no answer")}
+	for name, c := range map[string]struct {
+		age  time.Duration
+		bmc  bmc
+		last offReading
+		want power
+	}{
+		"a new proof":        {age: readAgain, want: powerOff},
+		"off":                {age: time.Minute, bmc: bmc{off: true}, want: powerOff},
+		"on":                 {age: time.Minute, want: powerUnknown},
+		"no answer":          {age: time.Minute, bmc: dead, want: powerOff},
+		"on, then no answer": {age: time.Minute, bmc: dead, last: offReading{at: 2, on: true}, want: powerUnknown},
+	} {
+		r := Restarter{Cluster: &outside{now: core.Time(1).Add(c.age)}, Machines: c.bmc}
+		if m, _ := r.stillOff(t.Context(), machine{power: powerOff, offAt: 1}, c.last); m.power != c.want {
+			t.Errorf("%s: %+v", name, m)
+		}
+	}
+}
+
+// TestFailedMigrationIsNoStart: the VM was being migrated when its host rebooted, and OpenNebula has given up since.
+func TestFailedMigrationIsNoStart(t *testing.T) {
+	s := newSurvey()
+	vm := s.add("RUNNING", 1, 2, 1)
+	s.at = core.Time(time.Hour)
+	s.hosts[1].machine.down = s.at.Add(-time.Second)
+	if s.isHit(vm, s.details[vm], s.hosts[1], 0) {
+		t.Error("a VM that was started after the boot is hit")
+	}
+	s.change(vm, func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: 2, Start: s.now.Add(-time.Minute)} })
+	if !s.isHit(vm, s.details[vm], s.hosts[1], 0) {
+		t.Error("it is not hit")
+	}
+}

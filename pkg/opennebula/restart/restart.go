@@ -1,0 +1,280 @@
+// Package restart starts the virtual machines of a lost host on other hosts. It runs on the node that holds
+// the front-end, and works in passes. Each pass reads keepone's State and OpenNebula again, so the next holder
+// continues where this one has ended.
+//
+//	restart.go  the loop, and what it works with
+//	machine.go  whether a machine is up, silent or proven off
+//	survey.go   reads OpenNebula, and asks the hosts which VMs they run
+//	judge.go    decides the next command for one VM; does no I/O
+//	place.go    chooses the hosts; does no I/O
+//	pass.go     one pass: disables hosts, stores what it is about to do, enables hosts again
+//	order.go    cuts off the lost clients, and gives OpenNebula the commands
+//	silent.go   has a host powered off that hangs
+//
+// A VM starts on another host only if its own is proven off as a whole (I3), and no host reports it. Every other
+// start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.
+package restart
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// Reader reads OpenNebula. *oned.Client is one.
+type Reader interface {
+	Offers(context.Context) ([]oned.Offer, error)
+	VMs(context.Context) ([]oned.VM, error)
+	Details(ctx context.Context, vm int) (oned.Details, error)
+	SharedDatastores(context.Context) (map[int]bool, error)
+	GroupRules(context.Context) (map[int]oned.Rules, error)
+}
+
+// HostChanger changes OpenNebula's hosts. *oned.Client is one.
+type HostChanger interface {
+	SetHost(ctx context.Context, host int, status oned.HostStatus) error
+	MarkLost(ctx context.Context, host int, lost bool) error
+	MarkDrained(ctx context.Context, host int, drained bool) error
+}
+
+// VMChanger changes OpenNebula's virtual machines. *oned.Client is one.
+type VMChanger interface {
+	ReportLost(ctx context.Context, host int, others []int) error
+	ReportRunning(ctx context.Context, host, vm int, deployID string) error
+	Migrate(ctx context.Context, vm, host int) error
+	Recover(ctx context.Context, vm int, how oned.Recovery) error
+	Act(ctx context.Context, vm int, action string) error
+}
+
+// Cloud is the OpenNebula of one front-end.
+type Cloud interface {
+	Reader
+	HostChanger
+	VMChanger
+}
+
+// Cluster is keepone's cluster.
+type Cluster interface {
+	table.Cluster
+	Now() core.Time
+	// LeaderView returns what a settled leader with a quorum sees.
+	LeaderView(context.Context) (core.View, error)
+	// OwnView returns what this node sees. It does not wait.
+	OwnView(core.State) core.View
+}
+
+// Machines reaches nodes and hosts. host is OpenNebula's name of one.
+type Machines interface {
+	// Domains asks a hypervisor for its VMs. node is empty for a host that does not run keeponed.
+	Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error)
+	// IsOff reads a BMC.
+	IsOff(context.Context, core.NodeName) (bool, error)
+	// Fence returns nil when the host is proven off, and otherwise why it is not.
+	Fence(ctx context.Context, host string) error
+	// EndLogins ends the SSH connections of OpenNebula's drivers to a host.
+	EndLogins(ctx context.Context, host string) error
+}
+
+// Locks finds and cuts off the clients of Ceph that have the locks of disks.
+type Locks interface {
+	// Owners returns the addresses of the clients, by image. With an error it returns those that it has found.
+	Owners(ctx context.Context, images []string) (map[string][]string, error)
+	Blocklist(ctx context.Context, addresses []string) error
+}
+
+// Restarter restarts the virtual machines of one run of a front-end.
+type Restarter struct {
+	Node     core.NodeName
+	Service  core.ServiceName
+	Cluster  Cluster
+	Cloud    Cloud
+	Machines Machines
+	Locks    Locks
+	Log      *slog.Logger
+
+	grant core.Grant
+	// started is the wall clock at which this run was ordered. It is computed once: cluster time stands still
+	// without a leader, so a later result would be too late.
+	started time.Time
+	memory
+}
+
+// memory is what a Restarter keeps between passes. The next one begins without it, which only repeats work.
+type memory struct {
+	swept   bool // a pass has looked for hosts that an earlier state of the volume has as lost
+	vms     map[int]*vmMemory
+	asked   map[int]answer    // by host
+	tested  map[int]loginTest // by host
+	logins  map[int]time.Time // when they were ended last, by host
+	fences  map[core.NodeName]*fenceTry
+	offRead map[core.NodeName]offReading
+	fencing clock.Group
+	running context.Context // of Run: a request for a fence outlasts its pass
+	failure string          // of the last pass
+}
+
+// vmMemory is about one VM that is to run again.
+type vmMemory struct {
+	state   string
+	since   time.Time       // in that state, at least
+	ordered time.Time       // its last command
+	started bool            // this Restarter has ordered its present start
+	tries   int             // starts on a host that runs
+	cut     bool            // the clients of its disks were cut off, or that has failed
+	refused map[int]refusal // by host
+}
+
+// refusal is OpenNebula's answer to a move to one host.
+type refusal struct {
+	at   time.Time
+	text string
+}
+
+const (
+	// tick is how often a Restarter looks at what its own node knows. That costs no call.
+	tick = 250 * time.Millisecond
+	// The times between two passes. restFactor times as long as a pass took is the least.
+	busyPause    = 100 * time.Millisecond // a command is about to have its effect
+	watchPause   = time.Second            // something outside has to change first
+	restingPause = 10 * time.Second       // that has lasted for watchFor
+	watchFor     = 2 * time.Minute
+	// passLimit bounds one pass.
+	passLimit = 2 * time.Minute
+)
+
+// pace is how soon the next pass is needed.
+type pace int
+
+const (
+	paceNone pace = iota // when State or the heartbeats change
+	paceWatch
+	paceBusy
+)
+
+// Run works until ctx ends, or until this node does not run the front-end any more as it does now.
+func (r *Restarter) Run(ctx context.Context) {
+	state, _ := r.Cluster.Watch()
+	if g := state.Services[r.Service].Grant; g != nil {
+		r.grant = *g
+	}
+	r.started = clock.Now(ctx).Add(-r.Cluster.Now().Sub(StartOrdered(state, r.Service)))
+	r.memory = memory{
+		vms: map[int]*vmMemory{}, asked: map[int]answer{}, tested: map[int]loginTest{},
+		logins: map[int]time.Time{}, fences: map[core.NodeName]*fenceTry{},
+	}
+	defer r.fencing.Wait()
+	ctx, cancel := clock.WithCancel(ctx)
+	defer cancel()
+	r.running = ctx
+	var seen string
+	var news, next time.Time // of the last change; of the next pass, zero: none
+	for {
+		state, changed := r.Cluster.Watch()
+		if !r.holds(&state) {
+			return
+		}
+		now := clock.Now(ctx)
+		if facts := r.localFacts(&state); facts != seen {
+			seen, news, next = facts, now, now
+		}
+		if !next.IsZero() && !now.Before(next) {
+			next = r.timedPass(ctx, news)
+			continue
+		}
+		wait := tick
+		if !next.IsZero() {
+			wait = min(wait, next.Sub(now))
+		}
+		if _, err := clock.Wait(ctx, wait, changed); err != nil {
+			return
+		}
+	}
+}
+
+// holds reports whether the run of the front-end goes on, and keepone is to restart its virtual machines.
+func (r *Restarter) holds(s *core.State) bool {
+	g := s.Services[r.Service].Grant
+	_, on := opennebula.Restarts(s, r.Service)
+	return on && g != nil && g.Node == r.Node && g.Epoch == r.grant.Epoch && g.Run == r.grant.Run && g.Phase == core.PhaseRunning
+}
+
+// timedPass makes a pass, and returns when the next one is due. Zero: none is.
+func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
+	began := clock.Now(ctx)
+	bounded, cancel := clock.WithTimeout(ctx, passLimit)
+	next, err := r.pass(bounded)
+	cancel()
+	if r.logFailure(ctx, err); err != nil {
+		next = paceWatch
+	}
+	now := clock.Now(ctx)
+	switch took := now.Sub(began); {
+	case next == paceNone:
+		return time.Time{}
+	case now.Sub(news) > watchFor && next == paceWatch:
+		return now.Add(max(restingPause, restFactor*took))
+	case now.Sub(news) > watchFor:
+		return now.Add(max(watchPause, took))
+	case next == paceWatch:
+		return now.Add(watchPause)
+	}
+	return now.Add(busyPause)
+}
+
+const restFactor = 4
+
+// logFailure logs once that passes fail, until the cause is another one.
+func (r *Restarter) logFailure(ctx context.Context, err error) {
+	text := ""
+	if err != nil && ctx.Err() == nil {
+		text = err.Error()
+	}
+	if text != r.failure && text != "" {
+		r.Log.Warn("can't restart the virtual machines of lost hosts now", "service", string(r.Service), "err", err)
+	}
+	r.failure = text
+}
+
+// localFacts returns a text that changes whenever a pass may be needed.
+func (r *Restarter) localFacts(s *core.State) string {
+	var text strings.Builder
+	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
+	for _, name := range s.NodeNames() {
+		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
+	}
+	guards := s.Rows(opennebula.Guards.Name)
+	if len(guards) == 0 {
+		return text.String()
+	}
+	view := r.Cluster.OwnView(*s)
+	for _, host := range s.Spec.Hosts {
+		if row, has := guards[string(host.Name)]; has {
+			fmt.Fprint(&text, " ", row.Version, view.Hosts[host.Name].Live, view.Hosts[host.Name].BootID, s.Machines[host.Name].Proof.At)
+		}
+	}
+	return text.String()
+}
+
+// StartOrdered returns when the present run of a service was ordered. OpenNebula starts after that.
+func StartOrdered(state core.State, service core.ServiceName) core.Time {
+	g := state.Services[service].Grant
+	if g == nil {
+		return state.Now
+	}
+	for _, e := range slices.Backward(state.History) {
+		if e.Service == service && e.Epoch == g.Epoch && (e.Kind == core.EventRestart || e.Kind == core.EventGrant) {
+			return e.At
+		}
+	}
+	return g.Times.Granted
+}

@@ -1,0 +1,136 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// The time between two requests to fence a machine doubles from the first to the last.
+const (
+	firstFencePause = 15 * time.Second
+	lastFencePause  = 10 * time.Minute
+)
+
+// fenceTry is the newest request to fence a silent machine.
+type fenceTry struct {
+	silence core.Time // the last heartbeat before it
+
+	mu      sync.Mutex
+	open    bool
+	failure string
+	next    time.Time
+	pause   time.Duration
+}
+
+// updateSilent is for a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
+func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *survey, l *loss) pace {
+	l.Pending = s.activeOn(l.host)
+	switch l.machine.power {
+	case powerUp, powerOff: // it is heard again, or its proof is older than the setup or the state of the volume
+		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.down}, l.Told.At != 0 && l.machine.power == powerUp
+		return paceNone
+	case powerSilent:
+		r.fenceIfDue(ctx, state, s, l)
+	case powerUnknown:
+	}
+	return paceWatch
+}
+
+// activeOn returns the VMs that OpenNebula counts as running on a host, which may be nil.
+func (s *survey) activeOn(h *host) (vms []int) {
+	for _, vm := range s.vms {
+		if h != nil && vm.HostID == h.ID && vm.State == oned.StateActive {
+			vms = append(vms, vm.ID)
+		}
+	}
+	slices.Sort(vms)
+	return vms
+}
+
+// fenceIfDue asks for the fence of a silent machine, or enters why it does not. core and the front-end's checks may
+// still refuse it. A host whose BMC reports off is fenced at once: that only commits the proof.
+func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey, l *loss) {
+	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
+	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.name)
+	switch {
+	case l.host == nil || m.bmc.off && m.isNode: // the leader commits the proof of a node
+	case m.bmc.off:
+		l.Obstacle = r.requestFence(ctx, l)
+	case m.silent < after || len(s.activeOn(l.host)) == 0:
+	case !m.bmc.on:
+		l.Obstacle, l.Advice = noProof(state, m)
+	case !l.host.Lost && (l.host.State == oned.HostDisabled || l.host.State == oned.HostOffline):
+		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.name, l.host.State), fence
+	case !m.isNode && s.mostHostsHang():
+		l.Obstacle, l.Advice = "Most hosts are silent and on, so their network may be the cause, and none is powered off", "Check that network. "+fence
+	default:
+		if l.Obstacle = r.requestFence(ctx, l); l.Obstacle != "" {
+			l.Advice = fence
+		}
+	}
+}
+
+// noProof returns why a machine whose BMC does not answer can't be proven off, and what to do.
+func noProof(state *core.State, m machine) (obstacle, advice string) {
+	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read %s", m.name, core.Truncate(strings.TrimPrefix(m.bmc.failure, "nothing "), maxReason))
+	switch spec := state.Spec.Machine(m.name); {
+	case spec == nil || spec.BMC == nil:
+		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.name)
+	case m.bmc.failure == "": // a new leader has not read it yet
+		return "", ""
+	}
+	if !m.isNode {
+		return obstacle, "Repair its BMC. Or pull its power cord, and only then run `onevm resched` for its VMs"
+	}
+	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.name)
+}
+
+// mostHostsHang reports whether several hosts with a guard are silent without being off, and more than are heard.
+func (s *survey) mostHostsHang() bool {
+	silent, up := 0, 0
+	for _, h := range s.hosts {
+		switch {
+		case h.machine.isNode:
+		case h.machine.power == powerSilent && !h.machine.bmc.off:
+			silent++
+		case h.machine.power == powerUp:
+			up++
+		}
+	}
+	return silent > max(up, 1)
+}
+
+// requestFence begins a request unless one is open or has just failed. It returns why the last one has failed.
+func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
+	try := r.fences[l.machine.name]
+	if try == nil || try.silence != l.Times.Heard {
+		try = &fenceTry{silence: l.Times.Heard}
+		r.fences[l.machine.name] = try
+	}
+	try.mu.Lock()
+	defer try.mu.Unlock()
+	if try.open || clock.Now(ctx).Before(try.next) {
+		return try.failure
+	}
+	try.open = true
+	name := l.host.Name
+	r.fencing.Go(r.running, func(ctx context.Context) {
+		err := r.Machines.Fence(ctx, name)
+		try.mu.Lock()
+		defer try.mu.Unlock()
+		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
+		if try.open, try.failure, try.next = false, "", clock.Now(ctx).Add(try.pause); err != nil {
+			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*maxReason)
+		}
+	})
+	return try.failure
+}

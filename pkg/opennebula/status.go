@@ -1,0 +1,64 @@
+package opennebula
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// DriverAdvice says how to find out why a driver in OwnDrivers can't start.
+const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
+	"The driver then writes its error to its log in /var/log/one"
+
+// What the holder of a front-end reports about it, in op.Own.
+const (
+	// OwnRepairs is what is left to repair.
+	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
+	// OwnDrivers has a sentence for each driver that can't start.
+	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
+	// OwnUnconnected has the front-ends whose containers were started by a version without a host socket.
+	// They can't ask to fence hosts.
+	OwnUnconnected op.Field[[]core.ServiceName] = "Unconnected"
+)
+
+// Status is this feature's part of a status.
+var Status = report.Feature{
+	Fields: []report.Member{LostHosts, GuardedHosts}, WhatIfFields: []report.Member{Forecasts},
+	Describe: describe, Problems: problems, Print: printLosses, Metrics: []report.Metric{guestsDown},
+}
+
+func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+	lossProblems(snapshot, s, list)
+	for _, svc := range s.Services {
+		own, name, about := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra, core.ServiceName(svc.Name), "service "+svc.Name
+		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {
+			list.Add(report.RankAtRisk, report.Problem{
+				Kind: "repair", About: about, Text: "a failure has left something to repair in OpenNebula: " + andMore(left.First, left.Count),
+				Next: "`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe",
+			})
+		}
+		if failed := OwnDrivers.Of(own)[name]; len(failed) > 0 && svc.State == report.StateRunning {
+			list.Add(report.RankAtRisk, report.Problem{
+				Kind: "driver", About: about, Text: "a driver of OpenNebula can't start, so what needs it is not carried out: " + andMore(failed[0], len(failed)),
+				Next: DriverAdvice,
+			})
+		}
+		if slices.Contains(OwnUnconnected.Of(own), name) {
+			list.Add(report.RankNotice, report.Problem{
+				Kind: "restart", About: about, Text: "OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container",
+				Next: "when its users can spare it: `keepone service restart " + svc.Name + "`",
+			})
+		}
+	}
+}
+
+// andMore returns the first of count texts, and how many others there are.
+func andMore(first string, count int) string {
+	if count < 2 {
+		return first
+	}
+	return fmt.Sprintf("%s (and %d more)", first, count-1)
+}

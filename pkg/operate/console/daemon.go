@@ -1,0 +1,174 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Daemon is keeponed on this node.
+type Daemon interface {
+	// Call sends a request. Each line before the last one goes to onLine. The last one is decoded
+	// into answer.
+	Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), answer any) error
+}
+
+// localDaemon calls keeponed through its Unix socket.
+type localDaemon struct{ c *Console }
+
+func (s localDaemon) Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), answer any) error {
+	node, _ := s.c.NodeSettingsOrDefaults() // a running keeponed answers although its node file was damaged since
+	err := api.CallLocal(ctx, api.Socket(node.RunDir), method, request, onLine, answer)
+	if errors.Is(err, api.ErrNoDaemon) && InNoCluster(node) {
+		return noClusterError{}
+	}
+	return err
+}
+
+// noClusterError says that no daemon answers because this node has not joined a cluster.
+type noClusterError struct{}
+
+func (noClusterError) Error() string {
+	return "this node is in no cluster: `keepone init` creates one, `keepone join` joins one"
+}
+
+func (noClusterError) Is(target error) bool { return target == api.ErrNoDaemon }
+
+// Query makes a call that only reads.
+func (c *Console) Query(ctx context.Context, method string, request, answer any) error {
+	const timeout = 10 * time.Second // keeponed waits up to 1.5 s for its leader
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.Daemon.Call(ctx, method, request, nil, answer)
+}
+
+// Snapshot returns the state of the cluster, and what the leader or this node knows beyond it.
+func (c *Console) Snapshot(ctx context.Context) (op.Snapshot, error) {
+	var snapshot op.Snapshot
+	err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot)
+	return snapshot, err
+}
+
+// QueryAllNodes makes a call for which every node tests its BMCs and its storage. keeponed has a
+// limit for each check. With a dead BMC it answers after 11 s, and later on a busy cluster. A
+// terminal shows meanwhile which checks have ended.
+func (c *Console) QueryAllNodes(ctx context.Context, method string, answer any) error {
+	const timeout = time.Minute
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.Daemon.Call(ctx, method, struct{}{}, func(line json.RawMessage) {
+		var p op.Progress
+		if json.Unmarshal(line, &p) == nil && c.errWidth > 0 {
+			fmt.Fprintf(c.Err, "%7.2f s  %s\n", p.After.Seconds(), p.Text)
+		}
+	}, answer)
+}
+
+// CallAndFollow makes a call that changes something, and prints its progress. Ctrl-C ends the
+// command, not the request.
+func (c *Console) CallAndFollow(ctx context.Context, method string, request, answer any) error {
+	id, begun := uint64(0), false
+	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
+		var p op.Progress
+		if json.Unmarshal(line, &p) != nil {
+			return
+		}
+		begun, id = true, max(id, p.Request)
+		c.Printf("%7.2f s  %s\n", p.After.Seconds(), p.Text)
+	}, answer)
+	if err != nil && ctx.Err() != nil {
+		return interrupted(begun, id)
+	}
+	var remote *api.Error
+	if errors.As(err, &remote) && remote.Code == api.CodeRefused && !begun {
+		return fmt.Errorf("%w: %s", ErrRefused, remote.Message)
+	}
+	return err
+}
+
+// interrupted returns what Ctrl-C means for a request. id is 0 if the request has none.
+func interrupted(begun bool, id uint64) error {
+	switch {
+	case !begun:
+		return fmt.Errorf("%w: the command was interrupted before the cluster answered. `keepone history` shows whether the request was accepted", ErrUnknown)
+	case id == 0:
+		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows its end", ErrInProgress)
+	}
+	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` its end", id, ErrInProgress)
+}
+
+// CallAttended makes a call that ends with this command. It prints the progress, and what a command
+// in a container prints. after says what follows Ctrl-C.
+func (c *Console) CallAttended(ctx context.Context, method string, request, answer any, after string) error {
+	begun, midLine := false, false
+	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
+		var news struct {
+			op.Progress
+			op.Output
+		}
+		if json.Unmarshal(line, &news) != nil {
+			return
+		}
+		begun = true
+		if text := news.Output.Output; text != "" {
+			c.Printf("%s", strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n"))
+			midLine = !strings.HasSuffix(text, "\n") && !strings.HasSuffix(text, "\r")
+			return
+		}
+		if midLine {
+			c.Printf("\n")
+			midLine = false
+		}
+		c.Printf("%7.2f s  %s\n", news.After.Seconds(), news.Text)
+	}, answer)
+	var remote *api.Error
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return fmt.Errorf("interrupted: %s", after)
+	case errors.As(err, &remote) && remote.Code == api.CodeRefused && !begun:
+		return fmt.Errorf("%w: %s", ErrRefused, remote.Message)
+	}
+	return err
+}
+
+// SendRequest commits a request and prints its progress. It returns an error if the request was
+// refused or failed.
+func (c *Console) SendRequest(ctx context.Context, request op.Request) (op.Answer, error) {
+	var answer op.Answer
+	if err := c.CallAndFollow(ctx, op.MethodRequest, request, &answer); err != nil {
+		return answer, err
+	}
+	return answer, AnswerError(answer)
+}
+
+// AnswerError returns an error if the answer is that the request was refused or failed.
+func AnswerError(answer op.Answer) error {
+	switch answer.State {
+	case core.RequestOpen, core.RequestDone:
+		return nil
+	case core.RequestRefused:
+		return fmt.Errorf("%w: %s", ErrRefused, answer.Text)
+	case core.RequestFailed:
+	}
+	return fmt.Errorf("%w: %s. `keepone status` shows what to do", ErrFailed, strings.TrimSuffix(answer.Text, "."))
+}
+
+// DaemonBinary returns the keeponed in the directory of this program, or else the one on the PATH.
+func DaemonBinary() string {
+	if self, err := os.Executable(); err == nil {
+		beside := filepath.Join(filepath.Dir(self), "keeponed")
+		if _, err := os.Stat(beside); err == nil {
+			return beside
+		}
+	}
+	return "keeponed"
+}

@@ -1,0 +1,65 @@
+package console
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+)
+
+// Notice writes a line to standard error. A terminal gets it broken between words.
+func (c *Console) Notice(format string, args ...any) {
+	text := fmt.Sprintf(format, args...)
+	if c.errWidth > 0 {
+		text = terminal.Wrap(text, c.errWidth)
+	}
+	fmt.Fprintln(c.Err, text)
+}
+
+// Show writes text that has its own lines to standard error, such as a command to copy.
+func (c *Console) Show(format string, args ...any) { fmt.Fprintf(c.Err, format, args...) }
+
+// Printf writes to standard output. It replaces control characters, which a service or a BMC may
+// have sent.
+func (c *Console) Printf(format string, args ...any) {
+	fmt.Fprintf(terminal.Writer(c.Out), format, args...)
+}
+
+// PrintJSON writes v to standard output.
+func (c *Console) PrintJSON(v any) error {
+	e := json.NewEncoder(c.Out)
+	e.SetEscapeHTML(false)
+	e.SetIndent("", "  ")
+	if err := e.Encode(v); err != nil {
+		return fmt.Errorf("write answer: %w", err)
+	}
+	return nil
+}
+
+// Style returns colours and width for standard output.
+func (c *Console) Style() terminal.Style {
+	style := terminal.Style{Now: time.Now(), Width: terminalWidth(c.Out)}
+	style.Color = style.Width > 0 && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
+	return style
+}
+
+// terminalWidth returns the columns of a terminal, and 0 for anything else.
+func terminalWidth(w io.Writer) int {
+	file, ok := w.(*os.File)
+	if !ok {
+		return 0
+	}
+	size, err := unix.IoctlGetWinsize(int(file.Fd()), unix.TIOCGWINSZ)
+	if err != nil {
+		return 0
+	}
+	if size.Col == 0 { // a serial console does not know its size
+		return DefaultWidth
+	}
+	return int(size.Col)
+}

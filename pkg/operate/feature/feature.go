@@ -1,0 +1,139 @@
+// Package feature is the socket by which a feature plugs into keeponed. A feature has a function
+// Register(*Daemon), which cmd/keeponed/app/features.go lists. It takes what it needs from the Daemon, and
+// adds its requests, its work for holders, its loops and its checks. What it adds to a status is a
+// report.Feature, because the command line and the web page need that too.
+package feature
+
+import (
+	"context"
+	"io"
+	"log/slog"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/power"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Daemon is keeponed before it listens. A feature may call its functions only from requests and loops.
+type Daemon struct {
+	Node
+	Cluster
+	Offers
+}
+
+// Node is the machine on which the daemon runs.
+type Node struct {
+	File     config.NodeFile
+	BootID   core.BootID
+	Keys     *pki.Identity
+	Programs string // directory with keepone's other programs
+	Log      *slog.Logger
+	Stderr   io.Writer // for other programs
+
+	Helpers    worker.Helpers
+	Ceph       worker.Ceph // for helpers
+	Containers *container.Containers
+	Services   Services
+}
+
+// Services are the services on this node.
+type Services interface {
+	// Probe runs each probe of the service once, and returns the first failure.
+	Probe(context.Context, core.ServiceSpec) error
+	// ProbeClone does that in the container of a clone.
+	ProbeClone(ctx context.Context, service core.ServiceSpec, exec container.Exec, initPID int) error
+	// Failed returns why a service has failed by its probes and their limits. probed is false if it was not
+	// probed yet.
+	Failed(core.ServiceName) (reason string, probed bool)
+	// Wake makes the agent look at a service now.
+	Wake(core.ServiceName)
+	// GuardAnswers returns an error if keepone-guard does not answer.
+	GuardAnswers(context.Context) error
+}
+
+// Cluster is the daemon as a member.
+type Cluster struct {
+	Requests *requests.Server // has State, and takes a feature's methods and work
+	Local    *api.Local       // for methods that must not wait until State is current
+	Peers    *api.Node        // for methods of the node protocol
+	Power    *power.Switch
+	Views    []report.Feature // of all features
+
+	Leads        func() bool                // this node leads, and has all that earlier leaders committed
+	View         func(core.State) core.View // what this node sees of the others
+	VerifyQuorum func(context.Context) error
+	Survey       func(context.Context) (op.Ceph, error) // what Ceph says about its layout
+	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
+	DecideNow    func() // wakes the leader's loop
+	ReportNow    func() // sends this node's report to the leader
+}
+
+// Offers is what the features have added.
+type Offers struct {
+	// Loops run from the start of the daemon until their context ends. See WhenCurrent.
+	Loops []func(context.Context)
+	// Own adds members to what this node reports about itself. It is called every few seconds, and must not wait.
+	Own []func(*op.Own)
+	// Checks are this node's further lines of `keepone doctor`.
+	Checks []readiness.Check
+	// Inspector is set by the feature that knows the software in the containers.
+	Inspector Inspector
+	Manager   Manager
+}
+
+// WhenCurrent adds loops that begin once State has all that was committed before this daemon started.
+func (d *Daemon) WhenCurrent(loops ...func(context.Context)) {
+	for _, loop := range loops {
+		d.Loops = append(d.Loops, func(ctx context.Context) {
+			if _, err := clock.Wait(ctx, clock.Ever, d.Requests.Current); err == nil {
+				loop(ctx)
+			}
+		})
+	}
+}
+
+// Inspector finds faults of a service's software that its probes do not show. A new one fails an upgrade,
+// a rehearsal or a restore drill.
+type Inspector interface {
+	// Faults returns a sentence for each fault in a container on this node.
+	Faults(context.Context, container.Exec) ([]string, error)
+	// FaultsOf asks the holder of a service. known is false if there is no answer.
+	FaultsOf(context.Context, requests.Caller, core.ServiceName) (faults []string, known bool)
+	// Broken returns why a change has failed if after has a fault that before has not, and otherwise "".
+	Broken(before, after []string) string
+}
+
+// Manager is what the daemon asks of another cluster manager. Exactly one feature sets all of it. Each
+// function finds out by itself whether that manager runs the services now.
+type Manager struct {
+	Claims Claims
+	// Adopt is called once State is current, before the agent starts or stops anything.
+	Adopt func()
+	// Member reports whether the manager sees the node, and Quorate whether it has a quorum; nil: unknown.
+	Member  func(core.NodeName) bool
+	Quorate func() *bool
+	// Lead runs beside each term of this node as the leader.
+	Lead func(context.Context)
+	// Judge returns the leader's answer to the report of a member. Report sends the report of this node by
+	// send, and reads that answer.
+	Judge  func(member core.NodeName) any
+	Report func(send func(answer any) error) error
+	// AddFacts adds the manager's state to the facts of this node. CorrectFacts is called with the leader's.
+	AddFacts, CorrectFacts func(*op.Facts, core.Spec)
+}
+
+// Claims has the services that the manager is starting on this node.
+type Claims interface {
+	agent.Claims
+	All() map[core.ServiceName]core.Stage
+}

@@ -1,0 +1,44 @@
+package op
+
+import (
+	"net/netip"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Own is what a node reports about itself for a status. No decision depends on it. Older versions
+// do not report it.
+type Own struct {
+	Links       []netip.Addr                     `json:",omitempty"` // of its node file, in order
+	ClockSynced *bool                            `json:",omitempty"` // NTP synchronises its clock; nil: unknown
+	Ended       map[core.ServiceName]LeaseEnding `json:",omitempty"` // newest run of each service that ended with its lease
+	Certificate Validity                         `json:",omitzero"`
+	// Booting has the services whose container runs here, and that have not answered since its start.
+	Booting []core.ServiceName `json:",omitempty"`
+	// BMCFailing has, for each BMC that it can't use, how long ago the first test failed.
+	BMCFailing map[core.NodeName]time.Duration `json:",omitempty"`
+	// ShuttingDown: the machine shuts down, and its services stop or have stopped.
+	ShuttingDown bool  `json:",omitempty"`
+	Extra        Extra `json:"-"`
+}
+
+// Validity says when certificates end, by the wall clock. A zero time is unknown.
+type Validity struct {
+	Node time.Time `json:",omitzero"` // certificate of the node
+	CA   time.Time `json:",omitzero"` // certificate of the cluster's CA
+}
+
+// LeaseEnding is a run that the node's guard stopped because its lease had ended.
+type LeaseEnding struct {
+	Epoch core.Epoch
+	Ago   time.Duration
+}
+
+// Guarded is the state of one service as the node's guard knows it.
+type Guarded struct {
+	Epoch   core.Epoch
+	Attempt int
+	Stopped bool          // no process of it runs
+	Lease   time.Duration // time until the lease ends; negative: time since its end
+}

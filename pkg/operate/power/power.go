@@ -1,0 +1,118 @@
+// Package power reads the power of machines and switches them on, for operators, drills and
+// fence_keepone. It powers none off: only a fence does.
+package power
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// maxPowerOns is how many nodes may wait for Run to switch them on. A cluster document names no
+// more.
+const maxPowerOns = 15
+
+// BMCs read and switch the power of nodes.
+type BMCs interface {
+	Update([]core.NodeSpec)
+	Power(context.Context, core.NodeName) (ipmi.State, error)
+	PowerOn(context.Context, core.NodeName) error
+}
+
+// Switch answers questions about power, and switches on nodes that were fenced.
+type Switch struct {
+	state   func() core.State
+	bmcs    BMCs
+	log     *slog.Logger
+	waiting chan core.NodeName
+}
+
+// New returns a Switch that switches nothing on later until Run is called.
+func New(state func() core.State, bmcs BMCs, log *slog.Logger) *Switch {
+	return &Switch{state: state, bmcs: bmcs, log: log, waiting: make(chan core.NodeName, maxPowerOns)}
+}
+
+// Do reads the power of a node, or switches it on.
+func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, error) {
+	if ask.On {
+		p.log.Info("switching a node on", "node", string(ask.Node), "by", by)
+		if ask.Later && p.OnLater(ask.Node) {
+			return op.Powered{}, nil
+		}
+		err := p.on(ctx, ask.Node)
+		return op.Powered{On: err == nil}, err
+	}
+	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
+	defer cancel()
+	power, err := p.Read(ctx, ask.Node)
+	if errors.Is(err, fence.ErrNoBMC) {
+		return op.Powered{}, api.Refuse("%v", err)
+	}
+	if err != nil {
+		return op.Powered{}, fmt.Errorf("read power of %s: %w", ask.Node, err)
+	}
+	return op.Powered{On: power == ipmi.On}, nil
+}
+
+func (p *Switch) on(ctx context.Context, node core.NodeName) error { return p.On(ctx, node, nil) }
+
+// On switches a node on. known has the machines for a daemon that has no State with that node yet.
+func (p *Switch) On(ctx context.Context, node core.NodeName, known []core.NodeSpec) error {
+	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
+	defer cancel()
+	if state := p.state(); known == nil || state.Spec.Node(node) != nil {
+		known = state.Spec.Machines()
+	}
+	p.bmcs.Update(known)
+	if err := p.bmcs.PowerOn(ctx, node); err != nil {
+		return fmt.Errorf("power %s on: %w", node, err)
+	}
+	return nil
+}
+
+// OnLater makes Run switch a node on. It returns false if too many nodes wait already.
+func (p *Switch) OnLater(node core.NodeName) bool {
+	select {
+	case p.waiting <- node:
+		return true
+	default:
+		return false
+	}
+}
+
+// Run switches on the nodes of OnLater until ctx ends. A BMC may need seconds for it, and a fence
+// need not wait for that.
+func (p *Switch) Run(ctx context.Context) {
+	for {
+		node, _, err := clock.Receive(ctx, p.waiting)
+		if err != nil {
+			return
+		}
+		if err := p.on(ctx, node); err != nil {
+			p.log.Warn("a fenced node was not switched on: switch it on yourself", "node", string(node), "err", err)
+		}
+	}
+}
+
+// IsOff reads the BMC of a node or host, and returns whether it reports off.
+func (p *Switch) IsOff(ctx context.Context, name core.NodeName) (bool, error) {
+	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
+	defer cancel()
+	power, err := p.Read(ctx, name)
+	return err == nil && power == ipmi.Off, err
+}
+
+// Read returns what the BMC of a machine reports.
+func (p *Switch) Read(ctx context.Context, name core.NodeName) (ipmi.State, error) {
+	state := p.state()
+	p.bmcs.Update(state.Spec.Machines())
+	return p.bmcs.Power(ctx, name)
+}

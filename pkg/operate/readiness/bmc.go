@@ -1,0 +1,157 @@
+package readiness
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+const (
+	// bmcEvery is the average pause between two checks of every BMC.
+	bmcEvery = 30 * time.Second
+	// bmcLimit bounds one check of all BMCs, which are asked at the same time.
+	bmcLimit = fence.CallLimit
+	// firstBMC spreads the first checks of the nodes: a BMC has only a few sessions.
+	firstBMC = 2 * time.Second
+)
+
+// BMCReader asks the nodes' BMCs. *fence.Reader is one.
+type BMCReader interface {
+	Update(nodes []core.NodeSpec)
+	Ready(ctx context.Context, node core.NodeName, nodes fence.Nodes) error
+	Watch(ctx context.Context, self core.NodeName, every time.Duration, nodes fence.Nodes, report func(core.NodeName, error))
+	Identities() map[core.NodeName]core.Identity
+}
+
+// BMCs checks whether this node could use the BMC of each other node to fence it.
+type BMCs struct {
+	self    core.NodeName
+	reader  BMCReader
+	nodes   fence.Nodes
+	watch   func() (core.State, <-chan struct{})
+	changed func()
+
+	mu       sync.Mutex
+	problems map[core.NodeName]string    // empty: none; missing: not checked yet
+	failing  map[core.NodeName]time.Time // since when
+}
+
+// NewBMCs returns BMCs without results. watch returns the newest State and a channel that is closed
+// with the next one. changed is called after each new result.
+func NewBMCs(
+	self core.NodeName, reader BMCReader, nodes fence.Nodes, watch func() (core.State, <-chan struct{}), changed func(),
+) *BMCs {
+	return &BMCs{self: self, reader: reader, nodes: nodes, watch: watch, changed: changed, problems: map[core.NodeName]string{}, failing: map[core.NodeName]time.Time{}}
+}
+
+// Watch checks every BMC when the cluster document changes, and again and again until ctx ends. So a
+// wrong password is known long before a fence needs it.
+func (b *BMCs) Watch(ctx context.Context) {
+	join := clock.Go(ctx, func(ctx context.Context) {
+		b.reader.Watch(ctx, b.self, bmcEvery, b.nodes, func(node core.NodeName, err error) {
+			if b.keep(node, err) {
+				b.changed()
+			}
+		})
+	})
+	defer join()
+	var version uint64
+	for ctx.Err() == nil {
+		state, changed := b.watch()
+		if state.Document.Version == version {
+			_, _ = clock.Wait(ctx, clock.Ever, changed)
+			continue
+		}
+		version = state.Document.Version
+		if clock.Pause(ctx, rand.N(firstBMC)) == nil {
+			b.CheckNow(ctx)
+		}
+	}
+}
+
+// CheckNow checks the BMC of every other node once and returns the problems, empty for a BMC that
+// works. For a node that this one is fencing it returns the last result.
+func (b *BMCs) CheckNow(ctx context.Context) map[core.NodeName]string {
+	ctx, cancel := clock.WithTimeout(ctx, bmcLimit)
+	defer cancel()
+	state, _ := b.watch()
+	b.reader.Update(state.Spec.Machines())
+	var joins []func()
+	for _, name := range bmcsToCheck(state, b.self) {
+		joins = append(joins, clock.Go(ctx, func(ctx context.Context) {
+			b.keep(name, b.reader.Ready(ctx, name, b.nodes))
+		}))
+	}
+	for _, join := range joins {
+		join()
+	}
+	b.changed()
+	return b.Problems(state.Spec.Machines())
+}
+
+// bmcsToCheck returns the other nodes whose BMCs can be checked now. A BMC answers one call after the
+// other, so the BMC of a node that this one is fencing is left to the fence.
+func bmcsToCheck(state core.State, self core.NodeName) []core.NodeName {
+	var names []core.NodeName
+	for _, node := range state.Spec.Machines() {
+		fenced := slices.ContainsFunc(state.Fences, func(f core.Fence) bool {
+			return f.Node == node.Name && f.State == core.FenceRequested && f.Executor == self
+		})
+		if node.BMC != nil && node.Name != self && !fenced {
+			names = append(names, node.Name)
+		}
+	}
+	return names
+}
+
+// Identities returns what the BMCs said of the machines that they belong to.
+func (b *BMCs) Identities() map[core.NodeName]core.Identity { return b.reader.Identities() }
+
+// keep stores a result and reports whether it differs from the last.
+func (b *BMCs) keep(name core.NodeName, err error) (changed bool) {
+	problem := ""
+	if err != nil {
+		problem = err.Error()
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	last, checked := b.problems[name]
+	b.problems[name] = problem
+	if problem == "" {
+		delete(b.failing, name)
+	} else if last == "" {
+		b.failing[name] = time.Now()
+	}
+	return !checked || last != problem
+}
+
+// AddFailing adds for how long each BMC has failed.
+func (b *BMCs) AddFailing(own *op.Own) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	own.BMCFailing = map[core.NodeName]time.Duration{}
+	for name, since := range b.failing {
+		own.BMCFailing[name] = time.Since(since)
+	}
+}
+
+// Problems returns the last result for those nodes that have a BMC. A node that was not checked yet
+// is missing.
+func (b *BMCs) Problems(nodes []core.NodeSpec) map[core.NodeName]string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	found := map[core.NodeName]string{}
+	for _, node := range nodes {
+		if problem, checked := b.problems[node.Name]; checked && node.BMC != nil {
+			found[node.Name] = problem
+		}
+	}
+	return found
+}

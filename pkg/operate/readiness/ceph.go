@@ -1,0 +1,254 @@
+package readiness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/pace"
+	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// The limits of requests to Ceph. On a slow cluster those of the first group grow, see pace.Pace.
+const (
+	inspectLimit, maxInspectLimit = 6 * time.Second, 12 * time.Second
+	checkLimit, maxCheckLimit     = 10 * time.Second, 18 * time.Second // with the inspection, half of staleAfter
+	cutOffLimit, maxCutOffLimit   = 12 * time.Second, 48 * time.Second
+
+	costLimit = time.Second // a power-off waits for the answer
+	osdsLimit = 10 * time.Second
+)
+
+// Connection is a connection to Ceph. *worker.Control is one, made by a helper process that may
+// hang.
+type Connection interface {
+	Do(ctx context.Context, r worker.Request) (worker.Response, error)
+	Close()
+}
+
+// Ceph has this node's connections to Ceph, each for one purpose. A check that hangs therefore
+// delays no fence.
+type Ceph struct {
+	connect   func() Connection
+	inspector Connection
+	fresh     chan Connection // holds the connection for checks that must connect again; empty while one runs
+
+	inspections, checks, cutOffs *pace.Pace
+
+	mu      sync.Mutex
+	cutters map[string]Connection // by image, so that an image that hangs does not delay the fence for another
+}
+
+// NewCeph returns a Ceph that connects when it is first asked.
+func NewCeph(connect func() Connection) *Ceph {
+	c := &Ceph{
+		connect: connect, inspector: connect(), fresh: make(chan Connection, 1), cutters: map[string]Connection{},
+		inspections: pace.New(inspectLimit, maxInspectLimit), checks: pace.New(checkLimit, maxCheckLimit), cutOffs: pace.New(cutOffLimit, maxCutOffLimit),
+	}
+	c.fresh <- connect()
+	return c
+}
+
+// Close closes the connections. A check that still runs closes its own.
+func (c *Ceph) Close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, cutter := range c.cutters {
+		cutter.Close()
+	}
+	c.inspector.Close()
+	select {
+	case idle := <-c.fresh:
+		idle.Close()
+		c.fresh <- idle
+	default:
+	}
+}
+
+// Timeout returns how long one request of a start may take, by the speed of the last inspections.
+func (c *Ceph) Timeout() time.Duration {
+	return worker.CephTimeout * (c.inspections.Limit() / time.Second) / (inspectLimit / time.Second)
+}
+
+// CutOff blocks the storage clients of a lost holder, see worker.CutOff.
+func (c *Ceph) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+	cutter := c.cutter(order.Volume)
+	var answer worker.Response
+	err := c.cutOffs.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
+		answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
+		if reconnects(cutter, err) { // once more at once: a failover waits for it
+			answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
+			reconnects(cutter, err)
+		}
+		return err
+	})
+	if err != nil {
+		return worker.CutOffDid{}, err
+	}
+	if answer.CutOff == nil {
+		return worker.CutOffDid{}, fmt.Errorf("cut off clients of %s: %w", order.Volume.Image, errEmpty)
+	}
+	return *answer.CutOff, nil
+}
+
+var errEmpty = errors.New("the storage helper sent an empty answer")
+
+// cutter returns the connection that cuts off clients of one image.
+func (c *Ceph) cutter(volume core.VolumeSpec) Connection {
+	image := volume.Name()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cutters[image] == nil {
+		c.cutters[image] = c.connect()
+	}
+	return c.cutters[image]
+}
+
+// warm opens the connection that a fence will use, so that the first fence does not wait for it.
+func (c *Ceph) warm(ctx context.Context, volume core.VolumeSpec) {
+	_ = c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) error {
+		_, err := c.cutter(volume).Do(ctx, worker.Request{Limit: limit, Inspect: &worker.Inspect{Volume: volume}})
+		return err
+	})
+}
+
+// PowerOffCost returns what Ceph would lose if the node were powered off, with its monitors and
+// OSDs. It is empty if Ceph would lose nothing. An error means that Ceph did not say.
+func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, error) {
+	if node == nil {
+		return "", nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, costLimit)
+	defer cancel()
+	answer, err := c.inspector.Do(ctx, worker.Request{Limit: costLimit, Costs: costsOf(*node)})
+	if err != nil {
+		reconnects(c.inspector, err)
+		return "", err
+	}
+	if answer.Cost == nil {
+		return "", errEmpty
+	}
+	return answer.Cost.Reason, nil
+}
+
+// costsOf returns the question about a machine. The cluster document has no addresses of a host that does
+// not run keepone.
+func costsOf(machine core.NodeSpec) *worker.Costs {
+	if len(machine.Links) > 0 {
+		return &worker.Costs{At: machine.Links}
+	}
+	names := []string{string(machine.Name)}
+	if machine.HostName != "" {
+		names = append(names, machine.HostName)
+	}
+	return &worker.Costs{Names: names}
+}
+
+// LostOSDs connects with Ceph to ask for the OSDs of a lost node. Ceph's other connections may wait for
+// these very OSDs. The caller closes it.
+func (c *Ceph) LostOSDs() cephnotify.OSDs { return lostOSDs{c.connect()} }
+
+type lostOSDs struct{ Connection }
+
+// Up implements cephnotify.OSDs.
+func (l lostOSDs) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+	ctx, cancel := clock.WithTimeout(ctx, osdsLimit)
+	defer cancel()
+	answer, err := l.Do(ctx, worker.Request{Limit: osdsLimit, OSDs: &worker.OSDs{At: at, MarkDown: markDown}})
+	if err != nil {
+		return nil, err
+	}
+	if answer.Up == nil {
+		return nil, errEmpty
+	}
+	return answer.Up.OSDs, nil
+}
+
+// WatchedBy returns the services that a node holds and whose image is watched from one of its
+// addresses. Ceph removes a watcher half a minute after its client has ended, so the client runs or
+// ended less than that ago. Services for which Ceph gives no answer are left out.
+func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeName) []core.ServiceName {
+	ctx, cancel := clock.WithTimeout(ctx, inspectLimit)
+	defer cancel()
+	var found []core.ServiceName
+	node := state.Spec.Node(name)
+	for _, svc := range state.Spec.Services {
+		if g := state.Services[svc.Name].Grant; node == nil || g == nil || g.Node != name {
+			continue
+		}
+		image, err := c.inspect(ctx, svc.Volume)
+		if err != nil {
+			continue
+		}
+		if slices.ContainsFunc(image.Watchers, func(watcher string) bool {
+			at, ok := takeover.ParseAddress(watcher)
+			return ok && slices.Contains(node.Links, at.IP)
+		}) {
+			found = append(found, svc.Name)
+		}
+	}
+	return found
+}
+
+// inspect opens an image read-only.
+func (c *Ceph) inspect(ctx context.Context, volume core.VolumeSpec) (worker.Image, error) {
+	var answer worker.Response
+	err := c.inspections.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
+		answer, err = c.inspector.Do(ctx, worker.Request{Limit: limit, Inspect: &worker.Inspect{Volume: volume}})
+		return err
+	})
+	if err != nil {
+		reconnects(c.inspector, err)
+		return worker.Image{}, err
+	}
+	if answer.Image == nil {
+		return worker.Image{}, errEmpty
+	}
+	return *answer.Image, nil
+}
+
+// check tries what a start needs of Ceph, on a new connection as a start would. Ceph serves an old
+// connection by the caps that its key had when it was made.
+func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checked, error) {
+	fresh, _, err := clock.Receive(ctx, c.fresh)
+	if err != nil {
+		return worker.Checked{}, fmt.Errorf("wait for another check of Ceph: %w", err)
+	}
+	defer func() {
+		fresh.Close()
+		c.fresh <- fresh
+	}()
+	var answer worker.Response
+	err = c.checks.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
+		answer, err = fresh.Do(ctx, worker.Request{Limit: limit, Check: &worker.Check{Volume: volume}})
+		return err
+	})
+	if err != nil {
+		reconnects(c.inspector, err)
+		return worker.Checked{}, err
+	}
+	if answer.Checked == nil {
+		return worker.Checked{}, nil
+	}
+	return *answer.Checked, nil
+}
+
+// reconnects closes a connection if a new one may do better, and reports whether it did. Ceph
+// applies new caps of a key to new connections only. A connection whose monitor died may look for
+// another one for half a minute, while a new one asks all monitors at once.
+func reconnects(c Connection, err error) bool {
+	var failure *worker.Failure
+	if errors.As(err, &failure) && (failure.Code == worker.CodeNoCap || failure.Code == worker.CodeCephAway) {
+		c.Close()
+		return true
+	}
+	return false
+}

@@ -1,0 +1,150 @@
+// Package readiness checks whether this node could take each service, and whether each node could be
+// fenced. It checks storage, BMCs, host names, clocks, caches and watchdogs. The leader gets the
+// results in the node's reports, and operators from `keepone doctor` and `keepone fence check`.
+package readiness
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// MethodFindings of the node protocol makes a member check now, and returns its Findings.
+const MethodFindings = "try-fence"
+
+// findingsLimit bounds the call of MethodFindings: the member's own limit, and the way there and back.
+const findingsLimit = bmcLimit + time.Second
+
+// Findings is what a member found when it checked now. Its JSON keys are part of the node protocol.
+type Findings struct {
+	BMCs       map[core.NodeName]string
+	Identities map[core.NodeName]core.Identity
+	Ready      map[core.ServiceName]core.Ready
+	HostNames  map[string]string // addresses of each host name; nil from an older version
+	// Reboot is why an orderly reboot of the member would count as its loss, empty if it would not. It
+	// is nil from an older version, from a witness, and without systemd.
+	Reboot *string
+	// Monitors is why programs that use the member's ceph.conf could lose Ceph with one monitor. It is
+	// nil from an older version, and if Ceph has not reported its monitors yet.
+	Monitors *string `json:",omitempty"`
+
+	// As in the member's report. A leader that was just elected has no report yet.
+	Version, Guard, Digest string
+}
+
+// Checker answers `keepone doctor` and `keepone fence check`.
+type Checker struct {
+	Self    core.NodeName
+	State   func() core.State
+	Facts   func(context.Context) op.Facts // what the leader sees, or this node if no leader answers
+	Call    Call
+	Heard   func(core.NodeName) boottime.Time // when a node's last heartbeat arrived here; zero: never
+	Storage *Storage
+	BMCs    *BMCs
+	Ceph    func(context.Context) op.Ceph
+
+	GuardVersion func() string
+	Certificate  func() string // a warning about this node's certificate; empty: none
+	CephConf     string        // path
+	Monitors     string        // file with the monitors that Ceph has reported
+	Watchdog     string        // device in the node file; empty: none
+	More         []Check       // of features
+}
+
+// Check is a line of `keepone doctor` about this node.
+type Check struct {
+	What    string
+	Problem func() string // empty: there is none
+	Good    string        // the text then
+}
+
+// Findings checks now what a fence of the other nodes, and a start here, would need of this node.
+func (c *Checker) Findings(ctx context.Context) Findings {
+	ctx, cancel := context.WithTimeout(ctx, bmcLimit)
+	defer cancel()
+	state := c.State()
+	f := Findings{Version: version.Version, Guard: c.GuardVersion(), Digest: state.Document.Digest}
+	var checks sync.WaitGroup
+	checks.Go(func() { f.Ready = c.Storage.CheckNow(ctx, state) })
+	checks.Go(func() { f.BMCs = c.BMCs.CheckNow(ctx) })
+	checks.Go(func() { f.HostNames = resolveHosts(ctx, state.Spec.Nodes, c.CephConf) })
+	checks.Go(func() { f.Reboot = rebootProblem(ctx, c.Self, state) })
+	checks.Wait()
+	f.Monitors = monitorsProblem(ctx, c.CephConf, c.Monitors) // CheckNow has asked Ceph for them
+	f.Identities = c.BMCs.Identities()
+	return f
+}
+
+// FenceCheck makes every member check now. The answer has the whole State: remove the secrets before
+// it leaves the daemon.
+func (c *Checker) FenceCheck(ctx context.Context) op.FenceCheck {
+	state := c.State()
+	facts, _, silent := c.askMembers(ctx, state)
+	return op.FenceCheck{Look: op.Snapshot{State: state, Facts: facts}, Silent: silent}
+}
+
+// askMembers makes every member check now. It returns the facts with the members' findings in place of
+// their last reports, the findings, and why members did not answer.
+func (c *Checker) askMembers(
+	ctx context.Context, state core.State,
+) (facts op.Facts, found map[core.NodeName]Findings, silent map[core.NodeName]string) {
+	facts = c.Facts(ctx)
+	found, silent = map[core.NodeName]Findings{}, map[core.NodeName]string{}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for _, name := range state.NodeNames() {
+		calls.Go(func() {
+			f, err := c.ask(ctx, name)
+			mu.Lock()
+			defer mu.Unlock()
+			if found[name] = f; err != nil {
+				silent[name] = err.Error()
+			}
+			ended(ctx, string(name), silent[name])
+		})
+	}
+	calls.Wait()
+	for _, name := range state.NodeNames() {
+		view := facts.View.Nodes[name]
+		if silent[name] == "" {
+			view = withFindings(view, found[name])
+		} else {
+			view.Report = nil // an old report does not answer a check that was asked for now
+		}
+		facts.View.Nodes[name] = view
+	}
+	for _, name := range state.NodeNames() {
+		delete(facts.BMC, name)
+		if problem, _ := state.BMCProblem(facts.View, name); problem != "" {
+			facts.BMC[name] = problem
+		}
+	}
+	return facts, found, silent
+}
+
+func (c *Checker) ask(ctx context.Context, member core.NodeName) (Findings, error) {
+	ctx, cancel := context.WithTimeout(ctx, findingsLimit)
+	defer cancel()
+	var f Findings
+	err := c.Call(ctx, member, MethodFindings, struct{}{}, &f)
+	return f, err
+}
+
+// withFindings returns the view of a node that has just answered with its findings.
+func withFindings(view core.NodeView, f Findings) core.NodeView {
+	var r core.Report
+	if view.Report != nil {
+		r = *view.Report
+	}
+	r.BMCs, r.BMCIdentities, r.Ready = f.BMCs, f.Identities, f.Ready
+	if f.Version != "" { // an older version sends none of the three
+		r.Version, r.GuardVersion, r.DocumentDigest = f.Version, f.Guard, f.Digest
+	}
+	view.Live, view.Daemon, view.Report = core.LiveOnline, true, &r
+	return view
+}

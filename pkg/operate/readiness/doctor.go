@@ -1,0 +1,272 @@
+package readiness
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// examination collects the checks of one `keepone doctor`.
+type examination struct {
+	state   core.State
+	facts   op.Facts
+	found   map[core.NodeName]Findings
+	self    core.NodeName                      // that was asked
+	offsets map[core.NodeName]core.ClockOffset // clocks of the others; without an entry: not measured
+	checks  []op.Check
+}
+
+// add notes one check. Its text is the problem, or what is fine if there is none. An empty node stands
+// for the cluster.
+func (e *examination) add(node core.NodeName, what, problem, fine string) {
+	check := op.Check{Node: node, What: what, OK: problem == "", Text: fine}
+	if problem != "" {
+		check.Text = problem
+	}
+	e.checks = append(e.checks, check)
+}
+
+// Doctor checks everything that a failover needs. Every member checks now; reports that are a while
+// old do not count.
+func (c *Checker) Doctor(ctx context.Context) op.Doctor {
+	e := examination{state: c.State()}
+	var layout op.Ceph
+	var survey sync.WaitGroup
+	survey.Go(func() {
+		layout = c.Ceph(ctx)
+		ended(ctx, "Ceph", layout.Problem)
+	})
+	survey.Go(func() { e.self, e.offsets = c.Self, c.clockOffsets(ctx, e.state.NodeNames()) })
+	e.facts, e.found, _ = c.askMembers(ctx, e.state)
+	survey.Wait()
+	e.quorum()
+	for _, name := range e.state.NodeNames() {
+		e.links(name)
+		e.bmc(name)
+		e.hears(name)
+		e.fencing(name)
+		e.daemon(name)
+		e.clock(name)
+		e.networks(name)
+	}
+	e.addresses()
+	e.ntp()
+	e.versions()
+	e.nextHolders()
+	e.snapshots()
+	e.drill()
+	e.hostNames()
+	if e.state.Spec.UsesCeph() {
+		e.monitors()
+		e.layout(c.Self, layout)
+	}
+	c.checkSelf(ctx, &e)
+	e.reboots()
+	return op.Doctor{Checks: e.checks}
+}
+
+// checkSelf adds what only the node that is asked can check.
+func (c *Checker) checkSelf(ctx context.Context, e *examination) {
+	guard := ""
+	if boottime.Now().Sub(c.Heard(c.Self)) > time.Second {
+		guard = "no heartbeats arrive from it, and without them this node counts as lost: see systemctl status keepone-guard"
+	}
+	e.add(c.Self, "guard", guard, "its heartbeats arrive")
+	e.add(c.Self, "certificates", c.Certificate(), "none expires soon")
+	if c.Watchdog != "" {
+		e.watchdog(c.Self, c.Watchdog)
+	}
+	for _, check := range c.More {
+		e.add(c.Self, check.What, check.Problem(), check.Good)
+	}
+	e.caches(ctx, c.Self, func(ctx context.Context, group string) error { return dmcache.HasGroup(ctx, nil, group) })
+}
+
+func (e *examination) quorum() {
+	problem := ""
+	if !e.facts.Quorum {
+		problem = "no leader has a quorum, so no service is started or moved: start the missing nodes, or check their links"
+	}
+	e.add("", "quorum", problem, fmt.Sprintf("%s leads", e.facts.Leader))
+}
+
+// openPort is what to do if only heartbeats are lost.
+const openPort = "let heartbeats through (UDP port 7481 by default), and see systemctl status keepone-guard there"
+
+// links checks whether a node's heartbeats arrive, and on which links.
+func (e *examination) links(name core.NodeName) {
+	view, problem := e.facts.View.Nodes[name], ""
+	if view.Live != core.LiveOnline {
+		problem = fmt.Sprintf("none for %s on any link: ", view.Silent.Round(time.Second))
+		if view.OnlyReports {
+			problem += "its daemon's reports arrive nevertheless; " + openPort
+		} else {
+			problem += "check its power, links and keepone-guard"
+		}
+	}
+	e.add(name, "heartbeats", problem, "heard")
+	for _, link := range slices.Sorted(maps.Keys(e.facts.Links[name])) {
+		problem, silent := "", e.facts.Links[name][link]
+		if silent > e.state.Spec.Timing.Suspect {
+			problem = fmt.Sprintf("no heartbeat for %s: check cable, switch and address", silent.Round(time.Second))
+		}
+		e.add(name, fmt.Sprintf("link %d", link+1), problem, "heard")
+	}
+}
+
+func (e *examination) bmc(name core.NodeName) {
+	spec := e.state.Spec.Node(name)
+	if spec != nil && spec.BMC != nil {
+		e.add(name, "BMC", e.facts.BMC[name], "can be used to fence the node")
+	} else if problem := e.state.NeedsHuman(name); problem != "" {
+		e.add(name, "BMC", problem, "")
+	} else if spec != nil && !spec.Witness {
+		e.add(name, "BMC", "none in the cluster document: after a loss of this node, a failover needs Ceph or `keepone fence confirm`", "")
+	}
+}
+
+// hears checks whether a node gets the heartbeats of all nodes that the leader hears: it may lead next.
+func (e *examination) hears(name core.NodeName) {
+	report := e.facts.View.Nodes[name].Report
+	if report == nil || len(report.HeartbeatsFrom) == 0 {
+		return // another check reports it, or the version is older
+	}
+	var missing []string
+	for _, other := range e.state.NodeNames() {
+		if e.facts.View.Nodes[other].Live == core.LiveOnline && !slices.Contains(report.HeartbeatsFrom, other) {
+			missing = append(missing, string(other))
+		}
+	}
+	problem := ""
+	if len(missing) > 0 {
+		problem = fmt.Sprintf("it gets no heartbeats from %s, which would count as lost if it became the leader: %s", strings.Join(missing, ", "), openPort)
+	}
+	e.add(name, "hears the others", problem, joinNames(report.HeartbeatsFrom))
+}
+
+// fencing checks whether the other nodes could fence a node for each service that it may hold.
+func (e *examination) fencing(name core.NodeName) {
+	for _, svc := range e.state.Spec.Services {
+		if !e.state.Spec.MayHold(name, svc.Name) {
+			continue
+		}
+		problem := ""
+		if forecast := core.Fenceable(e.state, e.facts.View, name, svc.Name); !forecast.OK {
+			problem = forecast.Problem
+		}
+		e.add(name, "fence for "+string(svc.Name), problem, "its policy can be met")
+	}
+}
+
+// daemon checks what a node's daemon reports: its cluster document, and its access to storage.
+func (e *examination) daemon(name core.NodeName) {
+	report := e.facts.View.Nodes[name].Report
+	if report == nil {
+		e.add(name, "daemon", "sends no report, so the node is no candidate: see journalctl -u keeponed there", "")
+		return
+	}
+	digest := ""
+	if !e.state.UsesDocument(report, e.facts.Now) {
+		digest = "it uses another version, so it is no candidate: if this lasts, run systemctl restart keeponed there"
+	}
+	e.add(name, "cluster document", digest, fmt.Sprintf("uses version %d", e.state.Document.Version))
+	if spec := e.state.Spec.Node(name); spec != nil && spec.Witness {
+		return
+	}
+	for _, svc := range e.state.Spec.Services {
+		ready := report.Ready[svc.Name]
+		problem := ready.Reason
+		if !ready.OK && problem == "" {
+			problem = "not checked yet: repeat this in a few seconds"
+		}
+		fine := "image opens, clients can be cut off"
+		switch {
+		case svc.Volume.LUN != "" && ready.CanCutOff:
+			fine = "the LUN answers, and its reservations outlast a power cut of the target"
+		case svc.Volume.LUN != "":
+			fine = "the LUN answers. It has no lasting reservations, so a failover needs the BMC"
+		case !ready.FixesBlocklist:
+			fine += "; if an operator put this node on Ceph's blocklist for a limited time, remove that entry yourself " +
+				"(/usr/share/doc/keepone/administration.md.gz, Ceph maintenance)"
+		}
+		e.add(name, "storage of "+string(svc.Name), problem, fine)
+	}
+}
+
+// nextHolders checks that each service that is held could fail over now.
+func (e *examination) nextHolders() {
+	if e.state.Maintenance.On {
+		e.add("", "maintenance", "it is on, so nothing is started, moved or fenced: `keepone maintenance off`", "")
+	}
+	for _, name := range e.state.ServiceNames() {
+		grant := e.state.Services[name].Grant
+		if grant == nil || e.facts.FromFollower {
+			continue
+		}
+		candidates, vetoes := core.Candidates(e.state, e.facts.View, e.facts.Now, name, grant.Node)
+		problem := ""
+		if len(candidates) == 0 {
+			list := []string{"no other node could take it now"}
+			for _, node := range slices.Sorted(maps.Keys(vetoes)) {
+				list = append(list, string(node)+": "+vetoes[node])
+			}
+			problem = strings.Join(list, "; ")
+		}
+		e.add("", "next holder of "+string(name), problem, joinNames(candidates)+" could take it")
+	}
+}
+
+// drill shows the last drill. An old one is no problem.
+func (e *examination) drill() {
+	text := "none in the history: rehearse a failover with `keepone drill`"
+	if last, ok := e.state.LastDrill(); ok {
+		text = fmt.Sprintf("%.0f days ago: %s", e.facts.Now.Sub(last.At).Hours()/24, strings.TrimSuffix(last.Reason, core.DrillSuffix))
+	}
+	e.add("", "last drill", "", text)
+}
+
+// versions checks that all nodes have one version. Two are fine only during an upgrade.
+func (e *examination) versions() {
+	nodes := map[string][]string{}
+	for _, name := range e.state.NodeNames() {
+		report := e.facts.View.Nodes[name].Report
+		if report == nil {
+			continue
+		}
+		nodes[report.Version] = append(nodes[report.Version], string(name))
+		if report.GuardVersion != "" && report.GuardVersion != report.Version {
+			nodes[report.GuardVersion] = append(nodes[report.GuardVersion], "the guard of "+string(name))
+		}
+	}
+	var list []string
+	for version, names := range nodes {
+		list = append(list, version+" on "+strings.Join(names, ", "))
+	}
+	slices.Sort(list)
+	switch {
+	case len(list) == 0:
+	case len(list) > 1:
+		e.add("", "versions", strings.Join(list, "; ")+": finish the upgrade", "")
+	case core.FinalizeDue(e.state, e.facts.View):
+		e.add("", "versions", list[0]+": run `keepone upgrade finalize` to use its new features; no node can return to an older version after that", "")
+	default:
+		e.add("", "versions", "", list[0])
+	}
+}
+
+func joinNames(names []core.NodeName) string {
+	list := make([]string, 0, len(names))
+	for _, name := range names {
+		list = append(list, string(name))
+	}
+	return strings.Join(list, ", ")
+}

@@ -1,0 +1,97 @@
+package readiness
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// resolveLimit is well below the time that another node waits for the answer.
+const resolveLimit = 3 * time.Second
+
+// unresolved stands in place of the addresses of a host name that has none.
+const unresolved = "nothing"
+
+// resolveHosts returns what this node's resolver says of each host name that it uses: those of the
+// BMCs, and of Ceph's monitors in the given ceph.conf.
+func resolveHosts(ctx context.Context, nodes []core.NodeSpec, cephConf string) map[string]string {
+	ctx, cancel := context.WithTimeout(ctx, resolveLimit)
+	defer cancel()
+	hosts := bmcHosts(nodes)
+	if text, err := os.ReadFile(cephConf); err == nil { // the storage checks report an error
+		hosts = append(hosts, hostNames(monhost.Setting(string(text)))...)
+	}
+	found := map[string]string{}
+	var mu sync.Mutex
+	var lookups sync.WaitGroup
+	slices.Sort(hosts)
+	for _, host := range slices.Compact(hosts) {
+		lookups.Go(func() {
+			addresses := resolve(ctx, host)
+			mu.Lock()
+			defer mu.Unlock()
+			found[host] = addresses
+		})
+	}
+	lookups.Wait()
+	return found
+}
+
+// resolve returns all addresses of a host in order, or "nothing" with the error.
+func resolve(ctx context.Context, host string) string {
+	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	var failed *net.DNSError
+	switch {
+	case errors.As(err, &failed) && failed.IsNotFound:
+		return unresolved
+	case err != nil:
+		return unresolved + " (" + err.Error() + ")"
+	}
+	var list []string
+	for _, address := range addresses {
+		list = append(list, address.Unmap().String())
+	}
+	slices.Sort(list)
+	return strings.Join(slices.Compact(list), ", ")
+}
+
+func bmcHosts(nodes []core.NodeSpec) []string {
+	var hosts []string
+	for _, node := range nodes {
+		if node.BMC != nil {
+			hosts = append(hosts, hostNames(node.BMC.Address)...)
+		}
+	}
+	return hosts
+}
+
+// hostNames returns the host names in the address of a BMC, or in a mon_host of Ceph's. It leaves out
+// IP addresses.
+func hostNames(list string) []string {
+	return slices.DeleteFunc(monhost.Hosts(list), func(host string) bool {
+		_, err := netip.ParseAddr(host)
+		return err == nil
+	})
+}
+
+// monitorsProblem returns why programs that use a ceph.conf could lose Ceph with one monitor, empty if
+// they would not. known is the file with the monitors that Ceph has reported. It returns nil if there
+// is none.
+func monitorsProblem(ctx context.Context, cephConf, known string) *string {
+	monitors := monhost.Load(known)
+	text, err := os.ReadFile(cephConf)
+	if err != nil || len(monitors.Monitors) == 0 { // the storage checks report an error
+		return nil
+	}
+	problem := monitors.Problem(ctx, monhost.Setting(string(text)), cephConf)
+	return &problem
+}

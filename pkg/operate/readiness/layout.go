@@ -1,0 +1,71 @@
+package readiness
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+const surveyLimit = 8 * time.Second // connect, some commands, and the images
+
+// Survey asks Ceph where its daemons and the services' data are, and what this node's key may do. It
+// makes a connection of its own: Ceph applies new caps to new connections only. Only commands of
+// operators call it.
+func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
+	if !spec.UsesCeph() {
+		return ceph.Survey{}, nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, surveyLimit)
+	defer cancel()
+	request := worker.Request{Limit: surveyLimit, Survey: &worker.Survey{}}
+	for _, svc := range spec.Services {
+		if svc.Volume.LUN == "" {
+			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)
+		}
+	}
+	connection := c.connect()
+	defer connection.Close()
+	answer, err := connection.Do(ctx, request)
+	if err != nil {
+		return ceph.Survey{}, fmt.Errorf("ask Ceph for its layout: %w", err)
+	}
+	if answer.Survey == nil {
+		return ceph.Survey{}, errEmpty
+	}
+	return *answer.Survey, nil
+}
+
+// layout checks whether Ceph survives the loss of each node. A witness need not have access to Ceph.
+func (e *examination) layout(self core.NodeName, found op.Ceph) {
+	const what = "Ceph's layout"
+	if spec := e.state.Spec.Node(self); spec != nil && spec.Witness && found.Problem != "" {
+		e.add("", what, "", "not checked, because "+string(self)+" is a witness: run `keepone doctor` on another node")
+		return
+	}
+	if found.Problem != "" {
+		e.add("", what, found.Problem, "")
+		return
+	}
+	for _, f := range found.Survey.Findings(e.state.Spec.Nodes, found.User) {
+		e.add("", f.What, f.Problem, f.Fine)
+	}
+}
+
+// upkeepLimit is for several questions to monitors, of which one may have just left.
+const upkeepLimit = 10 * time.Second
+
+// Ask sends a request for planned work on the nodes. No failover waits for it.
+func (c *Ceph) Ask(ctx context.Context, r worker.Request) (worker.Response, error) {
+	ctx, cancel := clock.WithTimeout(ctx, upkeepLimit)
+	defer cancel()
+	conn := c.connect() // of its own: a monitor that hangs must not delay the checks of the storage
+	defer conn.Close()
+	r.Limit = upkeepLimit
+	return conn.Do(ctx, r)
+}

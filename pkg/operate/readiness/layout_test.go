@@ -1,0 +1,52 @@
+package readiness
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// TestSurveyUsesPresentCaps: an operator who has changed the key's caps asks again at once.
+func TestSurveyUsesPresentCaps(t *testing.T) {
+	fake := &fakeCeph{caps: worker.Response{Survey: &ceph.Survey{}}}
+	c := NewCeph(fake.connect)
+	defer c.Close()
+	for _, may := range []bool{false, true} {
+		fake.caps.Survey = &ceph.Survey{Access: ceph.Access{MarksDown: may}}
+		if found, err := c.Survey(t.Context(), oneState.Spec); err != nil || found.Access.MarksDown != may {
+			t.Errorf("%+v, %v", found, err)
+		}
+	}
+	fake.caps = worker.Response{Failure: &worker.Failure{Code: worker.CodeCephAway, Message: "no answer"}}
+	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil || !strings.Contains(err.Error(), "no answer") {
+		t.Errorf("Ceph is away: %v", err)
+	}
+	fake.caps = worker.Response{}
+	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil {
+		t.Error("an empty answer is no error")
+	}
+}
+
+func TestDoctorLayout(t *testing.T) {
+	at := netip.MustParseAddr("10.0.0.1")
+	monitor := ceph.Survey{Layout: ceph.Layout{Monitors: []ceph.Monitor{{Name: "a", At: []netip.Addr{at}, InQuorum: true}}}}
+	for name, c := range map[string]struct {
+		self        core.NodeName
+		found       op.Ceph
+		check, want string
+	}{
+		"one monitor":            {"a", op.Ceph{Survey: monitor}, " Ceph monitors", "if a is lost"},
+		"Ceph on other machines": {"a", op.Ceph{}, " Ceph", ""},
+		"no answer":              {"a", op.Ceph{Problem: "no answer"}, " Ceph's layout", "no answer"},
+		"no answer to a witness": {"w", op.Ceph{Problem: "no keyring"}, " Ceph's layout", ""},
+	} {
+		e := examination{state: core.State{Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a", Links: []netip.Addr{at}}, {Name: "w", Witness: true}}}}}
+		e.layout(c.self, c.found)
+		wantProblem(t, name, e, c.check, c.want)
+	}
+}

@@ -1,0 +1,200 @@
+package readiness
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+const (
+	// InspectEvery is the pause between two checks of every image.
+	InspectEvery = 2 * time.Second
+	checkEvery   = 5 * time.Minute  // for what a start needs of Ceph, which costs more
+	waitingEvery = 30 * time.Second // the same while Ceph lets writes wait
+	warmEvery    = 15               // rounds, so that the connections for fences stay open
+	// staleAfter is the age at which a result no longer counts. The check of one service ends within
+	// half of it, unless it hangs in the kernel.
+	staleAfter = time.Minute
+)
+
+// Host reports what a start needs of this node, apart from Ceph.
+type Host interface {
+	HasBridge(name string) bool
+	// MapsVolumes returns an error if the kernel can't map an image or put a cache over it.
+	MapsVolumes(ctx context.Context) error
+	// VolumeFull reports whether the service's volume is mounted here and has no space left.
+	VolumeFull(ctx context.Context, service core.ServiceName) bool
+}
+
+// Storage checks again and again whether this node could take each service.
+type Storage struct {
+	ceph  *Ceph
+	links []netip.Addr // this node's
+	host  Host
+
+	mapsVolumes atomic.Bool // the kernel can; this is not checked again
+
+	mu      sync.Mutex
+	ready   map[core.ServiceName]core.Ready
+	ended   time.Time                            // when the newest check ended
+	checked map[core.ServiceName]successfulCheck // of what a start needs of Ceph
+}
+
+type successfulCheck struct {
+	worker.Checked
+	at time.Time
+}
+
+// NewStorage returns a Storage that has no results until Watch runs.
+func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
+	return &Storage{
+		ceph: ceph, links: links, host: host,
+		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
+	}
+}
+
+// Watch checks every service until ctx ends, and calls changed after each new result. It waits by the
+// clock of ctx. A value in startFailed ends its pause, and the next check includes all that a start
+// needs of Ceph: that may be why the start failed, and the node would be chosen again.
+func (s *Storage) Watch(ctx context.Context, startFailed <-chan struct{}, state func() core.State, changed func()) {
+	for round := 0; ctx.Err() == nil; round++ {
+		st := state()
+		for _, svc := range st.Spec.Services {
+			if round%warmEvery == 0 {
+				s.ceph.warm(ctx, svc.Volume)
+			}
+			ready := s.check(ctx, st, svc)
+			if s.keep(map[core.ServiceName]core.Ready{svc.Name: ready}, clock.Now(ctx)) {
+				changed()
+			}
+		}
+		if which, err := clock.Wait(ctx, InspectEvery, startFailed); err == nil && which != clock.None {
+			s.forgetChecks()
+		}
+	}
+}
+
+// keep stores new results, and reports whether one of them differs from the last.
+func (s *Storage) keep(results map[core.ServiceName]core.Ready, now time.Time) (changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed = now.Sub(s.ended) > staleAfter // Ready gave another reason until now
+	s.ended = now
+	for name, ready := range results {
+		changed = changed || s.ready[name] != ready
+		s.ready[name] = ready
+	}
+	return changed
+}
+
+// Ready returns the newest result for each service. While a check hangs, this node is no candidate:
+// a start would hang too.
+func (s *Storage) Ready(now time.Time) map[core.ServiceName]core.Ready {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := maps.Clone(s.ready)
+	if now.Sub(s.ended) <= staleAfter {
+		return all
+	}
+	for name, ready := range all {
+		all[name] = core.Ready{
+			ImageEpoch: ready.ImageEpoch,
+			Reason:     "the check of its storage and network hangs in the kernel, and a start would too: see journalctl -k on this node",
+		}
+	}
+	return all
+}
+
+// CheckNow checks every service with all that a start needs, whenever that was last tried.
+func (s *Storage) CheckNow(ctx context.Context, state core.State) map[core.ServiceName]core.Ready {
+	s.forgetChecks()
+	s.mapsVolumes.Store(false)
+	all := map[core.ServiceName]core.Ready{}
+	for _, svc := range state.Spec.Services {
+		all[svc.Name] = s.check(ctx, state, svc)
+	}
+	s.keep(all, clock.Now(ctx))
+	return all
+}
+
+// forgetChecks makes the next check of each service try again what a start needs of Ceph.
+func (s *Storage) forgetChecks() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.checked)
+}
+
+// check opens the image, and every few minutes tries what a start needs of Ceph.
+func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceSpec) core.Ready {
+	ctx, cancel := clock.WithTimeout(ctx, maxInspectLimit+maxCheckLimit)
+	defer cancel()
+	image, err := s.ceph.inspect(ctx, svc.Volume)
+	if err != nil {
+		return core.Ready{Reason: err.Error()}
+	}
+	ready := core.Ready{ImageEpoch: image.Epoch, Snapshots: manySnapshots(image)}
+	checked, err := s.checkCeph(ctx, svc)
+	if err != nil {
+		ready.Reason = err.Error()
+	}
+	ready.CanCutOff = err == nil && checked.NoCutOff == ""
+	if checked.NoCutOff != "" && state.Spec.PolicyOf(svc.Name).Uses(core.ProofStorage) {
+		ready.Reason = checked.NoCutOff + `, so it can't cut a holder off: set proofs = ["bmc-off"] in [service.fencing]`
+	}
+	if err == nil && svc.Volume.Mapper == "krbd" && !s.mapsVolumes.Load() {
+		err := s.host.MapsVolumes(ctx)
+		if s.mapsVolumes.Store(err == nil); err != nil {
+			ready.Reason = err.Error() // it can cut off others nevertheless
+		}
+	}
+	if reason := cmp.Or(imageProblem(image, state, svc), checked.Waits(), addressProblem(image.By, s.links), s.bridgeProblem(svc)); reason != "" {
+		ready.Reason = reason
+	} else if s.host.VolumeFull(ctx, svc.Name) {
+		ready.Reason = fmt.Sprintf("the volume of %s is full: free space in its container, or `keepone volume grow %[1]s --size +10G`", svc.Name)
+	}
+	if ready.OK = ready.Reason == ""; ready.OK {
+		ready.FixesBlocklist = checked.FixesBlocklist
+	}
+	return ready
+}
+
+// checkCeph returns the last successful check of what a start needs of Ceph, or makes a new one if
+// that is due.
+func (s *Storage) checkCeph(ctx context.Context, svc core.ServiceSpec) (worker.Checked, error) {
+	s.mu.Lock()
+	last := s.checked[svc.Name]
+	s.mu.Unlock()
+	age := clock.Since(ctx, last.at)
+	if age <= checkEvery && (last.Waits() == "" || age <= waitingEvery) {
+		return last.Checked, nil
+	}
+	checked, err := s.ceph.check(ctx, svc.Volume)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		last = s.checked[svc.Name]
+		last.at = time.Time{}
+		s.checked[svc.Name] = last
+		return last.Checked, err
+	}
+	s.checked[svc.Name] = successfulCheck{checked, clock.Now(ctx)}
+	return checked, nil
+}
+
+// bridgeProblem returns why the container would have no network link here.
+func (s *Storage) bridgeProblem(svc core.ServiceSpec) string {
+	bridge := svc.Network.Bridge
+	if bridge == "" || s.host.HasBridge(bridge) {
+		return ""
+	}
+	return fmt.Sprintf("this node has no bridge %s for the container: create it (ip -brief link lists what exists)", bridge)
+}

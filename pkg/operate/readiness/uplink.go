@@ -1,0 +1,202 @@
+package readiness
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+const (
+	uplinkEvery = 2 * time.Second
+	// silentRounds is the number of checks in a row after which a gateway counts as silent.
+	silentRounds = 3
+	// steadyAfter is how long a connection must have been back before it counts. A link that flaps
+	// faster than that is as good as lost.
+	steadyAfter = 10 * time.Second
+)
+
+// Network is what Uplinks uses of this node's network.
+type Network interface {
+	// CarrierProblem returns why the bridge is not connected to the network outside, or "".
+	CarrierProblem(bridge string) (string, error)
+	// DropProblem returns why this node's firewall lets no connection from outside reach an IPv4 address
+	// of a container on the bridge, or "".
+	DropProblem(ctx context.Context, bridge string, addr netip.Addr) (string, error)
+	// Reaches reports whether a host on the bridge's network answers for the address.
+	Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error)
+}
+
+// Uplinks checks this node's connection to the network of each service that it may run.
+type Uplinks struct {
+	self    core.NodeName
+	network Network
+
+	mu    sync.Mutex
+	known map[core.ServiceName]*uplink
+}
+
+// NewUplinks returns an Uplinks that has no results until Watch runs.
+func NewUplinks(self core.NodeName, network Network) *Uplinks {
+	return &Uplinks{self: self, network: network, known: map[core.ServiceName]*uplink{}}
+}
+
+// Watch checks every connection until ctx ends, and calls changed when one is lost or is back. It
+// waits by the clock of ctx.
+func (u *Uplinks) Watch(ctx context.Context, state func() core.State, changed func()) {
+	for ctx.Err() == nil {
+		st := state()
+		for _, svc := range st.Spec.Services {
+			if st.Spec.MayHold(u.self, svc.Name) && svc.Network.Bridge != "" && u.check(ctx, st, svc) {
+				changed()
+			}
+		}
+		u.forget(st)
+		_ = clock.Pause(ctx, uplinkEvery)
+	}
+}
+
+// Report returns each connection as it is now.
+func (u *Uplinks) Report(now time.Time) map[core.ServiceName]core.Uplink {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	all := map[core.ServiceName]core.Uplink{}
+	for name, is := range u.known {
+		all[name] = is.report(now)
+	}
+	return all
+}
+
+// forget drops the services that this node may not run any more.
+func (u *Uplinks) forget(st core.State) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	maps.DeleteFunc(u.known, func(name core.ServiceName, _ *uplink) bool { return !st.Spec.MayHold(u.self, name) })
+}
+
+// check checks the connection once. It reports whether it was lost or is back.
+func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec) (changed bool) {
+	found, err := u.look(ctx, st, svc)
+	if err != nil || ctx.Err() != nil { // nothing is known
+		return false
+	}
+	now := clock.Now(ctx)
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	is := u.known[svc.Name]
+	if where := fmt.Sprint(svc.Network.Bridge, svc.Network.Gateway); is == nil || is.where != where {
+		is = &uplink{where: where, since: now}
+		u.known[svc.Name] = is
+	}
+	was := is.problem
+	is.add(found, svc.Network, now)
+	return is.problem != was
+}
+
+// look returns what one check finds.
+func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec) (found finding, err error) {
+	network := svc.Network
+	if found.noWay, err = u.network.CarrierProblem(network.Bridge); err != nil || found.noWay != "" {
+		return found, err
+	}
+	// With such a firewall the gateway still answers to ARP.
+	if i := slices.IndexFunc(network.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() }); i >= 0 {
+		if found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr()); found.noWay != "" {
+			return found, nil
+		}
+	}
+	found.gateway = u.ask(ctx, network.Bridge, network.Gateway)
+	if g := st.Services[svc.Name].Grant; g != nil && g.Node != u.self && g.Phase == core.PhaseRunning && len(network.Addresses) > 0 {
+		found.service = u.ask(ctx, network.Bridge, network.Addresses[0].Addr())
+	}
+	return found, nil
+}
+
+// ask returns nil if nothing was asked, or the answer is not known.
+func (u *Uplinks) ask(ctx context.Context, bridge string, addr netip.Addr) *bool {
+	if !addr.IsValid() {
+		return nil
+	}
+	answers, err := u.network.Reaches(ctx, bridge, addr)
+	if err != nil {
+		return nil
+	}
+	return &answers
+}
+
+// finding is what one check has found.
+type finding struct {
+	noWay   string // why the bridge has no carrier, or lets nothing pass
+	gateway *bool  // it answers; nil: not known
+	service *bool  // the service, which another node runs, answers; nil: not known
+}
+
+// uplink is the connection to the network of one service.
+type uplink struct {
+	where   string // bridge and gateway
+	problem string
+	since   time.Time // since when there is a problem, or none
+	back    time.Time // first good check after a problem; zero: none yet
+
+	gateway bool // it has answered
+	silent  int  // checks in a row without its answer
+
+	reached   bool      // the service's address has answered
+	unreached time.Time // first check without its answer; zero: it answers
+}
+
+// add adds the finding of one check. A gateway that has never answered, such as one that does not
+// exist, is no problem of this node.
+func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
+	problem := found.noWay
+	if found.gateway != nil {
+		if l.silent++; *found.gateway {
+			l.gateway, l.silent = true, 0
+		}
+	}
+	if problem == "" && l.gateway && l.silent >= silentRounds {
+		problem = fmt.Sprintf("the gateway %s does not answer on %s", network.Gateway, network.Bridge)
+	}
+	l.addService(found.service, now)
+	switch {
+	case problem != "":
+		if l.problem == "" {
+			l.since = now
+		}
+		l.problem, l.back = problem, time.Time{}
+	case l.problem == "":
+	case l.gateway && l.silent > 0: // the carrier is back, the gateway not yet
+		l.back = time.Time{}
+	case l.back.IsZero():
+		l.back = now
+	case now.Sub(l.back) >= steadyAfter:
+		l.problem, l.since, l.back = "", l.back, time.Time{}
+	}
+}
+
+func (l *uplink) addService(answers *bool, now time.Time) {
+	switch {
+	case answers == nil:
+		l.unreached = time.Time{}
+	case *answers:
+		l.reached, l.unreached = true, time.Time{}
+	case l.reached && l.unreached.IsZero():
+		l.unreached = now
+	}
+}
+
+// report returns the connection as other nodes get it. For is never 0, which is what an older version
+// reports.
+func (l *uplink) report(now time.Time) core.Uplink {
+	r := core.Uplink{Problem: l.problem, For: max(1, now.Sub(l.since)), Gateway: l.gateway}
+	if !l.unreached.IsZero() {
+		r.Unreached = now.Sub(l.unreached)
+	}
+	return r
+}

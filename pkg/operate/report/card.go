@@ -1,0 +1,299 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file decides which problems have one cause. incident.go words the causes that have many. The status,
+// the web page and notifications show the same cards.
+
+// Card is one cause, with everything that follows from it.
+type Card struct {
+	ID       string        `json:"id"`       // such as "bmc/n2", or "bmc" for several nodes. For "keepone mute ID"
+	Severity core.Severity `json:"severity"` // of its worst problem
+	Title    string        `json:"title"`    // the cause
+	Text     string        `json:"text"`     // what it means, or empty
+	Wait     bool          `json:"wait"`     // keepone is working on it, and an operator has nothing to do yet
+	Steps    []string      `json:"steps"`    // what to do, in order. Commands are in backquotes
+	// a section of the manual for a rare and dangerous step. Missing if there is none
+	Manual *Manual `json:"manual,omitempty"`
+	Muted  *Muted  `json:"muted,omitempty"` // missing if it is not muted
+
+	// Details are its problems, unless the card says all that they do.
+	Details []Problem `json:"-"`
+
+	problems []Problem
+	causes   []string // the IDs of the cards that are folded into it
+	name     string   // of its node, host, service or resource
+}
+
+// Manual refers to a section of the manual.
+type Manual struct {
+	When    string `json:"when"`
+	Page    string `json:"page"` // such as "troubleshooting.md"
+	Section string `json:"section"`
+}
+
+// The kinds of problem that other packages refer to.
+const (
+	KindQuorum  = "quorum"
+	KindLost    = "lost" // a node or host does not answer
+	KindBMC     = "bmc"
+	KindStorage = "storage"
+	KindNetwork = "network"
+	KindBackup  = "backup"
+	KindDrained = "drained"
+)
+
+const (
+	kindDown       = "down"    // a service does not run
+	kindFence      = "fence"   // one is open
+	kindFencing    = "fencing" // one would not be possible
+	kindCandidates = "candidates"
+	kindDaemon     = "daemon"
+	kindPowerOffs  = "power-offs"
+)
+
+// CardID returns the ID of the card for a kind of problem of a node, a host or a service.
+func CardID[Name ~string](kind string, name Name) string {
+	return strings.TrimSuffix(kind+"/"+string(name), "/")
+}
+
+// Card returns the card that shows a cause, alone or with others of its kind.
+func (s Status) Card(id string) (Card, bool) {
+	for _, c := range s.Cards {
+		if c.ID == id || slices.Contains(c.causes, id) {
+			return c, true
+		}
+	}
+	return Card{}, false
+}
+
+// CardOf returns the card that says why a service is down.
+func (s Status) CardOf(service core.ServiceName) (Card, bool) {
+	for _, p := range s.Problems {
+		if p.Kind == kindDown && p.About == "service "+string(service) {
+			return s.Card(p.cause)
+		}
+	}
+	if svc := s.service(string(service)); svc.State == StateFencing {
+		return s.Card(CardID(kindFence, svc.Holder))
+	}
+	return Card{}, false
+}
+
+func (s Status) service(name string) Service {
+	if at := slices.IndexFunc(s.Services, func(svc Service) bool { return svc.Name == name }); at >= 0 {
+		return s.Services[at]
+	}
+	return Service{}
+}
+
+// subject returns the sort of thing that a problem is about, and its name.
+func (p Problem) subject() (sort, name string) {
+	sort, name, _ = strings.Cut(p.About, " ")
+	return sort, name
+}
+
+// cards returns the cards of a status, and writes into each problem which one shows it.
+func (b builder) cards(s Status) []Card {
+	var order []string
+	members := map[string][]*Problem{}
+	for i := range s.Problems {
+		p := &s.Problems[i]
+		if p.cause = b.causeOf(*p, s); members[p.cause] == nil {
+			order = append(order, p.cause)
+		}
+		members[p.cause] = append(members[p.cause], p)
+	}
+	mutes := Mutes(&b.state, b.facts.Now)
+	var cards []Card
+	for _, id := range order {
+		var problems []Problem
+		for _, p := range members[id] {
+			problems = append(problems, *p)
+		}
+		cards = append(cards, b.card(id, problems, s))
+	}
+	cards = append(cards, drainedCards(s)...)
+	for i := range cards {
+		cards[i].Muted = mutes.Of(cards[i].ID, cards[i].Severity)
+	}
+	cards = fold(cards)
+	slices.SortStableFunc(cards, func(one, other Card) int { return one.order() - other.order() })
+	s.Cards = cards
+	for i := range s.Problems {
+		c, _ := s.Card(s.Problems[i].cause)
+		s.Problems[i].Card, s.Problems[i].Muted = c.ID, c.Muted != nil
+	}
+	return cards
+}
+
+// order is lower for a more urgent card.
+func (c Card) order() int {
+	switch {
+	case c.Muted != nil:
+		return 4
+	case c.Severity == core.SeverityCritical && !c.Wait:
+		return 0
+	}
+	return len(core.Severities) - slices.Index(core.Severities, c.Severity)
+}
+
+// causeOf returns the ID of the card that a problem belongs to.
+func (b builder) causeOf(p Problem, s Status) string {
+	sort, name := p.subject()
+	node := core.NodeName(name)
+	id := CardID(p.Kind, name)
+	switch {
+	case sort == "node" && b.isLost(node), sort == "host" && strings.Contains(p.Next, confirmCommand(name)) && b.isLost(node):
+		id = CardID(KindLost, name)
+	case sort == "node" && p.Kind == kindFencing && b.facts.BMC[node] != "":
+		id = CardID(KindBMC, name)
+	case p.Kind == kindDown:
+		id = cmp.Or(b.causeOfHolder(s.service(name)), id)
+	case p.Kind == kindCandidates:
+		id = cmp.Or(b.causeOfNoCandidate(s.service(name), s), id)
+	case p.Kind == kindPowerOffs:
+		if at := slices.IndexFunc(s.Services, b.waitsForPowerOff); at >= 0 {
+			id = cmp.Or(b.causeOfHolder(s.Services[at]), id)
+		}
+	}
+	kind, _, _ := strings.Cut(id, "/")
+	if !s.Quorum && (kind == KindLost || kind == kindDown || kind == kindFence) {
+		return KindQuorum
+	}
+	return id
+}
+
+// isLost reports whether a member has stopped to answer.
+func (b builder) isLost(name core.NodeName) bool {
+	state := b.state.Nodes[name].State
+	return state == core.NodeSuspect || state == core.NodeDown || state == core.NodeFenced
+}
+
+// causeOfHolder returns the card of the node for which a service waits, or "".
+func (b builder) causeOfHolder(svc Service) string {
+	holder := core.NodeName(svc.Holder)
+	switch {
+	case svc.State != StateFencing && svc.State != StateLost && svc.State != StateContained:
+		return ""
+	case b.isLost(holder):
+		return CardID(KindLost, holder)
+	case b.openFence(holder) != nil:
+		return CardID(kindFence, holder)
+	}
+	return ""
+}
+
+func (b builder) waitsForPowerOff(svc Service) bool {
+	return strings.Contains(b.state.Services[core.ServiceName(svc.Name)].Blocked, core.ErrPowerOffLimit.Error())
+}
+
+// causeOfNoCandidate returns the card of the first problem that keeps another node from taking a service, or "".
+func (b builder) causeOfNoCandidate(svc Service, s Status) string {
+	for _, p := range s.Problems {
+		sort, name := p.subject()
+		excludes := slices.Contains([]string{KindLost, KindStorage, kindDaemon, kindFencing}, p.Kind)
+		if sort == "node" && excludes && name != svc.Holder && b.eligible(core.NodeName(name), core.ServiceName(svc.Name)) {
+			return b.causeOf(p, s)
+		}
+	}
+	return ""
+}
+
+// card returns the card for the problems of one cause, which have the worst first.
+func (b builder) card(id string, problems []Problem, s Status) Card {
+	kind, name, _ := strings.Cut(id, "/")
+	c := Card{ID: id, Severity: problems[0].Severity, Steps: []string{}, Details: problems, problems: problems, name: name}
+	_, member := b.state.Nodes[core.NodeName(name)]
+	switch {
+	case kind == KindQuorum && !s.Quorum:
+		b.wordQuorum(&c, s)
+	case kind == KindLost && member:
+		b.wordLoss(&c, s)
+	case kind == kindFence && member && b.orderOf(core.NodeName(name)).By != "":
+		b.wordFence(&c, s)
+	default:
+		b.wordProblem(&c, s)
+	}
+	return c
+}
+
+// drainedCards mention the nodes that are drained. That is no problem, but is easily forgotten.
+func drainedCards(s Status) []Card {
+	cards := []Card{}
+	for _, n := range s.Nodes {
+		if n.Standby && n.State == string(core.NodeOnline) {
+			cards = append(cards, Card{
+				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: n.Name + " is drained, and takes no service", name: n.Name,
+				Steps: []string{"When your work on it is done: `keepone undrain " + n.Name + "`."},
+			})
+		}
+	}
+	return cards
+}
+
+// foldFrom is how many cards that differ only in their subjects become one.
+const foldFrom = 3
+
+// fold joins cards of the same kind and title, as after the loss of a switch or of Ceph.
+func fold(cards []Card) []Card {
+	alike := map[string][]Card{}
+	for _, c := range cards {
+		alike[c.likeness()] = append(alike[c.likeness()], c)
+	}
+	folded, taken := []Card{}, map[string]bool{}
+	for _, c := range cards {
+		same := alike[c.likeness()]
+		kind, _, _ := strings.Cut(c.ID, "/")
+		switch {
+		case len(same) < foldFrom || c.name == "":
+			folded = append(folded, c)
+		case c.ID == same[0].ID:
+			all := joinCards(same)
+			if !taken[kind] { // IDs are unique
+				all.ID, taken[kind] = kind, true
+			}
+			folded = append(folded, all)
+		}
+	}
+	return folded
+}
+
+// likeness is equal for cards that can be folded. Those with steps that only an operator's hands can do for
+// one node are never alike.
+func (c Card) likeness() string {
+	kind, _, _ := strings.Cut(c.ID, "/")
+	if c.Severity == core.SeverityCritical && (kind == KindLost || kind == kindFence) {
+		return c.ID
+	}
+	title := strings.Map(func(r rune) rune {
+		if unicode.IsDigit(r) {
+			return -1
+		}
+		return r
+	}, strings.Replace(c.Title, c.name, "", 1))
+	return fmt.Sprint(kind, c.Severity, c.Wait, c.Muted != nil, title)
+}
+
+func joinCards(same []Card) Card {
+	same = slices.SortedFunc(slices.Values(same), func(a, b Card) int { return terminal.CompareNames(a.name, b.name) })
+	all := same[0]
+	all.Details = nil
+	var others []string
+	for _, c := range same {
+		all.Details = append(all.Details, c.problems...)
+		all.causes = append(all.causes, c.ID)
+		others = append(others, c.name)
+	}
+	all.Title += ". The same for " + terminal.Names(others[1:], "and")
+	return all
+}

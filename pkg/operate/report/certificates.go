@@ -1,0 +1,59 @@
+package report
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// certificateWarning is how long before its end a certificate is a problem. `keepone doctor` warns
+// at the same time.
+const certificateWarning = 90 * 24 * time.Hour
+
+// certificateEnds returns when the node's certificate ends as RFC 3339, or "" if the node has not
+// reported it.
+func (b builder) certificateEnds(node core.NodeName) string {
+	ends := b.facts.Own[node].Certificate.Node
+	if ends.IsZero() {
+		return ""
+	}
+	return ends.UTC().Format(time.RFC3339)
+}
+
+// certificateProblems reports a node's certificate that has ended or ends soon. It is never
+// critical: members accept an expired certificate, so that a wrong clock can't separate them.
+func (b builder) certificateProblems(node Node) []Problem {
+	text := b.certificateEndText(b.facts.Own[core.NodeName(node.Name)].Certificate.Node)
+	if text == "" {
+		return nil
+	}
+	return []Problem{NewProblem(
+		"certificate", "node "+node.Name, "its certificate "+text+". The node continues to work after that",
+		"renew it on a quiet day: drain "+node.Name+", then let it join again. The steps are in /usr/share/doc/keepone/administration.md.gz, Certificates",
+	)}
+}
+
+// caProblems reports that the certificate of the cluster's CA has ended or ends soon.
+func (b builder) caProblems() []Problem {
+	for _, node := range b.state.NodeNames() {
+		if text := b.certificateEndText(b.facts.Own[node].Certificate.CA); text != "" {
+			return []Problem{NewProblem(
+				"certificate", "cluster", "the certificate of its CA "+text+". The members continue to work after that, but no node can join or be replaced",
+				"plan a new cluster: only that has a new CA. The volumes in Ceph can move to it",
+			)}
+		}
+	}
+	return nil
+}
+
+// certificateEndText returns "ends on DATE" or "ended on DATE", or "" if there is time left.
+func (b builder) certificateEndText(ends time.Time) string {
+	day := ends.UTC().Format(time.DateOnly)
+	switch left := ends.Sub(b.facts.At); {
+	case ends.IsZero() || b.facts.At.IsZero() || left > certificateWarning:
+		return ""
+	case left > 0:
+		return "ends on " + day
+	}
+	return "ended on " + day
+}

@@ -1,0 +1,97 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// DoctorReport is the answer of `keepone doctor -o json`.
+type DoctorReport struct {
+	Schema int     `json:"schema"`
+	Bad    int     `json:"bad"` // number of failed checks
+	Checks []Check `json:"checks"`
+}
+
+// Check is the result of one check.
+type Check struct {
+	Node string `json:"node"` // empty: the whole cluster
+	Name string `json:"what"`
+	OK   bool   `json:"ok"`
+	Text string `json:"words"` // the finding, and what to do if it failed
+}
+
+// NewDoctorReport returns the report for the answer of a daemon.
+func NewDoctorReport(d op.Doctor) DoctorReport {
+	r := DoctorReport{Schema: Schema, Checks: []Check{}}
+	for _, check := range d.Checks {
+		r.Checks = append(r.Checks, Check{string(check.Node), check.What, check.OK, check.Text})
+		if !check.OK {
+			r.Bad++
+		}
+	}
+	return r
+}
+
+// DoctorText writes a DoctorReport as text. Equal findings of several nodes are one line. Problems
+// come first.
+func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	if r.Bad == 0 {
+		p.Line("%s", terminal.Green.Paint("Everything that a failover needs works."))
+	} else {
+		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d checks failed.", r.Bad, len(r.Checks))))
+	}
+	bad, good := terminal.Printer{Style: style}, terminal.Printer{Style: style}
+	for _, g := range r.groups() {
+		if g.OK {
+			good.Wrap(terminal.Green.Paint("ok ")+"  ", "       ", g.Name+": "+g.Text+" ("+g.nodeNames(r)+")", 7)
+		} else {
+			bad.Wrap(terminal.Red.Paint("BAD")+"  ", "     ", g.nodeNames(r)+": "+g.Name+": "+g.Text, 5)
+		}
+	}
+	p.Paragraph(&bad)
+	p.Paragraph(&good)
+	return p.Print(w)
+}
+
+// checkGroup is a finding and the nodes that have it.
+type checkGroup struct {
+	Check
+	nodes []string
+}
+
+// groups returns the findings in the order of the checks.
+func (r DoctorReport) groups() []checkGroup {
+	var list []checkGroup
+	for _, check := range r.Checks {
+		i := slices.IndexFunc(list, func(g checkGroup) bool {
+			return g.Name == check.Name && g.OK == check.OK && g.Text == check.Text && check.Node != "" && g.Node != ""
+		})
+		if i < 0 {
+			i = len(list)
+			list = append(list, checkGroup{Check: check})
+		}
+		list[i].nodes = append(list[i].nodes, check.Node)
+	}
+	return list
+}
+
+func (g checkGroup) nodeNames(r DoctorReport) string {
+	all := map[string]bool{}
+	for _, check := range r.Checks {
+		all[check.Node] = true
+	}
+	delete(all, "")
+	switch {
+	case g.Node == "":
+		return "cluster"
+	case len(g.nodes) == len(all) && len(all) > 1:
+		return "all nodes"
+	}
+	return strings.Join(g.nodes, ", ")
+}

@@ -1,0 +1,70 @@
+package report
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+)
+
+// PrepareDrill plans a drill on what a daemon saw.
+func PrepareDrill(snapshot op.Snapshot, features []Feature, d whatif.Drill) (whatif.DrillPlan, error) {
+	d.ManagerExcludes = excludedNodes(snapshot, features)
+	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)
+}
+
+// DrillText says what a drill will do.
+func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
+	node, text := plan.Node, fmt.Sprintf("%s will be powered off with everything that runs on it, virtual machines too, and then powered on again.", plan.Node)
+	moved := false
+	for _, o := range plan.Prediction.Services {
+		if !o.Held {
+			continue
+		}
+		if moved = true; !plan.PowerOff {
+			text = fmt.Sprintf("%[1]s will be taken from %[2]s as if %[2]s hung: the storage of %[1]s is cut off there. Virtual machines on %[2]s continue. "+
+				"%[2]s is powered off, and on again, only if the cut-off fails.", o.Service, node)
+		}
+		to := string(o.Holder)
+		if to == "" {
+			to = "another node" // Pacemaker chooses it
+		}
+		text += fmt.Sprintf(" %s is down until it answers on %s", o.Service, to)
+		if o.Running && o.PastStarts > 0 {
+			text += fmt.Sprintf(", about %s", expectedDowntime(snapshot.State.Spec.Timing, plan, o.Phases).Round(100*time.Millisecond))
+		}
+		text += "."
+	}
+	if !moved {
+		text += " It runs no service."
+	}
+	if snapshot.Facts.View.Self == node {
+		text += " It is the leader, so another one is elected first."
+	}
+	return text
+}
+
+// expectedDowntime needs no time for detection. Without a power-off it includes the lease, because
+// the proof storage counts only after its end (I3).
+func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.Duration {
+	up := p.Storage + p.Start + p.Probe
+	if plan.PowerOff {
+		return up + p.Fence + p.Decide
+	}
+	return up + t.Lease + t.LeaseMargin
+}
+
+// DrillTimes says where a service answers now, and how long its failover took.
+func DrillTimes(snapshot op.Snapshot, service core.ServiceName) string {
+	events := NewHistory(snapshot.State.History, service, 0).Events
+	for i := len(events) - 1; i >= 0; i-- {
+		if e := events[i]; e.Phases != nil && e.To != "" {
+			p := e.Phases
+			return fmt.Sprintf("%s answers on %s. It was down for %.2f s (fence %.2f, decide %.2f, storage %.2f, start %.2f, probe %.2f): `keepone explain %d`",
+				service, e.To, p.Total, p.Fence, p.Decide, p.Storage, p.Start, p.Probe, e.ID)
+		}
+	}
+	return fmt.Sprintf("%s answers again", service)
+}

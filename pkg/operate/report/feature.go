@@ -1,0 +1,113 @@
+package report
+
+import (
+	"maps"
+	"reflect"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Feature is what one feature adds to a status, on the command line, on the web page and in the metrics.
+// cmd/features lists them. Each field may be empty.
+type Feature struct {
+	// Fields and ServiceFields are the members that Describe may set in Status.Extra and Service.Extra.
+	Fields, ServiceFields []Member
+	WhatIfFields          []Member // that `keepone what-if` may set in WhatIf.Extra
+	Describe              func(op.Snapshot, *Status)
+	// Excludes returns the nodes on which no service would start, each with the reason.
+	Excludes func(op.Snapshot) map[core.NodeName]string
+	Problems func(op.Snapshot, Status, *Problems)
+	// PrintService writes lines below the table of services, and Print a section after the nodes.
+	PrintService func(*terminal.Printer, Service)
+	Print        func(*terminal.Printer, Status)
+	Metrics      []Metric
+}
+
+// Member is an op.Field of any type.
+type Member interface {
+	Member() (name string, of reflect.Type)
+}
+
+// Metric is a gauge for Prometheus. Its name and its labels are a public interface.
+type Metric struct {
+	Name    string // without "keepone_"
+	Help    string
+	Labels  []string
+	Collect func(op.Snapshot, Status, Gauge)
+}
+
+// Gauge takes one value of a Metric.
+type Gauge func(value float64, labels ...string)
+
+// Number returns the value of a gauge for a fact: 1 or 0.
+func Number(fact bool) float64 {
+	if fact {
+		return 1
+	}
+	return 0
+}
+
+// excludedNodes returns the nodes on which a feature would start no service, each with the reason.
+func excludedNodes(snapshot op.Snapshot, features []Feature) map[core.NodeName]string {
+	all := map[core.NodeName]string{}
+	for _, f := range features {
+		if f.Excludes != nil {
+			maps.Copy(all, f.Excludes(snapshot))
+		}
+	}
+	return all
+}
+
+// The same types without their methods.
+type (
+	plainStatus  Status
+	plainService Service
+	plainWhatIf  WhatIf
+)
+
+// MarshalJSON implements json.Marshaler.
+func (s Status) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainStatus(s)) }
+
+// MarshalJSON implements json.Marshaler.
+func (s Service) MarshalJSON() ([]byte, error) { return s.Extra.Encode(plainService(s)) }
+
+// MarshalJSON implements json.Marshaler.
+func (w WhatIf) MarshalJSON() ([]byte, error) { return w.Extra.Encode(plainWhatIf(w)) }
+
+// Rank is the severity of a problem. The status lists the lowest rank first.
+type Rank int
+
+// The ranks.
+const (
+	RankNoQuorum    Rank = iota // nothing can be started or moved
+	RankServiceDown             // a service is down, or this keeps it down
+	RankNodeLost                // a node is lost
+	RankAtRisk                  // the next failure would take a service down, or keep it down
+	RankMinor                   // the services can do without it
+	RankNotice                  // no problem yet
+	rankCount
+)
+
+// Problems has the problems of each rank, in the order in which they were added.
+type Problems [rankCount][]Problem
+
+// Add adds problems. Their rank gives them a severity.
+func (r *Problems) Add(at Rank, problems ...Problem) {
+	for _, p := range problems {
+		p.Severity = at.severity()
+		r[at] = append(r[at], p)
+	}
+}
+
+func (at Rank) severity() core.Severity {
+	switch at {
+	case RankNoQuorum, RankServiceDown:
+		return core.SeverityCritical
+	case RankNotice:
+		return core.SeverityInfo
+	case RankNodeLost, RankAtRisk, RankMinor, rankCount:
+	}
+	return core.SeverityWarning
+}

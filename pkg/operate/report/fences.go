@@ -1,0 +1,351 @@
+package report
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Fences is the answer of `keepone fence list -o json`, oldest first. That of `fence show` has one
+// fence.
+type Fences struct {
+	Schema int     `json:"schema"`
+	Fences []Fence `json:"fences"` // the open ones and the newest closed ones, the oldest first
+}
+
+// Fence is the order to make sure that one boot of a node can do no more harm.
+type Fence struct {
+	ID   uint64 `json:"id"`
+	Node string `json:"node"`
+	// the boot that is fenced. For a host that does not run keepone: "host:NAME:REQUEST", because
+	// its boots are not known
+	Instance string `json:"instance"`
+	// "requested", "failed" (the last attempt; it is tried again), "confirmed", or "moot" (not
+	// needed any more)
+	State       string        `json:"state"`
+	Reason      string        `json:"reason"`    // why it was ordered
+	RequestedBy string        `json:"by"`        // who requested it. Empty: the leader ordered it
+	WholeNode   bool          `json:"wholeNode"` // only a proof for the whole node counts
+	MayPowerOff bool          `json:"powerOff"`  // the node may be powered off
+	LastHeard   string        `json:"heard"`     // time of the last heartbeat of this boot
+	Ordered     string        `json:"ordered"`   // a time
+	Closed      string        `json:"closed"`    // a time
+	Attempt     int           `json:"attempt"`   // number of attempts. 0: the proof was there before an order
+	Executor    string        `json:"executor"`  // node of the newest attempt
+	Tried       string        `json:"tried"`     // start of the newest attempt
+	Note        string        `json:"note"`      // result of the newest attempt
+	Explanation string        `json:"why"`       // why the proofs are enough, or what is missing
+	Targets     []FenceTarget `json:"targets"`   // grants that it has to end
+	Proofs      []FenceProof  `json:"proofs"`
+	Steps       []Event       `json:"steps"` // its events, as in the history
+}
+
+// FenceTarget is a grant that a fence has to end.
+type FenceTarget struct {
+	Service     string   `json:"service"`
+	Epoch       uint64   `json:"epoch"`
+	LeaseOver   bool     `json:"leaseOver"` // its lease has certainly ended
+	Accepted    bool     `json:"accepted"`  // under the present policy
+	Missing     []string `json:"missing"`   // proofs
+	Explanation string   `json:"why"`
+}
+
+// FenceProof is a committed proof.
+type FenceProof struct {
+	Kind     string `json:"kind"`
+	Scope    string `json:"scope"` // "node", "client" or "service"
+	By       string `json:"by"`
+	At       string `json:"at"`
+	Instance string `json:"instance"`
+	Service  string `json:"service"` // unless the scope is "node"
+	Epoch    uint64 `json:"epoch"`   // likewise
+	Reading  string `json:"reading"`
+	Meaning  string `json:"means"`
+}
+
+// ErrNoFence says that no fence with this ID is stored.
+var ErrNoFence = errors.New("no such fence; `keepone fence list` shows all that are stored")
+
+// NewFences returns the fences of a state.
+func NewFences(snapshot op.Snapshot) Fences {
+	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+	out := Fences{Schema: Schema, Fences: []Fence{}}
+	for _, f := range b.state.Fences {
+		out.Fences = append(out.Fences, b.fence(f))
+	}
+	return out
+}
+
+// ByID returns only the fence with this ID.
+func (f Fences) ByID(id uint64) (Fences, error) {
+	i := slices.IndexFunc(f.Fences, func(one Fence) bool { return one.ID == id })
+	if i < 0 {
+		return Fences{}, fmt.Errorf("fence %d: %w", id, ErrNoFence)
+	}
+	return Fences{Schema: f.Schema, Fences: f.Fences[i : i+1]}, nil
+}
+
+func (b builder) fence(f core.Fence) Fence {
+	out := Fence{
+		ID: f.ID, Node: string(f.Node), Instance: string(f.BootID), State: string(f.State), Reason: f.Reason, WholeNode: f.WholeNode, MayPowerOff: f.MayPowerOff,
+		LastHeard: b.clock.text(f.LastHeartbeat), Ordered: b.clock.text(f.Ordered), Closed: b.clock.text(f.Closed), Attempt: f.Attempt,
+		Executor: string(f.Executor), Tried: b.clock.text(f.AttemptStarted), Note: f.Note,
+		Targets: []FenceTarget{}, Proofs: []FenceProof{}, Steps: []Event{},
+	}
+	for _, r := range b.state.Requests {
+		if r.ID == f.Request && f.Request != 0 {
+			out.RequestedBy = r.By
+		}
+	}
+	for _, t := range f.Targets {
+		out.Targets = append(out.Targets, b.fenceTarget(f, t))
+	}
+	for _, p := range f.Proofs {
+		out.Proofs = append(out.Proofs, FenceProof{
+			Kind: string(p.Kind), Scope: string(p.Kind.Scope()), By: p.By, At: b.clock.text(p.At), Instance: string(p.BootID),
+			Service: string(p.Service), Epoch: uint64(p.Epoch), Reading: p.Reading, Meaning: event.ProofMeaning(p.Kind),
+		})
+	}
+	for _, e := range b.state.History {
+		if e.Fence == f.ID {
+			out.Steps = append(out.Steps, newEvent(e))
+		}
+	}
+	out.Explanation = explainFence(f, out)
+	return out
+}
+
+func (b builder) fenceTarget(f core.Fence, t core.Target) FenceTarget {
+	v, policy := b.state.ProofStatus(f.BootID, t), b.state.Spec.PolicyOf(t.Service)
+	out := FenceTarget{Service: string(t.Service), Epoch: uint64(t.Epoch), LeaseOver: t.LeaseOver, Accepted: v.Accepted, Missing: []string{}}
+	for _, kind := range v.Missing {
+		out.Missing = append(out.Missing, string(kind))
+	}
+	switch {
+	case v.Accepted && (v.AcceptedBy == core.ProofRebooted || v.AcceptedBy == core.ProofHuman):
+		out.Explanation = fmt.Sprintf("%s is enough under every policy, because it proves that this boot of the node has ended", v.AcceptedBy)
+	case v.Accepted && policy.Require == core.RequireAll && len(v.Missing) == 0:
+		out.Explanation = "enough: its policy needs " + policyText(policy)
+	case v.Accepted && slices.Contains(policy.Proofs, v.AcceptedBy):
+		out.Explanation = fmt.Sprintf("%s is enough: its policy needs %s", v.AcceptedBy, policyText(policy))
+	case v.Accepted:
+		out.Explanation = fmt.Sprintf("%s is enough: the node itself has reported that the service ended", v.AcceptedBy)
+	case v.Ended:
+		out.Explanation = "no proof is needed: the service has left the node in another way"
+	default:
+		out.Explanation = missingProofs(policy, t, out.Missing)
+	}
+	return out
+}
+
+// missingProofs returns which proofs a target needs, and what they wait for.
+func missingProofs(policy core.Policy, t core.Target, missing []string) string {
+	text := "needs " + strings.Join(proofAlternatives(policy, missing), " or ")
+	if policy.Require == core.RequireAll {
+		text = "still needs " + strings.Join(missing, " and ")
+	}
+	if slices.Contains(missing, string(core.ProofStorage)) && !t.LeaseOver {
+		text += ". storage counts only after the end of its lease, which is not certain yet"
+	}
+	return text
+}
+
+// proofAlternatives returns the proofs of which one is enough. The proof watchdog needs storage as
+// well, and then storage alone may not be enough.
+func proofAlternatives(policy core.Policy, missing []string) []string {
+	alone := slices.Contains(policy.Proofs, core.ProofStorage)
+	left := slices.DeleteFunc(slices.Clone(missing), func(kind string) bool { return kind == string(core.ProofStorage) && !alone })
+	for i, kind := range left {
+		if kind == string(core.ProofWatchdog) && slices.Contains(missing, string(core.ProofStorage)) {
+			left[i] = "watchdog with storage"
+		}
+	}
+	if len(left) == 0 {
+		return missing
+	}
+	return left
+}
+
+func policyText(p core.Policy) string {
+	kinds := make([]string, len(p.Proofs))
+	for i, kind := range p.Proofs {
+		kinds[i] = string(kind)
+	}
+	if len(kinds) == 1 {
+		return kinds[0]
+	}
+	return string(p.Require) + " of " + strings.Join(kinds, ", ")
+}
+
+// explainFence says why the proofs of a fence are enough, or what is missing.
+func explainFence(f core.Fence, out Fence) string {
+	node := slices.ContainsFunc(f.Proofs, func(p core.Proof) bool { return p.Kind.Scope() == core.ScopeNode })
+	switch {
+	case f.State == core.FenceObsolete:
+		return "not needed: " + f.Note
+	case f.State == core.FenceConfirmed && node:
+		return "the node is proven to be off, or to have booted since"
+	case f.State == core.FenceConfirmed:
+		return "its services can't write there any more. The node itself may still run"
+	case f.WholeNode && !node:
+		return "proofs are missing: the whole node has to be off, and nothing proves that yet"
+	}
+	var missing []string
+	for _, t := range out.Targets {
+		if !t.Accepted {
+			missing = append(missing, fmt.Sprintf("%s (epoch %d) %s", t.Service, t.Epoch, t.Explanation))
+		}
+	}
+	if len(missing) == 0 {
+		return "all proofs are there. The leader will close the fence"
+	}
+	return "proofs are missing: " + strings.Join(missing, "; ")
+}
+
+// FencesText writes Fences as a table, newest last.
+func FencesText(w io.Writer, f Fences, style terminal.Style) error {
+	return printNewest(w, f.Fences, style, printFences)
+}
+
+// printNewest writes a list that has the newest last, without its first elements if the style limits the
+// lines.
+func printNewest[T any](w io.Writer, list []T, style terminal.Style, write func(*terminal.Printer, []T)) error {
+	skipped := 0
+	if style.Lines > 0 {
+		skipped = max(0, len(list)-style.Lines)
+	}
+	for ; ; skipped++ {
+		p := terminal.Printer{Style: style}
+		if skipped > 0 {
+			p.Line("%s", terminal.Dim.Paint("--all shows the older ones too."))
+		}
+		if write(&p, list[skipped:]); p.Fits() || skipped >= len(list)-1 {
+			return p.Print(w)
+		}
+	}
+}
+
+func printFences(p *terminal.Printer, fences []Fence) {
+	if len(fences) == 0 {
+		p.Line("No fence is stored.")
+	} else {
+		t := terminal.Table{{"FENCE", "NODE", "STATE", "ORDERED", "TRIES", "BY", "PROOFS", "REASON"}}
+		for _, one := range fences {
+			t = append(t, []string{
+				terminal.Bold.Paint(fmt.Sprint(one.ID)),
+				one.Node,
+				fenceColor(one.State).Paint(one.State),
+				p.Style.Ago(one.Ordered) + " ago",
+				fmt.Sprint(one.Attempt),
+				terminal.Dash(one.Executor),
+				terminal.Dash(proofKinds(one.Proofs)),
+				one.Reason,
+			})
+		}
+		p.Table(t, "TRIES", "BY")
+	}
+}
+
+func fenceColor(state string) terminal.Color {
+	switch core.FenceState(state) {
+	case core.FenceConfirmed:
+		return terminal.Green
+	case core.FenceRequested:
+		return terminal.Yellow
+	case core.FenceFailed:
+		return terminal.Red
+	case core.FenceObsolete:
+	}
+	return ""
+}
+
+func proofKinds(proofs []FenceProof) string {
+	var kinds []string
+	for _, p := range proofs {
+		if !slices.Contains(kinds, p.Kind) {
+			kinds = append(kinds, p.Kind)
+		}
+	}
+	return strings.Join(kinds, " ")
+}
+
+// FenceText writes one fence as text: its order, attempts, services and proofs.
+func FenceText(w io.Writer, f Fence, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	p.Wrap("", "", fmt.Sprintf("%s: %s. %s.", terminal.Bold.Paint(fmt.Sprintf("Fence %d of %s", f.ID, f.Node)), fenceColor(f.State).Paint(f.State), terminal.Capitalize(f.Explanation)), 0)
+	p.Line("\nboot            %s", f.Instance)
+	p.Line("last heartbeat  %s", terminal.LocalTime(f.LastHeard))
+	by := "by the leader"
+	if f.RequestedBy != "" {
+		by = "on request of " + f.RequestedBy
+	}
+	p.Wrap("ordered         ", "                ", fmt.Sprintf("%s %s: %s", terminal.LocalTime(f.Ordered), by, f.Reason), 16)
+	p.Wrap("allowed         ", "                ", allowedMeans(f), 16)
+	switch {
+	case f.Attempt == 0:
+		p.Wrap("attempts        ", "                ", "none: the proof was there before an order", 16)
+	default:
+		text := fmt.Sprintf("%d, the last one by %s at %s", f.Attempt, terminal.Dash(f.Executor), terminal.LocalTime(f.Tried))
+		if f.Note != "" {
+			text += ": " + f.Note
+		}
+		p.Wrap("attempts        ", "                ", text, 16)
+	}
+	p.Line("closed          %s", terminal.LocalTime(f.Closed))
+	printFenceTargets(&p, f.Targets)
+	printFenceProofs(&p, f.Proofs)
+	if len(f.Steps) > 0 {
+		p.Line("\nEvents:")
+		for _, e := range f.Steps {
+			head := "  " + terminal.LocalTime(e.At) + "  "
+			p.Wrap(head, strings.Repeat(" ", len(head)), e.Line(), len(head))
+		}
+	}
+	return p.Print(w)
+}
+
+func printFenceTargets(p *terminal.Printer, targets []FenceTarget) {
+	if len(targets) == 0 {
+		p.Line("\nNo service waits for it.")
+		return
+	}
+	p.Line("\nServices:")
+	for _, t := range targets {
+		p.Wrap("  ", "    ", fmt.Sprintf("%s (epoch %d): %s.", t.Service, t.Epoch, t.Explanation), 4)
+	}
+}
+
+func printFenceProofs(p *terminal.Printer, proofs []FenceProof) {
+	if len(proofs) == 0 {
+		p.Line("\nNo proofs.")
+		return
+	}
+	p.Line("\nProofs:")
+	for _, proof := range proofs {
+		about := "the whole node"
+		if proof.Scope != string(core.ScopeNode) {
+			about = fmt.Sprintf("%s (epoch %d)", proof.Service, proof.Epoch)
+		}
+		p.Wrap("  ", "    ", fmt.Sprintf("%s for %s: %s. Read by %s at %s: %s.",
+			terminal.Bold.Paint(proof.Kind), about, proof.Meaning, proof.By, terminal.LocalTime(proof.At), proof.Reading), 4)
+	}
+}
+
+// allowedMeans returns how the fence may get its proofs.
+func allowedMeans(f Fence) string {
+	text := "read the power state, cut off storage"
+	if f.MayPowerOff {
+		text += ", power off"
+	}
+	if f.WholeNode {
+		text += ". Only a proof for the whole node counts"
+	}
+	return text
+}

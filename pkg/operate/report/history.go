@@ -1,0 +1,278 @@
+package report
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+)
+
+// History is the answer of `keepone history -o json`, oldest first.
+type History struct {
+	Schema int     `json:"schema"`
+	Events []Event `json:"events"` // the oldest first
+}
+
+// Event is one decision or change.
+type Event struct {
+	ID uint64 `json:"id"` // rises with each event. For "keepone explain ID"
+	At string `json:"at"` // wall clock of the leader
+	// "node", "grant", "started", "promoted", "failed", "restart", "release", "vacated",
+	// "contained", "fence", "failover", "switchover", "request", "maintenance", "config", "member",
+	// "blocked", "problem" (of a BMC, or of a running service's storage or network, for more than 5
+	// s), "mended" (its end), "volume", "upgrade" (it was finalized), "backup" (one by schedule
+	// failed, or they work again), "repair" (keepone ran a command of OpenNebula after a failure),
+	// "guests" (what has become of the virtual machines of a lost host),
+	// "outage" (a service was stopped because no leader renewed its lease), "blackout" (most nodes were
+	// off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a sleeping node, or an
+	// orderly stop)
+	Kind    string `json:"kind"`
+	Service string `json:"service"`
+	Node    string `json:"node"`
+	From    string `json:"from"`
+	To      string `json:"to"`
+	Epoch   uint64 `json:"epoch"`
+	// "bmc-off", "rebooted", "storage", "watchdog", "human", or empty
+	Proof   string `json:"proof"`
+	Request uint64 `json:"request"`
+	Fence   uint64 `json:"fence"`
+	Reason  string `json:"reason"` // text from outside is cut to 2 KiB
+	// seconds of a start, failover, switchover or outage. Otherwise null
+	Phases *Phases `json:"phases"`
+	Drill  bool    `json:"drill"` // it is a drill, or part of one
+
+	Stored core.Event `json:"-"` // for package event
+}
+
+// Line returns the event as one line of text.
+func (e Event) Line() string {
+	if e.Drill && e.Phases != nil {
+		return "drill: " + event.Line(e.Stored)
+	}
+	return event.Line(e.Stored)
+}
+
+// Phases are in seconds.
+type Phases struct {
+	Detect  float64 `json:"detect"` // of an outage: the time without a quorum
+	Decide  float64 `json:"decide"`
+	Fence   float64 `json:"fence"`
+	Stop    float64 `json:"stop"`
+	Storage float64 `json:"storage"`
+	Start   float64 `json:"start"`
+	Probe   float64 `json:"probe"`
+	Total   float64 `json:"total"` // of an outage: how long users waited
+}
+
+// NewHistory returns the newest events. An empty service means all services, limit 0 all events.
+func NewHistory(events []core.Event, service core.ServiceName, limit int) History {
+	h := History{Schema: Schema, Events: []Event{}}
+	drills := openDrills{}
+	for _, e := range events {
+		drill := drills.includes(e)
+		if service == "" || e.Service == service {
+			out := newEvent(e)
+			out.Drill = drill || e.IsRestoreDrill()
+			h.Events = append(h.Events, out)
+		}
+	}
+	if limit > 0 && len(h.Events) > limit {
+		h.Events = h.Events[len(h.Events)-limit:]
+	}
+	return h
+}
+
+// openDrills are the drills that are in progress, by their requests.
+type openDrills map[uint64]core.Event
+
+// includes reports whether an event belongs to a drill: it has the drill's request, or it is about
+// the drill's service during the drill.
+func (d openDrills) includes(e core.Event) bool {
+	if e.IsDrill() {
+		d[e.Request] = e
+		return true
+	}
+	if _, ok := d[e.Request]; ok && e.Request != 0 {
+		if e.Kind == core.EventRequest { // the answer ends the drill
+			delete(d, e.Request)
+		}
+		return true
+	}
+	for _, asked := range d {
+		if e.Service != "" && e.Service == asked.Service || e.From != "" && e.From == asked.Node {
+			return true
+		}
+	}
+	return false
+}
+
+func newEvent(e core.Event) Event {
+	out := Event{
+		ID: e.ID, Kind: string(e.Kind), Service: string(e.Service), Node: string(e.Node), From: string(e.From),
+		To: string(e.To), Epoch: uint64(e.Epoch), Proof: string(e.Proof), Request: e.Request, Fence: e.Fence,
+		Reason: e.Reason, At: e.Wall.UTC().Format("2006-01-02T15:04:05.000Z07:00"), Stored: e,
+	}
+	if p := e.Phases; p != nil {
+		out.Phases = &Phases{
+			Detect: Seconds(p.Detect), Decide: Seconds(p.Decide), Fence: Seconds(p.Fence), Stop: Seconds(p.Stop),
+			Storage: Seconds(p.Storage), Start: Seconds(p.Start), Probe: Seconds(p.Probe), Total: Seconds(p.Total()),
+		}
+	}
+	return out
+}
+
+var toneColors = map[event.Tone]terminal.Color{event.Bad: terminal.Red, event.Notable: terminal.Yellow, event.Good: terminal.Green}
+
+// HistoryText writes a History as text.
+func HistoryText(w io.Writer, h History, style terminal.Style) error {
+	return printNewest(w, h.Events, style, printEvents)
+}
+
+func printEvents(p *terminal.Printer, events []Event) {
+	if len(events) == 0 {
+		p.Line("No events yet.")
+	}
+	day := ""
+	for _, e := range events {
+		local := e.Stored.Wall.Local()
+		if d := local.Format("Monday 2006-01-02 (MST)"); d != day {
+			day = d
+			p.Line("%s", terminal.Dim.Paint(day))
+		}
+		head := fmt.Sprintf("%s  %4d  %-10s ", local.Format("15:04:05.000"), e.ID, e.Kind)
+		p.Wrap(toneColors[event.ToneOf(e.Stored.Kind)].Paint(head), fmt.Sprintf("%31s", ""), e.Line(), 31)
+	}
+}
+
+// ErrNoEvent says that the history has no event with this ID.
+var ErrNoEvent = errors.New("no such event in the history; `keepone history` shows the IDs")
+
+// Explanation is the answer of `keepone explain ID -o json`.
+type Explanation struct {
+	Schema int    `json:"schema"`
+	Event  Event  `json:"event"`
+	Text   string `json:"text"` // the event as a sentence
+	// the events of the same service, node, fence or request around it, the oldest first
+	Related []Event `json:"related"`
+	// the outage that ended with this start, and has the whole time that users waited. Missing if there
+	// is none
+	Outage *Event `json:"outage,omitempty"`
+
+	software string // see core.Spec.Software
+}
+
+// NewExplanation returns one event of a history, and the events that belong to it.
+func NewExplanation(h History, spec core.Spec, id uint64) (Explanation, error) {
+	at := slices.IndexFunc(h.Events, func(e Event) bool { return e.ID == id })
+	if at < 0 {
+		return Explanation{}, fmt.Errorf("explain %d: %w", id, ErrNoEvent)
+	}
+	e := h.Events[at]
+	x := Explanation{Schema: Schema, Event: e, Text: e.Line(), Related: []Event{}, Outage: h.outageOf(e), software: spec.Software(core.ServiceName(e.Service))}
+	for _, i := range relatedEvents(h.Events, at) {
+		x.Related = append(x.Related, h.Events[i])
+	}
+	return x, nil
+}
+
+// ExplanationText writes an Explanation as text. For a failover or switchover it has how long each phase took.
+func ExplanationText(w io.Writer, x Explanation, style terminal.Style) error {
+	e, p := x.Event, terminal.Printer{Style: style}
+	p.Wrap("", "", terminal.Bold.Paint(fmt.Sprintf("Event %d, %s", e.ID, e.Stored.Wall.Local().Format("Monday 2006-01-02 15:04:05 MST")))+". "+x.Text+".", 0)
+	if e.Proof != "" {
+		p.Wrap("", "", event.Proof(e.Stored), 0)
+	}
+	printPhases(&p, e, x.software)
+	if x.Outage != nil {
+		p.Wrap("", "", fmt.Sprintf("This is only the time of its start. Users waited %.2f s: `keepone explain %d`.", x.Outage.Phases.Total, x.Outage.ID), 0)
+	}
+	if len(x.Related) > 0 {
+		p.Line("\nRelated events:")
+	}
+	for _, step := range x.Related {
+		p.Wrap(fmt.Sprintf("  %+8.2f s  ", step.Stored.At.Sub(e.Stored.At).Seconds()), "              ", step.Line(), 14)
+	}
+	return p.Print(w)
+}
+
+// outageOf returns the outage that ended with an event, or nil.
+func (h History) outageOf(e Event) *Event {
+	if e.Phases == nil || e.Service == "" || e.Epoch == 0 || e.Kind == string(core.EventOutage) {
+		return nil
+	}
+	for i := range h.Events {
+		if o := &h.Events[i]; o.Kind == string(core.EventOutage) && o.Service == e.Service && o.Epoch == e.Epoch && o.ID > e.ID {
+			return o
+		}
+	}
+	return nil
+}
+
+func printPhases(p *terminal.Printer, e Event, software string) {
+	if e.Phases == nil {
+		return
+	}
+	p.Line("\nPhases of the %.2f s:", e.Phases.Total)
+	for _, phase := range event.Phases(e.Stored) {
+		p.Line("  %-8s %6.2f s  %s", phase.Name, Seconds(phase.Took), terminal.Dim.Paint(phase.About))
+	}
+	if own := e.Phases.Probe; own > 0 && e.Kind != string(core.EventGuests) {
+		p.Wrap("", "", fmt.Sprintf("keepone needed %.2f s until the container ran, and %s %.2f s to start in it.", e.Phases.Total-own, software, own), 0)
+	}
+}
+
+// relatedEvents returns the indexes of the events that belong to the one at i. They have the same
+// service, node, fence or request. They lie between the service's last answer and the event, or
+// within one minute.
+func relatedEvents(events []Event, i int) []int {
+	e := events[i]
+	first, long := i, time.Minute
+	outage := e.Kind == string(core.EventOutage)
+	if e.Phases != nil {
+		total := time.Duration(e.Phases.Total * float64(time.Second))
+		switch core.EventKind(e.Kind) {
+		case core.EventOutage: // it follows the start that ended it
+			long += total
+		case core.EventFailover, core.EventSwitchover, core.EventGuests:
+			long = total + 2*time.Second
+		}
+	}
+	for first > 0 && e.Stored.At.Sub(events[first-1].Stored.At) <= long {
+		before := events[first-1]
+		ofGuests := e.Kind == string(core.EventGuests) || before.Kind == string(core.EventGuests) // their phases overlap with the service's
+		if before.Service == e.Service && before.Service != "" && before.Phases != nil && e.Phases != nil && !ofGuests && !(outage && before.Epoch == e.Epoch) {
+			break
+		}
+		first--
+	}
+	last := i
+	if e.Phases == nil {
+		for last < len(events)-1 && events[last+1].Stored.At.Sub(e.Stored.At) <= time.Minute {
+			last++
+		}
+	}
+	var list []int
+	for j := first; j <= last; j++ {
+		if j != i && belongsTo(events[j], e) {
+			list = append(list, j)
+		}
+	}
+	return list
+}
+
+func belongsTo(other, e Event) bool {
+	switch {
+	case other.Service != "" && other.Service == e.Service,
+		other.Request != 0 && other.Request == e.Request,
+		other.Fence != 0 && other.Fence == e.Fence:
+		return true
+	case other.Service != "" && e.Service != "":
+		return false
+	}
+	return other.Node != "" && (other.Node == e.Node || other.Node == e.From || other.Node == e.To)
+}

@@ -1,0 +1,125 @@
+package report
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+const (
+	identityChecked        = "checked"
+	identityNotChecked     = "not checked"
+	notTried               = "not tried"
+	identityNotCheckedText = "its BMC may belong to another machine, because its identity is not checked. A fence would then power off that machine"
+)
+
+// identity reports whether another node has verified that the BMC belongs to this node. If none
+// has, it also returns the GUID that the BMC reports.
+func (b builder) identity(name core.NodeName) (is, guid string) {
+	spec := b.state.Spec.Machine(name)
+	switch {
+	case spec == nil || spec.BMC == nil:
+		return "none", ""
+	case spec.BMC.GUID != "":
+		return identityChecked, ""
+	}
+	is = notTried
+	for _, by := range b.state.NodeNames() {
+		r := b.facts.View.Nodes[by].Report
+		if r == nil || by == name {
+			continue
+		}
+		switch met, ok := r.BMCIdentities[name]; {
+		case met.Verified:
+			return identityChecked, ""
+		case ok:
+			is, guid = identityNotChecked, met.GUID
+		}
+	}
+	return is, guid
+}
+
+// nodesWithGUID returns the nodes whose BMCs report the same GUID. It returns nil if there is only
+// one.
+func (b builder) nodesWithGUID(guid string) []string {
+	if guid == "" {
+		return nil
+	}
+	var nodes []string
+	for _, name := range b.state.NodeNames() {
+		if b.hasGUID(name, guid) {
+			nodes = append(nodes, string(name))
+		}
+	}
+	if len(nodes) < 2 {
+		return nil
+	}
+	return nodes
+}
+
+// hasGUID reports whether a node's BMC has the GUID, in the document or as read by another node.
+func (b builder) hasGUID(name core.NodeName, guid string) bool {
+	spec := b.state.Spec.Machine(name)
+	if spec == nil || spec.BMC == nil {
+		return false
+	}
+	if equalGUIDs(spec.BMC.GUID, guid) {
+		return true
+	}
+	for _, view := range b.facts.View.Nodes {
+		if view.Report != nil && equalGUIDs(view.Report.BMCIdentities[name].GUID, guid) {
+			return true
+		}
+	}
+	return false
+}
+
+func equalGUIDs(a, b string) bool {
+	plain := func(guid string) string { return strings.ToLower(strings.ReplaceAll(guid, "-", "")) }
+	return plain(a) == plain(b)
+}
+
+// identityAdvice says how to verify a BMC. table is that of the machine in the cluster document. The cluster document can't have a GUID that several
+// nodes share.
+func identityAdvice(table, guid string, shared []string) string {
+	const test = "test once, while it runs no service, that `keepone fence` powers off the right machine: "
+	switch {
+	case guid == "":
+		return test + "its BMC has no GUID"
+	case len(shared) > 1:
+		return test + "the BMCs of " + strings.Join(shared, ", ") + " report the same GUID, so leave guid out of the document"
+	}
+	return fmt.Sprintf("check that this GUID is that of the machine, then add it to its [%s.bmc]: `guid = %q`", table, guid)
+}
+
+// tellsIdentity reports whether a machine has a BMC or another device that can tell whose power it cuts.
+func (b builder) tellsIdentity(name core.NodeName) bool {
+	m := b.state.Spec.Machine(name)
+	return m != nil && m.BMC != nil && (len(m.BMC.Devices) == 0 || m.BMC.Address != "" || m.BMC.IdentifiedDevice() >= 0)
+}
+
+// deviceProblems reports the fence devices of a node or host that do not work while another one does, and
+// those that can't prove whose power they cut.
+func (b builder) deviceProblems(table string, name core.NodeName) []Problem {
+	spec := b.state.Spec.Machine(name)
+	if spec == nil || spec.BMC == nil {
+		return nil
+	}
+	var list []Problem
+	about := table + " " + string(name)
+	for _, by := range b.state.NodeNames() {
+		if r := b.facts.View.Nodes[by].Report; r != nil && r.BMCs[name] == "" && r.BMCIdentities[name].Degraded != "" {
+			list = append(list, NewProblem(KindBMC, about, fmt.Sprintf("its fence devices do not all work: %s says: %s", by, r.BMCIdentities[name].Degraded),
+				"repair that device. Until then keepone uses the others"))
+			break
+		}
+	}
+	for i, d := range spec.BMC.Devices {
+		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
+			return append(list, NewProblem("identity", about, fmt.Sprintf("its %s can't prove whose power it cuts. A fence may power off another machine", d.Agent),
+				fmt.Sprintf("check once that it switches %s, and all of its power supplies. Then add `tested = true` to its [%s.fence]", name, table)))
+		}
+	}
+	return list
+}

@@ -1,0 +1,280 @@
+package report
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+)
+
+const (
+	// stuckAfter is how long a fence may fail before an operator is asked. One that works takes seconds.
+	stuckAfter = 15 * time.Second
+	// slowFence is the same for a fence that has not reported an error.
+	slowFence = time.Minute
+	// electionTime is how long nodes may be silent before the loss of a quorum is more than an election.
+	electionTime = 5 * time.Second
+)
+
+func confirmCommand(node string) string { return "`keepone fence confirm " + node + "`" }
+
+// openFence returns the open fence of a node, or nil.
+func (b builder) openFence(node core.NodeName) *core.Fence {
+	for i, f := range b.state.Fences {
+		if f.Open() && f.Node == node {
+			return &b.state.Fences[i]
+		}
+	}
+	return nil
+}
+
+// orderOf returns the open request with which a person has a node fenced. Its By is empty if there is none.
+func (b builder) orderOf(node core.NodeName) core.Request {
+	for _, r := range b.state.Requests {
+		move := b.state.Services[r.Service].Move
+		meant := r.Kind == core.RequestFence && r.Node == node || r.Kind == core.RequestFailover && move != nil && move.Request == r.ID && move.From == node
+		if r.State == core.RequestOpen && meant && event.IsPerson(r.By) {
+			return r
+		}
+	}
+	return core.Request{}
+}
+
+// isStuck reports whether the fence of a node has taken so long that an operator has to help.
+func (b builder) isStuck(node core.NodeName) bool {
+	age, failed := time.Duration(0), false
+	if b.isLost(node) {
+		age = b.facts.View.Nodes[node].Silent
+	}
+	if f := b.openFence(node); f != nil {
+		age, failed = max(age, b.facts.Now.Sub(f.Ordered)), f.Note != ""
+	}
+	for _, svc := range b.state.Services {
+		failed = failed || svc.Grant != nil && svc.Grant.Node == node && svc.Blocked != ""
+	}
+	return failed && age >= stuckAfter || age >= slowFence
+}
+
+// lossOf returns what is known about a lost node.
+func (b builder) lossOf(node core.NodeName) event.Loss {
+	loss, boot := event.Loss{Node: node}, b.state.Nodes[node].BootID
+	if proof, off := b.state.NodeProof(boot); off {
+		loss.Proof = proof.Kind
+	}
+	for _, f := range b.state.Fences {
+		if f.BootID != boot || f.Open() {
+			continue
+		}
+		for _, e := range b.state.History {
+			kind, by, asked := event.Requested(e)
+			ordered := asked && e.Request == f.Request && kind != core.RequestFenceConfirm && kind != core.RequestHostFence && event.IsPerson(by)
+			// A node that was silent before the order has failed by itself.
+			if silent := b.state.Nodes[node].LastHeartbeat; ordered && (silent == 0 || e.At.Sub(silent) < b.state.Spec.Timing.Down) {
+				loss.OrderedBy = by
+			}
+			loss.PoweredOff = loss.PoweredOff || e.Fence == f.ID && event.OrdersPowerOff(e)
+		}
+	}
+	return loss
+}
+
+// heldBy returns the services on a node that wait for its fence, and those that may still run.
+func heldBy(s Status, node string) (down, running []Service) {
+	for _, svc := range s.Services {
+		switch {
+		case svc.Holder != node:
+		case svc.isDown():
+			down = append(down, svc)
+		default:
+			running = append(running, svc)
+		}
+	}
+	return down, running
+}
+
+// downText returns "Front-end is down" or "3 services are down".
+func downText(down []Service) string {
+	if len(down) == 1 {
+		return down[0].Subject + " is down"
+	}
+	return fmt.Sprintf("%d services are down", len(down))
+}
+
+// wordLoss words the card of a node that has stopped to answer.
+func (b builder) wordLoss(c *Card, s Status) {
+	name := core.NodeName(c.name)
+	down, running := heldBy(s, c.name)
+	switch {
+	case len(down) > 0 || b.openFence(name) != nil:
+		b.wordFence(c, s)
+		return
+	case b.state.Nodes[name].State == core.NodeSuspect:
+		c.Title, c.Wait = "Checking whether "+c.name+" has failed", len(running) > 0
+		return
+	}
+	c.Title, c.Text = b.lossOf(name).String(), s.Risk()
+	if b.state.Nodes[name].State == core.NodeFenced {
+		c.Steps = []string{"Repair " + c.name + ", and power it on. It joins again by itself."}
+	} else {
+		_, next := b.silentNode(s.Nodes[slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })])
+		c.Steps = b.steps(next)
+	}
+	if slices.ContainsFunc(c.Details, func(p Problem) bool { return strings.Contains(p.Next, confirmCommand(c.name)) }) {
+		c.Text = strings.TrimSpace(b.guestsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
+		c.Steps = b.confirmSteps(name)
+	}
+}
+
+// guestsText returns what features say about the virtual machines of a lost node.
+func (b builder) guestsText(c Card) string {
+	for _, p := range c.Details {
+		if sort, _ := p.subject(); sort == "host" {
+			headline, _ := cutHeadline(p.Text)
+			return b.sentence(headline)
+		}
+	}
+	return ""
+}
+
+// wordFence words the card of a node for whose fence something waits.
+func (b builder) wordFence(c *Card, s Status) {
+	name, order := core.NodeName(c.name), b.orderOf(core.NodeName(c.name))
+	down, _ := heldBy(s, c.name)
+	c.Title = b.lossOf(name).String()
+	if order.By != "" {
+		c.Title = orderText(order)
+	}
+	if len(down) > 0 && (order.By == "" || b.isStuck(name)) {
+		c.Title = downText(down) + ": " + c.Title
+	}
+	switch {
+	case b.state.Maintenance.On && len(down) > 0:
+		c.Text, c.Steps = "Nothing starts during maintenance mode.", []string{"When your work allows it: `keepone maintenance off`."}
+	case slices.ContainsFunc(down, b.waitsForPowerOff):
+		c.Text = "keepone has powered off too many nodes in the last hour, and waits for you."
+		c.Steps = []string{
+			"Find out what " + terminal.Names(slices.Compact(slices.Sorted(slices.Values(append(b.state.RecentlyPoweredOff(b.facts.Now), c.name)))), "and") + " have in common: network, storage or power.",
+			fmt.Sprintf("To power %[1]s off anyway: `keepone fence %[1]s`.", name),
+		}
+	case b.isStuck(name):
+		c.Text, c.Steps = strings.TrimSpace(b.guestsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
+	case len(down) == 0:
+		c.Wait, c.Text = true, "keepone makes sure that "+c.name+" is off."
+	default:
+		c.Wait, c.Text = true, fmt.Sprintf("keepone makes sure that %s can't write any more. %s", name, b.thenText(down))
+	}
+}
+
+// orderText returns "Failover ordered by root".
+func orderText(r core.Request) string {
+	what := "Failover"
+	switch {
+	case strings.HasSuffix(r.By, core.DrillSuffix):
+		what = "Drill"
+	case r.Kind == core.RequestFence:
+		what = "Fence of " + string(r.Node)
+	}
+	return what + " ordered by " + event.Person(r.By)
+}
+
+// thenText says where services start after the fence.
+func (b builder) thenText(down []Service) string {
+	switch {
+	case len(down) > 1 || b.facts.FromFollower:
+		return "Other nodes then take over."
+	case len(down[0].Next) == 0:
+		return "No other node can take over now."
+	}
+	return down[0].Next[0] + " then takes over."
+}
+
+// confirmSteps replace the proof that a node is off.
+func (b builder) confirmSteps(node core.NodeName) []string {
+	steps := []string{"Go to " + string(node) + ".", "Pull its power cord, or both if it has two.", "Only then, on another node: " + confirmCommand(string(node)) + "."}
+	if b.state.NeedsHuman(node) != "" {
+		steps = append(steps, "`stonith_admin --confirm "+string(node)+"`.")
+	}
+	return steps
+}
+
+// wordQuorum words the card of a node that reaches no leader.
+func (b builder) wordQuorum(c *Card, s Status) {
+	var silent, noDaemon []string
+	var down []Service
+	voters, longest := 0, 0.0
+	noneVotes := !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Voter })
+	for _, n := range s.Nodes {
+		if !n.Voter && !noneVotes {
+			continue
+		}
+		switch voters++; {
+		case n.Name == s.Seen.By:
+		case !n.Heard:
+			silent, longest = append(silent, n.Name), max(longest, n.Silent)
+		case !n.Daemon:
+			noDaemon = append(noDaemon, n.Name)
+		}
+	}
+	for _, svc := range s.Services {
+		if svc.isDown() && svc.Holder == s.Seen.By {
+			down = append(down, svc)
+		}
+	}
+	c.Text = "Nothing can be started or moved, and services stop within seconds."
+	if len(down) > 0 {
+		c.Text = downText(down) + " here, and nothing can be started."
+	}
+	missing := len(silent) + len(noDaemon) - (voters-1)/2
+	if missing <= 0 || len(noDaemon) == 0 && longest < electionTime.Seconds() {
+		c.Title, c.Text, c.Wait = "Checking which nodes can elect a leader", "", true
+		if missing <= 0 {
+			c.Steps = []string{"If this lasts for a minute: `journalctl -u keeponed` on the nodes that answer."}
+		}
+		return
+	}
+	c.Title = "No quorum: " + s.Seen.By + " can't reach " + terminal.Names(slices.Concat(silent, noDaemon), "and")
+	if len(noDaemon) > 0 {
+		c.Steps = append(c.Steps, "On "+terminal.Names(noDaemon, "and")+": `systemctl start keeponed`.")
+	}
+	if missing -= len(noDaemon); missing > 0 {
+		c.Steps = append(c.Steps, powerOnText(silent, missing),
+			"If they are on, look at their status: they may work on without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
+		c.Manual = &Manual{When: "Only if they are destroyed for good", Page: "troubleshooting.md", Section: "Quorum lost for good"}
+	}
+}
+
+func powerOnText(silent []string, needed int) string {
+	switch needed {
+	case len(silent):
+		return "Power on " + terminal.Names(silent, "and") + "."
+	case 1:
+		return "Power on " + terminal.Names(silent, "or") + "."
+	}
+	return fmt.Sprintf("Power on %d of %s.", needed, terminal.Names(silent, "and"))
+}
+
+// survives reports whether every service would run again if one more node were lost.
+func (b builder) survives(s Status) bool {
+	live, voters := 0, b.facts.View.Voters
+	for _, name := range voters {
+		if b.facts.View.CanVote(name) {
+			live++
+		}
+	}
+	return live-1 > len(voters)/2 && !slices.ContainsFunc(s.Services, func(svc Service) bool { return svc.Holder != "" && len(svc.Next) == 0 })
+}
+
+// Risk returns a sentence if the loss of one more node would stop a service, and otherwise "".
+func (s Status) Risk() string {
+	switch {
+	case s.survives || len(s.Services) == 0:
+		return ""
+	case len(s.Services) == 1:
+		return "Another failure would stop the front-end."
+	}
+	return "Another failure would stop services."
+}

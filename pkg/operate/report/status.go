@@ -1,0 +1,415 @@
+// Package report writes the answers of the command line: as JSON for scripts, and as text for
+// operators. It only renders its arguments. The answers of a feature are in its own package.
+package report
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Schema is the version of all JSON answers. Within a version, fields are only added.
+const Schema = 1
+
+// Status is the answer of `keepone status -o json`.
+type Status struct {
+	Schema      int          `json:"schema"`
+	Cluster     string       `json:"cluster"` // empty on a node that does not have the cluster's state yet
+	Quorum      bool         `json:"quorum"`  // the leader confirmed its quorum for this answer
+	Leader      string       `json:"leader"`  // empty: none
+	Manager     string       `json:"manager"` // from the cluster document
+	Seen        Seen         `json:"seen"`
+	Maintenance *Maintenance `json:"maintenance,omitempty"` // missing if maintenance mode is off
+	Nodes       []Node       `json:"nodes"`
+	Hosts       []Host       `json:"hosts"` // KVM hosts that do not run keepone
+	Services    []Service    `json:"services"`
+	Requests    []Request    `json:"requests"` // still running
+	// long ones still running, such as a backup. Missing if there are none
+	Operations []Operation `json:"operations,omitempty"`
+	Problems   []Problem   `json:"problems"` // the worst first
+	Cards      []Card      `json:"cards"`    // the same by their causes, as people see them. The worst first
+	Extra      op.Extra    `json:"-"`        // see Feature
+
+	features []Feature
+	survives bool
+}
+
+// Seen says which node saw this, and when.
+type Seen struct {
+	By         string    `json:"by"` // the node that saw this
+	At         time.Time `json:"at"`
+	FromLeader bool      `json:"fromLeader"` // false: the view of one node, which may be old
+}
+
+// Maintenance is the maintenance mode that is on.
+type Maintenance struct {
+	Until  string `json:"until"`
+	Reason string `json:"reason"` // who started it
+}
+
+// Node is one member.
+type Node struct {
+	Name     string  `json:"name"`
+	State    string  `json:"state"`           // "new", "online", "suspect", "down" or "fenced"
+	Reason   string  `json:"reason"`          // of the state
+	Since    string  `json:"since"`           // of the state
+	Standby  bool    `json:"standby"`         // it is drained
+	Witness  bool    `json:"witness"`         // it votes, but runs no service
+	Voter    bool    `json:"voter"`           // it has a vote in Raft now
+	Heard    bool    `json:"heard"`           // a heartbeat arrived within "timing.suspect"
+	Silent   float64 `json:"silentSeconds"`   // since its last heartbeat
+	Daemon   bool    `json:"daemon"`          // keeponed runs, according to its guard
+	Watchdog float64 `json:"watchdogSeconds"` // timeout of its armed watchdog. 0: none is armed
+	Links    []Link  `json:"links"`
+	// "ready" (another node can use it), "not tried", "none", or the problem
+	BMC string `json:"bmc"`
+	// whether the BMC certainly belongs to this node: "checked", "not checked", "not tried" or
+	// "none"
+	Identity string    `json:"bmcIdentity"`
+	Fencing  []Fencing `json:"fencing"` // for each service that may run on it, if a leader answers
+	Storage  []Storage `json:"storage"` // for each service that may run on it
+	// its connection to the network of each such service. Empty if it does not report
+	Uplinks  []Uplink `json:"uplinks"`
+	Instance string   `json:"instance"` // its boot
+
+	CertificateEnds string `json:"certificateEnds"` // it works on after that
+}
+
+// Link is one of a node's links, as seen by its heartbeats.
+type Link struct {
+	Address string  `json:"address"`
+	Up      bool    `json:"up"`
+	Silent  float64 `json:"silentSeconds"` // -1: no heartbeat ever
+}
+
+// Fencing says whether a node could be fenced for a service if it were lost now.
+type Fencing struct {
+	Service  string `json:"service"`
+	Possible bool   `json:"possible"` // the node could be fenced if it were lost now
+	Tried    bool   `json:"tried"`    // false: not tested yet
+	Reason   string `json:"reason"`   // the proofs that are not possible
+}
+
+// Storage says whether a node could take a service now.
+type Storage struct {
+	Service string `json:"service"`
+	Ready   bool   `json:"ready"` // it can take the service now
+	Reason  string `json:"reason"`
+}
+
+// Service is one service.
+type Service struct {
+	Name string `json:"name"`
+	// "running", "starting", "waiting", "failed", "promoted", "stopping", "contained", "fencing",
+	// "lost", "stopped" or "blocked"
+	State  string `json:"state"`
+	Holder string `json:"holder"` // the node that runs it. Empty: none
+	Epoch  uint64 `json:"epoch"`  // of the newest grant
+	Since  string `json:"since"`  // of the state
+	Reason string `json:"reason"` // of the state
+	// nodes that can take it now, the best first. Under Pacemaker only those on which Pacemaker
+	// would start it
+	Next      []string `json:"next"`
+	Addresses []string `json:"addresses"`
+	// of its volume on the holder. Missing if there is none, or if the holder does not report
+	Cache *Cache `json:"cache,omitempty"`
+
+	// true while it is "starting" and its container runs already. Otherwise missing
+	Booting bool `json:"booting,omitempty"`
+	// the start after which it runs. Missing if it does not run, or if the history does not reach
+	// back to it
+	LastStart *LastStart `json:"lastStart,omitempty"`
+	Extra     op.Extra   `json:"-"` // see Feature
+
+	Subject   string `json:"-"` // its name in a sentence
+	DownSince string `json:"-"` // when it last answered, if it should run and does not
+
+	holderSilent bool   // no heartbeat from its holder
+	software     string // see core.Spec.Software
+}
+
+// Cache is the cache of a service's volume on its holder.
+type Cache struct {
+	State   string  `json:"state"` // "working", or "degraded": the volume is used without it
+	Reason  string  `json:"reason"`
+	HitRate float64 `json:"hitRate"` // share of the reads since the activation that it answered
+	Used    uint64  `json:"usedBytes"`
+	Size    uint64  `json:"sizeBytes"`
+	Dirty   uint64  `json:"dirtyBytes"` // not in the image yet: always 0
+	Hits    uint64  `json:"readHits"`
+	Misses  uint64  `json:"readMisses"`
+}
+
+// The states of a cache.
+const (
+	CacheWorking  = "working"
+	CacheDegraded = "degraded"
+)
+
+// The states of a service.
+const (
+	StateRunning   = "running"
+	StateStarting  = "starting"
+	StatePromoted  = "promoted" // under Pacemaker: the volume is mapped, the container does not run
+	StateFailed    = "failed"   // it is started again
+	StateStopping  = "stopping"
+	StateContained = "contained" // its processes have ended, its storage client has yet to be cut off
+	StateFencing   = "fencing"   // its holder is lost and is being fenced
+	StateLost      = "lost"      // its holder is lost and is not being fenced, usually because of maintenance mode
+	StateStopped   = "stopped"   // by an operator
+	StateBlocked   = "blocked"   // it can't be started
+	StateWaiting   = "waiting"   // it will be started
+)
+
+// ServiceStates lists the states of a service.
+var ServiceStates = []string{
+	StateRunning, StateStarting, StatePromoted, StateFailed, StateStopping, StateContained, StateFencing, StateLost, StateStopped, StateBlocked, StateWaiting,
+}
+
+// Request is a request that is still running.
+type Request struct {
+	ID   uint64 `json:"id"`
+	What string `json:"what"`
+	By   string `json:"by"`
+	Now  string `json:"now"` // its progress
+}
+
+// Problem is one problem.
+type Problem struct {
+	// "cluster", "node NAME", "host NAME", "service NAME", "pacemaker" or "resource NAME"
+	About string `json:"about"`
+	Text  string `json:"text"`
+	Next  string `json:"next"` // what to do
+	// "info", "warning", or "critical": a service is down, or nothing can be started or moved
+	Severity core.Severity `json:"severity"`
+	Card     string        `json:"card"`  // ID of the card that shows it
+	Muted    bool          `json:"muted"` // see "keepone mute"
+
+	Kind string `json:"-"` // a word for its cause, such as "bmc". Those of one subject share a card
+
+	cause string // see builder.causeOf
+}
+
+// NewProblem returns a problem. Its rank gives it a severity.
+func NewProblem(kind, about, text, next string) Problem {
+	return Problem{Kind: kind, About: about, Text: text, Next: next}
+}
+
+// NewStatus returns the status for the answer of a daemon.
+func NewStatus(snapshot op.Snapshot, features []Feature) Status {
+	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
+	s := Status{
+		Schema: Schema, Cluster: b.state.Spec.Cluster, Quorum: b.facts.Quorum, Leader: string(b.facts.Leader),
+		Manager: string(b.state.Spec.Manager),
+		Seen:    Seen{By: string(b.seenBy()), At: b.facts.At, FromLeader: !b.facts.FromFollower},
+		Nodes:   []Node{}, Hosts: []Host{}, Services: []Service{}, Requests: []Request{}, Problems: []Problem{},
+		features: features,
+	}
+	if m := b.state.Maintenance; m.On {
+		s.Maintenance = &Maintenance{Until: b.clock.text(m.End), Reason: m.Reason}
+	}
+	for _, name := range b.state.NodeNames() {
+		s.Nodes = append(s.Nodes, b.node(b.state.Nodes[name]))
+	}
+	for _, host := range b.state.Spec.Hosts {
+		s.Hosts = append(s.Hosts, b.host(host))
+	}
+	excluded := excludedNodes(snapshot, features)
+	for _, name := range b.services() {
+		svc := b.service(b.state.Services[name])
+		svc.Next = slices.DeleteFunc(svc.Next, func(node string) bool { return excluded[core.NodeName(node)] != "" })
+		s.Services = append(s.Services, svc)
+	}
+	for _, r := range b.state.Requests {
+		if r.State == core.RequestOpen {
+			s.Requests = append(s.Requests, Request{ID: r.ID, What: requestText(r), By: r.By, Now: r.Answer})
+		}
+	}
+	s.Operations = b.operations()
+	for _, f := range features {
+		if f.Describe != nil {
+			f.Describe(snapshot, &s)
+		}
+	}
+	s.Problems = append(s.Problems, b.problems(s)...)
+	s.survives = b.survives(s)
+	s.Cards = b.cards(s)
+	return s
+}
+
+type builder struct {
+	state core.State
+	facts op.Facts
+	clock wallClock
+}
+
+func (b builder) seenBy() core.NodeName {
+	if b.facts.View.Self != "" {
+		return b.facts.View.Self
+	}
+	return b.facts.Self
+}
+
+// services returns the services in the cluster document, and removed ones that a node still holds.
+// State keeps removed services because of their epochs.
+func (b builder) services() []core.ServiceName {
+	return slices.DeleteFunc(b.state.ServiceNames(), func(name core.ServiceName) bool {
+		return b.state.Spec.Service(name) == nil && b.state.Services[name].Grant == nil
+	})
+}
+
+func (b builder) node(node core.Node) Node {
+	view := b.facts.View.Nodes[node.Name]
+	out := Node{
+		Name: string(node.Name), State: string(node.State), Reason: node.Reason, Since: b.clock.text(node.Since),
+		Standby: node.Standby, Heard: view.Live == core.LiveOnline, Silent: Seconds(view.Silent), Daemon: view.Daemon,
+		Watchdog: Seconds(view.Watchdog), Instance: string(node.BootID), BMC: "none", Identity: "none", Links: []Link{}, Storage: []Storage{}, Fencing: []Fencing{}, Uplinks: []Uplink{},
+	}
+	spec := b.state.Spec.Node(node.Name)
+	if spec == nil {
+		return out
+	}
+	out.Witness = spec.Witness
+	out.CertificateEnds = b.certificateEnds(node.Name)
+	out.Voter = slices.Contains(b.facts.View.Voters, node.Name)
+	for i, address := range spec.Links {
+		silent, ok := b.facts.Links[node.Name][i]
+		link := Link{Address: address.String(), Silent: -1}
+		if ok {
+			link.Silent, link.Up = Seconds(silent), silent <= b.state.Spec.Timing.Suspect && !b.linkDiffers(node.Name, i)
+		}
+		out.Links = append(out.Links, link)
+	}
+	if spec.BMC != nil {
+		out.BMC = b.bmc(node.Name)
+	}
+	out.Identity, _ = b.identity(node.Name)
+	out.Fencing = append(out.Fencing, b.fencing(node.Name)...)
+	out.Uplinks = b.uplinks(node.Name)
+	for _, name := range b.state.ServiceNames() {
+		if b.eligible(node.Name, name) && view.Report != nil {
+			ready := view.Report.Ready[name]
+			out.Storage = append(out.Storage, Storage{Service: string(name), Ready: ready.OK, Reason: ready.Reason})
+		}
+	}
+	return out
+}
+
+// bmc returns "ready", "not tried", or what is wrong with the BMC of a node or host.
+func (b builder) bmc(name core.NodeName) string {
+	if problem := b.facts.BMC[name]; problem != "" {
+		return problem
+	}
+	if _, tried := b.state.BMCProblem(b.facts.View, name); !tried && !b.facts.FromFollower {
+		return notTried // only the leader knows the tests of other nodes
+	}
+	return "ready"
+}
+
+// fencing returns for each service of a node whether the node could be fenced for it. Only the
+// leader has the reports that this needs.
+func (b builder) fencing(node core.NodeName) []Fencing {
+	var list []Fencing
+	for _, name := range b.state.ServiceNames() {
+		if b.facts.FromFollower || !b.eligible(node, name) {
+			continue
+		}
+		p := core.Fenceable(b.state, b.facts.View, node, name)
+		list = append(list, Fencing{Service: string(name), Possible: p.OK, Tried: p.Known, Reason: p.Problem})
+	}
+	return list
+}
+
+// eligible reports whether the cluster document allows the service on the node.
+func (b builder) eligible(node core.NodeName, service core.ServiceName) bool {
+	return b.state.Spec.MayHold(node, service)
+}
+
+func (b builder) service(svc core.Service) Service {
+	out := Service{Name: string(svc.Name), Epoch: uint64(svc.Epoch), Next: []string{}, Addresses: []string{}}
+	out.State, out.Reason = b.serviceState(svc)
+	if svc.Grant != nil {
+		out.Holder, out.Since = string(svc.Grant.Node), b.clock.text(svc.Grant.Since)
+		out.Cache = b.cache(svc.Grant.Node, svc.Name)
+		out.holderSilent = b.facts.View.Nodes[svc.Grant.Node].Live != core.LiveOnline
+	}
+	out.Subject = event.Subject(b.state.Spec, svc.Name)
+	if since, stopped := b.stoppedByGuard(svc); stopped {
+		out.Since, out.DownSince = since, since
+	} else if since, down := b.downSince(svc, out.State); down {
+		if out.DownSince = b.clock.text(since); out.isDown() {
+			out.Since = out.DownSince
+		}
+	}
+	b.addStart(&out)
+	if spec := b.state.Spec.Service(svc.Name); spec != nil {
+		for _, prefix := range spec.Network.Addresses {
+			out.Addresses = append(out.Addresses, prefix.Addr().String())
+		}
+		found, _ := core.Candidates(b.state, b.facts.View, b.facts.Now, spec.Name, core.NodeName(out.Holder))
+		for _, name := range found {
+			out.Next = append(out.Next, string(name))
+		}
+	}
+	return out
+}
+
+func (b builder) cache(holder core.NodeName, service core.ServiceName) *Cache {
+	report := b.facts.View.Nodes[holder].Report
+	if report == nil {
+		return nil
+	}
+	is, has := report.Caches[service]
+	if !has {
+		return nil
+	}
+	c := &Cache{State: CacheWorking, Reason: is.Problem, Used: is.Used, Size: is.Size, Dirty: is.Dirty, Hits: is.ReadHits, Misses: is.ReadMisses}
+	if is.Problem != "" {
+		c.State = CacheDegraded
+	}
+	if reads := is.ReadHits + is.ReadMisses; reads > 0 {
+		c.HitRate = math.Round(float64(is.ReadHits)/float64(reads)*1000) / 1000
+	}
+	return c
+}
+
+func requestText(r core.Request) string {
+	text := string(r.Kind)
+	if r.Service != "" {
+		text += " " + string(r.Service)
+	}
+	if r.Node != "" {
+		text += " " + string(r.Node)
+	}
+	return text
+}
+
+// Seconds returns a duration as JSON answers have it: in seconds, to a millisecond.
+func Seconds(d time.Duration) float64 {
+	return float64(d.Round(time.Millisecond)) / float64(time.Second)
+}
+
+// Operation is a long operation on a service that is still running, such as a backup.
+type Operation struct {
+	What    string `json:"what"`
+	Service string `json:"service"`
+	Node    string `json:"node"` // that carries it out
+	By      string `json:"by"`   // empty: it is a part of another one
+	Since   string `json:"since"`
+}
+
+// operations returns what runs on the services. Requests are listed apart.
+func (b builder) operations() (all []Operation) {
+	for _, name := range b.services() {
+		for _, o := range b.state.RunningOperations(name) {
+			if o.Token != "" && o.By != "" {
+				all = append(all, Operation{What: string(o.Kind), Service: string(name), Node: string(o.Node), By: o.By, Since: b.clock.text(o.Began)})
+			}
+		}
+	}
+	return all
+}

@@ -1,0 +1,197 @@
+package report
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+)
+
+// WhatIf is the answer of `keepone what-if -o json`: a prediction.
+type WhatIf struct {
+	Schema   int     `json:"schema"`
+	Lose     string  `json:"lose"`
+	BMCDead  bool    `json:"bmcDead"`
+	BMC      string  `json:"bmc"`             // why the node's BMC could not prove anything, or empty
+	Leader   string  `json:"leader"`          // after the loss. It may be another voter
+	Election float64 `json:"electionSeconds"` // about how long there would be none. 0: the leader stays
+	NoAction string  `json:"halted"`          // why keepone would do nothing (no quorum), or empty
+	// why the node would not be powered off if it hung: what Ceph would lose. Empty: nothing, or
+	// Ceph does not say
+	NotPoweredOff string `json:"spared"`
+	State         string `json:"state"` // of the lost node at the end
+	// Ceph's monitors and OSDs that are lost with the node, such as "mon.n1" and "osd.0". Empty:
+	// none, or Ceph does not say
+	Ceph     []string        `json:"ceph"`
+	Services []WhatIfService `json:"services"`
+	Steps    []WhatIfStep    `json:"steps"` // like events of the history
+	Extra    op.Extra        `json:"-"`
+}
+
+// WhatIfService is the prediction for one service.
+type WhatIfService struct {
+	Name     string  `json:"name"`
+	From     string  `json:"from"` // empty: it runs on no node now
+	To       string  `json:"to"`   // empty: no node, or under Pacemaker one of "next"
+	Running  bool    `json:"running"`
+	Affected bool    `json:"hit"` // it runs on the lost node
+	Proof    string  `json:"proof"`
+	Phases   *Phases `json:"phases"`      // seconds, or null if it would not move
+	CephWait float64 `json:"cephSeconds"` // the part of the phases in which Ceph recovers
+	// number of past starts from which "storage", "start" and "probe" are the medians
+	PastStarts int          `json:"starts"`
+	Missing    string       `json:"missing"` // what it would wait for, or why it would stop on another node
+	Next       []string     `json:"next"`    // candidates after that, best first
+	Vetoes     []WhatIfVeto `json:"vetoes"`
+}
+
+// WhatIfVeto is why a node could not take a service.
+type WhatIfVeto struct {
+	Node   string `json:"node"`
+	Reason string `json:"reason"`
+}
+
+// WhatIfStep is an event that would follow.
+type WhatIfStep struct {
+	After float64 `json:"afterSeconds"`
+	Kind  string  `json:"kind"`
+	Text  string  `json:"text"`
+}
+
+// NewWhatIf answers a question about the cluster that a daemon saw.
+func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
+	q.ManagerExcludes = excludedNodes(snapshot, features)
+	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
+	if err != nil {
+		return WhatIf{}, fmt.Errorf("what if %s were lost: %w", q.Node, err)
+	}
+	out := WhatIf{
+		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, Leader: string(a.Leader), Election: Seconds(a.Election),
+		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
+		Ceph: append([]string{}, q.Ceph.Lost...),
+	}
+	for _, o := range a.Services {
+		out.Services = append(out.Services, whatIfService(snapshot.State, o))
+	}
+	for _, s := range a.Steps {
+		e := s.Event
+		e.Phases = nil // the service has them
+		out.Steps = append(out.Steps, WhatIfStep{Seconds(s.After), string(e.Kind), event.Line(e)})
+	}
+	return out, nil
+}
+
+func whatIfService(s core.State, o whatif.Outcome) WhatIfService {
+	out := WhatIfService{
+		Name: string(o.Service), To: string(o.Holder), Running: o.Running, Affected: o.Held, Proof: string(o.Proof), PastStarts: o.PastStarts,
+		Missing: o.Missing, Next: []string{}, Vetoes: []WhatIfVeto{},
+	}
+	if g := s.Services[o.Service].Grant; g != nil {
+		out.From = string(g.Node)
+	}
+	if o.Held && o.Running {
+		out.Phases, out.CephWait = newEvent(core.Event{Phases: &o.Phases}).Phases, Seconds(o.CephWait)
+	}
+	for _, name := range o.Candidates {
+		out.Next = append(out.Next, string(name))
+	}
+	for _, name := range slices.Sorted(maps.Keys(o.Vetoes)) {
+		if name != core.NodeName(out.From) {
+			out.Vetoes = append(out.Vetoes, WhatIfVeto{string(name), o.Vetoes[name]})
+		}
+	}
+	return out
+}
+
+// WhatIfText writes a WhatIf as text.
+func WhatIfText(w io.Writer, a WhatIf, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	p.Wrap("", "", terminal.Bold.Paint("Prediction: "+a.Lose+" is lost now.")+a.conditions()+" Nothing is changed.", 0)
+	if a.NoAction != "" {
+		p.Problem("keepone would do nothing: "+a.NoAction, "")
+	}
+	halted := a.NoAction != ""
+	t := terminal.Table{{"SERVICE", "NOW ON", "MOVES TO", "PROOF", "DOWN FOR", "NEXT CANDIDATES"}}
+	for _, s := range a.Services {
+		then, about := destinationCell(s, halted), "-"
+		if s.Phases != nil {
+			about = terminal.Duration(s.Phases.Total)
+		}
+		t = append(t, []string{terminal.Bold.Paint(s.Name), terminal.Dash(s.From), then, terminal.Dash(s.Proof), about, terminal.Dash(strings.Join(s.Next, " "))})
+	}
+	p.Table(t)
+	remarks := terminal.Printer{Style: style}
+	for _, s := range a.Services {
+		printWhatIfRemarks(&remarks, s, a)
+	}
+	if a.NotPoweredOff != "" {
+		remarks.Problem(fmt.Sprintf("If %s hangs instead, keepone does not power it off: %s", a.Lose, a.NotPoweredOff), "")
+	}
+	p.Paragraph(&remarks)
+	if len(a.Steps) > 0 {
+		p.Line("\nSteps:")
+	}
+	for _, step := range a.Steps {
+		p.Wrap(fmt.Sprintf("  %7.2f s  ", step.After), "             ", step.Text, 13)
+	}
+	return p.Print(w)
+}
+
+// conditions returns what the prediction assumes.
+func (a WhatIf) conditions() string {
+	text := ""
+	if a.BMC != "" {
+		text += " Its BMC can't prove that it is off: " + a.BMC + "."
+	}
+	if a.Election > 0 {
+		text += fmt.Sprintf(" It is the leader, so another one is elected first (about %s).", terminal.Duration(a.Election))
+	}
+	return text
+}
+
+func destinationCell(s WhatIfService, halted bool) string {
+	switch {
+	case halted && s.Missing != "":
+		return terminal.Red.Paint("goes down: no quorum")
+	case !s.Affected && s.Missing != "":
+		return terminal.Red.Paint("goes down")
+	case !s.Affected && s.To == s.From:
+		return "stays"
+	case s.Affected && s.To == "" && s.Missing == "":
+		return terminal.Green.Paint(strings.Join(s.Next, " or ")) // Pacemaker chooses
+	case s.To == "" || s.Missing != "":
+		return terminal.Red.Paint("NOWHERE")
+	}
+	return terminal.Green.Paint(s.To)
+}
+
+func printWhatIfRemarks(p *terminal.Printer, s WhatIfService, a WhatIf) {
+	if s.Missing != "" && a.NoAction == "" {
+		how := "stays down"
+		if !s.Affected {
+			how = "goes down"
+		}
+		p.Problem(fmt.Sprintf("%s %s. Reason: %s", s.Name, how, s.Missing), "")
+	}
+	for _, veto := range s.Vetoes {
+		p.Problem(fmt.Sprintf("%s can't take %s: %s", veto.Node, s.Name, veto.Reason), "")
+	}
+	switch {
+	case s.Phases == nil:
+	case s.PastStarts == 0:
+		p.Wrap("", "", "The history has no start of "+s.Name+", so the time does not include its start.", 0)
+	default:
+		p.Wrap("", "", fmt.Sprintf("Time for %s: detect %s and fence %s from the cluster document, storage %s, start %s and probe %s from %d past starts (medians).",
+			s.Name, terminal.Duration(s.Phases.Detect), terminal.Duration(s.Phases.Fence), terminal.Duration(s.Phases.Storage), terminal.Duration(s.Phases.Start), terminal.Duration(s.Phases.Probe), s.PastStarts), 0)
+	}
+	if s.CephWait > 0 {
+		p.Wrap("", "", fmt.Sprintf("Ceph needs about %s of this: it loses %s.", terminal.Duration(s.CephWait), strings.Join(a.Ceph, ", ")), 0)
+	}
+}

@@ -1,0 +1,87 @@
+package requests
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// commitLimit bounds the commit of one command.
+const commitLimit = 10 * time.Second
+
+// EventLimit bounds the commit of a record that tells how some work has ended.
+const EventLimit = 3 * time.Second
+
+// Commit commits a command. Its error tells the operator whether the command was refused, or may
+// have been done.
+func (s *Server) Commit(ctx context.Context, c core.Command) error {
+	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
+	defer cancel()
+	return commitError(s.Cluster.Propose(ctx, c))
+}
+
+// CommitChange is Commit for a change of a table.
+func (s *Server) CommitChange(ctx context.Context, change table.Change) error {
+	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
+	defer cancel()
+	return commitError(table.Commit(ctx, s.Cluster, change))
+}
+
+func commitError(outcome core.Outcome, err error) error {
+	switch {
+	case outcome == core.Done:
+		return nil
+	case outcome == core.Unknown:
+		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone history` shows whether it was done"}
+	case errors.Is(err, api.ErrNoLeader):
+		return &api.Error{Code: api.CodeNoQuorum, Message: err.Error()}
+	}
+	return &api.Error{Code: api.CodeRefused, Message: api.Refusal(err)}
+}
+
+// AddEvent adds an event to the history. A failure is only logged.
+func (s *Server) AddEvent(ctx context.Context, c core.AddEvent) {
+	ctx, cancel := clock.WithTimeout(ctx, EventLimit)
+	defer cancel()
+	if _, err := s.Cluster.Propose(ctx, c); err != nil {
+		s.Log.Warn("an event is missing in the history", "kind", string(c.EventKind), "service", string(c.Service), "reason", c.Reason, "err", err)
+	}
+}
+
+// AwaitCurrent waits until State has all that was committed before this daemon started. Until then
+// State may lack services, tokens and the level of the cluster. Without a leader the wait ends soon
+// after the start of the daemon.
+func (s *Server) AwaitCurrent(ctx context.Context) {
+	if left := leaderLimit + stateLimit - clock.Since(ctx, s.Started); left > 0 && !s.IsCurrent() {
+		_, _ = clock.Wait(ctx, left, s.Current) // the request itself reports that ctx has ended
+	}
+}
+
+func (s *Server) IsCurrent() bool {
+	if s.Current == nil {
+		return true
+	}
+	select {
+	case <-s.Current:
+		return true
+	default:
+		return false
+	}
+}
+
+// CheckLevel returns an error if c may not be committed because some nodes have an older version,
+// or because this node can't know that yet.
+func (s *Server) CheckLevel(c core.Command) error {
+	switch {
+	case s.Cluster.State().Level >= core.LevelOf(c):
+		return nil
+	case !s.IsCurrent():
+		return &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()}
+	}
+	return api.Refuse("%v", core.ErrLevel)
+}

@@ -1,0 +1,82 @@
+package requests
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// tokenLasts is how long a join token is valid if the operator does not say it.
+const tokenLasts = 24 * time.Hour
+
+// token makes a join token. Only its hash is committed. It is an invitation if the cluster document
+// does not have the node. The leader knows that: a new member may not have the document yet.
+func (s *Server) token(ctx context.Context, _ Caller, ask op.Token, _ func(any) error) (op.TokenMade, error) {
+	if ask.For <= 0 {
+		ask.For = tokenLasts
+	}
+	token := s.Keys.NewToken()
+	command := core.IssueToken{ID: token.ID, Hash: token.Hash(), Node: ask.Node, For: ask.For, Invites: ask.Node == ""}
+	err := s.Commit(ctx, command)
+	if api.IsRefused(err) && !command.Invites {
+		command.Invites = true
+		if s.Commit(ctx, command) == nil {
+			err = nil
+		}
+	}
+	if err != nil {
+		return op.TokenMade{}, err
+	}
+	made := op.TokenMade{Token: token.String()}
+	if command.Invites {
+		members := membersLinks(s.Cluster.State())
+		if len(members) == 0 {
+			return op.TokenMade{}, api.Refuse("%s has no data of its cluster yet: ask another member, or try again in a moment", s.Node)
+		}
+		made.Invitation = pki.Invitation{Members: members, Port: s.Port, Token: token}.String()
+	}
+	return made, nil
+}
+
+// membersLinks returns the addresses at which a new node can reach a member. An address with a zone
+// is valid on its own node only.
+func membersLinks(state core.State) []netip.Addr {
+	var links []netip.Addr
+	for _, node := range state.Spec.Nodes {
+		if _, member := state.Nodes[node.Name]; member {
+			links = append(links, node.Links...)
+		}
+	}
+	return slices.DeleteFunc(links, func(link netip.Addr) bool { return link.Zone() != "" || link.IsLinkLocalUnicast() })
+}
+
+// NewNode returns the command that adds a node to the cluster document.
+func (s *Server) NewNode(node core.NodeSpec) (core.Configure, error) {
+	present := s.Cluster.State().Document
+	text, err := config.AddNode(present.Text, node)
+	if err != nil {
+		return core.Configure{}, api.Refuse("%v", err)
+	}
+	d, err := s.readDocument(op.Config{Text: text, File: "cluster document", Expect: present.Version}, true)
+	if err == nil && d.problems != "" {
+		err = api.Refuse("%s", d.problems)
+	}
+	return d.command, err
+}
+
+// leave removes a member. It succeeds for a node that is in the cluster document and not a member.
+func (s *Server) leave(ctx context.Context, _ Caller, ask op.Leave, _ func(any) error) (struct{}, error) {
+	err := s.Commit(ctx, core.Leave{Node: ask.Node})
+	state := s.Cluster.State()
+	if _, member := state.Nodes[ask.Node]; api.IsRefused(err) && !member && state.Spec.Node(ask.Node) != nil {
+		err = nil
+	}
+	return struct{}{}, err
+}

@@ -1,0 +1,98 @@
+package requests
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// longestMute keeps a problem from being forgotten.
+const longestMute = 30 * 24 * time.Hour
+
+// Mute mutes a card of the status, or ends that.
+func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) error) (op.Answer, error) {
+	if err := s.CheckLevel(core.SetRow{}); err != nil {
+		return op.Answer{}, err
+	}
+	by := c.Name + " on " + string(s.Node)
+	if ask.For == 0 {
+		return s.unmute(ctx, ask.ID, by)
+	}
+	if ask.For < 0 || ask.For > longestMute {
+		return op.Answer{}, api.Refuse("a problem can be muted for up to 30 days: --for 12h")
+	}
+	facts := s.Facts(ctx)
+	status := report.NewStatus(op.Snapshot{State: s.AwaitState(ctx, facts.StateTime), Facts: facts}, s.Views)
+	if err := checkMute(status, ask.ID); err != nil {
+		return op.Answer{}, err
+	}
+	s.removeEndedMutes(ctx)
+	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		put, err := report.MuteTable.Put(state, ask.ID, report.StoredMute{For: ask.For, By: by})
+		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("%s muted for %s by %s", ask.ID, terminal.Duration(ask.For.Seconds()), by)
+		return put, err
+	})
+	text := fmt.Sprintf("%s is muted for %s. It is shown again if it becomes critical", ask.ID, terminal.Duration(ask.For.Seconds()))
+	return op.Answer{State: core.RequestDone, Text: text}, err
+}
+
+// checkMute refuses an ID that the status does not show, and one that is critical.
+func checkMute(status report.Status, id string) error {
+	var ids []string
+	for _, card := range status.Cards {
+		if card.Severity != core.SeverityCritical {
+			ids = append(ids, card.ID)
+		}
+	}
+	switch card, has := status.Card(id); {
+	case has && card.Severity == core.SeverityCritical:
+		return api.Refuse("%s is critical, and can't be muted: %s", id, card.Title)
+	case has || slices.ContainsFunc(ids, func(shown string) bool { return strings.HasPrefix(shown, id+"/") }):
+		return nil
+	case len(ids) == 0:
+		return api.Refuse("there is no problem that could be muted")
+	}
+	return api.Refuse("there is no problem %q: these can be muted: %s", core.Truncate(id, 80), strings.Join(ids, ", "))
+}
+
+func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
+	answer := op.Answer{State: core.RequestDone}
+	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		var muted []string
+		for key := range report.Mutes(state, s.Cluster.Now()) {
+			muted = append(muted, key)
+		}
+		if !slices.Contains(muted, id) && len(muted) > 0 {
+			return nil, fmt.Errorf("%q is not muted, but %s", core.Truncate(id, 80), terminal.Names(muted, "and"))
+		}
+		if answer.Same = len(muted) == 0; answer.Same {
+			return nil, nil
+		}
+		remove := report.MuteTable.Remove(state, id)
+		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("%s unmuted by %s", id, by)
+		return remove, nil
+	})
+	if answer.Text = id + " is shown again"; answer.Same {
+		answer.Text = "No problem is muted: nothing to do"
+	}
+	return answer, err
+}
+
+// removeEndedMutes keeps the table small. A row that stays does no harm.
+func (s *Server) removeEndedMutes(ctx context.Context) {
+	state := s.Cluster.State()
+	current := report.Mutes(&state, s.Cluster.Now())
+	for id := range report.MuteTable.All(&state) {
+		if _, holds := current[id]; !holds && s.Commit(ctx, report.MuteTable.Remove(&state, id)) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,85 @@
+package requests
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+const (
+	// renewEvery is how often a running operation is renewed: several times within core.OperationLease.
+	renewEvery = 30 * time.Second
+	// briefLimit is how long an operation waits for one that ends soon.
+	briefLimit = 40 * time.Second
+)
+
+// Operation is a long operation of this node on a service. State has it, so that no node begins
+// another one that would spoil it.
+type Operation struct {
+	Token string // empty below the level that has operations in State
+	End   func()
+}
+
+// Begin records an operation in State, until its End is called. It refuses one that another operation
+// excludes, see core.OperationKind. within is the operation that this one is a part of. Below the level
+// that has operations in State, only what State shows anyway excludes it.
+func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, service core.ServiceName, within string) (Operation, error) {
+	for began := clock.Now(ctx); ; {
+		state := s.Cluster.State()
+		o, excluded := state.Excluding(service, kind, within)
+		if !excluded {
+			break
+		}
+		if !endsSoon(o, kind) || clock.Since(ctx, began) >= briefLimit {
+			return Operation{}, api.Refuse("%v", core.ExcludedBy(o, kind))
+		}
+		if err := clock.Pause(ctx, FollowEvery/4); err != nil {
+			return Operation{}, err
+		}
+	}
+	order := core.BeginOperation{OperationKind: kind, Service: service, Node: s.Node, By: by, Within: within}
+	if s.Cluster.State().Level < core.LevelOf(order) {
+		return Operation{End: func() {}}, nil
+	}
+	order.Token = s.Token()
+	if err := s.Commit(ctx, order); err != nil {
+		return Operation{}, err
+	}
+	renewing, cancel := clock.WithCancel(ctx)
+	join := clock.Go(renewing, func(ctx context.Context) { s.renew(ctx, order.Token) })
+	return Operation{Token: order.Token, End: func() {
+		cancel()
+		join()
+		ctx, cancel := clock.WithTimeout(context.WithoutCancel(ctx), EventLimit)
+		defer cancel()
+		if _, err := s.Cluster.Propose(ctx, core.EndOperation{Token: order.Token}); err != nil && !errors.Is(err, core.ErrStale) {
+			s.Log.Warn("an operation has ended, and excludes others for up to "+core.OperationLease.String(), "service", string(service), "kind", string(kind), "err", err)
+		}
+	}}, nil
+}
+
+// endsSoon reports whether another operation is worth waiting for: a snapshot, or the earlier part of an
+// adoption.
+func endsSoon(running core.Operation, next core.OperationKind) bool {
+	return running.Kind == core.OperationSnapshot || running.Kind == core.OperationAdoption && next == core.OperationAdoption
+}
+
+// renew keeps the operation until ctx ends.
+func (s *Server) renew(ctx context.Context, token string) {
+	for clock.Pause(ctx, renewEvery) == nil {
+		attempt, cancel := clock.WithTimeout(ctx, renewEvery)
+		_, _ = s.Cluster.Propose(attempt, core.RenewOperation{Token: token}) // the next one follows soon
+		cancel()
+	}
+}
+
+// IsExcluded reports whether an operation may not begin now.
+func (s *Server) IsExcluded(service core.ServiceName, kind core.OperationKind) bool {
+	state := s.Cluster.State()
+	_, excluded := state.Excluding(service, kind, "")
+	return excluded
+}

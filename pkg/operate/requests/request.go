@@ -1,0 +1,224 @@
+package requests
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Request is one request for a service or a node while it is carried out.
+type Request struct {
+	op.Request
+	Server   *Server
+	By       string // for the history
+	Token    string // finds the request in State
+	Within   string // token of the operation that it is a part of
+	Progress *Progress
+}
+
+// Do carries out a request for a service or a node, such as a switchover:
+//
+//  1. keepone manages the cluster: commit the request, and follow it until the leader has answered it.
+//     Another manager runs the services: Server.Manager carries the request out.
+//  2. A refused request counts as done if the cluster is already as the request wants it.
+//  3. After a drain, wait until the services run on other nodes.
+//
+// A request that was committed continues if the caller hangs up.
+func (s *Server) Do(ctx context.Context, c Caller, ask op.Request, send func(any) error) (op.Answer, error) {
+	return s.DoWithin(ctx, c, ask, "", send)
+}
+
+// DoWithin is Do for a request that is a part of an operation.
+func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within string, send func(any) error) (op.Answer, error) {
+	r := Request{Request: ask, Server: s, By: c.Name + " on " + string(s.Node), Token: s.Token(), Within: within, Progress: NewProgress(ctx, send)}
+	if ask.Drill {
+		r.By += core.DrillSuffix
+	}
+	before := s.Cluster.State()
+	if err := CheckShown(before, ask); err != nil {
+		return op.Answer{}, err
+	}
+	var remarks []func(error) string
+	for _, begin := range s.Remarks {
+		if remark := begin(ctx, c, ask); remark != nil {
+			remarks = append(remarks, remark)
+		}
+	}
+	answer, err := r.carryOut(ctx, before.Spec.Manager)
+	if api.IsRefused(err) {
+		now := s.Cluster.State()
+		if same, ok := alreadyDone(now, ask); ok {
+			answer, err = same, nil
+		} else if changed := CheckShown(now, ask); changed != nil {
+			err = changed
+		}
+	}
+	for _, remark := range remarks {
+		if text := remark(err); text != "" {
+			answer.Text += ". " + text
+		}
+	}
+	if held := HeldBy(before, ask.Node); err == nil && ask.Kind == core.RequestDrain && answer.State == core.RequestDone && !ask.NoWait && len(held) > 0 {
+		answer, err = r.awaitMoved(ctx, answer, held)
+	}
+	if ask.Kind == core.RequestDrain && err == nil && answer.State == core.RequestDone {
+		facts := s.Facts(ctx) // another node may have been lost during the drain
+		if risk := core.QuorumRisk(s.Cluster.State(), facts.View, facts.Now, ask.Node); risk != "" {
+			answer.Text += ". " + risk
+		}
+	}
+	return answer, err
+}
+
+func (r Request) carryOut(ctx context.Context, manager core.Manager) (op.Answer, error) {
+	if manager == "" || manager == core.ManagerKeepone {
+		return r.CommitAndFollow(ctx)
+	}
+	return r.Server.Manager(ctx, r)
+}
+
+// CommitAndFollow is the whole path of a request where keepone manages the cluster.
+func (r Request) CommitAndFollow(ctx context.Context) (op.Answer, error) {
+	if err := r.Commit(ctx, r.Kind); err != nil {
+		return op.Answer{}, err
+	}
+	return r.Follow(ctx)
+}
+
+// Commit adds the request to State. The leader carries it out.
+func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
+	add := core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within}
+	// This node's State may be behind, so the leader compares again. Older members know no such field.
+	if state := r.Server.Cluster.State(); state.HasTables() && (r.Shown.Holder != "" || r.Shown.Epoch != 0) {
+		if err := CheckShown(state, r.Request); err != nil {
+			return err
+		}
+		add.Epoch = state.Services[r.Service].Epoch
+	}
+	return r.Server.Commit(ctx, add)
+}
+
+// Follow waits for the answer to a request that was committed.
+func (r Request) Follow(ctx context.Context) (op.Answer, error) {
+	for {
+		state, changed := r.Server.Cluster.Watch()
+		now, known := r.Progress.Look(state, r.Token)
+		if known && (now.State != core.RequestOpen || r.NoWait) {
+			return op.Answer{Request: now.ID, State: now.State, Text: now.Answer}, nil
+		}
+		which, err := clock.Wait(ctx, FollowEvery, changed)
+		if err != nil {
+			return op.Answer{}, fmt.Errorf("request %d continues: %w", now.ID, err)
+		}
+		if which == clock.None && r.Server.Cluster.Leader() == "" {
+			r.Progress.say(now.ID, "no leader: the request continues when there is a quorum")
+		}
+	}
+}
+
+// alreadyDone returns the answer to a request that was refused because the cluster is as the
+// request wants it. A script can then ask for a state without a look at the present one.
+func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
+	text := ""
+	switch ask.Kind {
+	case core.RequestUndrain:
+		if node, member := state.Nodes[ask.Node]; member && !node.Standby {
+			text = string(ask.Node) + " is not drained"
+		}
+	case core.RequestMaintenanceOff:
+		if !state.Maintenance.On {
+			text = "Maintenance is off"
+		}
+	case core.RequestSwitchover:
+		service := state.Services[ask.Service]
+		if g := service.Grant; g != nil && g.Node == ask.Node && g.Phase == core.PhaseRunning && service.Move == nil {
+			text = fmt.Sprintf("%s is on %s", ask.Service, ask.Node)
+		}
+	case core.RequestFailover, core.RequestDrain, core.RequestMaintenance, core.RequestFence, core.RequestFenceConfirm, core.RequestStart,
+		core.RequestStop, core.RequestRestart, core.RequestRollback: // these succeed when they are repeated, or ask for more than a state
+	}
+	return op.Answer{State: core.RequestDone, Text: text + ": nothing to do", Same: true}, text != ""
+}
+
+// moveSlack is added to a service's start limit after a drain: a fence may come first, or a second
+// attempt on another node.
+const moveSlack = 30 * time.Second
+
+// awaitMoved waits until each service that a drained node held answers on another node, and adds
+// that to the answer.
+func (r Request) awaitMoved(ctx context.Context, answer op.Answer, held []core.ServiceName) (op.Answer, error) {
+	state, changed := r.Server.Cluster.Watch()
+	limit := moveSlack
+	for _, name := range held {
+		if spec := state.Spec.Service(name); spec != nil {
+			limit = max(limit, spec.StartLimit+moveSlack)
+		}
+	}
+	for began := clock.Now(ctx); ; {
+		moved, waiting := movedFrom(state, r.Node, held)
+		if len(waiting) == 0 {
+			if len(moved) > 0 {
+				answer.Text += "; " + strings.Join(moved, ", ")
+			}
+			return answer, nil
+		}
+		text := strings.Join(waiting, "; ")
+		if clock.Since(ctx, began) >= limit {
+			answer.State = core.RequestFailed
+			answer.Text += fmt.Sprintf("; not every service runs on another node after %s: %s", limit, text)
+			return answer, nil
+		}
+		r.Progress.say(answer.Request, "waiting until the services run on other nodes: "+text)
+		if _, err := clock.Wait(ctx, min(FollowEvery, limit-clock.Since(ctx, began)), changed); err != nil {
+			return op.Answer{}, fmt.Errorf("request %d is done, and its services still move to other nodes: %w", answer.Request, err)
+		}
+		state, changed = r.Server.Cluster.Watch()
+	}
+}
+
+// movedFrom says where services answer that a node held, and what the others wait for.
+func movedFrom(state core.State, node core.NodeName, held []core.ServiceName) (moved, waiting []string) {
+	for _, name := range held {
+		service := state.Services[name]
+		switch g := service.Grant; {
+		case service.Stopped || state.Spec.Service(name) == nil: // an operator stopped or removed it meanwhile
+		case g != nil && g.Node != node && g.Phase == core.PhaseRunning:
+			moved = append(moved, fmt.Sprintf("%s answers on %s", name, g.Node))
+		default:
+			waiting = append(waiting, WhereIs(state, name))
+		}
+	}
+	return moved, waiting
+}
+
+// WhereIs says which node has a service, or why none has it.
+func WhereIs(state core.State, name core.ServiceName) string {
+	service := state.Services[name]
+	switch g := service.Grant; {
+	case g != nil:
+		return fmt.Sprintf("%s on %s: %s", name, g.Node, g.Phase)
+	case service.Blocked != "":
+		return fmt.Sprintf("%s: %s", name, service.Blocked)
+	}
+	return fmt.Sprintf("%s runs on no node", name)
+}
+
+// HeldBy returns the services that a node holds.
+func HeldBy(state core.State, node core.NodeName) []core.ServiceName {
+	return slices.DeleteFunc(state.ServiceNames(), func(name core.ServiceName) bool {
+		g := state.Services[name].Grant
+		return g == nil || g.Node != node
+	})
+}
+
+// NoService is the refusal of a request for a service that does not exist.
+func NoService(name core.ServiceName) error {
+	return api.Refuse("the cluster document has no service %q: `keepone service list` shows them", name)
+}

@@ -1,0 +1,158 @@
+// Package requests carries out what operators ask for. A source, such as the local socket, passes a
+// request and its caller to the Server. The Server checks the request, commits it, follows it in
+// State until it is answered, and reports progress meanwhile.
+//
+// request.go is the path of every request for a service or a node. holder.go has another node do
+// work. Features add their own methods and work with Handle and HandleWork.
+package requests
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// FollowEvery is how often a request that waits looks at State again even if it has not changed.
+const FollowEvery = time.Second
+
+// Cluster is the replicated State, and the way to change it.
+type Cluster interface {
+	State() core.State
+	Watch() (core.State, <-chan struct{}) // the channel is closed when there is a newer State
+	Leader() core.NodeName                // empty: none is known
+	Now() core.Time
+	Propose(context.Context, core.Command) (core.Outcome, error)
+}
+
+// Keys seal the secrets of a cluster document and make join tokens.
+type Keys interface {
+	Seal(text string) (string, error)
+	Unseal(sealed string) (string, error)
+	NewToken() pki.Token
+}
+
+// Server carries out requests on one node.
+type Server struct {
+	Node    core.NodeName
+	Cluster Cluster
+	Keys    Keys
+	Log     *slog.Logger
+
+	Views []report.Feature // of all features
+	Port  uint16           // of the members' node protocol, for invitations
+
+	// Started is when this daemon started. Current is closed once State has all that was committed
+	// before that. Nil: it has.
+	Started time.Time
+	Current <-chan struct{}
+	// Facts returns what the leader sees now, or what this node sees if no leader answers.
+	Facts func(context.Context) op.Facts
+	// AddLocal adds to the facts what only this node can tell.
+	AddLocal func(context.Context, *op.Facts, core.Spec)
+	// Token makes the mark by which a request is found in State. It must differ each time.
+	Token func() string
+	// Go runs f beside its caller, until f returns or the daemon ends.
+	Go func(f func(daemon context.Context))
+	// Call sends a request to a node by the node protocol.
+	Call func(ctx context.Context, node core.NodeName, method string, req, resp any) error
+
+	// Manager carries out requests while another cluster manager than keepone runs the services.
+	Manager func(context.Context, Request) (op.Answer, error)
+	// Remarks are called before each request. Each returns nil, or a function that is called after the
+	// request with its error, and returns a sentence for the answer or "".
+	Remarks []func(context.Context, Caller, op.Request) func(error) string
+	// DocumentChecks may refuse a new cluster document. Its new secrets are not sealed yet.
+	DocumentChecks []func(context.Context, core.Spec) error
+
+	added map[string]method // by features
+	works map[string]holderWork
+	jobs  jobs // work that this node does for others
+}
+
+// Caller is the person or program that asks.
+type Caller struct {
+	Name   string // for the history
+	Access api.Access
+}
+
+// Handler answers one method. It may send any number of progress lines before it returns the
+// answer. ctx ends when the caller hangs up or the daemon ends.
+type Handler func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error)
+
+// method is one kind of request.
+type method struct {
+	needs  api.Access
+	handle Handler
+}
+
+func (s *Server) methods() map[string]method {
+	all := map[string]method{
+		op.MethodSnapshot:    {api.AccessRead, s.snapshot},
+		op.MethodRequest:     {api.AccessChange, Typed(s.Do)},
+		op.MethodConfig:      {api.AccessRead, s.document},
+		op.MethodConfigCheck: {api.AccessRead, Typed(s.checkDocument)},
+		op.MethodConfigApply: {api.AccessChange, Typed(s.applyDocument)},
+		op.MethodToken:       {api.AccessChange, Typed(s.token)},
+		op.MethodMute:        {api.AccessChange, Typed(s.Mute)},
+		op.MethodLeave:       {api.AccessChange, Typed(s.leave)},
+	}
+	maps.Copy(all, s.added)
+	return all
+}
+
+// Handle adds a method for callers with at least the given access. It must be called before the first
+// request. It panics if the name is taken.
+func Handle[In, Out any](s *Server, name string, needs api.Access, h func(context.Context, Caller, In, func(any) error) (Out, error)) {
+	if _, taken := s.methods()[name]; taken {
+		panic("two handlers for the request " + name)
+	}
+	if s.added == nil {
+		s.added = map[string]method{}
+	}
+	s.added[name] = method{needs, Typed(h)}
+}
+
+// Typed decodes the request before it calls h.
+func Typed[In, Out any](h func(context.Context, Caller, In, func(any) error) (Out, error)) Handler {
+	return func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error) {
+		var in In
+		if err := format1.Unmarshal(body, &in); err != nil {
+			return nil, api.Refuse("read request: %v", err)
+		}
+		return h(ctx, c, in, send)
+	}
+}
+
+// Serve answers one request of any source. It refuses a caller without the access that the method
+// needs. After a start of the daemon it first waits for the newest State.
+func (s *Server) Serve(ctx context.Context, c Caller, name string, body json.RawMessage, send func(any) error) (any, error) {
+	m, known := s.methods()[name]
+	switch {
+	case !known:
+		return nil, api.Refuse("unknown request %q: the program that asks and keeponed have different versions", name)
+	case c.Access < m.needs:
+		return nil, api.Refuse("%s changes the cluster, and %s may only read: ask as root", name, c.Name)
+	}
+	if name != op.MethodSnapshot { // it waits for less, because it shows how old State is
+		s.AwaitCurrent(ctx)
+	}
+	return m.handle(ctx, c, body, send)
+}
+
+// ServeLocal adds all methods to the daemon's socket.
+func (s *Server) ServeLocal(local *api.Local) {
+	for name, m := range s.methods() {
+		local.Handle(name, m.needs, func(ctx context.Context, c api.Caller, body json.RawMessage, send func(any) error) (any, error) {
+			return s.Serve(ctx, Caller{Name: c.Name(), Access: c.Access}, name, body, send)
+		})
+	}
+}

@@ -1,0 +1,76 @@
+package requests
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// CheckShown refuses a request whose author saw an older state. The error says who changed it.
+func CheckShown(s core.State, ask op.Request) error {
+	change := ""
+	switch ask.Kind {
+	case core.RequestDrain, core.RequestUndrain:
+		change = requestSince(s, ask.Shown.Event, core.RequestDrain, core.RequestUndrain)
+	case core.RequestMaintenance, core.RequestMaintenanceOff:
+		change = requestSince(s, ask.Shown.Event, core.RequestMaintenance, core.RequestMaintenanceOff)
+	default:
+		change = moveSince(s, ask.Service, ask.Shown)
+	}
+	if change == "" {
+		return nil
+	}
+	return api.Refuse("%s. Nothing was done: look at the new state first", change)
+}
+
+func clockOf(e core.Event) string { return e.Wall.Local().Format("15:04") }
+
+// requestSince returns the newest request of these kinds after an event, as a sentence, or "".
+func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string {
+	for _, e := range slices.Backward(s.History) {
+		kind, by, _ := event.Requested(e)
+		if shown == 0 || e.ID <= shown || !slices.Contains(kinds, kind) {
+			continue
+		}
+		did := map[core.RequestKind]string{
+			core.RequestDrain: "drained " + string(e.Node), core.RequestUndrain: "undrained " + string(e.Node),
+			core.RequestMaintenance: "started or extended maintenance mode", core.RequestMaintenanceOff: "ended maintenance mode",
+		}[kind]
+		return fmt.Sprintf("%s %s at %s", event.Person(by), did, clockOf(e))
+	}
+	return ""
+}
+
+// moveSince says who has moved a service that has another holder or epoch than was shown, or returns "".
+func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
+	svc, known := s.Services[name]
+	holder := core.NodeName("no node")
+	if svc.Grant != nil {
+		holder = svc.Grant.Node
+	}
+	if !known || (shown.Holder == "" || shown.Holder == holder) && (shown.Epoch == 0 || shown.Epoch == svc.Epoch && svc.Grant != nil) {
+		return ""
+	}
+	grant := core.Event{}
+	for _, e := range slices.Backward(s.History) {
+		kind, by, asked := event.Requested(e)
+		moves := e.Service == name && kind != core.RequestHostFence || kind == core.RequestDrain && e.Node == grant.From && e.Node != ""
+		switch {
+		case e.Service == name && e.Kind == core.EventGrant && grant.ID == 0 && svc.Grant != nil:
+			grant = e
+		case e.Service == name && event.Answers(e) && grant.ID != 0:
+			return fmt.Sprintf("keepone moved %s to %s at %s", name, holder, clockOf(grant))
+		case e.Service == name && event.Answers(e) && svc.Grant == nil:
+			return fmt.Sprintf("%s runs on no node now", name)
+		case asked && moves && grant.ID != 0:
+			return fmt.Sprintf("%s moved %s to %s at %s", event.Person(by), name, holder, clockOf(grant))
+		case asked && moves && svc.Grant == nil:
+			return fmt.Sprintf("%s requested a %s of %s at %s", event.Person(by), kind, name, clockOf(e))
+		}
+	}
+	return fmt.Sprintf("%s is on %s at epoch %d", name, holder, svc.Epoch)
+}

@@ -1,0 +1,59 @@
+package requests
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+func TestCheckShown(t *testing.T) {
+	asked := func(kind core.RequestKind, service core.ServiceName, node core.NodeName) core.Event {
+		return core.Event{Kind: core.EventRequest, Service: service, Node: node, Reason: string(kind) + " requested by anna (web page) on b"}
+	}
+	started, grant := core.Event{Kind: core.EventStarted, Service: "front"}, core.Event{Kind: core.EventGrant, Service: "front", From: "b", To: "a"}
+	move := op.Request{Kind: core.RequestSwitchover, Service: "front", Shown: op.Shown{Holder: "b", Epoch: 6}}
+	at := " at " + reporttest.StartTime.Add(time.Minute).Local().Format("15:04")
+	for name, c := range map[string]struct {
+		events []core.Event
+		ask    op.Request
+		want   string
+	}{
+		"nothing has changed": {nil, op.Request{Service: "front", Shown: op.Shown{Holder: "a", Epoch: 7}}, ""},
+		"nothing was shown":   {[]core.Event{asked(core.RequestDrain, "", "a")}, op.Request{Kind: core.RequestDrain, Node: "b"}, ""},
+		"a switchover":        {[]core.Event{started, asked(core.RequestSwitchover, "front", ""), grant, started}, move, "anna moved front to a" + at},
+		"a drain":             {[]core.Event{started, asked(core.RequestDrain, "", "b"), grant}, move, "anna moved front to a" + at},
+		"a failover":          {[]core.Event{asked(core.RequestRestart, "front", ""), started, grant, started}, move, "keepone moved front to a" + at},
+		"there and back":      {nil, op.Request{Service: "front", Shown: op.Shown{Holder: "a", Epoch: 5}}, "front is on a at epoch 7"},
+		"two drains":          {[]core.Event{started, asked(core.RequestDrain, "", "a")}, op.Request{Kind: core.RequestDrain, Node: "b", Shown: op.Shown{Event: 1}}, "anna drained a" + at},
+		"maintenance mode": {
+			[]core.Event{started, asked(core.RequestMaintenance, "", "")},
+			op.Request{Kind: core.RequestMaintenanceOff, Shown: op.Shown{Event: 1}},
+			"anna started or extended maintenance mode" + at,
+		},
+	} {
+		s := reporttest.Healthy().State
+		s.History = nil
+		for i, e := range c.events {
+			s.History = append(s.History, reporttest.Event(uint64(i+1), 60, e))
+		}
+		if err := CheckShown(s, c.ask); (err == nil) != (c.want == "") || err != nil && !strings.HasPrefix(err.Error(), c.want+". Nothing was done") {
+			t.Errorf("%s: %v, want %q", name, err, c.want)
+		}
+	}
+}
+
+// TestLeaderComparesTheEpoch: the node that was asked may not know of the move yet.
+func TestLeaderComparesTheEpoch(t *testing.T) {
+	s := reporttest.Healthy().State
+	s.Level = core.Level
+	for epoch, refused := range map[core.Epoch]bool{0: false, 6: true, 7: false} {
+		_, err := core.Apply(s, core.Entry{Command: core.AddRequest{RequestKind: core.RequestSwitchover, Service: "front", Epoch: epoch}})
+		if (err != nil) != refused {
+			t.Errorf("epoch %d: %v", epoch, err)
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package requests
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+const (
+	// leaderLimit is how long a daemon that just started may not know its leader. Raft calls a
+	// member that was away only after some seconds.
+	leaderLimit = 5 * time.Second
+	// stateLimit is the time that a node which has just booted needs to read its log. Other members
+	// are milliseconds behind.
+	stateLimit = 3 * time.Second
+)
+
+// snapshot returns State and what the leader sees, without secrets.
+func (s *Server) snapshot(ctx context.Context, _ Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+	s.awaitLeader(ctx)
+	facts := s.Facts(ctx)
+	state := s.AwaitState(ctx, facts.StateTime)
+	s.AddLocal(ctx, &facts, state.Spec)
+	return op.Snapshot{State: WithoutSecrets(state), Facts: facts}, nil
+}
+
+// awaitLeader waits until a leader is known, until leaderLimit after the start of this daemon.
+func (s *Server) awaitLeader(ctx context.Context) {
+	for s.Cluster.Leader() == "" && clock.Since(ctx, s.Started) < leaderLimit {
+		if clock.Pause(ctx, 50*time.Millisecond) != nil {
+			return
+		}
+	}
+}
+
+// AwaitState waits until State is as new as the facts. A node that has just booted hears the leader
+// before it has the leader's State. After stateLimit it returns the State that there is.
+func (s *Server) AwaitState(ctx context.Context, facts core.Time) core.State {
+	ctx, cancel := clock.WithTimeout(ctx, stateLimit)
+	defer cancel()
+	for {
+		state, changed := s.Cluster.Watch()
+		if state.Spec.Cluster != "" && state.Now >= facts {
+			return state
+		}
+		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+			return state
+		}
+	}
+}
+
+// WithoutSecrets returns a copy of State that all callers with read access may see.
+func WithoutSecrets(state core.State) core.State {
+	state = state.WithoutSecretRows()
+	state.Document.Text = ""
+	state.Tokens = nil
+	state.Spec.HeartbeatURL = ""
+	if state.Spec.Power != nil {
+		power := *state.Spec.Power
+		power.UPSes, state.Spec.Power = slices.Clone(power.UPSes), &power
+		for i := range power.UPSes {
+			power.UPSes[i].Password = ""
+		}
+	}
+	state.Spec.Notify = slices.Clone(state.Spec.Notify)
+	for i := range state.Spec.Notify {
+		state.Spec.Notify[i].URL = ""
+	}
+	state.Spec.Nodes = slices.Clone(state.Spec.Nodes)
+	for i, n := range state.Spec.Nodes {
+		if n.BMC != nil {
+			state.Spec.Nodes[i].BMC = n.BMC.WithoutSecrets()
+		}
+	}
+	state.Spec.Hosts = slices.Clone(state.Spec.Hosts)
+	for i, host := range state.Spec.Hosts {
+		state.Spec.Hosts[i].BMC = host.BMC.WithoutSecrets()
+	}
+	state.Spec.Services = slices.Clone(state.Spec.Services)
+	for i, service := range state.Spec.Services {
+		probes := slices.Clone(service.Probes)
+		for j := range probes {
+			probes[j].Password = ""
+		}
+		state.Spec.Services[i].Probes = probes
+		state.Spec.Services[i].Backup.Place.To = service.Backup.Place.String()
+		state.Spec.Services[i].Backup.Place.Environment = ""
+	}
+	hideInHistory(&state)
+	return state
+}
+
+// hideInHistory removes the passwords in addresses that older versions have recorded.
+func hideInHistory(state *core.State) {
+	cloned := false
+	for i, event := range state.History {
+		hidden := core.HidePasswords(event.Reason)
+		if hidden == event.Reason {
+			continue
+		}
+		if !cloned {
+			state.History, cloned = slices.Clone(state.History), true
+		}
+		state.History[i].Reason = hidden
+	}
+}
+
+// SettleLimit is the time for an election, and for the first reports to a new leader.
+const SettleLimit = 5 * time.Second
+
+// SettledFacts returns the facts of a leader that has heard every live node. A new leader may take
+// healthy nodes for dead.
+func (s *Server) SettledFacts(ctx context.Context) op.Facts {
+	for began := clock.Now(ctx); ; {
+		seen := s.Facts(ctx)
+		if seen.View.Settled || clock.Since(ctx, began) >= SettleLimit || clock.Pause(ctx, 100*time.Millisecond) != nil {
+			return seen
+		}
+	}
+}

@@ -1,0 +1,129 @@
+// Package status collects what `keepone status` shows besides State: the leader's view of the nodes, and
+// what the nodes report about themselves. No decision depends on it.
+package status
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// Method is the method of the node protocol that returns the leader's facts to a member.
+const Method = "facts"
+
+// Limit bounds the call to the leader in Best.
+const Limit = 1500 * time.Millisecond
+
+// Replica is this node's copy of State, and its place in the Raft group.
+type Replica interface {
+	State() core.State
+	Leader() core.NodeName // empty: none is known
+	Leads() bool           // this node
+	Now() core.Time
+	VerifyQuorum(context.Context) error
+}
+
+// Observer has what this node sees of the others.
+type Observer interface {
+	View(state core.State, now boottime.Time, voters []core.NodeName) core.View
+	Links(node core.NodeName, now boottime.Time) map[int]time.Duration
+}
+
+// Agent runs the services of this node.
+type Agent interface {
+	Health() map[core.ServiceName]string
+	Probes() map[core.ServiceName][]core.FailedProbe
+}
+
+// Collector collects the facts of one node.
+type Collector struct {
+	Self     core.NodeName
+	Links    []netip.Addr // of this node
+	Replica  Replica
+	Observer Observer
+	Agent    Agent
+
+	Voters      func() []core.NodeName
+	BMCProblems func([]core.NodeSpec) map[core.NodeName]string // that this node has found
+	ClockSynced func() *bool
+	Leaving     func() bool                                                            // this machine shuts down
+	Certificate op.Validity                                                            // of this node
+	Booting     func() []core.ServiceName                                              // see op.Own
+	AskLeader   func(ctx context.Context, leader core.NodeName, facts *op.Facts) error // by Method
+	AddOwn      []func(*op.Own)                                                        // of features
+	AddFacts    func(*op.Facts, core.Spec)                                             // of another cluster manager
+
+	Members     Members
+	EndedLeases EndedLeases
+}
+
+// Own returns what this node reports about itself.
+func (c *Collector) Own() op.Own {
+	own := op.Own{
+		Links: c.Links, ClockSynced: c.ClockSynced(), Ended: c.EndedLeases.All(time.Now()), Certificate: c.Certificate,
+		ShuttingDown: c.Leaving(), Booting: c.Booting(),
+	}
+	for _, add := range c.AddOwn {
+		add(&own)
+	}
+	return own
+}
+
+// Best returns the leader's facts, or this node's own if no leader answers.
+func (c *Collector) Best(ctx context.Context) op.Facts {
+	ctx, cancel := context.WithTimeout(ctx, Limit)
+	defer cancel()
+	if leader := c.Replica.Leader(); leader != "" {
+		var facts op.Facts
+		if err := c.AskLeader(ctx, leader, &facts); err == nil {
+			facts.Self, facts.Activity = c.Self, c.Agent.Health()
+			return facts
+		}
+	}
+	facts := c.here()
+	facts.FromFollower = true
+	return facts
+}
+
+// Serve returns the leader's facts to a member. They have Quorum only if the leader has verified
+// it.
+func (c *Collector) Serve(ctx context.Context) (op.Facts, error) {
+	if !c.Replica.Leads() {
+		return op.Facts{}, errors.New("this node does not lead")
+	}
+	facts := c.here()
+	facts.Quorum = c.Replica.VerifyQuorum(ctx) == nil
+	return facts, nil
+}
+
+// here returns what this node sees itself.
+func (c *Collector) here() op.Facts {
+	state, now := c.Replica.State(), boottime.Now()
+	f := op.Facts{
+		StateTime: state.Now, Self: c.Self, Activity: c.Agent.Health(), Leader: c.Replica.Leader(), Now: c.Replica.Now(), At: time.Now(),
+		View: c.Observer.View(state, now, c.Voters()),
+		BMC:  map[core.NodeName]string{}, Links: map[core.NodeName]map[int]time.Duration{},
+	}
+	c.AddFacts(&f, state.Spec)
+	c.Members.add(&f)
+	f.Own[c.Self], f.Failing[c.Self] = c.Own(), c.Agent.Probes()
+	own := c.BMCProblems(state.Spec.Machines())
+	for _, name := range state.NodeNames() {
+		f.Links[name] = c.Observer.Links(name, now)
+	}
+	for _, machine := range state.Spec.Machines() {
+		problem, tried := state.BMCProblem(f.View, machine.Name)
+		if !tried {
+			problem = own[machine.Name] // a node that does not lead gets no reports
+		}
+		if problem != "" {
+			f.BMC[machine.Name] = problem
+		}
+	}
+	return f
+}

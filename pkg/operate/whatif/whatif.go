@@ -1,0 +1,318 @@
+// Package whatif predicts what the cluster would do if a node were lost. It runs core.Decide and
+// core.Apply on copies of the State and View, in virtual time. It simulates what they wait for:
+// silence, BMC readings, the end of leases, fence attempts and container starts. It has no effect
+// on the cluster.
+package whatif
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Loss describes the node that is lost. It loses its power, and sends no heartbeat any more.
+type Loss struct {
+	Node    core.NodeName
+	BMCDead bool             // its BMC fails with it
+	Service core.ServiceName // only this service; empty: all
+	// ManagerExcludes has the nodes on which the cluster manager would start nothing, with the
+	// reason. keepone can't know that from its own State.
+	ManagerExcludes map[core.NodeName]string
+	// Ceph is how Ceph survives the loss. The zero value: it is not interrupted, or that is not known.
+	Ceph ceph.Recovery
+}
+
+// Prediction is what the cluster would do.
+type Prediction struct {
+	BMC       string         // why its BMC could not prove it off; empty if it could
+	Leader    core.NodeName  // the next leader
+	Election  time.Duration  // time without a leader; 0: the leader stays
+	Halted    string         // why the cluster would do nothing at all; empty if it would
+	NodeState core.NodeState // state of the lost node at the end
+	Services  []Outcome
+	Steps     []Step
+	Simulated time.Duration // virtual time that was simulated
+}
+
+// Outcome is the prediction for one service.
+type Outcome struct {
+	Service core.ServiceName
+	Held    bool // the lost node has its grant
+	// at the end; empty: none, or one of Candidates that the cluster manager chooses
+	Holder  core.NodeName
+	Running bool // it answers on Holder
+	Proof   core.ProofKind
+	Phases  core.Phases // phases of the failover
+	// CephWait is the part of the failover in which Ceph does not answer yet.
+	CephWait   time.Duration
+	PastStarts int    // number of past starts in the medians for storage, start and probe
+	Missing    string // what it would still wait for; for a service on another node why it would stop there
+	Candidates []core.NodeName
+	Vetoes     map[core.NodeName]string // nodes that can't take it now, with the reason
+}
+
+// Step is one event that would be committed.
+type Step struct {
+	After time.Duration
+	Event core.Event
+}
+
+// Errors for a node that can't be lost.
+var (
+	ErrUnknown  = errors.New("unknown name")
+	ErrNodeLost = errors.New("only a node that is online can be lost")
+	// ErrLeaderTooNew is returned if the leader does not have a report of every node yet. It would
+	// take the others for lost.
+	ErrLeaderTooNew = errors.New("the leader has not heard from every node yet; try again in a few seconds")
+)
+
+const (
+	tick = 50 * time.Millisecond
+	// enough for five attempts of a fence; after that, waiting alone does not help
+	maxSimulated = 90 * time.Second
+	// settleTime is how long a new leader waits for reports, see pkg/cluster/observe.
+	settleTime = 2 * time.Second
+)
+
+// Predict returns what the cluster would do after the loss. v is the View of its leader at now.
+func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, error) {
+	if err := valid(s, v, loss); err != nil {
+		return Prediction{}, err
+	}
+	w := newSimulation(s, v, now, loss)
+	a := Prediction{BMC: w.bmcProblem, Leader: w.view.Self}
+	if w.view.Self == loss.Node || w.view.Self == "" {
+		w.view.Self = ""
+		if a.Leader = w.nextLeader(); a.Leader != "" {
+			// Raft's election timeout is random between one and two of them
+			a.Election = 2 * s.Spec.Timing.RaftElection
+		}
+	}
+	if a.Halted = w.haltReason(); a.Halted == "" {
+		w.elect(a.Leader, a.Election)
+		w.run()
+	}
+	a.NodeState, a.Simulated, a.Steps = w.state.Nodes[loss.Node].State, w.now.Sub(w.started), w.steps(s)
+	for _, name := range services(s) {
+		if loss.Service == "" || loss.Service == name {
+			a.Services = append(a.Services, w.outcome(s, v, name, a))
+		}
+	}
+	return a, nil
+}
+
+// services returns the services in the cluster document, and removed ones that still have a grant.
+func services(s core.State) []core.ServiceName {
+	return slices.DeleteFunc(s.ServiceNames(), func(name core.ServiceName) bool {
+		return s.Spec.Service(name) == nil && s.Services[name].Grant == nil
+	})
+}
+
+func valid(s core.State, v core.View, loss Loss) error {
+	node, ok := s.Nodes[loss.Node]
+	switch {
+	case !ok:
+		return fmt.Errorf("node %q: %w", loss.Node, ErrUnknown)
+	case loss.Service != "" && s.Spec.Service(loss.Service) == nil:
+		return fmt.Errorf("service %q: %w", loss.Service, ErrUnknown)
+	case !v.Settled:
+		return ErrLeaderTooNew
+	case v.Nodes[loss.Node].Live != core.LiveOnline || node.State != core.NodeOnline:
+		return fmt.Errorf("%s is %s: %w", loss.Node, cmp.Or(string(node.State), "unknown"), ErrNodeLost)
+	}
+	return nil
+}
+
+// outcome returns the prediction for one service. was is the State before the loss.
+func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName, a Prediction) Outcome {
+	o := Outcome{Service: name, PastStarts: w.pastStarts[name].count, CephWait: w.cephWait(name, 0)}
+	if g := was.Services[name].Grant; g != nil {
+		o.Held = g.Node == w.loss.Node
+	}
+	// Pacemaker starts the service itself once keepone has a proof
+	managed := was.Spec.Manager == core.ManagerPacemaker
+	_, o.Vetoes = core.Candidates(was, v, w.started, name, w.loss.Node)
+	svc := w.state.Services[name]
+	if g := svc.Grant; g != nil && g.Node != w.loss.Node {
+		o.Holder, o.Running = g.Node, g.Phase == core.PhaseRunning
+	}
+	for _, step := range a.Steps {
+		if e := step.Event; e.Service == name && e.Kind == core.EventFailover && e.Phases != nil {
+			o.Proof, o.Phases = e.Proof, *e.Phases
+		} else if e.Service == name && e.Kind == core.EventGrant || managed && o.Held && e.Node == w.loss.Node && e.Proof != "" {
+			o.Proof = e.Proof
+		}
+	}
+	if a.Halted == "" {
+		o.Candidates, _ = core.Candidates(w.state, w.view, w.now, name, o.Holder)
+	}
+	for node, why := range w.loss.ManagerExcludes {
+		if was.Spec.MayHold(node, name) && o.Vetoes[node] == "" && node != w.loss.Node {
+			o.Vetoes[node] = why
+		}
+		o.Candidates = slices.DeleteFunc(o.Candidates, func(next core.NodeName) bool { return next == node })
+	}
+	if o.Held && !o.Running {
+		o.Missing = w.waitsFor(svc, a.Halted, o)
+	}
+	if reason := w.endReason(a.Halted); !o.Held && o.Running && reason != "" {
+		o.Holder, o.Running, o.Missing = "", false, reason
+	}
+	return o
+}
+
+// endReason returns why a service on another node than the lost one would go down, or "".
+func (w *simulation) endReason(halted string) string {
+	switch {
+	case halted != "" && !w.state.Maintenance.On: // in maintenance mode holders continue without leases
+		return halted
+	case w.loss.Ceph.Never != "":
+		return w.noCeph()
+	}
+	return ""
+}
+
+func (w *simulation) noCeph() string {
+	return fmt.Sprintf("Ceph, which takes no writes without %s: %s", w.loss.Node, w.loss.Ceph.Never)
+}
+
+// waitsFor returns what a service of the lost node would still wait for.
+func (w *simulation) waitsFor(svc core.Service, halted string, o Outcome) string {
+	switch {
+	case halted != "":
+		return halted
+	case w.state.Maintenance.On:
+		return "maintenance mode: nothing is started, moved or fenced until it ends"
+	case svc.Stopped:
+		return "`keepone service start`, because an operator stopped it"
+	case svc.Blocked != "":
+		return svc.Blocked
+	case w.loss.Ceph.Never != "":
+		return w.noCeph()
+	case !w.ceph.over:
+		return fmt.Sprintf("Ceph, which takes no writes for about %s after the loss of %s", w.loss.Ceph.Alone, w.loss.Node)
+	case svc.Grant == nil && w.state.Spec.Manager == core.ManagerPacemaker:
+		return w.managerWaitsFor(o)
+	case svc.Grant == nil:
+		return "no known reason"
+	case svc.Grant.Node != w.loss.Node:
+		return fmt.Sprintf("its start on %s", svc.Grant.Node)
+	}
+	for _, f := range w.state.Fences {
+		if f.Open() && f.BootID == svc.Grant.BootID {
+			return fmt.Sprintf("proof that %s is harmless; %d attempts failed: %s", w.loss.Node, f.Attempt, f.Note)
+		}
+	}
+	return fmt.Sprintf("the end of its grant on %s", w.loss.Node)
+}
+
+// managerWaitsFor returns what the cluster manager would still wait for. It returns "" if the
+// manager would start the service on one of o.Candidates.
+func (w *simulation) managerWaitsFor(o Outcome) string {
+	switch {
+	case len(o.Candidates) == 0:
+		return "a node on which the cluster manager may start it"
+	case o.Proof.Scope() == core.ScopeClient && !w.state.Spec.ClientScope:
+		return fmt.Sprintf("a proof that all of %s is off, which Pacemaker needs: make sure that it is, then run `keepone fence confirm %s`", w.loss.Node, w.loss.Node)
+	}
+	return ""
+}
+
+// steps returns the new events.
+func (w *simulation) steps(was core.State) []Step {
+	var steps []Step
+	for _, e := range w.state.History {
+		if e.ID > was.NextID {
+			steps = append(steps, Step{After: e.At.Sub(w.started), Event: e})
+		}
+	}
+	return steps
+}
+
+// haltReason returns why the cluster would do nothing, or "".
+func (w *simulation) haltReason() string {
+	live := 0
+	for _, name := range w.view.Voters {
+		if name != w.loss.Node && w.canVote(name) {
+			live++
+		}
+	}
+	if live <= len(w.view.Voters)/2 {
+		return fmt.Sprintf("no quorum: only %d of %d voters would be left; holders stop their services when their leases end", live, len(w.view.Voters))
+	}
+	return ""
+}
+
+func (w *simulation) canVote(name core.NodeName) bool {
+	n := w.view.Nodes[name]
+	return n.Live == core.LiveOnline && n.Daemon && n.Report != nil
+}
+
+// nextLeader returns the voter that would probably be elected. Raft may elect any voter. This is
+// the one that core would prefer as leader.
+func (w *simulation) nextLeader() core.NodeName {
+	var holder core.NodeName
+	for _, name := range w.view.Voters {
+		if name == w.loss.Node || !w.canVote(name) {
+			continue
+		}
+		if !holds(w.state, name) {
+			return name
+		}
+		holder = cmp.Or(holder, name)
+	}
+	return holder
+}
+
+func holds(s core.State, node core.NodeName) bool {
+	for _, svc := range s.Services {
+		if svc.Grant != nil && svc.Grant.Node == node {
+			return true
+		}
+	}
+	return false
+}
+
+// cloneView returns a View with its own maps.
+func cloneView(v core.View) core.View {
+	v.Nodes, v.LeaseOver = maps.Clone(v.Nodes), maps.Clone(v.LeaseOver)
+	if v.LeaseOver == nil {
+		v.LeaseOver = map[core.ServiceName]core.Epoch{}
+	}
+	return v
+}
+
+// startTimes are the median times that past starts of a service took.
+type startTimes struct {
+	Storage, Start, Probe time.Duration
+	count                 int // number of starts
+}
+
+// medianStartTimes returns the medians of the service's starts in the history. A restart in place
+// does not count, because it mounts nothing.
+func medianStartTimes(history []core.Event, name core.ServiceName) startTimes {
+	var storage, start, probe []time.Duration
+	for _, e := range history {
+		// that start has an event of its own
+		if e.Service != name || e.Phases == nil || e.Phases.Storage == 0 || e.Kind == core.EventOutage || e.Kind == core.EventGuests {
+			continue
+		}
+		storage, start, probe = append(storage, e.Phases.Storage), append(start, e.Phases.Start), append(probe, e.Phases.Probe)
+	}
+	return startTimes{Storage: median(storage), Start: median(start), Probe: median(probe), count: len(storage)}
+}
+
+// median returns the median, or 0 if there are no values.
+func median(all []time.Duration) time.Duration {
+	if len(all) == 0 {
+		return 0
+	}
+	slices.Sort(all)
+	return (all[(len(all)-1)/2] + all[len(all)/2]) / 2
+}

@@ -1,0 +1,118 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+)
+
+func errNotCurrent() error {
+	return &api.Error{Code: api.CodeNoQuorum, Message: "keeponed has just started and does not know the cluster's state yet: try again in a moment"}
+}
+
+// MayClaim refuses a claim that can never be met.
+func MayClaim(spec core.Spec, ask pacemaker.Claim) error {
+	switch {
+	case spec.Manager != core.ManagerPacemaker:
+		return api.Refuse(`the cluster document has manager = %q, so keepone starts the services by itself and Pacemaker can't: see docs/pacemaker.md to change it`, spec.Manager)
+	case spec.Service(ask.Service) == nil:
+		return api.Refuse("the cluster document has no service %q", ask.Service)
+	case ask.Stage != core.StageRunning && ask.Stage != core.StagePromoted:
+		return api.Refuse("unknown stage %q: the resource agent and keeponed have different versions", ask.Stage)
+	}
+	return nil
+}
+
+// awaitClaimed waits until the claim is met, its start has failed, or the agent hangs up.
+func (n *Node) awaitClaimed(ctx context.Context, ask pacemaker.Claim, progress func(string) error) (core.Grant, error) {
+	state, changed := n.Replica.Watch()
+	failed := lastFailure(state, ask.Service, n.Name).ID
+	reported := ""
+	progressed, rolledBack := clock.Now(ctx), state.Services[ask.Service].Rollback.At
+	for {
+		if at := state.Services[ask.Service].Rollback.At; at != rolledBack {
+			progressed, rolledBack = clock.Now(ctx), at
+		}
+		met, text, err := n.claimMet(state, ask)
+		failure := lastFailure(state, ask.Service, n.Name)
+		switch {
+		case err != nil:
+			return core.Grant{}, err
+		case met:
+			return *state.Services[ask.Service].Grant, nil
+		case failure.ID > failed:
+			return core.Grant{}, api.Refuse("%s", failure.Reason) // Pacemaker decides which node is next
+		case clock.Since(ctx, progressed) >= state.Spec.Service(ask.Service).ManagedStartLimit():
+			// Pacemaker itself waits for longer, in case of a rollback. Meanwhile it does nothing else.
+			return core.Grant{}, &api.Error{Code: api.CodeTimeout, Message: text}
+		case text != reported:
+			reported = text
+			if err := progress(text); err != nil {
+				return core.Grant{}, err
+			}
+		}
+		if _, err := clock.Wait(ctx, followEvery, changed); err != nil {
+			return core.Grant{}, fmt.Errorf("claim %s: %w", ask.Service, context.Cause(ctx))
+		}
+		state, changed = n.Replica.Watch()
+	}
+}
+
+// claimMet reports whether a claim is met, or what it waits for. It returns an error if waiting
+// can't help: until the claim is answered, Pacemaker tries no other node.
+func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text string, err error) {
+	service := state.Services[ask.Service]
+	g := service.Grant
+	ours := g != nil && g.Node == n.Name && g.BootID == n.BootID
+	switch node := state.Nodes[n.Name]; {
+	case !ours && node.State == core.NodeFenced && node.BootID == n.BootID:
+		return false, "", api.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
+	case !ours && !state.Spec.MayHold(n.Name, ask.Service): // the document may have changed since the claim began
+		return false, "", api.Refuse("this node is not eligible for %s by the cluster document", ask.Service)
+	case g == nil && state.Maintenance.On:
+		return false, "waiting for the grant: maintenance mode is on, so no service is granted until it ends", nil
+	case g == nil && service.Blocked != "":
+		return false, "waiting for the grant: " + service.Blocked, nil
+	case g == nil:
+		return false, "waiting for the grant", nil
+	case !ours:
+		return false, fmt.Sprintf("waiting for the grant: %s still has it (%s)", g.Node, g.Phase), nil
+	case g.Phase == core.PhaseFailed && !g.Staged && n.present(*g, ask):
+		// It failed before this claim: a restart of keeponed cut off the earlier claim, and the
+		// agent asks again.
+		return false, "", api.Refuse("%s", lastFailure(state, ask.Service, n.Name).Reason)
+	case g.Phase != core.PhaseRunning && (g.Phase != core.PhasePromoted || ask.Stage != core.StagePromoted):
+		return false, fmt.Sprintf("granted at epoch %d, %s", g.Epoch, g.Phase), nil
+	}
+	if !n.present(*g, ask) {
+		return false, fmt.Sprintf("waiting until the stop of epoch %d has ended here", g.Epoch), nil
+	}
+	return true, "", nil
+}
+
+// present reports whether this node still has what the claim asks for. A stop needs no daemon, so a
+// start may follow it before State shows that the grant has ended (I7).
+func (n *Node) present(g core.Grant, ask pacemaker.Claim) bool {
+	record, stopped, err := n.Services.Record(ask.Service)
+	if err != nil || record.Epoch != g.Epoch || record.BootID != g.BootID || record.Marks.Vacated || record.Marks.Dirty {
+		return false
+	}
+	if g.Staged && ask.Stage == core.StagePromoted {
+		return true // only the volume is asked for: the container may be stopped
+	}
+	return !stopped && record.Run == g.Run
+}
+
+// lastFailure returns the newest event about a failure of the service on a node.
+func lastFailure(state core.State, service core.ServiceName, node core.NodeName) core.Event {
+	for i := len(state.History) - 1; i >= 0; i-- {
+		if e := state.History[i]; e.Kind == core.EventFailed && e.Service == service && e.Node == node {
+			return e
+		}
+	}
+	return core.Event{}
+}

@@ -1,0 +1,121 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+)
+
+const (
+	// freshProof is the age up to which a proof that a node is off counts without another reading.
+	// No machine joins corosync sooner after it was switched on.
+	freshProof = 20 * time.Second
+	// readLimit bounds one reading of a BMC.
+	readLimit = 2 * time.Second
+)
+
+// Fencing answers fence_keepone. It requests a fence once and follows it in State.
+type Fencing struct {
+	Replica     Replica
+	Commit      func(context.Context, core.Command) error
+	Power       func(context.Context, core.NodeName) (ipmi.State, error)
+	ClientScope func(context.Context, core.Spec, core.NodeName) (enough bool, reason string) // see Monitor.ClientScopeEnough
+	Follow      func(send func(any) error) Follower
+}
+
+// Follower reports the progress of one request.
+type Follower interface {
+	Say(text string)
+	// Look reports what is new about the request with the token. It returns false if the request is
+	// not in State yet.
+	Look(state core.State, token string) (core.Request, bool)
+}
+
+// Run commits the request and waits for a proof. core makes one fence of several requests for the
+// same node. The fence continues if the caller hangs up.
+func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, follow Follower) (pacemaker.Fenced, error) {
+	if f.Replica.Leader() == "" {
+		return pacemaker.Fenced{}, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
+	}
+	follow.Say(fmt.Sprintf("asking the cluster to fence %s", ask.Node)) // fence_keepone knows now that this daemon works
+	if err := f.Commit(ctx, core.AddRequest{RequestKind: core.RequestFence, Node: ask.Node, Token: token, By: ask.By}); err != nil {
+		return pacemaker.Fenced{}, err
+	}
+	for {
+		state, changed := f.Replica.Watch()
+		r, known := follow.Look(state, token)
+		switch {
+		case known && r.State == core.RequestDone:
+			return f.nodeProof(ctx, state, r)
+		case known:
+			if fenced, ok := f.clientProof(ctx, state, r); ok {
+				return fenced, nil
+			}
+			if r.State != core.RequestOpen {
+				return pacemaker.Fenced{}, api.Refuse("%s is not fenced: %s%s", r.Node, r.Answer, f.clientScopeNote(ctx, state, r))
+			}
+		}
+		if _, err := clock.Wait(ctx, followEvery, changed); err != nil {
+			return pacemaker.Fenced{}, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s is not fenced yet, and the cluster continues to try: %v%s",
+				ask.Node, context.Cause(ctx), f.clientScopeNote(context.WithoutCancel(ctx), state, r))}
+		}
+	}
+}
+
+// nodeProof returns the proof that answered a request. It reads the BMC again if the proof is old:
+// an operator may have switched the node on since, and keepone does not know what runs there.
+func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, error) {
+	p, known := state.NodeProof(r.BootID)
+	if known && p.At.Add(freshProof) >= r.At {
+		return pacemaker.Fenced{Proof: p.Kind, Scope: core.ScopeNode, Text: r.Answer}, nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, readLimit)
+	defer cancel()
+	power, err := f.Power(ctx, r.Node)
+	if err == nil && power == ipmi.On {
+		return pacemaker.Fenced{}, api.Refuse(
+			"%s, but its BMC reports that it is on now, and it sends no heartbeats: start keepone-guard there or power it off, then try again", r.Answer)
+	}
+	text := r.Answer
+	if err == nil {
+		text += "; its BMC reports that it is off now"
+	}
+	return pacemaker.Fenced{Proof: p.Kind, Scope: core.ScopeNode, Text: text}, nil
+}
+
+// clientProof returns a proof that the node's storage clients are cut off, if Pacemaker may take
+// that for a fence.
+func (f Fencing) clientProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, bool) {
+	proofs, all := state.ClientProofs(r.BootID)
+	if !all {
+		return pacemaker.Fenced{}, false
+	}
+	enough, reason := f.ClientScope(ctx, state.Spec, r.Node)
+	if !enough {
+		return pacemaker.Fenced{}, false
+	}
+	text := "it held no service"
+	if len(proofs) > 0 {
+		text = proofs[0].Reading
+	}
+	if reason != "" {
+		text += "; " + reason
+	}
+	return pacemaker.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient, Text: text + "; that is enough by client_scope"}, true
+}
+
+// clientScopeNote says why a fence of client scope is not enough. It is empty if there is no such
+// proof.
+func (f Fencing) clientScopeNote(ctx context.Context, state core.State, r core.Request) string {
+	if _, all := state.ClientProofs(r.BootID); !all || r.BootID == "" {
+		return ""
+	}
+	_, reason := f.ClientScope(ctx, state.Spec, r.Node)
+	return "; only its storage clients are cut off (client scope), which is not enough: " + reason
+}

@@ -1,0 +1,260 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/corosync"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
+)
+
+const (
+	// The leader reads rarely: corosync-quorumtool takes 35 ms of processor time, crm_mon 50 ms.
+	// Other nodes read when asked.
+	quorumEvery = 2 * time.Second
+	statusEvery = 10 * time.Second
+	// readGap is the shortest time between two readings while State changes often.
+	readGap = 500 * time.Millisecond
+	// statusPatience is how long a status request waits for Pacemaker.
+	statusPatience = 500 * time.Millisecond
+	// quorumLasts is how long an answer of corosync counts. Two readings may fail or be late. After
+	// that the quorum is unknown, and no node is powered off because of an old answer.
+	quorumLasts = 5 * time.Second
+)
+
+// Tools read the state of Pacemaker and corosync on this node.
+type Tools interface {
+	ReadQuorum(context.Context) (corosync.Quorum, error)
+	ReadStatus(context.Context) (crm.Status, error)
+}
+
+// Monitor keeps the newest state of Pacemaker and of corosync. It reads them separately:
+// Pacemaker's answer waits for an election of its DC, corosync's does not. Set all exported fields
+// before Run.
+type Monitor struct {
+	Tools   Tools
+	Watch   func() (core.State, <-chan struct{})
+	Leads   func() bool // this node
+	Changed func()      // called when corosync gains or loses its quorum
+	Now     func() boottime.Time
+
+	readQuorumNow chan struct{} // 1
+	readStatusNow chan struct{} // 1
+
+	mu     sync.Mutex
+	quorum reading[corosync.Quorum]
+	status reading[crm.Status]
+}
+
+// reading is the newest answer of one program.
+type reading[T any] struct {
+	value T
+	at    boottime.Time // when it was asked for; 0: there was no answer
+	err   error         // of the newest attempt
+}
+
+// NewMonitor returns a monitor without its exported fields.
+func NewMonitor() *Monitor {
+	return &Monitor{readQuorumNow: make(chan struct{}, 1), readStatusNow: make(chan struct{}, 1)}
+}
+
+// Read makes Run read both now.
+func (m *Monitor) Read() {
+	for _, now := range []chan struct{}{m.readQuorumNow, m.readStatusNow} {
+		select {
+		case now <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Run reads until ctx ends.
+func (m *Monitor) Run(ctx context.Context) {
+	join := clock.Go(ctx, func(ctx context.Context) { m.poll(ctx, quorumEvery, m.readQuorumNow, m.readQuorum) })
+	defer join()
+	m.poll(ctx, statusEvery, m.readStatusNow, m.readStatus)
+}
+
+// poll reads when asked to. On the leader it also reads periodically and when State changes. It
+// reads nothing while Pacemaker does not manage the cluster.
+func (m *Monitor) poll(ctx context.Context, every time.Duration, now <-chan struct{}, read func(context.Context)) {
+	asked := true
+	for ctx.Err() == nil {
+		state, changed := m.Watch()
+		again := every
+		if state.Spec.Manager != core.ManagerPacemaker {
+			m.forget()
+			again = clock.Ever
+		} else if asked || m.Leads() {
+			began := clock.Now(ctx)
+			read(ctx)
+			if clock.Pause(ctx, readGap) != nil {
+				return
+			}
+			again = max(0, every-clock.Since(ctx, began))
+		}
+		const nowIsFirst = 0
+		which, err := clock.Wait(ctx, again, now, changed)
+		if err != nil {
+			return
+		}
+		asked = which == nowIsFirst
+	}
+}
+
+func (m *Monitor) forget() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.quorum, m.status = reading[corosync.Quorum]{}, reading[crm.Status]{}
+}
+
+func (m *Monitor) readQuorum(ctx context.Context) {
+	asked := m.Now() // an answer is as old as its question
+	q, err := m.Tools.ReadQuorum(ctx)
+	m.mu.Lock()
+	last := m.quorum
+	if err == nil {
+		m.quorum = reading[corosync.Quorum]{value: q, at: asked}
+	} else {
+		m.quorum.err = err
+	}
+	m.mu.Unlock()
+	if err == nil && (last.at == 0 || last.value.Quorate != q.Quorate) {
+		m.Changed()
+	}
+}
+
+func (m *Monitor) readStatus(ctx context.Context) {
+	asked := m.Now()
+	s, err := m.Tools.ReadStatus(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil {
+		m.status = reading[crm.Status]{value: s, at: asked}
+	} else {
+		m.status.err = err
+	}
+}
+
+// refresh reads what has become old, for at most statusPatience.
+func (m *Monitor) refresh() {
+	var both sync.WaitGroup
+	both.Go(m.refreshStatus)
+	both.Go(func() {
+		if m.Quorate() != nil {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+		defer cancel()
+		m.readQuorum(ctx)
+	})
+	both.Wait()
+}
+
+func (m *Monitor) refreshStatus() {
+	m.mu.Lock()
+	fresh := m.status.at != 0 && m.Now().Sub(m.status.at) < readGap
+	m.mu.Unlock()
+	if fresh {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	defer cancel()
+	asked := m.Now()
+	s, err := m.Tools.ReadStatus(ctx)
+	if err != nil {
+		return // poll waits longer and reports the error
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.status = reading[crm.Status]{value: s, at: asked}
+}
+
+// Quorate reports whether corosync has a quorum. It returns nil if corosync is not used or did not
+// answer recently.
+func (m *Monitor) Quorate() *bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.quorum.at == 0 || m.Now().Sub(m.quorum.at) > quorumLasts {
+		return nil
+	}
+	quorate := m.quorum.value.Quorate
+	return &quorate
+}
+
+// Member reports whether corosync counted the node as a member in its last answer.
+func (m *Monitor) Member(name core.NodeName) bool {
+	if m.Quorate() == nil {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.ContainsFunc(m.quorum.value.Members, func(member corosync.Member) bool { return member.Name == string(name) })
+}
+
+// Facts returns the state of Pacemaker and corosync for `keepone status`. It reads them again if
+// they answer soon. It returns nil if Pacemaker does not manage the cluster.
+func (m *Monitor) Facts(spec core.Spec) *pacemaker.Facts {
+	if spec.Manager != core.ManagerPacemaker {
+		return nil
+	}
+	m.refresh()
+	quorate := m.Quorate()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f := &pacemaker.Facts{Age: -1}
+	if quorate != nil {
+		f.Corosync = &pacemaker.Corosync{Quorate: *quorate}
+		for _, member := range m.quorum.value.Members {
+			f.Corosync.Members = append(f.Corosync.Members, member.Name)
+		}
+	}
+	if m.status.err != nil {
+		f.Problem = m.status.err.Error()
+	}
+	if m.status.at != 0 {
+		f.Age = m.Now().Sub(m.status.at)
+		addStatus(f, m.status.value, setup.FileSystems(spec))
+	}
+	return f
+}
+
+// FactsFromHere replaces the leader's facts by this node's, if Pacemaker does not answer on the
+// leader alone.
+func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacemaker.Facts {
+	if leaders == nil || leaders.Problem == "" {
+		return leaders
+	}
+	own := m.Facts(spec)
+	if own == nil || own.Problem != "" || own.Age < 0 || own.Age > readGap+statusPatience {
+		return leaders
+	}
+	own.Corosync = leaders.Corosync
+	return own
+}
+
+// ClientScopeEnough reports whether Pacemaker may take a node for fenced when only its storage
+// clients were cut off. That is so if the cluster document allows it, every service accepts that
+// proof, and nothing else runs on the node. It reads Pacemaker's state again: an answer that is two
+// seconds old is not enough.
+func (m *Monitor) ClientScopeEnough(ctx context.Context, spec core.Spec, node core.NodeName) (enough bool, reason string) {
+	if !spec.ClientScope {
+		return false, "the cluster document does not have client_scope = true in [pacemaker]"
+	}
+	if name := spec.ServiceRefusingClientScope(); name != "" {
+		return false, fmt.Sprintf("the fencing policy of %s does not accept a storage proof alone", name)
+	}
+	status, err := m.Tools.ReadStatus(ctx)
+	if err != nil {
+		return false, err.Error()
+	}
+	return crm.OnlyOurs(status, string(node), setup.FileSystems(spec)...)
+}

@@ -1,0 +1,118 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/agent"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+)
+
+// maxHang is how long a volume may hang before Pacemaker stops its service. It is longer than Ceph
+// needs to replace a dead OSD (about 20 s), and as long as the kernel tries a request again.
+const maxHang = time.Minute
+
+// Probe answers the monitor of a service on this node.
+func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed, error) {
+	if !n.current() {
+		return pacemaker.Probed{}, errNotCurrent()
+	}
+	state := n.Replica.State()
+	spec := state.Spec.Service(ask.Service)
+	if spec == nil {
+		return pacemaker.Probed{}, api.Refuse("the cluster document has no service %q", ask.Service)
+	}
+	reason := n.problem(ctx, *spec, ask.Depth)
+	return probed(ctx, ask.Service, reason)
+}
+
+// probed returns the answer to a probe. A probe that was cut short says nothing about the service:
+// Pacemaker would stop it.
+func probed(ctx context.Context, service core.ServiceName, reason string) (pacemaker.Probed, error) {
+	if err := ctx.Err(); err != nil {
+		return pacemaker.Probed{}, fmt.Errorf("probe %s: cut short: %w", service, err)
+	}
+	return pacemaker.Probed{OK: reason == "", Reason: reason}, nil
+}
+
+// problem returns what is wrong with the service here, to the depth asked for. It returns an empty
+// text if nothing is.
+func (n *Node) problem(ctx context.Context, spec core.ServiceSpec, depth int) string {
+	if depth >= pacemaker.DepthVolume {
+		if reason, hangs := n.volumeProblem(ctx, spec.Name); reason != "" || hangs {
+			return reason // the probes can't answer either while the volume hangs
+		}
+	}
+	if depth >= pacemaker.DepthProbes {
+		return n.probesFailed(ctx, spec)
+	}
+	return ""
+}
+
+// probesFailed returns why the service has failed by its probes. One missing answer is no failure
+// for Pacemaker either: the limits count that keeponed itself uses.
+func (n *Node) probesFailed(ctx context.Context, spec core.ServiceSpec) string {
+	if reason, probed := n.Agent.Failed(spec.Name); reason != "" || probed {
+		return reason
+	}
+	if err := n.Services.Probe(ctx, spec.WithProbes(false)); !agent.Healthy(err) {
+		return err.Error()
+	}
+	return ""
+}
+
+// volumeProblem returns what is wrong with the service's volume here. A volume that hangs is a
+// problem only after maxHang.
+func (n *Node) volumeProblem(ctx context.Context, service core.ServiceName) (reason string, hangs bool) {
+	if !n.Holds(service) {
+		return "this node does not hold the service: its storage clients are cut off", false
+	}
+	record, _, err := n.Services.Record(service)
+	if err != nil {
+		return fmt.Sprintf("the service's record can't be read: %v", err), false
+	}
+	reason, certain := n.Services.Sick(ctx, record)
+	if reason == "" || certain {
+		n.hangs.ended(service)
+		return reason, false
+	}
+	if n.hangs.lasts(service, record.Epoch, clock.Now(ctx)) < maxHang {
+		return "", true
+	}
+	return reason, true
+}
+
+// hangs keeps since when volumes do not answer.
+type hangs struct {
+	mu    sync.Mutex
+	since map[core.ServiceName]hang
+}
+
+type hang struct {
+	epoch core.Epoch
+	since time.Time
+}
+
+func (h *hangs) ended(service core.ServiceName) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.since, service)
+}
+
+// lasts returns for how long the volume of one grant has not answered.
+func (h *hangs) lasts(service core.ServiceName, epoch core.Epoch, now time.Time) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.since == nil {
+		h.since = map[core.ServiceName]hang{}
+	}
+	if h.since[service].epoch != epoch {
+		h.since[service] = hang{epoch, now}
+	}
+	return now.Sub(h.since[service].since)
+}

@@ -1,0 +1,184 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/corosync"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+)
+
+// Register adds this feature to a daemon.
+func Register(d *feature.Daemon) {
+	cluster, here := d.Requests.Cluster, parts{d}
+	node := NewNode(d.File.Name, d.BootID)
+	node.Replica, node.Services, node.Agent, node.Daemon = cluster, here, d.Services, here
+	store := publishedFile(filepath.Join(d.File.RunDir, "ocf", "published.json"))
+	node.Publisher = NewPublisher(store, attributes{}, d.Log, node.Published, node.Holds)
+	monitor := NewMonitor()
+	monitor.Tools, monitor.Watch, monitor.Leads, monitor.Now, monitor.Changed = crmTools{}, cluster.Watch, d.Leads, boottime.Now, d.DecideNow
+	maintenance := NewMaintenance(Maintenance{
+		Self: d.File.Name, Replica: cluster, Mode: crmMode{}, Commit: d.Requests.Commit, Log: d.Log,
+		Member: func(ctx context.Context, name core.NodeName, ask SetMode) error {
+			return d.Peers.Call(ctx, name, MethodMaintenance, ask, nil)
+		},
+	})
+	fencing := Fencing{
+		Replica: cluster, Commit: d.Requests.Commit, Power: d.Power.Read, ClientScope: monitor.ClientScopeEnough,
+		Follow: func(send func(any) error) Follower { return requests.NewProgress(context.Background(), send) },
+	}
+	serve(d.Local, node, fencing)
+	serveNodes(d.Peers, fencing, maintenance)
+	d.Requests.Manager = Requests(crmTools{})
+	d.Loops = append(d.Loops, monitor.Run)
+	d.WhenCurrent(node.Publisher.Run)
+	d.Manager = managerOf(d, node, monitor, maintenance)
+}
+
+// managerOf returns what the daemon asks of Pacemaker.
+func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance) feature.Manager {
+	return feature.Manager{
+		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate,
+		Adopt: func() { LinkDevices(d.File.RunDir, d.Log) },
+		Lead: func(ctx context.Context) {
+			monitor.Read()
+			maintenance.Lead(ctx)
+		},
+		Judge: func(member core.NodeName) any {
+			state := d.Requests.Cluster.State()
+			if state.Spec.Manager != core.ManagerPacemaker || !d.Leads() {
+				return Verdict{}
+			}
+			return Judge(state, d.View(state), d.Requests.Cluster.Now(), member)
+		},
+		Report: func(send func(answer any) error) error {
+			var v Verdict
+			if err := send(&v); err != nil {
+				return err
+			}
+			node.Verdicts.Set(boottime.Now(), v)
+			return nil
+		},
+		AddFacts: func(f *op.Facts, spec core.Spec) {
+			f.View.CorosyncQuorate = monitor.Quorate()
+			pacemaker.FactsOf.Set(&f.Extra, monitor.Facts(spec))
+		},
+		CorrectFacts: func(f *op.Facts, spec core.Spec) {
+			pacemaker.FactsOf.Set(&f.Extra, monitor.FactsFromHere(pacemaker.FactsOf.Of(f.Extra), spec))
+		},
+	}
+}
+
+// parts implements Services and Daemon.
+type parts struct{ d *feature.Daemon }
+
+func (p parts) Record(service core.ServiceName) (r release.Record, stopped bool, err error) {
+	r, err = release.Load(p.d.File.RunDir, service)
+	if err == nil {
+		stopped, _, err = release.HasTombstone(p.d.File.RunDir, service, r.Epoch, r.Run)
+	}
+	return r, stopped, err
+}
+
+func (parts) Sick(ctx context.Context, r release.Record) (reason string, certain bool) {
+	return release.CheckVolume(ctx, r)
+}
+
+func (p parts) Probe(ctx context.Context, spec core.ServiceSpec) error {
+	return p.d.Services.Probe(ctx, spec)
+}
+func (p parts) GuardAnswers(ctx context.Context) error { return p.d.Services.GuardAnswers(ctx) }
+func (p parts) Current() <-chan struct{}               { return p.d.Requests.Current }
+func (p parts) Report()                                { p.d.ReportNow() }
+func (parts) Now() boottime.Time                       { return boottime.Now() }
+
+func (p parts) Quorum(ctx context.Context) (leader core.NodeName, quorum bool) {
+	seen := p.d.Requests.Facts(ctx)
+	return seen.Leader, seen.Quorum
+}
+
+// crmTools implements Tools and Orders.
+type crmTools struct{}
+
+func (crmTools) ReadQuorum(ctx context.Context) (corosync.Quorum, error) {
+	return corosync.ReadQuorum(ctx)
+}
+
+func (crmTools) ReadStatus(ctx context.Context) (crm.Status, error) { return crm.ReadStatus(ctx) }
+
+func (crmTools) Move(ctx context.Context, r crm.Role, node core.NodeName, ends time.Duration) error {
+	return crm.Move(ctx, r, string(node), ends)
+}
+
+func (crmTools) Clear(ctx context.Context, r crm.Role, node core.NodeName) error {
+	return crm.Clear(ctx, r, string(node))
+}
+
+func (crmTools) Enable(ctx context.Context, resource string, on bool) error {
+	if on {
+		return crm.Start(ctx, resource)
+	}
+	return crm.Stop(ctx, resource)
+}
+
+func (crmTools) Standby(ctx context.Context, node core.NodeName, on bool) error {
+	return crm.Standby(ctx, string(node), on)
+}
+
+// crmMode implements Mode.
+type crmMode struct{}
+
+func (crmMode) Settle(ctx context.Context) error { return crm.Settle(ctx) }
+
+func (crmMode) Set(ctx context.Context, on bool) error { return crm.MaintenanceMode(ctx, on) }
+
+// attributes implements Attributes.
+type attributes struct{}
+
+func (attributes) Set(ctx context.Context, name, value string) error {
+	return crm.SetAttribute(ctx, name, value)
+}
+
+func (attributes) Delete(ctx context.Context, name string) error {
+	return crm.DeleteAttribute(ctx, name)
+}
+
+// publishedFile implements Store.
+type publishedFile string
+
+func (f publishedFile) Load() ([]byte, error) { return os.ReadFile(string(f)) }
+
+func (f publishedFile) Save(text []byte) error {
+	if err := os.MkdirAll(filepath.Dir(string(f)), 0o700); err != nil {
+		return err
+	}
+	return atomicfile.Write(string(f), text, 0o600)
+}
+
+// LinkDevices makes the device links of the volumes that are mapped on this node. The version of
+// keeponed that mapped them may have made none.
+func LinkDevices(runDir string, log *slog.Logger) {
+	records, err := release.List(runDir)
+	if err != nil {
+		log.Warn("the device links of some volumes can't be checked", "err", err)
+	}
+	for _, r := range records {
+		if facts, err := release.ReadFacts(runDir, r); err != nil || !facts.MapperAlive {
+			continue
+		}
+		if err := release.LinkDevice(runDir, r); err != nil {
+			log.Warn("a volume has no device link, so Pacemaker can't take the service over", "service", string(r.Service), "err", err)
+		}
+	}
+}

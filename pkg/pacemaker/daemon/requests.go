@@ -1,0 +1,427 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/setup"
+)
+
+const (
+	// transitionSlack is added to a service's own limits: Pacemaker's transitions take time, and a
+	// fence may come first.
+	transitionSlack = 90 * time.Second
+	// moveLasts ends the constraint of a move if this daemon ends before it can clear the
+	// constraint.
+	moveLasts = 10 * time.Minute
+	// modeLimit is how long a request for maintenance waits for Pacemaker's maintenance-mode.
+	modeLimit = 15 * time.Second
+	modeEvery = 500 * time.Millisecond
+)
+
+// Orders changes Pacemaker's resources and nodes.
+type Orders interface {
+	ReadStatus(context.Context) (crm.Status, error)
+	// Move adds a constraint that puts a resource on a node. It ends by itself after some time.
+	Move(ctx context.Context, r crm.Role, node core.NodeName, ends time.Duration) error
+	// Clear removes the constraint of Move.
+	Clear(ctx context.Context, r crm.Role, node core.NodeName) error
+	// Enable lets a resource run, or stops it until it is enabled again.
+	Enable(ctx context.Context, resource string, on bool) error
+	Standby(ctx context.Context, node core.NodeName, on bool) error
+}
+
+// Requests returns the requests.Server.Manager that has Pacemaker carry out operators' requests.
+func Requests(orders Orders) func(context.Context, requests.Request) (op.Answer, error) {
+	return func(ctx context.Context, r requests.Request) (op.Answer, error) {
+		return request{Request: r, crm: orders}.withPacemaker(ctx)
+	}
+}
+
+// request is an operator's request where Pacemaker manages the cluster.
+type request struct {
+	requests.Request
+	crm Orders
+}
+
+// withPacemaker carries out a request where Pacemaker manages the cluster.
+//
+//	switchover, stop, start, restart: Pacemaker does it. It would undo what keepone does behind its back.
+//	drain, undrain, maintenance:      keepone commits the request first, so that a refused one changes
+//	                                  nothing. Then Pacemaker does the same.
+//	fence and others:                 keepone does it, as without Pacemaker.
+func (r request) withPacemaker(ctx context.Context) (op.Answer, error) {
+	state := r.Server.Cluster.State()
+	switch r.Kind {
+	case core.RequestSwitchover, core.RequestStop, core.RequestStart, core.RequestRestart:
+		if state.Maintenance.On {
+			return op.Answer{}, api.Refuse("maintenance mode is on, so Pacemaker does not change %s: run `keepone maintenance off` first", r.Service)
+		}
+		if state.Spec.Service(r.Service) == nil {
+			return op.Answer{}, requests.NoService(r.Service)
+		}
+	}
+	if err := r.checkExcluded(state); err != nil {
+		return op.Answer{}, err
+	}
+	switch r.Kind {
+	case core.RequestSwitchover:
+		return r.switchover(ctx, state)
+	case core.RequestStop:
+		return r.stop(ctx)
+	case core.RequestStart:
+		if state.RollsBack(r.Service) && state.Services[r.Service].Grant != nil { // the start would undo the stop that the rollback needs
+			return op.Answer{}, api.Refuse("%s is being rolled back, and starts after that", r.Service)
+		}
+		return r.start(ctx, state)
+	case core.RequestRestart:
+		return r.restart(ctx, state)
+	case core.RequestRollback:
+		return r.rollBack(ctx)
+	case core.RequestFailover:
+		return op.Answer{}, api.Refuse("Pacemaker manages %s: fence its holder with `keepone fence NODE`, then Pacemaker starts it on another node", r.Service)
+	case core.RequestDrain:
+		return r.drain(ctx, state)
+	case core.RequestUndrain:
+		return r.undrain(ctx, state)
+	case core.RequestMaintenance:
+		return r.maintenance(ctx)
+	case core.RequestMaintenanceOff, core.RequestFence, core.RequestFenceConfirm:
+	}
+	return r.CommitAndFollow(ctx)
+}
+
+// checkExcluded refuses what Pacemaker would do at once although another operation excludes it. A drain
+// is refused during an upgrade, because Pacemaker does not wait for the upgrade's command.
+func (r request) checkExcluded(state core.State) error {
+	var moved []core.ServiceName
+	switch r.Kind {
+	case core.RequestSwitchover, core.RequestRestart:
+		moved = []core.ServiceName{r.Service}
+	case core.RequestDrain:
+		moved = requests.HeldBy(state, r.Node)
+	}
+	for _, service := range moved {
+		o, excluded := state.Excluding(service, core.OperationMove, r.Within)
+		if excluded && (r.Kind != core.RequestDrain || o.Kind == core.OperationUpgrade) {
+			return api.Refuse("%v", core.ExcludedBy(o, core.OperationMove))
+		}
+	}
+	return nil
+}
+
+// switchover moves a service to the node that the operator named, or to the best one:
+//
+//  1. Refuse what can't succeed.
+//  2. Order the move. Pacemaker adds a constraint for it.
+//  3. Wait until the service answers on the new node.
+//  4. Clear the constraint, which would keep the service there.
+func (r request) switchover(ctx context.Context, state core.State) (op.Answer, error) {
+	g := state.Services[r.Service].Grant
+	switch {
+	case g == nil:
+		return op.Answer{}, api.Refuse("%s runs on no node now, so it can't move: `crm_mon -1` shows what Pacemaker does with it", r.Service)
+	case g.Node == r.Node:
+		return op.Answer{}, api.Refuse("%s is on %s already", r.Service, g.Node)
+	}
+	to, err := r.destination(ctx, state, g.Node)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	resource, err := r.startable(ctx)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	r.Progress.Say(fmt.Sprintf("Pacemaker: move %s from %s to %s", resource.Resource, g.Node, to))
+	if err := r.crm.Move(context.WithoutCancel(ctx), resource, to, moveLasts); err != nil {
+		return op.Answer{}, err
+	}
+	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+		answer, err := r.await(ctx, fmt.Sprintf("%s answers on %s", r.Service, to), func(s core.State) bool {
+			g := s.Services[r.Service].Grant
+			return g != nil && g.Node == to && g.Phase == core.PhaseRunning
+		})
+		if err != nil { // this daemon ends: the constraint ends after moveLasts
+			return answer, err
+		}
+		if err := r.crm.Clear(ctx, resource, to); err != nil {
+			r.Progress.Say(fmt.Sprintf("the constraint of the move could not be cleared and keeps %s on %s for %s: %v", r.Service, to, moveLasts, err))
+		}
+		return answer, nil
+	})
+}
+
+// destination returns the node that the operator named if it can take the service, or else the best
+// node.
+func (r request) destination(ctx context.Context, state core.State, from core.NodeName) (core.NodeName, error) {
+	seen := r.Server.SettledFacts(ctx)
+	eligible := core.Eligibilities(state, seen.View, r.Server.Cluster.Now())[r.Service]
+	if to := r.Node; to != "" {
+		if !eligible[to].OK {
+			return "", api.Refuse("%s can't take %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
+		}
+		return to, nil
+	}
+	var names []core.NodeName
+	for name, e := range eligible {
+		if e.OK && name != from {
+			names = append(names, name)
+		}
+	}
+	if len(names) == 0 {
+		return "", api.Refuse("no other node can take %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
+	}
+	return slices.MinFunc(names, func(a, b core.NodeName) int {
+		return cmp.Or(cmp.Compare(eligible[b].Score, eligible[a].Score), cmp.Compare(a, b))
+	}), nil
+}
+
+// stop disables the service's resource, and waits until no node holds the service.
+func (r request) stop(ctx context.Context) (op.Answer, error) {
+	status, err := r.crm.ReadStatus(ctx)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	resource, err := resourceOf(status, r.Service)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	r.Progress.Say("Pacemaker: disable " + resource.Resource)
+	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
+		return op.Answer{}, err
+	}
+	return r.await(ctx, fmt.Sprintf("%s is stopped and vacated", r.Service), func(s core.State) bool { return s.Services[r.Service].Grant == nil })
+}
+
+// start enables the service's resource, and waits until the service answers. If keepone itself
+// keeps the service stopped, that ends first.
+func (r request) start(ctx context.Context, state core.State) (op.Answer, error) {
+	if state.Services[r.Service].Stopped {
+		if err := r.Commit(ctx, r.Kind); err != nil {
+			return op.Answer{}, err
+		}
+		if err := r.enable(context.WithoutCancel(ctx)); err != nil {
+			return op.Answer{}, err
+		}
+		return r.Follow(ctx)
+	}
+	if err := r.enable(ctx); err != nil {
+		return op.Answer{}, err
+	}
+	return r.await(ctx, fmt.Sprintf("%s answers", r.Service), r.running)
+}
+
+func (r request) enable(ctx context.Context) error {
+	status, err := r.crm.ReadStatus(ctx)
+	if err != nil {
+		return err
+	}
+	resource, err := resourceOf(status, r.Service)
+	if err != nil {
+		return err
+	}
+	r.Progress.Say("Pacemaker: enable " + resource.Resource)
+	return r.crm.Enable(ctx, resource.Resource, true)
+}
+
+// restart stops and starts the container. The volume stays on the node if it is a resource of its
+// own.
+func (r request) restart(ctx context.Context, state core.State) (op.Answer, error) {
+	if !r.running(state) {
+		return op.Answer{}, api.Refuse("%s is not running, so there is nothing to restart", r.Service)
+	}
+	if _, err := r.startable(ctx); err != nil {
+		return op.Answer{}, err
+	}
+	container := setup.Container(r.Service)
+	r.Progress.Say("Pacemaker: stop and start " + container)
+	kept := context.WithoutCancel(ctx)
+	if err := r.crm.Enable(kept, container, false); err != nil {
+		return op.Answer{}, errors.Join(err, r.crm.Enable(kept, container, true)) // Pacemaker may have disabled it in spite of the error
+	}
+	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+		answer, err := r.await(ctx, "stopped", func(s core.State) bool { return !r.running(s) })
+		if started := r.crm.Enable(context.WithoutCancel(ctx), container, true); started != nil { // also if this daemon ends
+			return op.Answer{}, started
+		}
+		if err != nil || answer.State != core.RequestDone {
+			return answer, err
+		}
+		return r.await(ctx, fmt.Sprintf("%s answers again", r.Service), r.running)
+	})
+}
+
+func (r request) running(s core.State) bool {
+	g := s.Services[r.Service].Grant
+	return g != nil && g.Phase == core.PhaseRunning
+}
+
+// drain puts a node on standby, for keepone and for Pacemaker.
+func (r request) drain(ctx context.Context, state core.State) (op.Answer, error) {
+	if len(requests.HeldBy(state, r.Node)) > 0 { // Pacemaker would stop its services, so it must be able to start them elsewhere
+		status, err := r.crm.ReadStatus(ctx)
+		if err == nil {
+			err = waitsForFence(status)
+		}
+		if err != nil {
+			return op.Answer{}, err
+		}
+	}
+	return r.standby(ctx, true, state.Nodes[r.Node].Standby)
+}
+
+// undrain ends the standby of a node. An operator may have put it on standby with Pacemaker's tools
+// only.
+func (r request) undrain(ctx context.Context, state core.State) (op.Answer, error) {
+	if state.Nodes[r.Node].Standby {
+		return r.standby(ctx, false, true)
+	}
+	status, err := r.crm.ReadStatus(ctx)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	if n := status.Node(string(r.Node)); n == nil || !n.Standby {
+		return op.Answer{}, api.Refuse("node %q is not drained, and Pacemaker does not have it on standby", r.Node)
+	}
+	r.Progress.Say("Pacemaker: end standby of " + string(r.Node))
+	err = r.crm.Standby(ctx, r.Node, false)
+	return op.Answer{State: core.RequestDone, Text: string(r.Node) + " may run services again"}, err
+}
+
+// standby commits the request, and then tells Pacemaker. If Pacemaker refuses, it commits the
+// opposite request: keepone and Pacemaker must agree. A node that was on standby before stays so.
+func (r request) standby(ctx context.Context, on, was bool) (op.Answer, error) {
+	if err := r.Commit(ctx, r.Kind); err != nil {
+		return op.Answer{}, err
+	}
+	text, opposite := "Pacemaker: standby of "+string(r.Node), core.RequestUndrain
+	if !on {
+		text, opposite = "Pacemaker: end standby of "+string(r.Node), core.RequestDrain
+	}
+	r.Progress.Say(text)
+	kept := context.WithoutCancel(ctx)
+	err := r.crm.Standby(kept, r.Node, on)
+	if err == nil {
+		return r.Follow(ctx)
+	}
+	if was != on {
+		err = errors.Join(err, r.Server.Commit(kept, core.AddRequest{RequestKind: opposite, Node: r.Node, By: r.By}))
+	}
+	return op.Answer{}, err
+}
+
+// maintenance commits the request. The leader then sets Pacemaker's maintenance-mode: see
+// Maintenance.
+func (r request) maintenance(ctx context.Context) (op.Answer, error) {
+	if err := r.Commit(ctx, r.Kind); err != nil {
+		return op.Answer{}, err
+	}
+	r.Progress.Say("Pacemaker: maintenance-mode")
+	for began := clock.Now(ctx); ; {
+		if seen := pacemaker.FactsOf.Of(r.Server.Facts(ctx).Extra); seen != nil && seen.Maintenance {
+			break
+		}
+		if clock.Since(ctx, began) >= modeLimit {
+			r.Progress.Say("Pacemaker is not in maintenance-mode yet, so it may still move services; keepone continues to try: see `keepone status`")
+			break
+		}
+		if clock.Pause(ctx, modeEvery) != nil {
+			break
+		}
+	}
+	return r.Follow(ctx)
+}
+
+// startable returns the service's resource. It refuses the request if Pacemaker would stop the
+// service and could not start it.
+func (r request) startable(ctx context.Context) (crm.Role, error) {
+	status, err := r.crm.ReadStatus(ctx)
+	if err != nil {
+		return crm.Role{}, err
+	}
+	resource, err := resourceOf(status, r.Service)
+	if err == nil {
+		err = waitsForFence(status)
+	}
+	return resource, err
+}
+
+// finish does the rest of a request that must not stay half done. It continues if the caller hangs
+// up or does not want to wait.
+func (r request) finish(ctx context.Context, rest func(context.Context, request) (op.Answer, error)) (op.Answer, error) {
+	wait := ctx
+	if r.NoWait {
+		ended, cancel := clock.WithCancel(ctx)
+		cancel()
+		wait = ended
+	}
+	answer, err := requests.Detach(wait, r.Server, r.Progress.Say, func(ctx context.Context, say func(string)) (op.Answer, error) {
+		own := r
+		own.NoWait = false
+		own.Progress = requests.ProgressTo(say)
+		return rest(ctx, own)
+	})
+	if r.NoWait {
+		return ordered(), nil
+	}
+	return answer, err
+}
+
+func ordered() op.Answer { return op.Answer{State: core.RequestDone, Text: "Pacemaker has its orders"} }
+
+// await follows State until done holds. Pacemaker continues when the time is over.
+func (r request) await(ctx context.Context, text string, done func(core.State) bool) (op.Answer, error) {
+	limit := transitionSlack
+	state, changed := r.Server.Cluster.Watch()
+	if spec := state.Spec.Service(r.Service); spec != nil {
+		limit += spec.StopLimit + spec.StartLimit
+	}
+	for began := clock.Now(ctx); ; {
+		switch {
+		case done(state):
+			return op.Answer{State: core.RequestDone, Text: text}, nil
+		case r.NoWait:
+			return ordered(), nil
+		case clock.Since(ctx, began) >= limit:
+			return op.Answer{State: core.RequestFailed, Text: fmt.Sprintf("not done within %s (%s); Pacemaker continues: `crm_mon -1` shows what it does",
+				limit, requests.WhereIs(state, r.Service))}, nil
+		}
+		r.Progress.Say(requests.WhereIs(state, r.Service))
+		if _, err := clock.Wait(ctx, requests.FollowEvery, changed); err != nil {
+			return op.Answer{}, fmt.Errorf("left to Pacemaker, which continues: %w", err)
+		}
+		state, changed = r.Server.Cluster.Watch()
+	}
+}
+
+// rollBack stops and starts the service by Pacemaker. The request in State makes the next holder
+// carry out the order.
+func (r request) rollBack(ctx context.Context) (op.Answer, error) {
+	if _, err := r.startable(ctx); err != nil {
+		return op.Answer{}, err
+	}
+	if err := r.Commit(ctx, r.Kind); err != nil {
+		return op.Answer{}, err
+	}
+	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
+		stopped, err := r.stop(ctx)
+		if started := r.enable(context.WithoutCancel(ctx)); started != nil { // also if this daemon ends
+			return op.Answer{}, started
+		}
+		if err != nil || stopped.State != core.RequestDone {
+			return stopped, err
+		}
+		return r.Follow(ctx)
+	})
+}

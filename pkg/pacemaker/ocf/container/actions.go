@@ -1,0 +1,125 @@
+// Package container is the resource agent ocf:keepone:container. It runs a service's container,
+// alone or with its lock and mount. A start needs a grant, a stop needs only the kernel.
+package container
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
+	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
+)
+
+func (a *agent) node() node.Node        { return a.open(string(a.runDir), string(a.socket)) }
+func (a *agent) name() core.ServiceName { return core.ServiceName(a.service) }
+
+// start has keepone bring the container up under its grant (I4). One that runs is not asked about: it has its grant,
+// or its lease's end is near.
+func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
+	n := a.node()
+	seen, err := n.Look(a.name())
+	if err != nil {
+		return ocf.ErrGeneric, err
+	}
+	if seen.Facts.InitAlive && !seen.Record.Marks.ShutdownRequested && !seen.Record.Marks.Contained {
+		return ocf.Success, nil
+	}
+	if a.mode.Word == modeContainer {
+		if err := a.mounted(seen); err != nil {
+			return ocf.ErrGeneric, err
+		}
+		n.Wake(ctx, a.name()) // of the mount
+	}
+	return ocf.Success, a.claim(ctx, c, n)
+}
+
+// betweenAttempts is the pause between two starts, as long as Pacemaker's own.
+const betweenAttempts = time.Second
+
+// attemptsFor is how long further attempts begin. Pacemaker waits for longer, in case that the volume is
+// rolled back, and does nothing else meanwhile.
+const attemptsFor = 3 * time.Minute
+
+// claim tries a start as often as the resource's parameter says. After a failure it stops the
+// service first, as Pacemaker would.
+func (a *agent) claim(ctx context.Context, c ocf.Call, n node.Node) error {
+	began := clock.Now(ctx)
+	for tried := 1; ; tried++ {
+		_, err := n.Claim(ctx, pacemaker.Claim{Service: a.name(), Stage: core.StageRunning})
+		var refusal node.Refusal
+		if tried >= int(a.attempts) || clock.Since(ctx, began) >= attemptsFor || !errors.As(err, &refusal) || refusal.Code != ocf.ErrGeneric {
+			return err
+		}
+		c.Note("attempt %d of %d to start %s: %v", tried, a.attempts, a.name(), err)
+		if _, err := a.stop(ctx, c); err != nil {
+			return err
+		}
+		if clock.Pause(ctx, betweenAttempts) != nil {
+			return err
+		}
+	}
+}
+
+// mounted checks the results of the resources before this one.
+func (a *agent) mounted(seen node.Seen) error {
+	switch {
+	case !seen.Mapped():
+		return ocf.Fail(ocf.ErrGeneric, "the volume of %s is not mapped here: order this resource after the promoted ocf:keepone:rbd, and on its node", a.name())
+	case !seen.Facts.Mounted:
+		return ocf.Fail(ocf.ErrGeneric, "the volume of %s is not mounted at %s: have ocf:heartbeat:Filesystem mount it there, before this resource", a.name(), seen.Record.Storage.Mount)
+	}
+	return nil
+}
+
+// stop needs only the kernel. It never reports stopped while something may run (I7).
+func (a *agent) stop(ctx context.Context, c ocf.Call) (ocf.Code, error) {
+	if a.mode.Word == modeContainer {
+		return ocf.Success, a.node().StopContainer(ctx, c, a.name())
+	}
+	return ocf.Success, a.node().Stop(ctx, c, a.name())
+}
+
+func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
+	n := a.node()
+	seen, err := n.Look(a.name())
+	if err != nil {
+		return ocf.ErrGeneric, err
+	}
+	switch {
+	case seen.Facts.InitAlive:
+	case a.gone(seen):
+		return ocf.NotRunning, nil
+	default:
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the container of %s does not run, and is not stopped either: %s", a.name(), seen.Words())
+	}
+	if c.Depth < pacemaker.DepthVolume {
+		return ocf.Success, nil
+	}
+	return a.deep(ctx, n, seen, c.Depth)
+}
+
+// gone reports whether nothing of this resource is here. Depending on the mode, the volume belongs
+// to another resource.
+func (a *agent) gone(seen node.Seen) bool {
+	if a.mode.Word == modeContainer {
+		return !seen.Facts.InitAlive && !seen.Facts.HasProcesses
+	}
+	return seen.Facts.Gone()
+}
+
+// deep asks the daemon. Without one the kernel's facts are enough: a restart of the daemon is no
+// failure of the service.
+func (a *agent) deep(ctx context.Context, n node.Node, seen node.Seen, depth int) (ocf.Code, error) {
+	p, answered := n.Probe(ctx, a.name(), min(depth, pacemaker.DepthProbes))
+	switch {
+	case answered && !p.OK:
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "%s is not well: %s", a.name(), p.Reason)
+	case !answered && (!seen.Facts.MapperAlive || !seen.Facts.Mounted):
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the volume of %s went away below it: %s", a.name(), seen.Words())
+	}
+	return ocf.Success, nil
+}

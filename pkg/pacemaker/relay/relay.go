@@ -1,0 +1,159 @@
+// Package relay is how the fence agent fences a node: through the cluster while any daemon knows a
+// leader, and alone only under certain conditions. Its access to daemons and BMCs is passed in.
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/pacemaker"
+)
+
+const (
+	// Elections: an election takes one to two timeouts to be noticed and one to two to be won, and one split vote more; five
+	// make a bound.
+	Elections = 5
+	// askAgain is between two rounds in which no leader was found.
+	askAgain = 200 * time.Millisecond
+)
+
+// Errors of a relay.
+var (
+	ErrNoLeader   = errors.New("no keepone leader was found through any node")
+	ErrWrongScope = errors.New("the answer proves nothing")
+	ErrDeaf       = errors.New("keeponed on this node does not answer within shell_timeout")
+	// ErrNotAlone is returned when the agent must not power off a node without the cluster.
+	ErrNotAlone = errors.New("not powering it off alone")
+)
+
+// Relay is one request to fence a node.
+type Relay struct {
+	Target, Self core.NodeName
+	Election     time.Duration // Raft's timeout
+	AloneDelay   time.Duration
+	ShellTimeout time.Duration // of one question to corosync
+	PowerTimeout time.Duration // of the whole request, for messages
+	NoSettings   error         // why the agent can't act alone
+	// Ask has the cluster fence the node, through whichever daemon answers. led reports whether any knew a leader.
+	Ask      func(ctx context.Context) (fenced pacemaker.Fenced, led bool, err error)
+	Quorate  func(ctx context.Context) error // nil: this node's corosync has a majority
+	PowerOff func(ctx context.Context) (pacemaker.Fenced, error)
+	Say      func(format string, args ...any)
+}
+
+// Off fences the node: through this node's daemon, through another node's, and alone only if none
+// knows a leader for two election timeouts. A lost request is repeated. The cluster has one order
+// for all of them.
+func (r Relay) Off(ctx context.Context) (pacemaker.Fenced, error) {
+	patience := 2 * Elections * r.Election
+	last := clock.Now(ctx) // since when no leader is known
+	for {
+		fenced, led, err := r.Ask(ctx)
+		switch {
+		case !NoAnswer(err):
+			return fenced, err
+		case ctx.Err() != nil:
+			return pacemaker.Fenced{}, fmt.Errorf("%s is not proven off within power_timeout (%s): %w", r.Target, r.PowerTimeout, err)
+		case led:
+			last = clock.Now(ctx)
+		case r.NoSettings != nil:
+			return pacemaker.Fenced{}, fmt.Errorf("%w; and alone nothing can be done: %w", err, r.NoSettings)
+		case clock.Now(ctx).Sub(last) >= patience:
+			return r.alone(ctx)
+		}
+		_ = clock.Pause(ctx, askAgain) // the next round sees that ctx has ended
+	}
+}
+
+// alone powers off the node without the cluster. The conditions: corosync is quorate here, no
+// daemon knew a leader for two election timeouts (the caller waited for that), and both are still
+// true after alone_delay. Success means two readings of off. keepone learns of it when the leader
+// reads the BMC, or when the node reboots.
+func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
+	if r.Target == r.Self {
+		return pacemaker.Fenced{}, fmt.Errorf("%w: it is this node", ErrNotAlone)
+	}
+	if err := r.mayShoot(ctx); err != nil {
+		return pacemaker.Fenced{}, err
+	}
+	r.Say("no leader for %s, corosync is quorate: powering %s off alone in %s", 2*Elections*r.Election, r.Target, r.AloneDelay)
+	if err := clock.Pause(ctx, r.AloneDelay); err != nil {
+		return pacemaker.Fenced{}, fmt.Errorf("%w: power_timeout (%s) ended before alone_delay did: %w", ErrNotAlone, r.PowerTimeout, err)
+	}
+	// Another partition may have lost this race meanwhile, or keepone found a leader: look again.
+	if fenced, led, err := r.Ask(ctx); led || !NoAnswer(err) {
+		return fenced, err
+	}
+	if err := r.mayShoot(ctx); err != nil {
+		return pacemaker.Fenced{}, err
+	}
+	return r.PowerOff(ctx)
+}
+
+// mayShoot asks corosync.
+func (r Relay) mayShoot(ctx context.Context) error {
+	ctx, cancel := clock.WithTimeout(ctx, r.ShellTimeout)
+	defer cancel()
+	if err := r.Quorate(ctx); err != nil {
+		return fmt.Errorf("%w: %w; and %w", ErrNotAlone, err, ErrNoLeader)
+	}
+	return nil
+}
+
+// Daemons are those that can be asked for a fence.
+type Daemons struct {
+	Local   func(ctx context.Context) (pacemaker.Fenced, error)                     // this node's
+	Led     func(ctx context.Context) []core.NodeName                               // others that follow a leader, the target last
+	Through func(ctx context.Context, name core.NodeName) (pacemaker.Fenced, error) // asks such a one
+	Say     func(format string, args ...any)
+}
+
+// Ask tries this node's daemon, then those of the others that follow a leader. led reports whether any knew one.
+func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, err error) {
+	fenced, err = d.Local(ctx)
+	if !NoAnswer(err) {
+		return checked(fenced, err)
+	}
+	d.Say("%v", err)
+	led = api.CodeOf(err) == api.CodeUnknown // it had begun: a leader may have taken the order
+	for _, name := range d.Led(ctx) {
+		led = true
+		d.Say("asking through %s", name)
+		var answer pacemaker.Fenced
+		if answer, err = d.Through(ctx, name); !NoAnswer(err) {
+			return checked(answer, err)
+		}
+		d.Say("%v", err)
+	}
+	if !led {
+		err = fmt.Errorf("%w (%w)", ErrNoLeader, err)
+	}
+	return pacemaker.Fenced{}, led, err
+}
+
+// checked takes no answer for a proof that names none. Whether client scope is enough the daemon has decided: otherwise it
+// answers with an error.
+func checked(fenced pacemaker.Fenced, err error) (pacemaker.Fenced, bool, error) {
+	if err == nil && fenced.Scope != core.ScopeNode && fenced.Scope != core.ScopeClient {
+		err = fmt.Errorf("%w: the answer names scope %q", ErrWrongScope, fenced.Scope)
+	}
+	return fenced, true, err
+}
+
+// NoAnswer reports whether a daemon is not there, has no leader, or went silent: another one may do better.
+func NoAnswer(err error) bool {
+	if err == nil {
+		return false
+	}
+	var unreachable *api.UnreachableError
+	if errors.Is(err, api.ErrNoDaemon) || errors.Is(err, ErrDeaf) || errors.As(err, &unreachable) {
+		return true
+	}
+	code := api.CodeOf(err)
+	return code == api.CodeNoQuorum || code == api.CodeUnknown
+}

@@ -1,0 +1,210 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// MethodBackup backs a volume up: BackupRequest → op.Progress lines → BackupDone.
+const MethodBackup = "backup"
+
+// BackupRequest asks a node to back up the volume of a service.
+type BackupRequest struct {
+	Service   core.ServiceName
+	Place     core.BackupPlace
+	Prepare   bool // it has no backups yet
+	Full      bool // make a full backup in any case
+	FullAfter int  // number of incremental backups after which the next one is full
+	Keep      int  // number of full backups that are kept, with the incremental ones after each
+}
+
+// BackupDone is a backup that is complete and was read back.
+type BackupDone struct {
+	Full  bool
+	Time  time.Time
+	Bytes uint64
+	File  string
+	Busy  bool `json:",omitempty"` // another node is making it
+}
+
+// backupSnapshots takes and removes snapshots of a service's volume, by the names that the image has.
+type backupSnapshots interface {
+	Take(ctx context.Context, service core.ServiceName, name string, say func(string)) error
+	Remove(ctx context.Context, service core.ServiceName, name string) error
+}
+
+// ownPrefix starts the names of keepone's snapshots in an image. TakeSnapshot adds it.
+const ownPrefix = "keepone."
+
+// ownSnapshots are snapshots that keepone takes and removes, from any node.
+type ownSnapshots struct {
+	server *Server
+	by     requests.Caller
+}
+
+// workBackupSnapshot is the holder's work that takes the snapshot of a backup. The backup has an event
+// of its own.
+const workBackupSnapshot = "backup-snapshot"
+
+// Take implements backupSnapshots.
+func (o ownSnapshots) Take(ctx context.Context, service core.ServiceName, name string, say func(string)) error {
+	holder, err := o.server.HolderOf(service)
+	if err != nil {
+		return err
+	}
+	order := snapshotOrder{Service: service, Name: strings.TrimPrefix(name, ownPrefix)}
+	if holder == "" {
+		_, err = o.server.snapshotHere(ctx, order, say)
+	} else {
+		_, err = requests.Ask[Snapshots](ctx, o.server.Server, o.by, holder, workBackupSnapshot, order, say)
+	}
+	return err
+}
+
+func (s *Server) takeForBackup(ctx context.Context, _ string, order snapshotOrder, say func(string)) (Snapshots, error) {
+	return s.snapshotHere(ctx, order, say)
+}
+
+// Remove implements backupSnapshots.
+func (o ownSnapshots) Remove(ctx context.Context, service core.ServiceName, name string) error {
+	return o.server.RemoveScheduled(ctx, service, strings.TrimPrefix(name, ownPrefix))
+}
+
+// backup backs a volume up from this node. The service keeps running. The backup continues if the
+// caller hangs up.
+func (s *Server) backup(ctx context.Context, c requests.Caller, ask BackupRequest, send func(any) error) (BackupDone, error) {
+	b, err := s.newBackup(c, ask)
+	if err != nil {
+		return BackupDone{}, err
+	}
+	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, b.run)
+}
+
+// newBackup checks the request.
+func (s *Server) newBackup(c requests.Caller, ask BackupRequest) (*backupRun, error) {
+	state := s.Cluster.State()
+	spec := state.Spec.Service(ask.Service)
+	switch {
+	case spec == nil:
+		return nil, requests.NoService(ask.Service)
+	case ask.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
+		return nil, api.Refuse("the cluster document has no [service.backup] for %s: name a place with --to", ask.Service)
+	case ask.Place == (core.BackupPlace{}):
+		ask.Place, ask.FullAfter, ask.Keep = spec.Backup.Place, spec.Backup.FullAfter, spec.Backup.Keep
+	case ask.FullAfter < 0 || ask.Keep < 1:
+		return nil, api.Refuse("at least one full backup has to be kept")
+	}
+	if err := s.mayBackUpLUN(spec.Volume, state.Services[ask.Service]); err != nil {
+		return nil, err
+	}
+	if err := ask.Place.Check(); err != nil {
+		return nil, api.Refuse("%v", err)
+	}
+	place, err := s.openPlace(ask.Place)
+	if err != nil {
+		return nil, err
+	}
+	return &backupRun{
+		server: s, by: c.Name, snapshots: ownSnapshots{s, c},
+		job: BackupJob{
+			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: ask.Service, Place: place, Prepare: ask.Prepare, Full: ask.Full,
+			FullAfter: ask.FullAfter, Keep: ask.Keep, Epoch: borrowedEpoch(state.Services[ask.Service]),
+		},
+	}, nil
+}
+
+// openPlace decrypts the secrets of a place for backups.
+func (s *Server) openPlace(p core.BackupPlace) (core.BackupPlace, error) {
+	return config.OpenPlace(p, func(sealed string) (string, error) { return s.Keys.Unseal(sealed) })
+}
+
+// backupRun is one backup.
+type backupRun struct {
+	server    *Server
+	by        string
+	job       BackupJob
+	snapshots backupSnapshots
+	taken     bool // the image has a snapshot of this backup, or may have it
+	busy      bool // another node is making a backup to the same place
+	say       func(string)
+	done      *BackupDone
+}
+
+// run makes the backup, and adds its result to the history unless it was refused.
+func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, error) {
+	b.say = say
+	backup, err := b.server.Begin(ctx, b.by, core.OperationBackup, b.job.Service, "")
+	if err != nil {
+		return BackupDone{}, err
+	}
+	defer backup.End()
+	err = b.server.Jobs.BackUp(ctx, b.job, func(news BackupNews) error { return b.follow(ctx, news) })
+	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
+		b.tidy(ctx)
+	}
+	var failure *worker.Failure
+	if errors.As(err, &failure) && !b.taken && (failure.Code == worker.CodeBusy || failure.Code == worker.CodeBackupTarget) {
+		b.busy = failure.Code == worker.CodeBusy
+		return BackupDone{}, api.Refuse("%s", failure.Message)
+	}
+	b.tell(ctx, err)
+	if err != nil {
+		return BackupDone{}, err
+	}
+	b.server.noteBackup(ctx, b.job.Service, backupResult{Time: b.done.Time.UTC(), To: b.job.Place.String()})
+	return *b.done, nil
+}
+
+// tell adds the result to the history. Status has those of the schedule, which would fill the history.
+func (b *backupRun) tell(ctx context.Context, err error) {
+	if b.by == scheduler.Name {
+		return
+	}
+	outcome := "done"
+	if err != nil {
+		outcome = "not done: " + err.Error()
+	}
+	b.server.AddEvent(ctx, core.AddEvent{
+		EventKind: core.EventVolume, Service: b.job.Service, Node: b.server.Node,
+		Reason: fmt.Sprintf("back up its volume to %s, requested by %s: %s", b.job.Place, b.by, outcome),
+	})
+}
+
+// follow does what the helper asks for. It returns an error if a snapshot that the backup needs could
+// not be taken.
+func (b *backupRun) follow(ctx context.Context, news BackupNews) error {
+	if news.Step != "" {
+		b.say(news.Step)
+	}
+	if news.Done != nil {
+		b.done = news.Done
+	}
+	for _, name := range news.Remove {
+		if err := b.snapshots.Remove(ctx, b.job.Service, name); err != nil { // the next backup tries again
+			b.say(fmt.Sprintf("snapshot %s is not removed: %v", name, err))
+		}
+	}
+	if news.Take == "" {
+		return nil
+	}
+	b.taken = true
+	return b.snapshots.Take(ctx, b.job.Service, news.Take, b.say)
+}
+
+// tidy removes the snapshot of a backup whose helper was killed.
+func (b *backupRun) tidy(ctx context.Context) {
+	job := b.job
+	job.TidyOnly = true
+	if err := b.server.Jobs.BackUp(ctx, job, func(news BackupNews) error { return b.follow(ctx, news) }); err != nil {
+		b.say("the next backup removes what this one has left: " + err.Error())
+	}
+}

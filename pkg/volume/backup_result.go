@@ -1,0 +1,64 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// backupTable has a row for each service that has a backup, or whose backup has failed.
+var backupTable = table.Table[backupResult]{Name: "backups"}
+
+// backupResult is the newest backup of a service.
+type backupResult struct {
+	Time    time.Time `json:",omitzero"` // wall clock; zero: there is none
+	To      string    `json:",omitempty"`
+	Failure string    `json:",omitempty"` // of a later attempt by the schedule
+}
+
+// noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below
+// the level that has such records, there is none.
+func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, result backupResult) {
+	ctx, cancel := clock.WithTimeout(ctx, requests.EventLimit)
+	defer cancel()
+	_, err := table.Commit(ctx, s.Cluster, func(state *core.State) (core.Command, error) { return result.command(state, service) })
+	if err != nil && !errors.Is(err, core.ErrLevel) {
+		s.Log.Warn("a backup is missing in status", "service", string(service), "err", err)
+	}
+}
+
+// command returns the command that records the result in s, or none if s has a newer backup. The
+// history gets the first failure, and the first backup after it.
+func (r backupResult) command(s *core.State, service core.ServiceName) (core.Command, error) {
+	if !s.HasTables() { // older members know only this command
+		return core.NoteBackup{Service: service, Time: r.Time, To: r.To, Failure: r.Failure}, nil
+	}
+	row, _ := backupTable.Get(s, string(service))
+	last, reason := row.Value, ""
+	switch {
+	case r.Failure != "":
+		r.Time, r.To = last.Time, last.To
+		if last.Failure == "" {
+			reason = core.BackupFailed + r.Failure
+		}
+	case r.Time.Before(last.Time):
+		return nil, nil
+	case last.Failure != "":
+		reason = core.BackupWorks
+	}
+	r.To, r.Failure = publicText(r.To), publicText(r.Failure)
+	put, err := backupTable.Put(s, string(service), r)
+	put.Service = service
+	if reason != "" {
+		put.EventKind, put.Reason = core.EventBackup, publicText(reason)
+	}
+	return put, err
+}
+
+// publicText returns a text that fits into a row which every caller may read.
+func publicText(text string) string { return core.Truncate(core.HidePasswords(text), core.MaxText) }

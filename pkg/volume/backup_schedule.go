@@ -1,0 +1,143 @@
+package volume
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+const (
+	// workBackup is the work of a node that backs a volume up by schedule.
+	workBackup = "backup"
+	// backupCheck is between two looks at the clock.
+	backupCheck = 10 * time.Second
+	// backupRetry is how long a failed backup is not repeated.
+	backupRetry = 15 * time.Minute
+)
+
+// scheduler is the caller of scheduled backups.
+var scheduler = requests.Caller{Name: "the schedule", Access: api.AccessChange}
+
+// KeepBackups orders the backups that are due while this node leads, until ctx ends.
+func (s *Server) KeepBackups(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	var mu sync.Mutex
+	notBefore := map[core.ServiceName]time.Time{} // of services whose backup has failed or is running
+	for clock.Pause(ctx, backupCheck) == nil {
+		if s.Cluster.Leader() != s.Node {
+			continue
+		}
+		state, now := s.Cluster.State(), clock.Now(ctx)
+		results := backupTable.All(&state)
+		for _, spec := range state.Spec.Services {
+			mu.Lock()
+			waits := now.Before(notBefore[spec.Name])
+			if !waits && spec.Backup.Due(results[string(spec.Name)].Value.Time, now) && !s.IsExcluded(spec.Name, core.OperationBackup) {
+				notBefore[spec.Name] = now.AddDate(1, 0, 0)
+				running.Go(func() {
+					s.backUpBySchedule(ctx, spec)
+					mu.Lock()
+					defer mu.Unlock()
+					notBefore[spec.Name] = clock.Now(ctx).Add(backupRetry)
+				})
+			}
+			mu.Unlock()
+		}
+	}
+}
+
+// backUpBySchedule tries one node after the other. A refusal means that the node has not begun, for
+// example because the share is not mounted there.
+func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
+	ask := BackupRequest{Service: spec.Name, Place: spec.Backup.Place, FullAfter: spec.Backup.FullAfter, Keep: spec.Backup.Keep}
+	var failures nodeFailures
+	for _, node := range backupNodes(s.Cluster.State(), s.Facts(ctx).View, spec) {
+		done, err := requests.Ask[BackupDone](ctx, s.Server, scheduler, node, workBackup, ask, func(string) {})
+		if err == nil {
+			if done.Busy {
+				return
+			}
+			s.Log.Info("backup by schedule is done", "service", string(spec.Name), "node", string(node), "file", done.File, "bytes", done.Bytes)
+			return
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		failures.add(node, err.Error())
+		if !api.IsRefused(err) {
+			break
+		}
+	}
+	text := failures.text()
+	s.Log.Warn("backup by schedule failed", "service", string(spec.Name), "retry", backupRetry, "err", text)
+	s.noteBackup(ctx, spec.Name, backupResult{Failure: text})
+}
+
+// nodeFailures has the nodes with each failure.
+type nodeFailures []struct {
+	text  string
+	nodes []string
+}
+
+func (f *nodeFailures) add(node core.NodeName, text string) {
+	for i := range *f {
+		if one := &(*f)[i]; one.text == text {
+			one.nodes = append(one.nodes, string(node))
+			return
+		}
+	}
+	*f = append(*f, struct {
+		text  string
+		nodes []string
+	}{text, []string{string(node)}})
+}
+
+func (f nodeFailures) text() string {
+	if len(f) == 0 {
+		return "no node is online"
+	}
+	var texts []string
+	for _, one := range f {
+		texts = append(texts, strings.Join(one.nodes, ", ")+": "+one.text)
+	}
+	return strings.Join(texts, "; ")
+}
+
+// backupNodes returns the nodes that can back a service up, the holder last.
+func backupNodes(state core.State, view core.View, spec core.ServiceSpec) []core.NodeName {
+	holder := core.NodeName("")
+	if g := state.Services[spec.Name].Grant; g != nil {
+		holder = g.Node
+	}
+	var nodes []core.NodeName
+	for _, name := range state.NodeNames() {
+		if node := state.Spec.Node(name); node != nil && !node.Witness && name != holder && (holder == "" || !spec.Volume.Thin) && view.Nodes[name].Live == core.LiveOnline {
+			nodes = append(nodes, name)
+		}
+	}
+	if holder != "" && !slices.Contains(nodes, holder) && view.Nodes[holder].Live == core.LiveOnline {
+		nodes = append(nodes, holder)
+	}
+	return nodes
+}
+
+// backupHere makes a scheduled backup on this node.
+func (s *Server) backupHere(ctx context.Context, _ string, ask BackupRequest, say func(string)) (BackupDone, error) {
+	b, err := s.newBackup(scheduler, ask)
+	if err != nil {
+		return BackupDone{}, err
+	}
+	done, err := b.run(ctx, say)
+	if b.busy {
+		return BackupDone{Busy: true}, nil
+	}
+	return done, err
+}

@@ -1,0 +1,127 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// imageSnapshots are the snapshots of an image.
+type imageSnapshots struct {
+	names []string
+	fail  error
+}
+
+func (i *imageSnapshots) Take(_ context.Context, _ core.ServiceName, name string, _ func(string)) error {
+	if i.fail != nil {
+		return i.fail
+	}
+	i.names = append(i.names, name)
+	return nil
+}
+
+func (i *imageSnapshots) Remove(_ context.Context, _ core.ServiceName, name string) error {
+	i.names = slices.DeleteFunc(i.names, func(n string) bool { return n == name })
+	return nil
+}
+
+// TestBackupLeavesOneSnapshot: after each end of a backup, the image has the snapshot of the newest
+// complete backup and no other one.
+func TestBackupLeavesOneSnapshot(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		fail    error // to take the snapshot
+		helper  func(job BackupJob, each func(BackupNews) error) error
+		left    string
+		code    api.Code
+		refused bool
+		text    string
+	}{
+		{name: "done", left: "new", helper: func(_ BackupJob, each func(BackupNews) error) error {
+			_ = each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
+			return each(BackupNews{Done: &BackupDone{File: "f"}, Remove: []string{"old"}})
+		}},
+		{name: "target missing", left: "old", refused: true, text: "mounted", helper: func(BackupJob, func(BackupNews) error) error {
+			return &worker.Failure{Code: worker.CodeBackupTarget, Message: "not mounted"}
+		}},
+		{name: "target full", left: "old", text: "full", helper: func(_ BackupJob, each func(BackupNews) error) error {
+			_ = each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
+			_ = each(BackupNews{Remove: []string{"new"}})
+			return &worker.Failure{Code: worker.CodeBackupTarget, Message: "full"}
+		}},
+		{name: "helper killed", left: "old", text: "no answer", helper: func(job BackupJob, each func(BackupNews) error) error {
+			if job.TidyOnly {
+				return each(BackupNews{Remove: []string{"new"}})
+			}
+			_ = each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
+			return worker.ErrControl
+		}},
+		{name: "no snapshot", left: "old", fail: errors.New("the image is busy"), text: "busy", helper: func(_ BackupJob, each func(BackupNews) error) error {
+			return each(BackupNews{Take: "new", Remove: []string{"interrupted"}})
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			image := &imageSnapshots{names: []string{"old"}, fail: c.fail}
+			var events []string
+			s := handled(&Server{Server: &requests.Server{
+				Cluster: backedUp{&events},
+			}, Jobs: Jobs{BackUp: func(_ context.Context, job BackupJob, each func(BackupNews) error) error {
+				return c.helper(job, each)
+			}}})
+			b, err := s.newBackup(requests.Caller{Name: "root"}, BackupRequest{Service: "one", Place: core.BackupPlace{To: "/mnt"}, Keep: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+			b.snapshots = image
+			_, err = b.run(t.Context(), func(string) {})
+			if got := fmt.Sprint(err); (err != nil) != (c.text != "") || !strings.Contains(got, c.text) || (api.CodeOf(err) == api.CodeRefused) != c.refused {
+				t.Errorf("error %v", err)
+			}
+			if got := strings.Join(image.names, " "); got != c.left {
+				t.Errorf("left %s, want %s", got, c.left)
+			}
+			if (len(events) == 0) != c.refused {
+				t.Errorf("events %q", events)
+			}
+		})
+	}
+}
+
+// backedUp is a cluster with a service. It keeps the events.
+type backedUp struct{ events *[]string }
+
+func (backedUp) State() core.State {
+	return core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}}}}
+}
+func (backedUp) Watch() (core.State, <-chan struct{}) { return core.State{}, nil }
+func (backedUp) Leader() core.NodeName                { return "n1" }
+func (backedUp) Now() core.Time                       { return 0 }
+
+func (b backedUp) Propose(_ context.Context, c core.Command) (core.Outcome, error) {
+	if event, ok := c.(core.AddEvent); ok {
+		*b.events = append(*b.events, event.Reason)
+	}
+	return 0, nil
+}
+
+// TestBackupRequest: bad input is refused before anything is done.
+func TestBackupRequest(t *testing.T) {
+	for text, ask := range map[string]BackupRequest{
+		"no service":     {Service: "two", Place: core.BackupPlace{To: "/mnt"}, Keep: 1},
+		"full path":      {Service: "one", Place: core.BackupPlace{To: "mnt"}, Keep: 1},
+		"has to be kept": {Service: "one", Place: core.BackupPlace{To: "/mnt"}},
+	} {
+		_, err := (handled(&Server{Server: &requests.Server{Cluster: backedUp{}}})).newBackup(requests.Caller{}, ask)
+		if api.CodeOf(err) != api.CodeRefused || !strings.Contains(err.Error(), text) {
+			t.Errorf("%+v: %v", ask, err)
+		}
+	}
+}

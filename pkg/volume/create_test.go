@@ -1,0 +1,66 @@
+package volume
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// TestVolumeJob checks which job a request gets. An adoption gets no volume while its service could
+// start.
+func TestVolumeJob(t *testing.T) {
+	free := core.Service{}
+	stopped := core.Service{Stopped: true}
+	held := core.Service{Grant: &core.Grant{Node: "n1"}}
+	for _, c := range []struct {
+		name    string
+		service core.Service
+		ask     CreateRequest
+		want    string // the job, or a part of the refusal
+	}{
+		{"create", free, CreateRequest{Size: 1, From: "/x"}, "create"},
+		{"create without a source", free, CreateRequest{Size: 1}, "needs --size"},
+		{"too small for XFS", free, CreateRequest{Service: "xfs", Size: 299 << 20, From: "/x"}, "XFS needs a volume of 300 MiB"},
+		{"claim", free, CreateRequest{Claim: true}, "claim"},
+		{"restore", free, CreateRequest{Restore: &core.BackupPlace{To: "/x"}}, "restore"},
+		{"restore a running service", held, CreateRequest{Restore: &core.BackupPlace{To: "/x"}}, "keepone service stop one"},
+		{"adoption", stopped, CreateRequest{Adoption: "1a", Size: 1}, "fill"},
+		{"adoption ends", stopped, CreateRequest{Adoption: "1a"}, "complete"},
+		{"adoption of a service that may start", free, CreateRequest{Adoption: "1a", Size: 1}, "keepone service stop one"},
+		{"adoption of a running service", held, CreateRequest{Adoption: "1a", Size: 1}, "is held by n1"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}, {Name: "xfs", Volume: core.VolumeSpec{FS: "xfs"}}}}, Services: map[core.ServiceName]core.Service{"one": c.service}}
+			c.ask.Service = cmp.Or(c.ask.Service, "one")
+			job, err := (handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}})).volumeJob(c.ask)
+			got := ""
+			switch {
+			case err != nil:
+				got = err.Error()
+			case job.Create != nil:
+				got = "create"
+			case job.Claim != nil:
+				got = "claim"
+			case job.Fill != nil && job.Limit == 0:
+				got = "fill"
+			case job.Complete != nil:
+				got = "complete"
+			case job.Restore != nil && job.Limit == 0:
+				got = "restore"
+			}
+			if !strings.Contains(got, c.want) {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// handled returns s with its methods and its work.
+func handled(s *Server) *Server {
+	s.Handle()
+	return s
+}

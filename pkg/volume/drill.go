@@ -1,0 +1,150 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
+)
+
+// MethodDrillRestore restores the newest backup for a trial. It ends with its caller.
+const MethodDrillRestore = "drill-restore" // DrillRequest → Progress lines → RestoreDrilled
+
+// DrillRequest asks for a trial of the newest backup.
+type DrillRequest struct {
+	Service core.ServiceName
+	From    *core.BackupPlace `json:",omitempty"` // nil: the place in the cluster document
+}
+
+// RestoreDrilled is the result of a restore drill that was carried out.
+type RestoreDrilled struct {
+	Node    core.NodeName
+	From    string        // the place
+	Backup  time.Time     // when the backup was made; zero: it was not restored
+	Age     time.Duration // at the beginning of the drill
+	Restore time.Duration // that it took
+	Start   time.Duration // until the service passed its probes
+	Failure string        // empty: the backup works
+	Left    string        // what could not be removed, and why; empty: nothing is left
+	// NoProbe: all probes of the service only warn, so that none was checked
+	NoProbe bool `json:",omitempty"`
+}
+
+// workDrillRestore is the name of a restore drill among the works of a node.
+const workDrillRestore = "drill-restore"
+
+// DrillRestore carries out a restore drill on this node, see rehearsal.Runner.Drill.
+type DrillRestore func(ctx, daemon context.Context, service core.ServiceSpec, from core.BackupPlace, say func(string)) (result rehearsal.Drilled, left, err error)
+
+// drillRestore has a node restore and start the newest backup. The drill ends with its caller.
+func (s *Server) drillRestore(ctx context.Context, c requests.Caller, ask DrillRequest, send func(any) error) (RestoreDrilled, error) {
+	if err := s.needsSnapshots(ask.Service, "a restore drill"); err != nil {
+		return RestoreDrilled{}, err
+	}
+	state := s.Cluster.State()
+	spec := state.Spec.Service(ask.Service)
+	if spec == nil {
+		return RestoreDrilled{}, requests.NoService(ask.Service)
+	}
+	if ask.From == nil {
+		ask.From = &spec.Backup.Place
+	}
+	if ask.From.To == "" {
+		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", ask.Service)
+	}
+	if err := ask.From.Check(); err != nil {
+		return RestoreDrilled{}, api.Refuse("%v", err)
+	}
+	node, err := s.rehearsalNode(ctx, ask.Service)
+	if err != nil {
+		return RestoreDrilled{}, err
+	}
+	send = requests.TimedFrom(ctx, send)
+	requests.NewProgress(ctx, send).Say(fmt.Sprintf("restore the newest backup from %s on %s", ask.From, node))
+	return requests.AskAttended[RestoreDrilled](ctx, s.Server, c, node, workDrillRestore, ask, send)
+}
+
+// drillRestoreHere is the work on the chosen node.
+func (s *Server) drillRestoreHere(daemon context.Context, by string, ask DrillRequest, say func(string)) (RestoreDrilled, error) {
+	ctx, end := requests.Attend(daemon)
+	defer end()
+	state := s.Cluster.State()
+	spec := state.Spec.Service(ask.Service)
+	if spec == nil || ask.From == nil {
+		return RestoreDrilled{}, requests.NoService(ask.Service)
+	}
+	from, err := s.openPlace(*ask.From)
+	if err != nil {
+		return RestoreDrilled{}, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, ask.Service, cancel) })()
+	defer cancel(nil)
+	s.Log.Info("restore drill started", "service", string(ask.Service), "from", from.String(), "by", by)
+	began := time.Now()
+	result, left, err := s.DrillRestore(ctx, daemon, *spec, from, say)
+	answer := RestoreDrilled{
+		Node: s.Node, From: from.String(), Backup: result.Backup, Restore: result.Restore, Start: result.Start, Failure: result.Failure,
+		NoProbe: result.NoProbe,
+	}
+	if !result.Backup.IsZero() {
+		answer.Age = began.Sub(result.Backup)
+	}
+	if errors.Is(err, rehearsal.ErrBusy) {
+		return answer, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, ask.Service)
+	}
+	outcome := "passed with the backup of " + result.Backup.UTC().Format(time.RFC3339)
+	switch {
+	case err != nil:
+		outcome = "not done: " + err.Error()
+	case result.Failure != "":
+		outcome = "failed: " + result.Failure
+	}
+	if left != nil {
+		answer.Left = left.Error()
+		outcome += "; the restored volume is not removed: " + answer.Left
+	}
+	s.AddEvent(daemon, core.AddEvent{
+		EventKind: core.EventVolume, Service: ask.Service, Node: s.Node,
+		Reason: fmt.Sprintf("%s from %s, requested by %s: %s", core.RestoreDrill, from, by, outcome),
+	})
+	return answer, s.drillError(err, left)
+}
+
+// drillError returns the error as a refusal if nothing was restored.
+func (s *Server) drillError(err, left error) error {
+	var failure *worker.Failure
+	if left == nil && errors.As(err, &failure) {
+		switch failure.Code {
+		case worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists:
+			return api.Refuse("on %s: %s", s.Node, failure.Message)
+		}
+	}
+	return errors.Join(err, leftOf(err, left))
+}
+
+// RestoreDrillDone returns the result of a restore drill without a failure.
+func RestoreDrillDone(d RestoreDrilled, service core.ServiceName) string {
+	if d.NoProbe {
+		return fmt.Sprintf("Done: the newest backup of %[1]s can be restored, and boots on %[2]s. No probe was checked: all probes of %[1]s only warn", service, d.Node)
+	}
+	return fmt.Sprintf("Done: the newest backup of %s works. It passed the probes on %s", service, d.Node)
+}
+
+// RestoreDrillText returns the age of the backup and the times of a restore drill. It returns "" if
+// nothing was restored.
+func RestoreDrillText(d RestoreDrilled) string {
+	if d.Backup.IsZero() {
+		return ""
+	}
+	return fmt.Sprintf("The backup of %s is %s old. The restore took %s, and the start %s.", d.Backup.UTC().Format(time.RFC3339),
+		terminal.Duration(max(d.Age, 0).Seconds()), terminal.Duration(d.Restore.Seconds()), terminal.Duration(d.Start.Seconds()))
+}

@@ -1,0 +1,141 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// MethodGrow grows a volume: GrowRequest → op.Progress lines → Grown.
+const MethodGrow = "volume-grow"
+
+// GrowRequest asks for a larger volume.
+type GrowRequest struct {
+	Service core.ServiceName
+	Size    uint64 // bytes
+	More    bool   `json:",omitempty"` // Size is added to the present size
+}
+
+// Grown is the result of GrowRequest.
+type Grown struct {
+	Was, Size  uint64 // bytes
+	FileSystem bool   // it has grown too. Else it grows when the service starts
+	NoCache    string `json:",omitempty"` // why the volume lost its cache; empty: it did not
+}
+
+// GrowJob grows an image, and the file system on it if it is mounted on this node.
+type GrowJob struct {
+	Size uint64 // bytes
+	More bool   `json:",omitempty"` // Size is added to the present size
+	// Run is the node's run directory, whose records say what to grow besides the image. Empty: only the
+	// image.
+	Run     string `json:",omitempty"`
+	Service core.ServiceName
+}
+
+// workGrow is the work of a holder that grows its volume.
+const workGrow = "grow"
+
+// growLimit bounds the growth of a volume. A file system grows within seconds, and LVM takes longer for
+// a cache.
+const growLimit = 5 * time.Minute
+
+// growVolume grows a service's volume. Its holder does that, or this node if no node holds the service.
+func (s *Server) growVolume(ctx context.Context, c requests.Caller, ask GrowRequest, send func(any) error) (Grown, error) {
+	if ask.Size == 0 {
+		return Grown{}, api.Refuse("a volume can't have size 0: give --size, such as 60G")
+	}
+	holder, err := s.HolderOf(ask.Service)
+	if err != nil {
+		return Grown{}, err
+	}
+	say := requests.NewProgress(ctx, send).Say
+	if holder != "" {
+		return requests.Ask[Grown](ctx, s.Server, c, holder, workGrow, ask, say)
+	}
+	return requests.Detach(ctx, s.Server, say, func(ctx context.Context, say func(string)) (Grown, error) {
+		return s.growHere(ctx, c.Name, ask, say)
+	})
+}
+
+// growHere grows the image, and what of the volume this node uses. A repeated call completes one that
+// was interrupted.
+func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say func(string)) (Grown, error) {
+	state := s.Cluster.State()
+	spec := state.Spec.Service(ask.Service)
+	if spec == nil {
+		return Grown{}, requests.NoService(ask.Service)
+	}
+	if !s.growing.TryLock() {
+		return Grown{}, api.Refuse("%s is growing a volume already: repeat the command when that has ended", s.Node)
+	}
+	defer s.growing.Unlock()
+	growing, err := s.Begin(ctx, by, core.OperationGrow, ask.Service, "")
+	if err != nil {
+		return Grown{}, err
+	}
+	defer growing.End()
+	job := Job{
+		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume},
+		Grow:   &GrowJob{Size: ask.Size, More: ask.More, Run: s.Jobs.RunDir, Service: ask.Service},
+		Limit:  growLimit, Epoch: state.Services[ask.Service].Epoch + 1,
+	}
+	if g := state.Services[ask.Service].Grant; g == nil || g.Node != s.Node {
+		job.Grow.Run = "" // a record here is of an earlier run
+		if g != nil && spec.Volume.LUN != "" {
+			return Grown{}, api.Refuse("%s has moved to %s: repeat the command", ask.Service, g.Node)
+		}
+	}
+	var grown Grown
+	err = s.Jobs.Run(ctx, job, func(p JobProgress) {
+		if p.Step != "" {
+			say(p.Step)
+		}
+		if p.Grown != nil {
+			grown = *p.Grown
+		}
+	})
+	if grown.Was != grown.Size || err != nil && !refusesGrowth(err) {
+		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: growthText(grown, by, err)})
+	}
+	switch {
+	case err == nil:
+		return grown, nil
+	case refusesGrowth(err):
+		return grown, api.Refuse("%v", err)
+	case errors.Is(err, worker.ErrControl):
+		return grown, &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; repeat the command, which completes what is left"}
+	}
+	return grown, fmt.Errorf("%w. Repeat the command, which completes what is left", err)
+}
+
+// refusesGrowth reports whether nothing was changed, because the request can't be carried out.
+func refusesGrowth(err error) bool {
+	failure, ok := errors.AsType[*worker.Failure](err)
+	if !ok {
+		return false
+	}
+	switch failure.Code {
+	case worker.CodeImageLarger, worker.CodeImageFeatures, worker.CodeImageUnfinished, worker.CodeVolumeFull:
+		return true
+	}
+	return false
+}
+
+// growthText returns the line for the history.
+func growthText(grown Grown, by string, err error) string {
+	text := "grow its volume, requested by " + by
+	if grown.Size > 0 {
+		text = fmt.Sprintf("grow its volume from %d to %d MiB, requested by %s", grown.Was>>20, grown.Size>>20, by)
+	}
+	if err != nil {
+		return text + ": not completed: " + err.Error()
+	}
+	return text + ": done"
+}

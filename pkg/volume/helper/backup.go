@@ -1,0 +1,247 @@
+package helper
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/signal"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/drive/restic"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
+	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
+)
+
+const (
+	// sayEvery is how often a backup reports its progress.
+	sayEvery = 5 * time.Second
+	// stallLimit ends an export that got no data for so long, so that the next backup can begin.
+	stallLimit = 30 * time.Minute
+)
+
+// runBackup carries out one BackupJob and prints a BackupNews line for each step.
+func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
+	in, out := bufio.NewReader(stdin), json.NewEncoder(stdout)
+	h := backupHelper{in: in, say: func(news volume.BackupNews) { _ = out.Encode(news) }}
+	if err := worker.ReadOrder(in, &h.job); err != nil {
+		return err
+	}
+	if err := h.run(ctx); err != nil {
+		last := volume.BackupNews{Failure: worker.AsFailure(err)}
+		if h.taken != "" {
+			last.Remove = []string{h.taken}
+		}
+		h.say(last)
+	}
+	return nil
+}
+
+type backupHelper struct {
+	job   volume.BackupJob
+	in    *bufio.Reader
+	say   func(volume.BackupNews)
+	taken string // snapshot that the daemon has taken for a backup that is not complete
+}
+
+func (h *backupHelper) step(format string, args ...any) {
+	h.say(volume.BackupNews{Step: fmt.Sprintf(format, args...)})
+}
+
+// run makes one backup. The directory is locked meanwhile, for other nodes too.
+func (h *backupHelper) run(ctx context.Context) error {
+	job := h.job
+	var control *rbd.Conn // nil for a LUN
+	var err error
+	if job.Volume.LUN == "" {
+		if control, err = rbd.Control(job.Ceph); err != nil {
+			return err
+		}
+		defer control.Close()
+		if err := checkImage(control, job.Volume); err != nil {
+			return err
+		}
+	}
+	client := cephClient(job.Ceph)
+	var dir backup.Store
+	if job.Prepare {
+		dir, err = place.Prepare(ctx, job.Place, client, job.Service)
+	} else {
+		dir, err = place.Open(ctx, job.Place, client)
+	}
+	if err != nil {
+		return h.explain(err)
+	}
+	release, err := h.lock(ctx, control, dir.Ident())
+	if err != nil {
+		return err
+	}
+	defer release()
+	unlock, err := dir.Lock(ctx, job.Service)
+	if err != nil {
+		return h.explain(err)
+	}
+	defer unlock()
+	list, err := dir.List(ctx, job.Service)
+	if err != nil {
+		return h.explain(err)
+	}
+	var snapshots []string
+	if control != nil {
+		snapshots, err = client.Snapshots(ctx, job.Volume.Name())
+	} else if job.Volume.Thin {
+		snapshots, err = h.thinSnapshots(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	policy := place.Policy(job.Place, backup.Policy{FullAfter: job.FullAfter, Keep: job.Keep})
+	plan := list.Next(dir.Ident(), snapshots, policy)
+	if job.Full && plan.Base != "" {
+		plan.Base, plan.Why = "", "as requested"
+	}
+	if job.TidyOnly {
+		h.say(volume.BackupNews{Remove: plan.Unused})
+		return nil
+	}
+	done, err := h.write(ctx, dir, plan, client)
+	if err != nil {
+		return err
+	}
+	file := done.File
+	if job.Place.IsDirectory() {
+		file = filepath.Join(job.Place.To, string(job.Service), file)
+	}
+	h.say(volume.BackupNews{
+		Done:   &volume.BackupDone{Full: done.Full(), Time: done.Time, Bytes: done.Size, File: file},
+		Remove: backup.Unused(dir.Ident(), append(snapshots, plan.Snapshot), plan.Snapshot),
+	})
+	h.expire(ctx, dir, policy)
+	return nil
+}
+
+// lock keeps other backups of the volume away from this place. Before it tidies up, it waits for the
+// lock of the killed process.
+func (h *backupHelper) lock(ctx context.Context, control *rbd.Conn, place string) (func(), error) {
+	if control == nil {
+		return func() {}, nil // the cluster runs one backup of a service at a time
+	}
+	for began := time.Now(); ; {
+		release, err := control.LockBackups(h.job.Volume, place)
+		var failure *worker.Failure
+		if !h.job.TidyOnly || !errors.As(err, &failure) || failure.Code != worker.CodeBusy || time.Since(began) > 2*rbd.BackupLockFor {
+			return release, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, err
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+// checkImage refuses an image that is not complete: its backup would replace good ones.
+func checkImage(control *rbd.Conn, volume core.VolumeSpec) error {
+	seen, err := control.Inspect(volume)
+	if err == nil && (seen.Making != "" || seen.Size == 0) {
+		err = &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete: there is nothing to back up", volume.Name())}
+	}
+	return err
+}
+
+// cephClient returns the client for Ceph's programs.
+func cephClient(c worker.Ceph) cephcli.Client {
+	return cephcli.Client{Conf: c.Conf, Keyring: c.Keyring, User: c.User, MonitorsFile: c.Monitors}
+}
+
+// write has the daemon take the snapshot, and writes the backup.
+func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.Plan, client cephcli.Client) (backup.Backup, error) {
+	job := h.job
+	export := func(ctx context.Context, w io.Writer) error {
+		return client.ExportDiff(ctx, job.Volume.Name(), plan.Base, plan.Snapshot, w)
+	}
+	if job.Volume.Thin {
+		export = func(ctx context.Context, w io.Writer) error { return h.exportThin(ctx, plan, w) }
+	} else if job.Volume.LUN != "" {
+		plan.Why, export = "it has no snapshots", func(ctx context.Context, w io.Writer) error { return h.exportLUN(ctx, plan.Snapshot, w) }
+	}
+	if plan.Base == "" {
+		h.step("back up the whole volume: %s", plan.Why)
+	} else {
+		h.step("back up what has changed since backup %d", plan.Number-1)
+	}
+	answer := volume.BackupGo{Taken: time.Now()}
+	if job.Volume.HasSnapshots() {
+		h.say(volume.BackupNews{Take: plan.Snapshot, Remove: plan.Unused})
+		if err := worker.ReadOrder(h.in, &answer); err != nil {
+			return backup.Backup{}, fmt.Errorf("wait for the snapshot: %w", err)
+		}
+		h.taken = plan.Snapshot
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	stalled := time.AfterFunc(stallLimit, func() { stop(fmt.Errorf("no data came from the volume for %s", stallLimit)) })
+	defer stalled.Stop()
+	said := time.Now()
+	written, err := dir.Write(ctx, backup.Backup{
+		Service: job.Service, Number: plan.Number, Time: answer.Taken, Snapshot: plan.Snapshot, Base: plan.Base, Image: job.Volume.Name(),
+	}, func(ctx context.Context, w io.Writer) error {
+		err := export(ctx, w)
+		if err != nil && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		return err
+	}, func(p backup.Progress) {
+		stalled.Reset(stallLimit)
+		if time.Since(said) < sayEvery {
+			return
+		}
+		said = time.Now()
+		if p.Checks {
+			h.step("%s read back", terminal.Size(p.Bytes))
+		} else {
+			h.step("%s written, at %s of the volume", terminal.Size(p.Bytes), terminal.Size(p.Position))
+		}
+	})
+	if err != nil {
+		return written, h.explain(err)
+	}
+	h.taken = ""
+	return written, nil
+}
+
+// expire removes old backups. A failure does not concern the new one.
+func (h *backupHelper) expire(ctx context.Context, dir backup.Store, policy backup.Policy) {
+	list, err := dir.List(ctx, h.job.Service)
+	if err == nil {
+		err = dir.Remove(ctx, list.Expired(policy))
+	}
+	if err != nil {
+		h.step("old backups are not removed: %s", place.Explain(h.job.Place, err))
+	}
+}
+
+// explain returns the Failure for an error of the directory. Errors of Ceph stay as they are.
+func (h *backupHelper) explain(err error) error {
+	var failure *worker.Failure
+	if errors.As(err, &failure) || errors.Is(err, cephcli.ErrDenied) || errors.Is(err, cephcli.ErrSilent) {
+		return err
+	}
+	text := place.Explain(h.job.Place, err)
+	if errors.Is(err, backup.ErrNotPrepared) || errors.Is(err, restic.ErrNone) {
+		text += ". Prepare a new place with --init"
+	}
+	return &worker.Failure{Code: worker.CodeBackupTarget, Message: text}
+}

@@ -1,0 +1,157 @@
+package helper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+const (
+	// writeBackLimit bounds the unmount after an adoption has ended: up to a fifth of the node's
+	// memory may be not written yet.
+	writeBackLimit = 10 * time.Minute
+	// leaveLimit is how long the last client of an adoption may take to unmount before it is cut off.
+	leaveLimit = 10 * time.Second
+)
+
+// fillUntil mounts the image of an adoption until in ends, which is when its caller has gone.
+func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, say func(volume.JobProgress)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { // ends with the caller
+		_, _ = io.Copy(io.Discard, in)
+		cancel()
+	}()
+	step := func(format string, args ...any) { say(volume.JobProgress{Step: fmt.Sprintf(format, args...)}) }
+	return runWithin(ctx, v, writeBackLimit, func(ctx context.Context, v worker.Volume) error {
+		return fillVolume(ctx, v, order, step, func(mount string) error {
+			say(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
+			<-ctx.Done()
+			return nil
+		})
+	})
+}
+
+// fillVolume continues the image of the adoption, or creates it. It calls use while the image is
+// mounted. The image stays incomplete, so that no node starts it.
+func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step func(string, ...any), use func(mount string) error) error {
+	control, err := rbd.Control(v.Ceph)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	begun, err := begunBy(ctx, control, v.Spec, order.Adoption)
+	if err == nil && !begun {
+		step("make image %s of %d MiB", v.Spec.Name(), order.Size>>20)
+		err = makeImage(ctx, control, v.Spec, step)
+	}
+	if err == nil {
+		err = checkUse(ctx, control, v.Spec)
+	}
+	if err != nil {
+		return err
+	}
+	data, err := rbd.Data(v.Ceph)
+	if err != nil {
+		return err
+	}
+	holder, err := data.Hold(v.Spec)
+	if err != nil {
+		return err
+	}
+	err = takeover.Acquire(ctx, holder, 0, func(context.Context) error { return nil })
+	if err == nil && !begun {
+		err = holder.Begin(order.Size)
+	}
+	if err == nil {
+		err = useVolume(ctx, v, holder, !begun, step, func(mount string) error {
+			// From now on an interruption leaves a file system that the same adoption can continue.
+			if err := holder.Reserve(order.Adoption); err != nil {
+				return err
+			}
+			return use(mount)
+		})
+	}
+	return errors.Join(err, holder.Close())
+}
+
+// begunBy reports whether the adoption has begun to fill the image. If so, it cuts off what is left
+// of the adoption's earlier clients, which a power cut may have ended.
+func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adoption string) (bool, error) {
+	seen, err := control.Inspect(spec)
+	var failure *worker.Failure
+	if errors.As(err, &failure) && failure.Code == worker.CodeImageMissing {
+		return false, nil
+	}
+	if err != nil || seen.Adoption != adoption || seen.Epoch > 0 {
+		return false, err
+	}
+	img, err := control.Open(spec)
+	if err != nil {
+		return false, err
+	}
+	defer func() { _ = img.Close() }()
+	for end := time.Now().Add(leaveLimit); ; {
+		others, err := img.Strangers(ctx)
+		if err != nil || len(others) == 0 {
+			return true, err
+		}
+		if time.Now().After(end) {
+			_, err = takeover.CutOff(ctx, img, worker.CutOff{Volume: spec, Addresses: others})
+			return true, err
+		}
+		select {
+		case <-ctx.Done():
+			return false, fmt.Errorf("wait for the last client of %s: %w", spec.Name(), ctx.Err())
+		case <-time.After(time.Second / 4):
+		}
+	}
+}
+
+// completeVolume marks the image that an adoption has filled as complete, once no client uses it.
+// After an undone adoption it marks the image as one that no node starts.
+func completeVolume(ctx context.Context, v worker.Volume, order volume.CompleteJob) error {
+	control, err := rbd.Control(v.Ceph)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	for {
+		seen, err := control.Inspect(v.Spec)
+		switch {
+		case err != nil:
+			return err
+		case order.Undone:
+			return onImage(control, v.Spec, (*rbd.Image).Retire)
+		case seen.Making == "": // by an earlier attempt
+			return nil
+		case seen.Adoption != order.Adoption:
+			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete, and this adoption has not filled it", v.Spec.Name())}
+		case len(seen.Watchers) == 0:
+			return onImage(control, v.Spec, (*rbd.Image).Complete)
+		}
+		select {
+		case <-ctx.Done():
+			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is still used by %s", v.Spec.Name(), strings.Join(seen.Watchers, ", "))}
+		case <-time.After(time.Second / 10):
+		}
+	}
+}
+
+// onImage opens the image for one change.
+func onImage(control *rbd.Conn, spec core.VolumeSpec, change func(*rbd.Image) error) error {
+	img, err := control.Open(spec)
+	if err != nil {
+		return err
+	}
+	return errors.Join(change(img), img.Close())
+}

@@ -1,0 +1,292 @@
+package helper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
+	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// lunJob is a volume.Job on a LUN. It has the LUN's lock of this node.
+type lunJob struct {
+	volume.Job
+	unit *lun.Unit
+	step func(string, ...any)
+}
+
+func runOnLUN(ctx context.Context, job volume.Job, last *volume.JobProgress, step func(string, ...any)) error {
+	return withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
+		switch j := (lunJob{job, u, step}); {
+		case job.Create != nil:
+			err = j.create(ctx)
+		case job.Restore != nil:
+			err = j.restore(ctx)
+		case job.Claim != nil:
+			err = j.claim(ctx)
+		case job.Grow != nil:
+			last.Grown, err = j.grow(ctx)
+		case job.Snapshot != nil:
+			last.Snapshots, err = j.snapshots(ctx)
+		default:
+			err = &worker.Failure{Code: worker.CodeSnapshot, Message: "keepone can't do that with a volume on a LUN"}
+		}
+		return err
+	})
+}
+
+// borrow gives this node the reservation while the service is stopped.
+func (j lunJob) borrow(ctx context.Context) error {
+	storage, err := j.unit.Storage(ctx)
+	if err != nil {
+		return err
+	}
+	storage.Claim = j.Claim != nil
+	return storage.Borrow(ctx, worker.CutOff{Volume: j.Volume.Spec, Epoch: j.Epoch})
+}
+
+// fill makes a new volume for a file system of the size. Until write has succeeded it is marked as incomplete.
+func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
+	h, fits := lun.Header{Size: lun.Area + size}, j.unit.Fits(lun.Area+size)
+	if j.Volume.Spec.Thin {
+		h, fits = j.unit.NewThin(size)
+	}
+	h.WWN, h.Epoch, h.Making = j.Volume.Spec.WWN(), j.Epoch, time.Now().UTC().Format(time.RFC3339)
+	isEmpty := func() error {
+		h, err := j.unit.Content(ctx)
+		if h != nil && h.Making == "" {
+			return &worker.Failure{Code: worker.CodeImageExists, Message: fmt.Sprintf(
+				"LUN %s has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/lun.md.gz", j.Volume.Spec.Name())}
+		}
+		return errors.Join(err, fits)
+	}
+	// The second look is for a job on another node that was faster.
+	for _, step := range []func() error{isEmpty, func() error { return j.borrow(ctx) }, isEmpty, func() error { return j.unit.SetHeader(h) }} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	device, err := j.unit.Attach(ctx, j.unit.JobDevice(), h.Size)
+	if err == nil {
+		err = zeroDevice(device, lun.Area)
+	}
+	if err == nil && h.Group != "" {
+		j.step("make a thin pool of %s", terminal.Size(h.Size))
+		device, err = j.unit.Thin(h, j.unit.JobDevice(), device).Make(ctx)
+	}
+	if err == nil {
+		err = write(device)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
+	defer cancel()
+	if err = errors.Join(err, lun.Remove(ctx, j.unit.JobDevice())); err != nil {
+		return err
+	}
+	h.Making = ""
+	return j.unit.SetHeader(h)
+}
+
+func (j lunJob) create(ctx context.Context) error {
+	order, fs := *j.Create, j.Volume.Spec.FS
+	if _, err := os.Stat(order.From); err != nil && order.Debian == nil {
+		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
+	}
+	if order.Size < 2*lun.Area {
+		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: ask for a larger --size"}
+	}
+	size := order.Size &^ (lun.Area - 1)
+	if !j.Volume.Spec.Thin { // so that the size of the LUN can be given
+		size -= lun.Area
+	}
+	return j.fill(ctx, size, func(device string) error {
+		j.step("make file system %s", fs)
+		if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), blockfs.Format(ctx, device, fs)); err != nil {
+			return err
+		}
+		return mounted(ctx, device, filepath.Join(j.Volume.RunDir, "create-lun"), fs, func(mount string) (err error) {
+			if order.Debian != nil {
+				err = installDebian(ctx, *order.Debian, mount, j.step)
+			} else {
+				j.step("unpack %s", order.From)
+				err = unpack(ctx, order.From, mount)
+			}
+			return errors.Join(err, syncMount(mount))
+		})
+	})
+}
+
+// mounted calls use while the device is mounted below dir.
+func mounted(ctx context.Context, device, dir, fs string, use func(mount string) error) error {
+	defer removeEmpty(dir, "mnt")
+	mount := filepath.Join(dir, "mnt")
+	err := blockfs.MountForUnpacking(ctx, device, mount, fs)
+	if err == nil {
+		err = use(mount)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
+	defer cancel()
+	return errors.Join(err, activate.KernelDisk{}.Unmount(ctx, mount), blockfs.Unmount(ctx, dir)) // the mount has made dir one too
+}
+
+// syncMount returns the errors of writes, which an unmount does not.
+func syncMount(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+}
+
+// deviceImage implements backup.Image on a device that has its final size, and was zeroed.
+type deviceImage struct {
+	*os.File
+	size uint64
+}
+
+func (d *deviceImage) Resize(size uint64) (err error) {
+	if size < d.size {
+		err = d.Zero(int64(size), int64(d.size-size))
+	}
+	d.size = size
+	return err
+}
+
+func (d *deviceImage) Zero(off, length int64) error {
+	const block = 4096
+	if off%block == 0 && length%block == 0 {
+		span := [2]int64{off, length}
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, d.Fd(), unix.BLKZEROOUT, uintptr(unsafe.Pointer(&span))); errno != 0 {
+			return fmt.Errorf("write zeros to the LUN: %w", errno)
+		}
+		return nil
+	}
+	for zeros := make([]byte, min(length, lun.Area)); length > 0; {
+		n, err := d.WriteAt(zeros[:min(length, lun.Area)], off)
+		if off, length = off+int64(n), length-int64(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func zeroDevice(device string, length uint64) error {
+	f, err := os.OpenFile(device, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join((&deviceImage{File: f}).Zero(0, int64(length)), f.Close())
+}
+
+func (j lunJob) restore(ctx context.Context) error {
+	dir, chain, err := findBackups(ctx, j.Volume.Ceph, *j.Restore)
+	if err != nil {
+		return err
+	}
+	size := sizeOf(chain)
+	return j.fill(ctx, size, func(device string) error {
+		j.step("restore %s from the backup of %s", terminal.Size(size), chain[len(chain)-1].Time.Format(time.RFC3339))
+		if !j.Volume.Spec.Thin { // a backup leaves zeros out
+			if err := zeroDevice(device, size); err != nil {
+				return err
+			}
+		}
+		return restoreInto(ctx, device, dir, chain, j.step)
+	})
+}
+
+// claim removes the keys of strangers, and makes the copy of a LUN the volume.
+func (j lunJob) claim(ctx context.Context) error {
+	if _, err := j.unit.Content(ctx); err != nil {
+		return err
+	}
+	if err := j.borrow(ctx); err != nil {
+		return err
+	}
+	j.step("no other machine can write to LUN %s", j.Volume.Spec.Name())
+	h, err := j.unit.Header()
+	if h == nil {
+		return err
+	}
+	h.WWN = j.Volume.Spec.WWN()
+	return j.unit.SetHeader(*h)
+}
+
+// sizes returns the old and the new size of a volume that is to grow.
+func (j lunJob) sizes(was uint64) (*volume.Grown, error) {
+	grown := &volume.Grown{Was: was, Size: j.Grow.Size &^ (lun.Area - 1)}
+	if j.Grow.More {
+		grown.Size += was
+	}
+	if grown.Size < was {
+		return nil, &worker.Failure{Code: worker.CodeImageLarger, Message: fmt.Sprintf("the volume has %d MiB already, and can't shrink", was>>20)}
+	}
+	return grown, nil
+}
+
+// grow gives the volume more of its LUN. Each step can be repeated.
+func (j lunJob) grow(ctx context.Context) (*volume.Grown, error) {
+	order := *j.Grow
+	h, err := j.unit.Volume(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if h.Group != "" {
+		return j.growThin(ctx, h)
+	}
+	grown, err := j.sizes(h.Size)
+	if err != nil {
+		return nil, err
+	}
+	if err = j.unit.Fits(grown.Size); err == nil && order.Run == "" {
+		err = j.borrow(ctx)
+	}
+	if err == nil {
+		h, err = j.unit.Volume(ctx) // with the epoch of now. The write fails if a later one has come
+	}
+	if h.Size = max(h.Size, grown.Size); err == nil {
+		j.step("grow the volume from %d to %d MiB", grown.Was>>20, grown.Size>>20)
+		err = j.unit.SetHeader(h)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if order.Run == "" {
+		return grown, nil
+	}
+	return grown, j.growHere(ctx, grown, func(top string) (string, error) { return j.unit.Attach(ctx, lun.DeviceName(top), grown.Size) })
+}
+
+// growHere grows what is over the device that below returns.
+func (j lunJob) growHere(ctx context.Context, grown *volume.Grown, below func(top string) (string, error)) error {
+	here, err := release.Load(j.Grow.Run, j.Grow.Service)
+	if err != nil {
+		return err
+	}
+	if facts, err := release.ReadFacts(j.Grow.Run, here); err != nil || !facts.Mounted {
+		return err // the next start grows it
+	}
+	over := dmcache.Cache{Service: here.Service, Epoch: here.Epoch, Name: release.DeviceMapperName(here.Service, here.Epoch)}
+	device, err := below(over.Name)
+	if err == nil {
+		_, err = over.Grow(ctx, device, guardDevice)
+	}
+	if err == nil {
+		j.step("grow the file system")
+		_, err = blockfs.Grow(ctx, here.Storage.Device, here.Storage.Mount, j.Volume.Spec.FS)
+	}
+	grown.FileSystem = err == nil
+	return err
+}

@@ -1,0 +1,329 @@
+package helper
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/lxc"
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/drive/systemd"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
+)
+
+// clone is one clone of a service on this node.
+type clone struct {
+	rehearsal.Job
+	restart <-chan struct{}
+	tell    func(rehearsal.News)
+
+	restored *rehearsal.Restored // from a backup
+}
+
+// runRehearse carries out a rehearsal.Job. Whatever ends the daemon also ends its pipe, and so
+// the rehearsal.
+func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
+	var order rehearsal.Job
+	in := bufio.NewReader(stdin)
+	if err := worker.ReadOrder(in, &order); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	restart := make(chan struct{})
+	go func() { // ends with the caller
+		defer cancel()
+		for {
+			if _, err := in.ReadString('\n'); err != nil {
+				return
+			}
+			select {
+			case restart <- struct{}{}:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+	out := json.NewEncoder(stdout)
+	r := clone{Job: order, restart: restart, tell: func(n rehearsal.News) { _ = out.Encode(n) }} // without a caller it still cleans up
+	unlock, err := r.lock()
+	if err == nil {
+		defer unlock()
+		err = r.clean()
+	}
+	if err == nil && (r.Snapshot != "" || r.Drill != nil) && ctx.Err() == nil {
+		if err := runWithin(ctx, r.Volume, endLimit, r.run); err != nil {
+			r.tell(rehearsal.News{Failure: worker.AsFailure(err)})
+		}
+		err = r.clean()
+	}
+	last := rehearsal.News{Done: err == nil}
+	if err != nil {
+		last.Failure = worker.AsFailure(err)
+	}
+	return out.Encode(last)
+}
+
+// lock waits for the helper of an earlier daemon, which may still remove its clone. It would take a
+// new clone for its own.
+func (r clone) lock() (unlock func(), err error) {
+	const every = 100 * time.Millisecond
+	dir, name := filepath.Split(r.Volume.RunDir)
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("make directory: %w", err)
+	}
+	file, err := os.OpenFile(filepath.Join(dir, "."+name+".lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock rehearsal: %w", err)
+	}
+	for end := time.Now().Add(stillThere + undoLimit); ; time.Sleep(every) {
+		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+		if err == nil {
+			return func() { _ = file.Close() }, nil
+		}
+		if time.Now().After(end) {
+			_ = file.Close()
+			return nil, fmt.Errorf("wait for an earlier rehearsal: %w", err)
+		}
+	}
+}
+
+func (r clone) step(format string, args ...any) {
+	r.tell(rehearsal.News{Step: fmt.Sprintf(format, args...)})
+}
+
+// clean removes everything of this rehearsal or an earlier one, whose helper may have been killed.
+func (r clone) clean() error {
+	ctx, cancel := context.WithTimeout(context.Background(), stillThere+undoLimit)
+	defer cancel()
+	if err := r.kill(ctx); err != nil {
+		return err
+	}
+	left, err := os.ReadDir(r.Volume.RunDir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("find mounts of a rehearsal: %w", err)
+	}
+	for _, entry := range left {
+		if entry.IsDir() {
+			cut(filepath.Join(r.Volume.RunDir, entry.Name()))
+		}
+	}
+	_ = os.RemoveAll(r.log())
+	_ = os.Remove(r.Volume.RunDir) // a directory that stays does no harm
+	if r.Volume.Spec.LUN != "" {
+		return r.dropThinClone(ctx)
+	}
+	control, err := rbd.Control(r.Volume.Ceph)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	return control.RemoveClone(ctx, r.Volume.Spec, r.Clone)
+}
+
+func (r clone) kill(ctx context.Context) error {
+	for _, path := range []string{r.Cgroup, r.Scope} {
+		if path == "" {
+			continue
+		}
+		if err := worker.KillCgroup(ctx, path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run clones the snapshot or restores the backup, and keeps the container running until ctx ends.
+func (r clone) run(ctx context.Context, v worker.Volume) error {
+	if v.Spec.LUN != "" {
+		return r.runOnThin(ctx, v)
+	}
+	control, err := rbd.Control(v.Ceph)
+	if err != nil {
+		return err
+	}
+	defer control.Close()
+	v.Spec.Image, v.Spec.Mapper, v.Spec.Cache = r.Clone, "librbd", core.CacheSpec{}
+	if r.Drill != nil {
+		r.restored, err = r.restoreNewest(ctx, control, v)
+	} else {
+		r.step("clone snapshot %s", r.Snapshot)
+		err = control.Clone(r.Volume.Spec, r.Snapshot, r.Clone)
+	}
+	if err != nil {
+		return err
+	}
+	data, err := rbd.Data(v.Ceph)
+	if err != nil {
+		return err
+	}
+	holder, err := data.Hold(v.Spec)
+	if err != nil {
+		return err
+	}
+	if err = holder.Lock(ctx); err == nil { // a new image has no other client
+		const isNew = false
+		err = useVolume(ctx, v, holder, isNew, r.step, func(mount string) error { return r.keepRunning(ctx, mount) })
+	}
+	return errors.Join(err, holder.Close())
+}
+
+// keepRunning starts the container, and again after each order to restart it.
+func (r clone) keepRunning(ctx context.Context, mount string) error {
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), undoLimit)
+		defer cancel()
+		_ = r.kill(ctx) // clean repeats it, and reports an error
+	}()
+	for first := true; ; first = false {
+		started, err := r.start(ctx, mount)
+		if err != nil {
+			return err
+		}
+		if first && len(started.Omitted) > 0 {
+			r.step("the clone does not get these directories of the host: %s", strings.Join(started.Omitted, ", "))
+		}
+		init, err := release.ProcessOf(started.InitPID)
+		if err != nil {
+			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the clone's container ended as soon as it started"}
+		}
+		r.tell(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount, InitPID: started.InitPID, Restored: r.restored}})
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.restart:
+		}
+		if err := r.shutDown(ctx, init, started.HaltSignal); err != nil {
+			return err
+		}
+	}
+}
+
+// shutDown lets the container's init shut down within the service's limit, and kills it then.
+func (r clone) shutDown(ctx context.Context, init release.Process, signal int) error {
+	graceful, cancel := context.WithTimeout(ctx, r.StopLimit)
+	defer cancel()
+	_ = init.ShutDown(graceful, signal) // after an error it is killed
+	ctx, cancel = context.WithTimeout(ctx, undoLimit)
+	defer cancel()
+	return r.kill(ctx)
+}
+
+// isolatedStart is the order for `keeponed helper rehearse-start`, which starts the container from
+// within its cgroup.
+type isolatedStart struct {
+	Options lxc.Options
+	Limit   time.Duration
+}
+
+// isolatedStarted is its answer.
+type isolatedStarted struct {
+	Started lxc.Started
+	Failure *worker.Failure `json:",omitempty"`
+}
+
+// cloneStartLimit bounds LXC's part of a start. The init's own start is not in it.
+const cloneStartLimit = time.Minute
+
+// start starts the container in a new cgroup.
+func (r clone) start(ctx context.Context, mount string) (lxc.Started, error) {
+	ctx, cancel := context.WithTimeout(ctx, cloneStartLimit)
+	defer cancel()
+	if err := os.MkdirAll(r.log(), 0o700); err != nil {
+		return lxc.Started{}, fmt.Errorf("make directory: %w", err)
+	}
+	group, err := worker.FreshCgroup(r.Cgroup)
+	if err != nil {
+		return lxc.Started{}, err
+	}
+	defer func() { _ = group.Close() }()
+	cmd := worker.Command(worker.Self, "rehearse-start")
+	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd()), Setsid: true}
+	cmd.Stderr = os.Stderr
+	stdin, err := cmd.StdinPipe()
+	if err != nil {
+		return lxc.Started{}, fmt.Errorf("start clone: %w", err)
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		return lxc.Started{}, fmt.Errorf("start clone: %w", err)
+	}
+	if err := cmd.Start(); err != nil {
+		return lxc.Started{}, fmt.Errorf("start clone: %w", err)
+	}
+	stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
+	defer stop()
+	var answer isolatedStarted
+	order := isolatedStart{lxc.Options{
+		Dir: mount, RunDir: r.log(), Cgroup: r.limit(ctx, cmd.Process.Pid), Console: filepath.Join(r.log(), "console.log"), Isolated: true, HostName: r.HostName,
+	}, cloneStartLimit}
+	err = json.NewEncoder(stdin).Encode(order)
+	if err == nil {
+		err = json.NewDecoder(stdout).Decode(&answer)
+	}
+	if err = errors.Join(err, cmd.Wait()); err != nil {
+		return answer.Started, fmt.Errorf("start clone: %w", err)
+	}
+	if answer.Failure != nil {
+		return answer.Started, answer.Failure
+	}
+	return answer.Started, nil
+}
+
+func (r clone) log() string { return r.Volume.RunDir + ".log" }
+
+// limit moves the starter into a scope of systemd with a limited share of the node. Without systemd
+// it stays in its cgroup, whose processes are only the first that the kernel kills. It returns the
+// cgroup.
+func (r clone) limit(ctx context.Context, pid int) string {
+	const small = 20 // a fifth of the share that others have
+	var node unix.Sysinfo_t
+	if r.Scope == "" || unix.Sysinfo(&node) != nil {
+		return r.Cgroup
+	}
+	scope := systemd.Scope{
+		Path: r.Scope, Description: "keepone: rehearsal with a clone of " + r.HostName,
+		Memory: node.Totalram * uint64(node.Unit) / 2, CPUWeight: small,
+	}
+	if err := scope.Adopt(ctx, pid); err != nil {
+		fmt.Fprintln(os.Stderr, "systemd gives the rehearsal no scope:", err)
+		return r.Cgroup
+	}
+	return r.Scope
+}
+
+// runRehearseStart starts the container of a rehearsal. The container inherits that it is the
+// first to be killed when memory is short, and gets the processors after other programs.
+func runRehearseStart(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	const first, nice = "1000", 10
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(first), 0o600)
+	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, nice)
+	var order isolatedStart
+	if err := worker.ReadOrder(bufio.NewReader(stdin), &order); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, order.Limit)
+	defer cancel()
+	var answer isolatedStarted
+	started, err := lxc.Start(ctx, order.Options)
+	if answer.Started = started; err != nil {
+		answer.Failure = worker.AsFailure(err)
+	}
+	return json.NewEncoder(stdout).Encode(answer)
+}

@@ -1,0 +1,127 @@
+package volume
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// MethodRollback rolls a volume back: RollbackRequest → op.Progress lines → RolledBack.
+const MethodRollback = "volume-rollback"
+
+// RollbackRequest makes a service's volume as it was in a snapshot.
+type RollbackRequest struct {
+	Service core.ServiceName
+	To      string // name of the snapshot
+}
+
+// RolledBack is the result of RollbackRequest.
+type RolledBack struct {
+	Answer op.Answer
+	Saved  string // name of the snapshot with the state before
+}
+
+// savedPrefix begins the names of the snapshots that keep a state before a rollback.
+const savedPrefix = "before-rollback-"
+
+// RollBack makes a service's volume as it was in a snapshot, from any node:
+//
+//  1. Begin the operation. Another rollback, a snapshot and others are refused until it ends.
+//  2. Write the order into the image. No holder carries it out without the request that follows.
+//  3. Commit the request. The service stops, and starts on the same node or on another one.
+//  4. That holder keeps the present state as a snapshot, and rolls the image back before it mounts it.
+//  5. Wait until the service answers, and check that the state was kept.
+//
+// A later holder completes what an earlier one has begun. The rollback continues if the caller
+// hangs up.
+func (s *Server) RollBack(ctx context.Context, c requests.Caller, service core.ServiceName, to string, send func(any) error) (RolledBack, error) {
+	return s.rollBackWithin(ctx, c, service, to, "", send)
+}
+
+// rollBackWithin is RollBack as a part of another operation, such as an upgrade that has failed.
+func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, service core.ServiceName, to, within string, send func(any) error) (RolledBack, error) {
+	if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
+		return RolledBack{}, err
+	}
+	if s.Cluster.State().Maintenance.On {
+		return RolledBack{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", service)
+	}
+	if _, err := s.HolderOf(service); err != nil {
+		return RolledBack{}, err
+	}
+	rollback, err := s.Begin(ctx, c.Name+" on "+string(s.Node), core.OperationRollback, service, within)
+	if err != nil {
+		return RolledBack{}, err
+	}
+	defer rollback.End()
+	saved := savedPrefix + core.TimeInName(clock.Now(ctx))
+	if _, err := s.snapshotJob(ctx, service, SnapshotJob{RollBack: to, Saved: saved}, func(string) {}); err != nil {
+		return RolledBack{}, err
+	}
+	s.AddEvent(ctx, core.AddEvent{
+		EventKind: core.EventVolume, Service: service, Node: s.Node,
+		Reason: fmt.Sprintf("roll back to snapshot %s, requested by %s on %s; the state before is kept as %s", to, c.Name, s.Node, saved),
+	})
+	var mu sync.Mutex
+	together := func(line any) error {
+		mu.Lock()
+		defer mu.Unlock()
+		return send(line)
+	}
+	watched, cancel := clock.WithCancel(ctx)
+	join := clock.Go(watched, func(ctx context.Context) { s.watchRollback(ctx, c, service, requests.NewProgress(ctx, together).Say) })
+	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service}, rollback.Token, together)
+	cancel()
+	join()
+	done := RolledBack{Answer: answer, Saved: saved}
+	if err != nil || answer.State != core.RequestDone {
+		return done, err
+	}
+	all, err := s.Snapshots(ctx, service)
+	if err != nil {
+		return done, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf("%s, but whether its volume was rolled back is unknown: %v", answer.Text, err)}
+	}
+	if _, ok := ceph.FindSnapshot(all, saved); !ok {
+		return done, fmt.Errorf("%s, and its volume was not rolled back: is snapshot %s still there? `keepone volume snapshot list %s`", answer.Text, to, service)
+	}
+	return done, nil
+}
+
+// workRollback is the holder's answer how far it is.
+const workRollback = "rollback-progress"
+
+func (s *Server) rolledBack(_ context.Context, _ string, service core.ServiceName, _ func(string)) (int, error) {
+	return release.LoadRollback(s.Jobs.RunDir, service), nil
+}
+
+// watchRollback says every second how far the next holder is, until ctx ends.
+func (s *Server) watchRollback(ctx context.Context, c requests.Caller, service core.ServiceName, say func(string)) {
+	for last := 0; clock.Pause(ctx, time.Second) == nil; {
+		g := s.Cluster.State().Services[service].Grant
+		if g == nil || g.Phase != core.PhaseStarting {
+			continue
+		}
+		percent, err := requests.Ask[int](ctx, s.Server, c, g.Node, workRollback, service, func(string) {})
+		if err == nil && percent > last {
+			say(fmt.Sprintf("%d %% of the volume is rolled back", percent))
+			last = percent
+		}
+	}
+}
+
+// volumeRollback is the operator's request.
+func (s *Server) volumeRollback(ctx context.Context, c requests.Caller, ask RollbackRequest, send func(any) error) (RolledBack, error) {
+	if err := s.needsSnapshots(ask.Service, "a rollback"); err != nil {
+		return RolledBack{}, err
+	}
+	return s.RollBack(ctx, c, ask.Service, ask.To, send)
+}

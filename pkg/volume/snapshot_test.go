@@ -1,0 +1,82 @@
+package volume
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// snapshotCluster is a cluster that only takes events.
+type snapshotCluster struct {
+	requeststest.Fixed
+	events []string
+}
+
+func (c *snapshotCluster) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
+	c.events = append(c.events, command.(core.AddEvent).Reason)
+	return core.Done, nil
+}
+
+// TestTakeSnapshot: the file system is frozen on the holder alone, and a failure says whether a
+// snapshot may exist.
+func TestTakeSnapshot(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name   string
+		holder core.NodeName
+		down   bool
+		ask    string
+		fails  error
+		freeze bool
+		want   string // a part of the error
+		code   api.Code
+	}{
+		{name: "on the holder", holder: "n1", ask: "x", freeze: true},
+		{name: "stopped", ask: "x"},
+		{name: "bad name", ask: "-x", want: "can't be the name", code: api.CodeRefused},
+		{name: "holder is silent", holder: "n2", down: true, ask: "x", want: "keepone fence n2", code: api.CodeRefused},
+		{name: "exists", ask: "x", fails: &worker.Failure{Code: worker.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
+		{name: "helper died", ask: "x", fails: worker.ErrControl, want: "snapshot list", code: api.CodeUnknown},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}}}, Services: map[core.ServiceName]core.Service{"one": {}}}
+			if c.holder != "" {
+				state.Services["one"] = core.Service{Grant: &core.Grant{Node: c.holder}}
+			}
+			if c.down {
+				state.Nodes = map[core.NodeName]core.Node{c.holder: {State: core.NodeDown}}
+			}
+			cluster := &snapshotCluster{Fixed: requeststest.Fixed{Has: state}}
+			var job *SnapshotJob
+			s := handled(&Server{Server: &requests.Server{Node: "n1", Cluster: cluster, Log: slog.New(slog.DiscardHandler), Token: func() string { return "t" }, Go: func(f func(context.Context)) { go f(t.Context()) }}})
+			s.Jobs.Run = func(_ context.Context, j Job, each func(JobProgress)) error {
+				job = j.Snapshot
+				each(JobProgress{Snapshots: &Snapshots{All: []ceph.Snapshot{{Name: "x"}}}})
+				return c.fails
+			}
+			s.Call = requeststest.CallItself(s.ServeHolder)
+			taken, err := s.TakeSnapshot(t.Context(), requests.Caller{Name: "root"}, "one", c.ask, func(string) {})
+			if c.want != "" {
+				if err == nil || !strings.Contains(err.Error(), c.want) || api.CodeOf(err) != c.code {
+					t.Errorf("error %v, code %s", err, api.CodeOf(err))
+				}
+				return
+			}
+			if err != nil || len(taken.All) != 1 || job.Take != "x" || (job.Freeze != nil) != c.freeze {
+				t.Errorf("%+v, %v, job %+v", taken, err, job)
+			}
+			if len(cluster.events) != 1 || cluster.events[0] != "take snapshot x, requested by root on n1: done" {
+				t.Errorf("events %q", cluster.events)
+			}
+		})
+	}
+}

@@ -1,0 +1,224 @@
+package volume
+
+import (
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// OwnUse has the volumes that are mounted on a node, in its op.Own.
+const OwnUse op.Field[map[core.ServiceName]Use] = "Volumes"
+
+// The members of a report.Service.
+const (
+	// SpaceOf is read on the holder every 10 s. Missing if the volume is not mounted, or if the holder
+	// does not report.
+	SpaceOf op.Field[*Space] = "volume"
+	// BackupOf is the newest one that was read back, by hand or by schedule. Missing if there is none,
+	// and no schedule.
+	BackupOf op.Field[*NewestBackup] = "backup"
+)
+
+// Status is this feature's part of a status.
+var Status = report.Feature{
+	ServiceFields: []report.Member{SpaceOf, BackupOf}, Describe: describe, Problems: problems, PrintService: printService,
+	Metrics: []report.Metric{
+		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
+		{
+			Name: "backup_failing", Help: "1 if the newest backup by schedule failed, also if none has ever worked. Missing without a schedule or a backup.",
+			Labels: []string{"service"}, Collect: collectFailing,
+		},
+		spaceMetric("volume_size_bytes", "Size of the volume. Missing if it is not mounted.", func(v *Space) uint64 { return v.Size }),
+		spaceMetric("volume_used_bytes", "Used space of the volume. Missing if it is not mounted.", func(v *Space) uint64 { return v.Used }),
+	},
+}
+
+func describe(snapshot op.Snapshot, s *report.Status) {
+	mounted := map[core.NodeName]map[core.ServiceName]Use{}
+	for node, own := range snapshot.Facts.Own {
+		if snapshot.Facts.View.Nodes[node].Report != nil || node == snapshot.Facts.Self { // otherwise its newest report may be old
+			mounted[node] = OwnUse.Of(own.Extra)
+		}
+	}
+	results := backupTable.All(&snapshot.State)
+	for i := range s.Services {
+		svc := &s.Services[i]
+		name := core.ServiceName(svc.Name)
+		if use, has := mounted[core.NodeName(svc.Holder)][name]; has {
+			SpaceOf.Set(&svc.Extra, (*Space)(&use))
+		}
+		BackupOf.Set(&svc.Extra, newestBackup(snapshot, name, results[svc.Name].Value))
+	}
+}
+
+func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+	for _, svc := range s.Services {
+		list.Add(report.RankMinor, backupProblems(svc)...)
+		list.Add(report.RankMinor, spaceProblems(svc)...)
+		list.Add(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
+	}
+}
+
+func printService(p *terminal.Printer, svc report.Service) {
+	if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
+		p.Wrap("", "  ", fmt.Sprintf("Newest backup of %s: %s ago, to %s.", svc.Name, terminal.Duration(b.Age), b.To), 0)
+	}
+	if v := SpaceOf.Of(svc.Extra); v != nil {
+		p.Wrap("", "  ", fmt.Sprintf("Volume of %s: %s, %.0f%% used.", svc.Name, terminal.FormatSize(v.Size), math.Floor(100*v.Usage())), 0)
+	}
+}
+
+func collectAge(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+	for _, svc := range s.Services {
+		if b := BackupOf.Of(svc.Extra); b != nil && b.Time != "" {
+			gauge(b.Age, svc.Name)
+		}
+	}
+}
+
+func collectFailing(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+	for _, svc := range s.Services {
+		if b := BackupOf.Of(svc.Extra); b != nil {
+			gauge(report.Number(b.Failure != ""), svc.Name)
+		}
+	}
+}
+
+func spaceMetric(name, help string, bytes func(*Space) uint64) report.Metric {
+	return report.Metric{Name: name, Help: help, Labels: []string{"service", "holder"}, Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+		for _, svc := range s.Services {
+			if v := SpaceOf.Of(svc.Extra); v != nil {
+				gauge(float64(bytes(v)), svc.Name, svc.Holder)
+			}
+		}
+	}}
+}
+
+// Space is the size and the usage of the volume of a running service.
+type Space struct {
+	Size       uint64 `json:"sizeBytes"`       // of the image
+	FileSystem uint64 `json:"fileSystemBytes"` // without its own data, such as the journal
+	Used       uint64 `json:"usedBytes"`       // as "df" shows it
+	Free       uint64 `json:"freeBytes"`       // for users other than root
+	// ThinPool is the used share of the thin pool on a LUN, with the snapshots.
+	ThinPool float64 `json:"thinPoolUsage,omitempty"`
+}
+
+// UsageWarning is the share of a volume from which on its usage is a problem.
+const UsageWarning = 0.85
+
+// Usage returns the used share, as df(1) does.
+func (v Space) Usage() float64 {
+	if v.Used+v.Free == 0 {
+		return 0
+	}
+	return float64(v.Used) / float64(v.Used+v.Free)
+}
+
+// isLarger reports whether the volume is larger than its file system. A file system keeps a part for
+// its inodes and its journal: up to a quarter of a small volume, and 3 % of a large one.
+func (v Space) isLarger() bool {
+	return v.FileSystem+min(v.Size/4, v.Size/32+1<<30) < v.Size
+}
+
+// spaceProblems warns before a volume is full.
+func spaceProblems(s report.Service) []report.Problem {
+	v := SpaceOf.Of(s.Extra)
+	if v == nil {
+		return nil
+	}
+	var list []report.Problem
+	about := "service " + s.Name
+	if v.isLarger() {
+		list = append(list, report.NewProblem(
+			"grow", about, fmt.Sprintf("its file system has only %s, and its volume %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+			fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, sizeFlag(v.Size))))
+	}
+	if v.ThinPool >= lun.PoolWarning {
+		list = append(list, report.NewProblem(
+			"thin-pool", about, fmt.Sprintf("the thin pool on its LUN is %.0f%% full, and gets no snapshots. When it is full, the service fails", math.Floor(100*v.ThinPool)),
+			fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, sizeFlag(v.Size))))
+	}
+	if v.Usage() >= UsageWarning {
+		list = append(list, report.NewProblem(
+			"space", about, fmt.Sprintf("its volume is %.0f%% full: %s are free. When it is full, the service fails", math.Floor(100*v.Usage()), terminal.FormatSize(v.Free)),
+			fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(1, v.Size>>32))))
+	}
+	return list
+}
+
+// snapshotProblems warns before the service's image has so many snapshots that no node can map it.
+func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Problem {
+	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
+	for _, v := range snapshot.Facts.View.Nodes {
+		if v.Report != nil {
+			most = max(most, v.Report.Ready[core.ServiceName(s.Name)].Snapshots)
+		}
+	}
+	if most == 0 || spec == nil {
+		return nil
+	}
+	return []report.Problem{report.NewProblem("snapshots", "service "+s.Name, ceph.SnapshotWarning(spec.Volume.Name(), most),
+		fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name()))}
+}
+
+// sizeFlag returns a size as the option --size takes it.
+func sizeFlag(size uint64) string {
+	if size%(1<<30) == 0 {
+		return fmt.Sprintf("%dG", size>>30)
+	}
+	return fmt.Sprintf("%dM", size>>20)
+}
+
+// NewestBackup is the newest backup of a service.
+type NewestBackup struct {
+	Time    string  `json:"time"` // empty: there is none yet
+	Age     float64 `json:"ageSeconds"`
+	To      string  `json:"to"`
+	Late    bool    `json:"late"`    // two backups of the schedule are missing
+	Failure string  `json:"failure"` // why a later attempt by schedule failed, or empty
+}
+
+func newestBackup(snapshot op.Snapshot, service core.ServiceName, last backupResult) *NewestBackup {
+	var schedule core.BackupSpec
+	if spec := snapshot.State.Spec.Service(service); spec != nil {
+		schedule = spec.Backup
+	}
+	if last == (backupResult{}) && schedule == (core.BackupSpec{}) {
+		return nil
+	}
+	out := &NewestBackup{To: last.To, Failure: last.Failure, Late: schedule.Late(last.Time, snapshot.Facts.At) && (last.Failure != "" || !last.Time.IsZero())}
+	if last.To == "" {
+		out.To = schedule.Place.String()
+	}
+	if !last.Time.IsZero() {
+		out.Time, out.Age = last.Time.UTC().Format(time.RFC3339), max(0, snapshot.Facts.At.Sub(last.Time).Seconds())
+	}
+	return out
+}
+
+// backupProblems reports a schedule whose backups are missing.
+func backupProblems(s report.Service) []report.Problem {
+	b := BackupOf.Of(s.Extra)
+	if b == nil || !b.Late {
+		return nil
+	}
+	text := "it has no backup"
+	if b.Time != "" {
+		text = "its newest backup is " + terminal.Duration(b.Age) + " old"
+	}
+	if b.Failure != "" {
+		text += ". The last attempt failed: " + b.Failure
+	}
+	return []report.Problem{report.NewProblem(
+		report.KindBackup, "service "+s.Name, text,
+		"fix the cause, then `keepone volume backup "+s.Name+"`. Without that the schedule tries again within 15 minutes",
+	)}
+}

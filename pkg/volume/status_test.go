@@ -1,0 +1,87 @@
+package volume
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+// TestVolumeIsLarger: a file system's own data is no reason to warn.
+func TestVolumeIsLarger(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		what             string
+		size, fileSystem uint64 // MiB
+		want             bool
+	}{
+		{"small XFS with its log", 320, 256, false},
+		{"small ext4", 256, 230, false},
+		{"ext4 of 60 GiB", 60 << 10, 60300, false},
+		{"ext4 of 10 TiB", 10 << 20, 10320000, false},
+		{"half", 640, 256, true},
+		{"from 40 to 60 GiB", 60 << 10, 40200, true},
+	} {
+		if got := (Space{Size: c.size << 20, FileSystem: c.fileSystem << 20}).isLarger(); got != c.want {
+			t.Errorf("%s: %t", c.what, got)
+		}
+	}
+}
+
+// TestManySnapshots: operators are warned before no node can map the image any more.
+func TestManySnapshots(t *testing.T) {
+	t.Parallel()
+	b := op.Snapshot{State: core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}}}}
+	b.Facts.View.Nodes = map[core.NodeName]core.NodeView{"a": {}, "b": {Report: &core.Report{Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}}}}
+	if got := snapshotProblems(b, report.Service{Name: "one"}); len(got) != 0 {
+		t.Errorf("with few snapshots: %+v", got)
+	}
+	b.Facts.View.Nodes["b"].Report.Ready["one"] = core.Ready{OK: true, Snapshots: 420}
+	got := snapshotProblems(b, report.Service{Name: "one"})
+	if len(got) != 1 || !strings.Contains(got[0].Text, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Next, "rbd snap ls rbd/one") {
+		t.Errorf("with many: %+v", got)
+	}
+}
+
+// withBackup is the healthy cluster with a nightly backup, the last one some days ago.
+func withBackup(days int) op.Snapshot {
+	snapshot := reporttest.Healthy()
+	snapshot.State.Spec.Services = slices.Clone(snapshot.State.Spec.Services)
+	snapshot.State.Spec.Services[0].Backup = core.BackupSpec{Every: 24 * time.Hour, Place: core.BackupPlace{To: "/mnt/nas/keepone"}}
+	svc := snapshot.State.Services["front"]
+	svc.Backup = core.LastBackup{Time: snapshot.Facts.At.AddDate(0, 0, -days), To: "/mnt/nas/keepone"}
+	if days > 1 {
+		svc.Backup.Failure = "b: /mnt/nas/keepone is full. The earlier backups are unchanged. Free space there, or keep fewer backups"
+	}
+	snapshot.State.Services = map[core.ServiceName]core.Service{"front": svc}
+	return snapshot
+}
+
+// grown is a service with a volume that is larger than its file system, and nearly full.
+func grown() op.Snapshot {
+	snapshot := reporttest.Healthy()
+	var own op.Own
+	OwnUse.Set(&own.Extra, map[core.ServiceName]Use{
+		"front": {Size: 60 << 30, FileSystem: 39 << 30, Used: 35 << 30, Free: 3 << 29},
+	})
+	snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+	return snapshot
+}
+
+func TestGolden(t *testing.T) {
+	status := func(snapshot op.Snapshot) report.Status { return report.NewStatus(snapshot, []report.Feature{Status}) }
+	for name, text := range map[string]string{
+		"status-volume.txt":      reporttest.Text(t, report.StatusText, status(grown())),
+		"status-volume.json":     reporttest.JSON(t, status(grown()).Services),
+		"status-backup.txt":      reporttest.Text(t, report.StatusText, status(withBackup(1))),
+		"status-backup-late.txt": reporttest.Text(t, report.StatusText, status(withBackup(4))),
+		"status-backup.json":     reporttest.JSON(t, status(withBackup(4)).Services),
+	} {
+		t.Run(name, func(t *testing.T) { reporttest.Golden(t, name, text) })
+	}
+}

@@ -1,0 +1,316 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// MethodUpgrade runs an operator's command in a running service: UpgradeRequest → op.Progress and
+// op.Output lines → Upgraded. It ends with its caller.
+const MethodUpgrade = "upgrade"
+
+// UpgradeRequest asks for a run of the command in the container of the running service, between a snapshot
+// and a restart.
+type UpgradeRequest struct {
+	Service core.ServiceName
+	Command []string
+	// AutoRollback returns to the state before the command if the upgrade fails or is interrupted.
+	AutoRollback bool `json:",omitempty"`
+}
+
+// Upgraded is the result of an upgrade whose command was started.
+type Upgraded struct {
+	Snapshot string // has the volume as it was before the command
+	Failure  string // why it failed; empty: the command succeeded, and the service passed its probes
+	Exit     int    // exit code of the command
+	// Saved is the snapshot with the failed state after an automatic rollback; empty: there was
+	// none.
+	Saved string `json:",omitempty"`
+	// NotRolledBack is why the automatic rollback failed.
+	NotRolledBack string `json:",omitempty"`
+}
+
+const (
+	// workCommand is the holder's work that runs an operator's command in the container.
+	workCommand = "command"
+	// commandLimit bounds the time for which failing probes have no consequence.
+	commandLimit = 4 * time.Hour
+	// writeBackLimit bounds the write-back of what a command has written, also on slow disks.
+	writeBackLimit = 10 * time.Minute
+	// lostHolderLimit is how long an upgrade waits for the failover if the holder is lost.
+	lostHolderLimit = 3 * time.Minute
+)
+
+// RunCommand runs a command in the container of a service that this node holds, and returns its
+// exit code. Until the command ends, failing probes neither restart nor move the service.
+type RunCommand func(ctx context.Context, service core.ServiceName, argv []string, out io.Writer) (int, error)
+
+// commandOrder is what the holder gets.
+type commandOrder struct {
+	Service core.ServiceName
+	Command []string
+}
+
+// commandHere is the holder's part of an upgrade.
+func (s *Server) commandHere(daemon context.Context, by string, order commandOrder, say func(string)) (exit int, err error) {
+	if holder, err := s.HolderOf(order.Service); err != nil || holder != s.Node {
+		return -1, errors.Join(api.Refuse("%s has just moved away from %s: repeat the command", order.Service, s.Node), err)
+	}
+	ctx, end := requests.Attend(daemon)
+	defer end()
+	ctx, cancel := clock.WithTimeout(ctx, commandLimit)
+	defer cancel()
+	s.Log.Info("an operator's command runs in the container; probes have no consequence meanwhile", "service", string(order.Service), "by", by)
+	exit, err = s.RunCommand(ctx, order.Service, order.Command, requests.Output(ctx, say))
+	s.Log.Info("the operator's command has ended", "service", string(order.Service), "code", exit, "err", err)
+	if err != nil || exit != 0 {
+		return exit, err
+	}
+	// I8: a failover from now on counts as the restart, so the next holder must find all of the upgrade.
+	ctx, stop := clock.WithTimeout(daemon, writeBackLimit)
+	defer stop()
+	if err := s.Jobs.WriteBack(ctx, order.Service); err != nil {
+		return -1, fmt.Errorf("the command succeeded, but its changes may not be in Ceph: %w", err)
+	}
+	return 0, nil
+}
+
+// upgrade runs a command in the container of a running service, between a snapshot and a restart.
+// The command ends with its caller. What follows the command does not.
+func (s *Server) upgrade(ctx context.Context, c requests.Caller, ask UpgradeRequest, send func(any) error) (Upgraded, error) {
+	if err := s.needsSnapshots(ask.Service, "an upgrade with a snapshot"); err != nil {
+		return Upgraded{}, err
+	}
+	state := s.Cluster.State()
+	g := state.Services[ask.Service].Grant
+	switch {
+	case len(ask.Command) == 0:
+		return Upgraded{}, api.Refuse("an upgrade needs a command")
+	case state.Spec.Service(ask.Service) == nil:
+		return Upgraded{}, requests.NoService(ask.Service)
+	case g == nil || g.Phase != core.PhaseRunning:
+		return Upgraded{}, api.Refuse("%s must run and answer before its upgrade: `keepone service start %[1]s` first", ask.Service)
+	case state.Maintenance.On:
+		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", ask.Service)
+	}
+	if ask.AutoRollback {
+		if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
+			return Upgraded{}, err
+		}
+	}
+	return requests.DetachSending(ctx, s.Server, send, func(daemon context.Context, send func(any) error) (Upgraded, error) {
+		return s.upgradeOn(ctx, daemon, c, g.Node, ask, send)
+	})
+}
+
+// upgradeOn carries out the upgrade. ctx ends with the caller.
+func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holder core.NodeName, ask UpgradeRequest, send func(any) error) (Upgraded, error) {
+	send = requests.TimedFrom(daemon, send)
+	progress := requests.NewProgress(daemon, send)
+	upgrade, err := s.Begin(daemon, c.Name+" on "+string(s.Node), core.OperationUpgrade, ask.Service, "")
+	if err != nil {
+		return Upgraded{}, err
+	}
+	defer upgrade.End()
+	result := Upgraded{Snapshot: "before-upgrade-" + core.TimeInName(clock.Now(daemon))}
+	failedBefore, known := s.Inspector.FaultsOf(daemon, c, ask.Service)
+	progress.Say("take snapshot " + result.Snapshot)
+	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: ask.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
+		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
+	}
+	progress.Say(fmt.Sprintf("run the command in the container on %s", holder))
+	ran := s.runOf(ask.Service)
+	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{ask.Service, ask.Command}, send)
+	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
+		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
+	}
+	outcome := upgradeOutcome{}
+	switch result.Exit = exit; {
+	case err != nil:
+		outcome = upgradeOutcome{failure: err.Error(), spoilt: true}
+	case exit != 0:
+		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), spoilt: true}
+	default:
+		outcome = s.restartUpgraded(daemon, c, ask.Service, ran, upgrade.Token, send)
+	}
+	if outcome.failure == "" && known {
+		failed, _ := s.Inspector.FaultsOf(daemon, c, ask.Service)
+		if why := s.Inspector.Broken(failedBefore, failed); why != "" {
+			outcome = upgradeOutcome{failure: "after the command and a restart, " + why, spoilt: true}
+		}
+	}
+	result.Failure = outcome.failure
+	text := "succeeded"
+	if result.Failure != "" {
+		text = "failed: " + result.Failure
+	}
+	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: holder, Reason: fmt.Sprintf(
+		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s has the state before it", c.Name, s.Node, text, result.Snapshot)})
+	if outcome.spoilt && ask.AutoRollback {
+		progress.Say(fmt.Sprintf("the upgrade failed: %s; roll back", result.Failure))
+		result.Saved, err = s.rollBackUpgrade(daemon, c, ask.Service, result.Snapshot, upgrade.Token, send)
+		if err != nil {
+			result.NotRolledBack = err.Error()
+		}
+	}
+	return result, nil
+}
+
+// rollBackUpgrade returns the snapshot with the failed state. If the holder was lost, it first waits until
+// the cluster has dealt with that.
+func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service core.ServiceName, to, within string, send func(any) error) (string, error) {
+	for began := clock.Now(ctx); ; {
+		_, err := s.HolderOf(service)
+		if err == nil {
+			break
+		}
+		if clock.Since(ctx, began) >= lostHolderLimit {
+			return "", err
+		}
+		if err := clock.Pause(ctx, requests.FollowEvery); err != nil {
+			return "", err
+		}
+	}
+	done, err := s.rollBackWithin(ctx, c, service, to, within, send)
+	if err == nil && done.Answer.State != core.RequestDone {
+		err = errors.New(done.Answer.Text)
+	}
+	return done.Saved, err
+}
+
+// upgradeOutcome is why an upgrade has failed; empty: it has succeeded.
+type upgradeOutcome struct {
+	failure string
+	spoilt  bool // by the command, so that a rollback repairs it
+}
+
+// serviceRun identifies one run of a service.
+type serviceRun struct {
+	epoch core.Epoch
+	run   int
+}
+
+func (s *Server) runOf(service core.ServiceName) serviceRun {
+	if g := s.Cluster.State().Services[service].Grant; g != nil {
+		return serviceRun{g.Epoch, g.Run}
+	}
+	return serviceRun{}
+}
+
+// restartUpgraded restarts the service after a command that succeeded in the run `ran`, and waits until
+// it passes its probes. A failover since the command counts as the restart.
+func (s *Server) restartUpgraded(ctx context.Context, c requests.Caller, service core.ServiceName, ran serviceRun, within string, send func(any) error) upgradeOutcome {
+	var err error
+	since := s.Cluster.State().Now
+	if s.runOf(service) == ran {
+		var answer op.Answer
+		answer, err = s.DoWithin(ctx, c, op.Request{Kind: core.RequestRestart, Service: service}, within, send)
+		if err == nil && answer.State == core.RequestDone {
+			return upgradeOutcome{}
+		}
+	}
+	state, answers := s.awaitLaterRun(ctx, service, ran, since)
+	svc := state.Services[service]
+	where := requests.WhereIs(state, service)
+	switch {
+	case answers:
+		return upgradeOutcome{}
+	case svc.Stopped:
+		return upgradeOutcome{failure: fmt.Sprintf("the command succeeded, and an operator has stopped %s meanwhile", service)}
+	case svc.Grant == nil: // no node could start it, whatever its volume has
+		return upgradeOutcome{failure: fmt.Sprintf("the command succeeded, but no node can start %s: %s", service, where)}
+	case svc.Grant.Epoch == ran.epoch && svc.Grant.Run == ran.run && svc.Grant.Phase == core.PhaseRunning:
+		return upgradeOutcome{failure: fmt.Sprintf("the command succeeded, but %s was not restarted: %v. `keepone service restart %[1]s` does that", service, err)}
+	}
+	return upgradeOutcome{failure: fmt.Sprintf("after the command and a restart, %s does not answer: %s%s", service, where, lastRunFailure(svc)), spoilt: true}
+}
+
+func lastRunFailure(svc core.Service) string {
+	if len(svc.Failures) == 0 {
+		return ""
+	}
+	last := svc.Failures[len(svc.Failures)-1]
+	return fmt.Sprintf(" (%s: %s)", last.Node, last.Reason)
+}
+
+// failsToStart reports whether the restart on the same node has failed, or two starts anywhere. The
+// loss of the holder alone is neither.
+func failsToStart(svc core.Service, ran serviceRun, since core.Time) bool {
+	failures := 0
+	for _, f := range svc.Failures {
+		if f.At > since {
+			failures++
+		}
+	}
+	g := svc.Grant // without one the cause may be that no node can take it
+	return g != nil && (failures > 1 || failures > 0 && g.Epoch == ran.epoch && g.Run > ran.run+1)
+}
+
+// awaitLaterRun waits until the service answers in a later run than ran. It gives up when an operator
+// stops the service, when starts after since fail, or when a failover and a start would have ended.
+func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ran serviceRun, since core.Time) (core.State, bool) {
+	limit := lostHolderLimit
+	state := s.Cluster.State()
+	if spec := state.Spec.Service(service); spec != nil {
+		limit += spec.StartLimit
+	}
+	for began := clock.Now(ctx); ; {
+		state, changed := s.Cluster.Watch()
+		svc := state.Services[service]
+		g := svc.Grant
+		later := g != nil && (g.Epoch > ran.epoch || g.Epoch == ran.epoch && g.Run > ran.run)
+		if later && g.Phase == core.PhaseRunning {
+			return state, true
+		}
+		same := g != nil && !later && g.Phase == core.PhaseRunning && state.Nodes[g.Node].State == core.NodeOnline
+		if same || svc.Stopped || failsToStart(svc, ran, since) || clock.Since(ctx, began) >= limit {
+			return state, false
+		}
+		if _, err := clock.Wait(ctx, requests.FollowEvery, changed); err != nil {
+			return state, false
+		}
+	}
+}
+
+// runInService runs an operator's command in a service's container on this node. Until it ends,
+// failing probes neither restart nor move the service. It refuses a command that can't begin: nothing
+// has changed then, and an upgrade is not undone.
+func runInService(ctx context.Context, containers *container.Containers, service core.ServiceName, argv []string, out io.Writer) (int, error) {
+	resume, ok := containers.Suspend(service)
+	if !ok {
+		return -1, api.Refuse("another operator's command runs in the container of %s", service)
+	}
+	defer resume()
+	if err := mayRunIn(containers.RunDir, service); err != nil {
+		return -1, err
+	}
+	return containers.Stream(ctx, containers.Dir(service), argv, out)
+}
+
+// mayRunIn refuses a command for a container that does not run on this node.
+func mayRunIn(runDir string, service core.ServiceName) error {
+	record, err := release.Load(runDir, service)
+	runs := false
+	if err == nil {
+		runs, err = record.Init.Alive()
+	}
+	if runs && err == nil {
+		return nil
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return api.Refuse("it is not known whether the container of %s runs here: %v", service, err)
+	}
+	return api.Refuse("the container of %s does not run on this node now: repeat the command when %[1]s answers", service)
+}

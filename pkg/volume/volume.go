@@ -1,0 +1,88 @@
+package volume
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Server carries out this feature's requests and work on one node.
+type Server struct {
+	*requests.Server
+	Jobs       Jobs
+	RunCommand RunCommand
+	Rehearse   Rehearse
+	// DrillRestore carries out a restore drill on this node.
+	DrillRestore DrillRestore
+	Inspector    feature.Inspector
+
+	growing sync.Mutex // held while this node grows a volume
+}
+
+// Register adds this feature to a daemon. It uses the Inspector of an earlier feature.
+func Register(d *feature.Daemon) {
+	rehearsals := newRehearsals(d)
+	s := &Server{
+		Server: d.Requests, Jobs: jobsOf(d), Inspector: d.Inspector, Rehearse: rehearsals.Run, DrillRestore: rehearsals.Drill,
+		RunCommand: func(ctx context.Context, service core.ServiceName, argv []string, out io.Writer) (int, error) {
+			return runInService(ctx, d.Containers, service, argv, out)
+		},
+	}
+	rehearsals.Snapshots = OwnSnapshots{s}
+	s.Handle()
+	use := &usage{runDir: d.File.RunDir, log: d.Log}
+	snapshots := &snapshotKeeper{Self: s.Node, State: s.Cluster.State, Volumes: s, Log: d.Log}
+	d.Loops = append(d.Loops, use.watch, s.thaw)
+	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
+	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
+}
+
+// Handle adds this feature's methods and work to the server of requests.
+func (s *Server) Handle() {
+	requests.Handle(s.Server, MethodCreate, api.AccessChange, s.changeVolume)
+	requests.Handle(s.Server, MethodGrow, api.AccessChange, s.growVolume)
+	requests.Handle(s.Server, MethodTakeSnapshot, api.AccessChange, s.volumeSnapshot)
+	requests.Handle(s.Server, MethodListSnapshots, api.AccessRead, s.volumeSnapshots)
+	requests.Handle(s.Server, MethodRollback, api.AccessChange, s.volumeRollback)
+	requests.Handle(s.Server, MethodBackup, api.AccessChange, s.backup)
+	requests.Handle(s.Server, MethodUpgrade, api.AccessChange, s.upgrade)
+	requests.Handle(s.Server, MethodRehearse, api.AccessChange, s.rehearse)
+	requests.Handle(s.Server, MethodDrillRestore, api.AccessChange, s.drillRestore)
+
+	requests.HandleWork(s.Server, workGrow, s.growHere)
+	requests.HandleWork(s.Server, workSnapshot, s.takeSnapshot)
+	requests.HandleWork(s.Server, workSnapshotJob, s.changeHere)
+	requests.HandleWork(s.Server, workRollback, s.rolledBack)
+	requests.HandleWork(s.Server, workBackup, s.backupHere)
+	requests.HandleWork(s.Server, workBackupSnapshot, s.takeForBackup)
+	requests.HandleWork(s.Server, workCommand, s.commandHere)
+	requests.HandleWork(s.Server, workRehearse, s.rehearseHere)
+	requests.HandleWork(s.Server, workDrillRestore, s.drillRestoreHere)
+}
+
+// jobsOf returns the helper processes of a daemon.
+func jobsOf(d *feature.Daemon) Jobs {
+	return Jobs{
+		Ceph: d.Ceph, Mounts: d.File.VolumesDir, RunDir: d.File.RunDir,
+		Run: func(ctx context.Context, job Job, each func(JobProgress)) error {
+			return RunJob(ctx, d.Helpers, job, each)
+		},
+		BackUp: func(ctx context.Context, job BackupJob, each func(BackupNews) error) error {
+			return RunBackup(ctx, d.Helpers, job, each)
+		},
+		WriteBack: func(ctx context.Context, service core.ServiceName) error {
+			record, err := release.Load(d.File.RunDir, service)
+			if err != nil {
+				return err
+			}
+			return release.WriteBack(ctx, d.File.RunDir, record)
+		},
+	}
+}

@@ -1,0 +1,177 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/drill"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// notOnWebPage ends the refusal of what the web page can't do, whatever keepone-web sends.
+const notOnWebPage = "is not possible on the web page"
+
+// Web carries out a request of the web page. It trusts nothing but the token in it: the token decides
+// who asks, and what they may do.
+func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (any, error) {
+	s.AwaitCurrent(ctx) // State may lack this token, or its end
+	user, err := s.webUser(ask.Token)
+	if err != nil {
+		return nil, err
+	}
+	c := requests.Caller{Name: user.Name + " (web page)", Access: api.AccessRead}
+	var handle requests.Handler
+	needs := RoleOperate
+	switch ask.Method {
+	case MethodUser:
+		return user, nil
+	case op.MethodSnapshot:
+		needs, handle = RoleView, func(ctx context.Context, c requests.Caller, body json.RawMessage, send func(any) error) (any, error) {
+			return s.Serve(ctx, c, op.MethodSnapshot, body, send)
+		}
+	case op.MethodCeph:
+		needs, handle = RoleView, func(ctx context.Context, _ requests.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
+			return s.Ceph(ctx)
+		}
+	case op.MethodRequest:
+		handle = requests.Typed(s.webRequest)
+	case op.MethodMute:
+		handle = requests.Typed(s.Mute)
+	case volume.MethodDrillRestore:
+		handle = requests.Typed(s.webDrillRestore)
+	default:
+		return nil, api.Refuse("%q %s", core.Truncate(ask.Method, 40), notOnWebPage)
+	}
+	if needs == RoleOperate && user.Role != RoleOperate {
+		return nil, api.Refuse("%s may only view: this needs a token with the role operate", user.Name)
+	}
+	if needs == RoleOperate {
+		c.Access = api.AccessChange
+	}
+	return handle(ctx, c, ask.Body, send)
+}
+
+// webRequest carries out a request for a service or a node, if it is one that the web page may make.
+func (s *Server) webRequest(ctx context.Context, c requests.Caller, ask op.Request, send func(any) error) (op.Answer, error) {
+	switch ask.Kind {
+	case core.RequestSwitchover, core.RequestDrain, core.RequestUndrain, core.RequestMaintenance, core.RequestMaintenanceOff:
+		if !ask.Drill {
+			return s.Do(ctx, c, ask, send)
+		}
+	case core.RequestFailover:
+		if ask.Drill {
+			return s.webDrill(ctx, c, ask.Service, ask.Shown, send)
+		}
+	case core.RequestFence, core.RequestFenceConfirm, core.RequestStart, core.RequestStop, core.RequestRestart, core.RequestRollback:
+	}
+	return op.Answer{}, api.Refuse("%s %s: use the command line on a node", core.Truncate(string(ask.Kind), 40), notOnWebPage)
+}
+
+// webDrill rehearses the failover of a service, with the conditions of `keepone drill failover`. It continues
+// until the node can take services again, also if the caller hangs up: the node may have to be powered on.
+func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.ServiceName, shown op.Shown, send func(any) error) (op.Answer, error) {
+	if s.Cluster.State().Spec.Manager == core.ManagerPacemaker {
+		return op.Answer{}, api.Refuse("Pacemaker manages the cluster, so this drill powers the node off, which %s: run `keepone drill failover %s` on a node that does not run it",
+			notOnWebPage, service)
+	}
+	progress := requests.NewProgress(ctx, send)
+	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (op.Answer, error) {
+		if !s.drilling.TryLock() {
+			return op.Answer{}, api.Refuse("%s already carries out a drill: wait until it is complete", s.Node)
+		}
+		defer s.drilling.Unlock()
+		plan, err := s.planDrill(ctx, service)
+		if err != nil {
+			return op.Answer{}, err
+		}
+		answer, err := s.Do(ctx, c, op.Request{Kind: core.RequestFailover, Service: service, Drill: true, Shown: shown}, func(line any) error {
+			if p, ok := line.(op.Progress); ok {
+				say(p.Text)
+			}
+			return nil
+		})
+		if api.IsRefused(err) || answer.State == core.RequestRefused {
+			return answer, err
+		}
+		follower := drill.Follower{Cluster: drilledCluster{s}, Node: plan.Node, Say: say}
+		if followed := follower.Follow(ctx, plan); err == nil { // also after an error: the node may be off
+			err = followed
+		}
+		return answer, err
+	})
+}
+
+// planEvery is between two attempts to plan a drill while the leader is new.
+const planEvery = 500 * time.Millisecond
+
+// planDrill refuses a drill that must not start now.
+func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whatif.DrillPlan, error) {
+	d := whatif.Drill{Service: service, AskedOn: s.Node}
+	found, err := s.Ceph(ctx)
+	if err == nil {
+		d.Ceph = found.Survey
+	}
+	for began := clock.Now(ctx); ; {
+		snapshot, err := drilledCluster{s}.Snapshot(ctx)
+		if err != nil {
+			return whatif.DrillPlan{}, err
+		}
+		plan, err := report.PrepareDrill(snapshot, s.Views, d)
+		if !errors.Is(err, whatif.ErrLeaderTooNew) || clock.Since(ctx, began) >= requests.SettleLimit {
+			if err != nil {
+				err = api.Refuse("%v", err)
+			}
+			return plan, err
+		}
+		if err := clock.Pause(ctx, planEvery); err != nil {
+			return whatif.DrillPlan{}, fmt.Errorf("wait for the leader: %w", err)
+		}
+	}
+}
+
+// webDrillRestore rehearses a restore from the place in the cluster document. It continues if the caller
+// hangs up.
+func (s *Server) webDrillRestore(ctx context.Context, c requests.Caller, ask volume.DrillRequest, send func(any) error) (any, error) {
+	if ask.From != nil {
+		return nil, api.Refuse("a restore from another place %s: use the command line on a node", notOnWebPage)
+	}
+	body, err := format1.Marshal(ask)
+	if err != nil {
+		return nil, fmt.Errorf("encode request: %w", err)
+	}
+	progress := requests.NewProgress(ctx, send)
+	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (any, error) {
+		return s.Serve(ctx, c, volume.MethodDrillRestore, body, func(line any) error {
+			if p, ok := line.(op.Progress); ok {
+				say(p.Text)
+			}
+			return nil
+		})
+	})
+}
+
+// drilledCluster implements drill.Cluster.
+type drilledCluster struct{ s *Server }
+
+func (d drilledCluster) Snapshot(ctx context.Context) (op.Snapshot, error) {
+	facts := d.s.Facts(ctx)
+	if !facts.Quorum {
+		return op.Snapshot{}, &api.Error{Code: api.CodeNoQuorum, Message: "no leader has a quorum now"}
+	}
+	return op.Snapshot{State: d.s.AwaitState(ctx, facts.StateTime), Facts: facts}, nil
+}
+
+func (d drilledCluster) PowerOn(ctx context.Context, node core.NodeName) bool {
+	return d.s.PowerOn(ctx, node)
+}

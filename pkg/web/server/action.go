@@ -1,0 +1,260 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/web"
+	"github.com/keepone-ha/keepone/pkg/web/page"
+)
+
+const (
+	maxActions  = 16               // in progress
+	actionLimit = 30 * time.Minute // a drill may wait 20 minutes for the node
+	answerWait  = 2 * time.Second  // an action that ends within it is answered with its result
+	noticeLife  = 10 * time.Minute
+	refusalLife = 20 * time.Second // to read it, whatever changes
+	maxForm     = 16 << 10
+)
+
+// errNoSuch is returned for an action on something that the cluster does not have.
+var errNoSuch = errors.New("there is no such service or node: reload the page")
+
+// describe completes an action with what it will do. It returns an error if the action would be refused.
+func (s *Server) describe(ctx context.Context, who visitor, seen look, a *page.Action) error {
+	spec, state := seen.snapshot.State.Spec, seen.snapshot.State
+	service, node := core.ServiceName(a.Service), core.NodeName(a.Node)
+	if a.Service != "" && spec.Service(service) == nil || a.Node != "" && spec.Node(node) == nil {
+		return errNoSuch
+	}
+	if needsNode := a.Kind == page.Drain || a.Kind == page.Undrain; needsNode && a.Node == "" {
+		return errNoSuch
+	}
+	if needsService := a.Kind == page.Switchover || a.Kind == page.DrillFailover || a.Kind == page.DrillRestore; needsService && a.Service == "" {
+		return errNoSuch
+	}
+	if a.Shown == (op.Shown{}) {
+		a.Shown = shownOf(state, service)
+	} else if err := requests.CheckShown(state, requestOf(*a, 0)); err != nil { // keeponed checks it again
+		return err
+	}
+	switch a.Kind {
+	case page.Mute, page.Unmute:
+		card, has := seen.view.Status.Card(a.ID)
+		if a.Text = "It is shown in full again, and notifications report it."; a.Kind == page.Mute {
+			if !has {
+				return errors.New("this problem has ended")
+			}
+			a.Text = card.Title + ". While it is muted, it takes one line and sends no notification. It is shown again if it becomes critical."
+		}
+	case page.Switchover:
+		from := cmp.Or(string(a.Shown.Holder), "its node")
+		a.Text = fmt.Sprintf("Service %s stops on %s, releases its volume, and starts on another node. Its users wait meanwhile.", service, from)
+	case page.Drain:
+		a.Text = fmt.Sprintf("All services move off %[1]s. It stays a member and votes. It runs no service until you undrain it.", node)
+	case page.Undrain:
+		a.Text = fmt.Sprintf("%s may run services again.", node)
+	case page.MaintenanceOn:
+		a.Text = "Until maintenance mode ends, keepone starts, moves and fences nothing. Running services continue, even if their node loses its connection to the cluster."
+	case page.MaintenanceOff:
+		a.Text = "Maintenance mode ends now. keepone starts, moves and fences again."
+	case page.DrillRestore:
+		a.Text = fmt.Sprintf("The newest backup of service %s is restored into a temporary image, and started without a network on a node that does not run the service. "+
+			"Then everything is removed. The running service is not touched.", service)
+	case page.DrillFailover:
+		if spec.Manager == core.ManagerPacemaker {
+			return api.Refuse("Pacemaker manages the cluster, so this drill powers the node off: run `keepone drill failover %s` on a node that does not run it", service)
+		}
+		plan, err := report.PrepareDrill(seen.snapshot, s.watcher.views, whatif.Drill{Service: service, AskedOn: s.node, Ceph: s.watcher.survey(ctx, who.token)})
+		if err != nil {
+			return err
+		}
+		a.Text, a.Type = report.DrillText(seen.snapshot, plan), a.Service
+	default:
+		return errNoSuch
+	}
+	return nil
+}
+
+// shownOf returns what a form is made for.
+func shownOf(state core.State, service core.ServiceName) op.Shown {
+	var shown op.Shown
+	if last := len(state.History) - 1; last >= 0 {
+		shown.Event = state.History[last].ID
+	}
+	if g := state.Services[service].Grant; g != nil {
+		shown.Holder, shown.Epoch = g.Node, g.Epoch
+	}
+	return shown
+}
+
+var requestKinds = map[string]core.RequestKind{
+	page.Switchover: core.RequestSwitchover, page.Drain: core.RequestDrain, page.Undrain: core.RequestUndrain,
+	page.MaintenanceOn: core.RequestMaintenance, page.MaintenanceOff: core.RequestMaintenanceOff, page.DrillFailover: core.RequestFailover,
+}
+
+func requestOf(a page.Action, lasts time.Duration) op.Request {
+	return op.Request{
+		Kind: requestKinds[a.Kind], Service: core.ServiceName(a.Service), Node: core.NodeName(a.Node), For: lasts, Drill: a.Kind == page.DrillFailover, Shown: a.Shown,
+	}
+}
+
+// actionOf reads an action from a request.
+func actionOf(r *http.Request) (a page.Action, known bool) {
+	a = page.Action{Kind: r.PathValue("kind"), Service: r.FormValue("service"), Node: r.FormValue("node"), For: r.FormValue("for"), Reason: r.FormValue("reason")}
+	epoch, _ := strconv.ParseUint(r.FormValue("epoch"), 10, 64) // 0 is not compared
+	event, _ := strconv.ParseUint(r.FormValue("event"), 10, 64)
+	a.ID, a.Shown = r.FormValue("id"), op.Shown{Holder: core.NodeName(r.FormValue("holder")), Epoch: core.Epoch(epoch), Event: event}
+	return a, slices.Contains(page.Actions, a.Kind)
+}
+
+// confirm shows what an action will do.
+func (s *Server) confirm(w http.ResponseWriter, r *http.Request) {
+	s.withAction(w, r, func(who visitor, seen look, a page.Action) {
+		s.write(w, http.StatusOK, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
+	})
+}
+
+// withAction calls f with an action that the visitor may start now. Otherwise it shows the reason.
+func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visitor, look, page.Action)) {
+	who, err := s.visitorOf(r)
+	if err != nil {
+		s.refuseVisitor(w, r, err)
+		return
+	}
+	a, known := actionOf(r)
+	if !known {
+		http.NotFound(w, r)
+		return
+	}
+	seen, err := s.watcher.look(r.Context(), who.token)
+	if err == nil && who.Role != web.RoleOperate {
+		err = fmt.Errorf("%s may only view: this needs a token with the role operate", who.Name)
+	}
+	if err == nil {
+		err = s.describe(r.Context(), who, seen, &a)
+	}
+	if err != nil {
+		s.actions.put(who.token, notice{text: "Refused: " + sentence(err.Error()), refused: true, ended: time.Now(), outline: seen.outline()})
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+		return
+	}
+	f(who, seen, a)
+}
+
+// do starts an action that was confirmed, and shows the page with its result or progress.
+func (s *Server) do(w http.ResponseWriter, r *http.Request) {
+	s.withAction(w, r, func(who visitor, seen look, a page.Action) {
+		lasts, problem := time.Duration(0), ""
+		if a.Kind == page.MaintenanceOn || a.Kind == page.Mute {
+			var err error
+			if lasts, err = time.ParseDuration(a.For); err != nil || lasts <= 0 {
+				problem = "This needs an end, such as 2h."
+			}
+		}
+		if typed := strings.TrimSpace(r.PostFormValue("confirm")); a.Type != "" && typed != a.Type {
+			problem = fmt.Sprintf("Nothing was done. To confirm, type %s.", a.Type)
+		} else if typed == "" {
+			problem = "Nothing was done, because it was not confirmed."
+		}
+		if a.Problem = problem; problem != "" {
+			s.write(w, http.StatusUnprocessableEntity, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
+			return
+		}
+		done, free := s.actions.start(who.token, notice{text: "In progress: " + titleOf(a)}, func(say func(string)) notice {
+			result := s.carryOut(who.token, a, lasts, func(text string) { say("In progress: " + titleOf(a) + ": " + sentence(text)) })
+			after, _ := s.watcher.lookAfter(s.ctx, who.token, time.Now()) // without it the result ends with the next look
+			result.outline = after.outline()
+			return result
+		})
+		if free {
+			select {
+			case <-done:
+			case <-time.After(answerWait):
+			case <-r.Context().Done():
+			}
+		} else {
+			s.actions.put(who.token, notice{text: "Refused: too many actions are in progress on this node.", refused: true, ended: time.Now()})
+		}
+		http.Redirect(w, r, "/", http.StatusSeeOther)
+	})
+}
+
+func titleOf(a page.Action) string {
+	return strings.Join(strings.Fields(strings.ReplaceAll(a.Kind, "-", " ")+" "+a.Service+" "+a.Node+" "+a.ID), " ")
+}
+
+// carryOut sends an action to keeponed, and returns its result.
+func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say func(string)) notice {
+	ctx, cancel := context.WithTimeout(s.ctx, actionLimit)
+	defer cancel()
+	onLine := func(line json.RawMessage) {
+		var p op.Progress
+		if json.Unmarshal(line, &p) == nil && p.Text != "" {
+			say(p.Text)
+		}
+	}
+	if a.Kind == page.DrillRestore {
+		var drilled volume.RestoreDrilled
+		err := s.daemon.Call(ctx, token, volume.MethodDrillRestore, volume.DrillRequest{Service: core.ServiceName(a.Service)}, onLine, &drilled)
+		switch {
+		case err != nil:
+			return failure(err)
+		case drilled.Failure != "":
+			return notice{text: fmt.Sprintf("Failed: %s %s itself was not touched.", sentence(drilled.Failure), a.Service), refused: true}
+		}
+		return notice{text: fmt.Sprintf("%s. %s", volume.RestoreDrillDone(drilled, core.ServiceName(a.Service)), volume.RestoreDrillText(drilled))}
+	}
+	method, ask := op.MethodRequest, any(requestOf(a, lasts))
+	if a.Kind == page.Mute || a.Kind == page.Unmute {
+		method, ask = op.MethodMute, op.Mute{ID: a.ID, For: lasts}
+	}
+	var answer op.Answer
+	if err := s.daemon.Call(ctx, token, method, ask, onLine, &answer); err != nil {
+		return failure(err)
+	}
+	text := sentence(answer.Text)
+	if text == "" {
+		text = "As requested."
+	}
+	switch answer.State {
+	case core.RequestRefused:
+		return notice{text: "Refused: " + text, refused: true}
+	case core.RequestFailed:
+		return notice{text: "Failed: " + text, refused: true}
+	case core.RequestOpen, core.RequestDone:
+	}
+	return notice{text: "Done: " + text}
+}
+
+// failure returns the notice for an action without a result.
+func failure(err error) notice {
+	if api.IsRefused(err) {
+		return notice{text: "Refused: " + sentence(err.Error()), refused: true}
+	}
+	return notice{text: "It is not known whether this was done: " + sentence(err.Error()) + " The history shows it.", refused: true}
+}
+
+// sentence ends a text with a full stop.
+func sentence(text string) string {
+	if text = strings.TrimSpace(text); text == "" || strings.HasSuffix(text, ".") {
+		return text
+	}
+	return text + "."
+}

@@ -1,0 +1,194 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/web"
+	"github.com/keepone-ha/keepone/pkg/web/page"
+)
+
+const (
+	maxStreams     = 48 // open pages
+	maxStreamsFrom = 24 // of one address: people behind a router share one
+	updateEvery    = time.Second
+	eventLimit     = 10 * time.Second // for one event to a slow network
+)
+
+// reload makes an open page load itself again: it has another version than the page. A page whose token
+// is no longer valid then shows the login.
+const reload = `<main id="live"></main>`
+
+// stream is one open page.
+type stream struct {
+	from   netip.Prefix
+	states chan string // 1: the newest one that is not sent yet
+	ended  bool        // nothing follows reload
+}
+
+// streams has the open pages by token. They share one loop, which runs while there is a page.
+type streams struct {
+	server *Server
+	slots  slots
+
+	mu   sync.Mutex
+	open map[string]map[*stream]bool
+	stop context.CancelFunc // of the loop; nil: it does not run
+	wait sync.WaitGroup
+}
+
+// add returns false if there are too many open pages.
+func (l *streams) add(token string, from netip.Prefix) (*stream, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.slots.take(from) {
+		return nil, false
+	}
+	one := &stream{from: from, states: make(chan string, 1)}
+	if l.open[token] == nil {
+		l.open[token] = map[*stream]bool{}
+	}
+	l.open[token][one] = true
+	if l.stop == nil {
+		ctx, stop := context.WithCancel(l.server.ctx)
+		l.stop = stop
+		l.wait.Go(func() { l.run(ctx) })
+	}
+	return one, true
+}
+
+func (l *streams) remove(token string, one *stream) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.open[token], one)
+	if len(l.open[token]) == 0 {
+		delete(l.open, token)
+	}
+	l.slots.free(one.from)
+	if len(l.open) == 0 {
+		l.stop()
+		l.stop = nil
+	}
+}
+
+func (l *streams) tokens() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := make([]string, 0, len(l.open))
+	for token := range l.open {
+		list = append(list, token)
+	}
+	return list
+}
+
+// run updates all open pages until ctx ends.
+func (l *streams) run(ctx context.Context) {
+	for {
+		for _, token := range l.tokens() {
+			l.update(ctx, token)
+		}
+		if clock.Pause(ctx, updateEvery) != nil {
+			return
+		}
+	}
+}
+
+// update sends the pages of one token what has changed. It ends them if the token is no longer valid.
+func (l *streams) update(ctx context.Context, token string) {
+	limited, cancel := context.WithTimeout(ctx, userLimit)
+	defer cancel()
+	var user web.User
+	err := l.server.daemon.Call(limited, token, web.MethodUser, struct{}{}, nil, &user)
+	if api.IsRefused(err) {
+		l.send(token, reload)
+		return
+	}
+	var seen look
+	if err == nil {
+		seen, err = l.server.watcher.look(ctx, token)
+	}
+	var b bytes.Buffer
+	if err == nil {
+		err = page.Live(&b, l.server.viewFor(visitor{user, token}, seen))
+	}
+	if err != nil { // the page shows how old it is
+		l.server.log.Debug("no update for open pages", "err", err)
+		return
+	}
+	l.send(token, b.String())
+}
+
+// send passes a state to the pages of a token. A slow page gets only the newest one.
+func (l *streams) send(token, state string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for one := range l.open[token] {
+		if one.ended {
+			continue
+		}
+		select {
+		case <-one.states:
+		default:
+		}
+		one.states <- state
+		one.ended = state == reload
+	}
+}
+
+// live serves an open page with updates.
+func (s *Server) live(w http.ResponseWriter, r *http.Request) {
+	from := addressOf(r)
+	if !s.slots.take(from) { // only for the check of the token
+		tooManyRequests(w)
+		return
+	}
+	who, err := s.visitorOf(r)
+	s.slots.free(from)
+	control := http.NewResponseController(w)
+	var has shownState
+	send := func(state string) error {
+		if err := control.SetWriteDeadline(time.Now().Add(eventLimit)); err != nil {
+			return err
+		}
+		if _, err := w.Write(has.next(state)); err != nil {
+			return err
+		}
+		return control.Flush()
+	}
+	w.Header().Set("Content-Type", "text/event-stream")
+	if _, out := err.(notLoggedInError); out { //nolint:errorlint // check returns it unwrapped
+		_ = send(reload)
+		return
+	}
+	if err != nil {
+		http.Error(w, sentence(err.Error()), http.StatusServiceUnavailable)
+		return
+	}
+	one, free := s.streams.add(who.token, from)
+	if !free {
+		http.Error(w, "Too many pages are open on this node. This one shows changes when you reload it.", http.StatusServiceUnavailable)
+		return
+	}
+	defer s.streams.remove(who.token, one)
+	if control.SetReadDeadline(time.Time{}) != nil { // otherwise the request would end with the time for its header
+		return
+	}
+	for {
+		select {
+		case state := <-one.states:
+			if send(state) != nil || state == reload {
+				return
+			}
+		case <-r.Context().Done():
+			return
+		case <-s.ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package server
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/netip"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/web"
+	"github.com/keepone-ha/keepone/pkg/web/page"
+)
+
+const (
+	// cookieName begins with a prefix for which browsers require Secure, the path / and no domain.
+	cookieName = "__Host-keepone"
+	cookieLife = 30 * 24 * time.Hour // a token may expire earlier
+	maxToken   = 200                 // bytes
+	// userLimit is for the check of a token. After its start keeponed waits up to 8 s for the newest
+	// tokens.
+	userLimit = 10 * time.Second
+)
+
+// guests limits failed logins. A token has 130 random bits, so that the limits only save work.
+type guests struct {
+	mu     sync.Mutex
+	began  time.Time
+	all    int
+	failed map[netip.Prefix]int
+	known  map[[sha256.Size]byte]known // tokens that were valid once, by their hashes: no limit applies to them
+}
+
+// known is the owner of a token.
+type known struct {
+	user    web.User
+	checked time.Time // by keeponed
+}
+
+const (
+	guestPeriod   = time.Minute
+	maxFailed     = 300 // in one period
+	maxFailedFrom = 10  // of one address
+	maxKnown      = 1000
+	// checkedFor is how long an answer of keeponed counts for pages, so that many requests do not reach it.
+	// keeponed checks the token of an action itself.
+	checkedFor = time.Second
+)
+
+// wait returns how long an address has to wait until its next login. 0: it may log in now.
+func (g *guests) wait(from netip.Prefix, token string, now time.Time) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if since := now.Sub(g.began); since >= guestPeriod || since < 0 {
+		g.began, g.all, g.failed = now, 0, map[netip.Prefix]int{}
+	}
+	_, was := g.known[sha256.Sum256([]byte(token))]
+	if was || g.all < maxFailed && g.failed[from] < maxFailedFrom {
+		return 0
+	}
+	return g.began.Add(guestPeriod).Sub(now)
+}
+
+// recent returns the owner of a token that keeponed has just checked.
+func (g *guests) recent(token string, now time.Time) (web.User, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	k, has := g.known[sha256.Sum256([]byte(token))]
+	age := now.Sub(k.checked)
+	return k.user, has && age >= 0 && age < checkedFor
+}
+
+func (g *guests) refused(from netip.Prefix, token string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.known, sha256.Sum256([]byte(token)))
+	g.all++
+	g.failed[from]++
+}
+
+func (g *guests) accepted(token string, user web.User, now time.Time) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.known == nil || len(g.known) >= maxKnown {
+		g.known = map[[sha256.Size]byte]known{}
+	}
+	g.known[sha256.Sum256([]byte(token))] = known{user, now}
+}
+
+// addressOf returns the visitor's address. The addresses of an IPv6 network are one: a host may have any
+// number of them.
+func addressOf(r *http.Request) netip.Prefix {
+	host, _, _ := net.SplitHostPort(r.RemoteAddr)
+	address, err := netip.ParseAddr(host)
+	if err != nil {
+		return netip.Prefix{}
+	}
+	bits := 64
+	if address = address.Unmap(); address.Is4() {
+		bits = 32
+	}
+	network, _ := address.WithZone("").Prefix(bits) // the number of bits is valid
+	return network
+}
+
+// notLoggedInError says why a visitor has to log in. It is empty if there was no token.
+type notLoggedInError string
+
+func (e notLoggedInError) Error() string { return string(e) }
+
+// check returns the owner of a token.
+func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (web.User, error) {
+	if wait := s.guests.wait(from, token, time.Now()); wait > 0 {
+		return web.User{}, notLoggedInError(fmt.Sprintf("Too many failed logins. Try again in %.0f s.", wait.Seconds()+1))
+	}
+	if user, fresh := s.guests.recent(token, time.Now()); fresh {
+		return user, nil
+	}
+	if len(token) > maxToken {
+		s.guests.refused(from, token)
+		return web.User{}, notLoggedInError("This is not a token.")
+	}
+	ctx, cancel := context.WithTimeout(ctx, userLimit)
+	defer cancel()
+	var user web.User
+	err := s.daemon.Call(ctx, token, web.MethodUser, struct{}{}, nil, &user)
+	if api.IsRefused(err) {
+		s.guests.refused(from, token)
+		return web.User{}, notLoggedInError(sentence(err.Error()))
+	}
+	if err == nil {
+		s.guests.accepted(token, user, time.Now())
+	}
+	return user, err
+}
+
+// visitor is the owner of a valid token.
+type visitor struct {
+	web.User
+	token string
+}
+
+// visitorOf returns the owner of the token in the request's cookie.
+func (s *Server) visitorOf(r *http.Request) (visitor, error) {
+	cookie, err := r.Cookie(cookieName)
+	if err != nil || cookie.Value == "" {
+		return visitor{}, notLoggedInError("")
+	}
+	user, err := s.check(r.Context(), addressOf(r), cookie.Value)
+	return visitor{user, cookie.Value}, err
+}
+
+func setCookie(w http.ResponseWriter, token string, life time.Duration) {
+	http.SetCookie(w, &http.Cookie{
+		Name: cookieName, Value: token, Path: "/", MaxAge: int(life.Seconds()), Secure: true, HttpOnly: true, SameSite: http.SameSiteStrictMode,
+	})
+}
+
+func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
+	s.write(w, http.StatusOK, func(w io.Writer) error { return page.Login(w, "") })
+}
+
+func (s *Server) logIn(w http.ResponseWriter, r *http.Request) {
+	token := strings.TrimSpace(r.PostFormValue("token"))
+	if pass := r.PostFormValue("pass"); pass != "" {
+		if _, err := s.visitorOf(r); err == nil { // its token may allow more
+			http.Redirect(w, r, "/", http.StatusSeeOther)
+			return
+		}
+		token = pass
+	}
+	if _, err := s.check(r.Context(), addressOf(r), token); err != nil {
+		s.refuseVisitor(w, r, err)
+		return
+	}
+	setCookie(w, token, cookieLife)
+	http.Redirect(w, r, "/", http.StatusSeeOther)
+}
+
+// logOut has the browser remove its cookie. All open pages of the token then load themselves again: those
+// of this browser show the login.
+func (s *Server) logOut(w http.ResponseWriter, r *http.Request) {
+	setCookie(w, "", -time.Second)
+	http.Redirect(w, r, "/login", http.StatusSeeOther)
+	_ = http.NewResponseController(w).Flush() // the cookie is gone before another page asks with it
+	if cookie, err := r.Cookie(cookieName); err == nil {
+		s.streams.send(cookie.Value, reload)
+	}
+}
+
+// refuseVisitor shows the login page, with the reason.
+func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason error) {
+	status, problem := http.StatusServiceUnavailable, s.noAnswer(reason)
+	if why, ok := reason.(notLoggedInError); ok { //nolint:errorlint // check returns it unwrapped
+		status, problem = http.StatusUnauthorized, string(why)
+	}
+	if problem == "" && r.Header.Get("Sec-Fetch-Site") == "cross-site" {
+		// A link on another site, such as in a mail: browsers leave the cookie out, but not when the page
+		// itself loads the next one.
+		w.Header().Set("Refresh", "0")
+	}
+	s.write(w, status, func(w io.Writer) error { return page.Login(w, problem) })
+}
+
+// noAnswer says why keeponed did not answer a visitor, and what the visitor can do.
+func (s *Server) noAnswer(reason error) string {
+	if api.CodeOf(reason) == api.CodeNoQuorum { // keeponed has answered
+		return sentence(reason.Error())
+	}
+	s.log.Debug("no answer from keeponed", "err", reason)
+	return fmt.Sprintf("keeponed on %s does not answer. Try again in a minute, or open the page of another node.", s.node)
+}

@@ -1,0 +1,83 @@
+package server
+
+import (
+	"sync"
+	"time"
+)
+
+// notice is what a visitor sees of their newest action.
+type notice struct {
+	text    string
+	refused bool
+	ended   time.Time // zero: it is in progress
+	outline string    // of the state at its end
+}
+
+// isOver reports whether a result is too old, or would stand beside a newer state.
+func (n notice) isOver(seen look) bool {
+	age := time.Since(n.ended)
+	changed := seen.at.After(n.ended) && seen.outline() != n.outline
+	return !n.ended.IsZero() && (age > noticeLife || changed && (!n.refused || age > refusalLife))
+}
+
+// actions has the newest action of each visitor, by token.
+type actions struct {
+	mu      sync.Mutex
+	newest  map[string]*notice
+	running int
+	wait    sync.WaitGroup
+}
+
+func (a *actions) of(token string, seen look) notice {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for token, n := range a.newest {
+		if n.isOver(seen) {
+			delete(a.newest, token)
+		}
+	}
+	if n := a.newest[token]; n != nil {
+		return *n
+	}
+	return notice{}
+}
+
+// put replaces what the visitor sees.
+func (a *actions) put(token string, n notice) *notice {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.newest == nil {
+		a.newest = map[string]*notice{}
+	}
+	a.newest[token] = &n
+	return &n
+}
+
+func (a *actions) change(n *notice, to notice) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	*n = to
+}
+
+// start carries out an action beside its caller. It returns a channel that is closed at the end of the
+// action, or false if too many are in progress.
+func (a *actions) start(token string, n notice, work func(say func(string)) notice) (<-chan struct{}, bool) {
+	a.mu.Lock()
+	if a.running >= maxActions {
+		a.mu.Unlock()
+		return nil, false
+	}
+	a.running++
+	a.mu.Unlock()
+	shown, done := a.put(token, n), make(chan struct{})
+	a.wait.Go(func() {
+		defer close(done)
+		end := work(func(text string) { a.change(shown, notice{text: text}) })
+		end.ended = time.Now()
+		a.change(shown, end)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.running--
+	})
+	return done, true
+}

@@ -1,0 +1,262 @@
+package web
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// Role is what the owner of a token may do on the web page.
+type Role string
+
+// The roles.
+const (
+	RoleView    Role = "view"
+	RoleOperate Role = "operate" // also planned moves, drains, maintenance mode and drills
+)
+
+var roles = []Role{RoleView, RoleOperate}
+
+// tokenTable has the tokens by their names.
+var tokenTable = table.Table[storedToken]{Name: "web-tokens", Secret: true}
+
+// storedToken gives a person access to the web page.
+type storedToken struct {
+	Hash string // of the secret, which is not stored
+	Role Role
+	For  time.Duration // from the time of its row, so that the leader's clock counts
+}
+
+func expires(row table.Row[storedToken]) core.Time { return row.At.Add(row.Value.For) }
+
+// AddToken asks for a new token for the web page.
+type AddToken struct {
+	Name string // of the person or display
+	Role Role
+	For  time.Duration
+}
+
+// TokenMade has a new token for the web page. It can't be shown again.
+type TokenMade struct {
+	Token string
+}
+
+// RevokeToken removes a token for the web page.
+type RevokeToken struct {
+	Name string
+}
+
+// Tokens are all tokens for the web page, without their secrets.
+type Tokens struct {
+	Tokens []Token // by name
+}
+
+// Token describes a token for the web page.
+type Token struct {
+	Name    string
+	Role    Role
+	Created time.Time
+	Left    time.Duration // until it expires; negative: since then
+}
+
+// CA has the certificate that browsers have to trust.
+type CA struct {
+	PEM string
+}
+
+// User is the owner of a token.
+type User struct {
+	Name string
+	Role Role
+	Pass string `json:",omitempty"` // see passOf
+}
+
+// webTokenPrefix makes a token recognisable, for example if it was pasted into a public place.
+const webTokenPrefix = "keepone_web_"
+
+// maxWebTokens is as many rows as a table can have.
+const maxWebTokens = 256
+
+// maxWebTokenLife is the longest life of a token for the web page.
+const maxWebTokenLife = 10 * 365 * 24 * time.Hour
+
+// webTokenName matches the names of tokens. The history shows them.
+var webTokenName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]{0,39}$`)
+
+// addWebToken creates a token for the web page. Only its hash is committed.
+func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToken, _ func(any) error) (TokenMade, error) {
+	if err := s.CheckLevel(core.AddWebToken{}); err != nil {
+		return TokenMade{}, err
+	}
+	switch {
+	case !webTokenName.MatchString(ask.Name):
+		return TokenMade{}, api.Refuse("%q is no name for a token: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
+	case !slices.Contains(roles, ask.Role):
+		return TokenMade{}, api.Refuse("%q is no role: it must be view or operate", core.Truncate(string(ask.Role), 40))
+	case ask.For <= 0 || ask.For > maxWebTokenLife:
+		return TokenMade{}, api.Refuse("a token must expire, after 10 years at most: --for 90d")
+	}
+	token := webTokenPrefix + rand.Text() // 130 random bits
+	err := s.CommitChange(ctx, addToken(ask.Name, storedToken{Hash: hashWebToken(token), Role: ask.Role, For: ask.For}, c.Name+" on "+string(s.Node)))
+	if err != nil {
+		return TokenMade{}, err
+	}
+	return TokenMade{Token: token}, nil
+}
+
+// addToken returns the change that stores a new token.
+func addToken(name string, token storedToken, by string) table.Change {
+	return func(s *core.State) (core.Command, error) {
+		tokens := tokenTable.All(s)
+		switch _, had := tokens[name]; {
+		case !s.HasTables(): // older members know only this command
+			return core.AddWebToken{Name: name, Hash: token.Hash, Role: string(token.Role), For: token.For, By: by}, nil
+		case had:
+			return nil, fmt.Errorf("there is a web token %q already: revoke it first, or use another name", name)
+		case len(tokens) >= maxWebTokens:
+			return nil, fmt.Errorf("there are %d web tokens already: revoke those that are not needed", len(tokens))
+		}
+		put, err := tokenTable.Put(s, name, token)
+		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("web token %s (%s) created by %s", name, token.Role, by)
+		return put, err
+	}
+}
+
+func (s *Server) revokeWebToken(ctx context.Context, c requests.Caller, ask RevokeToken, _ func(any) error) (struct{}, error) {
+	return struct{}{}, s.CommitChange(ctx, revokeToken(ask.Name, c.Name+" on "+string(s.Node)))
+}
+
+// revokeToken returns the change that removes a token.
+func revokeToken(name, by string) table.Change {
+	return func(s *core.State) (core.Command, error) {
+		switch _, has := tokenTable.Get(s, name); {
+		case !has:
+			return nil, fmt.Errorf("there is no token %q: `keepone web token list` shows them", core.Truncate(name, 40))
+		case !s.HasTables(): // older members know only this command
+			return core.RevokeWebToken{Name: name, By: by}, nil
+		}
+		remove := tokenTable.Remove(s, name)
+		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("web token %s revoked by %s", name, by)
+		return remove, nil
+	}
+}
+
+func (s *Server) listWebTokens(context.Context, requests.Caller, struct{}, func(any) error) (Tokens, error) {
+	state, now := s.Cluster.State(), s.Cluster.Now()
+	tokens := tokenTable.All(&state)
+	list := Tokens{Tokens: []Token{}}
+	for _, name := range slices.Sorted(maps.Keys(tokens)) {
+		t := tokens[name]
+		list.Tokens = append(list.Tokens, Token{Name: name, Role: t.Value.Role, Created: t.Wall, Left: expires(t).Sub(now)})
+	}
+	return list, nil
+}
+
+// webUser returns the owner of a token. Hashes are compared, so that the duration reveals nothing about
+// a valid token.
+func (s *Server) webUser(token string) (User, error) {
+	state := s.Cluster.State()
+	if state.Spec.Cluster == "" {
+		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so that it knows no token: try another node"}
+	}
+	user, valid := ownerOf(&state, token, s.Cluster.Now())
+	if !valid && !s.IsCurrent() {
+		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " has just started without a leader, and may not know this token yet: try another node"}
+	}
+	if !valid {
+		return User{}, api.Refuse("this token is not valid: it is mistyped, expired or revoked. `keepone web token add` creates a new one")
+	}
+	return user, nil
+}
+
+// ownerOf returns the owner of a token or of a pass, if the token has not expired.
+func ownerOf(s *core.State, secret string, now core.Time) (User, bool) {
+	hash := hashWebToken(secret)
+	for name, token := range tokenTable.All(s) {
+		switch pass := passOf(token.Value); {
+		case now >= expires(token):
+		case token.Value.Hash == hash:
+			return User{Name: name, Role: token.Value.Role, Pass: pass}, true
+		case hashWebToken(pass) == hash:
+			return User{Name: name, Role: RoleView, Pass: pass}, true
+		}
+	}
+	return User{}, false
+}
+
+// passOf returns what lets the owner of a token view the page of another node. A browser sends its cookie
+// only to the node that has set it, so an open page takes the pass along when its node is lost. Scripts can
+// read it, and so it never has the role operate. It ends with its token.
+func passOf(token storedToken) string {
+	return "keepone_pass_" + hashWebToken("pass " + token.Hash)[:32]
+}
+
+func hashWebToken(token string) string {
+	sum := sha256.Sum256([]byte(token))
+	return hex.EncodeToString(sum[:])
+}
+
+func (s *Server) webCA(context.Context, requests.Caller, struct{}, func(any) error) (CA, error) {
+	text, err := s.CA()
+	return CA{PEM: string(text)}, err
+}
+
+// TokenList is `keepone web token list -o json`.
+type TokenList struct {
+	Schema int           `json:"schema"`
+	Tokens []ListedToken `json:"tokens"` // by name
+}
+
+// ListedToken is a token for the web page.
+type ListedToken struct {
+	Name    string `json:"name"` // its owner
+	Role    string `json:"role"` // "view" or "operate"
+	Created string `json:"created"`
+	Expires string `json:"expires"`
+	Expired bool   `json:"expired"`
+}
+
+// NewTokenList returns the tokens that keeponed listed at a time.
+func NewTokenList(list Tokens, now time.Time) TokenList {
+	out := TokenList{Schema: report.Schema, Tokens: []ListedToken{}}
+	for _, t := range list.Tokens {
+		out.Tokens = append(out.Tokens, ListedToken{
+			Name: t.Name, Role: string(t.Role), Created: t.Created.UTC().Format(time.RFC3339), Expires: now.Add(t.Left).UTC().Format(time.RFC3339),
+			Expired: t.Left <= 0,
+		})
+	}
+	return out
+}
+
+// TokensText writes TokenList as text.
+func TokensText(w io.Writer, l TokenList, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	if len(l.Tokens) == 0 {
+		p.Line("There are no tokens for the web page. `keepone web token add NAME` creates one.")
+	} else {
+		rows := terminal.Table{{"TOKEN", "ROLE", "CREATED", "EXPIRES"}}
+		for _, t := range l.Tokens {
+			expires := terminal.LocalTime(t.Expires)
+			if t.Expired {
+				expires = terminal.Yellow.Paint("expired")
+			}
+			rows = append(rows, []string{t.Name, t.Role, terminal.LocalTime(t.Created), expires})
+		}
+		p.Table(rows)
+	}
+	return p.Print(w)
+}

@@ -1,0 +1,167 @@
+package web
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// TestWebTokens: a token works until it expires or is revoked, and State has only its hash.
+func TestWebTokens(t *testing.T) {
+	cluster := &requeststest.OneMember{Has: core.State{Level: core.Level, Spec: core.Spec{Cluster: "test"}}}
+	s := handled(&Server{Server: &requests.Server{Node: "n1", Cluster: cluster}})
+	root := requests.Caller{Name: "root", Access: api.AccessChange}
+	add := func(name string, role Role, lasts time.Duration) (string, error) {
+		made, err := s.addWebToken(t.Context(), root, AddToken{Name: name, Role: role, For: lasts}, nil)
+		return made.Token, err
+	}
+	ann, err := add("ann", RoleOperate, time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if text := fmt.Sprintf("%+v", cluster.Has); strings.Contains(text, strings.TrimPrefix(ann, webTokenPrefix)) || !strings.Contains(text, "created by root on n1") {
+		t.Errorf("State: %s", text)
+	}
+	if user, err := s.webUser(ann); err != nil || user.Name != "ann" || user.Role != RoleOperate {
+		t.Errorf("%+v, %v", user, err)
+	}
+	for name, token := range map[string]string{"empty": "", "its hash": hashWebToken(ann), "shortened": ann[:len(ann)-1]} {
+		if _, err := s.webUser(token); err == nil {
+			t.Errorf("%s: it is accepted", name)
+		}
+	}
+	for want, refused := range map[string]error{
+		"already":       second(add("ann", RoleView, time.Hour)),
+		"no name":       second(add("<b>", RoleView, time.Hour)),
+		"no role":       second(add("bob", "admin", time.Hour)),
+		"must expire":   second(add("bob", RoleView, 0)),
+		"10 years":      second(add("bob", RoleView, 1<<62)),
+		"there is no t": second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil)),
+	} {
+		if api.CodeOf(refused) != api.CodeRefused || !strings.Contains(refused.Error(), want) {
+			t.Errorf("want %q, got %v", want, refused)
+		}
+	}
+	cluster.At += core.Time(time.Hour)
+	if _, err := s.webUser(ann); err == nil {
+		t.Error("an expired token is accepted")
+	}
+	if list, err := s.listWebTokens(t.Context(), root, struct{}{}, nil); err != nil || len(list.Tokens) != 1 || list.Tokens[0].Left != 0 {
+		t.Errorf("%+v, %v", list, err)
+	}
+	bob, err := add("bob", RoleView, time.Hour)
+	_, revoked := s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil)
+	if err := errors.Join(err, revoked); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.webUser(bob); err == nil {
+		t.Error("a revoked token is accepted")
+	}
+	cluster.Has.Level = core.LevelOf(core.AddWebToken{}) - 1
+	if _, err := add("eve", RoleView, time.Hour); err == nil || !strings.Contains(err.Error(), "keepone upgrade finalize") {
+		t.Errorf("with older members: %v", err)
+	}
+}
+
+func second[T any](_ T, err error) error { return err }
+
+// handled returns s with its methods and its work.
+func handled(s *Server) *Server {
+	s.handle()
+	return s
+}
+
+// TestTokenWithoutLeader: a daemon that finds no leader after its start does not call a token wrong, and
+// does not ask for `keepone upgrade finalize`.
+func TestTokenWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &requeststest.OneMember{Has: core.State{Spec: core.Spec{Cluster: "test"}}}
+		s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster, Started: time.Now(), Current: make(chan struct{})}}
+		if _, err := s.Web(t.Context(), Request{Token: "x", Method: MethodUser}, nil); api.CodeOf(err) != api.CodeNoQuorum {
+			t.Errorf("use a token: %v", err)
+		}
+		if _, err := s.addWebToken(t.Context(), requests.Caller{}, AddToken{Name: "ann", Role: RoleView, For: time.Hour}, nil); api.CodeOf(err) != api.CodeNoQuorum {
+			t.Errorf("add a token: %v", err)
+		}
+	})
+}
+
+// TestTokensSurviveUpgrade: a token of 092d305 works before and after the Finalize, and so does a
+// command that the Finalize overtakes. No caller gets a hash.
+func TestTokensSurviveUpgrade(t *testing.T) {
+	for _, overtaken := range []string{"add", "revoke"} {
+		synctest.Test(t, func(t *testing.T) {
+			cluster := requeststest.NewUpgrading(t)
+			s := &Server{Server: &requests.Server{Node: "n1", Cluster: cluster}}
+			root := requests.Caller{Name: "root"}
+			check := func() {
+				t.Helper()
+				list, _ := s.listWebTokens(t.Context(), root, struct{}{}, nil)
+				want := Token{Name: "ann", Role: RoleOperate, Created: time.Date(1999, 12, 31, 23, 0, 2, 0, time.UTC), Left: time.Hour - 8*time.Second}
+				if user, err := s.webUser("keepone_web_ANN"); err != nil || user.Name != "ann" || user.Role != RoleOperate || list.Tokens[0] != want {
+					t.Errorf("%+v, %v, %+v", user, err, list)
+				}
+				if seen := fmt.Sprintf("%+v", requests.WithoutSecrets(cluster.Has)); strings.Contains(seen, "Hash") {
+					t.Errorf("a caller sees %s", seen)
+				}
+			}
+			bob, err := s.addWebToken(t.Context(), root, AddToken{Name: "bob", Role: RoleView, For: time.Hour}, nil)
+			if check(); err != nil || len(cluster.Has.WebTokens) != 2 || cluster.Has.Tables != nil {
+				t.Fatalf("below level 15: %v, %+v", err, cluster.Has.Tables)
+			}
+			cluster.Overtake = overtaken == "add"
+			eve, err := s.addWebToken(t.Context(), root, AddToken{Name: "eve", Role: RoleView, For: time.Hour}, nil)
+			cluster.Overtake = overtaken == "revoke"
+			if err := errors.Join(err, second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil))); err != nil {
+				t.Fatal(err)
+			}
+			check()
+			if second(s.webUser(bob.Token)) == nil || second(s.webUser(eve.Token)) != nil || !cluster.Has.HasTables() {
+				t.Errorf("%s: %+v", overtaken, cluster.Has.Tables)
+			}
+			for _, reason := range []string{"web token eve (view) created by root on n1", "web token bob revoked by root on n1"} {
+				if n := strings.Count(fmt.Sprint(cluster.Has.History), reason); n != 1 {
+					t.Errorf("%s: %d events %q", overtaken, n, reason)
+				}
+			}
+		})
+	}
+}
+
+func TestTooManyTokens(t *testing.T) {
+	s := &Server{Server: &requests.Server{Cluster: &requeststest.OneMember{Has: core.State{Level: core.Level}}}}
+	for i := range maxWebTokens + 1 {
+		_, err := s.addWebToken(t.Context(), requests.Caller{}, AddToken{Name: fmt.Sprint(i), Role: RoleView, For: time.Hour}, nil)
+		if (err != nil) != (i == maxWebTokens) || err != nil && !strings.Contains(err.Error(), "256 web tokens already: revoke") {
+			t.Fatalf("token %d: %v", i, err)
+		}
+	}
+}
+
+// TestPass: a pass only views, whatever its token may do, and ends with that token.
+func TestPass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Server{Server: &requests.Server{Node: "n1", Cluster: requeststest.NewUpgrading(t)}}
+		ann, err := s.webUser("keepone_web_ANN")
+		if err != nil || ann.Role != RoleOperate {
+			t.Fatal(ann, err)
+		}
+		if got, err := s.webUser(ann.Pass); err != nil || got != (User{"ann", RoleView, ann.Pass}) {
+			t.Errorf("%+v, %v", got, err)
+		}
+		if _, err := s.revokeWebToken(t.Context(), requests.Caller{Name: "root"}, RevokeToken{Name: "ann"}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := s.webUser(ann.Pass); err == nil {
+			t.Errorf("after its token was revoked: %+v", got)
+		}
+	})
+}

@@ -1,0 +1,98 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+	"sync"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/web/launch"
+)
+
+// The methods for the web page.
+const (
+	MethodAddToken    = "web-token-add"    // AddToken → TokenMade
+	MethodListTokens  = "web-token-list"   // → Tokens
+	MethodRevokeToken = "web-token-revoke" // RevokeToken → nothing
+	MethodCA          = "web-ca"           // → CA
+
+	// Method is the only method on the socket of keepone-web.
+	Method = "web" // Request → lines and answer of Request.Method
+
+	// MethodUser is only a Request.Method.
+	MethodUser = "web-user" // → User
+)
+
+// Request is a request that the owner of a token makes on the web page.
+type Request struct {
+	Token  string
+	Method string
+	Body   json.RawMessage `json:",omitempty"`
+}
+
+// Server carries out this feature's requests on one node.
+type Server struct {
+	*requests.Server
+	CA func() ([]byte, error) // returns the certificate that browsers have to trust, as PEM
+	// Ceph returns what Ceph says about its layout.
+	Ceph func(context.Context) (op.Ceph, error)
+	// PowerOn switches a node on by its BMC. It returns true if the BMC has confirmed that.
+	PowerOn func(context.Context, core.NodeName) bool
+
+	drilling sync.Mutex // held during a drill
+}
+
+// Register adds this feature to a daemon. It serves the page if the node file has an address for it.
+func Register(d *feature.Daemon) {
+	s := &Server{
+		Server: d.Requests, CA: d.Keys.WebCA, Ceph: d.Survey,
+		PowerOn: func(ctx context.Context, node core.NodeName) bool {
+			power, err := d.Power.Do(ctx, op.Power{Node: node, On: true}, "a drill of the web page")
+			return err == nil && power.On
+		},
+	}
+	s.handle()
+	d.WhenCurrent(func(ctx context.Context) { s.announce(ctx, pageAddress(d.File)) })
+	if d.File.Web.Listen == "" {
+		return
+	}
+	socket := filepath.Join(d.File.RunDir, "web.sock")
+	page := launch.New(launch.Options{
+		Program: filepath.Join(d.Programs, "keepone-web"), Node: d.File.Name, Web: d.File.Web, Links: d.File.Links, Socket: socket,
+		Keys: d.Keys, Log: d.Log, Stderr: d.Stderr,
+	})
+	d.Checks = append(d.Checks, readiness.Check{What: "web page", Problem: page.Problem, Good: "is served"})
+	d.Loops = append(d.Loops, func(ctx context.Context) { s.servePage(ctx, socket, page) })
+}
+
+func (s *Server) handle() {
+	requests.Handle(s.Server, MethodAddToken, api.AccessChange, s.addWebToken)
+	requests.Handle(s.Server, MethodListTokens, api.AccessRead, s.listWebTokens)
+	requests.Handle(s.Server, MethodRevokeToken, api.AccessChange, s.revokeWebToken)
+	requests.Handle(s.Server, MethodCA, api.AccessRead, s.webCA)
+}
+
+// servePage runs keepone-web until ctx ends, and answers it on a socket that serves nothing but Method.
+// An error is logged: the daemon works without the page.
+func (s *Server) servePage(ctx context.Context, socket string, page *launch.Launcher) {
+	local := api.NewLocal(s.Log)
+	defer func() { _ = local.Close() }()
+	local.Handle(Method, api.AccessRead, api.Typed(func(ctx context.Context, _ api.Caller, ask Request, send func(any) error) (any, error) {
+		return s.Web(ctx, ask, send)
+	}))
+	err := local.Listen(socket)
+	if err == nil {
+		err = launch.OpenSocket(socket)
+	}
+	if err != nil {
+		s.Log.Error("the web page is not served", "err", err)
+		return
+	}
+	page.Run(ctx)
+}

@@ -1,0 +1,118 @@
+package cases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// These measure how long a real virtual machine is down. Ceph has its default timing.
+func init() {
+	for _, b := range []benchCase{
+		{name: "guests", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut}.measure},
+		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
+		{name: "guests-hang", mark: mark{Median: 30, Max: 40}, run: guestLoss{bad: hang}.measure},
+	} {
+		b.unit, b.nodes, b.opts, b.prepare = "s", 3, lab.Options{DefaultPaxos: true}, lab.PrepareGuests
+		b.views = []view{{name: b.name + "-written", phase: "written"}, {name: b.name + "-first-boot", phase: "first-boot"}}
+		benches = append(benches, b)
+	}
+}
+
+// guestLoss is the loss of the node of a real virtual machine.
+type guestLoss struct {
+	bad      func(context.Context, *lab.Node) error
+	ofHolder bool // the node runs the front-end too
+}
+
+// measure returns the time until the process of the virtual machine runs on another node. The phase written ends
+// with its first write there. first-boot is how long it needed from its process to its first write when it was new.
+func (l guestLoss) measure(ctx context.Context, c *cluster) (sample, error) {
+	if c.estate == nil {
+		if err := l.begin(ctx, c); err != nil {
+			return sample{}, err
+		}
+	}
+	s := c.estate
+	n, err := l.arrange(ctx, s)
+	if err != nil {
+		return sample{}, err
+	}
+	starts, err := s.GuestStarts(0)
+	if err != nil {
+		return sample{}, err
+	}
+	s.expectLoss(s.all)
+	began := time.Now()
+	if l.ofHolder {
+		began, err = doAndAwait(ctx, c.address, takeoverBound, n, l.bad)
+	} else {
+		err = l.bad(ctx, n)
+	}
+	if err != nil {
+		return sample{}, err
+	}
+	runs, written, err := s.timeBoot(ctx, len(starts))
+	phases := map[string]float64{"written": written.Sub(began).Seconds(), "first-boot": s.firstBoot.Seconds()}
+	return sample{Value: runs.Sub(began).Seconds(), Phases: phases}, errors.Join(err, s.awaitRestart(ctx, s.all, n))
+}
+
+// begin makes the cloud with one virtual machine.
+func (l guestLoss) begin(ctx context.Context, c *cluster) (err error) {
+	if c.estate, err = addEstate(ctx, c, true); err != nil {
+		return err
+	}
+	s := c.estate
+	if err := s.AddGuestDisk(ctx, 0); err != nil {
+		return err
+	}
+	if _, err := s.deploy(ctx, "0", ""); err != nil {
+		return err
+	}
+	runs, written, err := s.timeBoot(ctx, 0)
+	s.all, s.firstBoot = []int{0}, written.Sub(runs)
+	return err
+}
+
+// timeBoot returns when the first virtual machine had more starts than before, and when it had written after that.
+func (s *estate) timeBoot(ctx context.Context, before int) (runs, written time.Time, err error) {
+	const often = 20 * time.Millisecond
+	for began := time.Now(); err == nil && written.IsZero(); err = pass(ctx, often) {
+		starts, _ := s.GuestStarts(0) // there is no file before its first start
+		switch lives := s.GuestLives(0); {
+		case runs.IsZero() && len(starts) > before:
+			runs = time.Now()
+		case !runs.IsZero() && len(lives) > s.endedLives[0] && lives[len(lives)-1].Wrote > 0:
+			written = time.Now()
+		case time.Since(began) > bootLimit:
+			return runs, written, fmt.Errorf("the virtual machine was started on %v, and has booted as %+v", starts, lives)
+		}
+	}
+	return runs, written, err
+}
+
+// arrange moves the front-end to the node of the virtual machine, or away from it, and returns that node.
+func (l guestLoss) arrange(ctx context.Context, s *estate) (*lab.Node, error) {
+	if err := s.awaitBack(ctx, s.Node(1)); err != nil {
+		return nil, err
+	}
+	starts, err := s.GuestStarts(0)
+	if err != nil {
+		return nil, err
+	}
+	n := s.named(starts[len(starts)-1])
+	nodes, err := s.bystanders(ctx)
+	switch isHolder := !slices.Contains(nodes, n); {
+	case err != nil || isHolder == l.ofHolder:
+		return n, err
+	case l.ofHolder:
+		_, err = s.keepone(ctx, n, "switchover", service, "--to", n.Name, "--yes")
+	default:
+		_, err = s.keepone(ctx, n, "switchover", service, "--to", nodes[0].Name, "--yes")
+	}
+	return n, errors.Join(err, s.recover(ctx))
+}

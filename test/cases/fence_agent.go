@@ -1,0 +1,191 @@
+package cases
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+func init() {
+	add("fence-agent/ipmilan", kind{edit: bmcAlone}, withIPMILan)
+	add("fence-agent/redfish", kind{edit: bmcAlone}, withRedfish)
+	add("fence-agent/levels", kind{edit: bmcAlone}, withLevels)
+	add("fence-agent/kg", kind{edit: bmcAlone}, withKey)
+}
+
+const deviceBound = 45 * time.Second // of a failover by Python programs on a busy machine
+
+var bmcSection = regexp.MustCompile(`(?s)\[node\.bmc\].*?\n\n`)
+
+// setDevices applies the document with another text in place of each node's [node.bmc].
+func (c *cluster) setDevices(ctx context.Context, text func(n *lab.Node, bmc string) string) error {
+	const file = "/etc/keepone/devices.toml"
+	nodes, n := c.Nodes(), c.anyUp()
+	document := bmcSection.ReplaceAllStringFunc(c.document, func(bmc string) string {
+		defer func() { nodes = nodes[1:] }()
+		return text(nodes[0], strings.TrimSuffix(bmc, "\n")) + "\n"
+	})
+	if err := write(n, file, document); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, n, "config", "apply", file, "--yes"); err != nil {
+		return err
+	}
+	out, err := c.keepone(ctx, n, "config", "show", "--document")
+	if err == nil && (strings.Contains(out, n.BMC().Password) || strings.Contains(out, "hush")) {
+		err = errors.New("the cluster document has a secret in plain text")
+	}
+	return err
+}
+
+// checks waits until `keepone fence check` has these words, whatever its exit code.
+func (c *cluster) checks(ctx context.Context, words ...string) func() error {
+	return func() error {
+		return await(ctx, deviceBound, "fence check", func() error {
+			out, _ := c.keepone(ctx, c.anyUp(), "fence", "check", "--all")
+			return contains("fence check", strings.Join(strings.Fields(out), " "), words)
+		})
+	}
+}
+
+// poweredOffBy lets the holder hang. It must be powered off, with a proof that has these words.
+func (c *cluster) poweredOffBy(ctx context.Context, before func(*lab.Node), words ...string) func() error {
+	return func() error {
+		if err := c.awaitSettled(ctx); err != nil {
+			return err
+		}
+		t, err := c.failOver(ctx, deviceBound, func(ctx context.Context, n *lab.Node) error { before(n); return n.Pause(ctx) })
+		if err != nil {
+			return err
+		}
+		if t.From.IsUp() {
+			return fmt.Errorf("%s is still on", t.From.Name)
+		}
+		c.Logf("the failover took %.1f s", t.took().Seconds())
+		return errors.Join(nothingLost(t.Verdict), c.says(ctx, t.To, []string{"history", "--all"}, words...))
+	}
+}
+
+const canBeFenced = "Every node that may run a service can be fenced."
+
+// withIPMILan has only the stock agent for the lab's BMCs. It can't tell whose BMC it has.
+func withIPMILan(ctx context.Context, c *cluster) error {
+	devices := func(password, more string) func() error {
+		return func() error {
+			return c.setDevices(ctx, func(n *lab.Node, _ string) string {
+				return fmt.Sprintf("[node.fence]\nagent = \"fence_ipmilan\"\n%soptions = { ip = %q, username = %q, password = %q, lanplus = true, cipher = 3 }\n",
+					more, n.BMC().Address, n.BMC().User, cmp.Or(password, n.BMC().Password))
+			})
+		}
+	}
+	return inTurn(
+		devices("hush", ""), c.checks(ctx, "3 of 3 nodes can't be fenced", "read power from fence_ipmilan"),
+		devices("", ""), c.checks(ctx, canBeFenced, "its fence_ipmilan can't prove whose power it cuts"),
+		devices("", "tested = true\n"), c.checks(ctx, canBeFenced),
+		func() error { return c.awaitSaid(ctx, deviceBound, c.anyUp(), []string{"status"}, "Nothing is wrong.") },
+		c.poweredOffBy(ctx, func(*lab.Node) {}, "fence_ipmilan", "checked) read off twice"),
+	)
+}
+
+// redfish serves a system for each node, with the GUID of its BMC. It returns the options of a device.
+func (c *cluster) redfish(ctx context.Context) (options func(*lab.Node) string, stop func(), err error) {
+	routes := http.NewServeMux()
+	for _, n := range c.Nodes() {
+		system := "/redfish/v1/Systems/" + n.Name
+		routes.HandleFunc("GET "+system, func(w http.ResponseWriter, _ *http.Request) {
+			_ = json.NewEncoder(w).Encode(map[string]any{
+				"UUID": n.BMC().GUID, "PowerState": map[bool]string{true: "On", false: "Off"}[n.IsUp()],
+				"Actions": map[string]any{"#ComputerSystem.Reset": map[string]string{"target": system + "/reset"}},
+			})
+		})
+		routes.HandleFunc("POST "+system+"/reset", func(w http.ResponseWriter, r *http.Request) {
+			var ask struct{ ResetType string }
+			_ = json.NewDecoder(r.Body).Decode(&ask)
+			if do := map[string]func(context.Context) error{"ForceOff": n.PowerCut, "On": n.PowerOn}[ask.ResetType]; do == nil || do(ctx) != nil {
+				w.WriteHeader(http.StatusBadRequest)
+			}
+		})
+	}
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", lab.LabAddress+":0")
+	if err != nil {
+		return nil, nil, err
+	}
+	server := &httptest.Server{Listener: l, Config: &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password != "hush" {
+			http.Error(w, "{}", http.StatusUnauthorized)
+			return
+		}
+		routes.ServeHTTP(w, r)
+	})}}
+	server.StartTLS()
+	return func(n *lab.Node) string {
+		return fmt.Sprintf("agent = \"fence_redfish\"\noptions = { ip = %q, ipport = %d, username = \"root\", password = \"hush\", ssl_insecure = true, systems_uri = %q }\n",
+			lab.LabAddress, l.Addr().(*net.TCPAddr).Port, "/redfish/v1/Systems/"+n.Name)
+	}, server.Close, nil
+}
+
+// withRedfish first gives each node the system of the next one. Then the devices are right, and a drill powers
+// a node off and on.
+func withRedfish(ctx context.Context, c *cluster) error {
+	options, stop, err := c.redfish(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	devices := func(shift int) func() error {
+		return func() error {
+			return c.setDevices(ctx, func(n *lab.Node, _ string) string {
+				return fmt.Sprintf("[node.fence]\nguid = %q\n%s", n.BMC().GUID, options(c.Nodes()[(n.Index-1+shift)%len(c.Nodes())]))
+			})
+		}
+	}
+	return inTurn(
+		devices(1), c.checks(ctx, "3 of 3 nodes can't be fenced", "is not this node's"),
+		devices(0), c.checks(ctx, canBeFenced),
+		func() error { _, err := c.keepone(ctx, c.anyUp(), "drill", "fence", "--yes"); return err },
+		c.poweredOffBy(ctx, func(*lab.Node) {}, "fence_redfish", "matches) read off twice"),
+	)
+}
+
+// withLevels has a second device behind each BMC, and the holder's BMC is dead.
+func withLevels(ctx context.Context, c *cluster) error {
+	options, stop, err := c.redfish(ctx)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	holder, _, err := c.holder(ctx, c.anyUp())
+	return inTurn(
+		func() error {
+			return errors.Join(err, c.setDevices(ctx, func(n *lab.Node, bmc string) string { return bmc + "[[node.fence]]\ntested = true\n" + options(n) }))
+		},
+		c.checks(ctx, canBeFenced),
+		func() error { holder.BMC().StopAnswering(); return nil },
+		c.checks(ctx, canBeFenced, holder.Name+": its fence devices do not all work"),
+		func() error { return errors.Join(holder.BMC().Heal(ctx), c.checks(ctx, canBeFenced)()) },
+		c.poweredOffBy(ctx, func(n *lab.Node) { n.BMC().StopAnswering() }, "fence_redfish", "checked) read off twice"),
+	)
+}
+
+// withKey gives each BMC a K_g.
+func withKey(ctx context.Context, c *cluster) error {
+	const key = "hush-of-16-bytes"
+	return inTurn(
+		func() error { return each(c.Nodes(), func(n *lab.Node) error { return n.BMC().SetKey(ctx, key) }) },
+		c.checks(ctx, "3 of 3 nodes can't be fenced", "check kg_key"),
+		func() error {
+			return c.setDevices(ctx, func(_ *lab.Node, bmc string) string { return fmt.Sprintf("%skg_key = %q\n", bmc, key) })
+		},
+		c.checks(ctx, canBeFenced), c.poweredOffBy(ctx, func(*lab.Node) {}, "BMC read off twice"),
+	)
+}

@@ -1,0 +1,185 @@
+package cases
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+func init() {
+	add("power/low-twice", kind{takes: 90 * time.Second}, planning(lowTwice))
+	add("power/back-in-the-middle", kind{}, planning(backInTheMiddle))
+	add("power/hanging-node", kind{takes: time.Minute}, planning(hangingInTheStop))
+	add("power/shed", kind{nodes: 5, takes: time.Minute}, planning(shedding))
+	add("power/by-hand", kind{spread: true, takes: 90 * time.Second}, planning(offByHand))
+	addVM("power", vmThree, planning(darkMachines))
+}
+
+const runsAgain = "the cluster runs again: it was dark for"
+
+// addUPS returns a step that starts upsd, and adds [power] with some keys to the document.
+func (p *plant) addUPS(keys string) func() error {
+	return func() (err error) {
+		const file = "/etc/keepone/power.toml"
+		if p.ups, err = p.AddUPS(p.ctx); err != nil {
+			return err
+		}
+		document := p.document + "\n[power]\n" + keys + "\n[[power.ups]]\nname = \"ups\"\naddress = \"" + lab.LabAddress + "\"\n"
+		if _, err := p.Node(1).ExecInput(p.ctx, document, "tee", file); err != nil {
+			return err
+		}
+		return inTurn(p.prints(p.Node(1), "config apply --yes "+file, true), p.shows(planBound, "power status", "mains 100% 20 min"))
+	}
+}
+
+func (p *plant) battery(status string, charge int) func() error {
+	return func() error { return p.ups.Set(status, charge) }
+}
+
+// onlyOn returns a step that waits until these nodes are on, and no others.
+func (p *plant) onlyOn(bound time.Duration, nodes ...*lab.Node) func() error {
+	return func() error {
+		return await(p.ctx, bound, fmt.Sprint(len(nodes), " nodes that are on"), func() error {
+			return each(p.Nodes(), func(n *lab.Node) error {
+				if n.IsUp() != slices.Contains(nodes, n) {
+					return fmt.Errorf("%s is on: %v", n.Name, n.IsUp())
+				}
+				return nil
+			})
+		})
+	}
+}
+
+func (p *plant) switchOn(n *lab.Node) func() error { return func() error { return n.PowerOn(p.ctx) } }
+
+// wentOffLast checks that the other nodes went off before these.
+func (p *plant) wentOffLast(last ...*lab.Node) func() error {
+	return func() error {
+		for _, n := range p.Nodes() {
+			for _, later := range last {
+				if !slices.Contains(last, n) && later.BootEnds()[0].At.Before(n.BootEnds()[0].At) {
+					return fmt.Errorf("%s went off before %s", later.Name, n.Name)
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// lowTwice has virtual machines. After the first stop the battery needs time to charge.
+func lowTwice(p *plant) error {
+	s, err := addEstate(p.ctx, p.cluster, false)
+	if err != nil {
+		return err
+	}
+	now, err := p.status(p.ctx, p.Node(1))
+	if err != nil {
+		return err
+	}
+	holder, _, _ := p.holderIn(now) // it runs
+	ids, err := s.create(p.ctx, p.others(holder)[0], "", "", "")
+	if err != nil {
+		return err
+	}
+	guestsRun := func() error { return errors.Join(s.awaitGuests(p.ctx, ids, nil), s.ranOnce(p.ctx)) }
+	return inTurn(
+		p.addUPS(""), p.battery("OB", 60), p.shows(planBound, "status", "has no mains"),
+		p.prints(holder, "roll --reboot --yes", false, "has no mains"),
+		p.battery("OB LB", 10), p.onlyOn(planBound), p.wentOffLast(holder, p.named(now.Leader)),
+		p.battery("OL", 30), p.switchOn(p.Node(2)), func() error { return pass(p.ctx, 8*time.Second) }, p.onlyOn(time.Second, p.Node(2)),
+		p.battery("OL", 80), p.shows(planBound, "power status", runsAgain, "Virtual machines that keepone had stopped: 3"), guestsRun,
+		p.battery("OB", 20), p.onlyOn(planBound),
+		p.battery("OL", 30), func() error { return each(p.Nodes(), func(n *lab.Node) error { return n.PowerOn(p.ctx) }) },
+		p.shows(planBound, "status", "has 30% of the 50% that a start needs", "keepone power on"),
+		p.prints(holder, "power on", true), p.shows(planBound, "power status", runsAgain), guestsRun,
+		p.boots(2, 2, 2), p.shows(planBound, "status", "Nothing is wrong."),
+	)
+}
+
+// backInTheMiddle has a front-end that takes its time to stop.
+func backInTheMiddle(p *plant) error {
+	holder, _, err := p.holder(p.ctx, p.Node(1))
+	if err != nil {
+		return err
+	}
+	return inTurn(
+		p.addUPS(""), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"), p.battery("OL", 90),
+		p.shows(planBound, "history --all", "the stop is taken back"),
+		func() error { _ = holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT); return nil }, // it may have been killed
+		p.shows(planBound, "power status", runsAgain), p.boots(0, 0, 0),
+	)
+}
+
+// hangingInTheStop pauses the leader when the stop has begun. The battery then ends it.
+func hangingInTheStop(p *plant) error {
+	holder, _, err := p.holder(p.ctx, p.Node(1))
+	if err != nil {
+		return err
+	}
+	now, err := p.status(p.ctx, holder)
+	if err != nil {
+		return err
+	}
+	hangs := p.named(now.Leader)
+	p.staysOff = true
+	return inTurn(
+		p.addUPS(""), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"),
+		func() error {
+			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
+		},
+		p.onlyOn(planBound, hangs), func() error { return hangs.PowerCut(p.ctx) },
+		p.battery("OL", 90), p.switchOn(holder), p.shows(planBound, "power status", runsAgain),
+	)
+}
+
+// shedding offers every node. The holder and a quorum stay.
+func shedding(p *plant) error {
+	holder, epoch, err := p.holder(p.ctx, p.Node(1))
+	if err != nil {
+		return err
+	}
+	others := p.others(holder)
+	p.staysOff = true
+	shed := []string{holder.Name, others[3].Name, others[2].Name, others[1].Name}
+	return inTurn(
+		p.addUPS("shed_after = \"2s\"\nshed = [\""+strings.Join(shed, `", "`)+"\"]"), p.battery("OB", 90),
+		p.onlyOn(planBound, holder, others[0], others[1]), p.shows(planBound, "status", "Asleep: "),
+		func() error { return pass(p.ctx, 8*time.Second) }, p.onlyOn(time.Second, holder, others[0], others[1]),
+		p.battery("OL", 90), p.shows(planBound, "status", "Nothing is wrong."), p.onlyOn(time.Second, p.Nodes()...),
+		func() error { return p.staysAt(p.ctx, holder, epoch) },
+	)
+}
+
+// offByHand has Ceph on the nodes, and no UPS. An operator has set noout for one OSD, which stays.
+func offByHand(p *plant) error {
+	holder, _, err := p.holder(p.ctx, p.Node(1))
+	if err != nil {
+		return err
+	}
+	return inTurn(
+		p.allowFlags, func() error { _, err := p.Ceph(p.ctx, "osd", "set-group", "noout", "osd.1"); return err },
+		p.prints(holder, "drill power --yes", true, "the services stop", "Done: the drill of the orderly stop is complete"), p.boots(0, 0, 0), p.flagged(1),
+		func() error { holder, _, err = p.holder(p.ctx, p.Node(1)); return err },
+		func() error { return p.prints(holder, "power off --yes", true, "the nodes switch themselves off")() }, p.onlyOn(planBound),
+		p.switchOn(p.Node(3)), p.shows(2*planBound, "power status", runsAgain), p.flagged(1), p.boots(1, 1, 1),
+	)
+}
+
+// darkMachines has systemd run the command of a roll, and switch the nodes off.
+func darkMachines(p *plant) error {
+	return inTurn(
+		p.prints(p.Node(1), "roll --yes --no-wait -- cp /proc/self/cgroup /root/rolled", true), p.shows(2*vmTakeover, "history --all", "the roll is complete"),
+		func() error {
+			return each(p.Nodes(), func(n *lab.Node) error { _, err := sh(p.ctx, n, "grep -q /run- /root/rolled"); return err })
+		},
+		p.addUPS(""), p.battery("OB LB", 10), p.onlyOn(vmTakeover),
+		p.battery("OL", 90), p.switchOn(p.Node(2)), p.shows(2*vmTakeover, "power status", runsAgain),
+	)
+}

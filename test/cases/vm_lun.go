@@ -1,0 +1,339 @@
+package cases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// One cluster without Ceph goes through all parts, because it takes minutes to form. The fourth machine is the target.
+func init() {
+	addSAN("vm/lun", func(s *san) error {
+		return inTurn(s.connect, s.form, func() error {
+			return s.parts(s.looks, s.hangingHolder, s.pathLost, s.grow, s.targetAway, s.targetCut(true), s.targetCut(false), s.powerCut, s.backUpAndRestore, s.withoutReservations)
+		}, s.refusals)
+	})
+}
+
+// addSAN registers a case with three nodes and a target.
+func addSAN(name string, run func(*san) error) {
+	lab.Register(lab.Case{Name: name, Nodes: 4, Machines: true, NoCeph: true, Limit: 90 * time.Minute, Takes: 45 * time.Minute, Run: func(ctx context.Context, t *lab.T) error {
+		s := &san{plant: plant{cluster: &cluster{Lab: t.Lab, hosts: 1}, ctx: ctx}, target: t.Node(4)}
+		return s.withJournals(ctx, "lun", func(context.Context, *cluster) error { return run(s) })
+	}})
+}
+
+// san is a cluster whose volume is on a LUN of the kernel's target, with two paths from each node.
+type san struct {
+	plant
+	target *lab.Node
+	lun    string
+}
+
+const (
+	targetName = "iqn.2026-01.test.lab:target"
+	// backing has the LUN's storage in a device whose size can change.
+	backing   = `modprobe dm-mod; dmsetup create back --table "0 $(cat /root/sectors) linear /dev/vdb 0"`
+	emulatePR = "/sys/kernel/config/target/core/iblock_0/one/attrib/emulate_pr"
+)
+
+// parts goes on after a part that has failed, if the cluster recovers.
+func (s *san) parts(all ...func() error) (failed error) {
+	for i, part := range all {
+		err := part()
+		if s.Logf("part %d has ended: %v", i, err); err == nil {
+			continue
+		}
+		if failed = errors.Join(failed, fmt.Errorf("part %d: %w", i, err)); inTurn(s.drop(), s.whole) != nil {
+			break
+		}
+	}
+	return failed
+}
+
+// on returns a step that runs a script.
+func (s *san) on(n *lab.Node, script string) func() error {
+	return func() error {
+		out, err := sh(s.ctx, n, script)
+		s.Logf("%s: %s\n%s", n.Name, script, out)
+		return err
+	}
+}
+
+func (s *san) connect() error {
+	setup := fmt.Sprintf("/backstores/block create one /dev/mapper/back\n/iscsi create %[1]s\ncd /iscsi/%[1]s/tpg1\nluns/ create /backstores/block/one\n", targetName)
+	for _, n := range s.Nodes() {
+		setup += "acls/ create iqn.2026-01.test.lab:" + n.Name + "\n"
+	}
+	if err := errors.Join(put(s.ctx, s.target, "/root/setup", setup+"cd /\nsaveconfig\nexit\n"),
+		s.on(s.target, "echo 614400 >/root/sectors; "+backing+"; targetcli </root/setup; mkdir -p $(cat /sys/kernel/config/target/dbroot)/pr; sync -f /root")()); err != nil {
+		return err
+	}
+	login := `echo InitiatorName=iqn.2026-01.test.lab:$(hostname) >/etc/iscsi/initiatorname.iscsi
+		printf 'defaults {\nfind_multipaths no\n}\nblacklist {\ndevnode "^vd"\n}\n' >/etc/multipath.conf
+		units="iscsid.socket iscsid.service multipathd.socket multipathd.service"
+		export SYSTEMCTL_SKIP_SYSV=1; systemctl --no-reload unmask $units open-iscsi.service && systemctl enable $units open-iscsi.service && systemctl start $units || exit
+		for portal in ` + s.target.Address(0) + " " + s.target.Address(1) + `; do
+			node="iscsiadm -m node -T ` + targetName + ` -p $portal"
+			$node -o new && $node -o update -n node.startup -v automatic && $node --login || exit
+		done; sync -f /etc`
+	done := make(chan error, len(s.Nodes()))
+	for _, n := range s.Nodes() {
+		go func() { done <- errors.Join(s.on(n, login)(), s.awaitPaths(n)) }()
+	}
+	err := each(s.Nodes(), func(*lab.Node) error { return <-done })
+	if err == nil {
+		s.lun, err = sh(s.ctx, s.Node(1), "ls /dev/disk/by-id/wwn-0x*")
+	}
+	return err
+}
+
+func (s *san) awaitPaths(n *lab.Node) error {
+	return await(s.ctx, vmStep, "two paths on "+n.Name, func() error {
+		_, err := sh(s.ctx, n, `sleep 1; [ "$(multipathd show paths format '%t %T' | grep -c 'active *ready')" = 2 ]`)
+		return err
+	})
+}
+
+// form first finds a foreign volume group on the LUN.
+func (s *san) form() error {
+	first := s.Node(1)
+	s.beforeVolume = func() error {
+		return inTurn(
+			s.on(first, "pvcreate -q "+s.lun), s.prints(first, "volume create one --size 256M --from /root/front-end.tar", false, "has other data (LVM2_member)"),
+			s.on(first, "wipefs --all "+s.lun), s.prints(first, "volume create one --size 400M --from /root/front-end.tar", false, "has 300 MiB, and the volume needs 400 MiB"),
+		)
+	}
+	return s.formWith("")
+}
+
+// formWith forms the cluster with more keys of the volume.
+func (s *san) formWith(keys string) error {
+	return s.formMachines(s.ctx, false, func(c *cluster) {
+		c.document = regexp.MustCompile(`(?s)pool = .*?"krbd"`).ReplaceAllString(c.document, fmt.Sprintf("lun = %q", s.lun)+keys)
+	})
+}
+
+func (s *san) looks() error {
+	first := s.Node(1)
+	return inTurn(
+		s.shows(vmStep, "doctor --all", "its reservations outlast a power cut of the target"), s.shows(vmStep, "fence check", canBeFenced),
+		s.prints(first, "what-if --lose n2", true), s.prints(first, "volume snapshot one", false, "one is on a LUN without `thin = true`"), s.ownKeys,
+	)
+}
+
+// ownKeys waits until the holder has the reservation, and the only keys: one for each path.
+func (s *san) ownKeys() error {
+	return await(s.ctx, vmStep, "the keys of the holder", func() error {
+		holder, epoch, err := s.holder(s.ctx, s.anyUp())
+		if err != nil {
+			return err
+		}
+		out, err := sh(s.ctx, holder, "sleep 1; sg_persist -n -k "+s.lun+"; sg_persist -n -r "+s.lun)
+		if ours := regexp.MustCompile(fmt.Sprintf(`0x4b\w{6}%08x`, epoch)); err == nil && len(ours.FindAllString(out, -1)) != 3 {
+			err = errors.New(out)
+		}
+		return errors.Join(err, contains("sg_persist", out, []string{"2 registered reservation keys", "Write Exclusive, registrants only"}))
+	})
+}
+
+// refusedWrite writes zeros to a free block of keepone's area.
+func (s *san) refusedWrite(n *lab.Node) func() error {
+	return s.on(n, "for path in /dev/sd?; do sg_turs $path; sg_turs $path; sg_raw -s 512 -i /dev/zero $path 2a 00 00 00 00 64 00 00 01 00; [ $? = 24 ] || exit 1; done") // WRITE(10); 24: a conflict
+}
+
+// measure logs how long a client gets no answer after a fault of the holder. It asks no node meanwhile, which would
+// slow the emulated machines down.
+func (s *san) measure(what string, bad func() error) (lab.Verdict, error) {
+	client := s.Client(s.ctx, s.address)
+	defer client.Stop()
+	if _, err := client.AwaitAck(s.ctx, time.Now(), vmStep); err != nil {
+		return lab.Verdict{}, err
+	}
+	began := time.Now()
+	if err := bad(); err != nil {
+		return lab.Verdict{}, err
+	}
+	answered, err := client.AwaitAck(s.ctx, time.Now().Add(time.Second), vmTakeover)
+	if client.Stop(); err != nil {
+		return lab.Verdict{}, err
+	}
+	v, err := client.Verify(s.ctx)
+	s.Logf("figure: %s: answers again after %.1f s, %s", what, answered.Sub(began).Seconds(), v)
+	return v, err
+}
+
+// lose returns the holder that it has struck.
+func (s *san) lose(what, proof string, bad func(*lab.Node) error) (*lab.Node, error) {
+	from, _, err := s.holder(s.ctx, s.anyUp())
+	if err != nil {
+		return nil, err
+	}
+	v, err := s.measure("keepone, "+what, func() error { return bad(from) })
+	if err != nil {
+		return nil, err
+	}
+	t := takeover{From: from}
+	if t.To, err = s.awaitHolder(s.ctx, vmStep, from); err == nil {
+		t.Event, err = s.lastEvent(s.ctx, t.To, "failover")
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.Logf("%+v", t.Event)
+	return from, errors.Join(nothingLost(v), named(t, proof))
+}
+
+func (s *san) whole() error {
+	return inTurn(func() error { return s.awaitOnline(s.ctx, vmFormLimit) }, func() error { return s.awaitRunning(s.ctx, vmFormLimit) },
+		func() error { return s.awaitCandidates(s.ctx, vmFormLimit) }, s.ownKeys)
+}
+
+// hangingHolder goes on after the failover, with its file system mounted.
+func (s *san) hangingHolder() error {
+	from, err := s.lose("hang", "storage", func(n *lab.Node) error { return n.Pause(s.ctx) })
+	if err != nil {
+		return err
+	}
+	return s.whileWriting(func() error { return from.Continue(s.ctx) }, s.whole, func() error { return s.awaitPaths(from) }, s.refusedWrite(from))
+}
+
+func (s *san) powerCut() error { return s.cut("power cut", s.whole) }
+
+func (s *san) cut(what string, whole func() error) error {
+	from, err := s.lose(what, "bmc-off", func(n *lab.Node) error { return n.PowerCut(s.ctx) })
+	if err != nil {
+		return err
+	}
+	return inTurn(s.switchOn(from), whole, func() error { return s.awaitPaths(from) })
+}
+
+// whileWriting runs steps, after which no acknowledged record may be lost.
+func (s *san) whileWriting(steps ...func() error) error {
+	client := s.Client(s.ctx, s.address)
+	defer client.Stop()
+	acknowledged := func() error { _, err := client.AwaitAck(s.ctx, time.Now(), vmTakeover); return err }
+	return inTurn(acknowledged, func() error { return inTurn(steps...) }, acknowledged, func() error {
+		client.Stop()
+		v, err := client.Verify(s.ctx)
+		return errors.Join(err, nothingLost(v))
+	})
+}
+
+// drop has the target drop what comes to some of its addresses.
+func (s *san) drop(addresses ...string) func() error {
+	script := "nft flush ruleset"
+	if len(addresses) > 0 {
+		script += "; nft 'add table ip san; add chain ip san in { type filter hook input priority 0; }; add rule ip san in ip daddr { " + strings.Join(addresses, ", ") + " } tcp dport 3260 drop'"
+	}
+	return s.on(s.target, script)
+}
+
+// pathLost moves the service while a path is away. That path gets the key when it is back, and then carries all writes.
+func (s *san) pathLost() error {
+	var holder *lab.Node
+	var epoch uint64
+	note := func() (err error) { holder, epoch, err = s.holder(s.ctx, s.anyUp()); return err }
+	wait := func() error { return pass(s.ctx, 25*time.Second) } // iSCSI and multipathd need 15 s to give a path up
+	return s.whileWriting(
+		s.drop(s.target.Address(1)), wait, s.prints(s.Node(1), "switchover one --yes", true), note,
+		s.drop(), s.ownKeys, func() error { return s.awaitPaths(holder) },
+		s.drop(s.target.Address(0)), wait, func() error { _, err := s.awaitAnswer(); return err }, s.drop(),
+		func() error { return s.staysAt(s.ctx, holder, epoch) }, s.whole,
+	)
+}
+
+func (s *san) awaitAnswer() (time.Time, error) {
+	client := s.Client(s.ctx, s.address)
+	defer client.Stop()
+	return client.AwaitAck(s.ctx, time.Now(), vmStep)
+}
+
+// isLarger checks the holder's file system.
+func (s *san) isLarger(mib int) func() error {
+	return s.withHolder(func(holder, _ *lab.Node) error {
+		return s.on(holder, fmt.Sprintf("[ $(df -m --output=size %s | tail -1) -gt %d ]", kernelVolume, mib))()
+	})
+}
+
+func (s *san) growTarget() error {
+	return s.on(s.target, `echo 921600 >/root/sectors; sync -f /root; dmsetup reload back --table "0 921600 linear /dev/vdb 0" && dmsetup resume back`)()
+}
+
+// grow is followed by a move to a node whose kernel has the old size.
+func (s *san) grow() error {
+	return s.whileWriting(
+		func() error { return each(s.Nodes(), s.awaitPaths) }, s.prints(s.Node(1), "volume grow one --size 400M --yes", false, "grow it on its target"),
+		s.growTarget, s.prints(s.Node(1), "volume grow one --size 400M --yes", true), s.isLarger(330), s.move, s.isLarger(330),
+	)
+}
+
+func (s *san) targetAway() error {
+	return s.whileWriting(s.drop(s.target.Address(0), s.target.Address(1)), func() error { return pass(s.ctx, time.Minute) }, s.drop(), s.whole)
+}
+
+// targetCut cuts the target's power. Without its files it has no reservations afterwards, as one without APTPL.
+func (s *san) targetCut(keeps bool) func() error {
+	return func() error {
+		start := backing + "; targetctl restore"
+		if !keeps {
+			start = "rm -f /etc/*target/pr/* /var/target/pr/*; " + start
+		}
+		return s.whileWriting(
+			s.on(s.target, "sync -f /etc"), // the kernel's target does not flush its file of reservations
+			func() error { return s.target.PowerCut(s.ctx) }, s.switchOn(s.target), s.on(s.target, start),
+			func() error { return each(s.Nodes(), s.awaitPaths) }, s.whole, func() error {
+				holder, _, err := s.holder(s.ctx, s.anyUp())
+				return errors.Join(err, s.refusedWrite(s.others(holder)[0])())
+			},
+		)
+	}
+}
+
+// backUpAndRestore erases the volume as docs/lun.md says.
+func (s *san) backUpAndRestore() error {
+	n, _, err := s.holder(s.ctx, s.anyUp())
+	if err != nil {
+		return err
+	}
+	return s.whileWriting(
+		s.on(n, "mkdir /root/backups"), s.prints(n, "volume backup one --to /root/backups --init", false, "`keepone service stop one` first"),
+		s.prints(n, "service stop one --yes", true), s.prints(n, "volume backup one --to /root/backups --init", true),
+		s.prints(n, "volume restore one --from /root/backups --yes", false, "has a volume already"),
+		s.on(n, "dd if=/dev/zero of="+s.lun+" bs=1M count=1 oflag=direct"),
+		s.prints(n, "volume restore one --from /root/backups --yes", true), s.prints(n, "service start one", true), s.whole,
+	)
+}
+
+// withoutReservations first gives the LUN a stranger's key. Then the target has no reservations at all, and a failover
+// needs the BMC.
+func (s *san) withoutReservations() error {
+	n := s.Node(1)
+	ready := func() error {
+		return errors.Join(s.awaitRunning(s.ctx, vmFormLimit), s.awaitCandidates(s.ctx, vmFormLimit))
+	}
+	return inTurn(
+		s.prints(n, "service stop one --yes", true),
+		s.on(n, "sg_turs /dev/sda; sg_persist -n --out --register-ignore --param-sark=0xbeef /dev/sda"), s.shows(vmStep, "doctor --all", "the key 0xbeef, which is not of this service"),
+		s.prints(s.Node(2), "volume claim one --yes", true), s.refusedWrite(n),
+		s.on(s.target, "echo 0 >"+emulatePR), s.shows(vmStep, "doctor --all", "the target has no persistent reservations", `proofs = ["bmc-off"]`),
+		func() error {
+			return put(s.ctx, n, clusterFile, s.document+"[service.fencing]\nproofs = [\"bmc-off\"]\n")
+		},
+		s.prints(n, "config apply --yes "+clusterFile, true), s.shows(vmStep, "doctor --all", "so a failover needs the BMC"),
+		s.prints(n, "service start one", true), ready, func() error { return s.cut("power cut without reservations", ready) },
+	)
+}
+
+// refusals takes the storage away from behind the LUN.
+func (s *san) refusals() error {
+	return inTurn(
+		s.prints(s.Node(1), "service stop one --yes", true),
+		s.on(s.target, `dmsetup reload back --table "0 1 linear /dev/vdb 0" && dmsetup resume back`), s.shows(vmStep, "doctor --all", "its target has lost the storage behind it"),
+	)
+}

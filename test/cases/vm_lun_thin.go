@@ -1,0 +1,147 @@
+package cases
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+func init() {
+	addSAN("vm/lun-thin", func(s *san) error {
+		s.volumeSize = "200M"
+		return inTurn(s.connect, func() error { return s.formWith("\nthin = true") }, func() error {
+			return s.parts(s.snapshots, s.rehearsals, s.thinBackups, s.poolFull, s.thinHolderHangs, s.stoppedThin)
+		})
+	})
+}
+
+// withHolder returns a step that gets the holder of its time, and another node.
+func (s *san) withHolder(do func(holder, other *lab.Node) error) func() error {
+	return func() error {
+		holder, _, err := s.holder(s.ctx, s.anyUp())
+		if err != nil {
+			return err
+		}
+		return do(holder, s.others(holder)[0])
+	}
+}
+
+// afterWriting is whileWriting for steps that need the holder's processor, all of which a client would take.
+func (s *san) afterWriting(steps ...func() error) error {
+	client := s.Client(s.ctx, s.address)
+	_, err := client.AwaitAck(s.ctx, time.Now().Add(2*time.Second), vmStep)
+	if client.Stop(); err != nil {
+		return err
+	}
+	return inTurn(append(steps, func() error {
+		v, err := client.Verify(s.ctx)
+		return errors.Join(err, nothingLost(v))
+	})...)
+}
+
+// move is a switchover that needs no fence, and leaves nothing of the volume on the node.
+func (s *san) move() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		fences := func() string {
+			out, _ := s.keepone(s.ctx, other, "history", "--all")
+			return fmt.Sprint(strings.Count(out, "0x4b"))
+		}
+		before := fences()
+		return inTurn(s.prints(other, "switchover one --yes", true), s.on(holder, "[ -z \"$(dmsetup table | grep keepone | grep -v ' error')\" ]"), s.whole, func() error {
+			if fences() != before {
+				return errors.New("the stop has needed a fence")
+			}
+			return nil
+		})
+	})()
+}
+
+// snapshots rolls back on another node than the one that took the snapshot, and returns to the state before.
+func (s *san) snapshots() error {
+	states, err := s.snapshotBetween(s.ctx)
+	if err != nil {
+		return err
+	}
+	return inTurn(s.move, s.withHolder(func(_, other *lab.Node) error {
+		if err := inTurn(s.prints(other, "volume snapshot list one", true, " x "), s.prints(other, "volume rollback one --to y --yes", false, `no snapshot "y"`)); err != nil {
+			return err
+		}
+		saved, err := s.rollBack(s.ctx, other, "x")
+		if err != nil {
+			return err
+		}
+		return inTurn(
+			func() error { return states.present(s.ctx, false) }, func() error { return states.savedOnce(s.ctx, s.cluster, saved) },
+			s.prints(other, "volume snapshot remove one "+saved, true), s.whole,
+		)
+	}))
+}
+
+// rehearsals changes a clone, and then moves the service away from under one.
+func (s *san) rehearsals() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		ended := make(chan error, 1)
+		return s.afterWriting(
+			s.prints(other, "service rehearse one --snapshot x -- touch /rehearsed", true), s.on(holder, "[ ! -e "+kernelVolume+"/rootfs/rehearsed ]"),
+			func() error {
+				go func() { ended <- s.prints(other, "service rehearse one -- sleep 600", false, "leaves "+holder.Name)() }()
+				return nil
+			},
+			s.on(holder, "until pgrep -x sleep -a | grep -q 600; do sleep 2; done"), s.move, func() error { return <-ended },
+			s.withHolder(func(next, _ *lab.Node) error {
+				return inTurn(s.prints(next, "volume snapshot remove one x", true), s.on(next, `[ "$(lvs --noheadings -o lv_name | xargs)" = "pool volume" ]`))
+			}),
+		)
+	})()
+}
+
+// thinBackups makes a chain while the service runs, and tries it. An operator's reader does not delay the stop.
+func (s *san) thinBackups() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		return s.afterWriting(
+			s.prints(other, "volume backup one --to /root/backups --init", false, "run the command on "+holder.Name),
+			s.on(holder, "mkdir -p /root/backups"), s.prints(holder, "volume backup one --to /root/backups --init", true, "the whole volume"),
+			func() error { return s.whileWriting() }, s.prints(holder, "volume backup one --to /root/backups", true, "what has changed since backup 1"),
+			s.prints(other, "drill restore one --from /root/backups", true),
+			s.on(holder, `lv=$(lvs --noheadings -o lv_path -S 'lv_name=~^s' | xargs); lvchange -ay -K $lv && { setsid sleep 300 <$lv >/dev/null 2>&1 & }`), s.move,
+		)
+	})()
+}
+
+// poolFull overwrites a file after a snapshot, so that the next one is refused. A larger LUN ends that.
+func (s *san) poolFull() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		fill := s.on(holder, "dd if=/dev/zero of="+kernelVolume+"/rootfs/filler bs=1M count=110 conv=notrunc,fsync")
+		return s.afterWriting(
+			fill, s.prints(other, "volume snapshot one", true), fill,
+			s.prints(other, "volume snapshot one", false, "% full"), s.shows(vmStep, "status --all", "thin pool on its LUN is"),
+			s.prints(other, "volume grow one --size 300M --yes", false, "grow it on its target"), s.growTarget,
+			s.prints(other, "volume grow one --size 300M --yes", true), s.isLarger(250), s.prints(other, "volume snapshot one", true),
+		)
+	})()
+}
+
+// thinHolderHangs pauses the holder while LVM takes a snapshot. It goes on after the failover.
+func (s *san) thinHolderHangs() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		return s.afterWriting(
+			s.on(holder, "keepone volume snapshot one --name cut >/dev/null 2>&1 & until pgrep -xa lvm | grep -q lvcreate; do sleep 0.5; done; sleep 2"),
+			func() error { return holder.Pause(s.ctx) }, func() error { _, err := s.awaitHolder(s.ctx, vmTakeover, holder); return err },
+			func() error { return holder.Continue(s.ctx) }, s.whole, s.refusedWrite(holder), s.prints(other, "volume snapshot one --name later", true),
+		)
+	})()
+}
+
+// stoppedThin works without a holder. The restored volume has every record.
+func (s *san) stoppedThin() error {
+	n, place := s.Node(1), "restic:/root/restic --password-file /root/password"
+	return s.whileWriting(
+		s.prints(n, "service stop one --yes", true), s.prints(s.Node(2), "volume snapshot remove one later", true),
+		s.on(n, "echo secret >/root/password"), s.prints(n, "volume backup one --init --to "+place, true),
+		s.on(n, "! dmsetup ls | grep keeponejob && dd if=/dev/zero of="+s.lun+" bs=1M count=1 oflag=direct"),
+		s.prints(n, "volume restore one --yes --from "+place, true), s.prints(n, "service start one", true), s.whole,
+	)
+}

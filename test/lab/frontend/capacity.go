@@ -1,0 +1,144 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The template of a guest has no vectors. These attributes stand for them:
+//
+//	LOCAL = yes   its system datastore is not shared
+//	PCI = yes     it has a PCI device
+//	APART = NAME  it is in the VM group NAME, whose VMs must not share a host
+//
+// Each guest has one disk on Ceph. A host has LAB_MEMORY MiB, or 64 GiB.
+
+const (
+	guestPool      = "one"
+	localDatastore = 101
+)
+
+func (g *guest) datastore() int {
+	if g.Template.get("LOCAL") != "" {
+		return localDatastore
+	}
+	return systemDatastore
+}
+
+// mebibytes returns an attribute as a number.
+func (t template) mebibytes(name, otherwise string) int {
+	n, _ := strconv.Atoi(cmp.Or(t.get(name), otherwise)) // a wrong one counts as 0
+	return n
+}
+
+func (g *guest) memory() int { return g.Template.mebibytes("MEMORY", "96") }
+
+// templates returns TEMPLATE and USER_TEMPLATE.
+func (g *guest) templates() string {
+	pci := ""
+	if g.Template.get("PCI") != "" {
+		pci = "<PCI><DEVICE>0aa9</DEVICE></PCI>"
+	}
+	return fmt.Sprintf("<TEMPLATE><AUTOMATIC_REQUIREMENTS><![CDATA[(CLUSTER_ID = 0) & !(PIN_POLICY = PINNED)]]></AUTOMATIC_REQUIREMENTS><CPU>0.1</CPU><MEMORY>%d</MEMORY>"+
+		"<DISK><DISK_ID>0</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>%s</TEMPLATE>", g.memory(), guestPool, pci) +
+		strings.ReplaceAll(g.Template.xml(), "TEMPLATE>", "USER_TEMPLATE>")
+}
+
+// memoryOf returns how many MiB a host has, and how many its guests use. It needs c.mu.
+func (c *cloud) memoryOf(h *host) (all, used int) {
+	for _, g := range c.guests {
+		if g.needs(h) {
+			used += g.memory()
+		}
+	}
+	return h.Template.mebibytes("LAB_MEMORY", "65536"), used
+}
+
+// shareXML returns the capacity of a host. It needs c.mu.
+func (c *cloud) shareXML(h *host) string {
+	all, used := c.memoryOf(h)
+	return fmt.Sprintf("<MAX_MEM>%d</MAX_MEM><MEM_USAGE>%d</MEM_USAGE><MAX_CPU>6400</MAX_CPU><CPU_USAGE>0</CPU_USAGE>", all<<10, used<<10)
+}
+
+func (c *cloud) groups() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	members := map[string][]string{}
+	for _, g := range c.guests {
+		if name := g.Template.get("APART"); name != "" {
+			members[name] = append(members[name], strconv.Itoa(g.ID))
+		}
+	}
+	text := ""
+	for name, ids := range members {
+		text += fmt.Sprintf("<VM_GROUP><ROLES><ROLE><NAME>%s</NAME><POLICY>ANTI_AFFINED</POLICY><VMS>%s</VMS></ROLE></ROLES><TEMPLATE/></VM_GROUP>", escape(name), strings.Join(ids, ","))
+	}
+	return "<VM_GROUP_POOL>" + text + "</VM_GROUP_POOL>"
+}
+
+// migrateGuest moves a guest to the host that the caller names. As in OpenNebula, that may be disabled or dead, and
+// only its capacity is checked.
+func (c *cloud) migrateGuest(call methodCall) (any, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g, err := c.guest(call, 1)
+	if err != nil {
+		return nil, err
+	}
+	h, err := c.host(call, 2)
+	if err != nil {
+		return nil, err
+	}
+	switch all, used := c.memoryOf(h); {
+	case g.State != statePoweroff && g.LCM != lcmRunning && g.LCM != lcmUnknown, g.on(h):
+		return nil, wrongState("migrate", g)
+	case used+g.memory() > all:
+		return nil, refusal{codeAction, g.ID, "Not enough memory"}
+	}
+	c.place(g, h)
+	return g.ID, nil
+}
+
+// forceGuest is no call of OpenNebula. It puts a guest into an LCM state without a driver, as a failover leaves
+// it. With a host, it first adds a record for that. With state 0 the guest has ended, and its host has reported it.
+func (c *cloud) forceGuest(call methodCall) (any, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	g, err := c.guest(call, 1)
+	if err != nil {
+		return nil, err
+	}
+	if g.LCM, err = call.number(2); err != nil {
+		return nil, err
+	}
+	if h, err := c.host(call, 3); err == nil {
+		g.Places = append(g.Places, place{Host: h.ID, Name: h.Name, Start: g.here().Start})
+	}
+	if g.LCM == lcmInit {
+		g.State, g.here().Action, g.here().RunEnd = statePoweroff, actionMonitor, g.changed.Unix()
+	}
+	g.forced = true
+	c.storeGuest(g)
+	return g.ID, nil
+}
+
+// endOff are the forced states whose end leaves a guest off.
+var endOff = []int{18, 27, 33, 34, 51, 52, 53, 63, 65, 70}
+
+// recoverForced ends an operation that only forceGuest begins. It needs c.mu.
+func (c *cloud) recoverForced(g *guest, how int) {
+	const shutdownPoweroff, failure = 18, 0
+	switch {
+	case g.LCM == lcmRunning:
+	case g.LCM == lcmMigrate && how == failure:
+		g.Places = append(g.Places, g.Places[len(g.Places)-2])
+		c.setGuest(g, lcmRunning)
+	case slices.Contains(endOff, g.LCM) && (g.LCM != shutdownPoweroff || how != failure):
+		c.setGuest(g, lcmInit)
+	default:
+		c.setGuest(g, lcmRunning)
+	}
+}

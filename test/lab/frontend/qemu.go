@@ -1,0 +1,116 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// Real guests. As OpenNebula's driver, the host writes a deployment file, and gives it to virsh.
+
+const (
+	// The lab puts these files beside guestFolder.
+	guestKernel = "/srv/shared/guest/vmlinuz"
+	guestInitrd = "/srv/shared/guest/initrd"
+	guestKey    = "/srv/shared/guest/key" // of Ceph's client.libvirt
+
+	// qemuName begins the third word of a guest's command line.
+	qemuName   = "guest=one-"
+	secretUUID = "6f0b6e5c-1111-4222-8333-000000000001"
+)
+
+// qemuConf lets libvirtd run without systemd, in the namespaces of a node.
+const qemuConf = `user = "root"
+group = "root"
+cgroup_controllers = []
+namespaces = []
+security_driver = "none"
+remember_owner = 0
+dynamic_ownership = 0
+seccomp_sandbox = 0
+stdio_handler = "file"
+`
+
+func runVirsh(args ...string) error {
+	out, err := exec.Command("virsh", append([]string{"--connect", "qemu:///system"}, args...)...).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("virsh %s: %w: %s", args[0], err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
+// startLibvirt starts libvirtd unless it runs, and gives it the key for Ceph. The node's root is new after each boot.
+func startLibvirt(ctx context.Context) error {
+	if runVirsh("secret-get-value", secretUUID) == nil {
+		return nil
+	}
+	// What libvirtd has found out about qemu is kept in the node's /var/log, which survives a boot: that takes seconds.
+	const prepare = `mkdir -p /etc/libvirt /var/log/libvirt /var/log/libvirt-cache /var/cache/libvirt && mount --bind /var/log/libvirt-cache /var/cache/libvirt
+		getent passwd libvirt-qemu >/dev/null || { echo libvirt-qemu:x:64055:64055::/:/bin/false >>/etc/passwd; echo libvirt-qemu:x:64055: >>/etc/group; }
+		printf %s "$0" >/etc/libvirt/qemu.conf
+		printf '<secret><uuid>%s</uuid><usage type="ceph"><name>libvirt</name></usage></secret>' "$1" >/run/secret.xml
+		libvirtd --daemon`
+	if out, err := exec.CommandContext(ctx, "sh", "-c", prepare, qemuConf, secretUUID).CombinedOutput(); err != nil {
+		return fmt.Errorf("start libvirtd: %w: %s", err, out)
+	}
+	var err error
+	for range 100 {
+		if err = runVirsh("secret-define", "/run/secret.xml"); err == nil {
+			return errors.Join(runVirsh("secret-set-value", secretUUID, "--file", guestKey), runVirsh("domcapabilities", "--virttype", "qemu", "--arch", "x86_64"))
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+	return err
+}
+
+// deployment takes the ID, the node's name and the guest's folder. qemu keeps a lock on the file of the second disk,
+// which stands for the context's CD.
+const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'>96</memory><on_reboot>destroy</on_reboot>
+<os><type arch='x86_64'>hvm</type><kernel>` + guestKernel + `</kernel><initrd>` + guestInitrd + `</initrd>
+<cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s</cmdline></os>
+<devices><controller type='usb' model='none'/><memballoon model='none'/>
+<disk type='network' device='disk'><driver name='qemu' type='raw' cache='none'/><target dev='vda' bus='virtio'/>
+<source protocol='rbd' name='` + guestPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
+<auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>
+<disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='%[3]s/%[1]s.context'/><target dev='vdb' bus='virtio'/><readonly/></disk>
+<serial type='file'><source path='%[3]s/%[1]s.console' append='on'/></serial>
+</devices></domain>`
+
+// startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runGuest does.
+func startDomain(id string) error {
+	node, err := os.Hostname()
+	if err != nil {
+		return err
+	}
+	context, err := os.OpenFile(filepath.Join(guestFolder, id+".context"), os.O_CREATE|os.O_RDWR, 0o644)
+	if err != nil {
+		return err
+	}
+	defer context.Close()
+	life, lock := node, syscall.Flock_t{Type: syscall.F_WRLCK}
+	if err := errors.Join(context.Truncate(512), syscall.FcntlFlock(context.Fd(), getLock, &lock)); err != nil {
+		return err
+	}
+	if lock.Type != syscall.F_UNLCK {
+		life += " twice"
+	}
+	file := filepath.Join("/run", "deployment."+id)
+	if err := os.WriteFile(file, fmt.Appendf(nil, deployment, id, node, guestFolder), 0o644); err != nil {
+		return err
+	}
+	if err := runVirsh("create", file); err != nil {
+		return err
+	}
+	starts, err := os.OpenFile(filepath.Join(guestFolder, id), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(starts, life)
+	return errors.Join(err, starts.Close())
+}

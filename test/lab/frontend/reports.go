@@ -1,0 +1,72 @@
+package main
+
+import (
+	"bytes"
+	"compress/zlib"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// serveReports takes the message STATE_VM as monitord does, one on each connection, until the listener is closed.
+func (c *cloud) serveReports(listener net.Listener) {
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		_ = conn.SetDeadline(time.Now().Add(time.Second))
+		message, err := io.ReadAll(io.LimitReader(conn, 1<<20))
+		if err := errors.Join(err, conn.Close(), c.report(string(message))); err != nil {
+			c.logf("report of a host: %v", err)
+		}
+	}
+}
+
+var reportedVM = regexp.MustCompile(`VM=\[ID=([0-9]+),(?:DEPLOY_ID="[^"]*",)?STATE="(\w+)"\]`)
+
+func (c *cloud) report(message string) error {
+	var host int
+	var at int64
+	var packed string
+	if _, err := fmt.Sscanf(message, "STATE_VM SUCCESS %d %d %s", &host, &at, &packed); err != nil {
+		return err
+	}
+	zipped, err := base64.StdEncoding.DecodeString(packed)
+	if err != nil {
+		return err
+	}
+	reader, err := zlib.NewReader(bytes.NewReader(zipped))
+	if err != nil {
+		return err
+	}
+	payload, err := io.ReadAll(reader)
+	if err != nil {
+		return err
+	}
+	states := map[int]string{}
+	for _, match := range reportedVM.FindAllStringSubmatch(string(payload), -1) {
+		id, _ := strconv.Atoi(match[1]) // it has only digits
+		states[id] = match[2]
+	}
+	missing := strings.Contains(string(payload), "SYNC_STATE=yes\nMISSING_STATE=UNKNOWN")
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, g := range c.guests {
+		switch {
+		case len(g.Places) == 0 || g.here().Host != host:
+		case states[g.ID] == "RUNNING" && g.State == statePoweroff:
+			c.setGuest(g, lcmRunning)
+		case states[g.ID] == "" && missing && g.LCM == lcmRunning:
+			g.Resched = false
+			c.setGuest(g, lcmUnknown)
+		}
+	}
+	return nil
+}

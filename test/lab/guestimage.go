@@ -1,0 +1,133 @@
+package lab
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+)
+
+// GuestPool has the disks of the front-end's virtual machines.
+const GuestPool = "one"
+
+// guestInit is all that a real guest runs. It counts on from the number in the first sector of its disk. Each
+// line on its console begins with a line break, because a guest that loses its power leaves half of one.
+const guestInit = `#!/bin/busybox sh
+/bin/busybox --install -s /bin
+mount -t devtmpfs none /dev
+for module in $(cat /modules/order); do insmod /modules/$module; done
+[ -b /dev/vda ] || exit
+count=$(head -c 20 /dev/vda | tr -dc 0-9)
+count=${count:-0}
+printf '\nfound %s %s ;' $count $node
+while :; do
+	count=$((count + 1))
+	printf '%-511s\n' $count | dd of=/dev/vda bs=512 iflag=fullblock conv=fsync,notrunc status=none || poweroff -f
+	printf '\nwrote %s %s ;' $count $node
+	sleep 0.2
+done
+`
+
+// makeGuestFiles makes vmlinuz and initrd in the folder $0, from Debian's kernel for clouds. $1 is guestInit.
+const makeGuestFiles = `set -eu
+work=$(mktemp -d "$0.XXXXXX")
+trap 'rm -rf "$work"' EXIT
+cd "$work"
+apt-get download -q "$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: \(linux-image-.*\)/\1/p' | head -1)"
+dpkg-deb -x linux-image-*.deb kernel
+mkdir -p made root/bin root/dev root/modules
+cp kernel/boot/vmlinuz-* made/vmlinuz
+cp "$(command -v busybox)" root/bin/busybox
+printf %s "$1" >root/init
+chmod 755 root/init
+: >root/modules/order
+for name in virtio_ring virtio virtio_pci_modern_dev virtio_pci_legacy_dev virtio_pci virtio_blk; do
+	file=$(find kernel -name "$name.ko*" | head -1)
+	case $file in
+	'') continue ;; # it is built in
+	*.xz) xz -dc "$file" >root/modules/$name.ko ;;
+	*) cp "$file" root/modules/ ;;
+	esac
+	echo $name.ko >>root/modules/order
+done
+(cd root && find . | busybox cpio -o -H newc) >made/initrd
+mv -T made "$0" || [ -d "$0" ]`
+
+// PrepareGuests gets the kernel and the initrd of real guests into a lab's work folder. They are made once, and kept
+// for later runs. It runs on the machine itself, and returns a Skip if something is missing.
+func PrepareGuests(ctx context.Context, work string) error {
+	for _, program := range []string{"libvirtd", "virsh", "qemu-system-x86_64"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return Skip(program + " is missing: test/deps.sh --guests installs it")
+		}
+	}
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return fmt.Errorf("find cache folder: %w", err)
+	}
+	cache = filepath.Join(cache, "keepone", "guests", fmt.Sprintf("%s-%x", codename(), sha256.Sum256([]byte(makeGuestFiles+guestInit)))[:24])
+	if err := os.MkdirAll(filepath.Dir(cache), 0o755); err != nil {
+		return fmt.Errorf("make cache folder: %w", err)
+	}
+	if !present(cache) {
+		if _, err := hostOutput(ctx, "/", "sh", "-c", makeGuestFiles, cache, guestInit); err != nil {
+			return Skip(fmt.Sprintf("Debian's linux-image-cloud-amd64 can't be downloaded: %v", err))
+		}
+	}
+	return os.CopyFS(filepath.Join(work, "guest"), os.DirFS(cache))
+}
+
+// AddGuestPool makes the pool for the disks of virtual machines.
+func (l *Lab) AddGuestPool(ctx context.Context) error {
+	if _, err := l.Ceph(ctx, "osd", "pool", "create", GuestPool, "8", "8"); err != nil {
+		return err
+	}
+	_, err := l.RBD(ctx, "pool", "init", GuestPool)
+	return err
+}
+
+// UseRealGuests makes the hypervisors run virtual machines with libvirt and qemu. It needs PrepareGuests and
+// AddGuestPool, and comes before AddHypervisors. The user for Ceph has the caps that OpenNebula's manual gives it.
+func (l *Lab) UseRealGuests(ctx context.Context) error {
+	const user = "client.libvirt"
+	key, err := l.Ceph(ctx, "auth", "get-or-create-key", user, "mon", "profile rbd", "osd", "profile rbd pool="+GuestPool)
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.CopyFS(l.Shared("guest"), os.DirFS(filepath.Join(l.Work, "guest"))), writeFile(l.Shared("guest/key"), strings.TrimSpace(key), 0o600))
+}
+
+// AddGuestDisk makes the disk of a virtual machine, with the default features of an image.
+func (l *Lab) AddGuestDisk(ctx context.Context, id int) error {
+	_, err := l.RBD(ctx, "create", fmt.Sprintf("%s/one-sys-%d-0", GuestPool, id), "--size", "4M")
+	return err
+}
+
+// GuestLife is one boot of a real guest.
+type GuestLife struct {
+	Node  string
+	Found int // the number that was on its disk
+	Wrote int // the last one that it was told is on disk; 0: none yet
+}
+
+// GuestLives returns the boots of a real guest, from its console.
+func (l *Lab) GuestLives(id int) (lives []GuestLife) {
+	text, _ := os.ReadFile(filepath.Join(l.Shared("guests"), strconv.Itoa(id)+".console")) // it has not been started yet
+	for line := range strings.Lines(string(text)) {
+		var verb, node, end string
+		var count int
+		switch _, err := fmt.Sscan(line, &verb, &count, &node, &end); {
+		case err != nil:
+		case verb == "found":
+			lives = append(lives, GuestLife{Node: node, Found: count})
+		case verb == "wrote" && len(lives) > 0 && lives[len(lives)-1].Node == node:
+			lives[len(lives)-1].Wrote = count
+		}
+	}
+	return lives
+}

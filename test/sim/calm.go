@@ -1,0 +1,62 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/node/guard"
+)
+
+// rest lets a quiet time pass without simulating it: nothing but heartbeats, acknowledgements and
+// reports would happen. All events are delayed by its length. The time just before and after it is
+// simulated.
+func (w *World) rest(calm time.Duration) {
+	const played = 2 * time.Second
+	w.Run(w.now + played)
+	if w.checks.failed() || w.unsettled() != "" {
+		return
+	}
+	w.now += calm
+	w.calm += calm
+	w.queue.shift(calm)
+	for _, n := range w.nodes {
+		w.freshen(n)
+	}
+	for _, h := range w.hosts {
+		if w.cloud != nil {
+			w.cloud.heartbeat(h)
+		}
+	}
+	if w.managed() {
+		for _, n := range w.nodes {
+			n.daemon.manager.Verdicts.Set(n.read(), w.raft.leader.daemon.verdict(n))
+			n.daemon.monitor.Read()
+		}
+	}
+	w.Run(w.now + played)
+}
+
+// freshen delivers a heartbeat and a report of a node to all others, and the leader's
+// acknowledgement.
+func (w *World) freshen(n *node) {
+	g, now := n.guard, n.read()
+	g.loop.ReportDaemonHealthy()
+	n.keptAliveAt = w.now
+	h := g.loop.NextHeartbeat(now)
+	leader := w.raft.leader
+	for _, peer := range w.nodes {
+		d := peer.daemon
+		a := guard.Arrival{At: peer.read(), Heartbeat: h}
+		d.leader.Heard(a)
+		if peer == leader {
+			d.observer.Reported(n.name, peer.read(), n.daemon.says())
+			d.ackNow(n, a)
+		}
+	}
+}
+
+// ackNow acknowledges a heartbeat without the delay of the network.
+func (d *daemon) ackNow(to *node, a guard.Arrival) {
+	if ack, ok := d.leader.Acknowledge(a); ok {
+		to.guard.loop.Acknowledge(addressed(ack))
+	}
+}

@@ -1,0 +1,122 @@
+package sim
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/corosync"
+	"github.com/keepone-ha/keepone/pkg/drive/crm"
+)
+
+// tools are the programs of Pacemaker and corosync on a node: they implement manager.Tools,
+// manager.Mode and manager.Orders.
+type tools struct{ n *node }
+
+func (t tools) ReadQuorum(context.Context) (corosync.Quorum, error) {
+	if t.n.view == nil {
+		return corosync.Quorum{}, corosync.ErrNotRunning
+	}
+	q := corosync.Quorum{Quorate: t.n.quorate()}
+	for _, m := range t.n.view {
+		q.Members = append(q.Members, corosync.Member{Name: string(m.name)})
+	}
+	return q, nil
+}
+
+// ReadStatus lists the resources without their state.
+func (t tools) ReadStatus(context.Context) (crm.Status, error) {
+	if t.n.pcmk == nil {
+		return crm.Status{}, crm.ErrNotRunning
+	}
+	s := crm.Status{Quorate: t.n.quorate(), Options: crm.Options{StonithEnabled: true, MaintenanceMode: t.n.cib.maintenance}}
+	if dc := t.n.pcmk.dc; dc != nil {
+		s.DC = string(dc.name)
+	}
+	for _, m := range t.n.w.nodes {
+		is := t.n.pcmk.members[m.name]
+		s.Nodes = append(s.Nodes, crm.Node{
+			Name: string(m.name), Host: string(m.name), Standby: t.n.cib.standby[m.name],
+			Unclean: is.dirty || is.expected && !slices.Contains(t.n.partners(), m),
+		})
+	}
+	for _, id := range t.n.w.resources() {
+		s.Resources = append(s.Resources, crm.Resource{ID: id, Agent: "ocf:keepone:" + id})
+	}
+	return s, nil
+}
+
+// change is a change of the CIB by a command line tool.
+func (t tools) change(ctx context.Context, f func(*conf)) error {
+	if err := clock.Pause(ctx, 50*time.Millisecond); err != nil {
+		return err
+	}
+	switch {
+	case t.n.pcmk == nil:
+		return crm.ErrNotRunning
+	case !t.n.quorate():
+		return crm.ErrNoQuorum
+	}
+	t.n.configure(f)
+	return nil
+}
+
+func (t tools) Move(ctx context.Context, r crm.Role, node core.NodeName, ends time.Duration) error {
+	service, _ := t.n.w.ordered(r.Resource)
+	t.n.w.at(ends, func() {
+		if t.n.cib.moves[service] == node {
+			t.n.configure(func(c *conf) { delete(c.moves, service) })
+		}
+	})
+	return t.change(ctx, func(c *conf) { c.moves[service] = node })
+}
+
+func (t tools) Clear(ctx context.Context, r crm.Role, node core.NodeName) error {
+	service, _ := t.n.w.ordered(r.Resource)
+	return t.change(ctx, func(c *conf) {
+		if c.moves[service] == node {
+			delete(c.moves, service)
+		}
+	})
+}
+
+func (t tools) Enable(ctx context.Context, resource string, on bool) error {
+	_, id := t.n.w.ordered(resource)
+	return t.change(ctx, func(c *conf) {
+		if delete(c.stopped, id); !on {
+			c.stopped[id] = true
+		}
+	})
+}
+
+func (t tools) Standby(ctx context.Context, node core.NodeName, on bool) error {
+	return t.change(ctx, func(c *conf) {
+		if delete(c.standby, node); on {
+			c.standby[node] = true
+		}
+	})
+}
+
+// Settle waits until the DC has nothing to do.
+func (t tools) Settle(ctx context.Context) error {
+	const limit = 20 * time.Second
+	ctx, cancel := clock.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		if t.n.pcmk == nil {
+			return crm.ErrNotRunning
+		}
+		if dc := t.n.pcmk.dc; dc != nil && dc.pcmk != nil && dc.pcmk.joined && !dc.pcmk.poked && dc.pcmk.busy == 0 {
+			return nil
+		}
+		if err := clock.Pause(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func (t tools) Set(ctx context.Context, on bool) error {
+	return t.change(ctx, func(c *conf) { c.maintenance = on })
+}

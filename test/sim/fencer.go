@@ -1,0 +1,78 @@
+package sim
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+const cutOffLimit = 12 * time.Second
+
+// newExecutor returns the real executor of fences of a daemon that starts. Ceph never refuses a
+// power-off here.
+func (d *daemon) newExecutor() *fence.Executor {
+	return fence.NewExecutor(fence.ExecutorConfig{
+		Self: d.n.name, Replica: raftMember{agentParts{d}}, BMCs: remoteBMCs{d.n.w}, Storage: cutter{d},
+		Costs:   func(context.Context, core.NodeName) string { return "" },
+		PowerOn: d.n.switchOn,
+		Log:     slog.New(traceHandler{d.n}),
+	})
+}
+
+// remoteBMCs has the BMCs of all nodes.
+type remoteBMCs struct{ w *World }
+
+// Update implements fence.BMCs.
+func (remoteBMCs) Update([]core.NodeSpec) {}
+
+// BMC implements fence.BMCs.
+func (r remoteBMCs) BMC(name core.NodeName) (fence.BMC, string, error) {
+	n := r.w.names[name]
+	return remoteBMC{n.bmc}, guidOf(n.id), nil
+}
+
+// remoteBMC is a BMC for whichever process calls it.
+type remoteBMC struct{ b *bmc }
+
+func (r remoteBMC) line(ctx context.Context) line { return line{processOf(ctx), spanOf(ctx), r.b} }
+
+// Power implements fence.BMC.
+func (r remoteBMC) Power(ctx context.Context) (ipmi.Reading, error) { return r.line(ctx).Power(ctx) }
+
+// Off implements fence.BMC.
+func (r remoteBMC) Off(ctx context.Context) error { return r.line(ctx).Off(ctx) }
+
+// Identity implements fence.BMC.
+func (r remoteBMC) Identity(ctx context.Context) (string, error) { return r.line(ctx).Identity(ctx) }
+
+// cutter is the storage helper of a daemon.
+type cutter struct{ d *daemon }
+
+// CutOff implements fence.Storage.
+func (c cutter) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+	p := processOf(ctx)
+	s := p.within(cutOffLimit)
+	s.parent = spanOf(ctx)
+	if !p.w.net.reachesCeph(c.d.n) {
+		if err := (hand{p, s}).Pause(s, cephTimeout); err != nil {
+			return worker.CutOffDid{}, err
+		}
+		return worker.CutOffDid{}, &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph does not answer"}
+	}
+	image := p.w.image(core.ServiceName(order.Volume.Image)) // named after its service
+	if order.Volume.LUN == "" {
+		return takeover.RBD{Image: control{p: p, s: s, img: image}}.CutOff(p.ctx(s), order)
+	}
+	var did worker.CutOffDid
+	err := image.onLUN(p, s, c.d.n, func(ctx context.Context, l takeover.LUN) (err error) {
+		did, err = l.CutOff(ctx, order)
+		return err
+	})
+	return did, err
+}

@@ -1,0 +1,158 @@
+package sim
+
+import (
+	"bufio"
+	"context"
+	"encoding/xml"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+)
+
+// KVM hosts that do not run keepone have a BMC, and nothing else that keepone can reach. Service one is
+// the front-end of an OpenNebula that monitors them.
+
+// hostSpecs are the hosts of a shape in the cluster document.
+func hostSpecs(shape Shape) (all []core.HostSpec) {
+	for i := range shape.Hosts {
+		all = append(all, core.HostSpec{
+			Name: core.NodeName(fmt.Sprintf("h%d", i+1)), BMC: &core.BMCSpec{Address: fmt.Sprintf("bmc-h%d", i+1), GUID: guidOf(shape.Nodes + i)},
+		})
+	}
+	return all
+}
+
+// addHosts adds the machines of the hosts.
+func (w *World) addHosts(spec core.Spec) {
+	for i, h := range spec.Hosts {
+		n := newNode(w, len(spec.Nodes)+i, core.NodeSpec{Name: h.Name})
+		n.outside = true
+		w.hosts = append(w.hosts, n)
+		w.names[h.Name] = n
+	}
+}
+
+// machines are the nodes and the hosts.
+func (w *World) machines() []*node { return slices.Concat(w.nodes, w.hosts) }
+
+// frontEndLogin is the probe with which keepone logs in to OpenNebula.
+func frontEndLogin() core.ProbeSpec {
+	return core.ProbeSpec{Kind: "opennebula", User: "oneadmin", Password: "x", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}
+}
+
+// askHostFence is OpenNebula's hook for a host whose monitoring has failed. The host may be well.
+func askHostFence(w *World, n *node, a Act) func() {
+	if !n.outside {
+		return ask(core.RequestHostFence)(w, n, a)
+	}
+	g := w.raft.newest().Services[service(0)].Grant
+	if g == nil {
+		return w.noEffect()
+	}
+	d := w.names[g.Node].daemon
+	if d == nil || !d.ready || !d.n.alive() || !d.n.here[0].running {
+		return w.noEffect()
+	}
+	life, lost := n.life, n.isLost()
+	n.inError = true
+	d.run(func(p *process) {
+		answer, err := d.frontEnd.FenceHost(p.ctx(p.within(0)), service(0), string(n.name), func(string) {})
+		if w.say("fence of %s for the front-end: %+v %v", n.name, answer, err); err != nil {
+			w.note(eventRefused, "%v", err)
+		}
+		switch {
+		case err == nil && answer.State == core.RequestDone && n.power && n.life == life && !n.belied:
+			w.checks.breaks("I3: the front-end learns that %s is fenced, and it is on", n.name)
+		case !lost && api.CodeOf(err) != api.CodeRefused:
+			w.say("%s was well when its monitoring failed", n.name)
+		}
+	})
+	return func() { n.inError = false }
+}
+
+// isLost reports whether nothing can run on the host, or nobody can reach it.
+func (n *node) isLost() bool { return !n.alive() || n.w.clients.unplugged[n] }
+
+// spares checks that a host that runs its virtual machines is not powered off.
+func (c *checks) spares(n *node) {
+	if n.outside && !n.isLost() && c.w.now-n.freeSince > time.Minute {
+		c.breaks("%s runs its virtual machines, and is powered off for the front-end", n.name)
+	}
+}
+
+// frontEnds reaches the OpenNebula that runs on a node.
+func (d *daemon) frontEnds() frontend.FrontEnds {
+	return frontend.FrontEnds{
+		Client: func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error) {
+			return oned.New(oned.Options{Host: serviceAddr(0), User: "oneadmin", Password: "x", Dial: d.dialOned}), nil
+		},
+		Run: d.runInFrontEnd,
+	}
+}
+
+// dialOned connects to oned. It reads one call and answers it, while the caller waits.
+func (d *daemon) dialOned(context.Context, string, string) (net.Conn, error) {
+	h := d.n.here[0]
+	if !h.running || !h.answers() {
+		return nil, fmt.Errorf("connection refused")
+	}
+	ours, theirs := net.Pipe()
+	go func() { // the simulator waits meanwhile
+		defer theirs.Close()
+		request, err := http.ReadRequest(bufio.NewReader(theirs))
+		if err != nil {
+			return
+		}
+		var call struct {
+			Method string `xml:"methodName"`
+		}
+		if err := xml.NewDecoder(request.Body).Decode(&call); err != nil {
+			return
+		}
+		var payload strings.Builder
+		_ = xml.EscapeText(&payload, []byte(d.oned(call.Method)))
+		text := `<?xml version="1.0"?><methodResponse><params><param><value><array><data><value><boolean>1</boolean></value><value><string>` +
+			payload.String() + `</string></value><value><i4>0</i4></value></data></array></value></param></params></methodResponse>`
+		fmt.Fprintf(theirs, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/xml\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
+	}()
+	return ours, nil
+}
+
+// oned answers a call of OpenNebula's API. It has hosts, and no virtual machines.
+func (d *daemon) oned(method string) string {
+	text := ""
+	for i, n := range d.n.w.hosts {
+		if heard := !n.isLost() && !d.n.w.clients.unplugged[d.n]; heard {
+			n.monitored = time.Unix(0, 0).Add(d.n.w.now).Truncate(30 * time.Second)
+		}
+		state := oned.HostMonitored
+		if n.inError {
+			state = oned.HostError
+		}
+		switch method {
+		case "one.hostpool.info":
+			text += fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VMS></VMS><TEMPLATE></TEMPLATE></HOST>", i+1, n.name, state)
+		case "one.hostpool.monitoring":
+			text += fmt.Sprintf("<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", n.monitored.Unix(), i+1)
+		}
+	}
+	switch method {
+	case "one.hostpool.info":
+		return "<HOST_POOL>" + text + "</HOST_POOL>"
+	case "one.hostpool.monitoring":
+		return "<MONITORING_DATA>" + text + "</MONITORING_DATA>"
+	case "one.vmpool.info":
+		return "<VM_POOL></VM_POOL>"
+	case "one.user.info":
+		return "<USER><GROUPS><ID>0</ID></GROUPS></USER>"
+	}
+	return "<OPENNEBULA_CONFIGURATION></OPENNEBULA_CONFIGURATION>"
+}

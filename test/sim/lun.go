@@ -1,0 +1,101 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
+	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// With `lun` each image is a thin volume on a LUN with one path from each node. The faults of Ceph that delay it or take it away are
+// then those of the target.
+
+// notOnLUN has the commands that need a part of Ceph.
+var notOnLUN = []string{"mapper-dies", "stranger", "blocklisted-briefly"}
+
+// onLUN runs a takeover of a node with the lock of that node.
+func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
+	if img.target == nil {
+		img.target, img.users = fakelun.New(&img.epoch), map[*node]*process{}
+	}
+	if err := (hand{p, s}).Await(p.ctx(s), 20*time.Millisecond, func() bool { return img.users[n] == nil || img.users[n].gone }); err != nil {
+		return err
+	}
+	img.users[n] = p
+	defer delete(img.users, n)
+	if slices.ContainsFunc(n.here, func(h *holding) bool {
+		return h.client != nil && h.client.img == img && (h.client.alive || h.client.flying > 0)
+	}) {
+		return errors.New("this node still has a device over the LUN")
+	}
+	return do(p.ctx(s), takeover.LUN{Node: string(n.name), Unit: fakelun.Unit{Target: img.target, Node: string(n.name), Paths: []int{0}, Before: func(context.Context) error {
+		if err := p.w.ceph.ask(p, s, false); err != nil || p.w.net.reachesCeph(n) {
+			return err
+		}
+		p.sleep(cephTimeout)
+		return broken(worker.CodeCephAway, "the LUN does not answer")
+	}}})
+}
+
+// takeLUN gives the node the reservation, and a device.
+func (t parts) takeLUN(p *process, s *span, plan worker.Plan) (*client, error) {
+	img := p.w.image(plan.Service)
+	err := img.onLUN(p, s, t.a.n, func(ctx context.Context, l takeover.LUN) error {
+		return l.Take(ctx, worker.CutOff{Volume: plan.Volume.Spec, Epoch: plan.Epoch}, func(ctx context.Context) error { return activate.Ready(ctx, t, t, plan) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	t.h.client = p.w.ceph.open(t.a.n, img, plan.Epoch)
+	return t.h.client, nil
+}
+
+// mapLUN is Map for a LUN.
+func (t parts) mapLUN(p *process, s *span, plan worker.Plan) (worker.Mapped, error) {
+	cl, err := t.takeLUN(p, s, plan)
+	if err != nil {
+		return worker.Mapped{}, err
+	}
+	if err := rollback.Check(p.ctx(s), openImage{p: p, s: s, img: cl.img, by: t.a.n}, plan.Rollback); err != nil {
+		cl.close()
+		return worker.Mapped{}, err
+	}
+	p.sleep(p.w.between(10*time.Millisecond, 100*time.Millisecond))
+	return worker.Mapped{Address: cl.address, Device: "/dev/" + string(plan.Service)}, nil
+}
+
+// usePool is lun.Unit.Use for a job on a node.
+func (v *openImage) usePool(n *node, job volume.Job) error {
+	switch v.by = n; {
+	case slices.ContainsFunc(n.here, func(h *holding) bool { return h.client != nil && h.client.img == v.img && h.client.alive }):
+		return nil
+	case job.Epoch == 0:
+		return broken(worker.CodeBusy, "the LUN is not in use on this node")
+	}
+	return v.img.onLUN(v.p, v.s, n, func(ctx context.Context, l takeover.LUN) error {
+		return l.Borrow(ctx, worker.CutOff{Volume: job.Volume.Spec, Epoch: job.Epoch})
+	})
+}
+
+// keyless reports whether the LUN refuses the writes of a job.
+func (v openImage) keyless() bool { return v.by != nil && !v.img.target.Takes(string(v.by.name), 0) }
+
+// barred reports whether the storage refuses the client. A new login of a node ends the commands of its last boot.
+func (cl *client) barred() bool {
+	if t := cl.img.target; t != nil {
+		return !t.Takes(string(cl.n.name), 0) || cl.n.power && cl.n.life != cl.boot
+	}
+	return cl.n.w.ceph.banned(cl.address)
+}
+
+func lunOf(service core.ServiceName) core.VolumeSpec {
+	return core.VolumeSpec{LUN: core.LUNPrefix + string(service), Owner: "sim/" + string(service), Image: string(service), Thin: true}
+}

@@ -1,0 +1,244 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"time"
+
+	realceph "github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/nut"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/steward"
+)
+
+// plant has what rolls and orderly stops act on.
+type plant struct {
+	ups    nut.Reading
+	silent bool
+	noOut  map[string]bool // by OSD
+	ran    map[string]bool // commands of rolls, by node and name
+}
+
+const (
+	commandTakes  = 4 * time.Second
+	shutdownTakes = 3 * time.Second // after the services have stopped
+	rebootTakes   = 10 * time.Second
+	chargeTakes   = 15 * time.Second // from low to enough for a start
+	// plansBound is settleBound for a cluster with plans. A step may have to reach its limit first.
+	plansBound = 40 * time.Minute
+)
+
+// planCommands need a cluster with `plans`.
+var planCommands = []command{
+	{name: "ask-roll", begin: operates(planned.MethodRoll, planned.StartRoll{Reboot: true, CommandLimit: time.Minute, WaitLimit: time.Minute})},
+	{name: "ask-roll-command", begin: operates(planned.MethodRoll, planned.StartRoll{Command: []string{"update"}, CommandLimit: time.Minute, WaitLimit: time.Minute})},
+	{name: "ask-power-off", begin: operates(planned.MethodPowerOff, planned.PowerOff{})},
+	{name: "ask-power-drill", begin: operates(planned.MethodPowerOff, planned.PowerOff{Drill: true})},
+	{name: "on-battery", begin: withoutMains(nut.Reading{OnBattery: true, Charge: 80})},
+	{name: "battery-low", begin: withoutMains(nut.Reading{OnBattery: true, Low: true, Charge: 10})},
+	{name: "ups-silent", begin: func(w *World, _ *node, _ Act) func() { w.plant.silent = true; return func() { w.plant.silent = false } }},
+	{name: "ask-roll-resume", begin: operates(planned.MethodResumeRoll, planned.ResumeRoll{})},
+	{name: "ask-roll-stop", begin: operates(planned.MethodStopRoll, struct{}{})},
+	{name: "ask-power-on", begin: operates(planned.MethodPowerOn, struct{}{})},
+}
+
+// beginPlans is how many of planCommands begin a plan.
+const beginPlans = 6
+
+func operates(method string, in any) func(*World, *node, Act) func() {
+	return func(w *World, _ *node, _ Act) func() { w.use(method, in, nothing); return nil }
+}
+
+// withoutMains lets the first node boot when the mains return to a cluster that is off.
+func withoutMains(r nut.Reading) func(*World, *node, Act) func() {
+	return func(w *World, _ *node, _ Act) func() {
+		w.plant.ups = r
+		return func() {
+			w.plant.ups = nut.Reading{Charge: r.Charge}
+			w.at(chargeTakes, func() {
+				if !w.plant.ups.OnBattery {
+					w.plant.ups.Charge = 100
+				}
+			})
+			if !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power }) {
+				w.nodes[0].boot()
+			}
+		}
+	}
+}
+
+// drawPlan draws a plan that begins before the other faults, and often a second one in its middle.
+func drawPlan(rng *rand.Rand, shape Shape) []Act {
+	first := drawAct(rng, shape, planCommands[rng.IntN(beginPlans)])
+	first.At, first.For = first.At/10, 4*first.For
+	acts := []Act{first}
+	for range rng.IntN(3) {
+		a := drawAct(rng, shape, planCommands[rng.IntN(len(planCommands))])
+		if rng.IntN(2) == 0 {
+			a = drawAct(rng, shape, drawn[rng.IntN(len(drawn))])
+		}
+		a.At *= 4
+		acts = append(acts, a)
+	}
+	return acts
+}
+
+// powerSpec lets every node but the first one sleep.
+func powerSpec(nodes []core.NodeSpec) *core.PowerSpec {
+	p := &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "ups", Address: "nut"}}, ShedAfter: 20 * time.Second, LowBelow: 25, StartAbove: 50, GuestsLimit: time.Minute}
+	for _, n := range slices.Backward(nodes[1:]) {
+		p.Shed = append(p.Shed, n.Name)
+	}
+	return p
+}
+
+// startSteward runs the real loops of rolls and orderly stops.
+func (d *daemon) startSteward() {
+	n := d.n
+	s := &steward.Steward{
+		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
+		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
+		PowerOn: func(_ context.Context, name core.NodeName, _ []core.NodeSpec) error { n.switchOn(name); return nil },
+	}
+	s.Handle()
+	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
+	for _, loop := range s.Loops() {
+		n.spawn(d, func(p *process) {
+			p.await(forever, func() bool { return d.ready })
+			loop(p.ctx(p.within(0)))
+		})
+	}
+}
+
+// askCeph answers a steward. If Ceph runs on the nodes, each one has an OSD with its number.
+func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response, error) {
+	w := d.n.w
+	if err := w.ceph.ask(processOf(ctx), spanOf(ctx), r.NoOut != nil); err != nil {
+		return worker.Response{}, err
+	}
+	if !w.net.reachesCeph(d.n) {
+		return worker.Response{}, broken(worker.CodeCephAway, "Ceph does not answer")
+	}
+	answer, staying := worker.Response{Health: &realceph.Health{}, Cost: &worker.Cost{}}, 0
+	for i, n := range w.nodes {
+		switch id := strconv.Itoa(i); {
+		case !w.shape.Converged:
+			return answer, nil
+		case r.NoOut != nil && slices.Contains(r.NoOut.OSDs, id):
+			w.plant.noOut[id] = r.NoOut.Set
+		case r.Costs != nil && n.alive() && i < w.ceph.monitors() && !slices.Contains(r.Costs.Names, string(n.name)):
+			staying++
+		case r.Health != nil:
+			if !n.alive() {
+				answer.Health.OSDsDown = append(answer.Health.OSDsDown, id)
+			}
+			if !w.plant.noOut[id] && slices.ContainsFunc(r.Health.Nodes, func(of core.NodeSpec) bool { return of.Name == n.name }) {
+				answer.Health.Unflagged = append(answer.Health.Unflagged, id)
+			}
+		}
+	}
+	if staying <= w.ceph.monitors()/2 {
+		answer.Cost.Reason = "Ceph's monitors would have no quorum"
+	}
+	return answer, nil
+}
+
+// machine implements steward.Machine and steward.UPSes.
+type machine struct{ n *node }
+
+func (m machine) Keep(text []byte) error { m.n.disk.dark = text; return nil }
+func (m machine) Kept() []byte           { return m.n.disk.dark }
+
+func (m machine) Read(context.Context, core.UPSSpec) (nut.Reading, error) {
+	if m.n.w.plant.silent {
+		return nut.Reading{}, errors.New("upsd does not answer in time")
+	}
+	return m.n.w.plant.ups, nil
+}
+
+func (machine) CutAndReturn(context.Context, core.UPSSpec) error {
+	return errors.New("the UPS has no user")
+}
+
+func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration) *planned.Result {
+	n, w := m.n, m.n.w
+	result, begun := n.commands[name]
+	if begun {
+		return result
+	}
+	key := string(n.name) + " " + name
+	if w.plant.ran[key] && !w.raft.forgot {
+		w.checks.breaks("a roll runs its command on %s again, and no operator has asked for that", n.name)
+	}
+	w.note(eventCommand, "%s", n.name)
+	w.plant.ran[key], n.commands[name] = true, nil
+	w.on(n, commandTakes, func() {
+		n.commands[name] = &planned.Result{RebootRequired: w.chance(0.3)}
+		if w.chance(0.05) {
+			n.commands[name].Failure = "the command has ended with 1"
+		}
+	})
+	return nil
+}
+
+// ShutDown stops the services as keepone-shutdown.service does.
+func (m machine) ShutDown(_ context.Context, reboot bool) error {
+	n, w := m.n, m.n.w
+	if n.leaving {
+		return nil
+	}
+	if w.note(eventShutdown, "%s reboot=%t", n.name, reboot); w.shape.Converged && !w.plant.noOut[strconv.Itoa(n.id)] && w.shape.Seed == 0 {
+		w.checks.breaks("%s shuts down, and its OSD has no flag noout", n.name)
+	}
+	n.leaving = true
+	n.shells.run(func(p *process) {
+		for _, h := range n.here {
+			if h.hasRecord {
+				h.stop(p, h.record, stopOptions{reason: "this node shuts down", graceful: stopLimit})
+			}
+		}
+		w.on(n, shutdownTakes, func() {
+			if n.cut(); reboot {
+				w.at(rebootTakes, n.boot)
+			}
+		})
+	})
+	return nil
+}
+
+// plan returns what a roll or an orderly stop still has to do; empty: nothing.
+func (w *World) plan() string {
+	s := w.raft.newest()
+	switch r, p := planned.CurrentRoll(s), planned.CurrentPower(s); {
+	case r.Active():
+		return "a roll is at " + r.Progress()
+	case p.Order != nil:
+		return "an orderly stop has not ended: " + p.Order.Doing()
+	case len(p.Asleep) > 0:
+		return p.Asleep[0].Doing()
+	case len(p.UPSes) > 0:
+		return fmt.Sprint(slices.Collect(maps.Keys(p.UPSes)), " is on battery")
+	case slices.ContainsFunc(w.nodes, func(n *node) bool { return n.leaving }):
+		return "a node shuts down"
+	}
+	return ""
+}
+
+// tendRoll is an operator who resumes or stops a roll that has halted.
+func (w *World) tendRoll() {
+	if planned.CurrentRoll(w.raft.newest()).Halted == "" {
+		return
+	}
+	if w.chance(0.5) {
+		w.use(planned.MethodResumeRoll, planned.ResumeRoll{}, nothing)
+		return
+	}
+	w.use(planned.MethodStopRoll, struct{}{}, nothing)
+}

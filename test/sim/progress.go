@@ -1,0 +1,221 @@
+package sim
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// progressBound is how long a service that could run may be down. It races a lease, a fence with
+// its retries, and the back-off after a few failed starts. Under Pacemaker it is twice that: a
+// monitor notices after up to 10 s, and then there is a whole stop.
+const progressBound = 40 * time.Second
+
+// progress checks that a service that could run does so within the time limit. A cluster that
+// grants nothing would keep all other guarantees.
+func (c *checks) progress() {
+	bound := cmp.Or(c.lone, progressBound)
+	if c.w.managed() {
+		bound *= 2
+	}
+	for i := range c.down {
+		switch since := c.down[i]; {
+		case !c.w.listed(i) || c.w.serves(i) || c.lone == 0 && c.w.hindrance(i) != "":
+			c.down[i] = 0
+		case c.w.ceph.images[i].order != "" || c.w.ceph.images[i].spoilt: // also beside a lone fault: an earlier upgrade may have failed
+			c.down[i] = 0
+		case since == 0:
+			c.down[i] = c.w.now
+		case c.w.now-since > bound:
+			c.stalls("%s has been down for %s although it could run: %s", service(i), bound, c.w.standing(i))
+		}
+	}
+}
+
+// stalls notes the first thing that did not happen within its time limit.
+func (c *checks) stalls(format string, args ...any) {
+	if !c.failed() {
+		c.stalled = fmt.Sprintf("%.3fs ", c.w.now.Seconds()) + fmt.Sprintf(format, args...)
+		c.w.say("STALLED %s", c.stalled)
+	}
+}
+
+// standing describes a service by the committed State.
+func (w *World) standing(i int) string {
+	svc := w.raft.newest().Services[service(i)]
+	if svc.Grant == nil {
+		return fmt.Sprintf("%s has no holder: %s", svc.Name, svc.Blocked)
+	}
+	return fmt.Sprintf("%s is %s on %s: %s", svc.Name, svc.Grant.Phase, svc.Grant.Node, svc.Blocked)
+}
+
+// hindrance returns what keeps a service from running; empty: it could run. It uses the truth, not
+// what keepone believes. What may only slow a start down counts too.
+func (w *World) hindrance(i int) string {
+	s, img := w.raft.newest(), w.ceph.images[i]
+	switch {
+	case s.Services[service(i)].Stopped || s.Maintenance.On || s.Maintenance.LeaselessUntil > w.clusterNow():
+		return "an operator wants it so, or did a moment ago"
+	case w.raft.forgot && img.owner != "":
+		return "its lock is of a grant that was lost: an operator has to claim it"
+	case w.outdated(i):
+		return "its holder was recovered without the newest grant: an operator has to reboot it"
+	case img.coveted || img.owner == strangerAddr:
+		return "a stranger has its lock, or wants it"
+	case img.spoilt:
+		return "an upgrade has spoilt it: keepone or an operator has to go back"
+	case img.order != "":
+		return "its volume is being rolled back"
+	case !w.ceph.well() || img.lingers > 0:
+		return "Ceph is not well"
+	case w.shape.PowerOffs > 0:
+		return "keepone may have reached its limit of power-offs"
+	case w.faults.ofService(service(i)):
+		return "the script has a fault of the service"
+	case w.managed() && !w.ring.well():
+		return "Pacemaker is not well, or was told otherwise"
+	}
+	led := false
+	for _, l := range w.raft.voters { // any of them may lead
+		if !w.couldLead(l) {
+			continue
+		}
+		led = true
+		if !slices.ContainsFunc(w.nodes, func(n *node) bool { return w.couldHold(l, n, service(i)) }) {
+			return "no node could take it"
+		}
+		if g := s.Services[service(i)].Grant; g != nil && !w.couldEnd(l, g, s.Spec.PolicyOf(service(i)), img.epoch > g.Epoch+1) {
+			return "nothing can prove that its holder is gone"
+		}
+	}
+	if !led {
+		return "there is no quorum"
+	}
+	return ""
+}
+
+// outdated reports whether a service is contained under a grant that is older than its image. That
+// happens after a recovery from a log without the newest grants. No storage proof can end such a
+// grant, and docs/troubleshooting.md says to reboot the holder. An image that is one epoch ahead is
+// normal: the order to cut off the holder has written that epoch.
+func (w *World) outdated(i int) bool {
+	g := w.raft.newest().Services[service(i)].Grant
+	return g != nil && g.Phase == core.PhaseContained && w.ceph.images[i].epoch > g.Epoch+1
+}
+
+func (w *World) couldLead(n *node) bool {
+	return !w.raft.recovering && n.prompt() && w.raft.majority(n) && w.raft.upToDate(n)
+}
+
+func (w *World) couldHold(leader, n *node, name core.ServiceName) bool {
+	s := w.raft.newest()
+	member, ok := s.Nodes[n.name]
+	return ok && !member.Standby && s.Spec.MayHold(n.name, name) && n.well() && w.net.connected(leader, n) && w.net.reachesCeph(n)
+}
+
+// couldEnd reports whether the grant can end, by a report of its holder or by a proof that the
+// policy accepts. Its storage client can be cut off, unless the image has a higher epoch than the
+// State: then the client may belong to a later holder.
+func (w *World) couldEnd(leader *node, g *core.Grant, p core.Policy, ahead bool) bool {
+	n := w.names[g.Node]
+	if n.well() && w.net.connected(leader, n) {
+		return true
+	}
+	storage := slices.Contains(p.Proofs, core.ProofStorage)
+	if ahead && storage && p.Require == core.RequireAll {
+		return false
+	}
+	cutOff := p.Require == core.RequireAny && storage && !ahead
+	another := n.alive() && n.life != g.BootID // it is not powered off for an earlier boot, and has to report that it runs nothing
+	return n.bmc.well() && !another && !w.afterOutage(n) || cutOff && (another || !n.alive())
+}
+
+// afterOutage reports whether all other nodes have booted less than five minutes ago. The node is
+// not powered off then, because it may just be slower.
+func (w *World) afterOutage(n *node) bool {
+	return !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && (m.boots == 1 || m.read() > slowBoot) })
+}
+
+// slowBoot is how long core waits for a node after an outage, on a clock that begins at 10 s.
+const slowBoot = boottime.Time(5*time.Minute + 10*time.Second)
+
+// prompt reports whether the node's programs answer at their normal speed.
+func (n *node) prompt() bool {
+	return n.answers() && n.daemon != nil && n.daemon.ready && n.guard != nil && !n.guard.hung && n.slow <= 1 && n.w.net.clear(n)
+}
+
+// well reports whether the node can do everything.
+func (n *node) well() bool {
+	return n.prompt() && n.wrong == wrongs{} && !n.leaving && !n.belied && !n.w.faults.of(n)
+}
+
+// of reports whether the script has a fault of a service on the node, or of its key.
+func (f *faultSet) of(n *node) bool {
+	for s := range f.services {
+		if s.node == n {
+			return true
+		}
+	}
+	return f.keyless[n]
+}
+
+// ofService reports whether the script has a fault of the service on some node.
+func (f *faultSet) ofService(name core.ServiceName) bool {
+	for s := range f.services {
+		if s.service == name {
+			return true
+		}
+	}
+	return false
+}
+
+// clear reports whether the node's messages are not lost, late or mixed up.
+func (t *network) clear(n *node) bool {
+	return t.loss[n.id]+t.twice[n.id] == 0 && t.delay[n.id]+t.mixed[n.id] == 0
+}
+
+func (b *bmc) well() bool {
+	return !b.dead && !b.lies && !b.ignores && b.lag <= time.Second && !b.flaps && b.swapped == nil && b.refuses == nil && b.slow == 0
+}
+
+func (c *ceph) well() bool {
+	return c.answers() && !c.refuses && !c.keeps && c.slow+c.late == 0 && max(c.stall, slices.Max(c.blocked[:])) <= c.w.now
+}
+
+// well reports whether Pacemaker runs on a majority and on every node that is up, and has only its
+// usual configuration.
+func (r *ring) well() bool {
+	up := 0
+	for _, n := range r.w.nodes {
+		switch {
+		case !n.alive():
+		case n.pcmk == nil || n.pcmk.away || n.hanging > 0 || n.cib.special():
+			return false
+		default:
+			up++
+		}
+	}
+	for _, on := range r.blocks {
+		if on {
+			return false
+		}
+	}
+	return up > len(r.w.nodes)/2
+}
+
+// special reports whether an operator has changed anything.
+func (c *conf) special() bool {
+	return c.maintenance || len(c.standby)+len(c.unmanaged)+len(c.stopped)+len(c.moves) > 0
+}
+
+// clusterNow returns cluster time, by the node that has applied the newest State.
+func (w *World) clusterNow() core.Time {
+	if l := w.raft.leader; l != nil && l.daemon != nil {
+		return l.daemon.clusterNow()
+	}
+	return w.raft.newest().Now
+}
