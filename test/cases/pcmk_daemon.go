@@ -64,7 +64,7 @@ func daemonStopped(ctx context.Context, m *managed) error {
 func controllerStopped(ctx context.Context, m *managed) error {
 	const clone = "keepone-controller-clone"
 	if err := m.rests(ctx, 4*time.Second, func(ctx context.Context, _ *lab.Node) error {
-		return errors.Join(m.pcs(ctx, "resource", "disable", clone, "--wait=30"), m.shows(ctx, clone+": it is disabled"))
+		return errors.Join(m.pcs(ctx, "resource", "disable", clone, "--wait=30"), m.shows(ctx, clone+" is disabled in Pacemaker"))
 	}); err != nil {
 		return fmt.Errorf("disabled: %w", err)
 	}
