@@ -156,7 +156,10 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	}
 	f := op.Facts{
 		View: by.observer.View(*by.state(), by.n.read(), d.n.w.raft.voterNames()), Now: by.clusterNow(), At: time.Unix(0, 0).Add(by.n.w.now + by.wall),
-		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n),
+		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: map[core.NodeName]map[int]time.Duration{},
+	}
+	for _, name := range by.state().NodeNames() {
+		f.Links[name] = by.observer.Links(name, by.n.read())
 	}
 	if d.manager == nil {
 		return f

@@ -121,7 +121,7 @@ func (s *Steward) rollStep(ctx context.Context, state *core.State, r *planned.Ro
 		if r.Result != nil {
 			r.Halted = r.Result.Failure
 		}
-		return "", map[bool]string{true: "it is not back", false: "it has not begun"}[r.Begun]
+		return "", map[bool]string{true: "it is not back", false: notBegun(state)}[r.Begun]
 	case r.Step == planned.StepWait:
 		v, waits := s.see(ctx, state)
 		if waits = cmp.Or(waits, v.worse(r.Before, true)); waits == "" && v.ceph.Manager && s.Cluster.Now().Sub(r.Since) < cephLag {
@@ -182,7 +182,7 @@ func (s *Steward) followCommand(ctx context.Context, state *core.State, r *plann
 		r.Halted = "it has rebooted while the command ran"
 	case r.Result == nil:
 		r.Boot = map[bool]core.BootID{true: r.Boot, false: state.Nodes[r.Node].BootID}[r.Begun]
-		return "", map[bool]string{true: "it has not ended", false: "it has not begun"}[r.Begun]
+		return "", map[bool]string{true: "it has not ended", false: notBegun(state)}[r.Begun]
 	case r.Result.Failure != "":
 		r.Halted = r.Result.Failure
 	case !r.Reboot && !r.Result.RebootRequired || state.Nodes[r.Node].BootID != r.Boot:
@@ -242,5 +242,21 @@ func (s *Steward) takeTurn(ctx context.Context, state *core.State) {
 // stillSafe checks again before a step that the leader has allowed some time ago, as before a resumption.
 func (s *Steward) stillSafe(ctx context.Context, state *core.State, r planned.Roll) bool {
 	facts := s.Facts(ctx)
-	return facts.Quorum && len(requests.HeldBy(*state, s.Node)) == 0 && s.needed(ctx, state, facts.View, []core.NodeName{r.Node}) == ""
+	return facts.Quorum && offline(state) == "" && len(requests.HeldBy(*state, s.Node)) == 0 &&
+		s.needed(ctx, state, facts.View, []core.NodeName{r.Node}) == ""
+}
+
+// offline names a node that is not online, or returns "".
+func offline(state *core.State) string {
+	for _, name := range state.NodeNames() {
+		if state.Nodes[name].State != core.NodeOnline {
+			return string(name) + " is not online"
+		}
+	}
+	return ""
+}
+
+// notBegun returns why the node has not begun its command or its reboot.
+func notBegun(state *core.State) string {
+	return cmp.Or(obstacle(state), offline(state), "it has not begun")
 }
