@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -42,9 +43,6 @@ type backupSnapshots interface {
 	Remove(ctx context.Context, service core.ServiceName, name string) error
 }
 
-// ownPrefix starts the names of keepone's snapshots in an image. TakeSnapshot adds it.
-const ownPrefix = "keepone."
-
 // ownSnapshots are snapshots that keepone takes and removes, from any node.
 type ownSnapshots struct {
 	server *Server
@@ -61,7 +59,7 @@ func (o ownSnapshots) Take(ctx context.Context, service core.ServiceName, name s
 	if err != nil {
 		return err
 	}
-	order := snapshotOrder{Service: service, Name: strings.TrimPrefix(name, ownPrefix)}
+	order := snapshotOrder{Service: service, Name: strings.TrimPrefix(name, ceph.OwnPrefix)}
 	if holder == "" {
 		_, err = o.server.snapshotHere(ctx, order, say)
 	} else {
@@ -76,7 +74,7 @@ func (s *Server) takeForBackup(ctx context.Context, _ string, order snapshotOrde
 
 // Remove implements backupSnapshots.
 func (o ownSnapshots) Remove(ctx context.Context, service core.ServiceName, name string) error {
-	return o.server.RemoveScheduled(ctx, service, strings.TrimPrefix(name, ownPrefix))
+	return o.server.RemoveScheduled(ctx, service, strings.TrimPrefix(name, ceph.OwnPrefix))
 }
 
 // backup backs a volume up from this node. The service keeps running. The backup continues if the

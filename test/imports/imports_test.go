@@ -45,8 +45,8 @@ var features = map[string][]string{
 
 // upwards has the few imports that point to a higher folder.
 var upwards = map[string][]string{
-	"drive":        {"node/worker"},            // orders and failures of helper processes
-	"drive/rbd":    {"node/activate/takeover"}, // the interface that it implements
+	"drive":        {"node/worker"},                                      // orders and failures of helper processes
+	"drive/rbd":    {"node/activate/takeover", "node/activate/rollback"}, // the interfaces that it implements
 	"drive/lun":    {"node/activate/takeover", "node/activate/rollback"},
 	"drive/lxc":    {"opennebula/hostsocket"}, // a path in the container
 	"drive/debian": {"opennebula/faststart"},  // files for a new container

@@ -5,6 +5,10 @@ import (
 	"time"
 )
 
+// OwnPrefix marks the snapshots that keepone created: in their names in Ceph and in backups, and in
+// their tags in LVM. `rbd snap ls` and `lvs -o +lv_tags` show it.
+const OwnPrefix = "keepone."
+
 // Snapshot is a snapshot of a volume's image.
 type Snapshot struct {
 	ID      uint64 // Ceph's number. It rises with each snapshot

@@ -18,10 +18,7 @@ import (
 
 // A snapshot is the logical volume "s" and its ID, which is its time in milliseconds. Its name is in a tag, because
 // LVM refuses many names.
-const (
-	snapshotPrefix = "s"
-	tagPrefix      = "keepone."
-)
+const snapshotPrefix = "s"
 
 // PoolWarning is the share of a pool from which on it gets no snapshots or clones. Without room the service fails.
 const PoolWarning = 0.85
@@ -35,7 +32,7 @@ func (all logicals) snapshots() (found []ceph.Snapshot) {
 		digits, is := strings.CutPrefix(l.Name, snapshotPrefix)
 		id, err := strconv.ParseUint(digits, 10, 63)
 		for tag := range strings.SplitSeq(l.Tags, ",") {
-			if name, own := strings.CutPrefix(tag, tagPrefix); own && is && err == nil {
+			if name, own := strings.CutPrefix(tag, ceph.OwnPrefix); own && is && err == nil {
 				found = append(found, ceph.Snapshot{ID: id, Name: name, Own: true, Size: l.Size, Created: time.UnixMilli(int64(id)).UTC()})
 			}
 		}
@@ -105,7 +102,7 @@ func (t Thin) keep(ctx context.Context, name string, all []ceph.Snapshot) error 
 	if len(all) > 0 {
 		s.ID = max(s.ID, all[len(all)-1].ID+1)
 	}
-	return t.each(ctx, []string{"lvcreate", "--snapshot", "--permission", "r", "--name", snapshotName(s), "--addtag", tagPrefix + name, t.path(volumeName)})
+	return t.each(ctx, []string{"lvcreate", "--snapshot", "--permission", "r", "--name", snapshotName(s), "--addtag", ceph.OwnPrefix + name, t.path(volumeName)})
 }
 
 // Restore implements rollback.Image. It replaces the volume by a new snapshot of the snapshot, and copies nothing.

@@ -9,6 +9,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -33,7 +34,7 @@ func (c *Conn) Clone(parent core.VolumeSpec, snapshot, name string) error {
 		return err
 	}
 	if from.Own {
-		from.Name = snapshotPrefix + from.Name
+		from.Name = ceph.OwnPrefix + from.Name
 	}
 	data, err := c.dataOf(img.img, parent.Namespace)
 	if err != nil {

@@ -47,7 +47,7 @@ func newComparison(img *rbd.Image, from ceph.Snapshot) (*comparison, error) {
 	}
 	c := &comparison{img: img, from: from.Name, size: info.Size, object: info.Obj_size, objects: info.Num_objs, prefix: info.Block_name_prefix}
 	if from.Own {
-		c.from = snapshotPrefix + from.Name
+		c.from = ceph.OwnPrefix + from.Name
 	}
 	// An empty object of a clone hides its parent's data, and Ceph reports no difference to an object
 	// that does not exist.

@@ -7,7 +7,6 @@ import "C"
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -45,187 +45,87 @@ func (i *Image) OrderRollback(to, saved string) error {
 	if _, err := i.header(); err != nil { // refuses features that keepone can't roll back
 		return err
 	}
-	target, err := i.snapshotNamed(to)
-	if err != nil {
-		return err
-	}
-	id, err := i.img.GetId()
-	if err != nil {
-		return classify(err, "read id of image")
-	}
-	ioctx, err := i.conn.pool(i.volume)
-	if err != nil {
-		return err
-	}
-	seen, err := i.Look()
-	if err != nil {
-		return err
-	}
-	before, begun, err := i.pendingRollback(seen.Rollback)
-	switch {
-	case err != nil:
-		return err
-	case begun:
-		return fail(worker.CodeBusy, "image %s is being rolled back to %s", i.volume.Name(), before.Name)
-	}
-	order, err := json.Marshal(worker.Rollback{To: target.ID, Name: to, Saved: saved})
-	if err != nil {
-		return fmt.Errorf("encode rollback: %w", err)
-	}
-	err = compareAndSet(ioctx, "rbd_header."+id, "metadata_"+rollbackKey, seen.Rollback, string(order))
-	if errors.Is(err, unix.ECANCELED) {
-		return fail(worker.CodeBusy, "another rollback of image %s was requested at the same time", i.volume.Name())
-	}
-	if err != nil {
-		return classify(cephErrno{err}, "order the rollback of image "+i.volume.Name())
-	}
-	return nil
-}
-
-// pendingRollback decodes an order, and reports whether a holder has begun to carry it out.
-func (i *Image) pendingRollback(text string) (order worker.Rollback, begun bool, err error) {
-	if text == "" {
-		return order, false, nil
-	}
-	if err := json.Unmarshal([]byte(text), &order); err != nil {
-		return order, false, fail(worker.CodeRollback, "image metadata %s is %q, which is no order: %v", rollbackKey, text, err)
-	}
-	all, err := i.Snapshots()
-	if err != nil {
-		return order, false, err
-	}
-	saved, ok := ceph.FindSnapshot(all, order.Saved)
-	return order, order.Begun || ok && saved.Own, nil
-}
-
-// unneeded returns an error if a rollback needs the snapshot.
-func (i *Image) unneeded(s ceph.Snapshot) error {
-	seen, err := i.Look()
-	if err != nil {
-		return err
-	}
-	order, begun, err := i.pendingRollback(seen.Rollback)
-	if err == nil && begun && (s.ID == order.To || s.Name == order.Saved) {
-		err = fail(worker.CodeSnapshot, "image %s is being rolled back, and needs snapshot %s: wait until the service has started", i.volume.Name(), s.Name)
-	}
-	return err
+	return rollback.Order(context.Background(), rolled{image: i}, to, saved)
 }
 
 // CheckRollback returns a failure with CodeRollback if the image has to be rolled back before it is
-// used. It removes an order that no holder has begun to carry out and that nobody waits for.
+// used. It removes an order that no holder has begun to carry out and that is not requested. text is
+// the order that Look has found: without one, a start asks Ceph nothing more.
 func (i *Image) CheckRollback(text string, requested bool) error {
-	order, begun, err := i.pendingRollback(text)
-	switch {
-	case err != nil || text == "":
-		return err
-	case !begun && !requested:
-		return classify(i.img.RemoveMetadata(rollbackKey), "remove an old order to roll back")
+	if text == "" {
+		return nil
 	}
-	return fail(worker.CodeRollback, "the image has to be rolled back to %s first", order.Name)
+	return rollback.Check(context.Background(), rolled{image: i}, requested)
 }
 
-// RollBack carries out the order in the image's metadata. It first keeps the present state as a
-// snapshot. The lock is held. If it is interrupted at any moment, the next call continues it. note
-// says what was done instead, if the snapshot has been removed since the order. progress is called
-// after each step and each object that differed, by several goroutines.
+// RollBack carries out the order in the image's metadata, as rollback.Carry does. The lock is held.
+// progress is called after each step and each object that differed, by several goroutines.
 func (h *Holder) RollBack(ctx context.Context, progress func(percent int)) (note string, err error) {
-	i := &Image{conn: h.conn, volume: h.volume, img: h.img}
-	seen, err := i.Look()
-	if err != nil || seen.Rollback == "" {
-		return "", err
-	}
-	order, begun, err := i.pendingRollback(seen.Rollback)
-	if err != nil {
-		return "", err
-	}
-	all, err := i.Snapshots()
-	if err != nil {
-		return "", err
-	}
-	at := slices.IndexFunc(all, func(s ceph.Snapshot) bool { return s.ID == order.To })
-	switch {
-	case at < 0 && !begun:
-		note = fmt.Sprintf("snapshot %s has been removed: the volume is not rolled back", order.Name)
-		return note, i.endRollback()
-	case at < 0:
-		note = fmt.Sprintf("snapshot %s has been removed: the volume gets back the state before the rollback", order.Name)
-		at = slices.IndexFunc(all, func(s ceph.Snapshot) bool { return s.Own && s.Name == order.Saved })
-	case !begun:
-		if err := i.takeSnapshot(order.Saved); err != nil {
-			return "", err
-		}
-	}
-	if at < 0 {
-		return "", fail(worker.CodeRollback, "image %s is only partly rolled back, and snapshots %s and %s have been removed: restore it from a backup", i.volume.Name(), order.Name, order.Saved)
-	}
-	to := all[at]
-	if to.ID != order.To { // what was done for the other snapshot has to be undone
-		order.To, order.Name, order.Done = to.ID, to.Name, 0
-	}
-	order.Begun = true
-	stored := &storedOrder{image: i, text: seen.Rollback}
-	if err := stored.save(order); err != nil {
-		return "", err
-	}
-	if to.Size > seen.Size {
-		if _, err := i.Grow(ctx, to.Size); err != nil {
-			return "", err
-		}
-	}
-	if err := i.rollBackObjects(ctx, to, order, stored, progress); err != nil {
-		return "", err
-	}
-	return note, i.endRollback()
+	return rollback.Carry(ctx, rolled{&Image{conn: h.conn, volume: h.volume, img: h.img}, progress})
 }
 
-// storedOrder is the order in the image's metadata. It makes later holders continue the rollback,
-// whatever happens to its snapshots.
-type storedOrder struct {
-	image *Image
-	text  string // as it is stored
-	at    time.Time
+// rolled implements rollback.Image. Only Restore uses its context: a single call of Ceph can't be
+// interrupted.
+type rolled struct {
+	image    *Image
+	progress func(percent int)
 }
 
-// save replaces the order, unless another client has changed it since.
-func (s *storedOrder) save(order worker.Rollback) error {
-	text, err := json.Marshal(order)
-	if err != nil {
-		return fmt.Errorf("encode rollback: %w", err)
+func (r rolled) Order(context.Context) (string, error) {
+	text, err := r.image.img.GetMetadata(rollbackKey)
+	if errors.Is(err, rbd.ErrNotFound) {
+		return "", nil
 	}
-	name := s.image.volume.Name()
-	h, err := s.image.header()
+	return text, classify(err, "read "+rollbackKey+" of image")
+}
+
+func (r rolled) Replace(_ context.Context, was, is string) error {
+	name := r.image.volume.Name()
+	if is == "" {
+		return classify(r.image.img.RemoveMetadata(rollbackKey), "remove the order to roll back image "+name)
+	}
+	h, err := r.image.header()
 	if err != nil {
 		return err
 	}
-	err = compareAndSet(h.ioctx, h.object, "metadata_"+rollbackKey, s.text, string(text))
+	err = compareAndSet(h.ioctx, h.object, "metadata_"+rollbackKey, was, is)
 	if errors.Is(err, unix.ECANCELED) {
-		return fail(worker.CodeBusy, "the rollback of image %s was ordered again at the same time: the next start carries the new order out", name)
+		return fail(worker.CodeBusy, "another rollback of image %s was requested at the same time: the next start carries that one out", name)
 	}
 	if err != nil {
-		return classify(cephErrno{err}, "store the progress of the rollback in image "+name)
+		return classify(cephErrno{err}, "store the order to roll back image "+name)
 	}
-	s.text, s.at = string(text), time.Now()
 	return nil
 }
 
-func (i *Image) endRollback() error {
-	return classify(i.img.RemoveMetadata(rollbackKey), "mark image "+i.volume.Name()+" as rolled back")
-}
+func (r rolled) Snapshots(context.Context) ([]ceph.Snapshot, error) { return r.image.Snapshots() }
 
-// takeSnapshot takes a snapshot of an image that no other client writes to. It uses the reserve of
-// ceph.MostSnapshots: without its snapshot a rollback could not be undone.
-func (i *Image) takeSnapshot(name string) error {
-	s, err := i.prepareSnapshot(name, ceph.MappableSnapshots)
+// Keep uses the reserve of ceph.MostSnapshots: without its snapshot a rollback could not be undone.
+func (r rolled) Keep(_ context.Context, name string) error {
+	s, err := r.image.prepareSnapshot(name, ceph.MappableSnapshots)
 	if err != nil {
 		return err
 	}
 	return s.Add()
 }
 
+func (r rolled) Restore(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error) error {
+	size, err := r.image.img.GetSize()
+	if err != nil {
+		return classify(err, "read size of image")
+	}
+	if to.Size > size {
+		if _, err := r.image.Grow(ctx, to.Size); err != nil {
+			return err
+		}
+	}
+	return r.image.rollBackObjects(ctx, to, done, save, r.progress)
+}
+
 // rollBackObjects makes each object of the image as it was in the snapshot. The OSDs do that
-// without moving data to this node. The image keeps its size. Objects before order.Done are rolled
+// without moving data to this node. The image keeps its size. The first `done` objects are rolled
 // back already.
-func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, order worker.Rollback, stored *storedOrder, progress func(percent int)) error {
+func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error, progress func(percent int)) error {
 	if err := i.conn.conn.SetConfigOption("rbd_concurrent_management_ops", compareAtOnce); err != nil {
 		return classify(err, "choose how many objects are compared at once")
 	}
@@ -244,30 +144,31 @@ func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, order wor
 		return err
 	}
 	defer data.Destroy()
-	percent := func() int { return int(order.Done * 100 / c.objects) }
+	percent := func() int { return int(done * 100 / c.objects) }
 	if err := c.findPresent(ctx, data, func() { progress(percent()) }); err != nil {
 		return err
 	}
-	for order.Done < c.objects {
-		end := min(order.Done+rollbackStep, c.objects)
-		changed, err := c.changed(order.Done, end)
+	for saved := time.Now(); done < c.objects; {
+		end := min(done+rollbackStep, c.objects)
+		changed, err := c.changed(done, end)
 		if err != nil {
 			return err
 		}
 		did, err := rollBackEach(ctx, data, c.prefix, changed, to.ID, func(n uint64) { progress(int(n * 100 / c.objects)) })
 		if err != nil {
-			order.Done = changed[did]
-			return errors.Join(fmt.Errorf("roll back image %s: %w", i.volume.Name(), err), stored.save(order))
+			done = changed[did]
+			return errors.Join(fmt.Errorf("roll back image %s: %w", i.volume.Name(), err), save(done))
 		}
-		order.Done = end
+		done = end
 		progress(percent())
 		if ctx.Err() != nil {
-			return errors.Join(fmt.Errorf("roll back image %s: %w", i.volume.Name(), context.Cause(ctx)), stored.save(order))
+			return errors.Join(fmt.Errorf("roll back image %s: %w", i.volume.Name(), context.Cause(ctx)), save(done))
 		}
-		if time.Since(stored.at) >= saveRollbackEvery {
-			if err := stored.save(order); err != nil {
+		if time.Since(saved) >= saveRollbackEvery {
+			if err := save(done); err != nil {
 				return err
 			}
+			saved = time.Now()
 		}
 	}
 	progress(100)

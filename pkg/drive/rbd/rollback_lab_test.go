@@ -222,7 +222,7 @@ func TestRollBackRestoresEachByte(t *testing.T) {
 		names = append(names, name)
 		change()
 		to, before := names[random.IntN(len(names))], content(t, img, rbd.NoSnapshot)
-		want := content(t, img, snapshotPrefix+to)
+		want := content(t, img, ceph.OwnPrefix+to)
 		saved := fmt.Sprintf("before-%d", round)
 		if err := img.OrderRollback(to, saved); err != nil {
 			t.Fatal(err)
@@ -246,10 +246,10 @@ func TestRollBackRestoresEachByte(t *testing.T) {
 				t.Fatalf("round %d: after %d starts: %v", round, starts, err)
 			}
 		}
-		if !bytes.Equal(content(t, img, rbd.NoSnapshot), want) || !bytes.Equal(content(t, img, snapshotPrefix+to), want) {
+		if !bytes.Equal(content(t, img, rbd.NoSnapshot), want) || !bytes.Equal(content(t, img, ceph.OwnPrefix+to), want) {
 			t.Fatalf("round %d: the image or the snapshot differs from %s as it was", round, to)
 		}
-		if !bytes.Equal(content(t, img, snapshotPrefix+saved), before) {
+		if !bytes.Equal(content(t, img, ceph.OwnPrefix+saved), before) {
 			t.Fatalf("round %d: the state before was not kept", round)
 		}
 	}
@@ -383,4 +383,9 @@ func TestTooManySnapshots(t *testing.T) {
 	if ceph.MostSnapshots >= ceph.MappableSnapshots || core.ScheduledSnapshots >= ceph.ManySnapshots {
 		t.Error("there is no reserve")
 	}
+}
+
+// takeSnapshot takes a snapshot of an image that no other client writes to.
+func (i *Image) takeSnapshot(name string) error {
+	return rolled{image: i}.Keep(context.Background(), name)
 }

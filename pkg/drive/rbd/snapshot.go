@@ -5,6 +5,7 @@ import "C"
 
 import (
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -16,12 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
-
-// snapshotPrefix marks the snapshots that keepone created. Ceph keeps it with the image, and `rbd
-// snap ls` shows it.
-const snapshotPrefix = "keepone."
 
 // Snapshots returns the image's snapshots, the oldest first.
 func (i *Image) Snapshots() ([]ceph.Snapshot, error) {
@@ -39,7 +37,7 @@ func (i *Image) Snapshots() ([]ceph.Snapshot, error) {
 		if err != nil {
 			return nil, classify(err, "read time of snapshot "+s.Name)
 		}
-		name, own := strings.CutPrefix(s.Name, snapshotPrefix)
+		name, own := strings.CutPrefix(s.Name, ceph.OwnPrefix)
 		snapshots = append(snapshots, ceph.Snapshot{ID: s.Id, Name: name, Own: own, Size: s.Size, Created: time.Unix(created.Sec, created.Nsec)})
 	}
 	slices.SortFunc(snapshots, func(a, b ceph.Snapshot) int { return cmp.Compare(a.ID, b.ID) })
@@ -88,12 +86,9 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	order, begun, err := i.pendingRollback(seen.Rollback)
+	order, err := rollback.MayKeep(context.Background(), rolled{image: i})
 	if err != nil {
 		return nil, err
-	}
-	if begun {
-		return nil, mixed(h.name, order.Name)
 	}
 	if _, err := i.snapshotNamed(name); err == nil {
 		return nil, fail(worker.CodeSnapshot, "image %s has a snapshot %q already", i.volume.Name(), name)
@@ -102,18 +97,13 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 		return nil, fail(worker.CodeSnapshot, "image %s has %d snapshots, and the kernel maps no image with more than %d: remove some first, `rbd snap ls %[1]s` lists them",
 			h.name, seen.Snapshots, ceph.MappableSnapshots)
 	}
-	s := &NewSnapshot{header: h, data: data, name: snapshotPrefix + name, order: omapValue{"metadata_" + rollbackKey, []byte(seen.Rollback)}}
+	s := &NewSnapshot{header: h, data: data, name: ceph.OwnPrefix + name, order: omapValue{"metadata_" + rollbackKey, []byte(order)}}
 	var id C.uint64_t
 	if ret := C.rados_ioctx_selfmanaged_snap_create(C.rados_ioctx_t(data.Pointer()), &id); ret < 0 {
 		return nil, classify(refusedByMon{cephErrno{unix.Errno(-ret)}}, "get a number for the snapshot")
 	}
 	s.id = uint64(id)
 	return s, nil
-}
-
-// mixed refuses a snapshot of an image that has parts of two states.
-func mixed(image, to string) error {
-	return fail(worker.CodeSnapshot, "image %s is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", image, to)
 }
 
 // dataPool returns the pool that has the image's data. Its monitors' numbers for snapshots count.
@@ -139,9 +129,9 @@ func (s *NewSnapshot) Add() error {
 	err := s.header.exec("rbd", "snapshot_add", in, &s.order)
 	switch errno(err) {
 	case unix.ECANCELED:
-		return mixed(s.header.name, "another snapshot")
+		return fail(worker.CodeSnapshot, "image %s is being rolled back, and a snapshot would mix two states: repeat this when the service has started", s.header.name)
 	case unix.EEXIST:
-		return fail(worker.CodeSnapshot, "image %s has a snapshot %q already", s.header.name, strings.TrimPrefix(s.name, snapshotPrefix))
+		return fail(worker.CodeSnapshot, "image %s has a snapshot %q already", s.header.name, strings.TrimPrefix(s.name, ceph.OwnPrefix))
 	case unix.ESTALE:
 		return fail(worker.CodeBusy, "another snapshot of image %s was taken at the same time", s.header.name)
 	}
@@ -163,7 +153,7 @@ func (i *Image) RemoveSnapshot(name string) error {
 	if !s.Own {
 		return fail(worker.CodeSnapshot, "keepone did not create snapshot %q, and does not remove it: `rbd snap rm %s@%[1]s`", s.Name, i.volume.Name())
 	}
-	if err := i.unneeded(s); err != nil {
+	if err := rollback.MayRemove(context.Background(), rolled{image: i}, s); err != nil {
 		return err
 	}
 	h, err := i.header()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ceph/go-ceph/rbd"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -67,7 +68,7 @@ func readSnapshot(t *testing.T, img *Image, name string, length int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at, err := rbd.OpenImageReadOnly(ioctx, img.volume.Image, snapshotPrefix+name)
+	at, err := rbd.OpenImageReadOnly(ioctx, img.volume.Image, ceph.OwnPrefix+name)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,13 +10,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
-
-// ownPrefix is before the names of snapshots in backups.
-const ownPrefix = "keepone."
 
 // exportLUN writes the whole volume of a stopped service. Each start changes the header before it writes, so
 // an unchanged one shows that the copy is of one moment (I8).
@@ -78,7 +76,7 @@ func (h *backupHelper) thinSnapshots(ctx context.Context) (names []string, err e
 		}
 		all, err := u.Snapshots(ctx, header)
 		for _, s := range all {
-			names = append(names, ownPrefix+s.Name)
+			names = append(names, ceph.OwnPrefix+s.Name)
 		}
 		return err
 	})
@@ -96,7 +94,7 @@ func (h *backupHelper) exportThin(ctx context.Context, plan backup.Plan, w io.Wr
 	}()
 	e := backup.Devices{From: plan.Base, To: plan.Snapshot}
 	open := func(thin lun.Thin, name string) (*io.SectionReader, error) {
-		device, closeIt, err := thin.Open(ctx, strings.TrimPrefix(name, ownPrefix))
+		device, closeIt, err := thin.Open(ctx, strings.TrimPrefix(name, ceph.OwnPrefix))
 		if err != nil {
 			return nil, err
 		}

@@ -1,5 +1,5 @@
-// Package rollback has the rules by which a volume is rolled back to a snapshot. A LUN and the simulator
-// use it. pkg/drive/rbd has the same rules in Ceph's calls: change them in both places.
+// Package rollback has the rules by which a volume is rolled back to a snapshot. Ceph's images, LUNs
+// and the simulator use it.
 //
 // An order in the image's metadata names the snapshot. The next holder carries it out before it maps the
 // image. Once a holder has begun, the image has parts of two states, and each later holder continues.
@@ -44,7 +44,7 @@ func look(ctx context.Context, img Image) (p pending, err error) {
 		return p, err
 	}
 	if err := json.Unmarshal([]byte(p.text), &p.Rollback); err != nil {
-		return p, fail(worker.CodeRollback, "the image's metadata has %q, which is no order to roll back: %v", p.text, err)
+		return p, fail(worker.CodeRollback, "the volume's metadata has %q, which is no order to roll back: %v", p.text, err)
 	}
 	if p.all, err = img.Snapshots(ctx); err != nil {
 		return p, err
@@ -62,7 +62,7 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 		return err
 	}
 	if before.begun {
-		return fail(worker.CodeBusy, "the image is being rolled back to %s", before.Name)
+		return fail(worker.CodeBusy, "the volume is being rolled back to %s", before.Name)
 	}
 	all, err := img.Snapshots(ctx)
 	if err != nil {
@@ -70,7 +70,7 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 	}
 	target, ok := ceph.FindSnapshot(all, to)
 	if !ok {
-		return fail(worker.CodeSnapshot, "the image has no snapshot %q", to)
+		return fail(worker.CodeSnapshot, "the volume has no snapshot %q", to)
 	}
 	return replace(ctx, img, before.text, worker.Rollback{To: target.ID, Name: to, Saved: saved})
 }
@@ -85,7 +85,7 @@ func Check(ctx context.Context, img Image, requested bool) error {
 	case !p.begun && !requested:
 		return img.Replace(ctx, p.text, "")
 	}
-	return fail(worker.CodeRollback, "the image has to be rolled back to %s first", p.Name)
+	return fail(worker.CodeRollback, "the volume has to be rolled back to %s first", p.Name)
 }
 
 // MayKeep returns the order of an image that may get a snapshot now. A snapshot of an image that is
@@ -93,7 +93,7 @@ func Check(ctx context.Context, img Image, requested bool) error {
 func MayKeep(ctx context.Context, img Image) (order string, err error) {
 	p, err := look(ctx, img)
 	if err == nil && p.begun {
-		err = fail(worker.CodeSnapshot, "the image is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", p.Name)
+		err = fail(worker.CodeSnapshot, "the volume is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", p.Name)
 	}
 	return p.text, err
 }
@@ -102,7 +102,7 @@ func MayKeep(ctx context.Context, img Image) (order string, err error) {
 func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
 	p, err := look(ctx, img)
 	if err == nil && p.begun && (s.ID == p.To || s.Name == p.Saved) {
-		err = fail(worker.CodeSnapshot, "the image is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
+		err = fail(worker.CodeSnapshot, "the volume is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
 	}
 	return err
 }
@@ -128,7 +128,7 @@ func Carry(ctx context.Context, img Image) (note string, err error) {
 		}
 	}
 	if at < 0 {
-		return "", fail(worker.CodeRollback, "the image is only partly rolled back, and snapshots %s and %s have been removed: restore it from a backup", p.Name, p.Saved)
+		return "", fail(worker.CodeRollback, "the volume is only partly rolled back, and snapshots %s and %s have been removed: restore it from a backup", p.Name, p.Saved)
 	}
 	to := p.all[at]
 	if to.ID != p.To { // what was done for the other snapshot has to be undone
