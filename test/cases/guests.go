@@ -102,7 +102,7 @@ func hostOfGuestsDies(ctx context.Context, s *estate) error {
 		func() error {
 			return s.awaitOutput(ctx, "what-if --lose "+n.Name, "1 VM of "+n.Name+" would run again on n")
 		},
-		func() error { return s.awaitOutput(ctx, "ceph setup", "profile rbd-read-only pool=one") },
+		func() error { return s.awaitPrinted(ctx, "ceph setup", "profile rbd-read-only pool=one") },
 		func() error { return n.PowerCut(ctx) },
 		func() error { return s.awaitRestart(ctx, ids, n) },
 		func() error { return s.awaitOutput(ctx, "status", "1 VM of "+n.Name+" runs again on n") },

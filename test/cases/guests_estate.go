@@ -184,10 +184,15 @@ func (s *estate) nothingBroken(ctx context.Context) error {
 	return s.ranOnce(ctx)
 }
 
-// awaitOutput waits until a command of keepone prints all the texts, however it wraps its lines.
+// awaitOutput is awaitPrinted for the commands that shorten their output without --all.
 func (s *estate) awaitOutput(ctx context.Context, command string, texts ...string) error {
+	return s.awaitPrinted(ctx, command+" --all", texts...)
+}
+
+// awaitPrinted waits until a command of keepone prints all the texts, however it wraps its lines.
+func (s *estate) awaitPrinted(ctx context.Context, command string, texts ...string) error {
 	return await(ctx, restartLimit, "the output of keepone "+command, func() error {
-		out, _ := s.anyUp(s.away...).Exec(ctx, append([]string{s.program()}, strings.Fields(command+" --all")...)...) // with a problem the exit code is 1
+		out, _ := s.anyUp(s.away...).Exec(ctx, append([]string{s.program()}, strings.Fields(command)...)...) // with a problem the exit code is 1
 		err := contains(command, strings.Join(strings.Fields(out), " "), texts)
 		if err == nil {
 			s.Logf("keepone %s:\n%s", command, out)
