@@ -345,7 +345,7 @@ func TestUpgradeThatIsNotWrittenBack(t *testing.T) {
 			v.put("c", core.PhaseStarting)
 			return 0, nil
 		})
-		if v.content != result.Snapshot || !strings.Contains(result.Failure, "may not be in Ceph") || err != nil {
+		if v.content != result.Snapshot || !strings.Contains(result.Failure, "may not be in its storage") || err != nil {
 			t.Errorf("the volume has the state of %s: %+v, %v", v.content, result, err)
 		}
 	})

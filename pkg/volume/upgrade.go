@@ -82,7 +82,7 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	ctx, stop := clock.WithTimeout(daemon, writeBackLimit)
 	defer stop()
 	if err := s.Jobs.WriteBack(ctx, order.Service); err != nil {
-		return -1, fmt.Errorf("the command succeeded, but its changes may not be in Ceph: %w", err)
+		return -1, fmt.Errorf("the command succeeded, but its changes may not be in its storage: %w", err)
 	}
 	return 0, nil
 }

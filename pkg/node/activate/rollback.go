@@ -92,7 +92,7 @@ func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(ad
 	<-ended
 	why := fail(worker.CodeUnknown, "the rollback was interrupted; the next start continues it")
 	if ctx.Err() == nil {
-		why = fail(worker.CodeUnknown, "the rollback has made no progress for %s: look at ceph status; the next start continues it", worker.RollbackStall)
+		why = fail(worker.CodeUnknown, "the rollback has made no progress for %s: %s; the next start continues it", worker.RollbackStall, plan.Volume.LookAt())
 	}
 	return errors.Join(why, err)
 }

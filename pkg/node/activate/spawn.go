@@ -92,7 +92,7 @@ func (s Spawner) talk(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in i
 	select {
 	case a = <-answered:
 	case <-ctx.Done():
-		a.err = fail(worker.CodeUnknown, "the mapper is not ready within the bound: Ceph hangs, or is very slow")
+		a.err = fail(worker.CodeUnknown, "the mapper is not ready within the bound: %s", plan.Volume.Hangs())
 	}
 	if a.err == nil && a.mapped.Failure != nil {
 		a.err = a.mapped.Failure

@@ -277,11 +277,11 @@ func unfinishedStep(plan worker.Plan, last worker.Step) string {
 	case plan.Restart || last == worker.StepMounted:
 		return "its container did not start: see " + filepath.Join(plan.Volume.RunDir, "lxc.log")
 	case last == worker.StepRollback || last == worker.StepRollingBack:
-		return "its volume is rolled back in part, and the next start continues: look at ceph status"
+		return "its volume is rolled back in part, and the next start continues: " + plan.Volume.LookAt()
 	case last == worker.StepMapped:
 		return "the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md.gz, Repair it)"
 	}
-	return "its volume could not be mapped: Ceph hangs, or is very slow; look at ceph status"
+	return "its volume could not be mapped: " + plan.Volume.Hangs()
 }
 
 // awaitLease waits until the guard has a live lease for the grant (I4).
@@ -335,59 +335,6 @@ func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address str
 			return fmt.Errorf("commit storage client %s: no quorum answered in time: %w", address, err)
 		}
 	}
-}
-
-// askDuplicate looks for another host with the service's addresses while the storage is taken over.
-// The channel delivers one answer.
-func (r *runner) askDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
-	answer := make(chan AddressOwner, 1)
-	return answer, goBounded(ctx, func(ctx context.Context) {
-		defer close(answer)
-		bearer, err := r.cfg.Net.Duplicate(ctx, n)
-		if err != nil && ctx.Err() == nil {
-			r.log.Warn("can't check for duplicate addresses; the start continues", "err", err)
-		}
-		answer <- bearer
-	})
-}
-
-// joinTimeout is thousands of times as long as sending a frame takes. The kernel has one lock for
-// all links, and a network driver may hold it.
-const joinTimeout = 2 * time.Second
-
-// goBounded is clock.Go for calls that may hang in the kernel. join waits at most joinTimeout, so
-// that a service can always be stopped (I7).
-func goBounded(ctx context.Context, f func(context.Context)) (join func()) {
-	ended := make(chan struct{})
-	clock.Go(ctx, func(ctx context.Context) {
-		defer close(ended)
-		f(ctx)
-	})
-	return func() { _, _ = clock.Wait(context.WithoutCancel(ctx), joinTimeout, ended) }
-}
-
-// announcement is a running announcement of addresses. It must end before the service is taken
-// down: its lease may still be live when the next holder announces the same addresses.
-type announcement struct {
-	cancel context.CancelFunc
-	join   func()
-}
-
-func (a *announcement) stop() {
-	if a.cancel != nil {
-		a.cancel()
-		a.join()
-		*a = announcement{}
-	}
-}
-
-// announce announces the service's addresses while its lease is live, until the run ends.
-func (r *runner) announce(ctx context.Context, epoch core.Epoch, a Announcement) {
-	r.announcing.stop()
-	ctx, cancel := clock.WithCancel(ctx)
-	r.announcing = announcement{cancel, goBounded(ctx, func(ctx context.Context) {
-		r.cfg.Net.Announce(ctx, a, func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) })
-	})}
 }
 
 // withCurrentProbes returns the service with the probes of the current cluster document. A password

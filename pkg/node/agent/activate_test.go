@@ -242,6 +242,15 @@ func TestNeverAnswersWithoutVolume(t *testing.T) {
 	})
 }
 
+func TestAHangingLUNIsNoFaultOfCeph(t *testing.T) {
+	plan := worker.Plan{Volume: worker.Volume{Spec: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
+	for _, last := range []worker.Step{worker.StepLease, worker.StepRollingBack} {
+		if text := unfinishedStep(plan, last); !strings.Contains(text, "multipath -ll") || strings.Contains(strings.ToLower(text), "ceph") {
+			t.Errorf("after %s: %s", last, text)
+		}
+	}
+}
+
 // TestHangsWhileStarting: the agent reports which step hangs. The helper's own report would come
 // too late, because its limit starts later.
 func TestHangsWhileStarting(t *testing.T) {

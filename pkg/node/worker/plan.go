@@ -38,6 +38,23 @@ type Volume struct {
 	RunDir string // /run/keepone/services/NAME: fuse mount, sockets, records
 }
 
+// LookAt returns where an operator sees why the volume's storage is slow.
+func (v Volume) LookAt() string {
+	if v.Spec.LUN != "" {
+		return "look at `multipath -ll` and the kernel's log"
+	}
+	return "look at ceph status"
+}
+
+// Hangs returns the likely cause of a step that waits for the volume's storage, and what to do.
+func (v Volume) Hangs() string {
+	storage := "Ceph"
+	if v.Spec.LUN != "" {
+		storage = "the LUN's target"
+	}
+	return storage + " hangs, or is very slow; " + v.LookAt()
+}
+
 // Takeover lists what the new holder cuts off before it takes the lock. A grant is committed only
 // after an accepted proof, or after the last holder has vacated (I3).
 type Takeover struct {

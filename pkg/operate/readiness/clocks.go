@@ -48,7 +48,7 @@ func (e *examination) clock(name core.NodeName) {
 		max(offset.Precision.Round(time.Millisecond), time.Millisecond))
 	problem := ""
 	if offset.Ahead.Abs()-offset.Precision > maxSkew {
-		problem = text + ": Ceph's monitors warn, and logs are hard to compare; check NTP on both nodes (timedatectl)"
+		problem = text + ": " + e.skewHarms() + "; check NTP on both nodes (timedatectl)"
 	}
 	e.add(name, "clock", problem, text)
 }

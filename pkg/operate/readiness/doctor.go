@@ -130,7 +130,7 @@ func (e *examination) bmc(name core.NodeName) {
 	} else if problem := e.state.NeedsHuman(name); problem != "" {
 		e.add(name, "BMC", problem, "")
 	} else if spec != nil && !spec.Witness {
-		e.add(name, "BMC", "none in the cluster document: after a loss of this node, a failover needs Ceph or `keepone fence confirm`", "")
+		e.add(name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
 	}
 }
 

@@ -32,10 +32,17 @@ func (e *examination) reportedClock(name core.NodeName) {
 		if skew < 0 {
 			direction = "behind"
 		}
-		problem = fmt.Sprintf("%s %s the leader's: Ceph's monitors warn, and logs are hard to compare; check NTP there (timedatectl)",
-			skew.Abs().Round(100*time.Millisecond), direction)
+		problem = fmt.Sprintf("%s %s the leader's: %s; check NTP there (timedatectl)", skew.Abs().Round(100*time.Millisecond), direction, e.skewHarms())
 	}
 	e.add(name, "clock", problem, "within "+maxSkew.String()+" of the leader's")
+}
+
+// skewHarms returns what clocks that differ do to this cluster.
+func (e *examination) skewHarms() string {
+	if !e.state.Spec.UsesCeph() {
+		return "logs are hard to compare"
+	}
+	return "Ceph's monitors warn, and logs are hard to compare"
 }
 
 // unsyncedError is the estimated error, in microseconds, that the kernel reports when no NTP client has
@@ -77,7 +84,7 @@ func (e *examination) ntp() {
 		}
 		problem := ""
 		if !*synced {
-			problem = "does not synchronise its clock, which Ceph's monitors need: see timedatectl there, and install chrony if it shows no NTP service"
+			problem = "does not synchronise its clock, so " + e.skewHarms() + ": see timedatectl there, and install chrony if it shows no NTP service"
 		}
 		e.add(name, "NTP", problem, "synchronises its clock")
 	}
@@ -142,6 +149,8 @@ func rebootProblem(ctx context.Context, self core.NodeName, state core.State) *s
 	active, err := systemd.Active(ctx, shutdownUnit)
 	problem := ""
 	switch {
+	case err != nil && ctx.Err() != nil: // the error names only the connection that was closed
+		problem = fmt.Sprintf("systemd has not answered within %s, perhaps because the node is busy: run `keepone doctor` again", shutdownLimit)
 	case err != nil:
 		problem = err.Error()
 	case !active:

@@ -1,0 +1,62 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// askDuplicate looks for another host with the service's addresses while the storage is taken over.
+// The channel delivers one answer.
+func (r *runner) askDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
+	answer := make(chan AddressOwner, 1)
+	return answer, goBounded(ctx, func(ctx context.Context) {
+		defer close(answer)
+		bearer, err := r.cfg.Net.Duplicate(ctx, n)
+		if err != nil && ctx.Err() == nil {
+			r.log.Warn("can't check for duplicate addresses; the start continues", "err", err)
+		}
+		answer <- bearer
+	})
+}
+
+// joinTimeout is thousands of times as long as sending a frame takes. The kernel has one lock for
+// all links, and a network driver may hold it.
+const joinTimeout = 2 * time.Second
+
+// goBounded is clock.Go for calls that may hang in the kernel. join waits at most joinTimeout, so
+// that a service can always be stopped (I7).
+func goBounded(ctx context.Context, f func(context.Context)) (join func()) {
+	ended := make(chan struct{})
+	clock.Go(ctx, func(ctx context.Context) {
+		defer close(ended)
+		f(ctx)
+	})
+	return func() { _, _ = clock.Wait(context.WithoutCancel(ctx), joinTimeout, ended) }
+}
+
+// announcement is a running announcement of addresses. It must end before the service is taken
+// down: its lease may still be live when the next holder announces the same addresses.
+type announcement struct {
+	cancel context.CancelFunc
+	join   func()
+}
+
+func (a *announcement) stop() {
+	if a.cancel != nil {
+		a.cancel()
+		a.join()
+		*a = announcement{}
+	}
+}
+
+// announce announces the service's addresses while its lease is live, until the run ends.
+func (r *runner) announce(ctx context.Context, epoch core.Epoch, a Announcement) {
+	r.announcing.stop()
+	ctx, cancel := clock.WithCancel(ctx)
+	r.announcing = announcement{cancel, goBounded(ctx, func(ctx context.Context) {
+		r.cfg.Net.Announce(ctx, a, func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) })
+	})}
+}
