@@ -110,13 +110,16 @@ func TestCheckOfLevels(t *testing.T) {
 
 // The BMC at the machine's address is off, but does not tell whose it is. The outlets decide.
 func TestLevelWithoutIdentity(t *testing.T) {
-	devices, bmc, _, _ := server(rightGUID)
-	bmc.off = true
-	devices.steps[0].identity = func(context.Context) (string, error) { return "", errors.New("no answer") }
-	if _, err := identify(t.Context(), devices, rightGUID); err != nil {
-		t.Fatal(err)
-	}
-	if reading, err := devices.Power(t.Context()); err != nil || reading.State != ipmi.On {
-		t.Errorf("%+v, %v: want on", reading, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		devices, bmc, _, _ := server(rightGUID)
+		bmc.off = true
+		devices.steps[0].identity = func(context.Context) (string, error) { return "", errors.New("no answer") }
+		if _, err := identify(t.Context(), devices, rightGUID); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(restAfterFailure) // until then it is left out as a device that has failed
+		if reading, err := devices.Power(t.Context()); err != nil || reading.State != ipmi.On {
+			t.Errorf("%+v, %v: want on", reading, err)
+		}
+	})
 }
