@@ -116,7 +116,8 @@ func backInTheMiddle(p *plant) error {
 	)
 }
 
-// hangingInTheStop pauses the leader when the stop has begun. The battery then ends it.
+// hangingInTheStop pauses the leader when the stop has begun. The battery then ends it. That node
+// has kept no note of the stop, so another one must boot first.
 func hangingInTheStop(p *plant) error {
 	holder, _, err := p.holder(p.ctx, p.Node(1))
 	if err != nil {
@@ -135,7 +136,7 @@ func hangingInTheStop(p *plant) error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
 		},
 		p.onlyOn(planBound, hangs), func() error { return hangs.PowerCut(p.ctx) },
-		p.battery("OL", 90), p.switchOn(holder), p.shows(planBound, "power status", runsAgain),
+		p.battery("OL", 90), p.switchOn(p.others(hangs)[0]), p.shows(planBound, "power status", runsAgain),
 	)
 }
 
