@@ -29,10 +29,14 @@ func (t *teardown) cutStorage(ctx context.Context) error {
 	return errors.Join(t.abortRequests(ctx), t.forceFuse(ctx))
 }
 
+// abortRequests cuts a FUSE connection only while it is mounted. A mapper that waits for Ceph outlives
+// its mount, and the kernel gives the number to the next one, which may be another service's (I8).
 func (t *teardown) abortRequests(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forceTimeout/5)
 	defer cancel()
-	return t.devices.Abort(ctx, t.deviceQuery())
+	q := t.deviceQuery()
+	q.connection = t.mountedConnection()
+	return t.devices.Abort(ctx, q)
 }
 
 // forceMounts tries a normal unmount again, because nothing hangs on a connection that is cut. If

@@ -291,14 +291,22 @@ func (t *teardown) deviceQuery() deviceQuery {
 // connection returns the number of the FUSE connection. It comes from the mount or from a running
 // mapper. The number of a dead mapper may belong to another connection by now.
 func (t *teardown) connection(m Mapper) uint32 {
+	if mounted := t.mountedConnection(); mounted != 0 {
+		return mounted
+	}
+	if alive, err := m.Alive(); err == nil && alive {
+		return m.Connection
+	}
+	return 0
+}
+
+// mountedConnection returns the number of the FUSE connection that is mounted for the service, or 0.
+func (t *teardown) mountedConnection() uint32 {
 	mounts, _ := t.mounts.List()
 	for _, mount := range mounts {
 		if t.record.Storage.FuseDir != "" && mount.Path == t.record.Storage.FuseDir && mount.Major == 0 {
 			return mount.Minor
 		}
-	}
-	if alive, err := m.Alive(); err == nil && alive {
-		return m.Connection
 	}
 	return 0
 }
