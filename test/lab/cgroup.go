@@ -102,9 +102,22 @@ func (g *cgroup) close() error {
 	return removeGroup(g.dir, killGrace)
 }
 
-// removeGroup kills all processes below dir, waits for their end and removes the folders.
+// removeGroup kills all processes below dir, waits for their end and removes the folders. A program
+// that is just being started there makes it begin again. Otherwise a node's frozen cgroup would stay,
+// and the start of its next init would block all starts of processes.
 func removeGroup(dir string, bound time.Duration) error {
 	end := time.Now().Add(bound)
+	for {
+		if err := emptyGroup(dir, end, bound); err != nil {
+			return err
+		}
+		if err := removeTree(dir); !errors.Is(err, unix.EBUSY) || time.Now().After(end) {
+			return err
+		}
+	}
+}
+
+func emptyGroup(dir string, end time.Time, bound time.Duration) error {
 	for try := 0; try == 0 || populated(dir); try++ {
 		// One kill is not enough: the kernel skips a program with threads that is just calling
 		// exec.
@@ -123,7 +136,7 @@ func removeGroup(dir string, bound time.Duration) error {
 			return fmt.Errorf("kill cgroup %s: processes are left after %v (uninterruptible)", dir, bound)
 		}
 	}
-	return removeTree(dir)
+	return nil
 }
 
 func killGroup(dir string) error {
