@@ -69,7 +69,7 @@ func managedVolumeFull(ctx context.Context, m *managed) error {
 
 // saysFull waits until every node but one has failed, and checks that no more starts follow.
 func (m *managed) saysFull(ctx context.Context, but *lab.Node) error {
-	const words = "the volume is full"
+	const words = "volume is full" // a card begins a sentence with it
 	count := func() (failures int, nodes map[string]bool, err error) {
 		events, err := m.history(ctx, m.anyUp())
 		nodes = map[string]bool{}
