@@ -42,7 +42,7 @@ var short = []struct{ name, shows string }{
 
 // always has the cases that CI runs for each change after `make test`, before a part of the others.
 // They build the programs of a released commit.
-var always = []string{"upgrade/from-first", "upgrade/from-second"}
+var always = []string{"upgrade/from-first", "upgrade/from-second", "upgrade/from-third"}
 
 func selection() labtest.Selection {
 	s := labtest.Selection{Always: always}

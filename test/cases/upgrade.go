@@ -31,6 +31,7 @@ func init() {
 	for _, from := range []release{
 		{name: "first", commit: firstCommit},
 		{name: "second", commit: "092d305", features: true},
+		{name: "third", commit: "a4b27073", features: true},
 	} {
 		lab.Register(lab.Case{
 			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: needs, Programs: oldDir,
