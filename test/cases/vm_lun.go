@@ -38,8 +38,9 @@ type san struct {
 const (
 	targetName = "iqn.2026-01.test.lab:target"
 	// backing has the LUN's storage in a device whose size can change.
-	backing   = `modprobe dm-mod; dmsetup create back --table "0 $(cat /root/sectors) linear /dev/vdb 0"`
-	emulatePR = "/sys/kernel/config/target/core/iblock_0/one/attrib/emulate_pr"
+	backing    = `modprobe dm-mod; dmsetup create back --table "0 $(cat /root/sectors) linear /dev/vdb 0"`
+	emulatePR  = "/sys/kernel/config/target/core/iblock_0/one/attrib/emulate_pr"
+	targetKeys = "/sys/kernel/config/target/core/iblock_0/one/pr/res_pr_registered_i_pts"
 )
 
 // parts goes on after a part that has failed, if the cluster recovers.
@@ -62,6 +63,13 @@ func (s *san) on(n *lab.Node, script string) func() error {
 		out, err := sh(s.ctx, n, script)
 		s.Logf("%s: %s\n%s", n.Name, script, out)
 		return err
+	}
+}
+
+// applies returns a step that changes the cluster document.
+func (s *san) applies(n *lab.Node, document string) func() error {
+	return func() error {
+		return inTurn(func() error { return put(s.ctx, n, clusterFile, document) }, s.prints(n, "config apply --yes "+clusterFile, true))
 	}
 }
 
@@ -280,13 +288,15 @@ func (s *san) targetAway() error {
 // targetCut cuts the target's power. Without its files it has no reservations afterwards, as one without APTPL.
 func (s *san) targetCut(keeps bool) func() error {
 	return func() error {
-		start := backing + "; targetctl restore"
+		start, keys := backing+"; targetctl restore", 2
 		if !keeps {
-			start = "rm -f /etc/*target/pr/* /var/target/pr/*; " + start
+			start, keys = "rm -f /etc/*target/pr/* /var/target/pr/*; "+start, 0
 		}
+		has := fmt.Sprintf("cat %[1]s; [ $(grep -c 'Key: 0x4b' %[1]s) = %[2]d ]", targetKeys, keys)
 		return s.whileWriting(
 			s.on(s.target, "sync -f /etc"), // the kernel's target does not flush its file of reservations
-			func() error { return s.target.PowerCut(s.ctx) }, s.switchOn(s.target), s.on(s.target, start),
+			func() error { return s.target.PowerCut(s.ctx) }, s.switchOn(s.target),
+			s.drop(s.target.Address(0), s.target.Address(1)), s.on(s.target, start), s.on(s.target, has), s.drop(), // no node can register before the check
 			func() error { return each(s.Nodes(), s.awaitPaths) }, s.whole, func() error {
 				holder, _, err := s.holder(s.ctx, s.anyUp())
 				return errors.Join(err, s.refusedWrite(s.others(holder)[0])())
@@ -322,10 +332,7 @@ func (s *san) withoutReservations() error {
 		s.on(n, "sg_turs /dev/sda; sg_persist -n --out --register-ignore --param-sark=0xbeef /dev/sda"), s.shows(vmStep, "doctor --all", "the key 0xbeef, which is not of this service"),
 		s.prints(s.Node(2), "volume claim one --yes", true), s.refusedWrite(n),
 		s.on(s.target, "echo 0 >"+emulatePR), s.shows(vmStep, "doctor --all", "the target has no persistent reservations", `proofs = ["bmc-off"]`),
-		func() error {
-			return put(s.ctx, n, clusterFile, s.document+"[service.fencing]\nproofs = [\"bmc-off\"]\n")
-		},
-		s.prints(n, "config apply --yes "+clusterFile, true), s.shows(vmStep, "doctor --all", "so a failover needs the BMC"),
+		s.applies(n, s.document+"[service.fencing]\nproofs = [\"bmc-off\"]\n"), s.shows(vmStep, "doctor --all", "so a failover needs the BMC"),
 		s.prints(n, "service start one", true), ready, func() error { return s.cut("power cut without reservations", ready) },
 	)
 }

@@ -3,9 +3,12 @@ package cases
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/volume/backup"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -13,7 +16,7 @@ func init() {
 	addSAN("vm/lun-thin", func(s *san) error {
 		s.volumeSize = "200M"
 		return inTurn(s.connect, func() error { return s.formWith("\nthin = true") }, func() error {
-			return s.parts(s.snapshots, s.rehearsals, s.thinBackups, s.poolFull, s.thinHolderHangs, s.stoppedThin)
+			return s.parts(s.snapshots, s.rehearsals, s.upgradeUndone, s.schedules, s.thinBackups, s.poolFull, s.thinHolderHangs, s.stoppedThin)
 		})
 	})
 }
@@ -96,6 +99,49 @@ func (s *san) rehearsals() error {
 			}),
 		)
 	})()
+}
+
+// upgradeUndone breaks the front-end. keepone returns to the state before, and has kept both states.
+func (s *san) upgradeUndone() error {
+	return s.withHolder(func(_, other *lab.Node) error {
+		return s.afterWriting(
+			s.prints(other, "service upgrade one --auto-rollback -- rm /usr/bin/keepone-frontend", false, "one runs again as before the upgrade"),
+			s.whole, s.prints(other, "volume snapshot list one", true, "before-upgrade-", "before-rollback-"),
+			s.removeSnapshots(other),
+		)
+	})()
+}
+
+func (s *san) removeSnapshots(n *lab.Node) func() error {
+	return s.on(n, `for name in $(keepone volume snapshot list one | grep -oE '(before|daily|backup)-[^ ]+'); do keepone volume snapshot remove one $name || exit; done`)
+}
+
+// schedules has a snapshot and a backup made without an operator. Only the holder has the backup's directory.
+func (s *san) schedules() error {
+	return s.withHolder(func(holder, other *lab.Node) error {
+		scheduled := strings.Replace(s.document, "[service.volume]\n", "[service.backup]\nto = \"/root/scheduled\"\nevery = \"24h\"\n\n[service.volume]\ndaily_snapshots = 1\n", 1)
+		return inTurn(
+			s.prepareFolder(holder, "/root/scheduled"), s.applies(other, scheduled),
+			s.shows(vmFormLimit, "volume snapshot list one", "daily-", "backup-"), s.shows(vmFormLimit, "status -o json", `"to": "/root/scheduled"`, `"time": "20`, `"failure": ""`),
+			s.on(holder, "ls /root/scheduled/one/*.json"), s.applies(other, s.document), s.removeSnapshots(other),
+		)
+	})()
+}
+
+// prepareFolder does what --init does, without a backup, after which none would be due.
+func (s *san) prepareFolder(n *lab.Node, folder string) func() error {
+	return func() error {
+		const mark = "keepone-backups.json"
+		prepared, err := backup.Prepare(filepath.Join(s.Work, "prepared"))
+		if err != nil {
+			return err
+		}
+		text, err := os.ReadFile(filepath.Join(prepared.Path, mark))
+		if err != nil {
+			return err
+		}
+		return inTurn(s.on(n, "mkdir "+folder), func() error { return put(s.ctx, n, filepath.Join(folder, mark), string(text)) })
+	}
 }
 
 // thinBackups makes a chain while the service runs, and tries it. An operator's reader does not delay the stop.
