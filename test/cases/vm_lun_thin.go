@@ -174,7 +174,8 @@ func (s *san) poolFull() error {
 func (s *san) thinHolderHangs() error {
 	return s.withHolder(func(holder, other *lab.Node) error {
 		return s.afterWriting(
-			s.on(holder, "keepone volume snapshot one --name cut >/dev/null 2>&1 & until pgrep -xa lvm | grep -q lvcreate; do sleep 0.5; done; sleep 2"),
+			s.on(holder, `keepone volume snapshot one --name cut >/root/cut 2>&1 &
+				until pgrep -f 'lvm [l]vcreate'; do sleep 0.5; kill -0 $! || { cat /root/cut; exit 1; }; done`),
 			func() error { return holder.Pause(s.ctx) }, func() error { _, err := s.awaitHolder(s.ctx, vmTakeover, holder); return err },
 			func() error { return holder.Continue(s.ctx) }, s.whole, s.refusedWrite(holder), s.prints(other, "volume snapshot one --name later", true),
 		)
