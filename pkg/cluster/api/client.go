@@ -22,8 +22,8 @@ var (
 )
 
 // CallLocal sends a request to the daemon behind the socket at path. It passes every line but the
-// last to onEvent, and decodes the last one into resp. Both may be nil. Only the connection has a
-// time limit here; ctx bounds the rest. When ctx ends, the operation continues. Errors are
+// last to onEvent, and decodes the last one into resp. Both may be nil. Only ctx bounds the wait for
+// the answer. When ctx ends, the operation continues. Errors are
 // ErrNoDaemon, ErrNoAccess, or an *Error with the handler's code, which is CodeUnknown if the
 // daemon ended before the last line.
 func CallLocal(ctx context.Context, path, method string, req any, onEvent func(json.RawMessage), resp any) error {
@@ -35,8 +35,7 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 	if err != nil {
 		return fmt.Errorf("ask keeponed: encode: %w", err)
 	}
-	d := net.Dialer{Timeout: dialLocalLimit}
-	conn, err := d.DialContext(ctx, "unix", path)
+	conn, err := dialLocal(ctx, path)
 	if err != nil {
 		return dialError(path, err)
 	}
@@ -72,6 +71,12 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 			return nil
 		}
 	}
+}
+
+// dialLocal never waits: the kernel connects at once, or refuses, also if the daemon's queue is full. A
+// time limit would only end for a caller that gets no processor, and a running daemon would count as dead.
+func dialLocal(ctx context.Context, path string) (net.Conn, error) {
+	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
 
 func dialError(path string, err error) error {

@@ -28,7 +28,6 @@ const (
 	maxLine         = 4 << 20 // several times the size of a cluster document
 	requestTimeout  = 5 * time.Second
 	maxLocal        = 128
-	dialLocalLimit  = 2 * time.Second
 	firstLineBuffer = 4 << 10
 )
 
@@ -134,7 +133,7 @@ func (s *Local) Handle(method string, need Access, h LocalHandler) {
 // Listen opens the socket with mode 0660 for root and the group keepone, or 0600 if there is no
 // such group. It replaces the socket of a dead daemon, but not of a running one.
 func (s *Local) Listen(path string) error {
-	if c, err := net.DialTimeout("unix", path, dialLocalLimit); err == nil {
+	if c, err := dialLocal(context.Background(), path); err == nil {
 		c.Close()
 		return fmt.Errorf("listen on %s: another keeponed answers there", path)
 	}

@@ -161,6 +161,27 @@ func TestNoDaemonSaysWhatToDo(t *testing.T) {
 }
 
 // The only test with real sockets: freebind, ALPN, a call and its answer.
+// A daemon that hangs accepts no connection. When its queue is full, a caller does not wait.
+func TestFullQueueIsRefusedAtOnce(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(fd)
+	if err := errors.Join(unix.Bind(fd, &unix.SockaddrUnix{Name: path}), unix.Listen(fd, 0)); err != nil {
+		t.Fatal(err)
+	}
+	first, err := dialLocal(t.Context(), path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	if err := CallLocal(t.Context(), path, "status", nil, nil, nil); !errors.Is(err, ErrNoDaemon) || !errors.Is(err, unix.EAGAIN) {
+		t.Error(err)
+	}
+}
+
 func TestRealTCP(t *testing.T) {
 	ida, idb := twoNodes(t)
 	l, err := Listen(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
