@@ -177,9 +177,16 @@ func (s *san) thinHolderHangs() error {
 			s.on(holder, `keepone volume snapshot one --name cut >/root/cut 2>&1 &
 				until pgrep -f 'lvm [l]vcreate'; do sleep 0.5; kill -0 $! || { cat /root/cut; exit 1; }; done`),
 			func() error { return holder.Pause(s.ctx) }, func() error { _, err := s.awaitHolder(s.ctx, vmTakeover, holder); return err },
-			func() error { return holder.Continue(s.ctx) }, s.whole, s.refusedWrite(holder), s.prints(other, "volume snapshot one --name later", true),
+			func() error { return holder.Continue(s.ctx) }, s.whole, s.refusedWrite(holder), s.keptIfDone(holder),
+			s.prints(other, "volume snapshot one --name later", true),
 		)
 	})()
+}
+
+// keptIfDone checks the answer for the snapshot that was cut off. It may have failed. If it has not, it must exist.
+func (s *san) keptIfDone(n *lab.Node) func() error {
+	return s.on(n, `while pgrep -x keepone >/dev/null; do sleep 2; done; cat /root/cut; keepone volume snapshot list one | tee /root/list
+		! grep -q ^Done /root/cut || grep -qw cut /root/list`)
 }
 
 // stoppedThin works without a holder. The restored volume has every record.
