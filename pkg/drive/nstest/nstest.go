@@ -72,7 +72,7 @@ func enter() int {
 	switch {
 	case err == nil:
 		return 0
-	case errors.As(err, &exit):
+	case errors.As(err, &exit) && exit.Exited(): // a signal is printed: a crash in a thread of Ceph prints nothing
 		return exit.ExitCode()
 	}
 	fmt.Fprintln(os.Stderr, err)

@@ -465,6 +465,11 @@ func TestCostsByManager(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
+	// Another process waits for the manager. An answer that comes after the time limit of a call would
+	// overwrite memory of this one.
+	if out, err := cluster.Run(ctx, "ceph", "--id", "asker", "osd", "ok-to-stop", "0"); ctx.Err() != nil { // its answer is no
+		t.Fatalf("wait for the manager: %v %s", err, out)
+	}
 	asker := control(t, "asker")
 	cost, err := asker.costsOfOSDs(here)
 	for (errno(err) == unix.EAGAIN || asker.hung) && ctx.Err() == nil { // it still starts, or has not heard of every group yet
