@@ -23,6 +23,7 @@ type Details struct {
 	HostFiles bool
 	DeployID  string // its name or UUID in libvirt
 	Needs     Needs
+	Lock      Lock
 }
 
 // Placement is a time that a VM spent on one host. A step that was not reached has the zero time.
@@ -75,6 +76,7 @@ func parseDetails(payload string) (Details, error) {
 		State   int      `xml:"STATE"`
 		LCM     int      `xml:"LCM_STATE"`
 		Resched int      `xml:"RESCHED"`
+		Lock    Lock     `xml:"LOCK>LOCKED"`
 		Heard   int64    `xml:"LAST_POLL"`
 		History []struct {
 			Host      string `xml:"HOSTNAME"`
@@ -98,6 +100,7 @@ func parseDetails(payload string) (Details, error) {
 	}
 	d := Details{State: v.State, LCM: v.LCM, Resched: v.Resched == 1, Message: strings.TrimSpace(v.User.Scheduler), Heard: unixTime(v.Heard)}
 	d.HostFiles = v.Template.TPM != nil || v.Template.Firmware != "" && !strings.EqualFold(v.Template.Firmware, "bios")
+	d.Lock = v.Lock
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)
 	if d.Message == "" {
 		d.Message = strings.TrimSpace(v.User.Error)

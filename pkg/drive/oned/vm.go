@@ -19,6 +19,7 @@ type VM struct {
 	Resched bool   // the scheduler is to move it to another host
 	Action  Action // that ended its time on the host
 	Created time.Time
+	Lock    Lock
 }
 
 // States of a VM.
@@ -87,12 +88,13 @@ func parseVMs(payload string) ([]VM, error) {
 		State   int      `xml:"STATE"`
 		LCM     int      `xml:"LCM_STATE"`
 		Resched int      `xml:"RESCHED"`
+		Lock    Lock     `xml:"LOCK>LOCKED"`
 		Created int64    `xml:"STIME"`
 		History []record `xml:"HISTORY_RECORDS>HISTORY"`
 	}
 	var all []VM
 	err := parsePool(payload, "VM_POOL", "VM", func(v vm) {
-		one := VM{ID: v.ID, Name: v.Name, State: v.State, LCM: v.LCM, HostID: -1, Resched: v.Resched == 1, Created: unixTime(v.Created)}
+		one := VM{ID: v.ID, Name: v.Name, State: v.State, LCM: v.LCM, HostID: -1, Resched: v.Resched == 1, Created: unixTime(v.Created), Lock: v.Lock}
 		if n := len(v.History); n > 0 {
 			last := v.History[n-1]
 			one.Host, one.HostID, one.Action = last.Host, last.ID, Action(last.Action)
