@@ -134,7 +134,7 @@ const (
 // isHit reports whether a VM has ended with the loss of its host, or was being migrated from there. heard is the
 // host's last heartbeat.
 func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool {
-	last, down := d.Last(), s.wall(lost.machine.down)
+	last, down := d.Last(), s.wall(lost.machine.Down)
 	switch phase := phaseOf(d); {
 	case phase == phaseMigrate && previous(d).HostID == lost.ID:
 		last = previous(d)
@@ -330,7 +330,7 @@ func (j judged) migrating() verdict {
 		return verdict{order: orderSuccess}
 	case here: // libvirt ends a copy whose source is lost
 		return verdict{}
-	case hasLeft || j.d.Last().Start.Before(j.wall(j.on.machine.down)):
+	case hasLeft || j.d.Last().Start.Before(j.wall(j.on.machine.Down)):
 		return verdict{order: orderFailure, hangs: from.isOff()}
 	}
 	return waits(opennebula.ForHost, "it was being migrated from %s, which may still run it", from.Name)

@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // The whole loop runs in the scenarios guests-* of test/scenario. These tests are about single decisions.
@@ -23,9 +24,9 @@ var began = time.Unix(1_800_000_000, 0) // of the front-end
 func newSurvey() *survey {
 	s := &survey{now: began.Add(time.Hour), started: began, details: map[int]oned.Details{}, shared: map[int]bool{0: true}, asked: true}
 	for id, name := range []string{"n1", "n2", "n3"} {
-		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: machine{name: core.NodeName(name), power: powerOff}}
+		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: power.Machine{Name: core.NodeName(name), State: power.Off}}
 		if id > 0 {
-			h.machine.power, h.domains = powerUp, libvirt.Domains{}
+			h.machine.State, h.domains = power.Up, libvirt.Domains{}
 		}
 		s.hosts = append(s.hosts, h)
 	}
@@ -98,10 +99,10 @@ func TestOnlyANewVMIsRecreated(t *testing.T) {
 
 func TestNoStartOfAVMThatMayRun(t *testing.T) {
 	for name, change := range map[string]func(*survey){
-		"its host is silent":   func(s *survey) { s.hosts[0].machine.power = powerSilent },
-		"its host may boot":    func(s *survey) { s.hosts[0].machine.power = powerUnknown },
+		"its host is silent":   func(s *survey) { s.hosts[0].machine.State = power.Silent },
+		"its host may boot":    func(s *survey) { s.hosts[0].machine.State = power.Unknown },
 		"another host runs it": func(s *survey) { s.hosts[2].domains[0] = false },
-		"libvirt is silent":    func(s *survey) { s.hosts[0].machine.power = powerUp },
+		"libvirt is silent":    func(s *survey) { s.hosts[0].machine.State = power.Up },
 		"its disks are local":  func(s *survey) { s.shared = nil },
 		"one disk is local":    func(s *survey) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
 		"it has a TPM": func(s *survey) {
@@ -180,27 +181,6 @@ func TestHostWithoutLogin(t *testing.T) {
 	}
 }
 
-func TestOnlyAProofIsOff(t *testing.T) {
-	proof := core.Proof{Kind: core.ProofBMCOff, BootID: "b", At: 5}
-	for name, c := range map[string]struct {
-		proof core.Proof
-		state core.NodeState
-		view  core.NodeView
-		off   bool
-	}{
-		"proven":            {proof, core.NodeFenced, core.NodeView{Live: core.LiveSuspect}, true},
-		"silent":            {core.Proof{}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
-		"storage":           {core.Proof{Kind: core.ProofStorage, BootID: "b"}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
-		"heard again":       {proof, core.NodeFenced, core.NodeView{Live: core.LiveOnline, BootID: "b"}, false},
-		"the leader is new": {proof, core.NodeFenced, core.NodeView{}, false},
-	} {
-		state := core.State{Nodes: map[core.NodeName]core.Node{"n1": {BootID: "b", State: c.state}}, Fences: []core.Fence{{BootID: "b", Proofs: []core.Proof{c.proof}}}}
-		if m := nodeOf(&state, core.View{Nodes: map[core.NodeName]core.NodeView{"n1": c.view}}, "n1", 9); (m.power == powerOff) != c.off || m.power == powerUp {
-			t.Errorf("%s: %+v", name, m)
-		}
-	}
-}
-
 // outside is what a Restarter on n2 reaches. It records what is changed.
 type outside struct {
 	Cloud
@@ -248,7 +228,7 @@ func TestChangeDuringAPass(t *testing.T) {
 			o.details[0] = oned.Details{State: oned.StateActive, LCM: oned.LCMUnknown, Placements: []oned.Placement{{}, {HostID: 2}}}
 		},
 		"the host is heard":        func(o *outside) { o.state.Nodes["n1"] = core.Node{State: core.NodeOnline} },
-		"the host can have booted": func(o *outside) { o.now = o.now.Add(offValid + 1) },
+		"the host can have booted": func(o *outside) { o.now = o.now.Add(power.OffValid + 1) },
 		"maintenance mode":         func(o *outside) { o.state.Maintenance.On = true },
 		"a rollback": func(o *outside) {
 			o.state.Services["one"] = core.Service{Grant: o.state.Services["one"].Grant, TurnedBack: core.TurnedBack{Cause: core.TurnRollback}}
@@ -271,42 +251,12 @@ func TestChangeDuringAPass(t *testing.T) {
 	}
 }
 
-// bmc implements the reading of Machines.
-type bmc struct {
-	Machines
-	off bool
-	err error
-}
-
-func (b bmc) IsOff(context.Context, core.NodeName) (bool, error) { return b.off, b.err }
-
-func TestOldProofIsReadAgain(t *testing.T) {
-	dead := bmc{err: errors.New("no answer")}
-	for name, c := range map[string]struct {
-		age  time.Duration
-		bmc  bmc
-		last offReading
-		want power
-	}{
-		"a new proof":        {age: readAgain, want: powerOff},
-		"off":                {age: time.Minute, bmc: bmc{off: true}, want: powerOff},
-		"on":                 {age: time.Minute, want: powerUnknown},
-		"no answer":          {age: time.Minute, bmc: dead, want: powerOff},
-		"on, then no answer": {age: time.Minute, bmc: dead, last: offReading{at: 2, on: true}, want: powerUnknown},
-	} {
-		r := Restarter{Cluster: &outside{now: core.Time(1).Add(c.age)}, Machines: c.bmc}
-		if m, _ := r.stillOff(t.Context(), machine{power: powerOff, offAt: 1}, c.last); m.power != c.want {
-			t.Errorf("%s: %+v", name, m)
-		}
-	}
-}
-
 // TestFailedMigrationIsNoStart: the VM was being migrated when its host rebooted, and OpenNebula has given up since.
 func TestFailedMigrationIsNoStart(t *testing.T) {
 	s := newSurvey()
 	vm := s.add("RUNNING", 1, 2, 1)
 	s.at = core.Time(time.Hour)
-	s.hosts[1].machine.down = s.at.Add(-time.Second)
+	s.hosts[1].machine.Down = s.at.Add(-time.Second)
 	if s.isHit(vm, s.details[vm], s.hosts[1], 0) {
 		t.Error("a VM that was started after the boot is hit")
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 const (
@@ -62,7 +63,7 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, 
 // unchanged reports whether no machine has been heard again, booted or been lost since state, and none that is off
 // can have booted unheard.
 func (r *Restarter) unchanged(state *core.State, s *survey) bool {
-	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && r.Cluster.Now().Sub(h.machine.offAt) > offValid }) {
+	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && r.Cluster.Now().Sub(h.machine.OffAt) > power.OffValid }) {
 		return false
 	}
 	now, _ := r.Cluster.Watch()
@@ -221,7 +222,7 @@ func isOfOtherNode(state *core.State, s *survey, lost *host, client string) bool
 	at, err := netip.ParseAddrPort(address)
 	return err == nil && slices.ContainsFunc(state.Spec.Nodes, func(n core.NodeSpec) bool {
 		h := s.hostOf(n.Name)
-		return n.Name != lost.machine.name && slices.Contains(n.Links, at.Addr().Unmap()) && (h == nil || !h.isOff())
+		return n.Name != lost.machine.Name && slices.Contains(n.Links, at.Addr().Unmap()) && (h == nil || !h.isOff())
 	})
 }
 
@@ -232,7 +233,7 @@ func (r *Restarter) noteCut(ctx context.Context, l *loss, failure error) {
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
 	defer cancel()
-	key := opennebula.LossKey(r.Service, l.machine.name)
+	key := opennebula.LossKey(r.Service, l.machine.Name)
 	_, _ = table.Commit(ctx, r.Cluster, func(s *core.State) (core.Command, error) { // only texts for operators depend on it
 		row, has := opennebula.Losses.Get(s, key)
 		if !has || row.Value.Times.Ready != 0 && failure == nil {

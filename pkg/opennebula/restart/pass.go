@@ -13,12 +13,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // loss is the row of a machine during one pass.
 type loss struct {
 	opennebula.Loss
-	machine  machine
+	machine  power.Machine
 	host     *host // nil: it is no host of OpenNebula
 	allClear bool  // an event has said that it is silent, and now it is heard
 }
@@ -34,7 +35,7 @@ func (r *Restarter) pass(ctx context.Context) (pace, error) {
 		return paceWatch, err
 	}
 	state, _ = r.Cluster.Watch()
-	machines := r.machines(ctx, &state, view)
+	machines := r.powerReader().Machines(ctx, &state, view)
 	losses, next := r.losses(&state, machines)
 	if len(losses) == 0 && r.swept {
 		return next, nil
@@ -44,7 +45,7 @@ func (r *Restarter) pass(ctx context.Context) (pace, error) {
 		return paceWatch, err
 	}
 	for _, l := range losses {
-		if l.host = s.hostOf(l.machine.name); l.Down != 0 && l.Times.Answered == 0 {
+		if l.host = s.hostOf(l.machine.Name); l.Down != 0 && l.Times.Answered == 0 {
 			l.Times.Answered = s.at
 		}
 	}
@@ -71,26 +72,26 @@ func (r *Restarter) mayAct(s *core.State) bool {
 }
 
 // losses returns the machines that are lost, or that are not back in OpenNebula yet.
-func (r *Restarter) losses(s *core.State, machines []machine) (all []*loss, next pace) {
+func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss, next pace) {
 	setup, _ := opennebula.Restarts(s, r.Service)
 	// After a turn of the volume, OpenNebula does not know what has become of the VMs of earlier losses.
 	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
 	after := s.Spec.Service(r.Service).Guests.WithDefaults().After
 	for _, m := range machines {
-		row, _ := opennebula.Losses.Get(s, opennebula.LossKey(r.Service, m.name))
+		row, _ := opennebula.Losses.Get(s, opennebula.LossKey(r.Service, m.Name))
 		l := &loss{Loss: row.Value, machine: m}
-		switch isDown := m.power == powerOff || m.power == powerUp; {
-		case isDown && m.down > max(since, l.Down) && (l.Down != 0 || !l.Open || m.down > l.Times.Heard):
+		switch isDown := m.State == power.Off || m.State == power.Up; {
+		case isDown && m.Down > max(since, l.Down) && (l.Down != 0 || !l.Open || m.Down > l.Times.Heard):
 			l.begin(s, since)
 		case l.Open && l.Down != 0 && l.Down <= since:
 			l.Loss = opennebula.Loss{Down: l.Down}
 		case l.Open:
-		case m.power == powerSilent && (m.silent >= after || m.bmc.off && !m.isNode):
-			l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: m.heard}}
-		case m.power == powerUnknown && m.down > max(since, l.Down) && m.isNode && m.offAt == 0:
+		case m.State == power.Silent && (m.Silent >= after || m.BMC.Off && !m.IsNode):
+			l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: m.Heard}}
+		case m.State == power.Unknown && m.Down > max(since, l.Down) && m.IsNode && m.OffAt == 0:
 			next = paceBusy // a proof can come before the node counts as silent
 			continue
-		case m.power == powerSilent || m.power == powerUnknown && m.down > max(since, l.Down):
+		case m.State == power.Silent || m.State == power.Unknown && m.Down > max(since, l.Down):
 			next = max(next, paceWatch)
 			continue
 		default:
@@ -104,18 +105,18 @@ func (r *Restarter) losses(s *core.State, machines []machine) (all []*loss, next
 // begin records a new proof or boot. A loss that is open goes on, because its VMs are still to run again.
 func (l *loss) begin(s *core.State, since core.Time) {
 	m := l.machine
-	if l.Open && l.Down > since && (m.power == powerUp || len(l.Pending) > 0) {
-		if l.Down = m.down; m.power == powerOff {
+	if l.Open && l.Down > since && (m.State == power.Up || len(l.Pending) > 0) {
+		if l.Down = m.Down; m.State == power.Off {
 			l.Left = nil // they may have been started since
 		}
 		return
 	}
-	times := opennebula.LossTimes{Heard: cmp.Or(m.heard, m.down), Noticed: m.down, Proven: m.down}
+	times := opennebula.LossTimes{Heard: cmp.Or(m.Heard, m.Down), Noticed: m.Down, Proven: m.Down}
 	if l.Open && l.Down == 0 {
 		times.Heard = l.Times.Heard
 	}
 	for _, f := range s.Fences {
-		if f.Node == m.name && f.State == core.FenceConfirmed && f.Closed == m.down {
+		if f.Node == m.Name && f.State == core.FenceConfirmed && f.Closed == m.Down {
 			times.Noticed = f.Ordered
 		}
 	}
@@ -123,7 +124,7 @@ func (l *loss) begin(s *core.State, since core.Time) {
 	if l.Open {
 		told = l.Told
 	}
-	l.Loss = opennebula.Loss{Down: m.down, Open: true, Proof: m.proof, Times: times, Told: told}
+	l.Loss = opennebula.Loss{Down: m.Down, Open: true, Proof: m.Proof, Times: times, Told: told}
 }
 
 // disable disables every host that is off, before any VM moves: OpenNebula would place VMs there. The mark comes
@@ -152,8 +153,8 @@ func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, los
 	for _, h := range s.hosts {
 		switch open := slices.ContainsFunc(losses, func(l *loss) bool { return l.Open && l.host == h }); {
 		case !h.Lost || open:
-		case h.machine.power != powerUp:
-			left = left || h.machine.name != ""
+		case h.machine.State != power.Up:
+			left = left || h.machine.Name != ""
 		default:
 			if err := r.enable(ctx, state, h); err != nil {
 				return err
@@ -170,7 +171,7 @@ func (r *Restarter) enable(ctx context.Context, state *core.State, h *host) (err
 	case !h.Lost:
 		return nil
 	case h.State != oned.HostDisabled: // enabling any other one would make it wait for its next full report
-	case state.Nodes[h.machine.name].Standby:
+	case state.Nodes[h.machine.Name].Standby:
 		err = r.Cloud.MarkDrained(ctx, h.ID, true)
 	default:
 		err = r.Cloud.SetHost(ctx, h.ID, oned.EnableHost)
@@ -275,13 +276,13 @@ func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l 
 		return paceNone
 	}
 	working := r.enter(s, l, p)
-	if l.machine.power == powerSilent {
+	if l.machine.State == power.Silent {
 		r.fenceIfDue(ctx, state, s, l)
 	}
 	switch {
 	case working:
 		return paceBusy
-	case !l.host.isUp() && len(l.Pending) == 0 && l.machine.power == powerOff:
+	case !l.host.isUp() && len(l.Pending) == 0 && l.machine.State == power.Off:
 		return paceNone
 	case !l.host.isUp():
 		return paceWatch
@@ -359,7 +360,7 @@ func (l *loss) news(now core.Time) (opennebula.Told, bool) {
 		return is, false
 	case is.Down == 0 && !is.Obstacle:
 		return is, true
-	case l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery, l.Open && l.machine.power == powerUp && now.Sub(l.Down) < bootTime:
+	case l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery, l.Open && l.machine.State == power.Up && now.Sub(l.Down) < bootTime:
 		return is, false
 	}
 	return is, is.Down == waiting || is.Obstacle || now.Sub(l.Times.Answered) > opennebula.SlowStart
@@ -370,7 +371,7 @@ const storeLimit = 5 * time.Second
 
 // store commits the row if it has changed. It is refused if another holder has changed it since state.
 func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error {
-	key := opennebula.LossKey(r.Service, l.machine.name)
+	key := opennebula.LossKey(r.Service, l.machine.Name)
 	told, tell := l.news(r.Cluster.Now())
 	if tell {
 		l.Told = told
@@ -380,15 +381,15 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 		return err
 	}
 	if c.Service = r.Service; tell {
-		c.EventKind, c.Node, c.Proof, c.Reason, c.Phases = core.EventGuests, l.machine.name, l.Proof, l.Reason(l.machine.name), l.Times.Phases()
+		c.EventKind, c.Node, c.Proof, c.Reason, c.Phases = core.EventGuests, l.machine.Name, l.Proof, l.Reason(l.machine.Name), l.Times.Phases()
 	}
 	if l.allClear {
-		c.EventKind, c.Node, c.Reason = core.EventGuests, l.machine.name, fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", l.machine.name)
+		c.EventKind, c.Node, c.Reason = core.EventGuests, l.machine.Name, fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", l.machine.Name)
 	}
 	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
 	defer cancel()
 	if _, err := r.Cluster.Propose(ctx, c); err != nil {
-		return fmt.Errorf("store the loss of %s: %w", l.machine.name, err)
+		return fmt.Errorf("store the loss of %s: %w", l.machine.Name, err)
 	}
 	return nil
 }

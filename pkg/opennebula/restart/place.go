@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // refusalValid is how long a host is left out for a VM after OpenNebula has refused to move it there.
@@ -220,12 +221,12 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 	if err != nil {
 		return forecast, err
 	}
-	s, err := r.read(ctx, &state, r.machines(ctx, &state, view))
+	s, err := r.read(ctx, &state, r.powerReader().Machines(ctx, &state, view))
 	if err != nil || s.hostOf(node) == nil {
 		return forecast, err
 	}
 	lost := s.hostOf(node)
-	lost.machine.power = powerOff
+	lost.machine.State = power.Off
 	if err := r.readDetails(ctx, s, func(vm oned.VM) bool { return vm.HostID == lost.ID && vm.State == oned.StateActive }); err != nil {
 		return forecast, err
 	}

@@ -3,7 +3,6 @@
 // continues where this one has ended.
 //
 //	restart.go  the loop, and what it works with
-//	machine.go  whether a machine is up, silent or proven off
 //	survey.go   reads OpenNebula, and asks the hosts which VMs they run
 //	judge.go    decides the next command for one VM; does no I/O
 //	place.go    chooses the hosts; does no I/O
@@ -29,6 +28,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // Reader reads OpenNebula. *oned.Client is one.
@@ -117,7 +117,7 @@ type memory struct {
 	tested  map[int]loginTest // by host
 	logins  map[int]time.Time // when they were ended last, by host
 	fences  map[core.NodeName]*fenceTry
-	offRead map[core.NodeName]offReading
+	power   *power.Reader
 	fencing clock.Group
 	running context.Context // of Run: a request for a fence outlasts its pass
 	failure string          // of the last pass
@@ -199,6 +199,14 @@ func (r *Restarter) Run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// powerReader returns the reader that classifies the machines. It keeps its BMC readings between passes.
+func (r *Restarter) powerReader() *power.Reader {
+	if r.power == nil {
+		r.power = &power.Reader{Cluster: r.Cluster, IsOff: r.Machines.IsOff, Log: r.Log}
+	}
+	return r.power
 }
 
 // holds reports whether the run of the front-end goes on, and keepone is to restart its virtual machines.

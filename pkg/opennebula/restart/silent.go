@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // The time between two requests to fence a machine doubles from the first to the last.
@@ -34,13 +35,13 @@ type fenceTry struct {
 // updateSilent is for a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
 func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *survey, l *loss) pace {
 	l.Pending = s.activeOn(l.host)
-	switch l.machine.power {
-	case powerUp, powerOff: // it is heard again, or its proof is older than the setup or the state of the volume
-		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.down}, l.Told.At != 0 && l.machine.power == powerUp
+	switch l.machine.State {
+	case power.Up, power.Off: // it is heard again, or its proof is older than the setup or the state of the volume
+		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == power.Up
 		return paceNone
-	case powerSilent:
+	case power.Silent:
 		r.fenceIfDue(ctx, state, s, l)
-	case powerUnknown:
+	case power.Unknown:
 	}
 	return paceWatch
 }
@@ -60,17 +61,17 @@ func (s *survey) activeOn(h *host) (vms []int) {
 // still refuse it. A host whose BMC reports off is fenced at once: that only commits the proof.
 func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey, l *loss) {
 	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
-	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.name)
+	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
 	switch {
-	case l.host == nil || m.bmc.off && m.isNode: // the leader commits the proof of a node
-	case m.bmc.off:
+	case l.host == nil || m.BMC.Off && m.IsNode: // the leader commits the proof of a node
+	case m.BMC.Off:
 		l.Obstacle = r.requestFence(ctx, l)
-	case m.silent < after || len(s.activeOn(l.host)) == 0:
-	case !m.bmc.on:
+	case m.Silent < after || len(s.activeOn(l.host)) == 0:
+	case !m.BMC.On:
 		l.Obstacle, l.Advice = noProof(state, m)
 	case !l.host.Lost && (l.host.State == oned.HostDisabled || l.host.State == oned.HostOffline):
-		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.name, l.host.State), fence
-	case !m.isNode && s.mostHostsHang():
+		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.Name, l.host.State), fence
+	case !m.IsNode && s.mostHostsHang():
 		l.Obstacle, l.Advice = "Most hosts are silent and on, so their network may be the cause, and none is powered off", "Check that network. "+fence
 	default:
 		if l.Obstacle = r.requestFence(ctx, l); l.Obstacle != "" {
@@ -80,18 +81,18 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 }
 
 // noProof returns why a machine whose BMC does not answer can't be proven off, and what to do.
-func noProof(state *core.State, m machine) (obstacle, advice string) {
-	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read %s", m.name, core.Truncate(strings.TrimPrefix(m.bmc.failure, "nothing "), maxReason))
-	switch spec := state.Spec.Machine(m.name); {
+func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
+	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read %s", m.Name, core.Truncate(strings.TrimPrefix(m.BMC.Failure, "nothing "), maxReason))
+	switch spec := state.Spec.Machine(m.Name); {
 	case spec == nil || spec.BMC == nil:
-		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.name)
-	case m.bmc.failure == "": // a new leader has not read it yet
+		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.Name)
+	case m.BMC.Failure == "": // a new leader has not read it yet
 		return "", ""
 	}
-	if !m.isNode {
+	if !m.IsNode {
 		return obstacle, "Repair its BMC. Or pull its power cord, and only then run `onevm resched` for its VMs"
 	}
-	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.name)
+	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
 }
 
 // mostHostsHang reports whether several hosts with a guard are silent without being off, and more than are heard.
@@ -99,10 +100,10 @@ func (s *survey) mostHostsHang() bool {
 	silent, up := 0, 0
 	for _, h := range s.hosts {
 		switch {
-		case h.machine.isNode:
-		case h.machine.power == powerSilent && !h.machine.bmc.off:
+		case h.machine.IsNode:
+		case h.machine.State == power.Silent && !h.machine.BMC.Off:
 			silent++
-		case h.machine.power == powerUp:
+		case h.machine.State == power.Up:
 			up++
 		}
 	}
@@ -111,10 +112,10 @@ func (s *survey) mostHostsHang() bool {
 
 // requestFence begins a request unless one is open or has just failed. It returns why the last one has failed.
 func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
-	try := r.fences[l.machine.name]
+	try := r.fences[l.machine.Name]
 	if try == nil || try.silence != l.Times.Heard {
 		try = &fenceTry{silence: l.Times.Heard}
-		r.fences[l.machine.name] = try
+		r.fences[l.machine.Name] = try
 	}
 	try.mu.Lock()
 	defer try.mu.Unlock()

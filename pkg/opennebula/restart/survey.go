@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // survey is what one pass knows of OpenNebula and of its hosts.
@@ -29,7 +30,7 @@ type survey struct {
 // host is a host of OpenNebula.
 type host struct {
 	oned.Offer
-	machine machine // without a name, keepone receives no heartbeats of it
+	machine power.Machine // without a name, keepone receives no heartbeats of it
 	answer
 	noLogin bool // the front-end can't ask its libvirt over SSH, so OpenNebula's drivers would fail there
 }
@@ -43,10 +44,10 @@ type answer struct {
 
 // isUp reports whether the host runs. Of a host without heartbeats only OpenNebula knows that.
 func (h *host) isUp() bool {
-	return h.machine.power == powerUp || h.machine.name == "" && (h.State == oned.HostMonitored || h.State == oned.HostDisabled)
+	return h.machine.State == power.Up || h.machine.Name == "" && (h.State == oned.HostMonitored || h.State == oned.HostDisabled)
 }
 
-func (h *host) isOff() bool { return h.machine.power == powerOff }
+func (h *host) isOff() bool { return h.machine.State == power.Off }
 
 // hasLibvirt reports whether keepone can ask the host for its VMs. It leaves other hosts to the host hook.
 func (h *host) hasLibvirt() bool {
@@ -66,14 +67,14 @@ func (s *survey) host(id int) *host {
 
 // hostOf returns the host that is the machine, or nil.
 func (s *survey) hostOf(name core.NodeName) *host {
-	if at := slices.IndexFunc(s.hosts, func(h *host) bool { return h.machine.name == name && h.hasLibvirt() }); at >= 0 {
+	if at := slices.IndexFunc(s.hosts, func(h *host) bool { return h.machine.Name == name && h.hasLibvirt() }); at >= 0 {
 		return s.hosts[at]
 	}
 	return nil
 }
 
 // read reads OpenNebula's hosts and the short list of its VMs.
-func (r *Restarter) read(ctx context.Context, state *core.State, machines []machine) (*survey, error) {
+func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine) (*survey, error) {
 	s := &survey{now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, details: map[int]oned.Details{}}
 	offers, err := r.Cloud.Offers(ctx)
 	if err != nil {
@@ -88,7 +89,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []mach
 		h := &host{Offer: o}
 		// I3: if two hosts have the name of one machine, its proof says nothing about either.
 		if name, known := state.Spec.MachineOf(o.Name); known && named[name] == 1 {
-			if at := slices.IndexFunc(machines, func(m machine) bool { return m.name == name }); at >= 0 {
+			if at := slices.IndexFunc(machines, func(m power.Machine) bool { return m.Name == name }); at >= 0 {
 				h.machine = machines[at]
 			}
 		}
@@ -172,7 +173,7 @@ func (r *Restarter) testLogins(ctx context.Context, s *survey) {
 	tests := make([]loginTest, len(s.hosts))
 	var testing clock.Group
 	for i, h := range s.hosts {
-		if tests[i] = r.tested[h.ID]; !h.machine.isNode || !h.isUp() || h.State != oned.HostMonitored || s.now.Sub(tests[i].at) < loginValid {
+		if tests[i] = r.tested[h.ID]; !h.machine.IsNode || !h.isUp() || h.State != oned.HostMonitored || s.now.Sub(tests[i].at) < loginValid {
 			continue
 		}
 		testing.Go(ctx, func(ctx context.Context) {
@@ -192,8 +193,8 @@ func (r *Restarter) askHost(ctx context.Context, h *host) answer {
 	ctx, cancel := clock.WithTimeout(ctx, askLimit)
 	defer cancel()
 	var node core.NodeName
-	if h.machine.isNode {
-		node = h.machine.name
+	if h.machine.IsNode {
+		node = h.machine.Name
 	}
 	domains, err := r.Machines.Domains(ctx, node, h.Name)
 	switch {
