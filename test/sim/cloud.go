@@ -31,12 +31,13 @@ type cloudHost struct {
 
 // The states of an active VM that the model has beside those of package oned.
 const (
-	lcmMigrate       = 4
-	lcmBootUnknown   = 19
-	lcmBootPoweroff  = 20
-	lcmBootFailure   = 36
-	lcmPrologUnknown = 60
-	lcmBackup        = 69
+	lcmMigrate          = 4
+	lcmShutdownPoweroff = 18
+	lcmBootUnknown      = 19
+	lcmBootPoweroff     = 20
+	lcmBootFailure      = 36
+	lcmPrologUnknown    = 60
+	lcmBackup           = 69
 )
 
 const (
@@ -211,10 +212,12 @@ func (o onedOf) SharedDatastores(ctx context.Context) (map[int]bool, error) {
 func (o onedOf) GroupRules(ctx context.Context) (map[int]oned.Rules, error) { return nil, o.call(ctx) }
 
 func (o onedOf) SetHost(ctx context.Context, host int, status oned.HostStatus) error {
-	return o.change(ctx, func() {
-		o.hosts[host].state = map[oned.HostStatus]oned.HostState{oned.EnableHost: oned.HostMonitored, oned.DisableHost: oned.HostDisabled}[status]
-		o.w.note(eventCloud, "host %s is %s", o.hosts[host].n.name, o.hosts[host].state)
-	})
+	return o.change(ctx, func() { o.setHost(o.hosts[host], status) })
+}
+
+func (c *cloud) setHost(h *cloudHost, status oned.HostStatus) {
+	h.state = map[oned.HostStatus]oned.HostState{oned.EnableHost: oned.HostMonitored, oned.DisableHost: oned.HostDisabled}[status]
+	c.w.note(eventCloud, "host %s is %s", h.n.name, h.state)
 }
 
 func (o onedOf) MarkLost(ctx context.Context, host int, lost bool) error {
@@ -297,9 +300,61 @@ func (c *cloud) moveBack(g *guest) {
 	g.set(oned.LCMRunning)
 }
 
-// Act knows only resume.
-func (o onedOf) Act(ctx context.Context, vm int, _ string) error {
-	return o.change(ctx, func() { o.resume(o.vms[vm], deployTime) })
+func (o onedOf) Act(ctx context.Context, vm int, action string) error {
+	return o.change(ctx, func() { o.act(o.vms[vm], action) })
+}
+
+// act carries out one.vm.action.
+func (c *cloud) act(g *guest, action string) {
+	switch action {
+	case "resume":
+		c.resume(g, deployTime)
+	case "poweroff", "poweroff-hard":
+		c.powerOff(g)
+	case "resched":
+		g.resched = true
+		c.w.at(slowOperation, func() { c.schedule(g) })
+	case "unresched":
+		g.resched = false
+	}
+}
+
+func (c *cloud) powerOff(g *guest) {
+	if g.d.LCM != oned.LCMRunning && g.d.LCM != oned.LCMUnknown {
+		return
+	}
+	g.set(lcmShutdownPoweroff)
+	g.last().Action = oned.ActionPoweroff
+	c.drive(g, slowOperation, func(n *node) bool {
+		c.w.note(eventGuest, "%s shuts down on %s", g.name(), n.name)
+		g.copies, g.owner = nil, ""
+		return true
+	}, func(ok bool) {
+		g.set(oned.LCMRunning)
+		if ok {
+			g.d.State, g.d.LCM, g.last().RunEnd = oned.StatePoweroff, 0, c.w.wall()
+		}
+	})
+}
+
+// schedule is OpenNebula's scheduler for a VM that is to leave its host. Its live migration takes no time.
+func (c *cloud) schedule(g *guest) {
+	from := c.hosts[g.last().HostID]
+	to := slices.IndexFunc(c.hosts, func(h *cloudHost) bool {
+		usable := !h.n.witness && h.state == oned.HostMonitored && c.reaches(h.n)
+		return h != from && usable && c.offer(h).Free.Memory >= guestMemory
+	})
+	switch {
+	case !g.resched:
+	case g.d.LCM != oned.LCMRunning:
+		g.resched = false
+	case to < 0 || !c.reaches(from.n) || !g.runsOn(from.n):
+		c.w.at(slowOperation, func() { c.schedule(g) })
+	default:
+		g.resched = false
+		c.w.note(eventGuest, "%s migrates to %s", g.name(), c.hosts[to].n.name)
+		c.put(g, c.hosts[to].n)
+	}
 }
 
 func (c *cloud) resume(g *guest, takes time.Duration) {

@@ -31,9 +31,10 @@ const (
 
 // guest is a virtual machine.
 type guest struct {
-	id   int
-	d    oned.Details // as OpenNebula has it
-	turn int          // grows with each change of d
+	id      int
+	d       oned.Details // as OpenNebula has it
+	turn    int          // grows with each change of d
+	resched bool         // the scheduler is to move it
 
 	copies []guestCopy // its processes, also those that have ended with their machines
 	owner  string      // client of Ceph that has the lock of its disk

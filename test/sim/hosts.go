@@ -1,14 +1,8 @@
 package sim
 
 import (
-	"bufio"
-	"context"
-	"encoding/xml"
 	"fmt"
-	"net"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -96,63 +90,4 @@ func (d *daemon) frontEnds() frontend.FrontEnds {
 		},
 		Run: d.runInFrontEnd,
 	}
-}
-
-// dialOned connects to oned. It reads one call and answers it, while the caller waits.
-func (d *daemon) dialOned(context.Context, string, string) (net.Conn, error) {
-	h := d.n.here[0]
-	if !h.running || !h.answers() {
-		return nil, fmt.Errorf("connection refused")
-	}
-	ours, theirs := net.Pipe()
-	go func() { // the simulator waits meanwhile
-		defer theirs.Close()
-		request, err := http.ReadRequest(bufio.NewReader(theirs))
-		if err != nil {
-			return
-		}
-		var call struct {
-			Method string `xml:"methodName"`
-		}
-		if err := xml.NewDecoder(request.Body).Decode(&call); err != nil {
-			return
-		}
-		var payload strings.Builder
-		_ = xml.EscapeText(&payload, []byte(d.oned(call.Method)))
-		text := `<?xml version="1.0"?><methodResponse><params><param><value><array><data><value><boolean>1</boolean></value><value><string>` +
-			payload.String() + `</string></value><value><i4>0</i4></value></data></array></value></param></params></methodResponse>`
-		fmt.Fprintf(theirs, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/xml\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
-	}()
-	return ours, nil
-}
-
-// oned answers a call of OpenNebula's API. It has hosts, and no virtual machines.
-func (d *daemon) oned(method string) string {
-	text := ""
-	for i, n := range d.n.w.hosts {
-		if heard := !n.isLost() && !d.n.w.clients.unplugged[d.n]; heard {
-			n.monitored = time.Unix(0, 0).Add(d.n.w.now).Truncate(30 * time.Second)
-		}
-		state := oned.HostMonitored
-		if n.inError {
-			state = oned.HostError
-		}
-		switch method {
-		case "one.hostpool.info":
-			text += fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VMS></VMS><TEMPLATE></TEMPLATE></HOST>", i+1, n.name, state)
-		case "one.hostpool.monitoring":
-			text += fmt.Sprintf("<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", n.monitored.Unix(), i+1)
-		}
-	}
-	switch method {
-	case "one.hostpool.info":
-		return "<HOST_POOL>" + text + "</HOST_POOL>"
-	case "one.hostpool.monitoring":
-		return "<MONITORING_DATA>" + text + "</MONITORING_DATA>"
-	case "one.vmpool.info":
-		return "<VM_POOL></VM_POOL>"
-	case "one.user.info":
-		return "<USER><GROUPS><ID>0</ID></GROUPS></USER>"
-	}
-	return "<OPENNEBULA_CONFIGURATION></OPENNEBULA_CONFIGURATION>"
 }
