@@ -30,14 +30,18 @@ type GuestLeft struct {
 	VM     int
 	Name   string
 	State  string
-	Reason string
+	Reason string // why it is stuck. Empty: it is being migrated, or waits for its turn
 }
 
 // GuestsLeftText writes which VMs stay on a node, and why.
 func GuestsLeftText(w io.Writer, left []GuestLeft, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	for _, g := range left {
-		p.Problem(fmt.Sprintf("VM %s (%d, %s) stays: %s", g.Name, g.VM, g.State, g.Reason), "")
+		what := "is not migrated yet"
+		if g.Reason != "" {
+			what = "stays: " + g.Reason
+		}
+		p.Problem(fmt.Sprintf("VM %s (%d, %s) %s", g.Name, g.VM, g.State, what), "")
 	}
 	return p.Print(w)
 }
@@ -79,8 +83,12 @@ type SwitchGuests struct {
 	VMs     []int
 }
 
-// The actions of SwitchGuests. All but the first are those of OpenNebula.
+// The actions of SwitchGuests. All but the lists are those of OpenNebula.
 const (
+	// ListLocked orders nothing, and returns those of the VMs whose lock refuses the other actions. A holder of an
+	// older version returns none.
+	ListLocked = "list-locked"
+
 	ListRunning = "list" // orders nothing, and returns all VMs that are active
 	ShutDown    = "poweroff"
 	CutOff      = "poweroff-hard"

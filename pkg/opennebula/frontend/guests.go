@@ -1,7 +1,6 @@
 package frontend
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -259,7 +258,7 @@ type evacuation struct {
 	service core.ServiceName
 	node    core.NodeName
 	host    oned.Host
-	asked   map[int]time.Time // when the scheduler was asked to move a VM
+	*evacuationRecord
 }
 
 // moveGuestsHere disables the host first, so that OpenNebula places no VM on it. A VM whose host is not
@@ -271,7 +270,7 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	if err != nil {
 		return opennebula.GuestsMoved{}, err
 	}
-	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, asked: map[int]time.Time{}}
+	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
 	guests, err := e.look(ctx)
 	switch {
 	case err != nil:
@@ -285,6 +284,9 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	if err := e.disable(ctx); err != nil {
 		return opennebula.GuestsMoved{}, err
 	}
+	key := evacuationKey{order.Service, order.Node}
+	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
+	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	return e.follow(ctx, guests, order.For, say)
 }
 
@@ -344,15 +346,19 @@ func (e *evacuation) look(ctx context.Context) ([]guest, error) {
 func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Duration, say func(string)) (opennebula.GuestsMoved, error) {
 	all := len(guests)
 	began := clock.Now(ctx)
-	progress, reached := began, began // when a VM moved last, and when the front-end answered last
-	var took time.Duration            // the last look
-	for {
-		switch now := clock.Now(ctx); {
+	reached := began       // when the front-end answered last
+	var took time.Duration // the last look
+	for round := 0; ; round++ {
+		now := clock.Now(ctx)
+		// A call that continues an earlier one gets its own time, in case the operator has removed the obstacle.
+		stalled := now.Sub(e.progress) > stuckGuests && now.Sub(began) > stuckGuests
+		switch {
 		case len(guests) == 0:
 			return opennebula.GuestsMoved{Moved: all}, nil
-		case now.Sub(began) > limit, now.Sub(progress) > stuckGuests:
+		case now.Sub(began) > limit, stalled, round > 0 && allLocked(guests):
 			return opennebula.GuestsMoved{Moved: max(0, all-len(guests)), Left: e.reasons(ctx, guests)}, nil
 		}
+		e.noteMigrations(guests, now)
 		e.resched(ctx, guests)
 		say(fmt.Sprintf("%s left on %s: %s", virtualMachines(len(guests)), e.node, guestNames(guests)))
 		if err := clock.Pause(ctx, max(guestsEvery, restFactor*took)); err != nil {
@@ -369,7 +375,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 		}
 		reached = clock.Now(ctx)
 		if len(next) < len(guests) || slices.ContainsFunc(next, func(g guest) bool { return g.moving }) {
-			progress = reached
+			e.progress = reached
 		}
 		all, guests = max(all, len(next)), next
 	}
@@ -378,6 +384,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 // resched asks the scheduler to move the VMs that run. It asks again if a migration has failed.
 func (e *evacuation) resched(ctx context.Context, guests []guest) {
 	for _, g := range guests {
+		e.noteOldMessage(ctx, g.ID)
 		if g.LCM != oned.LCMRunning || g.Resched || clock.Since(ctx, e.asked[g.ID]) < time.Minute {
 			continue
 		}
@@ -398,25 +405,4 @@ func guestNames(guests []guest) string {
 		names = append(names, fmt.Sprintf("and %d more", len(guests)-most))
 	}
 	return strings.Join(names, ", ")
-}
-
-// reasons returns why each VM stays.
-func (e *evacuation) reasons(ctx context.Context, guests []guest) []opennebula.GuestLeft {
-	var left []opennebula.GuestLeft
-	for _, g := range guests {
-		one := opennebula.GuestLeft{VM: g.ID, Name: g.Name, State: oned.StateName(g.State, g.LCM)}
-		d, err := e.client.Details(ctx, g.ID)
-		switch {
-		case err != nil:
-			one.Reason = err.Error()
-		case g.LCM == oned.LCMUnknown:
-			one.Reason = "OpenNebula does not know whether it runs. Check with `virsh list`"
-		case g.moving:
-			one.Reason = "its migration has not ended. `keepone opennebula reconcile` shows whether it was interrupted"
-		default:
-			one.Reason = cmp.Or(d.Message, "OpenNebula's scheduler found no other host for it")
-		}
-		left = append(left, one)
-	}
-	return left
 }

@@ -58,6 +58,8 @@ type onedVM struct {
 	local          bool
 	resched        bool
 	pinned         string // why the scheduler finds no host for it
+	failure        string // its last error, which stays
+	lock           oned.Lock
 	run            time.Time
 	ended          time.Time // monitoring did not find it any more
 	then           func()    // what happens next
@@ -233,6 +235,8 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 
 func (o *fakeOned) act(vm *onedVM, action string) (payload, refusal string) {
 	switch {
+	case vm.lock != oned.Unlocked && (action == "resched" || vm.lock != oned.LockAdmin):
+		return "", "VM is locked"
 	case action == "resched" && (vm.state == 8 || vm.state == 3 && (vm.lcm == 3 || vm.lcm == 16)):
 		vm.resched = true
 	case action == "hold" && vm.state == oned.StatePending:
@@ -277,11 +281,13 @@ func (o *fakeOned) vm(vm *onedVM) string {
 		return fmt.Sprintf("<HISTORY><HOSTNAME>%s</HOSTNAME><HID>%d</HID><DS_ID>%d</DS_ID><STIME>%[4]d</STIME><PSTIME>%[4]d</PSTIME><RSTIME>%[4]d</RSTIME><RETIME>%d</RETIME><ACTION>%d</ACTION></HISTORY>",
 			o.host(host).name, host, datastore, vm.run.Unix(), max(0, vm.ended.Unix()), action)
 	}
+	scheduler := ""
 	if vm.resched {
-		resched = 1
+		resched, scheduler = 1, vm.pinned
 	}
-	return fmt.Sprintf("<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><LAST_POLL>%d</LAST_POLL><USER_TEMPLATE><SCHED_MESSAGE>%s</SCHED_MESSAGE></USER_TEMPLATE>"+
-		"<HISTORY_RECORDS>%s%s</HISTORY_RECORDS></VM>", vm.id, vm.name(), vm.state, vm.lcm, resched, heard, vm.pinned, history(vm.before), history(vm.host))
+	return fmt.Sprintf("<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><LAST_POLL>%d</LAST_POLL>"+
+		"<LOCK><LOCKED>%d</LOCKED></LOCK><USER_TEMPLATE><SCHED_MESSAGE>%s</SCHED_MESSAGE><ERROR>%s</ERROR></USER_TEMPLATE>"+
+		"<HISTORY_RECORDS>%s%s</HISTORY_RECORDS></VM>", vm.id, vm.name(), vm.state, vm.lcm, resched, heard, vm.lock, scheduler, vm.failure, history(vm.before), history(vm.host))
 }
 
 // add puts a VM on a host. It was started an hour ago.

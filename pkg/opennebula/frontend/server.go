@@ -44,6 +44,8 @@ type Server struct {
 	repairs    repairs
 	settingUp  sync.Mutex // held while this node changes a front-end's setup
 	hostFences hostFences // requested by front-ends here
+
+	evacuations evacuationRecords
 }
 
 // Guests is what the restart of virtual machines needs beside that.

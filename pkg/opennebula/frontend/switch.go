@@ -63,6 +63,8 @@ func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, op
 		case ask.Action == opennebula.ListRunning && active:
 			open = append(open, vm.ID)
 		case !slices.Contains(ask.VMs, vm.ID):
+		case ask.Action == opennebula.ListLocked && (vm.Lock == oned.LockUse || vm.Lock == oned.LockManage):
+			open = append(open, vm.ID)
 		case ask.Action == opennebula.Start && (vm.State == oned.StatePoweroff || active && !runs):
 			if open = append(open, vm.ID); !active && starting[vm.HostID] < most {
 				due, starting[vm.HostID] = append(due, vm.ID), starting[vm.HostID]+1

@@ -58,8 +58,25 @@ func (s *Steward) moveGuests(ctx context.Context, state *core.State, node core.N
 	if err != nil || len(moved.Left) == 0 {
 		return reasonOf(err)
 	}
-	first := moved.Left[0]
-	return core.Truncate(fmt.Sprintf("%d are left, such as %s: %s", len(moved.Left), first.Name, strings.TrimSuffix(first.Reason, ".")), maxReason)
+	return core.Truncate(guestsLeftText(moved.Left), maxReason)
+}
+
+// guestsLeftText names one of the VMs that have not left their node: the first one that is stuck, with its reason.
+func guestsLeftText(left []opennebula.GuestLeft) string {
+	example := left[0].Name
+	stuck := slices.IndexFunc(left, func(g opennebula.GuestLeft) bool { return g.Reason != "" })
+	if stuck >= 0 {
+		example = left[stuck].Name + ": " + strings.TrimSuffix(left[stuck].Reason, ".")
+	}
+	return leftText(len(left), example)
+}
+
+// leftText returns "3 are left, such as web".
+func leftText(count int, example string) string {
+	if count == 1 {
+		return "1 is left, " + example
+	}
+	return fmt.Sprintf("%d are left, such as %s", count, example)
 }
 
 // frontEnds returns the front-ends of OpenNebula that no operator has stopped.

@@ -183,11 +183,26 @@ func (s *Steward) switchGuests(ctx context.Context, state *core.State, view core
 			continue
 		}
 		open, err := call[[]int](ctx, s, opennebula.MethodSwitchGuests, opennebula.SwitchGuests{Service: service, Action: action, VMs: o.Guests[service]})
-		if waits = cmp.Or(waits, reasonOf(err)); len(open) > 0 {
-			waits = fmt.Sprintf("%d are left, such as VM %d", len(open), open[0])
+		waits = cmp.Or(waits, reasonOf(err))
+		if len(open) > 0 {
+			// The list only improves the text, so an error is ignored.
+			locked, _ := call[[]int](ctx, s, opennebula.MethodSwitchGuests, opennebula.SwitchGuests{Service: service, Action: opennebula.ListLocked, VMs: open})
+			waits = unswitchedText(open, locked, action)
 		}
 	}
 	return waits
+}
+
+// unswitchedText names one of the VMs that are not switched yet. A locked one comes first, because it needs an operator.
+func unswitchedText(open, locked []int, action string) string {
+	if len(locked) == 0 {
+		return leftText(len(open), fmt.Sprintf("VM %d", open[0]))
+	}
+	refused := "shut it down"
+	if action == opennebula.Start {
+		refused = "start it"
+	}
+	return leftText(len(open), fmt.Sprintf("VM %d: it is locked, so OpenNebula refuses to %s without `onevm unlock %[1]d`", locked[0], refused))
 }
 
 // stopServices waits until each volume is released. A holder that hangs writes nothing, and is not waited for.

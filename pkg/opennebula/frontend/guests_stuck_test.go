@@ -1,0 +1,97 @@
+package frontend
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// drainFor migrates the VMs of n3 for some time, and returns those that are left.
+func drainFor(t *testing.T, s *Server, limit time.Duration) []opennebula.GuestLeft {
+	t.Helper()
+	moved, err := s.moveGuests(t.Context(), root, opennebula.Guests{Node: "n3", For: limit}, requeststest.Ignore)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return moved.Left
+}
+
+// TestDrainNamesTheLock: OpenNebula refuses to migrate a VM with a lock of any level. The drain moves the other VMs,
+// and then returns without waiting for the scheduler.
+func TestDrainNamesTheLock(t *testing.T) {
+	for _, level := range []oned.Lock{oned.LockUse, oned.LockManage, oned.LockAdmin} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _, cloud := newCloud(t, "")
+			cloud.add(3, 3)
+			cloud.add(3, 3).lock = level
+			began := time.Now()
+			left := drainFor(t, s, time.Hour)
+			want := "it is locked (" + level.String() + "), so OpenNebula refuses to migrate it. Run `onevm unlock 2`"
+			if len(left) != 1 || !strings.HasPrefix(left[0].Reason, want) || time.Since(began) > time.Minute {
+				t.Errorf("%+v after %s", left, time.Since(began))
+			}
+			if got, want := cloud.where(), "n2 RUNNING, n3 RUNNING"; got != want {
+				t.Errorf("VMs: %s, want %s", got, want)
+			}
+		})
+	}
+}
+
+// TestOnlyAStuckVMHasAReason: a roll sends short requests, one after the other. A VM that waits for the scheduler has no
+// reason at first, and never the error of an earlier operation.
+func TestOnlyAStuckVMHasAReason(t *testing.T) {
+	const round = 10 * time.Second
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.hosts[1].state = oned.HostDisabled // so the scheduler moves nothing
+		vm := cloud.add(3, 3)
+		vm.failure = "an hour ago: a snapshot has failed"
+		for began := time.Now(); time.Since(began) < stuckGuests-2*round; {
+			if left := drainFor(t, s, round); left[0].Reason != "" {
+				t.Fatalf("after %s: %q", time.Since(began), left[0].Reason)
+			}
+		}
+		if left := drainFor(t, s, 3*round); !strings.HasPrefix(left[0].Reason, "OpenNebula's scheduler has not moved it for 7") {
+			t.Errorf("stuck: %q", left[0].Reason)
+		}
+		vm.failure = "now: the migration has failed"
+		for range 2 {
+			if left := drainFor(t, s, round); left[0].Reason != vm.failure {
+				t.Errorf("with a new error: %q", left[0].Reason)
+			}
+		}
+		time.Sleep(time.Hour)
+		if left := drainFor(t, s, round); left[0].Reason != "" {
+			t.Errorf("in the next drain: %q", left[0].Reason)
+		}
+	})
+}
+
+func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
+	const boot, migrate, bootFailure = 2, 4, 36
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.add(3, migrate)
+		cloud.add(3, boot)
+		cloud.add(3, bootFailure).failure = "no such bridge"
+		left := drainFor(t, s, time.Minute)
+		if left[0].Reason != "" || left[1].Reason != "" || left[2].Reason != "no such bridge" {
+			t.Errorf("after a minute: %+v", left)
+		}
+		left = drainFor(t, s, stuckGuests)
+		if !strings.HasPrefix(left[0].Reason, "its migration has not ended") {
+			t.Errorf("a migration that hangs: %+v", left[0])
+		}
+		cloud.vms[0].state = oned.StateDone
+		cloud.vms[0].host = 0
+		left = drainFor(t, s, time.Hour)
+		if left[0].Reason != "OpenNebula does not migrate a VM in state BOOT" {
+			t.Errorf("a start that hangs: %+v", left[0])
+		}
+	})
+}
