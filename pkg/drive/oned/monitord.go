@@ -24,11 +24,22 @@ const (
 )
 
 // ReportLost has OpenNebula set the VMs of a host from RUNNING to UNKNOWN, except for those in others.
-// monitord does not answer, and the state changes some milliseconds later.
+// monitord does not respond, and the state changes some milliseconds later.
 func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
 	var text strings.Builder
-	for _, vm := range others { // oned ignores a state that it does not know, and does not miss the VM
-		fmt.Fprintf(&text, "VM=[ID=%d,STATE=\"UNCHANGED\"]\n", vm)
+	for _, vm := range others {
+		// Up to version 6.10.3 oned stores the DEPLOY_ID of each reported VM, also a missing one. Without that
+		// name a later shutdown of the VM counts as done while the VM keeps running.
+		details, err := c.Details(ctx, vm)
+		if err != nil {
+			return fmt.Errorf("report host %d to monitord: read VM %d: %w", host, vm, err)
+		}
+		// oned ignores a state that it does not know, and does not count the VM as missing.
+		line, err := stateLine(vm, details.DeployID, "UNCHANGED")
+		if err != nil {
+			return err
+		}
+		text.WriteString(line)
 	}
 	text.WriteString("SYNC_STATE=yes\nMISSING_STATE=UNKNOWN\n")
 	return c.report(ctx, host, text.String())
@@ -37,10 +48,19 @@ func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
 // ReportRunning has OpenNebula set a VM from POWEROFF to RUNNING. From version 7.2 on it ignores that for 30
 // seconds after the VM has ended. oned stores deployID as the VM's name in libvirt.
 func (c *Client) ReportRunning(ctx context.Context, host, vm int, deployID string) error {
-	if strings.ContainsAny(deployID, "\"\\\n") {
-		return fmt.Errorf("report VM %d to monitord: %q is no name in libvirt", vm, deployID)
+	line, err := stateLine(vm, deployID, "RUNNING")
+	if err != nil {
+		return err
 	}
-	return c.report(ctx, host, fmt.Sprintf("VM=[ID=%d,DEPLOY_ID=\"%s\",STATE=\"RUNNING\"]\n", vm, deployID))
+	return c.report(ctx, host, line)
+}
+
+// stateLine returns the entry for one VM in a report.
+func stateLine(vm int, deployID, state string) (string, error) {
+	if strings.ContainsAny(deployID, "\"\\\n") {
+		return "", fmt.Errorf("report VM %d to monitord: %q is not a valid name in libvirt", vm, deployID)
+	}
+	return fmt.Sprintf("VM=[ID=%d,DEPLOY_ID=\"%s\",STATE=\"%s\"]\n", vm, deployID, state), nil
 }
 
 // report sends a message twice. With the present time it makes monitord drop older messages of the host

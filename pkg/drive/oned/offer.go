@@ -2,10 +2,10 @@ package oned
 
 import (
 	"context"
-	"encoding/xml"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
@@ -17,44 +17,23 @@ type Offer struct {
 	Cluster int
 	Free    Size
 	Lost    bool // it has the mark of MarkLost
-	// Attributes has the values that requirements can name, those of its cluster too.
+	// Heard is the time of the host's newest monitoring data, by the front-end's clock and in whole seconds.
+	// It is zero if there is none, or if oned did not return the monitoring data.
+	Heard time.Time
+	// Attributes contains the values that requirements can name, including monitoring data and the
+	// attributes of the host's cluster.
 	Attributes map[string][]string
+
+	document      *element // the host as the scheduler sees it, for requirements with a path
+	monitoringErr error    // why the monitoring data is missing
 }
 
-// element is any XML element.
-type element struct {
-	XMLName  xml.Name
-	Text     string    `xml:",chardata"`
-	Children []element `xml:",any"`
-}
+// monitoringTimeout is shorter than callTimeout because each restart of a VM waits for Offers, and few VMs
+// depend on monitoring data.
+const monitoringTimeout = 3 * time.Second
 
-// child returns the first element at a path below e, or an empty one.
-func (e element) child(path ...string) element {
-	for _, name := range path {
-		at := slices.IndexFunc(e.Children, func(c element) bool { return c.XMLName.Local == name })
-		if at < 0 {
-			return element{}
-		}
-		e = e.Children[at]
-	}
-	return e
-}
-
-func (e element) number(path ...string) int64 {
-	n, _ := strconv.ParseInt(strings.TrimSpace(e.child(path...).Text), 10, 64) // a new host has no capacity yet
-	return n
-}
-
-// addValues adds the elements directly below e that have a value.
-func (e element) addValues(to map[string][]string) {
-	for _, c := range e.Children {
-		if len(c.Children) == 0 {
-			to[c.XMLName.Local] = append(to[c.XMLName.Local], c.Text)
-		}
-	}
-}
-
-// Offers returns all hosts with their free capacity and their attributes.
+// Offers returns all hosts with their free capacity and their attributes. It also succeeds if oned does not
+// return the monitoring data. Meets then returns ErrNoMonitoringData for the requirements that need it.
 func (c *Client) Offers(ctx context.Context) ([]Offer, error) {
 	hosts, err := c.call(ctx, "one.hostpool.info")
 	if err != nil {
@@ -64,39 +43,87 @@ func (c *Client) Offers(ctx context.Context) ([]Offer, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := parseOffers(hosts.Text(), clusters.Text())
+	monitoring, monitoringErr := c.newestMonitoring(ctx)
+	all, err := parseOffers(hosts.Text(), clusters.Text(), monitoring)
 	if err == nil && len(all) == 0 {
 		err = c.checkGroup(ctx)
+	}
+	for i := range all {
+		all[i].monitoringErr = monitoringErr
 	}
 	return all, err
 }
 
-func parseOffers(hosts, clusters string) ([]Offer, error) {
+// newestMonitoring returns the newest MONITORING element of each host. one.hostpool.info leaves that element empty.
+func (c *Client) newestMonitoring(ctx context.Context) (map[int]element, error) {
+	ctx, cancel := context.WithTimeout(ctx, monitoringTimeout)
+	defer cancel()
+	const newest = 0
+	answer, err := c.call(ctx, "one.hostpool.monitoring", xmlrpc.Int(newest))
+	if err != nil {
+		return nil, err
+	}
+	return parseMonitoring(answer.Text())
+}
+
+func parseMonitoring(payload string) (map[int]element, error) {
+	newest := map[int]element{}
+	err := parsePool(payload, "MONITORING_DATA", "MONITORING", func(record element) {
+		host := int(record.number("ID"))
+		if record.number("TIMESTAMP") >= newest[host].number("TIMESTAMP") {
+			newest[host] = record
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return newest, nil
+}
+
+func parseOffers(hosts, clusters string, monitoring map[int]element) ([]Offer, error) {
 	templates := map[int]element{}
-	if err := parsePool(clusters, "CLUSTER_POOL", "CLUSTER", func(c element) { templates[int(c.number("ID"))] = c.child("TEMPLATE") }); err != nil {
+	err := parsePool(clusters, "CLUSTER_POOL", "CLUSTER", func(cluster element) {
+		templates[int(cluster.number("ID"))] = cluster.child("TEMPLATE")
+	})
+	if err != nil {
 		return nil, err
 	}
 	var all []Offer
-	err := parsePool(hosts, "HOST_POOL", "HOST", func(h element) {
-		share := h.child("HOST_SHARE")
-		o := Offer{
-			Host:   Host{ID: int(h.number("ID")), Name: h.child("NAME").Text, State: HostState(h.number("STATE"))},
-			Driver: h.child("VM_MAD").Text, Cluster: int(h.number("CLUSTER_ID")), Lost: h.child("TEMPLATE", lostMark).Text == "yes",
-			Free:       Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
-			Attributes: map[string][]string{},
+	err = parsePool(hosts, "HOST_POOL", "HOST", func(host element) {
+		if record, found := monitoring[int(host.number("ID"))]; found {
+			host.setChild("MONITORING", record)
 		}
-		for _, vm := range h.child("VMS").Children {
-			o.VMs = append(o.VMs, int(vm.number()))
+		if template, found := templates[int(host.number("CLUSTER_ID"))]; found {
+			host.setChild("CLUSTER_TEMPLATE", template)
 		}
-		// The scheduler looks in these places, and takes the value that stands first in the host's XML.
-		for _, place := range []element{
-			h, share, share.child("DATASTORES"), h.child("TEMPLATE"), h.child("MONITORING", "CAPACITY"), h.child("MONITORING", "SYSTEM"), templates[o.Cluster],
-		} {
-			place.addValues(o.Attributes)
-		}
-		all = append(all, o)
+		all = append(all, offerOf(host))
 	})
 	return all, err
+}
+
+func offerOf(host element) Offer {
+	share := host.child("HOST_SHARE")
+	o := Offer{
+		Host:       Host{ID: int(host.number("ID")), Name: host.child("NAME").Text, State: HostState(host.number("STATE"))},
+		Driver:     host.child("VM_MAD").Text,
+		Cluster:    int(host.number("CLUSTER_ID")),
+		Free:       Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
+		Lost:       host.child("TEMPLATE", lostMark).Text == "yes",
+		Attributes: map[string][]string{},
+		document:   &host,
+	}
+	// monitord itself stores records without values for a host that is offline. They are no sign of life.
+	if len(host.child("MONITORING", "CAPACITY").Children) > 0 {
+		o.Heard = unixTime(host.number("MONITORING", "TIMESTAMP"))
+	}
+	for _, vm := range host.child("VMS").Children {
+		o.VMs = append(o.VMs, int(vm.number()))
+	}
+	for _, attribute := range host.find(searchPaths(anyName)) {
+		name := attribute.XMLName.Local
+		o.Attributes[name] = append(o.Attributes[name], attribute.content())
+	}
+	return o
 }
 
 const lostMark = "KEEPONE_LOST"
@@ -154,7 +181,8 @@ func parseGroups(payload string) (map[int]Rules, error) {
 		for _, role := range g.Roles {
 			own := numbers(role.VMs)
 			r := Rules{With: g.related(g.With, role.Name), Apart: g.related(g.Apart, role.Name), Only: numbers(role.Only), Never: numbers(role.Never)}
-			switch policy := strings.ToUpper(strings.TrimSpace(role.Policy)); {
+			policy := strings.ToUpper(strings.TrimSpace(role.Policy))
+			switch {
 			case policy == "ANTI_AFFINED":
 				r.Apart = append(r.Apart, own...)
 			case policy == "AFFINED", len(r.With) > 0:

@@ -3,10 +3,7 @@ package oned
 import (
 	"errors"
 	"fmt"
-	"path"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -16,6 +13,7 @@ const maxRequirement = 16 << 10
 
 // Meets reports whether the host meets an expression such as SCHED_REQUIREMENTS, as OpenNebula's scheduler
 // reads it: & and | have the same rank, and a comparison with an attribute that the host lacks is false.
+// It returns an error if any part of the expression can't be evaluated, even if the other parts decide it.
 func (o Offer) Meets(requirement string) (bool, error) {
 	if len(requirement) > maxRequirement {
 		return false, fmt.Errorf("it has more than %d characters", maxRequirement)
@@ -24,125 +22,125 @@ func (o Offer) Meets(requirement string) (bool, error) {
 	if len(e.tokens) == 0 {
 		return true, nil
 	}
-	met := e.sequence()
-	if len(e.tokens) > 0 {
-		e.fail(e.next())
+	met, err := e.sequence()
+	if err != nil {
+		return false, err
 	}
-	return met && e.err == nil, e.err
+	if len(e.tokens) > 0 {
+		return false, unexpected(e.next())
+	}
+	return met, nil
 }
 
+const (
+	wordSyntax   = `[A-Za-z]\w*|"[^"]*"`
+	numberSyntax = `-?[0-9]+(?:\.[0-9]+)?`
+)
+
 var (
-	requirementToken = regexp.MustCompile(`[A-Za-z]\w*|"[^"]*"|-?[0-9]+(?:\.[0-9]+)?|!\s*=|@\s*>|\S`)
-	wordToken        = regexp.MustCompile(`^(?:[A-Za-z]\w*|"[^"]*")$`)
-	leadingNumber    = regexp.MustCompile(`^\s*(-?[0-9]+)(\.[0-9]+)?`)
+	// The scheduler's scanner skips all other characters, such as single quotes and semicolons.
+	requirementToken = regexp.MustCompile(wordSyntax + `|` + numberSyntax + `|[-@!&|=><()*+/^]`)
+	wordToken        = regexp.MustCompile(`^(?:` + wordSyntax + `)$`)
+	numberToken      = regexp.MustCompile(`^` + numberSyntax + `$`)
 )
 
 // expression evaluates tokens while it reads them.
 type expression struct {
 	host   Offer
 	tokens []string
-	err    error // the first one
 }
 
-// next returns "" at the end.
-func (e *expression) next() (token string) {
-	if len(e.tokens) > 0 {
-		token, e.tokens = e.tokens[0], e.tokens[1:]
+// peek returns the next token, or "" at the end.
+func (e *expression) peek() string {
+	if len(e.tokens) == 0 {
+		return ""
+	}
+	return e.tokens[0]
+}
+
+// next is like peek, and consumes the token.
+func (e *expression) next() string {
+	token := e.peek()
+	if token != "" {
+		e.tokens = e.tokens[1:]
 	}
 	return token
 }
 
-func (e *expression) fail(token string) bool {
-	switch e.tokens = nil; {
-	case e.err != nil:
-	case token == "":
-		e.err = errors.New("it ends too early")
-	default:
-		e.err = fmt.Errorf("%q is not expected there", token)
+func unexpected(token string) error {
+	if token == "" {
+		return errors.New("it ends too early")
 	}
-	return false
+	return fmt.Errorf("%q is not expected there", token)
 }
 
-func (e *expression) sequence() bool {
-	met := e.term()
-	for len(e.tokens) > 0 && (e.tokens[0] == "&" || e.tokens[0] == "|") {
-		if both, other := e.next() == "&", e.term(); both {
+// sequence evaluates terms that are joined by & and |, from left to right.
+func (e *expression) sequence() (bool, error) {
+	met, err := e.term()
+	if err != nil {
+		return false, err
+	}
+	for e.peek() == "&" || e.peek() == "|" {
+		operator := e.next()
+		other, err := e.term()
+		if err != nil {
+			return false, err
+		}
+		if operator == "&" {
 			met = met && other
 		} else {
 			met = met || other
 		}
 	}
-	return met
+	return met, nil
 }
 
-func (e *expression) term() bool {
-	switch token := e.next(); {
-	case token == "!":
-		return !e.term()
-	case token == "(":
-		met := e.sequence()
-		if end := e.next(); end != ")" {
-			return e.fail(end)
-		}
-		return met
-	case wordToken.MatchString(token):
-		return e.comparison(strings.Trim(token, `"`))
-	default:
-		return e.fail(token)
-	}
-}
-
-func (e *expression) comparison(name string) bool {
-	operator, operand := strings.Join(strings.Fields(e.next()), ""), e.next()
-	isText := wordToken.MatchString(operand)
+// term evaluates a negation, an expression in brackets, or a comparison.
+func (e *expression) term() (bool, error) {
+	token := e.next()
 	switch {
-	case strings.HasPrefix(name, "/"):
-		e.err = errors.Join(e.err, fmt.Errorf("keepone does not evaluate paths such as %s", name))
-		return false
-	case !slices.Contains([]string{"=", "!=", "@>", "<", ">"}, operator), isText && (operator == "<" || operator == ">"):
-		return e.fail(operator)
-	case !isText && !leadingNumber.MatchString(operand):
-		return e.fail(operand)
-	case name == "CURRENT_VMS":
-		vm, _ := strconv.Atoi(strings.Trim(operand, `"`))
-		return slices.Contains(e.host.VMs, vm) != (operator == "!=")
-	}
-	values := e.host.Attributes[name]
-	if operator != "@>" {
-		values = values[:min(len(values), 1)]
-	}
-	return slices.ContainsFunc(values, func(value string) bool {
-		if isText {
-			pattern := strings.Trim(operand, `"`)
-			return pattern != "" && matches(pattern, value) != (operator == "!=")
+	case token == "!":
+		met, err := e.term()
+		return !met, err
+	case token == "(":
+		met, err := e.sequence()
+		if err != nil {
+			return false, err
 		}
-		return compareNumbers(value, operator, operand)
-	})
+		if end := e.next(); end != ")" {
+			return false, unexpected(end)
+		}
+		return met, nil
+	case wordToken.MatchString(token):
+		c, err := e.comparison(token)
+		if err != nil {
+			return false, err
+		}
+		return c.holdsFor(e.host)
+	}
+	return false, unexpected(token)
 }
 
-// compareNumbers cuts off the decimals of the value if the operand has none.
-func compareNumbers(value, operator, operand string) bool {
-	match := leadingNumber.FindStringSubmatch(value)
-	if match == nil {
-		return false
+// comparison reads the operator and the operand that follow a name.
+func (e *expression) comparison(name string) (comparison, error) {
+	c := comparison{name: strings.Trim(name, `"`), operator: e.next()}
+	if c.operator == "!" || c.operator == "@" {
+		c.operator += e.next()
 	}
-	if strings.Contains(operand, ".") {
-		match[1] += match[2]
+	operand := e.next()
+	c.operand = strings.Trim(operand, `"`)
+	c.isPattern = wordToken.MatchString(operand)
+	switch c.operator {
+	case opEqual, opNotEqual, opContains:
+	case opLess, opGreater:
+		if c.isPattern {
+			return c, unexpected(operand)
+		}
+	default:
+		return c, unexpected(c.operator)
 	}
-	have, _ := strconv.ParseFloat(match[1], 64) // both have only digits
-	want, _ := strconv.ParseFloat(operand, 64)
-	switch operator {
-	case "<":
-		return have < want
-	case ">":
-		return have > want
+	if !c.isPattern && !numberToken.MatchString(operand) {
+		return c, unexpected(operand)
 	}
-	return (have == want) != (operator == "!=")
-}
-
-// matches is fnmatch(3) without flags: unlike in path.Match, * matches a slash too.
-func matches(pattern, value string) bool {
-	noSlash := strings.NewReplacer("/", "\x00", "[!", "[^")
-	is, _ := path.Match(noSlash.Replace(pattern), strings.ReplaceAll(value, "/", "\x00")) // a bad pattern matches nothing
-	return is
+	return c, nil
 }

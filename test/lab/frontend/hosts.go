@@ -85,7 +85,7 @@ func (c *cloud) monitoringData(methodCall) (any, error) {
 	var all strings.Builder
 	for _, h := range c.hosts {
 		if !h.data.IsZero() {
-			fmt.Fprintf(&all, "<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", h.data.Unix(), h.ID)
+			fmt.Fprintf(&all, "<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID><CAPACITY><FREE_CPU>6400</FREE_CPU></CAPACITY></MONITORING>", h.data.Unix(), h.ID)
 		}
 	}
 	return "<MONITORING_DATA>" + all.String() + "</MONITORING_DATA>", nil
