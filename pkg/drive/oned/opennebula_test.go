@@ -97,7 +97,7 @@ func TestLists(t *testing.T) {
 	vms, err := c.VMs(t.Context())
 	check(t, err, vms, []oned.VM{
 		{ID: 11, Name: `web "1" größer, (a+b) %s`, State: oned.StateActive, LCM: 16, Host: "n1.example.org", HostID: 0, Resched: true, Action: oned.ActionMigrate, Created: time.Unix(1690000000, 0)},
-		{ID: 12, Name: "new", State: oned.StatePending, HostID: -1, Created: time.Unix(1700000000, 0)},
+		{ID: 12, Name: "new", State: oned.StatePending, HostID: -1, Created: time.Unix(1700000000, 0), Lock: oned.LockUse},
 	})
 	hooks, err := c.Hooks(t.Context())
 	check(t, err, hooks, []oned.Hook{
