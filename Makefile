@@ -8,7 +8,7 @@ CEPH_TAG = $(or $(and $(filter 16,$(CEPH_MAJOR)),pacific),$(and $(filter 17,$(CE
 TOOL := go tool -modfile=tools/go.mod
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo unknown)
 LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMMIT)
-# Packages that bind Ceph or LXC: linted and tested in `make test`.
+# Packages that bind Ceph or LXC: tested in `make test`, and linted by test/run.sh in CI.
 PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
 SINGLE := %/pkg/core %/test/sim %/test/scenario
@@ -27,6 +27,7 @@ VERSION ?= $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' pkg/base/version/vers
 TIME ?= 30s
 DURATION ?= 15m
 MINUTES ?= 30
+ONLY ?=
 
 .PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
@@ -37,9 +38,9 @@ check: ## format, vet, staticcheck, import rules, fast tests with -race; no root
 	@bad=$$($(TOOL) gofumpt -l $(GOFILES)); if [ -n "$$bad" ]; then echo "gofumpt would change:"; echo "$$bad"; exit 1; fi
 	@CGO_ENABLED=0 go vet -tags lab $(PURE)
 	@CGO_ENABLED=0 $(TOOL) staticcheck -tags lab $(PURE)
-	@go test $(filter $(SINGLE),$(PURE))
-	@GORACE=atexit_sleep_ms=0 go test -p $$(($$(nproc) + 1)) -race $(filter-out $(SINGLE),$(PURE)) # one more at once than processors: many tests only wait
-	@cd test/lab/frontend && CGO_ENABLED=0 go vet . && CGO_ENABLED=0 go test . # SQLite takes minutes more for staticcheck and -race
+	@CGO_ENABLED=0 go test -vet=off $(filter $(SINGLE),$(PURE))
+	@GORACE=atexit_sleep_ms=0 go test -vet=off -p $$(($$(nproc) + 1)) -race $(filter-out $(SINGLE),$(PURE)) # one more at once than processors: many tests only wait
+	@cd test/lab/frontend && CGO_ENABLED=0 go vet . && CGO_ENABLED=0 go test -vet=off . # SQLite takes minutes more for staticcheck and -race
 	@cd test/browser && CGO_ENABLED=0 go vet .
 
 deps: ## install what build, demo and test need from Debian
@@ -77,8 +78,8 @@ else
 	@build/keepone-lab release '$(RELEASE)' make --no-print-directory test RELEASE= COMMIT='$(COMMIT)' CASE='$(or $(CASE),$(MAIN_CASES))'
 endif
 
-test-others: ## of what make test leaves out, as much as fits into MINUTES=30; the commit chooses the cases
-	@test/run.sh --others '$(MINUTES)'
+test-others: ## what make test leaves out and has not passed on this code, for MINUTES=30 (0: until it is done); ONLY=namespaces, vm or parts
+	@test/run.sh --others '$(MINUTES)' '$(ONLY)'
 
 sim: ## play SEEDS=n seeds of whole clusters in virtual time, from SEED=n (0: fresh ones)
 	@mkdir -p build

@@ -2,7 +2,9 @@
 # Runs tests, and prints how long each part took.
 #   run.sh                    what `make test` runs: about 15 minutes on two cores. With ALL=1 everything
 #   run.sh 'GLOB …'           only the lab cases that match
-#   run.sh --others MINUTES   of what `make test` leaves out, as much as fits into that time
+#   run.sh --ci               `make test`, `make check` and the upgrades from the released commits
+#   run.sh --others MINUTES [parts|namespaces|vm]
+#                             what `make test` leaves out and has not passed on this code. 0 minutes: no deadline
 set -uo pipefail
 cd "$(dirname "$0")/.."
 mkdir -p build
@@ -19,7 +21,11 @@ refuse() {
 	exit 1
 }
 case ${1:-} in
-'' | --others) ;;
+'' | --ci) ;;
+--others)
+	[[ ${2:-} =~ ^(0|[1-9][0-9]*)$ ]] || refuse "MINUTES is '${2:-}', expected a whole number"
+	[[ ${3:-} =~ ^(parts|namespaces|vm)?$ ]] || refuse "ONLY is '$3', expected parts, namespaces or vm"
+	;;
 vm/*) exec make --no-print-directory test-vm CASE="$1" ;;
 *)
 	more=
@@ -34,6 +40,7 @@ log=$(mktemp -d)
 declare -A running # the process group of each part that runs beside others
 shares=()
 failed=()
+remaining=() # what make test-others has left for its next run
 interrupt() { # otherwise the next part would begin when this one has ended
 	for group in "${running[@]}"; do kill -INT -- "-$group"; done 2>/dev/null
 	wait
@@ -105,14 +112,23 @@ simulate() { # first seed, seeds, time for new ones. Only the fixed seeds can fa
 }
 
 # The emulated machine takes one processor, and the drivers mostly wait. The lab needs the machine for itself.
-short() {
+short() { # the function with the parts that need Go alone
 	begin vm make test-vm DAILY=1
 	begin drivers drivers Test -short -skip "$slow"
-	part fast fast
+	"$1"
 	part sim simulate 1 60
 	finish drivers
 	finish vm
 	part lab test/lab.sh '*' -skip '^TestLab$/^vm$' -short
+}
+fast_tests() { part fast fast; }
+all_checks() { # make check runs every test of the part fast
+	part check make check
+	part bindings lint_bound
+}
+ci() {
+	short all_checks
+	part upgrades test/lab.sh 'upgrade/from-*'
 }
 all() {
 	part check make check
@@ -123,22 +139,47 @@ all() {
 	part lab test/lab.sh '*' -skip '^TestLab$/^vm$'
 	part vm make test-vm
 }
-others() { # minutes
-	local end=$((SECONDS + $1 * 60))
-	begin drivers drivers "$slow" -short
-	part check make check
-	part bindings lint_bound
-	part sim simulate 61 140 20s
-	finish drivers
-	part package make vm-packages
-	part others test/lab.sh '*' -others -for "$((end > SECONDS ? end - SECONDS : 1))s" -from "$(git rev-parse HEAD)"
+
+# make test-others. $code is the fingerprint from before the build, and $end the deadline in $SECONDS, if there is one.
+has_time() { [ -z "$end" ] || [ $SECONDS -lt "$end" ]; }
+has_passed() { build/test-progress passed "$code" "part:$1"; }
+is_due() { has_time && ! has_passed "$1"; }
+recorded() { # name, command. The part has passed even if that can't be recorded: progress prints why
+	"${@:2}" || return
+	build/test-progress record "$code" "part:$1" || true
+}
+other_parts() {
+	local name left=()
+	if is_due drivers; then begin drivers recorded drivers drivers "$slow"; fi
+	if is_due check; then part check recorded check make check; fi
+	if is_due bindings; then part bindings recorded bindings lint_bound; fi
+	if is_due sim; then part sim recorded sim simulate 61 140 20s; fi
+	if [ -n "${running[drivers]:-}" ]; then finish drivers; fi
+	for name in drivers check bindings sim; do has_passed $name || left+=("$name"); done
+	remaining+=("others: $((4 - ${#left[@]})) of 4 parts have passed on this code, ${#left[@]} are left${left[*]:+ (${left[*]})}")
+}
+other_cases() { # namespaces, vm, or nothing for both
+	local limit=0
+	if [ "$1" != namespaces ] && has_time; then
+		part package make vm-packages
+		[[ " ${failed[*]} " != *" package "* ]] || return # the machines would install the packages of older code
+	fi
+	if [ -n "$end" ]; then limit=$((end > SECONDS ? end - SECONDS : -1)); fi
+	part others test/lab.sh '*' -others -code "$code" -only="$1" -for="${limit}s"
+	remaining+=("$(grep '^others: [0-9]* of ' "$log/others")")
+}
+others() { # minutes, what to run
+	local end=
+	if [ "$1" -gt 0 ]; then end=$((SECONDS + $1 * 60)); fi
+	case $2 in '' | parts) other_parts ;; esac
+	if [ "$2" != parts ]; then other_cases "$2"; fi
 }
 
 # The last line counts lab cases. Each other part that failed counts as one more failed case, and so does a lab without a count.
 count() {
 	local passed=0 bad=0 skipped=0 name counts p b s
-	for name in "${failed[@]}"; do [[ " lab others vm " == *" $name "* ]] || bad=$((bad + 1)); done
-	for name in lab others vm; do
+	for name in "${failed[@]}"; do [[ " lab upgrades others vm " == *" $name "* ]] || bad=$((bad + 1)); done
+	for name in lab upgrades others vm; do
 		[ -e "$log/$name" ] || continue
 		if [ $name = vm ]; then
 			counts=$(sed -n 's/^vm: scenarios=[0-9]* passed=\([0-9]*\) failed=\([0-9]*\) skipped=\([0-9]*\).*/\1 \2 \3/p' "$log/$name" | tail -1)
@@ -154,18 +195,25 @@ count() {
 echo '{"schema":1,"parts":{},"cases":[]}' >build/test.json
 part deps check_machine --test
 [ ${#failed[@]} -eq 0 ] || refuse "nothing was tested; make check needs Go alone"
+if [ "${1:-}" = --others ]; then
+	CGO_ENABLED=0 go build -o build/test-progress ./test/internal/progress/cmd/progress && code=$(build/test-progress fingerprint) ||
+		refuse "nothing was tested, because the code has no fingerprint"
+fi
 part build make binaries
 [ ${#failed[@]} -eq 0 ] || refuse "nothing was tested, because the build failed"
 if [ "${1:-}" = --others ]; then
-	others "${2:?how many minutes?}"
+	others "$2" "${3:-}"
+elif [ "${1:-}" = --ci ]; then
+	ci
 elif [ -n "${ALL:-}" ]; then
 	all
 else
-	short
+	short fast_tests
 fi
 echo
 printf 'share: %s\n' "${shares[@]}" "all $SECONDS s"
 build/keepone-lab shares -json build/test.json "${shares[@]}"
+[ ${#remaining[@]} -gt 0 ] && printf '%s\n' "${remaining[@]}"
 [ ${#failed[@]} -gt 0 ] && echo "failed parts: ${failed[*]}"
 count
 [ ${#failed[@]} -eq 0 ]

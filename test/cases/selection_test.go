@@ -40,12 +40,8 @@ var short = []struct{ name, shows string }{
 	{"vm/kernel/form", "the package, its units and kernel RBD, on a virtual machine"},
 }
 
-// always has the cases that CI runs for each change after `make test`, before a part of the others.
-// They build the programs of a released commit.
-var always = []string{"upgrade/from-first", "upgrade/from-second", "upgrade/from-third"}
-
 func selection() labtest.Selection {
-	s := labtest.Selection{Always: always}
+	var s labtest.Selection
 	for _, c := range short {
 		s.Short = append(s.Short, c.name)
 	}
@@ -54,19 +50,34 @@ func selection() labtest.Selection {
 
 func TestSelectedCasesExist(t *testing.T) {
 	all, machines := lab.Cases(), 0
-	for _, name := range slices.Concat(selection().Short, always) {
+	for _, name := range selection().Short {
 		i := slices.IndexFunc(all, func(c lab.Case) bool { return c.Name == name })
 		switch {
 		case i < 0:
 			t.Errorf("there is no case %s", name)
 		case all[i].Machines:
 			machines++
-		case all[i].Prepare != nil && !slices.Contains(always, name):
+		case all[i].Prepare != nil:
 			t.Errorf("%s first builds a system or a release, for which make test has no time", name)
 		}
 	}
 	if machines != 1 {
 		t.Errorf("%d cases have virtual machines, expected 1", machines)
+	}
+}
+
+// CI selects the upgrades by the pattern upgrade/from-*.
+func TestEachReleaseHasAnUpgradeCase(t *testing.T) {
+	for _, commit := range []string{"a25cc87", "092d305", "a4b27073", "769b1afd"} {
+		i := slices.IndexFunc(releases, func(r release) bool { return r.commit == commit })
+		if i < 0 {
+			t.Errorf("commit %s is not in the list of releases", commit)
+			continue
+		}
+		name := "upgrade/from-" + releases[i].name
+		if !slices.ContainsFunc(lab.Cases(), func(c lab.Case) bool { return c.Name == name }) {
+			t.Errorf("there is no case %s", name)
+		}
 	}
 }
 

@@ -27,12 +27,15 @@ type release struct {
 	features     bool // it has snapshots, backups, notifications and the web page
 }
 
+var releases = []release{
+	{name: "first", commit: firstCommit},
+	{name: "second", commit: "092d305", features: true},
+	{name: "third", commit: "a4b27073", features: true},
+	{name: "fourth", commit: "769b1afd", features: true},
+}
+
 func init() {
-	for _, from := range []release{
-		{name: "first", commit: firstCommit},
-		{name: "second", commit: "092d305", features: true},
-		{name: "third", commit: "a4b27073", features: true},
-	} {
+	for _, from := range releases {
 		lab.Register(lab.Case{
 			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: needs, Programs: oldDir,
 			Prepare: func(ctx context.Context, host *lab.Host, work string) error {

@@ -1,4 +1,5 @@
-// Package fresh tests what `make demo` and `make test` print on a machine that lacks something.
+// Package fresh tests the scripts behind `make demo`, `make test` and CI: which parts they run, and what
+// they print on a machine that lacks something.
 package fresh
 
 import (
@@ -39,11 +40,15 @@ func (m machine) write(name, text string) {
 	}
 }
 
+func (m machine) environment() []string {
+	return []string{"PATH=" + filepath.Join(m.dir, "bin") + ":/usr/bin:/bin", "HOME=" + m.dir}
+}
+
 // run returns the output of a script, which must fail.
 func (m machine) run(script string) string {
 	m.t.Helper()
 	cmd := exec.Command("bash", filepath.Join(m.dir, script))
-	cmd.Env = []string{"PATH=" + filepath.Join(m.dir, "bin") + ":/usr/bin:/bin", "HOME=" + m.dir}
+	cmd.Env = m.environment()
 	out, err := cmd.CombinedOutput()
 	if err == nil {
 		m.t.Errorf("%s ended well: %s", script, out)

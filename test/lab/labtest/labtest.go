@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/test/internal/progress"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -41,11 +42,11 @@ type suite struct {
 	pace     *pace
 	machines func() error // prepares virtual machines once
 
-	deadline time.Time // for cases to end; zero: there is none
-	always   []string  // the cases that begin in spite of it
+	deadline time.Time     // for cases to end; zero: there is none
+	exempt   string        // the case that begins in spite of the deadline
+	progress *progress.Log // nil without -others
 
 	mu      sync.Mutex
-	left    int // cases for which there was no time
 	results []lab.Result
 	again   []lab.Case // failed while others ran
 	ran     bool
@@ -54,8 +55,12 @@ type suite struct {
 // Run runs each case as a subtest with the case's name. binDir has the product's programs. The flags
 // -short and -others choose cases by the selection. The results are added to test.json in binDir.
 func Run(t *testing.T, binDir string, selection Selection) {
-	if *othersFlag && testing.Short() || !*othersFlag && (*forFlag != 0 || *fromFlag != "") {
-		t.Fatal("use either -short or -others; -for and -from need -others")
+	if *othersFlag && testing.Short() {
+		t.Fatal("use either -short or -others")
+	}
+	needsOthers := *forFlag != 0 || *onlyFlag != "" || *codeFlag != ""
+	if needsOthers && !*othersFlag {
+		t.Fatal("-for, -only and -code need -others")
 	}
 	if _, err := os.Stat(binDir); err != nil {
 		t.Skipf("the programs are not built: make build: %v", err)
@@ -93,20 +98,6 @@ func (s *suite) runAll(list []lab.Case) {
 	}
 }
 
-// runOthers runs as many of the cases that -short leaves out as fit into the time of -for.
-func (s *suite) runOthers(selection Selection) {
-	began := time.Now()
-	if *forFlag > 0 {
-		s.deadline, s.always = began.Add(*forFlag), selection.Always
-	}
-	list := selection.others(lab.Cases(), *fromFlag)
-	s.runStages(list)
-	if s.left > 0 {
-		fmt.Printf("others: %d of %d cases are left for other commits\n", s.left, len(list))
-	}
-	s.report("others", began)
-}
-
 func (s *suite) runStages(list []lab.Case) {
 	for _, stage := range stages(list) {
 		n := 1
@@ -118,16 +109,11 @@ func (s *suite) runStages(list []lab.Case) {
 	}
 }
 
-// hasTime reports whether a case may begin, and counts it as left otherwise. formed is true if its
-// shared cluster exists.
+// hasTime reports whether a case may begin. formed is true if its shared cluster exists.
 func (s *suite) hasTime(c lab.Case, formed bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.deadline.IsZero() || slices.Contains(s.always, c.Name) || fits(c, formed, s.again, time.Until(s.deadline)) {
-		return true
-	}
-	s.left++
-	return false
+	return s.deadline.IsZero() || c.Name == s.exempt || fits(c, formed, s.again, time.Until(s.deadline))
 }
 
 // jobs returns the value of go test's -parallel.
@@ -207,7 +193,8 @@ func (s *suite) runRow(row []lab.Case, n int) {
 			continue
 		}
 		if !s.deadline.IsZero() { // the wait for the processors may use up the time
-			if begin(); !s.hasTime(c, formed) {
+			begin()
+			if !s.hasTime(c, formed) {
 				continue
 			}
 		}
@@ -245,6 +232,9 @@ func (s *suite) runCase(t *testing.T, c lab.Case, shared *lab.SharedCluster, bes
 		s.again = append(s.again, c)
 	}
 	s.mu.Unlock()
+	if !again {
+		s.record(r)
+	}
 	if r.Summary != "" {
 		fmt.Fprintln(t.Output(), r.Summary)
 	}
@@ -289,7 +279,9 @@ func (s *suite) runAgain() {
 	began := time.Now()
 	for _, c := range s.again {
 		if s.ctx.Err() != nil || time.Since(began) > againLimit {
-			s.t.Errorf("%s failed while other cases ran, and there was no time to run it again", c.Name)
+			err := fmt.Errorf("%s failed while other cases ran, and there was no time to run it again", c.Name)
+			s.t.Error(err)
+			s.record(lab.Result{Name: c.Name, Err: err})
 			continue
 		}
 		s.t.Run(c.Name+"/alone", func(t *testing.T) { s.runCase(t, c, nil, false) })

@@ -2,7 +2,6 @@ package labtest
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -41,7 +40,7 @@ func TestPlan(t *testing.T) {
 		{Name: "vm/1", Machines: true, Group: machines},
 		{Name: "vm/2", Machines: true, Group: machines},
 	}
-	s := Selection{Short: []string{"vm/1", "a/1"}, Always: []string{"a/3"}}
+	s := Selection{Short: []string{"vm/1", "a/1"}}
 	all := ordered(list)
 	for _, test := range []struct {
 		list []lab.Case
@@ -50,7 +49,6 @@ func TestPlan(t *testing.T) {
 		{all, "clean | a/2+b/1 a/1 storm a/3 | vm/1+vm/2"},
 		{slices.Concat(all[2:], all[:2]), "b/1 a/1 storm a/3 | vm/1+vm/2 | clean | a/2"},
 		{s.short(list), "a/1 | vm/1"},
-		{s.others(list, ""), "a/3 | clean | a/2+b/1 storm | vm/2"},
 	} {
 		if got := names(test.list); got != test.want {
 			t.Errorf("got %s, want %s", got, test.want)
@@ -85,42 +83,6 @@ func TestFits(t *testing.T) {
 	} {
 		if !fits(test.c, test.formed, test.again, test.needs) || fits(test.c, test.formed, test.again, test.needs-time.Second) {
 			t.Errorf("%s: it does not need exactly %s", test.name, test.needs)
-		}
-	}
-}
-
-// TestEachCaseGetsItsTurn plays runs of a quarter of the time that all cases need. No case may have
-// much less than that share of the runs, however long it takes and wherever it is in the order.
-func TestEachCaseGetsItsTurn(t *testing.T) {
-	const commits, limit = 400, 25 * time.Minute
-	var list []lab.Case
-	group := &lab.Group{}
-	for i := range 180 {
-		list = append(list, lab.Case{Name: fmt.Sprintf("a/%d", i)})
-	}
-	for i := range 34 {
-		list = append(list, lab.Case{Name: fmt.Sprintf("vm/%d", i), Machines: true, Group: group})
-	}
-	list = append(list, lab.Case{Name: "b/slow", Takes: 5 * time.Minute})
-	runs := map[string]int{}
-	for commit := range commits {
-		left := limit
-		for _, s := range stages(Selection{}.others(list, fmt.Sprintf("%07x", commit))) {
-			for _, row := range s.rows {
-				formed := false
-				for _, c := range row {
-					if fits(c, formed, nil, left) {
-						left -= share(c) + takes(c, formed) - takes(c, true)
-						runs[c.Name]++
-						formed = true
-					}
-				}
-			}
-		}
-	}
-	for _, c := range list {
-		if n := runs[c.Name]; n < commits/7 {
-			t.Errorf("%s is in %d of %d runs", c.Name, n, commits)
 		}
 	}
 }

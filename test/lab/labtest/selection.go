@@ -1,62 +1,57 @@
 package labtest
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
-	"flag"
+	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/test/internal/progress"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-var (
-	othersFlag = flag.Bool("others", false, "run the cases that -short leaves out")
-	forFlag    = flag.Duration("for", 0, "with -others: begin no case that would probably end later than this; 0: no limit")
-	fromFlag   = flag.String("from", "", "with -others: a commit's hash, which chooses the case to begin with")
-)
-
-// Selection names the cases of the runs that have no time for all.
+// Selection names the cases of `make test`.
 type Selection struct {
-	Short  []string // run with -short
-	Always []string // begin each run with -others, whatever its time limit
+	Short []string // run with -short. The rest runs with -others
 }
 
 // short returns the cases of -short.
-func (s Selection) short(all []lab.Case) []lab.Case { return ordered(only(all, s.Short)) }
-
-// others returns the cases that -short leaves out: those that always run, and the rest in the order
-// for this commit.
-func (s Selection) others(all []lab.Case, commit string) []lab.Case {
-	named := slices.Concat(s.Short, s.Always)
-	rest := slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool { return slices.Contains(named, c.Name) })
-	return append(only(all, s.Always), rotated(ordered(rest), commit)...)
+func (s Selection) short(all []lab.Case) []lab.Case {
+	return ordered(slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool { return !slices.Contains(s.Short, c.Name) }))
 }
 
-func only(all []lab.Case, names []string) []lab.Case {
-	return slices.DeleteFunc(slices.Clone(all), func(c lab.Case) bool { return !slices.Contains(names, c.Name) })
+// others returns the cases that -short leaves out. only is "namespaces", "vm", or empty for both.
+func (s Selection) others(all []lab.Case, only string) ([]lab.Case, error) {
+	if only != "" && only != "namespaces" && only != "vm" {
+		return nil, fmt.Errorf("-only is %q, expected namespaces or vm", only)
+	}
+	var list []lab.Case
+	for _, c := range all {
+		wanted := only == "" || c.Machines == (only == "vm")
+		if wanted && !slices.Contains(s.Short, c.Name) {
+			list = append(list, c)
+		}
+	}
+	return list, nil
 }
 
-// rotated returns the list from the case that the commit chooses, followed by those before it.
-//
-// The commit chooses a moment of a run of all cases, not an index. Each case then has about the same
-// chance to be in a run of limited time. It is chosen by the hash, because a count of commits is not
-// known in a shallow clone, and advances by any number with one change.
-func rotated(list []lab.Case, commit string) []lab.Case {
-	var total time.Duration
+// pending returns the cases that have not passed, in the order in which they run. Those with the
+// fewest runs come first, so that a case that always fails can't use up the time of every run.
+func pending(list []lab.Case, known map[string]progress.Entry) []lab.Case {
+	list = ordered(slices.DeleteFunc(slices.Clone(list), func(c lab.Case) bool { return known[c.Name].Last == progress.Passed }))
+	slices.SortStableFunc(list, func(a, b lab.Case) int { return cmp.Compare(known[a.Name].Runs, known[b.Name].Runs) })
+	return list
+}
+
+// describeProgress returns the line that says how many cases are left.
+func describeProgress(list []lab.Case, known map[string]progress.Entry) string {
+	count := map[progress.Outcome]int{}
 	for _, c := range list {
-		total += share(c)
+		count[known[c.Name].Last]++
 	}
-	if total == 0 || commit == "" {
-		return list
-	}
-	sum := sha256.Sum256([]byte(commit))
-	moment := time.Duration(binary.BigEndian.Uint64(sum[:]) % uint64(total))
-	first := 0
-	for ; moment >= share(list[first]); first++ {
-		moment -= share(list[first])
-	}
-	return slices.Concat(list[first:], list[:first])
+	passed := count[progress.Passed]
+	return fmt.Sprintf("others: %d of %d cases have passed on this code, %d are left (failed=%d skipped=%d not_run=%d)",
+		passed, len(list), len(list)-passed, count[progress.Failed], count[progress.Skipped], count[progress.NotRun])
 }
 
 // Rough durations on two cores without KVM, for cases that don't set Takes.
@@ -80,14 +75,6 @@ func takes(c lab.Case, formed bool) time.Duration {
 		return own
 	}
 	return own + forming
-}
-
-// share returns how much longer a case makes a run of many. About two parallel cases run at once.
-func share(c lab.Case) time.Duration {
-	if wayOf(c) == parallel {
-		return takes(c, true) / 2
-	}
-	return takes(c, true)
 }
 
 // fits reports whether a case probably ends in the time that is left. The cases in again still have
