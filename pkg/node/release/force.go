@@ -29,14 +29,11 @@ func (t *teardown) cutStorage(ctx context.Context) error {
 	return errors.Join(t.abortRequests(ctx), t.forceFuse(ctx))
 }
 
-// abortRequests cuts a FUSE connection only while it is mounted. A mapper that waits for Ceph outlives
-// its mount, and the kernel gives the number to the next one, which may be another service's (I8).
+// abortRequests cuts the FUSE connection if it is still mounted.
 func (t *teardown) abortRequests(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, forceTimeout/5)
 	defer cancel()
-	q := t.deviceQuery()
-	q.connection = t.mountedConnection()
-	return t.devices.Abort(ctx, q)
+	return t.devices.Abort(ctx, t.deviceQuery())
 }
 
 // forceMounts tries a normal unmount again, because nothing hangs on a connection that is cut. If

@@ -284,23 +284,13 @@ func (t *teardown) deviceQuery() deviceQuery {
 	if err == nil && q.device == "" {
 		q.device = m.Device
 	}
-	q.connection = t.connection(m)
+	q.connection = t.mountedConnection()
 	return q
 }
 
-// connection returns the number of the FUSE connection. It comes from the mount or from a running
-// mapper. The number of a dead mapper may belong to another connection by now.
-func (t *teardown) connection(m Mapper) uint32 {
-	if mounted := t.mountedConnection(); mounted != 0 {
-		return mounted
-	}
-	if alive, err := m.Alive(); err == nil && alive {
-		return m.Connection
-	}
-	return 0
-}
-
 // mountedConnection returns the number of the FUSE connection that is mounted for the service, or 0.
+// The number in mapper.json is not used. A mapper that waits for Ceph outlives its mount, and the
+// kernel gives the number to the next mount, which may be another service's (I8).
 func (t *teardown) mountedConnection() uint32 {
 	mounts, _ := t.mounts.List()
 	for _, mount := range mounts {
