@@ -1,6 +1,10 @@
 package pacemaker
 
-import "github.com/keepone-ha/keepone/pkg/core"
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
 
 // The methods of Pacemaker's agents. Stop and demote use none of them, because they need no daemon
 // (I7).
@@ -44,6 +48,10 @@ type Health struct {
 	Quorum  bool          // the leader answered and has a quorum
 	// Services has what this node may do now for each service.
 	Services map[core.ServiceName]Eligibility
+	// Backoff has, for each service that has failed, what is left of the pause before its next
+	// start. A node's cluster time advances only with log entries, so the value is exact only
+	// right after a failure.
+	Backoff map[core.ServiceName]time.Duration `json:",omitempty"`
 }
 
 // Eligibility is what a node may do for a service.

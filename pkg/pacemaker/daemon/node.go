@@ -138,6 +138,7 @@ func (n *Node) Health(ctx context.Context) pacemaker.Health {
 	for name, eligible := range n.Eligible() {
 		h.Services[name] = pacemaker.Eligibility(eligible)
 	}
+	h.Backoff = backoffs(state)
 	switch {
 	case state.Cluster == "":
 		h.Healthy, h.Reason = false, "this node does not know its cluster yet, so no service can start here: see `keepone status`"
@@ -147,6 +148,17 @@ func (n *Node) Health(ctx context.Context) pacemaker.Health {
 		h.Reason = "no leader with a quorum answers: running services continue, none can start"
 	}
 	return h
+}
+
+// backoffs returns what is left of the pause of each service that has failed recently.
+func backoffs(state core.State) map[core.ServiceName]time.Duration {
+	left := map[core.ServiceName]time.Duration{}
+	for name, service := range state.Services {
+		if service.NotBefore > state.Now {
+			left[name] = service.NotBefore.Sub(state.Now)
+		}
+	}
+	return left
 }
 
 // Claim waits until this node has the grant for a service and has started it as far as the agent

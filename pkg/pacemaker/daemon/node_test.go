@@ -358,3 +358,15 @@ func TestProbeKeepsLimits(t *testing.T) {
 		}
 	}
 }
+
+func TestBackoffIsWhatIsLeftOfThePause(t *testing.T) {
+	now := core.Time(time.Hour)
+	state := core.State{Now: now, Services: map[core.ServiceName]core.Service{
+		"failed":    {NotBefore: now.Add(8 * time.Second)},
+		"recovered": {NotBefore: now.Add(-time.Second)},
+		"healthy":   {},
+	}}
+	if got := backoffs(state); len(got) != 1 || got["failed"] != 8*time.Second {
+		t.Errorf("got %v, expected 8s for the failed service only", got)
+	}
+}

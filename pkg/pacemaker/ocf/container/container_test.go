@@ -260,6 +260,26 @@ func TestAttempts(t *testing.T) {
 	}
 }
 
+func TestAttemptsPauseForTheBackoff(t *testing.T) {
+	for backoff, want := range map[time.Duration]time.Duration{0: time.Second, 8 * time.Second: 8 * time.Second, time.Hour: 45 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			w := nodetest.New(t)
+			w.Activate(t)
+			w.Facts = release.Facts{}
+			var claims []time.Time
+			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+				claims = append(claims, time.Now())
+				w.Health.Backoff = map[core.ServiceName]time.Duration{"one": backoff, "two": time.Minute}
+				return pacemaker.Claimed{}, api.Refuse("no container")
+			}
+			w.Run(t.Context(), New, ocf.Start, "OCF_RESKEY_attempts=2", "OCF_RESKEY_CRM_meta_timeout=180000")
+			if len(claims) != 2 || claims[1].Sub(claims[0]) != want {
+				t.Errorf("with a back-off of %v: claims at %v, expected two that are %v apart", backoff, claims, want)
+			}
+		})
+	}
+}
+
 func TestParameters(t *testing.T) {
 	w := nodetest.New(t)
 	expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, "none of: whole, container", "", "OCF_RESKEY_mode=half")
