@@ -12,14 +12,14 @@ import (
 
 // machineFaults need a node with its own kernel, disk, watchdog or systemd.
 var machineFaults = []*faultKind{
-	{name: "busy", says: "all processors of %s are busy", shortest: 10 * second, longest: 25 * second, beside: true, strike: keepBusy},
-	{name: "disk-hangs", says: "the root disk of %s hangs", shortest: 30 * second, beside: true, strike: hangDisk},
-	{name: "panic", says: "the kernel of %s panics", shortest: 20 * second, longest: 25 * second, resets: hangs, strike: onMachine(panicKernel)},
-	{name: "reboot", says: "an operator reboots %s", shortest: 5 * second, longest: 20 * second, resets: rebootsNow, strike: onMachine(rebootNode)},
+	{name: "busy", says: "all processors of %s are busy", shortest: 10 * second, longest: 25 * second, beside: true, needs: commandAccess | sshAccess, strike: keepBusy},
+	{name: "disk-hangs", says: "the root disk of %s hangs", shortest: 30 * second, beside: true, blocks: commandAccess, strike: hangDisk},
+	{name: "panic", says: "the kernel of %s panics", shortest: 20 * second, longest: 25 * second, resets: hangs, blocks: commandAccess, strike: onMachine(panicKernel)},
+	{name: "reboot", says: "an operator reboots %s", shortest: 5 * second, longest: 20 * second, resets: rebootsNow, blocks: commandAccess, strike: onMachine(rebootNode)},
 	// systemd's limit is 10 s, the watchdog's 15 s.
-	{name: "guard-stopped", says: "the guard of %s stands still", shortest: 2 * second, longest: 14 * second, beside: true, strike: onMachine(stopProgram(lab.Guard))},
+	{name: "guard-stopped", says: "the guard of %s stands still", shortest: 2 * second, longest: 14 * second, beside: true, needs: commandAccess | sshAccess, strike: onMachine(stopProgram(lab.Guard))},
 	{name: "guard-hangs", says: "the guard of %s hangs for good", shortest: 20 * second, longest: 25 * second, resets: hangs, strike: onMachine(stopGuard)},
-	{name: "daemon-stopped", says: "keeponed of %s stands still", shortest: 5 * second, longest: 40 * second, beside: true, strike: onMachine(stopProgram(lab.Daemon))},
+	{name: "daemon-stopped", says: "keeponed of %s stands still", shortest: 5 * second, longest: 40 * second, beside: true, needs: commandAccess | sshAccess, strike: onMachine(stopProgram(lab.Daemon))},
 	{name: "pool-full", says: "Ceph's pool is full (the service is on %s)", shortest: 15 * second, longest: 30 * second, strike: fillPool},
 }
 

@@ -40,7 +40,27 @@ type faultKind struct {
 	resets   resets // the resets that it explains
 	// everywhere is true if it explains resets of every node, not only of its own.
 	everywhere bool
+	blocks     access // what the lab can't do on the node while the fault lasts
+	needs      access // what the lab must do on the node to inject the fault beside another one
 	strike     func(ctx context.Context, s *storm, n *lab.Node) error
+}
+
+// access is a set of ways in which the lab uses a node.
+type access int
+
+const (
+	commandAccess access = 1 << iota // run a command, or send an order to the node's init
+	sshAccess                        // reach a virtual machine. Commands need it there, and so does the wait for a boot
+)
+
+// obstructs reports whether a fault of the next kind can't be injected into a node while this one lasts
+// there. The attempt would hang, and make this fault last far longer than planned.
+func (k *faultKind) obstructs(next *faultKind, machines bool) bool {
+	conflict := k.blocks & next.needs
+	if !machines {
+		conflict &^= sshAccess
+	}
+	return conflict != 0
 }
 
 const second = time.Second
@@ -48,20 +68,20 @@ const second = time.Second
 // sharedFaults work in namespaces and on virtual machines.
 var sharedFaults = []*faultKind{
 	{name: "power-cut", says: "the power of %s is cut", shortest: 3 * second, longest: 8 * second, beside: true, resets: powerLost, strike: onNode((*lab.Node).PowerCut)},
-	{name: "reset", says: "%s is reset", beside: true, resets: powerLost, strike: onNode((*lab.Node).Reset)},
-	{name: "pause", says: "every process of %s stands still", shortest: second / 2, longest: 9 * second, resets: maybeLost, strike: pauseNode},
-	{name: "cut-off", says: "%s loses both links", shortest: second / 2, longest: 9 * second, resets: maybeLost, strike: isolate(lab.AllLinks, lab.BothWays)},
+	{name: "reset", says: "%s is reset", beside: true, resets: powerLost, needs: sshAccess, strike: onNode((*lab.Node).Reset)},
+	{name: "pause", says: "every process of %s stands still", shortest: second / 2, longest: 9 * second, resets: maybeLost, blocks: commandAccess, strike: pauseNode},
+	{name: "cut-off", says: "%s loses both links", shortest: second / 2, longest: 9 * second, resets: maybeLost, blocks: sshAccess, strike: isolate(lab.AllLinks, lab.BothWays)},
 	{name: "one-link", says: "%s loses a link", shortest: 2 * second, longest: 6 * second, strike: isolate(0, lab.BothWays)},
-	{name: "deaf", says: "%s receives no heartbeats", shortest: second / 2, longest: 9 * second, strike: isolate(lab.AllLinks, lab.Inbound)},
-	{name: "mute", says: "heartbeats of %s are lost", shortest: second / 2, longest: 9 * second, resets: maybeLost, strike: isolate(lab.AllLinks, lab.Outbound)},
+	{name: "deaf", says: "%s receives no heartbeats", shortest: second / 2, longest: 9 * second, blocks: sshAccess, strike: isolate(lab.AllLinks, lab.Inbound)},
+	{name: "mute", says: "heartbeats of %s are lost", shortest: second / 2, longest: 9 * second, resets: maybeLost, blocks: sshAccess, strike: isolate(lab.AllLinks, lab.Outbound)},
 	{name: "no-raft", says: "%s loses its Raft connections", shortest: second, longest: 8 * second, strike: silence(lab.RaftTraffic)},
 	{name: "no-corosync", says: "%s loses corosync's messages", shortest: second, longest: 8 * second, manager: "pacemaker", resets: maybeLost, strike: silence(lab.CorosyncTraffic)},
-	{name: "daemon-killed", says: "keeponed of %s is killed", shortest: second, longest: 3 * second, beside: true, strike: kill(lab.Daemon)},
-	{name: "guard-killed", says: "the guard of %s is killed", shortest: second, longest: 3 * second, beside: true, strike: kill(lab.Guard)},
+	{name: "daemon-killed", says: "keeponed of %s is killed", shortest: second, longest: 3 * second, beside: true, needs: commandAccess | sshAccess, strike: kill(lab.Daemon)},
+	{name: "guard-killed", says: "the guard of %s is killed", shortest: second, longest: 3 * second, beside: true, needs: commandAccess | sshAccess, strike: kill(lab.Guard)},
 	{name: "both-killed", says: "keeponed and the guard of %s are killed", shortest: second, longest: 3 * second, strike: kill(lab.Daemon, lab.Guard)},
 	{name: "daemon-away", says: "keeponed of %s is killed for good", shortest: 2 * second, longest: 8 * second, strike: onNode(haltDaemon)},
 	{name: "quorum-lost", says: "keeponed is killed for good on all but %s", shortest: 2 * second, longest: 6 * second, strike: haltOthers},
-	{name: "container-killed", says: "the container's processes on %s are killed", shortest: second, longest: 3 * second, beside: true, strike: killContainer},
+	{name: "container-killed", says: "the container's processes on %s are killed", shortest: second, longest: 3 * second, beside: true, needs: commandAccess | sshAccess, strike: killContainer},
 	{name: "cut-bmc-dead", says: "%s loses its power, and its BMC too", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWith(func(b *lab.BMC) error { b.StopAnswering(); return nil })},
 	{name: "cut-bmc-slow", says: "%s loses its power, and its BMC is slow", shortest: 5 * second, longest: 9 * second, resets: powerLost, strike: cutWith(func(b *lab.BMC) error { b.DelayAnswers(3 * second); return nil })},
 	{name: "cut-bmc-password", says: "%s loses its power, and its BMC knows another password", shortest: 6 * second, longest: 9 * second, resets: powerLost, strike: cutWithPassword},

@@ -78,11 +78,12 @@ func (s *storm) rage(ctx context.Context) (verdict, error) {
 // recovered.
 func (s *storm) endure(ctx context.Context, f fault) error {
 	began := time.Now()
-	if err := s.strike(ctx, f); err != nil {
+	first, words := s.target(ctx, f.on)
+	if err := s.strike(ctx, f, first, words); err != nil {
 		return err
 	}
 	if f.beside != nil {
-		if err := errors.Join(pass(ctx, f.hold/2), s.strike(ctx, *f.beside)); err != nil {
+		if err := errors.Join(pass(ctx, f.hold/2), s.strikeBeside(ctx, f, first)); err != nil {
 			return err
 		}
 	}
@@ -108,9 +109,18 @@ func (s *storm) endure(ctx context.Context, f fault) error {
 	return nil
 }
 
-// strike injects a fault into its target.
-func (s *storm) strike(ctx context.Context, f fault) error {
-	n, words := s.target(ctx, f.on)
+// strikeBeside injects the second fault of f, unless the first one on the same node prevents that.
+func (s *storm) strikeBeside(ctx context.Context, f fault, first *lab.Node) error {
+	n, words := s.target(ctx, f.beside.on)
+	if n == first && f.kind.obstructs(f.beside.kind, s.site.machines) {
+		s.tell.say("        %s is left out: it can't be injected into %s during %s", f.beside.kind.name, words, f.kind.name)
+		return nil
+	}
+	return s.strike(ctx, *f.beside, n, words)
+}
+
+// strike injects a fault into a node, which words describes. It returns an error only if ctx has ended.
+func (s *storm) strike(ctx context.Context, f fault, n *lab.Node, words string) error {
 	s.faults++
 	s.kinds[f.kind.name] = true
 	said := fmt.Sprintf(f.kind.says, words)
@@ -121,10 +131,11 @@ func (s *storm) strike(ctx context.Context, f fault) error {
 	}
 	s.explain(f.kind, n)
 	s.repaired, s.clocksSet = [lab.MaxNodes + 1]int{}, false
-	ctx, cancel := context.WithTimeout(ctx, s.site.strike)
+	bounded, cancel := context.WithTimeout(ctx, s.site.strike)
 	defer cancel()
-	if err := f.kind.strike(ctx, s, n); err != nil {
-		// Another fault may have broken the same thing already. That is only logged.
+	if err := f.kind.strike(bounded, s, n); err != nil {
+		// Another fault may have broken the same thing already. That is only logged, and so is a
+		// timeout: the storm must reach its verdict.
 		s.tell.say("        %s: %.120s", f.kind.name, firstLine(err.Error()))
 	}
 	return context.Cause(ctx)

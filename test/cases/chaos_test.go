@@ -40,6 +40,32 @@ func TestPlan(t *testing.T) {
 	}
 }
 
+func TestFaultsThatObstructEachOther(t *testing.T) {
+	const inside = "container-killed daemon-killed guard-killed"
+	const insideMachine = "busy container-killed daemon-killed daemon-stopped guard-killed guard-stopped"
+	want := map[string]map[string]string{
+		"namespaces": {"pause": inside},
+		"vm": {
+			"pause": insideMachine, "disk-hangs": insideMachine, "panic": insideMachine, "reboot": insideMachine,
+			"cut-off": insideMachine + " reset", "deaf": insideMachine + " reset", "mute": insideMachine + " reset",
+		},
+	}
+	for name, at := range sites {
+		for _, first := range at.kinds {
+			var obstructed []string
+			for _, next := range at.kinds {
+				if next.beside && first.obstructs(next, at.machines) {
+					obstructed = append(obstructed, next.name)
+				}
+			}
+			slices.Sort(obstructed)
+			if got := strings.Join(obstructed, " "); got != want[name][first.name] {
+				t.Errorf("%s: %s obstructs %q, expected %q", name, first.name, got, want[name][first.name])
+			}
+		}
+	}
+}
+
 func TestUnexplained(t *testing.T) {
 	whole := map[string]float64{"total": 4}
 	for name, row := range map[string]struct {
