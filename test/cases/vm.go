@@ -74,11 +74,21 @@ func formShared(ctx context.Context, t *lab.T) (any, error) { return formEdited(
 // formEdited is formShared with changes to the cluster's document.
 func formEdited(ctx context.Context, t *lab.T, edits ...edit) (any, error) {
 	c, err := formVM(ctx, t.Lab, edits...)
-	if err == nil {
-		_, err = c.keepone(ctx, c.Node(1), "service", "stop", service, "--yes")
+	if err != nil {
+		return c, err
 	}
-	return c, err
+	if _, err := c.keepone(ctx, c.Node(1), "service", "stop", service, "--yes"); err != nil {
+		return c, err
+	}
+	if _, err := c.RBD(ctx, "export-diff", "--no-progress", image, c.savedImage()); err != nil {
+		return c, fmt.Errorf("save the volume: %w", err)
+	}
+	return c, nil
 }
+
+// savedImage returns the file with the content that the volume had when the cluster was formed. It is
+// a file because the cases would see a snapshot of the image.
+func (c *cluster) savedImage() string { return filepath.Join(c.Work, "formed-volume.diff") }
 
 // beginVM starts the service, and waits until every other node could take it.
 func beginVM(ctx context.Context, formed any) error {
@@ -101,7 +111,8 @@ func beginVM(ctx context.Context, formed any) error {
 }
 
 // rewindImage removes what Ceph has from after the snapshot: it cuts off the client that still has
-// the image's lock, and sets an epoch that the restored cluster accepts.
+// the image's lock, restores the volume's content and size, and sets an epoch that the restored
+// cluster accepts.
 func (c *cluster) rewindImage(ctx context.Context) error {
 	out, err := c.RBD(ctx, "lock", "ls", image, "--format", "json")
 	if err != nil {
@@ -115,6 +126,13 @@ func (c *cluster) rewindImage(ctx context.Context) error {
 		if _, err := c.RBD(ctx, "lock", "rm", image, l.ID, l.Locker); err != nil {
 			return fmt.Errorf("break lock: %w", err)
 		}
+	}
+	// The file contains only the blocks that were in use, so all others must be discarded first.
+	if _, err := c.RBD(ctx, "resize", "--no-progress", "--allow-shrink", "--size", "0", image); err != nil {
+		return fmt.Errorf("empty the volume: %w", err)
+	}
+	if _, err := c.RBD(ctx, "import-diff", "--no-progress", c.savedImage(), image); err != nil {
+		return fmt.Errorf("restore the volume: %w", err)
 	}
 	_, err = c.RBD(ctx, "image-meta", "set", image, "keepone.epoch", "1")
 	return err

@@ -234,7 +234,7 @@ func goneForGood(ctx context.Context, c *cluster) error {
 // the limits of its configuration still apply.
 func systemdRebootsInside(ctx context.Context, c *cluster) error {
 	n := c.Node(1)
-	if _, err := sh(ctx, n, debianInside); err != nil {
+	if _, err := sh(ctx, n, debianInside+withLimits); err != nil {
 		return err
 	}
 	if _, err := c.keepone(ctx, n, "service", "restart", service, "--yes"); err != nil {

@@ -12,8 +12,8 @@ import (
 )
 
 // Group is a cluster that several cases use, one after the other. A cluster of virtual machines is
-// formed once, saved, and restored before each case. A cluster of namespaces continues as it is;
-// after a failed case the next one gets a new cluster.
+// formed once, saved, and restored before each case. A cluster of namespaces continues as it is.
+// After a failed case the next one gets a new cluster, because Ceph may be in any state then.
 type Group struct {
 	Name  string
 	Nodes int
@@ -80,9 +80,8 @@ func (s *SharedCluster) Run(ctx context.Context, c Case) Result {
 	}
 	began := time.Now()
 	answer, err := sendCommand(filepath.Join(s.work, caseSocket), sharedBound, []string{c.Name})
-	alive := err == nil && answer != ""
 	switch {
-	case !alive:
+	case err != nil || answer == "":
 		err = errors.Join(errors.New("the lab ended during the case"), err)
 	case answer != passed:
 		err = reported(strings.TrimPrefix(answer, failedPrefix))
@@ -91,11 +90,8 @@ func (s *SharedCluster) Run(ctx context.Context, c Case) Result {
 	if r.OK {
 		return r
 	}
-	s.keep = s.host.logs(s.group.Name, false)
-	if !alive || !c.Machines {
-		s.keep = s.host.logs(c.Name, false)
-		r.Err = errors.Join(r.Err, s.Close())
-	}
+	s.keep = s.host.logs(c.Name, false)
+	r.Err = errors.Join(r.Err, s.Close())
 	r.Logs = s.keep
 	return r
 }
