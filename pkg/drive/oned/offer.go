@@ -1,6 +1,7 @@
 package oned
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -17,6 +18,9 @@ type Offer struct {
 	Cluster int
 	Free    Size
 	Lost    bool // it has the mark of MarkLost
+	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of the host's template, or else of its cluster's. oned uses
+	// them for a VM that has none.
+	Firmware, TPM string
 	// Heard is the time of the host's newest monitoring data, by the front-end's clock and in whole seconds.
 	// It is zero if there is none, or if oned did not return the monitoring data.
 	Heard time.Time
@@ -109,6 +113,8 @@ func offerOf(host element) Offer {
 		Cluster:    int(host.number("CLUSTER_ID")),
 		Free:       Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
 		Lost:       host.child("TEMPLATE", lostMark).Text == "yes",
+		Firmware:   vmDefault(host, "OS", "FIRMWARE"),
+		TPM:        vmDefault(host, "TPM", "MODEL"),
 		Attributes: map[string][]string{},
 		document:   &host,
 	}
@@ -124,6 +130,11 @@ func offerOf(host element) Offer {
 		o.Attributes[name] = append(o.Attributes[name], attribute.content())
 	}
 	return o
+}
+
+// vmDefault returns a default for the VMs of a host, from the host's template or else from its cluster's.
+func vmDefault(host element, path ...string) string {
+	return cmp.Or(host.child("TEMPLATE").child(path...).Text, host.child("CLUSTER_TEMPLATE").child(path...).Text)
 }
 
 const lostMark = "KEEPONE_LOST"

@@ -32,6 +32,15 @@ func TestOffers(t *testing.T) {
 	}
 }
 
+func TestDefaultsOfAHostOverrideThoseOfItsCluster(t *testing.T) {
+	all, err := parseOffers(
+		`<HOST_POOL><HOST><CLUSTER_ID>1</CLUSTER_ID><TEMPLATE><OS><FIRMWARE>UEFI</FIRMWARE></OS></TEMPLATE></HOST></HOST_POOL>`,
+		`<CLUSTER_POOL><CLUSTER><ID>1</ID><TEMPLATE><OS><FIRMWARE>BIOS</FIRMWARE></OS><TPM><MODEL>tpm-crb</MODEL></TPM></TEMPLATE></CLUSTER></CLUSTER_POOL>`, nil)
+	if err != nil || all[0].Firmware != "UEFI" || all[0].TPM != "tpm-crb" {
+		t.Errorf("%+v, %v", all, err)
+	}
+}
+
 // requirementResults are the results of OpenNebula 7.4's own parser for the first of twoHosts.
 var requirementResults = map[string]struct{ met, unmet []string }{
 	"operators": {
