@@ -28,6 +28,7 @@ TIME ?= 30s
 DURATION ?= 15m
 MINUTES ?= 30
 ONLY ?=
+SAMPLE ?= 0
 
 .PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
@@ -89,9 +90,9 @@ sim: ## play SEEDS=n seeds of whole clusters in virtual time, from SEED=n (0: fr
 chaos: $(if $(filter vm,$(LAB)),vm-build,build) ## faults on real parts for DURATION=15m by SEED=n (0: a fresh one), then a verdict; LAB=vm strikes virtual machines, MANAGER=pacemaker has Pacemaker order
 	@build/keepone-lab chaos -bin build -json build/chaos.json -lab $(LAB) -duration $(DURATION) -seed $(SEED) -manager $(MANAGER)
 
-mutants: ## take each safety check out, one at a time, and see a test fail; CASE=part of an id
+mutants: ## take each safety check out, one at a time, and see a test fail; CASE=part of an id. SAMPLE=60 SEED=n IN='core planned' changes random conditions instead, MUTANT=id replays one
 	@mkdir -p build
-	go run ./test/mutants -json build/mutants.json -only '$(CASE)'
+	@go run ./test/mutants -json build/mutants.json -only '$(CASE)' -sample '$(SAMPLE)' -seed '$(SEED)' -in '$(IN)' -replay '$(MUTANT)' $(PURE)
 
 fuzz: ## every fuzz target for TIME=30s, on its corpus and beyond; CASE=part of a name
 	@test/fuzz.sh '$(TIME)' '$(CASE)'

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // outcome is the result for one mutant. KilledBy has the package and test; it is empty if the
@@ -24,6 +26,7 @@ type outcome struct {
 	ID        string `json:"id"`
 	Guarantee string `json:"guarantee"`
 	KilledBy  string `json:"killed_by"`
+	Change    string `json:"change,omitempty"` // of a sampled mutant
 }
 
 // bench compiles mutants and runs their tests.
@@ -246,7 +249,7 @@ func (b *bench) kill(ctx context.Context, m mutant) (outcome, error) {
 
 // compile builds the tests of a package with an overlay.
 func (b *bench) compile(ctx context.Context, binary, dir, overlay string) error {
-	_, err := b.gotool(ctx, "test", "-c", "-ldflags=-s -w", "-o", binary, "-overlay", overlay, "./"+dir)
+	_, err := b.gotool(ctx, "test", "-c", "-vet=off", "-ldflags=-s -w", "-o", binary, "-overlay", overlay, "./"+dir)
 	return err
 }
 
@@ -297,9 +300,24 @@ func (b *bench) test(ctx context.Context, binary string, k killer, number int, l
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir = filepath.Join(b.root, k.dir)
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", switchVar, number))
-	out, err := cmd.CombinedOutput()
-	return string(out), err
+	cmd.WaitDelay = time.Second // a child of a test may keep the output open
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	if err := cmd.Start(); err != nil {
+		return err.Error(), err
+	}
+	// The call fails only if the tests have exited already.
+	_ = unix.Prlimit(cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: memoryLimit, Max: memoryLimit}, nil)
+	err := cmd.Wait()
+	if errors.Is(err, exec.ErrWaitDelay) {
+		err = nil // the tests have passed
+	}
+	return out.String(), err
 }
+
+// memoryLimit stops a mutant that allocates in an endless loop. It would exhaust the machine's memory
+// before its timeout.
+const memoryLimit = 6 << 30
 
 var failLine = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 
