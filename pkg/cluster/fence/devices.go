@@ -20,7 +20,7 @@ import (
 // Open returns the handle of everything that cuts a machine's power, without talking to it. unseal opens a
 // sealed secret.
 func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error) {
-	c := &chain{turn: make(chan struct{}, 1), guid: spec.GUID, pinned: spec.GUID != ""}
+	c := newChain(spec.GUID, boottime.Now)
 	if spec.Address != "" {
 		cfg := ipmi.Config{Address: spec.Address, User: spec.User, CipherSuite: spec.CipherSuite, Password: func() (string, error) { return unseal(spec.Password) }}
 		if spec.Key != "" {
@@ -33,7 +33,7 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 		if len(spec.Devices) == 0 {
 			return bmc, nil
 		}
-		c.steps, c.close = []*step{{devices: []device{ofBMC{bmc}}, identity: bmc.Identity}}, bmc.Close
+		c.steps, c.close = []*step{{devices: []Device{ofBMC{bmc}}, identity: bmc.Identity}}, bmc.Close
 	}
 	option := func(value string) (string, error) {
 		if !strings.HasPrefix(value, "sealed:") {
@@ -53,8 +53,24 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 	return c, nil
 }
 
-// device is a BMC, an outlet or a hypervisor.
-type device interface {
+// Level has the devices that must all be off for a machine to be off.
+type Level struct {
+	Devices  []Device
+	Identity func(context.Context) (string, error) // nil: they can't report the system GUID
+}
+
+// OpenLevels returns a handle for devices that the caller provides, such as those of the simulator. guid is that of
+// the cluster document, and now is the clock of the readings.
+func OpenLevels(guid string, now func() boottime.Time, levels ...Level) Handle {
+	c := newChain(guid, now)
+	for _, level := range levels {
+		c.steps = append(c.steps, &step{devices: level.Devices, identity: level.Identity})
+	}
+	return c
+}
+
+// Device is a BMC, an outlet or a hypervisor.
+type Device interface {
 	fmt.Stringer
 	IsOn(context.Context) (bool, error)
 	Switch(ctx context.Context, on bool) error
@@ -78,7 +94,7 @@ func (b ofBMC) Switch(ctx context.Context, on bool) error {
 
 // step has the devices of one level. The machine is off if all of them are.
 type step struct {
-	devices  []device
+	devices  []Device
 	identity func(context.Context) (string, error) // nil: they can't tell it
 	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
 	failed   time.Time                             // when it last did not answer
@@ -97,20 +113,25 @@ const (
 // chain is a Handle for several levels. The first one that answers decides: an outlet is still on when the
 // BMC has switched the machine off, and a BMC does not answer when its outlet is off.
 type chain struct {
-	turn   chan struct{} // 1: one call at a time. Its holder owns the fields
+	turn   chan struct{} // has one token, so one call runs at a time. Its holder owns the fields
+	now    func() boottime.Time
 	steps  []*step
 	guid   string // of the cluster document, or else the newest one that was read
 	pinned bool   // it is of the cluster document
 	close  func() error
 }
 
+func newChain(guid string, now func() boottime.Time) *chain {
+	c := &chain{turn: make(chan struct{}, 1), now: now, guid: guid, pinned: guid != ""}
+	c.turn <- struct{}{}
+	return c
+}
+
 func (c *chain) take(ctx context.Context) (release func(), err error) {
-	select {
-	case c.turn <- struct{}{}:
-		return func() { <-c.turn }, nil
-	case <-ctx.Done():
-		return nil, fmt.Errorf("another call of the fence devices has not ended: %w", ctx.Err())
+	if _, _, err := clock.Receive(ctx, c.turn); err != nil {
+		return nil, fmt.Errorf("another call of the fence devices has not ended: %w", err)
 	}
+	return func() { c.turn <- struct{}{} }, nil
 }
 
 // usable returns the levels in order, without those that have just failed. If all have, it returns all.
@@ -123,11 +144,11 @@ func (c *chain) usable(now time.Time) []*step {
 }
 
 // each calls all devices of a level at the same time.
-func (s *step) each(ctx context.Context, call func(device) error) error {
+func (s *step) each(ctx context.Context, call func(context.Context, Device) error) error {
 	errs := make([]error, len(s.devices))
-	var calls sync.WaitGroup
+	var calls clock.Group
 	for i, d := range s.devices {
-		calls.Go(func() { errs[i] = call(d) })
+		calls.Go(ctx, func(ctx context.Context) { errs[i] = call(ctx, d) })
 	}
 	calls.Wait()
 	err := oneLine(errs)
@@ -152,10 +173,10 @@ func oneLine(errs []error) error {
 }
 
 // read returns the state of a level, and the names of its devices that are off.
-func (s *step) read(ctx context.Context, checked bool) (reading ipmi.Reading, off []string, err error) {
+func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (reading ipmi.Reading, off []string, err error) {
 	var mu sync.Mutex
-	reading = ipmi.Reading{State: ipmi.On, At: boottime.Now()}
-	err = s.each(ctx, func(d device) error {
+	reading = ipmi.Reading{State: ipmi.On, At: at}
+	err = s.each(ctx, func(ctx context.Context, d Device) error {
 		on, err := d.IsOn(ctx)
 		mu.Lock()
 		defer mu.Unlock()
@@ -184,7 +205,7 @@ func (c *chain) Power(ctx context.Context) (ipmi.Reading, error) {
 	defer release()
 	var errs []error
 	for _, s := range c.usable(clock.Now(ctx)) {
-		reading, _, err := s.read(ctx, c.guid != "")
+		reading, _, err := s.read(ctx, c.now(), c.guid != "")
 		if err == nil {
 			return reading, nil
 		}
@@ -207,7 +228,7 @@ func (c *chain) Off(ctx context.Context) error {
 		if age >= escalateAfter && age < orderLife && i < len(steps)-1 {
 			continue
 		}
-		if err := s.each(ctx, func(d device) error { return d.Switch(ctx, false) }); err != nil {
+		if err := s.each(ctx, func(ctx context.Context, d Device) error { return d.Switch(ctx, false) }); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -230,7 +251,7 @@ func (c *chain) On(ctx context.Context) error {
 	steps := c.usable(clock.Now(ctx))
 	for _, s := range slices.Backward(steps) {
 		s.ordered = time.Time{}
-		if err := s.each(ctx, func(d device) error { return d.Switch(ctx, true) }); err != nil {
+		if err := s.each(ctx, func(ctx context.Context, d Device) error { return d.Switch(ctx, true) }); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -297,7 +318,7 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 			}
 			report.GUID = guid
 		}
-		reading, off, err := s.read(ctx, false)
+		reading, off, err := s.read(ctx, c.now(), false)
 		if err == nil && (report.Power.State == ipmi.Unknown || reading.State == ipmi.Off) {
 			report.Power = reading
 		}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
@@ -45,10 +46,9 @@ func server(reports string) (c *chain, bmc, left, right *outlet) {
 	bmc, right = &outlet{name: "BMC"}, &outlet{name: "right"}
 	left = &outlet{name: "left", feeds: bmc}
 	identity := func(ctx context.Context) (string, error) { _, err := bmc.IsOn(ctx); return reports, err }
-	return &chain{
-		turn: make(chan struct{}, 1), guid: rightGUID, pinned: true,
-		steps: []*step{{devices: []device{bmc}, identity: identity}, {devices: []device{left, right}}},
-	}, bmc, left, right
+	c = newChain(rightGUID, boottime.Now)
+	c.steps = []*step{{devices: []Device{bmc}, identity: identity}, {devices: []Device{left, right}}}
+	return c, bmc, left, right
 }
 
 func TestLevels(t *testing.T) {

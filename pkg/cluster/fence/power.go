@@ -40,8 +40,8 @@ func PowerOn(ctx context.Context, bmc interface {
 			return nil
 		case err != nil && hopeless(err):
 			return err
-		case err == nil && time.Since(last) >= resend:
-			last = time.Now()
+		case err == nil && clock.Since(ctx, last) >= resend:
+			last = clock.Now(ctx)
 			err = bmc.On(ctx)
 		}
 		if wait := clock.Pause(ctx, readPause); wait != nil {
