@@ -42,6 +42,7 @@ func Decide(s State, v View, now Time) []Command {
 // applyRules applies every rule once.
 func (d *decider) applyRules() {
 	d.updateNodes()
+	d.updateRefutations()
 	d.updateMaintenance()
 	for _, name := range d.s.ServiceNames() {
 		d.updateService(name)
@@ -118,10 +119,13 @@ func (d *decider) addOffProof(name NodeName) {
 	if v.OffProof == nil || v.Live == LiveOnline || v.Live == LiveUnknown {
 		return
 	}
-	if v.OffProof.BootID != node.BootID || node.State == NodeFenced || d.s.AtRest() {
-		return
+	switch {
+	case d.s.AtRest():
+	case node.State == NodeFenced:
+		d.replaceRefutedProof(name, *v.OffProof)
+	case v.OffProof.BootID == node.BootID:
+		d.propose(AddProof{Node: name, LastHeartbeat: d.lastHeartbeat(name), Ordered: node.Since, Proof: *v.OffProof})
 	}
-	d.propose(AddProof{Node: name, LastHeartbeat: d.lastHeartbeat(name), Ordered: node.Since, Proof: *v.OffProof})
 }
 
 // AtRest reports whether every service is stopped in maintenance mode, as before the whole cluster is

@@ -317,13 +317,18 @@ func (d *decider) mayStillRun(t Target) bool {
 
 // AttemptLimit returns how long the current attempt of a fence may take. If it cuts off clients of Ceph,
 // the time doubles with each of the first attempts: a slow Ceph would otherwise never do it in time. An
-// attempt that depends on the BMC alone keeps the first limit, because another node may reach the BMC.
+// attempt that depends on the BMC alone keeps the first limit, because another node may reach the BMC. From the second
+// attempt on, fence devices get the time that their own timeouts allow.
 func (s State) AttemptLimit(f Fence) time.Duration {
+	limit := firstAttemptLimit
 	cutsOff := func(t Target) bool { return !f.MayPowerOff || s.Spec.PolicyOf(t.Service).Uses(ProofStorage) }
-	if f.WholeNode || !slices.ContainsFunc(f.Targets, cutsOff) {
-		return firstAttemptLimit
+	if !f.WholeNode && slices.ContainsFunc(f.Targets, cutsOff) {
+		limit <<= min(f.Attempt-1, maxAttemptDoublings)
 	}
-	return firstAttemptLimit << min(f.Attempt-1, maxAttemptDoublings)
+	if f.Attempt > 1 && (f.WholeNode || f.MayPowerOff) {
+		limit = max(limit, s.Spec.slowDeviceAttempt(f.Node))
+	}
+	return limit
 }
 
 func retryDelay(attempt int) time.Duration {

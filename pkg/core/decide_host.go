@@ -25,7 +25,7 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return RequestOpen, "waits: the leader is new and has not heard from every node yet"
 	case d.v.Nodes[r.Node].Live != LiveDown:
 		return RequestOpen, fmt.Sprintf("waits until %s is down or is heard again", r.Node)
-	case off && proof.At <= r.At && d.v.SeenOn(r.Node, proof.At):
+	case off && proof.At <= r.At && d.s.refutationOf(d.v, r.Node, proof, d.now) == RefutedByPower:
 		// I3: it may run virtual machines again, and its boot is not known
 		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. If it stays silent, start keepone-guard there. "+
 			"If it is off: `keepone fence confirm %s`", r.Node))
@@ -115,6 +115,9 @@ func (d *decider) orderOutsideHost(r Request) (RequestState, string) {
 func (d *decider) hostThrottled(f Fence) string {
 	if d.s.wantedByOperator(f) {
 		return ""
+	}
+	if d.mayBootSlowly(f.Node) {
+		return "the nodes have just booted, and this host may be slower"
 	}
 	if err := d.s.MayPowerOff(f, d.now); errors.Is(err, ErrPowerOffLimit) {
 		return err.Error()

@@ -83,11 +83,13 @@ func (d *decider) powerOffThrottled(target NodeName) string {
 	return ""
 }
 
-// mayBootSlowly reports whether a node that was never heard may only be slow: every other voter
-// that is online has booted, or got back its network, only recently. The node's storage clients may
+// mayBootSlowly reports whether a node or a host with a guard that was never heard may only be slow: every other
+// voter that is online has booted, or got back its network, only recently. A node's storage clients may
 // still be cut off, and a bmc-off proof still counts.
 func (d *decider) mayBootSlowly(target NodeName) bool {
-	if !d.v.Nodes[target].NeverHeard {
+	_, hasGuard := d.s.Tables[TableHostGuards][string(target)]
+	neverHeard := d.v.Nodes[target].NeverHeard || (hasGuard && d.v.Hosts[target].NeverHeard)
+	if !neverHeard {
 		return false
 	}
 	return !slices.ContainsFunc(d.v.Voters, func(name NodeName) bool {
@@ -115,17 +117,6 @@ func (d *decider) powerOffVeto(target NodeName, boot BootID) string {
 		return reasonNoQuorum
 	}
 	return ""
-}
-
-// heartbeatDelay is how long a heartbeat may arrive after its node has lost power.
-const heartbeatDelay = 500 * time.Millisecond
-
-// heardAfterProof reports whether the boot was heard after it was proven off. Then its BMC was
-// wrong (I3).
-func (d *decider) heardAfterProof(name NodeName, boot BootID) bool {
-	v := d.v.Nodes[name]
-	p, off := d.s.lastNodeProof(boot)
-	return off && v.Live == LiveOnline && v.BootID == boot && d.now.Add(-v.Silent).Sub(p.At) > heartbeatDelay
 }
 
 // keepsQuorum reports whether Raft has a quorum without the node. The node keeps its vote.

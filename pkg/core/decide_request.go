@@ -188,6 +188,8 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	node, v := d.s.Nodes[r.Node], d.v.Nodes[r.Node]
 	p, off := d.s.lastNodeProof(r.BootID)
 	switch {
+	case off && p.At > r.At && d.heardAfterProof(r.Node, r.BootID):
+		return RequestFailed, fmt.Sprintf("%s is not fenced: it was heard after it was proven off. Check its BMC", r.Node)
 	case off && p.At > r.At:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, p.Reading)
 	case d.heardAfterProof(r.Node, r.BootID):

@@ -17,6 +17,9 @@ type HostSpec struct {
 	BMC      *BMCSpec // never nil
 }
 
+// TableHostGuards has a row for each host on which keepone-guard is installed, by its name.
+const TableHostGuards TableName = "host-guards"
+
 // Host returns the host that does not run keepone, or nil.
 func (s *Spec) Host(name NodeName) *HostSpec {
 	for i := range s.Hosts {
@@ -154,11 +157,11 @@ func (s *State) OpenHostFence(name NodeName) (Request, bool) {
 }
 
 // FencedNode returns the proof that a node is off as a whole. It returns false if a member hears the
-// node, or if a member's last reading of the node's BMC was on after the proof.
+// node, or if the proof is refuted.
 func (s *State) FencedNode(v View, name NodeName) (Proof, bool) {
 	node := s.Nodes[name]
 	proof, proven := s.lastNodeProof(node.BootID)
-	return proof, proven && node.State == NodeFenced && s.signOfRunning(v, name) == "" && !v.SeenOn(name, proof.At)
+	return proof, proven && node.State == NodeFenced && s.signOfRunning(v, name) == "" && s.Refutation(v, name) == NotRefuted
 }
 
 // IsHeard reports whether a member hears the node, or the leader the guard of the host.
@@ -206,16 +209,14 @@ func (s *State) checkStillSilent(c StartPowerOff, v View) error {
 	return nil
 }
 
-// FencedHost returns the proof that ended the newest fence of a host that does not run keepone. The
-// host may have been switched on since: only its BMC can tell.
+// FencedHost returns the proof that ended the newest fence of a host that does not run keepone. It returns false if
+// a refutation is stored. The host may have been switched on since without one: only its BMC can tell.
 func (s *State) FencedHost(name NodeName) (Proof, bool) {
-	for _, f := range slices.Backward(s.Fences) {
-		if f.Node == name && f.BootID.ofHost() {
-			proof, _ := s.lastNodeProof(f.BootID)
-			return proof, f.State == FenceConfirmed
-		}
+	if _, member := s.Nodes[name]; member {
+		return Proof{}, false
 	}
-	return Proof{}, false
+	proof, proven := s.LastProof(name)
+	return proof, proven && s.storedRefutation(name, proof) == NotRefuted
 }
 
 // SeenOn reports whether the BMC of a machine that sends no heartbeats has reported on since then.

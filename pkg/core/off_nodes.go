@@ -20,7 +20,7 @@ func (s *State) OffNodes() []OffNode {
 	var off []OffNode
 	for _, name := range s.NodeNames() {
 		node := s.Nodes[name]
-		if node.State != NodeFenced {
+		if node.State != NodeFenced || s.Refutation(View{}, name) == RefutedByHeartbeat {
 			continue
 		}
 		proof, ok := s.lastNodeProof(node.BootID)

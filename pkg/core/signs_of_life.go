@@ -14,6 +14,9 @@ type SignsOfLife struct {
 	Corosync bool          // corosync counts the node as a member
 }
 
+// PowerPending is SignsOfLife.Power of a BMC that has not responded quickly. Its own timeout has not expired.
+const PowerPending = "nothing yet"
+
 // SignsOfLife returns what else is observed of a node that the leader does not hear, or "".
 func (s *State) SignsOfLife(v View, name NodeName) string {
 	signs := v.Nodes[name].SignsOfLife

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Features keep their data in tables. core does not read the values, and no decision depends on
-// them. So a new table, or a new field in a value, needs no new level. pkg/cluster/table gives the
+// Features keep their data in tables. Apply does not read the values, and no command's effect depends
+// on them. So a new table, or a new field in a value, needs no new level. pkg/cluster/table gives the
 // values their types.
 
 // TableName is the name of a table: lower-case letters, digits and dashes.

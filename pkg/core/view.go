@@ -50,8 +50,11 @@ type NodeView struct {
 	// not heard since this leader's node began to listen, or since it last heard no node at all
 	NeverHeard bool
 	Silent     time.Duration // since its last heartbeat on any link
-	BootID     BootID        // in its last heartbeat
-	Daemon     bool          // its guard reports that its daemon is healthy
+	// LastHeard is the age of its newest heartbeat here. Unlike Silent it includes times in which this node heard
+	// no node at all. 0: none has arrived.
+	LastHeard time.Duration `json:",omitempty"`
+	BootID    BootID        // in its last heartbeat
+	Daemon    bool          // its guard reports that its daemon is healthy
 	// how long the daemon has not been healthy or has not reported; 0: it is and does
 	DaemonSilent time.Duration
 	// reports of its daemon arrive, its heartbeats do not
@@ -78,6 +81,9 @@ type HostView struct {
 	Live   Liveness
 	Silent time.Duration // since its last heartbeat, or since this node began to listen
 	BootID BootID        `json:",omitempty"` // in its last heartbeat
+	// NeverHeard and LastHeard are as in NodeView.
+	NeverHeard bool          `json:",omitempty"`
+	LastHeard  time.Duration `json:",omitempty"`
 }
 
 // Liveness is the state of a node as its heartbeats show it.

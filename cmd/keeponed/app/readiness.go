@@ -52,10 +52,7 @@ func newChecks(a *App) *checks {
 	call := func(ctx context.Context, member core.NodeName, method string, in, out any) error {
 		return a.peers.Call(ctx, member, method, in, out)
 	}
-	heard := func(name core.NodeName) boottime.Time {
-		_, heard, _ := a.observer.Beat(name)
-		return heard
-	}
+	heard := func(name core.NodeName) boottime.Time { return a.observer.LastHeard(name) }
 	c.storage = readiness.NewStorage(c.ceph, a.file.Links, host{a})
 	c.machines = readiness.NewMachines(a.file.Name, heard, call, a.log)
 	a.bmcs.Know(c.machines)

@@ -53,7 +53,7 @@ func (a *App) report() dated {
 		BootID: a.instance, Holds: holds, Leftovers: left, Ready: a.ready(),
 		Claims: a.offers.Manager.Claims.All(), Version: version.Version, GuardVersion: a.guard.version(), DocumentDigest: state.Document.Digest, BMCs: a.checks.bmcs.Problems(state.Spec.Machines()),
 		BMCIdentities:  a.bmcs.Identities(),
-		SeenOn:         a.seenOn(),
+		SeenOn:         a.bmcs.SeenOnAt(a.replica.Now(), boottime.Now()),
 		Uptime:         a.observer.Up(booted(), boottime.Now()),
 		Level:          core.Level,
 		Caches:         a.checks.caches.Status(),
@@ -153,13 +153,4 @@ func (a *App) serveReport(_ context.Context, peer core.NodeName, body json.RawMe
 	a.status.Members.Set(peer, reported, boottime.Now())
 	a.observer.Reported(peer, boottime.Now(), r.Report)
 	return a.offers.Manager.Judge(peer), nil
-}
-
-// seenOn returns the cluster time at which the BMCs of machines without heartbeats last reported on.
-func (a *App) seenOn() map[core.NodeName]core.Time {
-	on := map[core.NodeName]core.Time{}
-	for name, at := range a.bmcs.SeenOn() {
-		on[name] = a.replica.Now().Add(-boottime.Now().Sub(at))
-	}
-	return on
 }

@@ -97,6 +97,7 @@ type step struct {
 	devices  []Device
 	identity func(context.Context) (string, error) // nil: they can't tell it
 	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
+	wasOff   bool                                  // it has reported off since an earlier level last responded
 	failed   time.Time                             // when it last did not answer
 	ordered  time.Time                             // when it took the first order of the present power-off
 }
@@ -194,6 +195,25 @@ func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (readin
 	return reading, off, err
 }
 
+// read returns the state of a level. A later level that reports on shows that the machine was switched on only if it
+// has been off: outlets stay on when the BMC switches the machine off.
+func (c *chain) read(ctx context.Context, s *step, checked bool) (reading ipmi.Reading, off []string, err error) {
+	reading, off, err = s.read(ctx, c.now(), checked)
+	if err != nil {
+		return reading, off, err
+	}
+	at := slices.Index(c.steps, s)
+	for _, later := range c.steps[at+1:] {
+		later.wasOff = false
+	}
+	if reading.State == ipmi.Off {
+		s.wasOff = true
+	}
+	isOutlet := at > 0 && s.identity == nil
+	reading.SupplyOnly = reading.State == ipmi.On && isOutlet && !s.wasOff
+	return reading, off, nil
+}
+
 var errNoLevel = errors.New("no fence device has shown that it belongs to this machine")
 
 // Power implements BMC.
@@ -205,7 +225,7 @@ func (c *chain) Power(ctx context.Context) (ipmi.Reading, error) {
 	defer release()
 	var errs []error
 	for _, s := range c.usable(clock.Now(ctx)) {
-		reading, _, err := s.read(ctx, c.now(), c.guid != "")
+		reading, _, err := c.read(ctx, s, c.guid != "")
 		if err == nil {
 			return reading, nil
 		}
@@ -318,7 +338,7 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 			}
 			report.GUID = guid
 		}
-		reading, off, err := s.read(ctx, c.now(), false)
+		reading, off, err := c.read(ctx, s, false)
 		if err == nil && (report.Power.State == ipmi.Unknown || reading.State == ipmi.Off) {
 			report.Power = reading
 		}

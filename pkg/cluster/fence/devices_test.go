@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
@@ -120,6 +121,46 @@ func TestLevelWithoutIdentity(t *testing.T) {
 		time.Sleep(restAfterFailure) // until then it is left out as a device that has failed
 		if reading, err := devices.Power(t.Context()); err != nil || reading.State != ipmi.On {
 			t.Errorf("%+v, %v: want on", reading, err)
+		}
+	})
+}
+
+// unheard is a cluster that receives no heartbeats of the machine.
+type unheard struct{}
+
+func (unheard) Heard(core.NodeName) boottime.Time                                { return 0 }
+func (unheard) Machines(context.Context, core.NodeName) map[core.NodeName]string { return nil }
+
+// Outlets stay on when the BMC switches the machine off. They show a power-on only if they have been off.
+func TestOutletsDoNotRefuteTheBMC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		devices, bmc, left, right := server(rightGUID)
+		reader := NewReader(func(core.NodeName, core.BMCSpec) (Handle, error) { return devices, nil })
+		reader.Know(unheard{})
+		reader.Update([]core.NodeSpec{{Name: "n", BMC: &core.BMCSpec{GUID: rightGUID}}})
+		bmc.off = true
+		for _, step := range []struct {
+			name                string
+			bmcDead, outletsOff bool
+			off, seenOn         bool
+			err                 error
+		}{
+			{name: "the BMC reports off", off: true},
+			{name: "it misses a response", bmcDead: true, err: ErrSupplyOnly},
+			{name: "the outlets are switched off", bmcDead: true, outletsOff: true, off: true},
+			{name: "and on", bmcDead: true, seenOn: true},
+			{name: "the BMC is back", off: true, seenOn: true},
+			{name: "it misses another response", bmcDead: true, seenOn: true, err: ErrSupplyOnly},
+		} {
+			time.Sleep(restAfterFailure)
+			bmc.dead, left.off, right.off = step.bmcDead, step.outletsOff, step.outletsOff
+			if err := reader.Ready(t.Context(), "n", unheard{}); err != nil {
+				t.Fatal(err)
+			}
+			off, err := reader.IsOff(t.Context(), "n")
+			if _, seenOn := reader.SeenOn()["n"]; off != step.off || seenOn != step.seenOn || !errors.Is(err, step.err) {
+				t.Errorf("%s: off is %t, seen on is %t, error %v", step.name, off, seenOn, err)
+			}
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // Nodes has facts about nodes that their BMCs can't report.
 type Nodes interface {
-	// Heard is when the node's last heartbeat arrived; zero: never.
+	// Heard is when the node's or host's last heartbeat arrived; zero: never.
 	Heard(node core.NodeName) boottime.Time
 	// Machines returns the system UUIDs that nodes have read from their own firmware, with the
 	// current one of node.
@@ -24,6 +24,7 @@ type Nodes interface {
 type acquaintance struct {
 	core.Identity
 	made   bool
+	alive  bool          // the BMC was compared with the machine while its heartbeats arrived
 	odd    error         // why its readings are not trusted; nil: they are
 	seenOn boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
 }
@@ -39,22 +40,25 @@ const (
 // only that the machine is on.
 func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
 	if nodes.Heard(node) < report.Power.At.Add(-goesOn) {
-		if report.Power.State == ipmi.On {
+		if showsOn(report.Power) {
 			k.met.seenOn = report.Power.At
 		}
-		if k.host {
+		if k.host && !k.met.alive { // I3: a host's silence does not clear a doubt
 			return meetHost(ctx, node, k, report, nodes)
 		}
 		return k.met
 	}
 	if report.Power.State == ipmi.Off {
 		if heardAfter(ctx, nodes, node, report.Power.At) {
+			k.met.alive = true
 			k.met.odd = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
+		} else if k.host && !k.met.alive {
+			return meetHost(ctx, node, k, report, nodes)
 		}
 		return k.met
 	}
 	owner := ownerOf(report.GUID, nodes.Machines(ctx, node))
-	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != "" || owner == node}}
+	met := acquaintance{made: true, alive: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != "" || owner == node}}
 	if owner != "" && owner != node {
 		met.Verified = false
 		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
@@ -62,7 +66,10 @@ func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, n
 	return met
 }
 
-// meetHost is meet for a host that does not run keepone. The host itself can't tell its system UUID, but
+// showsOn reports whether a reading is evidence that the machine itself is on.
+func showsOn(reading ipmi.Reading) bool { return reading.State == ipmi.On && !reading.SupplyOnly }
+
+// meetHost is meet for a host without heartbeats. The host itself can't tell its system UUID, but
 // the BMC must not be that of a node.
 func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
 	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != ""}, seenOn: k.met.seenOn}
@@ -75,9 +82,9 @@ func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Repor
 
 // heardAfter reports whether the node's heartbeats continue after its BMC was read.
 func heardAfter(ctx context.Context, nodes Nodes, node core.NodeName, read boottime.Time) bool {
-	const steps = 10
-	for range steps {
-		if clock.Pause(ctx, goesOn/steps) != nil {
+	const step = 100 * time.Millisecond
+	for range (transit + goesOn) / step {
+		if clock.Pause(ctx, step) != nil {
 			return false
 		}
 		if nodes.Heard(node) > read.Add(transit) {
@@ -108,9 +115,42 @@ func (r *Reader) remember(node core.NodeName, k kept, met acquaintance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now, ok := r.handles[node]; ok && now.handle == k.handle {
+		if now.met.seenOn != k.met.seenOn { // another call has seen the machine on meanwhile
+			met.seenOn = max(met.seenOn, now.met.seenOn)
+		}
 		now.met = met
 		r.handles[node] = now
 	}
+}
+
+// noteReading remembers a reading of on for a machine that sends no heartbeats. The leader learns of it from
+// SeenOn, and ends the machine's proof (I3).
+func (r *Reader) noteReading(node core.NodeName, reading ipmi.Reading) {
+	isHeard := r.facts != nil && r.facts.Heard(node) >= reading.At.Add(-goesOn)
+	if !showsOn(reading) || isHeard {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if k, ok := r.handles[node]; ok {
+		k.met.seenOn = max(k.met.seenOn, reading.At)
+		r.handles[node] = k
+	}
+}
+
+// noted is a handle whose readings its Reader remembers.
+type noted struct {
+	Handle
+	reader *Reader
+	node   core.NodeName
+}
+
+func (n noted) Power(ctx context.Context) (ipmi.Reading, error) {
+	reading, err := n.Handle.Power(ctx)
+	if err == nil {
+		n.reader.noteReading(n.node, reading)
+	}
+	return reading, err
 }
 
 // Identities returns which node each BMC belongs to, for BMCs that worked while their nodes were
@@ -136,6 +176,16 @@ func (r *Reader) SeenOn() map[core.NodeName]boottime.Time {
 		if k.met.seenOn != 0 {
 			all[name] = k.met.seenOn
 		}
+	}
+	return all
+}
+
+// SeenOnAt is SeenOn in cluster time. now is the cluster time at bootNow. The times are rather too early than too late,
+// because a reading from before a proof must not refute the proof.
+func (r *Reader) SeenOnAt(now core.Time, bootNow boottime.Time) map[core.NodeName]core.Time {
+	all := map[core.NodeName]core.Time{}
+	for name, at := range r.SeenOn() {
+		all[name] = now.Add(-core.WithDrift(bootNow.Sub(at)))
 	}
 	return all
 }

@@ -12,17 +12,23 @@ import (
 // ReadPower reads the BMC's identity, then its power once. That is no proof of anything: see ReadOff. The state is on or
 // off, or there is an error.
 func ReadPower(ctx context.Context, bmc BMC, guid string) (ipmi.State, error) {
+	reading, err := readOnce(ctx, bmc, guid)
+	return reading.State, err
+}
+
+// readOnce is ReadPower with the whole reading. With an error the reading is empty.
+func readOnce(ctx context.Context, bmc BMC, guid string) (ipmi.Reading, error) {
 	if _, err := identify(ctx, bmc, guid); err != nil {
-		return ipmi.Unknown, err
+		return ipmi.Reading{}, err
 	}
 	reading, err := bmc.Power(ctx)
 	if err != nil {
-		return ipmi.Unknown, err
+		return ipmi.Reading{}, err
 	}
 	if reading.State == ipmi.Unknown {
-		return ipmi.Unknown, fmt.Errorf("%w: state unknown", ErrUnsure)
+		return ipmi.Reading{}, fmt.Errorf("%w: state unknown", ErrUnsure)
 	}
-	return reading.State, nil
+	return reading, nil
 }
 
 // PowerOn orders power on until the BMC reports it, or ctx ends. It does nothing if the machine is

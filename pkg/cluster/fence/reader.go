@@ -22,6 +22,9 @@ const CallLimit = 20 * time.Second
 // ErrNoBMC is a node that has none in the cluster document.
 var ErrNoBMC = errors.New("node has no BMC in the cluster document")
 
+// ErrSupplyOnly is a reading that does not tell whether the machine is on. The machine can still be fenced.
+var ErrSupplyOnly = errors.New("the BMC does not respond, and the outlets are on")
+
 // Handle is a BMC that is kept; *ipmi.BMC is one. It serialises its calls.
 type Handle interface {
 	BMC
@@ -136,11 +139,30 @@ func (r *Reader) ReadOff(ctx context.Context, node core.NodeName, gap time.Durat
 
 // Power reads a node's power from the BMC that is certainly its own.
 func (r *Reader) Power(ctx context.Context, node core.NodeName) (ipmi.State, error) {
+	reading, err := r.read(ctx, node)
+	return reading.State, err
+}
+
+// IsOff reports whether a machine's BMC reports off. Without an error, false means that the machine itself is on. If
+// only its outlets respond and are on, the error is ErrSupplyOnly.
+func (r *Reader) IsOff(ctx context.Context, node core.NodeName) (bool, error) {
+	reading, err := r.read(ctx, node)
+	if err == nil && reading.SupplyOnly {
+		return false, ErrSupplyOnly
+	}
+	return reading.State == ipmi.Off, err
+}
+
+func (r *Reader) read(ctx context.Context, node core.NodeName) (ipmi.Reading, error) {
 	bmc, guid, err := r.BMC(node)
 	if err != nil {
-		return ipmi.Unknown, err
+		return ipmi.Reading{}, err
 	}
-	return ReadPower(ctx, bmc, guid)
+	reading, err := readOnce(ctx, bmc, guid)
+	if err == nil {
+		r.noteReading(node, reading)
+	}
+	return reading, err
 }
 
 // PowerOn is PowerOn of the node's BMC.
@@ -149,7 +171,7 @@ func (r *Reader) PowerOn(ctx context.Context, node core.NodeName) error {
 	if err != nil {
 		return err
 	}
-	return PowerOn(ctx, k.handle, k.spec.GUID)
+	return PowerOn(ctx, noted{k.handle, r, node}, k.spec.GUID)
 }
 
 // Ready tests everything that a fence needs from the node's BMC, except for the order. The error

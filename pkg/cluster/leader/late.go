@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -29,9 +31,23 @@ func (l *Leader) askAboutLateNodes(ctx context.Context, state core.State) {
 	for _, name := range state.NodeNames() {
 		boot, is := late[name]
 		if is && state.Nodes[name].State != core.NodeFenced && l.asking.mayReadLate(name, now) {
-			l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
+			l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPowerEarly(ctx, state, name, boot) })
 		}
 	}
+}
+
+// readPowerEarly is readPower for a late node. Only a quick BMC responds before the node is suspect. A slower one has
+// not failed: it gets its own timeout then.
+func (l *Leader) readPowerEarly(ctx context.Context, state core.State, name core.NodeName, boot core.BootID) {
+	began := l.cfg.BootTime()
+	bounded, cancel := clock.WithTimeout(ctx, observe.ReadLimit)
+	defer cancel()
+	power := describePower(l.readOff(bounded, state, name, boot))
+	if bounded.Err() != nil {
+		power = core.PowerPending
+	}
+	l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Power = power })
+	_ = clock.Pause(ctx, observe.ReadInterval)
 }
 
 // mayReadLate returns whether the BMC of a late node may be read now, and counts that as a reading.

@@ -64,14 +64,29 @@ func (l *Leader) askAboutSuspects(ctx context.Context, state core.State) {
 	suspects := l.cfg.Observer.Suspects(state, l.cfg.BootTime())
 	for _, name := range state.NodeNames() { // not in the order of the map: equal seeds give equal runs
 		boot, suspect := suspects[name]
-		if !suspect || state.Nodes[name].State == core.NodeFenced {
+		fenced := state.Nodes[name].State == core.NodeFenced
+		if !suspect || (fenced && state.Refutation(core.View{}, name) == core.NotRefuted) {
 			continue
 		}
-		l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
-		if l.cfg.Signs != nil {
+		if !l.usesFenceDevices(state, name) {
+			l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
+		}
+		if l.cfg.Signs != nil && !fenced {
 			l.asking.begin(ctx, question{node: name, signs: true}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
 		}
 	}
+}
+
+// usesFenceDevices reports whether this node is powering a node off through fence devices. They take one call at a
+// time, and slow ones need all of the attempt's time. The attempt reads the power itself.
+func (l *Leader) usesFenceDevices(state core.State, name core.NodeName) bool {
+	spec := state.Spec.Node(name)
+	if spec == nil || spec.BMC == nil || len(spec.BMC.Devices) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(state.Fences, func(f core.Fence) bool {
+		return f.Node == name && f.State == core.FenceRequested && f.MayPowerOff && f.Executor == l.cfg.Self
+	})
 }
 
 func (l *Leader) readSigns(ctx context.Context, state core.State, name core.NodeName) {
@@ -81,20 +96,32 @@ func (l *Leader) readSigns(ctx context.Context, state core.State, name core.Node
 	_ = clock.Pause(ctx, signsEvery)
 }
 
-// readPower asks the BMC of a silent node. Only off, read twice, is a proof (I3).
+// readPower asks the BMC of a silent node, and waits as long as its devices may take.
 func (l *Leader) readPower(ctx context.Context, state core.State, name core.NodeName, boot core.BootID) {
 	began := l.cfg.BootTime()
-	bounded, cancel := clock.WithTimeout(ctx, observe.ReadLimit)
+	bounded, cancel := clock.WithTimeout(ctx, state.Spec.ReadTimeout(name))
 	defer cancel()
-	proof, err := l.cfg.BMCs.ReadOff(bounded, name, state.Spec.Timing.OffReadings)
-	if err == nil {
-		proof.BootID, proof.By, proof.At = boot, string(l.cfg.Self), l.cfg.Replica.Now()
-		l.cfg.Observer.ReadOff(name, began, proof)
-	} else {
-		l.cfg.Log.Debug("read power of a silent node", "node", string(name), "err", err)
+	err := l.readOff(bounded, state, name, boot)
+	if ctx.Err() == nil { // otherwise the term has ended, and the BMC has not failed
+		l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Power = describePower(err) })
 	}
-	l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Power = describePower(err) })
 	_ = clock.Pause(ctx, observe.ReadInterval)
+}
+
+// readOff passes a reading to the observer, and returns why it is no proof. Only off, read twice, is a proof (I3).
+func (l *Leader) readOff(ctx context.Context, state core.State, name core.NodeName, boot core.BootID) error {
+	began := l.cfg.BootTime()
+	proof, err := l.cfg.BMCs.ReadOff(ctx, name, state.Spec.Timing.OffReadings)
+	if errors.Is(err, fence.ErrOn) {
+		l.cfg.Observer.ReadOn(name) // I3: an earlier reading of off may not have been committed
+	}
+	if err != nil {
+		l.cfg.Log.Debug("read power of a silent node", "node", string(name), "err", err)
+		return err
+	}
+	proof.BootID, proof.By, proof.At = boot, string(l.cfg.Self), l.cfg.Replica.Now()
+	l.cfg.Observer.ReadOff(name, began, proof)
+	return nil
 }
 
 // describePower returns what a BMC answered, for operators.

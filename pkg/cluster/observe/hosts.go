@@ -1,23 +1,85 @@
 package observe
 
 import (
+	"slices"
+	"time"
+
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
 
-// hostRecord is the newest heartbeat of a host that runs only keepone-guard.
+// hostRecord has the newest heartbeat of a host that runs only keepone-guard.
 type hostRecord struct {
-	heard boottime.Time
-	boot  core.BootID
+	heard        boottime.Time
+	boot         core.BootID
+	earlierBoots []core.BootID // oldest first
+	returning    returningBoot
 }
 
+// returningBoot counts the heartbeats of an earlier boot that have arrived since the last one of the present boot.
+type returningBoot struct {
+	boot  core.BootID
+	seq   uint64 // the highest one
+	count int
+}
+
+// heartbeatsToReturn is how many heartbeats with rising numbers make an earlier boot the present one again. Boot IDs
+// have no order. So one replayed heartbeat of a boot that this daemon does not know looks like a reboot, and must not
+// silence a host that runs.
+const heartbeatsToReturn = 3
+
 // HeardHost takes a verified heartbeat of a host that does not run keeponed. It gets no acknowledgement,
-// because such a host has no lease.
+// because such a host has no lease. A heartbeat of an earlier boot is late or replayed, and is ignored.
 func (o *Observer) HeardHost(a guard.Arrival) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.hosts[a.Heartbeat.Node] = hostRecord{heard: a.At, boot: a.Heartbeat.BootID}
+	r := o.hosts[a.Heartbeat.Node]
+	if r.accepts(a.Heartbeat) {
+		r.heard, r.boot, r.returning = max(r.heard, a.At), a.Heartbeat.BootID, returningBoot{}
+	}
+	o.hosts[a.Heartbeat.Node] = r
+}
+
+// accepts reports whether a heartbeat counts, and remembers the boot that it replaces.
+func (r *hostRecord) accepts(h guard.Heartbeat) bool {
+	if r.boot == "" || r.boot == h.BootID {
+		return true
+	}
+	if slices.Contains(r.earlierBoots, h.BootID) {
+		switch {
+		case r.returning.boot != h.BootID:
+			r.returning = returningBoot{boot: h.BootID, seq: h.Seq, count: 1}
+		case h.Seq > r.returning.seq:
+			r.returning.seq = h.Seq
+			r.returning.count++
+		}
+		if r.returning.count < heartbeatsToReturn {
+			return false
+		}
+	}
+	r.earlierBoots = append(r.earlierBoots, r.boot)
+	r.earlierBoots = r.earlierBoots[max(0, len(r.earlierBoots)-maxEarlierBoots):]
+	return true
+}
+
+// LastHeard returns when the newest heartbeat of a node or host arrived, or 0 if none did.
+func (o *Observer) LastHeard(name core.NodeName) boottime.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	heard := o.hosts[name].heard
+	if node, known := o.nodes[name]; known {
+		heard = max(heard, node.heard)
+	}
+	return heard
+}
+
+// heartbeatAge returns the value of LastHeard in a view: 0 only if no heartbeat has arrived.
+func heartbeatAge(heard, now boottime.Time) time.Duration {
+	if heard == 0 {
+		return 0
+	}
+	return max(now.Sub(heard), 1)
 }
 
 // hostViews returns the view of each host in the cluster document. As for nodes, a time in which this
@@ -30,7 +92,10 @@ func (o *Observer) hostViews(spec core.Spec, now boottime.Time) map[core.NodeNam
 	for _, host := range spec.Hosts {
 		r := o.hosts[host.Name]
 		silent := now.Sub(max(r.heard, o.since))
-		all[host.Name] = core.HostView{Live: livenessOf(r.heard != 0 && r.heard >= o.since, silent, timing), Silent: silent, BootID: r.boot}
+		heard := r.heard != 0 && r.heard >= o.since
+		all[host.Name] = core.HostView{
+			Live: livenessOf(heard, silent, timing), Silent: silent, BootID: r.boot, NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now),
+		}
 	}
 	return all
 }

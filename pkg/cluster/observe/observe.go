@@ -182,6 +182,13 @@ func (o *Observer) ReadOff(name core.NodeName, began boottime.Time, p core.Proof
 	}
 }
 
+// ReadOn takes a reading that a node is on. It voids an earlier reading that the node is off.
+func (o *Observer) ReadOn(name core.NodeName) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.record(name).offProof = nil
+}
+
 // AddSigns adds other signs of a silent node, read since began. They do not count if it was heard
 // after that.
 func (o *Observer) AddSigns(name core.NodeName, began boottime.Time, add func(*core.SignsOfLife)) {

@@ -10,7 +10,7 @@ import (
 const (
 	ReportEvery   = 800 * time.Millisecond // a member reports to the leader, and also at once when something changed
 	DecideLimit   = 3 * time.Second        // to commit one decision
-	ReadLimit     = 2 * time.Second        // to read a BMC once
+	ReadLimit     = 2 * time.Second        // to read the BMC of a node that is only late
 	ReadInterval  = 200 * time.Millisecond // between two readings of a silent node's BMC
 	TransferAfter = 2 * time.Second        // another node must be the better leader for that long
 	// TransferSoonAfter replaces TransferAfter if a holder is silent to the leader only. Reports of

@@ -53,7 +53,7 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 	}
 	live, silent, heard := o.liveness(s, now, t)
 	v := core.NodeView{
-		Silent: silent, BootID: s.last.BootID, Live: live, NeverHeard: !heard,
+		Silent: silent, BootID: s.last.BootID, Live: live, NeverHeard: !heard, LastHeard: heartbeatAge(s.heard, now),
 		Daemon:      s.last.Flags&guard.DaemonHealthy != 0,
 		Maintenance: s.last.Flags&guard.MaintenanceAccepted != 0, Watchdog: s.last.Watchdog,
 		// A guard ignores an acknowledgement that is older than a lease. Those of earlier leaders

@@ -94,6 +94,9 @@ type Reading struct {
 	At    boottime.Time // when it was asked for
 	// Device names another device that has answered, and says whether its identity is checked.
 	Device string
+	// SupplyOnly qualifies On: the BMC has not responded, and the machine's outlets are on. They are also on while the
+	// machine is off.
+	SupplyOnly bool
 }
 
 // Report is the result of Check for a working BMC.

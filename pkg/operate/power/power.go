@@ -102,10 +102,21 @@ func (p *Switch) Run(ctx context.Context) {
 	}
 }
 
-// IsOff reads the BMC of a node or host, and returns whether it reports off.
+// offReader tells a machine that is on from one whose outlets alone report on. *fence.Reader is one.
+type offReader interface {
+	IsOff(context.Context, core.NodeName) (bool, error)
+}
+
+// IsOff reads the BMC of a node or host, and returns whether it reports off. It waits as long as the machine's
+// devices may take.
 func (p *Switch) IsOff(ctx context.Context, name core.NodeName) (bool, error) {
-	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
+	state := p.state()
+	ctx, cancel := clock.WithTimeout(ctx, state.Spec.ReadTimeout(name))
 	defer cancel()
+	if reader, ok := p.bmcs.(offReader); ok {
+		p.bmcs.Update(state.Spec.Machines())
+		return reader.IsOff(ctx, name)
+	}
 	power, err := p.Read(ctx, name)
 	return err == nil && power == ipmi.Off, err
 }

@@ -58,7 +58,7 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	case node.State != core.NodeFenced && seen.Live != core.LiveOnline && !s.IsHeard(v, name):
 		m.State, m.Silent, m.Heard = Silent, seen.Silent, now.Add(-seen.Silent)
 		m.BMC = BMCReading{On: seen.SignsOfLife.Power == "on", Off: seen.SignsOfLife.Power == "off"}
-		if !m.BMC.On && !m.BMC.Off {
+		if !m.BMC.On && !m.BMC.Off && seen.SignsOfLife.Power != core.PowerPending {
 			m.BMC.Failure = seen.SignsOfLife.Power
 		}
 	}

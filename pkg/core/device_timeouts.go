@@ -1,0 +1,49 @@
+package core
+
+import "time"
+
+// ipmiCallTimeout is how long one call of a slow BMC may take with its login. The driver gives a silent BMC up earlier.
+const ipmiCallTimeout = 20 * time.Second
+
+// CallTimeout returns how long one call of a machine's BMC and fence devices may take if every level is tried.
+func (b BMCSpec) CallTimeout() time.Duration {
+	if b.Address == "" && len(b.Devices) > 0 {
+		return b.devicesTimeout()
+	}
+	return ipmiCallTimeout + b.devicesTimeout()
+}
+
+// devicesTimeout returns the sum of the levels' timeouts. The devices of one level are called at the same time.
+func (b BMCSpec) devicesTimeout() time.Duration {
+	levels := map[int]time.Duration{}
+	for _, d := range b.Devices {
+		levels[d.Level] = max(levels[d.Level], d.Limit)
+	}
+	var sum time.Duration
+	for _, timeout := range levels {
+		sum += timeout
+	}
+	return sum
+}
+
+// ReadTimeout returns how long a reading of a machine's power may take. A proof needs three calls: the identity, and
+// the power twice. Each device ends its own calls earlier if it does not respond.
+func (s *Spec) ReadTimeout(name NodeName) time.Duration {
+	const calls = 3
+	var bmc BMCSpec
+	if machine := s.Machine(name); machine != nil && machine.BMC != nil {
+		bmc = *machine.BMC
+	}
+	return calls*bmc.CallTimeout() + s.Timing.OffReadings
+}
+
+// slowDeviceAttempt returns how long an attempt needs if the machine's fence devices use all of their timeouts: two
+// calls for the reading and two for the order, and time to commit. The readings of off extend the attempt.
+func (s *Spec) slowDeviceAttempt(name NodeName) time.Duration {
+	const calls = 5
+	machine := s.Machine(name)
+	if machine == nil || machine.BMC == nil {
+		return 0
+	}
+	return calls * machine.BMC.devicesTimeout()
+}
