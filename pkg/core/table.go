@@ -187,7 +187,13 @@ func (c SetRow) checkRoom(tables map[TableName]map[string]Row) error {
 // add a kind without a new level.
 func (c SetRow) needsLeader(s *State) bool {
 	return c.Cursor != nil || s.Tables[c.Table][c.Key].Cursor != nil ||
-		!slices.Contains([]EventKind{"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower}, c.EventKind)
+		!slices.Contains(memberEvents, c.EventKind)
+}
+
+// memberEvents are the kinds of event that any member may add with a row.
+var memberEvents = []EventKind{
+	"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower,
+	EventDriverFailed, EventDriverWorks, EventUnmonitored, EventMonitored,
 }
 
 // putRow stores a row. Rows that change in a loop over a map must all get the same version, because

@@ -25,6 +25,7 @@ var classes = map[core.EventKind]class{
 	core.EventRequest: classOwn, core.EventMaintenance: classOwn, core.EventConfig: classOwn, core.EventMember: classOwn,
 	core.EventProblem: classOwn, core.EventResolved: classOwn, core.EventVolume: classOwn, core.EventUpgrade: classOwn, core.EventBackup: classOwn,
 	core.EventRepair: classOwn, core.EventGuests: classOwn, core.EventBlackout: classOwn, core.EventRoll: classOwn, core.EventPower: classOwn,
+	core.EventDriverFailed: classOwn, core.EventDriverWorks: classOwn, core.EventUnmonitored: classOwn, core.EventMonitored: classOwn,
 }
 
 // Knows reports whether messages exist for events of this kind. A test calls it for every kind of core.
@@ -56,8 +57,9 @@ type problemKey struct {
 type problem struct {
 	core.Event
 	ofLost bool
-	at     int  // its place in found, if the target has not got it
-	told   bool // the target knows that virtual machines are down
+	at     int        // its place in found, if the target has not got it
+	told   bool       // the target knows that virtual machines are down
+	began  core.Event // the first event about a fault in a front-end
 }
 
 // request is what an operator asked for.
@@ -299,6 +301,10 @@ func (f *follower) own(e core.Event) {
 		told := before.told || before.ID != 0 && before.ID <= f.since && before.LeavesGuestsDown()
 		f.problems[key] = problem{Event: e, at: len(f.found), told: told && e.LeavesGuestsDown()}
 		f.add(e, func(p *present) note { return p.guests(e, told) })
+	case core.EventDriverFailed, core.EventUnmonitored:
+		f.fault(e)
+	case core.EventDriverWorks, core.EventMonitored:
+		f.faultOver(e)
 	case core.EventBackup:
 		key = problemKey{service: e.Service, kind: e.Kind}
 		began := f.problems[key]

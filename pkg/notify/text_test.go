@@ -83,6 +83,26 @@ func TestTexts(t *testing.T) {
 			1, core.SeverityInfo,
 			"Front-end: its backups work again. The problem began at 03:12 UTC. No action needed.",
 		},
+		"a driver fails": {
+			[]core.Event{problem(core.EventDriverFailed, "one", "", "one_tm ends"), problem(core.EventDriverFailed, "one", "", "one_tm ends (and 1 more)")},
+			0, core.SeverityWarning,
+			"Front-end: one_tm ends (and 1 more). `keepone status` shows how to find the cause.",
+		},
+		"the driver works": {
+			[]core.Event{problem(core.EventDriverFailed, "one", "", "one_tm ends"), problem(core.EventDriverWorks, "one", "", "all drivers run again")},
+			1, core.SeverityInfo,
+			"Front-end: all drivers run again. The problem began at 03:12 UTC. No action needed.",
+		},
+		"a driver has failed for a moment": {
+			[]core.Event{problem(core.EventDriverFailed, "one", "", "one_tm ends"), problem(core.EventDriverWorks, "one", "", "all drivers run again")},
+			0, core.SeverityInfo,
+			"Front-end: all drivers run again. The problem began at 03:12 UTC. No action needed.",
+		},
+		"a host is not monitored": {
+			[]core.Event{problem(core.EventUnmonitored, "one", "", "OpenNebula does not monitor n3")},
+			0, core.SeverityWarning,
+			"Front-end: OpenNebula does not monitor n3. `keepone opennebula setup one --check` tests each host.",
+		},
 		"drill": {
 			[]core.Event{drill, moved},
 			0, core.SeverityWarning,

@@ -44,7 +44,7 @@ type SetupChecks struct {
 	Service string `json:"service"`
 	Bad     int    `json:"bad"` // number of failed checks
 	// their "node" runs the service. "what" is "level", "program", "script", "hook", "socket",
-	// "start", "drivers", "restart", "pools", "hosts" (OpenNebula has none) or "host NAME"
+	// "start", "drivers", "restart", "pools", "hosts" (OpenNebula has none, or they can't be checked), "host NAME", "monitoring NAME" or "login NAME"
 	Checks []report.Check `json:"checks"`
 }
 

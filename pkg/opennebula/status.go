@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -19,6 +20,8 @@ const (
 	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
 	// OwnDrivers has a sentence for each driver that can't start.
 	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
+	// OwnFailedUnits has the units that have failed in the container of a front-end that is starting.
+	OwnFailedUnits op.Field[map[core.ServiceName][]string] = "FailedUnits"
 	// OwnUnconnected has the front-ends whose containers were started by a version without a host socket.
 	// They can't ask to fence hosts.
 	OwnUnconnected op.Field[[]core.ServiceName] = "Unconnected"
@@ -42,9 +45,14 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 		}
 		if failed := OwnDrivers.Of(own)[name]; len(failed) > 0 && svc.State == report.StateRunning {
 			list.Add(report.RankAtRisk, report.Problem{
-				Kind: "driver", About: about, Text: "a driver of OpenNebula can't start, so what needs it is not carried out: " + andMore(failed[0], len(failed)),
-				Next: DriverAdvice,
+				Kind: report.KindDriver, About: about, Text: DriverFault(failed), Next: DriverAdvice,
 			})
+		}
+		if svc.State == report.StateRunning {
+			OwnUnmonitored.Of(own)[name].addProblem(svc.Name, list)
+		}
+		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && svc.State == report.StateStarting {
+			list.Add(report.RankServiceDown, failedUnitProblem(svc, units))
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
 			list.Add(report.RankNotice, report.Problem{
@@ -52,6 +60,23 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 				Next: "when its users can spare it: `keepone service restart " + svc.Name + "`",
 			})
 		}
+	}
+}
+
+// DriverFault describes the drivers in OwnDrivers. It returns "" for none.
+func DriverFault(failed []string) string {
+	if len(failed) == 0 {
+		return ""
+	}
+	return "a driver of OpenNebula can't start, so what needs it is not carried out: " + andMore(failed[0], len(failed))
+}
+
+func failedUnitProblem(svc report.Service, units []string) report.Problem {
+	return report.Problem{
+		Kind: "unit", About: "service " + svc.Name,
+		Text: fmt.Sprintf("it does not start, because %s %s failed in its container. At the start limit keepone stops the container and tries again",
+			terminal.Names(units, "and"), plural(len(units), "has", "have")),
+		Next: fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log have the cause", svc.Holder, units[0]),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -58,5 +59,49 @@ func TestOwnOfReleasedVersions(t *testing.T) {
 		if found := report.NewStatus(snapshot, []report.Feature{Status}).Problems; len(found) != 1 || !strings.HasSuffix(found[0].Text, want) {
 			t.Errorf("%s: %+v", member, found)
 		}
+	}
+}
+
+// statusWith returns the text of the status of a healthy cluster whose holder reports own.
+func statusWith(t *testing.T, phase core.Phase, own op.Own) (string, report.Status) {
+	t.Helper()
+	snapshot := reporttest.Healthy()
+	snapshot.State.Services["front"].Grant.Phase = phase
+	snapshot.Facts.Own = map[core.NodeName]op.Own{"a": own}
+	status := report.NewStatus(snapshot, []report.Feature{Status})
+	var text strings.Builder
+	if err := report.StatusText(&text, status, terminal.Style{}); err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(strings.Fields(text.String()), " "), status
+}
+
+func TestUnmonitoredHostsInStatus(t *testing.T) {
+	for want, c := range map[string]struct {
+		found    Unmonitored
+		severity core.Severity
+	}{
+		"OpenNebula does not monitor b. b is in state error.": {Unmonitored{Count: 1, Monitored: 2, Hosts: []string{"b"}, Reason: "b is in state error"}, core.SeverityWarning},
+		"OpenNebula does not monitor 9 hosts.":                {Unmonitored{Count: 9, Monitored: 2, Hosts: []string{"b"}, Reason: "b is in state error"}, core.SeverityWarning},
+		"OpenNebula monitors none of its enabled hosts.":      {Unmonitored{Count: 2, Hosts: []string{"a", "b"}, Reason: "a is in state error"}, core.SeverityCritical},
+	} {
+		var own op.Own
+		OwnUnmonitored.Set(&own.Extra, map[core.ServiceName]Unmonitored{"front": c.found})
+		text, status := statusWith(t, core.PhaseRunning, own)
+		if !strings.Contains(text, want) || strings.Contains(text, "Nothing is wrong") || status.Problems[0].Severity != c.severity {
+			t.Errorf("want %q as %s: %s", want, c.severity, text)
+		}
+	}
+}
+
+func TestFailedUnitInStatus(t *testing.T) {
+	var own op.Own
+	OwnFailedUnits.Set(&own.Extra, map[core.ServiceName][]string{"front": {"opennebula.service"}})
+	text, _ := statusWith(t, core.PhaseStarting, own)
+	if !strings.Contains(text, "does not start, because opennebula.service has failed in its container") || strings.Contains(text, "Nothing is wrong") {
+		t.Error(text)
+	}
+	if text, _ := statusWith(t, core.PhaseRunning, own); !strings.Contains(text, "Nothing is wrong.") {
+		t.Errorf("after the start: %s", text)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/node/container"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -51,6 +52,8 @@ const (
 type DriverWatch struct {
 	mu     sync.Mutex
 	failed map[core.ServiceName][]string
+	// record is called with each result; nil: nothing is called.
+	record func(ctx context.Context, service core.ServiceName, failed []string)
 }
 
 // Failed returns the newest result of FailedDrivers for each front-end that has any.
@@ -101,6 +104,9 @@ func (w *DriverWatch) look(ctx context.Context, name core.ServiceName, exec cont
 	if err == nil {
 		w.set(name, failed)
 	}
+	if err == nil && w.record != nil {
+		w.record(ctx, name, failed)
+	}
 	if len(failed) > 0 {
 		return failedDriversEvery
 	}
@@ -118,6 +124,11 @@ func (w *DriverWatch) set(name core.ServiceName, failed []string) {
 		w.failed = map[core.ServiceName][]string{}
 	}
 	w.failed[name] = failed
+}
+
+// recordDrivers adds an event to the history if the drivers that can't start have changed.
+func (s *Server) recordDrivers(ctx context.Context, service core.ServiceName, failed []string) {
+	s.recordFault(ctx, service, driverFault, opennebula.DriverFault(failed))
 }
 
 // workDrivers is the work of a holder that looks for drivers of OpenNebula that can't start.

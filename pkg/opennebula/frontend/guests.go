@@ -27,6 +27,11 @@ const (
 const (
 	// guestsLimit bounds what a drain without --guests, or an undrain, waits for OpenNebula.
 	guestsLimit = 4 * time.Second
+	// enableLimit bounds the holder's work for an undrain. It continues after guestsLimit, so that a slow OpenNebula is
+	// not left with a host that is offline.
+	enableLimit = 30 * time.Second
+	// offlinePause lets OpenNebula finish stopping a host's monitoring agent, which would otherwise stop the new one.
+	offlinePause = time.Second
 	// guestsEvery is between two looks at the VMs that have to leave a node.
 	guestsEvery = 2 * time.Second
 	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
@@ -125,7 +130,7 @@ func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.No
 	for service, holder := range s.runningFrontEnds() {
 		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, guestOrder{Service: service, Node: node}, func(string) {})
 		if err != nil {
-			text = fmt.Sprintf("%s has not answered: if `onehost list` shows %s as disabled, run `onehost enable %[2]s`", service, node)
+			text = fmt.Sprintf("%s has not answered: if `onehost list` shows %s as disabled or offline, run `onehost enable %[2]s`", service, node)
 		}
 		if text != "" {
 			texts = append(texts, text)
@@ -207,7 +212,7 @@ func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder
 }
 
 func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, enableLimit)
 	defer cancel()
 	client, err := s.frontEnd(order.Service)
 	if err != nil {
@@ -222,8 +227,11 @@ func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder,
 		return "", err
 	}
 	text := ""
-	if host.State == oned.HostDisabled {
+	if host.State == oned.HostDisabled || host.State == oned.HostOffline { // offline: an earlier undrain was interrupted
 		if err := stayHere(ctx, client, host.ID); err != nil {
+			return "", err
+		}
+		if err := s.resetMonitoring(ctx, client, host.ID, order.Node); err != nil {
 			return "", err
 		}
 		if err := client.SetHost(ctx, host.ID, oned.EnableHost); err != nil {
@@ -232,6 +240,26 @@ func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder,
 		text = "OpenNebula uses it as a host again"
 	}
 	return text, client.MarkDrained(ctx, host.ID, false)
+}
+
+// resetMonitoring sets a host offline if OpenNebula has had no data from it since its last boot. OpenNebula then starts
+// the host's monitoring agent when the host is enabled, and not only minutes later.
+func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host int, node core.NodeName) error {
+	booted := s.Cluster.State().Machines[node].Booted
+	if booted == 0 {
+		return nil
+	}
+	heard, err := client.HostsHeard(ctx)
+	if err != nil {
+		return err
+	}
+	if clock.Since(ctx, heard[host]) < s.Cluster.Now().Sub(booted) {
+		return nil
+	}
+	if err := client.SetHost(ctx, host, oned.OfflineHost); err != nil {
+		return err
+	}
+	return clock.Pause(ctx, offlinePause)
 }
 
 // stayHere takes back what an interrupted drain has asked for: otherwise the scheduler would still

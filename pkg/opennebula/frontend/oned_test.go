@@ -44,6 +44,7 @@ type onedHost struct {
 	name     string
 	state    oned.HostState
 	dead     bool // its monitoring fails
+	noAgent  bool // it sends no data, and keeps its state, until it has been offline
 	heard    time.Time
 	mark     string    // of a drain
 	held     string    // mark
@@ -78,7 +79,7 @@ func (o *fakeOned) host(id int) *onedHost { return o.hosts[id-1] }
 // advance does what is due.
 func (o *fakeOned) advance(now time.Time) {
 	for _, h := range o.hosts {
-		if !h.dead {
+		if !h.dead && !h.noAgent {
 			h.heard = now.Truncate(30 * time.Second)
 		} else if h.heard.IsZero() {
 			h.heard = now.Add(-time.Hour)
@@ -201,6 +202,8 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 			payload += o.vm(vm)
 		}
 		return "<VM_POOL>" + payload + "</VM_POOL>", ""
+	case "one.clusterpool.info":
+		return "<CLUSTER_POOL></CLUSTER_POOL>", ""
 	case "one.datastorepool.info":
 		return "<DATASTORE_POOL><DATASTORE><ID>100</ID><TEMPLATE><SHARED>YES</SHARED></TEMPLATE></DATASTORE></DATASTORE_POOL>", ""
 	case "one.system.config":
@@ -219,7 +222,8 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 			h.refuses--
 			return "", "the database is locked"
 		}
-		h.state = map[string]oned.HostState{"0": oned.HostInit, "1": oned.HostDisabled}[arguments[1]]
+		h.state = map[string]oned.HostState{"0": oned.HostInit, "1": oned.HostDisabled, "2": oned.HostOffline}[arguments[1]]
+		h.noAgent = h.noAgent && h.state != oned.HostOffline
 		if h.enabled = time.Now(); h.state == oned.HostInit && !h.dead {
 			h.state = oned.HostMonitored
 		}

@@ -88,6 +88,11 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	if done.Checks, err = f.Check(ctx, s.machines(ctx)); err != nil {
 		return done, err
 	}
+	usable, err := s.checkUsable(ctx, f.Service)
+	if err != nil {
+		usable = []op.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}
+	}
+	done.Checks = append(done.Checks, usable...)
 	state := s.Cluster.State()
 	setup, on := opennebula.Restarts(&state, f.Service)
 	check := op.Check{What: "restart", OK: true}

@@ -18,6 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -46,6 +47,8 @@ type Server struct {
 	hostFences hostFences // requested by front-ends here
 
 	evacuations evacuationRecords
+	monitoring  monitoringWatch
+	units       unitWatch
 }
 
 // Guests is what the restart of virtual machines needs beside that.
@@ -75,11 +78,15 @@ func Register(d *feature.Daemon) {
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
 		handler: func(name core.ServiceName) hostsocket.Handler { return hostRequests{s, name} },
 	}
-	var drivers DriverWatch
+	drivers := DriverWatch{record: s.recordDrivers}
 	d.WhenCurrent(s.KeepReconciled, s.KeepRestarting, s.forgetGuards, sockets.run, func(ctx context.Context) { drivers.Run(ctx, d.BootID, s.Cluster.Watch, s.execIn) })
+	d.WhenCurrent(s.watchMonitoring, s.watchUnits)
+	d.Checks = append(d.Checks, readiness.Check{OfCluster: s.doctor})
 	d.Own = append(d.Own, func(own *op.Own) {
 		opennebula.OwnRepairs.Set(&own.Extra, s.RepairsLeft())
 		opennebula.OwnDrivers.Set(&own.Extra, drivers.Failed())
+		opennebula.OwnUnmonitored.Set(&own.Extra, s.monitoring.unmonitored())
+		opennebula.OwnFailedUnits.Set(&own.Extra, s.units.list())
 		opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list())
 	})
 	d.Inspector = s
@@ -97,6 +104,7 @@ func (s *Server) Handle() {
 
 	requests.HandleWork(s.Server, workFrontEndSetup, s.setUpFrontEndHere)
 	requests.HandleWork(s.Server, workFrontEndCheck, s.checkFrontEndHere)
+	requests.HandleWork(s.Server, workCheckUsable, s.checkUsableHere)
 	requests.HandleWork(s.Server, workDrivers, s.driversHere)
 	requests.HandleWork(s.Server, workReconcile, s.reconcileHere)
 	requests.HandleWork(s.Server, workListVMs, s.listVMsHere)

@@ -124,7 +124,10 @@ func (w *watched) exec(core.ServiceName) container.Exec {
 func TestDriverWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &watched{grant: core.Grant{BootID: "here", Phase: core.PhaseStarting}, changed: make(chan struct{}), output: "a"}
-		var drivers DriverWatch
+		var recorded []string
+		drivers := DriverWatch{record: func(_ context.Context, _ core.ServiceName, failed []string) {
+			recorded = slices.Compact(append(recorded, strings.Join(failed, ",")))
+		}}
 		go drivers.Run(t.Context(), "here", w.watch, w.exec)
 		for _, step := range []struct {
 			name          string
@@ -151,6 +154,9 @@ func TestDriverWatch(t *testing.T) {
 			if failed := drivers.Failed(); w.looks != step.looks || len(failed) != step.failed {
 				t.Errorf("%s: %d looks, %v", step.name, w.looks, failed)
 			}
+		}
+		if want := []string{"a", "", "b"}; !slices.Equal(recorded, want) {
+			t.Errorf("recorded %q, want %q", recorded, want)
 		}
 	})
 }

@@ -128,9 +128,10 @@ const (
 // ToneOf returns the tone of a kind of event.
 func ToneOf(kind core.EventKind) Tone {
 	switch kind {
-	case core.EventFailover, core.EventFailed, core.EventBlocked, core.EventFence, core.EventProblem, core.EventOutage, core.EventBlackout:
+	case core.EventFailover, core.EventFailed, core.EventBlocked, core.EventFence, core.EventProblem, core.EventOutage, core.EventBlackout,
+		core.EventDriverFailed, core.EventUnmonitored:
 		return Bad
-	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved:
+	case core.EventStarted, core.EventPromoted, core.EventSwitchover, core.EventResolved, core.EventDriverWorks, core.EventMonitored:
 		return Good
 	case core.EventNode, core.EventContained, core.EventMaintenance, core.EventGuests, core.EventPower:
 		return Notable

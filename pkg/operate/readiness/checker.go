@@ -56,11 +56,14 @@ type Checker struct {
 	More         []Check       // of features
 }
 
-// Check is a line of `keepone doctor` about this node.
+// Check is a line of `keepone doctor` about this node, or a function that returns lines about the cluster.
 type Check struct {
 	What    string
 	Problem func() string // empty: there is none
 	Good    string        // the text then
+
+	// OfCluster is set instead of the other fields. It runs beside the checks of the nodes, and must limit its own time.
+	OfCluster func(context.Context) []op.Check
 }
 
 // Findings checks now what a fence of the other nodes, and a start here, would need of this node.

@@ -46,6 +46,8 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 		ended(ctx, "Ceph", layout.Problem)
 	})
 	survey.Go(func() { e.self, e.offsets = c.Self, c.clockOffsets(ctx, e.state.NodeNames()) })
+	var ofFeatures []op.Check
+	survey.Go(func() { ofFeatures = c.checkCluster(ctx) })
 	e.facts, e.found, _ = c.askMembers(ctx, e.state)
 	survey.Wait()
 	e.quorum()
@@ -71,7 +73,18 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	}
 	c.checkSelf(ctx, &e)
 	e.reboots()
-	return op.Doctor{Checks: e.checks}
+	return op.Doctor{Checks: append(e.checks, ofFeatures...)}
+}
+
+// checkCluster returns the lines that features have about the whole cluster.
+func (c *Checker) checkCluster(ctx context.Context) []op.Check {
+	var all []op.Check
+	for _, check := range c.More {
+		if check.OfCluster != nil {
+			all = append(all, check.OfCluster(ctx)...)
+		}
+	}
+	return all
 }
 
 // checkSelf adds what only the node that is asked can check.
@@ -86,7 +99,9 @@ func (c *Checker) checkSelf(ctx context.Context, e *examination) {
 		e.watchdog(c.Self, c.Watchdog)
 	}
 	for _, check := range c.More {
-		e.add(c.Self, check.What, check.Problem(), check.Good)
+		if check.OfCluster == nil {
+			e.add(c.Self, check.What, check.Problem(), check.Good)
+		}
 	}
 	e.caches(ctx, c.Self, func(ctx context.Context, group string) error { return dmcache.HasGroup(ctx, nil, group) })
 }

@@ -50,6 +50,9 @@ const (
 	KindNetwork = "network"
 	KindBackup  = "backup"
 	KindDrained = "drained"
+
+	KindDriver     = "driver"     // of OpenNebula
+	KindMonitoring = "monitoring" // of OpenNebula's hosts
 )
 
 const (

@@ -30,7 +30,8 @@ type Event struct {
 	// "guests" (what has become of the virtual machines of a lost host),
 	// "outage" (a service was stopped because no leader renewed its lease), "blackout" (most nodes were
 	// off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a sleeping node, or an
-	// orderly stop)
+	// orderly stop), "driver-failed" (a driver of OpenNebula can't start), "driver-works" (the end of that),
+	// "unmonitored" (OpenNebula does not monitor an enabled host), "monitored" (the end of that)
 	Kind    string `json:"kind"`
 	Service string `json:"service"`
 	Node    string `json:"node"`

@@ -1,0 +1,9 @@
+package core
+
+// The kinds of event about faults inside a running front-end, which its probes do not show. Its holder adds them.
+const (
+	EventDriverFailed EventKind = "driver-failed" // a driver of OpenNebula can't start
+	EventDriverWorks  EventKind = "driver-works"  // the end of that
+	EventUnmonitored  EventKind = "unmonitored"   // OpenNebula does not monitor a host that is enabled
+	EventMonitored    EventKind = "monitored"     // the end of that
+)

@@ -1,0 +1,52 @@
+package opennebula
+
+import (
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// OwnUnmonitored has the front-ends that do not monitor all of their enabled hosts, as their holder reports it.
+const OwnUnmonitored op.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
+
+// Unmonitored describes the enabled hosts that OpenNebula does not monitor, although keepone knows no reason for that.
+type Unmonitored struct {
+	Count     int
+	Monitored int      // number of the enabled hosts that it does monitor
+	Hosts     []string // names of the first ones
+	Reason    string   // of the first one, such as "n2 is in state error"
+}
+
+// Text returns what is wrong and what that means, without a full stop.
+func (u Unmonitored) Text() string {
+	hosts := terminal.Names(u.Hosts, "and")
+	if u.Count > len(u.Hosts) {
+		hosts = fmt.Sprintf("%d hosts", u.Count)
+	}
+	if u.Monitored == 0 {
+		return fmt.Sprintf("OpenNebula monitors none of its enabled hosts: %s. It does not notice when a VM on %s stops, and may start no VM at all", u.Reason, hosts)
+	}
+	return fmt.Sprintf("OpenNebula does not monitor %s: %s. It does not notice when a VM there stops, and may start no VM there", hosts, u.Reason)
+}
+
+// MonitoringAdvice says how to find out why OpenNebula does not monitor a host.
+func MonitoringAdvice(host string) string {
+	return fmt.Sprintf("in the container, `onehost show %s` and /var/log/one/monitor.log have the error. After the repair, `onehost forceupdate %[1]s` restarts the monitoring", host)
+}
+
+func (u Unmonitored) addProblem(service string, list *report.Problems) {
+	if len(u.Hosts) == 0 {
+		return
+	}
+	rank := report.RankAtRisk
+	if u.Monitored == 0 {
+		rank = report.RankServiceDown
+	}
+	list.Add(rank, report.Problem{
+		Kind: report.KindMonitoring, About: "service " + service, Text: u.Text(),
+		Next: fmt.Sprintf("`keepone opennebula setup %s --check` tests each host. Then: %s", service, MonitoringAdvice(u.Hosts[0])),
+	})
+}
