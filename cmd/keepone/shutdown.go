@@ -30,6 +30,9 @@ func stopForShutdown(ctx context.Context, c *console.Console) error {
 	if err := release.AnnounceShutdown(node.RunDir); err != nil {
 		c.Notice("keepone: %v; continuing", err)
 	}
+	var announced sync.WaitGroup
+	announced.Go(func() { announceToCluster(ctx, c) })
+	defer announced.Wait()
 	records, err := release.List(node.RunDir)
 	if err != nil {
 		c.Notice("keepone: %v; stopping the others", err)
@@ -57,6 +60,14 @@ func stopForShutdown(ctx context.Context, c *console.Console) error {
 	waitUntilReleased(ctx, c, records)
 	waitForHolders(ctx, c, node.Name, began)
 	return errors.Join(errs...)
+}
+
+// announceToCluster has the cluster record that this node shuts down. A failure is ignored: the node is then reported
+// like one that has lost power.
+func announceToCluster(ctx context.Context, c *console.Console) {
+	ctx, cancel := context.WithTimeout(ctx, announceLimit)
+	defer cancel()
+	_ = c.Daemon.Call(ctx, op.MethodShutdown, struct{}{}, nil, &struct{}{})
 }
 
 // waitUntilReleased waits until the cluster has no grant for any of the records. After

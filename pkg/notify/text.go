@@ -29,7 +29,7 @@ func (p *present) answers(e core.Event, o outage, on core.NodeName, known bool) 
 		took = max(took, e.Phases.Total())
 	}
 	n := note{service: e.Service, node: on, severity: core.SeverityWarning, next: p.outlook(o.lost)}
-	cause, first := o.cause(e), e.To != "" && e.From == ""
+	cause, first := p.cause(o, e), e.To != "" && e.From == ""
 	if first {
 		known = false // it has never run before
 	}
@@ -84,7 +84,7 @@ const leaseEnded = "its lease has ended"
 
 // cause returns why a service did not run, as the end of a sentence. e is its first answer after
 // that.
-func (o outage) cause(e core.Event) string {
+func (p *present) cause(o outage, e core.Event) string {
 	switch {
 	case o.planned == "it was started" && o.failure == "":
 		return ""
@@ -95,7 +95,9 @@ func (o outage) cause(e core.Event) string {
 	case e.Kind == core.EventFailover && e.Proof == "":
 		return fmt.Sprintf(" because %s lost its connection to the cluster", o.lost)
 	case o.lost != "":
-		return " because " + event.Loss{Node: o.lost, Proof: cmp.Or(e.Proof, o.proof), PoweredOff: o.poweredOff, Rebooted: o.rebooted}.String()
+		loss := event.Loss{Node: o.lost, Proof: cmp.Or(e.Proof, o.proof), PoweredOff: o.poweredOff, Rebooted: o.rebooted}
+		loss.ShutDown = report.WasShutDown(&p.State, o.lost, o.first.At)
+		return " because " + loss.String()
 	case strings.HasSuffix(o.failure, leaseEnded):
 		return fmt.Sprintf(" because %s could not reach the majority of the nodes", e.Node)
 	case o.reason != "":
@@ -123,7 +125,7 @@ func (p *present) down(service core.ServiceName, o outage, since uint64) note {
 	if n.event <= since {
 		return n // it is not sent
 	}
-	when := fmt.Sprintf("since %s%s.", p.clock(o.first.Wall), o.cause(o.last))
+	when := fmt.Sprintf("since %s%s.", p.clock(o.first.Wall), p.cause(o, o.last))
 	n.what, n.alike = "Down "+when, alike{"down " + string(o.lost) + o.failure, string(service), "%d services are down", "%s: down " + when}
 	p.addHelp(&n, o)
 	return n.drill(o.drill)
@@ -143,7 +145,7 @@ func (p *present) addHelp(n *note, o outage) {
 		n.next = card.Text + " Wait for the next message."
 	case card.Wait:
 		n.next = "keepone keeps trying. `keepone history` shows every attempt."
-		if !strings.HasSuffix(o.cause(o.last), o.failure) { // otherwise it is in the message already
+		if !strings.HasSuffix(p.cause(o, o.last), o.failure) { // otherwise it is in the message already
 			n.detail = o.failure
 		}
 	case p.Maintenance.On:
@@ -191,12 +193,13 @@ func (p *present) blackout(e core.Event, away []string) note {
 // silent reports a node that does not answer now, and that held no service.
 func (p *present) silent(name core.NodeName, a absence) note {
 	loss, when := event.Loss{Node: name, Proof: a.proof, PoweredOff: a.poweredOff, OrderedBy: a.orderedBy}, p.clock(a.began().Wall)
+	loss.ShutDown = report.WasShutDown(&p.State, name, a.began().At)
 	n := note{
 		event: a.first.ID, at: a.first.At, clock: when, ready: a.first.At.Add(reportLimit), node: name, card: report.CardID(report.KindLost, name),
 		severity: core.SeverityWarning, reach: core.SeverityWarning, title: string(name) + " is down", what: fmt.Sprintf("At %s %s.", when, loss),
 		next: strings.TrimSpace(p.running() + " " + p.outlook(name)), alike: alike{"silent", string(name), "%d nodes are down", "%s have been down since " + when + "."},
 	}
-	if a.orderedBy != "" {
+	if a.orderedBy != "" || loss.ShutDown {
 		n.next = strings.TrimSpace(p.running() + " " + p.status().Risk())
 	}
 	return n

@@ -230,3 +230,20 @@ func TestManyHostsAreOneLine(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 }
+
+func TestMessageAboutOrderlyShutdown(t *testing.T) {
+	s := night(core.Event{Kind: core.EventNode, Node: "n3", Proof: core.ProofBMCOff, Reason: "fenced: bmc-off"})
+	s.Nodes = map[core.NodeName]core.Node{"n3": {Name: "n3", State: core.NodeFenced}}
+	s.Spec.Nodes = []core.NodeSpec{{Name: "n3"}}
+	text := func() string {
+		m, _ := notify.Next(s, func() core.View { return core.View{} }, s.Now, core.NotifySpec{Severity: core.SeverityInfo}, notify.Delivery{})
+		return m.Text
+	}
+	if got := text(); !strings.Contains(got, "n3 lost power") {
+		t.Errorf("without an announcement: %q", got)
+	}
+	s.Tables = map[core.TableName]map[string]core.Row{report.ShutdownTable.Name: {"n3": {Value: "{}", At: s.History[0].At}}}
+	if got := text(); !strings.Contains(got, "n3 was shut down") || strings.Contains(got, "tomorrow") {
+		t.Errorf("after an announcement: %q", got)
+	}
+}

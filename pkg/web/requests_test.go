@@ -32,7 +32,7 @@ var webMethods = map[string]Role{
 	op.MethodSnapshot: RoleView, op.MethodCeph: RoleView, MethodUser: RoleView,
 	op.MethodRequest: RoleOperate, op.MethodMute: RoleOperate, volume.MethodDrillRestore: RoleOperate,
 
-	op.MethodConfig: never, op.MethodConfigCheck: never, op.MethodConfigApply: never, op.MethodToken: never, op.MethodLeave: never,
+	op.MethodConfig: never, op.MethodConfigCheck: never, op.MethodConfigApply: never, op.MethodToken: never, op.MethodLeave: never, op.MethodShutdown: never,
 	volume.MethodCreate: never, volume.MethodBackup: never, volume.MethodGrow: never, op.MethodDoctor: never, op.MethodFenceCheck: never,
 	op.MethodFinalize: never, op.MethodCosts: never, volume.MethodTakeSnapshot: never, volume.MethodListSnapshots: never, volume.MethodRollback: never,
 	volume.MethodRehearse: never, volume.MethodUpgrade: never, opennebula.MethodReconcile: never, opennebula.MethodGuests: never,

@@ -14,6 +14,7 @@ type Loss struct {
 	PoweredOff bool           // by keepone
 	Rebooted   bool
 	OrderedBy  string // the person that had it fenced; empty: keepone decided that
+	ShutDown   bool   // it had announced an orderly shutdown
 }
 
 // String returns the cause as a sentence without its full stop: "n1 lost power".
@@ -25,6 +26,8 @@ func (l Loss) String() string {
 		return fmt.Sprintf("%s rebooted", l.Node)
 	case l.PoweredOff:
 		return fmt.Sprintf("%s did not answer, and keepone powered it off", l.Node)
+	case l.ShutDown && l.Proof != core.ProofWatchdog:
+		return fmt.Sprintf("%s was shut down", l.Node)
 	case l.Proof == core.ProofBMCOff:
 		return fmt.Sprintf("%s lost power", l.Node)
 	case l.Proof == core.ProofWatchdog:

@@ -11,20 +11,21 @@ import (
 
 // The methods. Those that change the cluster need root.
 const (
-	MethodSnapshot    = "look"         // → Look
-	MethodRequest     = "ask"          // Ask → Progress lines → Answer
-	MethodConfig      = "config"       // → core.Document
-	MethodConfigCheck = "config-check" // Config → Changes
-	MethodConfigApply = "config-apply" // Config → Changes
-	MethodToken       = "token"        // Token → TokenMade
-	MethodLeave       = "leave"        // Leave → nothing
-	MethodDoctor      = "doctor"       // → Doctor
-	MethodFenceCheck  = "fence-check"  // → FenceCheck
-	MethodFinalize    = "finalize"     // → Finalized
-	MethodCosts       = "costs"        // Costs → Cost
-	MethodCeph        = "ceph"         // → Ceph
-	MethodMute        = "mute"         // Mute → Answer
-	MethodPower       = "power"        // Power → Powered
+	MethodSnapshot    = "look"              // → Look
+	MethodRequest     = "ask"               // Ask → Progress lines → Answer
+	MethodConfig      = "config"            // → core.Document
+	MethodConfigCheck = "config-check"      // Config → Changes
+	MethodConfigApply = "config-apply"      // Config → Changes
+	MethodToken       = "token"             // Token → TokenMade
+	MethodLeave       = "leave"             // Leave → nothing
+	MethodDoctor      = "doctor"            // → Doctor
+	MethodFenceCheck  = "fence-check"       // → FenceCheck
+	MethodFinalize    = "finalize"          // → Finalized
+	MethodCosts       = "costs"             // Costs → Cost
+	MethodCeph        = "ceph"              // → Ceph
+	MethodMute        = "mute"              // Mute → Answer
+	MethodPower       = "power"             // Power → Powered
+	MethodShutdown    = "announce-shutdown" // → nothing
 )
 
 // Facts are what the leader sees now. State does not have them.

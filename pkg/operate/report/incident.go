@@ -62,6 +62,7 @@ func (b builder) isStuck(node core.NodeName) bool {
 // lossOf returns what is known about a lost node.
 func (b builder) lossOf(node core.NodeName) event.Loss {
 	loss, boot := event.Loss{Node: node}, b.state.Nodes[node].BootID
+	loss.ShutDown = b.wasShutDown(node)
 	if proof, off := b.state.NodeProof(boot); off {
 		loss.Proof = proof.Kind
 	}
@@ -117,9 +118,12 @@ func (b builder) wordLoss(c *Card, s Status) {
 		return
 	}
 	c.Title, c.Text = b.lossOf(name).String(), s.Risk()
-	if b.state.Nodes[name].State == core.NodeFenced {
+	switch {
+	case b.wasShutDown(name):
+		c.Steps = []string{"When your work on " + c.name + " is done, power it on. It joins again by itself."}
+	case b.state.Nodes[name].State == core.NodeFenced:
 		c.Steps = []string{"Repair " + c.name + ", and power it on. It joins again by itself."}
-	} else {
+	default:
 		_, next := b.silentNode(s.Nodes[slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })])
 		c.Steps = b.steps(next)
 	}

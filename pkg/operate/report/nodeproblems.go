@@ -23,7 +23,11 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		text, next := b.silentNode(node)
 		add(KindLost, text, next)
 	case core.NodeFenced:
-		add(KindLost, "it is fenced and runs no service. Reason: "+node.Reason, "repair it, then power it on. It joins again without a command")
+		next := "repair it, then power it on. It joins again without a command"
+		if b.wasShutDown(core.NodeName(node.Name)) {
+			next = "power it on. It joins again without a command"
+		}
+		add(KindLost, "it is fenced and runs no service. Reason: "+node.Reason, next)
 	case core.NodeOnline:
 		list.Add(at, b.onlineProblems(node, s)...)
 		list.Add(at, b.leftoverProblems(core.NodeName(node.Name))...)

@@ -104,6 +104,7 @@ func (s *Server) methods() map[string]method {
 		op.MethodToken:       {api.AccessChange, Typed(s.token)},
 		op.MethodMute:        {api.AccessChange, Typed(s.Mute)},
 		op.MethodLeave:       {api.AccessChange, Typed(s.leave)},
+		op.MethodShutdown:    {api.AccessChange, Typed(s.announceShutdown)},
 	}
 	maps.Copy(all, s.added)
 	return all

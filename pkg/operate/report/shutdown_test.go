@@ -1,0 +1,36 @@
+package report
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+func TestNodeThatWasShutDownDidNotLosePower(t *testing.T) {
+	silent := reporttest.At(3600)
+	for name, c := range map[string]struct {
+		announced time.Duration // before its last heartbeat
+		booted    core.Time
+		want      string
+	}{
+		"an orderly shutdown":           {time.Minute, reporttest.At(10), `b was shut down ["When your work on b is done, power it on.`},
+		"committed at the last moment":  {-time.Second, 0, "b was shut down"},
+		"it has stayed on":              {shutdownTakes + time.Second, 0, `b lost power ["Repair b`},
+		"it has booted since":           {5 * time.Minute, silent.Add(-time.Minute), "b lost power"},
+		"the shutdown was a later boot": {-time.Minute, 0, "b lost power"},
+	} {
+		s := reporttest.Healthy()
+		s.Facts.Now = silent.Add(time.Hour)
+		s.State.Nodes["b"] = core.Node{Name: "b", BootID: "boot/b", State: core.NodeFenced, LastHeartbeat: silent, Since: silent.Add(time.Second)}
+		s.State.Fences = []core.Fence{{Node: "b", BootID: "boot/b", State: core.FenceConfirmed, Proofs: []core.Proof{{Kind: core.ProofBMCOff, BootID: "boot/b"}}}}
+		s.State.Machines = map[core.NodeName]core.Machine{"b": {Booted: c.booted}}
+		s.State.Tables = map[core.TableName]map[string]core.Row{ShutdownTable.Name: {"b": {Value: "{}", At: silent.Add(-c.announced)}}}
+		s.Facts.View.Nodes["b"] = core.NodeView{Live: core.LiveDown, Silent: time.Hour}
+		if got := summary(s); !strings.Contains(got, c.want) {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
