@@ -127,7 +127,7 @@ func (b builder) cards(s Status) []Card {
 	}
 	cards = append(cards, drainedCards(s)...)
 	for i := range cards {
-		cards[i].Muted = mutes.Of(cards[i].ID, cards[i].Severity)
+		cards[i].Muted = mutes.ofCard(cards[i])
 	}
 	cards = fold(cards)
 	slices.SortStableFunc(cards, func(one, other Card) int { return one.order() - other.order() })
@@ -272,10 +272,10 @@ func fold(cards []Card) []Card {
 }
 
 // likeness is equal for cards that can be folded. Those with steps that only an operator's hands can do for
-// one node are never alike.
+// one node are never alike. Nor are critical ones that can be muted, because that needs their own IDs.
 func (c Card) likeness() string {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	if c.Severity == core.SeverityCritical && (kind == KindLost || kind == kindFence) {
+	if c.Severity == core.SeverityCritical && (kind == KindLost || kind == kindFence || c.CanBeMuted()) {
 		return c.ID
 	}
 	title := strings.Map(func(r rune) rune {

@@ -160,3 +160,29 @@ func TestMute(t *testing.T) {
 		}
 	}
 }
+
+func TestMuteOfCriticalCard(t *testing.T) {
+	const whileCritical, whileWarning = `{"For":86400000000000,"Critical":true}`, `{"For":86400000000000}`
+	down := func(host string, mutable bool) Problem {
+		return Problem{Kind: "guests", About: "host " + host, Text: "VM web is down", Mutable: mutable}
+	}
+	for name, c := range map[string]struct {
+		problems []Problem
+		id, row  string
+		want     bool
+	}{
+		"by its ID":                      {[]Problem{down("k1", true)}, "guests/k1", whileCritical, true},
+		"one of several alike":           {[]Problem{down("k1", true), down("k2", true), down("k3", true)}, "guests/k1", whileCritical, true},
+		"by its kind":                    {[]Problem{down("k1", true)}, "guests", whileCritical, false},
+		"it has become critical":         {[]Problem{down("k1", true)}, "guests/k1", whileWarning, false},
+		"another problem is not mutable": {[]Problem{down("k1", true), down("k1", false)}, "guests/k1", whileCritical, false},
+	} {
+		snapshot := reporttest.Healthy()
+		snapshot.State.Tables = map[core.TableName]map[string]core.Row{MuteTable.Name: {c.id: {Value: c.row, At: snapshot.Facts.Now}}}
+		feature := Feature{Problems: func(_ op.Snapshot, _ Status, list *Problems) { list.Add(RankServiceDown, c.problems...) }}
+		card, _ := NewStatus(snapshot, []Feature{feature}).Card("guests/k1")
+		if card.ID != "guests/k1" || (card.Muted != nil) != c.want {
+			t.Errorf("%s: %+v", name, card)
+		}
+	}
+}

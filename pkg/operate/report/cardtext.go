@@ -172,7 +172,7 @@ func printCard(p *terminal.Printer, c Card, short, details bool) {
 	if short {
 		text = ""
 	}
-	if c.Severity != core.SeverityCritical && !c.Wait {
+	if c.CanBeMuted() && !c.Wait {
 		text += " " + terminal.Dim.Paint("["+c.ID+"]")
 	}
 	p.Wrap(mark+" ", "  ", title+text, 2)

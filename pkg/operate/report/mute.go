@@ -1,6 +1,7 @@
 package report
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,8 @@ var MuteTable = table.Table[StoredMute]{Name: "mutes"}
 type StoredMute struct {
 	For time.Duration // from the time of its row, so that the leader's clock counts
 	By  string
+	// Critical: the card was critical when it was muted. See Problem.Mutable.
+	Critical bool `json:",omitempty"`
 }
 
 // Muted says that an operator knows a problem.
@@ -22,6 +25,8 @@ type Muted struct {
 	ID    string `json:"id"` // for "keepone unmute ID"
 	Until string `json:"until"`
 	By    string `json:"by"`
+
+	critical bool // see StoredMute.Critical
 }
 
 // MuteList has the mutes that have not ended, by the IDs of cards.
@@ -32,7 +37,7 @@ func Mutes(s *core.State, now core.Time) MuteList {
 	list := MuteList{}
 	for id, row := range MuteTable.All(s) {
 		if now < row.At.Add(row.Value.For) {
-			list[id] = Muted{ID: id, Until: row.Wall.Add(row.Value.For).UTC().Format(time.RFC3339), By: row.Value.By}
+			list[id] = Muted{ID: id, Until: row.Wall.Add(row.Value.For).UTC().Format(time.RFC3339), By: row.Value.By, critical: row.Value.Critical}
 		}
 	}
 	return list
@@ -48,4 +53,24 @@ func (l MuteList) Of(id string, severity core.Severity) *Muted {
 		}
 	}
 	return nil
+}
+
+// ofCard returns the mute of a card, or nil. A critical card is muted only by its own ID, and only if it was critical then.
+func (l MuteList) ofCard(c Card) *Muted {
+	if c.Severity != core.SeverityCritical {
+		return l.Of(c.ID, c.Severity)
+	}
+	if m, has := l[c.ID]; has && m.critical && c.CanBeMuted() {
+		return &m
+	}
+	return nil
+}
+
+// CanBeMuted reports whether the card is not critical, or all of its critical problems are mutable.
+func (c Card) CanBeMuted() bool {
+	if c.Severity != core.SeverityCritical {
+		return true
+	}
+	isUrgent := func(p Problem) bool { return p.Severity == core.SeverityCritical && !p.Mutable }
+	return len(c.problems) > 0 && !slices.ContainsFunc(c.problems, isUrgent)
 }

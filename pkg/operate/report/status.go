@@ -190,6 +190,8 @@ type Problem struct {
 	Muted    bool          `json:"muted"` // see "keepone mute"
 
 	Kind string `json:"-"` // a word for its cause, such as "bmc". Those of one subject share a card
+	// Mutable: an operator may mute it even if it is critical, because it can last for as long as the operator wants.
+	Mutable bool `json:"-"`
 
 	cause string // see builder.causeOf
 }

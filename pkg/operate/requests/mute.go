@@ -34,28 +34,36 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 	if err := checkMute(status, ask.ID); err != nil {
 		return op.Answer{}, err
 	}
+	card, _ := status.Card(ask.ID)
+	critical := card.Severity == core.SeverityCritical
 	s.removeEndedMutes(ctx)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
-		put, err := report.MuteTable.Put(state, ask.ID, report.StoredMute{For: ask.For, By: by})
+		put, err := report.MuteTable.Put(state, ask.ID, report.StoredMute{For: ask.For, By: by, Critical: critical})
 		put.EventKind, put.Reason = core.EventConfig, fmt.Sprintf("%s muted for %s by %s", ask.ID, terminal.Duration(ask.For.Seconds()), by)
 		return put, err
 	})
-	text := fmt.Sprintf("%s is muted for %s. It is shown again if it becomes critical", ask.ID, terminal.Duration(ask.For.Seconds()))
+	text := fmt.Sprintf("%s is muted for %s", ask.ID, terminal.Duration(ask.For.Seconds()))
+	if !critical {
+		text += ". It is shown again if it becomes critical"
+	}
 	return op.Answer{State: core.RequestDone, Text: text}, err
 }
 
-// checkMute refuses an ID that the status does not show, and one that is critical.
+// checkMute refuses an ID that the status does not show, and one that can't be muted.
 func checkMute(status report.Status, id string) error {
 	var ids []string
 	for _, card := range status.Cards {
-		if card.Severity != core.SeverityCritical {
+		if card.CanBeMuted() {
 			ids = append(ids, card.ID)
 		}
 	}
+	hasKind := slices.ContainsFunc(status.Cards, func(c report.Card) bool {
+		return c.Severity != core.SeverityCritical && strings.HasPrefix(c.ID, id+"/")
+	})
 	switch card, has := status.Card(id); {
-	case has && card.Severity == core.SeverityCritical:
+	case has && !card.CanBeMuted():
 		return api.Refuse("%s is critical, and can't be muted: %s", id, card.Title)
-	case has || slices.ContainsFunc(ids, func(shown string) bool { return strings.HasPrefix(shown, id+"/") }):
+	case has || hasKind:
 		return nil
 	case len(ids) == 0:
 		return api.Refuse("there is no problem that could be muted")
