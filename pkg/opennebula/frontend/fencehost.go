@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -20,7 +21,7 @@ const (
 	// earlier, unless there is no leader.
 	hostFenceLimit = 5 * time.Minute
 	hostFenceAgain = time.Second // between two attempts to commit it
-	// hostPowerLimit bounds the reading of a BMC for the state of a host.
+	// hostPowerLimit bounds the reading of the hosts' BMCs for a repair.
 	hostPowerLimit = 10 * time.Second
 	// stateLag is how long the State of this node may lack a request that was committed.
 	stateLag = 10 * time.Second
@@ -231,39 +232,36 @@ func (s *Server) HostStates(ctx context.Context) ([]opennebula.HostState, error)
 	return states, nil
 }
 
-// hostState returns whether a machine is fenced now. A host that does not run keepone sends no
-// heartbeats, so its BMC is read: it may have been switched on since its fence.
+// hostState returns whether a machine is fenced now. It reads the BMC unless the proof is new, because the machine
+// may have been switched on since.
 func (s *Server) hostState(ctx context.Context, state core.State, view core.View, machine core.NodeName) opennebula.HostState {
-	out := opennebula.HostState{Name: machine}
-	if host := state.Spec.Host(machine); host != nil {
-		out.HostName, out.Outside, out.State = host.HostName, true, opennebula.HostNotFenced
-		proof, fenced := state.FencedHost(machine)
-		if !fenced {
-			return out
-		}
-		ctx, cancel := clock.WithTimeout(ctx, hostPowerLimit)
-		defer cancel()
-		switch off, err := s.IsOff(ctx, machine); {
-		case err != nil:
-			out.Text = fmt.Sprintf("it was fenced, and its BMC does not confirm now that it is off: %v", err)
-		case !off:
-			out.Text = "it was fenced, and has been switched on since"
-		default:
-			out.State, out.Fenced, out.Text = string(core.NodeFenced), true, proof.Reading
-		}
+	out := opennebula.HostState{Name: machine, State: string(state.Nodes[machine].State)}
+	if spec := state.Spec.Machine(machine); spec != nil {
+		out.HostName = spec.HostName
+	}
+	if state.Spec.Host(machine) != nil {
+		out.Outside, out.State = true, opennebula.HostNotFenced
+	}
+	proof, proven := state.LastProof(machine)
+	if !proven {
 		return out
 	}
-	if node := state.Spec.Node(machine); node != nil {
-		out.HostName = node.HostName
+	m := power.Read(ctx, &state, view, machine, s.IsOff, s.Cluster.Now)
+	switch {
+	case m.State == power.Off:
+		out.State, out.Fenced, out.Text = string(core.NodeFenced), true, proof.Reading
+		return out
+	case m.BMC.Failure != "":
+		out.Text = "it was fenced, and its BMC does not confirm now that it is off: it reports " + m.BMC.Failure
+	default:
+		out.Text = "it was fenced, and has been switched on since"
 	}
-	out.State = string(state.Nodes[machine].State)
-	if proof, fenced := state.FencedNode(view, machine); fenced {
-		out.Fenced, out.Text = true, proof.Reading
-	} else if out.State == string(core.NodeFenced) {
-		out.State, out.Text = string(core.NodeDown), "it was fenced, and has been switched on since"
-		if view.Nodes[machine].Live == core.LiveOnline {
-			out.State = string(core.NodeOnline)
-		}
+	switch {
+	case out.Outside:
+	case view.Nodes[machine].Live == core.LiveOnline:
+		out.State = string(core.NodeOnline)
+	default:
+		out.State = string(core.NodeDown)
 	}
 	return out
 }

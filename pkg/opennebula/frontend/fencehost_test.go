@@ -282,7 +282,7 @@ func TestHostStates(t *testing.T) {
 				fenced string
 			}{
 				"both off":              {l.front("b", true, nil), "c kvm7"},
-				"switched on since":     {l.front("b", false, nil), "c"},
+				"switched on since":     {l.front("b", false, nil), ""},
 				"the BMC has no answer": {l.front("b", false, errors.New("no answer")), "c"},
 			} {
 				var fenced []string

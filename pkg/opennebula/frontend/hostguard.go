@@ -2,8 +2,8 @@ package frontend
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -27,9 +26,8 @@ const workHostView = "host-view"
 const (
 	// firstHeartbeatLimit is how long a new guard has to reach every node that is online.
 	firstHeartbeatLimit = 10 * time.Second
-	// viewLimit bounds the question to the other nodes, and loginLimit the attempt to log in to a silent host.
-	viewLimit  = 2 * time.Second
-	loginLimit = 3 * time.Second
+	// viewLimit bounds the question to the other nodes.
+	viewLimit = 2 * time.Second
 )
 
 // hostGuard carries out a step of `keepone host add` or `keepone host remove`.
@@ -167,41 +165,65 @@ func (s *Server) hostViews(ctx context.Context, host core.NodeName) map[core.Nod
 }
 
 // checkGuardedLost returns an error if a host with a guard may be well. OpenNebula's monitoring does not count for it.
+// A device that reports off may be the wrong one, so the other nodes and the login count against it too (I3).
 func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName, host core.HostSpec) error {
-	if off, err := s.IsOff(ctx, host.Name); err == nil && off {
-		return nil // the fence reads it again, and only commits the proof
+	login := s.beginLogin(service, host.Name)
+	off, err := s.IsOff(ctx, host.Name)
+	if err == nil && off {
+		return s.checkReportedOff(ctx, host, login)
 	}
 	state := s.Cluster.State()
 	after := state.Spec.Service(service).Guests.WithDefaults().After
 	views := s.hostViews(ctx, host.Name)
 	for _, node := range state.NodeNames() {
+		view, answered := views[node]
 		// A node that has never heard the host may have listened for a short time only.
-		switch view, answered := views[node]; {
+		hasListened := answered && (view.BootID != "" || node == s.Node)
+		switch {
 		case view.Live == core.LiveOnline:
 			return api.Refuse("%s is not fenced, because it runs: %s receives its heartbeats", host.Name, node)
-		case answered && (view.BootID != "" || node == s.Node) && view.Silent+viewLimit < after:
+		case hasListened && view.Silent+viewLimit < after:
 			return api.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
 		}
 	}
-	login, cancel := clock.WithTimeout(ctx, loginLimit)
-	defer cancel()
-	if _, err := (restartParts{s, service}).Domains(login, "", s.hostName(ctx, service, host)); err == nil || errors.Is(err, libvirt.ErrNone) {
-		return api.Refuse("%s is not fenced, because it runs: the front-end can log in there. Only its guard is silent: run `keepone host add root@%[1]s` again", host.Name)
-	}
-	return s.checkNetwork(ctx, service, host.Name)
+	return s.checkLoginFails(ctx, service, host.Name, login, fmt.Sprintf("Only its guard is silent: run `keepone host add root@%s` again", host.Name))
 }
 
-// hostName returns the name by which OpenNebula logs in to a host.
-func (s *Server) hostName(ctx context.Context, service core.ServiceName, host core.HostSpec) string {
-	if host.HostName != "" {
-		return host.HostName
+// checkReportedOff returns an error if a host runs although its device reports off. Otherwise the fence reads the
+// device again, and only commits the proof.
+func (s *Server) checkReportedOff(ctx context.Context, host core.HostSpec, login *loginAttempt) error {
+	const wrongDevice = "%s is not fenced, because it runs: %s. Its BMC or fence device reports off, so it is that of another machine. Correct it in the cluster document"
+	hearer := s.hearerOf(ctx, host.Name)
+	if hearer != "" { // that node may only have received one heartbeat more than this one
+		if err := clock.Pause(ctx, s.Cluster.State().Spec.Timing.OfHosts().Suspect); err != nil {
+			return err
+		}
+		hearer = s.hearerOf(ctx, host.Name)
 	}
-	if client, err := s.frontEnd(service); err == nil {
-		if found, known, _ := s.hostOf(ctx, client, service, host.Name); known { // it may have a domain there
-			return found.Name
+	if hearer != "" {
+		return api.Refuse(wrongDevice, host.Name, string(hearer)+" receives its heartbeats")
+	}
+	wait := offLoginLimit
+	if host.BMC.GUID != "" && len(host.BMC.Devices) == 0 { // the BMC has proven whose it is, as that of a node does
+		wait = 0
+	}
+	if login.succeedsWithin(ctx, wait) {
+		return api.Refuse(wrongDevice, host.Name, "the front-end can log in there")
+	}
+	return nil
+}
+
+// hearerOf returns a node that receives the heartbeats of a host, or "".
+func (s *Server) hearerOf(ctx context.Context, host core.NodeName) core.NodeName {
+	ctx, cancel := clock.WithTimeout(ctx, offLoginLimit)
+	defer cancel()
+	views := s.hostViews(ctx, host)
+	for _, node := range slices.Sorted(maps.Keys(views)) {
+		if views[node].Live == core.LiveOnline {
+			return node
 		}
 	}
-	return string(host.Name)
+	return ""
 }
 
 // forgetGuards removes the rows of hosts that the cluster document does not have any more. A new host with such a

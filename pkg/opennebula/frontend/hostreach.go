@@ -83,14 +83,25 @@ func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, mac
 	}
 }
 
+// checkNodeLost returns an error if a silent node may be well. An operator may have stopped keepone there.
+func (s *Server) checkNodeLost(ctx context.Context, service core.ServiceName, node core.NodeName) error {
+	view, err := s.leaderView(ctx)
+	state := s.Cluster.State()
+	_, fenced := state.FencedNode(view, node)
+	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader answers the request without a power-off
+		return s.checkNetwork(ctx, service, node)
+	}
+	return s.checkLoginFails(ctx, service, node, s.beginLogin(service, node), "Only keepone is silent: there run `systemctl start keepone-guard keeponed`")
+}
+
 // checkLost returns an error if a machine may be well although OpenNebula has lost it. A node, or a host with a
-// guard, is judged by its heartbeats. Any other host must send no monitoring data for some time, while the front-end has its
+// guard, is judged by its heartbeats and a login. Any other host must send no monitoring data for some time, while the front-end has its
 // network and reaches others.
 func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machine core.NodeName) error {
 	state := s.Cluster.State()
 	host := state.Spec.Host(machine)
 	if host == nil {
-		return s.checkNetwork(ctx, service, machine)
+		return s.checkNodeLost(ctx, service, machine)
 	}
 	if _, guarded := opennebula.Guards.Get(&state, string(machine)); guarded && state.Spec.Service(service) != nil {
 		return s.checkGuardedLost(ctx, service, *host)

@@ -15,7 +15,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 const (
@@ -63,7 +62,7 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, 
 // unchanged reports whether no machine has been heard again, booted or been lost since state, and none that is off
 // can have booted unheard.
 func (r *Restarter) unchanged(state *core.State, s *survey) bool {
-	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && r.Cluster.Now().Sub(h.machine.OffAt) > power.OffValid }) {
+	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && !r.powerReader().StillOff(h.machine) }) {
 		return false
 	}
 	now, _ := r.Cluster.Watch()

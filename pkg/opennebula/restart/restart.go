@@ -176,6 +176,7 @@ func (r *Restarter) Run(ctx context.Context) {
 	ctx, cancel := clock.WithCancel(ctx)
 	defer cancel()
 	r.running = ctx
+	defer r.powerReader().Start(ctx)()
 	var seen string
 	var news, next time.Time // of the last change; of the next pass, zero: none
 	for {
@@ -184,7 +185,7 @@ func (r *Restarter) Run(ctx context.Context) {
 			return
 		}
 		now := clock.Now(ctx)
-		if facts := r.localFacts(&state); facts != seen {
+		if facts := r.localFacts(&state) + r.power.Facts(&state); facts != seen {
 			seen, news, next = facts, now, now
 		}
 		if !next.IsZero() && !now.Before(next) {
@@ -195,7 +196,7 @@ func (r *Restarter) Run(ctx context.Context) {
 		if !next.IsZero() {
 			wait = min(wait, next.Sub(now))
 		}
-		if _, err := clock.Wait(ctx, wait, changed); err != nil {
+		if _, err := clock.Wait(ctx, wait, changed, r.power.News()); err != nil {
 			return
 		}
 	}
@@ -204,7 +205,8 @@ func (r *Restarter) Run(ctx context.Context) {
 // powerReader returns the reader that classifies the machines. It keeps its BMC readings between passes.
 func (r *Restarter) powerReader() *power.Reader {
 	if r.power == nil {
-		r.power = &power.Reader{Cluster: r.Cluster, IsOff: r.Machines.IsOff, Log: r.Log}
+		isOff := func(ctx context.Context, name core.NodeName) (bool, error) { return r.Machines.IsOff(ctx, name) }
+		r.power = &power.Reader{Cluster: r.Cluster, IsOff: isOff, Log: r.Log}
 	}
 	return r.power
 }

@@ -86,7 +86,7 @@ func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
 	switch spec := state.Spec.Machine(m.Name); {
 	case spec == nil || spec.BMC == nil:
 		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.Name)
-	case m.BMC.Failure == "": // a new leader has not read it yet
+	case m.BMC.Failure == "": // the BMC has not responded yet, and its timeout has not expired
 		return "", ""
 	}
 	if !m.IsNode {

@@ -48,7 +48,7 @@ func (v View) commandOffers(command string) []offer {
 
 func (v View) muteOffers(c report.Card) []offer {
 	switch {
-	case !v.mayAct() || c.Severity == core.SeverityCritical || c.Wait:
+	case !v.mayAct() || !c.CanBeMuted() || c.Wait:
 		return nil
 	case c.Muted != nil:
 		return []offer{{Kind: Unmute, Text: "Show it again", About: c.Muted.ID}}

@@ -1,68 +1,112 @@
 package power
 
 import (
-	"context"
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// stoppedClock is a Cluster that only tells the time.
-type stoppedClock struct {
-	Cluster
-	now core.Time
+const (
+	bootedAt = core.Time(time.Second)
+	provenAt = core.Time(time.Minute)
+)
+
+// newState has the node n1, and the host h1 with a guard. Both are proven off by a proof of the kind, unless it is "".
+func newState(kind core.ProofKind) *core.State {
+	s := &core.State{
+		Now:      provenAt,
+		Spec:     core.Spec{Nodes: []core.NodeSpec{{Name: "n1"}}, Hosts: []core.HostSpec{{Name: "h1"}}},
+		Nodes:    map[core.NodeName]core.Node{"n1": {BootID: "b", State: core.NodeDown}},
+		Machines: map[core.NodeName]core.Machine{"n1": {Booted: bootedAt}},
+		Tables: map[core.TableName]map[string]core.Row{
+			opennebula.Guards.Name:  {"h1": {Value: `{"Boot":"b","Booted":1000000000}`}},
+			core.TableRefutedProofs: {},
+		},
+	}
+	if kind == "" {
+		return s
+	}
+	proof := core.Proof{Kind: kind, BootID: "b", At: provenAt}
+	s.Fences = []core.Fence{{Node: "n1", BootID: "b", State: core.FenceConfirmed, Proofs: []core.Proof{proof}}}
+	if kind.Scope() == core.ScopeNode {
+		s.Nodes["n1"], s.Machines["n1"] = core.Node{BootID: "b", State: core.NodeFenced}, core.Machine{Booted: bootedAt, Proof: proof}
+		s.Fences = append(s.Fences, core.Fence{Node: "h1", BootID: "host:h1:1", State: core.FenceConfirmed, Proofs: []core.Proof{proof}})
+	}
+	return s
 }
 
-func (c stoppedClock) Now() core.Time { return c.now }
-
-func TestOnlyAProofIsOff(t *testing.T) {
-	proof := core.Proof{Kind: core.ProofBMCOff, BootID: "b", At: 5}
-	for name, c := range map[string]struct {
-		proof core.Proof
-		state core.NodeState
-		view  core.NodeView
-		off   bool
-	}{
-		"proven":            {proof, core.NodeFenced, core.NodeView{Live: core.LiveSuspect}, true},
-		"silent":            {core.Proof{}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
-		"storage":           {core.Proof{Kind: core.ProofStorage, BootID: "b"}, core.NodeDown, core.NodeView{Live: core.LiveDown}, false},
-		"heard again":       {proof, core.NodeFenced, core.NodeView{Live: core.LiveOnline, BootID: "b"}, false},
-		"the leader is new": {proof, core.NodeFenced, core.NodeView{}, false},
-	} {
-		state := core.State{Nodes: map[core.NodeName]core.Node{"n1": {BootID: "b", State: c.state}}, Fences: []core.Fence{{BootID: "b", Proofs: []core.Proof{c.proof}}}}
-		if m := OfNode(&state, core.View{Nodes: map[core.NodeName]core.NodeView{"n1": c.view}}, "n1", 9); (m.State == Off) != c.off || m.State == Up {
-			t.Errorf("%s: %+v", name, m)
+func refute(s *core.State, by core.Refutation) {
+	for _, name := range []string{"n1", "h1"} {
+		if by != core.NotRefuted {
+			s.Tables[core.TableRefutedProofs][name] = core.Row{At: provenAt + 1, Value: `"` + string(by) + `"`, Version: 7}
 		}
 	}
 }
 
-// bmc is a BMC with a fixed response.
-type bmc struct {
-	off bool
-	err error
+// viewOf returns a view in which n1 and h1 are alike.
+func viewOf(live core.Liveness, boot core.BootID) core.View {
+	return core.View{
+		Nodes: map[core.NodeName]core.NodeView{"n1": {Live: live, BootID: boot}},
+		Hosts: map[core.NodeName]core.HostView{"h1": {Live: live, BootID: boot}},
+	}
 }
 
-func (b bmc) IsOff(context.Context, core.NodeName) (bool, error) { return b.off, b.err }
-
-func TestOldProofIsReadAgain(t *testing.T) {
-	dead := bmc{err: errors.New("no answer")}
+func TestOnlyAProofIsOff(t *testing.T) {
+	const off, heard, on = core.ProofBMCOff, core.RefutedByHeartbeat, core.RefutedByPower
 	for name, c := range map[string]struct {
-		age  time.Duration
-		bmc  bmc
-		last offReading
-		want State
+		proof      core.ProofKind
+		refuted    core.Refutation
+		view       core.View
+		node, host State
+		down       core.Time
 	}{
-		"a new proof":        {age: readAgain, want: Off},
-		"off":                {age: time.Minute, bmc: bmc{off: true}, want: Off},
-		"on":                 {age: time.Minute, want: Unknown},
-		"no answer":          {age: time.Minute, bmc: dead, want: Off},
-		"on, then no answer": {age: time.Minute, bmc: dead, last: offReading{at: 2, on: true}, want: Unknown},
+		"proven":                    {off, "", viewOf(core.LiveSuspect, "b"), Off, Off, provenAt},
+		"silent":                    {"", "", viewOf(core.LiveDown, "b"), Silent, Silent, bootedAt},
+		"storage":                   {core.ProofStorage, "", viewOf(core.LiveDown, "b"), Silent, Silent, bootedAt},
+		"just heard":                {"", "", viewOf(core.LiveOnline, "b"), Unknown, Up, bootedAt},
+		"heard with another boot":   {"", "", viewOf(core.LiveOnline, "new"), Unknown, Unknown, bootedAt},
+		"still heard":               {off, "", viewOf(core.LiveOnline, "b"), Unknown, Unknown, provenAt},
+		"the leader is new":         {off, "", viewOf(core.LiveUnknown, ""), Unknown, Unknown, provenAt},
+		"heard after the proof":     {off, heard, viewOf(core.LiveOnline, "b"), Unknown, Up, bootedAt},
+		"heard, and silent again":   {off, heard, viewOf(core.LiveDown, "b"), Silent, Silent, bootedAt},
+		"switched on after a proof": {off, on, viewOf(core.LiveDown, "b"), Unknown, Unknown, provenAt},
 	} {
-		r := Reader{Cluster: stoppedClock{now: core.Time(1).Add(c.age)}, IsOff: c.bmc.IsOff}
-		if m, _ := r.stillOff(t.Context(), Machine{State: Off, OffAt: 1}, c.last); m.State != c.want {
-			t.Errorf("%s: %+v", name, m)
+		s := newState(c.proof)
+		refute(s, c.refuted)
+		r := Reader{Cluster: &cluster{state: s, view: c.view, stopped: provenAt}}
+		all := r.Machines(t.Context(), s, c.view)
+		if all[0].State != c.node || all[1].State != c.host || all[0].Down != c.down || all[1].Down != c.down {
+			t.Errorf("%s: %+v", name, all)
+		}
+	}
+}
+
+func TestNodeIsUpOnlyWithItsCommittedBoot(t *testing.T) {
+	s := newState("")
+	s.Nodes["n1"] = core.Node{BootID: "b", State: core.NodeOnline}
+	for boot, want := range map[core.BootID]State{"b": Up, "new": Unknown} {
+		if m := OfNode(s, viewOf(core.LiveOnline, boot), "n1", provenAt); m.State != want {
+			t.Errorf("boot %s: %+v", boot, m)
+		}
+	}
+}
+
+func TestProofOfAnEarlierBootOfAHost(t *testing.T) {
+	rebooted := opennebula.Guard{Boot: "new", Booted: provenAt + 1}
+	if m := ofGuardedHost(newState(core.ProofBMCOff), viewOf(core.LiveDown, "new"), "h1", rebooted, provenAt); m.State != Silent || m.Down != rebooted.Booted {
+		t.Errorf("%+v", m)
+	}
+}
+
+func TestResponseToTheLeader(t *testing.T) {
+	for power, want := range map[string]BMCReading{
+		"on": {On: true}, "off": {Off: true}, "": {}, core.PowerPending: {}, "nothing (dead)": {Failure: "nothing (dead)"},
+	} {
+		v := core.View{Nodes: map[core.NodeName]core.NodeView{"n1": {Live: core.LiveDown, SignsOfLife: core.SignsOfLife{Power: power}}}}
+		if m := OfNode(newState(""), v, "n1", provenAt); m.BMC != want {
+			t.Errorf("%q: %+v", power, m.BMC)
 		}
 	}
 }

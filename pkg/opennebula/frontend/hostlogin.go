@@ -1,0 +1,96 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+)
+
+// Before a silent machine is powered off for its VMs, the front-end tries to log in there. If that works, the machine
+// and its VMs run, and only keepone is stopped on it.
+
+const (
+	// loginLimit is the timeout of that login.
+	loginLimit = 3 * time.Second
+	// offLoginLimit replaces it if the machine's device reports off. The VMs of a machine that is off wait for it.
+	offLoginLimit = time.Second
+)
+
+// loginAttempt is a login that runs beside the other checks of a machine.
+type loginAttempt struct {
+	started   chan struct{}
+	began     time.Time // set before started is closed
+	done      chan struct{}
+	succeeded bool // set before done is closed
+}
+
+// beginLogin tries in the background to ask a machine's libvirt from the front-end.
+func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *loginAttempt {
+	attempt := &loginAttempt{started: make(chan struct{}), done: make(chan struct{})}
+	s.Go(func(ctx context.Context) {
+		defer close(attempt.done)
+		hostName := s.nameInOpenNebula(ctx, service, machine)
+		attempt.began = clock.Now(ctx)
+		close(attempt.started)
+		ctx, cancel := clock.WithTimeout(ctx, loginLimit)
+		defer cancel()
+		_, err := restartParts{s, service}.Domains(ctx, "", hostName)
+		attempt.succeeded = err == nil || errors.Is(err, libvirt.ErrNone)
+	})
+	return attempt
+}
+
+// checkLoginFails returns an error with the advice if the login succeeds. It also returns an error if the front-end has
+// lost its network, because a failed login says nothing then.
+func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, machine core.NodeName, login *loginAttempt, advice string) error {
+	runs := api.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
+	if login.succeedsWithin(ctx, loginLimit) {
+		return runs
+	}
+	began := clock.Now(ctx)
+	if err := s.checkNetwork(ctx, service, machine); err != nil {
+		return err
+	}
+	networkWasLost := clock.Since(ctx, began) >= hostFenceAgain
+	if networkWasLost && s.beginLogin(service, machine).succeedsWithin(ctx, loginLimit) {
+		return runs
+	}
+	return nil
+}
+
+// succeedsWithin reports whether the login has succeeded, or does so before it is as old as timeout.
+func (a *loginAttempt) succeedsWithin(ctx context.Context, timeout time.Duration) bool {
+	if _, err := clock.Wait(ctx, clock.Ever, a.started); err != nil {
+		return false
+	}
+	_, _ = clock.Wait(ctx, max(0, timeout-clock.Since(ctx, a.began)), a.done)
+	select {
+	case <-a.done:
+		return a.succeeded
+	default:
+		return false
+	}
+}
+
+// nameInOpenNebula returns the name by which OpenNebula logs in to a machine. It may have a domain there.
+func (s *Server) nameInOpenNebula(ctx context.Context, service core.ServiceName, machine core.NodeName) string {
+	state := s.Cluster.State()
+	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
+		return spec.HostName
+	}
+	ctx, cancel := clock.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	client, err := s.frontEnd(service)
+	if err != nil {
+		return string(machine)
+	}
+	if found, known, _ := s.hostOf(ctx, client, service, machine); known {
+		return found.Name
+	}
+	return string(machine)
+}

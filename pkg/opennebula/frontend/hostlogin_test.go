@@ -1,0 +1,162 @@
+package frontend
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// sshFailed is the exit code of ssh for a host that it can't reach.
+const sshFailed = 255
+
+// respondToLogins makes each login to the host exit with the code that exit returns. A failure takes 5 s.
+func respondToLogins(s *Server, host string, exit func() int) {
+	s.FrontEnds.Run = func(ctx context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
+		code := exit()
+		if code == sshFailed || !slices.Contains(argv, host) {
+			return sshFailed, "", clock.Pause(ctx, 5*time.Second)
+		}
+		_, echoed, _ := strings.Cut(argv[len(argv)-1], "echo ")
+		echoed, _, _ = strings.Cut(echoed, ";")
+		return code, echoed, clock.Pause(ctx, 300*time.Millisecond)
+	}
+}
+
+// guardedFront returns the server of b in a cluster in which kvm7 has a guard. own is what b hears of kvm7, and others
+// what the other nodes hear.
+func guardedFront(l *led, off bool, own core.HostView, others func() core.HostView) *Server {
+	state := l.State()
+	row, _ := opennebula.Guards.Put(&state, "kvm7", opennebula.Guard{Boot: "k1"})
+	l.Apply(row)
+	viewOf := func(host func() core.HostView) func(core.State) core.View {
+		return func(core.State) core.View { return core.View{Hosts: map[core.NodeName]core.HostView{"kvm7": host()}} }
+	}
+	s, other := l.front("b", off, nil), l.front("a", off, nil)
+	s.OwnView, other.OwnView = viewOf(func() core.HostView { return own }), viewOf(others)
+	s.Call = func(ctx context.Context, _ core.NodeName, _ string, request, response any) error {
+		body, _ := json.Marshal(request)
+		answer, err := other.ServeHolder(ctx, "b", body)
+		if err != nil {
+			return err
+		}
+		body, _ = json.Marshal(answer)
+		return json.Unmarshal(body, response)
+	}
+	return s
+}
+
+func TestGuardedHostThatRunsIsNotFenced(t *testing.T) {
+	silentFor := func(d time.Duration) core.HostView {
+		return core.HostView{Live: core.LiveDown, Silent: d, BootID: "k1"}
+	}
+	heard, short, long := core.HostView{Live: core.LiveOnline, BootID: "k1"}, silentFor(3*time.Second), silentFor(time.Minute)
+	for name, c := range map[string]struct {
+		off         bool
+		guid        string
+		own, others core.HostView
+		login       int
+		says        string        // empty: the check passes
+		takes       time.Duration // if it passes
+	}{
+		"it hangs":                        {own: long, others: long, login: sshFailed, takes: loginLimit},
+		"a node has only just started":    {own: long, others: core.HostView{Silent: time.Second}, login: sshFailed, takes: loginLimit},
+		"this node has only just started": {own: core.HostView{Silent: time.Second}, others: long, login: sshFailed, says: "for only 1s"},
+		"the login works":                 {own: long, others: long, says: "can log in there. Only its guard"},
+		"it has no libvirt":               {own: long, others: long, login: libvirt.NotFound, says: "can log in there"},
+		"another node hears it":           {own: long, others: heard, login: sshFailed, says: "a receives its heartbeats"},
+		"another node has heard it":       {own: long, others: short, login: sshFailed, says: "for only 3s"},
+		"off":                             {off: true, own: short, others: short, login: sshFailed, takes: offLoginLimit},
+		"off by its own BMC":              {off: true, guid: "guid", own: short, others: short, login: sshFailed},
+		"off, and the login works":        {off: true, own: short, others: short, says: "can log in there. Its BMC or fence device reports off"},
+		"off, and another node hears it":  {off: true, guid: "guid", own: short, others: heard, login: sshFailed, says: "a receives its heartbeats. Its BMC"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLed(t, core.Level)
+				l.Has.Spec.Hosts[0].BMC.GUID = c.guid
+				s := guardedFront(l, c.off, c.own, func() core.HostView { return c.others })
+				respondToLogins(s, "kvm7.example.org", func() int { return c.login })
+				began := time.Now()
+				err := s.checkLost(t.Context(), "one", "kvm7")
+				if c.says == "" && (err != nil || time.Since(began) != c.takes) {
+					t.Errorf("after %s: %v", time.Since(began), err)
+				}
+				if c.says != "" && (!api.IsRefused(err) || !strings.Contains(err.Error(), c.says)) {
+					t.Errorf("%v", err)
+				}
+			})
+		})
+	}
+}
+
+// Another node has received one heartbeat more of a host that has lost its power.
+func TestLastHeartbeatOfAHostThatIsOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began, silent := time.Now(), core.HostView{Live: core.LiveSuspect}
+		s := guardedFront(newLed(t, core.Level), true, silent, func() core.HostView {
+			if time.Since(began) < 500*time.Millisecond {
+				return core.HostView{Live: core.LiveOnline}
+			}
+			return silent
+		})
+		if err := s.checkLost(t.Context(), "one", "kvm7"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestSilentNodeWithALoginIsNotFenced(t *testing.T) {
+	for login, refused := range map[int]bool{0: true, sshFailed: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s, cluster, cloud := newCloud(t, "")
+			cloud.host(1).name = "n1.example.org"
+			respondToLogins(s, "n1.example.org", func() int { return login })
+			_, err := s.FenceHost(t.Context(), "one", "n1", requeststest.Silently)
+			if api.IsRefused(err) != refused || (len(cluster.State().Requests) == 0) != refused {
+				t.Errorf("ssh exits with %d: %v, requests %+v", login, err, cluster.State().Requests)
+			}
+		})
+	}
+}
+
+func TestLoginIsRepeatedWhenTheNetworkIsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, _ := newCloud(t, "")
+		var exit atomic.Int64
+		exit.Store(sshFailed)
+		cluster.setLost("no carrier")
+		time.AfterFunc(time.Minute, func() { exit.Store(0); cluster.setLost("") })
+		respondToLogins(s, "n1", func() int { return int(exit.Load()) })
+		if err := s.checkLost(t.Context(), "one", "n1"); err == nil || !strings.Contains(err.Error(), "can log in there") {
+			t.Errorf("%v", err)
+		}
+	})
+}
+
+func TestNodeThatIsProvenOffNeedsNoLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		l.Silent["c"] = true
+		l.Apply(core.AddProof{Node: "c", Proof: core.Proof{Kind: core.ProofBMCOff, BootID: "c1"}})
+		s := l.front("b", true, nil)
+		respondToLogins(s, "c", func() int { return sshFailed })
+		began := time.Now()
+		if err := s.checkLost(t.Context(), "one", "c"); err != nil || time.Since(began) > 0 {
+			t.Errorf("after %s: %v", time.Since(began), err)
+		}
+	})
+}

@@ -1,0 +1,253 @@
+package power
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+const (
+	// The BMC of a silent host is read every silentPause for quickFor, and then every readAgain.
+	silentPause = time.Second
+	quickFor    = 2 * time.Minute
+	// wantedFor is how long a BMC is still read after the last question about its machine. A machine may stay off
+	// for months.
+	wantedFor = 30 * time.Second
+)
+
+// Cluster is keepone's cluster, as a Reader needs it.
+type Cluster interface {
+	table.Cluster
+	Now() core.Time
+	// OwnView returns what this node sees. It does not wait.
+	OwnView(core.State) core.View
+}
+
+// Reader classifies all machines. It reads BMCs in the background, so a slow one delays only the VMs of its own
+// machine. Without Start it reads none, and a proof counts only while it is new.
+type Reader struct {
+	Cluster Cluster
+	IsOff   IsOff
+	Log     *slog.Logger
+
+	running context.Context // of Start
+	polling clock.Group
+	news    chan struct{} // 1: changes has grown
+
+	mu      sync.Mutex
+	polls   map[core.NodeName]*poll
+	changes int // readings that may have changed a classification
+}
+
+// poll is the repeated reading of one BMC. The Reader's mutex guards the fields after stop.
+type poll struct {
+	about subject
+	stop  context.CancelFunc
+
+	active bool
+	wanted core.Time // when its machine was last asked for
+	last   reading
+}
+
+// subject is the situation that readings are about. They say nothing about a later one.
+type subject struct {
+	state State
+	down  core.Time
+}
+
+// Start lets the Reader read BMCs until stop is called, which waits for the readings to end.
+func (r *Reader) Start(ctx context.Context) (stop func()) {
+	ctx, cancel := clock.WithCancel(ctx)
+	r.running, r.news, r.polls = ctx, make(chan struct{}, 1), map[core.NodeName]*poll{}
+	return func() {
+		cancel()
+		r.polling.Wait()
+	}
+}
+
+// News returns a channel that has a value when a reading has changed Facts.
+func (r *Reader) News() <-chan struct{} { return r.news }
+
+// Facts returns a text that changes with the readings, the refuted proofs, and the heartbeats of nodes with such a
+// proof. State has none of these in the nodes' states.
+func (r *Reader) Facts(s *core.State) string {
+	var text strings.Builder
+	r.mu.Lock()
+	fmt.Fprint(&text, " ", r.changes)
+	r.mu.Unlock()
+	refuted := s.Rows(core.TableRefutedProofs)
+	for _, key := range slices.Sorted(maps.Keys(refuted)) {
+		fmt.Fprint(&text, " ", refuted[key].Version)
+		if name := core.NodeName(key); s.Nodes[name].State == core.NodeFenced {
+			fmt.Fprint(&text, r.Cluster.OwnView(*s).Nodes[name].Live)
+		}
+	}
+	return text.String()
+}
+
+// Machines returns the nodes that may run virtual machines, and then the hosts with a guard. v is a leader's view. It
+// waits for no BMC.
+func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Machine {
+	var all []Machine
+	for _, name := range s.NodeNames() {
+		if spec := s.Spec.Node(name); spec != nil && !spec.Witness {
+			all = append(all, r.withReading(OfNode(s, v, name, r.Cluster.Now())))
+		}
+	}
+	v.Hosts = newestHostViews(r.Cluster.OwnView(*s).Hosts, v.Hosts)
+	for _, host := range s.Spec.Hosts {
+		guard, hasGuard := opennebula.Guards.Get(s, string(host.Name))
+		if !hasGuard {
+			continue
+		}
+		if seen := v.Hosts[host.Name]; seen.Live == core.LiveOnline && seen.BootID != guard.Value.Boot {
+			r.noteBoot(ctx, host.Name, seen.BootID) // the next call has it
+		}
+		all = append(all, r.withReading(ofGuardedHost(s, v, host.Name, guard.Value, r.Cluster.Now())))
+	}
+	return all
+}
+
+// newestHostViews returns for each host the view of the node that has heard it last.
+func newestHostViews(own, leader map[core.NodeName]core.HostView) map[core.NodeName]core.HostView {
+	all := maps.Clone(own)
+	for name, seen := range own {
+		other, has := leader[name]
+		heardLater := has && (other.Live == core.LiveOnline || other.Silent < seen.Silent)
+		if seen.Live != core.LiveOnline && heardLater {
+			all[name] = other
+		}
+	}
+	return all
+}
+
+// StillOff reports whether a machine that Machines has returned as Off still counts as off (I3).
+func (r *Reader) StillOff(m Machine) bool {
+	s, _ := r.Cluster.Watch()
+	return s.Refutation(core.View{}, m.Name) == core.NotRefuted && r.withReading(m).State == Off
+}
+
+// withReading returns the classification with the newest reading. It starts or stops the poll of the machine's BMC.
+func (r *Reader) withReading(m Machine) Machine {
+	now := r.Cluster.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p, about := r.polls[m.Name], subject{state: m.State, down: m.Down}
+	if p != nil && p.about != about {
+		p.stop()
+		delete(r.polls, m.Name)
+		p = nil
+	}
+	if !m.needsReading() {
+		return m
+	}
+	if r.running == nil {
+		return m.with(reading{}, now)
+	}
+	if p == nil {
+		p = &poll{about: about}
+		r.polls[m.Name] = p
+	}
+	p.wanted = now
+	if !p.active {
+		r.startPoll(p, m)
+	}
+	return m.with(p.last, now)
+}
+
+// startPoll is called with the mutex held.
+func (r *Reader) startPoll(p *poll, m Machine) {
+	if m.State == Silent {
+		p.last = reading{} // the host may have been heard since
+	}
+	ctx, cancel := clock.WithCancel(r.running)
+	p.active, p.stop = true, cancel
+	first := p.last
+	r.polling.Go(ctx, func(ctx context.Context) {
+		defer cancel()
+		r.poll(ctx, p, m, first)
+	})
+}
+
+// poll reads a BMC until nobody asks for its machine any more, or ctx ends.
+func (r *Reader) poll(ctx context.Context, p *poll, m Machine, last reading) {
+	began := r.Cluster.Now()
+	due := max(m.OffAt, last.at).Add(readAgain)
+	if m.State == Silent {
+		due = began
+	}
+	for clock.Pause(ctx, max(0, due.Sub(r.Cluster.Now()))) == nil && r.isWanted(p) {
+		if m.State == Silent && r.isBeingFenced(m.Name) {
+			due = r.Cluster.Now().Add(silentPause)
+			continue
+		}
+		last = last.read(ctx, r.IsOff, m.Name, r.Cluster.Now)
+		if ctx.Err() != nil {
+			return // the BMC has not failed
+		}
+		r.keep(p, m, last)
+		due = last.at.Add(readAgain)
+		if m.State == Silent && last.at.Sub(began) < quickFor {
+			due = r.Cluster.Now().Add(silentPause)
+		}
+	}
+}
+
+// isWanted reports whether a poll goes on. If it does not, the next question about its machine starts it again.
+func (r *Reader) isWanted(p *poll) bool {
+	now := r.Cluster.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p.active = now.Sub(p.wanted) < wantedFor
+	return p.active
+}
+
+// isBeingFenced reports whether an attempt to fence a host is under way. A fence device takes one call at a time, and a
+// slow one needs all of the attempt's time.
+func (r *Reader) isBeingFenced(name core.NodeName) bool {
+	s, _ := r.Cluster.Watch()
+	return slices.ContainsFunc(s.Fences, func(f core.Fence) bool { return f.Node == name && f.State == core.FenceRequested })
+}
+
+// keep stores a reading, and announces it if it changes the classification.
+func (r *Reader) keep(p *poll, m Machine, next reading) {
+	now := r.Cluster.Now()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	was, is := m.with(p.last, now), m.with(next, now)
+	p.last = next
+	// The text of a failure may differ each time.
+	sameBMC := was.BMC.On == is.BMC.On && was.BMC.Off == is.BMC.Off && (was.BMC.Failure == "") == (is.BMC.Failure == "")
+	if was.State == is.State && sameBMC {
+		return
+	}
+	r.changes++
+	select {
+	case r.news <- struct{}{}:
+	default:
+	}
+}
+
+// noteBoot stores that a host is heard with another boot.
+func (r *Reader) noteBoot(ctx context.Context, name core.NodeName, boot core.BootID) {
+	_, err := table.Commit(ctx, r.Cluster, func(s *core.State) (core.Command, error) {
+		row, has := opennebula.Guards.Get(s, string(name))
+		if !has || row.Value.Boot == boot {
+			return nil, nil
+		}
+		return opennebula.Guards.Put(s, string(name), opennebula.Guard{Boot: boot, Booted: r.Cluster.Now()})
+	})
+	if err != nil {
+		r.Log.Warn("store the boot of a host", "host", string(name), "err", err)
+	}
+}

@@ -1,0 +1,322 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// response is how a BMC responds.
+type response struct {
+	off   bool
+	err   error
+	takes time.Duration
+}
+
+var (
+	reportsOff = response{off: true, takes: 10 * time.Millisecond}
+	reportsOn  = response{takes: 10 * time.Millisecond}
+	dead       = response{err: errors.New("no answer"), takes: 3 * time.Second}
+)
+
+// cluster is a Cluster whose time begins at provenAt. Its machines have BMCs that respond alike.
+type cluster struct {
+	began   time.Time
+	stopped core.Time // 0: the time runs
+
+	mu       sync.Mutex
+	state    *core.State
+	view     core.View
+	bmc      response
+	readings int
+	proposed []core.Command
+}
+
+func (c *cluster) Now() core.Time {
+	if c.stopped != 0 {
+		return c.stopped
+	}
+	return provenAt.Add(time.Since(c.began))
+}
+
+func (c *cluster) OwnView(core.State) core.View { return c.view }
+
+func (c *cluster) Watch() (core.State, <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return *c.state, nil
+}
+
+func (c *cluster) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
+	c.proposed = append(c.proposed, command)
+	return core.Done, nil
+}
+
+func (c *cluster) isOff(ctx context.Context, _ core.NodeName) (bool, error) {
+	c.mu.Lock()
+	c.readings++
+	bmc := c.bmc
+	c.mu.Unlock()
+	if err := clock.Pause(ctx, bmc.takes); err != nil {
+		return false, err
+	}
+	return bmc.off, bmc.err
+}
+
+func (c *cluster) change(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f()
+}
+
+// started returns a running Reader for silent machines.
+func started(t *testing.T, s *core.State, bmc response) (*Reader, *cluster) {
+	c := &cluster{began: time.Now(), state: s, view: viewOf(core.LiveDown, "b"), bmc: bmc}
+	r := &Reader{Cluster: c, IsOff: c.isOff, Log: slog.New(slog.DiscardHandler)}
+	t.Cleanup(r.Start(t.Context()))
+	return r, c
+}
+
+// watch asks for the machines ten times a second, and returns the last result.
+func (c *cluster) watch(t *testing.T, r *Reader, d time.Duration) []Machine {
+	t.Helper()
+	for end := time.Now().Add(d); ; time.Sleep(100 * time.Millisecond) {
+		synctest.Wait()
+		began := time.Now()
+		all := r.Machines(t.Context(), c.state, c.view)
+		if time.Since(began) > 0 {
+			t.Fatal("Machines waits for a BMC")
+		}
+		if !began.Before(end) {
+			return all
+		}
+	}
+}
+
+func wantBoth(t *testing.T, when string, all []Machine, want State) {
+	t.Helper()
+	if all[0].State != want || all[1].State != want {
+		t.Errorf("%s: want state %d: %+v", when, want, all)
+	}
+}
+
+func TestOldProofIsReadAgain(t *testing.T) {
+	distrusted := response{err: fence.ErrIdentity, takes: time.Second}
+	for name, c := range map[string]struct {
+		proof core.ProofKind
+		bmc   response
+		want  State
+	}{
+		"off":                          {core.ProofBMCOff, reportsOff, Off},
+		"on":                           {core.ProofBMCOff, reportsOn, Unknown},
+		"slowly off":                   {core.ProofBMCOff, response{off: true, takes: 20 * time.Second}, Off},
+		"slowly on":                    {core.ProofBMCOff, response{takes: 20 * time.Second}, Unknown},
+		"dead":                         {core.ProofBMCOff, dead, Off},
+		"dead, and confirmed":          {core.ProofHuman, dead, Off},
+		"dead, and the outlets are on": {core.ProofBMCOff, response{err: fence.ErrSupplyOnly, takes: time.Second}, Off},
+		"distrusted":                   {core.ProofBMCOff, distrusted, Silent},
+		"distrusted, and confirmed":    {core.ProofHuman, distrusted, Off},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, cluster := started(t, newState(c.proof), c.bmc)
+				time.Sleep(time.Minute)
+				wantBoth(t, "before the response", cluster.watch(t, r, c.bmc.takes-100*time.Millisecond), Unknown)
+				facts := r.Facts(cluster.state)
+				wantBoth(t, "after it", cluster.watch(t, r, 200*time.Millisecond), c.want)
+				if announced := r.Facts(cluster.state) != facts && len(r.News()) == 1; announced != (c.want != Unknown) {
+					t.Errorf("announced is %t", announced)
+				}
+				for _, machine := range []core.NodeName{"n1", "h1"} {
+					if m := Read(t.Context(), cluster.state, cluster.view, machine, cluster.isOff, cluster.Now); m.State != c.want {
+						t.Errorf("Read: %+v", m)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestNewProofNeedsNoReading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(core.ProofBMCOff), reportsOn)
+		wantBoth(t, "a new proof", c.watch(t, r, readAgain-time.Second), Off)
+		if m := Read(t.Context(), c.state, c.view, "n1", c.isOff, c.Now); m.State != Off || c.readings > 0 {
+			t.Errorf("%+v after %d readings", m, c.readings)
+		}
+	})
+}
+
+func TestMachineThatWasOnStaysOnWithADeadBMC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(core.ProofBMCOff), reportsOn)
+		wantBoth(t, "on", c.watch(t, r, 10*time.Second), Unknown)
+		c.change(func() { c.bmc = dead })
+		wantBoth(t, "no response", c.watch(t, r, time.Minute), Unknown)
+		c.change(func() { c.bmc = reportsOff })
+		wantBoth(t, "off", c.watch(t, r, 15*time.Second), Off)
+	})
+}
+
+// A pass may take longer than OffValid, because the readings go on beside it.
+func TestStillOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*cluster)
+		want   bool
+	}{
+		"off":           {func(*cluster) {}, true},
+		"switched on":   {func(c *cluster) { c.bmc = reportsOn }, false},
+		"the BMC hangs": {func(c *cluster) { c.bmc.takes = time.Minute }, false},
+		"heard":         {func(c *cluster) { refute(c.state, core.RefutedByHeartbeat) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, cluster := started(t, newState(core.ProofBMCOff), reportsOff)
+				all := cluster.watch(t, r, 0)
+				cluster.change(func() { c.change(cluster) })
+				time.Sleep(OffValid + 5*time.Second)
+				for _, m := range all {
+					if got := r.StillOff(m); got != c.want {
+						t.Errorf("%s: %t", m.Name, got)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestReadingsEndWhenNobodyAsks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(core.ProofBMCOff), reportsOff)
+		c.watch(t, r, 0)
+		time.Sleep(time.Hour)
+		if c.readings > 2*int(wantedFor/readAgain) {
+			t.Errorf("%d readings", c.readings)
+		}
+		wantBoth(t, "the old reading", c.watch(t, r, 0), Unknown)
+		wantBoth(t, "a new one", c.watch(t, r, 100*time.Millisecond), Off)
+	})
+}
+
+func TestBMCOfASilentHost(t *testing.T) {
+	for name, c := range map[string]struct {
+		bmc  response
+		want BMCReading
+	}{
+		"slowly off":      {response{off: true, takes: 9 * time.Second}, BMCReading{Off: true}},
+		"on":              {reportsOn, BMCReading{On: true}},
+		"only its outlet": {response{err: fence.ErrSupplyOnly, takes: time.Second}, BMCReading{On: true}},
+		"dead":            {dead, BMCReading{Failure: "nothing (no answer)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, cluster := started(t, newState(""), c.bmc)
+				if m := cluster.watch(t, r, 0)[1]; m.State != Silent || m.BMC != (BMCReading{}) {
+					t.Errorf("before the response: %+v", m)
+				}
+				if m := cluster.watch(t, r, 10*time.Second)[1]; m.State != Silent || m.BMC != c.want || len(r.News()) != 1 {
+					t.Errorf("after it: %+v", m)
+				}
+				cluster.view = viewOf(core.LiveOnline, "b")
+				cluster.watch(t, r, 0)
+				cluster.view = viewOf(core.LiveSuspect, "b")
+				if m := cluster.watch(t, r, 0)[1]; m.BMC != (BMCReading{}) {
+					t.Errorf("the reading of an earlier silence counts: %+v", m)
+				}
+			})
+		})
+	}
+}
+
+func TestDeviceIsLeftToTheFence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newState("")
+		s.Fences = []core.Fence{{Node: "h1", State: core.FenceRequested}}
+		r, c := started(t, s, reportsOff)
+		if c.watch(t, r, 10*time.Second); c.readings > 0 {
+			t.Errorf("%d readings", c.readings)
+		}
+		c.change(func() { s.Fences = nil })
+		if m := c.watch(t, r, 2*time.Second)[1]; !m.BMC.Off {
+			t.Errorf("after the attempt: %+v", m)
+		}
+	})
+}
+
+// It is fenced again, because a reading of off is no proof.
+func TestHostThatWasSwitchedOnIsOffAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(core.ProofBMCOff), reportsOff)
+		c.watch(t, r, 10*time.Second)
+		facts := r.Facts(c.state)
+		c.change(func() { c.bmc = reportsOn; refute(c.state, core.RefutedByPower) })
+		if r.Facts(c.state) == facts {
+			t.Error("the refutation is no news")
+		}
+		wantBoth(t, "with the earlier reading", c.watch(t, r, 0), Unknown)
+		wantBoth(t, "while it boots", c.watch(t, r, time.Minute), Unknown)
+		c.change(func() { c.bmc = reportsOff })
+		if m := c.watch(t, r, 2*time.Second)[1]; m.State != Silent || !m.BMC.Off {
+			t.Errorf("%+v", m)
+		}
+		facts = r.Facts(c.state)
+		if c.view = viewOf(core.LiveOnline, "b"); r.Facts(c.state) == facts {
+			t.Error("the heartbeats of a fenced node are no news")
+		}
+	})
+}
+
+func TestHostWithoutAGuard(t *testing.T) {
+	for name, c := range map[string]struct {
+		proof   core.ProofKind
+		refuted core.Refutation
+		bmc     response
+		want    State
+	}{
+		"off":               {core.ProofBMCOff, "", reportsOff, Off},
+		"off without proof": {"", "", reportsOff, Unknown},
+		"on":                {core.ProofBMCOff, "", reportsOn, Unknown},
+		"dead":              {core.ProofBMCOff, "", dead, Unknown},
+		"on, and off again": {core.ProofBMCOff, core.RefutedByPower, reportsOff, Unknown},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newState(c.proof)
+			refute(s, c.refuted)
+			delete(s.Tables, opennebula.Guards.Name)
+			r, cluster := started(t, s, c.bmc)
+			if m := Read(t.Context(), s, cluster.view, "h1", cluster.isOff, cluster.Now); m.State != c.want || len(cluster.watch(t, r, 0)) != 1 {
+				t.Errorf("%s: %+v", name, m)
+			}
+		})
+	}
+}
+
+func TestHostIsHeardByEitherNode(t *testing.T) {
+	online, down := viewOf(core.LiveOnline, "b"), viewOf(core.LiveDown, "b")
+	for name, c := range map[string]struct{ own, leader core.View }{"this node": {online, down}, "the leader": {down, online}} {
+		s := newState("")
+		r := Reader{Cluster: &cluster{state: s, view: c.own, stopped: provenAt}}
+		if m := r.Machines(t.Context(), s, c.leader)[1]; m.State != Up {
+			t.Errorf("%s: %+v", name, m)
+		}
+	}
+}
+
+func TestNewBootOfAHostIsStored(t *testing.T) {
+	for boot, commands := range map[core.BootID]int{"b": 0, "new": 1} {
+		c := &cluster{state: newState(""), view: viewOf(core.LiveOnline, boot), stopped: provenAt}
+		r := Reader{Cluster: c}
+		if r.Machines(t.Context(), c.state, c.view); len(c.proposed) != commands {
+			t.Errorf("boot %s: %+v", boot, c.proposed)
+		}
+	}
+}
