@@ -150,6 +150,7 @@ func (n *node) agent(p *process, a action, interval time.Duration, depth int, sa
 		return n.filesystem(p, a)
 	default:
 		agent = container.New(open)
+		vars["OCF_RESKEY_attempts"] = strconv.Itoa(threshold)
 		vars["OCF_RESKEY_mode"] = "container"
 		if n.w.shape.One {
 			vars["OCF_RESKEY_mode"] = "whole"

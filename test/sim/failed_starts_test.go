@@ -1,0 +1,28 @@
+package sim
+
+import (
+	"fmt"
+	"testing"
+)
+
+// Starts fail at once on every node for a while. The attempts must outlast that, because Pacemaker tries
+// a node again only after its failure-timeout. Nine attempts without a back-off take far less than a minute.
+func TestServiceOutlastsQuickFailuresOfStarts(t *testing.T) {
+	const faults = `
+at 60s start-fails n1 for %[1]s
+at 60s start-fails n2 for %[1]s
+at 60s start-fails n3 for %[1]s
+at 60s container-dies holder
+run 3m`
+	for name, cluster := range map[string]string{
+		"keepone":      "nodes 3",
+		"promotable":   "manager pacemaker",
+		"one resource": "manager pacemaker\none-resource",
+	} {
+		for _, duration := range []string{"15s", "60s"} {
+			t.Run(name+"/"+duration, func(t *testing.T) {
+				play(t, cluster+fmt.Sprintf(faults, duration)).wantServed()
+			})
+		}
+	}
+}
