@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -32,7 +33,7 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 		if lose == "" {
 			return result{}, console.WrongUsage(errors.New("which node? --lose NODE"))
 		}
-		found, err := predictLoss(cmd.Context(), c, whatif.Loss{Node: core.NodeName(lose), BMCDead: bmcDead, Service: core.ServiceName(service)})
+		found, state, err := predictLoss(cmd.Context(), c, whatif.Loss{Node: core.NodeName(lose), BMCDead: bmcDead, Service: core.ServiceName(service)})
 		if err != nil {
 			return result{}, err
 		}
@@ -41,25 +42,53 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 			found.NotPoweredOff = cost.Reason
 		}
 		guests := forecastGuests(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
+		why := hostWithoutRestart(state, found)
+		if why != "" {
+			for i, f := range guests {
+				guests[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: why}
+			}
+		}
 		opennebula.Forecasts.Set(&found.Extra, guests)
 		return result{
 			value: found, problems: slices.ContainsFunc(found.Services, func(s report.WhatIfService) bool { return s.Missing != "" }),
 			text: func(w io.Writer, s terminal.Style) error {
-				return errors.Join(report.WhatIfText(w, found, s), opennebula.ForecastText(w, found, guests, s))
+				if why == "" {
+					return errors.Join(report.WhatIfText(w, found, s), opennebula.ForecastText(w, found, guests, s))
+				}
+				p := terminal.Printer{Style: s}
+				p.Line("")
+				p.Problem(why, "")
+				return errors.Join(report.WhatIfText(w, found, s), p.Print(w))
 			},
 		}, nil
 	})
-	cmd.Flags().StringVar(&lose, "lose", "", "`node` that loses its power")
+	cmd.Flags().StringVar(&lose, "lose", "", "`node` or standalone host that loses its power")
 	cmd.Flags().BoolVar(&bmcDead, "bmc-dead", false, "assume that its BMC does not answer either")
 	cmd.Flags().StringVar(&service, "service", "", "only show this `service`")
 	return cmd
 }
 
-func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer report.WhatIf, err error) {
+// hostWithoutRestart returns why keepone would not restart the VMs of a lost standalone host. It returns "" if keepone
+// would, and for a node.
+func hostWithoutRestart(state core.State, loss report.WhatIf) string {
+	name := core.NodeName(loss.Lose)
+	switch {
+	case state.Spec.Host(name) == nil:
+	case loss.BMC != "":
+		return fmt.Sprintf("The VMs of %s would stay down, because only its BMC can prove that a standalone host is off", name)
+	case !state.HasGuard(name):
+		return fmt.Sprintf("%s has no guard, so its VMs would stay down until OpenNebula's host hook starts them. `keepone host add root@%[1]s` installs the guard", name)
+	}
+	return ""
+}
+
+// predictLoss returns the prediction, and the State that it was made from.
+func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer report.WhatIf, state core.State, err error) {
 	survey := cephSurvey(ctx, c)
 	err = retryUntilSettled(ctx, func() error {
 		snapshot, err := leaderSnapshot(ctx, c)
 		if err == nil {
+			state = snapshot.State
 			if node := snapshot.State.Spec.Node(q.Node); node != nil {
 				q.Ceph = survey.Recovery(*node)
 			}
@@ -67,7 +96,7 @@ func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer
 		}
 		return err
 	})
-	return answer, err
+	return answer, state, err
 }
 
 // forecastGuests returns nothing if keeponed is too old for the request, or does not answer it.

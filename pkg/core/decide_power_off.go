@@ -87,8 +87,7 @@ func (d *decider) powerOffThrottled(target NodeName) string {
 // voter that is online has booted, or got back its network, only recently. A node's storage clients may
 // still be cut off, and a bmc-off proof still counts.
 func (d *decider) mayBootSlowly(target NodeName) bool {
-	_, hasGuard := d.s.Tables[TableHostGuards][string(target)]
-	neverHeard := d.v.Nodes[target].NeverHeard || (hasGuard && d.v.Hosts[target].NeverHeard)
+	neverHeard := d.v.Nodes[target].NeverHeard || (d.s.HasGuard(target) && d.v.Hosts[target].NeverHeard)
 	if !neverHeard {
 		return false
 	}

@@ -229,6 +229,23 @@ func (v View) SeenOn(name NodeName, since Time) bool {
 	return false
 }
 
+// SeenOff reports whether the newest reading of a machine that sends no heartbeats is off. That is no proof.
+func (v View) SeenOff(name NodeName) bool {
+	var newest Time
+	for _, node := range v.Nodes {
+		if node.Report != nil {
+			newest = max(newest, node.Report.SeenOff[name])
+		}
+	}
+	return newest != 0 && !v.SeenOn(name, newest)
+}
+
+// HasGuard reports whether keepone-guard is installed on a standalone host.
+func (s *State) HasGuard(name NodeName) bool {
+	_, has := s.Tables[TableHostGuards][string(name)]
+	return has
+}
+
 // beginHostFence checks a front-end's request to fence a node or host. The leader decides about it.
 func (n *nextState) beginHostFence(r Request) error {
 	svc, err := n.service(r.Service)

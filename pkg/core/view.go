@@ -128,6 +128,8 @@ type Report struct {
 	// SeenOn has, for machines that send no heartbeats, the cluster time at which their BMC last reported
 	// on to this node.
 	SeenOn map[NodeName]Time `json:",omitempty"`
+	// SeenOff is SeenOn for a BMC that reported off. Operators see it, and it proves nothing.
+	SeenOff map[NodeName]Time `json:",omitempty"`
 	// Level is the highest level that its version knows, see LevelOf. 0: an older version without
 	// levels.
 	Level int `json:",omitempty"`

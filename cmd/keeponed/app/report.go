@@ -54,6 +54,7 @@ func (a *App) report() dated {
 		Claims: a.offers.Manager.Claims.All(), Version: version.Version, GuardVersion: a.guard.version(), DocumentDigest: state.Document.Digest, BMCs: a.checks.bmcs.Problems(state.Spec.Machines()),
 		BMCIdentities:  a.bmcs.Identities(),
 		SeenOn:         a.bmcs.SeenOnAt(a.replica.Now(), boottime.Now()),
+		SeenOff:        a.bmcs.SeenOffAt(a.replica.Now(), boottime.Now()),
 		Uptime:         a.observer.Up(booted(), boottime.Now()),
 		Level:          core.Level,
 		Caches:         a.checks.caches.Status(),

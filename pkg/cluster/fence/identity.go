@@ -23,10 +23,11 @@ type Nodes interface {
 // acquaintance is what was learned about a node's BMC while the node was running.
 type acquaintance struct {
 	core.Identity
-	made   bool
-	alive  bool          // the BMC was compared with the machine while its heartbeats arrived
-	odd    error         // why its readings are not trusted; nil: they are
-	seenOn boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
+	made    bool
+	alive   bool          // the BMC was compared with the machine while its heartbeats arrived
+	odd     error         // why its readings are not trusted; nil: they are
+	seenOn  boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
+	seenOff boottime.Time // the same for off, only of a host
 }
 
 const (
@@ -42,6 +43,9 @@ func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, n
 	if nodes.Heard(node) < report.Power.At.Add(-goesOn) {
 		if showsOn(report.Power) {
 			k.met.seenOn = report.Power.At
+		}
+		if k.host && report.Power.State == ipmi.Off {
+			k.met.seenOff = report.Power.At
 		}
 		if k.host && !k.met.alive { // I3: a host's silence does not clear a doubt
 			return meetHost(ctx, node, k, report, nodes)
@@ -72,7 +76,7 @@ func showsOn(reading ipmi.Reading) bool { return reading.State == ipmi.On && !re
 // meetHost is meet for a host without heartbeats. The host itself can't tell its system UUID, but
 // the BMC must not be that of a node.
 func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
-	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != ""}, seenOn: k.met.seenOn}
+	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != ""}, seenOn: k.met.seenOn, seenOff: k.met.seenOff}
 	if owner := ownerOf(report.GUID, nodes.Machines(ctx, host)); owner != "" {
 		met.Verified = false
 		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
@@ -186,6 +190,19 @@ func (r *Reader) SeenOnAt(now core.Time, bootNow boottime.Time) map[core.NodeNam
 	all := map[core.NodeName]core.Time{}
 	for name, at := range r.SeenOn() {
 		all[name] = now.Add(-core.WithDrift(bootNow.Sub(at)))
+	}
+	return all
+}
+
+// SeenOffAt is SeenOnAt for the hosts whose BMCs reported off at a check. A BMC that is not trusted is left out.
+func (r *Reader) SeenOffAt(now core.Time, bootNow boottime.Time) map[core.NodeName]core.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := map[core.NodeName]core.Time{}
+	for name, k := range r.handles {
+		if k.met.seenOff != 0 && k.met.odd == nil {
+			all[name] = now.Add(-core.WithDrift(bootNow.Sub(k.met.seenOff)))
+		}
 	}
 	return all
 }

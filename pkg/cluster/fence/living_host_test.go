@@ -95,3 +95,19 @@ func TestEachReadingOfOnIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestHostThatIsOffIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := off()
+		reader, host := readerOfGuardedHost(&m)
+		for _, step := range []struct{ silent, off, reported bool }{{true, false, false}, {true, true, true}, {false, true, false}, {true, true, false}} {
+			time.Sleep(time.Minute)
+			host.silent, m.off = step.silent, step.off
+			_ = reader.Ready(t.Context(), "kvm7", host)
+			now := time.Now().UnixNano()
+			if _, reported := reader.SeenOffAt(core.Time(now), boottime.Time(now))["kvm7"]; reported != step.reported {
+				t.Errorf("%+v: reported is %t", step, reported)
+			}
+		}
+	})
+}

@@ -19,6 +19,7 @@ var (
 	descLeader      = describe("leader", "1 for the leader.", "node")
 	descMaintenance = describe("maintenance", "1 in maintenance mode.")
 	descNode        = describe("node_state", "1 for the current state, 0 for the others.", "node", "state")
+	descHost        = describe("host_state", "1 for the current state of a standalone host, 0 for the others. A host without a guard is \"not watched\" or \"off\".", "host", "state")
 	descService     = describe("service_state", "1 for the current state and holder, 0 for the others. The holder is empty in a state without one.", "service", "state", "holder")
 	descEpoch       = describe("service_epoch", "Epoch of the newest grant.", "service")
 	descFailovers   = describe("failovers_total", "Failovers that this node has counted, also before a restart of keeponed.", "service")
@@ -53,7 +54,7 @@ type collector struct {
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
-		descBuild, descQuorum, descLeader, descMaintenance, descNode, descService, descEpoch, descFailovers, descSilence,
+		descBuild, descQuorum, descLeader, descMaintenance, descNode, descHost, descService, descEpoch, descFailovers, descSilence,
 		descPowerOffs, descFences, descBMC, descStorage, descNetwork, descCache, descCacheReads, descCacheDirty, descProbe,
 		descProblems, descCertificate, descLease,
 	} {
@@ -97,6 +98,11 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	for _, n := range status.Nodes {
 		gauge(descLeader, report.Number(n.Name == status.Leader), n.Name)
 		collectNode(n, gauge)
+	}
+	for _, h := range status.Hosts {
+		for _, state := range report.HostStates {
+			gauge(descHost, report.Number(h.State == state), h.Name, state)
+		}
 	}
 	for _, s := range status.Services {
 		collectServiceStates(s, candidates(state.Spec, core.ServiceName(s.Name)), gauge)

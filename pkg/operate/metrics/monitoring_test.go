@@ -237,6 +237,7 @@ func TestKnownMetrics(t *testing.T) {
 func everything() op.Snapshot {
 	look := twoNodes()
 	look.State.Deliveries = map[string]core.Delivery{"phone": {}}
+	look.State.Spec.Hosts = []core.HostSpec{{Name: "kvm7", BMC: &core.BMCSpec{}}}
 	look.State.Spec.Services[0].Probes = []core.ProbeSpec{{Kind: "tcp", Port: 2633}}
 	own := look.Facts.Own["a"]
 	own.Certificate = op.Validity{Node: time.Unix(1e9, 0)}

@@ -160,3 +160,14 @@ func TestLeaseOfOldHolder(t *testing.T) {
 		}
 	}
 }
+
+func TestHostWithoutAGuardHasAState(t *testing.T) {
+	look := twoNodes()
+	look.State.Spec.Hosts = []core.HostSpec{{Name: "kvm7", BMC: &core.BMCSpec{}}}
+	page := scrape(t, func() op.Snapshot { return look })()
+	for _, want := range []string{`keepone_host_state{host="kvm7",state="not watched"} 1`, `keepone_host_state{host="kvm7",state="online"} 0`} {
+		if !strings.Contains(page, want) {
+			t.Errorf("%s is missing", want)
+		}
+	}
+}

@@ -11,25 +11,62 @@ import (
 type Host struct {
 	Name     string `json:"name"`     // in the cluster document
 	HostName string `json:"hostName"` // in OpenNebula
-	BMC      string `json:"bmc"`      // "ready" (a node can use it), "not tried", or the problem
-	Fenced   bool   `json:"fenced"`   // it is proven off, and its BMC has not reported on since
-	Since    string `json:"since"`    // when that was proven, or empty
-	Reason   string `json:"reason"`   // the proof
+	// "online" or "silent" by the heartbeats of its guard, "not watched" without a guard, "off" if its BMC reports that, or "fenced"
+	State  string `json:"state"`
+	BMC    string `json:"bmc"`    // "ready" (a node can use it), "not tried", or the problem
+	Fenced bool   `json:"fenced"` // it is proven off, and its BMC has not reported on since
+	Since  string `json:"since"`  // when that was proven, or empty
+	Reason string `json:"reason"` // the proof
+
+	hasGuard bool
 }
+
+// The values of Host.State.
+const (
+	HostOnline     = "online"
+	HostSilent     = "silent"
+	HostNotWatched = "not watched"
+	HostOff        = "off"
+	HostFenced     = "fenced"
+)
+
+// HostStates has all values of Host.State.
+var HostStates = []string{HostOnline, HostSilent, HostNotWatched, HostOff, HostFenced}
 
 func (b builder) host(spec core.HostSpec) Host {
 	out := Host{Name: string(spec.Name), HostName: spec.HostName, BMC: b.bmc(spec.Name)}
 	if out.HostName == "" {
 		out.HostName = out.Name
 	}
-	if proof, fenced := b.state.FencedHost(spec.Name); fenced && !b.facts.View.SeenOn(spec.Name, proof.At) {
-		out.Fenced, out.Since, out.Reason = true, b.clock.text(proof.At), proof.Reading
+	view := b.facts.View
+	proof, proven := b.state.LastProof(spec.Name)
+	out.hasGuard = b.state.HasGuard(spec.Name)
+	switch {
+	case proven && b.state.Refutation(view, spec.Name) == core.NotRefuted:
+		out.State, out.Fenced, out.Since, out.Reason = HostFenced, true, b.clock.text(proof.At), proof.Reading
+	case view.Hosts[spec.Name].Live == core.LiveOnline:
+		out.State = HostOnline
+	case view.SeenOff(spec.Name):
+		out.State = HostOff
+	case out.hasGuard:
+		out.State = HostSilent
+	default:
+		out.State = HostNotWatched
 	}
 	return out
 }
 
-// problems reports a BMC with which the host could not be fenced.
+// problems reports a host without a guard that is off, and a BMC with which the host could not be fenced.
 func (h Host) problems() []Problem {
+	if h.State != HostOff || h.hasGuard { // the feature that restarts VMs reports a silent guard
+		return h.bmcProblems()
+	}
+	off := NewProblem(KindLost, "host "+h.Name, "its BMC reports off: it has no keepone-guard, so keepone does not restart its virtual machines",
+		"if that is not intended, power it on, or wait for OpenNebula's host hook. `keepone host add root@"+h.HostName+"` installs the guard")
+	return append([]Problem{off}, h.bmcProblems()...)
+}
+
+func (h Host) bmcProblems() []Problem {
 	if h.BMC == "ready" || h.BMC == notTried {
 		return nil
 	}
@@ -46,14 +83,22 @@ func printHosts(p *terminal.Printer, hosts []Host, l layout) {
 	if len(hosts) == 0 {
 		return
 	}
-	t := terminal.Table{{"HOST", "IN OPENNEBULA", "BMC", "FENCED"}}
+	t := terminal.Table{{"HOST", "IN OPENNEBULA", "BMC", "STATE"}}
+	counted := "%d of %d hosts are fine."
 	for _, h := range hosts {
-		fenced := "no"
-		if h.Fenced {
-			fenced = terminal.Yellow.Paint("for " + p.Style.Ago(h.Since))
+		state := h.State
+		switch h.State {
+		case HostFenced:
+			state = terminal.Yellow.Paint("fenced for " + p.Style.Ago(h.Since))
+		case HostOff, HostSilent:
+			state = terminal.Yellow.Paint(h.State)
+		case HostNotWatched:
+			counted = "%d of %d hosts have no known problem. Those without a guard are not watched."
 		}
-		t = append(t, []string{terminal.Bold.Paint(h.Name), h.HostName, okOrProblemCell(h.BMC, "ready", notTried), fenced})
+		t = append(t, []string{terminal.Bold.Paint(h.Name), h.HostName, okOrProblemCell(h.BMC, "ready", notTried), state})
 	}
-	fine := func(i int) bool { return !hosts[i].Fenced && len(hosts[i].problems()) == 0 }
-	printRows(p, t, fine, "%d of %d hosts are fine.", l, "IN OPENNEBULA")
+	fine := func(i int) bool {
+		return (hosts[i].State == HostOnline || hosts[i].State == HostNotWatched) && len(hosts[i].problems()) == 0
+	}
+	printRows(p, t, fine, counted, l, "IN OPENNEBULA")
 }

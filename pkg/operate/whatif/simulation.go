@@ -39,7 +39,7 @@ func newSimulation(s core.State, v core.View, now core.Time, loss Loss) *simulat
 	}
 	w.now = w.started
 	w.bmcProblem, _ = s.BMCProblem(v, loss.Node)
-	switch spec := s.Spec.Node(loss.Node); {
+	switch spec := s.Spec.Machine(loss.Node); {
 	case spec == nil || spec.BMC == nil:
 		w.bmcProblem = "it has none in the cluster document"
 	case loss.BMCDead:

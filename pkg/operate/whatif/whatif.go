@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Loss describes the node that is lost. It loses its power, and sends no heartbeat any more.
+// Loss describes the node or standalone host that is lost. It loses its power, and sends no heartbeat any more.
 type Loss struct {
 	Node    core.NodeName
 	BMCDead bool             // its BMC fails with it
@@ -85,6 +85,9 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 	if err := valid(s, v, loss); err != nil {
 		return Prediction{}, err
 	}
+	if s.Spec.Host(loss.Node) != nil {
+		return predictForHost(s, v, now, loss), nil
+	}
 	w := newSimulation(s, v, now, loss)
 	a := Prediction{BMC: w.bmcProblem, Leader: w.view.Self}
 	if w.view.Self == loss.Node || w.view.Self == "" {
@@ -107,6 +110,28 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 	return a, nil
 }
 
+// predictForHost returns the prediction for a standalone host. It has no vote and holds no service, so all services
+// stay as they are. keepone fences it only if it has a guard.
+func predictForHost(s core.State, v core.View, now core.Time, loss Loss) Prediction {
+	w := newSimulation(s, v, now, loss)
+	a := Prediction{BMC: w.bmcProblem, Leader: v.Self, NodeState: core.NodeDown}
+	if a.BMC == "" && s.HasGuard(loss.Node) && !s.Maintenance.On {
+		a.NodeState = core.NodeFenced
+	}
+	for _, name := range services(s) {
+		if loss.Service != "" && loss.Service != name {
+			continue
+		}
+		o := Outcome{Service: name}
+		if g := s.Services[name].Grant; g != nil {
+			o.Holder, o.Running = g.Node, g.Phase == core.PhaseRunning
+		}
+		o.Candidates, _ = core.Candidates(s, v, w.started, name, o.Holder)
+		a.Services = append(a.Services, o)
+	}
+	return a
+}
+
 // services returns the services in the cluster document, and removed ones that still have a grant.
 func services(s core.State) []core.ServiceName {
 	return slices.DeleteFunc(s.ServiceNames(), func(name core.ServiceName) bool {
@@ -116,13 +141,15 @@ func services(s core.State) []core.ServiceName {
 
 func valid(s core.State, v core.View, loss Loss) error {
 	node, ok := s.Nodes[loss.Node]
+	isHost := s.Spec.Host(loss.Node) != nil
 	switch {
-	case !ok:
+	case !ok && !isHost:
 		return fmt.Errorf("node %q: %w", loss.Node, ErrUnknown)
 	case loss.Service != "" && s.Spec.Service(loss.Service) == nil:
 		return fmt.Errorf("service %q: %w", loss.Service, ErrUnknown)
 	case !v.Settled:
 		return ErrLeaderTooNew
+	case isHost:
 	case v.Nodes[loss.Node].Live != core.LiveOnline || node.State != core.NodeOnline:
 		return fmt.Errorf("%s is %s: %w", loss.Node, cmp.Or(string(node.State), "unknown"), ErrNodeLost)
 	}

@@ -22,6 +22,7 @@ type row struct {
 	Name    string
 	Text    string
 	Open    bool // at first
+	Plain   bool // its state is neither good nor bad, and has no colour
 	Fields  []field
 	Offers  []offer
 }
@@ -38,6 +39,8 @@ type rows struct {
 	Shown  []row
 	Folded []row
 	Fine   string // says what is folded
+	// NotWatched is true if keepone does not know of some folded rows that they are fine.
+	NotWatched bool
 }
 
 // foldRows sorts the worst first. what has %d for the number of rows that are fine.
@@ -58,18 +61,29 @@ func foldRows(list []row, what string) *rows {
 // Hosts returns the KVM hosts that are no nodes.
 func (v View) Hosts() *rows {
 	var list []row
+	notWatched := false
 	for _, h := range v.Status.Hosts {
 		r := row{Key: "host " + h.Name, Urgency: urgencyNone, State: "fine", Name: h.Name}
 		r.Fields = []field{{"In OpenNebula", h.HostName, false}, {"BMC", h.BMC, h.BMC != "ready" && h.BMC != "not tried"}}
 		switch {
 		case h.Fenced:
 			r.Urgency, r.State, r.Text = urgencyNow, "fenced", "for "+v.ago(h.Since)
+		case h.State == report.HostOff, h.State == report.HostSilent:
+			r.Urgency, r.State = urgencySoon, h.State
 		case v.Status.HasProblem("host " + h.Name):
 			r.Urgency, r.State = urgencySoon, "problem"
+		case h.State == report.HostNotWatched:
+			r.State, r.Plain, notWatched = h.State, true, true
+			r.Fields = append(r.Fields, field{"Guard", "none, so keepone does not restart its VMs", false})
 		}
 		list = append(list, r)
 	}
-	return foldRows(list, "%d hosts are fine")
+	if !notWatched {
+		return foldRows(list, "%d hosts are fine")
+	}
+	folded := foldRows(list, "%d hosts have no known problem")
+	folded.NotWatched = true
+	return folded
 }
 
 // Services returns the services, as in the status.
