@@ -66,6 +66,15 @@ func (s *State) Refutation(v View, name NodeName) Refutation {
 	return s.refutationOf(v, name, proof, s.Now)
 }
 
+// MayBeBooting reports whether a machine was switched on after its LastProof, and may still be testing itself.
+func (s *State) MayBeBooting(v View, name NodeName, now Time) bool {
+	if s.Refutation(v, name) != RefutedByPower {
+		return false
+	}
+	isStored := s.Refutation(View{}, name) == RefutedByPower
+	return !isStored || now.Sub(s.Tables[TableRefutedProofs][string(name)].At) < slowBootTime
+}
+
 // refutationOf returns the strongest evidence against a proof. A heartbeat is stronger than a BMC that reports on.
 func (s *State) refutationOf(v View, name NodeName, proof Proof, now Time) Refutation {
 	stored := s.storedRefutation(name, proof)

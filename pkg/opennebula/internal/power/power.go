@@ -38,6 +38,8 @@ type Machine struct {
 	Silent time.Duration
 	BMC    BMCReading // while it is silent
 	OffAt  core.Time  // of a proof that is not refuted, or of the newest reading that has not contradicted it
+
+	mayBeBooting bool // a silent host, which was switched on after its proof
 }
 
 // BMCReading is the response of a BMC. If all fields are empty, the BMC is still being read.
@@ -56,8 +58,8 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	node, seen, kept := s.Nodes[name], v.Nodes[name], s.Machines[name]
 	m := Machine{Name: name, IsNode: true, Down: kept.LastDown(), Proof: core.ProofRebooted, Heard: kept.Heard}
 	proof, fenced := s.FencedNode(v, name)
-	proofWasWrong := s.Refutation(v, name) == core.RefutedByHeartbeat
-	if proofWasWrong {
+	evidence := s.Refutation(v, name)
+	if evidence == core.RefutedByHeartbeat {
 		m.Down = kept.Booted
 	}
 	switch {
@@ -66,8 +68,8 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	case seen.Live == core.LiveUnknown: // it may have booted, and a new leader has not heard it yet
 	case fenced: // I3
 		m.State, m.Proof, m.OffAt = Off, proof.Kind, proof.At
-	case s.IsHeard(v, name):
-	case node.State != core.NodeFenced, proofWasWrong:
+	case s.IsHeard(v, name), s.MayBeBooting(v, name, now):
+	case node.State != core.NodeFenced, evidence != core.NotRefuted:
 		m.State, m.Silent, m.Heard = Silent, seen.Silent, now.Add(-seen.Silent)
 		m.BMC = readByLeader(seen.SignsOfLife)
 	}
@@ -105,6 +107,7 @@ func ofGuardedHost(s *core.State, v core.View, name core.NodeName, guard openneb
 		m.State, m.OffAt = Off, proof.At
 	default:
 		m.State, m.Silent, m.Heard = Silent, seen.Silent, now.Add(-seen.Silent)
+		m.mayBeBooting = proven && s.MayBeBooting(v, name, now)
 	}
 	return m
 }
@@ -118,8 +121,7 @@ func (m Machine) with(last reading, now core.Time) Machine {
 		return m.confirmedBy(last, now)
 	}
 	m.BMC = last.bmc
-	// A host that was switched on after its proof may be booting. If it is off again, it needs a new proof.
-	if wasProven := m.Proof != core.ProofRebooted; wasProven && !last.bmc.Off {
+	if m.mayBeBooting && !last.bmc.Off { // if it is off again, it needs a new proof
 		return Machine{Name: m.Name, Down: m.Down, Proof: m.Proof}
 	}
 	return m

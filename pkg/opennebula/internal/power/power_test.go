@@ -110,3 +110,20 @@ func TestResponseToTheLeader(t *testing.T) {
 		}
 	}
 }
+
+// Its VMs must not wait for ever without a reason.
+func TestMachineThatHangsInItsBootIsSilent(t *testing.T) {
+	s, v := newState(core.ProofBMCOff), viewOf(core.LiveDown, "b")
+	refute(s, core.RefutedByPower)
+	for after, want := range map[time.Duration]State{4 * time.Minute: Unknown, 6 * time.Minute: Silent} {
+		r := Reader{Cluster: &cluster{state: s, view: v, stopped: provenAt.Add(after)}}
+		wantBoth(t, after.String(), r.Machines(t.Context(), s, v), want)
+	}
+}
+
+func TestMachineIsSeenOnBeforeThatIsStored(t *testing.T) {
+	s, v := newState(core.ProofBMCOff), viewOf(core.LiveDown, "b")
+	v.Nodes["n2"] = core.NodeView{Report: &core.Report{SeenOn: map[core.NodeName]core.Time{"n1": provenAt + 1, "h1": provenAt + 1}}}
+	r := Reader{Cluster: &cluster{state: s, view: v, stopped: provenAt.Add(time.Hour)}}
+	wantBoth(t, "seen on", r.Machines(t.Context(), s, v), Unknown)
+}
