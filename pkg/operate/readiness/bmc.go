@@ -52,7 +52,8 @@ func NewBMCs(
 }
 
 // Watch checks every BMC when the cluster document changes, and again and again until ctx ends. So a
-// wrong password is known long before a fence needs it.
+// wrong password is known long before a fence needs it. It also checks them when a proof is refuted, so that a
+// device that is still wrong is distrusted before it can give another proof (I3).
 func (b *BMCs) Watch(ctx context.Context) {
 	join := clock.Go(ctx, func(ctx context.Context) {
 		b.reader.Watch(ctx, b.self, bmcEvery, b.nodes, func(node core.NodeName, err error) {
@@ -62,18 +63,26 @@ func (b *BMCs) Watch(ctx context.Context) {
 		})
 	})
 	defer join()
-	var version uint64
+	var version, refuted uint64
 	for ctx.Err() == nil {
 		state, changed := b.watch()
-		if state.Document.Version == version {
+		if state.Document.Version == version && newestRefutation(state) <= refuted {
 			_, _ = clock.Wait(ctx, clock.Ever, changed)
 			continue
 		}
-		version = state.Document.Version
+		version, refuted = state.Document.Version, newestRefutation(state)
 		if clock.Pause(ctx, rand.N(firstBMC)) == nil {
 			b.CheckNow(ctx)
 		}
 	}
+}
+
+// newestRefutation returns a number that grows with each proof that is refuted.
+func newestRefutation(state core.State) (version uint64) {
+	for _, row := range state.Rows(core.TableRefutedProofs) {
+		version = max(version, row.Version)
+	}
+	return version
 }
 
 // CheckNow checks the BMC of every other node once and returns the problems, empty for a BMC that
