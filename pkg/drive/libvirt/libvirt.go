@@ -4,6 +4,7 @@ package libvirt
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/xml"
 	"errors"
@@ -22,8 +23,8 @@ import (
 // Limit bounds the questions to one host. A libvirtd that hangs answers none.
 const Limit = 10 * time.Second
 
-// describedAtOnce VMs are read with one command. Each takes some 10 KiB.
-const describedAtOnce = 50
+// describedAtOnce VMs are read with one command. Each takes some 10 KiB, and about 1 KiB from a Remote.
+const describedAtOnce = 32
 
 // NotFound is the exit code of a shell if there is no such program.
 const NotFound = 127
@@ -36,6 +37,13 @@ type VM struct {
 	// Created is when OpenNebula created the VM. It tells two VMs with the same number apart. Zero: the
 	// VM does not say it.
 	Created time.Time `json:",omitzero"`
+	// Disks is nil if the host does not report any, as an older version of keepone does not.
+	Disks *Disks `json:",omitempty"`
+}
+
+// Disks describes what a VM has open.
+type Disks struct {
+	Sources []string // of each disk: a file, a device, or the name of a network disk such as POOL/IMAGE
 }
 
 // ErrNone means that the host has no libvirt.
@@ -164,6 +172,9 @@ func parseDomains(text []byte) ([]VM, error) {
 				Name    string `xml:"name"`
 				Created int64  `xml:"stime"`
 			} `xml:"metadata>vm"`
+			Sources []diskSource `xml:"devices>disk>source"`
+			// Remote drops the elements around each source.
+			BareSources []diskSource `xml:"source"`
 		}
 		err := decoder.Decode(&domain)
 		if errors.Is(err, io.EOF) {
@@ -180,9 +191,33 @@ func parseDomains(text []byte) ([]VM, error) {
 		if domain.VM.Created > 0 {
 			vm.Created = time.Unix(domain.VM.Created, 0)
 		}
+		vm.Disks = disksOf(append(domain.Sources, domain.BareSources...))
 		all = append(all, vm)
 	}
 }
+
+// diskSource is the element source of a disk. One of its attributes is set.
+type diskSource struct {
+	File   string `xml:"file,attr"`
+	Device string `xml:"dev,attr"`
+	Name   string `xml:"name,attr"`
+}
+
+// disksOf returns nil if there is no source.
+func disksOf(sources []diskSource) *Disks {
+	if len(sources) == 0 {
+		return nil
+	}
+	disks := &Disks{}
+	for _, source := range sources {
+		disks.Sources = append(disks.Sources, cmp.Or(source.Name, source.File, source.Device))
+	}
+	return disks
+}
+
+// keepNeededLines filters the XML of domains. It closes each source, because it drops the lines inside of it.
+const keepNeededLines = `grep -e '<domain ' -e '</domain>' -e '<name>' -e '<uuid>' -e 'metadata>' -e 'one:' ` +
+	`-e '<source protocol=' -e '<source file=' -e '<source dev=' | sed '/<source /s|/*>$|/>|'`
 
 // Remote returns an Exec for a host that is reached by a shell on it. It keeps only the lines of a
 // domain that are needed, because a front-end's container returns little output.
@@ -193,7 +228,7 @@ func Remote(shell func(ctx context.Context, script string) ([]byte, error)) Exec
 			script.WriteString("'" + strings.ReplaceAll(word, "'", `'\''`) + "' ")
 		}
 		if strings.HasPrefix(argv[len(argv)-1], "dumpxml ") {
-			script.WriteString(`2>/dev/null | grep -e '<domain ' -e '</domain>' -e '<name>' -e '<uuid>' -e 'metadata>' -e 'one:'`)
+			script.WriteString("2>/dev/null | " + keepNeededLines)
 		}
 		return shell(ctx, script.String())
 	}

@@ -16,14 +16,17 @@ type Details struct {
 	Resched    bool
 	Placements []Placement // oldest first; the last one is the present one
 	Message    string      // why the scheduler or a driver failed with it; empty: no failure is known
+	Error      string      // the last failure of a driver, which Message leaves out if the scheduler has left one too
 	// Heard is when OpenNebula last stored monitoring data of it, by its own clock. By default a running VM has
 	// new data every 30 s. Zero: there is none.
 	Heard time.Time
 	// HostFiles: it has UEFI variables or a TPM. They are files on its host, also if its disks are on Ceph.
 	HostFiles bool
-	DeployID  string // its name or UUID in libvirt
-	Needs     Needs
-	Lock      Lock
+	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of its template. If one is empty, its host's value applies.
+	Firmware, TPM string
+	DeployID      string // its name or UUID in libvirt
+	Needs         Needs
+	Lock          Lock
 }
 
 // Placement is a time that a VM spent on one host. A step that was not reached has the zero time.
@@ -99,11 +102,14 @@ func parseDetails(payload string) (Details, error) {
 		return Details{}, fmt.Errorf("read a VM of OpenNebula: %s: %q", xmlrpc.SyntaxError(err), xmlrpc.Excerpt(payload))
 	}
 	d := Details{State: v.State, LCM: v.LCM, Resched: v.Resched == 1, Message: strings.TrimSpace(v.User.Scheduler), Heard: unixTime(v.Heard)}
-	d.HostFiles = v.Template.TPM != nil || v.Template.Firmware != "" && !strings.EqualFold(v.Template.Firmware, "bios")
+	d.Firmware = strings.TrimSpace(v.Template.Firmware)
+	d.TPM = strings.TrimSpace(v.Template.TPM)
+	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
 	d.Lock = v.Lock
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)
+	d.Error = strings.TrimSpace(v.User.Error)
 	if d.Message == "" {
-		d.Message = strings.TrimSpace(v.User.Error)
+		d.Message = d.Error
 	}
 	for _, h := range v.History {
 		d.Placements = append(d.Placements, Placement{
@@ -113,6 +119,9 @@ func parseDetails(payload string) (Details, error) {
 	}
 	return d, nil
 }
+
+// IsUEFI reports whether a value of OS/FIRMWARE gives a VM UEFI variables.
+func IsUEFI(firmware string) bool { return firmware != "" && !strings.EqualFold(firmware, "bios") }
 
 func unixTime(seconds int64) time.Time {
 	if seconds == 0 {

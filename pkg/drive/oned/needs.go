@@ -16,10 +16,25 @@ type Needs struct {
 	PCI          bool     // it has a device of its host
 	// Images are its disks on Ceph that only it writes, as POOL/IMAGE.
 	Images []string
+	// Persistent are its disks that only it writes, and that users can detach and give to another VM.
+	Persistent []PersistentDisk
 	// Drivers has TM_MAD of each of its disks.
 	Drivers   []string
 	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
 	NoRestart bool // KEEPONE_RESTART = "no"
+}
+
+// PersistentDisk is a disk that is an image of a datastore, and not a copy of one.
+type PersistentDisk struct {
+	Source string // of the image, such as POOL/IMAGE
+	File   string // its link in the VM's directory, such as "disk.1"
+}
+
+// IsAmong reports whether the disk is one of the sources that libvirt lists for a VM.
+func (d PersistentDisk) IsAmong(sources []string) bool {
+	return slices.ContainsFunc(sources, func(source string) bool {
+		return source == d.Source || strings.HasSuffix(source, "/"+d.File)
+	})
 }
 
 // Size is an amount of memory and processors, in the units of OpenNebula's hosts.
@@ -34,7 +49,7 @@ type vmTemplate struct {
 	CPU          string     `xml:"CPU"`
 	Requirements string     `xml:"AUTOMATIC_REQUIREMENTS"`
 	Firmware     string     `xml:"OS>FIRMWARE"`
-	TPM          *struct{}  `xml:"TPM"`
+	TPM          string     `xml:"TPM>MODEL"`
 	PCI          []struct{} `xml:"PCI"`
 	Disks        []vmDisk   `xml:"DISK"`
 }
@@ -49,15 +64,16 @@ type userTemplate struct {
 }
 
 type vmDisk struct {
-	ID        string `xml:"DISK_ID"`
-	Type      string `xml:"TYPE"`
-	DiskType  string `xml:"DISK_TYPE"`
-	Driver    string `xml:"TM_MAD"`
-	Source    string `xml:"SOURCE"`
-	Clone     string `xml:"CLONE"`
-	Pool      string `xml:"POOL_NAME"`
-	ReadOnly  string `xml:"READONLY"`
-	Shareable string `xml:"SHAREABLE"`
+	ID         string `xml:"DISK_ID"`
+	Type       string `xml:"TYPE"`
+	DiskType   string `xml:"DISK_TYPE"`
+	Driver     string `xml:"TM_MAD"`
+	Source     string `xml:"SOURCE"`
+	Clone      string `xml:"CLONE"`
+	Persistent string `xml:"PERSISTENT"`
+	Pool       string `xml:"POOL_NAME"`
+	ReadOnly   string `xml:"READONLY"`
+	Shareable  string `xml:"SHAREABLE"`
 }
 
 // defaultPool is that of a Ceph datastore without POOL_NAME.
@@ -81,8 +97,14 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 		if d.Driver != "" {
 			n.Drivers = append(n.Drivers, d.Driver)
 		}
-		if image := d.image(vm); image != "" && !isYes(d.ReadOnly) && !isYes(d.Shareable) {
+		if isYes(d.ReadOnly) || isYes(d.Shareable) {
+			continue
+		}
+		if image := d.image(vm); image != "" {
 			n.Images = append(n.Images, image)
+		}
+		if isYes(d.Persistent) && d.Source != "" {
+			n.Persistent = append(n.Persistent, PersistentDisk{Source: d.Source, File: "disk." + d.ID})
 		}
 	}
 	return n
