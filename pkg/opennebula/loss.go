@@ -69,12 +69,37 @@ type Loss struct {
 	Left    []int            `json:",omitempty"` // VMs that are not, whatever state they get
 	Running map[string][]int `json:",omitempty"` // VMs that run again, by their host in OpenNebula
 	Waits   []Wait           `json:",omitempty"` // of Pending, those that can't start now
+	// Names has the names of the first VMs that are down without being in a Wait.
+	Names []string `json:",omitempty"`
+	// Migrating lists the VMs of Pending that were being migrated, and may never have stopped.
+	Migrating []int `json:",omitempty"`
+	// Remaining has the VMs that were still down when the machine was back in use.
+	Remaining Remaining `json:",omitzero"`
+	// Return is how far a machine that has booted is back in use.
+	Return ReturnStep `json:",omitempty"`
 	// Obstacle is why nothing can be done about the machine as a whole, and Advice what an operator can do.
 	Obstacle, Advice string `json:",omitempty"`
 	// Uncut is why the locks of its clients were left in Ceph.
 	Uncut string `json:",omitempty"`
 	Told  Told   `json:",omitzero"`
 }
+
+// Remaining lists VMs of a closed loss. keepone keeps trying to start them, and names them, until they run or are deleted.
+type Remaining struct {
+	Down  core.Time // of that loss
+	VMs   []int
+	Waits []Wait `json:",omitempty"`
+}
+
+// ReturnStep is a step in the return of a host to OpenNebula. It is empty until the host is fit for use.
+type ReturnStep string
+
+// The steps.
+const (
+	ReturnAgentDue ReturnStep = "agent-due" // keepone is about to set it offline and to enable it
+	ReturnEnabled  ReturnStep = "enabled"   // OpenNebula has not monitored it yet
+	ReturnDone     ReturnStep = "done"
+)
 
 // LossTimes are the ends of the phases of a loss. 0: not reached.
 type LossTimes struct {
@@ -126,21 +151,77 @@ const (
 	ForOperator WaitsFor = "operator"
 )
 
-// Text names the virtual machines with their reason.
-func (w Wait) Text() string {
-	names := strings.Join(w.Names, ", ")
-	if more := len(w.VMs) - len(w.Names); more > 0 {
-		names += fmt.Sprintf(" and %d more", more)
+// These limits keep a row within the size limit of a table.
+const (
+	maxWaits   = 8 // groups with a reason of their own
+	maxNames   = 5 // of one group
+	maxNameLen = 40
+)
+
+// AddWait adds a VM to the group that has its reason, or to a new group.
+func AddWait(groups []Wait, waitsFor WaitsFor, reason string, vm int, name string) []Wait {
+	hasReason := func(w Wait) bool { return w.For == waitsFor && w.Reason == reason }
+	if len(groups) >= maxWaits && !slices.ContainsFunc(groups, hasReason) {
+		reason = "there are further reasons"
 	}
-	return fmt.Sprintf("%s %s: %s", plural(len(w.VMs), "VM", "VMs"), names, w.Reason)
+	at := slices.IndexFunc(groups, hasReason)
+	if at < 0 {
+		at = len(groups)
+		groups = append(groups, Wait{For: waitsFor, Reason: reason})
+	}
+	groups[at].VMs = append(groups[at].VMs, vm)
+	groups[at].Names = AddName(groups[at].Names, name)
+	return groups
 }
+
+// AddName adds the name of a VM to a list, unless the list has five.
+func AddName(names []string, name string) []string {
+	if len(names) >= maxNames {
+		return names
+	}
+	return append(names, core.Truncate(name, maxNameLen))
+}
+
+// Text names the virtual machines with their reason.
+func (w Wait) Text() string { return nameVMs(w.Names, len(w.VMs)) + ": " + w.Reason }
+
+// nameVMs returns a text such as "VMs db, mail and 3 more".
+func nameVMs(names []string, count int) string {
+	if len(names) == 0 { // an older version has stored none
+		return fmt.Sprintf("%d %s", count, plural(count, "VM", "VMs"))
+	}
+	text := plural(count, "VM ", "VMs ") + strings.Join(names, ", ")
+	if more := count - len(names); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// DownVMs returns the VMs that are to run again and do not, sorted.
+func (l Loss) DownVMs() []int {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Pending, l.Remaining.VMs))))
+}
+
+// AllWaits returns the groups of VMs that can't start now, also those that remain from an earlier loss.
+func (l Loss) AllWaits() []Wait { return slices.Concat(l.Waits, l.Remaining.Waits) }
+
+// StartingVMs returns the VMs that are down, and that wait for nothing but a fence or OpenNebula.
+func (l Loss) StartingVMs() []int {
+	waits := l.AllWaits()
+	return slices.DeleteFunc(l.DownVMs(), func(vm int) bool {
+		return slices.ContainsFunc(waits, func(w Wait) bool { return slices.Contains(w.VMs, vm) })
+	})
+}
+
+// IsUnfinished reports whether the machine is not back in use, or one of its VMs is still down.
+func (l Loss) IsUnfinished() bool { return l.Open || len(l.Remaining.VMs) > 0 }
 
 // Counts returns how many virtual machines run again, and how many can't start now.
 func (l Loss) Counts() (running, waiting int) {
 	for _, vms := range l.Running {
 		running += len(vms)
 	}
-	for _, w := range l.Waits {
+	for _, w := range l.AllWaits() {
 		waiting += len(w.VMs)
 	}
 	return running, waiting
@@ -149,23 +230,23 @@ func (l Loss) Counts() (running, waiting int) {
 // Summary returns one sentence without a full stop, such as "5 VMs of n1 run again on n2 and n3 after 9 s, 1 waits
 // for capacity". It returns "" if the machine had none.
 func (l Loss) Summary(machine core.NodeName) string {
-	running, waiting := l.Counts()
+	running, _ := l.Counts()
 	var parts []part
 	if running > 0 {
 		where := fmt.Sprintf(" again on %s after %s", enumerate(slices.Sorted(maps.Keys(l.Running))), lasted(l.Times.Ran.Sub(l.Times.Heard)))
 		parts = append(parts, part{running, "runs" + where, "run" + where})
 	}
-	switch rest := len(l.Pending) - waiting; {
+	switch rest := len(l.StartingVMs()); {
 	case rest > 0 && l.Obstacle != "" && l.Down == 0:
 		parts = append(parts, part{rest, "may be down", "may be down"})
 	case rest > 0 && l.Obstacle != "":
 		parts = append(parts, part{rest, "can't start", "can't start"})
-	case rest > 0 && l.Down == 0:
+	case rest > 0 && l.Open && l.Down == 0:
 		parts = append(parts, part{rest, "waits for its fence", "wait for its fence"})
 	case rest > 0:
 		parts = append(parts, part{rest, "is being started", "are being started"})
 	}
-	return sentence(machine, append(parts, waitParts(machine, l.Waits, "waits", "wait")...))
+	return sentence(machine, append(parts, waitParts(machine, l.AllWaits(), "waits", "wait")...))
 }
 
 // part is a number of virtual machines, and what is said about one and about several.
@@ -205,19 +286,23 @@ func sentence(machine core.NodeName, parts []part) string {
 // Reason returns the text of an event. It has a second sentence if something is left, see
 // core.Event.LeavesGuestsDown.
 func (l Loss) Reason(machine core.NodeName) string {
-	text := cmp.Or(l.Summary(machine), fmt.Sprintf("%s stays disabled in OpenNebula", machine))
+	text := cmp.Or(l.Summary(machine), fmt.Sprintf("%s is not back in use in OpenNebula", machine))
 	switch {
 	case l.Obstacle != "":
 		text += ". " + l.Obstacle
 		if l.Advice != "" {
 			text += ". " + l.Advice
 		}
-	case len(l.Waits) > 0:
-		text += ". " + l.Waits[0].Text()
-	case len(l.Pending) > 0:
-		text += ". OpenNebula has not started all of them yet"
+	case len(l.AllWaits()) > 0:
+		text += ". " + l.AllWaits()[0].Text()
+	case len(l.DownVMs()) > 0:
+		text += ". " + l.notStartedYet()
 	}
 	return core.Truncate(text, core.MaxText)
+}
+
+func (l Loss) notStartedYet() string {
+	return fmt.Sprintf("OpenNebula has not started %s yet", nameVMs(l.Names, len(l.StartingVMs())))
 }
 
 func plural(n int, one, many string) string {

@@ -57,12 +57,18 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 	rows := Losses.All(&snapshot.State)
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		service, machine, _ := strings.Cut(key, "/")
-		l, text := rows[key].Value, rows[key].Value.Summary(core.NodeName(machine))
-		if text == "" && l.Obstacle == "" || !l.Open && snapshot.Facts.Now.Sub(rows[key].At) > shownFor {
+		l := rows[key].Value
+		text := l.Summary(core.NodeName(machine))
+		isOld := !l.IsUnfinished() && snapshot.Facts.Now.Sub(rows[key].At) > shownFor
+		if isOld || (text == "" && l.Obstacle == "") {
 			continue
 		}
-		one := LostHost{Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.Pending), Waits: append([]Wait{}, l.Waits...), Obstacle: l.Obstacle, loss: l}
-		if one.Running, _ = l.Counts(); one.Running > 0 {
+		one := LostHost{
+			Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.DownVMs()),
+			Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
+		}
+		one.Running, _ = l.Counts()
+		if one.Running > 0 {
 			one.Seconds = report.Seconds(l.Times.Ran.Sub(l.Times.Heard))
 		}
 		lost = append(lost, one)
@@ -81,32 +87,12 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	named := map[string]bool{}
 	for _, h := range LostHosts.Of(s.Extra) {
-		if !h.Open {
-			continue
-		}
-		about, rank := "host "+h.Name, report.RankServiceDown
-		if named[h.Name] = true; h.Down == 0 {
-			rank = report.RankMinor
-		}
-		if h.Obstacle != "" {
-			list.Add(rank, report.Problem{Kind: "guests", About: about, Text: strings.TrimPrefix(h.Text+": ", ": ") + h.Obstacle, Next: h.loss.Advice})
-		}
-		for _, w := range h.Waits {
-			list.Add(rank, report.Problem{Kind: "guests", About: about, Text: w.Text(), Next: w.advice(h)})
-		}
-		if _, waiting := h.loss.Counts(); h.Obstacle == "" && h.Down > waiting && h.loss.Times.Answered != 0 && snapshot.Facts.Now.Sub(h.loss.Times.Answered) > SlowStart {
-			list.Add(rank, report.Problem{
-				Kind: "guests", About: about, Text: fmt.Sprintf("OpenNebula has not started %d of its VMs yet", h.Down-waiting),
-				Next: "`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for",
-			})
-		}
-		if h.loss.Uncut != "" {
-			list.Add(report.RankNotice, report.Problem{
-				Kind: "locks", About: about, Text: "the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken: " + h.loss.Uncut,
-				Next: fmt.Sprintf("`keepone opennebula setup %s` checks the rights", h.Service),
-			})
+		if h.loss.IsUnfinished() {
+			named[h.Name] = h.Open
+			h.addProblems(snapshot.Facts.Now, list)
 		}
 	}
+	unconfirmedProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
 		if !named[h.Name] && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
 			list.Add(report.RankAtRisk, report.Problem{
@@ -114,6 +100,38 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 				Next: fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
 			})
 		}
+	}
+}
+
+// addProblems names every VM of the host that is down, with its reason.
+func (h LostHost) addProblems(now core.Time, list *report.Problems) {
+	about, rank := "host "+h.Name, report.RankServiceDown
+	if h.Down == 0 {
+		rank = report.RankMinor
+	}
+	add := func(text, next string) {
+		list.Add(rank, report.Problem{Kind: "guests", About: about, Text: text, Next: next, Mutable: true})
+	}
+	starting := len(h.loss.StartingVMs())
+	isSlow := h.loss.Times.Answered != 0 && now.Sub(h.loss.Times.Answered) > SlowStart
+	if h.Obstacle != "" {
+		text := strings.TrimPrefix(h.Text+": ", ": ") + h.Obstacle
+		if starting > 0 && len(h.loss.Names) > 0 {
+			text += ". This affects " + nameVMs(h.loss.Names, starting)
+		}
+		add(text, h.loss.Advice)
+	}
+	for _, w := range h.Waits {
+		add(w.Text(), w.advice(h))
+	}
+	if h.Obstacle == "" && starting > 0 && (isSlow || !h.Open) {
+		add(h.loss.notStartedYet(), "`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for")
+	}
+	if h.Open && h.loss.Uncut != "" {
+		list.Add(report.RankNotice, report.Problem{
+			Kind: "locks", About: about, Text: "the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken: " + h.loss.Uncut,
+			Next: fmt.Sprintf("`keepone opennebula setup %s` checks the permissions", h.Service),
+		})
 	}
 }
 
@@ -126,7 +144,7 @@ func (w Wait) advice(h LostHost) string {
 		return fmt.Sprintf("power %s on. keepone then starts them there", h.Name)
 	case ForOperator:
 	}
-	return fmt.Sprintf("`keepone opennebula reconcile %s` and `onevm show %d` have more", h.Service, w.VMs[0])
+	return fmt.Sprintf("`onevm show %d` in the front-end has details. Remove the cause, or start the VM yourself. If it is to stay off, set KEEPONE_RESTART = no in its template", w.VMs[0])
 }
 
 func printLosses(p *terminal.Printer, s report.Status) {
@@ -144,10 +162,10 @@ func printLosses(p *terminal.Printer, s report.Status) {
 }
 
 var guestsDown = report.Metric{
-	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing while the host is in use.", Labels: []string{"service", "host"},
+	Name: "guests_down", Help: "Virtual machines of a lost node or host that do not run again yet. Missing once the host is in use and none of them is down.", Labels: []string{"service", "host"},
 	Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
 		for _, h := range LostHosts.Of(s.Extra) {
-			if h.Open {
+			if h.loss.IsUnfinished() {
 				gauge(float64(h.Down), h.Service, h.Name)
 			}
 		}

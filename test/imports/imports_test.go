@@ -54,12 +54,12 @@ var upwards = map[string][]string{
 
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import.
 var only = map[string][]string{
-	"node/release":         {"core", "base/atomicfile"},                           // I7
-	"node/guard":           {"core", "base", "node/release"},                      // I5
-	"node/agent":           {"core", "base", "node/release", "node/worker"},       // I4
-	"cluster/replica":      {"core", "base", "cluster/api", "cluster/wire"},       // commits, and decides nothing
-	"opennebula/reconcile": {"core", "drive/libvirt", "drive/oned", "opennebula"}, // decides, and does no I/O
-	"operate/whatif":       {"core", "base"},                                      // changes nothing
+	"node/release":         {"core", "base/atomicfile"},                                                                                       // I7
+	"node/guard":           {"core", "base", "node/release"},                                                                                  // I5
+	"node/agent":           {"core", "base", "node/release", "node/worker"},                                                                   // I4
+	"cluster/replica":      {"core", "base", "cluster/api", "cluster/wire"},                                                                   // commits, and decides nothing
+	"opennebula/reconcile": {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate"}, // decides, and does no I/O
+	"operate/whatif":       {"core", "base"},                                                                                                  // changes nothing
 }
 
 func list(t *testing.T, args ...string) []pkg {

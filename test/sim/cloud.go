@@ -184,6 +184,9 @@ func (c *cloud) offer(h *cloudHost) oned.Offer {
 			offer.VMs = append(offer.VMs, g.id)
 		}
 	}
+	if h.logins == 0 { // it has not rebooted, so its monitoring agent runs
+		offer.Heard = c.w.wall()
+	}
 	offer.Free.Memory = int64(3*c.w.shape.Guests-len(offer.VMs)) * guestMemory
 	return offer
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 const (
@@ -125,16 +127,20 @@ func (r *repair) conclude(ctx context.Context) error {
 // have run since, and their first deployment would make their disks again.
 func (r *repair) restVMs(ctx context.Context) error {
 	for _, vm := range r.facts.VMs {
-		action := ""
+		var action vmstate.Command
 		switch {
 		case vm.Resched:
-			action = "unresched"
+			action = vmstate.Unreschedule
 		case vm.State == oned.StatePending && r.compared.IsFromBefore(vm):
-			action = "hold"
+			action = vmstate.Hold
 		default:
 			continue
 		}
-		if err := r.client.Act(ctx, vm.ID, action); err != nil {
+		d, err := r.client.Details(ctx, vm.ID)
+		if err == nil {
+			err = r.executor().Run(ctx, cloud.Action{VM: vm.ID, Command: action, Seen: d})
+		}
+		if err != nil {
 			return r.unanswered(err)
 		}
 		r.server.AddEvent(ctx, core.AddEvent{

@@ -208,7 +208,7 @@ func TestHostsOutside(t *testing.T) {
 			t.Error(got)
 		}
 		failure = errors.New("the container is gone")
-		if got := look(); !strings.Contains(got, "it may run on kvm7") || !strings.Contains(got, "the container is gone") {
+		if got := look(); !strings.Contains(got, "keepone has to know which VMs run there") || !strings.Contains(got, "the container is gone") {
 			t.Error(got)
 		}
 	})

@@ -151,9 +151,12 @@ func (o *fakeOned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	defer o.mu.Unlock()
 	o.calls++
-	time.Sleep(o.takes)
+	takes := o.takes
+	o.mu.Unlock()
+	time.Sleep(takes) // without the mutex, because calls arrive at the same time
+	o.mu.Lock()
+	defer o.mu.Unlock()
 	o.advance(time.Now())
 	payload, refusal := o.answer(call.Method, arguments)
 	ok, code := 1, 0

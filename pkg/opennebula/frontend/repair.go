@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -15,6 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -28,8 +29,6 @@ const (
 	maxPasses = 6
 	// ordersPerPass is how many commands are run before the state is read again.
 	ordersPerPass = 25
-	// detailsAtOnce is how many VMs oned is asked for at the same time.
-	detailsAtOnce = 4
 	// maxDetails bounds the VMs of one pass. Those that run are not counted.
 	maxDetails = 2000
 	// passLimit bounds one pass without its fences.
@@ -80,6 +79,8 @@ type repair struct {
 	facts   reconcile.Facts // of the last look
 	checked []string        // hosts on which an operator has looked
 	held    core.Epoch      // under which the hosts had been disabled before the last look
+	// inventory is what the last look has read from OpenNebula. facts shares its Details.
+	inventory cloud.Inventory
 	// compared is what OpenNebula believes, and what runs, at the last look.
 	compared reconcile.Comparison
 }
@@ -106,28 +107,45 @@ func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 	if err != nil {
 		return nil, r.unanswered(err)
 	}
-	f := reconcile.Facts{
-		State: state, View: facts.View, Now: facts.Now, Wall: facts.At, Settle: settle, Off: r.hostsOff(ctx, state), Details: map[int]oned.Details{},
-	}
+	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: facts.At, Settle: settle, Off: r.hostsOff(ctx, state)}
 	f.Started = f.Wall.Add(-f.Now.Sub(restart.StartOrdered(state, r.service)))
-	if f.Hosts, err = r.client.Hosts(ctx); err != nil {
+	if err := r.read(ctx, &f); err != nil {
 		return nil, r.unanswered(err)
-	}
-	if f.VMs, err = r.client.VMs(ctx); err != nil {
-		return nil, r.unanswered(err)
-	}
-	if f.Shared, err = r.client.SharedDatastores(ctx); err != nil {
-		return nil, r.unanswered(err)
-	}
-	if f.Reach, err = r.server.reach(ctx, r.client, r.service, f, f.Lost()); err != nil {
-		return nil, r.unanswered(err)
-	}
-	if err := r.readDetails(ctx, &f); err != nil {
-		return nil, err
 	}
 	r.facts = f
-	found := r.compare(ctx, f)
+	found, err := r.compare(ctx)
+	if err != nil {
+		return nil, err
+	}
 	return found, r.conclude(ctx)
+}
+
+// read adds what OpenNebula knows to the facts.
+func (r *repair) read(ctx context.Context, f *reconcile.Facts) error {
+	var err error
+	if r.inventory, err = cloud.Read(ctx, r.client); err != nil {
+		return err
+	}
+	f.Offers = map[int]oned.Offer{}
+	for _, offer := range r.inventory.Hosts {
+		f.Hosts = append(f.Hosts, offer.Host)
+		f.Offers[offer.ID] = offer
+	}
+	f.VMs, f.Details = r.inventory.VMs, r.inventory.Details
+	if f.Reach, err = r.server.reach(ctx, r.client, r.service, *f, f.Lost()); err != nil {
+		return err
+	}
+	need := reconcile.NeedDetails(*f)
+	if err := r.inventory.ReadDetails(ctx, r.client, need[:min(len(need), maxDetails)]); err != nil {
+		return err
+	}
+	f.Shared, f.BeforeVersion7 = r.inventory.Storage.Shared, r.inventory.Storage.BeforeVersion7
+	return nil
+}
+
+// executor returns what sends the commands for single VMs.
+func (r *repair) executor() cloud.Executor {
+	return cloud.Executor{API: r.client, Cluster: restartParts{r.server, r.service}, Service: r.service}
 }
 
 // hostsOff returns the hosts without keepone that were fenced and whose BMC reports off now.
@@ -172,34 +190,6 @@ func (r *repair) settle(ctx context.Context) (time.Duration, error) {
 	return reconcile.Settle, err
 }
 
-func (r *repair) readDetails(ctx context.Context, f *reconcile.Facts) error {
-	need := reconcile.NeedDetails(*f)
-	need = need[:min(len(need), maxDetails)]
-	var running sync.WaitGroup
-	var mu sync.Mutex
-	var failed error
-	free := make(chan struct{}, detailsAtOnce)
-	for _, vm := range need {
-		free <- struct{}{}
-		running.Go(func() {
-			defer func() { <-free }()
-			d, err := r.client.Details(ctx, vm)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil:
-				f.Details[vm] = d
-			case ctx.Err() != nil:
-				failed = r.unanswered(err)
-			default: // it may have been deleted meanwhile
-				r.server.Log.Debug("read a VM", "service", string(r.service), "vm", vm, "err", err)
-			}
-		})
-	}
-	running.Wait()
-	return failed
-}
-
 // apply runs the safe commands until none is left, and returns them with what remains. Further hosts
 // that fail meanwhile are not fenced.
 func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
@@ -211,7 +201,7 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 			return opennebula.Reconciled{Findings: done}, err
 		}
 		todo := slices.DeleteFunc(slices.Clone(found), func(f reconcile.Finding) bool {
-			return f.Order == "" || tried[f.Command] || f.Order == reconcile.OrderFence && pass > 0
+			return f.Order == "" || tried[f.Command] || (f.Order == reconcile.OrderFence && pass > 0)
 		})
 		if len(todo) == 0 || pass == maxPasses-1 {
 			rest := slices.DeleteFunc(plain(found), func(f opennebula.Finding) bool { return tried[f.Command] })
@@ -256,9 +246,6 @@ func fences(f reconcile.Finding) int {
 	return 0
 }
 
-// errChanged means that a VM needs another command than a moment ago.
-var errChanged = errors.New("its state has changed meanwhile: nothing was done")
-
 // record adds orders to the history before they are carried out, so that an operation is not repeated while the
 // repetition still runs, also after a further failover. A fence has events of its own.
 func (r *repair) record(ctx context.Context, orders []reconcile.Finding) error {
@@ -271,8 +258,13 @@ func (r *repair) record(ctx context.Context, orders []reconcile.Finding) error {
 	return nil
 }
 
-// run carries out one order that the history has. OrderRecreate deletes the disks of a VM that runs, so the VM is
-// read again right before.
+// commands has the command for each order about a VM.
+var commands = map[reconcile.Order]vmstate.Command{
+	reconcile.OrderResched: vmstate.Reschedule, reconcile.OrderResume: vmstate.Resume, reconcile.OrderRetry: vmstate.Retry,
+	reconcile.OrderSuccess: vmstate.Succeed, reconcile.OrderFailure: vmstate.Fail, reconcile.OrderRecreate: vmstate.Recreate,
+}
+
+// run carries out one order that the history has.
 func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 	if f.Order == reconcile.OrderFence {
 		answer, err := r.server.FenceHost(ctx, r.service, f.Host, r.say)
@@ -281,59 +273,31 @@ func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 		}
 		return err
 	}
-	if err := r.checkUnchanged(ctx, f); err != nil {
+	if err := r.checkNode(f.Node); err != nil {
 		return err
 	}
-	if f.VM != opennebula.NoVM && f.Order != reconcile.OrderResched {
-		if err := r.endDeployment(ctx, f); err != nil {
+	if f.Order == reconcile.OrderEnable {
+		if err := r.checkStillRunning(ctx, f.HostID); err != nil {
 			return err
 		}
-		if err := r.checkVM(ctx, f); err != nil { // what was ended has failed now
-			return err
-		}
-	}
-	switch f.Order {
-	case reconcile.OrderEnable:
 		return r.client.SetHost(ctx, f.HostID, oned.EnableHost)
-	case reconcile.OrderResched, reconcile.OrderResume:
-		return r.client.Act(ctx, f.VM, string(f.Order))
-	case reconcile.OrderRetry:
-		return r.client.Recover(ctx, f.VM, oned.RecoverRetry)
-	case reconcile.OrderSuccess:
-		return r.client.Recover(ctx, f.VM, oned.RecoverSuccess)
-	case reconcile.OrderFailure:
-		return r.client.Recover(ctx, f.VM, oned.RecoverFailure)
-	case reconcile.OrderRecreate:
-		return r.client.Recover(ctx, f.VM, oned.RecoverRecreate)
-	case reconcile.OrderFence, reconcile.OrderShow:
 	}
-	return fmt.Errorf("unknown order %q", f.Order)
+	// I3: a deployment that hangs in ssh would continue when the host is back, and the VM would run there and on its new
+	// host. If its driver fails now, the VM's state changes, and the command is not sent.
+	if r.facts.IsOff(f.HostID) && f.Order != reconcile.OrderResched {
+		if _, err := r.server.endLogins(ctx, r.service, f.Host); err != nil {
+			return err
+		}
+	}
+	check := func() error { return r.checkNode(f.Node) }
+	return r.executor().Run(ctx, cloud.Action{VM: f.VM, Command: commands[f.Order], Seen: r.facts.Details[f.VM], Check: check})
 }
 
-// checkUnchanged returns an error if the node or the VM has changed since the last look. OpenNebula may
-// have moved the VM, and a second move would interrupt it.
-func (r *repair) checkUnchanged(ctx context.Context, f reconcile.Finding) error {
-	was, is := r.facts.State.Nodes[f.Node], r.server.Cluster.State().Nodes[f.Node]
+// checkNode returns an error if a node has been heard again, has booted or was lost since the last look.
+func (r *repair) checkNode(name core.NodeName) error {
+	was, is := r.facts.State.Nodes[name], r.server.Cluster.State().Nodes[name]
 	if was.BootID != is.BootID || was.State != is.State {
-		return errChanged
-	}
-	if f.VM == opennebula.NoVM {
-		return r.checkStillRunning(ctx, f.HostID)
-	}
-	return r.checkVM(ctx, f)
-}
-
-// checkVM returns an error if the VM of a finding has changed since the last look.
-func (r *repair) checkVM(ctx context.Context, f reconcile.Finding) error {
-	if f.VM == opennebula.NoVM {
-		return nil
-	}
-	d, err := r.client.Details(ctx, f.VM)
-	if err != nil {
-		return err
-	}
-	if was := r.facts.Details[f.VM]; d.State != was.State || d.LCM != was.LCM || d.Resched != was.Resched || d.Last().HostID != was.Last().HostID {
-		return errChanged
+		return cloud.ErrChanged
 	}
 	return nil
 }
@@ -354,7 +318,7 @@ func (r *repair) checkStillRunning(ctx context.Context, host int) error {
 	if !slices.ContainsFunc(vms, func(vm oned.VM) bool {
 		return vm.HostID == host && vm.State == oned.StateActive && vm.LCM == oned.LCMRunning
 	}) {
-		return errChanged
+		return cloud.ErrChanged
 	}
 	return nil
 }

@@ -61,7 +61,8 @@ func (s *Server) KeepReconciled(ctx context.Context) {
 			was, looked := s.RepairsLeft()[spec.Name], !next[spec.Name].IsZero()
 			left[spec.Name] = was
 			recent := s.Cluster.Now().Sub(lastFailure(state, spec.Name)) < reconcileFor || state.Services[spec.Name].IsTurnedBack()
-			if looked && !recent && was.Count == 0 || clock.Now(ctx).Before(next[spec.Name]) {
+			isFinished := looked && !recent && was.Count == 0 && opennebula.UnconfirmedOf(&state, spec.Name).IsEmpty()
+			if isFinished || clock.Now(ctx).Before(next[spec.Name]) {
 				continue
 			}
 			began := clock.Now(ctx)
@@ -122,6 +123,9 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
 	}
+	if _, err := r.executor().RestoreLocks(ctx); err != nil {
+		s.Log.Warn("can't lock a VM again that keepone has unlocked", "service", string(spec.Name), "err", err)
+	}
 	found, err := r.look(ctx)
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
@@ -132,12 +136,13 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	}
 	var left opennebula.RepairsLeft
 	settled := r.facts.Now.Sub(lastFailure(r.facts.State, spec.Name)) >= r.facts.Settle
-	settled = settled || r.compared.TurnedBack.Pending() && !r.compared.Agrees() // OpenNebula does not correct that
+	settled = settled || (r.compared.TurnedBack.Pending() && !r.compared.Agrees()) // OpenNebula does not correct that
 	for _, f := range found {
-		if f.Needs == opennebula.NeedsWait || !settled || auto && f.Done {
+		if f.Needs == opennebula.NeedsWait || f.InStatus || !settled || (auto && f.Done) {
 			continue
 		}
-		if left.Count++; left.First == "" {
+		left.Count++
+		if left.First == "" {
 			left.First = f.Text()
 		}
 	}

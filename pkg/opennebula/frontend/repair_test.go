@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	onecloud "github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
@@ -116,14 +117,14 @@ func TestReconcileChanged(t *testing.T) {
 			t.Fatalf("%+v, %v", found, err)
 		}
 		vm.host, vm.lcm = 3, 3 // the host hook was faster
-		if err := r.run(t.Context(), found[0]); !errors.Is(err, errChanged) || cloud.taken() != nil {
+		if err := r.run(t.Context(), found[0]); !errors.Is(err, onecloud.ErrChanged) || cloud.taken() != nil {
 			t.Fatalf("run = %v", err)
 		}
 		vm.host, vm.lcm = 1, 16
 		cluster.Change(func(state *core.State) {
 			setNode(state, core.Node{Name: "n1", State: core.NodeOnline, BootID: "new"})
 		})
-		if err := r.run(t.Context(), found[0]); !errors.Is(err, errChanged) || cloud.taken() != nil {
+		if err := r.run(t.Context(), found[0]); !errors.Is(err, onecloud.ErrChanged) || cloud.taken() != nil {
 			t.Fatalf("the host has booted: run = %v", err)
 		}
 		cluster.Change(func(state *core.State) { setNode(state, r.facts.State.Nodes["n1"]) })
@@ -132,7 +133,7 @@ func TestReconcileChanged(t *testing.T) {
 		}
 		found = must(r.look(t.Context()))
 		vm.lcm = 16 // OpenNebula has noticed
-		if err := r.run(t.Context(), found[0]); !errors.Is(err, errChanged) || cloud.taken() != nil {
+		if err := r.run(t.Context(), found[0]); !errors.Is(err, onecloud.ErrChanged) || cloud.taken() != nil {
 			t.Errorf("OpenNebula has corrected it: run = %v", err)
 		}
 	})
@@ -161,7 +162,7 @@ func TestReconcileRecreate(t *testing.T) {
 			return 0, "", nil
 		}
 		found, err := s.reconcile(t.Context(), root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore)
-		if want := []string{"onevm recover --recreate 1: " + errChanged.Error()}; err != nil || !reflect.DeepEqual(summary(found), want) {
+		if want := []string{"onevm recover --recreate 1: " + onecloud.ErrChanged.Error()}; err != nil || !reflect.DeepEqual(summary(found), want) {
 			t.Errorf("%q, %v", summary(found), err)
 		}
 		if got := cloud.taken(); got != nil {

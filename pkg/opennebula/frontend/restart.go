@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -94,7 +93,7 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 	return &restart.Restarter{Node: s.Node, Service: service, Cluster: parts, Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}, nil
 }
 
-// restartParts implements restart.Cluster and restart.Machines.
+// restartParts implements restart.Cluster, restart.Machines and restart.LoginCounter.
 type restartParts struct {
 	server  *Server
 	service core.ServiceName
@@ -117,6 +116,11 @@ func (p restartParts) IsOff(ctx context.Context, name core.NodeName) (bool, erro
 }
 
 func (p restartParts) EndLogins(ctx context.Context, host string) error {
+	_, err := p.EndAndCountLogins(ctx, host)
+	return err
+}
+
+func (p restartParts) EndAndCountLogins(ctx context.Context, host string) (int, error) {
 	return p.server.endLogins(ctx, p.service, host)
 }
 
@@ -172,33 +176,4 @@ func (s *Server) forecastHere(ctx context.Context, _ string, ask opennebula.Fore
 		return opennebula.Forecast{}, err
 	}
 	return r.Forecast(ctx, ask.Node)
-}
-
-// leaveToRestarter takes the orders from the findings about what a Restarter is working on.
-func leaveToRestarter(state *core.State, service core.ServiceName, found []reconcile.Finding) []reconcile.Finding {
-	if _, on := opennebula.Restarts(state, service); !on || state.Maintenance.On {
-		return found
-	}
-	pending, lost := map[int]bool{}, map[core.NodeName]bool{}
-	for _, m := range state.Spec.Machines() {
-		row, _ := opennebula.Losses.Get(state, opennebula.LossKey(service, m.Name))
-		if lost[m.Name] = row.Value.Open && row.Value.Down != 0; !lost[m.Name] {
-			continue
-		}
-		for _, vm := range slices.Concat(row.Value.Pending, row.Value.Left) {
-			pending[vm] = slices.Contains(row.Value.Pending, vm)
-		}
-	}
-	for i, f := range found {
-		switch isPending, known := pending[f.VM]; {
-		case f.Order == "":
-		case isPending, f.VM == opennebula.NoVM && lost[f.Node]:
-			found[i].Order, found[i].Command, found[i].Needs = "", "", opennebula.NeedsWait
-			found[i].Reason = "its host was lost, and keepone starts it again. `keepone status` shows what it waits for"
-		case known:
-			found[i].Order, found[i].Needs = "", opennebula.NeedsOperator
-			found[i].Reason = "its host was lost. keepone does not start it again, because it was being shut down or has KEEPONE_RESTART = no"
-		}
-	}
-	return found
 }

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -34,53 +34,91 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 }
 
 const (
-	// placesLimit bounds the questions to all machines. A node needs up to libvirt.Limit.
-	placesLimit = libvirt.Limit + requests.CallLimit
+	// placeLimit bounds the query to one machine. A node needs up to libvirt.Limit.
+	placeLimit = libvirt.Limit + requests.CallLimit
 	// placesAtOnce is how many machines are asked at the same time.
-	placesAtOnce = 16
+	placesAtOnce = 32
 )
 
-// compare returns what is to repair. Before anything that may start a VM it asks the machines which ones
-// they run.
-func (r *repair) compare(ctx context.Context, f reconcile.Facts) []reconcile.Finding {
-	found := leaveToRestarter(&f.State, r.service, reconcile.Find(f))
+// compare returns what is to repair. It asks the machines which VMs they run before anything that may start a VM, and
+// while VMs are unconfirmed after a turn of the volume.
+func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
+	f := r.facts
+	found := f.LeaveToRestart(r.service, reconcile.Find(f))
 	r.compared = reconcile.Comparison{Facts: f, Service: r.service}
+	var unconfirmed opennebula.Unconfirmed
 	if service := f.State.Services[r.service]; service.IsTurnedBack() || !service.TurnedBack.Pending() {
 		r.compared.TurnedBack = service.TurnedBack
+		if f.State.Level >= core.LevelOf(core.SetRow{}) {
+			unconfirmed = opennebula.UnconfirmedOf(&f.State, r.service)
+		}
 	}
-	if r.compared.TurnedBack.Pending() || reconcile.OrdersVM(found) {
+	if r.compared.TurnedBack.Pending() || !unconfirmed.IsEmpty() || reconcile.OrdersVM(found) {
 		r.compared.Places = r.places(ctx, f)
 		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were asked
 			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next look
 		}
 	}
-	return r.compared.Compare(found)
+	if !unconfirmed.IsEmpty() {
+		if err := r.confirm(ctx, unconfirmed); err != nil {
+			return nil, err
+		}
+	}
+	return r.compared.Compare(found), nil
+}
+
+// confirm stores which of the unconfirmed VMs are still unconfirmed now that the machines have been asked.
+func (r *repair) confirm(ctx context.Context, earlier opennebula.Unconfirmed) error {
+	unread := slices.DeleteFunc(r.compared.NeedConfirmation(earlier), func(vm int) bool {
+		_, isRead := r.inventory.Details[vm]
+		return isRead
+	})
+	if err := r.inventory.ReadDetails(ctx, r.client, unread); err != nil {
+		return r.unanswered(err)
+	}
+	r.compared.Unconfirmed = r.compared.Confirm(earlier)
+	key := string(r.service)
+	command, err := opennebula.UnconfirmedVMs.Put(&r.facts.State, key, r.compared.Unconfirmed)
+	if err != nil || command.Value == r.facts.State.Rows(opennebula.UnconfirmedVMs.Name)[key].Value {
+		return err
+	}
+	command.Service = r.service
+	return r.server.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+		if s.Rows(command.Table)[key].Version != command.Expect {
+			return nil, nil // another look was faster
+		}
+		return command, nil
+	})
 }
 
 // places asks all machines which VMs they run.
 func (r *repair) places(ctx context.Context, f reconcile.Facts) []reconcile.Place {
-	ctx, cancel := clock.WithTimeout(ctx, placesLimit)
-	defer cancel()
 	places, off := f.Ask()
-	free := make(chan struct{}, placesAtOnce)
-	var asked clock.Group
+	var due []*reconcile.Place
 	for i := range places {
-		if off[i] {
-			continue
+		if !off[i] {
+			due = append(due, &places[i])
 		}
-		free <- struct{}{}
-		asked.Go(ctx, func(ctx context.Context) {
-			defer func() { <-free }()
-			var err error
-			places[i].VMs, err = r.askPlace(ctx, f, places[i])
-			places[i].Checked = err != nil && slices.Contains(r.checked, places[i].Name)
-			if err != nil && !places[i].Checked {
-				places[i].Failure = err.Error()
-			}
-		})
 	}
-	asked.Wait()
+	for batch := range slices.Chunk(due, placesAtOnce) {
+		var asking clock.Group
+		for _, place := range batch {
+			asking.Go(ctx, func(ctx context.Context) { r.fillPlace(ctx, f, place) })
+		}
+		asking.Wait()
+	}
 	return places
+}
+
+func (r *repair) fillPlace(ctx context.Context, f reconcile.Facts, place *reconcile.Place) {
+	ctx, cancel := clock.WithTimeout(ctx, placeLimit)
+	defer cancel()
+	var err error
+	place.VMs, err = r.askPlace(ctx, f, *place)
+	place.Checked = err != nil && slices.Contains(r.checked, place.Name)
+	if err != nil && !place.Checked {
+		place.Failure = err.Error()
+	}
 }
 
 // askPlace asks a node over keepone's own connection. Any other host is asked as OpenNebula does it: by SSH
@@ -126,44 +164,6 @@ func (r *repair) checkNames() error {
 		if !slices.ContainsFunc(r.compared.Places, func(p reconcile.Place) bool { return p.Name == name }) && len(r.compared.Places) > 0 {
 			return api.Refuse("%q is neither a host of OpenNebula nor in the cluster document: use the name that the finding has", core.Truncate(name, maxHostName))
 		}
-	}
-	return nil
-}
-
-// endLogins ends the SSH connections of OpenNebula's drivers to a host: the shared one, and then each client. The host
-// is the argument.
-const endLogins = `
-timeout 2 runuser -u oneadmin -- ssh -O exit "$1" >/dev/null 2>&1
-for process in /proc/[0-9]*; do
-	{ tr '\0' '\n' <"$process/cmdline"; } 2>/dev/null | {
-		read -r program
-		[ "${program##*/}" = ssh ] && grep -qxF -e "$1" -e "oneadmin@$1"
-	} && kill "${process#/proc/}" 2>/dev/null
-done
-true`
-
-// loginsLimit bounds endLogins. A shared connection that hangs does not answer the order to exit.
-const loginsLimit = 30 * time.Second
-
-// endDeployment ends what a driver still tries on a host that is proven off. A deployment that hangs in ssh would go
-// on when the host is back, and the VM would run there and on its new host (I3).
-func (r *repair) endDeployment(ctx context.Context, f reconcile.Finding) error {
-	if !r.facts.IsOff(f.HostID) {
-		return nil
-	}
-	return r.server.endLogins(ctx, r.service, f.Host)
-}
-
-// endLogins ends the SSH connections of a front-end to a host.
-func (s *Server) endLogins(ctx context.Context, service core.ServiceName, host string) error {
-	ctx, cancel := clock.WithTimeout(ctx, loginsLimit)
-	defer cancel()
-	code, out, err := s.FrontEnds.Run(ctx, service, oned.User{}, []string{"/bin/sh", "-c", endLogins, "sh", host}, nil)
-	if err == nil && code != 0 {
-		err = fmt.Errorf("exit code %d: %s", code, core.Truncate(out, maxHostName))
-	}
-	if err != nil {
-		return fmt.Errorf("end OpenNebula's SSH connections to %s: %w", host, err)
 	}
 	return nil
 }

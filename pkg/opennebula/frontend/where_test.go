@@ -16,7 +16,7 @@ import (
 )
 
 // TestEndLogins: only SSH clients of the lost host are ended. A deployment that hangs in one would go on when the
-// host is back.
+// host is back. Scripts that work with the host are only counted.
 func TestEndLogins(t *testing.T) {
 	start := func(argv ...string) (ended func(within time.Duration) bool) {
 		cmd := exec.Command("/bin/sh", "-c", "read line")
@@ -43,14 +43,15 @@ func TestEndLogins(t *testing.T) {
 	}
 	const lost = "lost-host.keepone.test"
 	hanging, asUser := start("ssh", "-o", "x", lost, "virsh"), start("/usr/bin/ssh", "oneadmin@"+lost)
+	script := start("/var/lib/one/remotes/tm/ceph/context", lost+":/var/lib/one/datastores/0/7")
 	other, editor := start("ssh", "another-host"), start("vi", lost)
-	if out, err := exec.Command("/bin/sh", "-c", endLogins, "sh", lost).CombinedOutput(); err != nil || len(out) > 0 {
+	if out, err := exec.Command("/bin/sh", "-c", endLogins, "sh", lost).CombinedOutput(); err != nil || string(out) != "3\n" {
 		t.Fatalf("%s, %v", out, err)
 	}
 	if !hanging(time.Minute) || !asUser(time.Minute) {
 		t.Error("a login to the lost host goes on")
 	}
-	if other(0) || editor(0) {
+	if other(0) || editor(0) || script(0) {
 		t.Error("another process was ended")
 	}
 }

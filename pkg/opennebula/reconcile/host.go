@@ -8,15 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-)
-
-// power is what keepone knows of a host's power.
-type power int
-
-const (
-	powerUnknown power = iota // neither heard nor proven off
-	powerOn
-	powerOff // proven for the whole node, and not heard since
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // host is a host of OpenNebula with what keepone knows of it.
@@ -24,8 +16,8 @@ type host struct {
 	oned.Host
 	f       Facts
 	machine core.NodeName // empty: no node or [[host]] has its name
-	power   power
-	silent  bool // keepone may fence it
+	power   power.State   // Up, Off or Unknown
+	silent  bool          // keepone may fence it
 	// downSince is when the host was last proven off or booted. No VM that was started before it runs
 	// there any more. Zero: not known.
 	downSince time.Time
@@ -53,31 +45,28 @@ func (f Facts) host(h oned.Host) host {
 }
 
 // nodePower returns the power of a node, and whether it is silent without a proof.
-func (f Facts) nodePower(name core.NodeName) (is power, silent bool) {
-	_, fenced := f.State.FencedNode(f.View, name)
-	switch live := f.View.Nodes[name].Live; {
-	case live == core.LiveOnline:
-		return powerOn, false
-	case live != core.LiveDown: // it may have booted, and a new leader has not heard it yet
-		return powerUnknown, false
-	case fenced: // I3
-		return powerOff, false
+func (f Facts) nodePower(name core.NodeName) (is power.State, silent bool) {
+	switch state := power.OfNode(&f.State, f.View, name, f.Now).State; state {
+	case power.Silent:
+		isDown := f.View.Nodes[name].Live == core.LiveDown && f.State.Nodes[name].State == core.NodeDown
+		return power.Unknown, isDown
+	default:
+		return state, false
 	}
-	return powerUnknown, f.State.Nodes[name].State == core.NodeDown
 }
 
 // outsidePower returns the power of a host that does not run keepone, and whether OpenNebula has lost it.
-func (h host) outsidePower() (is power, silent bool) {
+func (h host) outsidePower() (is power.State, silent bool) {
 	_, fenced := h.f.State.FencedHost(h.machine)
 	switch {
 	case fenced && h.f.Off[h.machine]: // I3: it may have been switched on after the fence
-		return powerOff, false
+		return power.Off, false
 	case h.lost():
-		return powerUnknown, h.f.settled(h.f.Started) && !h.heardLately()
+		return power.Unknown, h.f.settled(h.f.Started) && !h.heardLately()
 	case h.State == oned.HostMonitored || h.State == oned.HostDisabled:
-		return powerOn, false
+		return power.Up, false
 	}
-	return powerUnknown, false
+	return power.Unknown, false
 }
 
 // lost reports whether OpenNebula's monitoring of the host has failed. A disabled host keeps its state
@@ -116,17 +105,17 @@ func (h host) findings() []Finding {
 	switch {
 	case !slices.ContainsFunc(h.vms, runs):
 		return nil
-	case h.power == powerOff && running && h.State == oned.HostOffline:
+	case h.power == power.Off && running && h.State == oned.HostOffline:
 		return h.operator("keepone has proven that it is off. OpenNebula does not monitor it, and counts its VMs as running", OrderEnable.command(0, h))
-	case h.power == powerOff && running && h.State.Failed():
+	case h.power == power.Off && running && h.State.Failed():
 		return h.order(OrderEnable, "it is off, but OpenNebula counts VMs on it as running. It corrects that when it monitors the host again")
-	case h.power == powerOff && running:
+	case h.power == power.Off && running:
 		return h.wait("it is off, but OpenNebula counts VMs on it as running. It corrects that within minutes. Then they can start on other hosts")
-	case h.power == powerOff || !h.lost():
+	case h.power == power.Off || !h.lost():
 		return nil
 	case h.machine == "":
-		return h.operator("keepone can't fence it, because no node and no [[host]] in the cluster document has this name. Set host_name there", "keepone config edit")
-	case h.power == powerOn && h.f.settled(h.f.Started):
+		return h.operator("keepone can't fence it, because no node and no [[host]] in the cluster document has this name. Set host_name there, and load the document with `keepone config apply`", "keepone config show --document")
+	case h.power == power.Up && h.f.settled(h.f.Started):
 		return h.operator("keepone receives its heartbeats, so it runs. Only OpenNebula's monitoring of it has failed: see its error", fmt.Sprintf("onehost show %d", h.ID))
 	case h.silent && h.f.Reach.CutOff != "":
 		return h.wait(h.f.Reach.cutOff())

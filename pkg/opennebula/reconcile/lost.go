@@ -3,16 +3,15 @@ package reconcile
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 const (
-	// shutdownTime is how long before its last heartbeat a host may have ended its VMs: libvirt ends before the
-	// network.
-	shutdownTime = 2 * time.Minute
 	// noticeTime is how long OpenNebula and its host hook may need until they have a host fenced that sends no
 	// heartbeats.
 	noticeTime = 6 * time.Minute
@@ -25,50 +24,108 @@ const (
 	doubtTime = 24 * time.Hour
 )
 
-// endedWith reports whether a VM ended together with this host. OpenNebula then has it in POWEROFF, as one that was
-// shut down by its user.
+// endedWith reports whether a VM stopped together with this host. OpenNebula then has it in POWEROFF, like one that its
+// user has shut down.
 func (h host) endedWith(p oned.Placement) bool {
-	if h.downSince.IsZero() || p.Action != oned.ActionMonitor || !p.Run.Before(h.downSince) {
-		return false
-	}
-	lost := h.downSince
-	if heard := h.f.State.Machines[h.machine].Heard; heard > 0 {
-		lost = h.f.wall(heard)
-	} else if h.f.State.Spec.Host(h.machine) != nil {
-		lost = lost.Add(-noticeTime)
-	}
-	return !p.RunEnd.Before(lost.Add(-shutdownTime))
+	return !h.downSince.IsZero() && vmstate.StoppedWithHost(p, h.lastHeard(), h.downSince)
 }
 
-// offOnLostHost is for a VM that is off on a host that is proven off. It is moved like the others, although it is
-// off, and started after that.
-func (v judged) offOnLostHost(shared bool) []Finding {
-	switch {
-	case v.vm.State != oned.StatePoweroff || !v.host.endedWith(v.d.Last()):
-		return nil
-	case !shared:
-		return v.operator("it ran until its host was lost, and its disks are only there. Power that host on, then start the VM", OrderResume)
-	case v.vm.Resched:
-		return v.wait("it ran until its host was lost. OpenNebula's scheduler is to move it")
+// lastHeard returns the host's last sign of life before its newest proof or boot, or the earliest time that may be.
+func (h host) lastHeard() time.Time {
+	if heard := h.f.State.Machines[h.machine].Heard; heard > 0 {
+		return h.f.wall(heard)
 	}
-	return v.order(OrderResched, "it ran until its host was lost. OpenNebula moves it to another host, and then it can start")
+	if h.f.State.Spec.Host(h.machine) != nil {
+		return h.downSince.Add(-noticeTime)
+	}
+	return h.downSince
+}
+
+// offer returns the host with the defaults that it gives its VMs.
+func (h host) offer() oned.Offer {
+	offer := h.f.Offers[h.ID]
+	offer.Host = h.Host
+	return offer
+}
+
+// onLostHost is for a VM whose host is proven off (I3).
+//
+// No command that is ordered here can destroy a disk that has data. Only OrderRecreate deletes disks, and only those of
+// a VM that is being prepared. The others end an operation or change OpenNebula's state.
+func (c vmCase) onLostHost() []Finding {
+	f := c.host.f
+	switch {
+	case c.state.Phase == vmstate.Running: // see host.findings
+		return nil
+	case c.state.Phase == vmstate.PoweredOff:
+		return c.offOnLostHost()
+	case c.state.IsMeantToRun() && c.state.Phase != vmstate.Migrating && c.obstacle() != "":
+		return c.operator(c.obstacle()+", which is off. Power that host on, then start the VM", OrderResume)
+	case c.state.Phase == vmstate.Unknown && c.vm.Resched:
+		return c.toMove()
+	case c.state.Phase == vmstate.Unknown:
+		return c.orderUnlessElsewhere(orders[c.state.HostOff], "its host is off, so it can start on another one")
+	case c.state.HasDriver() && (!f.settled(f.Started) || !f.settled(c.host.downSince)):
+		return c.wait("its host is off. OpenNebula may still notice that the operation has failed")
+	}
+	return c.endOnLostHost()
+}
+
+// obstacle returns why the VM can run only on its own host, or "".
+func (c vmCase) obstacle() string {
+	storage := vmstate.Storage{Shared: c.host.f.Shared, BeforeVersion7: c.host.f.BeforeVersion7}
+	return vmstate.Obstacle(c.details, c.host.offer(), storage)
+}
+
+// endOnLostHost ends an operation that needs the host.
+func (c vmCase) endOnLostHost() []Finding {
+	next, here := orders[c.state.HostOff], c.host.Name
+	switch {
+	case c.state.Phase == vmstate.Migrating: // unlike the restart, a repair does not follow the VM to its source
+		return c.operator("it was being migrated to "+here+", which is off. --failure returns it to its earlier host. "+
+			"If it does not run there, OpenNebula then shows POWEROFF, and `onevm resume` starts it", OrderFailure)
+	case next == OrderRecreate:
+		return c.orderUnlessElsewhere(next, "its host is off, and it has never run there")
+	case c.state.Phase == vmstate.Booting, c.state.Phase == vmstate.Restoring: // elsewhere it boots from its disks
+		return c.orderUnlessElsewhere(next, "its host is off. OpenNebula moves only VMs that it counts as running, so this is the first step")
+	case next != "":
+		return c.order(next, "its host is off, so the operation can't finish")
+	case strings.HasPrefix(c.state.Name, "PROLOG"):
+		return c.operator("its files were being moved to "+here+", which is off. Power that host on first. "+c.howToFinishMove(), OrderShow)
+	case c.state.Phase == vmstate.ShuttingDown, c.state.Phase == vmstate.Deleting:
+		return c.operator("its host is off, so the operation can't finish. Files of it may be left there", OrderSuccess)
+	}
+	return c.operator("the operation needs "+here+", which is off. Power that host on first", OrderRetry)
+}
+
+// offOnLostHost is for a VM in POWEROFF on a host that is proven off. It is moved like the others, although it is off,
+// and started after that.
+func (c vmCase) offOnLostHost() []Finding {
+	switch {
+	case !c.host.endedWith(c.details.Last()):
+		return nil
+	case c.obstacle() != "":
+		return c.operator("it ran until its host was lost, and "+c.obstacle()+". Power that host on, then start the VM", OrderResume)
+	case c.vm.Resched:
+		return c.wait("it ran until its host was lost. OpenNebula's scheduler is to move it")
+	}
+	return c.orderUnlessElsewhere(OrderResched, "it ran until its host was lost. OpenNebula moves it to another host, and then it can start")
 }
 
 // offSinceMove is for a VM that was moved while it was off, and has not been started since. The move replaces
 // the time at which the VM ended with its own. So only a move that keepone has ordered shows that the VM ran until
 // its host was lost: the host hook also moves those whose guests shut down long before.
-func (v judged) offSinceMove() []Finding {
-	n := len(v.d.Placements)
-	if n < 2 || !v.d.Last().Run.IsZero() {
+func (c vmCase) offSinceMove() []Finding {
+	if !c.details.Last().Run.IsZero() {
 		return nil
 	}
-	before := v.d.Placements[n-2]
-	switch h, known := v.host.f.hostWith(before.HostID); {
+	before := vmstate.Previous(c.details)
+	switch h, known := c.host.f.hostWith(before.HostID); {
 	case !known || !h.endedWith(before):
-	case v.ordered(OrderResched).After(before.Run):
-		return v.order(OrderResume, "it ran until its earlier host, "+h.Name+", was lost")
-	case before.RunEnd.Sub(h.downSince) < hookTime && v.host.f.Wall.Sub(before.RunEnd) < doubtTime:
-		return v.operator("it was off when it was moved from "+h.Name+", which was lost. It ended with that host, or its guest shut down before. "+
+	case c.ordered(OrderResched).After(before.Run):
+		return c.order(OrderResume, "it ran until its earlier host, "+h.Name+", was lost")
+	case before.RunEnd.Sub(h.downSince) < hookTime && c.host.f.Wall.Sub(before.RunEnd) < doubtTime:
+		return c.operator("it was off when it was moved from "+h.Name+", which was lost. It ended with that host, or its guest shut down before. "+
 			"Start it if it is meant to run", OrderResume)
 	}
 	return nil
@@ -84,17 +141,17 @@ func (f Facts) hostWith(id int) (host, bool) {
 }
 
 // toMove is for a VM that OpenNebula has lost, and that its scheduler is to move.
-func (v judged) toMove() []Finding {
-	began := v.host.downSince
-	for _, later := range []time.Time{v.host.f.Started, v.ordered(OrderResched)} {
+func (c vmCase) toMove() []Finding {
+	began := c.host.downSince
+	for _, later := range []time.Time{c.host.f.Started, c.ordered(OrderResched)} {
 		if later.After(began) {
 			began = later
 		}
 	}
-	if v.host.f.Wall.Sub(began) < longestMove {
-		return v.wait("OpenNebula's scheduler is to move it. After a migration that has failed or was interrupted, OpenNebula 7 waits for 5 minutes")
+	if c.host.f.Wall.Sub(began) < longestMove {
+		return c.wait("OpenNebula's scheduler is to move it. After a migration that has failed or was interrupted, OpenNebula 7 waits for 5 minutes")
 	}
-	why := cmp.Or(v.d.Message, "it never moves VMs with PCI devices, and with LIVE_RESCHEDS = 1 none with pinned CPUs")
-	return v.finding(opennebula.NeedsOperator, "OpenNebula's scheduler was to move it, and has not: "+why+". Choose a host that has what it needs",
-		fmt.Sprintf("onevm migrate --enforce --poff-hard %d HOST", v.vm.ID))
+	why := cmp.Or(c.details.Message, "it never moves VMs with PCI devices, and with LIVE_RESCHEDS = 1 none with pinned CPUs")
+	return c.finding(opennebula.NeedsOperator, "OpenNebula's scheduler was to move it, and has not: "+why+". Choose a host that has what it needs",
+		fmt.Sprintf("onevm migrate --enforce --poff-hard %d HOST", c.vm.ID))
 }

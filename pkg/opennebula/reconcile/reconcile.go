@@ -1,5 +1,6 @@
 // Package reconcile finds what the loss of an OpenNebula front-end or of a host has left in OpenNebula,
-// and the command that repairs each. It only decides.
+// and the command that repairs each. It is the policy of a repair by an operator, on top of the table of states in
+// package vmstate, and does no I/O.
 //
 // OpenNebula forgets two things when oned ends: the host hook that it was running, and each operation
 // that a driver was carrying out. The VMs of the host then stay down, and the operation never ends.
@@ -17,15 +18,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-const (
-	// Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
-	// report all VMs every 3 minutes.
-	Settle = 4 * time.Minute
-	// longestBoot is more than a hypervisor takes to start a VM.
-	longestBoot = 15 * time.Minute
-)
+// Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
+// report all VMs every 3 minutes.
+const Settle = 4 * time.Minute
 
 // Facts are what Find decides from.
 type Facts struct {
@@ -44,6 +43,9 @@ type Facts struct {
 	VMs     []oned.VM
 	Details map[int]oned.Details // of the VMs that NeedDetails returns
 	Shared  map[int]bool         // datastores that every host can use
+	// BeforeVersion7 and Offers refine which VMs can start on another host. Without them the VM's own template decides.
+	BeforeVersion7 bool
+	Offers         map[int]oned.Offer // by host
 }
 
 // Finding is a finding with the order that carries out its command.
@@ -51,6 +53,11 @@ type Finding struct {
 	opennebula.Finding
 	Order  Order // empty: none is safe
 	HostID int
+	// InStatus means that the status names the VM in a problem of its own.
+	InStatus bool
+
+	// ifAbsent means that the finding holds only if the VM's host says that it does not run the VM.
+	ifAbsent bool
 }
 
 // Order is what Command does.
@@ -69,6 +76,15 @@ const (
 	// OrderShow changes nothing. It stands for a choice that only an operator can make.
 	OrderShow Order = "show"
 )
+
+// orders has the order for each command of the table of states. A repair leaves the choice of a host to the scheduler.
+var orders = map[vmstate.Command]Order{
+	vmstate.Migrate: OrderResched, vmstate.Resume: OrderResume, vmstate.Retry: OrderRetry,
+	vmstate.Succeed: OrderSuccess, vmstate.Fail: OrderFailure, vmstate.Recreate: OrderRecreate,
+}
+
+// Starts reports whether the order creates a process for its VM.
+func (o Order) Starts() bool { return o == OrderResched || o == OrderResume || o == OrderRetry }
 
 // command returns the order as an operator types it.
 func (o Order) command(vm int, host host) string {
@@ -93,7 +109,7 @@ func Find(f Facts) []Finding {
 		all = append(all, host.findings()...)
 		for _, vm := range host.vms {
 			if d, known := f.Details[vm.ID]; known && sameState(vm, d) {
-				all = append(all, host.judge(vm, d)...)
+				all = append(all, host.findingsOf(vm, d)...)
 			}
 		}
 	}
@@ -112,12 +128,11 @@ func NeedDetails(f Facts) []int {
 	for _, h := range f.Hosts {
 		host := f.host(h)
 		for _, vm := range host.vms {
-			switch {
-			case host.power == powerUnknown || vm.State == oned.StateActive && vm.LCM == oned.LCMRunning:
-			case vm.State == oned.StateActive:
+			switch phase := vmstate.OfListed(vm).Phase; {
+			case host.power == power.Unknown, phase == vmstate.Running, phase == vmstate.Resting:
+			case phase != vmstate.PoweredOff:
 				active = append(active, vm.ID)
-			case vm.State != oned.StatePoweroff:
-			case vm.Action == oned.ActionMonitor && !host.downSince.IsZero(), vm.Action == oned.ActionMigrate && host.power == powerOn:
+			case vm.Action == oned.ActionMonitor && !host.downSince.IsZero(), vm.Action == oned.ActionMigrate && host.power == power.Up:
 				off = append(off, vm.ID)
 			}
 		}

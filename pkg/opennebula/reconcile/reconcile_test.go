@@ -108,7 +108,7 @@ func TestEachState(t *testing.T) {
 		off, runs string
 	}{
 		{"RUNNING", "command onehost enable 1", nothing},
-		{"UNKNOWN", "command onevm resched 12", nothing},
+		{"UNKNOWN", "command onevm resched 12", "operator onevm resume 12"},
 		{"PROLOG", "command onevm recover --recreate 12", retry},
 		{"PROLOG_FAILURE", "command onevm recover --recreate 12", nothing},
 		{"BOOT BOOT_POWEROFF", success, retry},
@@ -125,12 +125,15 @@ func TestEachState(t *testing.T) {
 		{"SAVE_MIGRATE", byHandFailure, byHandFailure},
 		{"SAVE_STOP SAVE_SUSPEND BACKUP BACKUP_POWEROFF DISK_SNAPSHOT HOTPLUG HOTPLUG_SNAPSHOT HOTPLUG_NIC HOTPLUG_NIC_POWEROFF HOTPLUG_RESIZE " +
 			"HOTPLUG_SAVEAS HOTPLUG_SAVEAS_POWEROFF HOTPLUG_SAVEAS_SUSPENDED HOTPLUG_SAVEAS_UNDEPLOYED HOTPLUG_SAVEAS_STOPPED " +
-			"HOTPLUG_PROLOG_POWEROFF HOTPLUG_EPILOG_POWEROFF", failure, nothing},
-		{"EPILOG EPILOG_STOP EPILOG_UNDEPLOY", byHandRetry, byHandRetry},
-		{"EPILOG_FAILURE EPILOG_STOP_FAILURE EPILOG_UNDEPLOY_FAILURE LCM_INIT RESTORE DISK_RESIZE DISK_RESIZE_POWEROFF DISK_RESIZE_UNDEPLOYED " +
+			"HOTPLUG_PROLOG_POWEROFF HOTPLUG_EPILOG_POWEROFF DISK_RESIZE DISK_RESIZE_POWEROFF DISK_RESIZE_UNDEPLOYED " +
 			"DISK_SNAPSHOT_POWEROFF DISK_SNAPSHOT_REVERT_POWEROFF DISK_SNAPSHOT_DELETE_POWEROFF DISK_SNAPSHOT_SUSPENDED " +
-			"DISK_SNAPSHOT_DELETE_SUSPENDED DISK_SNAPSHOT_DELETE", byHandRetry, nothing},
-		{"SHUTDOWN SHUTDOWN_POWEROFF SHUTDOWN_UNDEPLOY CLEANUP_DELETE CLEANUP_RESUBMIT", byHandSuccess, nothing},
+			"DISK_SNAPSHOT_DELETE_SUSPENDED DISK_SNAPSHOT_DELETE", failure, nothing},
+		{"EPILOG EPILOG_STOP EPILOG_UNDEPLOY", byHandRetry, byHandRetry},
+		{"EPILOG_FAILURE EPILOG_STOP_FAILURE EPILOG_UNDEPLOY_FAILURE LCM_INIT RESTORE", byHandRetry, nothing},
+		// On a host that runs, Compare keeps these findings only if the host does not run the VM.
+		{"SHUTDOWN_POWEROFF", success, success},
+		{"SHUTDOWN SHUTDOWN_UNDEPLOY", byHandSuccess, success},
+		{"CLEANUP_DELETE CLEANUP_RESUBMIT", byHandSuccess, nothing},
 	}
 	names := make([]string, 100)
 	known := 0
@@ -185,14 +188,14 @@ func TestProof(t *testing.T) {
 		{"fenced", node(core.NodeFenced, core.LiveDown), "command onevm resched 12"},
 		{"down, but not proven", node(core.NodeDown, core.LiveDown), "command keepone fence n1"},
 		{"silent, not yet down", node(core.NodeSuspect, core.LiveSuspect), "wait"},
-		{"fenced, and heard after that", node(core.NodeFenced, core.LiveOnline), "operator onehost show 1"},
+		{"fenced, and heard after that", node(core.NodeFenced, core.LiveOnline), "wait"},
 		{"fenced, and the leader is new", node(core.NodeFenced, core.LiveUnknown), "wait"},
 		{"fenced, without a proof for the whole node", func(f *Facts) { f.State.Fences[0].Proofs[0].Kind = core.ProofStorage }, "wait"},
-		{"online", node(core.NodeOnline, core.LiveOnline), "operator onehost show 1"},
+		{"online", func(f *Facts) { node(core.NodeOnline, core.LiveOnline)(f); f.State.History = nil }, "operator onehost show 1"},
 		{"host without keepone, fenced and off", hostFence(core.FenceConfirmed, true), "command onevm resched 12"},
 		{"host without keepone, on again", hostFence(core.FenceConfirmed, false), "command keepone fence kvm1"},
 		{"host without keepone, off without a confirmed fence", hostFence(core.FenceFailed, true), "command keepone fence kvm1"},
-		{"unknown host", func(f *Facts) { f.Hosts[0].Name = "strange" }, "operator keepone config edit"},
+		{"unknown host", func(f *Facts) { f.Hosts[0].Name = "strange" }, "operator keepone config show --document"},
 		{"host without keepone, lost", func(f *Facts) { f.Hosts[0].Name = "kvm1" }, "command keepone fence kvm1"},
 		{"the front-end reaches no host", func(f *Facts) {
 			f.Hosts[0].Name = "kvm1"
@@ -288,7 +291,7 @@ func TestInterrupted(t *testing.T) {
 		want   string
 	}{
 		{"monitoring has not settled", 2, func(f *Facts, _ *oned.Details) { f.Started = at(-3 * time.Minute) }, "wait"},
-		{"a deployment since the start", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-10 * time.Minute) }, ""},
+		{"a deployment since the start", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-4 * time.Minute) }, ""},
 		{"one that takes too long", 2, func(_ *Facts, d *oned.Details) { d.Placements[0].Run = at(-20 * time.Minute) }, retry},
 		{"disks that are copied since the start", 1, func(_ *Facts, d *oned.Details) { d.Placements[0].Prolog = at(-20 * time.Minute) }, ""},
 		{"disks that are copied again", 1, retried(-20 * time.Minute), ""},

@@ -11,6 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 // Place is a machine that may run VMs, with those that its hypervisor reports.
@@ -36,11 +38,13 @@ type Comparison struct {
 	Places     []Place         // empty: not asked
 	// Later has OpenNebula's VMs after the Places have answered. Empty: they were not read again.
 	Later []oned.VM
+	// Unconfirmed is what Confirm has returned.
+	Unconfirmed opennebula.Unconfirmed
 }
 
-// OrdersVM reports whether a command may start a VM, now or as a consequence. Then the Places are needed.
+// OrdersVM reports whether the Places are needed: a command may start a VM, or a finding depends on what a host runs.
 func OrdersVM(found []Finding) bool {
-	return slices.ContainsFunc(found, func(f Finding) bool { return f.VM != opennebula.NoVM && f.Order != "" })
+	return slices.ContainsFunc(found, func(f Finding) bool { return f.ifAbsent || (f.VM != opennebula.NoVM && f.Order != "") })
 }
 
 // Agrees reports whether every machine was asked, and runs only VMs that OpenNebula has there.
@@ -60,12 +64,45 @@ func (f Comparison) Compare(found []Finding) []Finding {
 			one = one.blocked(opennebula.NeedsWait, "keepone first compares which VMs run where", "")
 		case slices.ContainsFunc(misplaced, func(m Finding) bool { return m.VM == one.VM }):
 			continue
+		case f.isListedAsUnconfirmed(one): // it gets the finding of such a VM
+			continue
+		case one.ifAbsent && !f.saysAbsent(one.HostID, one.VM):
+			continue
 		default:
 			one = f.checked(one)
 		}
 		all = append(all, one)
 	}
-	return append(append(all, misplaced...), f.unasked()...)
+	return slices.Concat(all, misplaced, f.unconfirmedFindings(all, misplaced), f.unasked())
+}
+
+// saysAbsent reports whether a host has responded, and does not run the VM.
+func (f Comparison) saysAbsent(host, vm int) bool {
+	return slices.ContainsFunc(f.Places, func(p Place) bool {
+		_, runs := p.domain(vm)
+		return p.HostID == host && p.Failure == "" && !runs
+	})
+}
+
+// domain returns the VM with an ID, if the place runs it.
+func (p Place) domain(vm int) (libvirt.VM, bool) {
+	at := slices.IndexFunc(p.VMs, func(domain libvirt.VM) bool { return domain.ID == vm })
+	if at < 0 {
+		return libvirt.VM{}, false
+	}
+	return p.VMs[at], true
+}
+
+// silentTarget returns a host that may run the VM after a failed migration and has not responded (I3).
+func (f Comparison) silentTarget(vm int) (Place, bool) {
+	for _, possible := range vmstate.PossibleCopies(f.Details[vm]) {
+		for _, p := range f.Places {
+			if possible.IsFailedMigration() && p.HostID == possible.HostID && p.Failure != "" {
+				return p, true
+			}
+		}
+	}
+	return Place{}, false
 }
 
 // checked returns the finding about a VM without its order if that could start a second copy.
@@ -74,8 +111,12 @@ func (f Comparison) checked(one Finding) Finding {
 		return p.HostID == one.HostID && slices.ContainsFunc(p.VMs, func(vm libvirt.VM) bool { return vm.ID == one.VM })
 	})
 	unknown := slices.IndexFunc(f.Places, func(p Place) bool { return p.Failure != "" })
+	target, isSilent := f.silentTarget(one.VM)
 	switch {
 	case one.Order == "":
+	case isSilent && one.Order.Starts():
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("since a migration it may run on %s, which keepone can't ask: %s. "+
+			"Use the command only if it does not run there", target.Name, target.Failure), one.Command)
 	case runs && one.Order != OrderFailure:
 		return one.blocked(opennebula.NeedsWait, "it runs there. OpenNebula corrects its state with the next report of the host", "")
 	case one.Order == OrderRetry && !f.settledFor(one.HostID):
@@ -107,29 +148,26 @@ func (f Finding) blocked(needs opennebula.Needs, reason, command string) Finding
 
 // makesDisks reports whether the order replaces the disks of the VM with new ones from its images.
 func (f Finding) makesDisks() bool {
-	return f.Order == OrderRecreate || f.Order == OrderRetry && strings.TrimSuffix(f.State, failureSuffix) == "PROLOG"
+	return f.Order == OrderRecreate || (f.Order == OrderRetry && vmstate.Named(f.State).Phase == vmstate.Preparing)
 }
 
 // outdated reports whether OpenNebula may be wrong about whether a VM is meant to run. A host that was lost
-// after the turn of the volume ran the VM until then.
+// after the turn of the volume ran the VM until then, if it has confirmed the VM.
 func (f Comparison) outdated(one Finding) bool {
 	at := slices.IndexFunc(f.Hosts, func(h oned.Host) bool { return h.ID == one.HostID })
-	return f.beganBefore(one) && (at < 0 || !f.host(f.Hosts[at]).downSince.After(f.turned()))
+	wasLostLater := at >= 0 && f.host(f.Hosts[at]).downSince.After(f.turned())
+	d := f.Details[one.VM]
+	stoppedBefore := d.State == oned.StatePoweroff && d.Last().RunEnd.Before(f.turned())
+	if vmstate.IsUnconfirmed(f.Unconfirmed, one.VM, d, f.turned()) {
+		return true
+	}
+	return f.beganBefore(one) && (!wasLostLater || stoppedBefore)
 }
 
 // beganBefore reports whether OpenNebula's record of a VM is older than the turn of the volume.
 func (f Comparison) beganBefore(one Finding) bool {
 	turned := f.turned()
-	if turned.IsZero() {
-		return false
-	}
-	last := f.Details[one.VM].Last()
-	for _, began := range []time.Time{last.Start, last.Prolog, last.Run, last.Epilog} {
-		if began.After(turned) {
-			return false
-		}
-	}
-	return true
+	return !turned.IsZero() && vmstate.IsOlderThan(f.Details[one.VM], turned)
 }
 
 // IsFromBefore reports whether a VM is older than the state that the volume has got.
@@ -165,7 +203,7 @@ func (f Comparison) misplaced() []Finding {
 	for _, place := range f.Places {
 		for _, runs := range place.VMs {
 			vm, has := known[runs.ID]
-			stranger := !has || !runs.Created.IsZero() && !vm.Created.IsZero() && !runs.Created.Equal(vm.Created)
+			stranger := !has || isAnotherVM(runs, vm)
 			stop := fmt.Sprintf("virsh --connect qemu:///system shutdown one-%d", runs.ID)
 			one := Finding{HostID: place.HostID, Finding: opennebula.Finding{
 				Host: place.Name, VM: runs.ID, Name: strings.TrimSpace(runs.Name), State: "not in OpenNebula", Needs: opennebula.NeedsOperator, Command: stop,
@@ -192,10 +230,15 @@ func (f Comparison) misplaced() []Finding {
 	return all
 }
 
+// isAnotherVM reports whether a domain has the ID of a VM, and was created at another time.
+func isAnotherVM(domain libvirt.VM, vm oned.VM) bool {
+	return !domain.Created.IsZero() && !vm.Created.IsZero() && !domain.Created.Equal(vm.Created)
+}
+
 // migratesFrom reports whether OpenNebula migrates a VM from a place, so that it may run on two hosts. In a volume
 // that was turned back the migration is long over, and the VM may run on any host (I3).
 func (f Comparison) migratesFrom(vm oned.VM, place Place) bool {
-	if vm.State != oned.StateActive || phaseOf(vm.LCM) != phaseMigrate {
+	if vmstate.OfListed(vm).Phase != vmstate.Migrating {
 		return false
 	}
 	placements := f.Details[vm.ID].Placements
@@ -244,12 +287,12 @@ func (f Facts) Ask() (places []Place, off []bool) {
 	for _, h := range f.Hosts {
 		host := f.host(h)
 		known[host.machine] = true
-		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == powerOff)
+		places, off = append(places, Place{Name: h.Name, HostID: h.ID, Machine: host.machine}), append(off, host.power == power.Off)
 	}
 	for _, m := range f.State.Spec.Machines() {
 		if !known[m.Name] && !m.Witness {
 			host := f.host(oned.Host{ID: NoHost, Name: string(m.Name)})
-			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == powerOff)
+			places, off = append(places, Place{Name: string(m.Name), HostID: NoHost, Machine: m.Name}), append(off, host.power == power.Off)
 		}
 	}
 	return places, off
@@ -257,5 +300,5 @@ func (f Facts) Ask() (places []Place, off []bool) {
 
 // IsOff reports whether a host of OpenNebula is proven off.
 func (f Facts) IsOff(host int) bool {
-	return slices.ContainsFunc(f.Hosts, func(h oned.Host) bool { return h.ID == host && f.host(h).power == powerOff })
+	return slices.ContainsFunc(f.Hosts, func(h oned.Host) bool { return h.ID == host && f.host(h).power == power.Off })
 }

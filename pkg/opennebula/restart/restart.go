@@ -2,13 +2,21 @@
 // the front-end, and works in passes. Each pass reads keepone's State and OpenNebula again, so the next holder
 // continues where this one has ended.
 //
-//	restart.go  the loop, and what it works with
-//	survey.go   reads OpenNebula, and asks the hosts which VMs they run
-//	judge.go    decides the next command for one VM; does no I/O
-//	place.go    chooses the hosts; does no I/O
-//	pass.go     one pass: disables hosts, stores what it is about to do, enables hosts again
-//	order.go    cuts off the lost clients, and gives OpenNebula the commands
-//	silent.go   has a host powered off that hangs
+//	restart.go      the loop, and what it works with
+//	pass.go         one pass: read, decide, store, send
+//	loss.go         finds the lost machines, and stores their rows
+//	survey.go       what a pass knows about OpenNebula
+//	hypervisors.go  asks the hosts which VMs they run
+//	policy.go       decides about one VM, from the table in package vmstate; does no I/O
+//	place.go        chooses the hosts; does no I/O
+//	update.go       enters the decisions into the row of a loss
+//	commands.go     sends the commands
+//	record.go       what is remembered about a VM between passes
+//	cutoff.go       cuts off the lost clients of Ceph
+//	logins.go       closes the connections of drivers to a dead host
+//	hosts.go        disables a lost host, and returns it to use
+//	silent.go       has a host powered off that hangs
+//	forecast.go     the same decisions for `keepone what-if`
 //
 // A VM starts on another host only if its own is proven off as a whole (I3), and no host reports it. Every other
 // start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.
@@ -56,7 +64,8 @@ type VMChanger interface {
 	Act(ctx context.Context, vm int, action string) error
 }
 
-// Cloud is the OpenNebula of one front-end.
+// Cloud is the OpenNebula of one front-end. Locked VMs are restarted only if it also has the methods Lock and Unlock
+// of *oned.Client, and VMs with the driver fs_lvm_ssh only if it has Version.
 type Cloud interface {
 	Reader
 	HostChanger
@@ -85,6 +94,14 @@ type Machines interface {
 	EndLogins(ctx context.Context, host string) error
 }
 
+// LoginCounter is an optional part of Machines. Without it, a VM that was being started on a dead host waits for
+// minutes if OpenNebula's driver does not report its failure.
+type LoginCounter interface {
+	// EndAndCountLogins is EndLogins. It returns how many processes of the front-end were working with the host, or a
+	// negative number if that is unknown.
+	EndAndCountLogins(ctx context.Context, host string) (int, error)
+}
+
 // Locks finds and cuts off the clients of Ceph that have the locks of disks.
 type Locks interface {
 	// Owners returns the addresses of the clients, by image. With an error it returns those that it has found.
@@ -109,35 +126,27 @@ type Restarter struct {
 	memory
 }
 
-// memory is what a Restarter keeps between passes. The next one begins without it, which only repeats work.
+// memory is what a Restarter keeps between passes. The next Restarter begins without it, which only repeats work.
 type memory struct {
-	swept   bool // a pass has looked for hosts that an earlier state of the volume has as lost
-	vms     map[int]*vmMemory
-	asked   map[int]answer    // by host
-	tested  map[int]loginTest // by host
-	logins  map[int]time.Time // when they were ended last, by host
-	fences  map[core.NodeName]*fenceTry
-	power   *power.Reader
-	fencing clock.Group
-	running context.Context // of Run: a request for a fence outlasts its pass
-	failure string          // of the last pass
+	swept    bool // a pass has looked for hosts that an earlier state of the volume has as lost
+	vms      map[int]*vmRecord
+	queries  map[queryKey]*queries
+	logins   map[int]loginRecord // by host
+	agents   map[int]*agentStart // by host
+	fences   map[core.NodeName]*fenceTry
+	power    *power.Reader
+	fencing  clock.Group
+	querying clock.Group
+	running  context.Context // of Run, because queries and requests for a fence outlast their pass
+	failure  string          // of the last pass
 }
 
-// vmMemory is about one VM that is to run again.
-type vmMemory struct {
-	state   string
-	since   time.Time       // in that state, at least
-	ordered time.Time       // its last command
-	started bool            // this Restarter has ordered its present start
-	tries   int             // starts on a host that runs
-	cut     bool            // the clients of its disks were cut off, or that has failed
-	refused map[int]refusal // by host
-}
-
-// refusal is OpenNebula's answer to a move to one host.
-type refusal struct {
-	at   time.Time
-	text string
+// newMemory returns the memory of a Restarter that has made no pass.
+func newMemory() memory {
+	return memory{
+		vms: map[int]*vmRecord{}, queries: map[queryKey]*queries{}, logins: map[int]loginRecord{},
+		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{},
+	}
 }
 
 const (
@@ -168,10 +177,8 @@ func (r *Restarter) Run(ctx context.Context) {
 		r.grant = *g
 	}
 	r.started = clock.Now(ctx).Add(-r.Cluster.Now().Sub(StartOrdered(state, r.Service)))
-	r.memory = memory{
-		vms: map[int]*vmMemory{}, asked: map[int]answer{}, tested: map[int]loginTest{},
-		logins: map[int]time.Time{}, fences: map[core.NodeName]*fenceTry{},
-	}
+	r.memory = newMemory()
+	defer r.querying.Wait()
 	defer r.fencing.Wait()
 	ctx, cancel := clock.WithCancel(ctx)
 	defer cancel()
@@ -259,6 +266,8 @@ func (r *Restarter) logFailure(ctx context.Context, err error) {
 func (r *Restarter) localFacts(s *core.State) string {
 	var text strings.Builder
 	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
+	key := string(r.Service)
+	fmt.Fprint(&text, " ", s.Rows(opennebula.UnconfirmedVMs.Name)[key].Version, s.Rows(opennebula.UnlockedVMs.Name)[key].Version)
 	for _, name := range s.NodeNames() {
 		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
 	}

@@ -48,7 +48,7 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 
 // activeOn returns the VMs that OpenNebula counts as running on a host, which may be nil.
 func (s *survey) activeOn(h *host) (vms []int) {
-	for _, vm := range s.vms {
+	for _, vm := range s.VMs {
 		if h != nil && vm.HostID == h.ID && vm.State == oned.StateActive {
 			vms = append(vms, vm.ID)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 // The whole loop runs in the scenarios guests-* of test/scenario. These tests are about single decisions.
@@ -22,11 +23,14 @@ var began = time.Unix(1_800_000_000, 0) // of the front-end
 
 // newSurvey has the hosts 0, which is off, and 1 and 2, which run nothing and have room for two VMs each.
 func newSurvey() *survey {
-	s := &survey{now: began.Add(time.Hour), started: began, details: map[int]oned.Details{}, shared: map[int]bool{0: true}, asked: true}
+	s := &survey{now: began.Add(time.Hour), started: began, asked: true, canUnlock: true}
+	s.Details = map[int]oned.Details{}
+	s.Storage.Shared = map[int]bool{0: true}
 	for id, name := range []string{"n1", "n2", "n3"} {
 		h := &host{Offer: oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 2}}, machine: power.Machine{Name: core.NodeName(name), State: power.Off}}
 		if id > 0 {
-			h.machine.State, h.domains = power.Up, libvirt.Domains{}
+			h.machine.State = power.Up
+			h.response = response{askedAt: s.now, domains: libvirt.Domains{}}
 		}
 		s.hosts = append(s.hosts, h)
 	}
@@ -44,44 +48,44 @@ func (s *survey) add(state string, hosts ...int) int {
 	for _, h := range hosts {
 		d.Placements = append(d.Placements, oned.Placement{HostID: h, Start: s.now, Prolog: s.now, Run: s.now})
 	}
-	id := len(s.vms)
-	s.vms, s.details[id] = append(s.vms, oned.VM{ID: id, State: d.State, LCM: d.LCM, HostID: d.Last().HostID}), d
+	id := len(s.VMs)
+	s.VMs, s.Details[id] = append(s.VMs, oned.VM{ID: id, State: d.State, LCM: d.LCM, HostID: d.Last().HostID}), d
 	return id
 }
 
 func (s *survey) change(vm int, do func(*oned.Details)) {
-	d := s.details[vm]
+	d := s.Details[vm]
 	do(&d)
-	s.details[vm] = d
+	s.Details[vm] = d
 }
 
 func (s *survey) planned(atOnce int) plan {
-	p, memory := plan{}, map[int]*vmMemory{}
-	for vm := range s.details {
-		memory[vm] = &vmMemory{since: s.now}
-		p[vm] = s.judge(vm, *memory[vm])
+	p, memory := plan{}, map[int]*vmRecord{}
+	for vm := range s.Details {
+		memory[vm] = &vmRecord{since: s.now}
+		p[vm] = s.caseOf(vm, *memory[vm]).decide()
 	}
 	s.place(p, memory, atOnce)
 	return p
 }
 
 func TestStatesOnADeadHost(t *testing.T) {
-	for want, states := range map[verdict][]string{
-		{order: orderLose}:                    {"RUNNING"},
-		{order: orderMigrate}:                 {"UNKNOWN"},
-		{order: orderRevive}:                  {"POWEROFF"},
-		{}:                                    {"BOOT", "BOOT_POWEROFF", "BOOT_UNKNOWN", "PROLOG_MIGRATE_UNKNOWN"}, // the driver has to fail first
-		{order: orderSuccess}:                 {"BOOT_FAILURE", "BOOT_MIGRATE_FAILURE", "PROLOG_MIGRATE_UNKNOWN_FAILURE"},
-		{order: orderFailure}:                 {"MIGRATE", "SAVE_STOP", "SAVE_SUSPEND", "HOTPLUG", "HOTPLUG_NIC", "DISK_SNAPSHOT", "DISK_RESIZE", "BACKUP"},
-		{fate: fateLeft, order: orderSuccess}: {"SHUTDOWN_POWEROFF"},
-		{fate: fateLeft, order: orderFailure}: {"BACKUP_POWEROFF", "HOTPLUG_PROLOG_POWEROFF", "DISK_SNAPSHOT_SUSPENDED"},
-		{fate: fateLeft}:                      {"SHUTDOWN", "SHUTDOWN_UNDEPLOY", "EPILOG", "CLEANUP_DELETE", "RESTORE", "PROLOG_MIGRATE_POWEROFF", "PROLOG_FAILURE"}, // the last one has run
-		{fate: fateWaits}:                     {"SAVE_MIGRATE", "PROLOG_MIGRATE", "PROLOG_RESUME"},
+	for want, states := range map[decision][]string{
+		{command: vmstate.ReportLost}:    {"RUNNING"},
+		{command: vmstate.Migrate}:       {"UNKNOWN"},
+		{command: vmstate.ReportRunning}: {"POWEROFF"},
+		{}:                               {"BOOT", "BOOT_POWEROFF", "BOOT_UNKNOWN", "PROLOG_MIGRATE_UNKNOWN"}, // the driver has to fail first
+		{command: vmstate.Succeed}:       {"BOOT_FAILURE", "BOOT_MIGRATE_FAILURE", "PROLOG_MIGRATE_UNKNOWN_FAILURE"},
+		{command: vmstate.Fail}:          {"MIGRATE", "SAVE_STOP", "SAVE_SUSPEND", "HOTPLUG", "HOTPLUG_NIC", "DISK_SNAPSHOT", "DISK_RESIZE", "BACKUP"},
+		{outcome: leftOff, command: vmstate.Succeed}: {"SHUTDOWN_POWEROFF"},
+		{outcome: leftOff, command: vmstate.Fail}:    {"BACKUP_POWEROFF", "HOTPLUG_PROLOG_POWEROFF", "DISK_SNAPSHOT_SUSPENDED"},
+		{outcome: leftOff}:                           {"SHUTDOWN", "SHUTDOWN_UNDEPLOY", "EPILOG", "CLEANUP_DELETE", "RESTORE", "PROLOG_MIGRATE_POWEROFF", "PROLOG_FAILURE"}, // the last one has run
+		{outcome: waiting}:                           {"SAVE_MIGRATE", "PROLOG_MIGRATE", "PROLOG_RESUME"},
 	} {
 		for _, state := range states {
 			s := newSurvey()
 			vm := s.add(state, 1, 0)
-			if got := s.planned(4)[vm]; got.fate != want.fate || got.order != want.order {
+			if got := s.planned(4)[vm]; got.outcome != want.outcome || got.command != want.command {
 				t.Errorf("%s: %+v, want %+v", state, got, want)
 			}
 		}
@@ -91,28 +95,32 @@ func TestStatesOnADeadHost(t *testing.T) {
 func TestOnlyANewVMIsRecreated(t *testing.T) {
 	s := newSurvey()
 	vm := s.add("PROLOG_FAILURE", 0)
-	s.details[vm].Placements[0].Run = time.Time{}
-	if got := s.planned(4)[vm]; got.order != orderRecreate {
+	s.Details[vm].Placements[0].Run = time.Time{}
+	if got := s.planned(4)[vm]; got.command != vmstate.Recreate {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestNoStartOfAVMThatMayRun(t *testing.T) {
 	for name, change := range map[string]func(*survey){
-		"its host is silent":   func(s *survey) { s.hosts[0].machine.State = power.Silent },
-		"its host may boot":    func(s *survey) { s.hosts[0].machine.State = power.Unknown },
-		"another host runs it": func(s *survey) { s.hosts[2].domains[0] = false },
-		"libvirt is silent":    func(s *survey) { s.hosts[0].machine.State = power.Up },
-		"its disks are local":  func(s *survey) { s.shared = nil },
-		"one disk is local":    func(s *survey) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
-		"it has a TPM": func(s *survey) {
-			s.change(0, func(d *oned.Details) { d.HostFiles, d.Placements[0].Driver = true, "ceph" })
+		"its host is silent":      func(s *survey) { s.hosts[0].machine.State = power.Silent },
+		"its host may boot":       func(s *survey) { s.hosts[0].machine.State = power.Unknown },
+		"another host runs it":    func(s *survey) { s.hosts[2].domains[0] = false },
+		"libvirt is silent":       func(s *survey) { s.hosts[0].machine.State = power.Up },
+		"its disks are local":     func(s *survey) { s.Storage.Shared = nil },
+		"one disk is local":       func(s *survey) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
+		"it has a TPM":            func(s *survey) { s.change(0, func(d *oned.Details) { d.TPM = "tpm-crb" }) },
+		"its host gives it a TPM": func(s *survey) { s.hosts[0].TPM = "tpm-crb" },
+		"it is unconfirmed":       func(s *survey) { s.unconfirmed.VMs = []int{0} },
+		"the hosts were not asked since a rollback": func(s *survey) {
+			s.turned = s.now.Add(time.Second)
+			s.unconfirmed.AndAbove = true
 		},
 	} {
 		s := newSurvey()
 		vm := s.add("UNKNOWN", 0)
 		change(s)
-		if got := s.planned(4)[vm]; got.fate != fateWaits || got.order != "" {
+		if got := s.planned(4)[vm]; got.outcome != waiting || got.command != "" {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -121,8 +129,8 @@ func TestNoStartOfAVMThatMayRun(t *testing.T) {
 func TestAStartWithoutADriverEndsTheLogins(t *testing.T) {
 	s := newSurvey()
 	vm := s.add("BOOT_POWEROFF", 0)
-	s.details[vm].Placements[0].Run = began.Add(-time.Second)
-	if got := s.planned(4)[vm]; got.order != orderSuccess || !got.hangs {
+	s.Details[vm].Placements[0].Run = began.Add(-time.Second)
+	if got := s.planned(4)[vm]; got.command != vmstate.Succeed || !got.hangs {
 		t.Errorf("%+v", got)
 	}
 }
@@ -131,17 +139,17 @@ func TestARunningVMDoesNotStayInPoweroff(t *testing.T) {
 	s := newSurvey()
 	vm := s.add("POWEROFF", 1)
 	s.hosts[1].domains[vm] = false
-	if got := s.planned(4)[vm]; got.order != orderRevive || got.fate != fateWorking {
+	if got := s.planned(4)[vm]; got.command != vmstate.ReportRunning || got.outcome != inProgress {
 		t.Errorf("%+v", got)
 	}
 }
 
 func TestMigrationFromADeadHost(t *testing.T) {
-	for want, domains := range map[order]libvirt.Domains{orderSuccess: {0: false}, "": {0: true}, orderFailure: {}} {
+	for want, domains := range map[vmstate.Command]libvirt.Domains{vmstate.Succeed: {0: false}, "": {0: true}, vmstate.Fail: {}} {
 		s := newSurvey()
 		vm := s.add("MIGRATE", 0, 1)
 		s.hosts[1].domains = domains
-		if got := s.planned(4)[vm]; got.order != want {
+		if got := s.planned(4)[vm]; got.command != want {
 			t.Errorf("its target has %v: %+v", domains, got)
 		}
 	}
@@ -156,14 +164,14 @@ func TestPlacement(t *testing.T) {
 	s.rules = map[int]oned.Rules{0: {With: []int{0, 4}}, 1: {Never: []int{1}}, 4: {With: []int{0, 4}}}
 	p := s.planned(1)
 	for vm, want := range []struct {
-		host  string
-		order order
-	}{{"n2", orderMigrate}, {"n3", orderMigrate}, {"n3", ""}, {"", ""}, {"n2", orderLose}} {
-		if got := p[vm]; got.order != want.order || (got.target == nil) != (want.host == "") || got.target != nil && got.target.Name != want.host {
+		host    string
+		command vmstate.Command
+	}{{"n2", vmstate.Migrate}, {"n3", vmstate.Migrate}, {"n3", ""}, {"", ""}, {"n2", vmstate.ReportLost}} {
+		if got := p[vm]; got.command != want.command || (got.target == nil) != (want.host == "") || got.target != nil && got.target.Name != want.host {
 			t.Errorf("VM %d: %+v, want %+v", vm, got, want)
 		}
 	}
-	if p[3].waits != opennebula.ForCapacity {
+	if p[3].waitsFor != opennebula.ForCapacity {
 		t.Errorf("%+v", p[3])
 	}
 }
@@ -237,15 +245,15 @@ func TestChangeDuringAPass(t *testing.T) {
 		s, state := newSurvey(), newState()
 		vm := s.add("UNKNOWN", 0)
 		s.change(vm, func(d *oned.Details) { d.Needs.Images = []string{"disk"} })
-		o := &outside{state: newState(), details: map[int]oned.Details{vm: s.details[vm]}}
+		o := &outside{state: newState(), details: map[int]oned.Details{vm: s.Details[vm]}}
 		want := []string{"10.0.0.1:0/1", "migrate"}
 		if change != nil {
 			change(o)
 			want = nil
 		}
-		r := Restarter{Node: "n2", Service: "one", Cluster: o, Cloud: o, Locks: o, Log: slog.New(slog.DiscardHandler), memory: memory{vms: map[int]*vmMemory{}}}
-		err := errors.Join(r.cutOffClients(t.Context(), &state, s, s.hosts[0], []int{vm}), r.command(t.Context(), &state, s, vm, s.planned(4)[vm]))
-		if !slices.Equal(o.changed, want) || err != nil && !errors.Is(err, errChanged) {
+		r := Restarter{Node: "n2", Service: "one", Cluster: o, Cloud: o, Locks: o, Log: slog.New(slog.DiscardHandler), memory: newMemory()}
+		err := errors.Join(r.cutOffClients(t.Context(), &state, s, s.hosts[0], []int{vm}), r.send(t.Context(), &state, s, vm, s.planned(4)[vm]))
+		if !slices.Equal(o.changed, want) || err != nil && !errors.Is(err, errOutdated) {
 			t.Errorf("%s: %v, %v", name, o.changed, err)
 		}
 	}
@@ -257,11 +265,11 @@ func TestFailedMigrationIsNoStart(t *testing.T) {
 	vm := s.add("RUNNING", 1, 2, 1)
 	s.at = core.Time(time.Hour)
 	s.hosts[1].machine.Down = s.at.Add(-time.Second)
-	if s.isHit(vm, s.details[vm], s.hosts[1], 0) {
+	if s.isHit(vm, s.Details[vm], s.hosts[1], 0) {
 		t.Error("a VM that was started after the boot is hit")
 	}
 	s.change(vm, func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: 2, Start: s.now.Add(-time.Minute)} })
-	if !s.isHit(vm, s.details[vm], s.hosts[1], 0) {
+	if !s.isHit(vm, s.Details[vm], s.hosts[1], 0) {
 		t.Error("it is not hit")
 	}
 }

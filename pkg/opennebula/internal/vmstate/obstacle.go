@@ -1,0 +1,64 @@
+package vmstate
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// Storage is what decides whether the disks of a VM can be used from another host.
+type Storage struct {
+	Shared map[int]bool // the system datastores that every host can use
+	// BeforeVersion7 is set for OpenNebula 6, whose driver fs_lvm_ssh needs the old host to move a VM.
+	BeforeVersion7 bool
+}
+
+// SANDriver keeps disks in logical volumes on a SAN, and the VM's other files on the host.
+const SANDriver = "fs_lvm_ssh"
+
+var (
+	// localDrivers keep the disks of a VM on its host, or give it a device there.
+	localDrivers = []string{"ssh", "local", "dev"}
+	// sharedDirectoryDrivers keep the VM's directory, and so its UEFI variables, on a shared file system.
+	sharedDirectoryDrivers = []string{"shared", "qcow2", "fs_lvm"}
+)
+
+// UsesDriver reports whether a disk or the system datastore of the VM has this TM_MAD.
+func UsesDriver(d oned.Details, driver string) bool {
+	return d.Last().Driver == driver || slices.Contains(d.Needs.Drivers, driver)
+}
+
+// Obstacle returns why the VM can run only on its present host, or "" if it can start on another one.
+func Obstacle(d oned.Details, host oned.Offer, storage Storage) string {
+	hasLocalDisk := slices.ContainsFunc(localDrivers, func(driver string) bool { return UsesDriver(d, driver) })
+	switch {
+	case hasLocalDisk, !storage.Shared[d.Last().Datastore]:
+		return "its disks are only on " + host.Name
+	case storage.BeforeVersion7 && UsesDriver(d, SANDriver):
+		return "OpenNebula 6 can't move disks of the driver " + SANDriver + " without " + host.Name
+	case d.Needs.PCI:
+		return "it has a PCI device of " + host.Name
+	case hasTPM(d, host):
+		return "the state of its TPM is only on " + host.Name
+	case hasLocalUEFIVariables(d, host):
+		return "its UEFI variables are only on " + host.Name
+	}
+	return ""
+}
+
+// HasFilesOnHost reports whether the VM has UEFI variables or a TPM whose state is only on its host.
+func HasFilesOnHost(d oned.Details, host oned.Offer) bool {
+	return hasTPM(d, host) || hasLocalUEFIVariables(d, host)
+}
+
+func hasLocalUEFIVariables(d oned.Details, host oned.Offer) bool {
+	return oned.IsUEFI(cmp.Or(d.Firmware, host.Firmware)) && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver)
+}
+
+// hasTPM reports whether the VM has a TPM. While the VM runs, libvirt keeps the TPM's state on the host, whatever the
+// datastore is. Without that state, a disk that the TPM unlocks asks for its recovery key.
+func hasTPM(d oned.Details, host oned.Offer) bool {
+	unexplainedFiles := d.HostFiles && !oned.IsUEFI(d.Firmware)
+	return d.TPM != "" || host.TPM != "" || unexplainedFiles
+}

@@ -1,0 +1,191 @@
+package reconcile
+
+import (
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file is about VMs on a host that is up.
+
+// onLiveHost is for an active VM whose operation, if it has one, has not failed.
+func (c vmCase) onLiveHost() []Finding {
+	switch c.state.Phase {
+	case vmstate.Running:
+		return nil
+	case vmstate.Unknown:
+		return c.lostTrack()
+	case vmstate.ShuttingDown:
+		return c.unfinishedShutdown()
+	}
+	began := vmstate.Began(c.details)
+	if began.IsZero() {
+		return c.operationOfEarlierBoot()
+	}
+	if retried := c.ordered(OrderRetry); retried.After(began) {
+		began = retried
+	}
+	f := c.host.f
+	hasLostDriver := began.Before(f.Started) // drivers stop with the front-end
+	takesTooLong := c.state.Phase == vmstate.Booting && f.Wall.Sub(began) >= vmstate.LongestBoot
+	switch {
+	case !hasLostDriver && !takesTooLong:
+		return nil
+	case !f.settled(f.Started):
+		return c.wait("it was interrupted by the restart of the front-end. OpenNebula may still correct its state")
+	}
+	return c.interrupted()
+}
+
+// ranBeforeReboot reports whether the VM's host has booted since OpenNebula recorded the VM's start.
+func (c vmCase) ranBeforeReboot() bool {
+	return vmstate.RunsSince(c.details, c.details.Last()).Before(c.host.downSince)
+}
+
+// lostTrack is for a VM in UNKNOWN. OpenNebula corrects that state only if it monitors the host.
+func (c vmCase) lostTrack() []Finding {
+	switch {
+	case c.ranBeforeReboot():
+		return ifAbsent(c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted"))
+	case c.host.lost(), !c.host.f.settled(c.host.f.Started): // the host has a finding of its own
+		return nil
+	}
+	return ifAbsent(c.operator("OpenNebula has lost track of it, and its host does not run it. Start it if it is meant to run", OrderResume))
+}
+
+// unfinishedShutdown is for a VM that is being shut down. OpenNebula does not record when that began.
+func (c vmCase) unfinishedShutdown() []Finding {
+	if !c.host.f.settled(c.host.f.Started) && !c.ranBeforeReboot() {
+		return nil
+	}
+	return ifAbsent(c.order(orders[c.state.HostUp], "it was being shut down, and its host does not run it any more"))
+}
+
+// operationOfEarlierBoot is for an operation on a running VM whose beginning OpenNebula does not record.
+func (c vmCase) operationOfEarlierBoot() []Finding {
+	if c.state.Phase != vmstate.Busy || !c.ranBeforeReboot() {
+		return nil
+	}
+	return ifAbsent(c.operator("its host has rebooted and does not run it, so the operation can't finish. "+
+		"If it is in this state for long, end the operation, and then start it with `onevm resume`", orders[c.state.HostUp]))
+}
+
+// interrupted is for an operation that has lost its driver.
+//
+// It repeats only what is safe to repeat. A retry can't start a VM twice, because the hypervisor refuses a second one
+// with the same name, and the earlier hosts are checked. The disks of a new VM are created from its images again. Moved
+// files could be deleted, and saved memory does not fit disks that have changed since: these are left to an operator.
+func (c vmCase) interrupted() []Finding {
+	here := c.host.Name
+	switch c.state.Phase {
+	case vmstate.Preparing, vmstate.Booting:
+		return c.repeatStart()
+	case vmstate.Migrating:
+		if c.state.Name == "SAVE_MIGRATE" {
+			return c.operator("its migration to "+here+" was interrupted. Check with `virsh list` on its earlier host. "+
+				"If it still runs there, use --failure, otherwise --success", OrderFailure)
+		}
+		return c.operator("its migration was interrupted. Check with `virsh list` on both hosts where it runs. "+
+			"If it runs on "+here+", use --success, otherwise --failure", OrderSuccess)
+	case vmstate.MovingFiles, vmstate.MovingFilesWhileOff:
+		return c.operator("the move of its files to "+here+" was interrupted. Wait until nothing is copied any more. "+c.howToFinishMove(), OrderShow)
+	case vmstate.Restoring:
+		return c.operator("it was being started from its saved memory. If it has certainly not run since, use `onevm recover --retry`. "+
+			"If it may have run, that would damage its disks: use --success, and `onevm resume` when OpenNebula shows POWEROFF", OrderShow)
+	}
+	return c.operator("the operation was interrupted. `onevm show` has its progress", OrderRetry)
+}
+
+func (c vmCase) repeatStart() []Finding {
+	next := orders[c.state.HostUp]
+	if next == OrderFailure {
+		return c.order(next, "its start was interrupted by the restart of the front-end. This is the first step")
+	}
+	if vmstate.Began(c.details).Before(c.host.f.Started) {
+		return c.orderUnlessElsewhere(next, "its deployment was interrupted by the restart of the front-end")
+	}
+	return c.orderUnlessElsewhere(next, "it has been starting for longer than a hypervisor needs")
+}
+
+// howToFinishMove explains the choice for a move of files. OpenNebula's transfer drivers copy the VM's directory, delete
+// it at its origin, and only then report success. A retry begins by deleting the copy.
+func (c vmCase) howToFinishMove() string {
+	origin := "its earlier host"
+	if strings.HasPrefix(c.state.Name, "PROLOG_RESUME") || strings.HasPrefix(c.state.Name, "PROLOG_UNDEPLOY") {
+		origin = "the front-end"
+	}
+	return "If the VM's directory below /var/lib/one/datastores is complete on " + origin + ", use `onevm recover --retry`. " +
+		"Otherwise use --success: --retry would delete the only copy"
+}
+
+// failed is for an operation that OpenNebula has given up. That is the business of the VM's owner, unless it follows
+// from a lost host or from an order of keepone.
+func (c vmCase) failed() []Finding {
+	began, retried := vmstate.Began(c.details), c.ordered(OrderRetry)
+	switch {
+	case c.state.Name == "PROLOG_MIGRATE_POWEROFF_FAILURE":
+		return c.movedWhileOff()
+	case c.state.Name == "PROLOG_FAILURE" && c.ordered(OrderRecreate).After(retried):
+		return c.order(OrderRetry, "what its first deployment had left was in the way, and is removed now")
+	case c.state.Name == "BOOT_UNDEPLOY_FAILURE" && c.ordered(OrderFailure).After(retried):
+		return c.order(OrderRetry, "its start was interrupted by the restart of the front-end. This is the second step")
+	case began.IsZero():
+		return nil
+	case retried.After(began):
+		return c.operator("keepone has repeated the operation, and it failed. `onevm show` has the reason", OrderRetry)
+	case c.host.wasLostDuring(began) && !c.details.Needs.NoRestart:
+		return c.operator("the operation failed when its host was lost, and the host is back. `onevm show` has the error", c.orderToRepeat())
+	}
+	return nil
+}
+
+// orderToRepeat returns a retry where that can't destroy anything.
+func (c vmCase) orderToRepeat() Order {
+	if c.state.HostUp == vmstate.Retry || c.state.Name == "EPILOG_FAILURE" {
+		return OrderRetry
+	}
+	return OrderShow
+}
+
+// operationTime is how long before the loss of a host an operation may have begun that the loss has interrupted.
+const operationTime = 15 * time.Minute
+
+// wasLostDuring reports whether the host was lost soon after an operation began, or was already away.
+func (h host) wasLostDuring(began time.Time) bool {
+	return began.Before(h.downSince) && began.After(h.lastHeard().Add(-operationTime))
+}
+
+// movedWhileOff is for a VM that was off when its host was lost. The host hook has it moved too. That fails with disks
+// on Ceph, because OpenNebula wants to copy the VM's other files, which it creates again at each start.
+func (c vmCase) movedWhileOff() []Finding {
+	earlier, known := c.host.f.hostWith(vmstate.Previous(c.details).HostID)
+	if !known || c.details.Last().Driver != "ceph" {
+		return nil
+	}
+	hasHostFiles := vmstate.HasFilesOnHost(c.details, earlier.offer())
+	switch {
+	case hasHostFiles && earlier.power == power.Off:
+		return c.operator("its UEFI variables or its TPM are only on "+earlier.Name+", which is off. Power that host on first. "+
+			"With --success it starts without them, and Windows may ask for its BitLocker recovery key", OrderRetry)
+	case hasHostFiles && earlier.power == power.Up:
+		return c.operator("its UEFI variables or its TPM are still on "+earlier.Name+", which runs again", OrderRetry)
+	case earlier.power == power.Off:
+		return c.order(OrderSuccess, "it was off when "+earlier.Name+" was lost, and its disks are on Ceph. It stays off, and can be started here")
+	}
+	return nil
+}
+
+// afterReboot is for a VM in POWEROFF. If its host has rebooted, OpenNebula sets the VMs that ran there to that state,
+// and starts none of them.
+func (c vmCase) afterReboot() []Finding {
+	switch {
+	case !c.host.endedWith(c.details.Last()): // it was shut down before, or its guest has shut itself down
+		return c.offSinceMove()
+	case c.host.State != oned.HostMonitored:
+		return c.wait("it ran until its host rebooted. OpenNebula does not monitor the host yet")
+	}
+	return c.orderUnlessElsewhere(orders[c.state.HostUp], "it ran until its host rebooted")
+}

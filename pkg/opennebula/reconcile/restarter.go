@@ -1,0 +1,92 @@
+package reconcile
+
+import (
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// LeaveToRestart returns the findings without orders for what the automatic restart is working on. It adds the VMs that
+// the restart can't start, with their reason.
+func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Finding {
+	if _, on := opennebula.Restarts(&f.State, service); !on {
+		return found
+	}
+	for _, m := range f.State.Spec.Machines() {
+		row, _ := opennebula.Losses.Get(&f.State, opennebula.LossKey(service, m.Name))
+		found = f.withoutStartsOfLeft(m.Name, row.Value, found)
+		if !f.State.Maintenance.On { // otherwise the restart does nothing
+			found = f.leaveToLoss(m.Name, row.Value, found)
+		}
+	}
+	return found
+}
+
+// withoutStartsOfLeft drops the findings that would start a VM which was being shut down when its host was lost.
+func (f Facts) withoutStartsOfLeft(machine core.NodeName, loss opennebula.Loss, found []Finding) []Finding {
+	if loss.Down < f.State.Machines[machine].LastDown() { // the row is about an earlier loss
+		return found
+	}
+	return slices.DeleteFunc(found, func(one Finding) bool {
+		return one.Node == machine && slices.Contains(loss.Left, one.VM) && (one.Order == OrderResched || one.Order == OrderResume)
+	})
+}
+
+func (f Facts) leaveToLoss(machine core.NodeName, loss opennebula.Loss, found []Finding) []Finding {
+	isProven := loss.Open && loss.Down != 0
+	tracked := loss.Remaining.VMs
+	if isProven {
+		tracked = loss.Pending
+	}
+	for i, one := range found {
+		isOfHost := isProven && one.VM == opennebula.NoVM && one.Node == machine
+		switch {
+		case one.Order == "" && !one.ifAbsent:
+		case isOfHost, slices.Contains(tracked, one.VM):
+			found[i] = one.blocked(opennebula.NeedsWait, "its host was lost, and keepone starts it again. `keepone status` shows what it waits for", "")
+		case isProven && slices.Contains(loss.Left, one.VM):
+			found[i] = one.blocked(opennebula.NeedsOperator, one.Reason, one.Command)
+		}
+	}
+	if !loss.IsUnfinished() {
+		return found
+	}
+	for _, wait := range loss.AllWaits() {
+		for _, vm := range f.VMs {
+			if slices.Contains(wait.VMs, vm.ID) {
+				found = withWait(found, f.findingOfWait(vm, wait))
+			}
+		}
+	}
+	return found
+}
+
+// withWait puts the finding of a VM that the restart can't start in place of another one for that VM. A finding for an
+// operator stays, because it has more exact advice.
+func withWait(found []Finding, wait Finding) []Finding {
+	at := slices.IndexFunc(found, func(one Finding) bool { return one.VM == wait.VM })
+	switch {
+	case at < 0:
+		return append(found, wait)
+	case found[at].Needs == opennebula.NeedsOperator && wait.Needs == opennebula.NeedsOperator:
+		found[at].InStatus = true
+	default:
+		found[at] = wait
+	}
+	return found
+}
+
+func (f Facts) findingOfWait(vm oned.VM, wait opennebula.Wait) Finding {
+	machine, _ := f.State.Spec.MachineOf(vm.Host)
+	one := Finding{HostID: vm.HostID, InStatus: true, Finding: opennebula.Finding{
+		Host: vm.Host, Node: machine, VM: vm.ID, Name: vm.Name, State: vmstate.OfListed(vm).Name,
+		Needs: opennebula.NeedsWait, Reason: "keepone starts it as soon as it can: " + wait.Reason,
+	}}
+	if wait.For == opennebula.ForOperator {
+		one = one.blocked(opennebula.NeedsOperator, wait.Reason, OrderShow.command(vm.ID, host{}))
+	}
+	return one
+}

@@ -1,0 +1,144 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file keeps the list of unconfirmed VMs. After a rollback or a restore, OpenNebula's database is no evidence that
+// a VM exists or owns its disks. A user may have deleted the VM since, and attached its disk to another one (I3).
+
+// NeedConfirmation returns the VMs whose details Confirm needs, sorted.
+func (f Comparison) NeedConfirmation(earlier opennebula.Unconfirmed) []int {
+	var vms []int
+	for _, vm := range f.VMs {
+		mayHaveRun := vm.State == oned.StateActive || (vm.State == oned.StatePoweroff && vm.Action == oned.ActionMonitor)
+		isListed := slices.Contains(earlier.VMs, vm.ID)
+		if isListed || (mayHaveRun && earlier.Has(vm.ID) && f.IsFromBefore(vm)) {
+			vms = append(vms, vm.ID)
+		}
+	}
+	slices.Sort(vms)
+	return vms
+}
+
+// Confirm returns the VMs of the earlier list that no host confirms now. It needs the Places.
+func (f Comparison) Confirm(earlier opennebula.Unconfirmed) opennebula.Unconfirmed {
+	byID := map[int]oned.VM{}
+	for _, vm := range f.VMs {
+		byID[vm.ID] = vm
+	}
+	left := opennebula.Unconfirmed{Turn: earlier.Turn}
+	for _, id := range f.NeedConfirmation(earlier) {
+		vm := byID[id]
+		if !slices.Contains(earlier.VMs, id) && !f.ranAtTurn(f.Details[id]) {
+			continue
+		}
+		doubt := f.doubtAbout(vm)
+		if doubt == noDoubt {
+			continue
+		}
+		if len(left.VMs) == opennebula.MaxUnconfirmed {
+			left.AndAbove = true
+			break
+		}
+		left.VMs = append(left.VMs, id)
+		left.Groups = opennebula.AddWait(left.Groups, opennebula.ForOperator, f.describe(doubt), id, vm.Name)
+	}
+	return left
+}
+
+// ranAtTurn reports whether the state of the volume has a VM as active. OpenNebula's monitoring may have set it to
+// POWEROFF before the comparison.
+func (f Comparison) ranAtTurn(d oned.Details) bool {
+	if !vmstate.IsOlderThan(d, f.turned()) {
+		return false
+	}
+	return d.State == oned.StateActive || (f.TurnedBack.Pending() && d.Last().RunEnd.After(f.turned()))
+}
+
+// doubt is why a VM is not confirmed.
+type doubt int
+
+const (
+	noDoubt doubt = iota
+	notRunning
+	notAsked
+	diskMissing
+)
+
+// doubtAbout returns why a VM is still unconfirmed.
+func (f Comparison) doubtAbout(vm oned.VM) doubt {
+	d := f.Details[vm.ID]
+	if vmstate.Of(d).Phase == vmstate.Resting || vmstate.WasPoweredOffByUser(d) || d.Needs.NoRestart {
+		return noDoubt // keepone would not start it anyway
+	}
+	at := slices.IndexFunc(f.Places, func(p Place) bool { return p.HostID == vm.HostID })
+	if at < 0 {
+		return notRunning
+	}
+	place := f.Places[at]
+	if place.Failure != "" || place.Checked {
+		if d.State == oned.StateActive && d.Heard.After(f.turned()) { // only a host that runs it sends its monitoring data
+			return noDoubt
+		}
+		return notAsked
+	}
+	domain, runs := place.domain(vm.ID)
+	if !runs || isAnotherVM(domain, vm) {
+		return notRunning
+	}
+	isDetached := func(disk oned.PersistentDisk) bool { return !disk.IsAmong(domain.Disks.Sources) }
+	if domain.Disks != nil && slices.ContainsFunc(d.Needs.Persistent, isDetached) {
+		return diskMissing
+	}
+	return noDoubt
+}
+
+// describe returns a doubt as the reason of one VM or of several.
+func (f Comparison) describe(d doubt) string {
+	switch d {
+	case notAsked:
+		return fmt.Sprintf("listed as running before %s, on a host that keepone could not ask since", f.turn())
+	case diskMissing:
+		return fmt.Sprintf("running without a persistent disk that OpenNebula lists from before %s", f.turn())
+	default:
+		return fmt.Sprintf("listed as running before %s, and not found running since", f.turn())
+	}
+}
+
+// isListedAsUnconfirmed reports whether a finding is about an unconfirmed VM, and has nothing more exact to say.
+func (f Comparison) isListedAsUnconfirmed(one Finding) bool {
+	return slices.Contains(f.Unconfirmed.VMs, one.VM) && !one.makesDisks()
+}
+
+// unconfirmedFindings returns a finding for each unconfirmed VM that has none yet.
+func (f Comparison) unconfirmedFindings(found ...[]Finding) []Finding {
+	others := slices.Concat(found...)
+	var all []Finding
+	for _, vm := range f.VMs {
+		_, isListed := slices.BinarySearch(f.Unconfirmed.VMs, vm.ID)
+		if !isListed || slices.ContainsFunc(others, func(one Finding) bool { return one.VM == vm.ID }) {
+			continue
+		}
+		doubt := cmp.Or(f.doubtAbout(vm), notRunning)
+		advice := "It may have been deleted since, and another VM may use its disks. If it was deleted, terminate it again. " +
+			"If it is meant to run and no other VM has its disks, start it with `onevm resume` once OpenNebula shows POWEROFF. " +
+			"To leave it off, set KEEPONE_RESTART = no"
+		if doubt == diskMissing {
+			advice = "Another VM may use that disk now, so keepone would not restart this one. Compare with `virsh domblklist` on its host. " +
+				"Then power the VM off, and remove the disk with `onevm disk-detach`"
+		}
+		machine, _ := f.State.Spec.MachineOf(vm.Host)
+		all = append(all, Finding{HostID: vm.HostID, InStatus: true, Finding: opennebula.Finding{
+			Host: vm.Host, Node: machine, VM: vm.ID, Name: vm.Name, State: vmstate.OfListed(vm).Name, Needs: opennebula.NeedsOperator,
+			Reason: "it is " + f.describe(doubt) + ". " + advice, Command: OrderShow.command(vm.ID, host{}),
+		}})
+	}
+	return all
+}

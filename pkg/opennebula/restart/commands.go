@@ -1,0 +1,155 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+const (
+	// repeatAfter is the least time between two commands for a VM whose state has not changed, and between two
+	// attempts to close the connections to a host.
+	repeatAfter = 2 * time.Second
+	// retryAfter is the least time between two starts of a VM on a host that is up.
+	retryAfter = 10 * time.Second
+)
+
+// errOutdated stops a pass whose facts about the machines are outdated. The next pass reads them again.
+var errOutdated = errors.New("the cluster has changed during the pass")
+
+func (r *Restarter) executor() cloud.Executor {
+	return cloud.Executor{API: r.Cloud, Cluster: r.Cluster, Service: r.Service}
+}
+
+// carryOut sends OpenNebula the commands of a plan.
+func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, losses []*loss, p plan) error {
+	if !r.unchanged(state, s) {
+		return errOutdated
+	}
+	var failures []error
+	for _, h := range s.hosts {
+		failures = append(failures, r.reportLost(ctx, s, h, p))
+	}
+	r.cutOff(ctx, state, s, losses, p)
+	for _, vm := range s.inOrder(p) {
+		command := p[vm].command
+		if command == vmstate.None || command == vmstate.ReportLost {
+			continue
+		}
+		err := r.send(ctx, state, s, vm, p[vm])
+		if errors.Is(err, errOutdated) {
+			return err
+		}
+		if err != nil {
+			failures = append(failures, fmt.Errorf("%s VM %d: %w", command, vm, err))
+		}
+	}
+	// This comes after the commands, because an operation whose connection is closed fails, and its VM is RUNNING again.
+	for _, h := range s.hosts {
+		failures = append(failures, r.endLogins(ctx, s, h, p))
+	}
+	return errors.Join(failures...)
+}
+
+// unchanged reports whether the survey's facts about the machines still hold (I3). No machine has been heard again,
+// has booted or was lost since state, and none that is off can have booted unheard.
+func (r *Restarter) unchanged(state *core.State, s *survey) bool {
+	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && !r.powerReader().StillOff(h.machine) }) {
+		return false
+	}
+	now, _ := r.Cluster.Watch()
+	return r.mayAct(&now) && !slices.ContainsFunc(state.NodeNames(), func(name core.NodeName) bool {
+		return now.Nodes[name].State != state.Nodes[name].State || now.Nodes[name].BootID != state.Nodes[name].BootID
+	})
+}
+
+// reportLost has OpenNebula set the VMs of a host to UNKNOWN, if one of them has that command. On a host that is up, the
+// other VMs keep their state.
+func (r *Restarter) reportLost(ctx context.Context, s *survey, h *host, p plan) error {
+	var others []int
+	isDue := false
+	for _, vm := range s.VMs {
+		switch {
+		case vm.HostID != h.ID:
+		case p[vm.ID].command == vmstate.ReportLost:
+			isDue = true
+		case !h.isOff():
+			others = append(others, vm.ID)
+		}
+	}
+	if !isDue {
+		return nil
+	}
+	return r.Cloud.ReportLost(ctx, h.ID, others)
+}
+
+// isRetry reports whether the command starts a VM on the host on which OpenNebula lists it.
+func isRetry(command vmstate.Command) bool {
+	return command == vmstate.Resume || command == vmstate.Retry
+}
+
+// isTooSoon reports whether the VM's last command still needs time to take effect.
+func (v *vmRecord) isTooSoon(command vmstate.Command, now time.Time) bool {
+	age := now.Sub(v.commandAt)
+	if v.commandAt.After(v.since) && age < repeatAfter {
+		return true
+	}
+	return isRetry(command) && v.tries > 0 && age < retryAfter
+}
+
+// send sends one command, unless the VM or a machine has changed since the survey.
+func (r *Restarter) send(ctx context.Context, state *core.State, s *survey, vm int, decided decision) error {
+	record, d := r.trackVM(s, vm), s.Details[vm]
+	if record.isTooSoon(decided.command, clock.Now(ctx)) {
+		return nil
+	}
+	action := cloud.Action{VM: vm, Command: decided.command, Seen: d}
+	if decided.target != nil {
+		action.Target = decided.target.ID
+	}
+	before := *record
+	action.Check = func() error {
+		if !r.unchanged(state, s) {
+			return errOutdated
+		}
+		// The command counts from here on, because OpenNebula may carry it out even if its response is lost.
+		record.commandAt = clock.Now(ctx)
+		record.started = decided.command.Starts()
+		if isRetry(decided.command) {
+			record.tries++
+		}
+		r.Log.Info("command for a VM of a lost host", "service", string(r.Service), "vm", vm, "state", vmstate.Of(d).Name,
+			"host", d.Last().Host, "command", string(decided.command))
+		return nil
+	}
+	err := r.executor().Run(ctx, action)
+	var refused *xmlrpc.Refusal
+	switch {
+	case errors.Is(err, cloud.ErrChanged):
+		return nil
+	case errors.As(err, &refused):
+		*record = before
+		r.noteRefusal(ctx, record, action, core.Truncate(refused.Text, maxReason))
+		return nil
+	}
+	return err
+}
+
+// noteRefusal records why OpenNebula has refused a command. After a refused migration the next pass chooses another host.
+func (r *Restarter) noteRefusal(ctx context.Context, record *vmRecord, action cloud.Action, cause string) {
+	r.Log.Warn("OpenNebula refuses a command for a VM of a lost host", "service", string(r.Service), "vm", action.VM,
+		"command", string(action.Command), "cause", cause)
+	if action.Command == vmstate.Migrate {
+		record.refusedHosts[action.Target] = refusal{at: clock.Now(ctx), text: "OpenNebula refuses to move it: " + cause}
+		return
+	}
+	record.refusedCommand = refusal{at: clock.Now(ctx), text: fmt.Sprintf("OpenNebula refuses `onevm %s`: %s", action.Command, cause)}
+}

@@ -1,0 +1,123 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// cutLimit bounds the cut-off of the lost clients. It is longer than Ceph needs after the loss of a monitor. After
+// that the VMs start anyway, and wait for their locks.
+const cutLimit = 20 * time.Second
+
+// cutOff puts the lost clients of the VMs that are about to start on Ceph's blocklist. Otherwise their first write
+// would wait for half a minute. If a BMC was wrong, it also keeps the old copy from writing.
+func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *survey, losses []*loss, p plan) {
+	for _, l := range losses {
+		if l.host == nil {
+			continue
+		}
+		var due []int
+		for _, vm := range l.trackedVMs() {
+			decided, planned := p[vm]
+			isAboutToStart := decided.target != nil || decided.command.Starts()
+			if planned && isAboutToStart && s.Details[vm].Last().HostID == l.host.ID && !r.trackVM(s, vm).cut {
+				due = append(due, vm)
+			}
+		}
+		if len(due) == 0 {
+			continue
+		}
+		err := r.cutOffClients(ctx, state, s, l.host, due)
+		for _, vm := range due {
+			r.vms[vm].cut = true
+		}
+		r.noteCut(ctx, l, err)
+	}
+}
+
+func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *survey, lost *host, vms []int) error {
+	var images []string
+	for _, vm := range vms {
+		images = append(images, s.Details[vm].Needs.Images...)
+	}
+	if len(images) == 0 {
+		return nil
+	}
+	ctx, cancel := clock.WithTimeout(ctx, cutLimit)
+	defer cancel()
+	owners, failed := r.Locks.Owners(ctx, images)
+	var addresses []string
+	for _, vm := range vms {
+		var clients []string
+		for _, image := range s.Details[vm].Needs.Images {
+			clients = append(clients, owners[image]...)
+		}
+		clients = slices.DeleteFunc(clients, func(client string) bool { return isOfOtherNode(state, s, lost, client) })
+		if len(clients) == 0 {
+			continue
+		}
+		now, err := r.Cloud.Details(ctx, vm)
+		failed = errors.Join(failed, err)
+		if err == nil && !mayHaveStarted(s.Details[vm], now, lost) {
+			addresses = append(addresses, clients...)
+		}
+	}
+	if len(addresses) == 0 || !r.unchanged(state, s) {
+		return failed
+	}
+	slices.Sort(addresses)
+	return errors.Join(failed, r.Locks.Blocklist(ctx, slices.Compact(addresses)))
+}
+
+// mayHaveStarted reports whether a VM may have been started since the survey, so that the clients of its disks may be
+// those of the new copy. On a host that is back, OpenNebula can start it without a new placement.
+func mayHaveStarted(surveyed, now oned.Details, lost *host) bool {
+	if len(now.Placements) != len(surveyed.Placements) {
+		return true
+	}
+	return !lost.isOff() && vmstate.Of(now) != vmstate.Of(surveyed)
+}
+
+// isOfOtherNode reports whether a client of Ceph, IP:PORT/NONCE, has the address of another node that is not off.
+func isOfOtherNode(state *core.State, s *survey, lost *host, client string) bool {
+	address, _, _ := strings.Cut(client, "/")
+	at, err := netip.ParseAddrPort(address)
+	return err == nil && slices.ContainsFunc(state.Spec.Nodes, func(n core.NodeSpec) bool {
+		h := s.hostOf(n.Name)
+		return n.Name != lost.machine.Name && slices.Contains(n.Links, at.Addr().Unmap()) && (h == nil || !h.isOff())
+	})
+}
+
+// noteCut stores when the first VMs of a loss could start, and why their locks are left.
+func (r *Restarter) noteCut(ctx context.Context, l *loss, failure error) {
+	if failure != nil {
+		r.Log.Warn("the first write of restarted VMs may wait for 30 s", "service", string(r.Service), "host", l.host.Name, "err", failure)
+	}
+	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	defer cancel()
+	key := opennebula.LossKey(r.Service, l.machine.Name)
+	_, _ = table.Commit(ctx, r.Cluster, func(s *core.State) (core.Command, error) { // only texts for operators depend on it
+		row, has := opennebula.Losses.Get(s, key)
+		if !has || (row.Value.Times.Ready != 0 && failure == nil) {
+			return nil, nil
+		}
+		if row.Value.Times.Ready == 0 {
+			row.Value.Times.Ready = r.Cluster.Now()
+		}
+		if failure != nil {
+			row.Value.Uncut = core.Truncate(strings.ReplaceAll(failure.Error(), "\n", "; "), maxReason)
+		}
+		return opennebula.Losses.Put(s, key, row.Value)
+	})
+}

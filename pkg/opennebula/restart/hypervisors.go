@@ -1,0 +1,193 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// This file asks hypervisors which VMs they run. A query runs in the background with libvirt's own timeout, and a pass
+// waits for it only briefly. So a slow host is heard in a later pass, and does not delay the VMs that don't need it.
+
+const (
+	// queryTimeout bounds one query. It leaves libvirt its own timeout, and time for the way to the host.
+	queryTimeout = libvirt.Limit + 5*time.Second
+	// queryWait and loginWait are how long a pass waits for hypervisors, and for tests of the front-end's login.
+	queryWait = 4 * time.Second
+	loginWait = 2 * time.Second
+	// queryAgain is the age at which a response is renewed. A host that a decision depends on is asked in every pass.
+	queryAgain = 5 * time.Second
+	// loginAgain is the same for a test of the login.
+	loginAgain = 20 * time.Second
+	// responseValid is the age up to which the response of a slow host is used while the next one is on its way.
+	responseValid = 2*queryTimeout + restingPause
+)
+
+// response is what a hypervisor has said.
+type response struct {
+	askedAt time.Time
+	domains libvirt.Domains // nil if it has not responded
+	failure string          // why not
+}
+
+// queryKey identifies the queries to one host by one way.
+type queryKey struct {
+	host    int
+	byLogin bool // from the front-end over SSH, although the host is a node
+}
+
+// queries has the last response for one queryKey, and the query that is running.
+type queries struct {
+	last    response
+	isSlow  bool // a pass has waited in vain, so the next passes don't wait
+	running *query
+}
+
+// query is one call of a hypervisor. Its response may be read once done is closed.
+type query struct {
+	done     chan struct{}
+	response response
+	took     time.Duration
+}
+
+// collect takes the response of a query that has finished.
+func (q *queries) collect(patience time.Duration) {
+	if q.running == nil {
+		return
+	}
+	select {
+	case <-q.running.done:
+		q.last = q.running.response
+		q.isSlow = q.running.took > patience
+		q.running = nil
+	default:
+	}
+}
+
+// queriesOf returns the queries to a host, with a response that has arrived since the last pass.
+func (r *Restarter) queriesOf(key queryKey, patience time.Duration) *queries {
+	q := r.queries[key]
+	if q == nil {
+		q = &queries{}
+		r.queries[key] = q
+	}
+	q.collect(patience)
+	return q
+}
+
+// startQuery asks a host in the background, unless that is being done.
+func (r *Restarter) startQuery(ctx context.Context, q *queries, h *host, byLogin bool) {
+	if q.running != nil {
+		return
+	}
+	var node core.NodeName
+	if h.machine.IsNode && !byLogin {
+		node = h.machine.Name
+	}
+	started := &query{done: make(chan struct{})}
+	q.running = started
+	name, askedAt := h.Name, clock.Now(ctx)
+	r.querying.Go(r.running, func(ctx context.Context) {
+		defer close(started.done)
+		started.response = r.askHypervisor(ctx, node, name)
+		started.response.askedAt = askedAt
+		started.took = clock.Since(ctx, askedAt)
+	})
+}
+
+func (r *Restarter) askHypervisor(ctx context.Context, node core.NodeName, host string) response {
+	ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	domains, err := r.Machines.Domains(ctx, node, host)
+	switch {
+	case err == nil && domains == nil:
+		return response{domains: libvirt.Domains{}}
+	case err == nil:
+		return response{domains: domains}
+	case ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded):
+		return response{failure: fmt.Sprintf("no response within %s", queryTimeout)}
+	}
+	return response{failure: core.Truncate(err.Error(), maxReason)}
+}
+
+// await waits for a running query until patience has passed since began.
+func (q *queries) await(ctx context.Context, began time.Time, patience time.Duration) {
+	if q.running != nil && !q.isSlow {
+		left := max(patience-clock.Since(ctx, began), 0)
+		_, _ = clock.Wait(ctx, left, q.running.done) // collect finds out whether it has finished
+	}
+	q.collect(patience)
+	if q.running != nil {
+		q.isSlow = true
+	}
+}
+
+// responseOf returns the last response of a host, unless it is too old or from before the host's boot.
+func (s *survey) responseOf(h *host, q *queries) response {
+	isFromEarlierBoot := h.machine.Down != 0 && q.last.askedAt.Before(s.wall(h.machine.Down))
+	if q.last.askedAt.IsZero() || isFromEarlierBoot || s.now.Sub(q.last.askedAt) > responseValid {
+		return response{failure: fmt.Sprintf("no response within %s", queryWait)}
+	}
+	return q.last
+}
+
+// isDue reports whether a host has to be asked again.
+func (s *survey) isDue(h *host, q *queries, maxAge time.Duration) bool {
+	return s.now.Sub(s.responseOf(h, q).askedAt) >= maxAge
+}
+
+// ask finds out which VMs run on the hosts that are up. The hosts in needed are asked in any case, so that their
+// response is newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to
+// keepone and not to the front-end, such as one whose sshd has not started yet.
+func (r *Restarter) ask(ctx context.Context, s *survey, needed map[int]bool, testLogins bool) {
+	began := clock.Now(ctx)
+	direct := make([]*queries, len(s.hosts))
+	logins := make([]*queries, len(s.hosts))
+	for i, h := range s.hosts {
+		if !h.isUp() || !h.HasLibvirt() {
+			delete(r.queries, queryKey{host: h.ID})
+			delete(r.queries, queryKey{host: h.ID, byLogin: true})
+			continue
+		}
+		direct[i] = r.queriesOf(queryKey{host: h.ID}, queryWait)
+		if needed[h.ID] || s.isDue(h, direct[i], queryAgain) {
+			r.startQuery(ctx, direct[i], h, false)
+		}
+		if testLogins && h.machine.IsNode && h.State == oned.HostMonitored { // other hosts are asked by a login anyway
+			logins[i] = r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
+			if s.isDue(h, logins[i], loginAgain) {
+				r.startQuery(ctx, logins[i], h, true)
+			}
+		}
+	}
+	for i, h := range s.hosts {
+		if q := direct[i]; q != nil {
+			q.await(ctx, began, queryWait)
+			h.response = s.responseOf(h, q)
+		}
+		if q := logins[i]; q != nil {
+			q.await(ctx, began, loginWait)
+			h.noLogin = s.responseOf(h, q).domains == nil
+		}
+	}
+	s.asked = true
+}
+
+// hasLoggedIn reports whether the front-end has logged in to a host since its boot. If not, it starts another test.
+func (r *Restarter) hasLoggedIn(ctx context.Context, s *survey, h *host) bool {
+	if !h.machine.IsNode {
+		return h.domains != nil
+	}
+	q := r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
+	if s.responseOf(h, q).domains != nil {
+		return true
+	}
+	r.startQuery(ctx, q, h, true)
+	return false
+}

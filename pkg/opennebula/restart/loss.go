@@ -1,0 +1,229 @@
+package restart
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+)
+
+// This file finds the lost machines, and stores their rows.
+
+// loss is the row of a machine during one pass.
+type loss struct {
+	opennebula.Loss
+	// remaining is stored as Loss.Remaining. It is kept apart because a new incident replaces Loss.
+	remaining opennebula.Remaining
+	machine   power.Machine
+	host      *host // nil if the machine is not a host of OpenNebula
+	isRemoved bool  // keepone does not watch the machine any more
+	allClear  bool  // an event has said that the machine is silent, and now it is heard
+}
+
+// isProven reports whether the loss is open, and its host was proven off or has booted.
+func (l *loss) isProven() bool { return l.Open && l.Down != 0 && l.host != nil }
+
+// trackedVMs returns the VMs that keepone is trying to start again.
+func (l *loss) trackedVMs() []int {
+	if l.Open && l.Down != 0 {
+		return l.Pending
+	}
+	return l.remaining.VMs
+}
+
+// losses returns the machines that are lost, that are not back in OpenNebula yet, or whose VMs are still down.
+func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss, next pace) {
+	setup, _ := opennebula.Restarts(s, r.Service)
+	// After a turn of the volume, OpenNebula does not know what has become of the VMs of earlier losses.
+	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
+	after := s.Spec.Service(r.Service).Guests.WithDefaults().After
+	for i, m := range slices.Concat(machines, r.removedMachines(s, machines)) {
+		row, _ := opennebula.Losses.Get(s, opennebula.LossKey(r.Service, m.Name))
+		l := &loss{Loss: row.Value, remaining: row.Value.Remaining, machine: m, isRemoved: i >= len(machines)}
+		if l.remaining.Down <= since {
+			l.remaining = opennebula.Remaining{}
+		}
+		wentDown := m.Down > max(since, l.Down)
+		switch {
+		case wentDown && l.isNewIncident():
+			l.begin(s, since)
+		case l.Open && l.Down != 0 && l.Down <= since:
+			l.Loss = opennebula.Loss{Down: l.Down}
+		case l.Open:
+		case isSilentLoss(m, after):
+			l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: m.Heard}}
+		default:
+			next = max(next, paceBeforeLoss(m, wentDown))
+			if len(row.Value.Remaining.VMs) == 0 {
+				continue
+			}
+		}
+		all = append(all, l)
+	}
+	return all, next
+}
+
+// removedMachines returns the machines that have a row, and that keepone does not watch any more. Their VMs may still be
+// down.
+func (r *Restarter) removedMachines(s *core.State, watched []power.Machine) []power.Machine {
+	var removed []power.Machine
+	for _, key := range slices.Sorted(maps.Keys(s.Rows(opennebula.Losses.Name))) {
+		name, isOwn := strings.CutPrefix(key, opennebula.LossKey(r.Service, ""))
+		isWatched := slices.ContainsFunc(watched, func(m power.Machine) bool { return string(m.Name) == name })
+		if isOwn && !isWatched {
+			removed = append(removed, power.Machine{Name: core.NodeName(name)})
+		}
+	}
+	return removed
+}
+
+// isNewIncident reports whether the machine's newest proof or boot shows that its VMs have stopped. While the machine is
+// silent, a proof or boot from before its last heartbeat does not.
+func (l *loss) isNewIncident() bool {
+	if l.machine.State != power.Off && l.machine.State != power.Up {
+		return false
+	}
+	isOnlySilent := l.Open && l.Down == 0
+	return !isOnlySilent || l.machine.Down > l.Times.Heard
+}
+
+// isSilentLoss reports whether a machine without a proof has to be looked after. The leader proves a node off by itself,
+// but a standalone host only on request.
+func isSilentLoss(m power.Machine, after time.Duration) bool {
+	if m.State != power.Silent {
+		return false
+	}
+	return m.Silent >= after || (m.BMC.Off && !m.IsNode)
+}
+
+// paceBeforeLoss returns how soon to look again at a machine that does not count as lost yet.
+func paceBeforeLoss(m power.Machine, wentDown bool) pace {
+	isUndecided := m.State == power.Unknown && wentDown
+	switch {
+	case isUndecided && m.IsNode && m.OffAt == 0: // a proof can come before the node counts as silent
+		return paceBusy
+	case isUndecided, m.State == power.Silent:
+		return paceWatch
+	}
+	return paceNone
+}
+
+// begin records a new proof or boot. A loss that is open continues, because its VMs are still to run again.
+func (l *loss) begin(s *core.State, since core.Time) {
+	m := l.machine
+	if l.Return != opennebula.ReturnAgentDue { // in that step keepone may have set the host offline
+		l.Return = ""
+	}
+	if l.Open && l.Down > since && (m.State == power.Up || len(l.Pending) > 0) {
+		l.Down = m.Down
+		if m.State == power.Off {
+			l.Left = nil // they may have been started since
+		}
+		return
+	}
+	times := opennebula.LossTimes{Heard: cmp.Or(m.Heard, m.Down), Noticed: m.Down, Proven: m.Down}
+	if l.Open && l.Down == 0 {
+		times.Heard = l.Times.Heard
+	}
+	for _, f := range s.Fences {
+		if f.Node == m.Name && f.State == core.FenceConfirmed && f.Closed == m.Down {
+			times.Noticed = f.Ordered
+		}
+	}
+	told := opennebula.Told{}
+	if l.Open {
+		told = l.Told
+	}
+	l.Loss = opennebula.Loss{Down: m.Down, Open: true, Proof: m.Proof, Times: times, Told: told, Pending: l.remaining.VMs, Return: l.Return}
+	l.remaining = opennebula.Remaining{}
+}
+
+// close marks the loss as over. The VMs that are still down remain, until they run or are deleted.
+func (l *loss) close() {
+	if len(l.Pending) > 0 {
+		l.remaining = opennebula.Remaining{Down: l.Down, VMs: l.Pending, Waits: l.Waits}
+	}
+	l.Open = false
+	l.Pending = nil
+	l.Waits = nil
+	l.Return = ""
+}
+
+// row returns what is stored of the loss.
+func (l *loss) row() opennebula.Loss {
+	row := l.Loss
+	row.Remaining = l.remaining
+	return row
+}
+
+const (
+	// tellEvery is the least time between two events about a loss that continues.
+	tellEvery = time.Minute
+	// bootTime is how long libvirt and sshd may need to respond after the boot of their host.
+	bootTime = time.Minute
+)
+
+// news returns the present numbers of the loss, and whether they need an event now.
+func (l *loss) news(now core.Time) (opennebula.Told, bool) {
+	row := l.row()
+	running, waiting := row.Counts()
+	is := opennebula.Told{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != ""}
+	was := l.Told
+	was.At = now
+	hasJustBooted := l.Open && l.machine.State == power.Up && now.Sub(l.Down) < bootTime
+	switch {
+	case is == was:
+		return is, false
+	case !is.Obstacle && (running+is.Down == 0 || l.Down == 0):
+		return is, false
+	case !is.Obstacle && is.Down == 0:
+		return is, true
+	case hasJustBooted, l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery:
+		return is, false
+	}
+	return is, is.Down == waiting || is.Obstacle || now.Sub(l.Times.Answered) > opennebula.SlowStart
+}
+
+// storeLimit bounds the commit of a row.
+const storeLimit = 5 * time.Second
+
+// store commits the row if it has changed. The commit is refused if another holder has changed the row since state.
+func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error {
+	name := l.machine.Name
+	key := opennebula.LossKey(r.Service, name)
+	told, isNews := l.news(r.Cluster.Now())
+	if isNews {
+		l.Told = told
+	}
+	c, err := opennebula.Losses.Put(state, key, l.row())
+	if err != nil || c.Value == state.Rows(opennebula.Losses.Name)[key].Value {
+		return err
+	}
+	c.Service = r.Service
+	switch {
+	case l.allClear:
+		c.EventKind = core.EventGuests
+		c.Node = name
+		c.Reason = fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", name)
+	case isNews:
+		c.EventKind = core.EventGuests
+		c.Node = name
+		c.Proof = l.Proof
+		c.Reason = l.row().Reason(name)
+		c.Phases = l.Times.Phases()
+	}
+	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	defer cancel()
+	if _, err := r.Cluster.Propose(ctx, c); err != nil {
+		return fmt.Errorf("store the loss of %s: %w", name, err)
+	}
+	return nil
+}

@@ -1,0 +1,384 @@
+package restart
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file is the policy of the automatic restart. The table in package vmstate has the next command for each
+// state. The policy decides whether that command is safe now, and otherwise what the VM waits for. It does no I/O.
+
+// outcome is what becomes of a VM of a lost host.
+type outcome int
+
+const (
+	inProgress outcome = iota // keepone or OpenNebula is about to start it
+	runsAgain
+	waiting
+	leftOff // it is not meant to run
+)
+
+// decision is the result of the policy for one VM.
+type decision struct {
+	outcome outcome
+	command vmstate.Command // to send in this pass
+	// waitsFor and reason are set with the outcome waiting.
+	waitsFor opennebula.WaitsFor
+	reason   string
+
+	moves  bool  // it needs another host, now or after its command
+	target *host // chosen by place
+	// hangs means that a driver may be waiting for a host that is off.
+	hangs bool
+	// needsHosts means that the decision depends on what hosts run, and they have not been asked in this pass.
+	needsHosts bool
+}
+
+func waitFor(what opennebula.WaitsFor, format string, args ...any) decision {
+	return decision{outcome: waiting, waitsFor: what, reason: fmt.Sprintf(format, args...)}
+}
+
+const (
+	// driverTime is more than a driver of OpenNebula needs to fail once its connections are closed, even if all its
+	// threads were busy.
+	driverTime = 4 * time.Minute
+	// quietTime is how long the front-end must have no process for a dead host until its drivers count as stopped.
+	// A driver whose connection was closed often never reports the failure.
+	quietTime = 4 * time.Second
+	// untimedBoot is how long a VM may be in BOOT_UNKNOWN, whose beginning OpenNebula does not record, until its
+	// driver counts as lost.
+	untimedBoot = 30 * time.Second
+	// moveLag is more than OpenNebula needs between accepting a migration and its first state.
+	moveLag = 10 * time.Second
+	// maxTries is how often a VM is started on a host that is up.
+	maxTries = 2
+)
+
+// isHit reports whether a VM has stopped with the loss of its host, or was being migrated from there. heard is the
+// host's last heartbeat.
+func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool {
+	phase := vmstate.Of(d).Phase
+	placement := d.Last()
+	down := s.wall(lost.machine.Down)
+	switch {
+	case phase == vmstate.Migrating && vmstate.Previous(d).HostID == lost.ID:
+		placement = vmstate.Previous(d)
+	case placement.HostID != lost.ID, phase == vmstate.Resting:
+		return false
+	case phase == vmstate.PoweredOff:
+		// An earlier state of the database says nothing about a later loss.
+		return vmstate.StoppedWithHost(placement, s.wall(heard), down) && placement.RunEnd.After(s.turned)
+	}
+	if lost.isOff() {
+		return true
+	}
+	// The host has booted. A VM that runs there, or that was started since, was not hit.
+	return lost.lacks(vm) && vmstate.RunsSince(d, placement).Before(down)
+}
+
+// vmCase is a VM that was hit, with everything that is known about it.
+type vmCase struct {
+	*survey
+	id      int
+	details oned.Details
+	state   vmstate.State
+	record  vmRecord
+	own     *host // on which OpenNebula lists it
+}
+
+func (s *survey) caseOf(vm int, record vmRecord) vmCase {
+	d := s.Details[vm]
+	return vmCase{survey: s, id: vm, details: d, state: vmstate.Of(d), record: record, own: s.host(d.Last().HostID)}
+}
+
+// decide returns what to do with a VM that was hit by the loss of a host.
+func (c vmCase) decide() decision {
+	var d decision
+	switch {
+	case c.state.Phase == vmstate.Resting, vmstate.WasPoweredOffByUser(c.details):
+		return decision{outcome: leftOff}
+	case c.isUnconfirmed() && c.details.Needs.NoRestart:
+		return decision{outcome: leftOff}
+	case c.isUnconfirmed():
+		return waitFor(opennebula.ForOperator, "OpenNebula's record of it is older than the rollback or restore, and no host has confirmed that record since")
+	case c.isLeftOff():
+		d = c.finishOperation()
+	default:
+		d = c.restart()
+	}
+	return c.withoutRefusedCommand(d)
+}
+
+// isUnconfirmed reports whether an earlier state of the database is the only evidence for the VM (I3). The disks of a
+// VM in PROLOG count as empty, which such a state can't show even if the VM was found running.
+func (c vmCase) isUnconfirmed() bool {
+	if c.state.Phase == vmstate.Preparing && !c.turned.IsZero() && vmstate.IsOlderThan(c.details, c.turned) {
+		return true
+	}
+	return vmstate.IsUnconfirmed(c.unconfirmed, c.id, c.details, c.turned)
+}
+
+// isLeftOff reports whether the VM's user does not want it to run. An operation that fails returns a VM to RUNNING, so
+// the state alone does not show that.
+func (c vmCase) isLeftOff() bool {
+	if c.record.leftOff || c.details.Needs.NoRestart {
+		return true
+	}
+	return !c.state.IsMeantToRun() && c.state.Phase != vmstate.PoweredOff
+}
+
+// withoutRefusedCommand replaces a command that OpenNebula would refuse, or has just refused, by the reason.
+func (c vmCase) withoutRefusedCommand(d decision) decision {
+	var instead decision
+	switch refused := c.record.refusedCommand; {
+	case c.details.Lock != oned.Unlocked && !c.canUnlock && (d.moves || d.command.NeedsUnlock()):
+		instead = waitFor(opennebula.ForOperator, "it is locked: run `onevm unlock %d`", c.id)
+	case d.command.NeedsUnlock() && refused.isRecent(c.now):
+		instead = waitFor(opennebula.ForOperator, "%s", refused.text)
+	default:
+		return d
+	}
+	if d.outcome == leftOff {
+		return decision{outcome: leftOff}
+	}
+	return instead
+}
+
+// finishOperation is for a VM that is not meant to run. It ends the operation that the loss has interrupted, so that
+// the VM does not keep its state, its disks and its capacity for ever. It never starts the VM.
+func (c vmCase) finishOperation() decision {
+	if !c.own.isOff() {
+		return c.finishShutdown()
+	}
+	switch c.state.Phase {
+	case vmstate.Running, vmstate.ShuttingDown:
+		return decision{outcome: leftOff, command: c.state.HostOff}
+	case vmstate.Busy, vmstate.BusyWhileOff, vmstate.Migrating:
+		return decision{outcome: leftOff, command: c.state.HostOff, hangs: true}
+	case vmstate.Booting, vmstate.Restoring:
+		return c.afterDriver(decision{outcome: leftOff})
+	case vmstate.Preparing:
+		if !vmstate.HasEverRun(c.details) { // its disks have no data, so they may be deleted
+			return c.afterDriver(decision{outcome: leftOff})
+		}
+	}
+	return decision{outcome: leftOff}
+}
+
+// finishShutdown completes the shutdown of a VM whose host is back and does not run it.
+func (c vmCase) finishShutdown() decision {
+	switch {
+	case c.state.Phase != vmstate.ShuttingDown, !c.own.isUp():
+		return decision{outcome: leftOff}
+	case !c.asked:
+		return decision{outcome: leftOff, needsHosts: true}
+	case c.hasConfirmedAbsence(c.own):
+		return decision{outcome: leftOff, command: c.state.HostUp}
+	}
+	return decision{outcome: leftOff}
+}
+
+// afterDriver adds the command for a dead host to a decision, once no driver works on the VM's start any more.
+// I3: a deployment that hangs in ssh would continue when the host is back.
+func (c vmCase) afterDriver(d decision) decision {
+	d.hangs = !c.state.Failed
+	if c.driverHasStopped() {
+		d.command = c.state.HostOff
+	} else if d.outcome == leftOff {
+		d.outcome = inProgress
+	}
+	return d
+}
+
+// restart is for a VM that is meant to run.
+func (c vmCase) restart() decision {
+	if other := c.unexpectedHost(); other != nil { // I3
+		return waitFor(opennebula.ForOperator, "it runs on %s, and OpenNebula has it on %s. Never start it in OpenNebula: shut it down there first", other.Name, c.own.Name)
+	}
+	switch {
+	case c.own.isOff():
+		return c.onDeadHost()
+	case !c.own.isUp(): // I3: it may run there
+		return waitFor(opennebula.ForHost, "%s is neither heard nor proven off", c.own.Name)
+	case !c.asked:
+		return decision{needsHosts: true}
+	case c.own.domains == nil:
+		return waitFor(opennebula.ForOperator, "libvirt on %s does not respond: %s", c.own.Name, c.own.failure)
+	case !c.hasCurrentResponse(c.own):
+		return decision{} // a slow host is still being asked
+	}
+	return c.onLiveHost()
+}
+
+// unexpectedHost returns a host that runs the VM although OpenNebula lists it on another one, or nil.
+func (c vmCase) unexpectedHost() *host {
+	for _, h := range c.hosts {
+		isSource := c.state.Phase == vmstate.Migrating && vmstate.Previous(c.details).HostID == h.ID
+		if h.ID != c.own.ID && !isSource && h.domains.Has(c.id) {
+			return h
+		}
+	}
+	return nil
+}
+
+// hasCurrentResponse reports whether a host was asked after the VM got its present state and its last command.
+func (c vmCase) hasCurrentResponse(h *host) bool {
+	return h.domains != nil && !h.askedAt.Before(c.record.since) && !h.askedAt.Before(c.record.commandAt)
+}
+
+// hasConfirmedAbsence reports whether a host has just said that it does not run the VM.
+func (c vmCase) hasConfirmedAbsence(h *host) bool {
+	return c.hasCurrentResponse(h) && h.lacks(c.id)
+}
+
+// waitForOtherHosts returns a decision to wait if the VM's history names another host that may run it (I3). A host that
+// does not respond has not said that it doesn't.
+func (c vmCase) waitForOtherHosts() (decision, bool) {
+	for _, possible := range vmstate.PossibleCopies(c.details) {
+		h := c.host(possible.HostID)
+		wasDownSince := h.machine.Down != 0 && possible.IsGoneAfter(c.wall(h.machine.Down))
+		switch {
+		case h.removed, h.isOff(), wasDownSince, c.hasConfirmedAbsence(h):
+			continue
+		case !h.isUp():
+			return waitFor(opennebula.ForOperator, "since a migration it may run on %s, which is neither heard nor proven off", h.Name), true
+		case !c.asked:
+			return decision{needsHosts: true}, true
+		case h.domains == nil:
+			return waitFor(opennebula.ForOperator, "since a migration it may run on %s, whose libvirt does not respond: %s", h.Name, h.failure), true
+		}
+		return decision{}, true // a slow host is still being asked
+	}
+	return decision{}, false
+}
+
+// onDeadHost is for a VM whose host is proven off (I3).
+func (c vmCase) onDeadHost() decision {
+	if c.state.HostOff == vmstate.None {
+		d := c.waitForFiles()
+		d.hangs = true
+		return d
+	}
+	if c.state.Phase == vmstate.Migrating { // the VM returns to its source, which decides about it in the next pass
+		return decision{command: c.state.HostOff, hangs: true}
+	}
+	d := c.canMove()
+	switch c.state.Phase {
+	case vmstate.Running:
+		d.command = c.state.HostOff
+	case vmstate.Busy:
+		d.command = c.state.HostOff
+		d.hangs = true
+	case vmstate.Booting, vmstate.Restoring:
+		d = c.afterDriver(d)
+	case vmstate.Unknown, vmstate.PoweredOff:
+		if d.moves {
+			d.command = c.state.HostOff
+		}
+	}
+	return d
+}
+
+// canMove returns a decision with moves set, or the reason why the VM must not start on another host.
+func (c vmCase) canMove() decision {
+	if obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage); obstacle != "" {
+		return waitFor(opennebula.ForHost, "%s", obstacle)
+	}
+	if d, waits := c.waitForOtherHosts(); waits {
+		return d
+	}
+	return decision{moves: true}
+}
+
+func (c vmCase) waitForFiles() decision {
+	return waitFor(opennebula.ForOperator, "it is in the state %s, in which only an operator can tell where its files are", c.state.Name)
+}
+
+// driverHasStopped reports whether no driver of OpenNebula works on the VM's start any more.
+func (c vmCase) driverHasStopped() bool {
+	inState := c.now.Sub(c.record.since)
+	switch {
+	case c.state.Failed, inState > vmstate.LongestBoot:
+		return true
+	case c.own.isOff() && (inState > driverTime || c.isHostQuiet()):
+		return true
+	case c.record.started:
+		return false
+	case c.state.Name == "BOOT_UNKNOWN":
+		return inState > untimedBoot && !c.own.isOff()
+	}
+	began := vmstate.Began(c.details)
+	return !began.IsZero() && began.Before(c.started) // drivers stop with the front-end
+}
+
+// isHostQuiet reports whether the front-end has had no process for the VM's host for quietTime, while the VM was in its
+// present state. That shows nothing if the VM's operation may still wait for a free thread of its driver.
+func (c vmCase) isHostQuiet() bool {
+	quiet := c.own.quiet
+	if quiet.since.IsZero() || c.driversAreBusy {
+		return false
+	}
+	return quiet.until.Sub(quiet.since) >= quietTime && quiet.until.Sub(c.record.since) >= quietTime
+}
+
+// onLiveHost is for a VM whose host has just said what it runs. Every start here is on that host, whose hypervisor
+// refuses a second copy.
+func (c vmCase) onLiveHost() decision {
+	runs := c.own.domains.Has(c.id)
+	isStarting := c.state.Phase == vmstate.Booting || c.state.Phase == vmstate.Restoring
+	switch {
+	case c.state.Phase == vmstate.Migrating:
+		return c.finishMigration()
+	case isStarting && !c.driverHasStopped():
+		return decision{}
+	case isStarting && runs:
+		return decision{command: vmstate.Succeed}
+	case runs && c.state.Phase == vmstate.PoweredOff: // a second start has failed. Another loss would leave it off
+		return decision{command: vmstate.ReportRunning}
+	case runs:
+		return decision{outcome: runsAgain}
+	case c.state.HostUp == vmstate.None:
+		return c.waitForFiles()
+	case c.isAboutToMoveHere():
+		return decision{}
+	case c.record.tries >= maxTries:
+		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula names no reason")
+		return waitFor(opennebula.ForOperator, "it does not start on %s: %s", c.own.Name, core.Truncate(cause, maxReason))
+	}
+	if d, waits := c.waitForOtherHosts(); waits {
+		return d
+	}
+	return decision{command: c.state.HostUp}
+}
+
+// isAboutToMoveHere reports whether OpenNebula has accepted a migration and has not begun it yet. The VM is then still
+// in UNKNOWN, but on its new host.
+func (c vmCase) isAboutToMoveHere() bool {
+	last := c.details.Last()
+	acceptedByThisRun := c.record.started || !last.Start.Before(c.started)
+	isRecent := c.now.Sub(c.record.since) < moveLag
+	return c.state.Phase == vmstate.Unknown && last.Run.IsZero() && acceptedByThisRun && isRecent
+}
+
+// finishMigration is for a VM that was being migrated to a host that is up.
+func (c vmCase) finishMigration() decision {
+	source := c.host(vmstate.Previous(c.details).HostID)
+	hasLeftSource := source.isOff() || c.hasConfirmedAbsence(source)
+	isPaused, hasArrived := c.own.domains[c.id]
+	targetHasRebooted := c.details.Last().Start.Before(c.wall(c.own.machine.Down))
+	switch {
+	case hasArrived && !isPaused && hasLeftSource && c.state.Name == "MIGRATE":
+		return decision{command: vmstate.Succeed}
+	case hasArrived: // libvirt stops a copy whose source is lost
+		return decision{}
+	case hasLeftSource || targetHasRebooted:
+		return decision{command: c.state.HostUp, hangs: source.isOff()}
+	}
+	return waitFor(opennebula.ForHost, "it was being migrated from %s, which may still run it", source.Name)
+}

@@ -1,0 +1,61 @@
+package restart
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// vmRecord is what a Restarter remembers between passes about a VM of a lost host.
+type vmRecord struct {
+	state    string
+	host     int
+	placed   time.Time // the start of its present placement
+	hostDown core.Time // the newest proof or boot of that host
+	since    time.Time // the VM has been in that state, on that host, at least since then
+	leftOff  bool      // the row of its loss lists it as not meant to run
+
+	commandAt time.Time // of its last command
+	started   bool      // this Restarter has requested its present start
+	tries     int       // starts on a host that is up
+	cut       bool      // the clients of its disks were cut off, or that has failed
+
+	refusedHosts   map[int]refusal // migrations, by their target
+	refusedCommand refusal         // any other command in the present state
+}
+
+// refusal is OpenNebula's reason for refusing a command.
+type refusal struct {
+	at   time.Time
+	text string
+}
+
+// refusalValid is how long a refused command is not repeated.
+const refusalValid = time.Minute
+
+func (r refusal) isRecent(now time.Time) bool { return r.text != "" && now.Sub(r.at) < refusalValid }
+
+// trackVM returns the VM's record, and resets its timer when the state or the placement changes.
+func (r *Restarter) trackVM(s *survey, vm int) *vmRecord {
+	record := r.vms[vm]
+	if record == nil {
+		record = &vmRecord{refusedHosts: map[int]refusal{}}
+		r.vms[vm] = record
+	}
+	d := s.Details[vm]
+	state, own := vmstate.Of(d).Name, s.host(d.Last().HostID)
+	if record.state != state || record.host != own.ID || !record.placed.Equal(d.Last().Start) {
+		record.state = state
+		record.host = own.ID
+		record.placed = d.Last().Start
+		record.since = s.now
+		record.refusedCommand = refusal{}
+	}
+	if record.hostDown != own.machine.Down { // another loss: earlier attempts say nothing about it
+		record.hostDown = own.machine.Down
+		record.tries = 0
+		record.cut = false
+	}
+	return record
+}

@@ -1,0 +1,64 @@
+package opennebula
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// UnconfirmedVMs has a row for each front-end whose volume was rolled back, restored or claimed.
+var UnconfirmedVMs = table.Table[Unconfirmed]{Name: "unconfirmed-vms"}
+
+// MaxUnconfirmed limits the IDs in one row, so that the row stays within the size limit of a table.
+const MaxUnconfirmed = 1500
+
+// Unconfirmed lists the VMs that an earlier state of OpenNebula's database has as running, and that no host has
+// confirmed since. A user may have deleted such a VM, or given its disk to another VM, so keepone never starts it.
+type Unconfirmed struct {
+	Turn core.Time // core.TurnedBack.At of the rollback, restore or claim
+	VMs  []int     `json:",omitempty"` // sorted
+	// AndAbove means that the list is incomplete: each VM with a higher ID than those in VMs is unconfirmed too.
+	AndAbove bool   `json:",omitempty"`
+	Groups   []Wait `json:",omitempty"` // the same VMs by their reason, for the status
+}
+
+// UnconfirmedOf returns the unconfirmed VMs of a front-end. These are all VMs until the hosts have been asked after the
+// newest turn of its volume.
+func UnconfirmedOf(s *core.State, service core.ServiceName) Unconfirmed {
+	turn := s.Services[service].TurnedBack
+	if turn.Cause == "" {
+		return Unconfirmed{}
+	}
+	row, has := UnconfirmedVMs.Get(s, string(service))
+	if !has || row.Value.Turn != turn.At {
+		return Unconfirmed{Turn: turn.At, AndAbove: true}
+	}
+	return row.Value
+}
+
+// Has reports whether the list contains a VM.
+func (u Unconfirmed) Has(vm int) bool {
+	at, listed := slices.BinarySearch(u.VMs, vm)
+	return listed || (u.AndAbove && at == len(u.VMs))
+}
+
+// IsEmpty reports whether every VM is confirmed.
+func (u Unconfirmed) IsEmpty() bool { return len(u.VMs) == 0 && !u.AndAbove }
+
+// unconfirmedProblems names the unconfirmed VMs of each front-end.
+func unconfirmedProblems(snapshot op.Snapshot, list *report.Problems) {
+	state := &snapshot.State
+	for _, service := range slices.Sorted(maps.Keys(state.Rows(UnconfirmedVMs.Name))) {
+		for _, group := range UnconfirmedOf(state, core.ServiceName(service)).Groups {
+			list.Add(report.RankAtRisk, report.Problem{
+				Kind: "unconfirmed", About: "service " + service, Text: group.Text(),
+				Next: fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service),
+			})
+		}
+	}
+}
