@@ -38,7 +38,8 @@ func (f *follower) faultOver(e core.Event) {
 	delete(f.problems, key)
 	f.add(e, func(p *present) note {
 		n := p.fault(core.Event{Kind: key.kind, Service: e.Service})
-		n.severity, n.title, n.next = core.SeverityInfo, "Resolved: "+n.title, "No action needed."
+		n.severity = core.SeverityInfo
+		n.title, n.next = "Resolved: "+n.title, "No action needed."
 		n.what = p.sentence(e) + p.since(last.began)
 		return n
 	})

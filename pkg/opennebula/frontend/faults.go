@@ -43,31 +43,37 @@ const (
 // recordFault adds an event if a fault has begun, changed or ended. An empty text means that there is no fault. The
 // caller repeats the call after each reading, so a failure is only logged.
 func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind faultKind, text string) {
-	key, text := string(service)+"/"+kind.name, core.Truncate(text, core.MaxText)
+	key := string(service) + "/" + kind.name
+	text = core.Truncate(text, core.MaxText)
 	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row, _ := faults.Get(state, key)
-		if !state.HasTables() || row.Value.Text == text {
+		next, due := nextFault(row, text, s.Cluster.Now())
+		if !due || !state.HasTables() {
 			return nil, nil
 		}
-		next, event, reason := storedFault{Events: row.Value.Events}, kind.ends, kind.over
-		if text != "" {
-			quiet := s.Cluster.Now().Sub(row.At)
-			if quiet > faultWindow {
-				next.Events = 0
-			}
-			if quiet < gapAfter(next.Events) {
-				return nil, nil
-			}
-			next.Text, event, reason = text, kind.begins, text
-			next.Events++
-		}
 		put, err := faults.Put(state, key, next)
-		put.Service, put.EventKind, put.Reason = service, event, reason
+		put.Service = service
+		put.EventKind, put.Reason = kind.begins, text
+		if text == "" {
+			put.EventKind, put.Reason = kind.ends, kind.over
+		}
 		return put, err
 	})
 	if err != nil && ctx.Err() == nil {
 		s.Log.Warn("a fault of OpenNebula was not added to the history", "service", string(service), "fault", kind.name, "err", err)
 	}
+}
+
+// nextFault returns the row for a reading, and whether it is due to be stored.
+func nextFault(last table.Row[storedFault], text string, now core.Time) (next storedFault, due bool) {
+	if text == "" {
+		return storedFault{Events: last.Value.Events}, last.Value.Text != ""
+	}
+	reports, quiet := last.Value.Events, now.Sub(last.At)
+	if quiet > faultWindow {
+		reports = 0
+	}
+	return storedFault{Text: text, Events: reports + 1}, text != last.Value.Text && quiet >= gapAfter(reports)
 }
 
 // gapAfter returns the time that must pass after so many reports.
