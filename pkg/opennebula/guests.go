@@ -46,6 +46,10 @@ func GuestsLeftText(w io.Writer, left []GuestLeft, style terminal.Style) error {
 	return p.Print(w)
 }
 
+// MethodReturnHost completes the part of an undrain that enables the node in OpenNebula: core.NodeName → nothing. It is
+// refused until that is done. It does nothing for a node that is drained.
+const MethodReturnHost = "opennebula-return-host"
+
 // MethodHostGuard returns the configuration for the guard of a host, and records whether the host has one:
 // HostGuardRequest → HostGuard.
 const MethodHostGuard = "host-guard"

@@ -40,8 +40,8 @@ var webMethods = map[string]Role{
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
 	pacemaker.MethodFence: never, op.MethodPower: never, pacemaker.MethodLeader: never,
 	planned.MethodRoll: never, planned.MethodResumeRoll: never, planned.MethodStopRoll: never, planned.MethodPowerOff: never, planned.MethodPowerOn: never,
-	opennebula.MethodSwitchGuests: never,
-	notify.MethodTest:             never, opennebula.MethodSetup: never, opennebula.MethodCheck: never, opennebula.MethodForecast: never, opennebula.MethodHostGuard: never,
+	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never,
+	notify.MethodTest: never, opennebula.MethodSetup: never, opennebula.MethodCheck: never, opennebula.MethodForecast: never, opennebula.MethodHostGuard: never,
 }
 
 // webKinds says the same for each kind of request. A drill is another one.

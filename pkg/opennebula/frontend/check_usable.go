@@ -96,9 +96,7 @@ func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host 
 		check.Text = "not tested, because the logins to other hosts took too long. Repair those first"
 		return check
 	}
-	_, err := libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
-		return s.login(ctx, service, host.Name, script)
-	}))
+	err := s.reachLibvirt(ctx, service, host.Name)
 	switch {
 	case err == nil:
 		check.OK, check.Text = true, "the front-end can log in and reach libvirt"
@@ -109,6 +107,14 @@ func (s *Server) checkLogin(ctx context.Context, service core.ServiceName, host 
 			host.Name, core.Truncate(err.Error(), maxLoginError))
 	}
 	return check
+}
+
+// reachLibvirt returns an error if the front-end can't log in to a host and list its VMs.
+func (s *Server) reachLibvirt(ctx context.Context, service core.ServiceName, host string) error {
+	_, err := libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return s.login(ctx, service, host, script)
+	}))
+	return err
 }
 
 func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]op.Check, error) {

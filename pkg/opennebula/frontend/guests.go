@@ -27,11 +27,6 @@ const (
 const (
 	// guestsLimit bounds what a drain without --guests, or an undrain, waits for OpenNebula.
 	guestsLimit = 4 * time.Second
-	// enableLimit bounds the holder's work for an undrain. It continues after guestsLimit, so that a slow OpenNebula is
-	// not left with a host that is offline.
-	enableLimit = 30 * time.Second
-	// offlinePause lets OpenNebula finish stopping a host's monitoring agent, which would otherwise stop the new one.
-	offlinePause = time.Second
 	// guestsEvery is between two looks at the VMs that have to leave a node.
 	guestsEvery = 2 * time.Second
 	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
@@ -79,7 +74,8 @@ func (s *Server) remark(ctx context.Context, c requests.Caller, ask op.Request) 
 			if err != nil {
 				return ""
 			}
-			return s.enableHost(ctx, c, ask.Node)
+			text, _ := s.enableHost(ctx, c, ask.Node)
+			return text
 		}
 	}
 	return nil
@@ -119,24 +115,6 @@ func virtualMachines(n int) string {
 		return "1 virtual machine"
 	}
 	return fmt.Sprintf("%d virtual machines", n)
-}
-
-// enableHost enables a node in OpenNebula again if a drain has disabled it. It returns a text for the
-// operator.
-func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.NodeName) string {
-	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
-	defer cancel()
-	var texts []string
-	for service, holder := range s.runningFrontEnds() {
-		text, err := requests.Ask[string](ctx, s.Server, c, holder, workEnableHost, guestOrder{Service: service, Node: node}, func(string) {})
-		if err != nil {
-			text = fmt.Sprintf("%s has not answered: if `onehost list` shows %s as disabled or offline, run `onehost enable %[2]s`", service, node)
-		}
-		if text != "" {
-			texts = append(texts, text)
-		}
-	}
-	return strings.Join(texts, "; ")
 }
 
 // moveGuests has every front-end migrate its VMs from a node. It ends with its caller.
@@ -211,74 +189,6 @@ func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder
 	return guestCount{len(guests)}, err
 }
 
-func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, enableLimit)
-	defer cancel()
-	client, err := s.frontEnd(order.Service)
-	if err != nil {
-		return "", err
-	}
-	host, known, err := s.hostOf(ctx, client, order.Service, order.Node)
-	if err != nil || !known {
-		return "", err
-	}
-	drained, err := client.DrainedHosts(ctx)
-	if err != nil || !drained[host.ID] {
-		return "", err
-	}
-	text := ""
-	if host.State == oned.HostDisabled || host.State == oned.HostOffline { // offline: an earlier undrain was interrupted
-		if err := stayHere(ctx, client, host.ID); err != nil {
-			return "", err
-		}
-		if err := s.resetMonitoring(ctx, client, host.ID, order.Node); err != nil {
-			return "", err
-		}
-		if err := client.SetHost(ctx, host.ID, oned.EnableHost); err != nil {
-			return "", err
-		}
-		text = "OpenNebula uses it as a host again"
-	}
-	return text, client.MarkDrained(ctx, host.ID, false)
-}
-
-// resetMonitoring sets a host offline if OpenNebula has had no data from it since its last boot. OpenNebula then starts
-// the host's monitoring agent when the host is enabled, and not only minutes later.
-func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host int, node core.NodeName) error {
-	booted := s.Cluster.State().Machines[node].Booted
-	if booted == 0 {
-		return nil
-	}
-	heard, err := client.HostsHeard(ctx)
-	if err != nil {
-		return err
-	}
-	if clock.Since(ctx, heard[host]) < s.Cluster.Now().Sub(booted) {
-		return nil
-	}
-	if err := client.SetHost(ctx, host, oned.OfflineHost); err != nil {
-		return err
-	}
-	return clock.Pause(ctx, offlinePause)
-}
-
-// stayHere takes back what an interrupted drain has asked for: otherwise the scheduler would still
-// migrate VMs from the host after the undrain.
-func stayHere(ctx context.Context, client *oned.Client, host int) error {
-	vms, err := client.VMs(ctx)
-	if err != nil {
-		return err
-	}
-	for _, vm := range vms {
-		if vm.HostID == host && vm.State == oned.StateActive && vm.LCM == oned.LCMRunning && vm.Resched {
-			if err := client.Act(ctx, vm.ID, "unresched"); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
 // evacuation has OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for it.
 type evacuation struct {
 	server  *Server
@@ -298,6 +208,8 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	if err != nil {
 		return opennebula.GuestsMoved{}, err
 	}
+	key := evacuationKey{order.Service, order.Node}
+	s.undrains.cancel(key)
 	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
 	guests, err := e.look(ctx)
 	switch {
@@ -312,7 +224,6 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	if err := e.disable(ctx); err != nil {
 		return opennebula.GuestsMoved{}, err
 	}
-	key := evacuationKey{order.Service, order.Node}
 	e.evacuationRecord = s.evacuations.take(key, clock.Now(ctx))
 	defer func() { s.evacuations.keep(key, e.evacuationRecord, clock.Now(ctx)) }()
 	return e.follow(ctx, guests, order.For, say)

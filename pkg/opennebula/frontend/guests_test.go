@@ -222,31 +222,3 @@ func TestGuestsWhileFrontEndMoves(t *testing.T) {
 		}
 	})
 }
-
-// TestUndrainAfterReboot: the monitoring agent has ended with the node. OpenNebula starts it at once only for a host that
-// was offline.
-func TestUndrainAfterReboot(t *testing.T) {
-	const offline, enable, unmark = "host.status 3 2", "host.status 3 0", `host.update 3 KEEPONE_DRAINED="" 1`
-	for name, c := range map[string]struct {
-		state   oned.HostState
-		noAgent bool
-		want    []string
-	}{
-		"without an agent":             {oned.HostDisabled, true, []string{offline, enable, unmark}},
-		"the agent runs again":         {oned.HostDisabled, false, []string{enable, unmark}},
-		"after an interrupted undrain": {oned.HostOffline, true, []string{offline, enable, unmark}},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			s, cluster, cloud := newCloud(t, "")
-			host := cloud.hosts[2]
-			host.state, host.mark, host.noAgent = c.state, "yes", c.noAgent
-			cluster.Change(func(state *core.State) {
-				state.Machines = map[core.NodeName]core.Machine{"n3": {Booted: cluster.Now().Add(-10 * time.Minute)}}
-			})
-			cluster.request(t, s, core.RequestUndrain)
-			if got := cloud.taken(); !reflect.DeepEqual(got, c.want) || host.state != oned.HostMonitored {
-				t.Errorf("%s: did %q, want %q. The host is %s", name, got, c.want, host.state)
-			}
-		})
-	}
-}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,9 @@ type monitored struct {
 	*Server
 	cluster *clouded
 	cloud   *fakeOned
-	conf    string   // the lines of monitord.conf
+	conf    string // the lines of monitord.conf
+
+	mu      sync.Mutex
 	noLogin []string // hosts that refuse the front-end's key
 }
 
@@ -29,6 +32,8 @@ func newMonitored(t *testing.T) *monitored {
 	m := &monitored{}
 	m.Server, m.cluster, m.cloud = newCloud(t, "")
 	m.FrontEnds.Run = func(_ context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
+		m.mu.Lock()
+		defer m.mu.Unlock()
 		switch {
 		case slices.Equal(argv, readDataPeriod):
 			return 0, m.conf, nil
@@ -43,6 +48,12 @@ func newMonitored(t *testing.T) *monitored {
 		t.Fatal(err)
 	}
 	return m
+}
+
+func (m *monitored) refuseLogins(hosts ...string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.noLogin = hosts
 }
 
 // watchFor runs the watch for some time, and returns its result.
@@ -167,7 +178,7 @@ func TestCheckOfNewHost(t *testing.T) {
 func TestCheckLogsIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMonitored(t)
-		m.noLogin = []string{"n3"}
+		m.refuseLogins("n3")
 		checks, err := m.checkUsable(t.Context(), "one")
 		failed := failedChecks(checks)
 		if err != nil || len(failed) != 1 || !strings.HasPrefix(failed[0], "login n3: no VM can start on n3") || !strings.Contains(failed[0], "Permission denied") {

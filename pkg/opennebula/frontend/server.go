@@ -47,6 +47,7 @@ type Server struct {
 	hostFences hostFences // requested by front-ends here
 
 	evacuations evacuationRecords
+	undrains    undrains
 	monitoring  monitoringWatch
 	units       unitWatch
 }
@@ -98,6 +99,7 @@ func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodCheck, api.AccessRead, s.checkFrontEnd)
 	requests.Handle(s.Server, opennebula.MethodReconcile, api.AccessChange, s.reconcile)
 	requests.Handle(s.Server, opennebula.MethodGuests, api.AccessChange, s.moveGuests)
+	requests.Handle(s.Server, opennebula.MethodReturnHost, api.AccessChange, s.returnHost)
 	requests.Handle(s.Server, opennebula.MethodSwitchGuests, api.AccessChange, s.switchGuests)
 	requests.Handle(s.Server, opennebula.MethodForecast, api.AccessRead, s.forecast)
 	requests.Handle(s.Server, opennebula.MethodHostGuard, api.AccessChange, s.hostGuard)

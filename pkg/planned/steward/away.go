@@ -116,6 +116,16 @@ func (s *Steward) comeBack(ctx context.Context, state *core.State, a *planned.Aw
 	return ""
 }
 
+// returnHost returns what OpenNebula waits for until it uses an undrained node again, or "". The VMs of the next node may
+// need that host.
+func (s *Steward) returnHost(ctx context.Context, state *core.State, node core.NodeName) string {
+	if len(frontEnds(state)) == 0 {
+		return ""
+	}
+	_, err := call[struct{}](ctx, s, opennebula.MethodReturnHost, node)
+	return reasonOf(err)
+}
+
 // advance begins another step.
 func advance(a *planned.Away, step planned.Step, now core.Time) {
 	a.Step, a.Since, a.Waits = step, now, ""

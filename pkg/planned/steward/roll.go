@@ -132,6 +132,9 @@ func (s *Steward) rollStep(ctx context.Context, state *core.State, r *planned.Ro
 	if waits := s.comeBack(ctx, state, &r.Away, rollActor(*r)); waits != "" {
 		return "", waits
 	}
+	if waits := s.returnHost(ctx, state, r.Node); waits != "" {
+		return "", waits
+	}
 	now := s.Cluster.State()
 	v, waits := s.see(ctx, &now)
 	return "", cmp.Or(waits, v.worse(r.Before, false))
