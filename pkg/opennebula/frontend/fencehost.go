@@ -35,6 +35,8 @@ const (
 type hostFences struct {
 	mu  sync.Mutex
 	all map[core.NodeName]*hostFence
+	// earlyLogins has the logins that were begun for a request that is about to be made.
+	earlyLogins map[core.NodeName]*loginAttempt
 }
 
 type hostFence struct {

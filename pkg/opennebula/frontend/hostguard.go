@@ -167,7 +167,7 @@ func (s *Server) hostViews(ctx context.Context, host core.NodeName) map[core.Nod
 // checkGuardedLost returns an error if a host with a guard may be well. OpenNebula's monitoring does not count for it.
 // A device that reports off may be the wrong one, so the other nodes and the login count against it too (I3).
 func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName, host core.HostSpec) error {
-	login := s.beginLogin(service, host.Name)
+	login := s.loginFor(ctx, service, host.Name)
 	off, err := s.IsOff(ctx, host.Name)
 	if err == nil && off {
 		return s.checkReportedOff(ctx, host, login)

@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // Before a silent machine is powered off for its VMs, the front-end tries to log in there. If that works, the machine
@@ -19,10 +20,13 @@ const (
 	loginLimit = 3 * time.Second
 	// offLoginLimit replaces it if the machine's device reports off. The VMs of a machine that is off wait for it.
 	offLoginLimit = time.Second
+	// earlyLoginValid is how long after its start a login counts for a request to fence the machine.
+	earlyLoginValid = restart.LoginAhead + 2*time.Second
 )
 
 // loginAttempt is a login that runs beside the other checks of a machine.
 type loginAttempt struct {
+	asked     time.Time // only of an early one
 	started   chan struct{}
 	began     time.Time // set before started is closed
 	done      chan struct{}
@@ -43,6 +47,34 @@ func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *lo
 		attempt.succeeded = err == nil || errors.Is(err, libvirt.ErrNone)
 	})
 	return attempt
+}
+
+// PrepareFence begins the login for a request that the Restarter is about to make. The VMs of a machine that hangs
+// then do not wait for the login's timeout.
+func (p restartParts) PrepareFence(ctx context.Context, machine core.NodeName) {
+	fences, now := &p.server.hostFences, clock.Now(ctx)
+	fences.mu.Lock()
+	defer fences.mu.Unlock()
+	if last := fences.earlyLogins[machine]; last != nil && now.Sub(last.asked) < earlyLoginValid {
+		return
+	}
+	if fences.earlyLogins == nil {
+		fences.earlyLogins = map[core.NodeName]*loginAttempt{}
+	}
+	attempt := p.server.beginLogin(p.service, machine)
+	attempt.asked = now
+	fences.earlyLogins[machine] = attempt
+}
+
+// loginFor returns the early login to a machine if it is recent, and otherwise begins one.
+func (s *Server) loginFor(ctx context.Context, service core.ServiceName, machine core.NodeName) *loginAttempt {
+	s.hostFences.mu.Lock()
+	early := s.hostFences.earlyLogins[machine]
+	s.hostFences.mu.Unlock()
+	if early != nil && clock.Since(ctx, early.asked) < earlyLoginValid {
+		return early
+	}
+	return s.beginLogin(service, machine)
 }
 
 // checkLoginFails returns an error with the advice if the login succeeds. It also returns an error if the front-end has

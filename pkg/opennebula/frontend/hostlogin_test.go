@@ -160,3 +160,21 @@ func TestNodeThatIsProvenOffNeedsNoLogin(t *testing.T) {
 		}
 	})
 }
+
+func TestEarlyLoginCountsOnlyWhileItIsRecent(t *testing.T) {
+	for wait, refused := range map[time.Duration]bool{loginLimit: false, earlyLoginValid: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _, _ := newCloud(t, "")
+			var exit atomic.Int64
+			exit.Store(sshFailed)
+			respondToLogins(s, "n1", func() int { return int(exit.Load()) })
+			restartParts{s, "one"}.PrepareFence(t.Context(), "n1")
+			time.Sleep(wait)
+			exit.Store(0)
+			began := time.Now()
+			if err := s.checkLost(t.Context(), "one", "n1"); (err != nil) != refused || time.Since(began) >= time.Second {
+				t.Errorf("%s after the early login: %v after %s", wait, err, time.Since(began))
+			}
+		})
+	}
+}

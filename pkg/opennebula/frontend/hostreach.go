@@ -91,7 +91,7 @@ func (s *Server) checkNodeLost(ctx context.Context, service core.ServiceName, no
 	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader answers the request without a power-off
 		return s.checkNetwork(ctx, service, node)
 	}
-	return s.checkLoginFails(ctx, service, node, s.beginLogin(service, node), "Only keepone is silent: there run `systemctl start keepone-guard keeponed`")
+	return s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), "Only keepone is silent: there run `systemctl start keepone-guard keeponed`")
 }
 
 // checkLost returns an error if a machine may be well although OpenNebula has lost it. A node, or a host with a

@@ -42,6 +42,7 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	}
 	state, _ := r.Cluster.Watch()
 	machines := r.powerReader().Machines(ctx, &state, view)
+	r.prepareFences(ctx, &state, machines)
 	losses, next := r.losses(&state, machines)
 	if len(losses) == 0 && r.swept {
 		clear(r.vms)

@@ -21,6 +21,31 @@ const (
 	lastFencePause  = 10 * time.Minute
 )
 
+// LoginAhead is how long before the request to fence a machine that hangs the login there begins. It covers the login's
+// timeout, and the pause between two passes.
+const LoginAhead = 4 * time.Second
+
+// fencePreparer is an optional part of Machines.
+type fencePreparer interface {
+	// PrepareFence begins the checks for a call of Fence that follows within LoginAhead. It does not wait.
+	PrepareFence(ctx context.Context, machine core.NodeName)
+}
+
+// prepareFences begins the checks for the machines that will soon have been silent for guests_after.
+func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machines []power.Machine) {
+	preparer, canPrepare := r.Machines.(fencePreparer)
+	if !canPrepare {
+		return
+	}
+	after := state.Spec.Service(r.Service).Guests.WithDefaults().After
+	for _, m := range machines {
+		isDueSoon := m.Silent >= after-LoginAhead && m.Silent < after
+		if m.State == power.Silent && m.BMC.On && isDueSoon {
+			preparer.PrepareFence(ctx, m.Name)
+		}
+	}
+}
+
 // fenceTry is the newest request to fence a silent machine.
 type fenceTry struct {
 	silence core.Time // the last heartbeat before it
