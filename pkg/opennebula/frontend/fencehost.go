@@ -21,8 +21,6 @@ const (
 	// earlier, unless there is no leader.
 	hostFenceLimit = 5 * time.Minute
 	hostFenceAgain = time.Second // between two attempts to commit it
-	// hostPowerLimit bounds the reading of the hosts' BMCs for a repair.
-	hostPowerLimit = 10 * time.Second
 	// stateLag is how long the State of this node may lack a request that was committed.
 	stateLag = 10 * time.Second
 	// answerValid is how long an answer is repeated without another request. It limits what a front-end

@@ -178,3 +178,18 @@ func TestEarlyLoginCountsOnlyWhileItIsRecent(t *testing.T) {
 		})
 	}
 }
+
+func TestRepairReadsTheBMCOfAProvenNode(t *testing.T) {
+	for _, off := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLed(t, core.Level)
+			l.Silent["c"] = true
+			l.Apply(core.AddProof{Node: "c", Proof: core.Proof{Kind: core.ProofBMCOff, BootID: "c1"}})
+			l.Has.Now = l.Has.Now.Add(time.Minute)
+			r := repair{server: l.front("b", off, nil)}
+			if got := r.machinesOff(t.Context(), l.State(), l.View()); len(got) != 1 || got["c"] != off {
+				t.Errorf("the BMC reports off: %t, and the result is %v", off, got)
+			}
+		})
+	}
+}

@@ -450,6 +450,7 @@ func newCloud(t *testing.T, reconcile string) (*Server, *clouded, *fakeOned) {
 		Go:    func(f func(context.Context)) { running.Go(func() { f(daemon) }) },
 	}, FrontEnds: serveOned(t, cloud), ListVMs: func(context.Context) ([]libvirt.VM, error) { return nil, nil }})
 	s.Call = requeststest.CallItself(s.ServeHolder)
+	s.IsOff = func(context.Context, core.NodeName) (bool, error) { return true, nil }
 	t.Cleanup(func() {
 		end()
 		running.Wait()

@@ -15,9 +15,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
@@ -97,9 +99,15 @@ func (s *Server) newRepair(service core.ServiceName, by string, say func(string)
 func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 	ctx, cancel := clock.WithTimeout(ctx, passLimit)
 	defer cancel()
-	facts := r.server.Facts(ctx)
-	if facts.FromFollower || !facts.Quorum { // I3: only a leader knows which hosts are silent
-		return nil, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off"}
+	facts, err := r.leaderFacts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	off := r.machinesOff(ctx, r.server.Cluster.State(), facts.View)
+	if len(off) > 0 { // a machine may have been heard while a slow BMC was read
+		if facts, err = r.leaderFacts(ctx); err != nil {
+			return nil, err
+		}
 	}
 	state := r.server.Cluster.State()
 	r.held = r.server.repairs.heldAt(r.service)
@@ -107,7 +115,7 @@ func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 	if err != nil {
 		return nil, r.unanswered(err)
 	}
-	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: facts.At, Settle: settle, Off: r.hostsOff(ctx, state)}
+	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: facts.At, Settle: settle, Off: off}
 	f.Started = f.Wall.Add(-f.Now.Sub(restart.StartOrdered(state, r.service)))
 	if err := r.read(ctx, &f); err != nil {
 		return nil, r.unanswered(err)
@@ -148,26 +156,34 @@ func (r *repair) executor() cloud.Executor {
 	return cloud.Executor{API: r.client, Cluster: restartParts{r.server, r.service}, Service: r.service}
 }
 
-// hostsOff returns the hosts without keepone that were fenced and whose BMC reports off now.
-func (r *repair) hostsOff(ctx context.Context, state core.State) map[core.NodeName]bool {
-	ctx, cancel := clock.WithTimeout(ctx, hostPowerLimit)
-	defer cancel()
-	off := make([]bool, len(state.Spec.Hosts))
+// leaderFacts returns what a leader with a quorum sees. Only a leader knows which hosts are silent (I3).
+func (r *repair) leaderFacts(ctx context.Context) (op.Facts, error) {
+	facts := r.server.Facts(ctx)
+	if facts.FromFollower || !facts.Quorum {
+		return facts, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so keepone does not know which hosts are off"}
+	}
+	return facts, nil
+}
+
+// machinesOff returns, for each node and host with a proof, whether it still counts as off.
+func (r *repair) machinesOff(ctx context.Context, state core.State, view core.View) map[core.NodeName]bool {
+	proven := slices.DeleteFunc(state.Spec.Machines(), func(m core.NodeSpec) bool {
+		_, has := state.LastProof(m.Name)
+		return !has
+	})
+	found := make([]power.Machine, len(proven))
 	var readings clock.Group
-	for i, host := range state.Spec.Hosts {
-		if _, fenced := state.FencedHost(host.Name); fenced {
-			readings.Go(ctx, func(ctx context.Context) {
-				is, err := r.server.IsOff(ctx, host.Name)
-				off[i] = is && err == nil
-			})
-		}
+	for i, m := range proven {
+		readings.Go(ctx, func(ctx context.Context) {
+			found[i] = power.Read(ctx, &state, view, m.Name, r.server.IsOff, r.server.Cluster.Now)
+		})
 	}
 	readings.Wait()
-	all := map[core.NodeName]bool{}
-	for i, host := range state.Spec.Hosts {
-		all[host.Name] = off[i]
+	off := map[core.NodeName]bool{}
+	for _, m := range found {
+		off[m.Name] = m.State == power.Off
 	}
-	return all
+	return off
 }
 
 // unanswered is the error of a front-end that does not answer a request to read. If it refuses the

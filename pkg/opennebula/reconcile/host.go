@@ -35,27 +35,33 @@ func (f Facts) host(h oned.Host) host {
 	if !known {
 		return all
 	}
-	all.machine, all.downSince = name, f.lastDown(name)
-	if f.State.Spec.Host(name) != nil {
-		all.power, all.silent = all.outsidePower()
+	m, hasHeartbeats := power.Of(&f.State, f.View, name, f.Now)
+	all.machine, all.downSince = name, f.lastDown(m)
+	if hasHeartbeats {
+		all.power, all.silent = all.heartbeatPower(m)
 	} else {
-		all.power, all.silent = f.nodePower(name)
+		all.power, all.silent = all.outsidePower()
 	}
 	return all
 }
 
-// nodePower returns the power of a node, and whether it is silent without a proof.
-func (f Facts) nodePower(name core.NodeName) (is power.State, silent bool) {
-	switch state := power.OfNode(&f.State, f.View, name, f.Now).State; state {
-	case power.Silent:
-		isDown := f.View.Nodes[name].Live == core.LiveDown && f.State.Nodes[name].State == core.NodeDown
+// heartbeatPower returns the power of a node or a host with a guard, and whether it is silent without a proof.
+func (h host) heartbeatPower(m power.Machine) (is power.State, silent bool) {
+	stillOff, wasRead := h.f.Off[m.Name]
+	switch {
+	case m.State == power.Off && wasRead && !stillOff: // I3: it may have been switched on after the fence
+		return power.Unknown, false
+	case m.State == power.Silent && m.IsNode:
+		state := h.f.State.Nodes[m.Name].State
+		isDown := h.f.View.Nodes[m.Name].Live == core.LiveDown && (state == core.NodeDown || state == core.NodeFenced)
 		return power.Unknown, isDown
-	default:
-		return state, false
+	case m.State == power.Silent:
+		return power.Unknown, h.f.View.Hosts[m.Name].Live == core.LiveDown && !h.heardLately()
 	}
+	return m.State, false
 }
 
-// outsidePower returns the power of a host that does not run keepone, and whether OpenNebula has lost it.
+// outsidePower returns the power of a host without a guard, and whether OpenNebula has lost it.
 func (h host) outsidePower() (is power.State, silent bool) {
 	_, fenced := h.f.State.FencedHost(h.machine)
 	switch {
@@ -83,9 +89,17 @@ func (h host) lost() bool {
 func (h host) heardLately() bool { return h.f.Reach.since(h.ID, min(heardLately, h.f.Settle)) }
 
 // lastDown returns when a machine was last proven off or booted. Below level 14 only the history has that.
-func (f Facts) lastDown(name core.NodeName) time.Time {
-	if down := f.State.Machines[name].LastDown(); down > 0 {
+func (f Facts) lastDown(m power.Machine) time.Time {
+	name, down := m.Name, m.Down
+	proofWasWrong := f.State.Refutation(f.View, name) == core.RefutedByHeartbeat // I3: its VMs have kept running
+	if !proofWasWrong {
+		down = max(down, f.State.Machines[name].LastDown())
+	}
+	if down > 0 {
 		return f.wall(down)
+	}
+	if proofWasWrong {
+		return time.Time{}
 	}
 	for _, e := range slices.Backward(f.State.History) {
 		booted := e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted

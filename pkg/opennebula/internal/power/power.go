@@ -76,6 +76,18 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	return m
 }
 
+// Of is OfNode for a node or a host with a guard. It returns false for a host without one, which sends no heartbeats.
+func Of(s *core.State, v core.View, name core.NodeName, now core.Time) (Machine, bool) {
+	if s.Spec.Host(name) == nil {
+		return OfNode(s, v, name, now), true
+	}
+	guard, hasGuard := opennebula.Guards.Get(s, string(name))
+	if !hasGuard {
+		return Machine{Name: name}, false
+	}
+	return ofGuardedHost(s, v, name, guard.Value, now), true
+}
+
 // readByLeader returns what the BMC of a silent node has responded to the leader.
 func readByLeader(signs core.SignsOfLife) BMCReading {
 	switch signs.Power {

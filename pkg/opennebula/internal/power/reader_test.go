@@ -320,3 +320,15 @@ func TestNewBootOfAHostIsStored(t *testing.T) {
 		}
 	}
 }
+
+func TestCallersTimeoutIsNoFailureOfTheBMC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := started(t, newState(core.ProofBMCOff), response{takes: time.Minute})
+		time.Sleep(time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if m := Read(ctx, c.state, c.view, "n1", c.isOff, c.Now); m.State != Unknown {
+			t.Errorf("%+v", m)
+		}
+	})
+}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 const (
@@ -49,14 +48,8 @@ func (last reading) read(ctx context.Context, isOff IsOff, name core.NodeName, n
 // Read classifies one node or host, and waits for its BMC if a proof depends on that. v is a leader's view. BMC of the
 // result has that reading. A host without a guard is Off or Unknown.
 func Read(ctx context.Context, s *core.State, v core.View, name core.NodeName, isOff IsOff, now func() core.Time) Machine {
-	var m Machine
-	guard, hasGuard := opennebula.Guards.Get(s, string(name))
-	switch {
-	case s.Spec.Host(name) == nil:
-		m = OfNode(s, v, name, now())
-	case hasGuard:
-		m = ofGuardedHost(s, v, name, guard.Value, now())
-	default:
+	m, hasHeartbeats := Of(s, v, name, now())
+	if !hasHeartbeats {
 		return readUnguardedHost(ctx, s, v, name, isOff, now)
 	}
 	if m.State != Off || now().Sub(m.OffAt) < readAgain {
@@ -64,6 +57,10 @@ func Read(ctx context.Context, s *core.State, v core.View, name core.NodeName, i
 	}
 	last := reading{}.read(ctx, isOff, name, now)
 	m.BMC = last.bmc
+	if ctx.Err() != nil { // I3: the caller has given up, and the BMC has not failed
+		m.State = Unknown
+		return m
+	}
 	return m.confirmedBy(last, now())
 }
 
