@@ -38,7 +38,7 @@ const (
 
 // WithDrift returns the longest cluster time that may pass while a node's own clock advances by d. Cluster time
 // follows the clocks of the leaders, and two clocks differ by less than 0.2 %.
-func WithDrift(d time.Duration) time.Duration { return d + d/500 }
+func WithDrift(d time.Duration) time.Duration { return d + d/ClockRate }
 
 // LastProof returns the newest proof that a node or host is off, refuted or not. It returns false if there is none, if
 // the node has booted since, or if a newer fence of the host was not confirmed.

@@ -111,3 +111,36 @@ func TestHostThatIsOffIsReported(t *testing.T) {
 		}
 	})
 }
+
+// The first use of a host's BMC may be any call. Each one checks first that it is not the BMC of a node.
+func TestFirstCallOfAHostsBMC(t *testing.T) {
+	for guid, want := range map[string]error{ourGUID: nil, otherGUID: fence.ErrIdentity} {
+		for name, call := range map[string]func(fence.BMC) error{
+			"Off":      func(bmc fence.BMC) error { return bmc.Off(t.Context()) },
+			"Identity": func(bmc fence.BMC) error { _, err := bmc.Identity(t.Context()); return err },
+		} {
+			m := on()
+			m.guid = guid
+			reader := readerOfMachine(&m, core.NodeSpec{Name: "kvm7", BMC: &core.BMCSpec{}})
+			reader.Know(&silent{living{machines: map[core.NodeName]string{"n1": otherGUID}}})
+			for range 2 {
+				bmc, _, _ := reader.BMC("kvm7")
+				if err := call(bmc); !errors.Is(err, want) || (want != nil && len(m.orders) > 0) {
+					t.Errorf("%s: %v after %d orders, want %v", name, err, len(m.orders), want)
+				}
+			}
+		}
+	}
+}
+
+func TestMachineWithoutABMC(t *testing.T) {
+	m := on()
+	reader := readerOf(&m, "")
+	_, readOff := reader.ReadOff(t.Context(), "other", gap)
+	_, isOff := reader.IsOff(t.Context(), "other")
+	for i, err := range []error{readOff, isOff, reader.PowerOn(t.Context(), "other"), reader.Ready(t.Context(), "other", &silent{})} {
+		if !errors.Is(err, fence.ErrNoBMC) {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+}
