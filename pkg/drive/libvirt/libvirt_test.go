@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -88,4 +89,41 @@ func FuzzParseDomains(f *testing.F) {
 			t.Error("VMs with an error")
 		}
 	})
+}
+
+// TestDisksOfADomain: a remote host sends only some lines of each domain, and they must give the same result.
+func TestDisksOfADomain(t *testing.T) {
+	const domain = `<domain type='kvm' id='1'>
+  <name>one-7</name>
+  <devices>
+    <disk type='network' device='disk'>
+      <source protocol='rbd' name='one/one-4' index='3'>
+        <host name='10.0.0.1' port='6789'/>
+      </source>
+    </disk>
+    <disk type='block' device='disk'>
+      <source dev='/var/lib/one//datastores/0/7/disk.1' index='2'/>
+    </disk>
+    <disk type='file' device='cdrom'>
+      <source file='/var/lib/one//datastores/0/7/disk.2' index='1'/>
+    </disk>
+    <interface type='bridge'>
+      <source bridge='br0'/>
+    </interface>
+  </devices>
+</domain>
+`
+	filter := exec.Command("/bin/sh", "-c", keepNeededLines)
+	filter.Stdin = strings.NewReader(domain)
+	filtered, err := filter.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"one/one-4", "/var/lib/one//datastores/0/7/disk.1", "/var/lib/one//datastores/0/7/disk.2"}
+	for _, text := range []string{domain, string(filtered)} {
+		vms, err := parseDomains([]byte(text))
+		if err != nil || len(vms) != 1 || vms[0].Disks == nil || !slices.Equal(vms[0].Disks.Sources, want) {
+			t.Errorf("%+v, %v from\n%s", vms, err, text)
+		}
+	}
 }

@@ -247,3 +247,51 @@ func TestRolledBackIsReported(t *testing.T) {
 		}
 	})
 }
+
+// TestDeletedVMIsNotStartedAfterARollback: the database has VMs 1 and 2 as running on n3. VM 1 was deleted after the
+// snapshot. n3 is lost after the comparison.
+func TestDeletedVMIsNotStartedAfterARollback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, vms := rolledBackCloud(t)
+		cloud.vms = nil
+		deleted, running := cloud.add(3, oned.LCMRunning), cloud.add(3, oned.LCMRunning)
+		vms.set("n3", running.id)
+		keep(t, s, time.Minute)
+		state := cluster.State()
+		if list := opennebula.UnconfirmedOf(&state, "one"); !slices.Equal(list.VMs, []int{deleted.id}) || state.Services["one"].TurnedBack.Pending() {
+			t.Fatalf("%+v, %+v", list, state.Services["one"].TurnedBack)
+		}
+		cloud.taken()
+		cloud.mu.Lock()
+		deleted.lcm, running.lcm = oned.LCMUnknown, oned.LCMUnknown
+		cloud.mu.Unlock()
+		cluster.Change(func(state *core.State) {
+			fenced(state, "n3", state.Now)
+			state.Machines = nil
+		})
+		keep(t, s, 15*time.Second)
+		if orders := cloud.taken(); !slices.Equal(orders, []string{"vm.action resched 2"}) {
+			t.Errorf("did %q", orders)
+		}
+	})
+}
+
+// TestUnconfirmedVMIsWatchedUntilItRuns: an operator starts the VM hours after the rollback.
+func TestUnconfirmedVMIsWatchedUntilItRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud, vms := rolledBackCloud(t)
+		cloud.vms = nil
+		cloud.add(3, oned.LCMRunning)
+		time.Sleep(reconcileFor)
+		time.AfterFunc(30*time.Minute, func() {
+			if left := s.RepairsLeft()["one"]; left.Count != 0 {
+				t.Errorf("the status names it twice: %+v", left)
+			}
+			vms.set("n3", 1)
+		})
+		keep(t, s, 40*time.Minute)
+		if state := cluster.State(); !opennebula.UnconfirmedOf(&state, "one").IsEmpty() {
+			t.Errorf("%+v", opennebula.UnconfirmedOf(&state, "one"))
+		}
+	})
+}

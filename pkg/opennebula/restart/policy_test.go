@@ -273,3 +273,158 @@ func TestFailedMigrationIsNoStart(t *testing.T) {
 		t.Error("it is not hit")
 	}
 }
+
+// TestApartFromAVMThatIsOff: the scheduler keeps a VM from every host that has a VM of the same role, also one that is
+// powered off.
+func TestApartFromAVMThatIsOff(t *testing.T) {
+	for want, rules := range map[string]oned.Rules{"n2": {Apart: []int{0, 1}}, "n3": {With: []int{0, 1}}} {
+		s := newSurvey()
+		vm, other := s.add("UNKNOWN", 0), s.add("POWEROFF", 2)
+		delete(s.Details, other) // it was not hit
+		s.hosts[0].VMs, s.hosts[2].VMs = []int{vm}, []int{other}
+		if want == "n2" {
+			s.hosts[2].Free.Memory++ // so n3 would be the first choice
+		}
+		s.rules = map[int]oned.Rules{vm: rules}
+		if got := s.planned(4)[vm]; got.target == nil || got.target.Name != want {
+			t.Errorf("%+v: %+v, want %s", rules, got, want)
+		}
+	}
+}
+
+func TestWhyNoHostFits(t *testing.T) {
+	both := func(change func(*host)) func(*survey) {
+		return func(s *survey) {
+			change(s.hosts[1])
+			change(s.hosts[2])
+		}
+	}
+	needs := func(change func(*oned.Needs)) func(*survey) {
+		return func(s *survey) { s.change(0, func(d *oned.Details) { change(&d.Needs) }) }
+	}
+	for want, changes := range map[string][]func(*survey){
+		"host: no other host of its cluster is in use and responds": {
+			both(func(h *host) { h.State = oned.HostInit }),
+			both(func(h *host) { h.State = oned.HostError }),
+			both(func(h *host) { h.domains = nil }),
+			both(func(h *host) { h.machine.State = power.Silent }),
+			both(func(h *host) { h.Cluster = 1 }),
+			both(func(h *host) { h.Driver = "qemu" }),
+		},
+		"host: no other host meets its requirement RACK = 1":    {needs(func(n *oned.Needs) { n.Requirements = []string{"RACK = 1"} })},
+		"host: its VM group allows no other host":               {func(s *survey) { s.rules = map[int]oned.Rules{0: {Only: []int{0}}} }},
+		"capacity: no host that it may use has enough free CPU": {needs(func(n *oned.Needs) { n.CPU = 1 })},
+		"capacity: no host that it may use has enough free memory": {func(s *survey) {
+			s.hosts[1].Free.Memory = 0
+			s.rules = map[int]oned.Rules{0: {Never: []int{2}}}
+		}},
+	} {
+		for i, change := range changes {
+			for _, state := range []string{"UNKNOWN", "POWEROFF"} {
+				s := newSurvey()
+				vm := s.add(state, 0)
+				change(s)
+				if got := s.planned(4)[vm]; string(got.waitsFor)+": "+got.reason != want || got.command != vmstate.None {
+					t.Errorf("change %d, %s: %+v, want %s", i, state, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestLockedVMWaitsIfKeeponeCannotUnlockIt(t *testing.T) {
+	for state, want := range map[string]decision{
+		"RUNNING":           {outcome: waiting, waitsFor: opennebula.ForOperator, reason: "it is locked: run `onevm unlock 0`"},
+		"MIGRATE":           {outcome: waiting, waitsFor: opennebula.ForOperator, reason: "it is locked: run `onevm unlock 0`"},
+		"SHUTDOWN_POWEROFF": {outcome: leftOff},
+	} {
+		s := newSurvey()
+		s.canUnlock = false
+		vm := s.add(state, 1, 0)
+		s.change(vm, func(d *oned.Details) { d.Lock = oned.LockUse })
+		if got := s.planned(4)[vm]; got != want {
+			t.Errorf("%s: %+v", state, got)
+		}
+	}
+}
+
+// TestStatesOnALiveHost: the host has rebooted and does not run the VM, and the VM's driver has stopped with the
+// front-end.
+func TestStatesOnALiveHost(t *testing.T) {
+	for want, states := range map[decision][]string{
+		{command: vmstate.ReportLost}: {"RUNNING"},
+		{command: vmstate.Resume}:     {"UNKNOWN", "POWEROFF"},
+		{command: vmstate.Retry}:      {"BOOT", "BOOT_FAILURE", "BOOT_UNDEPLOY_FAILURE", "PROLOG_MIGRATE_UNKNOWN"},
+		{command: vmstate.Succeed}:    {"BOOT_MIGRATE", "BOOT_SUSPENDED", "BOOT_STOPPED_FAILURE"},
+		{command: vmstate.Fail}:       {"BOOT_UNDEPLOY", "BACKUP", "DISK_RESIZE", "MIGRATE", "SAVE_MIGRATE"},
+		{}:                            {"BOOT_UNKNOWN"},
+		{outcome: waiting}:            {"PROLOG_MIGRATE", "LCM_INIT"},
+		{outcome: leftOff, command: vmstate.Succeed}: {"SHUTDOWN", "SHUTDOWN_POWEROFF", "SHUTDOWN_UNDEPLOY"},
+		{outcome: leftOff}:                           {"PROLOG", "EPILOG", "BACKUP_POWEROFF", "CLEANUP_DELETE"},
+	} {
+		for _, state := range states {
+			s := newSurvey()
+			s.started = s.now.Add(time.Second)
+			vm := s.add(state, 2, 1)
+			if got := s.planned(4)[vm]; got.outcome != want.outcome || got.command != want.command {
+				t.Errorf("%s: %+v, want %+v", state, got, want)
+			}
+		}
+	}
+}
+
+func TestDecisionsThatDependOnTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		state  string
+		host   int
+		change func(*survey, *vmRecord)
+		want   vmstate.Command
+	}{
+		"a boot without a time has lost its driver": {"BOOT_UNKNOWN", 1, func(s *survey, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, vmstate.Retry},
+		"it is keepone's own boot":                  {"BOOT_UNKNOWN", 1, func(s *survey, r *vmRecord) { r.since, r.started = s.now.Add(-time.Minute), true }, ""},
+		"its driver may hang on the dead host":      {"BOOT_UNKNOWN", 0, func(s *survey, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, ""},
+		"a boot on a live host may take minutes":    {"BOOT", 1, func(s *survey, r *vmRecord) { r.since = s.now.Add(-driverTime - time.Second) }, ""},
+		"the boot has no time yet":                  {"BOOT", 1, func(s *survey, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
+		"the boot has succeeded unreported":         {"BOOT_FAILURE", 1, func(s *survey, _ *vmRecord) { s.hosts[1].domains[0] = false }, vmstate.Succeed},
+		"the host was quiet before the start": {"BOOT", 0, func(s *survey, _ *vmRecord) {
+			s.hosts[0].quiet = quietPeriod{since: s.now.Add(-time.Minute), until: s.now}
+		}, ""},
+		"the response is older than the state":   {"UNKNOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
+		"the response is older than the command": {"UNKNOWN", 1, func(s *survey, r *vmRecord) { r.commandAt = s.now.Add(1) }, ""},
+		"a shutdown with an old response":        {"SHUTDOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
+		"a shutdown that goes on":                {"SHUTDOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].domains[0] = false }, ""},
+		"a migration was just accepted":          {"UNKNOWN", 1, func(s *survey, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
+		"it was accepted long ago": {"UNKNOWN", 1, func(s *survey, r *vmRecord) {
+			s.Details[0].Placements[0].Run, r.since = time.Time{}, s.now.Add(-moveLag)
+		}, vmstate.Resume},
+		"it was accepted by an earlier front-end": {"UNKNOWN", 1, func(s *survey, _ *vmRecord) {
+			s.Details[0].Placements[0].Run, s.started = time.Time{}, s.now.Add(1)
+		}, vmstate.Resume},
+	} {
+		s := newSurvey()
+		vm, record := s.add(c.state, c.host), vmRecord{since: s.now}
+		c.change(s, &record)
+		if got := s.caseOf(vm, record).decide(); got.command != c.want {
+			t.Errorf("%s: %+v, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestMigrationFromAHostThatMayRunTheVM(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*survey)
+		want   vmstate.Command
+	}{
+		"the source does not respond":   {func(s *survey) { s.hosts[2].domains = nil }, ""},
+		"the source runs it":            {func(s *survey) { s.hosts[2].domains[0] = false }, ""},
+		"both run it":                   {func(s *survey) { s.hosts[1].domains[0], s.hosts[2].domains[0] = false, false }, ""},
+		"the target has rebooted since": {func(s *survey) { s.hosts[2].domains[0], s.hosts[1].machine.Down = false, s.at.Add(1) }, vmstate.Fail},
+	} {
+		s := newSurvey()
+		vm := s.add("MIGRATE", 2, 1)
+		c.change(s)
+		if got := s.planned(4)[vm]; got.command != c.want || got.waitsFor == opennebula.ForOperator {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}

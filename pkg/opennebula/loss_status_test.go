@@ -1,0 +1,127 @@
+package opennebula
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
+)
+
+// withRow returns a healthy cluster with one row that was written at a time.
+func withRow(t *testing.T, command func(*core.State) (core.SetRow, error), age time.Duration) op.Snapshot {
+	t.Helper()
+	snapshot := reporttest.Healthy()
+	row, err := command(&snapshot.State)
+	if err != nil {
+		t.Fatal(err)
+	}
+	snapshot.Facts.Now = snapshot.Facts.Now.Add(100 * time.Hour)
+	snapshot.State.Tables = map[core.TableName]map[string]core.Row{row.Table: {row.Key: {Value: row.Value, At: snapshot.Facts.Now.Add(-age)}}}
+	return snapshot
+}
+
+func statusOfLoss(t *testing.T, loss Loss, age time.Duration) report.Status {
+	t.Helper()
+	put := func(s *core.State) (core.SetRow, error) { return Losses.Put(s, LossKey("front", "n1"), loss) }
+	return report.NewStatus(withRow(t, put, age), []report.Feature{Status})
+}
+
+func problemTexts(s report.Status) string {
+	var texts []string
+	for _, p := range s.Problems {
+		if p.Kind == "guests" || p.Kind == "locks" || p.Kind == "unconfirmed" {
+			texts = append(texts, fmt.Sprintf("%s: %s", p.Severity, p.Text))
+		}
+	}
+	return strings.Join(texts, "\n")
+}
+
+func TestStatusNamesEachVMThatIsDown(t *testing.T) {
+	failed := AddWait(nil, ForOperator, "it does not start", 7, "db")
+	long, justNow := LossTimes{Answered: 1}, LossTimes{Answered: core.Time(1000 * time.Hour)}
+	for name, c := range map[string]struct {
+		loss Loss
+		want string
+	}{
+		"it waits":                    {Loss{Down: 1, Open: true, Pending: []int{7}, Waits: failed, Times: long}, "critical: VM db: it does not start"},
+		"its host is back":            {Loss{Down: 1, Remaining: Remaining{VMs: []int{7}, Waits: failed}}, "critical: VM db: it does not start"},
+		"its host is back, it starts": {Loss{Down: 1, Remaining: Remaining{VMs: []int{7}}, Names: []string{"db"}}, "critical: OpenNebula has not started VM db yet"},
+		"it starts slowly":            {Loss{Down: 1, Open: true, Pending: []int{7, 8}, Names: []string{"db"}, Times: long}, "critical: OpenNebula has not started VMs db and 1 more yet"},
+		"stored by an older version":  {Loss{Down: 1, Open: true, Pending: []int{7, 8}, Times: long}, "critical: OpenNebula has not started 2 VMs yet"},
+		"it has just begun to start":  {Loss{Down: 1, Open: true, Pending: []int{7}, Names: []string{"db"}, Times: justNow}, ""},
+		"its host waits for a fence":  {Loss{Open: true, Pending: []int{7}, Names: []string{"db"}}, ""},
+		"its host is not proven off": {
+			Loss{Open: true, Pending: []int{7}, Names: []string{"db"}, Obstacle: "n1 is silent", Times: long},
+			"critical: 1 VM of n1 may be down: n1 is silent. This affects VM db",
+		},
+		"only its host is unfit":     {Loss{Down: 1, Open: true, Obstacle: "no libvirt"}, "warning: no libvirt"},
+		"closed by an older version": {Loss{Down: 1, Pending: []int{7}, Waits: failed, Uncut: "no permission"}, ""},
+	} {
+		if got := problemTexts(statusOfLoss(t, c.loss, time.Hour)); got != c.want {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestRemainingVMOutlastsItsLoss(t *testing.T) {
+	over := Loss{Down: 1, Running: map[string][]int{"n2": {8}}, Times: LossTimes{Ran: core.Time(3 * time.Second)}}
+	if lost := LostHosts.Of(statusOfLoss(t, over, time.Hour).Extra); len(lost) != 1 || lost[0].Seconds != 3 || lost[0].Running != 1 {
+		t.Errorf("a loss of today: %+v", lost)
+	}
+	if lost := LostHosts.Of(statusOfLoss(t, over, 2*shownFor).Extra); len(lost) != 0 {
+		t.Errorf("an old loss: %+v", lost)
+	}
+	over.Remaining = Remaining{VMs: []int{7}, Waits: AddWait(nil, ForOperator, "it does not start", 7, "db")}
+	status := statusOfLoss(t, over, 2*shownFor)
+	lost := LostHosts.Of(status.Extra)
+	if len(lost) != 1 || lost[0].Down != 1 || lost[0].Text != "1 VM of n1 runs again on n2 after 3 s, 1 waits for an operator" {
+		t.Errorf("%+v", lost)
+	}
+	down := -1.0
+	guestsDown.Collect(op.Snapshot{}, status, func(value float64, _ ...string) { down = value })
+	isMutable := slices.ContainsFunc(status.Problems, func(p report.Problem) bool { return p.Kind == "guests" && p.Mutable })
+	if down != 1 || !isMutable {
+		t.Errorf("the metric is %v, and the problem can be muted: %t", down, isMutable)
+	}
+}
+
+func TestStatusNamesUnconfirmedVMsOfThePresentVolumeOnly(t *testing.T) {
+	list := Unconfirmed{Turn: 5, VMs: []int{7}, Groups: AddWait(nil, ForOperator, "not found", 7, "db")}
+	for turn, want := range map[core.Time]string{5: "warning: VM db: not found", 6: ""} {
+		snapshot := withRow(t, func(s *core.State) (core.SetRow, error) { return UnconfirmedVMs.Put(s, "front", list) }, 0)
+		service := snapshot.State.Services["front"]
+		service.TurnedBack = core.TurnedBack{Cause: core.TurnRestore, At: turn, Compared: true}
+		snapshot.State.Services["front"] = service
+		if got := problemTexts(report.NewStatus(snapshot, []report.Feature{Status})); got != want {
+			t.Errorf("turned at %d: %q, want %q", turn, got, want)
+		}
+		if now := UnconfirmedOf(&snapshot.State, "front"); !now.Has(7) || now.Has(8) != (turn == 6) || now.IsEmpty() {
+			t.Errorf("turned at %d: %+v", turn, now)
+		}
+	}
+	if state := reporttest.Healthy().State; !UnconfirmedOf(&state, "front").IsEmpty() {
+		t.Error("VMs are unconfirmed without a turn of the volume")
+	}
+}
+
+func TestLargestRowsFitIntoATable(t *testing.T) {
+	var list Unconfirmed
+	for i := range MaxUnconfirmed {
+		list.VMs = append(list.VMs, 1_000_000+i)
+		list.Groups = AddWait(list.Groups, ForOperator, fmt.Sprint("reason ", i%20), 1_000_000+i, strings.Repeat("x", 128))
+	}
+	if len(list.Groups) != maxWaits+1 || len(list.Groups[0].Names) != maxNames || len(list.Groups[0].VMs) != MaxUnconfirmed/20 {
+		t.Errorf("%d groups, the first with %d names", len(list.Groups), len(list.Groups[0].Names))
+	}
+	state := core.State{Level: core.Level}
+	command, _ := UnconfirmedVMs.Put(&state, "front", list)
+	if _, err := core.Apply(state, core.Entry{Command: command}); err != nil {
+		t.Error(err)
+	}
+}

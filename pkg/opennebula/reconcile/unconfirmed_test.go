@@ -1,0 +1,163 @@
+package reconcile
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// afterRollback returns a comparison ten minutes after a rollback. The database has VM 12 as running on n2, with the
+// persistent disk one/one-4. No host runs it.
+func afterRollback() Comparison {
+	f := rolledBack()
+	f.VMs, f.Details = nil, map[int]oned.Details{}
+	d := f.add(aliveHost, oned.StateActive, oned.LCMRunning)
+	d.Needs.Persistent = []oned.PersistentDisk{{Source: "one/one-4", File: "disk.1"}}
+	f.set(d)
+	f.VMs[0].Created, f.VMs[0].Host = at(-2*time.Hour), "n2"
+	return f
+}
+
+// edit changes VM 12 in the list and in the details.
+func (f *Facts) edit(change func(*oned.Details)) {
+	d := f.Details[12]
+	change(&d)
+	f.Details[12] = d
+	vm := &f.VMs[0]
+	vm.State, vm.LCM, vm.HostID, vm.Action = d.State, d.LCM, d.Last().HostID, d.Last().Action
+}
+
+func runsWith(sources ...string) func(*Comparison) {
+	return func(f *Comparison) {
+		f.Places[0].VMs = []libvirt.VM{{ID: 12}}
+		if len(sources) > 0 {
+			f.Places[0].VMs[0].Disks = &libvirt.Disks{Sources: sources}
+		}
+	}
+}
+
+func poweredOff(by oned.Action, ago time.Duration) func(*Comparison) {
+	return func(f *Comparison) {
+		f.edit(func(d *oned.Details) {
+			d.State, d.LCM = oned.StatePoweroff, 0
+			d.Placements[0].Action, d.Placements[0].RunEnd = by, at(-ago)
+		})
+	}
+}
+
+func together(changes ...func(*Comparison)) func(*Comparison) {
+	return func(f *Comparison) {
+		for _, change := range changes {
+			change(f)
+		}
+	}
+}
+
+func TestConfirm(t *testing.T) {
+	const confirmed, notFound, unasked, detached = "", "not found running", "could not ask", "without a persistent disk"
+	silent := func(f *Comparison) { f.Places[0].Failure = "no route" }
+	heard := func(ago time.Duration) func(*Comparison) {
+		return func(f *Comparison) { f.edit(func(d *oned.Details) { d.Heard = at(-ago) }) }
+	}
+	for name, c := range map[string]struct {
+		change       func(*Comparison)
+		first, later string // if the hosts have not been asked before, and if the VM is in the list
+	}{
+		"no host runs it":                {together(), notFound, notFound},
+		"its host runs it":               {runsWith("one/one-4"), confirmed, confirmed},
+		"with its disk as a file":        {runsWith("/var/lib/one/datastores/0/12/disk.1"), confirmed, confirmed},
+		"its host reports no disks":      {runsWith(), confirmed, confirmed},
+		"its disk was detached":          {runsWith("one/one-40", "/var/lib/one/datastores/0/12/disk.11"), detached, detached},
+		"another host runs it":           {func(f *Comparison) { f.Places[1].VMs = []libvirt.VM{{ID: 12}} }, notFound, notFound},
+		"its host runs another VM 12":    {func(f *Comparison) { f.Places[0].VMs = []libvirt.VM{{ID: 12, Created: at(-time.Minute)}} }, notFound, notFound},
+		"its host was removed":           {func(f *Comparison) { f.Places = f.Places[1:] }, notFound, notFound},
+		"its host does not respond":      {together(silent, heard(time.Hour)), unasked, unasked},
+		"an operator has looked there":   {func(f *Comparison) { f.Places[0].Checked = true }, unasked, unasked},
+		"its monitoring data arrives":    {together(silent, heard(time.Minute)), confirmed, confirmed},
+		"its data arrived, and it ended": {together(silent, heard(time.Minute), poweredOff(oned.ActionMonitor, 0)), unasked, unasked},
+		"OpenNebula has missed it since": {poweredOff(oned.ActionMonitor, time.Minute), notFound, notFound},
+		"it was off in the snapshot":     {poweredOff(oned.ActionMonitor, 30*time.Minute), confirmed, notFound},
+		"it stopped after the comparison": {
+			together(poweredOff(oned.ActionMonitor, time.Minute), func(f *Comparison) { f.TurnedBack.Compared = true }), confirmed, notFound,
+		},
+		"a user has powered it off": {poweredOff(oned.ActionPoweroff, time.Minute), confirmed, confirmed},
+		"it was undeployed":         {func(f *Comparison) { f.edit(func(d *oned.Details) { d.State = 9 }) }, confirmed, confirmed},
+		"it is to stay off":         {func(f *Comparison) { f.edit(func(d *oned.Details) { d.Needs.NoRestart = true }) }, confirmed, confirmed},
+		"it was terminated":         {func(f *Comparison) { f.VMs = nil }, confirmed, confirmed},
+		"it was created since":      {func(f *Comparison) { f.VMs[0].Created = at(-time.Minute) }, confirmed, notFound},
+		"it was placed since":       {func(f *Comparison) { f.Details[12].Placements[0].Run = at(-time.Minute) }, confirmed, notFound},
+	} {
+		f := afterRollback()
+		c.change(&f)
+		for _, step := range []struct {
+			earlier opennebula.Unconfirmed
+			want    string
+		}{{opennebula.Unconfirmed{Turn: 5, AndAbove: true}, c.first}, {opennebula.Unconfirmed{Turn: 5, VMs: []int{12}}, c.later}, {opennebula.Unconfirmed{Turn: 5}, confirmed}} {
+			got := f.Confirm(step.earlier)
+			if got.Turn != 5 || got.IsEmpty() != (step.want == confirmed) || (!got.IsEmpty() && !strings.Contains(got.Groups[0].Reason, step.want)) {
+				t.Errorf("%s, after %+v: %+v, want %q", name, step.earlier, got, step.want)
+			}
+		}
+	}
+}
+
+func TestTooManyUnconfirmedVMs(t *testing.T) {
+	f := afterRollback()
+	for range opennebula.MaxUnconfirmed {
+		f.add(aliveHost, oned.StateActive, oned.LCMRunning)
+	}
+	last := f.VMs[len(f.VMs)-1].ID
+	list := f.Confirm(opennebula.Unconfirmed{AndAbove: true})
+	if len(list.VMs) != opennebula.MaxUnconfirmed || !list.Has(last) {
+		t.Fatalf("%d VMs, and above: %t", len(list.VMs), list.AndAbove)
+	}
+	runsWith()(&f)
+	if list = f.Confirm(list); list.AndAbove || list.Has(12) || !slices.Contains(list.VMs, last) {
+		t.Errorf("%d VMs, and above: %t", len(list.VMs), list.AndAbove)
+	}
+}
+
+// TestUnconfirmedVMGetsNoOrder: its host is lost after the comparison.
+func TestUnconfirmedVMGetsNoOrder(t *testing.T) {
+	for name, c := range map[string]struct {
+		list opennebula.Unconfirmed
+		want string
+	}{
+		"confirmed":             {opennebula.Unconfirmed{}, "command resched onevm resched 12"},
+		"listed":                {opennebula.Unconfirmed{VMs: []int{12}}, "operator  onevm show 12: it is listed as running before the rollback of the volume, and not found"},
+		"beyond the list's end": {opennebula.Unconfirmed{VMs: []int{5}, AndAbove: true}, "operator  onevm resched 12: OpenNebula knows it only from before"},
+	} {
+		f := afterRollback()
+		f.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: now.Add(-40 * time.Minute), Compared: true}
+		f.edit(func(d *oned.Details) { d.LCM, d.Placements[0].HostID = oned.LCMUnknown, lostHost })
+		f.Unconfirmed = c.list
+		if got := compared(f); !strings.HasPrefix(got, c.want) || strings.Contains(got, "\n") {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+func TestAdviceForADetachedDisk(t *testing.T) {
+	f := afterRollback()
+	runsWith("one/one-40")(&f)
+	f.Unconfirmed = f.Confirm(opennebula.Unconfirmed{AndAbove: true})
+	if found := f.Compare(nil); len(found) != 1 || !found[0].InStatus || !strings.Contains(found[0].Reason, "onevm disk-detach") {
+		t.Errorf("%+v", found)
+	}
+}
+
+func TestVMThatWasOffInTheSnapshotStaysOff(t *testing.T) {
+	f := afterRollback()
+	f.State.Machines = map[core.NodeName]core.Machine{"n2": {Booted: now.Add(-9 * time.Minute)}}
+	f.TurnedBack.Compared = true
+	poweredOff(oned.ActionMonitor, 10*time.Minute+time.Second)(&f)
+	if got := compared(f); !strings.HasPrefix(got, "operator  onevm resume 12") {
+		t.Error(got)
+	}
+}
