@@ -60,10 +60,12 @@ func LossKey(service core.ServiceName, machine core.NodeName) string {
 // Loss is what has become of the virtual machines of a machine that was lost.
 type Loss struct {
 	// Down is the proof or boot that this row is about. 0: the machine is silent, and not proven off.
-	Down  core.Time      `json:",omitempty"`
-	Open  bool           `json:",omitempty"` // the machine is not back in OpenNebula yet
-	Proof core.ProofKind `json:",omitempty"`
-	Times LossTimes
+	Down core.Time `json:",omitempty"`
+	// Booted means that Down is a boot, so VMs may have been started on the machine since.
+	Booted bool           `json:",omitempty"`
+	Open   bool           `json:",omitempty"` // the machine is not back in OpenNebula yet
+	Proof  core.ProofKind `json:",omitempty"`
+	Times  LossTimes
 
 	Pending []int            `json:",omitempty"` // VMs that are to run again. Stored before the first command for them
 	Left    []int            `json:",omitempty"` // VMs that are not, whatever state they get

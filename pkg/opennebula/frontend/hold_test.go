@@ -268,6 +268,7 @@ func TestDeletedVMIsNotStartedAfterARollback(t *testing.T) {
 		cluster.Change(func(state *core.State) {
 			fenced(state, "n3", state.Now)
 			state.Machines = nil
+			cluster.live["n3"] = core.LiveDown
 		})
 		keep(t, s, 15*time.Second)
 		if orders := cloud.taken(); !slices.Equal(orders, []string{"vm.action resched 2"}) {

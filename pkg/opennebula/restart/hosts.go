@@ -47,7 +47,7 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, losses []*loss) error {
 	isDone := true
 	for _, h := range s.hosts {
-		hasOpenLoss := slices.ContainsFunc(losses, func(l *loss) bool { return l.Open && l.host == h })
+		hasOpenLoss := slices.ContainsFunc(losses, func(l *loss) bool { return l.isProven() && l.host == h })
 		if !h.Lost || hasOpenLoss || h.machine.Name == "" {
 			continue
 		}

@@ -186,3 +186,19 @@ func TestNoAlarmWhileTheOnlyOtherHostsReturn(t *testing.T) {
 		w.wantReason("1 VM of n1 runs again on n2 after *")
 	})
 }
+
+func TestHostOfALossBeforeARollbackIsStillLookedAfter(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.addVM("RUNNING", n3)
+		w.change(time.Second, func() {
+			w.cutPower(n1)
+			w.boot(n3)
+		})
+		w.change(time.Second, w.turnBack)
+		w.storeUnconfirmed() // even then
+		w.start()
+		w.pass(time.Minute)
+		w.wantSent("disable n1; offline n3; enable n3")
+	})
+}

@@ -25,7 +25,10 @@ type loss struct {
 	machine   power.Machine
 	host      *host // nil if the machine is not a host of OpenNebula
 	isRemoved bool  // keepone does not watch the machine any more
-	allClear  bool  // an event has said that the machine is silent, and now it is heard
+	// isOutdated means that the loss is older than the state of the front-end's volume. That state does not show what has
+	// become of its VMs, so only its host is looked after.
+	isOutdated bool
+	allClear   bool // an event has said that the machine is silent, and now it is heard
 }
 
 // isProven reports whether the loss is open, and its host was proven off or has booted.
@@ -42,7 +45,6 @@ func (l *loss) trackedVMs() []int {
 // losses returns the machines that are lost, that are not back in OpenNebula yet, or whose VMs are still down.
 func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss, next pace) {
 	setup, _ := opennebula.Restarts(s, r.Service)
-	// After a turn of the volume, OpenNebula does not know what has become of the VMs of earlier losses.
 	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
 	after := s.Spec.Service(r.Service).Guests.WithDefaults().After
 	for i, m := range slices.Concat(machines, r.removedMachines(s, machines)) {
@@ -51,20 +53,24 @@ func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss
 		if l.remaining.Down <= since {
 			l.remaining = opennebula.Remaining{}
 		}
-		wentDown := m.Down > max(since, l.Down)
+		wentDown := m.Down > max(setup.Since, l.Down)
 		switch {
 		case wentDown && l.isNewIncident():
 			l.begin(s, since)
-		case l.Open && l.Down != 0 && l.Down <= since:
-			l.Loss = opennebula.Loss{Down: l.Down}
 		case l.Open:
 		case isSilentLoss(m, after):
 			l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: m.Heard}}
 		default:
-			next = max(next, paceBeforeLoss(m, wentDown))
+			if !l.isRemoved {
+				next = max(next, paceBeforeLoss(m, wentDown))
+			}
 			if len(row.Value.Remaining.VMs) == 0 {
 				continue
 			}
+		}
+		if l.Open && l.Down != 0 && l.Down <= since {
+			l.isOutdated = true
+			l.Loss = opennebula.Loss{Down: l.Down, Open: true, Return: l.Return, Times: l.Times, Told: l.Told}
 		}
 		all = append(all, l)
 	}
@@ -106,11 +112,10 @@ func isSilentLoss(m power.Machine, after time.Duration) bool {
 
 // paceBeforeLoss returns how soon to look again at a machine that does not count as lost yet.
 func paceBeforeLoss(m power.Machine, wentDown bool) pace {
-	isUndecided := m.State == power.Unknown && wentDown
 	switch {
-	case isUndecided && m.IsNode && m.OffAt == 0: // a proof can come before the node counts as silent
+	case m.State == power.Unknown && wentDown && m.IsNode && m.OffAt == 0: // a proof can come before the node counts as silent
 		return paceBusy
-	case isUndecided, m.State == power.Silent:
+	case m.State == power.Unknown, m.State == power.Silent: // either can become a loss without a change of State
 		return paceWatch
 	}
 	return paceNone
@@ -123,10 +128,11 @@ func (l *loss) begin(s *core.State, since core.Time) {
 		l.Return = ""
 	}
 	if l.Open && l.Down > since && (m.State == power.Up || len(l.Pending) > 0) {
-		l.Down = m.Down
-		if m.State == power.Off {
-			l.Left = nil // they may have been started since
+		if l.Booted || m.State == power.Off {
+			l.Left = nil // the machine has been up, so they may have been started since
 		}
+		l.Down = m.Down
+		l.Booted = m.State == power.Up
 		return
 	}
 	times := opennebula.LossTimes{Heard: cmp.Or(m.Heard, m.Down), Noticed: m.Down, Proven: m.Down}
@@ -142,7 +148,10 @@ func (l *loss) begin(s *core.State, since core.Time) {
 	if l.Open {
 		told = l.Told
 	}
-	l.Loss = opennebula.Loss{Down: m.Down, Open: true, Proof: m.Proof, Times: times, Told: told, Pending: l.remaining.VMs, Return: l.Return}
+	l.Loss = opennebula.Loss{
+		Down: m.Down, Booted: m.State == power.Up, Open: true, Proof: m.Proof, Times: times, Told: told,
+		Pending: l.remaining.VMs, Return: l.Return,
+	}
 	l.remaining = opennebula.Remaining{}
 }
 

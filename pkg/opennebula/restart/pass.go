@@ -136,7 +136,7 @@ func (l *loss) concerns(vm oned.VM) bool {
 	switch {
 	case slices.Contains(l.trackedVMs(), vm.ID):
 		return true
-	case !l.isProven():
+	case !l.isProven(), l.isOutdated:
 		return false
 	case vm.State == oned.StateActive: // the short form does not name the source of a migration
 		return vm.HostID == l.host.ID || vmstate.OfListed(vm).Phase == vmstate.Migrating
@@ -149,7 +149,7 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 	p := plan{}
 	for _, l := range losses {
 		var left []int
-		if l.isProven() {
+		if l.isProven() && !l.isOutdated {
 			left = l.addHitVMs(s)
 		}
 		for _, vm := range slices.Concat(left, l.trackedVMs()) {
@@ -167,6 +167,11 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 
 // addHitVMs adds the VMs that the loss has hit to Pending. It returns those of them that are known to stay off instead.
 func (l *loss) addHitVMs(s *survey) (left []int) {
+	// In maintenance mode a boot can go unnoticed, and so can the starts after it.
+	l.Left = slices.DeleteFunc(slices.Clone(l.Left), func(vm int) bool {
+		d, isRead := s.Details[vm]
+		return isRead && !l.host.isOff() && d.Last().Run.After(s.wall(l.Times.Proven))
+	})
 	for vm, d := range s.Details {
 		switch {
 		case slices.Contains(l.Pending, vm), !s.isHit(vm, d, l.host, l.Times.Heard):

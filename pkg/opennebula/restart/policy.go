@@ -54,6 +54,8 @@ const (
 	// untimedBoot is how long a VM may be in BOOT_UNKNOWN, whose beginning OpenNebula does not record, until its
 	// driver counts as lost.
 	untimedBoot = 30 * time.Second
+	// connectTime is more than ssh tries to reach a host, which is 127 s by Linux's defaults.
+	connectTime = 150 * time.Second
 	// moveLag is more than OpenNebula needs between accepting a migration and its first state.
 	moveLag = 10 * time.Second
 	// maxTries is how often a VM is started on a host that is up.
@@ -308,6 +310,8 @@ func (c vmCase) driverHasStopped() bool {
 		return true
 	case c.own.isOff() && (inState > driverTime || c.isHostQuiet()):
 		return true
+	case c.own.isUp() && c.hasOutlastedBoot():
+		return true
 	case c.record.started:
 		return false
 	case c.state.Name == "BOOT_UNKNOWN":
@@ -315,6 +319,20 @@ func (c vmCase) driverHasStopped() bool {
 	}
 	began := vmstate.Began(c.details)
 	return !began.IsZero() && began.Before(c.started) // drivers stop with the front-end
+}
+
+// hasOutlastedBoot reports whether the VM's start began before the boot of its host, and has had the time to continue
+// since. A connection that keepone has closed does not continue at all.
+func (c vmCase) hasOutlastedBoot() bool {
+	booted := c.wall(c.own.machine.Down)
+	began := cmp.Or(vmstate.Began(c.details), c.record.since)
+	if c.own.machine.Down == 0 || !began.Before(booted) || c.record.commandAt.After(booted) {
+		return false
+	}
+	if !c.own.loginsEndedAt.Before(c.record.since) {
+		return c.now.Sub(booted) > untimedBoot
+	}
+	return c.now.Sub(booted) > connectTime
 }
 
 // isHostQuiet reports whether the front-end has had no process for the VM's host for quietTime, while the VM was in its

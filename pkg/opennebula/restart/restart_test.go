@@ -358,8 +358,64 @@ func TestHostReturnsAlthoughAStartHangs(t *testing.T) {
 		if w.hosts[n1].loginChecks != checks || !w.row().Open {
 			t.Errorf("connections to a host that is up were closed, or the loss is over: %+v", w.row())
 		}
-		w.pass(5 * time.Minute)
+		w.pass(untimedBoot)
 		w.wantSent("block client of vm0; retry vm0")
+		w.change(5*time.Second, func() { w.vms[0].set("BOOT") })
+		w.wantSent("")
+	})
+}
+
+func TestStartOnARebootedHostGetsTheTimeOfItsConnection(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("BOOT", n1)
+		w.start()
+		w.change(connectTime-time.Second, func() { w.boot(n1) })
+		w.wantSent("offline n1; enable n1")
+		w.pass(5 * time.Second)
+		w.wantSent("block client of vm0; retry vm0")
+	})
+}
+
+// TestVMThatWasStartedAgainIsNotLeftOff: the VM was being shut down when its host was lost.
+func TestVMThatWasStartedAgainIsNotLeftOff(t *testing.T) {
+	for name, inMaintenance := range map[string]bool{"the first boot is seen": false, "it is not": true} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				vm := w.addVM("SHUTDOWN_POWEROFF", n1)
+				w.hosts[n1].agentFails = true // so the loss stays open
+				w.loseN1(time.Minute)
+				w.change(10*time.Second, func() {
+					w.state.Maintenance.On = inMaintenance
+					w.boot(n1)
+				})
+				w.change(10*time.Second, func() {
+					if inMaintenance {
+						w.place(vm, oned.Placement{HostID: n1, Run: time.Now()})
+					}
+					w.deploy(vm)
+				})
+				w.change(10*time.Second, func() {
+					w.state.Maintenance.On = false
+					w.boot(n1)
+				})
+				if !slices.Equal(vm.runsOn, []int{n1}) {
+					t.Errorf("it is down: %+v", w.row())
+				}
+			})
+		})
+	}
+}
+
+func TestNodeThatFallsSilentLaterIsNoticed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.hosts[n1].live = core.LiveUnknown
+		w.start()
+		w.pass(time.Minute)
+		w.change(time.Minute, func() { w.hosts[n1].live = core.LiveDown })
+		if row := w.row(); !row.Open || !slices.Equal(row.Names, []string{"vm0"}) {
+			t.Errorf("%+v", row)
+		}
 	})
 }
 

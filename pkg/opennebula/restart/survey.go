@@ -47,6 +47,8 @@ type host struct {
 	response
 	noLogin bool // the front-end can't reach its libvirt over SSH, so OpenNebula's drivers would fail there
 	quiet   quietPeriod
+	// loginsEndedAt is when keepone last closed the front-end's connections to it.
+	loginsEndedAt time.Time
 }
 
 // isUp reports whether the host runs. Only OpenNebula knows that about a host without heartbeats.
@@ -97,6 +99,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 	s.hosts = matchHosts(&state.Spec, s.Hosts, machines)
 	for _, h := range s.hosts {
 		h.quiet = r.logins[h.ID].quietPeriodOf(h)
+		h.loginsEndedAt = r.logins[h.ID].endedAt
 	}
 	s.driversAreBusy = r.countOperations(s) >= busyDrivers
 	return s, nil

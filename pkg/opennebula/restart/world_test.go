@@ -258,7 +258,7 @@ func (w *world) OwnView(s core.State) core.View {
 	defer w.mu.Unlock()
 	view := core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}
 	for id, name := range []core.NodeName{"n1", "n2", "n3"} {
-		view.Nodes[name] = core.NodeView{Live: w.hosts[id].live, BootID: s.Nodes[name].BootID}
+		view.Nodes[name] = core.NodeView{Live: w.hosts[id].live, BootID: s.Nodes[name].BootID, Silent: time.Minute}
 	}
 	return view
 }
