@@ -20,17 +20,19 @@ type Unmonitored struct {
 	Reason    string   // of the first one, such as "n2 is in state error"
 }
 
-// Text returns what is wrong and what that means, without a full stop.
-func (u Unmonitored) Text() string {
-	hosts := terminal.Names(u.Hosts, "and")
-	if u.Count > len(u.Hosts) {
-		hosts = fmt.Sprintf("%d hosts", u.Count)
+// Headline names the hosts. It stays the same while their states change.
+func (u Unmonitored) Headline() string {
+	switch {
+	case u.Monitored == 0:
+		return "OpenNebula monitors none of its enabled hosts"
+	case u.Count > len(u.Hosts):
+		return fmt.Sprintf("OpenNebula does not monitor %d hosts", u.Count)
 	}
-	if u.Monitored == 0 {
-		return fmt.Sprintf("OpenNebula monitors none of its enabled hosts: %s. It does not notice when a VM on %s stops, and may start no VM at all", u.Reason, hosts)
-	}
-	return fmt.Sprintf("OpenNebula does not monitor %s: %s. It does not notice when a VM there stops, and may start no VM there", hosts, u.Reason)
+	return "OpenNebula does not monitor " + terminal.Names(u.Hosts, "and")
 }
+
+// UnmonitoredMeans is the sentence that follows a headline.
+const UnmonitoredMeans = "VMs may not start there, and one that stops there is not noticed"
 
 // MonitoringAdvice says how to find out why OpenNebula does not monitor a host.
 func MonitoringAdvice(host string) string {
@@ -46,7 +48,7 @@ func (u Unmonitored) addProblem(service string, list *report.Problems) {
 		rank = report.RankServiceDown
 	}
 	list.Add(rank, report.Problem{
-		Kind: report.KindMonitoring, About: "service " + service, Text: u.Text(),
+		Kind: report.KindMonitoring, About: "service " + service, Text: fmt.Sprintf("%s: %s. %s", u.Headline(), u.Reason, UnmonitoredMeans),
 		Next: fmt.Sprintf("`keepone opennebula setup %s --check` tests each host. Then: %s", service, MonitoringAdvice(u.Hosts[0])),
 	})
 }

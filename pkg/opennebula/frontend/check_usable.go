@@ -30,23 +30,34 @@ const (
 	maxLoginError = 200
 )
 
+// usableHosts is the result of checkUsable.
+type usableHosts struct {
+	Checks    []op.Check
+	Unchecked []string // hosts that are not monitored, and need not be yet
+}
+
 // checkUsable returns a check of the monitoring and a check of the login for each host of a front-end on this node.
-func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) ([]op.Check, error) {
+func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) (usableHosts, error) {
 	ctx, cancel := clock.WithTimeout(ctx, usableLimit)
 	defer cancel()
+	var result usableHosts
 	hosts, err := s.readMonitoring(ctx, service)
 	if err != nil || len(hosts) == 0 {
-		return nil, err
+		return result, err
 	}
 	logins, err := s.checkLogins(ctx, service, hosts)
 	if err != nil {
-		return nil, err
+		return result, err
 	}
-	var checks []op.Check
 	for _, host := range hosts {
-		checks = append(checks, checkMonitoring(host, s.monitoring.hasLasted(service, host.ID, clock.Now(ctx))))
+		check := checkMonitoring(host, s.monitoring.hasLasted(service, host.ID, clock.Now(ctx)))
+		result.Checks = append(result.Checks, check)
+		if check.OK && host.fault != "" {
+			result.Unchecked = append(result.Unchecked, host.Name)
+		}
 	}
-	return append(checks, logins...), nil
+	result.Checks = append(result.Checks, logins...)
+	return result, nil
 }
 
 func checkMonitoring(host hostMonitoring, hasLasted bool) op.Check {
@@ -117,7 +128,7 @@ func (s *Server) reachLibvirt(ctx context.Context, service core.ServiceName, hos
 	return err
 }
 
-func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) ([]op.Check, error) {
+func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) (usableHosts, error) {
 	return s.checkUsable(ctx, service)
 }
 
@@ -132,26 +143,30 @@ func (s *Server) doctor(ctx context.Context) []op.Check {
 		if !isSetUp || holders[service] == "" {
 			continue
 		}
-		checks, err := requests.Ask[[]op.Check](ctx, s.Server, requests.Caller{Name: "keepone doctor"}, holders[service], workCheckUsable, service, func(string) {})
-		all = append(all, summarizeUsable(service, checks, err)...)
+		result, err := requests.Ask[usableHosts](ctx, s.Server, requests.Caller{Name: "keepone doctor"}, holders[service], workCheckUsable, service, func(string) {})
+		all = append(all, summarizeUsable(service, result, err)...)
 	}
 	return all
 }
 
 // summarizeUsable returns the checks that have failed, or one line if none has. A cloud may have hundreds of hosts.
-func summarizeUsable(service core.ServiceName, checks []op.Check, err error) []op.Check {
+func summarizeUsable(service core.ServiceName, result usableHosts, err error) []op.Check {
 	what := "hosts of " + string(service)
 	if err != nil {
 		return []op.Check{{What: what, Text: fmt.Sprintf("they can't be checked: %v. `keepone opennebula setup %s --check` tries again", err, service)}}
 	}
 	var failed []op.Check
-	for _, check := range checks {
+	for _, check := range result.Checks {
 		if !check.OK {
 			failed = append(failed, op.Check{What: what, Text: check.Text})
 		}
 	}
-	if len(failed) > 0 || len(checks) == 0 {
+	if len(failed) > 0 || len(result.Checks) == 0 {
 		return failed
 	}
-	return []op.Check{{What: what, OK: true, Text: "OpenNebula monitors each host that is in use, and the front-end can log in there"}}
+	text := "OpenNebula monitors each host that is in use, and the front-end can log in there"
+	if len(result.Unchecked) > 0 {
+		text += ". Not checked, because they are out of use or starting: " + terminal.Names(result.Unchecked, "and")
+	}
+	return []op.Check{{What: what, OK: true, Text: text}}
 }

@@ -144,8 +144,8 @@ func TestUnmonitoredHosts(t *testing.T) {
 				if found := m.watchFor(t, monitoringEvery); found.Reason != c.want {
 					t.Errorf("the status has %+v, want %q", found, c.want)
 				}
-				checks, err := m.checkUsable(t.Context(), "one")
-				if failed := failedChecks(checks); err != nil || len(failed) != min(1, len(c.want)) {
+				usable, err := m.checkUsable(t.Context(), "one")
+				if failed := failedChecks(usable.Checks); err != nil || len(failed) != min(1, len(c.want)) {
 					t.Errorf("the check has %q, %v", failed, err)
 				}
 				if lines := m.doctor(t.Context()); len(lines) != 1 || lines[0].OK != (c.want == "") {
@@ -167,9 +167,12 @@ func TestCheckOfNewHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMonitored(t)
 		m.cloud.hosts[2].state = oned.HostInit
-		checks, err := m.checkUsable(t.Context(), "one")
-		if failed := failedChecks(checks); err != nil || failed != nil {
+		usable, err := m.checkUsable(t.Context(), "one")
+		if failed := failedChecks(usable.Checks); err != nil || failed != nil {
 			t.Errorf("%q, %v", failed, err)
+		}
+		if lines := m.doctor(t.Context()); len(lines) != 1 || !strings.HasSuffix(lines[0].Text, "Not checked, because they are out of use or starting: n1 and n3") {
+			t.Errorf("the doctor has %+v", lines)
 		}
 	})
 }
@@ -179,8 +182,8 @@ func TestCheckLogsIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMonitored(t)
 		m.refuseLogins("n3")
-		checks, err := m.checkUsable(t.Context(), "one")
-		failed := failedChecks(checks)
+		usable, err := m.checkUsable(t.Context(), "one")
+		failed := failedChecks(usable.Checks)
 		if err != nil || len(failed) != 1 || !strings.HasPrefix(failed[0], "login n3: no VM can start on n3") || !strings.Contains(failed[0], "Permission denied") {
 			t.Errorf("%q, %v", failed, err)
 		}
@@ -204,6 +207,7 @@ func TestMonitoringEvents(t *testing.T) {
 			t.Errorf("a former holder reports %+v", found)
 		}
 		m.setGrant(core.PhaseRunning, "n2")
+		m.cloud.hosts[1].state = oned.HostInit
 		m.watchFor(t, time.Hour)
 		if got := m.faultEvents(); got != "unmonitored" {
 			t.Errorf("after a failover: %q", got)

@@ -90,9 +90,9 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	}
 	usable, err := s.checkUsable(ctx, f.Service)
 	if err != nil {
-		usable = []op.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}
+		usable.Checks = []op.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}
 	}
-	done.Checks = append(done.Checks, usable...)
+	done.Checks = append(done.Checks, usable.Checks...)
 	state := s.Cluster.State()
 	setup, on := opennebula.Restarts(&state, f.Service)
 	check := op.Check{What: "restart", OK: true}
