@@ -266,7 +266,8 @@ func waitParts(machine core.NodeName, waits []Wait, one, many string) (parts []p
 			}
 		}
 		what := cmp.Or(map[WaitsFor]string{ForHost: string(machine), ForOperator: "an operator"}[kind], string(kind))
-		if p.one, p.many = one+" for "+what, many+" for "+what; p.count > 0 {
+		p.one, p.many = one+" for "+what, many+" for "+what
+		if p.count > 0 {
 			parts = append(parts, p)
 		}
 	}
@@ -288,9 +289,12 @@ func sentence(machine core.NodeName, parts []part) string {
 // Reason returns the text of an event. It has a second sentence if something is left, see
 // core.Event.LeavesGuestsDown.
 func (l Loss) Reason(machine core.NodeName) string {
-	text := cmp.Or(l.Summary(machine), fmt.Sprintf("%s is not back in use in OpenNebula", machine))
+	text := l.Summary(machine)
 	switch {
+	case text == "" && l.Obstacle == "":
+		return fmt.Sprintf("no VM of %s waits for a restart any more", machine)
 	case l.Obstacle != "":
+		text = cmp.Or(text, fmt.Sprintf("%s is not back in use in OpenNebula", machine))
 		text += ". " + l.Obstacle
 		if l.Advice != "" {
 			text += ". " + l.Advice

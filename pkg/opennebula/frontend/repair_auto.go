@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
@@ -110,7 +111,7 @@ func (s *Server) logLook(ctx context.Context, service core.ServiceName, f lookFa
 func lastFailure(state core.State, service core.ServiceName) core.Time {
 	last := restart.StartOrdered(state, service)
 	for _, e := range slices.Backward(state.History) {
-		if e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted || e.Kind == core.EventFence && e.Proof.Scope() == core.ScopeNode {
+		if power.IsDownEvent(e) {
 			return max(last, e.At)
 		}
 	}

@@ -81,8 +81,8 @@ func (h host) lost() bool {
 	is := func(lcm int) func(oned.VM) bool {
 		return func(vm oned.VM) bool { return runs(vm) && vm.LCM == lcm }
 	}
-	return h.State.Failed() || h.State == oned.HostDisabled &&
-		slices.ContainsFunc(h.vms, is(oned.LCMUnknown)) && !slices.ContainsFunc(h.vms, is(oned.LCMRunning))
+	allVMsAreLost := slices.ContainsFunc(h.vms, is(oned.LCMUnknown)) && !slices.ContainsFunc(h.vms, is(oned.LCMRunning))
+	return h.State.Failed() || (h.State == oned.HostDisabled && allVMsAreLost)
 }
 
 // heardLately reports whether a host that does not run keepone has new monitoring data, so that it runs.
@@ -102,8 +102,7 @@ func (f Facts) lastDown(m power.Machine) time.Time {
 		return time.Time{}
 	}
 	for _, e := range slices.Backward(f.State.History) {
-		booted := e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted
-		if e.Node == name && (booted || e.Kind == core.EventFence && e.Proof.Scope() == core.ScopeNode) {
+		if e.Node == name && power.IsDownEvent(e) {
 			return f.wall(e.At)
 		}
 	}

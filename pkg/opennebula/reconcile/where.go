@@ -142,7 +142,10 @@ func (f Comparison) settledFor(host int) bool {
 }
 
 func (f Finding) blocked(needs opennebula.Needs, reason, command string) Finding {
-	f.Needs, f.Reason, f.Command, f.Order = needs, reason, command, ""
+	f.Needs = needs
+	f.Reason = reason
+	f.Command = command
+	f.Order = ""
 	return f
 }
 

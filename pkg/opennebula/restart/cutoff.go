@@ -31,7 +31,8 @@ func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *survey, lo
 		for _, vm := range l.trackedVMs() {
 			decided, planned := p[vm]
 			isAboutToStart := decided.target != nil || decided.command.Starts()
-			if planned && isAboutToStart && s.Details[vm].Last().HostID == l.host.ID && !r.trackVM(s, vm).cut {
+			isOnLostHost := planned && s.Details[vm].Last().HostID == l.host.ID
+			if isAboutToStart && isOnLostHost && !r.trackVM(s, vm).cut {
 				due = append(due, vm)
 			}
 		}
@@ -95,7 +96,8 @@ func isOfOtherNode(state *core.State, s *survey, lost *host, client string) bool
 	at, err := netip.ParseAddrPort(address)
 	return err == nil && slices.ContainsFunc(state.Spec.Nodes, func(n core.NodeSpec) bool {
 		h := s.hostOf(n.Name)
-		return n.Name != lost.machine.Name && slices.Contains(n.Links, at.Addr().Unmap()) && (h == nil || !h.isOff())
+		mayRun := h == nil || !h.isOff()
+		return n.Name != lost.machine.Name && mayRun && slices.Contains(n.Links, at.Addr().Unmap())
 	})
 }
 

@@ -39,6 +39,9 @@ func TestHostIsBackOnlyWhenItIsMonitored(t *testing.T) {
 			t.Errorf("%d attempts in an hour, events %q", attempts, w.events())
 		}
 		w.change(time.Minute, func() { w.hosts[n1].agentFails = false })
+		if events := w.events(); len(events) != 2 {
+			t.Errorf("the end of the problem is not reported: %q", events)
+		}
 		w.wantN1(oned.HostMonitored, false)
 	})
 }

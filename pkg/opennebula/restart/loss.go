@@ -112,8 +112,9 @@ func isSilentLoss(m power.Machine, after time.Duration) bool {
 
 // paceBeforeLoss returns how soon to look again at a machine that does not count as lost yet.
 func paceBeforeLoss(m power.Machine, wentDown bool) pace {
+	hasEarlyProof := m.IsNode && wentDown && m.OffAt == 0 // a proof can come before the node counts as silent
 	switch {
-	case m.State == power.Unknown && wentDown && m.IsNode && m.OffAt == 0: // a proof can come before the node counts as silent
+	case m.State == power.Unknown && hasEarlyProof:
 		return paceBusy
 	case m.State == power.Unknown, m.State == power.Silent: // either can become a loss without a change of State
 		return paceWatch
@@ -127,7 +128,8 @@ func (l *loss) begin(s *core.State, since core.Time) {
 	if l.Return != opennebula.ReturnAgentDue { // in that step keepone may have set the host offline
 		l.Return = ""
 	}
-	if l.Open && l.Down > since && (m.State == power.Up || len(l.Pending) > 0) {
+	isUnfinished := l.Open && l.Down > since
+	if isUnfinished && (m.State == power.Up || len(l.Pending) > 0) {
 		if l.Booted || m.State == power.Off {
 			l.Left = nil // the machine has been up, so they may have been started since
 		}
@@ -191,10 +193,10 @@ func (l *loss) news(now core.Time) (opennebula.Told, bool) {
 	switch {
 	case is == was:
 		return is, false
-	case !is.Obstacle && (running+is.Down == 0 || l.Down == 0):
+	case !is.Obstacle && l.Down == 0:
 		return is, false
-	case !is.Obstacle && is.Down == 0:
-		return is, true
+	case !is.Obstacle && is.Down == 0: // VMs run again, or a problem is over that an event has reported
+		return is, running > 0 || was.Down > 0 || was.Obstacle
 	case hasJustBooted, l.Told.At != 0 && now.Sub(l.Told.At) < tellEvery:
 		return is, false
 	}

@@ -389,9 +389,10 @@ func (c vmCase) finishMigration() decision {
 	source := c.host(vmstate.Previous(c.details).HostID)
 	hasLeftSource := source.isOff() || c.hasConfirmedAbsence(source)
 	isPaused, hasArrived := c.own.domains[c.id]
+	runsHere := hasArrived && !isPaused
 	targetHasRebooted := c.details.Last().Start.Before(c.wall(c.own.machine.Down))
 	switch {
-	case hasArrived && !isPaused && hasLeftSource && c.state.Name == "MIGRATE":
+	case runsHere && hasLeftSource && c.state.Name == "MIGRATE":
 		return decision{command: vmstate.Succeed}
 	case hasArrived: // libvirt stops a copy whose source is lost
 		return decision{}

@@ -193,7 +193,8 @@ func (r *Restarter) Run(ctx context.Context) {
 		}
 		now := clock.Now(ctx)
 		if facts := r.localFacts(&state) + r.power.Facts(&state); facts != seen {
-			seen, news, next = facts, now, now
+			seen = facts
+			news, next = now, now
 		}
 		if !next.IsZero() && !now.Before(next) {
 			next = r.timedPass(ctx, news)
@@ -222,7 +223,11 @@ func (r *Restarter) powerReader() *power.Reader {
 func (r *Restarter) holds(s *core.State) bool {
 	g := s.Services[r.Service].Grant
 	_, on := opennebula.Restarts(s, r.Service)
-	return on && g != nil && g.Node == r.Node && g.Epoch == r.grant.Epoch && g.Run == r.grant.Run && g.Phase == core.PhaseRunning
+	if !on || g == nil {
+		return false
+	}
+	isSameRun := g.Node == r.Node && g.Epoch == r.grant.Epoch && g.Run == r.grant.Run
+	return isSameRun && g.Phase == core.PhaseRunning
 }
 
 // timedPass makes a pass, and returns when the next one is due. Zero: none is.
@@ -231,7 +236,8 @@ func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
 	bounded, cancel := clock.WithTimeout(ctx, passLimit)
 	next, err := r.pass(bounded)
 	cancel()
-	if r.logFailure(ctx, err); err != nil {
+	r.logFailure(ctx, err)
+	if err != nil {
 		next = paceWatch
 	}
 	now := clock.Now(ctx)

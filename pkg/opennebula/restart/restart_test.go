@@ -193,8 +193,9 @@ func TestVMThatDoesNotStartStaysNamedUntilItRuns(t *testing.T) {
 					t.Fatalf("%+v", row)
 				}
 				w.change(time.Minute, func() { resolve(w, vm) })
-				if row := w.row(); row.IsUnfinished() {
-					t.Errorf("%+v", row)
+				state, _ := w.Watch()
+				if last := state.History[len(state.History)-1]; w.row().IsUnfinished() || last.LeavesGuestsDown() {
+					t.Errorf("%+v, and the last event is %q", w.row(), last.Reason)
 				}
 			})
 		})

@@ -22,9 +22,10 @@ func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l 
 	if len(l.remaining.VMs) > 0 {
 		next = r.updateRemaining(s, l, p)
 	}
+	isOnlySilent := l.Down == 0 && !l.isRemoved && len(s.hostsNamedLike(l)) == 0
 	switch {
 	case !l.Open:
-	case l.host == nil && (l.Down != 0 || l.isRemoved || len(s.hostsNamedLike(l)) > 0):
+	case l.host == nil && !isOnlySilent:
 		next = max(next, updateWithoutHost(s, l))
 	case l.Down == 0:
 		next = max(next, r.updateSilent(ctx, state, s, l))

@@ -3,6 +3,7 @@
 //
 //	power.go    the classification; does no I/O
 //	reading.go  one reading of a BMC, and the classification of a single machine
+//	event.go    the same facts in the history
 //	reader.go   classifies all machines again and again, and reads their BMCs in the background
 package power
 
