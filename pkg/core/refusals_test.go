@@ -205,3 +205,48 @@ func TestCommittedLastHeartbeatCounts(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAHealthyDaemonCarriesOutAFence(t *testing.T) {
+	s := testState(t)
+	for name, change := range map[string]func(*NodeView){
+		"silent":         func(v *NodeView) { v.Live = LiveSuspect },
+		"no daemon":      func(v *NodeView) { v.Daemon = false },
+		"without report": func(v *NodeView) { v.Report = nil },
+	} {
+		v := online(s, "a")
+		c := v.Nodes["c"]
+		change(&c)
+		v.Nodes["c"] = c
+		d := &decider{s: s, v: v, now: s.Now}
+		if got := joinNames(d.executors(Fence{Node: "b"})); got != "a, w" {
+			t.Errorf("c is %s: the executors are %s", name, got)
+		}
+	}
+}
+
+func TestStorageProofDoesNotDisplaceTheProofOfANode(t *testing.T) {
+	n := &nextState{State: testState(t)}
+	n.Fences = []Fence{
+		{ID: 1, Node: "b", Proofs: []Proof{bmcOff}},
+		{ID: 2, Node: "b", Proofs: []Proof{bmcOff}},
+		{ID: 3, Node: "b", Proofs: []Proof{{Kind: ProofStorage}}},
+		{ID: 4, Node: "b"},
+		{ID: 5, Node: "removed", Proofs: []Proof{bmcOff}},
+	}
+	if kept := n.newestFences(); len(kept) != 2 || !kept[2] || !kept[4] {
+		t.Errorf("kept: %v", kept)
+	}
+}
+
+func TestLeaseEndIsCountedForEachGrant(t *testing.T) {
+	n := &nextState{State: testState(t, SetWatchdog{Node: "b", BootID: "b1", Watchdog: time.Second})}
+	f := Fence{Node: "b", BootID: "b1", Targets: []Target{{Service: "one", Epoch: 1, LeaseOver: true, LeaseOverSince: 5}}}
+	got := n.recordLeaseEnds(f, []Target{
+		{Service: "one", Epoch: 1, LeaseOver: true}, {Service: "one", Epoch: 2, LeaseOver: true}, {Service: "two", Epoch: 1, LeaseOver: true}, {Service: "two", Epoch: 2},
+	})
+	for i, want := range []Time{5, n.Now, n.Now, 0} {
+		if got[i].LeaseOverSince != want {
+			t.Errorf("%+v, want since %d", got[i], want)
+		}
+	}
+}

@@ -144,3 +144,21 @@ func TestMachineWithoutABMC(t *testing.T) {
 		}
 	}
 }
+
+type fixedMachines struct{ *guarded }
+
+func (fixedMachines) Machines(context.Context, core.NodeName) map[core.NodeName]string {
+	return map[core.NodeName]string{"n1": ourGUID}
+}
+
+func TestDyingHostWithTheBMCOfANode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := off()
+		reader, host := readerOfGuardedHost(&m)
+		host.Heard("kvm7")
+		host.silent = true
+		if err := reader.Ready(t.Context(), "kvm7", fixedMachines{host}); !errors.Is(err, fence.ErrIdentity) {
+			t.Errorf("Ready = %v", err)
+		}
+	})
+}

@@ -126,3 +126,33 @@ func TestLoadSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestBMCThatCouldNotBeOpenedIsOpenedAgain(t *testing.T) {
+	devices, _, _, _ := server(rightGUID)
+	failure := errors.New("the password can't be unsealed yet")
+	reader := NewReader(func(core.NodeName, core.BMCSpec) (Handle, error) {
+		if failure != nil {
+			return nil, failure
+		}
+		return devices, nil
+	})
+	defer reader.Close()
+	for _, failure = range []error{failure, nil} {
+		reader.Update([]core.NodeSpec{{Name: "n", BMC: &core.BMCSpec{}}})
+		if _, _, err := reader.BMC("n"); !errors.Is(err, failure) {
+			t.Errorf("%v, want %v", err, failure)
+		}
+	}
+}
+
+// A node that has booted again must not be powered off by the attempt that is under way.
+func TestOrderEndsWithItsPermissionToPowerOff(t *testing.T) {
+	for _, c := range []struct{ ordered, now, stands bool }{{true, true, true}, {true, false, false}, {false, false, true}, {false, true, true}} {
+		order := core.Fence{ID: 1, State: core.FenceRequested, MayPowerOff: c.ordered}
+		now := order
+		now.MayPowerOff = c.now
+		if got := Stands(core.State{Fences: []core.Fence{now}}, order); got != c.stands {
+			t.Errorf("%+v: %t", c, got)
+		}
+	}
+}
