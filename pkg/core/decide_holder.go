@@ -52,7 +52,9 @@ func (d *decider) directHolder(svc Service) {
 		d.orderFence(svc, "the service does not run on the holder, and keeponed there does not answer", false)
 		return
 	}
-	d.setBlocked(svc.Name, "")
+	if !d.s.isFenceTarget(g.BootID, Target{Service: svc.Name, Epoch: g.Epoch}) { // otherwise explainFence has the reason
+		d.setBlocked(svc.Name, "")
+	}
 	switch {
 	case d.s.managed():
 		d.followManager(svc)

@@ -250,3 +250,14 @@ func TestLeaseEndIsCountedForEachGrant(t *testing.T) {
 		}
 	}
 }
+
+// The holder was powered off in maintenance mode, and is still heard. The policy also needs its storage cut off.
+func TestFenceAloneExplainsWhyItsTargetWaits(t *testing.T) {
+	s := testState(t, maintain, acceptB, stopOne, fenceB)
+	s.Spec.Fencing = policies["both"]
+	s = apply(t, s, offProofB)
+	v := online(s, "a")
+	if blocks := decided[BlockService](s, v); len(blocks) != 1 || blocks[0].Reason == "" {
+		t.Errorf("want one reason: %+v", blocks)
+	}
+}
