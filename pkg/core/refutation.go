@@ -110,14 +110,15 @@ func (s *State) wasHeardAfter(v View, name NodeName, at, now Time) bool {
 
 // lastHeartbeat returns the age of the newest heartbeat of a node or host, or false if none is known.
 func (v View) lastHeartbeat(name NodeName) (time.Duration, bool) {
-	live, silent, age := v.Nodes[name].Live, v.Nodes[name].Silent, v.Nodes[name].LastHeard
-	if host, isHost := v.Hosts[name]; isHost {
-		live, silent, age = host.Live, host.Silent, host.LastHeard
+	seen, isHost := v.Hosts[name]
+	if !isHost {
+		node := v.Nodes[name]
+		seen = HostView{Live: node.Live, Silent: node.Silent, LastHeard: node.LastHeard}
 	}
-	if age > 0 {
-		return age, true
+	if seen.LastHeard > 0 {
+		return seen.LastHeard, true
 	}
-	return silent, live == LiveOnline // the view of an older version has no LastHeard
+	return seen.Silent, seen.Live == LiveOnline // the view of an older version has no LastHeard
 }
 
 // heardAfterProof reports whether the node's present boot was heard after it was proven off. Then its BMC was

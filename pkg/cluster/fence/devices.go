@@ -46,7 +46,8 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 			c.steps = append(c.steps, &step{})
 		}
 		agent, last := fenceagent.New(d, option), c.steps[len(c.steps)-1]
-		if last.devices = append(last.devices, agent); i == spec.IdentifiedDevice() {
+		last.devices = append(last.devices, agent)
+		if i == spec.IdentifiedDevice() {
 			last.identity = agent.Identity
 		}
 	}
@@ -153,7 +154,8 @@ func (s *step) each(ctx context.Context, call func(context.Context, Device) erro
 	}
 	calls.Wait()
 	err := oneLine(errs)
-	if s.failed = (time.Time{}); err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+	s.failed = time.Time{}
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
 		s.failed = clock.Now(ctx)
 	}
 	return err
@@ -186,7 +188,8 @@ func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (readin
 		}
 		return err
 	})
-	if slices.Sort(off); len(off) == len(s.devices) {
+	slices.Sort(off)
+	if len(off) == len(s.devices) {
 		reading.State, reading.Device = ipmi.Off, strings.Join(off, " and ")+" (identity not checked)"
 		if checked && s.identity != nil {
 			reading.Device = strings.Join(off, " and ") + " (its GUID matches)"

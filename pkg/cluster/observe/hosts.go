@@ -36,7 +36,8 @@ func (o *Observer) HeardHost(a guard.Arrival) {
 	defer o.mu.Unlock()
 	r := o.hosts[a.Heartbeat.Node]
 	if r.accepts(a.Heartbeat) {
-		r.heard, r.boot, r.returning = max(r.heard, a.At), a.Heartbeat.BootID, returningBoot{}
+		r.heard, r.boot = max(r.heard, a.At), a.Heartbeat.BootID
+		r.returning = returningBoot{}
 	}
 	o.hosts[a.Heartbeat.Node] = r
 }

@@ -93,7 +93,8 @@ func (s *Server) guardConf(state core.State, host core.NodeName) (string, error)
 	for _, node := range state.Spec.Nodes {
 		peer := guard.Peer{Node: node.Name, Key: guard.Key(key)}
 		for i, link := range node.Links {
-			if peer.Links = append(peer.Links, netip.AddrPortFrom(link, s.HeartbeatPort)); i < len(conf.Links) {
+			peer.Links = append(peer.Links, netip.AddrPortFrom(link, s.HeartbeatPort))
+			if i < len(conf.Links) {
 				continue
 			}
 			own := netip.IPv4Unspecified()

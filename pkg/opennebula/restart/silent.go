@@ -88,7 +88,7 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
 	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
 	switch {
-	case l.host == nil || m.BMC.Off && m.IsNode: // the leader commits the proof of a node
+	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
 	case m.BMC.Off:
 		l.Obstacle = r.requestFence(ctx, l)
 	case m.Silent < after || len(s.activeOn(l.host)) == 0:
@@ -99,7 +99,8 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 	case !m.IsNode && s.mostHostsHang():
 		l.Obstacle, l.Advice = "Most hosts are silent and on, so their network may be the cause, and none is powered off", "Check that network. "+fence
 	default:
-		if l.Obstacle = r.requestFence(ctx, l); l.Obstacle != "" {
+		l.Obstacle = r.requestFence(ctx, l)
+		if l.Obstacle != "" {
 			l.Advice = fence
 		}
 	}
@@ -154,7 +155,9 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 		try.mu.Lock()
 		defer try.mu.Unlock()
 		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
-		if try.open, try.failure, try.next = false, "", clock.Now(ctx).Add(try.pause); err != nil {
+		try.open, try.failure = false, ""
+		try.next = clock.Now(ctx).Add(try.pause)
+		if err != nil {
 			try.failure = core.Truncate(strings.TrimSuffix(err.Error(), "."), 2*maxReason)
 		}
 	})

@@ -43,7 +43,8 @@ func (b builder) host(spec core.HostSpec) Host {
 	out.hasGuard = b.state.HasGuard(spec.Name)
 	switch {
 	case proven && b.state.Refutation(view, spec.Name) == core.NotRefuted:
-		out.State, out.Fenced, out.Since, out.Reason = HostFenced, true, b.clock.text(proof.At), proof.Reading
+		out.State, out.Fenced = HostFenced, true
+		out.Since, out.Reason = b.clock.text(proof.At), proof.Reading
 	case view.Hosts[spec.Name].Live == core.LiveOnline:
 		out.State = HostOnline
 	case view.SeenOff(spec.Name):

@@ -56,7 +56,8 @@ const OffValid = 15 * time.Second
 // OfNode returns what State and a leader's view say about a node. It does not read the BMC, so Off may rest on an old
 // proof. Reader and Read also check that.
 func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machine {
-	node, seen, kept := s.Nodes[name], v.Nodes[name], s.Machines[name]
+	node, seen := s.Nodes[name], v.Nodes[name]
+	kept := s.Machines[name]
 	m := Machine{Name: name, IsNode: true, Down: kept.LastDown(), Proof: core.ProofRebooted, Heard: kept.Heard}
 	proof, fenced := s.FencedNode(v, name)
 	evidence := s.Refutation(v, name)
@@ -68,10 +69,12 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 		m.State = Up
 	case seen.Live == core.LiveUnknown: // it may have booted, and a new leader has not heard it yet
 	case fenced: // I3
-		m.State, m.Proof, m.OffAt = Off, proof.Kind, proof.At
+		m.State = Off
+		m.Proof, m.OffAt = proof.Kind, proof.At
 	case s.IsHeard(v, name), s.MayBeBooting(v, name, now):
 	case node.State != core.NodeFenced, evidence != core.NotRefuted:
-		m.State, m.Silent, m.Heard = Silent, seen.Silent, now.Add(-seen.Silent)
+		m.State = Silent
+		m.Silent, m.Heard = seen.Silent, now.Add(-seen.Silent)
 		m.BMC = readByLeader(seen.SignsOfLife)
 	}
 	return m
@@ -119,7 +122,8 @@ func ofGuardedHost(s *core.State, v core.View, name core.NodeName, guard openneb
 	case proven && evidence == core.NotRefuted: // I3
 		m.State, m.OffAt = Off, proof.At
 	default:
-		m.State, m.Silent, m.Heard = Silent, seen.Silent, now.Add(-seen.Silent)
+		m.State = Silent
+		m.Silent, m.Heard = seen.Silent, now.Add(-seen.Silent)
 		m.mayBeBooting = proven && s.MayBeBooting(v, name, now)
 	}
 	return m
@@ -148,7 +152,8 @@ func (m Machine) confirmedBy(last reading, now core.Time) Machine {
 	case last.switchedOn:
 		m.State = Unknown
 	case last.distrusted && m.Proof == core.ProofBMCOff: // another node has believed a device that is wrong
-		m.State, m.BMC, m.Silent = Silent, last.bmc, now.Sub(m.Down)
+		m.State = Silent
+		m.BMC, m.Silent = last.bmc, now.Sub(m.Down)
 	case now.Sub(m.OffAt) > OffValid:
 		m.State = Unknown
 	}

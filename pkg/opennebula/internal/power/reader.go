@@ -68,7 +68,9 @@ type subject struct {
 // Start lets the Reader read BMCs until stop is called, which waits for the readings to end.
 func (r *Reader) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := clock.WithCancel(ctx)
-	r.running, r.news, r.polls = ctx, make(chan struct{}, 1), map[core.NodeName]*poll{}
+	r.running = ctx
+	r.news = make(chan struct{}, 1)
+	r.polls = map[core.NodeName]*poll{}
 	return func() {
 		cancel()
 		r.polling.Wait()
