@@ -253,7 +253,9 @@ func TestLeaseEndIsCountedForEachGrant(t *testing.T) {
 
 // The holder was powered off in maintenance mode, and is still heard. The policy also needs its storage cut off.
 func TestFenceAloneExplainsWhyItsTargetWaits(t *testing.T) {
-	s := testState(t, maintain, acceptB, stopOne, fenceB)
+	requested := fenceB
+	requested.WholeNode = true
+	s := testState(t, maintain, acceptB, stopOne, requested)
 	s.Spec.Fencing = policies["both"]
 	s = apply(t, s, offProofB)
 	v := online(s, "a")
