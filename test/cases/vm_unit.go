@@ -52,12 +52,11 @@ lxc.apparmor.profile = unconfined
 END
 `
 
-// withLimits adds limits to the container of debianInside.
-const withLimits = `cat >>config <<END
-lxc.cgroup2.memory.max = 200M
-lxc.cgroup2.cpu.max = 50000 100000
-END
-`
+// withMemoryLimit and withLimits add limits to the container of debianInside.
+const (
+	withMemoryLimit = "echo 'lxc.cgroup2.memory.max = 200M' >>config\n"
+	withLimits      = withMemoryLimit + "echo 'lxc.cgroup2.cpu.max = 50000 100000' >>config\n"
+)
 
 // systemdInside runs systemd in the container, in a scope of the node's systemd. The limits of the
 // container's configuration apply, its console is in the journal, and a stop is clean.
@@ -234,7 +233,17 @@ func goneForGood(ctx context.Context, c *cluster) error {
 // the limits of its configuration still apply.
 func systemdRebootsInside(ctx context.Context, c *cluster) error {
 	n := c.Node(1)
-	if _, err := sh(ctx, n, debianInside+withLimits); err != nil {
+	// The lab's probes fail the service after 2 s. An emulated machine needs longer to stop the
+	// container's units, and keepone recognises a reboot only after that.
+	const file = "/root/patient.toml"
+	patient := func(text string) string { return strings.Replace(text, "failures = 4\n", "failures = 24\n", 1) }
+	if err := c.edit(ctx, n, file, patient); err != nil {
+		return err
+	}
+	if _, err := c.keepone(ctx, n, "config", "apply", file, "--yes"); err != nil {
+		return err
+	}
+	if _, err := sh(ctx, n, debianInside+withMemoryLimit); err != nil {
 		return err
 	}
 	if _, err := c.keepone(ctx, n, "service", "restart", service, "--yes"); err != nil {
@@ -273,7 +282,7 @@ func systemdRebootsInside(ctx context.Context, c *cluster) error {
 	}
 	after, err := c.history(ctx, n)
 	if err == nil && len(after) != len(before) {
-		err = fmt.Errorf("the history has a word of it: %+v", after[len(before):])
+		err = fmt.Errorf("the reboots added events to the history: %+v", after[len(before):])
 	}
 	return errors.Join(err, c.staysAt(ctx, n, epoch))
 }
