@@ -61,12 +61,20 @@ func (l guestLoss) measure(ctx context.Context, c *cluster) (sample, error) {
 	return sample{Value: runs.Sub(began).Seconds(), Phases: phases}, errors.Join(err, s.awaitRestart(ctx, s.all, n))
 }
 
+// realProlog gives the stand-in's prolog the processor time of OpenNebula's driver for Ceph. Lab cases use a fraction.
+const realProlog = "LAB_PROLOG = 800ms"
+
 // begin makes the cloud with one virtual machine.
 func (l guestLoss) begin(ctx context.Context, c *cluster) (err error) {
-	if c.estate, err = addEstate(ctx, c, true); err != nil {
+	if c.estate, err = addEstate(ctx, c, true, "kvm"); err != nil {
 		return err
 	}
 	s := c.estate
+	for _, n := range s.Lab.Nodes() {
+		if _, err := s.oned(ctx, "one.host.update", n.Index-1, realProlog, 1); err != nil {
+			return err
+		}
+	}
 	if err := s.AddGuestDisk(ctx, 0); err != nil {
 		return err
 	}

@@ -267,7 +267,7 @@ func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error 
 		}
 	}
 	t.say("making every node a KVM host with libvirt; keepone opennebula setup")
-	s, err := addEstate(ctx, c, true)
+	s, err := addEstate(ctx, c, true, "kvm")
 	if err != nil {
 		return err
 	}

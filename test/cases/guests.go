@@ -51,7 +51,7 @@ func (g guestCase) labCase(name string) lab.Case {
 		if err != nil {
 			return err
 		}
-		s, err := addEstate(ctx, c, g.real)
+		s, err := addEstate(ctx, c, g.real, "kvm")
 		if err == nil {
 			err = g.run(ctx, s)
 		}

@@ -28,8 +28,9 @@ type estate struct {
 	firstBoot  time.Duration // of the virtual machine of a benchmark
 }
 
-// addEstate makes every node a KVM host without virtual machines, and runs `keepone opennebula setup`.
-func addEstate(ctx context.Context, c *cluster, real bool) (*estate, error) {
+// addEstate makes every node a host with the driver kvm or qemu and without virtual machines, and runs `keepone
+// opennebula setup`.
+func addEstate(ctx context.Context, c *cluster, real bool, driver string) (*estate, error) {
 	s := &estate{cloud: &cloud{cluster: c}, real: real, endedLives: map[int]int{}}
 	if err := c.AddGuestPool(ctx); err != nil {
 		return nil, err
@@ -43,15 +44,18 @@ func addEstate(ctx context.Context, c *cluster, real bool) (*estate, error) {
 		return nil, err
 	}
 	for _, n := range c.Lab.Nodes() {
-		if _, err := s.oned(ctx, "one.host.allocate", n.Name, "kvm", "kvm", 0); err != nil {
-			return nil, err
-		}
-		if err := s.noticeAfter(ctx, n, defaultMonitoring); err != nil {
+		if _, err := s.oned(ctx, "one.host.allocate", n.Name, driver, driver, 0); err != nil {
 			return nil, err
 		}
 	}
 	if err := s.awaitHosts(ctx); err != nil {
 		return nil, err
+	}
+	// Only now, because a first start of an agent that fails is repeated after this time.
+	for _, n := range c.Lab.Nodes() {
+		if err := s.noticeAfter(ctx, n, defaultMonitoring); err != nil {
+			return nil, err
+		}
 	}
 	return s, s.setUp(ctx)
 }

@@ -77,7 +77,7 @@ func placementOfGuests(ctx context.Context, s *estate) error {
 	if _, err := s.create(ctx, fast, "APART = db"); err != nil {
 		return err
 	}
-	ids, err := s.create(ctx, n, "SCHED_REQUIREMENTS = \"DISKS = fast\"\nKEEPONE_PRIORITY = 1", "APART = db", "", "KEEPONE_PRIORITY = -1", "PCI = yes", "LOCAL = yes", "KEEPONE_RESTART = no")
+	ids, err := s.create(ctx, n, "SCHED_REQUIREMENTS = \"DISKS = fast\"\nKEEPONE_PRIORITY = 1", "APART = db", "", "KEEPONE_PRIORITY = -1", "PCI = yes", onLocalDatastore, "KEEPONE_RESTART = no")
 	if err != nil {
 		return err
 	}

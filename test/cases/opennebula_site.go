@@ -42,6 +42,7 @@ type guest struct {
 	ID    int    `xml:"ID"`
 	State int    `xml:"STATE"`
 	LCM   int    `xml:"LCM_STATE"`
+	Lock  int    `xml:"LOCK>LOCKED"`
 	Host  string `xml:"HISTORY_RECORDS>HISTORY>HOSTNAME"`
 }
 
@@ -82,9 +83,13 @@ func (o *cloud) oned(ctx context.Context, method string, args ...any) (string, e
 	return lab.CallOned(ctx, o.address, session, method, args...)
 }
 
+// onLocalDatastore is a line of a template for deploy. With it the deployment names no datastore, and OpenNebula takes
+// its local one.
+const onLocalDatastore = "LOCAL = yes"
+
 // deploy creates a virtual machine on a host, and returns its ID.
 func (o *cloud) deploy(ctx context.Context, host, template string) (int, error) {
-	text, err := o.oned(ctx, "one.vm.allocate", "NAME = \"guest\"\n"+template, true)
+	text, err := o.oned(ctx, "one.vm.allocate", template+"\nNAME = guest", true)
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +101,11 @@ func (o *cloud) deploy(ctx context.Context, host, template string) (int, error) 
 	if err != nil {
 		return 0, fmt.Errorf("read ID: %w", err)
 	}
-	_, err = o.oned(ctx, "one.vm.deploy", id, on, false, -1, "")
+	datastore := 100 // on Ceph
+	if strings.Contains(template, onLocalDatastore) {
+		datastore = -1
+	}
+	_, err = o.oned(ctx, "one.vm.deploy", id, on, false, datastore, "")
 	return id, err
 }
 

@@ -73,7 +73,7 @@ func (p *plant) wentOffLast(last ...*lab.Node) func() error {
 
 // lowTwice has virtual machines. After the first stop the battery needs time to charge.
 func lowTwice(p *plant) error {
-	s, err := addEstate(p.ctx, p.cluster, false)
+	s, err := addEstate(p.ctx, p.cluster, false, "kvm")
 	if err != nil {
 		return err
 	}

@@ -192,7 +192,7 @@ func rollOfFive(p *plant) error {
 // machines leave each node before it.
 func rollWithCommand(p *plant) error {
 	const script = "/var/lib/keepone/update"
-	s, err := addEstate(p.ctx, p.cluster, false)
+	s, err := addEstate(p.ctx, p.cluster, false, "kvm")
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,7 @@ type scriptCluster struct {
 	c        *cluster
 	m        *managed // nil without Pacemaker, and before form
 	endTwins func() error
+	estate   *estate // nil before cloud
 
 	launched  *lab.Process
 	client    *lab.Client
@@ -75,8 +76,12 @@ func (s *script) plan(t *lab.T) error {
 	return nil
 }
 
-// end returns an error if two nodes had processes of the service at once.
+// end returns an error if two nodes had processes of the service at once, or if a virtual machine ran twice.
 func (s *script) end() error {
+	if s.estate != nil {
+		s.logf("log of the front-end:\n%s", s.estate.log(s.ctx))
+		return s.estate.neverTwice()
+	}
 	if s.endTwins == nil {
 		return nil
 	}

@@ -92,7 +92,7 @@ func TestScriptsUseKnownNames(t *testing.T) {
 		quoted   = regexp.MustCompile(`'[^'\n]*'|(?m:(^| )#.*)`)
 		command  = regexp.MustCompile(`(?m)^(?:\[\S+\] )?(?:! )?(\S+)`)
 		part     = regexp.MustCompile(`\brun ([a-z]\S*)`)
-		setter   = regexp.MustCompile(`(?m)(?:^|\] )(?:set|capture|field|for) (\w+)|\b(\w+)=`)
+		setter   = regexp.MustCompile(`(?m)(?:^|\] )(?:set|capture|field|for|vm|deploy) (\w+)|\b(\w+)=`)
 		variable = regexp.MustCompile(`\$\{?(\w+)`)
 	)
 	each := func(re *regexp.Regexp, text string) (found []string) {
@@ -133,7 +133,7 @@ func TestScriptsUseKnownNames(t *testing.T) {
 				t.Errorf("%s: no command %s", path, name)
 			}
 		}
-		set := append(each(setter, text), strings.Fields("nodes address document password holder epoch others other last leader third init lock")...)
+		set := append(each(setter, text), strings.Fields("nodes address document password holder epoch others other last leader third init lock host")...)
 		for _, name := range each(variable, text) {
 			if !slices.Contains(set, name) {
 				t.Errorf("%s: $%s is never set", path, name)

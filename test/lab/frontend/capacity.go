@@ -10,40 +10,39 @@ import (
 
 // The template of a guest has no vectors. These attributes stand for them:
 //
-//	LOCAL = yes   its system datastore is not shared
 //	PCI = yes     it has a PCI device
 //	APART = NAME  it is in the VM group NAME, whose VMs must not share a host
+//	LAB_DISKS = N it has that many disks on Ceph instead of one
 //
-// Each guest has one disk on Ceph. A host has LAB_MEMORY MiB, or 64 GiB.
+// A host has LAB_MEMORY MiB, or 64 GiB, and 64 processors.
 
 const (
-	guestPool      = "one"
-	localDatastore = 101
+	guestPool = "one"
+	hostCPU   = 6400 // hundredths of a processor
+	guestCPU  = 10
 )
 
-func (g *guest) datastore() int {
-	if g.Template.get("LOCAL") != "" {
-		return localDatastore
-	}
-	return systemDatastore
-}
-
-// mebibytes returns an attribute as a number.
-func (t template) mebibytes(name, otherwise string) int {
+// number returns an attribute as a number.
+func (t template) number(name, otherwise string) int {
 	n, _ := strconv.Atoi(cmp.Or(t.get(name), otherwise)) // a wrong one counts as 0
 	return n
 }
 
-func (g *guest) memory() int { return g.Template.mebibytes("MEMORY", "96") }
+func (g *guest) memory() int { return g.Template.number("MEMORY", "96") }
+
+func (g *guest) disks() int { return g.Template.number("LAB_DISKS", "1") }
 
 // templates returns TEMPLATE and USER_TEMPLATE.
 func (g *guest) templates() string {
-	pci := ""
+	devices := ""
+	for id := range g.disks() {
+		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>", id, guestPool)
+	}
 	if g.Template.get("PCI") != "" {
-		pci = "<PCI><DEVICE>0aa9</DEVICE></PCI>"
+		devices += "<PCI><DEVICE>0aa9</DEVICE></PCI>"
 	}
 	return fmt.Sprintf("<TEMPLATE><AUTOMATIC_REQUIREMENTS><![CDATA[(CLUSTER_ID = 0) & !(PIN_POLICY = PINNED)]]></AUTOMATIC_REQUIREMENTS><CPU>0.1</CPU><MEMORY>%d</MEMORY>"+
-		"<DISK><DISK_ID>0</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>%s</TEMPLATE>", g.memory(), guestPool, pci) +
+		"%s</TEMPLATE>", g.memory(), devices) +
 		strings.ReplaceAll(g.Template.xml(), "TEMPLATE>", "USER_TEMPLATE>")
 }
 
@@ -54,13 +53,17 @@ func (c *cloud) memoryOf(h *host) (all, used int) {
 			used += g.memory()
 		}
 	}
-	return h.Template.mebibytes("LAB_MEMORY", "65536"), used
+	return h.Template.number("LAB_MEMORY", "65536"), used
 }
 
 // shareXML returns the capacity of a host. It needs c.mu.
 func (c *cloud) shareXML(h *host) string {
 	all, used := c.memoryOf(h)
-	return fmt.Sprintf("<MAX_MEM>%d</MAX_MEM><MEM_USAGE>%d</MEM_USAGE><MAX_CPU>6400</MAX_CPU><CPU_USAGE>0</CPU_USAGE>", all<<10, used<<10)
+	cpu := hostCPU
+	if !h.HasCapacity {
+		all, cpu = 0, 0
+	}
+	return fmt.Sprintf("<MAX_MEM>%d</MAX_MEM><MEM_USAGE>%d</MEM_USAGE><MAX_CPU>%d</MAX_CPU><CPU_USAGE>0</CPU_USAGE>", all<<10, used<<10, cpu)
 }
 
 func (c *cloud) groups() string {
@@ -79,8 +82,8 @@ func (c *cloud) groups() string {
 	return "<VM_GROUP_POOL>" + text + "</VM_GROUP_POOL>"
 }
 
-// migrateGuest moves a guest to the host that the caller names. As in OpenNebula, that may be disabled or dead, and
-// only its capacity is checked.
+// migrateGuest moves a guest to the host that the caller names. As in OpenNebula, that may be disabled or dead, but
+// not offline, and only its capacity is checked.
 func (c *cloud) migrateGuest(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -88,17 +91,21 @@ func (c *cloud) migrateGuest(call methodCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := c.host(call, 2)
+	h, err := c.target(call, 2)
 	if err != nil {
 		return nil, err
 	}
-	switch all, used := c.memoryOf(h); {
+	if err := g.checkLock("migrate"); err != nil {
+		return nil, err
+	}
+	all, used := c.memoryOf(h)
+	switch {
 	case g.State != statePoweroff && g.LCM != lcmRunning && g.LCM != lcmUnknown, g.on(h):
 		return nil, wrongState("migrate", g)
-	case used+g.memory() > all:
+	case !h.HasCapacity, used+g.memory() > all:
 		return nil, refusal{codeAction, g.ID, "Not enough memory"}
 	}
-	c.place(g, h)
+	c.place(g, h, g.here().Datastore)
 	return g.ID, nil
 }
 
@@ -115,10 +122,11 @@ func (c *cloud) forceGuest(call methodCall) (any, error) {
 		return nil, err
 	}
 	if h, err := c.host(call, 3); err == nil {
-		g.Places = append(g.Places, place{Host: h.ID, Name: h.Name, Start: g.here().Start})
+		g.Places = append(g.Places, place{Host: h.ID, Name: h.Name, Datastore: g.here().Datastore, Start: g.here().Start})
 	}
 	if g.LCM == lcmInit {
-		g.State, g.here().Action, g.here().RunEnd = statePoweroff, actionMonitor, g.changed.Unix()
+		g.State = statePoweroff
+		g.here().Action, g.here().RunEnd = actionMonitor, g.changed.Unix()
 	}
 	g.forced = true
 	c.storeGuest(g)

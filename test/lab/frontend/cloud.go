@@ -18,12 +18,14 @@ type cloud struct {
 	work sync.WaitGroup
 	log  string // file
 	db   *records
-	ask  func(ctx context.Context, host, order string) ([]int, error) // askHost
+	ask  func(ctx context.Context, host, order string) ([]int, error) // reachHost
+	busy func(time.Duration)                                          // useProcessor
 
 	mu     sync.Mutex
 	hosts  []*host
 	guests []*guest
 	hooks  []*hook
+	queue  []*action // of the drivers for virtual machines, in the order of their arrival
 }
 
 // monitorInterval is far below OpenNebula's, so that tests are short. Hooks know it as
@@ -32,7 +34,7 @@ const monitorInterval = time.Second
 
 // openCloud continues with what an earlier front-end has stored. The caller must call close.
 func openCloud(ctx context.Context, db *records, log string) (*cloud, error) {
-	c := &cloud{db: db, log: log, ask: askHost}
+	c := &cloud{db: db, log: log, ask: reachHost, busy: useProcessor}
 	var errs [3]error
 	c.hosts, errs[0] = load[host](db, "host")
 	c.guests, errs[1] = load[guest](db, "guest")
@@ -41,7 +43,7 @@ func openCloud(ctx context.Context, db *records, log string) (*cloud, error) {
 		return nil, err
 	}
 	for _, h := range c.hosts {
-		h.heard = time.Now()
+		h.quietSince = time.Now()
 	}
 	c.ctx, c.stop = context.WithCancel(ctx)
 	c.work.Go(c.run)

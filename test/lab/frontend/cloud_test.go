@@ -24,6 +24,9 @@ type site struct {
 	hostMu sync.Mutex
 	runs   map[string][]int // by host
 	dead   map[string]bool
+	agents map[string]bool
+	// logIn runs before an order that starts or stops a guest. Its error is that of the order.
+	logIn func(host, order string) error
 }
 
 // inSite runs a test in virtual time, with hosts that have the IDs 0, 1, …
@@ -31,7 +34,7 @@ func inSite(t *testing.T, hosts []string, test func(s *site)) {
 	t.Helper()
 	folder := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{t: t, path: filepath.Join(folder, "one.db"), runs: map[string][]int{}, dead: map[string]bool{}}
+		s := &site{t: t, path: filepath.Join(folder, "one.db"), runs: map[string][]int{}, dead: map[string]bool{}, agents: map[string]bool{}}
 		s.open()
 		defer s.end()
 		for _, name := range hosts {
@@ -53,6 +56,7 @@ func (s *site) open() {
 	}
 	s.mu.Lock()
 	s.ask = s.obey
+	s.busy = time.Sleep
 	s.mu.Unlock()
 }
 
@@ -63,6 +67,11 @@ func (s *site) end() {
 
 // obey is a KVM host's answer.
 func (s *site) obey(_ context.Context, host, order string) ([]int, error) {
+	if s.logIn != nil && isAction(order) {
+		if err := s.logIn(host, order); err != nil {
+			return nil, err
+		}
+	}
 	s.hostMu.Lock()
 	defer s.hostMu.Unlock()
 	if s.dead[host] {
@@ -71,7 +80,12 @@ func (s *site) obey(_ context.Context, host, order string) ([]int, error) {
 	var id int
 	_, _ = fmt.Sscanf(order, "start %d", &id)
 	_, _ = fmt.Sscanf(order, "stop %d", &id)
-	switch at := slices.Index(s.runs[host], id); {
+	at := slices.Index(s.runs[host], id)
+	switch {
+	case order == orderStartAgent, order == orderStopAgent:
+		s.agents[host] = order == orderStartAgent
+	case order == orderReport && !s.agents[host]:
+		return nil, errors.New("no agent")
 	case strings.HasPrefix(order, "start"):
 		s.runs[host] = append(s.runs[host], id)
 	case strings.HasPrefix(order, "stop") && at >= 0:
@@ -84,6 +98,15 @@ func (s *site) kill(host string) {
 	s.hostMu.Lock()
 	defer s.hostMu.Unlock()
 	s.dead[host], s.runs[host] = true, nil
+	s.agents[host] = false
+}
+
+// reboot ends the guests and the agent of a host, which responds again at once.
+func (s *site) reboot(host string) {
+	s.kill(host)
+	s.hostMu.Lock()
+	defer s.hostMu.Unlock()
+	s.dead[host] = false
 }
 
 // call returns the value of a call, or its error.
@@ -137,12 +160,10 @@ func TestGuestsOfALostHost(t *testing.T) {
 		if !slices.Equal(s.runs["b"], []int{0}) {
 			t.Errorf("it runs at %v", s.runs)
 		}
-		s.hostMu.Lock()
-		s.dead["a"], s.runs["b"] = false, nil // as after a reboot of b
-		s.hostMu.Unlock()
-		time.Sleep(3 * monitorInterval)
+		s.reboot("a")
+		s.reboot("b")
+		time.Sleep(2 * hostSilence)
 		s.is(0, statePoweroff, lcmInit, "b")
-		time.Sleep(systemInterval) // until then a is in ERROR
 		s.call("one.vm.action", "resched", 0)
 		time.Sleep(monitorInterval)
 		s.is(0, statePoweroff, lcmInit, "a")
@@ -229,11 +250,8 @@ func TestGuestThatIsOff(t *testing.T) {
 	inSite(t, []string{"a"}, func(s *site) {
 		s.call("one.vm.allocate", "NAME = web", false)
 		time.Sleep(monitorInterval)
-		s.kill("a")
-		s.hostMu.Lock()
-		s.dead["a"] = false // after a reboot
-		s.hostMu.Unlock()
-		time.Sleep(3 * monitorInterval)
+		s.reboot("a")
+		time.Sleep(2 * hostSilence)
 		s.is(0, statePoweroff, lcmInit, "a")
 		if got := s.call("one.vm.recover", 0, 1); !strings.Contains(got, "wrong state") {
 			t.Errorf("success: %s", got)

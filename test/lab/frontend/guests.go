@@ -13,11 +13,13 @@ const (
 	statePending  = 1
 	stateHold     = 2
 	stateActive   = 3
+	stateDone     = 6
 	statePoweroff = 8
 )
 
 // States of one that is active. A failed step ends in a state of its own.
 const (
+	lcmDone                 = -1 // no LCM state of OpenNebula: the guest passes on to stateDone
 	lcmInit                 = 0
 	lcmProlog               = 1
 	lcmBoot                 = 2
@@ -25,6 +27,8 @@ const (
 	lcmMigrate              = 4
 	lcmSaveMigrate          = 7
 	lcmPrologMigrate        = 8
+	lcmEpilog               = 11
+	lcmShutdown             = 12
 	lcmUnknown              = 16
 	lcmShutdownPoweroff     = 18
 	lcmBootUnknown          = 19
@@ -34,6 +38,7 @@ const (
 	lcmBootMigrateFailure   = 37
 	lcmPrologMigrateFailure = 38
 	lcmPrologFailure        = 39
+	lcmEpilogFailure        = 40
 	lcmPrologPoweroff       = 43
 	lcmPrologPoweroffFailed = 44
 	lcmPrologUnknown        = 60
@@ -50,10 +55,13 @@ type guest struct {
 	Places   []place       // its history: the last one has its host
 	Copy     time.Duration // how long its disks take to copy before it boots
 	Template template      // as it was allocated
+	Lock     int           // level; 0: none
+	Unnamed  bool          // a report without DEPLOY_ID has erased its name in libvirt
 
 	forced  bool      // by a test: monitoring leaves it alone until its next change
 	changed time.Time // of its state
 	data    time.Time // when its newest monitoring data came
+	missing time.Time // since when the agent of its host has not found it
 	turn    int       // grows with each change, so that a driver notices another one
 }
 
@@ -61,6 +69,7 @@ type guest struct {
 type place struct {
 	Host                       int
 	Name                       string
+	Datastore                  int
 	Action                     int // what ended it
 	Start, Prolog, Run, RunEnd int64
 }
@@ -72,11 +81,11 @@ const (
 	actionMonitor  = 44 // the guest was not found on its host
 )
 
-func (p place) xml(guest, number, datastore int) string {
+func (p place) xml(guest, number int) string {
 	return fmt.Sprintf("<HISTORY><OID>%d</OID><SEQ>%d</SEQ><HOSTNAME>%s</HOSTNAME><HID>%d</HID><CID>0</CID><STIME>%d</STIME><ETIME>0</ETIME>"+
-		"<VM_MAD>kvm</VM_MAD><TM_MAD>ceph</TM_MAD><DS_ID>%d</DS_ID><PSTIME>%d</PSTIME><PETIME>%d</PETIME><RSTIME>%[8]d</RSTIME><RETIME>%d</RETIME>"+
+		"<VM_MAD>kvm</VM_MAD><TM_MAD>%s</TM_MAD><DS_ID>%d</DS_ID><PSTIME>%d</PSTIME><PETIME>%d</PETIME><RSTIME>%[9]d</RSTIME><RETIME>%d</RETIME>"+
 		"<ESTIME>0</ESTIME><EETIME>0</EETIME><ACTION>%d</ACTION></HISTORY>",
-		guest, number, escape(p.Name), p.Host, p.Start, datastore, p.Prolog, p.Run, p.RunEnd, p.Action)
+		guest, number, escape(p.Name), p.Host, p.Start, transferDrivers[p.Datastore], p.Datastore, p.Prolog, p.Run, p.RunEnd, p.Action)
 }
 
 // on reports whether the guest belongs to a host.
@@ -87,11 +96,18 @@ func (g *guest) on(h *host) bool {
 // needs reports whether a host has the guest in its list. One that is being saved for a migration is in
 // the lists of both hosts.
 func (g *guest) needs(h *host) bool {
-	return g.on(h) || g.State == stateActive && (g.LCM == lcmSaveMigrate || g.LCM == lcmMigrate) && g.Places[len(g.Places)-2].Host == h.ID
+	isLeaving := g.State == stateActive && (g.LCM == lcmSaveMigrate || g.LCM == lcmMigrate)
+	return g.on(h) || (isLeaving && g.Places[len(g.Places)-2].Host == h.ID)
 }
 
 func (g *guest) booting() bool {
 	return slices.Contains([]int{lcmBoot, lcmBootUnknown, lcmBootPoweroff, lcmBootMigrate, lcmBootFailure, lcmBootMigrateFailure}, g.LCM)
+}
+
+func (g *guest) hasFailed() bool {
+	return slices.Contains([]int{
+		lcmBootFailure, lcmBootMigrateFailure, lcmPrologMigrateFailure, lcmPrologFailure, lcmEpilogFailure, lcmPrologPoweroffFailed, lcmPrologUnknownFailure,
+	}, g.LCM)
 }
 
 // here returns the last record of the history.
@@ -102,7 +118,7 @@ func (g *guest) xml(from int) string {
 	history := ""
 	for i, p := range g.Places {
 		if i >= from {
-			history += p.xml(g.ID, i, g.datastore())
+			history += p.xml(g.ID, i)
 		}
 	}
 	resched, polled := 0, int64(0)
@@ -112,9 +128,13 @@ func (g *guest) xml(from int) string {
 	if !g.data.IsZero() {
 		polled = g.data.Unix()
 	}
+	deployID := fmt.Sprintf("one-%d", g.ID)
+	if g.Unnamed {
+		deployID = ""
+	}
 	return fmt.Sprintf("<VM><ID>%d</ID><UID>0</UID><GID>0</GID><UNAME>oneadmin</UNAME><GNAME>oneadmin</GNAME><NAME>%s</NAME><LAST_POLL>%d</LAST_POLL>"+
-		"<STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><STIME>0</STIME><ETIME>0</ETIME><DEPLOY_ID>one-%[1]d</DEPLOY_ID>"+
-		"%[8]s<MONITORING/><HISTORY_RECORDS>%[7]s</HISTORY_RECORDS></VM>", g.ID, escape(g.Name), polled, g.State, g.LCM, resched, history, g.templates())
+		"<STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><STIME>0</STIME><ETIME>0</ETIME><DEPLOY_ID>%s</DEPLOY_ID>"+
+		"%s%s<MONITORING/><HISTORY_RECORDS>%s</HISTORY_RECORDS></VM>", g.ID, escape(g.Name), polled, g.State, g.LCM, resched, deployID, g.lockXML(), g.templates(), history)
 }
 
 func (c *cloud) guestList() string {
@@ -122,7 +142,9 @@ func (c *cloud) guestList() string {
 	defer c.mu.Unlock()
 	var all strings.Builder
 	for _, g := range c.guests {
-		all.WriteString(g.xml(len(g.Places) - 1))
+		if g.State != stateDone {
+			all.WriteString(g.xml(len(g.Places) - 1))
+		}
 	}
 	return all.String()
 }
@@ -173,15 +195,19 @@ func (c *cloud) allocateGuest(call methodCall) (any, error) {
 // setGuest stores a new state and its time, and begins what follows from it. Without an LCM state the
 // guest is powered off. It needs c.mu.
 func (c *cloud) setGuest(g *guest, lcm int) {
-	g.State, g.LCM, g.forced = stateActive, lcm, false
-	if lcm == lcmInit {
+	g.State, g.LCM = stateActive, lcm
+	g.forced = false
+	now := time.Now().Unix()
+	switch lcm {
+	case lcmInit:
 		g.State = statePoweroff
-	}
-	switch now := time.Now().Unix(); lcm {
+	case lcmDone:
+		g.State, g.LCM = stateDone, lcmInit
 	case lcmProlog, lcmPrologMigrate, lcmPrologPoweroff, lcmPrologUnknown:
 		g.here().Prolog = now
 	case lcmBoot, lcmBootMigrate, lcmBootPoweroff:
 		g.here().Run = now
+		g.Unnamed = false
 	case lcmRunning:
 		g.here().RunEnd, g.here().Action = 0, 0
 	}
@@ -195,6 +221,7 @@ func (c *cloud) setGuest(g *guest, lcm int) {
 func (c *cloud) storeGuest(g *guest) {
 	c.logf("VM %d: state %d, LCM state %d", g.ID, g.State, g.LCM)
 	g.changed = time.Now()
+	g.missing = time.Time{}
 	g.turn++
 	c.store("guest", g.ID, g)
 }

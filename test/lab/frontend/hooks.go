@@ -138,7 +138,7 @@ func (c *cloud) deleteHook(call methodCall) (any, error) {
 func (c *cloud) runHooks(h *host) {
 	for _, k := range c.hooks {
 		if k.Type == "state" && k.Template.get("RESOURCE") == "HOST" && k.Template.get("STATE") == hostStates[h.State] {
-			object := base64.StdEncoding.EncodeToString([]byte(c.hostXML(h)))
+			object := base64.StdEncoding.EncodeToString([]byte(c.hostXML(h, "")))
 			c.work.Go(func() { k.run(c, object) })
 		}
 	}

@@ -120,7 +120,7 @@ func rescheduleAll(ctx context.Context, host int, out io.Writer) error {
 		return fmt.Errorf("read virtual machines: %w", err)
 	}
 	for _, vm := range pool.VMs {
-		if vm.Host != host || vm.State != stateActive && vm.State != statePoweroff {
+		if vm.Host != host || (vm.State != stateActive && vm.State != statePoweroff) {
 			continue
 		}
 		_, err := callOned(ctx, "one.vm.action", "resched", vm.ID)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -19,7 +20,7 @@ import (
 const (
 	// hostPort is where a KVM host takes orders, in place of SSH and libvirt.
 	hostPort = "2635"
-	// listLimit bounds the answer to "list", after which monitoring tries again.
+	// listLimit bounds the response to an order without a guest, after which monitoring tries again.
 	listLimit = time.Second
 	// orderLimit bounds every other order.
 	orderLimit = 30 * time.Second
@@ -31,11 +32,22 @@ const (
 	setLock = 37
 )
 
-// askHost sends an order to a KVM host: "list", "start ID" or "stop ID". It returns the guests that
-// run there.
+// Orders without an argument. The others are "start ID" and "stop ID".
+const (
+	orderList = "list"
+	// The monitoring agent of a host runs from orderStartAgent until orderStopAgent, or until the host stops.
+	orderStartAgent = "start-agent"
+	orderStopAgent  = "stop-agent"
+	orderReport     = "report" // like orderList, but only a running agent responds
+)
+
+// isAction reports whether an order starts or stops a guest.
+func isAction(order string) bool { return strings.Contains(order, " ") }
+
+// askHost sends an order to a KVM host, and returns the guests that run there.
 func askHost(ctx context.Context, name, order string) ([]int, error) {
 	limit := orderLimit
-	if order == "list" {
+	if !isAction(order) {
 		limit = listLimit
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -71,10 +83,11 @@ func askHost(ctx context.Context, name, order string) ([]int, error) {
 // serveHost is "keepone-frontend kvm": it takes a front-end's orders on a node. Guests continue when
 // it ends, and it finds them again.
 func serveHost(ctx context.Context) error {
-	hypervisor, err := newHypervisor(ctx)
+	start, err := newHypervisor(ctx)
 	if err != nil {
 		return err
 	}
+	host := &kvmHost{start: start}
 	listener, err := net.Listen("tcp", ":"+hostPort)
 	if err != nil {
 		return fmt.Errorf("listen for orders: %w", err)
@@ -93,7 +106,7 @@ func serveHost(ctx context.Context) error {
 			_ = conn.SetDeadline(time.Now().Add(orderLimit))
 			line, err := bufio.NewReader(io.LimitReader(conn, 100)).ReadString('\n')
 			if err == nil {
-				fmt.Fprintln(conn, obey(hypervisor, strings.Fields(line)))
+				fmt.Fprintln(conn, host.obey(strings.Fields(line)))
 			}
 		}()
 	}
@@ -111,8 +124,24 @@ func newHypervisor(ctx context.Context) (start func(id string) error, err error)
 	return startGuest, nil
 }
 
+// kvmHost is the node on which this program takes orders.
+type kvmHost struct {
+	start     func(id string) error
+	agentRuns atomic.Bool
+}
+
 // obey carries out an order and returns the answer.
-func obey(start func(id string) error, words []string) string {
+func (h *kvmHost) obey(words []string) string {
+	switch strings.Join(words, " ") {
+	case orderStartAgent:
+		h.agentRuns.Store(true)
+	case orderStopAgent:
+		h.agentRuns.Store(false)
+	case orderReport:
+		if !h.agentRuns.Load() {
+			return "error no monitoring agent runs"
+		}
+	}
 	running := guestsHere()
 	if len(words) == 2 {
 		id, err := strconv.Atoi(words[1])
@@ -124,7 +153,7 @@ func obey(start func(id string) error, words []string) string {
 		case words[0] == "start" && runs:
 			return "error the domain is active already"
 		case words[0] == "start":
-			err = start(words[1])
+			err = h.start(words[1])
 		case words[0] == "stop" && runs:
 			err = stopGuest(words[1], pid)
 		}

@@ -71,7 +71,7 @@ func runAs(ctx context.Context, name string, args []string) error {
 	case len(args) < 2 || !strings.Contains(args[len(args)-1], "virsh"):
 		return errors.New("only virsh can be run on a host")
 	}
-	running, err := askHost(ctx, args[len(args)-2], "list")
+	running, err := askHost(ctx, args[len(args)-2], orderList)
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,9 @@ func main() {
 	switch name := filepath.Base(os.Args[0]); name {
 	case "virsh", "runuser":
 		start = func(ctx context.Context, args []string) error { return runAs(ctx, name, args) }
+	case "ssh":
+		stop() // a signal must end it as it ends ssh
+		ctx, start = context.Background(), runAsSSH
 	case "oned":
 		start = runAsOned
 	case monitord:

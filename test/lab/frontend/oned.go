@@ -33,15 +33,8 @@ const soloStatus = "<RAFT><SERVER_ID>-1</SERVER_ID><STATE>0</STATE><TERM>0</TERM
 // admin is the only user, in the group oneadmin.
 const admin = "<USER><ID>0</ID><GID>0</GID><GROUPS><ID>0</ID></GROUPS><GNAME>oneadmin</GNAME><NAME>oneadmin</NAME></USER>"
 
-// systemDatastore has the disks of all guests, and all hosts reach it.
-const systemDatastore = 100
-
-var (
-	configuration = fmt.Sprintf("<OPENNEBULA_CONFIGURATION><MONITORING_INTERVAL_HOST><![CDATA[%d]]></MONITORING_INTERVAL_HOST></OPENNEBULA_CONFIGURATION>",
-		monitorInterval/time.Second)
-	datastores = fmt.Sprintf("<DATASTORE_POOL><DATASTORE><ID>%d</ID><NAME>ceph_system</NAME><TM_MAD><![CDATA[ceph]]></TM_MAD><TYPE>1</TYPE>"+
-		"<TEMPLATE><SHARED><![CDATA[YES]]></SHARED><POOL_NAME><![CDATA[%s]]></POOL_NAME></TEMPLATE></DATASTORE></DATASTORE_POOL>", systemDatastore, guestPool)
-)
+var configuration = fmt.Sprintf("<OPENNEBULA_CONFIGURATION><MONITORING_INTERVAL_HOST><![CDATA[%d]]></MONITORING_INTERVAL_HOST></OPENNEBULA_CONFIGURATION>",
+	monitorInterval/time.Second)
 
 // oned answers as the real daemon does, with an array: success, value or message, error code.
 type oned struct {
@@ -88,6 +81,9 @@ func (c methodCall) number(i int) (int, error) {
 	return n, nil
 }
 
+// flag returns a boolean argument. One that is missing is false.
+func (c methodCall) flag(i int) bool { return i < len(c.Params) && c.Params[i].Boolean == "1" }
+
 func (o *oned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var call methodCall
 	body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
@@ -112,6 +108,7 @@ type refusal struct {
 // OpenNebula's error codes.
 const (
 	codeLogin    = 0x100
+	codeDenied   = 0x200
 	codeNoObject = 0x400
 	codeAction   = 0x800
 	codeInternal = 0x2000
@@ -171,6 +168,8 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 		"one.vm.allocate":         c.allocateGuest,
 		"one.vm.deploy":           c.deployGuest,
 		"one.vm.migrate":          c.migrateGuest,
+		"one.vm.lock":             c.lockGuest,
+		"one.vm.unlock":           c.unlockGuest,
 		"lab.vm.force":            c.forceGuest,
 		"one.clusterpool.info": func(methodCall) (any, error) {
 			return "<CLUSTER_POOL><CLUSTER><ID>0</ID><TEMPLATE/></CLUSTER></CLUSTER_POOL>", nil

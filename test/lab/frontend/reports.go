@@ -29,7 +29,7 @@ func (c *cloud) serveReports(listener net.Listener) {
 	}
 }
 
-var reportedVM = regexp.MustCompile(`VM=\[ID=([0-9]+),(?:DEPLOY_ID="[^"]*",)?STATE="(\w+)"\]`)
+var reportedVM = regexp.MustCompile(`VM=\[ID=([0-9]+),(?:DEPLOY_ID="([^"]*)",)?STATE="(\w+)"\]`)
 
 func (c *cloud) report(message string) error {
 	var host int
@@ -50,17 +50,22 @@ func (c *cloud) report(message string) error {
 	if err != nil {
 		return err
 	}
-	states := map[int]string{}
+	states, names := map[int]string{}, map[int]string{}
 	for _, match := range reportedVM.FindAllStringSubmatch(string(payload), -1) {
 		id, _ := strconv.Atoi(match[1]) // it has only digits
-		states[id] = match[2]
+		names[id], states[id] = match[2], match[3]
 	}
 	missing := strings.Contains(string(payload), "SYNC_STATE=yes\nMISSING_STATE=UNKNOWN")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, g := range c.guests {
+		if len(g.Places) == 0 || g.here().Host != host {
+			continue
+		}
+		if name, reported := names[g.ID]; reported { // up to version 6.10.3 oned stores it, whatever the state is
+			g.Unnamed = name == ""
+		}
 		switch {
-		case len(g.Places) == 0 || g.here().Host != host:
 		case states[g.ID] == "RUNNING" && g.State == statePoweroff:
 			c.setGuest(g, lcmRunning)
 		case states[g.ID] == "" && missing && g.LCM == lcmRunning:

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -91,11 +92,28 @@ func answerInit(in io.Reader, out io.Writer) error {
 // drivers which load together share the processors.
 func compute(total time.Duration) {
 	for {
-		var used syscall.Rusage
-		if syscall.Getrusage(syscall.RUSAGE_SELF, &used) != nil || time.Duration(used.Utime.Nano()+used.Stime.Nano()) >= total {
+		used, err := processorTime(syscall.RUSAGE_SELF)
+		if err != nil || used >= total {
 			return
 		}
 	}
+}
+
+// useProcessor is like compute for the calling goroutine.
+func useProcessor(d time.Duration) {
+	const thisThread = 1 // RUSAGE_THREAD
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	began, err := processorTime(thisThread)
+	for used := began; err == nil && used-began < d; {
+		used, err = processorTime(thisThread)
+	}
+}
+
+func processorTime(who int) (time.Duration, error) {
+	var used syscall.Rusage
+	err := syscall.Getrusage(who, &used)
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano()), err
 }
 
 // driver is an entry of oned.conf or monitord.conf.

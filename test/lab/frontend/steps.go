@@ -16,44 +16,76 @@ type step struct {
 // steps has all states that pass. Only a running front-end leaves them.
 var steps = map[int]step{
 	lcmProlog:           {copyDisks, lcmBoot, lcmPrologFailure},
-	lcmPrologPoweroff:   {copyDisks, lcmInit, lcmPrologPoweroffFailed},
-	lcmPrologMigrate:    {copyDisks, lcmBootMigrate, lcmPrologMigrateFailure},
-	lcmPrologUnknown:    {copyDisks, lcmBoot, lcmPrologUnknownFailure},
+	lcmPrologPoweroff:   {moveDisks, lcmInit, lcmPrologPoweroffFailed},
+	lcmPrologMigrate:    {moveDisks, lcmBootMigrate, lcmPrologMigrateFailure},
+	lcmPrologUnknown:    {moveDisks, lcmBoot, lcmPrologUnknownFailure},
 	lcmBoot:             {start, lcmRunning, lcmBootFailure},
 	lcmBootMigrate:      {start, lcmRunning, lcmBootMigrateFailure},
 	lcmBootPoweroff:     {start, lcmRunning, lcmInit},
 	lcmBootUnknown:      {start, lcmRunning, lcmUnknown},
 	lcmShutdownPoweroff: {shutDown, lcmInit, lcmUnknown},
+	lcmShutdown:         {shutDown, lcmEpilog, lcmRunning},
+	lcmEpilog:           {copyDisks, lcmDone, lcmEpilogFailure},
 	lcmSaveMigrate:      {save, lcmPrologMigrate, lcmRunning},
 }
 
-func copyDisks(c *cloud, g guest) error {
+func copyDisks(c *cloud, g guest) error { return c.sleep(g.Copy) }
+
+// sleep returns an error if the front-end stops before the time has passed.
+func (c *cloud) sleep(d time.Duration) error {
 	select {
 	case <-c.ctx.Done():
-	case <-time.After(g.Copy):
+	case <-time.After(d):
 	}
 	return c.ctx.Err()
 }
 
+// folderScript is the processor time of the transfer script for a guest's folder, unless the target host has
+// LAB_PROLOG. That of OpenNebula's driver for Ceph needs 0.8 s, because it starts Ruby twice to read the guest's state.
+const folderScript = 20 * time.Millisecond
+
+// moveDisks runs a script for each disk and one for the folder, even if nothing is to be moved. The script for a disk
+// exits early, and gets a tenth of the time.
+func moveDisks(c *cloud, g guest) error {
+	c.mu.Lock()
+	script := c.hosts[g.here().Host].Template.duration("LAB_PROLOG", folderScript)
+	c.mu.Unlock()
+	c.busy(script + time.Duration(g.disks())*script/10)
+	return copyDisks(c, g)
+}
+
 func start(c *cloud, g guest) error {
-	_, err := c.ask(c.ctx, g.here().Name, fmt.Sprintf("start %d", g.ID))
+	err := c.drive(g.here().Host, fmt.Sprintf("start %d", g.ID))
+	// After the end of its ssh, OpenNebula's driver dies of a broken pipe in about half of all cases.
+	if errors.Is(err, errLoginEnded) && g.ID%2 == 0 {
+		return errNoResponse
+	}
 	return err
 }
 
+// errNoResponse means that the driver has ended without telling oned. The guest keeps its state.
+var errNoResponse = errors.New("the driver has ended without a response")
+
+// shutDown waits for LAB_SHUTDOWN of the guest's template, which is the time that its system needs to halt.
 func shutDown(c *cloud, g guest) error {
-	_, err := c.ask(c.ctx, g.here().Name, fmt.Sprintf("stop %d", g.ID))
-	return err
+	if g.Unnamed { // libvirt knows no such domain, which the driver takes for success
+		return nil
+	}
+	if err := c.sleep(g.Template.duration("LAB_SHUTDOWN", 0)); err != nil {
+		return err
+	}
+	return c.drive(g.here().Host, fmt.Sprintf("stop %d", g.ID))
 }
 
 // save ends the guest on the host that it leaves.
 func save(c *cloud, g guest) error {
-	_, err := c.ask(c.ctx, g.Places[len(g.Places)-2].Name, fmt.Sprintf("stop %d", g.ID))
-	return err
+	return c.drive(g.Places[len(g.Places)-2].Host, fmt.Sprintf("stop %d", g.ID))
 }
 
 // carryOut does the step of the guest's state. It needs c.mu.
 func (c *cloud) carryOut(g *guest) {
 	copied, turn := *g, g.turn
+	copied.Places = slices.Clone(g.Places)
 	c.work.Go(func() {
 		err := steps[copied.LCM].do(c, copied)
 		c.mu.Lock()
@@ -73,45 +105,17 @@ func (c *cloud) endStep(g *guest, err error) {
 		return
 	}
 	c.logf("VM %d: %v", g.ID, err)
-	if was.failed == lcmRunning { // still on the host that it was to leave
+	if errors.Is(err, errNoResponse) {
+		return
+	}
+	if g.LCM == lcmSaveMigrate { // still on the host that it was to leave
 		g.Places = append(g.Places, g.Places[len(g.Places)-2])
 	}
 	c.setGuest(g, was.failed)
 }
 
-// placeGuests gives a host to each guest that waits for one. It needs c.mu.
-func (c *cloud) placeGuests() {
-	for _, g := range c.guests {
-		if g.State != statePending && !g.Resched {
-			continue
-		}
-		if h := c.leastBusy(g); h != nil {
-			c.place(g, h)
-		}
-	}
-}
-
-// leastBusy returns the monitored host with the fewest guests, but not the guest's own. It returns
-// nil if there is none.
-func (c *cloud) leastBusy(g *guest) *host {
-	var found *host
-	fewest := 0
-	for _, h := range c.hosts {
-		count := 0
-		for _, other := range c.guests {
-			if other.on(h) {
-				count++
-			}
-		}
-		if h.State == hostMonitored && !g.on(h) && (found == nil || count < fewest) {
-			found, fewest = h, count
-		}
-	}
-	return found
-}
-
 // place begins the deployment or the migration of a guest. It needs c.mu.
-func (c *cloud) place(g *guest, h *host) {
+func (c *cloud) place(g *guest, h *host, datastore int) {
 	lcm := lcmProlog
 	now := time.Now().Unix()
 	if g.State == stateActive || g.State == statePoweroff {
@@ -122,12 +126,22 @@ func (c *cloud) place(g *guest, h *host) {
 		}
 	}
 	g.Resched = false
-	next := place{Host: h.ID, Name: h.Name, Start: now}
+	next := place{Host: h.ID, Name: h.Name, Datastore: datastore, Start: now}
 	if lcm != lcmProlog {
 		next.Action = actionMigrate // until it runs there
 	}
 	g.Places = append(g.Places, next)
+	h.quietSince = time.Now() // its list of guests has changed, see storeHost
 	c.setGuest(g, lcm)
+}
+
+// target returns the host to which a call sends a guest. It needs c.mu.
+func (c *cloud) target(call methodCall, i int) (*host, error) {
+	h, err := c.host(call, i)
+	if err == nil && h.State == hostOffline {
+		return nil, refusal{codeAction, h.ID, "The host is offline, and takes no VM"}
+	}
+	return h, err
 }
 
 // deployGuest places a guest on the host that the operator names.
@@ -138,14 +152,21 @@ func (c *cloud) deployGuest(call methodCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := c.host(call, 2)
+	h, err := c.target(call, 2)
 	if err != nil {
+		return nil, err
+	}
+	datastore, err := datastoreOf(call, 4)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.checkLock("deploy"); err != nil {
 		return nil, err
 	}
 	if g.State != statePending && g.State != stateHold {
 		return nil, wrongState("deploy", g)
 	}
-	c.place(g, h)
+	c.place(g, h, datastore)
 	return g.ID, nil
 }
 
@@ -153,7 +174,8 @@ func wrongState(action string, g *guest) error {
 	return refusal{codeAction, g.ID, fmt.Sprintf("Error performing action %q: This action is not available for state %d, LCM state %d", action, g.State, g.LCM)}
 }
 
-// actOnGuest knows the actions resched, unresched, hold, poweroff, poweroff-hard and resume.
+// actOnGuest knows the actions resched, unresched, hold, poweroff, poweroff-hard, resume, terminate and
+// terminate-hard.
 func (c *cloud) actOnGuest(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,7 +183,11 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch action := call.text(1); action {
+	action := call.text(1)
+	if err := g.checkLock(action); err != nil {
+		return nil, err
+	}
+	switch action {
 	case "resched", "unresched":
 		if g.LCM != lcmRunning && g.LCM != lcmUnknown && g.State != statePoweroff {
 			return nil, wrongState(action, g)
@@ -179,6 +205,8 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 			return nil, wrongState(action, g)
 		}
 		c.setGuest(g, lcmShutdownPoweroff)
+	case "terminate", "terminate-hard":
+		return g.ID, c.terminate(g, action)
 	case "resume":
 		switch {
 		case g.State == statePoweroff:
@@ -194,6 +222,21 @@ func (c *cloud) actOnGuest(call methodCall) (any, error) {
 	return g.ID, nil
 }
 
+// terminate begins the deletion of a guest. It needs c.mu.
+func (c *cloud) terminate(g *guest, action string) error {
+	switch {
+	case g.State == statePending, g.State == stateHold, g.hasFailed():
+		c.setGuest(g, lcmDone)
+	case g.State == statePoweroff:
+		c.setGuest(g, lcmEpilog)
+	case g.LCM == lcmRunning, g.LCM == lcmUnknown, g.LCM == lcmShutdown:
+		c.setGuest(g, lcmShutdown)
+	default:
+		return wrongState(action, g)
+	}
+	return nil
+}
+
 // recoverGuest ends an interrupted step as failed (0) or successful (1), does it again (2), or
 // deploys the guest from the beginning (4).
 func (c *cloud) recoverGuest(call methodCall) (any, error) {
@@ -201,6 +244,9 @@ func (c *cloud) recoverGuest(call methodCall) (any, error) {
 	defer c.mu.Unlock()
 	g, err := c.guest(call, 1)
 	if err != nil {
+		return nil, err
+	}
+	if err := g.checkLock("recover"); err != nil {
 		return nil, err
 	}
 	how, err := call.number(2)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // attribute is one line of a template: NAME = "value".
@@ -41,6 +42,14 @@ func (t template) get(name string) string {
 		}
 	}
 	return ""
+}
+
+// duration returns an attribute such as "3s", or the default if there is no valid one.
+func (t template) duration(name string, otherwise time.Duration) time.Duration {
+	if d, err := time.ParseDuration(t.get(name)); err == nil {
+		return d
+	}
+	return otherwise
 }
 
 // updated returns the template after a call of one.*.update, whose arguments are a text and how it is
