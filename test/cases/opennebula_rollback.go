@@ -93,7 +93,12 @@ func (o *cloud) putRight(ctx context.Context, ids []int) error {
 		return err
 	}
 	for _, id := range ids {
-		if _, err := o.oned(ctx, "one.vm.action", "resume", id); err != nil {
+		// OpenNebula refuses this until the agent of the host has noticed that the virtual machine is gone.
+		err := await(ctx, restartLimit, "a state that allows resume", func() error {
+			_, err := o.oned(ctx, "one.vm.action", "resume", id)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
