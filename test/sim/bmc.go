@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// bmc is a node's BMC. It has power when the node has none.
+// bmc is a node's BMC. It has power when the node is off, unless both outlets are.
 type bmc struct {
 	n       *node
 	guid    string
@@ -22,6 +21,8 @@ type bmc struct {
 	refuses error // each login, with this error
 	silent  bool  // carries out an order, and its answer is lost
 	lag     time.Duration
+
+	orderedOn time.Duration // when it last got the order to switch the machine on
 }
 
 func newBMC(n *node) *bmc {
@@ -40,13 +41,14 @@ type line struct {
 func (l line) call() (*bmc, error) {
 	w, b := l.p.w, l.b
 	took := w.between(5*time.Millisecond, 20*time.Millisecond) + b.slow
-	if b.dead {
+	dead := b.dead || b.n.pdu.isCut()
+	if dead {
 		took = 3 * time.Second
 	}
 	if err := (hand{l.p, l.s}).Pause(l.s, took); err != nil {
 		return nil, err
 	}
-	if b.dead {
+	if dead {
 		return nil, ipmi.ErrUnreachable
 	}
 	if b.refuses != nil {
@@ -71,10 +73,8 @@ func (l line) Power(context.Context) (ipmi.Reading, error) {
 	case l.b.flaps:
 		off = l.p.w.chance(0.4)
 	}
-	if off && b.n.power {
-		l.b.n.belied = true
-	}
 	if off {
+		l.b.n.readOff()
 		return ipmi.Reading{State: ipmi.Off, At: at}, nil
 	}
 	return ipmi.Reading{State: ipmi.On, At: at}, nil
@@ -104,48 +104,30 @@ func (l line) Identity(context.Context) (string, error) {
 	return b.guid, nil
 }
 
-// reachableBMCs returns what a node last found wrong with the BMC of each other node. Empty means
-// nothing.
-func (w *World) reachableBMCs(of *node) map[core.NodeName]string {
-	found := map[core.NodeName]string{}
-	for _, n := range w.machines() {
-		switch {
-		case n == of:
-		case n.bmc.dead:
-			found[n.name] = "the BMC does not answer"
-		default:
-			found[n.name] = ""
-		}
+const (
+	// powerOnTakes is how long a BMC takes to switch a machine on.
+	powerOnTakes = time.Second
+	// An order that follows the last one within repeatedOrder is left out of the log.
+	repeatedOrder = 3 * time.Second
+)
+
+func (l line) On(context.Context) error {
+	b, err := l.call()
+	if err != nil {
+		return err
 	}
-	return found
-}
-
-// identifiedBMCs returns the identities of the other nodes' BMCs. Each one was met before it failed:
-// a BMC that begins to lie is believed at first.
-func (w *World) identifiedBMCs(of *node) map[core.NodeName]core.Identity {
-	met := map[core.NodeName]core.Identity{}
-	for _, n := range w.machines() {
-		if n != of {
-			met[n.name] = core.Identity{GUID: guidOf(n.id), Verified: true}
-		}
-	}
-	return met
-}
-
-// powerOnTakes is how long a BMC takes to switch a node on.
-const powerOnTakes = time.Second
-
-// switchOn orders a node's BMC to switch it on.
-func (n *node) switchOn(name core.NodeName) bool {
-	target := n.w.names[name]
-	n.w.on(n, powerOnTakes, func() {
-		if target.bmc.dead || target.power {
+	w, by := l.p.w, l.p.n.name
+	w.at(powerOnTakes, func() {
+		if b.n.power {
 			return
 		}
-		n.w.note(eventPowerOn, "%s by=%s", target.name, n.name)
-		if !target.bmc.ignores && !target.bmc.lies {
-			target.boot()
+		if w.now-b.orderedOn > repeatedOrder {
+			w.note(eventPowerOn, "%s by=%s", b.n.name, by)
+		}
+		b.orderedOn = w.now
+		if !l.b.lies && !l.b.ignores {
+			b.n.boot()
 		}
 	})
-	return true
+	return nil
 }

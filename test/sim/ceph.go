@@ -203,16 +203,17 @@ func (c *ceph) banned(address string) bool {
 
 // client is a data client, the mapping of one holder.
 type client struct {
-	n       *node
-	img     *image
-	address string
-	boot    core.BootID
-	osdmap  uint64
-	epoch   core.Epoch
-	locked  bool // as the client believes
-	cut     bool // an OSD has refused it, or a stop has cut it off
-	alive   bool
-	flying  int // writes that have not landed
+	n         *node
+	img       *image
+	address   string
+	boot      core.BootID
+	osdmap    uint64
+	epoch     core.Epoch
+	locked    bool // as the client believes
+	cut       bool // an OSD has refused it, or a stop has cut it off
+	alive     bool
+	suspended bool // its device over a LUN holds all writes back
+	flying    int  // writes that have not landed
 }
 
 // open returns a new data client, which watches the image.
@@ -310,7 +311,7 @@ func (cl *client) write(k int) {
 
 func (cl *client) land(k int, v write) {
 	w := cl.n.w
-	if !w.ceph.answers() || w.ceph.blocked[k] > w.now || !w.net.reachesCeph(cl.n) {
+	if !w.ceph.answers() || w.ceph.blocked[k] > w.now || !w.net.reachesCeph(cl.n) || cl.waitsForKey() {
 		if cl.alive { // it is sent again. Writes of a client that has ended are lost
 			w.at(w.between(80*time.Millisecond, 120*time.Millisecond), func() { cl.land(k, v) })
 		} else if cl.img.target != nil {

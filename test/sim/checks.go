@@ -15,17 +15,18 @@ const lookEvery = 100 * time.Millisecond
 
 // checks compare the truth, which only the simulator knows, with the guarantees.
 type checks struct {
-	w         *World
-	broken    []string
-	stalled   string          // what did not happen within its time limit
-	dirty     bool            // the runners or writers of a service may have changed
-	looked    time.Duration   // when leases were checked last
-	down      []time.Duration // by service: since when it does not run although it could; 0: it runs, or it can't
-	lone      time.Duration   // how long a service may be down, if there is only one fault; 0: no limit
-	failovers int
-	commits   int              // since counted
-	counted   time.Duration    // when the present stormWindow began
-	stepped   func(core.State) // a test looks at each new State; nil: none does
+	w             *World
+	broken        []string
+	stalled       string        // what did not happen within its time limit
+	dirty         bool          // the runners or writers of a service may have changed
+	looked        time.Duration // when leases were checked last
+	lookedAtPlans time.Duration
+	down          []time.Duration // by service: since when it does not run although it could; 0: it runs, or it can't
+	lone          time.Duration   // how long a service may be down, if there is only one fault; 0: no limit
+	failovers     int
+	commits       int              // since counted
+	counted       time.Duration    // when the present stormWindow began
+	stepped       func(core.State) // a test looks at each new State; nil: none does
 }
 
 func newChecks(w *World) *checks { return &checks{w: w, down: make([]time.Duration, w.shape.Services)} }
@@ -54,6 +55,10 @@ func (c *checks) after() {
 		c.watchdogReset()
 		c.progress()
 	}
+	if c.w.shape.Plans && c.w.now-c.lookedAtPlans >= time.Second {
+		c.lookedAtPlans = c.w.now
+		c.w.checkDarkness()
+	}
 }
 
 // alone checks that at most one holder can write, and that at most one container runs with a lease
@@ -66,7 +71,7 @@ func (c *checks) alone(i int) {
 			continue
 		}
 		at := fmt.Sprintf("%s@%d", n.name, h.record.Epoch)
-		if h.client.alive && h.record.Storage.Address != "" && !h.client.barred() {
+		if h.client.alive && h.record.Storage.Address != "" && h.client.mayWrite() {
 			if writers != "" {
 				c.breaks("I6: %s can be written by %s and %s", h.name, writers, at)
 			}
@@ -242,7 +247,7 @@ func (c *checks) acted(n *node, a action, code ocf.Code) {
 // fenced compares what Pacemaker learns about a fence with the truth. Pacemaker restarts elsewhere
 // whatever ran there.
 func (c *checks) fenced(target *node, boot core.BootID, f pacemaker.Fenced) {
-	writes := func(h *holding) bool { return h.client != nil && h.client.alive && !h.client.barred() }
+	writes := func(h *holding) bool { return h.client != nil && h.client.alive && h.client.mayWrite() }
 	if f.Scope == core.ScopeClient && c.w.raft.newest().Spec.ClientScope {
 		if target.life == boot && slices.ContainsFunc(target.here, writes) {
 			c.breaks("I3: Pacemaker learns that the storage clients of %s are cut off, and one can write", target.name)
@@ -270,6 +275,7 @@ func (w *World) heard(was, is *core.State) {
 			c.failovers++
 		}
 	}
+	w.watchPlans(was, is)
 	c.dirty = true
 	c.quiet()
 	w.trace.mix(is.NextID, uint64(is.Now))

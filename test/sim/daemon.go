@@ -46,6 +46,7 @@ type daemon struct {
 	storage   *readiness.Storage
 	uplinks   *readiness.Uplinks
 	checkNow  chan struct{} // 1: check the storage now
+	devices   fenceDevices
 	agent     *agent.Agent
 	newer     chan struct{} // closed when there is a newer State; nil: nothing waits for it
 	helpers   program       // its helper processes also run while it hangs, and end with it
@@ -71,12 +72,16 @@ func (n *node) startDaemon() {
 	d.observer = observe.New(n.name, n.read(), d.changes)
 	n.daemon = d
 	d.current, d.commands = make(chan struct{}), map[core.ServiceName]bool{}
+	d.connectDevices()
 	d.requests = d.newRequests()
 	if n.w.managed() {
 		d.serve()
 	}
 	if n.w.shape.Plans {
 		d.startSteward()
+	}
+	if n.w.shape.LUN {
+		d.run(d.tendPaths)
 	}
 	d.agent = d.newAgent()
 	d.leader = d.newLeader()
@@ -90,6 +95,10 @@ func (n *node) startDaemon() {
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
 			d.frontEnd.KeepRestarting(p.ctx(p.within(0)))
+		})
+		n.spawn(d, func(p *process) {
+			p.await(forever, func() bool { return d.ready })
+			d.frontEnd.KeepReconciled(p.ctx(p.within(0)))
 		})
 	}
 	n.spawn(d, func(p *process) { d.leader.Run(p.ctx(p.within(0))) })
@@ -296,7 +305,8 @@ func (d *daemon) says() core.Report {
 	if d.n.older {
 		r.Version, r.DocumentDigest, r.Level, r.Uptime, r.HeartbeatsFrom = "", "", 0, 0, nil
 	}
-	r.BMCs, r.BMCIdentities = d.n.w.reachableBMCs(d.n), d.n.w.identifiedBMCs(d.n)
+	r.BMCs, r.BMCIdentities = d.devices.checks.Problems(d.state().Spec.Machines()), d.devices.reader.Identities()
+	r.SeenOn = d.devices.reader.SeenOnAt(d.clusterNow(), d.n.read())
 	if d.manager != nil {
 		r.Claims = d.manager.Claims.All()
 	}

@@ -160,6 +160,12 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	}
 	for _, name := range by.state().NodeNames() {
 		f.Links[name] = by.observer.Links(name, by.n.read())
+		age, heard := f.Links[name][0]
+		if heard && (!d.n.w.net.rough || name == by.n.name) { // the model uses only the first link then
+			for link := range links {
+				f.Links[name][link] = age
+			}
+		}
 	}
 	if d.manager == nil {
 		return f

@@ -26,17 +26,25 @@ const loneBound = 20 * time.Second
 
 // faultSet has the faults that last now.
 type faultSet struct {
-	services  map[serviceFault]bool
-	unwatched map[*node]bool // it has no watchdog
-	keyless   map[*node]bool // its key may not blocklist
-	repairs   []*func()
-	seen      map[string]bool // commands that had an effect
-	missed    bool            // the newest one had no effect, or none yet
+	services     map[serviceFault]bool
+	unwatched    map[*node]bool // it has no watchdog
+	keyless      map[*node]bool // its key may not blocklist
+	repairs      []*func()
+	harmful      int             // how many of them are not repaired yet, and are not in harmless
+	seen         map[string]bool // commands that had an effect
+	upgradesFail bool            // the command of each upgrade exits with 1
+	missed       bool            // the newest one had no effect, or none yet
 }
 
 func newFaultSet() *faultSet {
 	return &faultSet{seen: map[string]bool{}, services: map[serviceFault]bool{}, unwatched: map[*node]bool{}, keyless: map[*node]bool{}}
 }
+
+// harmless are faults that do not switch off the checks that VMs restart, that a cluster comes back with the mains,
+// and that a failed upgrade is rolled back. Those checks look at the nodes and devices that remain.
+var harmless = []string{"bmc-slow", "outlets-slow", "bmc-dead", "ups-silent", "pause", "drivers-mute", "upgrade-fails", "on-battery", "battery-low"}
+
+func (f *faultSet) onlyHarmless() bool { return f.harmful == 0 }
 
 // losing are commands that usually cost a service its holder.
 var losing = []string{"power-cut", "power-cut", "power-cut", "reboot", "isolate", "cut-off", "pause", "pause", "suspend", "crash"}
@@ -76,14 +84,14 @@ var commands = []command{
 	{name: "fsync-lost", begin: func(_ *World, n *node, _ Act) func() { n.disk.lazy = true; return func() { n.disk.lazy = false } }},
 	{name: "log-torn", begin: func(_ *World, n *node, _ Act) func() { n.disk.torn = true; return func() { n.disk.torn = false } }},
 	{name: "bmc-dead", begin: ofBMC(func(b *bmc, _ Act) { b.dead = true })},
-	{name: "bmc-slow", begin: ofBMC(func(b *bmc, a Act) { b.slow = max(a.duration(), time.Duration(a.Much)*50*time.Millisecond) })},
+	{name: "bmc-slow", begin: ofBMC(func(b *bmc, a Act) { b.slow = a.slowness() })},
 	{name: "bmc-lies", begin: ofBMC(func(b *bmc, _ Act) { b.lies = true })},
 	{name: "bmc-flaps", begin: ofBMC(func(b *bmc, _ Act) { b.flaps = true })},
 	{name: "bmc-swapped", begin: ofBMC(func(b *bmc, a Act) { b.swapped = b.n.w.nodes[a.Much%len(b.n.w.nodes)] })},
 	{name: "bmc-password", begin: ofBMC(func(b *bmc, _ Act) { b.refuses = ipmi.ErrPassword })},
 	{name: "bmc-sessions", begin: ofBMC(func(b *bmc, _ Act) { b.refuses = ipmi.ErrBusy })},
 	{name: "bmc-answer-lost", begin: ofBMC(func(b *bmc, _ Act) { b.silent = true })},
-	{name: "bmc-lags", begin: ofBMC(func(b *bmc, a Act) { b.lag = max(a.duration(), time.Duration(a.Much)*50*time.Millisecond) })},
+	{name: "bmc-lags", begin: ofBMC(func(b *bmc, a Act) { b.lag = a.slowness() })},
 	{name: "ceph-slow", begin: func(w *World, _ *node, a Act) func() {
 		w.ceph.slow = time.Duration(a.Much) * 20 * time.Millisecond
 		return func() { w.ceph.slow = 0 }
@@ -173,6 +181,11 @@ func (a Act) duration() time.Duration {
 	return d
 }
 
+// slowness returns how much longer a fence device takes: the operand TIME, or up to 5 s.
+func (a Act) slowness() time.Duration {
+	return max(a.duration(), time.Duration(a.Much)*50*time.Millisecond)
+}
+
 // strike carries out a command, and repairs a fault when its time is over.
 func (w *World) strike(a Act) {
 	n := w.where(a.Where)
@@ -187,6 +200,14 @@ func (w *World) strike(a Act) {
 	}
 	if repair == nil {
 		return
+	}
+	if !slices.Contains(harmless, a.Command) {
+		undo := repair
+		w.faults.harmful++
+		repair = func() {
+			w.faults.harmful--
+			undo()
+		}
 	}
 	once := &repair
 	w.faults.repairs = append(w.faults.repairs, once)
@@ -252,7 +273,7 @@ func (w *World) where(name string) *node {
 }
 
 // repairAll repairs everything. Then it does what an operator does: it boots nodes that are off,
-// and takes requests back.
+// unless keepone has shut them down, and takes requests back.
 func (w *World) repairAll() {
 	w.say("everything is repaired")
 	if w.shape.Scripted {
@@ -268,7 +289,7 @@ func (w *World) repairAll() {
 	}
 	for _, n := range w.nodes {
 		n.resume()
-		n.boot()
+		w.bootByHand(n)
 		n.wrong, n.slow = wrongs{}, 0
 		n.guardFreeSince = w.now
 		if n.out {
@@ -317,7 +338,7 @@ func (w *World) undoRequests() {
 			n.cut() // it runs although its BMC reported off: only its next boot may join
 		}
 		if !n.power {
-			n.boot() // an open fence has powered it off
+			w.bootByHand(n) // an open fence has powered it off
 		}
 	}
 	for name := range w.ceph.images {
@@ -331,6 +352,7 @@ func (w *World) undoRequests() {
 			}
 		}
 	}
+	w.recheckDevices()
 	if w.cloud != nil {
 		w.cloud.mend()
 		for _, h := range w.hosts {

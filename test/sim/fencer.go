@@ -7,7 +7,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -18,38 +17,12 @@ const cutOffLimit = 12 * time.Second
 // power-off here.
 func (d *daemon) newExecutor() *fence.Executor {
 	return fence.NewExecutor(fence.ExecutorConfig{
-		Self: d.n.name, Replica: raftMember{agentParts{d}}, BMCs: remoteBMCs{d.n.w}, Storage: cutter{d},
+		Self: d.n.name, Replica: raftMember{agentParts{d}}, BMCs: d.devices.reader, Storage: cutter{d},
 		Costs:   func(context.Context, core.NodeName) string { return "" },
-		PowerOn: d.n.switchOn,
+		PowerOn: d.devices.power.OnLater,
 		Log:     slog.New(traceHandler{d.n}),
 	})
 }
-
-// remoteBMCs has the BMCs of all nodes.
-type remoteBMCs struct{ w *World }
-
-// Update implements fence.BMCs.
-func (remoteBMCs) Update([]core.NodeSpec) {}
-
-// BMC implements fence.BMCs.
-func (r remoteBMCs) BMC(name core.NodeName) (fence.BMC, string, error) {
-	n := r.w.names[name]
-	return remoteBMC{n.bmc}, guidOf(n.id), nil
-}
-
-// remoteBMC is a BMC for whichever process calls it.
-type remoteBMC struct{ b *bmc }
-
-func (r remoteBMC) line(ctx context.Context) line { return line{processOf(ctx), spanOf(ctx), r.b} }
-
-// Power implements fence.BMC.
-func (r remoteBMC) Power(ctx context.Context) (ipmi.Reading, error) { return r.line(ctx).Power(ctx) }
-
-// Off implements fence.BMC.
-func (r remoteBMC) Off(ctx context.Context) error { return r.line(ctx).Off(ctx) }
-
-// Identity implements fence.BMC.
-func (r remoteBMC) Identity(ctx context.Context) (string, error) { return r.line(ctx).Identity(ctx) }
 
 // cutter is the storage helper of a daemon.
 type cutter struct{ d *daemon }

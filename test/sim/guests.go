@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
@@ -19,61 +18,77 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
-// With the setting `guests` every machine is a KVM host with virtual machines, and each host without keeponed has a
-// guard. The real package restart starts them again. The simulator checks that none runs twice, and that all run
-// once everything is repaired.
-
-// Kinds of events about virtual machines.
+// Kinds of events about VMs.
 const (
-	eventGuest = "guest"      // a process of one starts
-	eventCloud = "opennebula" // keepone changes a host
+	eventGuest = "guest"      // a process of one starts, moves or ends
+	eventCloud = "opennebula" // the state of a host or the lock of a VM changes
 )
 
-// guest is a virtual machine.
+// guest is a VM. A rollback turns back only d.
 type guest struct {
-	id      int
-	d       oned.Details // as OpenNebula has it
-	turn    int          // grows with each change of d
-	resched bool         // the scheduler is to move it
+	id   int
+	d    oned.Details // as the database has it
+	turn int          // grows with each change of its state
 
-	copies []guestCopy // its processes, also those that have ended with their machines
-	owner  string      // client of Ceph that has the lock of its disk
-	cut    bool        // that client is on the blocklist
+	copies []*guestCopy // its processes, also those that have ended with their machines
+	broken bool         // each start fails
+
+	// What its user wants.
+	lock       oned.Lock
+	terminated bool // the user has asked for its end
+	deleted    bool // that is complete, and another VM may have its disks
+
+	guestWatch
 }
 
+// guestCopy is a process of a VM.
 type guestCopy struct {
-	n    *node
-	life core.BootID
+	n      *node
+	life   core.BootID
+	client string   // its address in Ceph
+	disks  []string // that it has open for writing
+	// disowned: a fence device has just reported its machine as off, and keepone has acted on that.
+	disowned bool
 }
 
-func (p guestCopy) runs() bool { return p.n.power && p.n.life == p.life }
+// guestDisk is a persistent image on Ceph.
+type guestDisk struct {
+	owner string // the client that has its lock
+	cut   bool   // that client is on the blocklist
+}
+
+func (p *guestCopy) runs() bool { return p.n.power && p.n.life == p.life }
 
 func (g *guest) name() string { return fmt.Sprint("vm", g.id) }
 
-func (g *guest) runsOn(n *node) bool {
-	return slices.ContainsFunc(g.copies, func(p guestCopy) bool { return p.n == n && p.runs() })
+// setDisks sets the VM's disks in the database. All disks are persistent.
+func (g *guest) setDisks(disks []string) {
+	g.d.Needs.Images, g.d.Needs.Persistent = disks, nil
+	for _, disk := range disks {
+		g.d.Needs.Persistent = append(g.d.Needs.Persistent, oned.PersistentDisk{Source: disk, File: "disk.0"})
+	}
 }
 
-// newCloud gives each machine its virtual machines. It returns nil for a cluster without any.
-func newCloud(w *World) *cloud {
-	if w.shape.Guests == 0 {
-		return nil
-	}
-	c := &cloud{w: w}
-	for _, n := range w.machines() {
-		c.hosts = append(c.hosts, &cloudHost{n: n, state: oned.HostMonitored})
-		for range w.shape.Guests {
-			if g := (&guest{id: len(c.vms)}); !n.witness {
-				g.d.Needs = oned.Needs{Size: oned.Size{Memory: guestMemory}, Images: []string{g.name()}}
-				c.vms = append(c.vms, g)
-				c.put(g, n)
-			}
+// copyOn returns the VM's process on a machine, or nil.
+func (g *guest) copyOn(n *node) *guestCopy {
+	for _, p := range g.copies {
+		if p.n == n && p.runs() {
+			return p
 		}
 	}
-	for _, n := range w.hosts {
-		c.sendHeartbeats(n)
+	return nil
+}
+
+func (g *guest) runsOn(n *node) bool { return g.copyOn(n) != nil }
+
+// copiesOf returns the machines on which a VM really runs.
+func (g *guest) copiesOf() (on []core.NodeName) {
+	for _, p := range g.copies {
+		if p.runs() {
+			on = append(on, p.n.name)
+		}
 	}
-	return c
+	return on
 }
 
 // put makes a VM run on a machine at once, and nowhere else.
@@ -82,34 +97,73 @@ func (c *cloud) put(g *guest, n *node) {
 	g.last().Run = c.w.wall()
 	g.set(oned.LCMRunning)
 	g.copies = nil
-	g.addCopy(n)
+	c.addCopy(g, n, g.d.Needs.Images)
 }
 
-func (g *guest) addCopy(n *node) {
-	g.copies = append(slices.DeleteFunc(g.copies, func(p guestCopy) bool { return !p.runs() }), guestCopy{n, n.life})
-	g.owner, g.cut = fmt.Sprintf("%s:0/%d", linkAddr(n.id, 0), g.id<<20+g.turn), false
+func (c *cloud) addCopy(g *guest, n *node, disks []string) *guestCopy {
+	p := &guestCopy{n: n, life: n.life, client: fmt.Sprintf("%s:0/%d", linkAddr(n.id, 0), g.id<<20+g.turn)}
+	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return !other.runs() })
+	g.copies = append(g.copies, p)
+	for _, name := range disks {
+		c.open(g, p, name)
+	}
+	return p
 }
 
-// start starts a process of the VM. It returns false if the machine has one already.
+// open opens a disk for writing. Ceph hands its lock to whichever client writes.
+func (c *cloud) open(g *guest, p *guestCopy, disk string) {
+	c.checkOpen(g, disk)
+	p.disks = append(p.disks, disk)
+	*c.disks[disk] = guestDisk{owner: p.client}
+}
+
+// endCopy ends the VM's process on a machine in order, so that it releases its locks.
+func (c *cloud) endCopy(g *guest, n *node) {
+	p := g.copyOn(n)
+	if p == nil {
+		return
+	}
+	c.closeDisks(p)
+	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return other == p })
+}
+
+func (c *cloud) closeDisks(p *guestCopy) {
+	for _, name := range p.disks {
+		if c.disks[name].owner == p.client {
+			*c.disks[name] = guestDisk{}
+		}
+	}
+	p.disks = nil
+}
+
+// moveCopy is the moment of a live migration at which the VM changes its machine.
+func (c *cloud) moveCopy(g *guest, from, to *node) {
+	p := g.copyOn(from)
+	disks := p.disks
+	c.endCopy(g, from)
+	c.addCopy(g, to, disks).disowned = p.disowned
+}
+
+// start starts a process of the VM. It returns false if that fails, or if the machine already runs the VM.
 func (c *cloud) start(g *guest, n *node) bool {
 	if g.runsOn(n) {
 		return false
 	}
-	for _, other := range g.copies {
-		switch {
-		case !other.runs():
-		case other.n.belied || c.doubted:
-			c.doubted = true
-		default:
-			c.w.checks.breaks("I3: %s starts on %s, and runs on %s", g.name(), n.name, other.n.name)
+	if g.broken {
+		g.d.Message = "its image is damaged"
+		g.byHand = afterFailedStart
+		c.w.note(eventGuest, "%s fails to start on %s", g.name(), n.name)
+		return false
+	}
+	c.checkStart(g, n)
+	waits := ""
+	for _, name := range g.d.Needs.Images {
+		if disk := c.disks[name]; disk.owner != "" && !disk.cut {
+			waits = ", and waits for its lock"
 		}
 	}
-	waits := ""
-	if g.owner != "" && !g.cut {
-		waits = ", and waits for its lock"
-	}
 	c.w.note(eventGuest, "%s starts on %s%s", g.name(), n.name, waits)
-	g.addCopy(n)
+	c.addCopy(g, n, g.d.Needs.Images)
 	return true
 }
 
@@ -127,7 +181,7 @@ func (c *cloud) founding(state *core.State) (all []core.Command) {
 	return all
 }
 
-// sendHeartbeats is the guard of a host.
+// sendHeartbeats is the guard of a standalone host.
 func (c *cloud) sendHeartbeats(h *node) {
 	c.heartbeat(h)
 	c.w.at(c.w.document.Timing.OfHosts().Heartbeat, func() { c.sendHeartbeats(h) })
@@ -141,66 +195,122 @@ func (c *cloud) heartbeat(h *node) {
 	}
 }
 
-// guests returns what a daemon needs to restart virtual machines.
+// guests returns what a daemon needs to restart VMs.
 func (d *daemon) guests() frontend.Guests {
 	c := d.n.w.cloud
 	return frontend.Guests{
 		Cloud:       func(core.ServiceName) (restart.Cloud, error) { return onedOf{c, d}, nil },
-		ListDomains: func(context.Context) (libvirt.Domains, error) { return c.domains(d.n), nil },
+		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
 		Locks:       guestLocks{c, d},
 		OwnView:     func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
 	}
 }
 
-func (c *cloud) domains(n *node) libvirt.Domains {
+// listVMs returns the VMs of this node for the comparison with the database.
+func (d *daemon) listVMs(ctx context.Context) ([]libvirt.VM, error) {
+	c := d.n.w.cloud
+	if c == nil {
+		return nil, libvirt.ErrNone
+	}
+	if _, err := c.askLibvirt(ctx, d.n); err != nil {
+		return nil, err
+	}
+	var all []libvirt.VM
+	for _, g := range c.vms {
+		if p := g.copyOn(d.n); p != nil {
+			all = append(all, libvirt.VM{ID: g.id, Name: g.name(), Disks: &libvirt.Disks{Sources: p.sources()}})
+		}
+	}
+	return all, nil
+}
+
+// sources returns the disks that libvirt lists for a process. The first one has its context.
+func (p *guestCopy) sources() []string { return append([]string{"context"}, p.disks...) }
+
+// describeDomains returns the output of `virsh dumpxml` for the VMs of a machine that a script names.
+func (c *cloud) describeDomains(n *node, script string) string {
+	var b strings.Builder
+	for _, g := range c.vms {
+		p := g.copyOn(n)
+		if p == nil || !strings.Contains(script, fmt.Sprintf("dumpxml one-%d;", g.id)) {
+			continue
+		}
+		fmt.Fprintf(&b, "<domain><name>one-%d</name>", g.id)
+		for _, disk := range p.sources() {
+			fmt.Fprintf(&b, "<source protocol='rbd' name='%s'/>", disk)
+		}
+		b.WriteString("</domain>")
+	}
+	return b.String()
+}
+
+// askLibvirt returns the VMs that a machine runs.
+func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error) {
+	if c.hosts[n.id].libvirtHangs {
+		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, libvirt.Limit) // it fails either way
+		return nil, errors.New("libvirt does not respond")
+	}
 	all := libvirt.Domains{}
 	for _, g := range c.vms {
 		if g.runsOn(n) {
 			all[g.id] = false
 		}
 	}
-	return all
+	return all, nil
 }
 
-// runInFrontEnd answers the commands that keepone runs in the container: it logs in to a host, or ends the logins
-// to one. Any other command succeeds without output, so no driver fails.
+// runInFrontEnd runs the commands that keepone runs in the container: it logs in to a host, or kills the logins to
+// one. Any other command succeeds without output, so no driver fails.
 func (d *daemon) runInFrontEnd(ctx context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
-	c, last := d.n.w.cloud, len(argv)-1
+	w, last := d.n.w, len(argv)-1
 	switch {
-	case c == nil:
+	case w.cloud == nil:
+	case !d.n.here[0].running:
+		return -1, "", errors.New("the container does not run")
 	case argv[0] == "runuser":
-		n := c.w.names[core.NodeName(argv[last-1])]
-		if !c.reaches(n) {
-			processOf(ctx).sleep(3 * time.Second)
-			return 255, "Connection timed out", nil
-		}
-		_, between, _ := strings.Cut(argv[last], "echo ")
-		text, _, _ := strings.Cut(between, ";")
-		for id := range c.domains(n) {
-			text += fmt.Sprintf("\none-%d", id)
-		}
-		return 0, text, nil
-	case c.w.names[core.NodeName(argv[last])] != nil:
-		c.hosts[c.w.names[core.NodeName(argv[last])].id].loginsEnded++
+		code, output := w.cloud.runOverSSH(ctx, w.names[core.NodeName(argv[last-1])], argv[last])
+		return code, output, nil
+	case w.names[core.NodeName(argv[last])] != nil:
+		host := w.cloud.hosts[w.names[core.NodeName(argv[last])].id]
+		return 0, fmt.Sprintln(w.cloud.endLogins(host)), nil
 	}
 	return 0, "", nil
 }
 
-// isOff reads a BMC.
-func (d *daemon) isOff(ctx context.Context, name core.NodeName) (bool, error) {
-	reading, err := line{processOf(ctx), spanOf(ctx), d.n.w.names[name].bmc}.Power(ctx)
-	return err == nil && reading.State == ipmi.Off, err
+// runOverSSH runs a script on a host. It knows virsh's list and dumpxml, and any other script succeeds.
+func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code int, output string) {
+	const noRoute = 3 * time.Second
+	if !c.reaches(n) {
+		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, noRoute) // it fails either way
+		return 255, "Connection timed out"
+	}
+	if !strings.Contains(script, "--name") {
+		return 0, c.describeDomains(n, script)
+	}
+	domains, err := c.askLibvirt(ctx, n)
+	if err != nil {
+		return 1, err.Error()
+	}
+	_, afterEcho, _ := strings.Cut(script, "echo ")
+	output, _, _ = strings.Cut(afterEcho, ";")
+	for _, g := range c.vms {
+		if domains.Has(g.id) {
+			output += fmt.Sprintf("\none-%d", g.id)
+		}
+	}
+	return 0, output
 }
 
 // guestLocks implements frontend.Locks.
 type guestLocks struct {
-	*cloud
+	c *cloud
 	d *daemon
 }
 
 func (l guestLocks) ask(ctx context.Context) error {
-	processOf(ctx).sleep(l.w.between(50*time.Millisecond, 300*time.Millisecond) + l.w.ceph.slow)
-	if l.w.ceph.away || !l.w.net.reachesCeph(l.d.n) {
+	w := l.c.w
+	processOf(ctx).sleep(w.between(50*time.Millisecond, 300*time.Millisecond) + w.ceph.slow)
+	if w.ceph.away || !w.net.reachesCeph(l.d.n) {
 		return errors.New("no answer from Ceph")
 	}
 	return nil
@@ -213,126 +323,29 @@ func (l guestLocks) Owners(ctx context.Context, images []string) (map[string][]s
 		return nil, err
 	}
 	owners := map[string][]string{}
-	for _, g := range l.vms {
-		if g.owner != "" && slices.Contains(images, g.name()) {
-			owners[g.name()] = []string{g.owner}
+	for _, name := range images {
+		if owner := l.c.disks[name].owner; owner != "" {
+			owners[name] = []string{owner}
 		}
 	}
 	return owners, nil
 }
 
 func (l guestLocks) Blocklist(ctx context.Context, addresses []string) error {
-	if err := l.ask(ctx); err != nil {
-		return err
-	}
-	for _, g := range l.vms {
-		if !slices.Contains(addresses, g.owner) {
-			continue
-		}
-		if g.cut = true; len(g.copies) > 0 && !l.doubted {
-			if p := g.copies[len(g.copies)-1]; p.runs() && !p.n.belied {
-				l.w.checks.breaks("%s runs on %s, and is cut off from its disk", g.name(), p.n.name)
+	for _, g := range l.c.vms {
+		for _, p := range g.copies {
+			if slices.Contains(addresses, p.client) {
+				l.c.checkCutOff(g, p)
 			}
 		}
 	}
+	if err := l.ask(ctx); err != nil {
+		return err
+	}
+	for _, disk := range l.c.disks {
+		if slices.Contains(addresses, disk.owner) {
+			disk.cut = true
+		}
+	}
 	return nil
-}
-
-// unsettled returns what is still wrong with the virtual machines, or "".
-func (c *cloud) unsettled() string {
-	if c == nil {
-		return ""
-	}
-	for _, g := range c.vms {
-		if !g.runsOn(c.hosts[g.last().HostID].n) {
-			return fmt.Sprintf("%s is down: %s on %s", g.name(), oned.StateName(g.d.State, g.d.LCM), g.last().Host)
-		}
-	}
-	for _, h := range c.hosts {
-		if h.state != oned.HostMonitored {
-			return fmt.Sprintf("host %s is %s", h.n.name, h.state)
-		}
-	}
-	return ""
-}
-
-// mend does what is left to an operator: the comparison after a rollback, and the start of VMs after that, after
-// the loss of Raft's log, or after a BMC was wrong.
-func (c *cloud) mend() {
-	state := c.w.raft.newest()
-	svc := state.Services[service(0)]
-	if g := svc.Grant; svc.IsTurnedBack() && c.w.names[g.Node].daemon != nil {
-		d := c.w.names[g.Node].daemon
-		d.run(func(p *process) { d.propose(p, core.Compared{Service: svc.Name, Epoch: g.Epoch}, 5*time.Second) })
-	}
-	for _, h := range c.hosts {
-		if c.doubted = c.doubted || h.n.belied; h.drained && !state.Nodes[h.n.name].Standby {
-			h.state, h.drained = oned.HostMonitored, false
-		}
-	}
-	if !c.doubted && !c.w.raft.forgot && svc.TurnedBack.At == 0 {
-		return
-	}
-	for _, g := range c.vms {
-		// A machine needs minutes to boot, in which keepone sees that it is on. An operator can start nothing before.
-		if h := c.hosts[g.last().HostID]; h.n.alive() && !h.lost && (!g.runsOn(h.n) || len(g.copies) > 1) && state.Nodes[h.n.name].State != core.NodeFenced {
-			c.put(g, h.n)
-		}
-	}
-}
-
-// ofGuest returns a command for the first VM that runs well on a machine.
-func ofGuest(do func(c *cloud, g *guest, n *node, a Act)) func(*World, *node, Act) func() {
-	return func(w *World, n *node, a Act) func() {
-		if w.cloud == nil || !w.cloud.reaches(n) {
-			return w.noEffect()
-		}
-		at := slices.IndexFunc(w.cloud.vms, func(g *guest) bool { return g.d.LCM == oned.LCMRunning && g.last().HostID == n.id && g.runsOn(n) })
-		return w.affect(at >= 0, func() { do(w.cloud, w.cloud.vms[at], n, a) })
-	}
-}
-
-// slowOperation is how long the operations of scripts take.
-const slowOperation = 3 * time.Second
-
-// guestRestarts is a user who powers a VM off and starts it.
-func guestRestarts(c *cloud, g *guest, _ *node, _ Act) {
-	g.copies, g.owner, g.d.State = nil, "", oned.StatePoweroff
-	c.resume(g, slowOperation)
-}
-
-// guestEnds is a host that ends a VM and reports that, as during its shutdown.
-func guestEnds(c *cloud, g *guest, _ *node, _ Act) {
-	g.copies, g.owner = nil, ""
-	c.noticeEnd(g)
-}
-
-func guestBackup(c *cloud, g *guest, _ *node, _ Act) {
-	g.set(lcmBackup)
-	c.drive(g, slowOperation, func(*node) bool { return true }, func(bool) { g.set(oned.LCMRunning) })
-}
-
-// guestMigrates is a live migration to the next machine.
-func guestMigrates(c *cloud, g *guest, from *node, _ Act) {
-	to := c.hosts[(from.id+1)%len(c.hosts)]
-	if to.n.witness || to.state != oned.HostMonitored {
-		return
-	}
-	c.moveTo(g, to.n)
-	g.set(lcmMigrate)
-	c.drive(g, slowOperation, func(n *node) bool {
-		if !g.runsOn(from) || !from.alive() || g.d.LCM != lcmMigrate {
-			return false
-		}
-		g.copies = nil
-		g.addCopy(n)
-		return true
-	}, func(ok bool) {
-		if !ok {
-			c.moveBack(g)
-			return
-		}
-		g.last().Run = c.w.wall()
-		g.set(oned.LCMRunning)
-	})
 }

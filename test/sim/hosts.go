@@ -18,7 +18,7 @@ import (
 func hostSpecs(shape Shape) (all []core.HostSpec) {
 	for i := range shape.Hosts {
 		all = append(all, core.HostSpec{
-			Name: core.NodeName(fmt.Sprintf("h%d", i+1)), BMC: &core.BMCSpec{Address: fmt.Sprintf("bmc-h%d", i+1), GUID: guidOf(shape.Nodes + i)},
+			Name: core.NodeName(fmt.Sprintf("h%d", i+1)), BMC: deviceSpec(shape, shape.Nodes+i, fmt.Sprintf("bmc-h%d", i+1)),
 		})
 	}
 	return all

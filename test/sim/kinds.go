@@ -116,9 +116,12 @@ func diskFull(_ *World, n *node, _ Act) func() {
 
 // ofBMC returns a fault of a node's BMC.
 func ofBMC(set func(*bmc, Act)) func(*World, *node, Act) func() {
-	return func(_ *World, n *node, a Act) func() {
+	return func(w *World, n *node, a Act) func() {
+		if w.shape.Devices == onlyOutlets {
+			return w.noEffect()
+		}
 		set(n.bmc, a)
-		return func() { n.bmc = newBMC(n) }
+		return func() { n.bmc, n.deviceRepairedAt = newBMC(n), w.now }
 	}
 }
 

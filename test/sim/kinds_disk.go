@@ -67,6 +67,7 @@ func (r *raft) recover(best *node, lost []*node) {
 	r.w.say("%s recovers: %d entries are lost", best.name, r.last()-keep)
 	r.states = r.states[:keep-r.first+1]
 	r.forgot = true
+	r.w.cloud.loseLog()
 	r.doubt, r.leader, r.voters = nil, nil, []*node{best}
 	r.members = map[*node]string{best: r.members[best]}
 	r.term++

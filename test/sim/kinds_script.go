@@ -34,12 +34,9 @@ var scriptCommands = []command{
 		n.watchdogArmed = false
 		return func() { delete(w.faults.unwatched, n) }
 	}},
+	{name: "upgrade-fails", begin: upgradesFail},
 	{name: "image-epoch", begin: imageEpoch},
 	{name: "ask-host-fence", begin: askHostFence},
-	{name: "vm-restarts", begin: ofGuest(guestRestarts)},
-	{name: "vm-ends", begin: ofGuest(guestEnds)},
-	{name: "vm-backup", begin: ofGuest(guestBackup)},
-	{name: "vm-migrates", begin: ofGuest(guestMigrates)},
 	{name: stopHangs, begin: ofService},
 	{name: runFails, begin: ofService},
 	{name: mountFails, begin: ofService},

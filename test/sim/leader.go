@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -22,7 +21,7 @@ type raftMember struct{ agentParts }
 func (d *daemon) newLeader() *leader.Leader {
 	m := raftMember{agentParts{d}}
 	return leader.New(leader.Config{
-		Self: d.n.name, Replica: m, Raft: m, Members: m, BMCs: m, Observer: d.observer, BootTime: d.n.read, Wake: d.wake,
+		Self: d.n.name, Replica: m, Raft: m, Members: m, BMCs: d.devices.reader, Observer: d.observer, BootTime: d.n.read, Wake: d.wake,
 		SendAck: d.sendAck, CorosyncQuorate: d.corosyncQuorate,
 		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds,
 		Log: slog.New(traceHandler{d.n}),
@@ -94,15 +93,6 @@ func (m raftMember) TransferLeadership(_ context.Context, to core.NodeName) erro
 		return fmt.Errorf("%s can't take the leadership now", to)
 	}
 	return nil
-}
-
-// ReadOff implements leader.BMCs.
-func (m raftMember) ReadOff(ctx context.Context, name core.NodeName, gap time.Duration) (core.Proof, error) {
-	bmc, guid, err := remoteBMCs{m.d.n.w}.BMC(name)
-	if err != nil {
-		return core.Proof{}, err
-	}
-	return fence.ReadOff(ctx, bmc, guid, gap)
 }
 
 // Members implements leader.Members.

@@ -15,14 +15,26 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// With `lun` each image is a thin volume on a LUN with one path from each node. The faults of Ceph that delay it or take it away are
+// With `lun` each image is a thin volume on a LUN with two paths from each node. The faults of Ceph that delay it or take it away are
 // then those of the target.
 
 // notOnLUN has the commands that need a part of Ceph.
 var notOnLUN = []string{"mapper-dies", "stranger", "blocklisted-briefly"}
 
-// onLUN runs a takeover of a node with the lock of that node.
+// onLUN runs a takeover of a node. The node must have no device over the LUN.
 func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
+	return img.withLock(p, s, n, func(ctx context.Context, l takeover.LUN) error {
+		if slices.ContainsFunc(n.here, func(h *holding) bool {
+			return h.client != nil && h.client.img == img && (h.client.alive || h.client.flying > 0)
+		}) {
+			return errors.New("this node still has a device over the LUN")
+		}
+		return do(ctx, l)
+	})
+}
+
+// withLock takes the node's lock for the LUN, and calls do with the paths that work then.
+func (img *image) withLock(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
 	if img.target == nil {
 		img.target, img.users = fakelun.New(&img.epoch), map[*node]*process{}
 	}
@@ -31,18 +43,22 @@ func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, t
 	}
 	img.users[n] = p
 	defer delete(img.users, n)
-	if slices.ContainsFunc(n.here, func(h *holding) bool {
-		return h.client != nil && h.client.img == img && (h.client.alive || h.client.flying > 0)
-	}) {
-		return errors.New("this node still has a device over the LUN")
-	}
-	return do(p.ctx(s), takeover.LUN{Node: string(n.name), Unit: fakelun.Unit{Target: img.target, Node: string(n.name), Paths: []int{0}, Before: func(context.Context) error {
-		if err := p.w.ceph.ask(p, s, false); err != nil || p.w.net.reachesCeph(n) {
+	paths := n.livePaths()
+	before := func(context.Context) error {
+		if err := p.w.ceph.ask(p, s, false); err != nil {
 			return err
 		}
-		p.sleep(cephTimeout)
-		return broken(worker.CodeCephAway, "the LUN does not answer")
-	}}})
+		if !p.w.net.reachesCeph(n) {
+			p.sleep(cephTimeout)
+			return broken(worker.CodeCephAway, "the LUN does not answer")
+		}
+		if slices.Contains(paths, n.deadPath-1) {
+			return broken(worker.CodeCephAway, "a path of the LUN has failed")
+		}
+		return nil
+	}
+	unit := fakelun.Unit{Target: img.target, Node: string(n.name), Paths: paths, Before: before}
+	return do(p.ctx(s), takeover.LUN{Node: string(n.name), Unit: unit})
 }
 
 // takeLUN gives the node the reservation, and a device.
@@ -86,12 +102,12 @@ func (v *openImage) usePool(n *node, job volume.Job) error {
 }
 
 // keyless reports whether the LUN refuses the writes of a job.
-func (v openImage) keyless() bool { return v.by != nil && !v.img.target.Takes(string(v.by.name), 0) }
+func (v openImage) keyless() bool { return v.by != nil && !v.img.accepts(v.by) }
 
 // barred reports whether the storage refuses the client. A new login of a node ends the commands of its last boot.
 func (cl *client) barred() bool {
-	if t := cl.img.target; t != nil {
-		return !t.Takes(string(cl.n.name), 0) || cl.n.power && cl.n.life != cl.boot
+	if cl.img.target != nil {
+		return !cl.img.accepts(cl.n) || (cl.n.power && cl.n.life != cl.boot)
 	}
 	return cl.n.w.ceph.banned(cl.address)
 }

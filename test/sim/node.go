@@ -11,34 +11,39 @@ import (
 
 // node is one machine with its power, clock, services, guard and daemon.
 type node struct {
-	w              *World
-	id             int
-	name           core.NodeName
-	witness        bool
-	power          bool
-	paused         bool    // power is on, and no process runs
-	frozen         []event // events that wait for the end of the pause
-	boots          int
-	life           core.BootID
-	clock          localClock
-	slow           float64 // everything takes that many times as long; 0: normal speed
-	guard          *guardProcess
-	daemon         *daemon
-	disk           disk
-	bmc            *bmc
-	belied         bool       // its BMC reported off while it was on, in this boot
-	here           []*holding // by service
-	wrong          wrongs
-	savedLeases    []byte        // guard.leases, of this boot
-	wall           time.Duration // how far the wall clock is off
-	older          bool          // its daemon has an older version
-	out            bool          // not a member: its daemon does not start
-	guardFreeSince time.Duration // since then nothing keeps its guard from containing services
-	watchdogArmed  bool          // its watchdog is on
-	keptAliveAt    time.Duration // last
-	watchdogResets int
-	leaving        bool                       // it shuts down
-	commands       map[string]*planned.Result // of rolls, in this boot; nil: it runs
+	w                *World
+	id               int
+	name             core.NodeName
+	witness          bool
+	power            bool
+	paused           bool    // power is on, and no process runs
+	frozen           []event // events that wait for the end of the pause
+	boots            int
+	life             core.BootID
+	clock            localClock
+	slow             float64 // everything takes that many times as long; 0: normal speed
+	guard            *guardProcess
+	daemon           *daemon
+	disk             disk
+	bmc              *bmc
+	pdu              pdu
+	deviceRepairedAt time.Duration // when the last fault of its fence devices ended; 0: they had none
+	belied           bool          // a fence device reported off while it was on, in this boot
+	beliedAt         time.Duration // last
+	deadPath         int           // to a LUN, from 1; 0: none
+	here             []*holding    // by service
+	wrong            wrongs
+	savedLeases      []byte        // guard.leases, of this boot
+	wall             time.Duration // how far the wall clock is off
+	older            bool          // its daemon has an older version
+	out              bool          // not a member: its daemon does not start
+	guardFreeSince   time.Duration // since then nothing keeps its guard from containing services
+	watchdogArmed    bool          // its watchdog is on
+	keptAliveAt      time.Duration // last
+	watchdogResets   int
+	leaving          bool                       // it shuts down
+	shutDown         bool                       // keepone has shut it down, and it has not booted since
+	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
 
 	shells  program           // commands of operators
 	agents  program           // resource agents that Pacemaker runs
@@ -143,6 +148,7 @@ func (n *node) cut() {
 		return
 	}
 	n.w.say("power of %s is cut", n.name)
+	n.w.cloud.powerLost(n)
 	n.endDaemon()
 	n.endGuard()
 	n.agents.end()
@@ -163,15 +169,13 @@ func (n *node) boot() {
 	if n.power {
 		return
 	}
-	n.power = true
+	n.power, n.shutDown = true, false
+	n.pdu.off = [2]bool{} // whoever boots it has switched its outlets on
 	n.boots++
 	n.forget()
 	n.w.say("%s boots as %s", n.name, n.life)
 	if c := n.w.cloud; c != nil {
-		if n.boots > 1 {
-			c.hosts[n.id].logins = n.w.now + sshdDelay
-		}
-		n.w.on(n, monitorDelay, func() { c.monitor(n) })
+		c.hosts[n.id].logins = n.w.now + sshdDelay
 	}
 	if n.freeSince = n.w.now; n.outside {
 		return

@@ -32,7 +32,7 @@ func (d *daemon) newRequests() *requests.Server {
 		Go:    func(f func(context.Context)) { d.run(func(p *process) { f(p.ctx(p.within(0))) }) },
 		Call:  d.callMember,
 	}
-	d.frontEnd = &frontend.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.isOff, Guests: d.guests()}
+	d.frontEnd = &frontend.Server{Server: s, FrontEnds: d.frontEnds(), IsOff: d.devices.power.IsOff, ListVMs: d.listVMs, Guests: d.guests()}
 	d.frontEnd.Handle()
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
@@ -119,7 +119,7 @@ func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []s
 		}
 		h.client.write(p.w.rng.IntN(objects))
 	}
-	if p.w.chance(0.3) {
+	if p.w.faults.upgradesFail || p.w.chance(0.3) {
 		u.exit = 1
 	}
 	img.spoilt = p.w.chance(0.3)
@@ -148,19 +148,19 @@ func (d *daemon) rehearse(ctx context.Context, snapshots rehearsal.Snapshots, o 
 }
 
 // use has an operator use keepone at a node whose daemon answers. ended gets the answer, unless the
-// daemon ends first.
-func (w *World) use(method string, in any, ended func(answer any, err error)) {
+// daemon ends first. It returns the process that serves the call, or nil.
+func (w *World) use(method string, in any, ended func(answer any, err error)) *process {
 	n := w.answering()
 	if n == nil {
 		w.noEffect()
-		return
+		return nil
 	}
 	body, err := format1.Marshal(in)
 	if err != nil {
 		panic(err)
 	}
 	d := n.daemon
-	d.run(func(p *process) {
+	return d.run(func(p *process) {
 		answer, err := d.requests.Serve(p.ctx(p.within(0)), requests.Caller{Name: "operator", Access: api.AccessChange}, method, body, func(any) error { return nil })
 		if w.say("%s %s at %s: %+v %v", method, body, n.name, answer, err); err != nil {
 			w.note(eventRefused, "%v", err)
@@ -237,10 +237,6 @@ func askBackup(w *World, _ *image, service core.ServiceName, _ Act) {
 	w.use(volume.MethodBackup, volume.BackupRequest{Service: service, Place: core.BackupPlace{To: "/backups"}, FullAfter: 2, Keep: 1}, nothing)
 }
 
-func askUpgrade(w *World, _ *image, service core.ServiceName, _ Act) {
-	w.use(volume.MethodUpgrade, volume.UpgradeRequest{Service: service, Command: []string{"upgrade"}, AutoRollback: true}, nothing)
-}
-
 func askGrow(w *World, _ *image, service core.ServiceName, _ Act) {
 	w.use(volume.MethodGrow, volume.GrowRequest{Service: service, Size: 1 << 30, More: true}, nothing)
 }
@@ -261,18 +257,5 @@ func askRehearsal(w *World, _ *image, service core.ServiceName, _ Act) {
 func (h *holding) works() {
 	for _, u := range h.client.img.past.upgrades {
 		u.answered = u.answered || u.ended > 0 && h.startedAt > u.ended
-	}
-}
-
-// mend is an operator who repairs what an upgrade has spoilt, unless keepone rolls it back.
-func (img *image) mend() {
-	if !img.spoilt || img.order != "" {
-		return
-	}
-	img.spoilt = false
-	for _, n := range img.w.nodes {
-		for _, h := range n.here {
-			h.spoilt = h.spoilt && (h.client == nil || h.client.img != img)
-		}
 	}
 }

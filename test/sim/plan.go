@@ -33,10 +33,19 @@ func Draw(seed uint64) Plan {
 	if seed%5 == 3 && seed%4 != 1 { // not in a cluster of an older version
 		shape.Hosts = 1 + int(seed%4)
 	}
-	if seed%5 == 0 && seed%4 != 1 {
+	if (seed%5 == 0 && seed%4 != 1) || seed%12 == 10 {
 		shape.Guests, shape.Hosts = 2, int(seed%3)
 	}
-	shape.Plans = seed%6 == 4 && shape.Hosts+shape.Guests == 0
+	shape.Plans = seed%6 == 4
+	if shape.Guests > 0 && shape.Plans {
+		shape.Nodes = min(shape.Nodes, 5) // a roll of more nodes with VMs takes long, and shows nothing new
+	}
+	switch seed % 7 {
+	case 3:
+		shape.Devices = bmcAndOutlets
+	case 6:
+		shape.Devices = onlyOutlets
+	}
 	if shape.LUN = seed%12 == 7; shape.LUN {
 		shape.Converged = false
 	}
@@ -103,8 +112,16 @@ func drawEpisode(rng *rand.Rand, shape Shape) Episode {
 	if shape.Hosts > 0 && rng.IntN(2) == 0 {
 		e.Acts = append(e.Acts, drawHostFence(rng, shape)...)
 	}
-	if shape.Guests > 0 && rng.IntN(2) == 0 {
-		e.Acts = append(e.Acts, drawGuestLoss(rng, shape)...)
+	if shape.Guests > 0 && rng.IntN(4) > 0 {
+		e.Acts = append(e.Acts, guestThemes[rng.IntN(len(guestThemes))](rng, shape)...)
+	}
+	if shape.Devices != onlyBMC && rng.IntN(3) == 0 {
+		e.Acts = append(e.Acts, drawAct(rng, shape, outletCommands[rng.IntN(len(outletCommands))]))
+	}
+	if shape.LUN {
+		for range rng.IntN(3) {
+			e.Acts = append(e.Acts, drawAct(rng, shape, pathCommands[rng.IntN(len(pathCommands))]))
+		}
 	}
 	if shape.Plans && rng.IntN(2) == 0 {
 		e.Acts = append(e.Acts, drawPlan(rng, shape)...)
@@ -124,19 +141,6 @@ func drawHostFence(rng *rand.Rand, shape Shape) []Act {
 	lost := drawAct(rng, shape, commandOf(how))
 	lost.Where, lost.At, lost.For = asks.Where, asks.At/2, 0
 	return []Act{lost, asks}
-}
-
-// drawGuestLoss draws an operation on a virtual machine, and a loss of power on its machine or the next one during it.
-func drawGuestLoss(rng *rand.Rand, shape Shape) []Act {
-	at := rng.IntN(shape.Nodes - 1)
-	operation := drawAct(rng, shape, commandOf([]string{"vm-restarts", "vm-backup", "vm-migrates"}[rng.IntN(3)]))
-	operation.Where = fmt.Sprintf("n%d", at+1)
-	lost := drawAct(rng, shape, commandOf([]string{"power-cut", "reboot"}[rng.IntN(2)]))
-	lost.Where, lost.At = fmt.Sprintf("n%d", at+1), operation.At+lost.At/5
-	if operation.Command == "vm-migrates" {
-		lost.Where = fmt.Sprintf("n%d", at+1+rng.IntN(2))
-	}
-	return []Act{operation, lost}
 }
 
 func drawAct(rng *rand.Rand, shape Shape, k command) Act {

@@ -20,10 +20,13 @@ import (
 
 // plant has what rolls and orderly stops act on.
 type plant struct {
-	ups    nut.Reading
-	silent bool
-	noOut  map[string]bool // by OSD
-	ran    map[string]bool // commands of rolls, by node and name
+	ups       nut.Reading
+	silent    bool
+	noOut     map[string]bool // by OSD
+	ran       map[string]bool // commands of rolls, by node and name
+	chargedBy time.Duration   // shortly after the battery is full again
+	cutsSoon  bool            // the UPS has been told to cut its outlets
+	planWatch
 }
 
 const (
@@ -31,8 +34,9 @@ const (
 	shutdownTakes = 3 * time.Second // after the services have stopped
 	rebootTakes   = 10 * time.Second
 	chargeTakes   = 15 * time.Second // from low to enough for a start
-	// plansBound is settleBound for a cluster with plans. A step may have to reach its limit first.
-	plansBound = 40 * time.Minute
+	fullCharge    = 100
+	// upsDelay is ups.delay.shutdown: the UPS cuts its outlets so long after the command.
+	upsDelay = 20 * time.Second
 )
 
 // planCommands need a cluster with `plans`.
@@ -58,17 +62,22 @@ func operates(method string, in any) func(*World, *node, Act) func() {
 
 // withoutMains lets the first node boot when the mains return to a cluster that is off.
 func withoutMains(r nut.Reading) func(*World, *node, Act) func() {
-	return func(w *World, _ *node, _ Act) func() {
+	return func(w *World, _ *node, a Act) func() {
 		w.plant.ups = r
+		w.plant.chargedBy = w.now + a.For + chargeTakes + 2*time.Second
 		return func() {
 			w.plant.ups = nut.Reading{Charge: r.Charge}
 			w.at(chargeTakes, func() {
 				if !w.plant.ups.OnBattery {
-					w.plant.ups.Charge = 100
+					w.plant.ups.Charge = fullCharge
 				}
 			})
-			if !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power }) {
+			switch {
+			case w.plant.cutsSoon:
+			case !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power }):
 				w.nodes[0].boot()
+			case !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power && !n.leaving }):
+				w.at(upsDelay, w.nodes[0].boot) // no firmware sees its power return, so a person has to do it
 			}
 		}
 	}
@@ -79,6 +88,11 @@ func drawPlan(rng *rand.Rand, shape Shape) []Act {
 	first := drawAct(rng, shape, planCommands[rng.IntN(beginPlans)])
 	first.At, first.For = first.At/10, 4*first.For
 	acts := []Act{first}
+	if rng.IntN(3) == 0 { // something does not come back
+		lasting := drawAct(rng, shape, commandOf([]string{"ups-silent", "bmc-dead", "pause"}[rng.IntN(3)]))
+		lasting.At, lasting.For = 4*lasting.At, 0
+		acts = append(acts, lasting)
+	}
 	for range rng.IntN(3) {
 		a := drawAct(rng, shape, planCommands[rng.IntN(len(planCommands))])
 		if rng.IntN(2) == 0 {
@@ -92,7 +106,7 @@ func drawPlan(rng *rand.Rand, shape Shape) []Act {
 
 // powerSpec lets every node but the first one sleep.
 func powerSpec(nodes []core.NodeSpec) *core.PowerSpec {
-	p := &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "ups", Address: "nut"}}, ShedAfter: 20 * time.Second, LowBelow: 25, StartAbove: 50, GuestsLimit: time.Minute}
+	p := &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "ups", Address: "nut", User: "keepone"}}, ShedAfter: 20 * time.Second, LowBelow: 25, StartAbove: 50, GuestsLimit: time.Minute}
 	for _, n := range slices.Backward(nodes[1:]) {
 		p.Shed = append(p.Shed, n.Name)
 	}
@@ -105,7 +119,7 @@ func (d *daemon) startSteward() {
 	s := &steward.Steward{
 		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
-		PowerOn: func(_ context.Context, name core.NodeName, _ []core.NodeSpec) error { n.switchOn(name); return nil },
+		PowerOn: d.devices.power.On,
 	}
 	s.Handle()
 	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
@@ -163,8 +177,23 @@ func (m machine) Read(context.Context, core.UPSSpec) (nut.Reading, error) {
 	return m.n.w.plant.ups, nil
 }
 
-func (machine) CutAndReturn(context.Context, core.UPSSpec) error {
-	return errors.New("the UPS has no user")
+// CutAndReturn cuts the power of all nodes after a delay. The first one boots as soon as there are mains.
+func (m machine) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
+	w := m.n.w
+	if _, err := m.Read(ctx, ups); err != nil {
+		return err
+	}
+	w.plant.cutsSoon = true
+	w.at(upsDelay, func() {
+		w.plant.cutsSoon = false
+		for _, n := range w.nodes {
+			n.cut()
+		}
+		if !w.plant.ups.OnBattery {
+			w.nodes[0].boot()
+		}
+	})
+	return nil
 }
 
 func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration) *planned.Result {
@@ -197,6 +226,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 	if w.note(eventShutdown, "%s reboot=%t", n.name, reboot); w.shape.Converged && !w.plant.noOut[strconv.Itoa(n.id)] && w.shape.Seed == 0 {
 		w.checks.breaks("%s shuts down, and its OSD has no flag noout", n.name)
 	}
+	w.checkShutdown(n)
 	n.leaving = true
 	n.shells.run(func(p *process) {
 		for _, h := range n.here {
@@ -205,7 +235,9 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 			}
 		}
 		w.on(n, shutdownTakes, func() {
-			if n.cut(); reboot {
+			n.cut()
+			n.shutDown = !reboot
+			if reboot {
 				w.at(rebootTakes, n.boot)
 			}
 		})

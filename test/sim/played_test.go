@@ -4,9 +4,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
 // played is a cluster at the end of its script. Nothing was repaired and no node was booted for it, so a test can
@@ -78,23 +75,13 @@ func (p played) wantServed() {
 	p.t.Errorf("the front-end is down at %s, and %d of %d nodes are on", p.now, on, len(p.nodes))
 }
 
-// copiesOf returns the machines on which a VM really runs.
-func (g *guest) copiesOf() (on []core.NodeName) {
-	for _, c := range g.copies {
-		if c.runs() {
-			on = append(on, c.n.name)
-		}
-	}
-	return on
-}
-
 // wantEachGuestOnce fails the test unless each VM runs on exactly one machine. Unlike the simulator's own check, it
 // does not excuse a fence device that was wrong.
 func (p played) wantEachGuestOnce() {
 	p.t.Helper()
 	for _, g := range p.cloud.vms {
 		if on := g.copiesOf(); len(on) != 1 {
-			p.t.Errorf("at %s %s runs on %v. OpenNebula has it as %s on %s", p.now, g.name(), on, oned.StateName(g.d.State, g.d.LCM), g.last().Host)
+			p.t.Errorf("at %s %s runs on %v. OpenNebula has it as %s on %s", p.now, g.name(), on, g.stateName(), g.last().Host)
 		}
 	}
 }

@@ -3,7 +3,9 @@ package sim
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"iter"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -47,7 +49,7 @@ func (g *program) run(body func(*process)) *process {
 			p.gone = true
 			if r := recover(); r != nil {
 				if _, ok := r.(killed); !ok {
-					panic(r)
+					panic(fmt.Sprintf("%v\n%s", r, debug.Stack())) // iter.Pull would hide where it happened
 				}
 			}
 		}()

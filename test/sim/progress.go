@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -23,13 +22,16 @@ func (c *checks) progress() {
 		bound *= 2
 	}
 	for i := range c.down {
-		switch since := c.down[i]; {
+		img, since := c.w.ceph.images[i], c.down[i]
+		img.watchUpgrade(i)
+		switch {
 		case !c.w.listed(i) || c.w.serves(i) || c.lone == 0 && c.w.hindrance(i) != "":
 			c.down[i] = 0
-		case c.w.ceph.images[i].order != "" || c.w.ceph.images[i].spoilt: // also beside a lone fault: an earlier upgrade may have failed
+		case img.order != "" || img.needsOperator(): // also beside a lone fault: an earlier upgrade may have failed
 			c.down[i] = 0
 		case since == 0:
 			c.down[i] = c.w.now
+		case img.spoilt && c.w.now-since <= bound+failedUpgradeBound:
 		case c.w.now-since > bound:
 			c.stalls("%s has been down for %s although it could run: %s", service(i), bound, c.w.standing(i))
 		}
@@ -56,6 +58,18 @@ func (w *World) standing(i int) string {
 // hindrance returns what keeps a service from running; empty: it could run. It uses the truth, not
 // what keepone believes. What may only slow a start down counts too.
 func (w *World) hindrance(i int) string {
+	switch img := w.ceph.images[i]; {
+	case img.needsOperator():
+		return "an upgrade has spoilt it, and has ended without a rollback"
+	case img.order != "":
+		return "its volume is being rolled back"
+	}
+	return w.obstacle(i)
+}
+
+// obstacle is the part of hindrance that does not depend on the contents of the volume. While a plan has stopped the
+// service, checkDarkness applies.
+func (w *World) obstacle(i int) string {
 	s, img := w.raft.newest(), w.ceph.images[i]
 	switch {
 	case s.Services[service(i)].Stopped || s.Maintenance.On || s.Maintenance.LeaselessUntil > w.clusterNow():
@@ -66,10 +80,6 @@ func (w *World) hindrance(i int) string {
 		return "its holder was recovered without the newest grant: an operator has to reboot it"
 	case img.coveted || img.owner == strangerAddr:
 		return "a stranger has its lock, or wants it"
-	case img.spoilt:
-		return "an upgrade has spoilt it: keepone or an operator has to go back"
-	case img.order != "":
-		return "its volume is being rolled back"
 	case !w.ceph.well() || img.lingers > 0:
 		return "Ceph is not well"
 	case w.shape.PowerOffs > 0:
@@ -131,17 +141,27 @@ func (w *World) couldEnd(leader *node, g *core.Grant, p core.Policy, ahead bool)
 	}
 	cutOff := p.Require == core.RequireAny && storage && !ahead
 	another := n.alive() && n.life != g.BootID // it is not powered off for an earlier boot, and has to report that it runs nothing
-	return n.bmc.well() && !another && !w.afterOutage(n) || cutOff && (another || !n.alive())
+	return w.devicesWork(n) && !another && !w.afterOutage(n) || cutOff && (another || !n.alive())
 }
 
-// afterOutage reports whether all other nodes have booted less than five minutes ago. The node is
-// not powered off then, because it may just be slower.
+// afterOutage reports whether all other nodes have booted, or have got their network back, less than five minutes
+// ago. The node is not powered off then, because it may just be slower.
 func (w *World) afterOutage(n *node) bool {
-	return !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && (m.boots == 1 || m.read() > slowBoot) })
+	for _, m := range w.nodes {
+		if m == n || m.daemon == nil {
+			continue
+		}
+		up := m.daemon.observer.Up(0, m.read())
+		sinceFounding := m.boots == 1 && up >= w.now
+		if sinceFounding || up > slowBoot {
+			return false
+		}
+	}
+	return true
 }
 
 // slowBoot is how long core waits for a node after an outage, on a clock that begins at 10 s.
-const slowBoot = boottime.Time(5*time.Minute + 10*time.Second)
+const slowBoot = 5*time.Minute + 10*time.Second
 
 // prompt reports whether the node's programs answer at their normal speed.
 func (n *node) prompt() bool {
@@ -150,7 +170,7 @@ func (n *node) prompt() bool {
 
 // well reports whether the node can do everything.
 func (n *node) well() bool {
-	return n.prompt() && n.wrong == wrongs{} && !n.leaving && !n.belied && !n.w.faults.of(n)
+	return n.prompt() && n.wrong == wrongs{} && !n.leaving && !n.belied && n.deadPath == 0 && !n.w.faults.of(n)
 }
 
 // of reports whether the script has a fault of a service on the node, or of its key.

@@ -18,7 +18,8 @@ type Outcome struct {
 	Time      time.Duration // of the cluster
 	Calm      time.Duration // of that: skipped, because nothing happened
 	Kinds     map[string]bool
-	Trace     uint64 // checksum: equal runs have equal ones
+	Limits    map[string]int // how often each known limit of the product has excused a check
+	Trace     uint64         // checksum: equal runs have equal ones
 	Lines     []string
 	Events    []Event // of the script
 	Log       string  // the same as text, with the State at its end
@@ -30,8 +31,10 @@ func (o Outcome) Bad() bool { return len(o.Broken) > 0 || o.Stalled != "" }
 const (
 	settleBound  = 4 * time.Minute  // after everything is repaired
 	managedBound = 12 * time.Minute // the same under Pacemaker
-	lookSettled  = 500 * time.Millisecond
-	mixTime      = 20 * time.Second // how long faults last at most if nothing settles
+	// allStepsBound ends a plan whose steps go round in a circle. A roll of 15 nodes needs half of it.
+	allStepsBound = 40 * time.Minute
+	lookSettled   = 500 * time.Millisecond
+	mixTime       = 20 * time.Second // how long faults last at most if nothing settles
 )
 
 // Play runs a plan.
@@ -61,7 +64,7 @@ func Watch(p Plan, look func(core.State, core.View, core.Time)) Outcome {
 }
 
 func (w *World) play(p Plan) Outcome {
-	o := Outcome{Plan: p, Kinds: w.faults.seen}
+	o := Outcome{Plan: p, Kinds: w.faults.seen, Limits: w.limitsUsed}
 	for i, e := range p.Episodes {
 		if i == 0 && e.Calm > 0 && !w.settle(w.bound()) {
 			w.checks.stalls("the cluster never came up: %s", w.unsettled())
@@ -110,9 +113,9 @@ func (w *World) episode(e Episode) string {
 	}
 	w.checks.lone = lone(e)
 	w.Run(began + last + time.Millisecond)
-	for until := w.now + mixTime; (w.now < until || w.underWay()) && !w.checks.failed(); {
+	for until := w.now + mixTime; (w.now < until || w.underWay() || w.awaitsMains()) && !w.checks.failed(); {
 		w.Run(w.now + lookSettled)
-		if w.calmed() && w.allServed() && w.busy == 0 && w.raft.newest().Idle() {
+		if w.calmed() && w.allServed() && w.busy == 0 && w.raft.newest().Idle() && !w.underWay() && !w.cloud.anyDown() {
 			break
 		}
 	}
@@ -126,12 +129,16 @@ func (w *World) repaired() string {
 	if !w.settle(w.bound()) && !w.checks.failed() {
 		return "everything is repaired, but " + w.unsettled()
 	}
+	w.plant.planWatch = planWatch{}
+	w.cloud.endEpisode()
 	return ""
 }
 
 // underWay reports whether some service is down that could run. checks.progress limits how long
-// that may take.
-func (w *World) underWay() bool { return slices.Max(w.checks.down) > 0 }
+// that may take, and so do the checks of VMs and of plans.
+func (w *World) underWay() bool {
+	return slices.Max(w.checks.down) > 0 || w.cloud.isRestarting() || w.plant.darkSince > 0
+}
 
 // calmed reports whether the time of every fault is over. Nodes without power stay off.
 func (w *World) calmed() bool {
@@ -147,13 +154,20 @@ func lone(e Episode) time.Duration {
 	return commandOf(e.Acts[0].Command).bound
 }
 
-// settle waits until nothing is left to do.
+// settle waits until nothing is left to do. The bound counts anew from each step of a roll or an orderly stop.
 func (w *World) settle(bound time.Duration) bool {
-	tidied := time.Duration(0)
+	tidied, step := time.Duration(0), w.planStep()
+	last := w.now + allStepsBound
 	for until := w.now + bound; w.now < until && !w.checks.failed(); {
 		w.Run(w.now + lookSettled)
 		if w.unsettled() == "" {
 			return true
+		}
+		if now := w.planStep(); now != step {
+			step, until = now, min(w.now+bound, last)
+		}
+		if w.shape.Plans && w.now >= until && !w.plant.rescued && w.excuses(staysDark) {
+			w.plant.rescued, until = true, w.now+bound
 		}
 		if w.now-tidied > 10*time.Second {
 			tidied = w.now
@@ -194,9 +208,6 @@ func (w *World) serves(i int) bool {
 func (w *World) bound() time.Duration {
 	if w.managed() {
 		return managedBound
-	}
-	if w.shape.Plans {
-		return plansBound
 	}
 	return settleBound
 }
@@ -239,12 +250,23 @@ func (w *World) attributes() string {
 	return ""
 }
 
+// hasLeader reports whether a node leads, and has a quorum.
+func (w *World) hasLeader() bool {
+	l := w.raft.leader
+	return l != nil && l.daemon != nil && l.daemon.barrier && w.raft.verified(l)
+}
+
+// isMember reports whether the State has the node online in its present boot.
+func (w *World) isMember(n *node) bool {
+	member := w.raft.newest().Nodes[n.name]
+	return member.State == core.NodeOnline && member.BootID == n.life
+}
+
 // unsettled returns what still has to happen; empty: the cluster has settled.
 func (w *World) unsettled() string {
 	s := w.raft.newest()
-	l := w.raft.leader
 	switch {
-	case l == nil || l.daemon == nil || !l.daemon.barrier || !w.raft.verified(l):
+	case !w.hasLeader():
 		return "there is no leader"
 	case w.plan() != "":
 		return w.plan()
@@ -268,6 +290,11 @@ func (w *World) unsettled() string {
 			return fmt.Sprintf("%s is %s, %s", n.name, member.State, member.Reason)
 		case n.daemon == nil || n.guard == nil || n.daemon.applied < w.raft.last():
 			return string(n.name) + " is behind"
+		}
+	}
+	for _, n := range w.machines() {
+		if w.deviceProblem(n) {
+			return "keepone can't use the fence devices of " + string(n.name)
 		}
 	}
 	if w.managed() {

@@ -119,3 +119,31 @@ func TestManual(t *testing.T) {
 		}
 	}
 }
+
+// mixedSeed has VMs, plans and levels of fence devices, and lunSeed has LUNs.
+const (
+	mixedSeed = 682
+	lunSeed   = 7
+)
+
+// TestFaultsMeetInOneSeed keeps the seeds that `make check` plays from losing a kind of fault. If a change of the
+// draws makes it fail, choose another seed.
+func TestFaultsMeetInOneSeed(t *testing.T) {
+	for seed, kinds := range map[uint64][]string{
+		mixedSeed: {"ask-roll", "battery-low", "bmc-slow", "bmc-lies", "ask-rollback", "vm-terminates", "vm-migrates", "vm-locked"},
+		lunSeed:   {"path-down", "paths-flap"},
+	} {
+		o := Play(Draw(seed), false)
+		if o.Bad() {
+			t.Errorf("seed %d: broken %v, stalled %q", seed, o.Broken, o.Stalled)
+		}
+		for _, kind := range kinds {
+			if !o.Kinds[kind] {
+				t.Errorf("seed %d has no %s with an effect", seed, kind)
+			}
+		}
+		if again := Play(Draw(seed), true); again.Trace != o.Trace {
+			t.Errorf("seed %d: two runs differ", seed)
+		}
+	}
+}

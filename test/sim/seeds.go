@@ -18,6 +18,7 @@ type Options struct {
 	Jobs  int           // seeds at a time
 	Step  uint64        // between seeds; 0: 1
 	Save  string        // folder for scenarios of failures
+	Whole bool          // the scenario of a failure is not shortened
 	Out   io.Writer
 }
 
@@ -27,6 +28,7 @@ type Summary struct {
 	Time                                 time.Duration // of all clusters
 	Calm                                 time.Duration // of that: skipped, because nothing happened
 	Kinds                                map[string]bool
+	Limits                               map[string]int // how often each known limit of the product has excused a check
 	Took                                 time.Duration
 }
 
@@ -40,7 +42,7 @@ const (
 // continue.
 func Seeds(o Options) Summary {
 	began := time.Now()
-	s := Summary{Kinds: map[string]bool{}}
+	s := Summary{Kinds: map[string]bool{}, Limits: map[string]int{}}
 	next := make(chan uint64)
 	var mu sync.Mutex
 	var jobs sync.WaitGroup
@@ -55,7 +57,11 @@ func Seeds(o Options) Summary {
 				}
 				mu.Unlock()
 				if outcome.Bad() {
-					text := Shrink(outcome, shrinkRuns, shrinkFor).Scenario()
+					runs := shrinkRuns
+					if o.Whole {
+						runs = 0
+					}
+					text := Shrink(outcome, runs, shrinkFor).Scenario()
 					mu.Lock()
 					tell(o, seed, text)
 					mu.Unlock()
@@ -69,6 +75,7 @@ func Seeds(o Options) Summary {
 	close(next)
 	jobs.Wait()
 	s.Took = time.Since(began)
+	fmt.Fprintf(o.Out, "known limits: %s\n", describeLimits(s.Limits))
 	fmt.Fprintf(o.Out, "played: %.1f of %.0f cluster hours event by event, the rest was calm\n", (s.Time - s.Calm).Hours(), s.Time.Hours())
 	fmt.Fprintln(o.Out, s.line(o.First))
 	return s
@@ -80,6 +87,9 @@ func (s *Summary) add(o Outcome) {
 	s.Time += o.Time
 	s.Calm += o.Calm
 	maps.Copy(s.Kinds, o.Kinds)
+	for name, uses := range o.Limits {
+		s.Limits[name] += uses
+	}
 	if len(o.Broken) > 0 {
 		s.Violations++
 	} else if o.Stalled != "" {

@@ -19,16 +19,17 @@ type Shape struct {
 	Policy    string
 	Converged bool // Ceph's mons and OSDs live on the nodes
 	Manager   core.Manager
-	Scripted  bool // Pacemaker leaves the services to the script
-	One       bool // a service is one resource of Pacemaker's, not a promotable clone and a group
-	OwnRing   bool // corosync has links of its own
-	Watchdog  bool // every guard pets one
-	PowerOn   bool // keepone switches on what it powered off
-	LUN       bool // the volumes are on LUNs
-	Plans     bool // rolls and batteries
-	PowerOffs int  // how many nodes may be powered off within an hour; 0: the default
-	Hosts     int  // KVM hosts without keepone
-	Guests    int  // virtual machines on each node and host
+	Scripted  bool   // Pacemaker leaves the services to the script
+	One       bool   // a service is one resource of Pacemaker's, not a promotable clone and a group
+	OwnRing   bool   // corosync has links of its own
+	Watchdog  bool   // every guard pets one
+	PowerOn   bool   // keepone switches on what it powered off
+	LUN       bool   // the volumes are on LUNs
+	Plans     bool   // rolls and batteries
+	Devices   string // that cut the power of a machine, such as onlyOutlets
+	PowerOffs int    // how many nodes may be powered off within an hour; 0: the default
+	Hosts     int    // KVM hosts without keepone
+	Guests    int    // virtual machines on each node and host
 	Prefer    [mostServices]string
 }
 
@@ -122,8 +123,19 @@ var settings = []setting{
 		read:  func(s *Shape, args []string) error { return number(&s.Guests, 1, 100, args) },
 		write: func(s Shape) []string { return given(s.Guests > 0, strconv.Itoa(s.Guests)) },
 	},
+	{
+		name: "devices", args: bmcAndOutlets + "|" + onlyOutlets, help: "Each machine has two outlets as a level of fence devices, after its BMC or without one",
+		read: func(s *Shape, args []string) error {
+			if len(args) != 1 || (args[0] != bmcAndOutlets && args[0] != onlyOutlets) {
+				return fmt.Errorf("want %s or %s", bmcAndOutlets, onlyOutlets)
+			}
+			s.Devices = args[0]
+			return nil
+		},
+		write: func(s Shape) []string { return given(s.Devices != onlyBMC, s.Devices) },
+	},
 	toggle("power-on", "", "keepone switches nodes on again that it powered off", func(s *Shape) *bool { return &s.PowerOn }),
-	toggle("lun", "", "The volumes are thin volumes on LUNs. `ceph-away` and `ceph-slow` are then faults of their target", func(s *Shape) *bool { return &s.LUN }),
+	toggle("lun", "", "The volumes are thin volumes on LUNs, with two paths from each node. `ceph-away` and `ceph-slow` are then faults of their target", func(s *Shape) *bool { return &s.LUN }),
 	toggle("plans", "", "The nodes take rolls, and have a UPS. On battery all but n1 may sleep after 20 s", func(s *Shape) *bool { return &s.Plans }),
 	toggle("watchdog", "", "Every node has a watchdog of 10 s", func(s *Shape) *bool { return &s.Watchdog }),
 	toggle("converged", "", "Ceph runs on the nodes of the cluster", func(s *Shape) *bool { return &s.Converged }),

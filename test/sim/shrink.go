@@ -78,6 +78,7 @@ func calmer(p Plan, try func(Plan) bool) bool {
 		func(s *Shape) { s.Nodes = max(3, s.Nodes/2) },
 		func(s *Shape) { s.Services = 1 },
 		func(s *Shape) { s.Policy = "default" },
+		func(s *Shape) { s.Devices = onlyBMC },
 		func(s *Shape) { s.Witness = false },
 		func(s *Shape) { s.Converged = false },
 	} {

@@ -40,18 +40,19 @@ type World struct {
 	backups  map[core.ServiceName]*backups
 	document core.Spec // what the cluster document has while no fault changes it
 
-	finalizes bool // no node gets an older version again
+	limitsUsed map[string]int // how often each known limit has excused a check
+	finalizes  bool           // no node gets an older version again
 }
 
 // New creates a cluster without faults.
 func New(shape Shape, verbose bool) *World {
 	w := &World{
-		rng: source(shape.Seed), shape: shape,
+		rng: source(shape.Seed), shape: shape, limitsUsed: map[string]int{},
 		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}},
 	}
 	spec := makeSpec(shape)
 	w.document = spec
-	w.plant = plant{ups: nut.Reading{Charge: 100}, noOut: map[string]bool{}, ran: map[string]bool{}}
+	w.plant = plant{ups: nut.Reading{Charge: fullCharge}, noOut: map[string]bool{}, ran: map[string]bool{}}
 	w.journal = journal{serving: make([]string, shape.Services), closed: shape.Seed > 0 && !verbose}
 	w.net, w.ceph, w.checks, w.faults = newNetwork(w), newCeph(w), newChecks(w), newFaultSet()
 	for i := range spec.Nodes {

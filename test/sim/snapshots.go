@@ -23,7 +23,8 @@ type content struct {
 type snap struct {
 	pkgceph.Snapshot
 	content
-	clones int
+	clones   int
+	database *database // of OpenNebula, at that time
 }
 
 // past is what operators did to an image. Only the simulator knows all of it.
@@ -33,6 +34,7 @@ type past struct {
 	states   int                  // number of the newest rollback. Each object has that of its last one
 	target   rolling              // of the newest one
 	undone   []string             // names of the snapshots with the states before each completed rollback
+	runs     []*upgradeRun        // of upgrades
 	upgrades map[string]*upgraded // by the snapshot before it
 }
 
@@ -62,6 +64,7 @@ func (img *image) take(name string) *snap {
 	}
 	img.ids++
 	s := &snap{content: img.content, Snapshot: pkgceph.Snapshot{ID: img.ids, Name: name, Own: true, Size: img.size, Created: time.Unix(0, 0).Add(w.now)}}
+	s.database = w.cloud.dump()
 	img.snaps = append(img.snaps, s)
 	return s
 }
@@ -168,6 +171,9 @@ func (v openImage) Restore(ctx context.Context, to pkgceph.Snapshot, done uint64
 		}
 	}
 	img.fs, img.spoilt = from.fs, from.spoilt
+	if img == w.ceph.images[0] {
+		w.cloud.restore(from.database)
+	}
 	return nil
 }
 

@@ -6,9 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
-	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	manager "github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 )
@@ -80,17 +78,11 @@ func (d *daemon) fenced(ctx context.Context, in pacemaker.Fence) (pacemaker.Fenc
 	d.n.w.tokens++
 	token := fmt.Sprint("fence-", d.n.w.tokens)
 	answer, err := d.request(ctx, func(ctx context.Context) (any, error) {
-		f := manager.Fencing{Replica: managerParts{agentParts{d}}, Commit: d.commit, Power: d.power, ClientScope: d.monitor.ClientScopeEnough}
+		f := manager.Fencing{Replica: managerParts{agentParts{d}}, Commit: d.commit, Power: d.devices.power.Read, ClientScope: d.monitor.ClientScopeEnough}
 		return f.Run(ctx, in, token, silent{})
 	})
 	fenced, _ := answer.(pacemaker.Fenced)
 	return fenced, err
-}
-
-func (d *daemon) power(ctx context.Context, name core.NodeName) (ipmi.State, error) {
-	p := processOf(ctx)
-	r, err := line{p, p.within(observe.ReadLimit), d.n.w.names[name].bmc}.Power(ctx)
-	return r.State, err
 }
 
 // silent follows a request and says nothing.

@@ -38,7 +38,7 @@ func makeSpec(shape Shape) core.Spec {
 	for i := range shape.Nodes {
 		spec.Nodes = append(spec.Nodes, core.NodeSpec{
 			Name: core.NodeName(fmt.Sprintf("n%d", i+1)), Links: []netip.Addr{linkAddr(i, 0), linkAddr(i, 1)},
-			BMC: &core.BMCSpec{Address: fmt.Sprintf("bmc%d", i+1), GUID: guidOf(i)}, Witness: shape.Witness && i == shape.Nodes-1,
+			BMC: deviceSpec(shape, i, fmt.Sprintf("bmc%d", i+1)), Witness: shape.Witness && i == shape.Nodes-1,
 		})
 	}
 	if spec.Hosts = hostSpecs(shape); shape.Plans {

@@ -155,10 +155,11 @@ func (n *node) relay(p *process, s *span, target *node) relay.Relay {
 
 // shootAlone powers the node off without a daemon, by the real pkg/cluster/fence.
 func (n *node) shootAlone(p *process, s *span, target *node) (pacemaker.Fenced, error) {
-	o := fence.Order{Node: target.name, By: string(n.name), MayPowerOff: true, WholeNode: true, GUID: guidOf(target.id), Gap: 200 * time.Millisecond, Limit: powerTimeout}
+	spec := *n.w.document.Node(target.name).BMC
+	o := fence.Order{Node: target.name, By: string(n.name), MayPowerOff: true, WholeNode: true, GUID: spec.GUID, Gap: 200 * time.Millisecond, Limit: powerTimeout}
 	now := func() time.Time { return hand{p, s}.Now() }
 	g := &alone{p: p, course: fence.NewCourse(o, true, false, now()), now: now}
-	fence.Power(p.ctx(s), o, line{p, s, target.bmc}, g)
+	fence.Power(p.ctx(s), o, n.openDevices(target, spec), g)
 	if g.proof == nil {
 		return pacemaker.Fenced{}, fmt.Errorf("power %s off alone: %s", target.name, g.course.Note())
 	}

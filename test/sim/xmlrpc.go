@@ -12,16 +12,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
-// This file is the XML-RPC API of the model's OpenNebula. The hook for hosts, drains, rolls and orderly stops use it
-// through the real client.
+// This file is the XML-RPC API of the model's OpenNebula. The hook for hosts, drains, rolls, orderly stops and
+// repairs use it through the real client.
 
 // dialOned connects to oned. It reads one call and responds to it, while the simulator waits for the caller.
 func (d *daemon) dialOned(context.Context, string, string) (net.Conn, error) {
-	h := d.n.here[0]
-	if !h.running || !h.answers() {
+	if !d.n.w.onedResponds(d.n) {
 		return nil, errors.New("connection refused")
 	}
 	ours, theirs := net.Pipe()
@@ -50,10 +50,15 @@ func (d *daemon) serveCall(conn net.Conn) {
 	for _, p := range call.Params[1:] { // the first one is the login
 		args = append(args, p.Value.Text)
 	}
-	var payload strings.Builder
-	_ = xml.EscapeText(&payload, []byte(d.respond(call.Method, args))) // a Builder can't fail
-	text := `<?xml version="1.0"?><methodResponse><params><param><value><array><data><value><boolean>1</boolean></value><value><string>` +
-		payload.String() + `</string></value><value><i4>0</i4></value></data></array></value></param></params></methodResponse>`
+	result, err := d.respond(call.Method, args)
+	ok, code := 1, 0
+	if refusal, is := errors.AsType[*xmlrpc.Refusal](err); is {
+		ok, code, result = 0, refusal.Code, refusal.Text
+	}
+	var escaped strings.Builder
+	_ = xml.EscapeText(&escaped, []byte(result)) // a Builder can't fail
+	text := fmt.Sprintf(`<?xml version="1.0"?><methodResponse><params><param><value><array><data><value><boolean>%d</boolean></value>`+
+		`<value><string>%s</string></value><value><i4>%d</i4></value></data></array></value></param></params></methodResponse>`, ok, escaped.String(), code)
 	fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: text/xml\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
 }
 
@@ -65,37 +70,64 @@ func (a callArgs) number(i int) int {
 	return n
 }
 
-// respond carries out a call and returns its result.
-func (d *daemon) respond(method string, args callArgs) string {
+// respond carries out a call and returns its result. An error is an *xmlrpc.Refusal.
+func (d *daemon) respond(method string, args callArgs) (string, error) {
 	w := d.n.w
 	for _, n := range w.kvmHosts() {
-		if !n.isLost() && !w.clients.unplugged[d.n] {
+		if w.cloud != nil {
+			n.monitored = w.cloud.hosts[n.id].dataAt
+		} else if !n.isLost() && !w.clients.unplugged[d.n] {
 			n.monitored = time.Unix(0, 0).Add(w.now).Truncate(30 * time.Second)
 		}
 	}
 	switch method {
 	case "one.hostpool.info":
-		return w.hostPool()
+		return w.hostPool(), nil
 	case "one.hostpool.monitoring":
-		return w.hostMonitoring()
+		return w.hostMonitoring(), nil
 	case "one.vmpool.info":
-		return w.cloud.vmPool()
+		return w.cloud.vmPool(), nil
+	case "one.datastorepool.info":
+		return "<DATASTORE_POOL><DATASTORE><ID>0</ID><TM_MAD>ceph</TM_MAD><TEMPLATE><SHARED>YES</SHARED></TEMPLATE></DATASTORE></DATASTORE_POOL>", nil
+	case "one.clusterpool.info":
+		return "<CLUSTER_POOL></CLUSTER_POOL>", nil
+	case "one.vmgrouppool.info":
+		return "<VM_GROUP_POOL></VM_GROUP_POOL>", nil
 	case "one.user.info":
-		return "<USER><GROUPS><ID>0</ID></GROUPS></USER>"
+		return "<USER><GROUPS><ID>0</ID></GROUPS></USER>", nil
+	case "one.system.config":
+		return "<OPENNEBULA_CONFIGURATION></OPENNEBULA_CONFIGURATION>", nil
 	}
-	if c := w.cloud; c != nil {
-		switch method {
-		case "one.host.status":
-			c.setHost(c.hosts[args.number(0)], oned.HostStatus(args.number(1)))
-		case "one.host.update":
-			if value, found := strings.CutPrefix(args[1], "KEEPONE_DRAINED"); found {
-				c.hosts[args.number(0)].drained = strings.Contains(value, "yes")
-			}
-		case "one.vm.action":
-			c.act(c.vms[args.number(1)], args[0])
-		}
+	if w.cloud == nil {
+		return "", nil
 	}
-	return "<OPENNEBULA_CONFIGURATION></OPENNEBULA_CONFIGURATION>"
+	return w.cloud.respond(method, args)
+}
+
+// respond carries out a call about one host or VM.
+func (c *cloud) respond(method string, args callArgs) (string, error) {
+	switch method {
+	case "one.host.status":
+		c.setHost(c.hosts[args.number(0)], oned.HostStatus(args.number(1)))
+		return "", nil
+	case "one.host.update":
+		name, value, _ := strings.Cut(args[1], "=")
+		c.mark(c.hosts[args.number(0)], name, strings.Trim(value, `"`))
+		return "", nil
+	case "one.vm.info":
+		return c.vms[args.number(0)].xml(), nil
+	case "one.vm.action":
+		return "", c.act(c.vms[args.number(1)], args[0])
+	case "one.vm.migrate":
+		return "", c.migrate(c.vms[args.number(0)], c.hosts[args.number(1)])
+	case "one.vm.recover":
+		return "", c.recoverVM(c.vms[args.number(0)], oned.Recovery(args.number(1)))
+	case "one.vm.lock":
+		return "", c.setLock(c.vms[args.number(0)], oned.Lock(args.number(1)))
+	case "one.vm.unlock":
+		return "", c.setLock(c.vms[args.number(0)], oned.Unlocked)
+	}
+	return "", refuse("the simulator does not know the method %s", method)
 }
 
 // kvmHosts returns the machines that are hosts of OpenNebula. Nodes are hosts only in a cluster with VMs.
@@ -115,22 +147,24 @@ func (w *World) kvmHosts() []*node {
 func (w *World) hostPool() string {
 	var b strings.Builder
 	for _, n := range w.kvmHosts() {
-		state, vms, drained := oned.HostMonitored, "", ""
+		offer := oned.Offer{Host: oned.Host{State: oned.HostMonitored}}
+		var marks map[string]string
 		if w.cloud != nil {
-			h := w.cloud.hosts[n.id]
-			state = h.state
-			for _, id := range w.cloud.offer(h).VMs {
-				vms += fmt.Sprintf("<ID>%d</ID>", id)
-			}
-			if h.drained {
-				drained = "yes"
-			}
+			offer, marks = w.cloud.offer(w.cloud.hosts[n.id]), w.cloud.hosts[n.id].marks
 		}
-		if n.inError && state == oned.HostMonitored {
-			state = oned.HostError
+		if n.inError && offer.State == oned.HostMonitored {
+			offer.State = oned.HostError
 		}
-		fmt.Fprintf(&b, "<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VMS>%s</VMS>", n.id, n.name, state, vms)
-		fmt.Fprintf(&b, "<TEMPLATE><KEEPONE_DRAINED>%s</KEEPONE_DRAINED></TEMPLATE></HOST>", drained)
+		fmt.Fprintf(&b, "<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VM_MAD>kvm</VM_MAD>", n.id, n.name, offer.State)
+		fmt.Fprintf(&b, "<HOST_SHARE><MAX_MEM>%d</MAX_MEM></HOST_SHARE><VMS>", offer.Free.Memory)
+		for _, id := range offer.VMs {
+			fmt.Fprintf(&b, "<ID>%d</ID>", id)
+		}
+		b.WriteString("</VMS><TEMPLATE>")
+		for name, value := range marks {
+			fmt.Fprintf(&b, "<%s>%s</%[1]s>", name, value)
+		}
+		b.WriteString("</TEMPLATE></HOST>")
 	}
 	return "<HOST_POOL>" + b.String() + "</HOST_POOL>"
 }
@@ -138,7 +172,7 @@ func (w *World) hostPool() string {
 func (w *World) hostMonitoring() string {
 	var b strings.Builder
 	for _, n := range w.kvmHosts() {
-		fmt.Fprintf(&b, "<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", n.monitored.Unix(), n.id)
+		fmt.Fprintf(&b, "<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", max(n.monitored.Unix(), 0), n.id)
 	}
 	return "<MONITORING_DATA>" + b.String() + "</MONITORING_DATA>"
 }
@@ -149,13 +183,39 @@ func (c *cloud) vmPool() string {
 	}
 	var b strings.Builder
 	for _, g := range c.vms {
-		resched := 0
-		if g.resched {
-			resched = 1
+		if g.d.State == oned.StateDone {
+			continue
 		}
-		fmt.Fprintf(&b, "<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED>", g.id, g.name(), g.d.State, g.d.LCM, resched)
+		b.WriteString("<VM>")
+		g.writeState(&b)
 		last := g.last()
 		fmt.Fprintf(&b, "<HISTORY_RECORDS><HISTORY><HOSTNAME>%s</HOSTNAME><HID>%d</HID><ACTION>%d</ACTION></HISTORY></HISTORY_RECORDS></VM>", last.Host, last.HostID, last.Action)
 	}
 	return "<VM_POOL>" + b.String() + "</VM_POOL>"
+}
+
+// writeState writes what the short and the long form of a VM have in common.
+func (g *guest) writeState(b *strings.Builder) {
+	fmt.Fprintf(b, "<ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED>", g.id, g.name(), g.d.State, g.d.LCM, bit(g.d.Resched))
+	if g.d.Lock != oned.Unlocked {
+		fmt.Fprintf(b, "<LOCK><LOCKED>%d</LOCKED></LOCK>", g.d.Lock)
+	}
+}
+
+// xml returns the long form of a VM.
+func (g *guest) xml() string {
+	var b strings.Builder
+	g.writeState(&b)
+	fmt.Fprintf(&b, "<USER_TEMPLATE><ERROR>%s</ERROR></USER_TEMPLATE><TEMPLATE><MEMORY>%d</MEMORY>", g.d.Message, guestMemory>>10)
+	for _, disk := range g.d.Needs.Images {
+		fmt.Fprintf(&b, "<DISK><DISK_ID>0</DISK_ID><PERSISTENT>YES</PERSISTENT><TYPE>RBD</TYPE><TM_MAD>ceph</TM_MAD><SOURCE>%s</SOURCE></DISK>", disk)
+	}
+	b.WriteString("</TEMPLATE><HISTORY_RECORDS>")
+	seconds := func(t time.Time) int64 { return max(t.Unix(), 0) }
+	for _, p := range g.d.Placements {
+		fmt.Fprintf(&b, "<HISTORY><HOSTNAME>%s</HOSTNAME><HID>%d</HID><TM_MAD>%s</TM_MAD><ACTION>%d</ACTION>", p.Host, p.HostID, p.Driver, p.Action)
+		fmt.Fprintf(&b, "<STIME>%d</STIME><PSTIME>%d</PSTIME><RSTIME>%d</RSTIME><RETIME>%d</RETIME></HISTORY>",
+			seconds(p.Start), seconds(p.Prolog), seconds(p.Run), seconds(p.RunEnd))
+	}
+	return "<VM>" + b.String() + "</HISTORY_RECORDS></VM>"
 }

@@ -32,6 +32,7 @@ func run(args []string, out io.Writer) error {
 	flags.StringVar(&o.Save, "save", "", "folder for scenarios of what goes wrong")
 	flags.IntVar(&o.Jobs, "jobs", 1, "how many seeds at a time")
 	flags.Uint64Var(&o.Step, "step", 1, "every how many seeds; -first 2 -step 3: those under Pacemaker")
+	flags.BoolVar(&o.Whole, "whole", false, "do not shorten the scenario of a failure: a shorter one may fail for another reason")
 	var file string
 	flags.StringVar(&file, "scenario", "", "replay this scenario with all events, instead of seeds")
 	flags.StringVar(&file, "story", "", "the same")

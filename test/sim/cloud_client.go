@@ -1,0 +1,144 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// onedOf implements restart.Cloud for the daemon of one node. Unlike those of xmlrpc.go its calls take time, so a
+// fault can strike between two of them.
+type onedOf struct {
+	c *cloud
+	d *daemon
+}
+
+// call takes the time of a call, and then carries it out if the front-end runs on this node.
+func (o onedOf) call(ctx context.Context, do func() error) error {
+	w := o.c.w
+	processOf(ctx).sleep(w.between(2*time.Millisecond, 20*time.Millisecond))
+	if !w.onedResponds(o.d.n) {
+		return errors.New("connection refused")
+	}
+	if err := spanOf(ctx).Err(); err != nil {
+		return err
+	}
+	err := do()
+	if refusal, is := errors.AsType[*xmlrpc.Refusal](err); is && refusal.Code == xmlrpc.CodeAuthorization {
+		return fmt.Errorf("%w: %w", oned.ErrNotPermitted, err) // as the real client does
+	}
+	return err
+}
+
+// run is call for something that oned never refuses.
+func (o onedOf) run(ctx context.Context, do func()) error {
+	return o.call(ctx, func() error {
+		do()
+		return nil
+	})
+}
+
+func (o onedOf) Offers(ctx context.Context) (all []oned.Offer, err error) {
+	err = o.run(ctx, func() {
+		for _, h := range o.c.hosts {
+			if !h.n.witness {
+				all = append(all, o.c.offer(h))
+			}
+		}
+	})
+	return all, err
+}
+
+func (o onedOf) VMs(ctx context.Context) (all []oned.VM, err error) {
+	err = o.run(ctx, func() {
+		for _, g := range o.c.vms {
+			if g.d.State == oned.StateDone {
+				continue
+			}
+			all = append(all, oned.VM{
+				ID: g.id, Name: g.name(), State: g.d.State, LCM: g.d.LCM, Resched: g.d.Resched, Lock: g.d.Lock,
+				Host: g.last().Host, HostID: g.last().HostID, Action: g.last().Action,
+			})
+		}
+	})
+	return all, err
+}
+
+func (o onedOf) Details(ctx context.Context, vm int) (d oned.Details, err error) {
+	err = o.run(ctx, func() { d = cloneDetails(o.c.vms[vm].d) })
+	return d, err
+}
+
+func (o onedOf) SharedDatastores(ctx context.Context) (map[int]bool, error) {
+	return map[int]bool{0: true}, o.run(ctx, func() {})
+}
+
+func (o onedOf) GroupRules(ctx context.Context) (map[int]oned.Rules, error) {
+	return nil, o.run(ctx, func() {})
+}
+
+func (o onedOf) SetHost(ctx context.Context, host int, status oned.HostStatus) error {
+	return o.run(ctx, func() { o.c.setHost(o.c.hosts[host], status) })
+}
+
+func (o onedOf) MarkLost(ctx context.Context, host int, lost bool) error {
+	return o.setMark(ctx, host, markLost, lost)
+}
+
+func (o onedOf) MarkDrained(ctx context.Context, host int, drained bool) error {
+	return o.setMark(ctx, host, markDrained, drained)
+}
+
+func (o onedOf) setMark(ctx context.Context, host int, name string, set bool) error {
+	value := ""
+	if set {
+		value = "yes"
+	}
+	return o.run(ctx, func() { o.c.mark(o.c.hosts[host], name, value) })
+}
+
+// ReportLost has no effect for a host that is offline, because monitord drops its messages.
+func (o onedOf) ReportLost(ctx context.Context, host int, others []int) error {
+	return o.run(ctx, func() {
+		if o.c.hosts[host].state == oned.HostOffline {
+			return
+		}
+		for _, g := range o.c.vms {
+			if g.last().HostID == host && g.d.LCM == oned.LCMRunning && !slices.Contains(others, g.id) {
+				g.set(oned.LCMUnknown)
+			}
+		}
+	})
+}
+
+func (o onedOf) ReportRunning(ctx context.Context, host, vm int, _ string) error {
+	return o.run(ctx, func() {
+		g := o.c.vms[vm]
+		if g.last().HostID == host && o.c.hosts[host].state != oned.HostOffline {
+			o.c.reported(g, true)
+		}
+	})
+}
+
+func (o onedOf) Migrate(ctx context.Context, vm, host int) error {
+	return o.call(ctx, func() error { return o.c.migrate(o.c.vms[vm], o.c.hosts[host]) })
+}
+
+func (o onedOf) Recover(ctx context.Context, vm int, how oned.Recovery) error {
+	return o.call(ctx, func() error { return o.c.recoverVM(o.c.vms[vm], how) })
+}
+
+func (o onedOf) Act(ctx context.Context, vm int, action string) error {
+	return o.call(ctx, func() error { return o.c.act(o.c.vms[vm], action) })
+}
+
+func (o onedOf) Lock(ctx context.Context, vm int, level oned.Lock) error {
+	return o.call(ctx, func() error { return o.c.setLock(o.c.vms[vm], level) })
+}
+
+func (o onedOf) Unlock(ctx context.Context, vm int) error { return o.Lock(ctx, vm, oned.Unlocked) }

@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// driverStart is how long a driver needs until it runs ssh.
+	driverStart = 500 * time.Millisecond
+	// loginPatience is how long ssh tries to reach a host. The driver continues if the host is back by then.
+	loginPatience = 127 * time.Second
+	loginRetry    = 500 * time.Millisecond
+	// sshdDelay is how long after its power-on a machine lets the front-end log in. Real ones need longer.
+	sshdDelay = 16 * time.Second
+)
+
+// session is the ssh process of a driver.
+type session struct {
+	front  frontEnd      // it ends with this container
+	opens  time.Duration // before that there is no process to kill
+	killed bool
+}
+
+// drive lets a driver log in to a host, and do its work there after a delay. done gets the result, unless the VM has
+// changed meanwhile. The work is done even then. A driver exits with the front-end that started it, and the next
+// front-end repeats nothing. A driver whose ssh is killed often crashes, and never responds.
+func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
+	s := &session{front: c.front(), opens: c.w.now + min(after, driverStart)}
+	h.sessions = append(h.sessions, s)
+	turn, until := g.turn, c.w.now+loginPatience
+	var try func()
+	try = func() {
+		front := c.front()
+		failed := s.killed || c.w.now > until
+		mayBePaused := front.n == nil && c.w.now < until+loginPatience
+		isConnecting := front == s.front && !failed && !c.reaches(h.n)
+		if mayBePaused || isConnecting {
+			c.w.at(loginRetry, try)
+			return
+		}
+		h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
+		switch {
+		case front != s.front:
+			if g.turn == turn {
+				g.driverLost()
+			}
+		case s.killed && (c.muteDrivers || c.w.chance(0.5)):
+			c.w.say("the driver of %s never responds", g.name())
+		default:
+			ok := !failed && work(h.n)
+			if g.turn == turn {
+				done(ok)
+			}
+		}
+	}
+	c.w.at(after, try)
+}
+
+// endLogins kills the ssh processes for a host in the front-end's container, and returns their number.
+func (c *cloud) endLogins(h *cloudHost) int {
+	found := 0
+	for _, s := range h.sessions {
+		if s.front == c.front() && s.opens <= c.w.now && !s.killed {
+			s.killed = true
+			found++
+		}
+	}
+	return found
+}

@@ -1,0 +1,341 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// The states of an active VM that the model uses beside those of package oned.
+const (
+	lcmMigrate          = 4
+	lcmShutdown         = 12
+	lcmShutdownPoweroff = 18
+	lcmBootUnknown      = 19
+	lcmBootPoweroff     = 20
+	lcmBootFailure      = 36
+	lcmPrologUnknown    = 60
+	lcmBackup           = 69
+)
+
+const (
+	deployTime = time.Second
+	// slowOperation is how long a shutdown, a migration and the operations of users take.
+	slowOperation = 3 * time.Second
+	// migrationEnd is how long the driver on the source needs to report a VM that has arrived on its target.
+	migrationEnd = 500 * time.Millisecond
+	// reviveAfter is how long after its end OpenNebula ignores a report that a VM runs.
+	reviveAfter = 30 * time.Second
+)
+
+func (g *guest) last() *oned.Placement { return &g.d.Placements[len(g.d.Placements)-1] }
+
+func (g *guest) stateName() string { return oned.StateName(g.d.State, g.d.LCM) }
+
+// set gives the VM an active state.
+func (g *guest) set(lcm int) {
+	g.d.State, g.d.LCM = oned.StateActive, lcm
+	g.turn++
+}
+
+// rest gives the VM a state that is not active.
+func (g *guest) rest(state int) {
+	g.d.State, g.d.LCM = state, 0
+	g.turn++
+}
+
+// isIdle reports whether the VM is active, and no operation is in progress.
+func (g *guest) isIdle() bool { return g.d.LCM == oned.LCMRunning || g.d.LCM == oned.LCMUnknown }
+
+// moveTo adds a record to the VM's history.
+func (c *cloud) moveTo(g *guest, n *node) {
+	const kept = 3
+	earlier := slices.Clone(g.d.Placements[max(0, len(g.d.Placements)-kept):])
+	g.d.Placements = append(earlier, oned.Placement{Host: string(n.name), HostID: n.id, Driver: "ceph", Start: c.w.wall()})
+	c.hosts[n.id].heardAt = c.w.now
+}
+
+// previousHost returns the host of the VM's last record but one.
+func (c *cloud) previousHost(g *guest) *cloudHost {
+	return c.hosts[g.d.Placements[len(g.d.Placements)-2].HostID]
+}
+
+func refuse(format string, args ...any) error {
+	return &xmlrpc.Refusal{Text: fmt.Sprintf(format, args...)}
+}
+
+// permits returns an error if the VM's lock forbids an operation. A lock also binds oneadmin. needs is the level of
+// permission that the operation needs, and a lock forbids its own level and the higher ones.
+func (g *guest) permits(needs oned.Lock) error {
+	if g.d.Lock == oned.Unlocked || g.d.Lock > needs {
+		return nil
+	}
+	return &xmlrpc.Refusal{Code: xmlrpc.CodeAuthorization, Text: fmt.Sprintf("VM [%d] is locked", g.id)}
+}
+
+// setLock carries out one.vm.lock, which fails for a VM that is locked, and one.vm.unlock.
+func (c *cloud) setLock(g *guest, level oned.Lock) error {
+	switch {
+	case level == oned.Unlocked:
+		c.w.note(eventCloud, "%s is unlocked", g.name())
+	case g.d.Lock != oned.Unlocked:
+		return refuse("VM [%d] is already locked", g.id)
+	default:
+		c.w.note(eventCloud, "%s is locked: %s", g.name(), level)
+	}
+	g.d.Lock = level
+	return nil
+}
+
+// boot has a driver start the VM on its host.
+func (c *cloud) boot(g *guest, lcm int, takes time.Duration) {
+	g.set(lcm)
+	if lcm != lcmBootUnknown {
+		g.last().Run = c.w.wall()
+	}
+	c.drive(g, c.hostOf(g), takes, func(n *node) bool { return c.start(g, n) }, g.booted)
+}
+
+func (g *guest) booted(ok bool) {
+	switch {
+	case ok:
+		g.set(oned.LCMRunning)
+	case g.d.LCM == lcmBootUnknown:
+		g.set(oned.LCMUnknown)
+	case g.d.LCM == lcmBootPoweroff:
+		g.rest(oned.StatePoweroff)
+	default:
+		g.set(lcmBootFailure)
+	}
+}
+
+// reported handles a report of the VM's host.
+func (c *cloud) reported(g *guest, runs bool) {
+	switch {
+	case !runs && g.isIdle():
+		g.rest(oned.StatePoweroff)
+		g.last().Action, g.last().RunEnd = oned.ActionMonitor, c.w.wall()
+	case !runs && (g.d.LCM == lcmShutdown || g.d.LCM == lcmShutdownPoweroff):
+		c.hasShutDown(g, true)
+	case runs && g.d.LCM == oned.LCMUnknown:
+		g.set(oned.LCMRunning)
+	case runs && g.d.State == oned.StatePoweroff && c.w.wall().Sub(g.last().RunEnd) >= reviveAfter:
+		c.moveTo(g, c.hostOf(g).n)
+		g.last().Run = c.w.wall()
+		g.set(oned.LCMRunning)
+	}
+}
+
+// act carries out one.vm.action.
+func (c *cloud) act(g *guest, action string) error {
+	needs := oned.LockManage
+	if action == "resched" || action == "unresched" {
+		needs = oned.LockAdmin
+	}
+	if err := g.permits(needs); err != nil {
+		return err
+	}
+	c.excuseByLie(g)
+	isPowerOff := action == "poweroff" || action == "poweroff-hard"
+	switch {
+	case action == "resume" && (g.d.State == oned.StatePoweroff || g.d.LCM == oned.LCMUnknown):
+		c.resume(g, deployTime)
+	case isPowerOff && (g.isIdle() || g.d.LCM == lcmShutdownPoweroff):
+		g.last().Action = oned.ActionPoweroff
+		c.shutDown(g, lcmShutdownPoweroff)
+	case action == "resched" && g.isIdle():
+		g.d.Resched = true
+		c.w.at(slowOperation, func() { c.schedule(g) })
+	case action == "unresched":
+		g.d.Resched = false
+	default:
+		return refuse("%s is not available for state %s", action, g.stateName())
+	}
+	return nil
+}
+
+func (c *cloud) resume(g *guest, takes time.Duration) {
+	if g.d.LCM == oned.LCMUnknown {
+		c.boot(g, lcmBootUnknown, takes)
+		return
+	}
+	c.moveTo(g, c.hostOf(g).n)
+	c.boot(g, lcmBootPoweroff, takes)
+}
+
+// shutDown has a driver shut the VM down. lcm says whether it is powered off or terminated.
+func (c *cloud) shutDown(g *guest, lcm int) {
+	g.set(lcm)
+	work := func(n *node) bool {
+		c.w.note(eventGuest, "%s shuts down on %s", g.name(), n.name)
+		c.endCopy(g, n)
+		return true
+	}
+	c.drive(g, c.hostOf(g), slowOperation, work, func(ok bool) { c.hasShutDown(g, ok) })
+}
+
+func (c *cloud) hasShutDown(g *guest, ok bool) {
+	switch {
+	case !ok:
+		g.set(oned.LCMRunning)
+	case g.d.LCM == lcmShutdown:
+		c.remove(g)
+	default:
+		g.rest(oned.StatePoweroff)
+		g.last().RunEnd = c.w.wall()
+	}
+}
+
+// schedule is OpenNebula's scheduler for a VM that is to leave its host.
+func (c *cloud) schedule(g *guest) {
+	if !g.d.Resched {
+		return
+	}
+	from := c.hostOf(g)
+	to := slices.IndexFunc(c.hosts, func(h *cloudHost) bool { return h != from && c.takesGuests(h) })
+	if to < 0 || !g.isIdle() || g.permits(oned.LockAdmin) != nil {
+		c.w.at(slowOperation, func() { c.schedule(g) })
+		return
+	}
+	g.d.Resched = false
+	if g.d.LCM == oned.LCMUnknown {
+		c.redeploy(g, c.hosts[to])
+		return
+	}
+	c.migrateLive(g, c.hosts[to])
+}
+
+// migrate carries out one.vm.migrate for a VM whose host is lost.
+func (c *cloud) migrate(g *guest, to *cloudHost) error {
+	if err := g.permits(oned.LockAdmin); err != nil {
+		return err
+	}
+	switch {
+	case g.d.LCM != oned.LCMUnknown || c.hostOf(g) == to:
+		return refuse("migrate is not available for state %s on %s", g.stateName(), g.last().Host)
+	case c.offer(to).Free.Memory < guestMemory:
+		return refuse("not enough memory on %s", to.n.name)
+	}
+	c.excuseByLie(g)
+	c.redeploy(g, to)
+	return nil
+}
+
+// redeploy starts a VM in the state UNKNOWN on another host.
+func (c *cloud) redeploy(g *guest, to *cloudHost) {
+	c.moveTo(g, to.n)
+	front := c.front()
+	c.w.at(c.w.between(0, 100*time.Millisecond), func() { // the VM is UNKNOWN on its new host until then
+		if c.front() == front && g.d.LCM == oned.LCMUnknown {
+			c.prolog(g)
+		}
+	})
+}
+
+func (c *cloud) prolog(g *guest) {
+	g.set(lcmPrologUnknown)
+	g.last().Prolog = c.w.wall()
+	c.drive(g, c.hostOf(g), deployTime/4, func(*node) bool { return true }, func(bool) { c.boot(g, oned.LCMBoot, deployTime) })
+}
+
+// migrateLive moves a VM that runs. The driver works on the source. If the source fails after the VM has arrived,
+// OpenNebula takes the migration for failed, and lists the VM on a host that does not run it.
+func (c *cloud) migrateLive(g *guest, to *cloudHost) {
+	from := c.hostOf(g)
+	c.moveTo(g, to.n)
+	g.set(lcmMigrate)
+	turn := g.turn
+	transfer := func(*node) bool {
+		if !g.runsOn(from.n) || !c.reaches(to.n) || g.turn != turn {
+			return false
+		}
+		c.w.note(eventGuest, "%s migrates to %s", g.name(), to.n.name)
+		c.moveCopy(g, from.n, to.n)
+		return true
+	}
+	c.drive(g, from, slowOperation, transfer, func(arrived bool) {
+		if arrived {
+			c.reportArrival(g, from)
+		} else {
+			c.migrated(g, false)
+		}
+	})
+}
+
+func (c *cloud) reportArrival(g *guest, from *cloudHost) {
+	front := c.front()
+	life, turn := from.n.life, g.turn
+	c.w.at(migrationEnd, func() {
+		connectionBroke := !from.n.power || from.n.life != life
+		switch {
+		case g.turn != turn:
+		case c.front() != front:
+			g.driverLost()
+		default:
+			c.migrated(g, !connectionBroke)
+		}
+	})
+}
+
+// migrated ends a live migration. After a failure the database has the VM on its source again.
+func (c *cloud) migrated(g *guest, ok bool) {
+	if !ok {
+		if g.runsOn(c.hostOf(g).n) {
+			g.byHand = afterFailedMigration
+		}
+		c.moveTo(g, c.previousHost(g).n)
+	}
+	g.last().Run = c.w.wall()
+	g.set(oned.LCMRunning)
+}
+
+// recoverVM carries out one.vm.recover.
+func (c *cloud) recoverVM(g *guest, how oned.Recovery) error {
+	if err := g.permits(oned.LockAdmin); err != nil {
+		return err
+	}
+	if g.d.State != oned.StateActive || how == oned.RecoverRecreate {
+		return refuse("recover is not available for state %s", g.stateName())
+	}
+	c.excuseByLie(g)
+	if how == oned.RecoverRetry {
+		c.retry(g)
+		return nil
+	}
+	ok := how == oned.RecoverSuccess
+	switch g.d.LCM {
+	case oned.LCMRunning, oned.LCMUnknown:
+	case lcmMigrate:
+		c.migrated(g, ok)
+	case lcmShutdown, lcmShutdownPoweroff:
+		c.hasShutDown(g, ok)
+	case lcmPrologUnknown:
+		if ok {
+			c.boot(g, oned.LCMBoot, deployTime)
+		} else {
+			g.booted(false)
+		}
+	case lcmBackup:
+		g.set(oned.LCMRunning)
+	default:
+		g.booted(ok)
+	}
+	return nil
+}
+
+// retry runs the driver of the VM's state again.
+func (c *cloud) retry(g *guest) {
+	switch g.d.LCM {
+	case lcmPrologUnknown:
+		c.prolog(g)
+	case oned.LCMBoot, lcmBootFailure:
+		c.boot(g, oned.LCMBoot, deployTime)
+	case lcmBootUnknown, lcmBootPoweroff:
+		c.boot(g, g.d.LCM, deployTime)
+	case lcmShutdown, lcmShutdownPoweroff:
+		c.shutDown(g, g.d.LCM)
+	}
+}

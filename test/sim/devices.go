@@ -1,0 +1,205 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/operate/power"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
+)
+
+// A daemon uses the fence devices through the product's own reader, checks and levels. bmc.go and outlets.go are the
+// devices.
+
+// The values of Shape.Devices.
+const (
+	onlyBMC       = ""
+	bmcAndOutlets = "bmc+outlets"
+	onlyOutlets   = "outlets"
+)
+
+const (
+	// The first check of the devices follows within firstDeviceCheck, and the others about every deviceCheckEvery. The
+	// product's own loop can't be used, because its pauses are not drawn from the seed.
+	firstDeviceCheck = 2 * time.Second
+	deviceCheckEvery = 30 * time.Second
+	// deviceLimit is the `limit` of an outlet.
+	deviceLimit = 10 * time.Second
+	// readingLasts is how long keepone may act on a reading of off before it reads the device again.
+	readingLasts = 15 * time.Second
+)
+
+// fenceDevices are the parts of a daemon that use fence devices.
+type fenceDevices struct {
+	reader   *fence.Reader
+	checks   *readiness.BMCs
+	power    *power.Switch
+	checkNow chan struct{} // 1: an operator runs `keepone fence check`
+}
+
+// deviceSpec returns the fence devices of a machine in the cluster document.
+func deviceSpec(shape Shape, id int, address string) *core.BMCSpec {
+	spec := &core.BMCSpec{}
+	if shape.Devices != onlyOutlets {
+		spec.Address, spec.GUID = address, guidOf(id)
+	}
+	if shape.Devices != onlyBMC {
+		outlet := core.FenceDevice{Agent: "fence_apc_snmp", Level: 1, Limit: deviceLimit, Tested: true}
+		spec.Devices = []core.FenceDevice{outlet, outlet}
+	}
+	return spec
+}
+
+// connectDevices connects them as keeponed does.
+func (d *daemon) connectDevices() {
+	log := slog.New(traceHandler{d.n})
+	reader := fence.NewReader(func(name core.NodeName, spec core.BMCSpec) (fence.Handle, error) {
+		return d.n.openDevices(d.n.w.names[name], spec), nil
+	})
+	machines := readiness.NewMachines(d.n.name, d.observer.LastHeard, d.askMachine, log)
+	reader.Know(machines)
+	d.devices = fenceDevices{
+		reader:   reader,
+		checks:   readiness.NewBMCs(d.n.name, reader, machines, agentParts{d}.Watch, func() { nudge(d.reportNow); d.stir() }),
+		power:    power.New(func() core.State { return *d.state() }, reader, log),
+		checkNow: make(chan struct{}, 1),
+	}
+	reader.Update(d.state().Spec.Machines())
+	d.run(func(p *process) { d.devices.power.Run(p.ctx(p.within(0))) })
+	d.run(d.checkDevices)
+}
+
+func (d *daemon) checkDevices(p *process) {
+	ctx := p.ctx(p.within(0))
+	pause := p.w.between(0, firstDeviceCheck)
+	for {
+		_, _ = clock.Wait(ctx, pause, d.devices.checkNow) // ctx never ends
+		d.devices.checks.CheckNow(ctx)
+		pause = p.w.between(deviceCheckEvery/2, deviceCheckEvery*3/2)
+	}
+}
+
+// askMachine returns the system UUID of a member. It implements readiness.Call.
+func (d *daemon) askMachine(_ context.Context, name core.NodeName, _ string, _, out any) error {
+	m := d.n.w.names[name]
+	if m.daemon == nil || (m != d.n && !d.n.w.net.connected(d.n, m)) {
+		return errors.New("no response")
+	}
+	out.(*readiness.Machine).UUID = guidOf(m.id)
+	return nil
+}
+
+// openDevices is fence.Open.
+func (n *node) openDevices(target *node, spec core.BMCSpec) fence.Handle {
+	bmc := bmcHandle{target}
+	if len(spec.Devices) == 0 {
+		return bmc
+	}
+	var levels []fence.Level
+	if spec.Address != "" {
+		levels = append(levels, fence.Level{Devices: []fence.Device{bmc}, Identity: bmc.Identity})
+	}
+	levels = append(levels, fence.Level{Devices: []fence.Device{outlet{target, 0}, outlet{target, 1}}})
+	return fence.OpenLevels(spec.GUID, n.read, levels...)
+}
+
+// readOff notes that a device has reported a machine as off.
+func (n *node) readOff() {
+	if n.power {
+		n.belied, n.beliedAt = true, n.w.now
+	}
+}
+
+// seemsOff reports whether the machine is on, and a reading of off is recent enough for keepone to act on it.
+func (n *node) seemsOff() bool { return n.belied && n.w.now-n.beliedAt <= readingLasts }
+
+// deviceProblem reports whether the last check of some daemon has found the machine's devices unusable.
+func (w *World) deviceProblem(n *node) bool {
+	spec := []core.NodeSpec{{Name: n.name, BMC: &core.BMCSpec{}}}
+	for _, m := range w.nodes {
+		if m.daemon != nil && m.daemon.devices.checks.Problems(spec)[n.name] != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// devicesWork reports whether a machine can be powered off promptly. keepone may distrust a device that was wrong
+// until its next check, and leaves out one that has failed for a while.
+func (w *World) devicesWork(n *node) bool {
+	if n.deviceRepairedAt > 0 && (w.deviceProblem(n) || w.levelsRest(n)) {
+		return false
+	}
+	return n.bmc.well() && n.pdu.well()
+}
+
+// levelsRest reports whether a level of a machine's devices may still be left out after a failure.
+func (w *World) levelsRest(n *node) bool {
+	const rest = 30 * time.Second
+	return w.shape.Devices == bmcAndOutlets && w.now-n.deviceRepairedAt < rest
+}
+
+// canProveOff is devicesWork for a machine that is off. Its devices may be slow, within their timeouts.
+func (w *World) canProveOff(n *node) bool {
+	bmc, pdu := *n.bmc, n.pdu
+	bmc.slow, pdu.slow = 0, 0
+	distrusted := n.deviceRepairedAt > 0 && w.deviceProblem(n)
+	// Its outlets are still on, and are not switched off while it may only be slower to boot than the other machines.
+	mayBoot := w.shape.Devices == onlyOutlets && !pdu.isCut() && w.afterOutage(n)
+	return bmc.well() && pdu.well() && !distrusted && !mayBoot
+}
+
+// recheckDevices is an operator who runs `keepone fence check` after the repair of a device.
+func (w *World) recheckDevices() {
+	for _, n := range w.machines() {
+		if !w.deviceProblem(n) {
+			continue
+		}
+		for _, m := range w.nodes {
+			if d := m.daemon; d != nil {
+				nudge(d.devices.checkNow)
+				d.stir()
+			}
+		}
+		return
+	}
+}
+
+// bmcHandle is the BMC of a machine for whichever process calls it. It implements fence.Handle and fence.Device.
+type bmcHandle struct{ n *node }
+
+func (h bmcHandle) line(ctx context.Context) line { return line{processOf(ctx), spanOf(ctx), h.n.bmc} }
+
+func (h bmcHandle) Power(ctx context.Context) (ipmi.Reading, error) { return h.line(ctx).Power(ctx) }
+func (h bmcHandle) Off(ctx context.Context) error                   { return h.line(ctx).Off(ctx) }
+func (h bmcHandle) On(ctx context.Context) error                    { return h.line(ctx).On(ctx) }
+func (h bmcHandle) Identity(ctx context.Context) (string, error)    { return h.line(ctx).Identity(ctx) }
+func (bmcHandle) Close() error                                      { return nil }
+func (bmcHandle) String() string                                    { return "BMC" }
+
+func (h bmcHandle) Check(ctx context.Context) (ipmi.Report, error) {
+	guid, err := h.Identity(ctx)
+	if err != nil {
+		return ipmi.Report{}, err
+	}
+	reading, err := h.Power(ctx)
+	return ipmi.Report{GUID: guid, Power: reading}, err
+}
+
+func (h bmcHandle) IsOn(ctx context.Context) (bool, error) {
+	reading, err := h.Power(ctx)
+	return reading.State != ipmi.Off, err
+}
+
+func (h bmcHandle) Switch(ctx context.Context, on bool) error {
+	if on {
+		return h.On(ctx)
+	}
+	return h.Off(ctx)
+}

@@ -1,0 +1,268 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+const (
+	// restartBound is how long a VM that could run may be down. It races the readings of a slow fence device, the boot
+	// of a host, and OpenNebula's refusal to revive a VM that has just ended.
+	restartBound = 2 * time.Minute
+	// noticeBound is how long a VM may be down before the status names it.
+	noticeBound = 2 * time.Minute
+)
+
+// guestWatch is what the checks remember about a VM.
+type guestWatch struct {
+	byHand       handwork
+	lostWithHost bool          // a machine that it was active on has lost its power since it last ran well
+	couldRun     time.Duration // since then it is down although it could run; 0: it runs, or it can't
+	unnoticed    time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
+}
+
+// checkStart checks that a VM that starts runs nowhere else (I3), and was not deleted.
+func (c *cloud) checkStart(g *guest, n *node) {
+	for _, other := range g.copies {
+		if other.runs() && !other.disowned {
+			c.w.checks.breaks("I3: %s starts on %s, and runs on %s", g.name(), n.name, other.n.name)
+		}
+	}
+	if g.deleted {
+		c.w.checks.breaks("%s starts on %s, and its user has deleted it", g.name(), n.name)
+	}
+}
+
+// checkOpen checks that no two VMs have one disk open for writing.
+func (c *cloud) checkOpen(g *guest, disk string) {
+	if other := c.writerOf(disk, g); other != nil {
+		c.w.checks.breaks("I6: %s opens %s for writing, and %s has it open on %v", g.name(), disk, other.name(), other.copiesOf())
+	}
+}
+
+// writerOf returns a VM that has a disk open, or nil. It leaves one VM out.
+func (c *cloud) writerOf(disk string, except *guest) *guest {
+	for _, g := range c.vms {
+		for _, p := range g.copies {
+			if g != except && p.runs() && slices.Contains(p.disks, disk) {
+				return g
+			}
+		}
+	}
+	return nil
+}
+
+// checkCutOff checks that a process that is about to be blocklisted does not run.
+func (c *cloud) checkCutOff(g *guest, p *guestCopy) {
+	c.excuseByLie(g)
+	if p.runs() && !p.disowned {
+		c.w.checks.breaks("%s runs on %s, and is cut off from its disk", g.name(), p.n.name)
+	}
+}
+
+// excuseByLie is called for each command about a VM. It excuses only the processes of this VM on machines whose fence
+// device lies now. A command after the lie, or a further copy, is checked as always.
+func (c *cloud) excuseByLie(g *guest) {
+	for _, p := range g.copies {
+		if p.runs() && p.n.seemsOff() {
+			p.disowned = true
+			g.byHand = afterLie
+		}
+	}
+}
+
+// checkHostIsBack checks a host that keepone takes for usable again.
+func (c *cloud) checkHostIsBack(h *cloudHost) {
+	hasBooted := h.n.alive() && c.w.now >= h.logins
+	if hasBooted && h.state == oned.HostMonitored && !h.hasAgent() {
+		c.w.checks.breaks("%s is in use again, and has no monitoring agent", h.n.name)
+	}
+}
+
+// powerLost notes the VMs that are lost with a machine.
+func (c *cloud) powerLost(n *node) {
+	if c == nil {
+		return
+	}
+	for _, g := range c.vms {
+		listed := g.d.State == oned.StateActive && c.hostOf(g).n == n
+		if listed || g.runsOn(n) {
+			g.lostWithHost = true
+		}
+	}
+}
+
+// runsAsListed reports whether the VM runs once, on the host and with the disks that the database has for it.
+func (c *cloud) runsAsListed(g *guest) bool {
+	p := g.copyOn(c.hostOf(g).n)
+	return p != nil && len(g.copiesOf()) == 1 && slices.Equal(p.disks, g.d.Needs.Images)
+}
+
+// runsWell is runsAsListed for a VM on which no operation is in progress.
+func (c *cloud) runsWell(g *guest) bool { return g.d.LCM == oned.LCMRunning && c.runsAsListed(g) }
+
+// isSettled reports whether the VM is as its user wants it. OpenNebula may not have noticed yet that it runs.
+func (c *cloud) isSettled(g *guest) bool {
+	if g.terminated {
+		return g.d.State == oned.StateDone && len(g.copiesOf()) == 0
+	}
+	return c.runsAsListed(g) && (g.isIdle() || g.byHand == noHandwork)
+}
+
+// checkGuests checks that each VM that is down runs again if it can, and is named in the status if it does not.
+func (c *cloud) checkGuests() {
+	w := c.w
+	state := w.raft.newest()
+	compared := !state.Services[service(0)].TurnedBack.Pending() && w.ceph.images[0].order == ""
+	atWork := w.serves(0) && w.hasLeader()
+	for _, g := range c.vms {
+		if g.terminated || len(g.copiesOf()) > 0 {
+			g.couldRun, g.unnoticed = 0, 0
+			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
+			if isConfirmed && c.runsWell(g) {
+				g.guestWatch = guestWatch{}
+				g.copyOn(c.hostOf(g).n).disowned = false
+			}
+			continue
+		}
+		attended := atWork && !state.Maintenance.On && w.plan() == ""
+		if w.hasLasted(&g.couldRun, attended && compared && c.couldRestart(g), restartBound) {
+			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
+		}
+		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice(), noticeBound) {
+			g.unnoticed = 0
+			if !c.namedInStatus()(g) {
+				w.checks.stalls("%s, and the status has not named it within %s", c.standing(g), noticeBound)
+			}
+		}
+	}
+}
+
+// hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.
+func (w *World) hasLasted(since *time.Duration, condition bool, bound time.Duration) bool {
+	switch {
+	case !condition:
+		*since = 0
+	case *since == 0:
+		*since = w.now
+	}
+	return condition && w.now-*since > bound
+}
+
+// couldRestart reports whether keepone has everything that it needs to start a VM that is down. It uses the truth,
+// and not what keepone believes.
+func (c *cloud) couldRestart(g *guest) bool {
+	if g.byHand != noHandwork || !c.w.faults.onlyHarmless() {
+		return false
+	}
+	for _, h := range c.hosts {
+		if h.n.belied || (!h.n.power && !c.w.canProveOff(h.n)) {
+			return false
+		}
+		isRunningNode := h.n.power && !h.n.outside
+		if isRunningNode && (!h.n.prompt() || !c.w.isMember(h.n)) {
+			return false
+		}
+	}
+	if own := c.hostOf(g).n; own.power {
+		return c.reaches(own)
+	}
+	return slices.ContainsFunc(c.hosts, c.takesGuests)
+}
+
+// isRestarting reports whether some VM is down that could run.
+func (c *cloud) isRestarting() bool {
+	return c != nil && slices.ContainsFunc(c.vms, func(g *guest) bool { return g.couldRun > 0 })
+}
+
+// anyDown reports whether some VM is down that its user wants to run.
+func (c *cloud) anyDown() bool {
+	return c != nil && slices.ContainsFunc(c.vms, func(g *guest) bool { return !g.terminated && len(g.copiesOf()) == 0 })
+}
+
+// status returns what `keepone status` shows. The cluster has a leader, and the front-end runs.
+func (w *World) status() report.Status {
+	leader := w.raft.leader
+	state := *leader.daemon.state()
+	facts := op.Facts{
+		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
+		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
+	}
+	for _, n := range w.nodes {
+		if n.daemon != nil {
+			var own op.Own
+			opennebula.OwnRepairs.Set(&own.Extra, n.daemon.frontEnd.RepairsLeft())
+			facts.Own[n.name] = own
+		}
+	}
+	return report.NewStatus(op.Snapshot{State: state, Facts: facts}, []report.Feature{opennebula.Status})
+}
+
+// namedInStatus returns a function that reports whether a problem of the present status names a VM. A long list is
+// abbreviated there, so a VM also counts if the JSON lists it, or if the status refers to the list of repairs.
+func (c *cloud) namedInStatus() func(*guest) bool {
+	status := c.w.status()
+	var words []string
+	var listed []int
+	hasRepairs := false
+	for _, p := range status.Problems {
+		words = append(words, strings.FieldsFunc(p.Text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
+		hasRepairs = hasRepairs || p.Kind == "repair"
+	}
+	for _, h := range opennebula.LostHosts.Of(status.Extra) {
+		for _, wait := range h.Waits {
+			if len(wait.Names) > 0 && slices.Contains(words, wait.Names[0]) {
+				listed = append(listed, wait.VMs...)
+			}
+		}
+	}
+	return func(g *guest) bool {
+		return slices.Contains(words, g.name()) || slices.Contains(listed, g.id) || (hasRepairs && g.byHand == afterRollback)
+	}
+}
+
+// standing describes a VM that is not settled.
+func (c *cloud) standing(g *guest) string {
+	is := "is down"
+	if on := g.copiesOf(); len(on) > 0 {
+		is = fmt.Sprint("runs on ", on)
+	}
+	return fmt.Sprintf("%s %s (%s on %s)", g.name(), is, g.stateName(), g.last().Host)
+}
+
+// unsettled returns what is still wrong with the VMs and their hosts, or "".
+func (c *cloud) unsettled() string {
+	if c == nil {
+		return ""
+	}
+	for _, g := range c.vms {
+		if !c.isSettled(g) {
+			return c.standing(g)
+		}
+		if g.d.Lock != g.lock && !g.terminated {
+			return fmt.Sprintf("%s has the lock %s, and its user has set %s", g.name(), g.d.Lock, g.lock)
+		}
+	}
+	if c.w.raft.newest().Services[service(0)].TurnedBack.Pending() {
+		return "the VMs were not compared with the database"
+	}
+	for _, h := range c.hosts {
+		if h.state != oned.HostMonitored {
+			return fmt.Sprintf("host %s is %s", h.n.name, h.state)
+		}
+		loss, _ := opennebula.Losses.Get(c.w.raft.newest(), opennebula.LossKey(service(0), h.n.name))
+		if loss.Value.Open {
+			return fmt.Sprintf("the loss of %s is still open", h.n.name)
+		}
+	}
+	return ""
+}

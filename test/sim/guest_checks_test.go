@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// The tests of this file do wrong what keepone does right. The simulator's check for that must fail.
+
+// guestWorld returns a cluster of three nodes whose front-end runs on n2. vm4 and vm5 run on n3.
+func guestWorld(t *testing.T, acts string, until time.Duration) *World {
+	t.Helper()
+	return play(t, "guests 2\nprefer one n2\n"+acts+"\nrun "+until.String()).World
+}
+
+func wantStalled(t *testing.T, w *World, what string) {
+	t.Helper()
+	if !strings.Contains(w.checks.stalled, what) {
+		t.Errorf("not noticed: %s; stalled %q", what, w.checks.stalled)
+	}
+}
+
+// moveByForce has OpenNebula start a VM on n1, as if its host were lost.
+func moveByForce(t *testing.T, w *World, g *guest) {
+	t.Helper()
+	g.set(oned.LCMUnknown)
+	if err := w.cloud.migrate(g, w.cloud.hosts[0]); err != nil {
+		t.Fatal(err)
+	}
+	w.Run(w.now + 5*time.Second)
+}
+
+func TestNoticesASecondCopy(t *testing.T) {
+	w := guestWorld(t, "", 10*time.Second)
+	moveByForce(t, w, w.cloud.vms[4])
+	wantBroken(t, w, "I3: vm4 starts on n1, and runs on n3")
+}
+
+func TestLieExcusesOnlyItsOwnMachineAndTime(t *testing.T) {
+	for name, c := range map[string]struct {
+		vm      int
+		after   time.Duration
+		excused bool
+	}{
+		"during the lie":          {4, 0, true},
+		"after the lie":           {4, readingLasts + time.Second, false},
+		"a VM of another machine": {2, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := guestWorld(t, "", 10*time.Second)
+			w.names["n3"].readOff()
+			w.Run(w.now + c.after)
+			moveByForce(t, w, w.cloud.vms[c.vm])
+			if w.checks.failed() == c.excused {
+				t.Errorf("broken: %v", w.checks.broken)
+			}
+		})
+	}
+}
+
+func TestNoticesTwoWritersOfADisk(t *testing.T) {
+	w := guestWorld(t, "at 5s ask-snapshot one before\nat 10s vm-terminates n3\nat 15s ask-rollback one before", time.Minute)
+	deleted := w.cloud.vms[4]
+	if deleted.d.State != oned.StateActive || len(deleted.copiesOf()) > 0 {
+		t.Fatalf("a rollback turns back the database and not the VMs, but %s", w.cloud.standing(deleted))
+	}
+	moveByForce(t, w, deleted)
+	wantBroken(t, w, "I6: vm4 opens disk4 for writing, and vm3 has it open")
+	wantBroken(t, w, "its user has deleted it")
+}
+
+func TestNoticesAVMThatIsNotRestarted(t *testing.T) {
+	w := guestWorld(t, "", 10*time.Second)
+	w.cloud.endCopy(w.cloud.vms[4], w.names["n3"])
+	w.Run(w.now + restartBound + 5*time.Second)
+	wantStalled(t, w, "although it could run")
+}
+
+func TestNoticesAForgottenVM(t *testing.T) {
+	w := guestWorld(t, "", 10*time.Second)
+	g := w.cloud.vms[4]
+	w.cloud.endCopy(g, w.names["n3"])
+	g.byHand = afterFailedStart
+	w.Run(w.now + noticeBound + 5*time.Second)
+	wantStalled(t, w, "the status has not named it")
+}
+
+func TestNoticesAHostWithoutAgent(t *testing.T) {
+	w := guestWorld(t, "", 10*time.Second)
+	h := w.cloud.hosts[2]
+	h.agent = ""
+	w.cloud.mark(h, markLost, "yes")
+	w.cloud.mark(h, markLost, "")
+	wantBroken(t, w, "has no monitoring agent")
+}
+
+// After a wrong proof the old container runs for a moment beside the new one. A driver of the new one must not end
+// with the old one.
+func TestDriverBelongsToTheNewestFrontEnd(t *testing.T) {
+	w := guestWorld(t, "", 10*time.Second)
+	running := w.names["n2"].here[0]
+	old := w.names["n1"].here[0]
+	before := *old
+	*old = *running
+	old.n = w.names["n1"]
+	running.record.Epoch++
+	if front := w.cloud.front(); front.n != running.n || w.onedResponds(old.n) {
+		t.Errorf("the front-end of %s is used", front.n.name)
+	}
+	*old = before
+}

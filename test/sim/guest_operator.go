@@ -1,0 +1,137 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// handwork is a reason why keepone may leave a VM to an operator. The operator touches no other VM.
+type handwork int
+
+const (
+	noHandwork handwork = iota
+
+	// The operator acts without being told.
+	afterLie        // a fence device has reported the VM's machine as off while it was on
+	afterLostLog    // `keepone recover` has lost what keepone knew of the VM
+	afterLostDriver // the front-end has ended during an operation, and no machine of the VM was lost
+	afterKnownLimit // see limits.go
+
+	// The operator acts only when the status names the VM.
+	afterRollback        // no host has confirmed the VM since the database was turned back
+	afterFailedStart     // a start of the VM has failed on a host that runs
+	afterFailedMigration // the VM runs on the target of a migration that OpenNebula takes for failed
+)
+
+func (h handwork) needsNotice() bool { return h == noHandwork || h >= afterRollback }
+
+// driverLost notes that the driver of the VM's present operation has ended with the front-end.
+func (g *guest) driverLost() {
+	if !g.lostWithHost && g.byHand == noHandwork {
+		g.byHand = afterLostDriver
+	}
+}
+
+// loseLog leaves the hosts to the operator for this episode, and each VM until it is seen running well.
+func (c *cloud) loseLog() {
+	if c == nil {
+		return
+	}
+	c.logIsLost = true
+	for _, g := range c.vms {
+		g.byHand = afterLostLog
+	}
+}
+
+// mend does what is left to an operator.
+func (c *cloud) mend() {
+	w := c.w
+	if !w.serves(0) || !w.hasLeader() {
+		return
+	}
+	state := w.raft.newest()
+	for _, h := range c.hosts {
+		c.mendHost(state, h)
+	}
+	var named func(*guest) bool
+	for _, g := range c.vms {
+		if c.isSettled(g) {
+			continue
+		}
+		if named == nil {
+			named = c.namedInStatus()
+		}
+		// After a rollback an operator needs no notice that a VM is not listed as running, or has other disks.
+		obvious := !g.byHand.needsNotice() || (g.byHand == afterRollback && (!g.isIdle() || g.runsOn(c.hostOf(g).n)))
+		if g.terminated && !g.deleted {
+			c.terminateByHand(g)
+		} else if g.byHand != noHandwork && (obvious || named(g)) {
+			c.mendGuest(state, g)
+		}
+	}
+}
+
+func (c *cloud) mendHost(state *core.State, h *cloudHost) {
+	planless := c.w.plan() == ""
+	switch {
+	case h.hasMark(markDrained) && !state.Nodes[h.n.name].Standby && planless:
+		// This is the part of `keepone undrain` that a request which is committed directly lacks.
+		if h.state == oned.HostDisabled {
+			c.setHost(h, oned.EnableHost)
+		}
+		c.mark(h, markDrained, "")
+	case h.n.outside && h.n.belied && h.hasMark(markLost):
+		h.n.cut() // it runs although it was proven off: only its next boot counts
+	case c.logIsLost && h.state == oned.HostOffline && c.reaches(h.n):
+		c.setHost(h, oned.EnableHost) // keepone may have forgotten that it was about to
+	case h.state == oned.HostError && !h.hasMark(markLost) && c.reaches(h.n):
+		c.startAgent(h) // OpenNebula itself would need up to ten minutes
+	}
+}
+
+// mendGuest shuts down the copies that the database does not know, and then starts the VM or deletes it again.
+func (c *cloud) mendGuest(state *core.State, g *guest) {
+	h := c.hostOf(g)
+	for _, other := range c.hosts {
+		if (other != h || g.d.State == oned.StateDone) && g.runsOn(other.n) {
+			c.w.say("an operator shuts %s down on %s", g.name(), other.n.name)
+			c.endCopy(g, other.n)
+		}
+	}
+	// A machine needs minutes to boot, in which keepone sees that it is on. An operator can start nothing before.
+	hostIsBack := c.reaches(h.n) && !h.hasMark(markLost) && state.Nodes[h.n.name].State != core.NodeFenced
+	switch {
+	case state.Services[service(0)].TurnedBack.Pending():
+	case g.terminated:
+		c.terminateByHand(g)
+	case hostIsBack:
+		c.w.say("an operator starts %s on %s", g.name(), h.n.name)
+		if p := g.copyOn(h.n); p != nil {
+			g.setDisks(p.disks)
+		}
+		g.setDisks(slices.DeleteFunc(slices.Clone(g.d.Needs.Images), func(disk string) bool { return c.writerOf(disk, g) != nil }))
+		c.put(g, h.n)
+		g.d.Resched = false
+	}
+}
+
+func (c *cloud) terminateByHand(g *guest) {
+	c.w.say("an operator deletes %s", g.name())
+	for _, h := range c.hosts {
+		c.endCopy(g, h.n)
+	}
+	c.remove(g)
+}
+
+// endEpisode is called when everything has settled. The users unlock their VMs then.
+func (c *cloud) endEpisode() {
+	if c == nil {
+		return
+	}
+	c.logIsLost = false
+	for _, g := range c.vms {
+		g.lock, g.d.Lock = oned.Unlocked, oned.Unlocked
+	}
+}

@@ -1,0 +1,158 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// guestCommands need a cluster with `guests`.
+var guestCommands = []command{
+	{name: "vm-restarts", begin: ofGuest(guestRestarts)},
+	{name: "vm-ends", begin: ofGuest(guestEnds)},
+	{name: "vm-backup", begin: ofGuest(guestBackup)},
+	{name: "vm-migrates", begin: ofGuest(guestMigrates)},
+	{name: "vm-locked", begin: ofGuest(guestLocked)},
+	{name: "vm-terminates", begin: ofGuest(guestTerminates)},
+	{name: "vm-gives-disks", begin: ofGuest(guestGivesDisks)},
+	{name: "vm-broken", begin: ofGuest(guestBroken)},
+	{name: "libvirt-hangs", begin: libvirtHangs},
+	{name: "drivers-mute", begin: driversMute},
+	{name: "ask-reconcile", begin: operates(opennebula.MethodReconcile, opennebula.Reconcile{Service: service(0), Apply: true})},
+}
+
+// ofGuest returns a command for the first VM that runs well on a machine.
+func ofGuest(do func(c *cloud, g *guest, a Act) (repair func())) func(*World, *node, Act) func() {
+	return func(w *World, n *node, a Act) func() {
+		c := w.cloud
+		if c == nil || !c.reaches(n) {
+			return w.noEffect()
+		}
+		for _, g := range c.vms {
+			if c.hostOf(g).n == n && c.runsWell(g) && !g.terminated {
+				return do(c, g, a)
+			}
+		}
+		return w.noEffect()
+	}
+}
+
+// guestRestarts is a user who powers a VM off and starts it.
+func guestRestarts(c *cloud, g *guest, _ Act) func() {
+	return c.w.affect(g.permits(oned.LockManage) == nil, func() {
+		c.endCopy(g, c.hostOf(g).n)
+		g.rest(oned.StatePoweroff)
+		c.resume(g, slowOperation)
+	})
+}
+
+// guestEnds is a host that ends a VM and reports that, as during its shutdown.
+func guestEnds(c *cloud, g *guest, _ Act) func() {
+	c.endCopy(g, c.hostOf(g).n)
+	c.reported(g, false)
+	return nil
+}
+
+func guestBackup(c *cloud, g *guest, _ Act) func() {
+	g.set(lcmBackup)
+	c.drive(g, c.hostOf(g), slowOperation, func(*node) bool { return true }, func(bool) { g.set(oned.LCMRunning) })
+	return nil
+}
+
+// guestMigrates is a live migration to the next machine.
+func guestMigrates(c *cloud, g *guest, _ Act) func() {
+	to := c.hosts[(g.last().HostID+1)%len(c.hosts)]
+	possible := !to.n.witness && to.state == oned.HostMonitored && g.permits(oned.LockAdmin) == nil
+	return c.w.affect(possible, func() { c.migrateLive(g, to) })
+}
+
+// guestLocked is `onevm lock`. The lock stays until the cluster has settled after the episode.
+func guestLocked(c *cloud, g *guest, a Act) func() {
+	levels := []oned.Lock{oned.LockUse, oned.LockManage, oned.LockAdmin}
+	level := levels[a.Much%len(levels)]
+	if at := slices.IndexFunc(levels, func(l oned.Lock) bool { return l.String() == a.Value }); at >= 0 {
+		level = levels[at]
+	}
+	return c.w.affect(g.lock == oned.Unlocked, func() { g.lock, g.d.Lock = level, level })
+}
+
+// guestTerminates is `onevm terminate`. Half of the VMs always remain, for the later episodes.
+func guestTerminates(c *cloud, g *guest, _ Act) func() {
+	gone := 0
+	for _, other := range c.vms {
+		if other.terminated {
+			gone++
+		}
+	}
+	return c.w.affect(gone < len(c.vms)/2 && g.permits(oned.LockManage) == nil, func() {
+		g.terminated = true
+		c.shutDown(g, lcmShutdown)
+	})
+}
+
+// remove completes the end of a VM. Its user then attaches its disks to another VM.
+func (c *cloud) remove(g *guest) {
+	g.rest(oned.StateDone)
+	if g.deleted || len(g.copiesOf()) > 0 {
+		return
+	}
+	g.deleted = true
+	if heir := c.heirOf(g); heir != nil {
+		c.attach(heir, g.d.Needs.Images)
+	}
+}
+
+// guestGivesDisks is a user who detaches the disks of a VM that runs, and attaches them to another one.
+func guestGivesDisks(c *cloud, g *guest, _ Act) func() {
+	heir, disks := c.heirOf(g), g.d.Needs.Images
+	return c.w.affect(heir != nil && len(disks) > 0, func() {
+		c.closeDisks(g.copyOn(c.hostOf(g).n))
+		g.setDisks(nil)
+		c.attach(heir, disks)
+	})
+}
+
+// heirOf returns the last VM that runs well on another host, or nil.
+func (c *cloud) heirOf(g *guest) *guest {
+	for _, heir := range slices.Backward(c.vms) {
+		if c.runsWell(heir) && !heir.terminated && c.hostOf(heir) != c.hostOf(g) {
+			return heir
+		}
+	}
+	return nil
+}
+
+// attach attaches disks to a VM that runs. Its user leaves out those that some process has open.
+func (c *cloud) attach(g *guest, disks []string) {
+	for _, disk := range disks {
+		if c.writerOf(disk, nil) != nil {
+			continue
+		}
+		c.w.note(eventGuest, "%s gets %s", g.name(), disk)
+		g.setDisks(append(slices.Clone(g.d.Needs.Images), disk))
+		c.open(g, g.copyOn(c.hostOf(g).n), disk)
+	}
+}
+
+func guestBroken(_ *cloud, g *guest, _ Act) func() {
+	g.broken = true
+	return func() { g.broken = false }
+}
+
+func libvirtHangs(w *World, n *node, _ Act) func() {
+	if w.cloud == nil {
+		return w.noEffect()
+	}
+	h := w.cloud.hosts[n.id]
+	h.libvirtHangs = true
+	return func() { h.libvirtHangs = false }
+}
+
+func driversMute(w *World, _ *node, _ Act) func() {
+	if w.cloud == nil {
+		return w.noEffect()
+	}
+	w.cloud.muteDrivers = true
+	return func() { w.cloud.muteDrivers = false }
+}

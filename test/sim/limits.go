@@ -1,0 +1,131 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// This file lists the known limits of the product: situations in which a check of the simulator fails because of
+// keepone, and not because of the model. A check excuses exactly these, and each use is counted. TestKnownLimits
+// has a script for each one. When the product is fixed that test fails, and the limit is to be removed here.
+
+// symptom is the check that a known limit excuses.
+type symptom int
+
+const (
+	staysDark       symptom = iota // the mains are on, and the front-end does not come back
+	killsGuests                    // keepone shuts a node down under its VMs
+	leavesGuestsOff                // an orderly stop ends, and has not started its VMs
+	costsQuorum                    // keepone shuts a node down that the quorum needs
+	skipsRollback                  // an upgrade has failed, and was not rolled back
+)
+
+// knownLimit is one such situation.
+type knownLimit struct {
+	name    string
+	symptom symptom
+	applies func(w *World) bool
+}
+
+var knownLimits = []knownLimit{
+	{
+		// A UPS that does not respond keeps its stored state "low", so the nodes switch themselves off with the mains on.
+		"silent-ups-counts-as-low", staysDark, func(w *World) bool { return w.plant.wentOffBlind },
+	},
+	{
+		// An outlet is still on after its node has shut down, so the power-on succeeds without an order.
+		"outlet-does-not-wake-its-node", staysDark, func(w *World) bool {
+			return w.shape.Devices == onlyOutlets && w.anyShutDown(func(n *node) bool { return !n.pdu.isCut() })
+		},
+	},
+	{
+		// Only a leader wakes a node that sleeps to save the battery, even if the quorum needs that node.
+		"sleeper-needs-a-leader", staysDark, func(w *World) bool {
+			return !w.hasLeader() && w.anyShutDown(func(n *node) bool { return n.disk.dark == nil })
+		},
+	},
+	{
+		// A node that has missed the orderly stop does not know which nodes to switch on.
+		"running-nodes-missed-the-stop", staysDark, func(w *World) bool {
+			informed := slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.disk.dark != nil })
+			someRun := slices.ContainsFunc(w.nodes, (*node).alive)
+			return !w.hasLeader() && someRun && !informed && w.anyShutDown(func(*node) bool { return true })
+		},
+	},
+	{
+		// The start waits ten minutes for a node that does not come back, although the others are a quorum.
+		"start-waits-for-a-lost-node", staysDark, func(w *World) bool {
+			order := w.order()
+			if order == nil || (order.Step != planned.StepWake && order.Step != planned.StepCeph) {
+				return false
+			}
+			return slices.ContainsFunc(w.nodes, func(n *node) bool { return order.Off[n.name] != "" && !w.couldRunOnMains(n) })
+		},
+	},
+	{
+		// A holder that was lost in the maintenance mode of an orderly stop is not fenced when the stop is taken back.
+		"holder-lost-in-a-stop", staysDark, func(w *World) bool {
+			g := w.raft.newest().Services[service(0)].Grant
+			return w.order() != nil && !w.order().Stops() && g != nil && !w.names[g.Node].alive()
+		},
+	},
+	{
+		// A roll or a sleep skips the migration of VMs if the front-end does not run.
+		"node-leaves-without-front-end", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftBlind },
+	},
+	{
+		// An orderly stop shuts no VM down if the front-end is not running at that moment.
+		"stop-without-front-end", killsGuests, func(w *World) bool { return w.order() != nil && w.plant.stoppedBlind },
+	},
+	{
+		// An orderly stop forgets its VMs if an operator has stopped the front-end meanwhile.
+		"start-with-a-stopped-front-end", leavesGuestsOff, func(w *World) bool { return w.raft.newest().Services[service(0)].Stopped },
+	},
+	{
+		// A node that shuts down still sends heartbeats, so a new roll takes it for available.
+		"second-roll-while-a-node-leaves", costsQuorum, func(w *World) bool {
+			return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.leaving })
+		},
+	},
+	{
+		// An orderly stop interrupts an upgrade, and later starts the service without the rollback.
+		"orderly-stop-during-an-upgrade", skipsRollback, func(w *World) bool { return w.order() != nil },
+	},
+	{
+		// A drain or a failover that an operator has requested excludes the rollback.
+		"move-during-an-upgrade", skipsRollback, func(w *World) bool {
+			return slices.ContainsFunc(w.raft.newest().Requests, func(r core.Request) bool {
+				return (r.Kind == core.RequestDrain || r.Kind == core.RequestFailover) && r.State == core.RequestOpen
+			})
+		},
+	},
+}
+
+// excuses reports whether a known limit explains a symptom, and counts that.
+func (w *World) excuses(s symptom) bool {
+	for _, limit := range knownLimits {
+		if limit.symptom == s && limit.applies(w) {
+			w.note(eventLimit, "%s", limit.name)
+			w.limitsUsed[limit.name]++
+			return true
+		}
+	}
+	return false
+}
+
+// describeLimits returns how often each known limit was used, as words such as "name=2".
+func describeLimits(used map[string]int) string {
+	var words []string
+	for _, name := range slices.Sorted(maps.Keys(used)) {
+		words = append(words, fmt.Sprintf("%s=%d", name, used[name]))
+	}
+	if len(words) == 0 {
+		return "none"
+	}
+	return strings.Join(words, " ")
+}

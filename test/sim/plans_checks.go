@@ -1,0 +1,219 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// keepone has to switch on what it has switched off. The operator boots such a node only after `keepone power off`,
+// after `keepone recover`, and after a known limit.
+
+const (
+	// darkBound is how long the front-end may stay down when the mains are back and the battery is charged. It races the
+	// rest of the stop, two boots, and the wait for Ceph.
+	darkBound = 4 * time.Minute
+	// silentUPSWait is how much longer a start waits for a UPS that does not respond.
+	silentUPSWait = 5 * time.Minute
+)
+
+// planWatch is what the checks remember about rolls and orderly stops.
+type planWatch struct {
+	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
+	rescued      bool          // a known limit has struck in this episode, so the operator boots every node
+	wentOffBlind bool          // a node has shut down with the mains on, while the UPS did not respond
+	leftBlind    bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
+	stoppedBlind bool          // the same when the orderly stop was to shut them down
+	guestsLate   bool          // the orderly stop has reported that the VMs did not shut down in time
+}
+
+// order returns the orderly stop that is in progress, or nil.
+func (w *World) order() *planned.Order { return planned.CurrentPower(w.raft.newest()).Order }
+
+// anyShutDown reports whether keepone has shut down a node for which is returns true.
+func (w *World) anyShutDown(is func(*node) bool) bool {
+	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.shutDown && is(n) })
+}
+
+// awaitsMains reports whether an episode has to go on, until the mains are back and the battery is charged.
+func (w *World) awaitsMains() bool {
+	return w.plant.chargedBy > w.now
+}
+
+// checkDarkness checks that a cluster which keepone has stopped comes back with the mains.
+func (w *World) checkDarkness() {
+	bound := darkBound
+	if w.plant.silent {
+		bound += silentUPSWait
+	}
+	if !w.hasLasted(&w.plant.darkSince, w.isDarkOnMains(), bound) {
+		return
+	}
+	w.plant.darkSince = 0
+	w.plant.rescued = w.excuses(staysDark)
+	if !w.plant.rescued {
+		w.checks.stalls("the mains have been back for %s, and the front-end is down: %s", bound, w.unsettled())
+	}
+}
+
+// isDarkOnMains reports whether the front-end is down only because keepone has stopped it or has shut nodes down.
+func (w *World) isDarkOnMains() bool {
+	onMains := !w.plant.ups.OnBattery && w.plant.ups.Charge == fullCharge
+	isExcused := w.plant.rescued || !w.faults.onlyHarmless()
+	if !onMains || isExcused || w.serves(0) {
+		return false
+	}
+	order, state := w.order(), w.raft.newest()
+	if order == nil {
+		needsSleepers := !w.hasLeader() && w.anyShutDown(func(*node) bool { return true })
+		return needsSleepers && w.quorumOnMains()
+	}
+	byOperator := (order.By != "" && !order.Drill) || (state.Maintenance.On && !order.Maintenance)
+	stoppedByOperator := state.Services[service(0)].Stopped && !slices.Contains(order.Services, service(0))
+	return !byOperator && !stoppedByOperator && w.quorumOnMains()
+}
+
+// quorumOnMains reports whether a majority of the nodes runs or can be switched on, and something could begin that.
+func (w *World) quorumOnMains() bool {
+	usable := 0
+	for _, n := range w.raft.voters {
+		if w.couldRunOnMains(n) {
+			usable++
+		}
+	}
+	if w.shape.Converged {
+		monitors := w.nodes[:w.ceph.monitors()]
+		if len(slices.DeleteFunc(slices.Clone(monitors), w.couldRunOnMains)) > (len(monitors)-1)/2 {
+			return false
+		}
+	}
+	allShutDown := !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.shutDown })
+	return usable > len(w.raft.voters)/2 && (allShutDown || slices.ContainsFunc(w.nodes, (*node).alive))
+}
+
+func (w *World) couldRunOnMains(n *node) bool {
+	if n.shutDown {
+		return n.bmc.well() && n.pdu.well()
+	}
+	return n.alive()
+}
+
+// watchPlans notes whether the front-end ran when a step for the VMs ended.
+func (w *World) watchPlans(was, is *core.State) {
+	if !w.shape.Plans || w.cloud == nil {
+		return
+	}
+	before, after := planned.CurrentPower(was), planned.CurrentPower(is)
+	if stepOf(before.Order) == planned.StepStopGuests && stepOf(after.Order) == planned.StepStopServices {
+		w.plant.stoppedBlind = !w.serves(0)
+		w.plant.guestsLate = len(after.Order.Notes) > len(before.Order.Notes)
+	}
+	if before.Order != nil && after.Order == nil {
+		w.checkGuestsAreStarted()
+	}
+	if migratesGuests(was, before) && !migratesGuests(is, after) {
+		w.plant.leftBlind = !w.serves(0)
+	}
+}
+
+// stepOf returns the step of an orderly stop, or "" if there is none.
+func stepOf(order *planned.Order) planned.Step {
+	if order == nil {
+		return ""
+	}
+	return order.Step
+}
+
+// checkGuestsAreStarted is called when an orderly stop has ended. Without a known limit, the checks of VMs find those
+// that it has left off.
+func (w *World) checkGuestsAreStarted() {
+	var off []*guest
+	for _, g := range w.cloud.vms {
+		if !g.isIdle() && g.last().Action == oned.ActionPoweroff {
+			off = append(off, g)
+		}
+	}
+	if len(off) == 0 || !w.excuses(leavesGuestsOff) {
+		return
+	}
+	for _, g := range off {
+		g.byHand = afterKnownLimit
+	}
+}
+
+// migratesGuests reports whether a roll or a sleep is moving the VMs away from a node.
+func migratesGuests(s *core.State, p planned.Power) bool {
+	return planned.CurrentRoll(s).Step == planned.StepGuests || slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Step == planned.StepGuests })
+}
+
+// checkShutdown checks a node that keepone is about to shut down or reboot.
+func (w *World) checkShutdown(n *node) {
+	order := w.order()
+	if w.plant.silent && !w.plant.ups.OnBattery {
+		w.plant.wentOffBlind = true
+	}
+	if order == nil && !w.keepsQuorumWithout(n) && !w.excuses(costsQuorum) {
+		w.checks.breaks("keepone shuts %s down, and the nodes that it leaves on are no quorum", n.name)
+	}
+	if w.runsUpgrade(n) && !w.excuses(skipsRollback) {
+		w.checks.breaks("keepone shuts %s down, and so interrupts an upgrade without its rollback", n.name)
+	}
+	if w.cloud == nil || (order != nil && w.plant.guestsLate) {
+		return
+	}
+	for _, g := range w.cloud.vms {
+		if !g.runsOn(n) || g.byHand != noHandwork {
+			continue
+		}
+		if !w.excuses(killsGuests) {
+			w.checks.breaks("keepone shuts %s down, and %s", n.name, w.cloud.standing(g))
+		}
+		return
+	}
+}
+
+// keepsQuorumWithout counts only nodes that keepone has shut down itself: it may not have noticed other losses yet.
+func (w *World) keepsQuorumWithout(n *node) bool {
+	staying := 0
+	for _, m := range w.raft.voters {
+		if m != n && !m.leaving && !m.shutDown {
+			staying++
+		}
+	}
+	return staying > len(w.raft.voters)/2
+}
+
+// bootByHand is an operator who switches on a node that is off, unless that is keepone's task.
+func (w *World) bootByHand(n *node) {
+	if !n.shutDown || w.plant.rescued || w.raft.forgot {
+		n.boot()
+		return
+	}
+	order := w.order()
+	firstAfterPowerOff := order != nil && order.By != "" && order.Off[n.name] != "" &&
+		!slices.ContainsFunc(w.nodes, func(m *node) bool { return m.power && order.Off[m.name] != "" })
+	if firstAfterPowerOff {
+		n.boot()
+	}
+}
+
+// planStep returns a text that changes whenever a roll, a sleep or an orderly stop has made progress, or
+// has got the help of an operator.
+func (w *World) planStep() string {
+	if !w.shape.Plans {
+		return ""
+	}
+	roll, power := planned.CurrentRoll(w.raft.newest()), planned.CurrentPower(w.raft.newest())
+	step := fmt.Sprint(w.plant.rescued, roll.Node, roll.Step)
+	for _, a := range power.Asleep {
+		step += string(a.Node) + string(a.Step)
+	}
+	if power.Order != nil {
+		step += string(power.Order.Step)
+	}
+	return step
+}
