@@ -130,6 +130,10 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: ask.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
+	// The snapshot may have waited for a failover. A command that is sent to the lost holder would count as interrupted.
+	if current := s.Cluster.State().Services[ask.Service].Grant; current != nil {
+		holder = current.Node
+	}
 	progress.Say(fmt.Sprintf("run the command in the container on %s", holder))
 	ran := s.runOf(ask.Service)
 	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{ask.Service, ask.Command}, send)
