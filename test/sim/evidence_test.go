@@ -135,3 +135,15 @@ at 60s boot h1
 		t.Errorf("a host that hangs in its boot is powered off at %s", e.At)
 	}
 }
+
+// The device of h1 reports off, and h1 runs. Later h1 is silent for 3 s.
+func TestWrongDeviceOfAHost(t *testing.T) {
+	p := play(t, `hosts 1
+guests 2
+prefer one n2
+at 10s bmc-lies h1
+at 2m pause h1 for 3s
+run 3m`)
+	p.never(0, eventGuest, "starts on", "h1 runs its VMs")
+	p.wantEachGuestOnce()
+}
