@@ -28,6 +28,7 @@ TIME ?= 30s
 DURATION ?= 15m
 MINUTES ?= 30
 ONLY ?=
+FOR ?=
 SAMPLE ?= 0
 
 .PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
@@ -71,9 +72,9 @@ binaries:
 MAIN_CASES := lab/pacemaker power-cut i6/stopped-holder i5/lease-end-contained fence/bmc operator/day \
 	pcmk/conformance pcmk/power-cut-promotable pcmk/manager-changed-promotable pcmk/operator-one pcmk/fence-level-2 pcmk/host-names
 
-test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 15 minutes; ALL=1 runs everything, CASE=name one case, RELEASE=trixie runs cases in a clean root of that release
+test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 15 minutes; FOR=ci adds make check and the upgrades, ALL=1 runs everything, CASE=name one case, RELEASE=trixie runs cases in a clean root of that release
 ifeq ($(RELEASE),)
-	@test/run.sh '$(CASE)'
+	@test/run.sh '$(if $(filter ci,$(FOR)),--ci,$(CASE))'
 else
 	@mkdir -p build && CGO_ENABLED=0 go build -o build/keepone-lab ./test/lab/cmd/keepone-lab
 	@build/keepone-lab release '$(RELEASE)' make --no-print-directory test RELEASE= COMMIT='$(COMMIT)' CASE='$(or $(CASE),$(MAIN_CASES))'

@@ -21,7 +21,8 @@ refuse() {
 	exit 1
 }
 case ${1:-} in
-'' | --ci) ;;
+'') ;;
+--ci) unset FOR MAKEFLAGS ;; # tests of the Makefile call make test themselves
 --others)
 	[[ ${2:-} =~ ^(0|[1-9][0-9]*)$ ]] || refuse "MINUTES is '${2:-}', expected a whole number"
 	[[ ${3:-} =~ ^(parts|namespaces|vm)?$ ]] || refuse "ONLY is '$3', expected parts, namespaces or vm"
