@@ -276,6 +276,7 @@ func (w *World) heard(was, is *core.State) {
 		}
 	}
 	w.watchPlans(was, is)
+	w.cloud.watchTurns(was, is)
 	c.dirty = true
 	c.quiet()
 	w.trace.mix(is.NextID, uint64(is.Now))

@@ -34,6 +34,17 @@ func (g *guest) driverLost() {
 	}
 }
 
+// watchTurns leaves the VMs to the operator when a rollback is announced. keepone distrusts the database from then on,
+// even if the rollback is never carried out.
+func (c *cloud) watchTurns(was, is *core.State) {
+	if c == nil || was.Services[service(0)].TurnedBack.At == is.Services[service(0)].TurnedBack.At {
+		return
+	}
+	for _, g := range c.vms {
+		g.byHand = afterRollback
+	}
+}
+
 // loseLog leaves the hosts to the operator for this episode, and each VM until it is seen running well.
 func (c *cloud) loseLog() {
 	if c == nil {

@@ -58,6 +58,14 @@ var knownLimits = []knownLimit{
 		},
 	},
 	{
+		// A daemon that restarts after the others have gone off has no quorum. It neither follows them nor wakes them.
+		"daemon-restarts-in-the-last-step", staysDark, func(w *World) bool {
+			return !w.hasLeader() && slices.ContainsFunc(w.nodes, func(n *node) bool {
+				return n.disk.dark != nil && n.keptNote != nil && n.keptNote != n.daemon
+			})
+		},
+	},
+	{
 		// The start waits ten minutes for a node that does not come back, although the others are a quorum.
 		"start-waits-for-a-lost-node", staysDark, func(w *World) bool {
 			order := w.order()

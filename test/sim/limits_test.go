@@ -7,18 +7,19 @@ import (
 
 // limitScripts has a script for each known limit.
 var limitScripts = map[string]string{
-	"silent-ups-counts-as-low":        "at 20s battery-low for 60s\nat 60s ups-silent\nrun 12m",
-	"outlet-does-not-wake-its-node":   "devices outlets\nat 20s battery-low for 60s\nrun 6m",
-	"sleeper-needs-a-leader":          "prefer one n1\nat 20s on-battery for 100s\nat 70s power-cut n2\nrun 7m",
-	"running-nodes-missed-the-stop":   "at 10s pause n1\nat 20s battery-low for 80s\nrun 7m",
-	"start-waits-for-a-lost-node":     "at 20s battery-low for 60s\nat 60s bmc-dead n3\nrun 6m",
-	"holder-lost-in-a-stop":           "prefer one n2\nat 10s container-stubborn n2 for 30s\nat 20s battery-low for 10s\nat 24s pause n2\nrun 6m",
-	"node-leaves-without-front-end":   "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
-	"stop-without-front-end":          "guests 2\nprefer one n2\nat 10s container-stubborn n2 for 25s\nat 19s ask-restart one\nat 20s battery-low\nrun 2m",
-	"start-with-a-stopped-front-end":  "guests 2\nat 20s ask-power-drill\nat 22s ask-stop one\nrun 1m",
-	"second-roll-while-a-node-leaves": "prefer one n1\nat 20s ask-roll\nrun 2m",
-	"orderly-stop-during-an-upgrade":  "prefer one n2\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 4m",
-	"move-during-an-upgrade":          "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-drain n2\nrun 1m",
+	"silent-ups-counts-as-low":         "at 20s battery-low for 60s\nat 60s ups-silent\nrun 12m",
+	"outlet-does-not-wake-its-node":    "devices outlets\nat 20s battery-low for 60s\nrun 6m",
+	"sleeper-needs-a-leader":           "prefer one n1\nat 20s on-battery for 100s\nat 70s power-cut n2\nrun 7m",
+	"running-nodes-missed-the-stop":    "at 10s pause n1\nat 20s battery-low for 80s\nrun 7m",
+	"daemon-restarts-in-the-last-step": "prefer one n2\nat 20s battery-low for 60s\nat 29s daemon-down n1 for 5s\nrun 7m",
+	"start-waits-for-a-lost-node":      "at 20s battery-low for 60s\nat 60s bmc-dead n3\nrun 6m",
+	"holder-lost-in-a-stop":            "prefer one n2\nat 10s container-stubborn n2 for 30s\nat 20s battery-low for 10s\nat 24s pause n2\nrun 6m",
+	"node-leaves-without-front-end":    "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
+	"stop-without-front-end":           "guests 2\nprefer one n2\nat 10s container-stubborn n2 for 25s\nat 19s ask-restart one\nat 20s battery-low\nrun 2m",
+	"start-with-a-stopped-front-end":   "guests 2\nat 20s ask-power-drill\nat 22s ask-stop one\nrun 1m",
+	"second-roll-while-a-node-leaves":  "prefer one n1\nat 20s ask-roll\nrun 2m",
+	"orderly-stop-during-an-upgrade":   "prefer one n2\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 4m",
+	"move-during-an-upgrade":           "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-drain n2\nrun 1m",
 }
 
 // limitEvents has what such a script can't say.

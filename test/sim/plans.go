@@ -167,8 +167,12 @@ func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response
 // machine implements steward.Machine and steward.UPSes.
 type machine struct{ n *node }
 
-func (m machine) Keep(text []byte) error { m.n.disk.dark = text; return nil }
-func (m machine) Kept() []byte           { return m.n.disk.dark }
+func (m machine) Keep(text []byte) error {
+	m.n.disk.dark, m.n.keptNote = text, m.n.daemon
+	return nil
+}
+
+func (m machine) Kept() []byte { return m.n.disk.dark }
 
 func (m machine) Read(context.Context, core.UPSSpec) (nut.Reading, error) {
 	if m.n.w.plant.silent {
