@@ -144,7 +144,9 @@ func (w Wait) advice(h LostHost) string {
 		return fmt.Sprintf("power %s on. keepone then starts them there", h.Name)
 	case ForOperator:
 	}
-	return fmt.Sprintf("`onevm show %d` in the front-end has details. Remove the cause, or start the VM yourself. If it is to stay off, set KEEPONE_RESTART = no in its template", w.VMs[0])
+	// A start by hand can be the very thing that destroys a disk, so this advises none.
+	return fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` has details. "+
+		"If it is to stay off, set KEEPONE_RESTART = no in its template", h.Service, w.VMs[0])
 }
 
 func printLosses(p *terminal.Printer, s report.Status) {

@@ -123,7 +123,7 @@ func (h host) findings() []Finding {
 	case h.power == power.Off && running && h.State.Failed():
 		return h.order(OrderEnable, "it is off, but OpenNebula counts VMs on it as running. It corrects that when it monitors the host again")
 	case h.power == power.Off && running:
-		return h.wait("it is off, but OpenNebula counts VMs on it as running. It corrects that within minutes. Then they can start on other hosts")
+		return h.wait("it is off, but OpenNebula counts VMs on it as running. It corrects that within minutes")
 	case h.power == power.Off || !h.lost():
 		return nil
 	case h.machine == "":

@@ -130,7 +130,7 @@ func TestUnconfirmedVMGetsNoOrder(t *testing.T) {
 		want string
 	}{
 		"confirmed":             {opennebula.Unconfirmed{}, "command resched onevm resched 12"},
-		"listed":                {opennebula.Unconfirmed{VMs: []int{12}}, "operator  onevm show 12: it is listed as running before the rollback of the volume, and not found"},
+		"listed":                {opennebula.Unconfirmed{VMs: []int{12}}, "operator  onevm show 12: it is listed as active before the rollback of the volume, and not found"},
 		"beyond the list's end": {opennebula.Unconfirmed{VMs: []int{5}, AndAbove: true}, "operator  onevm resched 12: OpenNebula knows it only from before"},
 	} {
 		f := afterRollback()
