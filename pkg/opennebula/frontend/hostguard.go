@@ -76,7 +76,7 @@ func hostNamed(spec core.Spec, names []string) (core.NodeName, error) {
 		return "", api.Refuse("the request names no host")
 	}
 	last := core.Truncate(names[len(names)-1], maxHostName)
-	return "", api.Refuse("the cluster document has no [[host]] with the name %s. Add these lines with `keepone config edit`, then repeat the command:\n\n"+
+	return "", api.Refuse("the cluster document has no [[host]] with the name %s. Add these lines to the output of `keepone config show --document`, load it with `keepone config apply`, then repeat the command:\n\n"+
 		"[[host]]\nname = %q\nhost_name = %q    # as in `onehost list`\n[host.bmc]\naddress = \"…\"\nuser = \"…\"\npassword = \"…\"",
 		core.Truncate(strings.Join(slices.Compact(names), " or "), maxHostName), core.NodeFromHostName(last), last)
 }
