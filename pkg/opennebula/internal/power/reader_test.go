@@ -199,6 +199,7 @@ func TestReadingsEndWhenNobodyAsks(t *testing.T) {
 		r, c := started(t, newState(core.ProofBMCOff), reportsOff)
 		c.watch(t, r, 0)
 		time.Sleep(time.Hour)
+		synctest.Wait()
 		if c.readings > 2*int(wantedFor/readAgain) {
 			t.Errorf("%d readings", c.readings)
 		}
