@@ -53,7 +53,7 @@ func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, n
 		return k.met
 	}
 	if report.Power.State == ipmi.Off {
-		if heardAfter(ctx, nodes, node, report.Power.At) {
+		if heardAfter(ctx, nodes, node) {
 			k.met.alive = true
 			k.met.odd = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
 		} else if k.host && !k.met.alive {
@@ -84,14 +84,19 @@ func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Repor
 	return met
 }
 
-// heardAfter reports whether the node's heartbeats continue after its BMC was read.
-func heardAfter(ctx context.Context, nodes Nodes, node core.NodeName, read boottime.Time) bool {
+// heardAfter reports whether the node's heartbeats continue after its BMC has responded. The beginning of the reading does
+// not count, because a machine can lose its power while a slow BMC is being read.
+func heardAfter(ctx context.Context, nodes Nodes, node core.NodeName) bool {
+	if clock.Pause(ctx, transit) != nil {
+		return false
+	}
 	const step = 100 * time.Millisecond
-	for range (transit + goesOn) / step {
+	last := nodes.Heard(node)
+	for range goesOn / step {
 		if clock.Pause(ctx, step) != nil {
 			return false
 		}
-		if nodes.Heard(node) > read.Add(transit) {
+		if nodes.Heard(node) > last {
 			return true
 		}
 	}

@@ -186,3 +186,15 @@ func TestSeenOn(t *testing.T) {
 		})
 	}
 }
+
+// A slow BMC is right if the machine loses its power between the request and the response.
+func TestPowerCutDuringASlowReading(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := off()
+		m.slow = 2 * time.Second
+		beforeTheResponse := time.Now().Add(2*m.slow - 100*time.Millisecond) // the identity is read first
+		if err := readerOf(&m, "").Ready(t.Context(), "n", &living{died: beforeTheResponse}); err != nil {
+			t.Error(err)
+		}
+	})
+}
