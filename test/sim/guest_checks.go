@@ -124,11 +124,12 @@ func (c *cloud) checkGuests() {
 	state := w.raft.newest()
 	compared := !state.Services[service(0)].TurnedBack.Pending() && w.ceph.images[0].order == ""
 	atWork := w.serves(0) && w.hasLeader()
+	unconfirmed := opennebula.UnconfirmedOf(state, service(0))
 	for _, g := range c.vms {
 		if g.terminated || len(g.copiesOf()) > 0 {
 			g.couldRun, g.unnoticed = 0, 0
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
-			if isConfirmed && c.runsWell(g) {
+			if isConfirmed && !unconfirmed.Has(g.id) && c.runsWell(g) {
 				g.guestWatch = guestWatch{}
 				g.copyOn(c.hostOf(g).n).disowned = false
 			}
@@ -254,6 +255,9 @@ func (c *cloud) unsettled() string {
 	}
 	if c.w.raft.newest().Services[service(0)].TurnedBack.Pending() {
 		return "the VMs were not compared with the database"
+	}
+	if list := opennebula.UnconfirmedOf(c.w.raft.newest(), service(0)); !list.IsEmpty() {
+		return fmt.Sprintf("keepone has not confirmed the VMs %v", list.VMs)
 	}
 	for _, h := range c.hosts {
 		if h.state != oned.HostMonitored {

@@ -284,13 +284,13 @@ func TestUnconfirmedVMIsWatchedUntilItRuns(t *testing.T) {
 		cloud.vms = nil
 		cloud.add(3, oned.LCMRunning)
 		time.Sleep(reconcileFor)
-		time.AfterFunc(30*time.Minute, func() {
+		time.AfterFunc(30*time.Minute+unconfirmedEvery/2, func() {
 			if left := s.RepairsLeft()["one"]; left.Count != 0 {
 				t.Errorf("the status names it twice: %+v", left)
 			}
 			vms.set("n3", 1)
 		})
-		keep(t, s, 40*time.Minute)
+		keep(t, s, 30*time.Minute+2*unconfirmedEvery)
 		if state := cluster.State(); !opennebula.UnconfirmedOf(&state, "one").IsEmpty() {
 			t.Errorf("%+v", opennebula.UnconfirmedOf(&state, "one"))
 		}

@@ -22,6 +22,8 @@ const (
 	reconcileFor = time.Hour
 	// leftEvery is between two looks after that, as long as something is left to repair.
 	leftEvery = 5 * time.Minute
+	// unconfirmedEvery replaces it while VMs are unconfirmed. Such a VM is not protected until a look finds it running.
+	unconfirmedEvery = time.Minute
 	// restFactor is how many times as long as a look took keepone leaves OpenNebula alone after it. With
 	// thousands of VMs, or while oned is busy, a look takes many seconds.
 	restFactor = 4
@@ -74,7 +76,7 @@ func (s *Server) KeepReconciled(ctx context.Context) {
 			failures[spec.Name] = s.logLook(ctx, spec.Name, failures[spec.Name], err)
 			wait := max(reconcileEvery, restFactor*clock.Since(ctx, began))
 			if !recent {
-				wait = leftEvery
+				wait = max(wait, quietPause(&state, spec.Name))
 			}
 			next[spec.Name] = clock.Now(ctx).Add(wait)
 		}
@@ -82,6 +84,14 @@ func (s *Server) KeepReconciled(ctx context.Context) {
 		s.repairs.left = left
 		s.repairs.mu.Unlock()
 	}
+}
+
+// quietPause returns the time between two looks long after a failure.
+func quietPause(state *core.State, service core.ServiceName) time.Duration {
+	if opennebula.UnconfirmedOf(state, service).IsEmpty() {
+		return leftEvery
+	}
+	return unconfirmedEvery
 }
 
 // lookFailure is a series of looks that have failed.
