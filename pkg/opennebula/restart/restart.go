@@ -297,7 +297,9 @@ func StartOrdered(state core.State, service core.ServiceName) core.Time {
 		return state.Now
 	}
 	for _, e := range slices.Backward(state.History) {
-		if e.Service == service && e.Epoch == g.Epoch && (e.Kind == core.EventRestart || e.Kind == core.EventGrant) {
+		// Pacemaker stops and starts the container within one grant, and only the stop has an event.
+		precedesRun := e.Kind == core.EventGrant || e.Kind == core.EventRestart || e.Kind == core.EventPromoted
+		if precedesRun && e.Service == service && e.Epoch == g.Epoch {
 			return e.At
 		}
 	}

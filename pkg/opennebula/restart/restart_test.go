@@ -489,3 +489,21 @@ func TestForecastNamesWhatWouldStayDown(t *testing.T) {
 		w.wantSent("")
 	})
 }
+
+func TestStartOrderedIsThatOfThePresentRun(t *testing.T) {
+	for _, kind := range []core.EventKind{core.EventRestart, core.EventPromoted} {
+		state := core.State{
+			Services: map[core.ServiceName]core.Service{"one": {Grant: &core.Grant{Epoch: 2}}},
+			History: []core.Event{
+				{Kind: core.EventGrant, Service: "one", Epoch: 2, At: 1},
+				{Kind: kind, Service: "one", Epoch: 2, At: 2},
+				{Kind: core.EventStarted, Service: "one", Epoch: 2, At: 3},
+				{Kind: kind, Service: "two", Epoch: 2, At: 4},
+				{Kind: kind, Service: "one", Epoch: 1, At: 5},
+			},
+		}
+		if got := StartOrdered(state, "one"); got != 2 {
+			t.Errorf("%s: %d", kind, got)
+		}
+	}
+}
