@@ -290,9 +290,6 @@ func (w *World) heard(was, is *core.State) {
 const (
 	stormCommands = 300
 	stormWindow   = 10 * time.Second
-	// Under Pacemaker each node may add this many for each service. If no node can map a volume,
-	// Pacemaker tries each one three times without a pause, and each attempt commits up to five.
-	stormCommandsPerNode = 15
 )
 
 // quiet checks that the leader does not commit commands without end.
@@ -300,11 +297,8 @@ func (c *checks) quiet() {
 	if c.w.now-c.counted > stormWindow {
 		c.counted, c.commits = c.w.now, 0
 	}
-	most := stormCommands
-	if c.w.managed() {
-		most += stormCommandsPerNode * len(c.w.nodes) * len(c.down)
-	}
-	if c.commits++; c.commits == most {
+	c.commits++
+	if c.commits == stormCommands {
 		c.stalls("%d commands were committed within %s", c.commits, c.w.now-c.counted)
 	}
 }
