@@ -85,11 +85,11 @@ func Of(s *core.State, v core.View, name core.NodeName, now core.Time) (Machine,
 	if s.Spec.Host(name) == nil {
 		return OfNode(s, v, name, now), true
 	}
-	guard, hasGuard := opennebula.Guards.Get(s, string(name))
+	guard, hasGuard := guardOf(s, name)
 	if !hasGuard {
 		return Machine{Name: name}, false
 	}
-	return ofGuardedHost(s, v, name, guard.Value, now), true
+	return ofGuardedHost(s, v, name, guard, now), true
 }
 
 // readByLeader returns what the BMC of a silent node has responded to the leader.
@@ -103,6 +103,16 @@ func readByLeader(signs core.SignsOfLife) BMCReading {
 		return BMCReading{}
 	}
 	return BMCReading{Failure: signs.Power}
+}
+
+// guardOf returns the boots of a host with keepone-guard. The time of a boot is that of its commit, because the cluster
+// time of the node that has noted it may have been late. A boot that seems too old would hide the VMs that it has stopped.
+func guardOf(s *core.State, name core.NodeName) (opennebula.Guard, bool) {
+	row, has := opennebula.Guards.Get(s, string(name))
+	if row.Value.Booted != 0 {
+		row.Value.Booted = max(row.Value.Booted, row.At)
+	}
+	return row.Value, has
 }
 
 // ofGuardedHost is OfNode for a host with keepone-guard. The leader does not read the BMC of such a host, so BMC is

@@ -127,3 +127,13 @@ func TestMachineIsSeenOnBeforeThatIsStored(t *testing.T) {
 	r := Reader{Cluster: &cluster{state: s, view: v, stopped: provenAt.Add(time.Hour)}}
 	wantBoth(t, "seen on", r.Machines(t.Context(), s, v), Unknown)
 }
+
+func TestBootOfAHostHasTheTimeOfItsCommit(t *testing.T) {
+	for value, want := range map[string]core.Time{`{"Boot":"b","Booted":1}`: provenAt, `{"Boot":"b"}`: 0} {
+		s := newState("")
+		s.Tables[opennebula.Guards.Name] = map[string]core.Row{"h1": {Value: value, At: provenAt}}
+		if m, _ := Of(s, viewOf(core.LiveOnline, "b"), "h1", provenAt); m.Down != want || m.State != Up {
+			t.Errorf("%s: %+v", value, m)
+		}
+	}
+}

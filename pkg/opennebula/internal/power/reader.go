@@ -108,14 +108,14 @@ func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Mac
 	}
 	v.Hosts = newestHostViews(r.Cluster.OwnView(*s).Hosts, v.Hosts)
 	for _, host := range s.Spec.Hosts {
-		guard, hasGuard := opennebula.Guards.Get(s, string(host.Name))
+		guard, hasGuard := guardOf(s, host.Name)
 		if !hasGuard {
 			continue
 		}
-		if seen := v.Hosts[host.Name]; seen.Live == core.LiveOnline && seen.BootID != guard.Value.Boot {
+		if seen := v.Hosts[host.Name]; seen.Live == core.LiveOnline && seen.BootID != guard.Boot {
 			r.noteBoot(ctx, host.Name, seen.BootID) // the next call has it
 		}
-		all = append(all, r.withReading(ofGuardedHost(s, v, host.Name, guard.Value, r.Cluster.Now())))
+		all = append(all, r.withReading(ofGuardedHost(s, v, host.Name, guard, r.Cluster.Now())))
 	}
 	return all
 }
