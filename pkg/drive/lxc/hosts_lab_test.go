@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,11 +122,28 @@ func TestHostSocket(t *testing.T) {
 			if after, err := os.ReadFile(filepath.Join(dir, "config")); err != nil || string(after) != string(before) {
 				t.Errorf("the config on the volume has changed: %v", err)
 			}
-			if mounts, err := os.ReadFile("/proc/self/mountinfo"); err != nil || strings.Contains(string(mounts), "keepone/") || strings.Contains(string(mounts), hosts) {
-				t.Errorf("the node has the mount too: %s, %v", mounts, err)
+			if mounts := mountsThatName(t, hosts, dir, hostsocket.Inside); len(mounts) > 0 {
+				t.Errorf("the node has the container's mounts too: %q", mounts)
 			}
 		})
 	}
+}
+
+// mountsThatName returns the lines of this process's mount table that contain one of the paths. The table
+// also lists the mounts of other tests that run on the machine.
+func mountsThatName(t *testing.T, paths ...string) []string {
+	t.Helper()
+	table, err := os.ReadFile("/proc/self/mountinfo")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var found []string
+	for line := range strings.Lines(string(table)) {
+		if slices.ContainsFunc(paths, func(path string) bool { return strings.Contains(line, path) }) {
+			found = append(found, line)
+		}
+	}
+	return found
 }
 
 // reboot reboots the container and waits for its next init.
