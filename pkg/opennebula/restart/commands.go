@@ -123,6 +123,7 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *survey, vm i
 		// The command counts from here on, because OpenNebula may carry it out even if its response is lost.
 		record.commandAt = clock.Now(ctx)
 		record.started = decided.command.Starts()
+		record.unanswered = true
 		if isRetry(decided.command) {
 			record.tries++
 		}
@@ -133,6 +134,8 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *survey, vm i
 	err := r.executor().Run(ctx, action)
 	var refused *xmlrpc.Refusal
 	switch {
+	case err == nil:
+		record.unanswered = false
 	case errors.Is(err, cloud.ErrChanged):
 		return nil
 	case errors.As(err, &refused):

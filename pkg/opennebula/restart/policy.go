@@ -51,8 +51,8 @@ const (
 	// quietTime is how long the front-end must have no process for a dead host until its drivers count as stopped.
 	// A driver whose connection was closed often never reports the failure.
 	quietTime = 4 * time.Second
-	// untimedBoot is how long a VM may be in BOOT_UNKNOWN, whose beginning OpenNebula does not record, until its
-	// driver counts as lost.
+	// untimedBoot is how long a start whose beginning OpenNebula does not record, such as BOOT_UNKNOWN, may take until
+	// its driver counts as lost.
 	untimedBoot = 30 * time.Second
 	// connectTime is more than ssh tries to reach a host, which is 127 s by Linux's defaults.
 	connectTime = 150 * time.Second
@@ -312,6 +312,9 @@ func (c vmCase) driverHasStopped() bool {
 		return true
 	case c.own.isUp() && c.hasOutlastedBoot():
 		return true
+	case c.record.started && c.record.unanswered && c.own.isUp():
+		// The command may never have arrived, and a retry leaves no trace. The hypervisor refuses a second copy.
+		return c.now.Sub(c.record.commandAt) > untimedBoot
 	case c.record.started:
 		return false
 	case c.state.Name == "BOOT_UNKNOWN":

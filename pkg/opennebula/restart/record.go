@@ -18,8 +18,10 @@ type vmRecord struct {
 
 	commandAt time.Time // of its last command
 	started   bool      // this Restarter has requested its present start
-	tries     int       // starts on a host that is up
-	cut       bool      // the clients of its disks were cut off, or that has failed
+	// unanswered means that OpenNebula has not responded to the last command, and the VM's state has not changed since.
+	unanswered bool
+	tries      int  // starts on a host that is up
+	cut        bool // the clients of its disks were cut off, or that has failed
 
 	refusedHosts   map[int]refusal // migrations, by their target
 	refusedCommand refusal         // any other command in the present state
@@ -51,6 +53,7 @@ func (r *Restarter) trackVM(s *survey, vm int) *vmRecord {
 		record.placed = d.Last().Start
 		record.since = s.now
 		record.refusedCommand = refusal{}
+		record.unanswered = false
 	}
 	if record.hostDown != own.machine.Down { // another loss: earlier attempts say nothing about it
 		record.hostDown = own.machine.Down
