@@ -28,6 +28,7 @@ type session struct {
 func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
 	s := &session{front: c.front(), opens: c.w.now + min(after, driverStart)}
 	h.sessions = append(h.sessions, s)
+	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)
 	turn, until := g.turn, c.w.now+loginPatience
 	var try func()
 	try = func() {
@@ -42,6 +43,7 @@ func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*no
 		h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
 		switch {
 		case front != s.front:
+			c.w.say("the driver of %s has exited with its front-end", g.name())
 			if g.turn == turn {
 				g.driverLost()
 			}

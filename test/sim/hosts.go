@@ -42,6 +42,10 @@ func frontEndLogin() core.ProbeSpec {
 	return core.ProbeSpec{Kind: "opennebula", User: "oneadmin", Password: "x", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}
 }
 
+// repeatedAnswer is how long after the reading of a BMC the front-end may still learn its result: keepone repeats an
+// answer for 5 s. A host that was switched on meanwhile can't run a VM yet, because that takes sshdDelay.
+const repeatedAnswer = 6 * time.Second
+
 // askHostFence is OpenNebula's hook for a host whose monitoring has failed. The host may be well.
 func askHostFence(w *World, n *node, a Act) func() {
 	if !n.outside {
@@ -62,8 +66,9 @@ func askHostFence(w *World, n *node, a Act) func() {
 		if w.say("fence of %s for the front-end: %+v %v", n.name, answer, err); err != nil {
 			w.note(eventRefused, "%v", err)
 		}
+		isOn := n.power && n.life == life && w.now-n.bootedAt > repeatedAnswer
 		switch {
-		case err == nil && answer.State == core.RequestDone && n.power && n.life == life && !n.belied:
+		case err == nil && answer.State == core.RequestDone && isOn && !n.belied:
 			w.checks.breaks("I3: the front-end learns that %s is fenced, and it is on", n.name)
 		case !lost && api.CodeOf(err) != api.CodeRefused:
 			w.say("%s was well when its monitoring failed", n.name)

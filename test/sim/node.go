@@ -19,6 +19,7 @@ type node struct {
 	paused           bool    // power is on, and no process runs
 	frozen           []event // events that wait for the end of the pause
 	boots            int
+	bootedAt         time.Duration
 	life             core.BootID
 	clock            localClock
 	slow             float64 // everything takes that many times as long; 0: normal speed
@@ -92,7 +93,7 @@ type localClock struct {
 }
 
 func newNode(w *World, id int, spec core.NodeSpec) *node {
-	n := &node{w: w, id: id, name: spec.Name, witness: spec.Witness, power: true, boots: 1}
+	n := &node{w: w, id: id, name: spec.Name, witness: spec.Witness, power: true, boots: 1, bootedAt: -time.Hour}
 	n.bmc = newBMC(n)
 	n.forget()
 	return n
@@ -174,6 +175,7 @@ func (n *node) boot() {
 	n.power, n.shutDown = true, false
 	n.pdu.off = [2]bool{} // whoever boots it has switched its outlets on
 	n.boots++
+	n.bootedAt = n.w.now
 	n.forget()
 	n.w.say("%s boots as %s", n.name, n.life)
 	if c := n.w.cloud; c != nil {

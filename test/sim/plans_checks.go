@@ -63,7 +63,9 @@ func (w *World) checkDarkness() {
 // isDarkOnMains reports whether the front-end is down only because keepone has stopped it or has shut nodes down.
 func (w *World) isDarkOnMains() bool {
 	onMains := !w.plant.ups.OnBattery && w.plant.ups.Charge == fullCharge
-	isExcused := w.plant.rescued || !w.faults.onlyHarmless()
+	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
+	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
+	isExcused := w.plant.rescued || isRecovering || !w.faults.onlyHarmless()
 	if !onMains || isExcused || w.serves(0) {
 		return false
 	}
@@ -109,15 +111,21 @@ func (w *World) watchPlans(was, is *core.State) {
 	}
 	before, after := planned.CurrentPower(was), planned.CurrentPower(is)
 	if stepOf(before.Order) == planned.StepStopGuests && stepOf(after.Order) == planned.StepStopServices {
-		w.plant.stoppedBlind = !w.serves(0)
+		w.plant.stoppedBlind = !w.reachesFrontEnd(is)
 		w.plant.guestsLate = len(after.Order.Notes) > len(before.Order.Notes)
 	}
 	if before.Order != nil && after.Order == nil {
 		w.checkGuestsAreStarted()
 	}
 	if migratesGuests(was, before) && !migratesGuests(is, after) {
-		w.plant.leftBlind = !w.serves(0)
+		w.plant.leftBlind = !w.reachesFrontEnd(is)
 	}
+}
+
+// reachesFrontEnd reports whether the front-end runs on a node that the leader hears.
+func (w *World) reachesFrontEnd(state *core.State) bool {
+	g := state.Services[service(0)].Grant
+	return w.serves(0) && g != nil && state.Nodes[g.Node].State == core.NodeOnline
 }
 
 // stepOf returns the step of an orderly stop, or "" if there is none.
