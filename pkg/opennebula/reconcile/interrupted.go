@@ -182,7 +182,7 @@ func (c vmCase) movedWhileOff() []Finding {
 // and starts none of them.
 func (c vmCase) afterReboot() []Finding {
 	switch {
-	case !c.host.endedWith(c.details.Last()): // it was shut down before, or its guest has shut itself down
+	case !c.host.endedWith(c.details, c.details.Last()): // it was shut down before, or its guest has shut itself down
 		return c.offSinceMove()
 	case c.host.State != oned.HostMonitored:
 		return c.wait("it ran until its host rebooted. OpenNebula does not monitor the host yet")

@@ -26,8 +26,8 @@ const (
 
 // endedWith reports whether a VM stopped together with this host. OpenNebula then has it in POWEROFF, like one that its
 // user has shut down.
-func (h host) endedWith(p oned.Placement) bool {
-	return !h.downSince.IsZero() && vmstate.StoppedWithHost(p, h.lastHeard(), h.downSince)
+func (h host) endedWith(d oned.Details, p oned.Placement) bool {
+	return !h.downSince.IsZero() && vmstate.StoppedWithHost(vmstate.WithRealStart(d, p), h.lastHeard(), h.downSince)
 }
 
 // lastHeard returns the host's last sign of life before its newest proof or boot, or the earliest time that may be.
@@ -102,7 +102,7 @@ func (c vmCase) endOnLostHost() []Finding {
 // and started after that.
 func (c vmCase) offOnLostHost() []Finding {
 	switch {
-	case !c.host.endedWith(c.details.Last()):
+	case !c.host.endedWith(c.details, c.details.Last()):
 		return nil
 	case c.obstacle() != "":
 		return c.operator("it ran until its host was lost, and "+c.obstacle()+". Power that host on, then start the VM", OrderResume)
@@ -121,7 +121,7 @@ func (c vmCase) offSinceMove() []Finding {
 	}
 	before := vmstate.Previous(c.details)
 	switch h, known := c.host.f.hostWith(before.HostID); {
-	case !known || !h.endedWith(before):
+	case !known || !h.endedWith(c.details, before):
 	case c.ordered(OrderResched).After(before.Run):
 		return c.order(OrderResume, "it ran until its earlier host, "+h.Name+", was lost")
 	case before.RunEnd.Sub(h.downSince) < hookTime && c.host.f.Wall.Sub(before.RunEnd) < doubtTime:

@@ -75,7 +75,7 @@ func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool
 		return false
 	case phase == vmstate.PoweredOff:
 		// An earlier state of the database says nothing about a later loss.
-		return vmstate.StoppedWithHost(placement, s.wall(heard), down) && placement.RunEnd.After(s.turned)
+		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.wall(heard), down) && placement.RunEnd.After(s.turned)
 	}
 	if lost.isOff() {
 		return true

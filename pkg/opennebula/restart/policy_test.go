@@ -268,7 +268,11 @@ func TestFailedMigrationIsNoStart(t *testing.T) {
 	if s.isHit(vm, s.Details[vm], s.hosts[1], 0) {
 		t.Error("a VM that was started after the boot is hit")
 	}
-	s.change(vm, func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: 2, Start: s.now.Add(-time.Minute)} })
+	s.change(vm, func(d *oned.Details) {
+		d.Placements[0].Run = s.now.Add(-time.Hour)
+		d.Placements[2].Prolog = time.Time{}
+		d.Placements[1] = oned.Placement{HostID: 2, Start: s.now.Add(-time.Minute)}
+	})
 	if !s.isHit(vm, s.Details[vm], s.hosts[1], 0) {
 		t.Error("it is not hit")
 	}

@@ -56,14 +56,27 @@ func isFailedMigration(p oned.Placement) bool {
 	return p.HostID >= 0 && p.Run.IsZero() && p.Prolog.IsZero()
 }
 
-// RunsSince returns the latest time at which the VM's process on the host of a placement can have been started.
-// A migration that fails adds a placement on the source, without a new start.
+// RunsSince returns when OpenNebula has started the VM's process on the host of one of its placements.
 func RunsSince(d oned.Details, p oned.Placement) time.Time {
-	before := Previous(d)
-	if p == d.Last() && isFailedMigration(before) {
-		return before.Start
-	}
+	p = WithRealStart(d, p)
 	return cmp.Or(p.Run, p.Start)
+}
+
+// WithRealStart returns one of the VM's placements, with the start of its process as Run.
+//
+// A migration that fails adds a placement on the source, without a new start. It does not even show that the VM was
+// running: OpenNebula also tries to migrate a VM that has stopped unnoticed with its host.
+func WithRealStart(d oned.Details, p oned.Placement) oned.Placement {
+	at := slices.Index(d.Placements, p)
+	for at >= 1 && d.Placements[at].Prolog.IsZero() && isFailedMigration(d.Placements[at-1]) {
+		if at == 1 || d.Placements[at-2].HostID != p.HostID { // the history does not list the start on this host
+			p.Run = d.Placements[at-1].Start
+			break
+		}
+		at -= 2
+		p.Run = cmp.Or(d.Placements[at].Run, d.Placements[at].Start)
+	}
+	return p
 }
 
 // StoppedWithHost reports whether a VM in POWEROFF stopped because its host went down, and not because its user or its

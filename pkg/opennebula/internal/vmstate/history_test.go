@@ -94,7 +94,13 @@ func TestRunsSince(t *testing.T) {
 		placement int
 		want      int
 	}{
-		{failed, 2, 5},
+		{failed, 2, 0},
+		{vmIn("RUNNING", ran(1, 0), tried(2, 5), ran(1, 6), tried(3, 7), ran(1, 8)), 4, 0},
+		{vmIn("MIGRATE", ran(1, 0), tried(2, 5), ran(1, 6), tried(3, 7)), 2, 0},
+		{vmIn("RUNNING", ran(1, 0), tried(2, 5), ran(1, 6), ran(1, 8)), 3, 8},
+		{vmIn("RUNNING", ran(1, 0), tried(2, 5), oned.Placement{HostID: 1, Prolog: minute(6), Run: minute(7)}), 2, 7},
+		{vmIn("RUNNING", ran(3, 0), tried(2, 5), ran(1, 6)), 2, 5},
+		{vmIn("RUNNING", tried(2, 5), ran(1, 6)), 1, 5},
 		{failed, 0, 0},
 		{vmIn("RUNNING", oned.Placement{Start: minute(1), Run: minute(2)}), 0, 2},
 		{vmIn("MIGRATE", ran(1, 0), tried(2, 5)), 1, 5},
