@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -168,9 +169,10 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 // addHitVMs adds the VMs that the loss has hit to Pending. It returns those of them that are known to stay off instead.
 func (l *loss) addHitVMs(s *survey) (left []int) {
 	// In maintenance mode a boot can go unnoticed, and so can the starts after it.
+	proven := s.wall(l.Times.Proven).Truncate(time.Second) // OpenNebula records whole seconds
 	l.Left = slices.DeleteFunc(slices.Clone(l.Left), func(vm int) bool {
 		d, isRead := s.Details[vm]
-		return isRead && !l.host.isOff() && d.Last().Run.After(s.wall(l.Times.Proven))
+		return isRead && !l.host.isOff() && !d.Last().Run.Before(proven)
 	})
 	for vm, d := range s.Details {
 		switch {

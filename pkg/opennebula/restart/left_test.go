@@ -1,0 +1,31 @@
+package restart
+
+import (
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// A VM that was being shut down stays off after the loss of its host, until somebody starts it. OpenNebula records that
+// start in whole seconds, so its time can be before the proof.
+func TestStartInTheSecondOfTheProofCounts(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("SHUTDOWN_POWEROFF", n1)
+		w.pass(500 * time.Millisecond)
+		w.loseN1(200 * time.Millisecond)
+		w.change(time.Second, func() {
+			if vm.state() != "POWEROFF" {
+				w.t.Errorf("the shutdown was not completed: the VM is %s", vm.state())
+			}
+			w.place(vm, oned.Placement{HostID: n1, Run: time.Now().Truncate(time.Second)})
+			vm.set("BOOT")
+		})
+		w.change(2*connectTime, func() { w.boot(n1) })
+		w.change(0, func() {
+			if len(vm.runsOn) != 1 {
+				w.t.Errorf("the VM is %s after these commands: %q", vm.state(), w.sent)
+			}
+		})
+	})
+}
