@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
@@ -25,7 +26,7 @@ func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask openne
 	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchGuests, ask, func(string) {})
 }
 
-// switchGuestsHere starts only VMs that OpenNebula has as powered off, on their own hosts. So none can run twice.
+// switchGuestsHere gives one round of orders, and returns the VMs that are not as wanted yet.
 func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.SwitchGuests, _ func(string)) ([]int, error) {
 	ctx, cancel := clock.WithTimeout(ctx, switchLimit)
 	defer cancel()
@@ -40,12 +41,34 @@ func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.
 	state := s.Cluster.State()
 	most := state.Spec.Service(ask.Service).Guests.WithDefaults().StartsPerHost
 	due, open := switchOrders(vms, ask, most)
-	for _, id := range due {
-		if err := client.Act(ctx, id, ask.Action); err != nil && ctx.Err() == nil {
-			s.Log.Warn("switch a virtual machine", "vm", id, "action", ask.Action, "err", err)
+	switch ask.Action {
+	case opennebula.ListRunning:
+		return withoutUnconfirmed(&state, ask.Service, open)
+	case opennebula.Start:
+		round := startRound{server: s, client: client, ask: ask, vms: vms, most: most}
+		return open, round.run(ctx)
+	}
+	s.orderEach(ctx, client, due, ask.Action)
+	return open, nil
+}
+
+// orderEach gives an order to some VMs. The next round repeats those that fail.
+func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, action string) {
+	for _, id := range vms {
+		if err := client.Act(ctx, id, action); err != nil && ctx.Err() == nil {
+			s.Log.Warn("switch a virtual machine", "vm", id, "action", action, "err", err)
 		}
 	}
-	return open, nil
+}
+
+// withoutUnconfirmed leaves out the VMs that only an earlier state of the database lists as running. An orderly stop
+// starts each VM that it has listed, and such a VM may have been deleted, or have lost a disk to another one (I3).
+func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) ([]int, error) {
+	unconfirmed := opennebula.UnconfirmedOf(state, service)
+	if unconfirmed.AndAbove && len(unconfirmed.VMs) == 0 {
+		return nil, api.Refuse("the hosts have not been asked which VMs they run since the rollback or restore of %s", service)
+	}
+	return slices.DeleteFunc(vms, unconfirmed.Has), nil
 }
 
 // switchOrders returns the VMs that get the order now, and those that are not as wanted yet. At most so many
