@@ -43,6 +43,8 @@ type cloudHost struct {
 	logins       time.Duration // when its sshd has started
 	sessions     []*session
 	libvirtHangs bool
+	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.
+	initByRollback bool
 }
 
 // hostRecord is what the database contains about a host.
@@ -189,6 +191,7 @@ func (c *cloud) restore(db *database) {
 	}
 	for i, h := range c.hosts {
 		h.hostRecord = db.hosts[i].clone()
+		h.initByRollback = h.state == oned.HostInit || h.noCapacity
 	}
 	for i, g := range c.vms {
 		g.d = cloneDetails(db.vms[i])

@@ -91,7 +91,7 @@ func (c *cloud) receiveReports(h *cloudHost) {
 	}
 	if c.w.now >= h.systemDue {
 		h.systemDue = c.w.now + systemPeriod
-		h.noCapacity = false
+		h.noCapacity, h.initByRollback = false, false
 		if h.state != oned.HostDisabled {
 			c.setState(h, oned.HostMonitored)
 		}

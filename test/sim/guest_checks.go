@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 const (
@@ -205,7 +206,7 @@ func (w *World) status() report.Status {
 			facts.Own[n.name] = own
 		}
 	}
-	return report.NewStatus(op.Snapshot{State: state, Facts: facts}, []report.Feature{opennebula.Status})
+	return report.NewStatus(op.Snapshot{State: state, Facts: facts}, []report.Feature{opennebula.Status, planned.Status})
 }
 
 // namedInStatus returns a function that reports whether a problem of the present status names a VM. A long list is

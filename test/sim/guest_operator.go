@@ -86,6 +86,7 @@ func (c *cloud) mend() {
 
 func (c *cloud) mendHost(state *core.State, h *cloudHost) {
 	planless := c.w.plan() == ""
+	awaitsReport := h.state == oned.HostError || (h.state == oned.HostInit && h.initByRollback)
 	switch {
 	case h.hasMark(markDrained) && !state.Nodes[h.n.name].Standby && planless:
 		// This is the part of `keepone undrain` that a request which is committed directly lacks.
@@ -97,7 +98,7 @@ func (c *cloud) mendHost(state *core.State, h *cloudHost) {
 		h.n.cut() // it runs although it was proven off: only its next boot counts
 	case c.logIsLost && h.state == oned.HostOffline && c.reaches(h.n):
 		c.setHost(h, oned.EnableHost) // keepone may have forgotten that it was about to
-	case h.state == oned.HostError && !h.hasMark(markLost) && c.reaches(h.n):
+	case awaitsReport && !h.hasMark(markLost) && c.reaches(h.n):
 		c.startAgent(h) // OpenNebula itself would need up to ten minutes
 	}
 }

@@ -267,12 +267,16 @@ func (w *World) plan() string {
 	return ""
 }
 
+// maxResumes is how often in an episode an operator resumes a roll. The cause of a halt may last, as a VM's lock does.
+const maxResumes = 2
+
 // tendRoll is an operator who resumes or stops a roll that has halted.
 func (w *World) tendRoll() {
 	if planned.CurrentRoll(w.raft.newest()).Halted == "" {
 		return
 	}
-	if w.chance(0.5) {
+	if w.plant.resumes < maxResumes && w.chance(0.5) {
+		w.plant.resumes++
 		w.use(planned.MethodResumeRoll, planned.ResumeRoll{}, nothing)
 		return
 	}

@@ -28,6 +28,7 @@ type planWatch struct {
 	wentOffBlind bool          // a node has shut down with the mains on, while the UPS did not respond
 	leftBlind    bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
 	stoppedBlind bool          // the same when the orderly stop was to shut them down
+	resumes      int           // of a halted roll
 	guestsLate   bool          // the orderly stop has reported that the VMs did not shut down in time
 }
 
