@@ -22,6 +22,7 @@ const (
 	killsGuests                    // keepone shuts a node down under its VMs
 	leavesGuestsOff                // an orderly stop ends, and has not started its VMs
 	costsQuorum                    // keepone shuts a node down that the quorum needs
+	stopsGuestLate                 // a shutdown that an orderly stop has requested hits a VM after its next start
 	skipsRollback                  // an upgrade has failed, and was not rolled back
 )
 
@@ -36,6 +37,12 @@ var knownLimits = []knownLimit{
 	{
 		// A UPS that does not respond keeps its stored state "low", so the nodes switch themselves off with the mains on.
 		"silent-ups-counts-as-low", staysDark, func(w *World) bool { return w.plant.wentOffBlind },
+	},
+	{
+		// The node that wakes the others and each new leader wait five minutes each for a UPS that does not respond.
+		"silent-ups-is-awaited-twice", staysDark, func(w *World) bool {
+			return w.plant.silent && stepOf(w.order()) == planned.StepCharge
+		},
 	},
 	{
 		// An outlet is still on after its node has shut down, so the power-on succeeds without an order.
@@ -93,6 +100,10 @@ var knownLimits = []knownLimit{
 	{
 		// An orderly stop forgets its VMs if an operator has stopped the front-end meanwhile.
 		"start-with-a-stopped-front-end", leavesGuestsOff, func(w *World) bool { return w.raft.newest().Services[service(0)].Stopped },
+	},
+	{
+		// An orderly stop also requests the shutdown of VMs whose host is lost. Their drivers continue when it is back.
+		"shutdown-waits-for-a-lost-host", stopsGuestLate, func(w *World) bool { return w.plant.stoppedGuests },
 	},
 	{
 		// A node that shuts down still sends heartbeats, so a new roll takes it for available.

@@ -23,13 +23,14 @@ const (
 
 // planWatch is what the checks remember about rolls and orderly stops.
 type planWatch struct {
-	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
-	rescued      bool          // a known limit has struck in this episode, so the operator boots every node
-	wentOffBlind bool          // a node has shut down with the mains on, while the UPS did not respond
-	leftBlind    bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
-	stoppedBlind bool          // the same when the orderly stop was to shut them down
-	resumes      int           // of a halted roll
-	guestsLate   bool          // the orderly stop has reported that the VMs did not shut down in time
+	darkSince     time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
+	rescued       bool          // a known limit has struck in this episode, so the operator boots every node
+	wentOffBlind  bool          // a node has shut down with the mains on, while the UPS did not respond
+	leftBlind     bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
+	stoppedBlind  bool          // the same when the orderly stop was to shut them down
+	resumes       int           // of a halted roll
+	stoppedGuests bool          // an orderly stop has requested the shutdown of VMs
+	guestsLate    bool          // the orderly stop has reported that the VMs did not shut down in time
 }
 
 // order returns the orderly stop that is in progress, or nil.
@@ -111,6 +112,9 @@ func (w *World) watchPlans(was, is *core.State) {
 		return
 	}
 	before, after := planned.CurrentPower(was), planned.CurrentPower(is)
+	if stepOf(after.Order) == planned.StepStopGuests {
+		w.plant.stoppedGuests = true
+	}
 	if stepOf(before.Order) == planned.StepStopGuests && stepOf(after.Order) == planned.StepStopServices {
 		w.plant.stoppedBlind = !w.reachesFrontEnd(is)
 		w.plant.guestsLate = len(after.Order.Notes) > len(before.Order.Notes)
