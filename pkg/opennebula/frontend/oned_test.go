@@ -27,6 +27,7 @@ import (
 
 // fakeOned answers like OpenNebula's, and does with hosts and VMs what the real one does.
 type fakeOned struct {
+	t          *testing.T
 	mu         sync.Mutex
 	hosts      []*onedHost
 	vms        []*onedVM
@@ -37,12 +38,18 @@ type fakeOned struct {
 	group      int      // of the user; 0 is oneadmin, and others see no hosts
 	takes      time.Duration
 	calls      int
+	interval   int      // MONITORING_INTERVAL_HOST; 0: it is not set
+	cephPool   string   // of its datastore; empty: that is not on Ceph
+	hooks      []string // templates by ID; empty: deleted
+	// before is called ahead of each call, without the mutex. oned refuses the call if it returns an error.
+	before func(method string) error
 }
 
 type onedHost struct {
 	id       int
 	name     string
 	state    oned.HostState
+	driver   string
 	dead     bool // its monitoring fails
 	noAgent  bool // it sends no data, and keeps its state, until it has been offline
 	heard    time.Time
@@ -57,6 +64,9 @@ type onedVM struct {
 	id, state, lcm int
 	host, before   int // IDs; 0: none
 	local          bool
+	uncounted      bool // its host does not list it
+	created        time.Time
+	polled         time.Time // its newest data; zero: that of its host
 	resched        bool
 	pinned         string // why the scheduler finds no host for it
 	failure        string // its last error, which stays
@@ -152,24 +162,36 @@ func (o *fakeOned) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	o.calls++
-	takes := o.takes
+	takes, before := o.takes, o.before
 	o.mu.Unlock()
+	var failure error
+	if before != nil {
+		failure = before(call.Method)
+	}
 	time.Sleep(takes) // without the mutex, because calls arrive at the same time
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.advance(time.Now())
-	payload, refusal := o.answer(call.Method, arguments)
-	ok, code := 1, 0
+	var payload, refusal string
+	if failure != nil {
+		refusal = failure.Error()
+	} else {
+		payload, refusal = o.answer(call.Method, arguments)
+	}
+	ok, code, kind := 1, 0, "string"
 	if refusal != "" {
 		ok, code, payload = 0, 2048, refusal
 	}
 	if o.refuse != 0 {
 		ok, code, payload = 0, o.refuse, "no"
 	}
+	if ok == 1 && call.Method == "one.hook.allocate" {
+		kind = "i4"
+	}
 	var text strings.Builder
 	_ = xml.EscapeText(&text, []byte(payload))
 	_, _ = fmt.Fprintf(w, `<?xml version="1.0"?><methodResponse><params><param><value><array><data><value><boolean>%d</boolean></value>`+
-		`<value><string>%s</string></value><value><i4>%d</i4></value></data></array></value></param></params></methodResponse>`, ok, text.String(), code)
+		`<value><%s>%s</%[2]s></value><value><i4>%[4]d</i4></value></data></array></value></param></params></methodResponse>`, ok, kind, text.String(), code)
 }
 
 func (o *fakeOned) answer(method string, arguments []string) (payload, refusal string) {
@@ -184,12 +206,12 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 			}
 			ids := ""
 			for _, vm := range o.vms {
-				if vm.host == h.id || slices.Contains(h.counting, vm.id) {
+				if (vm.host == h.id && !vm.uncounted) || slices.Contains(h.counting, vm.id) {
 					ids += fmt.Sprintf("<ID>%d</ID>", vm.id)
 				}
 			}
-			payload += fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VMS>%s</VMS><TEMPLATE><KEEPONE_DRAINED>%s</KEEPONE_DRAINED><KEEPONE_HELD>%s</KEEPONE_HELD></TEMPLATE></HOST>",
-				h.id, h.name, h.state, ids, h.mark, h.held)
+			payload += fmt.Sprintf("<HOST><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><VM_MAD>%s</VM_MAD><VMS>%s</VMS><TEMPLATE><KEEPONE_DRAINED>%s</KEEPONE_DRAINED><KEEPONE_HELD>%s</KEEPONE_HELD></TEMPLATE></HOST>",
+				h.id, h.name, h.state, h.driver, ids, h.mark, h.held)
 		}
 		return "<HOST_POOL>" + payload + "</HOST_POOL>", ""
 	case "one.hostpool.monitoring":
@@ -208,9 +230,22 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 	case "one.clusterpool.info":
 		return "<CLUSTER_POOL></CLUSTER_POOL>", ""
 	case "one.datastorepool.info":
-		return "<DATASTORE_POOL><DATASTORE><ID>100</ID><TEMPLATE><SHARED>YES</SHARED></TEMPLATE></DATASTORE></DATASTORE_POOL>", ""
+		if o.cephPool != "" {
+			payload = "<DATASTORE><ID>101</ID><TM_MAD>ceph</TM_MAD><TEMPLATE><POOL_NAME>" + o.cephPool + "</POOL_NAME></TEMPLATE></DATASTORE>"
+		}
+		return "<DATASTORE_POOL><DATASTORE><ID>100</ID><TEMPLATE><SHARED>YES</SHARED></TEMPLATE></DATASTORE>" + payload + "</DATASTORE_POOL>", ""
 	case "one.system.config":
-		return "<OPENNEBULA_CONFIGURATION></OPENNEBULA_CONFIGURATION>", ""
+		if o.interval > 0 {
+			payload = fmt.Sprintf("<MONITORING_INTERVAL_HOST>%d</MONITORING_INTERVAL_HOST>", o.interval)
+		}
+		return "<OPENNEBULA_CONFIGURATION>" + payload + "</OPENNEBULA_CONFIGURATION>", ""
+	case "one.hookpool.info":
+		for id, template := range o.hooks {
+			if template != "" {
+				payload += fmt.Sprintf("<HOOK><ID>%d</ID>%s</HOOK>", id, hookXML(o.t, template))
+			}
+		}
+		return "<HOOK_POOL>" + payload + "</HOOK_POOL>", ""
 	case "one.vm.info":
 		return o.vm(o.vms[number(0)-1]), ""
 	}
@@ -230,6 +265,13 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 		if h.enabled = time.Now(); h.state == oned.HostInit && !h.dead {
 			h.state = oned.HostMonitored
 		}
+	case "one.hook.allocate":
+		o.hooks = append(o.hooks, arguments[0])
+		return strconv.Itoa(len(o.hooks) - 1), ""
+	case "one.hook.update":
+		o.hooks[number(0)] = hookDefinition(hookName) + arguments[1]
+	case "one.hook.delete":
+		o.hooks[number(0)] = ""
 	case "one.vm.action":
 		return o.act(o.vms[number(1)-1], arguments[0])
 	case "one.vm.recover":
@@ -274,6 +316,9 @@ func (o *fakeOned) vm(vm *onedVM) string {
 	if vm.host > 0 {
 		heard = o.host(vm.host).heard.Unix()
 	}
+	if !vm.polled.IsZero() {
+		heard = vm.polled.Unix()
+	}
 	if !vm.ended.IsZero() {
 		action = int(oned.ActionMonitor)
 	}
@@ -292,9 +337,10 @@ func (o *fakeOned) vm(vm *onedVM) string {
 	if vm.resched {
 		resched, scheduler = 1, vm.pinned
 	}
-	return fmt.Sprintf("<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><LAST_POLL>%d</LAST_POLL>"+
+	return fmt.Sprintf("<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><LAST_POLL>%d</LAST_POLL><STIME>%d</STIME>"+
 		"<LOCK><LOCKED>%d</LOCKED></LOCK><USER_TEMPLATE><SCHED_MESSAGE>%s</SCHED_MESSAGE><ERROR>%s</ERROR></USER_TEMPLATE>"+
-		"<HISTORY_RECORDS>%s%s</HISTORY_RECORDS></VM>", vm.id, vm.name(), vm.state, vm.lcm, resched, heard, vm.lock, scheduler, vm.failure, history(vm.before), history(vm.host))
+		"<HISTORY_RECORDS>%s%s</HISTORY_RECORDS></VM>",
+		vm.id, vm.name(), vm.state, vm.lcm, resched, heard, max(0, vm.created.Unix()), vm.lock, scheduler, vm.failure, history(vm.before), history(vm.host))
 }
 
 // add puts a VM on a host. It was started an hour ago.
@@ -436,7 +482,7 @@ func newCloud(t *testing.T, reconcile string) (*Server, *clouded, *fakeOned) {
 		OneMember: &requeststest.OneMember{Has: state}, began: time.Now(),
 		live: map[core.NodeName]core.Liveness{"n1": core.LiveDown, "n2": core.LiveOnline, "n3": core.LiveOnline},
 	}
-	cloud := &fakeOned{}
+	cloud := &fakeOned{t: t}
 	for i, name := range []string{"n1", "n2", "n3"} {
 		cloud.hosts = append(cloud.hosts, &onedHost{id: i + 1, name: name, state: oned.HostMonitored})
 	}

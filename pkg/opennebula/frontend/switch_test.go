@@ -3,6 +3,8 @@ package frontend
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -23,4 +25,68 @@ func TestSwitchOrders(t *testing.T) {
 			t.Errorf("%q: due and open are %s, and not %s", action, got, want)
 		}
 	}
+}
+
+// TestStartsPerHost: only the requested VMs that are booting count against the limit.
+func TestStartsPerHost(t *testing.T) {
+	off := oned.VM{ID: 2, State: oned.StatePoweroff}
+	for name, c := range map[string]struct {
+		other oned.VM
+		most  int
+		want  string
+	}{
+		"a requested VM boots":        {oned.VM{ID: 1, State: oned.StateActive}, 1, "[] [1 2]"},
+		"it boots, and there is room": {oned.VM{ID: 1, State: oned.StateActive}, 5, "[2] [1 2]"},
+		"a requested VM runs":         {oned.VM{ID: 1, State: oned.StateActive, LCM: oned.LCMRunning}, 1, "[2] [2]"},
+		"a requested VM is on hold":   {oned.VM{ID: 1, State: oned.StateHold}, 1, "[2] [2]"},
+		"another VM boots":            {oned.VM{ID: 9, State: oned.StateActive}, 1, "[2] [2]"},
+	} {
+		ask := opennebula.SwitchGuests{Action: opennebula.Start, VMs: []int{1, 2}}
+		if got := fmt.Sprint(switchOrders([]oned.VM{c.other, off}, ask, c.most)); got != c.want {
+			t.Errorf("%s: due and open are %s, and not %s", name, got, c.want)
+		}
+	}
+}
+
+func startGuests(t *testing.T, s *Server, vms ...int) ([]int, error) {
+	return s.switchGuests(t.Context(), root, opennebula.SwitchGuests{Service: "one", Action: opennebula.Start, VMs: vms}, nil)
+}
+
+// TestRefusedStartDoesNotStopTheOthers: the VM stays open, and the next round repeats its order.
+func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		log := captureLog(s)
+		cloud.add(2, 0).state = oned.StatePoweroff
+		cloud.add(3, 0).state = oned.StatePoweroff
+		cloud.vms[0].lock = oned.LockUse
+		must(startGuests(t, s, 1, 2))
+		open, err := startGuests(t, s, 1, 2)
+		if err != nil || fmt.Sprint(open) != "[1]" || log.warnings() != 2 {
+			t.Errorf("open %v, %v; %d warnings", open, err, log.warnings())
+		}
+		cloud.change(func() { cloud.takes = switchLimit * 2 / 3 })
+		if _, err := startGuests(t, s, 1); err != nil || log.warnings() != 2 {
+			t.Errorf("the end of a round is logged as a failure: %v", err)
+		}
+		time.Sleep(switchLimit) // oned still works on the call
+	})
+}
+
+// TestUnknownVMsAreNotReportedAsSwitched: the cluster is powered off when no VM is open.
+func TestUnknownVMsAreNotReportedAsSwitched(t *testing.T) {
+	breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+		s, _, cloud := newCloud(t, "")
+		return s, cloud, func() error {
+			_, err := startGuests(t, s)
+			return err
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, _ := newCloud(t, "")
+		cluster.stopService()
+		if _, err := startGuests(t, s); !errorContains(err, "one does not run") {
+			t.Errorf("without the front-end: %v", err)
+		}
+	})
 }

@@ -1,13 +1,16 @@
 package frontend
 
 import (
+	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -94,6 +97,112 @@ func TestHostOfDrainedNodeStaysDisabled(t *testing.T) {
 		_, err := m.returnHost(t.Context(), root, "n3", requeststest.Ignore)
 		if got := m.cloud.taken(); err != nil || got != nil {
 			t.Errorf("did %q, %v", got, err)
+		}
+	})
+}
+
+// TestUndrainStopsAtAFailure: the mark stays, so that a repeated undrain completes the work.
+func TestUndrainStopsAtAFailure(t *testing.T) {
+	breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+		m, _ := newRebooted(t)
+		vm := m.cloud.add(3, oned.LCMRunning)
+		vm.resched, vm.pinned = true, "no capacity"
+		return m.Server, m.cloud, func() error {
+			_, err := m.enableHostHere(t.Context(), "root", guestOrder{Service: "one", Node: "n3"}, requeststest.Silently)
+			return err
+		}
+	}, "ssh")
+}
+
+func TestWhatAnUndrainDoes(t *testing.T) {
+	const enabled = "OpenNebula uses it as a host again"
+	for name, c := range map[string]struct {
+		change func(*monitored, *onedHost)
+		orders []string
+		says   string
+	}{
+		"an operator has enabled the host": {func(_ *monitored, h *onedHost) { h.state = oned.HostMonitored }, []string{removeMark}, ""},
+		"the node has not rebooted": {func(m *monitored, h *onedHost) {
+			m.cluster.Has.Machines, m.cloud.storesNone = nil, true
+		}, []string{setEnabled, removeMark}, enabled},
+		"the host has no libvirt": {
+			func(m *monitored, _ *onedHost) { respondWith(m.Server, libvirt.NotFound, "", nil) }, []string{setOffline, setEnabled, removeMark}, enabled,
+		},
+		"the node is not a host": {func(_ *monitored, h *onedHost) { h.id, h.name = 0, "kvm9" }, nil, ""},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			m, host := newRebooted(t)
+			c.change(m, host)
+			text, done := m.enableHost(t.Context(), root, "n3")
+			expect(t, m.cloud.taken(), nil, c.orders...)
+			if !done || text != c.says {
+				t.Errorf("%q, %t", text, done)
+			}
+		})
+	}
+}
+
+// TestUndrainCancelsOnlyItsMigrations: the scheduler may have to move other VMs for other reasons.
+func TestUndrainCancelsOnlyItsMigrations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, cloud := newCloud(t, "")
+		cloud.add(3, oned.LCMRunning)
+		cloud.add(2, oned.LCMRunning)
+		cloud.add(3, oned.LCMUnknown)
+		cloud.add(3, oned.LCMRunning).state = oned.StatePoweroff
+		for _, vm := range cloud.vms {
+			vm.resched, vm.pinned = true, "no capacity"
+		}
+		cloud.add(3, oned.LCMRunning)
+		err := stayHere(t.Context(), must(s.frontEnd("one")), 3)
+		expect(t, cloud.taken(), err, "vm.action unresched 1")
+	})
+}
+
+// TestUndrainThatWaitsForALogin: a second request starts no second attempt, and the first one ends with advice.
+func TestUndrainThatWaitsForALogin(t *testing.T) {
+	for name, c := range map[string]struct {
+		patience, takes time.Duration
+		says            string
+	}{
+		"until its timeout":   {time.Hour, loginWait, "n3 stays disabled in OpenNebula"},
+		"until it is stopped": {3 * time.Second, 3 * time.Second, context.DeadlineExceeded.Error()},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			m, _ := newRebooted(t)
+			m.refuseLogins("n3")
+			ctx, began, first := within(t, c.patience), time.Now(), make(chan error)
+			go func() {
+				_, err := m.enableHostHere(ctx, "root", guestOrder{Service: "one", Node: "n3"}, requeststest.Silently)
+				first <- err
+			}()
+			synctest.Wait()
+			text, done := m.enableHost(t.Context(), root, "n3")
+			if done || text != waitsForLogin("n3") || time.Since(began) > 0 {
+				t.Errorf("the second request: %q after %s", text, time.Since(began))
+			}
+			if err := <-first; !errorContains(err, c.says) || time.Since(began) != c.takes {
+				t.Errorf("the first request: %v after %s", err, time.Since(began))
+			}
+		})
+	}
+}
+
+// TestUndrainWithSeveralFrontEnds: it is done only if each of them is. Their order is random.
+func TestUndrainWithSeveralFrontEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := newCloud(t, "")
+		cluster.Has.Spec.Services[1].Probes = cluster.Has.Spec.Services[0].Probes
+		var calls atomic.Int64
+		intercept(s, cloud, func(string) error {
+			if calls.Add(1) == 1 {
+				return errBroken
+			}
+			return nil
+		})
+		text, done := s.enableHost(t.Context(), root, "n3")
+		if done || !strings.HasSuffix(text, "repeat `keepone undrain n3`") {
+			t.Errorf("%q, %t", text, done)
 		}
 	})
 }

@@ -1,0 +1,271 @@
+package frontend
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
+)
+
+// heldCloud is rolledBackCloud after its hosts were disabled. The next reading concludes the comparison.
+func heldCloud(t *testing.T) (*Server, *clouded, *fakeOned) {
+	t.Helper()
+	s, cluster, cloud, _ := rolledBackCloud(t)
+	for _, host := range cloud.hosts {
+		host.state, host.held = oned.HostDisabled, "1"
+	}
+	s.repairs.setHeld("one", cluster.State().Services["one"].Grant.Epoch)
+	return s, cluster, cloud
+}
+
+func isCompared(cluster *clouded) bool { return !cluster.State().Services["one"].TurnedBack.Pending() }
+
+// TestWhichHostsAreHeld: a mark on a host that was out of use would enable it after the comparison.
+func TestWhichHostsAreHeld(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*clouded)
+		held   bool
+	}{
+		"after a rollback":     {func(*clouded) {}, true},
+		"without a rollback":   {func(c *clouded) { c.changeService(func(s *core.Service) { s.TurnedBack = core.TurnedBack{} }) }, false},
+		"another node runs it": {func(c *clouded) { c.moveTo("n3") }, false},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			s, cluster, cloud, _ := rolledBackCloud(t)
+			cloud.host(1).dead, cloud.host(1).state, cloud.host(2).state = false, oned.HostOffline, oned.HostDisabled
+			c.change(cluster)
+			steps := watchSteps(s, cloud)
+			s.holdHosts(within(t, 10*holdEvery))
+			if cloud.host(1).held != "" || cloud.host(2).held != "" || (cloud.host(3).state == oned.HostDisabled) != c.held {
+				t.Errorf("did %q", cloud.taken())
+			}
+			if attempts := steps.take("client"); attempts > 1 {
+				t.Errorf("%d attempts", attempts)
+			}
+		})
+	}
+}
+
+// TestFailedHoldIsNotComplete: the scheduler could start a VM a second time on a host that stays enabled (I3).
+func TestFailedHoldIsNotComplete(t *testing.T) {
+	breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+		s, cluster, cloud, _ := rolledBackCloud(t)
+		cloud.hosts, cloud.vms = cloud.hosts[:1], nil
+		return s, cloud, func() error { return s.holdHostsOf(t.Context(), cluster.State().Services["one"]) }
+	})
+}
+
+// TestFailedHoldIsLoggedOnce: a front-end that is starting does not respond, which is no reason for a warning.
+func TestFailedHoldIsLoggedOnce(t *testing.T) {
+	for phase, want := range map[core.Phase]int{core.PhaseStarting: 0, core.PhaseRunning: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			s, cluster, cloud, _ := rolledBackCloud(t)
+			cluster.setPhase(phase)
+			log := captureLog(s)
+			watchSteps(s, cloud).fail("client")
+			inBackground(t, s.holdHosts)
+			time.Sleep(holdLimit)
+			early := log.warnings()
+			time.Sleep(3 * holdLimit)
+			if early != 0 || log.warnings() != want {
+				t.Errorf("%v: %d warnings at first, and then %d", phase, early, log.warnings())
+			}
+		})
+	}
+}
+
+func TestComparisonStopsAtAFailure(t *testing.T) {
+	breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+		s, _, cloud := heldCloud(t)
+		cloud.add(3, oned.LCMRunning) // it is unconfirmed
+		return s, cloud, func() error {
+			_, err := s.reconcileHere(t.Context(), "root", opennebula.Reconcile{Service: "one"}, nil)
+			return err
+		}
+	}, "one.hostpool.monitoring", "core.AddEvent")
+}
+
+// TestWhoConcludesTheComparison: only the holder does, and only if the scheduler was idle during its reading (I3).
+func TestWhoConcludesTheComparison(t *testing.T) {
+	for name, c := range map[string]struct {
+		change   func(*Server, *clouded)
+		compared bool
+	}{
+		"the holder":                  {func(*Server, *clouded) {}, true},
+		"a former holder":             {func(_ *Server, c *clouded) { c.moveTo("n3") }, false},
+		"the hosts were held earlier": {func(s *Server, _ *clouded) { s.repairs.setHeld("one", 7) }, false},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			s, cluster, cloud := heldCloud(t)
+			c.change(s, cluster)
+			must(repairOf(s).look(t.Context()))
+			if orders := cloud.taken(); isCompared(cluster) != c.compared || (orders != nil) != c.compared {
+				t.Errorf("compared: %t; did %q", isCompared(cluster), orders)
+			}
+		})
+	}
+}
+
+// TestHoldOfAnotherFrontEndIsKept: a node may run several of them.
+func TestHoldOfAnotherFrontEndIsKept(t *testing.T) {
+	var r repairs
+	r.setHeld("one", 8)
+	r.setHeld("two", 3)
+	if r.heldAt("one") != 8 || r.heldAt("two") != 3 {
+		t.Errorf("%v", r.held)
+	}
+}
+
+// TestOrdersOfAConclusion: VMs that waited in the old database stay where they are. Only the hosts that keepone has
+// disabled for the comparison are enabled.
+func TestOrdersOfAConclusion(t *testing.T) {
+	const unmark = `host.update 3 KEEPONE_HELD="" 1`
+	for name, c := range map[string]struct {
+		change func(*onedVM, *onedHost)
+		want   []string
+	}{
+		"a VM waited for a host": {func(*onedVM, *onedHost) {}, []string{"vm.action hold 2", setEnabled, unmark}},
+		"a VM was created since": {func(vm *onedVM, _ *onedHost) { vm.created = time.Now() }, []string{setEnabled, unmark}},
+		"a VM was to be migrated": {func(vm *onedVM, _ *onedHost) {
+			vm.state, vm.host, vm.resched, vm.pinned = oned.StatePoweroff, 2, true, "no capacity"
+		}, []string{"vm.action unresched 2", setEnabled, unmark}},
+		"the host was drained since":   {func(_ *onedVM, h *onedHost) { h.mark = "yes" }, []string{"vm.action hold 2", unmark}},
+		"the host was set offline":     {func(_ *onedVM, h *onedHost) { h.state = oned.HostOffline }, []string{"vm.action hold 2", unmark}},
+		"the host was disabled before": {func(_ *onedVM, h *onedHost) { h.held = "" }, []string{"vm.action hold 2"}},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			s, _, cloud := heldCloud(t)
+			cloud.host(1).held, cloud.host(2).held = "", ""
+			c.change(cloud.vms[1], cloud.host(3))
+			_, err := repairOf(s).look(t.Context())
+			expect(t, cloud.taken(), err, c.want...)
+		})
+	}
+}
+
+// TestConcludedComparisonIsNotRepeated: while a VM is unconfirmed the hosts are asked again, and that writes nothing.
+func TestConcludedComparisonIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := heldCloud(t)
+		cloud.add(3, oned.LCMRunning)
+		must(repairOf(s).look(t.Context()))
+		steps := watchSteps(s, cloud)
+		must(repairOf(s).look(t.Context()))
+		if !isCompared(cluster) || steps.take("core.SetRow")+steps.take("core.Compared") > 0 {
+			t.Error("the comparison is pending, or was stored again")
+		}
+		if vms, details := steps.take("one.vmpool.info"), steps.take("one.vm.info"); vms != 1 || details != 2 {
+			t.Errorf("%d lists of VMs, and %d readings for two VMs that are not running", vms, details)
+		}
+	})
+}
+
+// TestSlowerReadingDoesNotReplaceTheUnconfirmedVMs: it is older, and the other one may have confirmed a VM.
+func TestSlowerReadingDoesNotReplaceTheUnconfirmedVMs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := heldCloud(t)
+		cloud.add(3, oned.LCMRunning)
+		stored := false
+		intercept(s, cloud, func(step string) error {
+			if step == "one.clusterpool.info" && !stored {
+				stored = true
+				putRow(t, s, opennebula.UnconfirmedVMs, "one", opennebula.Unconfirmed{Turn: cluster.State().Services["one"].TurnedBack.At})
+			}
+			return nil
+		})
+		_, err := repairOf(s).look(t.Context())
+		state := cluster.State()
+		if list := opennebula.UnconfirmedOf(&state, "one"); err != nil || !list.IsEmpty() {
+			t.Errorf("%+v, %v", list, err)
+		}
+	})
+}
+
+// TestWhenTheHostsAreAsked: that needs a login to each of them, so it happens only if a decision depends on it.
+func TestWhenTheHostsAreAsked(t *testing.T) {
+	turnedBack := func(c *clouded, epoch core.Epoch) {
+		c.changeService(func(s *core.Service) {
+			s.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: c.Now(), Epoch: epoch}
+		})
+	}
+	for name, c := range map[string]struct {
+		change func(*clouded)
+		asked  bool
+	}{
+		"nothing is to repair":              {func(*clouded) {}, false},
+		"the front-end predates a rollback": {func(c *clouded) { turnedBack(c, 8) }, false},
+		"after a rollback, during an upgrade": {func(c *clouded) {
+			turnedBack(c, 7)
+			c.Has.Level = 14
+		}, true},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			s, cluster, _ := newFencedCloud(t, "")
+			c.change(cluster)
+			r := repairOf(s)
+			if !c.asked {
+				r.checked = []string{"n3"} // an operator's confirmation is not needed, and is no error
+			}
+			if _, err := r.look(t.Context()); err != nil || (len(r.compared.Places) > 0) != c.asked {
+				t.Errorf("places %+v, %v", r.compared.Places, err)
+			}
+		})
+	}
+}
+
+// TestMachineThatCannotBeAsked: it must not count as running no VM (I3).
+func TestMachineThatCannotBeAsked(t *testing.T) {
+	noLibvirt := func(context.Context) ([]libvirt.VM, error) { return nil, libvirt.ErrNone }
+	for name, c := range map[string]struct {
+		change  func(*Server, *clouded, *fakeOned)
+		place   string
+		failure string
+	}{
+		"a silent node":          {func(_ *Server, c *clouded, _ *fakeOned) { c.live["n3"] = core.LiveDown }, "n3", "sends no heartbeats"},
+		"a host without libvirt": {func(s *Server, _ *clouded, _ *fakeOned) { s.ListVMs = noLibvirt }, "n3", libvirt.ErrNone.Error()},
+		"a node that is not a host": {func(s *Server, _ *clouded, o *fakeOned) {
+			s.ListVMs, o.hosts = noLibvirt, o.hosts[:2]
+		}, "n3", ""},
+		"a [[host]] that OpenNebula does not know": {func(_ *Server, c *clouded, _ *fakeOned) {
+			c.Has.Spec.Hosts = []core.HostSpec{{Name: "kvm1"}}
+		}, "kvm1", "OpenNebula does not know it"},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			s, cluster, cloud := newFencedCloud(t, "")
+			cloud.add(1, oned.LCMUnknown)
+			c.change(s, cluster, cloud)
+			r := repairOf(s)
+			must(r.look(t.Context()))
+			got := placeOf(r, c.place)
+			if !strings.Contains(got.Failure, c.failure) || (got.Failure == "") != (c.failure == "") {
+				t.Errorf("%+v", got)
+			}
+		})
+	}
+}
+
+func placeOf(r *repair, name string) reconcile.Place {
+	return r.compared.Places[slices.IndexFunc(r.compared.Places, func(p reconcile.Place) bool { return p.Name == name })]
+}
+
+// TestResponseOfAHostOutranksTheOperator: --checked applies only to a host that can't be asked.
+func TestResponseOfAHostOutranksTheOperator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _, vms := rolledBackCloud(t)
+		vms.fails = "n2"
+		r := repairOf(s)
+		r.checked = []string{"n2", "n3"}
+		must(r.look(t.Context()))
+		if !placeOf(r, "n2").Checked || placeOf(r, "n3").Checked {
+			t.Errorf("%+v", r.compared.Places)
+		}
+	})
+}

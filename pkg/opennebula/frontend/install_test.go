@@ -1,0 +1,298 @@
+package frontend
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
+)
+
+// TestSetupStopsAtAFailure: a setup that has failed halfway must not look complete.
+func TestSetupStopsAtAFailure(t *testing.T) {
+	breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+		m := newMemoryCloud(t)
+		m.cloud.hosts = m.cloud.hosts[:2]
+		return m.Server, m.cloud, func() error {
+			done, err := m.setUp(t, opennebula.SetupRequest{})
+			for _, text := range failedChecks(done.Checks) {
+				if strings.Contains(text, errBroken.Error()) {
+					return errors.New(text)
+				}
+			}
+			return err
+		}
+	}, "monitor port", "one.hostpool.monitoring")
+}
+
+func TestRemovalStopsAtAFailure(t *testing.T) {
+	for name, hadScript := range map[string]bool{"with a backup": true, "without a backup": false} {
+		t.Run(name, func(t *testing.T) {
+			breakEachStep(t, func(t *testing.T) (*Server, *fakeOned, func() error) {
+				m := newInstalledCloud(t)
+				if !hadScript {
+					delete(m.files, backup)
+				}
+				putRow(t, m.Server, opennebula.Losses, opennebula.LossKey("one", "n1"), opennebula.Loss{})
+				return m.Server, m.cloud, func() error {
+					_, err := m.setUp(t, opennebula.SetupRequest{Remove: true})
+					return err
+				}
+			})
+		})
+	}
+}
+
+// TestRepeatedSetup: it repairs what has changed since the last setup, and nothing else.
+func TestRepeatedSetup(t *testing.T) {
+	const installedScript = "Installed the script " + script + "."
+	const noted = "Noted the pools of OpenNebula's datastores and the port of its monitoring."
+	monitorConf := func(code int, err error) func(*memoryCloud) {
+		return func(m *memoryCloud) {
+			m.results["monitor port"] = commandResult{code: code, output: "NETWORK = [ PORT = 4200 ]", err: err}
+		}
+	}
+	for name, c := range map[string]struct {
+		change func(*memoryCloud)
+		pause  *int
+		did    string
+		fails  string
+	}{
+		"nothing has changed": {change: func(*memoryCloud) {}},
+		"the same pause":      {change: func(*memoryCloud) {}, pause: new(defaultPause)},
+		"another pause": {
+			change: func(m *memoryCloud) { m.cloud.hooks[0] = hookDefinition(hookName) + hookTemplate(5) }, pause: new(1),
+			did: "Changed the hook keepone_host_error (0): it waits 1 minute for a host to come back.",
+		},
+		"only an unrelated hook is left": {
+			change: func(m *memoryCloud) {
+				m.cloud.hooks = nil
+				m.addHook("mail", "mail.sh")
+			},
+			did: "Created the hook keepone_host_error (1). It runs host_error.rb when OpenNebula has lost a host.",
+		},
+		"the program is writable": {
+			change: func(m *memoryCloud) { m.files[program] = regularFile("777", "program") }, did: "Updated the program " + program + ".",
+		},
+		"the script is missing": {change: func(m *memoryCloud) { delete(m.files, script) }, did: installedScript},
+		"the script is one that has a backup": {
+			change: func(m *memoryCloud) { m.files[script] = m.files[backup] }, did: installedScript,
+		},
+		"the script is a link": {
+			change: func(m *memoryCloud) { m.files[script] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "is no regular file",
+		},
+		"the hooks' directory is a link": {
+			change: func(m *memoryCloud) { m.files[hooksDir] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "install OpenNebula",
+		},
+		"a new pool":                  {change: func(m *memoryCloud) { m.cloud.cephPool = "vms" }, did: noted},
+		"another port of monitord":    {change: monitorConf(0, nil), did: noted},
+		"monitord.conf is unreadable": {change: monitorConf(2, nil)},
+		"its reading is interrupted":  {change: monitorConf(0, errBroken)},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			m := newInstalledCloud(t)
+			c.change(m)
+			done, err := m.setUp(t, opennebula.SetupRequest{Pause: c.pause})
+			if did := strings.Join(done.Did, " "); did != c.did || !errorContains(err, c.fails) {
+				t.Errorf("did %q, %v\nwant %q, %q", did, err, c.did, c.fails)
+			}
+		})
+	}
+}
+
+func TestFailedChangeOfTheHookIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newInstalledCloud(t)
+		watchSteps(m.Server, m.cloud).fail("one.hook.update")
+		done, err := m.setUp(t, opennebula.SetupRequest{Pause: new(5)})
+		if !errorContains(err, errBroken.Error()) || len(done.Did) > 0 {
+			t.Errorf("did %q, %v", done.Did, err)
+		}
+	})
+}
+
+// TestSetupEnablesRestarts: the operator reads that keepone restarts VMs only if that is true.
+func TestSetupEnablesRestarts(t *testing.T) {
+	for name, c := range map[string]struct {
+		level     int
+		byHook    bool
+		failing   string
+		announced bool
+	}{
+		"by default":             {level: core.Level, announced: true},
+		"the hook restarts them": {level: core.Level, byHook: true},
+		"during an upgrade":      {level: 14},
+		"the commit fails":       {level: core.Level, failing: "core.SetRow"},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			m := newMemoryCloud(t)
+			m.cluster.Change(func(state *core.State) { state.Level = c.level })
+			m.cluster.changeSpec(func(spec *core.ServiceSpec) { spec.Guests.ByHook = c.byHook })
+			watchSteps(m.Server, m.cloud).fail(c.failing)
+			done, err := m.setUp(t, opennebula.SetupRequest{})
+			announced := slices.Contains(done.Did, "Switched on the restart of the VMs of lost hosts.")
+			if announced != c.announced || (err != nil) != (c.failing != "") {
+				t.Fatalf("did %q, %v", done.Did, err)
+			}
+			if err != nil && !errorContains(err, "Done before that: Installed the program") {
+				t.Errorf("the error omits what was done: %v", err)
+			}
+			if err == nil && len(done.Checks) == 0 {
+				t.Error("no check follows the setup")
+			}
+		})
+	}
+}
+
+// TestRepeatedSetupKeepsItsTime: keepone handles only losses after that time, so a later one would drop an open loss.
+func TestRepeatedSetupKeepsItsTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newInstalledCloud(t)
+		first := m.cluster.Now()
+		time.Sleep(time.Hour)
+		m.cloud.cephPool = "vms"
+		must(m.setUp(t, opennebula.SetupRequest{}))
+		state := m.cluster.State()
+		if setup, on := opennebula.Restarts(&state, "one"); !on || setup.Since != first || !slices.Equal(setup.Pools, []string{"vms"}) {
+			t.Errorf("%+v, %t", setup, on)
+		}
+	})
+}
+
+// TestRemoval: it removes only what is keepone's.
+func TestRemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newInstalledCloud(t)
+		m.addHook(hookName, "mail.sh")
+		m.files[backupPath(1)] = m.files[backup]
+		m.files[backup] = oned.File{Kind: oned.KindOther, Mode: "0"}
+		steps := watchSteps(m.Server, m.cloud)
+		done, err := m.setUp(t, opennebula.SetupRequest{Remove: true})
+		expect(t, done.Did, err, "Switched off the restart of the VMs of lost hosts.", "Removed the hook keepone_host_error (0).",
+			"Restored the former script "+script+".", "Removed the fast start.", "Removed the program "+program+".")
+		if len(done.Checks) > 0 || steps.take("reload") != 1 {
+			t.Errorf("systemd has not reloaded its units, or there are checks: %+v", done.Checks)
+		}
+		done, err = m.setUp(t, opennebula.SetupRequest{Remove: true})
+		expect(t, done.Did, err)
+	})
+}
+
+func TestRemovalWithoutBackupAndSystemd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newInstalledCloud(t)
+		delete(m.files, backup)
+		delete(m.files, systemdDir)
+		watchSteps(m.Server, m.cloud).fail("reload")
+		done, err := m.setUp(t, opennebula.SetupRequest{Remove: true})
+		if _, left := m.files[script]; err != nil || left || !slices.Contains(done.Did, "Removed the script "+script+".") {
+			t.Errorf("did %q, %v", done.Did, err)
+		}
+	})
+}
+
+// TestRemovalNamesDisabledHosts: nothing enables such a host any more when it is back.
+func TestRemovalNamesDisabledHosts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newInstalledCloud(t)
+		for node, loss := range map[core.NodeName]opennebula.Loss{"n1": {Open: true, Down: 1}, "n2": {Open: true}, "n3": {Down: 1}} {
+			putRow(t, m.Server, opennebula.Losses, opennebula.LossKey("one", node), loss)
+		}
+		done := must(m.setUp(t, opennebula.SetupRequest{Remove: true}))
+		want := "Switched off the restart of the VMs of lost hosts. n1 may be disabled in OpenNebula: when it is back, run `onehost enable`."
+		if done.Did[0] != want {
+			t.Errorf("did %q", done.Did[0])
+		}
+		state := m.cluster.State()
+		if left := opennebula.Losses.All(&state); len(left) > 0 {
+			t.Errorf("losses are left: %v", left)
+		}
+	})
+}
+
+// TestSetupAndCheckAreRefused: both need the container, which only the holder reaches.
+func TestSetupAndCheckAreRefused(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*memoryCloud)
+		says   string
+	}{
+		"the service has moved":  {func(m *memoryCloud) { m.cluster.moveTo("n3") }, "has just moved away from n2"},
+		"the service is stopped": {func(m *memoryCloud) { m.cluster.stopService() }, "runs on no node"},
+		"the probe has no user": {
+			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].User = "" }, "no probe of kind opennebula",
+		},
+		"the probe has no password": {
+			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].Password = "" }, "no probe of kind opennebula",
+		},
+		"the login is of another kind of probe": {
+			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].Kind = "http" }, "no probe of kind opennebula",
+		},
+		"a stopped service without a probe": {
+			func(m *memoryCloud) {
+				m.cluster.stopService()
+				m.cluster.Has.Spec.Services[0].Probes = nil
+			}, "no probe of kind opennebula",
+		},
+		"keepone-host is missing on the node": {
+			func(m *memoryCloud) { m.FrontEnds.Program = func() ([]byte, error) { return nil, errBroken } }, "read the program for the container",
+		},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			m := newMemoryCloud(t)
+			c.change(m)
+			_, err := m.setUpFrontEnd(t.Context(), root, opennebula.SetupRequest{Service: "one"}, requeststest.Ignore)
+			if _, installed := m.files[program]; installed || !errorContains(err, c.says) {
+				t.Errorf("setup: %v", err)
+			}
+			_, err = m.checkFrontEnd(t.Context(), root, opennebula.CheckRequest{Service: "one"}, requeststest.Ignore)
+			if !errorContains(err, c.says) {
+				t.Errorf("check: %v", err)
+			}
+		})
+	}
+}
+
+func TestOneSetupAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemoryCloud(t)
+		m.results["list"] = commandResult{hangs: true}
+		first := make(chan error)
+		go func() {
+			_, err := m.setUp(t, opennebula.SetupRequest{})
+			first <- err
+		}()
+		synctest.Wait()
+		if _, err := m.setUp(t, opennebula.SetupRequest{Remove: true}); !api.IsRefused(err) {
+			t.Errorf("the second one: %v", err)
+		}
+		if err := <-first; err != nil {
+			t.Errorf("the first one: %v", err)
+		}
+	})
+}
+
+func TestFailedReloadShowsItsOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemoryCloud(t)
+		m.results["reload"] = commandResult{code: 1, output: "no bus"}
+		if _, err := m.setUp(t, opennebula.SetupRequest{}); !errorContains(err, "exit code 1") || !errorContains(err, "no bus") {
+			t.Error(err)
+		}
+	})
+}
+
+// TestModeOfTheScript: whoever may read the former script may run keepone's.
+func TestModeOfTheScript(t *testing.T) {
+	for mode, want := range map[string]string{"644": "755", "640": "750", "0": "500", "unknown": "755"} {
+		if got := executable(mode); got != want {
+			t.Errorf("mode %s becomes %s, want %s", mode, got, want)
+		}
+	}
+}
