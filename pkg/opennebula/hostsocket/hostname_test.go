@@ -42,3 +42,24 @@ func FuzzHostName(f *testing.F) {
 		}
 	})
 }
+
+// TestCharactersOfAHostName: the name appears in logs and messages, and comes from a container.
+func TestCharactersOfAHostName(t *testing.T) {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.:"
+	for r := range rune(256) {
+		if got := isHostName("n" + string(r)); got != strings.ContainsRune(allowed, r) {
+			t.Errorf("%q is allowed: %t", r, got)
+		}
+	}
+}
+
+// TestPartlyDecodedInputIsNotUsed: neither the beginning of a name as base64, nor the beginning of a document.
+func TestPartlyDecodedInputIsNotUsed(t *testing.T) {
+	const name = "PEhP.example.org" // it begins with "<HO" in base64
+	if got, err := HostName([]byte(name)); got != name || err != nil {
+		t.Errorf("a name: %q, %v", got, err)
+	}
+	if got, err := HostName([]byte("<HOST><NAME>n3</NAME>")); !errors.Is(err, ErrHost) {
+		t.Errorf("an incomplete document: %q, %v", got, err)
+	}
+}

@@ -36,13 +36,7 @@ func fenced(_ context.Context, host string) Answer {
 // listen serves a socket whose callers all are in the container, unless the test says otherwise.
 func listen(t *testing.T, change func(*Options)) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "hosts") // the path of a socket must be short
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	o := Options{Dir: filepath.Join(dir, "one", "hosts"), Handler: fake{fenced}, IsInside: func(int) (bool, error) { return true, nil }, Log: slog.New(slog.DiscardHandler)}
-	o.IsAdmin = func(int, uint32) (bool, error) { return true, nil }
+	o := admitAll(filepath.Join(shortDir(t), "one", "hosts"), fake{fenced})
 	if change != nil {
 		change(&o)
 	}
@@ -179,7 +173,8 @@ func TestConnectsInALoop(t *testing.T) {
 			refused++
 		}
 	}
-	if most := int64(burst) + int64(time.Since(began)/refill) + 1; refused == 0 || looks.Load() > most {
+	most := int64(burst) + int64(time.Since(began)/refill) + 1 // on a slow machine that allows all of them
+	if looks.Load() > most || looks.Load()+int64(refused) != burst+10 {
 		t.Errorf("%d refused, %d processes checked in %s", refused, looks.Load(), time.Since(began))
 	}
 }

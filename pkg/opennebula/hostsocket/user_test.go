@@ -1,7 +1,12 @@
 package hostsocket
 
 import (
+	"bufio"
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -76,6 +81,7 @@ func TestInsideID(t *testing.T) {
 		{"0 100000 65536\n", 100000, 0, true},
 		{"0 100000 65536\n", 0, 0, false}, // root of the node
 		{"0 100000 1000\n1000 5000 1\n", 5000, 1000, true},
+		{"0 100000 65536\n", 165536, 0, false},
 		{"", 0, 0, false},
 		{"a b c\n", 0, 0, false},
 	} {
@@ -94,5 +100,65 @@ func TestHasID(t *testing.T) {
 	}
 	if hasID(strings.NewReader("oneadmin\n"), frontEndUser, 0) {
 		t.Error("a damaged line")
+	}
+}
+
+func TestUserThatCannotBeCheckedIsNoAdmin(t *testing.T) {
+	const noProcess, noUser = 1 << 30, 1<<32 - 1
+	if admin, err := IsAdmin(noProcess, 0); admin || !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a process that has exited: %t, %v", admin, err)
+	}
+	if admin, err := IsAdmin(os.Getpid(), noUser); admin || err != nil {
+		t.Errorf("a user that the namespace does not have: %t, %v", admin, err)
+	}
+}
+
+// TestUsersOfTheContainer: the ID of oneadmin comes from a regular file below the root of the process.
+func TestUsersOfTheContainer(t *testing.T) {
+	if root := os.Getenv("KEEPONE_TEST_ROOT"); root != "" { // the process of the container
+		fmt.Println(syscall.Chroot(root))
+		_, _ = io.Copy(io.Discard, os.Stdin)
+		return
+	}
+	root := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestUsersOfTheContainer$")
+	cmd.Env = append(os.Environ(), "KEEPONE_TEST_ROOT="+root)
+	_, inErr := cmd.StdinPipe() // it stays open until the process is killed
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, os.Mkdir(filepath.Join(root, "etc"), 0o755), cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Wait() })
+	if result, _ := bufio.NewReader(out).ReadString('\n'); result != "<nil>\n" {
+		t.Skipf("this user can't change the root directory of a process: %s", result)
+	}
+	const id, entry = 9869, "oneadmin:x:9869:9869::/var/lib/one:/bin/bash\n"
+	passwd := filepath.Join(root, "etc", "passwd")
+	for name, c := range map[string]struct {
+		create       func() error
+		admin, fails bool
+	}{
+		"it lists oneadmin": {create: func() error { return os.WriteFile(passwd, []byte(entry), 0o644) }, admin: true},
+		"it is missing":     {create: func() error { return nil }},
+		"it is a link loop": {create: func() error { return os.Symlink("passwd", passwd) }, fails: true},
+		"it is a pipe": {create: func() error {
+			if err := syscall.Mkfifo(passwd, 0o644); err != nil {
+				return err
+			}
+			pipe, err := os.OpenFile(passwd, os.O_RDWR, 0)
+			if err != nil {
+				return err
+			}
+			t.Cleanup(func() { _ = pipe.Close() })
+			_, err = pipe.WriteString(entry)
+			return err
+		}},
+	} {
+		if err := errors.Join(os.RemoveAll(passwd), c.create()); err != nil {
+			t.Fatal(err)
+		}
+		if admin, err := isNamedAdmin(cmd.Process.Pid, id); admin != c.admin || (err != nil) != c.fails {
+			t.Errorf("%s: %t, %v", name, admin, err)
+		}
 	}
 }
