@@ -75,3 +75,15 @@ func TestBackupDue(t *testing.T) {
 		t.Error("the first one is not due")
 	}
 }
+
+func TestBackupPlaceRefusesSettingsThatItWouldIgnore(t *testing.T) {
+	for name, place := range map[string]BackupPlace{
+		"restic without a repository":     {To: "restic:", PasswordFile: "/etc/password"},
+		"a directory with a Ceph cluster": {To: "/backups", CephConf: "/etc/ceph/other.conf"},
+		"an image with an environment":    {To: "rbd:pool/image", Environment: "KEY=1"},
+	} {
+		if place.Check() == nil {
+			t.Errorf("%s is accepted", name)
+		}
+	}
+}

@@ -27,3 +27,13 @@ func TestTimeoutsFollowTheDevices(t *testing.T) {
 		}
 	}
 }
+
+// The caller may still have a name that has just left the cluster document.
+func TestReadingWithoutABMCHasTheDefaultTimeout(t *testing.T) {
+	spec := Spec{Nodes: []NodeSpec{{Name: "bare"}}}
+	for _, name := range []NodeName{"bare", "removed"} {
+		if got := spec.ReadTimeout(name); got != 3*ipmiCallTimeout {
+			t.Errorf("%s has %s", name, got)
+		}
+	}
+}
