@@ -34,7 +34,11 @@ type world struct {
 	vms     []*worldVM
 	sent    []string          // everything that was changed in OpenNebula or Ceph
 	refuses map[string]string // the text with which OpenNebula refuses a command, by its first word
-	passes  int
+	// broken has the methods and the commands that fail with errBroken, by name and by first word.
+	broken   map[string]bool
+	fenceLag time.Duration
+	prepared []core.NodeName // for a fence
+	passes   int
 	// afterUnlock is called once, with the mutex held.
 	afterUnlock func()
 }
@@ -49,7 +53,14 @@ type worldHost struct {
 	agentFails  bool
 	processes   int // of the front-end for this host
 	loginChecks int
+	heard       time.Time   // its last heartbeat; zero: a minute ago
+	power       string      // what its BMC reports while it is silent
+	guardBoot   core.BootID // empty unless it is a standalone host
+	queries     int         // of its hypervisor, by keeponed
+	logins      int         // the same, over SSH
 }
+
+var errBroken = errors.New("broken")
 
 type worldVM struct {
 	oned.Details
@@ -62,6 +73,7 @@ type worldVM struct {
 func inWorld(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, epoch: time.Now().Add(-2 * time.Hour), changed: make(chan struct{}), refuses: map[string]string{}, stop: func() {}}
+		w.broken = map[string]bool{}
 		grant := &core.Grant{Node: "n2", Phase: core.PhaseRunning, Epoch: 1}
 		grant.Times.Granted = core.Time(time.Hour)
 		w.state = core.State{
@@ -98,6 +110,72 @@ func (w *world) start() {
 
 func (w *world) restarter() *Restarter {
 	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, Log: slog.New(slog.DiscardHandler)}
+}
+
+// idleRestarter returns a Restarter that makes only the passes that the test calls. It reads no BMC.
+func (w *world) idleRestarter() *Restarter {
+	r := w.restarter()
+	r.grant = *w.state.Services["one"].Grant
+	r.started = time.Now().Add(-time.Hour)
+	r.memory = newMemory()
+	ctx, cancel := context.WithCancel(w.t.Context())
+	r.running = ctx
+	w.t.Cleanup(func() {
+		cancel()
+		r.querying.Wait()
+		r.fencing.Wait()
+	})
+	return r
+}
+
+// failure returns errBroken if the method is broken. The caller holds the mutex.
+func (w *world) failure(method string) error {
+	if w.broken[method] {
+		return errBroken
+	}
+	return nil
+}
+
+// addHost adds a standalone host with a guard, and returns its ID.
+func (w *world) addHost(name string) int {
+	id := len(w.hosts)
+	offer := oned.Offer{Host: oned.Host{ID: id, Name: name, State: oned.HostMonitored}, Free: oned.Size{Memory: 100}}
+	w.hosts = append(w.hosts, &worldHost{Offer: offer, live: core.LiveOnline, guardBoot: "first"})
+	w.state.Spec.Hosts = append(w.state.Spec.Hosts, core.HostSpec{Name: core.NodeName(name), BMC: &core.BMCSpec{}})
+	if w.state.Tables[opennebula.Guards.Name] == nil {
+		w.state.Tables[opennebula.Guards.Name] = map[string]core.Row{}
+	}
+	w.state.Tables[opennebula.Guards.Name][name] = core.Row{Value: `{"Boot":"first"}`, Version: 1}
+	return id
+}
+
+// silence stops the heartbeats of a node or standalone host. Its BMC reports power: "on", "off" or a failure.
+func (w *world) silence(host int, power string) {
+	h := w.hosts[host]
+	h.live = core.LiveDown
+	h.heard = time.Now()
+	h.power = power
+	if node, isNode := w.state.Nodes[core.NodeName(h.Name)]; isNode {
+		node.State = core.NodeDown
+		w.state.Nodes[node.Name] = node
+	}
+}
+
+// hearAgain ends the silence of a node or standalone host without a boot.
+func (w *world) hearAgain(host int) {
+	h := w.hosts[host]
+	h.live = core.LiveOnline
+	if node, isNode := w.state.Nodes[core.NodeName(h.Name)]; isNode {
+		node.State = core.NodeOnline
+		w.state.Nodes[node.Name] = node
+	}
+}
+
+func (h *worldHost) silent() time.Duration {
+	if h.heard.IsZero() {
+		return time.Minute
+	}
+	return time.Since(h.heard)
 }
 
 // change changes the world, and then lets some time pass. The maps of State may be written.
@@ -202,9 +280,11 @@ func (w *world) wantSent(want string) {
 func (w *world) forgetSent() { w.change(0, func() { w.sent = nil }) }
 
 // row returns the stored loss of n1.
-func (w *world) row() opennebula.Loss {
+func (w *world) row() opennebula.Loss { return w.rowOf("n1") }
+
+func (w *world) rowOf(machine core.NodeName) opennebula.Loss {
 	state, _ := w.Watch()
-	row, _ := opennebula.Losses.Get(&state, opennebula.LossKey("one", "n1"))
+	row, _ := opennebula.Losses.Get(&state, opennebula.LossKey("one", machine))
 	return row.Value
 }
 
@@ -245,7 +325,7 @@ func (w *world) Propose(ctx context.Context, c core.Command) (core.Outcome, erro
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	next, err := core.Apply(w.state, core.Entry{At: w.Now(), Wall: time.Now(), By: "n2", Command: c})
-	if err = errors.Join(err, ctx.Err()); err != nil {
+	if err = errors.Join(err, ctx.Err(), w.failure("Propose")); err != nil {
 		return core.Refused, err
 	}
 	w.state = next
@@ -258,14 +338,24 @@ func (w *world) OwnView(s core.State) core.View {
 	defer w.mu.Unlock()
 	view := core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}
 	for id, name := range []core.NodeName{"n1", "n2", "n3"} {
-		view.Nodes[name] = core.NodeView{Live: w.hosts[id].live, BootID: s.Nodes[name].BootID, Silent: time.Minute}
+		h := w.hosts[id]
+		view.Nodes[name] = core.NodeView{Live: h.live, BootID: s.Nodes[name].BootID, Silent: h.silent(), SignsOfLife: core.SignsOfLife{Power: h.power}}
+	}
+	view.Hosts = map[core.NodeName]core.HostView{}
+	for _, h := range w.hosts {
+		if h.guardBoot != "" {
+			view.Hosts[core.NodeName(h.Name)] = core.HostView{Live: h.live, BootID: h.guardBoot, Silent: h.silent()}
+		}
 	}
 	return view
 }
 
 func (w *world) LeaderView(context.Context) (core.View, error) {
 	state, _ := w.Watch()
-	return w.OwnView(state), nil
+	view := w.OwnView(state)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return view, w.failure("LeaderView")
 }
 
 // The machines.
@@ -276,6 +366,11 @@ func (w *world) hostNamed(name string) *worldHost {
 
 func (w *world) Domains(ctx context.Context, node core.NodeName, name string) (libvirt.Domains, error) {
 	w.mu.Lock()
+	if node == "" {
+		w.hostNamed(name).logins++
+	} else {
+		w.hostNamed(name).queries++
+	}
 	h := *w.hostNamed(name)
 	domains := libvirt.Domains{}
 	for id, vm := range w.vms {
@@ -296,11 +391,34 @@ func (w *world) Domains(ctx context.Context, node core.NodeName, name string) (l
 }
 
 func (w *world) IsOff(_ context.Context, name core.NodeName) (bool, error) {
-	state, _ := w.Watch()
-	return state.Nodes[name].State == core.NodeFenced, nil
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if node, isNode := w.state.Nodes[name]; isNode {
+		return node.State == core.NodeFenced, nil
+	}
+	power := w.hostNamed(string(name)).power
+	if power != "on" && power != "off" {
+		return false, errors.New(power)
+	}
+	return power == "off", nil
 }
 
-func (w *world) Fence(context.Context, string) error { return errors.New("not in this world") }
+// Fence only records the request. A test that wants the proof calls cutPower.
+func (w *world) Fence(ctx context.Context, host string) error {
+	err := w.send(ctx, nil, "fence "+host, func() {})
+	select {
+	case <-time.After(w.fenceLag):
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (w *world) PrepareFence(_ context.Context, machine core.NodeName) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.prepared = append(w.prepared, machine)
+}
 
 func (w *world) EndLogins(context.Context, string) error { panic("EndAndCountLogins is to be used") }
 
@@ -308,15 +426,17 @@ func (w *world) EndAndCountLogins(_ context.Context, name string) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.hostNamed(name).loginChecks++
-	return w.hostNamed(name).processes, nil
+	return w.hostNamed(name).processes, w.failure("EndAndCountLogins")
 }
 
 func (w *world) Owners(_ context.Context, images []string) (map[string][]string, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	owners := map[string][]string{}
 	for _, image := range images {
 		owners[image] = []string{"client of " + image}
 	}
-	return owners, nil
+	return owners, w.failure("Owners")
 }
 
 func (w *world) Blocklist(ctx context.Context, addresses []string) error {
@@ -332,7 +452,12 @@ func (w *world) send(ctx context.Context, vm *worldVM, command string, do func()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	text := w.refuses[strings.Fields(command)[0]]
+	verb := strings.Fields(command)[0]
+	if err := w.failure(verb); err != nil {
+		w.sent = append(w.sent, "failed: "+command)
+		return err
+	}
+	text := w.refuses[verb]
 	if vm != nil && vm.Lock != oned.Unlocked {
 		text = "VM is locked"
 	}
@@ -355,7 +480,7 @@ func (w *world) Offers(context.Context) (all []oned.Offer, _ error) {
 			h.State = oned.HostMonitored
 		}
 	}
-	return all, nil
+	return all, w.failure("Offers")
 }
 
 func (w *world) VMs(context.Context) (all []oned.VM, _ error) {
@@ -372,7 +497,7 @@ func (w *world) VMs(context.Context) (all []oned.VM, _ error) {
 func (w *world) Details(_ context.Context, vm int) (oned.Details, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.vms[vm].Details, nil
+	return w.vms[vm].Details, w.failure("Details")
 }
 
 func (w *world) SharedDatastores(context.Context) (map[int]bool, error) {
@@ -401,6 +526,9 @@ func (w *world) SetHost(ctx context.Context, id int, status oned.HostStatus) err
 func (w *world) MarkLost(_ context.Context, id int, lost bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err := w.failure("MarkLost"); err != nil {
+		return err
+	}
 	w.hosts[id].Lost = lost
 	return nil
 }
@@ -408,6 +536,9 @@ func (w *world) MarkLost(_ context.Context, id int, lost bool) error {
 func (w *world) MarkDrained(_ context.Context, id int, drained bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err := w.failure("MarkDrained"); err != nil {
+		return err
+	}
 	w.hosts[id].drained = drained
 	return nil
 }

@@ -1,0 +1,250 @@
+package restart
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// situation changes the survey of one VM, and the VM's record.
+type situation func(*survey, *vmRecord)
+
+// decisionCase is a VM in a state, with a placement on each of the hosts. A part of the reason is enough in want.
+type decisionCase struct {
+	state string
+	hosts []int
+	given []situation
+	want  decision
+}
+
+func checkDecisions(t *testing.T, cases map[string]decisionCase) {
+	t.Helper()
+	for name, c := range cases {
+		s := newSurvey()
+		vm, record := s.add(c.state, c.hosts...), vmRecord{since: s.now}
+		s.change(vm, func(d *oned.Details) { d.State, d.LCM = stateNumbers(c.state) })
+		for _, change := range c.given {
+			change(s, &record)
+		}
+		got := s.caseOf(vm, record).decide()
+		if strings.Contains(got.reason, c.want.reason) {
+			got.reason = c.want.reason
+		}
+		if got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func given(situations ...situation) []situation { return situations }
+
+func on(hosts ...int) []int { return hosts }
+
+func withDetails(change func(*oned.Details)) situation {
+	return func(s *survey, _ *vmRecord) { s.change(0, change) }
+}
+
+func withPower(host int, state power.State) situation {
+	return func(s *survey, _ *vmRecord) {
+		s.hosts[host].machine.State = state
+		s.hosts[host].response = response{}
+	}
+}
+
+func runningOn(host int) situation {
+	return func(s *survey, _ *vmRecord) { s.hosts[host].domains[0] = false }
+}
+
+func oldResponseOf(host int) situation {
+	return func(s *survey, _ *vmRecord) { s.hosts[host].askedAt = s.now.Add(-time.Second) }
+}
+
+// bootOf has a host boot some time after the VM got its state.
+func bootOf(host int, after time.Duration) situation {
+	return func(s *survey, _ *vmRecord) { s.hosts[host].machine.Down = s.at.Add(after) }
+}
+
+// later lets time pass. The hosts that respond are queried again.
+func later(d time.Duration) situation {
+	return func(s *survey, _ *vmRecord) {
+		s.now, s.at = s.now.Add(d), s.at.Add(d)
+		for _, h := range s.hosts {
+			h.askedAt = s.now
+		}
+	}
+}
+
+func notQueried(s *survey, _ *vmRecord) {
+	s.asked = false
+	for _, h := range s.hosts {
+		h.response = response{}
+	}
+}
+
+func rolledBack(after time.Duration) situation {
+	return func(s *survey, _ *vmRecord) { s.turned = s.now.Add(after) }
+}
+
+var (
+	noRestart    = withDetails(func(d *oned.Details) { d.Needs.NoRestart = true })
+	locked       = withDetails(func(d *oned.Details) { d.Lock = oned.LockUse })
+	neverRan     = withDetails(func(d *oned.Details) { d.Placements[len(d.Placements)-1].Run = time.Time{} })
+	failedMove   = withDetails(func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: d.Placements[1].HostID} })
+	abandoned    = withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionMigrate })
+	cannotUnlock = func(s *survey, _ *vmRecord) { s.canUnlock = false }
+	unconfirmed  = func(s *survey, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
+)
+
+func TestWishOfTheUserKeepsAVMOff(t *testing.T) {
+	off := decision{outcome: leftOff}
+	byUser := withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionPoweroff })
+	checkDecisions(t, map[string]decisionCase{
+		"it was powered off":               {"POWEROFF", on(n2), given(byUser), off},
+		"it was suspended, unconfirmed":    {"SUSPENDED", on(n1), given(unconfirmed), off},
+		"it is to stay off, unconfirmed":   {"RUNNING", on(n1), given(unconfirmed, noRestart), off},
+		"it is to stay off":                {"RUNNING", on(n1), given(noRestart), decision{outcome: leftOff, command: vmstate.ReportLost}},
+		"its boot has to be waited for":    {"BOOT", on(n1), given(noRestart), decision{hangs: true}},
+		"its shutdown needs a response":    {"SHUTDOWN", on(n2), given(notQueried), decision{outcome: leftOff, needsHosts: true}},
+		"its shutdown is on a silent host": {"SHUTDOWN", on(n2), given(notQueried, withPower(n2, power.Silent)), off},
+	})
+}
+
+func TestOnlyAFirstDeploymentFromBeforeARollbackIsDoubted(t *testing.T) {
+	checkDecisions(t, map[string]decisionCase{
+		"it began before": {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(time.Second)), waitFor(opennebula.ForOperator, "older than the rollback")},
+		"it began after":  {"PROLOG_FAILURE", on(n1), given(neverRan, rolledBack(-time.Second)), decision{outcome: leftOff, command: vmstate.Recreate}},
+	})
+}
+
+func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
+	refused := func(age time.Duration) situation {
+		return func(s *survey, r *vmRecord) { r.refusedCommand = refusal{at: s.now.Add(-age), text: "quota"} }
+	}
+	checkDecisions(t, map[string]decisionCase{
+		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, cannotUnlock, runningOn(n2)), decision{outcome: runsAgain}},
+		"a VM has no lock":         {"UNKNOWN", on(n2), given(cannotUnlock), decision{command: vmstate.Resume}},
+		"a start was just refused": {"UNKNOWN", on(n2), given(refused(0)), waitFor(opennebula.ForOperator, "quota")},
+		"that was a minute ago":    {"UNKNOWN", on(n2), given(refused(refusalValid)), decision{command: vmstate.Resume}},
+		"it runs after a refusal":  {"UNKNOWN", on(n2), given(refused(0), runningOn(n2)), decision{outcome: runsAgain}},
+	})
+}
+
+func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
+	checkDecisions(t, map[string]decisionCase{
+		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, power.Silent)), waitFor(opennebula.ForHost, "n2 is neither heard nor proven off")},
+		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), decision{needsHosts: true}},
+		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, power.Up)), waitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
+		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
+		"a third host runs it":    {"MIGRATE", on(n1, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
+	})
+}
+
+// I3: the history of the VM names another host on which it may run.
+func TestEarlierHostHasToBeRuledOut(t *testing.T) {
+	moves, retry := decision{moves: true, command: vmstate.Migrate}, decision{command: vmstate.Retry}
+	silent := withPower(n3, power.Silent)
+	unheard := waitFor(opennebula.ForOperator, "n3, which is neither heard nor proven off")
+	checkDecisions(t, map[string]decisionCase{
+		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
+		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, power.Off)), moves},
+		"the target was deleted":        {"UNKNOWN", on(n1, 77, n1), given(failedMove), moves},
+		"the target is silent":          {"UNKNOWN", on(n1, n3, n1), given(failedMove, silent), unheard},
+		"the target was not queried":    {"UNKNOWN", on(n1, n3, n1), given(failedMove, notQueried), decision{needsHosts: true}},
+		"the target does not respond":   {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, power.Up)), waitFor(opennebula.ForOperator, "whose libvirt does not respond")},
+		"its response is too old":       {"UNKNOWN", on(n1, n3, n1), given(failedMove, oldResponseOf(n3)), decision{}},
+		"the old host has booted since": {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, time.Second)), retry},
+		"it booted before the VM":       {"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, bootOf(n3, -time.Second)), unheard},
+		"it has never been down": {
+			"BOOT_FAILURE", on(n3, n2), given(abandoned, silent, withDetails(func(d *oned.Details) { d.Placements[0].Run = began })), unheard,
+		},
+	})
+}
+
+// I3: a driver that still works on a start could continue it after keepone has given another command.
+func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
+	waits, retry := decision{}, decision{command: vmstate.Retry}
+	hangs, moves := decision{moves: true, hangs: true}, decision{moves: true, hangs: true, command: vmstate.Succeed}
+	quiet := func(from, until time.Duration) situation {
+		return func(s *survey, _ *vmRecord) {
+			s.hosts[n1].quiet = quietPeriod{since: s.now.Add(from), until: s.now.Add(until)}
+		}
+	}
+	commanded := func(s *survey, r *vmRecord) { r.commandAt = s.now.Add(2 * time.Second) }
+	loginsEnded := func(s *survey, _ *vmRecord) { s.hosts[n2].loginsEndedAt = s.now }
+	rebooted, connected := bootOf(n2, time.Second), later(connectTime+2*time.Second)
+	checkDecisions(t, map[string]decisionCase{
+		"no boot takes that long":         {"BOOT", on(n2), given(later(vmstate.LongestBoot + 1)), retry},
+		"its host has rebooted":           {"BOOT", on(n2), given(rebooted, connected), retry},
+		"ssh may still connect":           {"BOOT", on(n2), given(rebooted, later(connectTime)), waits},
+		"its connection was closed":       {"BOOT", on(n2), given(rebooted, loginsEnded, later(untimedBoot+2*time.Second)), retry},
+		"its host has only just booted":   {"BOOT", on(n2), given(rebooted, loginsEnded, later(untimedBoot)), waits},
+		"it began after the boot":         {"BOOT", on(n2), given(bootOf(n2, -time.Second), connected), waits},
+		"it was repeated after the boot":  {"BOOT", on(n2), given(rebooted, commanded, connected), waits},
+		"its host has never been down":    {"BOOT", on(n2), given(withDetails(func(d *oned.Details) { d.Placements[0].Run = began }), connected), waits},
+		"its dead host got a later proof": {"BOOT", on(n1), given(bootOf(n1, time.Second), connected), hangs},
+		"its dead host is quiet":          {"BOOT", on(n1), given(quiet(0, quietTime)), moves},
+		"only for a moment":               {"BOOT", on(n1), given(quiet(time.Minute, time.Minute+time.Second)), hangs},
+		"the drivers are busy":            {"BOOT", on(n1), given(quiet(0, quietTime), func(s *survey, _ *vmRecord) { s.driversAreBusy = true }), hangs},
+		"every driver has timed out":      {"BOOT", on(n1), given(later(driverTime + 1)), moves},
+	})
+}
+
+func TestMigrationToAHostThatIsUpIsFinishedFromWhatBothRun(t *testing.T) {
+	checkDecisions(t, map[string]decisionCase{
+		"it has arrived":                   {"MIGRATE", on(n3, n2), given(runningOn(n2)), decision{command: vmstate.Succeed}},
+		"it runs before it was even saved": {"SAVE_MIGRATE", on(n3, n2), given(runningOn(n2)), decision{}},
+		"neither host runs it":             {"MIGRATE", on(n3, n2), nil, decision{command: vmstate.Fail}},
+		"its source is off":                {"MIGRATE", on(n1, n2), nil, decision{command: vmstate.Fail, hangs: true}},
+		"its source still runs it":         {"MIGRATE", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForHost, "from n3, which may still run it")},
+		"its target is off":                {"MIGRATE", on(n3, n1), nil, decision{command: vmstate.Fail, hangs: true}},
+	})
+}
+
+func TestAcceptedMigrationGetsTimeToBegin(t *testing.T) {
+	newFrontEnd := func(s *survey, _ *vmRecord) { s.started = s.now.Add(time.Second) }
+	ownStart := func(_ *survey, r *vmRecord) { r.started = true }
+	checkDecisions(t, map[string]decisionCase{
+		"this Restarter has sent it": {"UNKNOWN", on(n2), given(neverRan, newFrontEnd, ownStart), decision{}},
+		"the VM is in another state": {"POWEROFF", on(n2), given(neverRan), decision{command: vmstate.Resume}},
+	})
+}
+
+func TestVMThatCannotMoveKeepsItsState(t *testing.T) {
+	want := waitFor(opennebula.ForHost, "PCI device")
+	pci := withDetails(func(d *oned.Details) { d.Needs.PCI = true })
+	checkDecisions(t, map[string]decisionCase{
+		"unknown":     {"UNKNOWN", on(n1), given(pci), want},
+		"powered off": {"POWEROFF", on(n1), given(pci), want},
+	})
+}
+
+func TestCommandGetsTimeToTakeEffect(t *testing.T) {
+	for name, c := range map[string]struct {
+		command    vmstate.Command
+		age        time.Duration // of the last command
+		hasChanged bool          // the VM's state, since then
+		tries      int
+		want       bool
+	}{
+		"no effect yet":              {vmstate.Migrate, time.Second, false, 0, true},
+		"no effect for too long":     {vmstate.Migrate, repeatAfter, false, 0, false},
+		"the next step":              {vmstate.Migrate, time.Second, true, 1, false},
+		"the first start":            {vmstate.Resume, time.Second, true, 0, false},
+		"a second start":             {vmstate.Resume, repeatAfter, true, 1, true},
+		"a second retry":             {vmstate.Retry, repeatAfter, true, 1, true},
+		"a second start, much later": {vmstate.Resume, retryAfter, true, 1, false},
+	} {
+		record := vmRecord{since: began.Add(-time.Minute), commandAt: began, tries: c.tries}
+		if c.hasChanged {
+			record.since = began.Add(time.Millisecond)
+		}
+		if got := record.isTooSoon(c.command, began.Add(c.age)); got != c.want {
+			t.Errorf("%s: too soon is %t", name, got)
+		}
+	}
+}

@@ -1,0 +1,184 @@
+package restart
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+)
+
+// lossOfN1 returns the open loss of n1, which went down a second after the VMs of the survey were started.
+func (s *survey) lossOfN1() *loss {
+	h := s.hosts[n1]
+	h.machine.Down = s.at.Add(time.Second)
+	return &loss{Loss: opennebula.Loss{Open: true, Down: h.machine.Down, Times: opennebula.LossTimes{Proven: h.machine.Down}}, machine: h.machine, host: h}
+}
+
+func TestWhichVMsALossHasHit(t *testing.T) {
+	for name, c := range map[string]struct {
+		state string
+		hosts []int
+		want  bool
+	}{
+		"it ran there":               {"RUNNING", []int{n1}, true},
+		"it runs elsewhere":          {"RUNNING", []int{n2}, false},
+		"it has left the host":       {"RUNNING", []int{n1, n2}, false},
+		"it was leaving the host":    {"MIGRATE", []int{n1, n2}, true},
+		"it was arriving":            {"MIGRATE", []int{n2, n1}, true},
+		"it migrates between others": {"MIGRATE", []int{n3, n2}, false},
+		"it was suspended meanwhile": {"SUSPENDED", []int{n1}, false},
+	} {
+		s := newSurvey()
+		vm := s.add(c.state, c.hosts...)
+		s.change(vm, func(d *oned.Details) { d.State, d.LCM = stateNumbers(c.state) })
+		l := s.lossOfN1()
+		l.addHitVMs(s)
+		if slices.Contains(l.Pending, vm) != c.want || slices.Contains(l.Migrating, vm) != (c.want && c.state == "MIGRATE") {
+			t.Errorf("%s: %+v", name, l.Loss)
+		}
+	}
+}
+
+func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
+	s := newSurvey()
+	down, runs := s.add("RUNNING", n1), s.add("RUNNING", n1)
+	s.hosts[n1].machine.State = power.Up
+	s.hosts[n1].domains = map[int]bool{runs: false}
+	l := s.lossOfN1()
+	for range 2 {
+		l.addHitVMs(s)
+	}
+	if !slices.Equal(l.Pending, []int{down}) {
+		t.Errorf("%+v", l.Loss)
+	}
+}
+
+// The VM was being shut down at the loss.
+func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		state   power.State
+		started time.Duration // after the survey's time
+		want    bool
+	}{
+		"nobody has started it":              {power.Up, 0, true},
+		"it was started after the boot":      {power.Up, time.Minute, false},
+		"a start was tried on the dead host": {power.Off, time.Minute, true},
+	} {
+		s := newSurvey()
+		vm := s.add("RUNNING", n1)
+		s.Details[vm].Placements[0].Run = s.now.Add(c.started)
+		s.hosts[n1].machine.State = c.state
+		l := s.lossOfN1()
+		l.Left = []int{vm}
+		l.addHitVMs(s)
+		if slices.Contains(l.Left, vm) != c.want || len(l.Pending) > 0 {
+			t.Errorf("%s: %+v", name, l.Loss)
+		}
+	}
+}
+
+// Each VM costs a call of OpenNebula, and a cloud may have thousands.
+func TestDetailsAreReadOnlyForVMsThatMayBeHit(t *testing.T) {
+	listed := func(state string, host int, action oned.Action) oned.VM {
+		vm := oned.VM{ID: 7, HostID: host, Action: action}
+		vm.State, vm.LCM = stateNumbers(state)
+		return vm
+	}
+	proven := func(*loss) {}
+	for name, c := range map[string]struct {
+		vm     oned.VM
+		change func(*loss)
+		want   bool
+	}{
+		"it ran there":              {listed("RUNNING", n1, 0), proven, true},
+		"it runs elsewhere":         {listed("RUNNING", n2, 0), proven, false},
+		"it migrates to any host":   {listed("MIGRATE", n2, 0), proven, true},
+		"it stopped there":          {listed("POWEROFF", n1, oned.ActionMonitor), proven, true},
+		"it stopped elsewhere":      {listed("POWEROFF", n2, oned.ActionMonitor), proven, false},
+		"a user has powered it off": {listed("POWEROFF", n1, oned.ActionPoweroff), proven, false},
+		"it is suspended":           {listed("SUSPENDED", n1, oned.ActionMonitor), proven, false},
+		"it has been moved":         {listed("BOOT", n2, 0), func(l *loss) { l.Pending = []int{7} }, true},
+		"the host is only silent":   {listed("RUNNING", n1, 0), func(l *loss) { l.Down, l.Pending = 0, []int{7} }, false},
+		"the loss is over":          {listed("RUNNING", n1, 0), func(l *loss) { l.Open = false }, false},
+		"it precedes a rollback":    {listed("RUNNING", n1, 0), func(l *loss) { l.isOutdated = true }, false},
+		"the machine is not a host": {listed("RUNNING", n1, 0), func(l *loss) { l.host = nil }, false},
+	} {
+		l := newSurvey().lossOfN1()
+		c.change(l)
+		if got := l.concerns(c.vm); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+// Another loss may have read the details of the VM.
+func TestOnlyAProvenLossOfThePresentVolumeGetsVMs(t *testing.T) {
+	for name, change := range map[string]func(*loss){
+		"it is only silent":      func(l *loss) { l.Down = 0 },
+		"it precedes a rollback": func(l *loss) { l.isOutdated = true },
+	} {
+		s, state := newSurvey(), newState()
+		s.add("RUNNING", n1)
+		l := s.lossOfN1()
+		change(l)
+		r := Restarter{Service: "one", memory: newMemory()}
+		if p := r.planFor(&state, s, []*loss{l}); len(p) > 0 {
+			t.Errorf("%s: %+v", name, p)
+		}
+	}
+}
+
+func TestTimerOfAVMRestartsWithEachChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		change          func(*survey)
+		restarts, fresh bool // its timer; its attempts
+	}{
+		"nothing":         {func(*survey) {}, false, false},
+		"another state":   {func(s *survey) { s.change(0, func(d *oned.Details) { d.LCM = oned.LCMRunning }) }, true, false},
+		"another host":    {func(s *survey) { s.Details[0].Placements[0].HostID = n3 }, true, false},
+		"a new placement": {func(s *survey) { s.Details[0].Placements[0].Start = s.now }, true, false},
+		"another loss":    {func(s *survey) { s.hosts[n2].machine.Down = core.Time(time.Hour) }, false, true},
+	} {
+		s, r := newSurvey(), Restarter{memory: newMemory()}
+		vm := s.add("BOOT", n2)
+		r.trackVM(s, vm).tries = 1
+		s.now = s.now.Add(time.Minute)
+		c.change(s)
+		if record := r.trackVM(s, vm); record.since.Equal(s.now) != c.restarts || (record.tries == 0) != c.fresh {
+			t.Errorf("%s: %+v", name, record)
+		}
+	}
+}
+
+func TestOnlyVMsThatAreStillDownKeepTheirRecords(t *testing.T) {
+	r := Restarter{memory: newMemory()}
+	r.vms = map[int]*vmRecord{1: {}, 2: {}, 3: {}}
+	r.forgetVMs(plan{1: {outcome: waiting}, 2: {outcome: runsAgain}})
+	if len(r.vms) != 1 || r.vms[1] == nil {
+		t.Errorf("%v", r.vms)
+	}
+}
+
+func TestOnlyOperationsOfOthersOnLiveHostsOccupyTheDrivers(t *testing.T) {
+	s, r := newSurvey(), Restarter{memory: newMemory()}
+	s.add("BACKUP", n2)
+	r.vms[s.add("BOOT", n2)] = &vmRecord{}
+	s.add("RUNNING", n2)
+	s.add("BOOT", n1)
+	r.vms[s.add("BOOT", n3)] = &vmRecord{started: true}
+	if got := r.countOperations(s); got != 2 {
+		t.Errorf("%d operations, want 2", got)
+	}
+}
+
+func TestOpenNebulaDecidesWhetherAHostWithoutHeartbeatsIsUp(t *testing.T) {
+	for state, want := range map[oned.HostState]bool{oned.HostMonitored: true, oned.HostDisabled: true, oned.HostError: false, oned.HostOffline: false} {
+		if h := (host{Offer: oned.Offer{Host: oned.Host{State: state}}}); h.isUp() != want {
+			t.Errorf("%s: want %t", state, want)
+		}
+	}
+}

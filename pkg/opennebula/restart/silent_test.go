@@ -1,0 +1,238 @@
+package restart
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+)
+
+const guestsAfter = core.DefaultGuestsAfter
+
+// silenceN1 starts a Restarter, and stops the heartbeats of n1.
+func (w *world) silenceN1(power string, then time.Duration) {
+	w.start()
+	w.pass(time.Second)
+	w.change(then, func() { w.silence(n1, power) })
+}
+
+func TestHangingNodeIsFencedOnlyAfterGuestsAfter(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.silenceN1("on", guestsAfter-time.Second)
+		w.wantSent("")
+		if w.row().Open {
+			t.Errorf("a short silence is a loss: %+v", w.row())
+		}
+		w.pass(5 * time.Second)
+		w.wantSent("fence n1")
+		w.wantReason("1 VM of n1 waits for its fence*")
+		if row := w.row(); row.Advice != "" || len(w.events()) > 0 {
+			t.Errorf("a fence that is under way needs no operator: %+v, events %q", row, w.events())
+		}
+		w.change(time.Second, func() { w.cutPower(n1) })
+		w.wantSent("disable n1; lose n1; block client of vm0; migrate vm0 to n2")
+		w.wantReason("1 VM of n1 runs again on n2 after 19 s")
+	})
+}
+
+// A fence powers a machine off, so keepone requests one only if that lets VMs run again and nobody works on the machine.
+func TestWhichSilentNodeIsFenced(t *testing.T) {
+	inState := func(state oned.HostState, byKeepone bool) func(*world) {
+		return func(w *world) {
+			w.hosts[n1].State, w.hosts[n1].Lost = state, byKeepone
+			w.silence(n1, "on") // otherwise keepone would enable it
+		}
+	}
+	const waits = "1 VM of n1 waits for its fence*"
+	for name, c := range map[string]struct {
+		power        string
+		prepare      func(*world)
+		sent, reason string
+	}{
+		"keepone has disabled it": {"on", inState(oned.HostDisabled, true), "fence n1", waits},
+		"an operator has disabled it": {
+			"on", inState(oned.HostDisabled, false), "", "*not powered off because it is " + oned.HostDisabled.String() + " in OpenNebula. If it hangs: `keepone fence n1`",
+		},
+		"it is offline":            {"on", inState(oned.HostOffline, false), "", "*not powered off because it is " + oned.HostOffline.String() + " in OpenNebula*"},
+		"its VM is powered off":    {"on", func(w *world) { w.vms[0].set("POWEROFF") }, "", "no VM of n1 waits*"},
+		"it is not a host":         {"on", func(w *world) { w.hosts[n1].Driver = "lxc" }, "", "no VM of n1 waits*"},
+		"the leader proves it off": {"off", func(*world) {}, "", waits},
+		"its BMC is still queried": {core.PowerPending, func(*world) {}, "", waits},
+		"its BMC does not respond": {"nothing (dead)", func(*world) {}, "", "1 VM of n1 may be down. *its BMC can't be read (dead). *`keepone fence confirm n1`"},
+		"it has no BMC":            {"", func(w *world) { w.state.Spec.Nodes[n1].BMC = nil }, "", "*it has no BMC in the cluster document*"},
+		"the request is refused":   {"on", func(w *world) { w.refuses["fence"] = "Ceph would stop." }, "refused: fence n1", "*Ceph would stop. If it hangs: `keepone fence n1`"},
+		"standalone hosts hang too": {"on", func(w *world) {
+			w.silence(w.addHost("h1"), "on")
+			w.silence(w.addHost("h2"), "on")
+		}, "fence n1", waits},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				w.addVM("RUNNING", n1)
+				w.addVM("RUNNING", n2)
+				c.prepare(w)
+				w.silenceN1(c.power, guestsAfter+5*time.Second)
+				w.wantSent(c.sent)
+				w.wantReason(c.reason)
+			})
+		})
+	}
+}
+
+func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
+	for name, c := range map[string]struct {
+		power, otherPower string // the other host is heard if that is empty
+		after             time.Duration
+		sent, advice      string
+	}{
+		"it hangs":                   {power: "on", after: guestsAfter, sent: "fence h1"},
+		"it hangs, but not for long": {power: "on"},
+		"it is off":                  {power: "off", sent: "fence h1"},
+		"its BMC does not respond":   {power: "dead", after: guestsAfter, advice: "Repair its BMC"},
+		"both hosts hang":            {power: "on", otherPower: "on", after: guestsAfter, advice: "Check that network"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				h1, h2 := w.addHost("h1"), w.addHost("h2")
+				w.addVM("RUNNING", h1)
+				w.start()
+				w.pass(time.Second)
+				w.change(c.after+3*time.Second, func() {
+					w.silence(h1, c.power)
+					if c.otherPower != "" {
+						w.silence(h2, c.otherPower)
+					}
+				})
+				w.wantSent(c.sent)
+				if advice := w.rowOf("h1").Advice; !strings.HasPrefix(advice, c.advice) || (advice == "") != (c.advice == "") {
+					t.Errorf("the advice is %q, want %q", advice, c.advice)
+				}
+			})
+		})
+	}
+}
+
+func TestNetworkIsSuspectedOnlyIfMostStandaloneHostsHang(t *testing.T) {
+	var (
+		hangs    = power.Machine{State: power.Silent, BMC: power.BMCReading{On: true}}
+		off      = power.Machine{State: power.Silent, BMC: power.BMCReading{Off: true}}
+		proven   = power.Machine{State: power.Off}
+		heard    = power.Machine{State: power.Up}
+		node     = power.Machine{State: power.Up, IsNode: true}
+		deadNode = power.Machine{State: power.Silent, IsNode: true}
+	)
+	for name, c := range map[string]struct {
+		machines []power.Machine
+		want     bool
+	}{
+		"the only host":             {[]power.Machine{hangs}, false},
+		"two of three":              {[]power.Machine{hangs, hangs, heard}, true},
+		"two of four":               {[]power.Machine{hangs, hangs, heard, heard}, false},
+		"the other one is off":      {[]power.Machine{hangs, off}, false},
+		"the others are proven off": {[]power.Machine{hangs, hangs, proven, proven}, true},
+		"only nodes are heard":      {[]power.Machine{hangs, hangs, node, node}, true},
+		"the other one is a node":   {[]power.Machine{hangs, deadNode}, false},
+	} {
+		s := &survey{}
+		for _, m := range c.machines {
+			s.hosts = append(s.hosts, &host{machine: m})
+		}
+		if got := s.mostHostsHang(); got != c.want {
+			t.Errorf("%s: %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestRefusedFenceIsRepeatedLessAndLessOften(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.refuses["fence"] = "no"
+		w.silenceN1("on", guestsAfter+firstFencePause-time.Second)
+		w.wantSent("refused: fence n1")
+		w.pass(2 * firstFencePause)
+		w.wantSent("refused: fence n1")
+		w.pass(5 * time.Second)
+		w.wantSent("refused: fence n1")
+
+		// The pause belongs to one silence, so the next one does not wait for it.
+		w.change(time.Second, func() { w.hearAgain(n1) })
+		w.change(guestsAfter+2*time.Second, func() { w.silence(n1, "on") })
+		w.wantSent("refused: fence n1")
+	})
+}
+
+func TestSlowFenceIsRequestedOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.fenceLag = time.Hour
+		w.silenceN1("on", time.Minute)
+		w.wantSent("fence n1")
+	})
+}
+
+func TestEndOfASilenceIsReportedOnlyIfItsBeginningWas(t *testing.T) {
+	for power, want := range map[string]int{"nothing (dead)": 2, core.PowerPending: 0} {
+		inWorld(t, func(w *world) {
+			w.addVM("RUNNING", n1)
+			w.silenceN1(power, guestsAfter+5*time.Second)
+			w.change(5*time.Second, func() { w.hearAgain(n1) })
+			w.wantSent("")
+			events := w.events()
+			if len(events) != want || (want > 0 && !strings.Contains(events[1], "heard again without a reboot")) || w.row().IsUnfinished() {
+				t.Errorf("%s: events %q, loss %+v", power, events, w.row())
+			}
+		})
+	}
+}
+
+// The boot is older than the silence, so it does not show that the VM has stopped.
+func TestBootBeforeASilenceRestartsNothing(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.change(time.Second, func() { w.state.Machines["n1"] = core.Machine{Booted: w.Now()} })
+		w.change(time.Second, func() { w.silence(n1, core.PowerPending) })
+		w.start()
+		w.pass(guestsAfter + 5*time.Second)
+		w.change(5*time.Second, func() { w.hearAgain(n1) })
+		w.wantSent("")
+	})
+}
+
+func TestNodeThatHangsAgainDuringItsLossIsFenced(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.hosts[n1].libvirtDown = true // so the loss stays open
+		w.addVM("RUNNING", n1).Needs.PCI = true
+		w.loseN1(time.Second)
+		w.change(time.Second, func() { w.boot(n1) })
+		w.forgetSent()
+		w.change(guestsAfter-time.Second, func() { w.silence(n1, "on") })
+		w.wantSent("")
+		w.pass(3 * time.Second)
+		w.wantSent("fence n1")
+	})
+}
+
+func TestFenceIsPreparedShortlyBeforeItIsDue(t *testing.T) {
+	on := power.BMCReading{On: true}
+	machines := []power.Machine{
+		{Name: "early", State: power.Silent, BMC: on, Silent: guestsAfter - LoginAhead - 1},
+		{Name: "soon", State: power.Silent, BMC: on, Silent: guestsAfter - LoginAhead},
+		{Name: "due", State: power.Silent, BMC: on, Silent: guestsAfter},
+		{Name: "off", State: power.Silent, BMC: power.BMCReading{Off: true}, Silent: guestsAfter - 1},
+		{Name: "booting", State: power.Unknown, BMC: on, Silent: guestsAfter - 1},
+	}
+	inWorld(t, func(w *world) {
+		r := w.restarter()
+		r.prepareFences(w.t.Context(), &w.state, machines)
+		r.Machines = struct{ Machines }{w} // can't prepare
+		r.prepareFences(w.t.Context(), &w.state, machines)
+		if !slices.Equal(w.prepared, []core.NodeName{"soon"}) {
+			t.Errorf("prepared %q", w.prepared)
+		}
+	})
+}
