@@ -75,6 +75,7 @@ func TestConfirm(t *testing.T) {
 		"its host reports no disks":      {runsWith(), confirmed, confirmed},
 		"its disk was detached":          {runsWith("one/one-40", "/var/lib/one/datastores/0/12/disk.11"), detached, detached},
 		"another host runs it":           {func(f *Comparison) { f.Places[1].VMs = []libvirt.VM{{ID: 12}} }, notFound, notFound},
+		"its host is not the first":      {together(runsWith(), func(f *Comparison) { slices.Reverse(f.Places) }), confirmed, confirmed},
 		"its host runs another VM 12":    {func(f *Comparison) { f.Places[0].VMs = []libvirt.VM{{ID: 12, Created: at(-time.Minute)}} }, notFound, notFound},
 		"its host was removed":           {func(f *Comparison) { f.Places = f.Places[1:] }, notFound, notFound},
 		"its host does not respond":      {together(silent, heard(time.Hour)), unasked, unasked},
@@ -159,5 +160,16 @@ func TestVMThatWasOffInTheSnapshotStaysOff(t *testing.T) {
 	poweredOff(oned.ActionMonitor, 10*time.Minute+time.Second)(&f)
 	if got := compared(f); !strings.HasPrefix(got, "operator  onevm resume 12") {
 		t.Error(got)
+	}
+}
+
+func TestOnlyVMsThatMayHaveRunNeedAConfirmation(t *testing.T) {
+	f := afterRollback()
+	f.VMs = append(f.VMs,
+		oned.VM{ID: 13, State: oned.StatePoweroff, Action: oned.ActionMonitor},
+		oned.VM{ID: 14, State: oned.StatePoweroff, Action: oned.ActionPoweroff},
+		oned.VM{ID: 15, State: oned.StateSuspended, Action: oned.ActionMonitor})
+	if got := f.NeedConfirmation(opennebula.Unconfirmed{AndAbove: true}); !slices.Equal(got, []int{12, 13}) {
+		t.Errorf("%v", got)
 	}
 }

@@ -311,3 +311,13 @@ func TestVersionIsReadOnlyForTheSANDriver(t *testing.T) {
 		t.Errorf("without VMs: %v", err)
 	}
 }
+
+func TestRecordedLockWaitsForAnExecutorThatCanLock(t *testing.T) {
+	f := interrupted(t)
+	f.now = f.now.Add(relockDelay)
+	e := f.executor()
+	e.API = struct{ API }{f}
+	if pending, err := e.RestoreLocks(t.Context()); pending || err != nil || f.recorded() != 1 {
+		t.Errorf("%t, %v, %d recorded", pending, err, f.recorded())
+	}
+}

@@ -137,3 +137,40 @@ func TestBootOfAHostHasTheTimeOfItsCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyABootOrAProofForTheWholeNodeIsADownEvent(t *testing.T) {
+	const booted = "online: " + core.ReasonBooted
+	for name, c := range map[string]struct {
+		event core.Event
+		want  bool
+	}{
+		"a boot":                    {core.Event{Kind: core.EventNode, Reason: booted}, true},
+		"heard again":               {core.Event{Kind: core.EventNode, Reason: "online"}, false},
+		"the same text elsewhere":   {core.Event{Kind: core.EventConfig, Reason: booted}, false},
+		"powered off":               {core.Event{Kind: core.EventFence, Proof: core.ProofBMCOff}, true},
+		"cut off from its storage":  {core.Event{Kind: core.EventFence, Proof: core.ProofStorage}, false},
+		"a later event of the loss": {core.Event{Kind: core.EventGuests, Proof: core.ProofBMCOff}, false},
+	} {
+		if got := IsDownEvent(c.event); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestWitnessesAndRemovedNodesRunNoVMs(t *testing.T) {
+	s := newState("")
+	s.Spec.Nodes = append(s.Spec.Nodes, core.NodeSpec{Name: "witness", Witness: true})
+	s.Nodes["witness"], s.Nodes["removed"] = core.Node{}, core.Node{}
+	r := Reader{Cluster: &cluster{state: s, stopped: provenAt}}
+	if all := r.Machines(t.Context(), s, core.View{}); len(all) != 2 || all[0].Name != "n1" || all[1].Name != "h1" {
+		t.Errorf("%+v", all)
+	}
+}
+
+func TestNodeIsNotUpOnceItsHeartbeatsAreLate(t *testing.T) {
+	s := newState("")
+	s.Nodes["n1"] = core.Node{BootID: "b", State: core.NodeOnline}
+	if m := OfNode(s, viewOf(core.LiveSuspect, "b"), "n1", provenAt); m.State != Silent {
+		t.Errorf("%+v", m)
+	}
+}

@@ -333,3 +333,152 @@ func TestCallersTimeoutIsNoFailureOfTheBMC(t *testing.T) {
 		}
 	})
 }
+
+// A host may be fenced only once no node has heard it for the whole time.
+func TestSilenceOfAHostCountsFromItsLastHeartbeatAtEitherNode(t *testing.T) {
+	type views = map[core.NodeName]core.HostView
+	silentFor := func(d time.Duration) views { return views{"h1": {Live: core.LiveDown, Silent: d}} }
+	heard := func(boot core.BootID, ago time.Duration) views {
+		return views{"h1": {Live: core.LiveOnline, BootID: boot, Silent: ago}}
+	}
+	for name, c := range map[string]struct{ own, leader, want views }{
+		"the leader heard it later": {silentFor(time.Hour), silentFor(time.Minute), silentFor(time.Minute)},
+		"this node heard it later":  {silentFor(time.Minute), silentFor(time.Hour), silentFor(time.Minute)},
+		"the leader is older":       {silentFor(time.Hour), nil, silentFor(time.Hour)},
+		"this node still hears it":  {heard("new", time.Second), heard("b", 0), heard("new", time.Second)},
+	} {
+		if got := newestHostViews(c.own, c.leader); got["h1"] != c.want["h1"] {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestBMCOfASilentHostIsReadLessOftenAfterAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(""), response{})
+		readingsIn := func(d time.Duration) (count int) {
+			c.change(func() { c.readings = 0 })
+			for range d / readAgain {
+				c.watch(t, r, 0)
+				time.Sleep(readAgain)
+			}
+			synctest.Wait()
+			c.change(func() { count = c.readings })
+			return count
+		}
+		if got := readingsIn(quickFor); got < int(quickFor/silentPause) {
+			t.Errorf("%d readings at first", got)
+		}
+		if got := readingsIn(5 * readAgain); got != 5 {
+			t.Errorf("%d readings later", got)
+		}
+	})
+}
+
+func TestBMCOfAProvenMachineIsReadEveryFewSecondsEvenDuringAFence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newState(core.ProofBMCOff)
+		s.Fences = append(s.Fences, core.Fence{Node: "n1", State: core.FenceRequested})
+		r, c := started(t, s, reportsOff)
+		c.watch(t, r, 0)
+		time.Sleep(3*readAgain + time.Second)
+		synctest.Wait()
+		if c.readings != 2*3 {
+			t.Errorf("%d readings of two BMCs", c.readings)
+		}
+	})
+}
+
+// Each announcement causes a pass of the restart.
+func TestOnlyAnotherResponseOfTheBMCIsAnnounced(t *testing.T) {
+	failure := func(text string) response { return response{err: errors.New(text)} }
+	for name, c := range map[string]struct {
+		first, then response
+		want        bool
+	}{
+		"it stays on":      {reportsOn, reportsOn, false},
+		"it is now off":    {reportsOn, reportsOff, true},
+		"another failure":  {failure("timeout"), failure("refused"), false},
+		"the BMC has died": {reportsOn, failure("timeout"), true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newState("")
+			s.Fences = []core.Fence{{Node: "n1", State: core.FenceRequested}, {Node: "h1", State: core.FenceFailed}}
+			r, cluster := started(t, s, c.first)
+			cluster.watch(t, r, 200*time.Millisecond)
+			facts := r.Facts(s)
+			cluster.change(func() { cluster.bmc = c.then })
+			cluster.watch(t, r, 2*silentPause)
+			if got := r.Facts(s) != facts; got != c.want {
+				t.Errorf("%s: announced is %t", name, got)
+			}
+		})
+	}
+}
+
+func TestBootIsNotStoredOverANewerChange(t *testing.T) {
+	for name, guards := range map[string]map[string]core.Row{
+		"the guard was removed":      nil,
+		"another node has stored it": {"h1": {Value: `{"Boot":"new","Booted":5}`}},
+	} {
+		newer := newState("")
+		newer.Tables[opennebula.Guards.Name] = guards
+		c := &cluster{state: newer, view: viewOf(core.LiveOnline, "new"), stopped: provenAt}
+		r := Reader{Cluster: c}
+		r.Machines(t.Context(), newState(""), c.view)
+		if len(c.proposed) > 0 {
+			t.Errorf("%s: %+v", name, c.proposed)
+		}
+	}
+}
+
+func TestReadWaitsForNoBMCWithoutAProof(t *testing.T) {
+	c := &cluster{state: newState(""), stopped: provenAt.Add(time.Hour)}
+	if m := Read(t.Context(), c.state, viewOf(core.LiveOnline, "b"), "h1", c.isOff, c.Now); m.State != Up || c.readings > 0 {
+		t.Errorf("%+v after %d readings", m, c.readings)
+	}
+}
+
+func TestBMCOfAHostThatIsHeardIsNotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(""), reportsOn)
+		c.view = viewOf(core.LiveOnline, "b")
+		c.watch(t, r, time.Second)
+		if c.readings > 0 {
+			t.Errorf("%d readings", c.readings)
+		}
+	})
+}
+
+// The host may have been heard, and fallen silent again, while nobody asked.
+func TestReadingOfASilentHostIsForgottenAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(""), reportsOff)
+		c.watch(t, r, time.Second)
+		time.Sleep(2 * wantedFor)
+		if m := c.watch(t, r, 0)[1]; m.BMC != (BMCReading{}) {
+			t.Errorf("%+v", m)
+		}
+	})
+}
+
+func TestCancelledReadingIsNoFailureOfTheBMC(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, newState(""), response{takes: time.Minute})
+		c.watch(t, r, time.Second)
+		c.view = viewOf(core.LiveOnline, "b")
+		c.watch(t, r, time.Second)
+		if len(r.News()) > 0 {
+			t.Error("a failure was announced")
+		}
+	})
+}
+
+func TestBootIsStoredOnlyWhileItsHostIsHeard(t *testing.T) {
+	c := &cluster{state: newState(""), view: viewOf(core.LiveDown, ""), stopped: provenAt}
+	r := Reader{Cluster: c}
+	r.Machines(t.Context(), c.state, c.view)
+	if len(c.proposed) > 0 {
+		t.Errorf("%+v", c.proposed)
+	}
+}
