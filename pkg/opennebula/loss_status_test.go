@@ -125,3 +125,39 @@ func TestLargestRowsFitIntoATable(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestStatusRepeatsNoVMAndNamesLocksThatWereLeft(t *testing.T) {
+	for name, c := range map[string]struct {
+		loss Loss
+		want string
+	}{
+		"an obstacle, and no names": {Loss{Open: true, Pending: []int{7}, Obstacle: "silent"}, "critical: 1 VM of n1 may be down: silent"},
+		"an obstacle, and no VM":    {Loss{Down: 1, Open: true, Names: []string{"db"}, Obstacle: "no agent"}, "warning: no agent"},
+		"the locks were left":       {Loss{Down: 1, Open: true, Running: map[string][]int{"n2": {7}}, Uncut: "no permission"}, "were not broken: no permission"},
+		"that was in a closed loss": {Loss{Down: 1, Remaining: Remaining{VMs: []int{7}}, Uncut: "no permission"}, "critical: OpenNebula has not started 1 VM yet"},
+	} {
+		if got := problemTexts(statusOfLoss(t, c.loss, time.Hour)); !strings.HasSuffix(got, c.want) || strings.Contains(got, "\n") {
+			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestLossWithoutAnEffectIsNotListed(t *testing.T) {
+	if lost := LostHosts.Of(statusOfLoss(t, Loss{Down: 1, Open: true}, 0).Extra); len(lost) != 0 {
+		t.Errorf("%+v", lost)
+	}
+}
+
+func TestMetricIsMissingOnceTheLossIsOver(t *testing.T) {
+	status := statusOfLoss(t, Loss{Down: 1, Running: map[string][]int{"n2": {8}}}, 0)
+	guestsDown.Collect(op.Snapshot{}, status, func(value float64, labels ...string) { t.Errorf("%q: %v", labels, value) })
+}
+
+func TestIncompleteListCoversOnlyTheVMsBeyondItsEnd(t *testing.T) {
+	list := Unconfirmed{VMs: []int{7}, AndAbove: true}
+	for vm, want := range map[int]bool{6: false, 7: true, 8: true} {
+		if list.Has(vm) != want {
+			t.Errorf("VM %d: want %t", vm, want)
+		}
+	}
+}

@@ -105,3 +105,25 @@ func TestFailedUnitInStatus(t *testing.T) {
 		t.Errorf("after the start: %s", text)
 	}
 }
+
+// What the holder has reported about an earlier run must not be shown for a front-end that is starting again.
+func TestDriversAndMonitoringAreReportedOnlyWhileTheFrontEndRuns(t *testing.T) {
+	var own op.Own
+	OwnDrivers.Set(&own.Extra, map[core.ServiceName][]string{"front": {"one_tm hangs"}})
+	OwnUnmonitored.Set(&own.Extra, map[core.ServiceName]Unmonitored{"front": {Count: 1, Hosts: []string{"b"}, Reason: "b is in state error"}})
+	for phase, want := range map[core.Phase]bool{core.PhaseRunning: true, core.PhaseStarting: false} {
+		text, _ := statusWith(t, phase, own)
+		if strings.Contains(text, "a driver of OpenNebula") != want || strings.Contains(text, "b is in state error") != want {
+			t.Errorf("%s: %s", phase, text)
+		}
+	}
+}
+
+func TestStartWithoutFaultsHasNoProblemOfOpenNebula(t *testing.T) {
+	if text, _ := statusWith(t, core.PhaseStarting, op.Own{}); strings.Contains(text, "failed in its container") {
+		t.Error(text)
+	}
+	if fault := DriverFault(nil); fault != "" {
+		t.Errorf("without a failed driver: %q", fault)
+	}
+}

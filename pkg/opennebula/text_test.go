@@ -1,0 +1,45 @@
+package opennebula
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// written returns the output of write on one line, so that tests do not depend on where it wraps.
+func written(t *testing.T, write func(io.Writer) error) string {
+	t.Helper()
+	var text strings.Builder
+	if err := write(&text); err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(strings.Fields(text.String()), " ")
+}
+
+func TestFailedSetupChecksAreCountedAndComeLast(t *testing.T) {
+	hook, socket := op.Check{What: "hook", Text: "missing"}, op.Check{What: "socket", OK: true, Text: "responds"}
+	for want, checks := range map[string][]op.Check{
+		"ok socket: responds OpenNebula can have its hosts fenced.":   {socket},
+		"ok socket: responds BAD hook: missing 1 of 2 checks failed.": {hook, socket},
+	} {
+		result := NewSetupChecks("one", SetupDone{Node: "n1", Checks: checks})
+		if got := written(t, func(w io.Writer) error { return SetupText(w, result, terminal.Style{}) }); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestStuckVMIsToldFromOneThatIsStillMigrating(t *testing.T) {
+	for reason, want := range map[string]string{
+		"":             "VM db (7, RUNNING) is not migrated yet",
+		"it is locked": "VM db (7, RUNNING) stays: it is locked",
+	} {
+		left := []GuestLeft{{VM: 7, Name: "db", State: "RUNNING", Reason: reason}}
+		if got := written(t, func(w io.Writer) error { return GuestsLeftText(w, left, terminal.Style{}) }); !strings.Contains(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
