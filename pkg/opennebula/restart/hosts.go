@@ -223,6 +223,10 @@ func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *survey
 
 // awaitAgent waits for the host's first report, and has the agent started again if none arrives.
 func (r *Restarter) awaitAgent(s *survey, l *loss) {
+	if l.host.State == oned.HostDisabled && l.host.Lost { // a rollback has undone the last step, and perhaps interrupted it
+		l.Return = ""
+		return
+	}
 	switch l.host.State {
 	case oned.HostMonitored, oned.HostDisabled, oned.HostOffline: // the last two are somebody else's decision
 		l.Return = opennebula.ReturnDone

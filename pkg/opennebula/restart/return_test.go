@@ -175,3 +175,21 @@ func TestHostIsAboutToReturnOnlyWhileItsAgentStarts(t *testing.T) {
 		}
 	}
 }
+
+// The front-end stops for a rollback before it has started the agent. Enabling the host would not start one.
+func TestAgentIsStartedAgainAfterARollback(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.hosts[n1].agentFails = true
+		w.loseN1(time.Second)
+		w.forgetSent()
+		w.change(10*time.Second, func() { w.boot(n1) })
+		w.wantSent("offline n1; enable n1")
+		w.change(0, func() {
+			host := w.hosts[n1]
+			host.State, host.Lost, host.agentFails = oned.HostDisabled, true, false
+		})
+		w.start()
+		w.pass(10 * time.Second)
+		w.wantSent("offline n1; enable n1")
+	})
+}
