@@ -60,13 +60,14 @@ func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 // The VM was being shut down at the loss.
 func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 	for name, c := range map[string]struct {
-		state   power.State
-		started time.Duration // after the survey's time
-		want    bool
+		state               power.State
+		started             time.Duration // after the survey's time
+		staysOff, isPending bool
 	}{
-		"nobody has started it":              {power.Up, 0, true},
-		"it was started after the boot":      {power.Up, time.Minute, false},
-		"a start was tried on the dead host": {power.Off, time.Minute, true},
+		"nobody has started it":                  {power.Up, 0, true, false},
+		"it was started after the boot":          {power.Up, time.Minute, false, false},
+		"nobody has started it on the dead host": {power.Off, 0, true, false},
+		"a start was tried on the dead host":     {power.Off, time.Minute, false, true},
 	} {
 		s := newSurvey()
 		vm := s.add("RUNNING", n1)
@@ -75,7 +76,7 @@ func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 		l := s.lossOfN1()
 		l.Left = []int{vm}
 		l.addHitVMs(s)
-		if slices.Contains(l.Left, vm) != c.want || len(l.Pending) > 0 {
+		if slices.Contains(l.Left, vm) != c.staysOff || slices.Contains(l.Pending, vm) != c.isPending {
 			t.Errorf("%s: %+v", name, l.Loss)
 		}
 	}

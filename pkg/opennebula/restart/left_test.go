@@ -29,3 +29,21 @@ func TestStartInTheSecondOfTheProofCounts(t *testing.T) {
 		})
 	})
 }
+
+func TestVMThatIsStartedOnItsDeadHostMoves(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("SHUTDOWN_POWEROFF", n1)
+		w.loseN1(10 * time.Second)
+		w.change(0, func() {
+			w.place(vm, oned.Placement{HostID: n1, Run: time.Now()})
+			vm.set("BOOT")
+		})
+		w.start()
+		w.pass(time.Minute)
+		w.change(0, func() {
+			if len(vm.runsOn) != 1 || vm.runsOn[0] == n1 {
+				w.t.Errorf("the VM is %s on the hosts %v after these commands: %q", vm.state(), vm.runsOn, w.sent)
+			}
+		})
+	})
+}

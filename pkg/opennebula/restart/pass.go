@@ -168,11 +168,9 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 
 // addHitVMs adds the VMs that the loss has hit to Pending. It returns those of them that are known to stay off instead.
 func (l *loss) addHitVMs(s *survey) (left []int) {
-	// In maintenance mode a boot can go unnoticed, and so can the starts after it.
-	proven := s.wall(l.Times.Proven).Truncate(time.Second) // OpenNebula records whole seconds
 	l.Left = slices.DeleteFunc(slices.Clone(l.Left), func(vm int) bool {
 		d, isRead := s.Details[vm]
-		return isRead && !l.host.isOff() && !d.Last().Run.Before(proven)
+		return isRead && l.wasStartedSince(s, d)
 	})
 	for vm, d := range s.Details {
 		switch {
@@ -190,4 +188,14 @@ func (l *loss) addHitVMs(s *survey) (left []int) {
 	slices.Sort(l.Migrating)
 	slices.Sort(left)
 	return left
+}
+
+// wasStartedSince reports whether somebody has started a VM since the loss, so that it is meant to run again.
+// OpenNebula also accepts a start on a host that is off.
+func (l *loss) wasStartedSince(s *survey, d oned.Details) bool {
+	since := l.Down
+	if !l.host.isOff() {
+		since = l.Times.Proven // in maintenance mode a boot can go unnoticed, and so can the starts after it
+	}
+	return !d.Last().Run.Before(s.wall(since).Truncate(time.Second)) // OpenNebula records whole seconds
 }
