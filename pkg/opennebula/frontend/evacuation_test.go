@@ -173,6 +173,15 @@ func TestDrainFollowsTheFrontEnd(t *testing.T) {
 			away(s, c, o)
 			time.AfterFunc(11*time.Second, func() { c.setPhase(core.PhaseRunning) })
 		}, time.Hour, "", limit},
+		"it fails over during the request": {func(s *Server, c *clouded, o *fakeOned) {
+			intercept(s, o, func(string) error {
+				if s.runningFrontEnds()["one"] == "n1" {
+					return nil
+				}
+				c.moveTo("n1")
+				return errBroken
+			})
+		}, time.Hour, "", limit},
 		"it stays away":                  {away, 5 * limit, "one does not run now", limit + guestsEvery},
 		"the caller stops waiting":       {away, time.Second, context.DeadlineExceeded.Error(), time.Second},
 		"it moves after the work":        {moves, time.Hour, "", limit},

@@ -149,6 +149,18 @@ func TestWaitForTheNetworkEnds(t *testing.T) {
 	}
 }
 
+func TestNodeIsLostIfTheRepeatedLoginFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, _ := newCloud(t, "")
+		cluster.setLost("no carrier")
+		time.AfterFunc(time.Minute, func() { cluster.setLost("") })
+		respondToLogins(s, "n1", func() int { return sshFailed })
+		if err := s.checkLost(t.Context(), "one", "n1"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestEarlyLoginIsShared: the Restarter announces a fence in each of its passes.
 func TestEarlyLoginIsShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

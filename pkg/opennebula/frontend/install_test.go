@@ -259,6 +259,17 @@ func TestSetupAndCheckAreRefused(t *testing.T) {
 	}
 }
 
+// TestHolderRefusesAServiceWithoutALogin: the probe may have been removed since another node checked the request.
+func TestHolderRefusesAServiceWithoutALogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMemoryCloud(t)
+		m.cluster.changeSpec(func(spec *core.ServiceSpec) { spec.Probes = nil })
+		if _, err := m.setUp(t, opennebula.SetupRequest{}); !errorContains(err, "no probe of kind opennebula") {
+			t.Error(err)
+		}
+	})
+}
+
 func TestOneSetupAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemoryCloud(t)

@@ -63,6 +63,7 @@ type onedHost struct {
 type onedVM struct {
 	id, state, lcm int
 	host, before   int // IDs; 0: none
+	failedTarget   int // the host to which a migration has failed; 0: none
 	local          bool
 	uncounted      bool // its host does not list it
 	created        time.Time
@@ -333,6 +334,10 @@ func (o *fakeOned) vm(vm *onedVM) string {
 		return fmt.Sprintf("<HISTORY><HOSTNAME>%s</HOSTNAME><HID>%d</HID><DS_ID>%d</DS_ID><STIME>%[4]d</STIME><PSTIME>%[4]d</PSTIME><RSTIME>%[4]d</RSTIME><RETIME>%d</RETIME><ACTION>%d</ACTION></HISTORY>",
 			o.host(host).name, host, datastore, vm.run.Unix(), max(0, vm.ended.Unix()), action)
 	}
+	earlier := history(vm.before)
+	if vm.failedTarget > 0 {
+		earlier = history(vm.host) + fmt.Sprintf("<HISTORY><HOSTNAME>%s</HOSTNAME><HID>%d</HID></HISTORY>", o.host(vm.failedTarget).name, vm.failedTarget)
+	}
 	scheduler := ""
 	if vm.resched {
 		resched, scheduler = 1, vm.pinned
@@ -340,7 +345,7 @@ func (o *fakeOned) vm(vm *onedVM) string {
 	return fmt.Sprintf("<VM><ID>%d</ID><NAME>%s</NAME><STATE>%d</STATE><LCM_STATE>%d</LCM_STATE><RESCHED>%d</RESCHED><LAST_POLL>%d</LAST_POLL><STIME>%d</STIME>"+
 		"<LOCK><LOCKED>%d</LOCKED></LOCK><USER_TEMPLATE><SCHED_MESSAGE>%s</SCHED_MESSAGE><ERROR>%s</ERROR></USER_TEMPLATE>"+
 		"<HISTORY_RECORDS>%s%s</HISTORY_RECORDS></VM>",
-		vm.id, vm.name(), vm.state, vm.lcm, resched, heard, max(0, vm.created.Unix()), vm.lock, scheduler, vm.failure, history(vm.before), history(vm.host))
+		vm.id, vm.name(), vm.state, vm.lcm, resched, heard, max(0, vm.created.Unix()), vm.lock, scheduler, vm.failure, earlier, history(vm.host))
 }
 
 // add puts a VM on a host. It was started an hour ago.

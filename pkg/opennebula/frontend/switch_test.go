@@ -66,7 +66,8 @@ func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
 			t.Errorf("open %v, %v; %d warnings", open, err, log.warnings())
 		}
 		cloud.change(func() { cloud.takes = switchLimit * 2 / 3 })
-		if _, err := startGuests(t, s, 1); err != nil || log.warnings() != 2 {
+		stop := opennebula.SwitchGuests{Service: "one", Action: opennebula.ShutDown, VMs: []int{2}}
+		if _, err := s.switchGuests(t.Context(), root, stop, nil); err != nil || log.warnings() != 2 {
 			t.Errorf("the end of a round is logged as a failure: %v", err)
 		}
 		time.Sleep(switchLimit) // oned still works on the call
