@@ -135,10 +135,14 @@ func (c *checks) contained() {
 			if !h.running || h.undying() {
 				continue
 			}
-			if late := n.read().Sub(n.guard.loop.Deadline(h.grant())); late > containBound {
-				if since := c.w.now - n.guardFreeSince; since > containBound {
-					c.breaks("I5: %s@%d runs on %s %s after its lease", h.name, h.record.Epoch, n.name, late)
-				}
+			late := n.read().Sub(n.guard.loop.Deadline(h.grant()))
+			if late < 0 {
+				h.leasedAt = c.w.now
+			}
+			// The end of maintenance mode moves the deadline into the past. The guard can act only from then on.
+			couldActFor := c.w.now - max(n.guardFreeSince, h.leasedAt)
+			if late > containBound && couldActFor > containBound {
+				c.breaks("I5: %s@%d runs on %s %s after its lease", h.name, h.record.Epoch, n.name, late)
 			}
 		}
 	}

@@ -26,6 +26,7 @@ type holding struct {
 	stopReason   string     // the reason of the first tombstone for the run
 	leaseEnded   core.Epoch // of the newest run that ended with its lease
 	leaseEndedAt time.Duration
+	leasedAt     time.Duration // when a check has last seen it run with a lease
 	stops        []*teardown // that are running
 	storageStop  *teardown   // the stop that unmounts and unmaps the volume
 	haltedTurn   uint64      // the turn in which the init was asked to shut down
