@@ -110,7 +110,8 @@ func TestMarkOfAHostThatKeeponeDoesNotWatchIsIgnored(t *testing.T) {
 		r := w.idleRestarter()
 		w.onePass(r)
 		w.onePass(r)
-		if w.wantSent(""); w.passes != 1 {
+		w.wantSent("")
+		if w.passes != 1 {
 			t.Errorf("OpenNebula was read %d times", w.passes)
 		}
 	})
