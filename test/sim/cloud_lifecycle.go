@@ -295,6 +295,9 @@ func (c *cloud) migrated(g *guest, ok bool) {
 			g.byHand = afterFailedMigration
 		}
 		c.moveTo(g, c.previousHost(g).n)
+		if c.runsAsListed(g) {
+			g.lostWithHost = false // only the target was lost
+		}
 	}
 	g.last().Run = c.w.wall()
 	g.set(oned.LCMRunning)
