@@ -45,7 +45,7 @@ func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*no
 		case front != s.front:
 			c.w.say("the driver of %s has exited with its front-end", g.name())
 			if g.turn == turn {
-				g.driverLost()
+				c.driverLost(g)
 			}
 		case s.killed && (c.muteDrivers || c.w.chance(0.5)):
 			c.w.say("the driver of %s never responds", g.name())

@@ -281,7 +281,7 @@ func (c *cloud) reportArrival(g *guest, from *cloudHost) {
 		switch {
 		case g.turn != turn:
 		case c.front() != front:
-			g.driverLost()
+			c.driverLost(g)
 		default:
 			c.migrated(g, !connectionBroke)
 		}

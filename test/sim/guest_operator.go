@@ -28,8 +28,12 @@ const (
 func (h handwork) needsNotice() bool { return h == noHandwork || h >= afterRollback }
 
 // driverLost notes that the driver of the VM's present operation has ended with the front-end.
-func (g *guest) driverLost() {
-	if !g.lostWithHost && g.byHand == noHandwork {
+func (c *cloud) driverLost(g *guest) {
+	switch {
+	case g.byHand != noHandwork:
+	case g.d.LCM == lcmBootPoweroff && c.w.excuses(losesGuestStart):
+		g.byHand = afterKnownLimit
+	case !g.lostWithHost:
 		g.byHand = afterLostDriver
 	}
 }

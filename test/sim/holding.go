@@ -27,12 +27,12 @@ type holding struct {
 	leaseEnded   core.Epoch // of the newest run that ended with its lease
 	leaseEndedAt time.Duration
 	leasedAt     time.Duration // when a check has last seen it run with a lease
-	stops        []*teardown // that are running
-	storageStop  *teardown   // the stop that unmounts and unmaps the volume
-	haltedTurn   uint64      // the turn in which the init was asked to shut down
-	activation   *process    // the running activation
-	turn         uint64      // counts the inits, so that the writes of an earlier one end
-	spoilt       bool        // a failed upgrade keeps the service from answering
+	stops        []*teardown   // that are running
+	storageStop  *teardown     // the stop that unmounts and unmaps the volume
+	haltedTurn   uint64        // the turn in which the init was asked to shut down
+	activation   *process      // the running activation
+	turn         uint64        // counts the inits, so that the writes of an earlier one end
+	spoilt       bool          // a failed upgrade keeps the service from answering
 }
 
 // tombstone is a tombstone. It stops every run up to its own.

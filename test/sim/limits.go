@@ -23,6 +23,7 @@ const (
 	leavesGuestsOff                // an orderly stop ends, and has not started its VMs
 	costsQuorum                    // keepone shuts a node down that the quorum needs
 	stopsGuestLate                 // a shutdown that an orderly stop has requested hits a VM after its next start
+	losesGuestStart                // the front-end ends while it starts a VM, and nothing repeats that start
 	skipsRollback                  // an upgrade has failed, and was not rolled back
 )
 
@@ -104,6 +105,10 @@ var knownLimits = []knownLimit{
 	{
 		// An orderly stop also requests the shutdown of VMs whose host is lost. Their drivers continue when it is back.
 		"shutdown-waits-for-a-lost-host", stopsGuestLate, func(w *World) bool { return w.plant.stoppedGuests },
+	},
+	{
+		// The start after an orderly stop waits for a VM whose driver has exited with the front-end.
+		"start-loses-its-drivers", losesGuestStart, func(w *World) bool { return stepOf(w.order()) == planned.StepStartGuests },
 	},
 	{
 		// A node that shuts down still sends heartbeats, so a new roll takes it for available.

@@ -10,6 +10,7 @@ var limitScripts = map[string]string{
 	"silent-ups-counts-as-low":         "at 20s battery-low for 60s\nat 60s ups-silent\nrun 12m",
 	"silent-ups-is-awaited-twice":      "at 20s battery-low for 4s\nat 35s ups-silent\nrun 12m",
 	"shutdown-waits-for-a-lost-host":   "guests 2\nprefer one n1\nat 19900ms power-cut n2\nat 20s battery-low for 75s\nat 115s boot n2\nrun 3m",
+	"start-loses-its-drivers":          "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26500ms container-dies n2\nrun 1m",
 	"outlet-does-not-wake-its-node":    "devices outlets\nat 20s battery-low for 60s\nrun 6m",
 	"sleeper-needs-a-leader":           "prefer one n1\nat 20s on-battery for 100s\nat 70s power-cut n2\nrun 7m",
 	"running-nodes-missed-the-stop":    "at 10s pause n1\nat 20s battery-low for 80s\nrun 7m",
