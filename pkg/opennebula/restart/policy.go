@@ -310,7 +310,7 @@ func (c vmCase) driverHasStopped() bool {
 		return true
 	case c.own.isOff() && (inState > driverTime || c.isHostQuiet()):
 		return true
-	case c.own.isUp() && c.hasOutlastedBoot():
+	case c.own.isUp() && (c.hasOutlastedBoot() || c.hasLostItsConnection()):
 		return true
 	case c.record.started && c.record.unanswered && c.own.isUp():
 		// The command may never have arrived, and a retry leaves no trace. The hypervisor refuses a second copy.
@@ -336,6 +336,14 @@ func (c vmCase) hasOutlastedBoot() bool {
 		return c.now.Sub(booted) > untimedBoot
 	}
 	return c.now.Sub(booted) > connectTime
+}
+
+// hasLostItsConnection reports whether keepone has closed the connection of the VM's driver some time ago. That happens
+// without a boot of the host if its proof was wrong.
+func (c vmCase) hasLostItsConnection() bool {
+	closed := c.own.loginsEndedAt
+	isOfThisStart := !closed.Before(c.record.since) && closed.After(c.record.commandAt)
+	return isOfThisStart && c.now.Sub(closed) > untimedBoot
 }
 
 // isHostQuiet reports whether the front-end has had no process for the VM's host for quietTime, while the VM was in its
