@@ -235,9 +235,13 @@ func (s *Steward) flagAll(ctx context.Context, state *core.State, o *planned.Ord
 
 // chooseBoots lists the nodes that go off. The last holders and the leader follow the others.
 func (s *Steward) chooseBoots(state *core.State, view core.View, o *planned.Order) {
+	earlier := o.Off
 	o.Off, o.Last = map[core.NodeName]core.BootID{}, nil
 	for _, name := range state.NodeNames() {
 		if view.Nodes[name].Live != core.LiveOnline {
+			if _, wasSwitchedOff := earlier[name]; wasSwitchedOff { // the stop is repeated, and the start has to switch it on
+				o.Off[name] = state.Nodes[name].BootID
+			}
 			continue
 		}
 		o.Off[name] = view.Nodes[name].BootID
