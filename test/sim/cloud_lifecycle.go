@@ -35,25 +35,40 @@ func (g *guest) last() *oned.Placement { return &g.d.Placements[len(g.d.Placemen
 
 func (g *guest) stateName() string { return oned.StateName(g.d.State, g.d.LCM) }
 
-// set gives the VM an active state.
+// set gives the VM an active state. OpenNebula forgets a request to reschedule the VM when it migrates the VM, shuts it
+// down, or loses track of it.
 func (g *guest) set(lcm int) {
+	if lcm != oned.LCMRunning && lcm != lcmBackup {
+		g.d.Resched = false
+	}
 	g.d.State, g.d.LCM = oned.StateActive, lcm
 	g.turn++
 }
 
 // rest gives the VM a state that is not active.
 func (g *guest) rest(state int) {
-	g.d.State, g.d.LCM = state, 0
+	g.d.State, g.d.LCM, g.d.Resched = state, 0, false
 	g.turn++
 }
 
 // isIdle reports whether the VM is active, and no operation is in progress.
 func (g *guest) isIdle() bool { return g.d.LCM == oned.LCMRunning || g.d.LCM == oned.LCMUnknown }
 
-// moveTo adds a record to the VM's history.
+// moveTo adds a record to the VM's history. OpenNebula keeps all records. To save time, the model drops those before the
+// last three in a row on which the VM was started.
 func (c *cloud) moveTo(g *guest, n *node) {
 	const kept = 3
-	earlier := slices.Clone(g.d.Placements[max(0, len(g.d.Placements)-kept):])
+	first, inARow := 0, 0
+	for i, p := range g.d.Placements {
+		inARow++
+		if p.Run.IsZero() {
+			inARow = 0
+		}
+		if inARow >= kept {
+			first = i + 1 - kept
+		}
+	}
+	earlier := slices.Clone(g.d.Placements[first:])
 	g.d.Placements = append(earlier, oned.Placement{Host: string(n.name), HostID: n.id, Driver: "ceph", Start: c.w.wall()})
 	c.hosts[n.id].heardAt = c.w.now
 }

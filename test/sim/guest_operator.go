@@ -118,11 +118,12 @@ func (c *cloud) mendGuest(state *core.State, g *guest) {
 	}
 	// A machine needs minutes to boot, in which keepone sees that it is on. An operator can start nothing before.
 	hostIsBack := c.reaches(h.n) && !h.hasMark(markLost) && state.Nodes[h.n.name].State != core.NodeFenced
+	isDrained := h.hasMark(markDrained) || state.Nodes[h.n.name].Standby
 	switch {
 	case state.Services[service(0)].TurnedBack.Pending():
 	case g.terminated:
 		c.terminateByHand(g)
-	case hostIsBack:
+	case hostIsBack && (!isDrained || g.runsOn(h.n)):
 		c.w.say("an operator starts %s on %s", g.name(), h.n.name)
 		if p := g.copyOn(h.n); p != nil {
 			g.setDisks(p.disks)

@@ -95,6 +95,10 @@ var knownLimits = []knownLimit{
 		"node-leaves-without-front-end", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftBlind },
 	},
 	{
+		// A roll or a sleep migrates only the VMs that OpenNebula lists as active. After a rollback others may run.
+		"node-leaves-with-unlisted-vms", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftUnlisted },
+	},
+	{
 		// An orderly stop shuts no VM down if the front-end is not running at that moment.
 		"stop-without-front-end", killsGuests, func(w *World) bool { return w.order() != nil && w.plant.stoppedBlind },
 	},

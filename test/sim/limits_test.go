@@ -18,6 +18,7 @@ var limitScripts = map[string]string{
 	"start-waits-for-a-lost-node":      "at 20s battery-low for 60s\nat 60s bmc-dead n3\nrun 6m",
 	"holder-lost-in-a-stop":            "prefer one n2\nat 10s container-stubborn n2 for 30s\nat 20s battery-low for 10s\nat 24s pause n2\nrun 6m",
 	"node-leaves-without-front-end":    "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
+	"node-leaves-with-unlisted-vms":    "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26100ms ask-snapshot one off\nat 40s ask-rollback one off\nat 60s ask-roll\nrun 70s",
 	"stop-without-front-end":           "guests 2\nprefer one n2\nat 10s container-stubborn n2 for 25s\nat 19s ask-restart one\nat 20s battery-low\nrun 2m",
 	"start-with-a-stopped-front-end":   "guests 2\nat 20s ask-power-drill\nat 22s ask-stop one\nrun 1m",
 	"second-roll-while-a-node-leaves":  "prefer one n1\nat 20s ask-roll\nrun 2m",
@@ -26,7 +27,18 @@ var limitScripts = map[string]string{
 }
 
 // limitEvents has what such a script can't say.
-var limitEvents = map[string]func(*World){"second-roll-while-a-node-leaves": rollAgainWhileN3Leaves}
+var limitEvents = map[string]func(*World){
+	"second-roll-while-a-node-leaves": rollAgainWhileN3Leaves,
+	"node-leaves-with-unlisted-vms":   reportVM0AfterTheDrain,
+}
+
+// reportVM0AfterTheDrain lets OpenNebula's monitoring find a VM that the database lists as powered off.
+func reportVM0AfterTheDrain(w *World) {
+	w.at(60500*time.Millisecond, func() {
+		w.cloud.reported(w.cloud.vms[0], true)
+		w.cloud.checkGuests()
+	})
+}
 
 func rollAgainWhileN3Leaves(w *World) {
 	if !w.names["n3"].leaving {

@@ -27,7 +27,8 @@ type planWatch struct {
 	rescued       bool          // a known limit has struck in this episode, so the operator boots every node
 	wentOffBlind  bool          // a node has shut down with the mains on, while the UPS did not respond
 	leftBlind     bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
-	stoppedBlind  bool          // the same when the orderly stop was to shut them down
+	leftUnlisted  bool          // a VM ran at that moment, and the database did not list it as active
+	stoppedBlind  bool          // the front-end did not run when the orderly stop was to shut the VMs down
 	resumes       int           // of a halted roll
 	stoppedGuests bool          // an orderly stop has requested the shutdown of VMs
 	guestsLate    bool          // the orderly stop has reported that the VMs did not shut down in time
@@ -67,7 +68,7 @@ func (w *World) isDarkOnMains() bool {
 	onMains := !w.plant.ups.OnBattery && w.plant.ups.Charge == fullCharge
 	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
 	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
-	isExcused := w.plant.rescued || isRecovering || !w.faults.onlyHarmless()
+	isExcused := w.plant.rescued || isRecovering || w.ceph.images[0].needsOperator() || !w.faults.onlyHarmless()
 	if !onMains || isExcused || w.serves(0) {
 		return false
 	}
@@ -124,6 +125,9 @@ func (w *World) watchPlans(was, is *core.State) {
 	}
 	if migratesGuests(was, before) && !migratesGuests(is, after) {
 		w.plant.leftBlind = !w.reachesFrontEnd(is)
+		w.plant.leftUnlisted = slices.ContainsFunc(w.cloud.vms, func(g *guest) bool {
+			return g.d.State != oned.StateActive && len(g.copiesOf()) > 0
+		})
 	}
 }
 
