@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
@@ -43,6 +44,26 @@ func TestVMThatIsStartedOnItsDeadHostMoves(t *testing.T) {
 		w.change(0, func() {
 			if len(vm.runsOn) != 1 || vm.runsOn[0] == n1 {
 				w.t.Errorf("the VM is %s on the hosts %v after these commands: %q", vm.state(), vm.runsOn, w.sent)
+			}
+		})
+	})
+}
+
+// The front-end did not run during the boot, and the host's network failed soon after it.
+func TestBootBeforeASilenceIsNotForgotten(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n1)
+		w.change(2*time.Minute, func() { w.boot(n1) })
+		w.change(0, func() { w.hosts[n1].live = core.LiveDown })
+		w.start()
+		w.pass(10 * time.Second)
+		if row := w.row(); !row.Open || row.Down != 0 {
+			w.t.Fatalf("the host does not count as silent: %+v", row)
+		}
+		w.change(time.Minute, func() { w.hosts[n1].live = core.LiveOnline })
+		w.change(0, func() {
+			if len(vm.runsOn) != 1 {
+				w.t.Errorf("the VM is down after these commands: %q", w.sent)
 			}
 		})
 	})

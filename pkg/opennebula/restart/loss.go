@@ -59,7 +59,7 @@ func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss
 			l.begin(s, since)
 		case l.Open:
 		case isSilentLoss(m, after):
-			l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: m.Heard}}
+			l.beginSilence(wentDown)
 		default:
 			if !l.isRemoved {
 				next = max(next, paceBeforeLoss(m, wentDown))
@@ -120,6 +120,16 @@ func paceBeforeLoss(m power.Machine, wentDown bool) pace {
 		return paceWatch
 	}
 	return paceNone
+}
+
+// beginSilence records that a machine is silent. If it has also gone down since its last loss, the silence counts from
+// before that, so that the boot is still a new incident when the machine is heard again.
+func (l *loss) beginSilence(wentDown bool) {
+	heard := l.machine.Heard
+	if wentDown {
+		heard = min(heard, l.machine.Down.Add(-time.Nanosecond))
+	}
+	l.Loss = opennebula.Loss{Open: true, Times: opennebula.LossTimes{Heard: heard}}
 }
 
 // begin records a new proof or boot. A loss that is open continues, because its VMs are still to run again.

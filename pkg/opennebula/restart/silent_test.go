@@ -190,8 +190,8 @@ func TestEndOfASilenceIsReportedOnlyIfItsBeginningWas(t *testing.T) {
 	}
 }
 
-// The boot is older than the silence, so it does not show that the VM has stopped.
-func TestBootBeforeASilenceRestartsNothing(t *testing.T) {
+// The host runs the VM again, so only its monitoring agent is missing.
+func TestBootBeforeASilenceRestartsOnlyTheAgent(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addVM("RUNNING", n1)
 		w.change(time.Second, func() { w.state.Machines["n1"] = core.Machine{Booted: w.Now()} })
@@ -199,7 +199,7 @@ func TestBootBeforeASilenceRestartsNothing(t *testing.T) {
 		w.start()
 		w.pass(guestsAfter + 5*time.Second)
 		w.change(5*time.Second, func() { w.hearAgain(n1) })
-		w.wantSent("")
+		w.wantSent("offline n1; enable n1")
 	})
 }
 
