@@ -184,13 +184,9 @@ func (c *cloud) resume(g *guest, takes time.Duration) {
 // shutDown has a driver shut the VM down. lcm says whether it is powered off or terminated.
 func (c *cloud) shutDown(g *guest, lcm int) {
 	g.set(lcm)
-	life := c.hostOf(g).n.life
-	if !c.hostOf(g).n.power {
-		life = ""
-	}
 	work := func(n *node) bool {
 		c.w.note(eventGuest, "%s shuts down on %s", g.name(), n.name)
-		hitsLaterStart := n.life != life && g.runsOn(n) && g.d.LCM != lcmShutdown && g.d.LCM != lcmShutdownPoweroff
+		hitsLaterStart := g.runsOn(n) && g.d.LCM != lcmShutdown && g.d.LCM != lcmShutdownPoweroff
 		if hitsLaterStart && c.w.excuses(stopsGuestLate) {
 			g.byHand = afterKnownLimit
 		}
