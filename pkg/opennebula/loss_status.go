@@ -93,6 +93,7 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 		}
 	}
 	unconfirmedProblems(snapshot, list)
+	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
 		if !named[h.Name] && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
 			list.Add(report.RankAtRisk, report.Problem{

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -60,5 +61,30 @@ func unconfirmedProblems(snapshot op.Snapshot, list *report.Problems) {
 				Next: fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service),
 			})
 		}
+	}
+}
+
+// KindRollbackNotDone is the kind of the problem that a rollback leaves if it fails before the front-end has stopped.
+const KindRollbackNotDone = "rollback-not-done"
+
+// rollbackStartTime is more than a rollback needs from its announcement until its request.
+const rollbackStartTime = time.Minute
+
+// rollbackProblems names each front-end that still runs as before a rollback that has ended. keepone distrusts its
+// database from the announcement on, and compares it with the hosts only under a later grant.
+func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
+	state := &snapshot.State
+	for _, name := range state.ServiceNames() {
+		service := state.Services[name]
+		runsAsBefore := service.Grant != nil && service.Grant.Phase == core.PhaseRunning && !service.IsTurnedBack()
+		hasEnded := !state.RollsBack(name) && snapshot.Facts.Now.Sub(service.TurnedBack.At) > rollbackStartTime
+		if !service.TurnedBack.Pending() || !runsAsBefore || !hasEnded {
+			continue
+		}
+		list.Add(report.RankAtRisk, report.Problem{
+			Kind: KindRollbackNotDone, About: "service " + string(name),
+			Text: fmt.Sprintf("a %s was begun and not carried out, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+			Next: fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name),
+		})
 	}
 }

@@ -65,6 +65,10 @@ func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, 
 // starts each VM that it has listed, and such a VM may have been deleted, or have lost a disk to another one (I3).
 func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) ([]int, error) {
 	unconfirmed := opennebula.UnconfirmedOf(state, service)
+	if svc := state.Services[service]; svc.TurnedBack.Pending() && !svc.IsTurnedBack() { // it still runs as before that
+		earlier, _ := opennebula.UnconfirmedVMs.Get(state, string(service))
+		unconfirmed = earlier.Value
+	}
 	if unconfirmed.AndAbove && len(unconfirmed.VMs) == 0 {
 		return nil, api.Refuse("the hosts have not been asked which VMs they run since the rollback or restore of %s", service)
 	}

@@ -1,0 +1,46 @@
+package opennebula
+
+import (
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+func TestStatusNamesARollbackThatWasNotCarriedOut(t *testing.T) {
+	const now = core.Time(time.Hour)
+	for name, c := range map[string]struct {
+		change func(*core.State, *core.Service)
+		want   int
+	}{
+		"the front-end runs as before": {func(*core.State, *core.Service) {}, 1},
+		"it was just announced":        {func(_ *core.State, s *core.Service) { s.TurnedBack.At = now.Add(-time.Second) }, 0},
+		"the front-end has restarted":  {func(_ *core.State, s *core.Service) { s.Grant.Epoch++ }, 0},
+		"the front-end is stopping":    {func(_ *core.State, s *core.Service) { s.Grant.Phase = core.PhaseReleasing }, 0},
+		"the front-end is stopped":     {func(_ *core.State, s *core.Service) { s.Grant = nil }, 0},
+		"there was no rollback":        {func(_ *core.State, s *core.Service) { s.TurnedBack = core.TurnedBack{} }, 0},
+		"its request is open": {func(state *core.State, s *core.Service) {
+			s.Move = &core.Move{Request: 7}
+			state.Requests = []core.Request{{ID: 7, Kind: core.RequestRollback, State: core.RequestOpen}}
+		}, 0},
+	} {
+		service := core.Service{
+			Name: "one", Grant: &core.Grant{Epoch: 3, Phase: core.PhaseRunning},
+			TurnedBack: core.TurnedBack{Cause: core.TurnRollback, At: now.Add(-5 * time.Minute), Epoch: 3},
+		}
+		state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}}}}
+		c.change(&state, &service)
+		state.Services = map[core.ServiceName]core.Service{"one": service}
+		got := 0
+		for _, p := range report.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Now: now}}, []report.Feature{Status}).Problems {
+			if p.Kind == KindRollbackNotDone {
+				got++
+			}
+		}
+		if got != c.want {
+			t.Errorf("%s: %d problems, expected %d", name, got, c.want)
+		}
+	}
+}
