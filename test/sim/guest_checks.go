@@ -137,20 +137,29 @@ func (c *cloud) checkGuests() {
 			continue
 		}
 		attended := atWork && !state.Maintenance.On && w.plan() == ""
-		if w.hasLasted(&g.couldRun, attended && compared && c.couldRestart(g), restartBound) {
+		if w.hasLasted(&g.couldRun, attended && compared && c.isWatched(state, g) && c.couldRestart(g), restartBound) {
 			if w.excuses(leavesGuestDown) {
 				g.byHand = afterKnownLimit
 				continue
 			}
 			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
 		}
-		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice(), noticeBound) {
+		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice() && c.isWatched(state, g), noticeBound) {
 			g.unnoticed = 0
 			if !c.namedInStatus()(g) {
 				w.checks.stalls("%s, and the status has not named it within %s", c.standing(g), noticeBound)
 			}
 		}
 	}
+}
+
+// isWatched reports whether keepone knows the machine of a VM. It does not if an operator has removed that node from
+// the cluster before keepone had recorded its loss.
+func (c *cloud) isWatched(state *core.State, g *guest) bool {
+	name := c.hostOf(g).n.name
+	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), name))
+	_, isMember := state.Nodes[name]
+	return isMember || state.Spec.Host(name) != nil || slices.Contains(loss.Value.DownVMs(), g.id)
 }
 
 // hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.

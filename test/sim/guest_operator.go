@@ -5,6 +5,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // handwork is a reason why keepone may leave a VM to an operator. The operator touches no other VM.
@@ -69,6 +71,10 @@ func (c *cloud) mend() {
 	state := w.raft.newest()
 	for _, h := range c.hosts {
 		c.mendHost(state, h)
+	}
+	isRollbackNotDone := func(p report.Problem) bool { return p.Kind == opennebula.KindRollbackNotDone }
+	if state.Services[service(0)].TurnedBack.Pending() && slices.ContainsFunc(w.status().Problems, isRollbackNotDone) {
+		w.ask(core.AddRequest{RequestKind: core.RequestSwitchover, Service: service(0)})
 	}
 	var named func(*guest) bool
 	for _, g := range c.vms {

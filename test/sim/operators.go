@@ -80,14 +80,19 @@ type upgraded struct {
 	ended    time.Duration // 0: it was interrupted, or runs
 	exit     int
 	answered bool // the service has answered after the command and a restart
+	// resultIsLost means that the holder was lost as the command exited. keepone must take it for interrupted.
+	resultIsLost bool
 }
+
+// resultTravels is more than the exit code of a command needs to the node that polls for it.
+const resultTravels = 300 * time.Millisecond
 
 // undone checks that a rollback after an upgrade undoes one that has failed.
 func (u *upgraded) undone(c *checks, name string) {
 	switch {
 	case u == nil:
 		c.breaks("I8: a volume is rolled back to %s, and no command has changed it since", name)
-	case u.ended > 0 && u.exit == 0 && u.answered:
+	case u.ended > 0 && u.exit == 0 && u.answered && !u.resultIsLost:
 		c.breaks("I8: a volume is rolled back to %s after an upgrade that succeeded", name)
 	}
 }
@@ -124,6 +129,8 @@ func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []s
 	}
 	img.spoilt = p.w.chance(0.3)
 	u.ended = p.w.now
+	p.w.say("the command of the upgrade exits with %d", u.exit)
+	p.w.at(resultTravels, func() { u.resultIsLost = !d.n.alive() || !p.w.raft.majority(d.n) })
 	return u.exit, nil
 }
 
