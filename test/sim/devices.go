@@ -150,9 +150,13 @@ func (w *World) canProveOff(n *node) bool {
 	bmc, pdu := *n.bmc, n.pdu
 	bmc.slow, pdu.slow = 0, 0
 	distrusted := n.deviceRepairedAt > 0 && w.deviceProblem(n)
-	// Its outlets are still on, and are not switched off while it may only be slower to boot than the other machines.
-	mayBoot := w.shape.Devices == onlyOutlets && !pdu.isCut() && w.afterOutage(n)
-	return bmc.well() && pdu.well() && !distrusted && !mayBoot
+	return bmc.well() && pdu.well() && !distrusted && !w.mayStillBeBooting(n)
+}
+
+// mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
+// machine may only be slower to boot than the others.
+func (w *World) mayStillBeBooting(n *node) bool {
+	return !n.power && w.shape.Devices == onlyOutlets && !n.pdu.isCut() && w.afterOutage(n)
 }
 
 // recheckDevices is an operator who runs `keepone fence check` after the repair of a device.

@@ -88,6 +88,8 @@ func (w *World) obstacle(i int) string {
 		return "the script has a fault of the service"
 	case w.managed() && !w.ring.well():
 		return "Pacemaker is not well, or was told otherwise"
+	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
+		return "Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage"
 	}
 	led := false
 	for _, l := range w.raft.voters { // any of them may lead

@@ -61,7 +61,10 @@ func (img *image) watchUpgrade(i int) {
 // checkUpgrade checks the result of an upgrade in a cluster that was well all the time.
 func (img *image) checkUpgrade(run *upgradeRun, result volume.Upgraded) {
 	needsRollback := result.NotRolledBack != "" || (result.Saved == "" && img.spoilt)
-	if !needsRollback || run.hindered || img.w.excuses(skipsRollback) {
+	// watchUpgrade looks only every lookEvery, and an operator's stop ends the upgrade at once.
+	name := service(slices.Index(img.w.ceph.images, img))
+	isStoppedByOperator := img.w.raft.newest().Services[name].Stopped && img.w.order() == nil
+	if !needsRollback || run.hindered || isStoppedByOperator || img.w.excuses(skipsRollback) {
 		return
 	}
 	img.w.checks.stalls("an upgrade has failed, and was not rolled back: %+v", result)
