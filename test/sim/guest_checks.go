@@ -137,7 +137,7 @@ func (c *cloud) checkGuests() {
 			continue
 		}
 		attended := atWork && !state.Maintenance.On && w.plan() == ""
-		if w.hasLasted(&g.couldRun, attended && compared && c.isWatched(state, g) && c.couldRestart(g), restartBound) {
+		if w.hasLasted(&g.couldRun, attended && compared && c.isInCluster(state, g) && c.couldRestart(g), restartBound) {
 			if w.excuses(leavesGuestDown) {
 				g.byHand = afterKnownLimit
 				continue
@@ -156,10 +156,15 @@ func (c *cloud) checkGuests() {
 // isWatched reports whether keepone knows the machine of a VM. It does not if an operator has removed that node from
 // the cluster before keepone had recorded its loss.
 func (c *cloud) isWatched(state *core.State, g *guest) bool {
+	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), c.hostOf(g).n.name))
+	return c.isInCluster(state, g) || slices.Contains(loss.Value.DownVMs(), g.id)
+}
+
+// isInCluster reports whether the machine of a VM is a member or a standalone host. keepone has no proof for any other.
+func (c *cloud) isInCluster(state *core.State, g *guest) bool {
 	name := c.hostOf(g).n.name
-	loss, _ := opennebula.Losses.Get(state, opennebula.LossKey(service(0), name))
 	_, isMember := state.Nodes[name]
-	return isMember || state.Spec.Host(name) != nil || slices.Contains(loss.Value.DownVMs(), g.id)
+	return isMember || state.Spec.Host(name) != nil
 }
 
 // hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.
