@@ -59,11 +59,12 @@ func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*no
 	c.w.at(after, try)
 }
 
-// endLogins kills the ssh processes for a host in the front-end's container, and returns their number.
-func (c *cloud) endLogins(h *cloudHost) int {
+// endLogins kills the ssh processes for a host in the container on one node, and returns their number. A holder
+// that resumes from a pause does not reach those of its successor.
+func (c *cloud) endLogins(on *node, h *cloudHost) int {
 	found := 0
 	for _, s := range h.sessions {
-		if s.front == c.front() && s.opens <= c.w.now && !s.killed {
+		if s.front == c.front() && s.front.n == on && s.opens <= c.w.now && !s.killed {
 			s.killed = true
 			found++
 		}

@@ -272,7 +272,7 @@ func (d *daemon) runInFrontEnd(ctx context.Context, _ core.ServiceName, _ oned.U
 		return code, output, nil
 	case w.names[core.NodeName(argv[last])] != nil:
 		host := w.cloud.hosts[w.names[core.NodeName(argv[last])].id]
-		return 0, fmt.Sprintln(w.cloud.endLogins(host)), nil
+		return 0, fmt.Sprintln(w.cloud.endLogins(d.n, host)), nil
 	}
 	return 0, "", nil
 }
