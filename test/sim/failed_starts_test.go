@@ -26,3 +26,13 @@ run 3m`
 		}
 	}
 }
+
+// No node can map the volume while the entry of an administrator is on the blocklist.
+func TestServiceOutlastsQuickFailuresOfPromotions(t *testing.T) {
+	play(t, `manager pacemaker
+prefer one n2
+at 60s blocklisted-briefly n2 for 20s
+at 60500ms power-cut n2
+at 70s bmc-dead n2
+run 3m`).wantServed()
+}

@@ -37,12 +37,8 @@ func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return ocf.Success, a.claim(ctx, c, n)
 }
 
-// The bounds of the pause between two starts. The shortest is as long as Pacemaker's own. The longest
-// races the timeout of the start: with two such pauses, half of its three minutes remain.
-const (
-	shortestPause = time.Second
-	longestPause  = 45 * time.Second
-)
+// shortestPause is the minimum between two starts. It is as long as Pacemaker's own.
+const shortestPause = time.Second
 
 // attemptsFor is how long further attempts begin. Pacemaker waits for longer, in case that the volume is
 // rolled back, and does nothing else meanwhile.
@@ -62,21 +58,10 @@ func (a *agent) claim(ctx context.Context, c ocf.Call, n node.Node) error {
 		if _, err := a.stop(ctx, c); err != nil {
 			return err
 		}
-		if clock.Pause(ctx, a.backoff(ctx, n)) != nil {
+		if clock.Pause(ctx, max(n.Backoff(ctx, a.name()), shortestPause)) != nil {
 			return err
 		}
 	}
-}
-
-// backoff returns the pause after a failed start, as restart.backoff of the cluster document defines it.
-// keepone counts the failures on all nodes. Without the pause, a cause that lasts for a few seconds
-// would use up the attempts of every node, and Pacemaker would wait for failure-timeout.
-func (a *agent) backoff(ctx context.Context, n node.Node) time.Duration {
-	health, err := n.Health(ctx)
-	if err != nil {
-		return shortestPause // the next claim waits for the daemon
-	}
-	return min(max(health.Backoff[a.name()], shortestPause), longestPause)
 }
 
 // mounted checks the results of the resources before this one.

@@ -39,6 +39,20 @@ func (n Node) Health(ctx context.Context) (pacemaker.Health, error) {
 	return h, noAccess(n.Daemon.Call(ctx, pacemaker.MethodHealth, struct{}{}, nil, &h))
 }
 
+// maxBackoff races the timeout of a start: after two such pauses, half of its three minutes remain.
+const maxBackoff = 45 * time.Second
+
+// Backoff returns the pause after a failed start or promotion, as restart.backoff of the cluster document defines it.
+// keepone counts the failures on all nodes. Without the pause, a cause that lasts for a few seconds would use up the
+// attempts of every node, and Pacemaker would wait for failure-timeout.
+func (n Node) Backoff(ctx context.Context, service core.ServiceName) time.Duration {
+	health, err := n.Health(ctx)
+	if err != nil {
+		return 0 // the next claim waits for the daemon
+	}
+	return min(health.Backoff[service], maxBackoff)
+}
+
 // Awake is like Health, but waits up to patience for a daemon that restarts.
 func (n Node) Awake(ctx context.Context, patience time.Duration) (pacemaker.Health, error) {
 	ctx, cancel := clock.WithTimeout(ctx, patience)

@@ -79,6 +79,11 @@ func (a *agent) promote(ctx context.Context, _ ocf.Call) (ocf.Code, error) {
 		return ocf.ErrInstalled, err
 	}
 	claimed, err := n.Claim(ctx, pacemaker.Claim{Service: a.name(), Stage: core.StagePromoted})
+	var refusal node.Refusal
+	if errors.As(err, &refusal) && refusal.Code == ocf.ErrGeneric {
+		// Pacemaker promotes another node as soon as it learns of the failure, so the pause comes before that.
+		_ = clock.Pause(ctx, n.Backoff(ctx, a.name())) // the refusal is the result either way
+	}
 	if err != nil {
 		return ocf.ErrGeneric, err
 	}

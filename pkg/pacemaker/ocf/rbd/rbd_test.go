@@ -247,6 +247,23 @@ func TestPromoteWaits(t *testing.T) {
 	}
 }
 
+func TestFailedPromotionPausesForTheBackoff(t *testing.T) {
+	for backoff, want := range map[time.Duration]time.Duration{0: 0, 8 * time.Second: 8 * time.Second, time.Hour: 45 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			w := nodetest.New(t)
+			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+				w.Health.Backoff = map[core.ServiceName]time.Duration{"one": backoff}
+				return pacemaker.Claimed{}, api.Refuse("the volume can't be mapped")
+			}
+			began := time.Now()
+			o := w.Run(t.Context(), New, ocf.Promote, "OCF_RESKEY_CRM_meta_timeout=180000")
+			if took := time.Since(began); o.Code != ocf.ErrGeneric || took != want || !strings.Contains(o.Reason, "can't be mapped") {
+				t.Errorf("with a back-off of %v: %v %q after %v, expected a failure after %v", backoff, o.Code, o.Reason, took, want)
+			}
+		})
+	}
+}
+
 // A daemon that stays away is not waited for until the bound: Pacemaker promotes nowhere else meanwhile.
 func TestPromoteLeavesADeadDaemon(t *testing.T) {
 	for name, tt := range map[string]struct {
