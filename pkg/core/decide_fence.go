@@ -164,7 +164,7 @@ func (d *decider) attemptIsDue(f Fence) bool {
 	executor := d.v.Nodes[f.Executor]
 	lost := f.Executor != d.v.Self && (executor.Live != LiveOnline || !executor.Daemon)
 	// A power-off that took long to begin extends an attempt by two thirds. After that its answer is lost.
-	late := f.State == FenceRequested && d.now.Sub(f.AttemptStarted) > 2*d.s.AttemptLimit(f)
+	late := f.State == FenceRequested && d.now.Sub(f.AttemptStarted) > 2*d.s.SlowAttemptLimit(f)
 	again := f.State == FenceFailed && d.now.Sub(f.AttemptStarted) > retryDelay(f.Attempt)
 	return lost || late || again
 }
@@ -329,6 +329,15 @@ func (s State) AttemptLimit(f Fence) time.Duration {
 		limit = max(limit, s.Spec.slowDeviceAttempt(f.Node))
 	}
 	return limit
+}
+
+// SlowAttemptLimit returns how long the current attempt may take if the BMC responds, but slowly. The first attempt is
+// not extended, because it may be only this node's way to the BMC that is slow.
+func (s State) SlowAttemptLimit(f Fence) time.Duration {
+	if f.Attempt > 1 && (f.WholeNode || f.MayPowerOff) {
+		return max(s.AttemptLimit(f), slowBMCAttempt)
+	}
+	return s.AttemptLimit(f)
 }
 
 func retryDelay(attempt int) time.Duration {

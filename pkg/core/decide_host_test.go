@@ -109,7 +109,8 @@ func TestNextAttemptOnAStandaloneHost(t *testing.T) {
 		"in progress":                  expect(""),
 		"failed":                       expect("AssignFence", failed),
 		"all attempts have failed":     expect("", failed, inAttempt(maxNodeFenceAttempts)),
-		"the last attempt is too late": expect("AssignFence", inAttempt(maxNodeFenceAttempts), elapse(time.Minute)),
+		"the last attempt is too late": expect("AssignFence", inAttempt(maxNodeFenceAttempts), elapse(2*slowBMCAttempt+time.Second)),
+		"its BMC may be slow":          expect("", inAttempt(maxNodeFenceAttempts), elapse(slowBMCAttempt)),
 		"removed":                      expect("CloseFence", hostRemoved),
 	}, commit(hostFenceKVM7), orderedForRequest)
 }

@@ -5,6 +5,9 @@ import "time"
 // ipmiCallTimeout is how long one call of a slow BMC may take with its login. The driver gives a silent BMC up earlier.
 const ipmiCallTimeout = 20 * time.Second
 
+// slowBMCAttempt is the longest attempt to power off with a BMC that responds slowly.
+const slowBMCAttempt = time.Minute
+
 // CallTimeout returns how long one call of a machine's BMC and fence devices may take if every level is tried.
 func (b BMCSpec) CallTimeout() time.Duration {
 	if b.Address == "" && len(b.Devices) > 0 {

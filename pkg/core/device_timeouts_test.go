@@ -37,3 +37,20 @@ func TestReadingWithoutABMCHasTheDefaultTimeout(t *testing.T) {
 		}
 	}
 }
+
+func TestLaterPowerOffsAllowForASlowBMC(t *testing.T) {
+	state := testState(t)
+	for name, c := range map[string]struct {
+		fence Fence
+		want  time.Duration
+	}{
+		"the first attempt": {Fence{Attempt: 1, WholeNode: true}, firstAttemptLimit},
+		"a whole node":      {Fence{Attempt: 2, WholeNode: true}, time.Minute},
+		"a power-off":       {Fence{Attempt: 2, MayPowerOff: true}, time.Minute},
+		"no power-off":      {Fence{Attempt: 2}, firstAttemptLimit},
+	} {
+		if got := state.SlowAttemptLimit(c.fence); got != c.want {
+			t.Errorf("%s has %s, want %s", name, got, c.want)
+		}
+	}
+}

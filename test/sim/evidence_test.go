@@ -81,6 +81,8 @@ func TestGuestsBehindASlowDevice(t *testing.T) {
 		"node is off":           "at 10s bmc-slow n3 1s\nat 20s power-cut n3",
 		"node hangs":            "at 10s bmc-slow n3 1500ms\nat 20s pause n3",
 		"host is off":           "at 10s bmc-slow h1 4500ms\nat 20s power-cut h1",
+		"host is off, and slow": "at 10s bmc-slow h1 9s\nat 20s power-cut h1",
+		"host hangs":            "at 10s bmc-slow h1 5s\nat 20s pause h1",
 		"the proof is not new":  "at 15s ask-maintenance 45s\nat 20s power-cut n3\nat 25s bmc-slow n3 18s",
 		"node is off, and slow": "at 10s bmc-slow n3 9s\nat 20s power-cut n3",
 	} {

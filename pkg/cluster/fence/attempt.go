@@ -78,7 +78,8 @@ func (a *attempt) run(parent context.Context) Result {
 
 func (a *attempt) start(ctx context.Context, levels *clock.Group) {
 	if a.course.TriesPower() {
-		levels.Go(ctx, func(ctx context.Context) { Power(ctx, a.order, a.parts.BMC, a) })
+		bmc := timedBMC{bmc: a.parts.BMC, attempt: a}
+		levels.Go(ctx, func(ctx context.Context) { Power(ctx, a.order, bmc, a) })
 	}
 	for i := range a.order.Targets {
 		if a.course.TriesStorage(i) {

@@ -16,6 +16,7 @@ type Course struct {
 	order      Order
 	proofs     []core.Proof
 	poweredOff bool      // power-off may be ordered
+	began      time.Time // of the attempt
 	end        time.Time // of the attempt
 	levels     []level   // the BMC, then each target's storage
 }
@@ -46,6 +47,8 @@ type Event struct {
 	note  string
 	proof *core.Proof
 	taken bool // the BMC took its first order of power-off
+	// slowCall is how long a response of the BMC took. An event that has it reports nothing else.
+	slowCall time.Duration
 }
 
 // NewCourse starts an attempt. bmc and storage say which levels it has.
@@ -56,7 +59,7 @@ func NewCourse(order Order, bmc, storage bool, now time.Time) *Course {
 	if order.Limit <= 0 {
 		order.Limit = DefaultLimit
 	}
-	c := &Course{order: order, proofs: slices.Clone(order.Proofs), levels: make([]level, 1+len(order.Targets)), end: now.Add(order.Limit)}
+	c := &Course{order: order, proofs: slices.Clone(order.Proofs), levels: make([]level, 1+len(order.Targets)), began: now, end: now.Add(order.Limit)}
 	c.levels[bmcLevel] = level{stage: trying, since: now, note: "no answer yet"}
 	if !bmc {
 		c.levels[bmcLevel] = level{stage: ended, since: now, note: "the node has none"}
@@ -82,6 +85,10 @@ func (c *Course) TriesStorage(i int) bool { return c.levels[i+1].stage == trying
 
 // Take records a level's report, and returns its proof, if it has one.
 func (c *Course) Take(e Event, now time.Time) (core.Proof, bool) {
+	if e.slowCall > 0 {
+		c.allowFor(e.slowCall)
+		return core.Proof{}, false
+	}
 	l := &c.levels[e.level]
 	if l.stage != e.stage {
 		l.stage, l.since = e.stage, now
@@ -103,6 +110,14 @@ func (c *Course) Take(e Event, now time.Time) (core.Proof, bool) {
 	proof.BootID, proof.By = c.order.BootID, c.order.By
 	c.proofs = append(c.proofs, proof)
 	return proof, true
+}
+
+// allowFor extends the attempt for a BMC that needs this long for one call.
+func (c *Course) allowFor(call time.Duration) {
+	c.order.Limit = max(c.order.Limit, min(callsPerAttempt*call, c.order.SlowLimit))
+	if end := c.began.Add(c.order.Limit); end.After(c.end) {
+		c.end = end
+	}
 }
 
 // watchLimit is how long an attempt only reads the BMC after storage has refused. The next one asks storage again.

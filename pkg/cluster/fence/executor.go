@@ -122,7 +122,7 @@ func (x *Executor) attempt(ctx context.Context, order core.Fence) {
 	result := Attempt(ctx, Order{
 		Node: order.Node, BootID: order.BootID, By: string(x.cfg.Self), Targets: targets,
 		MayPowerOff: order.MayPowerOff, WholeNode: order.WholeNode, GUID: guid, Proofs: order.Proofs, LeaseEnded: over,
-		Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order),
+		Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order), SlowLimit: state.SlowAttemptLimit(order),
 	}, parts)
 	log.Info("fencing ended", "confirmed", result.Confirmed, "note", result.Note)
 	if c, ok := Ended(x.cfg.Replica.State(), order, result); ok && ctx.Err() == nil {

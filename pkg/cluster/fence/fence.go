@@ -56,6 +56,8 @@ type Order struct {
 	Gap      time.Duration // between the two readings of off that make a proof: core.Timing.OffReadings
 	Patience time.Duration // how long storage is given before power-off is ordered. 0: DefaultPatience
 	Limit    time.Duration // bound of the attempt. 0: DefaultLimit
+	// SlowLimit is how far Limit may grow if the BMC responds slowly. 0: Limit does not grow.
+	SlowLimit time.Duration
 }
 
 // DefaultPatience is far longer than a successful cut-off takes (tens of milliseconds, 0.6 s with
