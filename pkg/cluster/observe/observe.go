@@ -167,12 +167,12 @@ func (s *nodeRecord) accepts(boot core.BootID) bool {
 }
 
 // ReadOff takes a proof that a node is off, read from its BMC since began. It does not count if the
-// node was heard after began, or if the proof is of another boot than the newest one that was
-// heard.
+// node was heard after began. The reading proves the end of every boot that is known by then, so the
+// proof may be of an earlier boot than the newest one that was heard.
 func (o *Observer) ReadOff(name core.NodeName, began boottime.Time, p core.Proof) {
 	o.mu.Lock()
 	s := o.record(name)
-	valid := s.heard < began && (s.heard == 0 || s.last.BootID == p.BootID)
+	valid := s.heard < began
 	if valid {
 		s.offProof = &p
 	}

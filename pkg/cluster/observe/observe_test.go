@@ -217,7 +217,7 @@ func TestReadOff(t *testing.T) {
 			o.ReadOff("b", 2100*ms, off("b1"))
 			beat(o, 2500*ms, 0, "b1", 2, 0)
 		}, 9000 * ms, false},
-		{"of another boot", func(o *Observer) { beat(o, 1000*ms, 0, "b1", 1, 0); o.ReadOff("b", 2100*ms, off("b0")) }, 2500 * ms, false},
+		{"of an earlier boot", func(o *Observer) { beat(o, 1000*ms, 0, "b1", 1, 0); o.ReadOff("b", 2100*ms, off("b0")) }, 2500 * ms, true},
 		{"never heard", func(o *Observer) { o.ReadOff("b", 2100*ms, off("b1")) }, 3500 * ms, true},
 		{"read during a short silence", func(o *Observer) { beat(o, 1000*ms, 0, "b1", 1, 0); o.ReadOff("b", 1100*ms, off("b1")) }, 1200 * ms, false},
 	} {
@@ -270,8 +270,9 @@ func TestSuspects(t *testing.T) {
 	if got := o.Suspects(state(), 3000*ms); !maps.Equal(got, map[core.NodeName]core.BootID{"b": "b1"}) { // committed
 		t.Errorf("suspects %v", got)
 	}
+	// The node loses its power before the new boot is committed. A proof of that boot could never be committed.
 	beat(o, 3000*ms, 0, "b2", 1, 0)
-	if got := o.Suspects(state(), 4000*ms); !maps.Equal(got, map[core.NodeName]core.BootID{"b": "b2"}) { // heard
+	if got := o.Suspects(state(), 4000*ms); !maps.Equal(got, map[core.NodeName]core.BootID{"b": "b1"}) {
 		t.Errorf("suspects %v", got)
 	}
 }

@@ -145,7 +145,8 @@ func (o *Observer) Late(state core.State, now boottime.Time) map[core.NodeName]c
 	return found
 }
 
-// Suspects returns the nodes that have been silent for the suspect limit, with their last boot.
+// Suspects returns the nodes that have been silent for the suspect limit, with their committed boot. A node
+// that loses its power just after a boot has a newer one, which is never committed.
 func (o *Observer) Suspects(state core.State, now boottime.Time) map[core.NodeName]core.BootID {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -157,7 +158,7 @@ func (o *Observer) Suspects(state core.State, now boottime.Time) map[core.NodeNa
 		}
 		live, _, _ := o.liveness(s, now, state.Spec.Timing)
 		if name != o.self && (live == core.LiveSuspect || live == core.LiveDown) {
-			found[name] = cmp.Or(s.last.BootID, node.BootID)
+			found[name] = cmp.Or(node.BootID, s.last.BootID)
 		}
 	}
 	return found
