@@ -28,3 +28,18 @@ run 6m`)
 	p.never(0, eventGuest, "starts on", "a VM was restarted and not migrated")
 	p.wantEachGuestOnce()
 }
+
+func TestResumedRollDrainsItsNodeAgain(t *testing.T) {
+	p := play(t, `plans
+prefer one n2
+at 20s ask-roll-command
+at 20500ms ask-undrain n1
+at 200s ask-roll-resume
+run 5m`)
+	if _, halted := p.first(0, "roll", "it is not drained any more"); !halted {
+		t.Error("the roll does not say why it has halted")
+	}
+	if _, complete := p.first(0, "roll", "is complete"); !complete {
+		t.Error("the roll is not complete")
+	}
+}

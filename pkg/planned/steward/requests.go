@@ -121,7 +121,12 @@ func (s *Steward) resumeRoll(ctx context.Context, c requests.Caller, ask planned
 		if failed {
 			r.Try, r.Begun, r.Result, r.Boot = r.Try+1, false, nil, boot
 		}
-		if r.Halted, r.Waits = "", ""; ask.Accept {
+		needsDrain := r.Step == planned.StepCommand || r.Step == planned.StepReboot
+		if needsDrain && !r.Begun && r.Result == nil && !state.Nodes[r.Node].Standby {
+			r.Step = planned.StepGuests // the node was undrained or has joined again, and may have VMs
+		}
+		r.Halted, r.Waits = "", ""
+		if ask.Accept {
 			r.Before = accepted
 		}
 		return "the roll is resumed by " + s.by(c), nil

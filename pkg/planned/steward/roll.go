@@ -121,7 +121,7 @@ func (s *Steward) rollStep(ctx context.Context, state *core.State, r *planned.Ro
 		if r.Result != nil {
 			r.Halted = r.Result.Failure
 		}
-		return "", map[bool]string{true: "it is not back", false: notBegun(state)}[r.Begun]
+		return "", map[bool]string{true: "it is not back", false: notBegun(state, r.Node)}[r.Begun]
 	case r.Step == planned.StepWait:
 		v, waits := s.see(ctx, state)
 		if waits = cmp.Or(waits, v.worse(r.Before, true)); waits == "" && v.ceph.Manager && s.Cluster.Now().Sub(r.Since) < cephLag {
@@ -185,7 +185,7 @@ func (s *Steward) followCommand(ctx context.Context, state *core.State, r *plann
 		r.Halted = "it has rebooted while the command ran"
 	case r.Result == nil:
 		r.Boot = map[bool]core.BootID{true: r.Boot, false: state.Nodes[r.Node].BootID}[r.Begun]
-		return "", map[bool]string{true: "it has not ended", false: notBegun(state)}[r.Begun]
+		return "", map[bool]string{true: "it has not ended", false: notBegun(state, r.Node)}[r.Begun]
 	case r.Result.Failure != "":
 		r.Halted = r.Result.Failure
 	case !r.Reboot && !r.Result.RebootRequired || state.Nodes[r.Node].BootID != r.Boot:
@@ -260,6 +260,9 @@ func offline(state *core.State) string {
 }
 
 // notBegun returns why the node has not begun its command or its reboot.
-func notBegun(state *core.State) string {
+func notBegun(state *core.State, node core.NodeName) string {
+	if !state.Nodes[node].Standby {
+		return "it is not drained any more"
+	}
 	return cmp.Or(obstacle(state), offline(state), "it has not begun")
 }
