@@ -93,7 +93,7 @@ const (
 	// older version returns none.
 	ListLocked = "list-locked"
 
-	ListRunning = "list" // orders nothing, and returns all VMs that are active
+	ListRunning = "list" // orders nothing, and returns the active VMs, except those that are unconfirmed after a rollback
 	ShutDown    = "poweroff"
 	CutOff      = "poweroff-hard"
 	Start       = "resume"
