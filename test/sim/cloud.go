@@ -31,7 +31,6 @@ type cloud struct {
 	disks map[string]*guestDisk
 
 	muteDrivers bool     // no driver responds after its SSH connection was closed
-	logIsLost   bool     // `keepone recover` was used in this episode
 	monitoredBy frontEnd // the run of the front-end whose timers the hosts have
 }
 
@@ -56,8 +55,9 @@ type hostRecord struct {
 
 // keepone's attributes in the template of a host.
 const (
-	markLost    = "KEEPONE_LOST"
-	markDrained = "KEEPONE_DRAINED"
+	markLost         = "KEEPONE_LOST"
+	markDrained      = "KEEPONE_DRAINED"
+	markAgentRestart = "KEEPONE_AGENT_RESTART"
 )
 
 func (h *cloudHost) hasMark(name string) bool { return h.marks[name] != "" }
@@ -146,6 +146,7 @@ func (c *cloud) hostOf(g *guest) *cloudHost { return c.hosts[g.last().HostID] }
 // offer gives each host room for three times the VMs that it starts with.
 func (c *cloud) offer(h *cloudHost) oned.Offer {
 	offer := oned.Offer{Host: oned.Host{ID: h.n.id, Name: string(h.n.name), State: h.state}, Driver: "kvm", Lost: h.hasMark(markLost), Heard: h.dataAt}
+	offer.RestartsAgent = h.hasMark(markAgentRestart)
 	for _, g := range c.vms {
 		if g.d.State != oned.StateDone && g.last().HostID == h.n.id {
 			offer.VMs = append(offer.VMs, g.id)

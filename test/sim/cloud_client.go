@@ -90,6 +90,10 @@ func (o onedOf) MarkLost(ctx context.Context, host int, lost bool) error {
 	return o.setMark(ctx, host, markLost, lost)
 }
 
+func (o onedOf) MarkAgentRestart(ctx context.Context, host int, restarts bool) error {
+	return o.setMark(ctx, host, markAgentRestart, restarts)
+}
+
 func (o onedOf) MarkDrained(ctx context.Context, host int, drained bool) error {
 	return o.setMark(ctx, host, markDrained, drained)
 }

@@ -51,12 +51,11 @@ func (c *cloud) watchTurns(was, is *core.State) {
 	}
 }
 
-// loseLog leaves the hosts to the operator for this episode, and each VM until it is seen running well.
+// loseLog leaves each VM to the operator until it is seen running well.
 func (c *cloud) loseLog() {
 	if c == nil {
 		return
 	}
-	c.logIsLost = true
 	for _, g := range c.vms {
 		g.byHand = afterLostLog
 	}
@@ -106,8 +105,6 @@ func (c *cloud) mendHost(state *core.State, h *cloudHost) {
 		c.mark(h, markDrained, "")
 	case h.n.outside && h.n.belied && h.hasMark(markLost):
 		h.n.cut() // it runs although it was proven off: only its next boot counts
-	case c.logIsLost && h.state == oned.HostOffline && c.reaches(h.n):
-		c.setHost(h, oned.EnableHost) // keepone may have forgotten that it was about to
 	case awaitsReport && !h.hasMark(markLost) && c.reaches(h.n):
 		c.startAgent(h) // OpenNebula itself would need up to ten minutes
 	}
@@ -153,7 +150,6 @@ func (c *cloud) endEpisode() {
 	if c == nil {
 		return
 	}
-	c.logIsLost = false
 	for _, g := range c.vms {
 		g.lock, g.d.Lock = oned.Unlocked, oned.Unlocked
 	}

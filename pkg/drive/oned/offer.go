@@ -18,6 +18,8 @@ type Offer struct {
 	Cluster int
 	Free    Size
 	Lost    bool // it has the mark of MarkLost
+	// RestartsAgent means that it has the mark of MarkAgentRestart.
+	RestartsAgent bool
 	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of the host's template, or else of its cluster's. oned uses
 	// them for a VM that has none.
 	Firmware, TPM string
@@ -108,15 +110,16 @@ func parseOffers(hosts, clusters string, monitoring map[int]element) ([]Offer, e
 func offerOf(host element) Offer {
 	share := host.child("HOST_SHARE")
 	o := Offer{
-		Host:       Host{ID: int(host.number("ID")), Name: host.child("NAME").Text, State: HostState(host.number("STATE"))},
-		Driver:     host.child("VM_MAD").Text,
-		Cluster:    int(host.number("CLUSTER_ID")),
-		Free:       Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
-		Lost:       host.child("TEMPLATE", lostMark).Text == "yes",
-		Firmware:   vmDefault(host, "OS", "FIRMWARE"),
-		TPM:        vmDefault(host, "TPM", "MODEL"),
-		Attributes: map[string][]string{},
-		document:   &host,
+		Host:          Host{ID: int(host.number("ID")), Name: host.child("NAME").Text, State: HostState(host.number("STATE"))},
+		Driver:        host.child("VM_MAD").Text,
+		Cluster:       int(host.number("CLUSTER_ID")),
+		Free:          Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
+		Lost:          host.child("TEMPLATE", lostMark).Text == "yes",
+		RestartsAgent: host.child("TEMPLATE", agentRestartMark).Text == "yes",
+		Firmware:      vmDefault(host, "OS", "FIRMWARE"),
+		TPM:           vmDefault(host, "TPM", "MODEL"),
+		Attributes:    map[string][]string{},
+		document:      &host,
 	}
 	// monitord itself stores records without values for a host that is offline. They are no sign of life.
 	if len(host.child("MONITORING", "CAPACITY").Children) > 0 {
@@ -137,14 +140,27 @@ func vmDefault(host element, path ...string) string {
 	return cmp.Or(host.child("TEMPLATE").child(path...).Text, host.child("CLUSTER_TEMPLATE").child(path...).Text)
 }
 
-const lostMark = "KEEPONE_LOST"
+// keepone's attributes in the template of a host.
+const (
+	lostMark         = "KEEPONE_LOST"
+	agentRestartMark = "KEEPONE_AGENT_RESTART"
+)
 
 // MarkLost records in a host that keepone has disabled it because it was lost, or removes that mark.
 func (c *Client) MarkLost(ctx context.Context, host int, lost bool) error {
+	return c.markHost(ctx, host, lostMark, lost)
+}
+
+// MarkAgentRestart records in a host that keepone sets it offline to restart its monitoring agent, or removes that mark.
+func (c *Client) MarkAgentRestart(ctx context.Context, host int, restarts bool) error {
+	return c.markHost(ctx, host, agentRestartMark, restarts)
+}
+
+func (c *Client) markHost(ctx context.Context, host int, name string, set bool) error {
 	const merge = 1
-	mark := lostMark + `=""`
-	if lost {
-		mark = lostMark + `="yes"`
+	mark := name + `=""`
+	if set {
+		mark = name + `="yes"`
 	}
 	_, err := c.call(ctx, "one.host.update", xmlrpc.Int(host), xmlrpc.String(mark), xmlrpc.Int(merge))
 	return err

@@ -12,7 +12,7 @@ const (
 		`<DATASTORES><DS><ID>0</ID></DS><DS><ID>100</ID></DS></DATASTORES><PCI_DEVICES><PCI><VENDOR>10de</VENDOR><DEVICE>1eb8</DEVICE></PCI></PCI_DEVICES></HOST_SHARE>` +
 		`<VMS><ID>4</ID><ID>11</ID></VMS><TEMPLATE><NAME>other</NAME><HYPERVISOR>kvm</HYPERVISOR><RACK><![CDATA[row/2]]></RACK><TAG>a</TAG><TAG>b</TAG>` +
 		`<SPEED>2.5</SPEED><OFFSET>+5</OFFSET><BYTES>5000000000</BYTES><RATE>1e3</RATE><SLOT>x</SLOT><SLOT>7</SLOT><ROOM>]é</ROOM>` +
-		`<KEEPONE_LOST>yes</KEEPONE_LOST></TEMPLATE><MONITORING/></HOST>` +
+		`<KEEPONE_LOST>yes</KEEPONE_LOST><KEEPONE_AGENT_RESTART>yes</KEEPONE_AGENT_RESTART></TEMPLATE><MONITORING/></HOST>` +
 		`<HOST><ID>4</ID><NAME>new</NAME><STATE>0</STATE><CLUSTER_ID>0</CLUSTER_ID><HOST_SHARE/><VMS/><TEMPLATE/><MONITORING/></HOST></HOST_POOL>`
 	clusters = `<CLUSTER_POOL><CLUSTER><ID>100</ID><TEMPLATE><ZONE>cellar</ZONE></TEMPLATE></CLUSTER></CLUSTER_POOL>`
 )
@@ -20,14 +20,14 @@ const (
 func firstOffer(t testing.TB) Offer {
 	t.Helper()
 	all, err := parseOffers(twoHosts, clusters, nil)
-	if err != nil || len(all) != 2 || all[1].Lost {
+	if err != nil || len(all) != 2 || all[1].Lost || all[1].RestartsAgent {
 		t.Fatalf("%+v, %v", all, err)
 	}
 	return all[0]
 }
 
 func TestOffers(t *testing.T) {
-	if o := firstOffer(t); o.ID != 3 || o.Free != (Size{3072, 650}) || !o.Lost || o.Cluster != 100 || o.Driver != "kvm" || !slices.Equal(o.VMs, []int{4, 11}) {
+	if o := firstOffer(t); o.ID != 3 || o.Free != (Size{3072, 650}) || !o.Lost || !o.RestartsAgent || o.Cluster != 100 || o.Driver != "kvm" || !slices.Equal(o.VMs, []int{4, 11}) {
 		t.Errorf("%+v", o)
 	}
 }

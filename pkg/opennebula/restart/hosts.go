@@ -25,7 +25,7 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 		if !l.Open || h == nil || !h.isOff() {
 			continue
 		}
-		isOfflineForAgent := l.Return == opennebula.ReturnAgentDue
+		isOfflineForAgent := l.Return == opennebula.ReturnAgentDue || h.RestartsAgent
 		l.Return = ""
 		if h.State == oned.HostDisabled || (h.State == oned.HostOffline && !isOfflineForAgent) {
 			continue
@@ -45,6 +45,9 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 
 // sweep enables hosts that are marked as lost without an open loss. An earlier state of the volume may have such marks.
 func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, losses []*loss) error {
+	if err := r.finishAgentRestarts(ctx, state, s, losses); err != nil {
+		return err
+	}
 	isDone := true
 	for _, h := range s.hosts {
 		hasOpenLoss := slices.ContainsFunc(losses, func(l *loss) bool { return l.isProven() && l.host == h })
@@ -203,6 +206,9 @@ func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *survey
 	case h.State == oned.HostDisabled && isKeptOutOfUse(state, h):
 		return r.finishReturn(ctx, l)
 	case attempt.offlineAt.IsZero():
+		if err := r.markAgentRestart(ctx, h, true); err != nil {
+			return err
+		}
 		if err := r.Cloud.SetHost(ctx, h.ID, oned.OfflineHost); err != nil {
 			return err
 		}
@@ -218,7 +224,7 @@ func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *survey
 	attempt.next = s.now.Add(pause)
 	attempt.offlineAt = time.Time{}
 	l.Return = opennebula.ReturnEnabled
-	return nil
+	return r.markAgentRestart(ctx, h, false)
 }
 
 // awaitAgent waits for the host's first report, and has the agent started again if none arrives.

@@ -15,6 +15,7 @@
 //	cutoff.go       cuts off the lost clients of Ceph
 //	logins.go       closes the connections of drivers to a dead host
 //	hosts.go        disables a lost host, and returns it to use
+//	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
 //	silent.go       has a host powered off that hangs
 //	forecast.go     the same decisions for `keepone what-if`
 //
@@ -65,7 +66,8 @@ type VMChanger interface {
 }
 
 // Cloud is the OpenNebula of one front-end. Locked VMs are restarted only if it also has the methods Lock and Unlock
-// of *oned.Client, and VMs with the driver fs_lvm_ssh only if it has Version.
+// of *oned.Client, and VMs with the driver fs_lvm_ssh only if it has Version. With MarkAgentRestart no rollback
+// leaves a host offline.
 type Cloud interface {
 	Reader
 	HostChanger

@@ -194,3 +194,44 @@ func TestAgentIsStartedAgainAfterARollback(t *testing.T) {
 		w.wantSent("offline n1; enable n1")
 	})
 }
+
+func TestHostOfARemovedNodeIsNotLeftOffline(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.start()
+		w.change(0, func() { w.boot(n1) })
+		for range 1000 {
+			if w.hosts[n1].State == oned.HostOffline {
+				break
+			}
+			w.pass(100 * time.Millisecond)
+		}
+		w.wantSent("offline n1")
+		w.change(time.Minute, func() {
+			w.state.Spec.Nodes = w.state.Spec.Nodes[1:]
+			delete(w.state.Nodes, "n1")
+		})
+		w.wantSent("enable n1")
+		if row := w.row(); row.IsUnfinished() {
+			t.Errorf("%+v", row)
+		}
+	})
+}
+
+func TestHostThatIsOfflineForItsAgentIsEnabledAfterARollback(t *testing.T) {
+	inWorld(t, func(w *world) {
+		for _, h := range w.hosts {
+			h.State = oned.HostOffline
+		}
+		w.hosts[n1].RestartsAgent = true
+		w.hosts[n2].RestartsAgent = true
+		drained := w.state.Nodes["n2"]
+		drained.Standby = true
+		w.state.Nodes["n2"] = drained
+		w.start()
+		w.pass(5 * time.Second)
+		w.wantSent("enable n1")
+		if w.hosts[n1].RestartsAgent || w.hosts[n2].RestartsAgent || !w.hosts[n2].drained {
+			t.Errorf("n1 is %+v, and n2 is %+v", w.hosts[n1], w.hosts[n2])
+		}
+	})
+}

@@ -533,6 +533,13 @@ func (w *world) MarkLost(_ context.Context, id int, lost bool) error {
 	return nil
 }
 
+func (w *world) MarkAgentRestart(_ context.Context, id int, restarts bool) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.hosts[id].RestartsAgent = restarts
+	return nil
+}
+
 func (w *world) MarkDrained(_ context.Context, id int, drained bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -1,0 +1,67 @@
+package restart
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// This file marks a host while keepone has set it offline to restart its monitoring agent. The mark is in OpenNebula's
+// database, so it is also in a snapshot of that moment, and it outlasts the row of the loss. Without the mark, the host
+// would look like one that an operator has set offline.
+
+// agentMarker is an optional part of Cloud.
+type agentMarker interface {
+	MarkAgentRestart(ctx context.Context, host int, restarts bool) error
+}
+
+func (r *Restarter) markAgentRestart(ctx context.Context, h *host, restarts bool) error {
+	marker, canMark := r.Cloud.(agentMarker)
+	if !canMark || h.RestartsAgent == restarts {
+		return nil
+	}
+	if err := marker.MarkAgentRestart(ctx, h.ID, restarts); err != nil {
+		return err
+	}
+	h.RestartsAgent = restarts
+	return nil
+}
+
+// finishAgentRestarts handles the marked hosts that no loss looks after. They remain after a rollback, and after the
+// removal of a node.
+func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, s *survey, losses []*loss) error {
+	for _, h := range s.hosts {
+		isInProgress := slices.ContainsFunc(losses, func(l *loss) bool {
+			return l.isProven() && l.host == h && l.Return == opennebula.ReturnAgentDue
+		})
+		if !h.RestartsAgent || isInProgress {
+			continue
+		}
+		if err := r.endOffline(ctx, state, h); err != nil {
+			return err
+		}
+		if err := r.markAgentRestart(ctx, h, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// endOffline enables a host if it is offline. A drained node is left to `keepone undrain`.
+func (r *Restarter) endOffline(ctx context.Context, state *core.State, h *host) error {
+	switch {
+	case h.State != oned.HostOffline:
+		return nil
+	case state.Nodes[h.machine.Name].Standby:
+		return r.Cloud.MarkDrained(ctx, h.ID, true)
+	}
+	if err := r.enable(ctx, h); err != nil {
+		return err
+	}
+	h.State = oned.HostInit
+	h.Lost = false
+	return nil
+}
