@@ -123,7 +123,7 @@ func (c *cloud) isSettled(g *guest) bool {
 func (c *cloud) checkGuests() {
 	w := c.w
 	state := w.raft.newest()
-	compared := !state.Services[service(0)].TurnedBack.Pending() && w.ceph.images[0].order == ""
+	compared := !state.Services[service(0)].TurnedBack.Pending() && !w.ceph.images[0].awaitsRollback()
 	atWork := w.serves(0) && w.hasLeader()
 	unconfirmed := opennebula.UnconfirmedOf(state, service(0))
 	for _, g := range c.vms {

@@ -27,7 +27,7 @@ func (c *checks) progress() {
 		switch {
 		case !c.w.listed(i) || c.w.serves(i) || c.lone == 0 && c.w.hindrance(i) != "":
 			c.down[i] = 0
-		case img.order != "" || img.needsOperator(): // also beside a lone fault: an earlier upgrade may have failed
+		case img.awaitsRollback() || img.needsOperator(): // also beside a lone fault: an earlier upgrade may have failed
 			c.down[i] = 0
 		case since == 0:
 			c.down[i] = c.w.now
@@ -61,7 +61,7 @@ func (w *World) hindrance(i int) string {
 	switch img := w.ceph.images[i]; {
 	case img.needsOperator():
 		return "an upgrade has spoilt it, and has ended without a rollback"
-	case img.order != "":
+	case img.awaitsRollback():
 		return "its volume is being rolled back"
 	}
 	return w.obstacle(i)
@@ -154,12 +154,23 @@ func (w *World) afterOutage(n *node) bool {
 			continue
 		}
 		up := m.daemon.observer.Up(0, m.read())
-		sinceFounding := m.boots == 1 && up >= w.now
+		sinceFounding := m.boots == 1 && up >= w.now && !w.isUnknownToLeader(n)
 		if sinceFounding || up > slowBoot {
 			return false
 		}
 	}
 	return true
+}
+
+// isUnknownToLeader reports whether the leader's daemon has started since a node was last heard. In the first minutes
+// of a cluster it can't tell that node from one that is still booting.
+func (w *World) isUnknownToLeader(n *node) bool {
+	leader := w.raft.leader
+	if leader == nil || leader.daemon == nil {
+		return false
+	}
+	view := leader.daemon.observer.View(*leader.daemon.state(), leader.read(), w.raft.voterNames())
+	return view.Nodes[n.name].NeverHeard
 }
 
 // slowBoot is how long core waits for a node after an outage, on a clock that begins at 10 s.

@@ -74,6 +74,16 @@ func (img *image) mixed() bool {
 	return slices.ContainsFunc(img.objects[:], func(o object) bool { return o.state != img.objects[0].state })
 }
 
+// awaitsRollback reports whether the image has an order that a holder has begun, or that the next holder will begin.
+func (img *image) awaitsRollback() bool {
+	if img.order == "" {
+		return false
+	}
+	name := service(slices.Index(img.w.ceph.images, img))
+	hasBegun := img.snapshot(savedBy(img.order)) != nil || img.mixed()
+	return hasBegun || img.w.raft.newest().RollsBack(name)
+}
+
 func (img *image) snapshot(name string) *snap {
 	for _, s := range img.snaps {
 		if s.Name == name {

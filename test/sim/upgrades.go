@@ -77,7 +77,7 @@ func (img *image) needsOperator() bool {
 
 // mend is an operator who repairs what an upgrade has left spoilt.
 func (img *image) mend() {
-	if !img.needsOperator() || img.order != "" {
+	if !img.needsOperator() || img.awaitsRollback() {
 		return
 	}
 	img.spoilt = false

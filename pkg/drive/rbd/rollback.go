@@ -49,7 +49,7 @@ func (i *Image) OrderRollback(to, saved string) error {
 }
 
 // CheckRollback returns a failure with CodeRollback if the image has to be rolled back before it is
-// used. It removes an order that no holder has begun to carry out and that is not requested. text is
+// used. It ignores an order that no holder has begun to carry out and that is not requested. text is
 // the order that Look has found: without one, a start asks Ceph nothing more.
 func (i *Image) CheckRollback(text string, requested bool) error {
 	if text == "" {

@@ -80,8 +80,8 @@ func TestRollBack(t *testing.T) {
 	if got := readSnapshot(t, img, "saved", 3); got != "new" {
 		t.Errorf("the saved state begins with %q", got)
 	}
-	if seen, err := img.Look(); err != nil || seen.Rollback != "" {
-		t.Errorf("the order is still there: %q, %v", seen.Rollback, err)
+	if after, err := img.Look(); err != nil || after.Rollback != seen.Rollback {
+		t.Errorf("the order has changed: %q, %v", after.Rollback, err)
 	}
 	write(first, "next")
 	if got := readSnapshot(t, img, "x", 3); got != "old" {
@@ -89,7 +89,7 @@ func TestRollBack(t *testing.T) {
 	}
 }
 
-// TestOldOrder: an order that no holder has begun, and that nobody waits for, is removed.
+// TestOldOrder: an order that no holder has begun, and that nobody waits for, is ignored.
 func TestOldOrder(t *testing.T) {
 	w := world{freshImage(t, ownFeatures...)}
 	img := w.Control(t).(*Image)

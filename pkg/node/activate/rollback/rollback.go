@@ -76,14 +76,15 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 }
 
 // Check returns a failure with CodeRollback if the image has to be rolled back before it is used. It
-// removes an order that no holder has begun to carry out, unless it is requested.
+// ignores an order that is not requested, and that no holder has begun to carry out. It must not remove
+// that order, because its request may be about to be committed.
 func Check(ctx context.Context, img Image, requested bool) error {
 	p, err := look(ctx, img)
 	switch {
 	case err != nil || p.text == "":
 		return err
 	case !p.begun && !requested:
-		return img.Replace(ctx, p.text, "")
+		return nil
 	}
 	return fail(worker.CodeRollback, "the volume has to be rolled back to %s first", p.Name)
 }

@@ -130,16 +130,17 @@ func TestSnapshotRemoved(t *testing.T) {
 	}
 }
 
-// TestOldOrder: an order that no request asks for any more is removed, and the volume stays as it is.
+// TestOldOrder: an order without a request does not keep the volume from being used. It is still there for a
+// request that is committed just after a start.
 func TestOldOrder(t *testing.T) {
 	i := newImage()
 	if err := Order(t.Context(), i, "monday", "before"); err != nil {
 		t.Fatal(err)
 	}
+	if err := Check(t.Context(), i, false); err != nil {
+		t.Errorf("without a request: %v", err)
+	}
 	if err := Check(t.Context(), i, true); err == nil {
 		t.Error("the volume is used before the requested rollback")
-	}
-	if err := Check(t.Context(), i, false); err != nil || i.order != "" {
-		t.Errorf("an old order: %v, %q", err, i.order)
 	}
 }
