@@ -85,6 +85,21 @@ type SwitchGuests struct {
 	Service core.ServiceName
 	Action  string // one of the following
 	VMs     []int
+	// Basis is the row from which the sender has decided. The round is refused if that row has changed since, because a
+	// leader that was paused may send it long after its plan has ended.
+	Basis RowVersion `json:",omitzero"`
+}
+
+// RowVersion identifies one value of a row.
+type RowVersion struct {
+	Table   core.TableName
+	Key     string
+	Version uint64
+}
+
+// IsOutdated reports whether the row has a newer value. The zero RowVersion is never outdated.
+func (r RowVersion) IsOutdated(s *core.State) bool {
+	return s.Rows(r.Table)[r.Key].Version > r.Version
 }
 
 // The actions of SwitchGuests. All but the lists are those of OpenNebula.

@@ -39,6 +39,9 @@ func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.
 		return nil, unanswered(ask.Service, err)
 	}
 	state := s.Cluster.State()
+	if ask.Basis.IsOutdated(&state) {
+		return nil, api.Refuse("the plan for the virtual machines of %s has changed", ask.Service)
+	}
 	most := state.Spec.Service(ask.Service).Guests.WithDefaults().StartsPerHost
 	due, open := switchOrders(vms, ask, most)
 	switch ask.Action {
@@ -78,29 +81,59 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 // switchOrders returns the VMs that get the order now, and those that are not as wanted yet. At most so many
 // start on one host at a time.
 func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, open []int) {
-	starting := map[int]int{}
+	if ask.Action == opennebula.ListRunning {
+		return nil, idsOf(vms, isActive)
+	}
+	requested := slices.DeleteFunc(slices.Clone(vms), func(vm oned.VM) bool { return !slices.Contains(ask.VMs, vm.ID) })
+	switch ask.Action {
+	case opennebula.ListLocked:
+		return nil, idsOf(requested, refusesSwitch)
+	case opennebula.ShutDown:
+		return idsOf(requested, isRunning), idsOf(requested, isActive)
+	case opennebula.CutOff:
+		return idsOf(requested, isActive), idsOf(requested, isActive)
+	case opennebula.Start:
+		return startOrders(requested, most)
+	}
+	return nil, nil
+}
+
+// startOrders is switchOrders for a start of all the VMs.
+func startOrders(vms []oned.VM, most int) (due, open []int) {
+	starting := map[int]int{} // by host
 	for _, vm := range vms {
-		if vm.State == oned.StateActive && vm.LCM != oned.LCMRunning && slices.Contains(ask.VMs, vm.ID) {
+		if isActive(vm) && !isRunning(vm) {
 			starting[vm.HostID]++
 		}
 	}
 	for _, vm := range vms {
-		active, runs := vm.State == oned.StateActive, vm.State == oned.StateActive && vm.LCM == oned.LCMRunning
 		switch {
-		case ask.Action == opennebula.ListRunning && active:
+		case vm.State == oned.StatePoweroff:
 			open = append(open, vm.ID)
-		case !slices.Contains(ask.VMs, vm.ID):
-		case ask.Action == opennebula.ListLocked && (vm.Lock == oned.LockUse || vm.Lock == oned.LockManage):
-			open = append(open, vm.ID)
-		case ask.Action == opennebula.Start && (vm.State == oned.StatePoweroff || active && !runs):
-			if open = append(open, vm.ID); !active && starting[vm.HostID] < most {
-				due, starting[vm.HostID] = append(due, vm.ID), starting[vm.HostID]+1
-			}
-		case (ask.Action == opennebula.ShutDown || ask.Action == opennebula.CutOff) && active:
-			if open = append(open, vm.ID); runs || ask.Action == opennebula.CutOff {
+			if starting[vm.HostID] < most {
 				due = append(due, vm.ID)
+				starting[vm.HostID]++
 			}
+		case isActive(vm) && !isRunning(vm):
+			open = append(open, vm.ID)
 		}
 	}
 	return due, open
 }
+
+func idsOf(vms []oned.VM, matches func(oned.VM) bool) []int {
+	var ids []int
+	for _, vm := range vms {
+		if matches(vm) {
+			ids = append(ids, vm.ID)
+		}
+	}
+	return ids
+}
+
+func isActive(vm oned.VM) bool { return vm.State == oned.StateActive }
+
+func isRunning(vm oned.VM) bool { return isActive(vm) && vm.LCM == oned.LCMRunning }
+
+// refusesSwitch reports whether the VM has a lock with which OpenNebula neither starts it nor shuts it down.
+func refusesSwitch(vm oned.VM) bool { return vm.Lock == oned.LockUse || vm.Lock == oned.LockManage }

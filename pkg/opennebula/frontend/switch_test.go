@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
@@ -71,6 +72,22 @@ func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
 			t.Errorf("the end of a round is logged as a failure: %v", err)
 		}
 		time.Sleep(switchLimit) // oned still works on the call
+	})
+}
+
+// A leader that resumes from a pause continues with the plan that it had.
+func TestRoundOfAnEarlierPlanIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, _ := newCloud(t, "")
+		cluster.Change(func(state *core.State) {
+			state.Tables = map[core.TableName]map[string]core.Row{"power": {"plan": {Version: 7}}}
+		})
+		for version, isRefused := range map[uint64]bool{6: true, 7: false, 8: false} {
+			stop := opennebula.SwitchGuests{Service: "one", Action: opennebula.ShutDown, Basis: opennebula.RowVersion{Table: "power", Key: "plan", Version: version}}
+			if _, err := s.switchGuests(t.Context(), root, stop, nil); errorContains(err, "has changed") != isRefused {
+				t.Errorf("from version %d: %v", version, err)
+			}
+		}
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -122,7 +121,7 @@ func (s *Steward) orderStep(ctx context.Context, state *core.State, view core.Vi
 	case planned.StepFlag:
 		return s.flagAll(ctx, state, o), flagLimit
 	case planned.StepOff:
-		if slices.ContainsFunc(slices.Collect(maps.Keys(o.Off)), func(name core.NodeName) bool { return state.Nodes[name].BootID != o.Off[name] }) {
+		if anyHasBooted(state, view, o) {
 			return "", 0
 		}
 		return "the order is given", offLimit
@@ -139,6 +138,17 @@ func (s *Steward) orderStep(ctx context.Context, state *core.State, view core.Vi
 		return s.startServices(ctx, state, o), startLimit
 	}
 	return s.switchGuests(ctx, state, view, o, opennebula.Start), startLimit
+}
+
+// anyHasBooted reports whether a node has booted since the order listed it. The listed boot may be so new that it is not
+// committed yet.
+func anyHasBooted(state *core.State, view core.View, o *planned.Order) bool {
+	for name, boot := range o.Off {
+		if state.Nodes[name].BootID != boot && view.Nodes[name].BootID != boot {
+			return true
+		}
+	}
+	return false
 }
 
 // stopGuests first notes which virtual machines run. Each look adds those that were started meanwhile.
@@ -182,7 +192,8 @@ func (s *Steward) switchGuests(ctx context.Context, state *core.State, view core
 		if len(o.Guests[service]) == 0 || o.Stops() && !runsOnline(state, view, service) {
 			continue
 		}
-		open, err := call[[]int](ctx, s, opennebula.MethodSwitchGuests, opennebula.SwitchGuests{Service: service, Action: action, VMs: o.Guests[service]})
+		round := opennebula.SwitchGuests{Service: service, Action: action, VMs: o.Guests[service], Basis: powerRowOf(state)}
+		open, err := call[[]int](ctx, s, opennebula.MethodSwitchGuests, round)
 		waits = cmp.Or(waits, reasonOf(err))
 		if len(open) > 0 {
 			// The list only improves the text, so an error is ignored.
@@ -191,6 +202,11 @@ func (s *Steward) switchGuests(ctx context.Context, state *core.State, view core
 		}
 	}
 	return waits
+}
+
+func powerRowOf(state *core.State) opennebula.RowVersion {
+	name := planned.PowerTable.Name
+	return opennebula.RowVersion{Table: name, Key: planned.Key, Version: state.Rows(name)[planned.Key].Version}
 }
 
 // unswitchedText names one of the VMs that are not switched yet. A locked one comes first, because it needs an operator.
