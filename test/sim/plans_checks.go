@@ -79,7 +79,14 @@ func (w *World) isDarkOnMains() bool {
 	}
 	byOperator := (order.By != "" && !order.Drill) || (state.Maintenance.On && !order.Maintenance)
 	stoppedByOperator := state.Services[service(0)].Stopped && !slices.Contains(order.Services, service(0))
-	return !byOperator && !stoppedByOperator && w.quorumOnMains()
+	return !byOperator && !stoppedByOperator && w.quorumOnMains() && slices.ContainsFunc(w.nodes, w.couldHoldOnMains)
+}
+
+// couldHoldOnMains reports whether a node could run the front-end without an operator. A node that runs although it was
+// proven off has to be rebooted first.
+func (w *World) couldHoldOnMains(n *node) bool {
+	needsReboot := n.power && w.raft.newest().Nodes[n.name].State == core.NodeFenced
+	return !n.witness && !needsReboot && w.couldRunOnMains(n)
 }
 
 // quorumOnMains reports whether a majority of the nodes runs or can be switched on, and something could begin that.

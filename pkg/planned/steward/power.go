@@ -198,7 +198,8 @@ func (s *Steward) sleepStep(ctx context.Context, state *core.State, view core.Vi
 // wakeStep switches a node on, and undoes its leaving. The loss of a node that does not come back is reported.
 func (s *Steward) wakeStep(ctx context.Context, state *core.State, view core.View, a *planned.Away) string {
 	_, member := state.Nodes[a.Node]
-	if late := s.Cluster.Now().Sub(a.Since) > sleepLimit; member && !late {
+	isAwaited := member && s.Cluster.Now().Sub(a.Since) <= sleepLimit
+	if isAwaited {
 		if !isOnline(state, view, a.Node) {
 			return cmp.Or(reasonOf(s.PowerOn(ctx, a.Node, nil)), "it boots")
 		}
@@ -207,6 +208,9 @@ func (s *Steward) wakeStep(ctx context.Context, state *core.State, view core.Vie
 		}
 	}
 	waits := s.comeBack(ctx, state, a, powerActor)
+	if waits == "" && isAwaited {
+		waits = s.returnHost(ctx, state, a.Node) // a failover may have interrupted the undrain
+	}
 	if waits == "" {
 		a.Step = ""
 	}

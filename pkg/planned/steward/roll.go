@@ -104,15 +104,14 @@ func (s *Steward) rollStep(ctx context.Context, state *core.State, r *planned.Ro
 	case r.Step == planned.StepCheck:
 		return planned.StepFlag, cmp.Or(s.mayLeave(ctx, state, *r), s.prepare(ctx, state, &r.Away))
 	case r.Step == planned.StepFlag, r.Step == planned.StepGuests:
-		return afterLeaving[r.Step], cmp.Or(obstacle(state), s.leave(ctx, state, r.Away, rollActor(*r)))
+		if waits := obstacle(state); waits != "" {
+			return "", waits
+		}
+		return afterLeaving[r.Step], s.leave(ctx, state, r.Away, rollActor(*r))
 	case r.Step == planned.StepDrain:
 		next = map[bool]planned.Step{true: planned.StepCommand, false: planned.StepReboot}[len(r.Command) > 0]
 		s.expect(ctx, r.Node, r.CommandLimit+3*r.WaitLimit)
-		if waits = cmp.Or(obstacle(state), s.leave(ctx, state, r.Away, rollActor(*r))); waits == "" {
-			now := s.Cluster.State()
-			waits = s.mayLeave(ctx, &now, *r)
-		}
-		return next, waits
+		return next, s.drainForRoll(ctx, state, *r)
 	case r.Step == planned.StepCommand:
 		return s.followCommand(ctx, state, r)
 	case r.Step == planned.StepReboot && node.BootID != r.Boot:
@@ -138,6 +137,23 @@ func (s *Steward) rollStep(ctx context.Context, state *core.State, r *planned.Ro
 	now := s.Cluster.State()
 	v, waits := s.see(ctx, &now)
 	return "", cmp.Or(waits, v.worse(r.Before, false))
+}
+
+// drainForRoll moves the services away from the node. It returns why the node is not ready for its command or its
+// reboot, or "".
+func (s *Steward) drainForRoll(ctx context.Context, state *core.State, r planned.Roll) string {
+	if waits := obstacle(state); waits != "" {
+		return waits
+	}
+	if waits := s.leave(ctx, state, r.Away, rollActor(r)); waits != "" {
+		return waits
+	}
+	// An orderly stop may have shut VMs down during the step before, and started them here since.
+	if waits := s.moveGuests(ctx, state, r.Node); waits != "" {
+		return waits
+	}
+	now := s.Cluster.State()
+	return s.mayLeave(ctx, &now, r)
 }
 
 // obstacle returns what else goes on that a roll must not disturb, or "".
