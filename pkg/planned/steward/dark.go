@@ -65,7 +65,7 @@ func (s *Steward) goDark(ctx context.Context, state *core.State) {
 	case o.Off[s.Node] != s.Boot:
 	case o.Step == planned.StepOff && (!kept || d.Boot != s.Boot || !d.Stays):
 		s.followOrder(ctx, state, o)
-	case !o.Stops():
+	case !o.Stops(), o.Step == planned.StepOff && len(o.Off) == 1: // the order would wait for another node's boot
 		delete(o.Off, s.Node) // it has stayed on
 		put(ctx, s, state, planned.PowerTable, p, core.Event{})
 	}

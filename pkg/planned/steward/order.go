@@ -121,7 +121,7 @@ func (s *Steward) orderStep(ctx context.Context, state *core.State, view core.Vi
 	case planned.StepFlag:
 		return s.flagAll(ctx, state, o), flagLimit
 	case planned.StepOff:
-		if anyHasBooted(state, view, o) {
+		if len(o.Off) == 0 || anyHasBooted(state, view, o) {
 			return "", 0
 		}
 		return "the order is given", offLimit
