@@ -26,11 +26,13 @@ const (
 
 // loginAttempt is a login that runs beside the other checks of a machine.
 type loginAttempt struct {
-	asked     time.Time // only of an early one
-	started   chan struct{}
-	began     time.Time // set before started is closed
-	done      chan struct{}
-	succeeded bool // set before done is closed
+	asked   time.Time // only of an early one
+	started chan struct{}
+	began   time.Time // set before started is closed
+	done    chan struct{}
+	// Both are set before done is closed.
+	succeeded bool
+	notTried  error // why the front-end could not run ssh
 }
 
 // beginLogin tries in the background to ask a machine's libvirt from the front-end.
@@ -45,6 +47,9 @@ func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *lo
 		defer cancel()
 		_, err := restartParts{s, service}.Domains(ctx, "", hostName)
 		attempt.succeeded = err == nil || errors.Is(err, libvirt.ErrNone)
+		if _, is := errors.AsType[loginNotTried](err); is && ctx.Err() == nil {
+			attempt.notTried = err
+		}
 	})
 	return attempt
 }
@@ -84,6 +89,9 @@ func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, 
 	if login.succeedsWithin(ctx, loginLimit) {
 		return runs
 	}
+	if err := login.whyNotTried(); err != nil { // this node may have been paused, so that every machine seems silent
+		return api.Refuse("%s is not fenced, because the front-end can't try to log in there: %v", machine, err)
+	}
 	began := clock.Now(ctx)
 	if err := s.checkNetwork(ctx, service, machine); err != nil {
 		return err
@@ -106,6 +114,16 @@ func (a *loginAttempt) succeedsWithin(ctx context.Context, timeout time.Duration
 		return a.succeeded
 	default:
 		return false
+	}
+}
+
+// whyNotTried returns an error if the login has finished without a result about its machine.
+func (a *loginAttempt) whyNotTried() error {
+	select {
+	case <-a.done:
+		return a.notTried
+	default:
+		return nil
 	}
 }
 

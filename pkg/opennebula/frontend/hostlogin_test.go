@@ -3,6 +3,7 @@ package frontend
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"slices"
 	"strings"
@@ -76,6 +77,7 @@ func TestGuardedHostThatRunsIsNotFenced(t *testing.T) {
 		"a node has only just started":    {own: long, others: core.HostView{Silent: time.Second}, login: sshFailed, takes: loginLimit},
 		"this node has only just started": {own: core.HostView{Silent: time.Second}, others: long, login: sshFailed, says: "for only 1s"},
 		"the login works":                 {own: long, others: long, says: "can log in there. Only its guard"},
+		"ssh is killed":                   {own: long, others: long, login: killedExit, says: "can't try to log in there"},
 		"it has no libvirt":               {own: long, others: long, login: libvirt.NotFound, says: "can log in there"},
 		"another node hears it":           {own: long, others: heard, login: sshFailed, says: "a receives its heartbeats"},
 		"another node has heard it":       {own: long, others: short, login: sshFailed, says: "for only 3s"},
@@ -131,6 +133,19 @@ func TestSilentNodeWithALoginIsNotFenced(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The node has resumed from a pause, and its guard has stopped the container.
+func TestLoginThatIsNotTriedHasNotFailed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _ := newCloud(t, "")
+		s.FrontEnds.Run = func(context.Context, core.ServiceName, oned.User, []string, io.Reader) (int, string, error) {
+			return -1, "", errors.New("the container does not run")
+		}
+		if err := s.checkLost(t.Context(), "one", "n1"); !errorContains(err, "can't try to log in there") {
+			t.Errorf("%v", err)
+		}
+	})
 }
 
 func TestLoginIsRepeatedWhenTheNetworkIsBack(t *testing.T) {

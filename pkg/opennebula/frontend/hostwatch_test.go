@@ -3,6 +3,7 @@ package frontend
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -121,16 +122,19 @@ func TestCheckOfANode(t *testing.T) {
 		"a proof, without a leader": {"n1", false, 1},
 	} {
 		inBubble(t, name, func(t *testing.T) {
-			s, cluster, cloud := newCloud(t, "")
+			s, cluster, _ := newCloud(t, "")
 			if !c.quorum {
 				cluster.Change(func(state *core.State) { fenced(state, c.node, state.Now) })
 			}
 			changeFacts(s, func(f *op.Facts) { f.Quorum = c.quorum })
-			steps := watchSteps(s, cloud)
-			steps.fail("ssh")
+			var logins atomic.Int64
+			respondToLogins(s, string(c.node), func() int {
+				logins.Add(1)
+				return sshFailed
+			})
 			err := s.checkLost(t.Context(), "one", c.node)
-			if logins := steps.take("ssh"); err != nil || logins != c.logins {
-				t.Errorf("%v after %d logins", err, logins)
+			if err != nil || int(logins.Load()) != c.logins {
+				t.Errorf("%v after %d logins", err, logins.Load())
 			}
 		})
 	}

@@ -142,6 +142,14 @@ func (r *repair) askPlace(ctx context.Context, f reconcile.Facts, p reconcile.Pl
 	}))
 }
 
+// killedExit is the exit code of a program that SIGKILL has stopped, as at the end of its container.
+const killedExit = 137
+
+// loginNotTried is the error of a login whose ssh has not run to its end. It says nothing about the host.
+type loginNotTried struct{ error }
+
+func (e loginNotTried) Unwrap() error { return e.error }
+
 // login runs a command on a host of OpenNebula, from the front-end's container.
 func (s *Server) login(ctx context.Context, service core.ServiceName, host, script string) ([]byte, error) {
 	code, out, err := s.FrontEnds.Run(ctx, service, oned.User{}, []string{
@@ -149,9 +157,11 @@ func (s *Server) login(ctx context.Context, service core.ServiceName, host, scri
 	}, nil)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, loginNotTried{err}
 	case code == libvirt.NotFound:
 		return nil, libvirt.ErrNone
+	case code == killedExit:
+		return nil, loginNotTried{errors.New("ssh was killed in the front-end")}
 	case code != 0:
 		return []byte(out), fmt.Errorf("log in from the front-end as oneadmin: exit code %d: %s", code, core.Truncate(out, maxHostName))
 	}
