@@ -85,8 +85,13 @@ func (w *World) isDarkOnMains() bool {
 // couldHoldOnMains reports whether a node could run the front-end without an operator. A node that runs although it was
 // proven off has to be rebooted first.
 func (w *World) couldHoldOnMains(n *node) bool {
-	needsReboot := n.power && w.raft.newest().Nodes[n.name].State == core.NodeFenced
-	return !n.witness && !needsReboot && w.couldRunOnMains(n)
+	state := w.raft.newest()
+	member := state.Nodes[n.name]
+	needsReboot := n.power && member.State == core.NodeFenced
+	roll := planned.CurrentRoll(state)
+	isAsleep := slices.ContainsFunc(planned.CurrentPower(state).Asleep, func(a planned.Away) bool { return a.Node == n.name })
+	isDrainedByOperator := member.Standby && !isAsleep && (!roll.Active() || roll.Node != n.name)
+	return state.Spec.MayHold(n.name, service(0)) && !needsReboot && !isDrainedByOperator && w.couldRunOnMains(n)
 }
 
 // quorumOnMains reports whether a majority of the nodes runs or can be switched on, and something could begin that.
