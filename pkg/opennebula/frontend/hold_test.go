@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
@@ -278,6 +279,19 @@ func TestDeletedVMIsNotStartedAfterARollback(t *testing.T) {
 }
 
 // TestUnconfirmedVMIsWatchedUntilItRuns: an operator starts the VM hours after the rollback.
+// With the leader's clock, a VM that was started before the rollback would seem to have been started after it.
+func TestTimesOfOpenNebulaAreComparedWithTheClockOfItsNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _, _, _ := rolledBackCloud(t)
+		changeFacts(s, func(f *op.Facts) { f.At = f.At.Add(-50 * time.Hour) })
+		r := must(s.newRepair("one", "", nil))
+		must(r.look(t.Context()))
+		if skew := time.Since(r.facts.Wall); skew > time.Minute {
+			t.Errorf("the comparison uses a clock that is %s behind", skew)
+		}
+	})
+}
+
 func TestUnconfirmedVMIsWatchedUntilItRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud, vms := rolledBackCloud(t)

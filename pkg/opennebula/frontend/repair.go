@@ -103,11 +103,14 @@ func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 	if err != nil {
 		return nil, err
 	}
+	// I3: OpenNebula's times are by the clock of this node. The leader's clock may be wrong by hours.
+	wall := clock.Now(ctx)
 	off := r.machinesOff(ctx, r.server.Cluster.State(), facts.View)
 	if len(off) > 0 { // a machine may have been heard while a slow BMC was read
 		if facts, err = r.leaderFacts(ctx); err != nil {
 			return nil, err
 		}
+		wall = clock.Now(ctx)
 	}
 	state := r.server.Cluster.State()
 	r.held = r.server.repairs.heldAt(r.service)
@@ -115,7 +118,7 @@ func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
 	if err != nil {
 		return nil, r.unanswered(err)
 	}
-	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: facts.At, Settle: settle, Off: off}
+	f := reconcile.Facts{State: state, View: facts.View, Now: facts.Now, Wall: wall, Settle: settle, Off: off}
 	f.Started = f.Wall.Add(-f.Now.Sub(restart.StartOrdered(state, r.service)))
 	if err := r.read(ctx, &f); err != nil {
 		return nil, r.unanswered(err)
