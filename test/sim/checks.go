@@ -87,9 +87,16 @@ func (c *checks) alone(i int) {
 }
 
 // trustsBMCs reports whether the service's policy accepts a proof by BMC. If so, a BMC that lies
-// can make two containers run for up to one lease.
+// can make two containers run for up to one lease. That is also true if the policy has changed just after such a grant.
 func (w *World) trustsBMCs(name core.ServiceName) bool {
-	return slices.Contains(w.raft.newest().Spec.PolicyOf(name).Proofs, core.ProofBMCOff)
+	state := w.raft.newest()
+	isGrantedByBMC := false
+	for _, e := range state.History {
+		if e.Kind == core.EventGrant && e.Service == name {
+			isGrantedByBMC = e.Proof == core.ProofBMCOff
+		}
+	}
+	return isGrantedByBMC || slices.Contains(state.Spec.PolicyOf(name).Proofs, core.ProofBMCOff)
 }
 
 // started checks that a container starts with a committed grant for this boot and a live lease

@@ -198,7 +198,7 @@ func clusterStop(w *World, n *node, _ Act) func() {
 	})
 	return func() {
 		n.stays = false
-		w.on(n, time.Second, n.startPacemaker)
+		w.on(n, max(time.Second, n.bootedAt+pacemakerBoot-w.now), n.startPacemaker) // the node may have booted just now
 		for _, m := range w.nodes {
 			m.configure(func(f *conf) { delete(f.standby, n.name) })
 		}

@@ -186,10 +186,13 @@ func (n *node) boot() {
 	}
 	n.startGuard()
 	n.w.on(n, n.w.between(500*time.Millisecond, 2*time.Second), n.startDaemon)
-	n.w.on(n, n.w.between(20*time.Second, 30*time.Second), n.startPacemaker) // pacemaker.Fencing assumes that it takes at least this long
+	n.w.on(n, n.w.between(pacemakerBoot, 30*time.Second), n.startPacemaker)
 	n.w.ceph.changed()
 	n.w.net.changed()
 }
+
+// pacemakerBoot is the shortest time from a node's power-on until Pacemaker runs there. pacemaker.Fencing assumes it.
+const pacemakerBoot = 20 * time.Second
 
 // pause stops every process, like a hang, a suspend or a paused virtual machine.
 func (n *node) pause() {

@@ -176,7 +176,8 @@ func (w *World) checkGuestsAreStarted() {
 
 // migratesGuests reports whether a roll or a sleep is moving the VMs away from a node.
 func migratesGuests(s *core.State, p planned.Power) bool {
-	return planned.CurrentRoll(s).Step == planned.StepGuests || slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Step == planned.StepGuests })
+	roll := planned.CurrentRoll(s)
+	return (roll.Active() && roll.Step == planned.StepGuests) || slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Step == planned.StepGuests })
 }
 
 // checkShutdown checks a node that keepone is about to shut down or reboot.

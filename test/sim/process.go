@@ -92,8 +92,12 @@ func (p *process) park() {
 	p.awaits = nil
 }
 
-// sleep waits for d. On a slow node it takes longer.
+// sleep waits for d. On a slow node it takes longer, but only while the node is slow.
 func (p *process) sleep(d time.Duration) {
+	for ; p.n.slow > 1 && d > time.Second; d -= time.Second {
+		p.wakeIn(p.n.takes(time.Second))
+		p.park()
+	}
 	p.wakeIn(p.n.takes(d))
 	p.park()
 }
