@@ -149,9 +149,11 @@ func (w *World) levelsRest(n *node) bool {
 func (w *World) canProveOff(n *node) bool {
 	bmc, pdu := *n.bmc, n.pdu
 	bmc.slow, pdu.slow = 0, 0
-	distrusted := n.deviceRepairedAt > 0 && w.deviceProblem(n)
-	return bmc.well() && pdu.well() && !distrusted && !w.mayStillBeBooting(n)
+	return bmc.well() && pdu.well() && !w.isDistrusted(n) && !w.mayStillBeBooting(n)
 }
+
+// isDistrusted reports whether keepone still has a problem with a device that has been repaired.
+func (w *World) isDistrusted(n *node) bool { return n.deviceRepairedAt > 0 && w.deviceProblem(n) }
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
 // machine may only be slower to boot than the others.

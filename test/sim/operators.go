@@ -36,13 +36,22 @@ func (d *daemon) newRequests() *requests.Server {
 	d.frontEnd.Handle()
 	volumes := &volume.Server{Server: s, RunCommand: d.runCommand, Inspector: d.frontEnd, Jobs: volume.Jobs{
 		RunDir: "/run/keepone", Mounts: "/var/lib/keepone/volumes", Run: d.volumeJob, BackUp: d.backUp,
-		WriteBack: func(context.Context, core.ServiceName) error { return nil }, // the volume has every write at once
+		WriteBack: d.writeBack,
 	}}
 	volumes.Rehearse = func(_, daemon context.Context, o rehearsal.Order, say func(string), out io.Writer) (rehearsal.Result, error, error) {
 		return d.rehearse(daemon, volume.OwnSnapshots{Server: volumes}, o)
 	}
 	volumes.Handle()
 	return s
+}
+
+// writeBack has nothing to write, because the volume has every write at once. It fails if the client is cut off.
+func (d *daemon) writeBack(_ context.Context, name core.ServiceName) error {
+	h := d.n.holding(name)
+	if h == nil || h.client == nil || !h.client.alive || h.client.barred() {
+		return errDevice
+	}
+	return nil
 }
 
 // callMember is a call to another member by the node protocol.

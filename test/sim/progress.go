@@ -90,6 +90,8 @@ func (w *World) obstacle(i int) string {
 		return "Pacemaker is not well, or was told otherwise"
 	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
 		return "Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage"
+	case w.managed() && slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
+		return "Pacemaker waits for the fence of a node whose device has lied, and can't show that it is repaired"
 	}
 	led := false
 	for _, l := range w.raft.voters { // any of them may lead
