@@ -80,8 +80,8 @@ func TestRollBack(t *testing.T) {
 	if got := readSnapshot(t, img, "saved", 3); got != "new" {
 		t.Errorf("the saved state begins with %q", got)
 	}
-	if after, err := img.Look(); err != nil || after.Rollback != seen.Rollback {
-		t.Errorf("the order has changed: %q, %v", after.Rollback, err)
+	if seen, err := img.Look(); err != nil || seen.Rollback != "" {
+		t.Errorf("the order is still there: %q, %v", seen.Rollback, err)
 	}
 	write(first, "next")
 	if got := readSnapshot(t, img, "x", 3); got != "old" {
@@ -108,8 +108,8 @@ func TestOldOrder(t *testing.T) {
 	if err := img.CheckRollback(seen.Rollback, false); err != nil {
 		t.Error(err)
 	}
-	if seen, err := img.Look(); err != nil || seen.Rollback != "" {
-		t.Errorf("the order is still there: %q, %v", seen.Rollback, err)
+	if after, err := img.Look(); err != nil || after.Rollback != seen.Rollback {
+		t.Errorf("the order has changed: %q, %v", after.Rollback, err)
 	}
 }
 
