@@ -36,6 +36,7 @@ func TestGrow(t *testing.T) {
 			if err := GrowLoop(short, loop.Device, path, larger); err == nil {
 				t.Error("the device is larger than its file")
 			}
+			awaitReturn(t, "grow "+loop.Device)
 			if err := os.Truncate(path, larger); err != nil {
 				t.Fatal(err)
 			}
@@ -62,4 +63,15 @@ func TestGrow(t *testing.T) {
 			}
 		})
 	}
+}
+
+// awaitReturn waits for a call that was still in the kernel when its context expired.
+func awaitReturn(t *testing.T, what string) {
+	t.Helper()
+	for began := time.Now(); time.Since(began) < 10*time.Second; time.Sleep(10 * time.Millisecond) {
+		if _, hangs := hanging.Load(what); !hangs {
+			return
+		}
+	}
+	t.Fatalf("%s has not returned", what)
 }
