@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"testing"
+	"time"
 )
 
 // Starts fail at once on every node for a while. The attempts must outlast that, because Pacemaker tries
@@ -29,10 +30,14 @@ run 3m`
 
 // No node can map the volume while the entry of an administrator is on the blocklist.
 func TestServiceOutlastsQuickFailuresOfPromotions(t *testing.T) {
-	play(t, `manager pacemaker
+	p := play(t, `manager pacemaker
 prefer one n2
 at 60s blocklisted-briefly n2 for 20s
 at 60500ms power-cut n2
 at 70s bmc-dead n2
-run 3m`).wantServed()
+run 3m`)
+	if _, found := p.first(67*time.Second, "failed", "blocklist"); !found {
+		t.Error("all promotions were tried within the first seconds")
+	}
+	p.wantServed()
 }
