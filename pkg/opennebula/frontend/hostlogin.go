@@ -22,6 +22,8 @@ const (
 	offLoginLimit = time.Second
 	// earlyLoginValid is how long after its start a login counts for a request to fence the machine.
 	earlyLoginValid = restart.LoginAhead + 2*time.Second
+	// oversleptAfter is the delay of a timer that shows a pause of this node.
+	oversleptAfter = time.Second
 )
 
 // loginAttempt is a login that runs beside the other checks of a machine.
@@ -83,24 +85,48 @@ func (s *Server) loginFor(ctx context.Context, service core.ServiceName, machine
 }
 
 // checkLoginFails returns an error with the advice if the login succeeds. It also returns an error if the front-end has
-// lost its network, because a failed login says nothing then.
+// lost its network, because a failed login says nothing then. The login is repeated once if the network has come back,
+// or if this node was paused when the timeout expired.
 func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, machine core.NodeName, login *loginAttempt, advice string) error {
-	runs := api.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
-	if login.succeedsWithin(ctx, loginLimit) {
-		return runs
+	waitBegan := clock.Now(ctx)
+	if err := login.checkFails(ctx, machine, advice); err != nil {
+		return err
 	}
-	if err := login.whyNotTried(); err != nil { // this node may have been paused, so that every machine seems silent
-		return api.Refuse("%s is not fenced, because the front-end can't try to log in there: %v", machine, err)
-	}
-	began := clock.Now(ctx)
+	waitEnded := clock.Now(ctx)
 	if err := s.checkNetwork(ctx, service, machine); err != nil {
 		return err
 	}
-	networkWasLost := clock.Since(ctx, began) >= hostFenceAgain
-	if networkWasLost && s.beginLogin(service, machine).succeedsWithin(ctx, loginLimit) {
-		return runs
+	networkWasLost := clock.Since(ctx, waitEnded) >= hostFenceAgain
+	if networkWasLost || login.wasOverslept(waitBegan, waitEnded) {
+		return s.beginLogin(service, machine).checkFails(ctx, machine, advice)
 	}
 	return nil
+}
+
+// checkFails waits for the login, and returns an error unless it was tried and has failed.
+func (a *loginAttempt) checkFails(ctx context.Context, machine core.NodeName, advice string) error {
+	if a.succeedsWithin(ctx, loginLimit) {
+		return api.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
+	}
+	if err := a.whyNotTried(); err != nil { // this node may have been paused, so that every machine seems silent
+		return api.Refuse("%s is not fenced, because the front-end can't try to log in there: %v", machine, err)
+	}
+	return nil
+}
+
+// wasOverslept reports whether a wait for the login returned so long after the timeout that this node must have been
+// paused. The login had less than its time then.
+func (a *loginAttempt) wasOverslept(waitBegan, waitEnded time.Time) bool {
+	select {
+	case <-a.started:
+	default:
+		return false
+	}
+	due := a.began.Add(loginLimit)
+	if due.Before(waitBegan) {
+		due = waitBegan
+	}
+	return waitEnded.Sub(due) >= oversleptAfter
 }
 
 // succeedsWithin reports whether the login has succeeded, or does so before it is as old as timeout.

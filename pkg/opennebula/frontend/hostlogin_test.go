@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -149,17 +150,80 @@ func TestLoginThatIsNotTriedHasNotFailed(t *testing.T) {
 }
 
 func TestLoginIsRepeatedWhenTheNetworkIsBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, cluster, _ := newCloud(t, "")
-		var exit atomic.Int64
-		exit.Store(sshFailed)
-		cluster.setLost("no carrier")
-		time.AfterFunc(time.Minute, func() { exit.Store(0); cluster.setLost("") })
-		respondToLogins(s, "n1", func() int { return int(exit.Load()) })
-		if err := s.checkLost(t.Context(), "one", "n1"); err == nil || !strings.Contains(err.Error(), "can log in there") {
-			t.Errorf("%v", err)
+	for second, says := range map[int64]string{0: "can log in there", killedExit: "can't try to log in there"} {
+		synctest.Test(t, func(t *testing.T) {
+			s, cluster, _ := newCloud(t, "")
+			var exit atomic.Int64
+			exit.Store(sshFailed)
+			cluster.setLost("no carrier")
+			time.AfterFunc(time.Minute, func() {
+				exit.Store(second)
+				cluster.setLost("")
+			})
+			respondToLogins(s, "n1", func() int { return int(exit.Load()) })
+			if err := s.checkLost(t.Context(), "one", "n1"); !errorContains(err, says) {
+				t.Errorf("second login exits with %d: %v", second, err)
+			}
+		})
+	}
+}
+
+// pausedClock is the clock of a node that is paused once, when the first of its timers expires.
+type pausedClock struct {
+	pause     time.Duration
+	wasPaused atomic.Bool
+}
+
+func (*pausedClock) Now() time.Time { return time.Now() }
+
+func (c *pausedClock) Await(ctx context.Context, d time.Duration, until func() bool) error {
+	began := time.Now()
+	for ctx.Err() == nil && (until == nil || !until()) {
+		if time.Since(began) >= d {
+			if !c.wasPaused.Swap(true) {
+				time.Sleep(c.pause)
+			}
+			break
 		}
-	})
+		time.Sleep(10 * time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+func (*pausedClock) Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, d)
+}
+
+func (*pausedClock) Go(ctx context.Context, f func(context.Context)) func() {
+	var running sync.WaitGroup
+	running.Go(func() { f(ctx) })
+	return running.Wait
+}
+
+func TestLoginIsRepeatedAfterAPause(t *testing.T) {
+	for pause, refused := range map[time.Duration]bool{0: false, 5 * time.Second: true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _, _ := newCloud(t, "")
+			var logins atomic.Int64
+			s.FrontEnds.Run = func(ctx context.Context, _ core.ServiceName, _ oned.User, argv []string, _ io.Reader) (int, string, error) {
+				if !slices.Contains(argv, "ssh") {
+					return 1, "", nil
+				}
+				if logins.Add(1) > 1 {
+					return libvirt.NotFound, "", nil
+				}
+				<-ctx.Done()
+				time.Sleep(time.Second) // until the program is killed
+				return -1, "", ctx.Err()
+			}
+			ctx := clock.With(t.Context(), &pausedClock{pause: pause})
+			err := s.checkLoginFails(ctx, "one", "n1", s.beginLogin("one", "n1"), "")
+			if errorContains(err, "can log in there") != refused {
+				t.Errorf("after a pause of %s: %v", pause, err)
+			}
+			time.Sleep(time.Minute)
+		})
+	}
 }
 
 func TestNodeThatIsProvenOffNeedsNoLogin(t *testing.T) {
