@@ -112,9 +112,15 @@ simulate() { # first seed, seeds, time for new ones. Only the fixed seeds can fa
 	return $fixed
 }
 
+# Among compilers and tests with the same priority, qemu gets a fifth of a processor, and the guest misses its timeouts.
+emulated_machine() {
+	renice --priority -10 --pid $BASHPID >/dev/null 2>&1 || echo "the priority of the virtual machine can't be raised, so it may be slow"
+	make test-vm DAILY=1
+}
+
 # The emulated machine takes one processor, and the drivers mostly wait. The lab needs the machine for itself.
 short() { # the function with the parts that need Go alone
-	begin vm make test-vm DAILY=1
+	begin vm emulated_machine
 	begin drivers drivers Test -short -skip "$slow"
 	"$1"
 	part sim simulate 1 60

@@ -20,7 +20,7 @@ const (
 	ssdSize = "512M" // size of the second disk, for a cache
 	memory  = "640"  // MB; for systemd, keeponed, the container and Ceph's client
 	// readyBound limits a boot without KVM, while two other machines are busy.
-	readyBound = 5 * time.Minute
+	readyBound = 8 * time.Minute
 	// sshBound limits the connection to a guest, in seconds. The caller limits the program.
 	sshBound = "20"
 )
@@ -36,6 +36,7 @@ type machine struct {
 	dir         string
 	restoreNext atomic.Bool // the next start restores the saved state
 	restored    atomic.Bool // this start has restored it, so the console will not report that the guest is ready
+	hasBooted   atomic.Bool // the guest has been ready before
 
 	unwatch func() // ends watch and waits for it
 
@@ -136,11 +137,13 @@ func (m *machine) Start(context.Context) (*exec.Cmd, error) {
 }
 
 // Ready is part of lab.Backend. It waits until systemd reports on the console that the guest is
-// ready.
+// ready. After the first boot it also waits for a login, which may time out on a busy computer. Later boots are part
+// of a case, in which the guest may be cut off or power itself off.
 func (m *machine) Ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyBound)
 	defer cancel()
 	if m.restored.Load() {
+		m.hasBooted.Store(true)
 		return m.awaitShell(ctx)
 	}
 	tick := time.NewTicker(100 * time.Millisecond)
@@ -148,7 +151,10 @@ func (m *machine) Ready(ctx context.Context) error {
 	for {
 		text, _ := os.ReadFile(m.path("console"))
 		if bytes.Contains(text, []byte("LAB-READY")) {
-			return nil
+			if m.hasBooted.Swap(true) {
+				return nil
+			}
+			return m.awaitShell(ctx)
 		}
 		if bytes.Contains(text, []byte("LAB-FAILED")) {
 			return fmt.Errorf("boot guest: %s", text[max(0, len(text)-500):])
@@ -162,7 +168,7 @@ func (m *machine) Ready(ctx context.Context) error {
 	}
 }
 
-// awaitShell waits until a restored guest runs a program. On a busy computer it may not even answer
+// awaitShell waits until the guest runs a program. On a busy computer it may not even respond to
 // the first ARP requests.
 func (m *machine) awaitShell(ctx context.Context) error {
 	for {
@@ -172,7 +178,7 @@ func (m *machine) awaitShell(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wake guest: %w: %s", err, out)
+			return fmt.Errorf("log in to guest: %w: %s", err, out)
 		case <-time.After(time.Second):
 		}
 	}
