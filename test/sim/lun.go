@@ -21,6 +21,9 @@ import (
 // notOnLUN has the commands that need a part of Ceph.
 var notOnLUN = []string{"mapper-dies", "stranger", "blocklisted-briefly"}
 
+// lockPoll is the time between two attempts to take a node's lock for a LUN, as in lun.Unit.Lock.
+const lockPoll = 10 * time.Millisecond
+
 // onLUN runs a takeover of a node. The node must have no device over the LUN.
 func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
 	return img.withLock(p, s, n, func(ctx context.Context, l takeover.LUN) error {
@@ -38,8 +41,10 @@ func (img *image) withLock(p *process, s *span, n *node, do func(context.Context
 	if img.target == nil {
 		img.target, img.users = fakelun.New(&img.epoch), map[*node]*process{}
 	}
-	if err := (hand{p, s}).Await(p.ctx(s), 20*time.Millisecond, func() bool { return img.users[n] == nil || img.users[n].gone }); err != nil {
-		return err
+	for img.users[n] != nil && !img.users[n].gone {
+		if err := (hand{p, s}).Pause(p.ctx(s), lockPoll); err != nil {
+			return err
+		}
 	}
 	img.users[n] = p
 	defer delete(img.users, n)
