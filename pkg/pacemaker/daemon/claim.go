@@ -73,6 +73,8 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 		return false, "", api.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
 	case !ours && !state.Spec.MayHold(n.Name, ask.Service): // the document may have changed since the claim began
 		return false, "", api.Refuse("this node is not eligible for %s by the cluster document", ask.Service)
+	case !ours && n.hasOutdatedVolume(g, ask):
+		return false, "", api.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
 	case g == nil && state.Maintenance.On:
 		return false, "waiting for the grant: maintenance mode is on, so no service is granted until it ends", nil
 	case g == nil && service.Blocked != "":
@@ -92,6 +94,16 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 		return false, fmt.Sprintf("waiting until the stop of epoch %d has ended here", g.Epoch), nil
 	}
 	return true, "", nil
+}
+
+// hasOutdatedVolume reports whether the claim is for a container on a volume that this node mapped before g, the grant
+// of another node. Only a new promotion could help, and Pacemaker orders none while this start is running.
+func (n *Node) hasOutdatedVolume(g *core.Grant, ask pacemaker.Claim) bool {
+	if g == nil || !g.Staged || g.Node == n.Name || ask.Stage != core.StageRunning {
+		return false
+	}
+	record, _, err := n.Services.Record(ask.Service)
+	return err == nil && record.Epoch < g.Epoch && !record.Marks.Vacated
 }
 
 // present reports whether this node still has what the claim asks for. A stop needs no daemon, so a

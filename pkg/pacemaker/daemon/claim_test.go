@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
@@ -44,5 +46,39 @@ func TestClaimLastsWhileTheVolumeIsRolledBack(t *testing.T) {
 				t.Errorf("after a rollback of %s it ended %s later: %v", lasts, took, err)
 			}
 		})
+	}
+}
+
+// A holder resumes from a pause, and Pacemaker restarts its container. Meanwhile the service was promoted elsewhere.
+func TestContainerOnAnOutdatedVolumeIsRefused(t *testing.T) {
+	mapped := &release.Record{Service: "one", Epoch: 5, BootID: "boot/a1", Run: 1}
+	for name, c := range map[string]struct {
+		record  *release.Record
+		epoch   core.Epoch // of the other node's grant
+		vacated bool
+		staged  bool
+		stage   core.Stage
+		refused bool
+	}{
+		"the other node was promoted later": {record: mapped, epoch: 7, staged: true, refused: true},
+		"the State is behind":               {record: mapped, epoch: 4, staged: true},
+		"the claim is for a promotion":      {record: mapped, epoch: 7, staged: true, stage: core.StagePromoted},
+		"one resource has the service":      {record: mapped, epoch: 7},
+		"the volume was released":           {record: mapped, vacated: true, epoch: 7, staged: true},
+		"the service has never been here":   {epoch: 7, staged: true},
+	} {
+		n, runDir := standing(t, c.record)
+		if c.vacated {
+			if err := release.Mark(runDir, "one", mapped.Epoch, mapped.Run, release.MarkVacated, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		grant := &core.Grant{Node: "b", BootID: "boot/b1", Epoch: c.epoch, Phase: core.PhaseStarting, Staged: c.staged}
+		state := core.State{Spec: eligible("a"), Services: map[core.ServiceName]core.Service{"one": {Grant: grant}}}
+		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one", Stage: c.stage})
+		refused := api.IsRefused(err) && strings.Contains(err.Error(), "has moved to b")
+		if met || refused != c.refused {
+			t.Errorf("%s: met %t, %v", name, met, err)
+		}
 	}
 }
