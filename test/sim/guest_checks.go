@@ -196,7 +196,28 @@ func (c *cloud) couldRestart(g *guest) bool {
 	if own := c.hostOf(g).n; own.power {
 		return c.reaches(own)
 	}
+	if c.looksLikeLostNetwork(c.hostOf(g).n) {
+		return false
+	}
 	return slices.ContainsFunc(c.hosts, c.takesGuests)
+}
+
+// looksLikeLostNetwork reports whether a standalone host is dead behind outlets that are on, and so are most others.
+// keepone can't tell that from a failed switch, and powers none of them off. The status must still name their VMs.
+func (c *cloud) looksLikeLostNetwork(own *node) bool {
+	seemsOn := func(n *node) bool {
+		return n.outside && !n.power && c.w.shape.Devices == onlyOutlets && !n.pdu.isCut()
+	}
+	dead, running := 0, 0
+	for _, h := range c.hosts {
+		switch {
+		case seemsOn(h.n):
+			dead++
+		case h.n.outside && h.n.power:
+			running++
+		}
+	}
+	return seemsOn(own) && dead > max(running, 1)
 }
 
 // isRestarting reports whether some VM is down that could run.

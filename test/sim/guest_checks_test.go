@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
@@ -77,6 +78,22 @@ func TestNoticesAVMThatIsNotRestarted(t *testing.T) {
 	w.cloud.endCopy(w.cloud.vms[4], w.names["n3"])
 	w.Run(w.now + restartBound + 5*time.Second)
 	wantStalled(t, w, "although it could run")
+}
+
+// The outlets of a dead host are still on. One such host is fenced, but two look like a failed switch.
+func TestDeadHostsBehindOutlets(t *testing.T) {
+	for _, dead := range [][]core.NodeName{{"h1"}, {"h1", "h2"}} {
+		w := guestWorld(t, "hosts 2\ndevices outlets", 20*time.Second)
+		for _, name := range dead {
+			w.at(0, w.names[name].cut)
+		}
+		w.Run(w.now + restartBound + time.Minute)
+		isExcused := w.cloud.looksLikeLostNetwork(w.names["h1"])
+		wantDown := len(dead) > 1
+		if w.checks.failed() || isExcused != wantDown || w.cloud.anyDown() != wantDown {
+			t.Errorf("%v are dead: excused %t, VMs down %t, stalled %q", dead, isExcused, w.cloud.anyDown(), w.checks.stalled)
+		}
+	}
 }
 
 func TestNoticesAForgottenVM(t *testing.T) {
