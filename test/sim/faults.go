@@ -337,6 +337,9 @@ func (w *World) undoRequests() {
 		if member.State == core.NodeFenced && member.BootID == n.life || member.State == core.NodeNew && n.belied {
 			n.cut() // it runs although its BMC reported off: only its next boot may join
 		}
+		if !n.power && member.State == core.NodeNew {
+			n.boot() // `keepone join` runs on that machine, even if it was shut down before its removal
+		}
 		if !n.power {
 			w.bootByHand(n) // an open fence has powered it off
 		}
