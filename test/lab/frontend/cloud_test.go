@@ -58,6 +58,8 @@ func (s *site) open() {
 	s.ask = s.obey
 	s.busy = time.Sleep
 	s.mu.Unlock()
+	// The test acts just after the ticks of the monitor, because it would race with a tick at the same instant.
+	time.Sleep(time.Millisecond)
 }
 
 func (s *site) end() {
