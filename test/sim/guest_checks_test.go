@@ -87,8 +87,9 @@ func TestDeadHostsBehindOutlets(t *testing.T) {
 		for _, name := range dead {
 			w.at(0, w.names[name].cut)
 		}
-		w.Run(w.now + restartBound + time.Minute)
+		w.Run(w.now + time.Second) // before a fence switches the outlets off
 		isExcused := w.cloud.looksLikeLostNetwork(w.names["h1"])
+		w.Run(w.now + restartBound + time.Minute)
 		wantDown := len(dead) > 1
 		if w.checks.failed() || isExcused != wantDown || w.cloud.anyDown() != wantDown {
 			t.Errorf("%v are dead: excused %t, VMs down %t, stalled %q", dead, isExcused, w.cloud.anyDown(), w.checks.stalled)
