@@ -154,7 +154,7 @@ func reboot(t *testing.T, dir, run string, last int) {
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Release() }()
-	_, _ = Exec(filepath.Dir(dir), "svc", 0, 0, []string{"/bin/reboot", "-f"}) // the command ends with the container
+	_, _ = Exec(filepath.Dir(dir), "svc", 0, 0, []string{"/bin/reboot", "-f", "-n"}) // the command ends with the container
 	for began, pid := time.Now(), last; pid == last || pid <= 0; pid = c.InitPid() {
 		if time.Since(began) > 10*time.Second {
 			t.Fatalf("no next init: %s", loggedErrors(logFile(run)))

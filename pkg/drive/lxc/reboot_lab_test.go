@@ -61,7 +61,7 @@ func TestReboot(t *testing.T) {
 	defer func() { _ = c.Release() }()
 	first := cgroupOf(t, fmt.Sprint(pid))
 	for range 3 {
-		_, _ = Exec(filepath.Dir(dir), "svc", 0, 0, []string{"/bin/reboot", "-f"}) // the command ends with the container
+		_, _ = Exec(filepath.Dir(dir), "svc", 0, 0, []string{"/bin/reboot", "-f", "-n"}) // the command ends with the container
 		last, began := pid, time.Now()
 		for pid == last || pid <= 0 {
 			if time.Since(began) > 10*time.Second {
