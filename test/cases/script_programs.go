@@ -28,6 +28,7 @@ func init() {
 		"output": {prints: ofLaunched(func(*script, []string) error { return nil })},
 		"ended":  {args: 1, prints: ofLaunched((*script).ended)},
 		"ctrl-c": {prints: ofLaunched((*script).ctrlC)},
+		"cancel": {prints: ofLaunched((*script).cancel)},
 
 		"put": {args: 3, do: doOnNodes(func(s *script, n *lab.Node, args []string) error {
 			return put(s.ctx, n, args[0], strings.Join(args[1:], "\n"))
@@ -139,6 +140,15 @@ func (s *script) ended(args []string) error {
 
 func (s *script) ctrlC([]string) error {
 	if err := s.launched.Interrupt(); err != nil {
+		return err
+	}
+	return s.ended([]string{atOnce.String()})
+}
+
+// cancel is ctrlC for a program that may have exited by itself.
+func (s *script) cancel([]string) error {
+	err := s.launched.Interrupt()
+	if err != nil && !errors.Is(err, lab.ErrExited) {
 		return err
 	}
 	return s.ended([]string{atOnce.String()})

@@ -44,15 +44,22 @@ func (n *Node) Launch(ctx context.Context, argv ...string) (*Process, error) {
 // Output returns what the program has printed so far.
 func (r *Process) Output() string { return r.out.String() }
 
+// ErrExited is returned by Interrupt for a program that has already exited.
+var ErrExited = errors.New("the program has already exited")
+
 // Interrupt sends SIGINT to the program, as Ctrl-C does.
 func (r *Process) Interrupt() error {
 	for _, pid := range groupProcesses(r.group) {
 		comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-		if err == nil && strings.TrimSpace(string(comm)) != "nsenter" {
-			return syscall.Kill(pid, syscall.SIGINT)
+		if err != nil || strings.TrimSpace(string(comm)) == "nsenter" {
+			continue
+		}
+		err = syscall.Kill(pid, syscall.SIGINT)
+		if !errors.Is(err, syscall.ESRCH) {
+			return err
 		}
 	}
-	return fmt.Errorf("%s: interrupt: it does not run", r.name)
+	return fmt.Errorf("%s: interrupt: %w", r.name, ErrExited)
 }
 
 // Wait returns the program's exit code. It kills the program after the time limit.
