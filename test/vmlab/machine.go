@@ -72,6 +72,8 @@ func (m *machine) argv() []string {
 	line := "console=ttyS0 root=/dev/vda rw quiet net.ifnames=0 mitigations=off random.trust_cpu=on systemd.show_status=0 " +
 		"audit=0 apparmor=0 selinux=0 nowatchdog panic=0 systemd.unified_cgroup_hierarchy=1 " +
 		fmt.Sprintf("lab.name=%s lab.link1=%s/24", n.Name, n.Address(1))
+	// With random addresses the emulator would translate the shared libraries again for each process.
+	line += " norandmaps"
 	if !n.HasBond() { // otherwise the guest has its own configuration of link 0
 		line += fmt.Sprintf(" lab.link0=%s/24", n.Address(0))
 	}

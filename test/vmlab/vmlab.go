@@ -136,7 +136,8 @@ func accelArgs(accel string) []string {
 	if accel == kvm {
 		return []string{"-accel", "kvm", "-cpu", "host"}
 	}
-	return []string{"-accel", "tcg,thread=multi,tb-size=192", "-cpu", "max"}
+	// Five levels of page tables (la57) and copying by "rep movsb" (erms) are slow to emulate.
+	return []string{"-accel", "tcg,thread=multi,tb-size=192", "-cpu", "max,la57=off,erms=off"}
 }
 
 // tryBound is much longer than the 0.2 s in which a kernel prints its first line with KVM. In some
