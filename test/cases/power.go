@@ -176,7 +176,12 @@ func offByHand(p *plant) error {
 // darkMachines has systemd run the command of a roll, and switch the nodes off.
 func darkMachines(p *plant) error {
 	return inTurn(
-		p.prints(p.Node(1), "roll --yes --no-wait -- cp /proc/self/cgroup /root/rolled", true), p.shows(2*vmTakeover, "history --all", "the roll is complete"),
+		// The start of the container can starve an emulated node until its connections time out, and a roll is refused meanwhile.
+		func() error {
+			start := p.prints(p.Node(1), "roll --yes --no-wait -- cp /proc/self/cgroup /root/rolled", true)
+			return await(p.ctx, vmStep, "the start of a roll", start)
+		},
+		p.shows(2*vmTakeover, "history --all", "the roll is complete"),
 		func() error {
 			return each(p.Nodes(), func(n *lab.Node) error { _, err := sh(p.ctx, n, "grep -q /run- /root/rolled"); return err })
 		},
