@@ -9,7 +9,7 @@ import (
 // Level is the number of the features that this version knows. It rises by one whenever an older
 // version would halt at something that this one may commit: a command, a field of a command, or a
 // field of State. New features are not used until State.Level shows that every member knows them.
-const Level = level15 + ahead
+const Level = level16 + ahead
 
 // The levels, and what each one added.
 const (
@@ -34,6 +34,7 @@ const (
 	level13 = 13 // front-ends may fence hosts
 	level14 = 14 // long operations on a service, and what a turned back volume leaves behind
 	level15 = 15 // format 2 of log entries and snapshots; tables; settings for virtual machines
+	level16 = 16 // the settings that Spec.needsLevel16 lists
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -82,9 +83,18 @@ func LevelOf(c Command) int {
 		return max(levelIf(c.Spec.PowerOffsPerHour != 0, levelPowerOffs), levelIf(c.Spec.UsesWatchdogProof(), levelWatchdog), levelIf(c.Spec.PowerOn, levelPowerOn),
 			levelIf(c.Spec.hasCache(), levelCache), levelIf(c.Spec.probesNeedLevel8(), level8), levelIf(c.Spec.movesAfterOwnLimit(), level9),
 			levelIf(c.Spec.schedulesSnapshots() || c.Spec.schedulesBackups(), level11), levelIf(c.Spec.notifies(), level12), levelIf(c.Spec.usesHosts(), level13),
-			levelIf(c.Spec.sealsPlaces(), level14), levelIf(c.Spec.setsGuests() || c.Spec.usesFenceDevices() || c.Spec.Power != nil || c.Spec.usesLUNs(), level15))
+			levelIf(c.Spec.sealsPlaces(), level14), levelIf(c.Spec.setsGuests() || c.Spec.usesFenceDevices() || c.Spec.Power != nil || c.Spec.usesLUNs(), level15),
+			levelIf(c.Spec.needsLevel16(), level16))
 	}
 	return 0
+}
+
+// needsLevel16 reports whether the document has a setting that members of level 15 would reject.
+func (s Spec) needsLevel16() bool {
+	if s.Power.usesThresholds() {
+		return true
+	}
+	return false
 }
 
 func levelIf(uses bool, level int) int {

@@ -40,6 +40,29 @@ type PowerSpec struct {
 	LowBelow    int           // per cent of charge at which a battery counts as low, also if its UPS does not say so
 	StartAbove  int           // per cent of charge that a start needs
 	GuestsLimit time.Duration // for the shutdown of the virtual machines
+
+	// LowAfter is the time on battery after which a battery counts as low. 0: the time does not matter.
+	LowAfter time.Duration `json:",omitempty"`
+	// LowRuntime is the remaining runtime below which a battery counts as low. 0: the runtime does not matter.
+	LowRuntime time.Duration `json:",omitempty"`
+	// LowDelay is how long a UPS must report a low battery before that counts. 0: DefaultLowDelay.
+	LowDelay time.Duration `json:",omitempty"`
+}
+
+// DefaultLowDelay outlasts the dip in charge that some UPSes report when they take over the load.
+const DefaultLowDelay = 5 * time.Second
+
+// EffectiveLowDelay returns LowDelay, or its default.
+func (p *PowerSpec) EffectiveLowDelay() time.Duration {
+	if p.LowDelay == 0 {
+		return DefaultLowDelay
+	}
+	return p.LowDelay
+}
+
+// usesThresholds reports whether a setting of level 16 is used. p may be nil.
+func (p *PowerSpec) usesThresholds() bool {
+	return p != nil && (p.LowAfter != 0 || p.LowRuntime != 0 || p.LowDelay != 0)
 }
 
 // UPSSpec is a UPS that a server of Network UPS Tools knows.
