@@ -46,10 +46,10 @@ type Source struct {
 // Power is the one row of PowerTable.
 type Power struct {
 	UPSes  map[string]Source `json:",omitempty"` // those without mains, by UPSName
-	Asleep []Away            `json:",omitempty"`
+	Asleep []Evacuation      `json:",omitempty"`
 	// Awake has nodes that do not go to sleep again before the mains are back.
 	Awake []core.NodeName `json:",omitempty"`
-	Order *Order          `json:",omitempty"`
+	Order *Shutdown       `json:",omitempty"`
 	Last  string          `json:",omitempty"` // how the newest order ended
 }
 
@@ -68,9 +68,9 @@ const (
 	StepStartGuests  Step = "start-guests"
 )
 
-// Order stops the whole cluster, and starts it again. Its lists have what keepone has changed, so that it
+// Shutdown stops the whole cluster, and starts it again. Its lists have what keepone has changed, so that it
 // undoes nothing of an operator's.
-type Order struct {
+type Shutdown struct {
 	By    string    `json:",omitempty"` // empty: a low battery
 	Drill bool      `json:",omitempty"`
 	Began time.Time // wall clock
@@ -102,12 +102,12 @@ func CurrentPower(s *core.State) Power {
 func UPSName(u core.UPSSpec) string { return u.Name + "@" + u.Address }
 
 // Stops reports whether the order is on its way down.
-func (o *Order) Stops() bool {
+func (o *Shutdown) Stops() bool {
 	return o != nil && (o.Step == StepHold || o.Step == StepStopGuests || o.Step == StepStopServices || o.Step == StepFlag || o.Step == StepOff)
 }
 
 // Doing returns what the order does now.
-func (o *Order) Doing() string {
+func (o *Shutdown) Doing() string {
 	text := map[Step]string{
 		StepHold: "suspending failover and fencing", StepStopGuests: "the virtual machines shut down", StepStopServices: "the services stop",
 		StepFlag: "setting noout for Ceph's OSDs", StepOff: "the nodes switch themselves off", StepCharge: "waiting for the battery",

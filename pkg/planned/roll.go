@@ -54,8 +54,8 @@ const (
 	StepUndrain Step = "undrain"
 )
 
-// Away is a node that is taken out of use, with what has to be undone for it.
-type Away struct {
+// Evacuation is a node that is taken out of use, with what has to be undone for it.
+type Evacuation struct {
 	Node  core.NodeName
 	Step  Step
 	Since core.Time   // of Step
@@ -144,7 +144,7 @@ func InOrder(s *core.State, nodes []core.NodeName) []core.NodeName {
 }
 
 // Doing returns what happens with the node now.
-func (a Away) Doing() string {
+func (a Evacuation) Doing() string {
 	text := fmt.Sprintf(map[Step]string{
 		StepCheck: "checking whether %s may leave", StepFlag: "setting noout for the OSDs of %s", StepGuests: "the virtual machines leave %s",
 		StepDrain: "%s is being drained", StepCommand: "the command runs on %s", StepReboot: "%s reboots", StepWait: "waiting until %s is as before",

@@ -98,7 +98,7 @@ func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
 	}
 }
 
-func orderProblem(o *Order) report.Problem {
+func orderProblem(o *Shutdown) report.Problem {
 	text, next := "the cluster starts after an orderly stop: ", "wait: `keepone power status` shows each step"
 	switch {
 	case o.Stops() && o.By == "":

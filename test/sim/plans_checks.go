@@ -35,7 +35,7 @@ type planWatch struct {
 }
 
 // order returns the orderly stop that is in progress, or nil.
-func (w *World) order() *planned.Order { return planned.CurrentPower(w.raft.newest()).Order }
+func (w *World) order() *planned.Shutdown { return planned.CurrentPower(w.raft.newest()).Order }
 
 // anyShutDown reports whether keepone has shut down a node for which is returns true.
 func (w *World) anyShutDown(is func(*node) bool) bool {
@@ -89,7 +89,7 @@ func (w *World) couldHoldOnMains(n *node) bool {
 	member := state.Nodes[n.name]
 	needsReboot := n.power && member.State == core.NodeFenced
 	roll := planned.CurrentRoll(state)
-	isAsleep := slices.ContainsFunc(planned.CurrentPower(state).Asleep, func(a planned.Away) bool { return a.Node == n.name })
+	isAsleep := slices.ContainsFunc(planned.CurrentPower(state).Asleep, func(a planned.Evacuation) bool { return a.Node == n.name })
 	isDrainedByOperator := member.Standby && !isAsleep && (!roll.Active() || roll.Node != n.name)
 	return state.Spec.MayHold(n.name, service(0)) && !needsReboot && !isDrainedByOperator && w.couldRunOnMains(n)
 }
@@ -150,7 +150,7 @@ func (w *World) reachesFrontEnd(state *core.State) bool {
 }
 
 // stepOf returns the step of an orderly stop, or "" if there is none.
-func stepOf(order *planned.Order) planned.Step {
+func stepOf(order *planned.Shutdown) planned.Step {
 	if order == nil {
 		return ""
 	}
@@ -177,7 +177,7 @@ func (w *World) checkGuestsAreStarted() {
 // migratesGuests reports whether a roll or a sleep is moving the VMs away from a node.
 func migratesGuests(s *core.State, p planned.Power) bool {
 	roll := planned.CurrentRoll(s)
-	return (roll.Active() && roll.Step == planned.StepGuests) || slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Step == planned.StepGuests })
+	return (roll.Active() && roll.Step == planned.StepGuests) || slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Step == planned.StepGuests })
 }
 
 // checkShutdown checks a node that keepone is about to shut down or reboot.

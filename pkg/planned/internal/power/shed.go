@@ -1,4 +1,4 @@
-package steward
+package power
 
 import (
 	"cmp"
@@ -12,6 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
 )
 
 const (
@@ -26,7 +28,7 @@ const (
 
 // leadPower takes the next step of the order, or of the nodes that sleep. The row keeps a UPS only while it
 // has no mains.
-func (s *Steward) leadPower(ctx context.Context, state *core.State) {
+func (s *Controller) leadPower(ctx context.Context, state *core.State) {
 	view, readings := s.View(*state), s.newest()
 	if !s.Leads() || !view.Settled || state.Spec.Power != nil && len(readings) != len(state.Spec.Power.UPSes) {
 		return
@@ -46,7 +48,7 @@ func (s *Steward) leadPower(ctx context.Context, state *core.State) {
 		e.Reason = core.PowerIsBack + ": the stop is taken back"
 	case len(starving) > 0 && (!p.Order.Stops() || p.Order.Drill) && (p.Order != nil || !s.canSpare(ctx, state, view, p, starving)):
 		if p.Order == nil {
-			p.Order = &planned.Order{Began: clock.Now(ctx).UTC()}
+			p.Order = &planned.Shutdown{Began: clock.Now(ctx).UTC()}
 		}
 		p.Order.By, p.Order.Drill, p.Order.Force, p.Order.Notes = "", false, false, nil
 		s.turn(p.Order, planned.StepHold)
@@ -57,7 +59,7 @@ func (s *Steward) leadPower(ctx context.Context, state *core.State) {
 		e.Reason, e.Node = s.leadSleep(ctx, state, view, &p, starving)
 	}
 	if _, has := planned.PowerTable.Get(state, planned.Key); has || changed {
-		put(ctx, s, state, planned.PowerTable, p, e)
+		daemon.Put(ctx, s.Daemon, state, planned.PowerTable, p, e)
 	}
 }
 
@@ -74,7 +76,7 @@ func anyLow(p planned.Power) bool {
 }
 
 // canSpare reports whether the cluster can go on without the nodes whose batteries are low.
-func (s *Steward) canSpare(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) bool {
+func (s *Controller) canSpare(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) bool {
 	leaving := 0
 	for _, a := range p.Asleep {
 		if !slices.Contains(starving, a.Node) {
@@ -88,7 +90,7 @@ func (s *Steward) canSpare(ctx context.Context, state *core.State, view core.Vie
 }
 
 // whyAwake returns why the cluster needs some nodes, or "".
-func (s *Steward) whyAwake(ctx context.Context, state *core.State, view core.View, p planned.Power, nodes []core.NodeName) string {
+func (s *Controller) whyAwake(ctx context.Context, state *core.State, view core.View, p planned.Power, nodes []core.NodeName) string {
 	away := slices.Clone(nodes)
 	for _, a := range p.Asleep {
 		away = append(away, a.Node)
@@ -101,14 +103,14 @@ func (s *Steward) whyAwake(ctx context.Context, state *core.State, view core.Vie
 			return "no other node could run " + string(spec.Name)
 		}
 	}
-	return s.needed(ctx, state, view, away)
+	return s.WhyNeeded(ctx, state, view, away)
 }
 
 // leadSleep sends one more node to sleep, or takes the next step of each one. It returns an event.
-func (s *Steward) leadSleep(ctx context.Context, state *core.State, view core.View, p *planned.Power, starving []core.NodeName) (string, core.NodeName) {
+func (s *Controller) leadSleep(ctx context.Context, state *core.State, view core.View, p *planned.Power, starving []core.NodeName) (string, core.NodeName) {
 	if node := s.nextSleeper(ctx, state, view, *p, starving); node != "" {
-		a := planned.Away{Node: node, Step: planned.StepFlag, Since: s.Cluster.Now()}
-		if s.prepare(ctx, state, &a) == "" {
+		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: s.Cluster.Now()}
+		if evacuation.Prepare(ctx, s.Daemon, state, &a) == "" {
 			p.Asleep = append(p.Asleep, a)
 			return fmt.Sprintf("%s goes to sleep to save the battery", node), node
 		}
@@ -117,7 +119,7 @@ func (s *Steward) leadSleep(ctx context.Context, state *core.State, view core.Vi
 		a := &p.Asleep[i]
 		if a.Waits = s.sleepStep(ctx, state, view, p, a); a.Step == "" {
 			node := a.Node
-			s.expect(ctx, node, 0)
+			s.ExpectLoss(ctx, node, 0)
 			p.Asleep = slices.Delete(p.Asleep, i, i+1)
 			return fmt.Sprintf("%s is in use again", node), node
 		}
@@ -126,14 +128,14 @@ func (s *Steward) leadSleep(ctx context.Context, state *core.State, view core.Vi
 }
 
 // nextSleeper returns a node whose battery is low, or else the first one of shed that the cluster can spare.
-func (s *Steward) nextSleeper(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) core.NodeName {
+func (s *Controller) nextSleeper(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) core.NodeName {
 	sleeps := func(name core.NodeName) bool {
-		return slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Node == name })
+		return slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
 	}
 	if at := slices.IndexFunc(starving, func(name core.NodeName) bool { return !sleeps(name) }); at >= 0 {
 		return starving[at]
 	}
-	busy := slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Step != planned.StepAsleep })
+	busy := slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Step != planned.StepAsleep })
 	if state.Spec.Power == nil || busy || state.Maintenance.On || lostAwake(state, p) {
 		return ""
 	}
@@ -141,7 +143,7 @@ func (s *Steward) nextSleeper(ctx context.Context, state *core.State, view core.
 		source := supplyOf(state.Spec.Power, p.UPSes, name)
 		due := source.State != planned.Mains && s.Cluster.Now().Sub(source.Since) >= state.Spec.Power.ShedAfter
 		rolled := planned.CurrentRoll(state).Active() && planned.CurrentRoll(state).Node == name
-		if due && !sleeps(name) && !rolled && !slices.Contains(p.Awake, name) && isOnline(state, view, name) && len(requests.HeldBy(*state, name)) == 0 &&
+		if due && !sleeps(name) && !rolled && !slices.Contains(p.Awake, name) && daemon.IsOnline(state, view, name) && len(requests.HeldBy(*state, name)) == 0 &&
 			s.whyAwake(ctx, state, view, p, []core.NodeName{name}) == "" {
 			return name
 		}
@@ -153,12 +155,12 @@ func (s *Steward) nextSleeper(ctx context.Context, state *core.State, view core.
 func lostAwake(state *core.State, p planned.Power) bool {
 	return slices.ContainsFunc(state.NodeNames(), func(name core.NodeName) bool {
 		lost := state.Nodes[name].State == core.NodeDown || state.Nodes[name].State == core.NodeFenced
-		return lost && !slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Node == name })
+		return lost && !slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
 	})
 }
 
 // sleepStep works on the step of one node, and returns what it waits for. After the last step Step is empty.
-func (s *Steward) sleepStep(ctx context.Context, state *core.State, view core.View, p *planned.Power, a *planned.Away) string {
+func (s *Controller) sleepStep(ctx context.Context, state *core.State, view core.View, p *planned.Power, a *planned.Evacuation) string {
 	now, supply := s.Cluster.Now(), supplyOf(state.Spec.Power, p.UPSes, a.Node).State
 	node, member := state.Nodes[a.Node]
 	wanted := supply == planned.Mains || supply == planned.Battery && lostAwake(state, *p)
@@ -166,29 +168,29 @@ func (s *Steward) sleepStep(ctx context.Context, state *core.State, view core.Vi
 	case planned.StepFlag, planned.StepGuests, planned.StepDrain:
 		if late := now.Sub(a.Since) > sleepLimit; wanted || late || !member {
 			p.Awake = append(p.Awake, a.Node)
-			advance(a, planned.StepWake, now)
+			evacuation.Advance(a, planned.StepWake, now)
 			return ""
 		}
-		s.expect(ctx, a.Node, longestSleep)
-		waits := s.leave(ctx, state, *a, powerActor)
+		s.ExpectLoss(ctx, a.Node, longestSleep)
+		waits := evacuation.Leave(ctx, s.Daemon, state, *a, powerActor)
 		if waits == "" && a.Step == planned.StepDrain {
 			waits = s.whyAwake(ctx, state, view, *p, nil)
 		}
 		if waits == "" {
-			advance(a, cmp.Or(afterLeaving[a.Step], planned.StepOff), now)
+			evacuation.Advance(a, cmp.Or(evacuation.NextStep[a.Step], planned.StepOff), now)
 			a.Boot = node.BootID
 		}
 		return waits
 	case planned.StepOff:
 		if node.BootID != a.Boot || view.Nodes[a.Node].Live == core.LiveDown || now.Sub(a.Since) > sleepLimit {
-			advance(a, planned.StepAsleep, now)
+			evacuation.Advance(a, planned.StepAsleep, now)
 		}
 		return ""
 	case planned.StepAsleep:
 		waits := uncharged(state.Spec.Power, s.newest(), []core.NodeName{a.Node})
-		if booted := isOnline(state, view, a.Node); wanted && (waits == "" || lostAwake(state, *p)) || booted || !member {
+		if booted := daemon.IsOnline(state, view, a.Node); wanted && (waits == "" || lostAwake(state, *p)) || booted || !member {
 			p.Awake = append(p.Awake, a.Node) // perhaps an operator has switched it on
-			advance(a, planned.StepWake, now)
+			evacuation.Advance(a, planned.StepWake, now)
 		}
 		return map[bool]string{true: waits}[supply == planned.Mains]
 	}
@@ -196,20 +198,20 @@ func (s *Steward) sleepStep(ctx context.Context, state *core.State, view core.Vi
 }
 
 // wakeStep switches a node on, and undoes its leaving. The loss of a node that does not come back is reported.
-func (s *Steward) wakeStep(ctx context.Context, state *core.State, view core.View, a *planned.Away) string {
+func (s *Controller) wakeStep(ctx context.Context, state *core.State, view core.View, a *planned.Evacuation) string {
 	_, member := state.Nodes[a.Node]
 	isAwaited := member && s.Cluster.Now().Sub(a.Since) <= sleepLimit
 	if isAwaited {
-		if !isOnline(state, view, a.Node) {
-			return cmp.Or(reasonOf(s.PowerOn(ctx, a.Node, nil)), "it boots")
+		if !daemon.IsOnline(state, view, a.Node) {
+			return cmp.Or(daemon.Reason(s.PowerOn(ctx, a.Node, nil)), "it boots")
 		}
-		if health, err := s.cephOf(ctx, state); err == nil && slices.ContainsFunc(a.NoOut, func(id string) bool { return slices.Contains(health.OSDsDown, id) }) {
+		if health, err := s.CephHealth(ctx, state); err == nil && slices.ContainsFunc(a.NoOut, func(id string) bool { return slices.Contains(health.OSDsDown, id) }) {
 			return "its OSDs start"
 		}
 	}
-	waits := s.comeBack(ctx, state, a, powerActor)
+	waits := evacuation.Undo(ctx, s.Daemon, state, a, powerActor)
 	if waits == "" && isAwaited {
-		waits = s.returnHost(ctx, state, a.Node) // a failover may have interrupted the undrain
+		waits = evacuation.ReturnHost(ctx, s.Daemon, state, a.Node) // a failover may have interrupted the undrain
 	}
 	if waits == "" {
 		a.Step = ""

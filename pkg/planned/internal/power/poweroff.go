@@ -1,4 +1,4 @@
-package steward
+package power
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
 // What a node does by itself while the cluster goes off and comes back. It has no quorum then.
@@ -32,11 +33,11 @@ type darkness struct {
 	Power   *core.PowerSpec `json:",omitempty"` // nil: a start does not wait for a battery
 }
 
-func (s *Steward) darkness() (d darkness, kept bool) {
+func (s *Controller) darkness() (d darkness, kept bool) {
 	return d, json.Unmarshal(s.Machine.Kept(), &d) == nil && d.Version == 1
 }
 
-func (s *Steward) keep(d darkness) {
+func (s *Controller) keep(d darkness) {
 	d.Version = 1
 	text, err := json.Marshal(d)
 	if err == nil {
@@ -47,15 +48,17 @@ func (s *Steward) keep(d darkness) {
 	}
 }
 
-func (s *Steward) isForced() (forced bool) {
+func (s *Controller) isForced() (forced bool) {
 	s.locked(func() { forced = s.forced })
 	return forced
 }
 
 // goDark switches this node off if State says so for this boot.
-func (s *Steward) goDark(ctx context.Context, state *core.State) {
+func (s *Controller) goDark(ctx context.Context, state *core.State) {
 	p := planned.CurrentPower(state)
-	sleeps := slices.ContainsFunc(p.Asleep, func(a planned.Away) bool { return a.Node == s.Node && a.Step == planned.StepOff && a.Boot == s.Boot })
+	sleeps := slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool {
+		return a.Node == s.Node && a.Step == planned.StepOff && a.Boot == s.Boot
+	})
 	o := p.Order
 	switch d, kept := s.darkness(); {
 	case o == nil:
@@ -67,11 +70,11 @@ func (s *Steward) goDark(ctx context.Context, state *core.State) {
 		s.followOrder(ctx, state, o)
 	case !o.Stops(), o.Step == planned.StepOff && len(o.Off) == 1: // the order would wait for another node's boot
 		delete(o.Off, s.Node) // it has stayed on
-		put(ctx, s, state, planned.PowerTable, p, core.Event{})
+		daemon.Put(ctx, s.Daemon, state, planned.PowerTable, p, core.Event{})
 	}
 }
 
-func (s *Steward) switchOff(ctx context.Context) {
+func (s *Controller) switchOff(ctx context.Context) {
 	s.Log.Info("this node switches itself off")
 	if err := s.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
 		s.Log.Error("this node does not switch itself off", "err", err)
@@ -83,7 +86,7 @@ func (s *Steward) switchOff(ctx context.Context) {
 
 // followOrder waits for this node's turn, and switches it off. The last node stays on if the mains are back: no
 // power cut would make any node boot then.
-func (s *Steward) followOrder(ctx context.Context, state *core.State, o *planned.Order) {
+func (s *Controller) followOrder(ctx context.Context, state *core.State, o *planned.Shutdown) {
 	d := darkness{Boot: s.Boot}
 	if o.By == "" {
 		d.Power = state.Spec.Power
@@ -102,7 +105,7 @@ func (s *Steward) followOrder(ctx context.Context, state *core.State, o *planned
 		}) {
 			break
 		}
-		if clock.Pause(ctx, lookEvery/4) != nil {
+		if clock.Pause(ctx, daemon.PollInterval/4) != nil {
 			return
 		}
 	}
@@ -121,14 +124,14 @@ func (s *Steward) followOrder(ctx context.Context, state *core.State, o *planned
 }
 
 // isOff reports whether the order has the nodes switched off.
-func (s *Steward) isOff(state *core.State) bool {
+func (s *Controller) isOff(state *core.State) bool {
 	o := planned.CurrentPower(state).Order
 	return o != nil && o.Step == planned.StepOff
 }
 
 // cutAndReturn has each UPS on battery cut its outlets. So the nodes boot when the mains return, also if that is
 // before the battery is empty.
-func (s *Steward) cutAndReturn(ctx context.Context, readings []reading) {
+func (s *Controller) cutAndReturn(ctx context.Context, readings []reading) {
 	for _, r := range readings {
 		if r.spec.User == "" || r.State == planned.Mains {
 			continue
@@ -143,7 +146,7 @@ func (s *Steward) cutAndReturn(ctx context.Context, readings []reading) {
 
 // Wake switches the other nodes on if this one has booted after an orderly stop, or has stayed on. The leader
 // goes on as soon as there is one.
-func (s *Steward) Wake(ctx context.Context) {
+func (s *Controller) Wake(ctx context.Context) {
 	var readings []reading
 	var began time.Time
 	for ; ctx.Err() == nil; _ = clock.Pause(ctx, wakeEvery) {

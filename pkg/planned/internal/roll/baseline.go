@@ -1,4 +1,4 @@
-package steward
+package roll
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
 // sight is the cluster as the leader and Ceph see it now.
@@ -23,13 +24,13 @@ type sight struct {
 }
 
 // see returns why nothing can be judged now, or "".
-func (s *Steward) see(ctx context.Context, state *core.State) (sight, string) {
+func (s *Controller) see(ctx context.Context, state *core.State) (sight, string) {
 	facts := s.Facts(ctx)
 	if !facts.Quorum || !facts.View.Settled {
 		return sight{}, "no leader has heard from every node yet"
 	}
-	health, err := s.cephOf(ctx, state)
-	return sight{report.NewStatus(op.Snapshot{State: *state, Facts: facts}, s.Views), facts.View, health}, reasonOf(err)
+	health, err := s.CephHealth(ctx, state)
+	return sight{report.NewStatus(op.Snapshot{State: *state, Facts: facts}, s.Views), facts.View, health}, daemon.Reason(err)
 }
 
 // unrelated are kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
@@ -91,7 +92,7 @@ func (v sight) worse(before planned.Baseline, drained bool) string {
 	problems := v.problems()
 	for _, key := range slices.Sorted(maps.Keys(problems)) {
 		if p := problems[key]; !slices.Contains(before.Problems, key) {
-			return core.Truncate(p.About+": "+ages.ReplaceAllString(p.Text, ""), maxReason)
+			return core.Truncate(p.About+": "+ages.ReplaceAllString(p.Text, ""), daemon.MaxReason)
 		}
 	}
 	for _, n := range v.status.Nodes {

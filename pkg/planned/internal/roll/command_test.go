@@ -1,4 +1,4 @@
-package steward
+package roll
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 
 func TestACommandRunsOnce(t *testing.T) {
 	dir := t.TempDir()
-	m := machine{runs: filepath.Join(dir, "runs"), data: dir, rebootMark: filepath.Join(dir, "reboot")}
+	m := Runner{runs: filepath.Join(dir, "runs"), data: dir, rebootMark: filepath.Join(dir, "reboot")}
 	run := func(name string, limit time.Duration, command ...string) (r *planned.Result) {
 		for end := time.Now().Add(time.Minute); r == nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
 			r = m.Run(t.Context(), name, command, limit)

@@ -1,4 +1,4 @@
-package steward
+package power
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 
 // An order that takes a listed boot for a new one ends before the nodes are off, and begins again at once.
 func TestBootThatIsNotCommittedYetIsNotANewOne(t *testing.T) {
-	order := &planned.Order{Off: map[core.NodeName]core.BootID{"n1": "second"}}
+	order := &planned.Shutdown{Off: map[core.NodeName]core.BootID{"n1": "second"}}
 	for name, c := range map[string]struct {
 		committed, heard core.BootID
 		want             bool

@@ -1,4 +1,4 @@
-package steward
+package power
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
 const (
@@ -31,7 +32,7 @@ type reading struct {
 }
 
 // read asks all UPSes at the same time.
-func (s *Steward) read(ctx context.Context, spec *core.PowerSpec, last []reading) []reading {
+func (s *Controller) read(ctx context.Context, spec *core.PowerSpec, last []reading) []reading {
 	if spec == nil {
 		return nil
 	}
@@ -47,7 +48,7 @@ func (s *Steward) read(ctx context.Context, spec *core.PowerSpec, last []reading
 		}
 		asked.Go(ctx, func(ctx context.Context) {
 			got, err := s.UPSes.Read(ctx, ups)
-			if r.spec, r.Problem, r.Charge, r.Runtime, r.silent = ups, reasonOf(err), -1, -1, clock.Since(ctx, r.heard); err != nil {
+			if r.spec, r.Problem, r.Charge, r.Runtime, r.silent = ups, daemon.Reason(err), -1, -1, clock.Since(ctx, r.heard); err != nil {
 				return
 			}
 			r.State, r.Charge, r.Runtime, r.heard, r.silent = planned.Mains, got.Charge, got.Runtime, clock.Now(ctx), 0
@@ -63,7 +64,7 @@ func (s *Steward) read(ctx context.Context, spec *core.PowerSpec, last []reading
 }
 
 // readUPSes keeps the readings of the leader. It has a loop of its own, so that no slow step delays it.
-func (s *Steward) readUPSes(ctx context.Context, state *core.State) {
+func (s *Controller) readUPSes(ctx context.Context, state *core.State) {
 	var next []reading
 	if s.Leads() {
 		next = s.read(ctx, state.Spec.Power, s.newest())
@@ -76,16 +77,16 @@ func (s *Steward) readUPSes(ctx context.Context, state *core.State) {
 		}
 	}
 	s.locked(func() { s.readings = next })
-	_ = clock.Pause(ctx, lookEvery)
+	_ = clock.Pause(ctx, daemon.PollInterval)
 }
 
-func (s *Steward) newest() (all []reading) {
+func (s *Controller) newest() (all []reading) {
 	s.locked(func() { all = s.readings })
 	return all
 }
 
 // AddOwn adds the readings to what this node reports about itself.
-func (s *Steward) AddOwn(own *op.Own) {
+func (s *Controller) AddOwn(own *op.Own) {
 	var all []planned.UPS
 	if s.Cluster.State().Spec.Power != nil {
 		for _, r := range s.newest() {

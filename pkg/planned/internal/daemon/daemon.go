@@ -1,0 +1,132 @@
+// Package daemon contains what rolls and the power plan need from keeponed: commits, requests, and queries of Ceph.
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+const (
+	// PollInterval is the time between two polls of a step.
+	PollInterval = time.Second
+	// CallTimeout is for one request of a step. The next poll repeats the request.
+	CallTimeout = 30 * time.Second
+	// MaxReason is the size in bytes of a reason in a row.
+	MaxReason = 400
+)
+
+// Daemon is keeponed on one node.
+type Daemon struct {
+	*requests.Server
+	Boot    core.BootID
+	Leads   func() bool
+	View    func(core.State) core.View // of this node
+	AskCeph func(context.Context, worker.Request) (worker.Response, error)
+}
+
+// While returns a loop that looks at State again and again while there is work, and otherwise waits for a change.
+func (d *Daemon) While(work func(*core.State) bool, look func(context.Context, *core.State)) func(context.Context) {
+	return func(ctx context.Context) {
+		for ctx.Err() == nil {
+			state, changed := d.Cluster.Watch()
+			if !work(&state) {
+				_, _ = clock.Wait(ctx, clock.Ever, changed)
+				continue
+			}
+			if look(ctx, &state); d.Cluster.State().TablesVersion == state.TablesVersion { // otherwise the next step is due
+				_ = clock.Pause(ctx, PollInterval)
+			}
+		}
+	}
+}
+
+// Put commits a row unless it is unchanged. It is refused if the row has changed since state: the step is then
+// looked at again.
+func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table[T], value T, e core.Event) bool {
+	command, err := t.Put(state, planned.Key, value)
+	if err == nil && command.Value == state.Rows(t.Name)[planned.Key].Value && e.Reason == "" {
+		return true
+	}
+	if e.Reason != "" {
+		command.EventKind, command.Reason, command.Node, command.Phases = e.Kind, core.Truncate(e.Reason, core.MaxText/2), e.Node, e.Phases
+	}
+	if err == nil {
+		err = d.Commit(ctx, command)
+	}
+	if err != nil && ctx.Err() == nil {
+		d.Log.Debug("a step was not committed", "table", string(t.Name), "err", err)
+	}
+	return err == nil
+}
+
+// Request makes an operator's request, and does not wait for its end.
+func (d *Daemon) Request(ctx context.Context, by string, r op.Request) error {
+	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	r.NoWait = true
+	answer, err := d.Do(ctx, requests.Caller{Name: by, Access: api.AccessChange}, r, func(any) error { return nil })
+	if err == nil && (answer.State == core.RequestRefused || answer.State == core.RequestFailed) {
+		err = errors.New(answer.Text)
+	}
+	return err
+}
+
+// Call runs a method of another feature.
+func Call[Out any](ctx context.Context, d *Daemon, method string, in any) (out Out, err error) {
+	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
+	defer cancel()
+	body, err := json.Marshal(in)
+	if err != nil {
+		return out, fmt.Errorf("encode request: %w", err)
+	}
+	answer, err := d.Serve(ctx, requests.Caller{Name: "keepone", Access: api.AccessChange}, method, body, func(any) error { return nil })
+	out, _ = answer.(Out)
+	return out, err
+}
+
+// ExpectLoss mutes the loss of a node that is away on purpose, for a time. 0 ends that. A mute of an operator stays.
+func (d *Daemon) ExpectLoss(ctx context.Context, node core.NodeName, lasts time.Duration) {
+	const by = "keepone"
+	for _, id := range []string{report.CardID(report.KindLost, node), report.CardID(report.KindDrained, node)} {
+		_ = d.CommitChange(ctx, func(state *core.State) (core.Command, error) { // without it there is one more message
+			row, has := report.MuteTable.Get(state, id)
+			switch _, holds := report.Mutes(state, d.Cluster.Now())[id]; {
+			case holds && row.Value.By != by, !has && lasts == 0, holds && lasts > 0:
+				return nil, nil
+			case lasts == 0:
+				return report.MuteTable.Remove(state, id), nil
+			}
+			return report.MuteTable.Put(state, id, report.StoredMute{For: lasts, By: by})
+		})
+	}
+}
+
+// Reason returns the text of an error, cut to MaxReason, or "" for nil.
+func Reason(err error) string {
+	if err == nil {
+		return ""
+	}
+	return core.Truncate(err.Error(), MaxReason)
+}
+
+// IsOnline reports whether a node's daemon works, with the boot that State has.
+func IsOnline(state *core.State, view core.View, name core.NodeName) bool {
+	node := state.Nodes[name]
+	return node.State == core.NodeOnline && view.CanVote(name) && view.Nodes[name].BootID == node.BootID
+}
+
+// Actor returns the name of a caller for the history.
+func (d *Daemon) Actor(c requests.Caller) string { return c.Name + " on " + string(d.Node) }

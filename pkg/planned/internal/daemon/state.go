@@ -1,0 +1,73 @@
+package daemon
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// FrontEnds returns the front-ends of OpenNebula that no operator has stopped.
+func FrontEnds(state *core.State) (names []core.ServiceName) {
+	for _, spec := range state.Spec.Services {
+		if spec.IsFrontEnd() && !state.Services[spec.Name].Stopped {
+			names = append(names, spec.Name)
+		}
+	}
+	return names
+}
+
+// NotRunning names a service that should run and does not, or returns "".
+func NotRunning(state *core.State) string {
+	at := slices.IndexFunc(state.Spec.Services, func(spec core.ServiceSpec) bool {
+		svc := state.Services[spec.Name]
+		return !svc.Stopped && svc.Epoch > 0 && (svc.Grant == nil || svc.Grant.Phase != core.PhaseRunning)
+	})
+	if at < 0 {
+		return ""
+	}
+	return requests.WhereIs(*state, state.Spec.Services[at].Name)
+}
+
+// LeftText returns "3 are left, such as web".
+func LeftText(count int, example string) string {
+	if count == 1 {
+		return "1 is left, " + example
+	}
+	return fmt.Sprintf("%d are left, such as %s", count, example)
+}
+
+// Obstacle returns what else goes on that a roll must not disturb, or "".
+func Obstacle(state *core.State) string {
+	power := planned.CurrentPower(state)
+	for name, ups := range power.UPSes {
+		if ups.State != planned.Mains {
+			return name + " has no mains"
+		}
+	}
+	switch {
+	case power.Order != nil || len(power.Asleep) > 0:
+		return "the cluster has not recovered from a loss of power"
+	case state.Maintenance.On:
+		return "maintenance mode is on"
+	}
+	for _, name := range state.ServiceNames() {
+		for _, o := range state.RunningOperations(name) {
+			if o.Token != "" {
+				return fmt.Sprintf("a %s of %s runs", o.Kind, name)
+			}
+		}
+	}
+	return ""
+}
+
+// RefuseDuringRoll returns a refusal if a roll has not finished.
+func RefuseDuringRoll(state *core.State) error {
+	if other := planned.CurrentRoll(state); other.Active() {
+		return api.Refuse("a roll of %s has not ended: %s. `keepone roll stop` ends it", other.By, other.Progress())
+	}
+	return nil
+}
