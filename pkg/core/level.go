@@ -94,6 +94,9 @@ func (s Spec) needsLevel16() bool {
 	if s.Power.usesThresholds() {
 		return true
 	}
+	if s.usesWakeOnLAN() {
+		return true
+	}
 	return false
 }
 

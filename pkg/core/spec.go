@@ -136,6 +136,8 @@ type NodeSpec struct {
 	BMC     *BMCSpec     // nil: no BMC
 	// HostName is the node's name in OpenNebula, if it is neither Name nor a link's address.
 	HostName string `json:",omitempty"`
+	// WakeOnLAN is the MAC address of a network card that starts the node. Empty: the node has none.
+	WakeOnLAN string `json:",omitempty"`
 }
 
 // BMCSpec describes how to reach a node's BMC. Only the key of a node opens the sealed password.

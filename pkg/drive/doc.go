@@ -16,7 +16,7 @@
 //	localbmc   reads this node's own BMC, and creates a user in it
 //	lun        a LUN: paths, persistent reservations, first block, the device over it
 //	lxc        starts a container, and runs commands in it
-//	netif      announces a service's addresses, and checks its bridge
+//	netif      announces a service's addresses, checks its bridge, and sends Wake-on-LAN packets
 //	nstest     gives lab tests namespaces of their own; no program links it
 //	nut        reads a UPS from upsd
 //	oned       calls OpenNebula's API

@@ -70,6 +70,7 @@ func (d *daemon) connectDevices() {
 		power:    power.New(func() core.State { return *d.state() }, reader, log),
 		checkNow: make(chan struct{}, 1),
 	}
+	d.devices.power.WakeWith(d.n.sendWake)
 	reader.Update(d.state().Spec.Machines())
 	d.run(func(p *process) { d.devices.power.Run(p.ctx(p.within(0))) })
 	d.run(d.checkDevices)
@@ -105,7 +106,7 @@ func (n *node) openDevices(target *node, spec core.BMCSpec) fence.Handle {
 	if spec.Address != "" {
 		levels = append(levels, fence.Level{Devices: []fence.Device{bmc}, Identity: bmc.Identity})
 	}
-	levels = append(levels, fence.Level{Devices: []fence.Device{outlet{target, 0}, outlet{target, 1}}})
+	levels = append(levels, fence.Level{Devices: []fence.Device{outlet{target, 0}, outlet{target, 1}}, Outlets: true})
 	return fence.OpenLevels(spec.GUID, n.read, levels...)
 }
 

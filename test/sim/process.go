@@ -229,6 +229,14 @@ func (h hand) Within(ctx context.Context, d time.Duration) (context.Context, con
 	}
 }
 
+// Detach is for clock.WithoutCancel.
+func (h hand) Detach(ctx context.Context) context.Context {
+	p := h.runs()
+	s := p.within(0)
+	s.Context = context.WithoutCancel(ctx) // for its values
+	return p.ctx(s)
+}
+
 // Await implements clock.Clock.
 func (h hand) Await(_ context.Context, d time.Duration, until func() bool) error {
 	p := h.runs()

@@ -27,6 +27,7 @@ type Shape struct {
 	LUN       bool   // the volumes are on LUNs
 	Plans     bool   // rolls and batteries
 	Devices   string // that cut the power of a machine, such as onlyOutlets
+	WakeOnLAN bool   // every node has an address for Wake-on-LAN
 	PowerOffs int    // how many nodes may be powered off within an hour; 0: the default
 	Hosts     int    // KVM hosts without keepone
 	Guests    int    // virtual machines on each node and host
@@ -134,6 +135,7 @@ var settings = []setting{
 		},
 		write: func(s Shape) []string { return given(s.Devices != onlyBMC, s.Devices) },
 	},
+	toggle("wake-on-lan", "", "A packet starts a node that has shut down", func(s *Shape) *bool { return &s.WakeOnLAN }),
 	toggle("power-on", "", "keepone switches nodes on again that it powered off", func(s *Shape) *bool { return &s.PowerOn }),
 	toggle("lun", "", "The volumes are thin volumes on LUNs, with two paths from each node. `ceph-away` and `ceph-slow` are then faults of their target", func(s *Shape) *bool { return &s.LUN }),
 	toggle("plans", "", "The nodes take rolls, and have a UPS. On battery all but n1 may sleep after 20 s", func(s *Shape) *bool { return &s.Plans }),

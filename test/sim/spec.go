@@ -39,6 +39,7 @@ func makeSpec(shape Shape) core.Spec {
 		spec.Nodes = append(spec.Nodes, core.NodeSpec{
 			Name: core.NodeName(fmt.Sprintf("n%d", i+1)), Links: []netip.Addr{linkAddr(i, 0), linkAddr(i, 1)},
 			BMC: deviceSpec(shape, i, fmt.Sprintf("bmc%d", i+1)), Witness: shape.Witness && i == shape.Nodes-1,
+			WakeOnLAN: wakeAddress(shape, i),
 		})
 	}
 	if spec.Hosts = hostSpecs(shape); shape.Plans {

@@ -25,6 +25,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/prober"
@@ -193,6 +194,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.members.UseReplica(a.replica)
 	a.leader = a.newLeader()
 	a.local, a.requests, a.power = api.NewLocal(a.log), a.newRequests(ctx), power.New(a.replica.State, a.bmcs, a.log)
+	a.power.WakeWith(netif.Wake)
 	a.peers.Handle(requests.MethodHolder, a.requests.ServeHolder)
 	a.offers = a.register()
 	a.checks.checker.More = a.offers.Checks

@@ -74,6 +74,20 @@ func WithCancelCause(ctx context.Context) (context.Context, context.CancelCauseF
 	return ended, func(cause error) { because(cause); end() }
 }
 
+// detacher is a Clock whose contexts end by other means than those of package context.
+type detacher interface {
+	Detach(ctx context.Context) context.Context
+}
+
+// WithoutCancel is context.WithoutCancel by ctx's clock.
+func WithoutCancel(ctx context.Context) context.Context {
+	c, _ := carried(ctx)
+	if d, ok := c.(detacher); ok {
+		return d.Detach(ctx)
+	}
+	return context.WithoutCancel(ctx)
+}
+
 // Go runs f beside its caller. f must wait by the context that it gets. Join waits until f has
 // returned.
 func Go(ctx context.Context, f func(context.Context)) (join func()) {

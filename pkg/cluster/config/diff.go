@@ -147,6 +147,7 @@ func (d *differ) node(old *core.NodeSpec, node core.NodeSpec) {
 	d.value("links", old.Links, node.Links, EffectAtOnce, "its node file needs the same links")
 	d.value("witness", old.Witness, node.Witness, EffectAtOnce, "a service that runs on it stays until it is moved")
 	d.value("host_name", old.HostName, node.HostName, EffectAtOnce, "")
+	d.value("wake_on_lan", old.WakeOnLAN, node.WakeOnLAN, EffectAtOnce, "")
 	d.bmc(old.BMC, node.BMC)
 	d.subject = ""
 }

@@ -212,6 +212,7 @@ func readNode(s section) nodePart {
 	part.Links = s.addrs("links")
 	part.Witness = s.boolean("witness")
 	part.HostName = s.str("host_name", "")
+	part.WakeOnLAN = readWakeOnLAN(s)
 	part.BMC = readPower(s)
 	return part
 }

@@ -18,6 +18,7 @@ func NodeSection(node core.NodeSpec) string {
 	w.text("name", string(node.Name))
 	w.texts("links", stringers(node.Links))
 	w.text("host_name", node.HostName)
+	w.text("wake_on_lan", node.WakeOnLAN)
 	if node.Witness {
 		w.line("witness = true")
 	}

@@ -134,6 +134,7 @@ func (w *documentWriter) node(node core.NodeSpec) {
 	w.text("name", string(node.Name))
 	w.texts("links", stringers(node.Links))
 	w.text("host_name", node.HostName)
+	w.text("wake_on_lan", node.WakeOnLAN)
 	w.line("witness = %t", node.Witness)
 	if node.BMC == nil {
 		return

@@ -59,6 +59,20 @@ func readPower(s section) *core.BMCSpec {
 	return bmc
 }
 
+// readWakeOnLAN returns a node's MAC address for Wake-on-LAN in its usual form, or "".
+func readWakeOnLAN(s section) string {
+	const key = "wake_on_lan"
+	text := s.str(key, "")
+	if text == "" {
+		return ""
+	}
+	address := readMAC(s, key, text)
+	if address == "00:00:00:00:00:00" {
+		s.problem(key, fmt.Sprintf("%s is %s, which no network card has: `ethtool -P INTERFACE` prints the address", s.fullKey(key), address))
+	}
+	return address
+}
+
 // deviceSections returns the one [fence] of a machine, or each [[fence]].
 func deviceSections(s section) []section {
 	if entry := s.entry.entries["fence"]; entry != nil && !entry.array && entry.value == nil {
@@ -140,6 +154,9 @@ func checkDevices(r *reader, doc document) {
 	}
 	for _, node := range doc.nodes {
 		claim(node.at, node.BMC, "node "+string(node.Name))
+		if node.WakeOnLAN != "" {
+			used.claim(r, "wake_on_lan", node.WakeOnLAN, "node "+string(node.Name), node.at.place("wake_on_lan"))
+		}
 	}
 	for _, host := range doc.hosts {
 		claim(host.at, host.BMC, "host "+string(host.Name))

@@ -77,8 +77,8 @@ func checkBatteries(r *reader, doc document, opts Options) {
 			switch at := slices.IndexFunc(doc.nodes, func(n nodePart) bool { return string(n.Name) == name.text }); {
 			case at < 0:
 				r.add(name.place, "%s: the document has no node %q", s.fullKey(key), name.text)
-			case needsBMC && doc.nodes[at].BMC == nil:
-				r.add(name.place, "%s: %s has no BMC, so keepone could not switch it on again", s.fullKey(key), name.text)
+			case needsBMC && !doc.nodes[at].CanBeSwitchedOn():
+				r.add(name.place, "%s: %s has no BMC, fence device or wake_on_lan, so keepone could not switch it on again", s.fullKey(key), name.text)
 			}
 		}
 	}

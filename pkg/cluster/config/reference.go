@@ -91,7 +91,7 @@ var documentReference = []tableReference{
 	}},
 	{"power", []keyReference{
 		{"ups", kindTables, isRequired, "", "", "One `[[power.ups]]` for each UPS, at most 8. See [power.md](power.md)"},
-		{"shed", kindTexts, isNone, "", `["n4", "n5"]`, "Nodes that may be switched off on battery, in this order. Each needs a BMC"},
+		{"shed", kindTexts, isNone, "", `["n4", "n5"]`, "Nodes that may be switched off on battery, in this order. Each needs a BMC, a fence device or `wake_on_lan`"},
 		{"shed_after", kindDuration, `"5m"`, "", `"1m"`, "Time on battery after which they are"},
 		{"low_below", kindNumber, "25", "per cent", "40", "With less charge a battery is low, also if its UPS does not say so. 0: only the UPS decides"},
 		{"start_above", kindNumber, "50", "per cent", "80", "Charge that a start needs after the power is back. At least `low_below`"},
@@ -115,6 +115,7 @@ var documentReference = []tableReference{
 		{"links", kindAddresses, isRequired, "", `["10.0.0.1", "10.1.0.1"]`, "The node's address on each link, in the same order on every node. Its node file must have the same"},
 		{"witness", kindBool, "", "", "true", "`true`: the node votes, but never runs a service"},
 		{"host_name", kindText, isNone, "", `"kvm1.example.org"`, "Name of the host in OpenNebula, if it is neither `name` (with any domain) nor an address in `links`"},
+		{"wake_on_lan", kindText, isNone, "", `"3c:ec:ef:12:34:56"`, "MAC address of a network card that [starts the node](fence-devices.md#switch-a-node-on). It needs level 16"},
 		{"bmc", kindTable, isNone, "", "", "See `[node.bmc]`. Without it and without `fence` the node can't be powered off"},
 		{"fence", kindTables, isNone, "", "", "One `[[node.fence]]` for each other device that cuts its power"},
 	}},

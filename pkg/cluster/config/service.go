@@ -111,7 +111,7 @@ func readNetwork(s section, cluster, service string) core.NetworkSpec {
 		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid name of an interface", s.fullKey("bridge"), network.Bridge))
 	}
 	if text := s.str("mac", network.MAC); text != network.MAC {
-		network.MAC = readMAC(s, text)
+		network.MAC = readMAC(s, "mac", text)
 	}
 	network.Addresses = readPrefixes(s)
 	if text := s.str("gateway", ""); text != "" {
@@ -136,14 +136,14 @@ func readMoveAfter(s section) time.Duration {
 	return limit
 }
 
-func readMAC(s section, text string) string {
+func readMAC(s section, key, text string) string {
 	address, err := net.ParseMAC(text)
 	if err != nil || len(address) != 6 {
-		s.problem("mac", fmt.Sprintf("%s is %q: it must be a MAC address such as \"02:00:5e:10:00:01\"", s.fullKey("mac"), text))
+		s.problem(key, fmt.Sprintf("%s is %q: it must be a MAC address such as \"02:00:5e:10:00:01\"", s.fullKey(key), text))
 		return text
 	}
 	if address[0]&1 != 0 {
-		s.problem("mac", fmt.Sprintf("%s is %s, a multicast address: the second digit must be even", s.fullKey("mac"), address))
+		s.problem(key, fmt.Sprintf("%s is %s, a multicast address: the second digit must be even", s.fullKey(key), address))
 	}
 	return address.String()
 }

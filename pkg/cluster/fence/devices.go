@@ -43,10 +43,11 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 	}
 	for i, d := range spec.Devices { // they are sorted by level
 		if i == 0 || d.Level != spec.Devices[i-1].Level {
-			c.steps = append(c.steps, &step{})
+			c.steps = append(c.steps, &step{outlets: true})
 		}
 		agent, last := fenceagent.New(d, option), c.steps[len(c.steps)-1]
 		last.devices = append(last.devices, agent)
+		last.outlets = last.outlets && d.IsOutlet()
 		if i == spec.IdentifiedDevice() {
 			last.identity = agent.Identity
 		}
@@ -58,6 +59,7 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 type Level struct {
 	Devices  []Device
 	Identity func(context.Context) (string, error) // nil: they can't report the system GUID
+	Outlets  bool                                  // all of them switch only the machine's supply
 }
 
 // OpenLevels returns a handle for devices that the caller provides, such as those of the simulator. guid is that of
@@ -65,7 +67,7 @@ type Level struct {
 func OpenLevels(guid string, now func() boottime.Time, levels ...Level) Handle {
 	c := newChain(guid, now)
 	for _, level := range levels {
-		c.steps = append(c.steps, &step{devices: level.Devices, identity: level.Identity})
+		c.steps = append(c.steps, &step{devices: level.Devices, identity: level.Identity, outlets: level.Outlets})
 	}
 	return c
 }
@@ -97,6 +99,7 @@ func (b ofBMC) Switch(ctx context.Context, on bool) error {
 type step struct {
 	devices  []Device
 	identity func(context.Context) (string, error) // nil: they can't tell it
+	outlets  bool                                  // all of them switch only the machine's supply
 	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
 	wasOff   bool                                  // it has reported off since an earlier level last responded
 	failed   time.Time                             // when it last did not answer

@@ -171,7 +171,12 @@ func (r *Reader) PowerOn(ctx context.Context, node core.NodeName) error {
 	if err != nil {
 		return err
 	}
-	return PowerOn(ctx, noted{k.handle, r, node}, k.spec.GUID)
+	err = PowerOn(ctx, noted{k.handle, r, node}, k.spec.GUID)
+	if devices, ok := k.handle.(*chain); ok && len(devices.steps) > 1 && errors.Is(err, ErrIdentity) {
+		// The level with the wrong identity is left out now. The others still get their order.
+		return errors.Join(err, PowerOn(ctx, noted{k.handle, r, node}, ""))
+	}
+	return err
 }
 
 // Ready tests everything that a fence needs from the node's BMC, except for the order. The error

@@ -1,5 +1,5 @@
 // Package power reads the power of machines and switches them on, for operators, drills and
-// fence_keepone. It powers none off: only a fence does.
+// fence_keepone. It powers off no machine that runs: only a fence does.
 package power
 
 import (
@@ -31,6 +31,7 @@ type BMCs interface {
 type Switch struct {
 	state   func() core.State
 	bmcs    BMCs
+	wake    WakeFunc // nil: no packet can be sent
 	log     *slog.Logger
 	waiting chan core.NodeName
 }
@@ -63,20 +64,6 @@ func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, e
 }
 
 func (p *Switch) on(ctx context.Context, node core.NodeName) error { return p.On(ctx, node, nil) }
-
-// On switches a node on. known has the machines for a daemon that has no State with that node yet.
-func (p *Switch) On(ctx context.Context, node core.NodeName, known []core.NodeSpec) error {
-	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
-	defer cancel()
-	if state := p.state(); known == nil || state.Spec.Node(node) != nil {
-		known = state.Spec.Machines()
-	}
-	p.bmcs.Update(known)
-	if err := p.bmcs.PowerOn(ctx, node); err != nil {
-		return fmt.Errorf("power %s on: %w", node, err)
-	}
-	return nil
-}
 
 // OnLater makes Run switch a node on. It returns false if too many nodes wait already.
 func (p *Switch) OnLater(node core.NodeName) bool {
