@@ -148,8 +148,9 @@ func powerCommand(c *console.Console) *cobra.Command {
 		},
 	}
 	on := &cobra.Command{
-		Use: "on", Short: "Start after an orderly stop without waiting for the battery", Example: "keepone power on",
-		Long: "It also takes back a `keepone power off` that has not switched a node off yet.",
+		Use: "on", Short: "Start the cluster now, whatever the UPS reports", Example: "keepone power on",
+		Long: "keepone takes back a shutdown that is in progress, and switches the other nodes on, also without a quorum. " +
+			"Outlets of nodes that have shut down are switched off and on. keepone then ignores each UPS until it reports another state.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var text string
 			if err := c.CallAndFollow(cmd.Context(), planned.MethodPowerOn, struct{}{}, &text); err != nil {
@@ -183,21 +184,23 @@ func stopCluster(ctx context.Context, c *console.Console, ask planned.PowerOff, 
 	if err != nil {
 		return err
 	}
-	before, end := planned.CurrentPower(&snapshot.State).Last, ""
+	before := planned.CurrentPower(&snapshot.State).Last
+	end, timedOut := "", false
 	err = followPlan(ctx, c, "the stop", func(s op.Snapshot) (string, bool) {
 		switch p := planned.CurrentPower(&s.State); {
 		case p.Order == nil && p.Last == before:
 			return "the order is being committed", false
 		case p.Order == nil:
-			end = p.Last
+			end, timedOut = p.Last, p.LastFailed
 		case p.Order.Step == planned.StepOff:
 			end = strings.Join(append([]string{"everything has stopped, and the nodes switch themselves off"}, p.Order.Notes...), ". ")
+			timedOut = len(p.Order.Notes) > 0
 		default:
 			return p.Order.Doing(), false
 		}
 		return "", true
 	})
-	if err == nil && strings.Contains(end, planned.Late) {
+	if err == nil && timedOut {
 		return fmt.Errorf("%w: %s", console.ErrFailed, end)
 	}
 	if err == nil {

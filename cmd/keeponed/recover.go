@@ -3,6 +3,8 @@ package main
 import (
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/keepone-ha/keepone/cmd/keeponed/app"
@@ -10,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned/steward"
 )
 
 // runRecover does the work of `keepone recover`: it makes this node the only voter in its log. The
@@ -28,6 +31,10 @@ func runRecover(path string, stdout io.Writer) error {
 	})
 	if err != nil {
 		return err
+	}
+	// With its boot record this node would switch on the nodes that the operator has declared lost.
+	if err := os.RemoveAll(filepath.Join(file.DataDir, steward.DarkFile)); err != nil {
+		return fmt.Errorf("remove the boot record: %w", err)
 	}
 	_, err = io.WriteString(stdout, recoverySummary(state, file.Name))
 	return err

@@ -68,6 +68,8 @@ const (
 	OnBattery    = "on battery"
 	BatteryIsLow = "the battery is low"
 	PowerIsBack  = "power is back"
+	// IsDownAfterSleep follows the name of a node.
+	IsDownAfterSleep = " is down: it has not come back after its sleep on battery"
 )
 
 // LeavesGuestsDown reports whether the event is about virtual machines of a lost host that do not all run

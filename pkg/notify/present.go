@@ -115,6 +115,9 @@ func (p *present) planned(e core.Event, low bool) note {
 		n.severity, n.reach, n.next = core.SeverityWarning, core.SeverityWarning, p.running()+" Then: `keepone roll resume`, or `keepone roll stop`."
 	case strings.HasPrefix(e.Reason, core.OnBattery):
 		n.severity, n.reach, n.next = core.SeverityWarning, core.SeverityWarning, p.running()+" keepone stops the cluster in order when the battery is low."
+	case e.Node != "" && strings.HasPrefix(e.Reason, string(e.Node)+core.IsDownAfterSleep):
+		n.severity, n.reach = core.SeverityWarning, core.SeverityWarning
+		n.next = p.running() + " Check the node and its BMC, and switch it on."
 	case strings.HasPrefix(e.Reason, core.BatteryIsLow):
 		n.severity, n.reach = core.SeverityCritical, core.SeverityCritical
 	case e.Phases != nil:

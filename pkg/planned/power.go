@@ -1,6 +1,7 @@
 package planned
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"time"
@@ -34,6 +35,8 @@ const (
 	Mains   Supply = "mains"
 	Battery Supply = "battery"
 	Low     Supply = "low"
+	// Off means that the outlets of the UPS have no power. It is never the State of a Source.
+	Off Supply = "off"
 )
 
 // Source is the newest state of a UPS that a leader knew.
@@ -41,7 +44,26 @@ type Source struct {
 	State Supply
 	Since core.Time // when it went on battery
 	Low   core.Time `json:",omitempty"` // when it became low
+	// Reported is when the UPS began to report a low battery. That counts only after low_delay.
+	Reported core.Time `json:",omitempty"`
 }
+
+// IgnoredReading is what a UPS reported when the cluster started in spite of it. The UPS counts again when it reports
+// something else (I9).
+type IgnoredReading struct {
+	State      Supply `json:",omitempty"` // empty until the UPS has responded
+	Charge     int    `json:",omitempty"`
+	ByOperator bool   `json:",omitempty"` // a falling charge does not count as something else
+}
+
+// Doubt is why a start no longer waits for a UPS.
+type Doubt string
+
+// The values of Doubt.
+const (
+	DoubtSilent Doubt = "silent" // the UPS does not respond
+	DoubtStuck  Doubt = "stuck"  // the UPS responds, and its charge does not change
+)
 
 // Power is the one row of PowerTable.
 type Power struct {
@@ -51,6 +73,14 @@ type Power struct {
 	Awake []core.NodeName `json:",omitempty"`
 	Order *Shutdown       `json:",omitempty"`
 	Last  string          `json:",omitempty"` // how the newest order ended
+	// LastFailed means that a step of the newest shutdown has timed out.
+	LastFailed bool `json:",omitempty"`
+
+	OutletsOff []string                  `json:",omitempty"` // UPSes that feed nothing
+	Ignored    map[string]IgnoredReading `json:",omitempty"` // by UPSName
+	// WithoutFSD lists the UPSes that were read without the flag FSD since the last shutdown. Only there does that flag
+	// request a shutdown, because upsd never clears it.
+	WithoutFSD []string `json:",omitempty"`
 }
 
 // The further steps of a node that sleeps, and those of an order.
@@ -78,6 +108,8 @@ type Shutdown struct {
 	Since core.Time // of Step
 	Waits string    `json:",omitempty"`
 	Force bool      `json:",omitempty"` // do not wait for the charge
+	// GivenUp lists the UPSes for which some node has waited long enough, so that a new leader does not wait again.
+	GivenUp map[string]Doubt `json:",omitempty"`
 
 	Maintenance bool                       `json:",omitempty"`
 	Guests      map[core.ServiceName][]int `json:",omitempty"`
@@ -101,18 +133,31 @@ func CurrentPower(s *core.State) Power {
 // UPSName returns the name that Network UPS Tools has for a UPS.
 func UPSName(u core.UPSSpec) string { return u.Name + "@" + u.Address }
 
-// Stops reports whether the order is on its way down.
-func (o *Shutdown) Stops() bool {
-	return o != nil && (o.Step == StepHold || o.Step == StepStopGuests || o.Step == StepStopServices || o.Step == StepFlag || o.Step == StepOff)
+// shutdownSteps describes the steps of a shutdown to operators. planned/internal/power carries them out.
+var shutdownSteps = map[Step]struct {
+	stops bool // the step is on the way down
+	doing string
+}{
+	StepHold:         {true, "suspending failover and fencing"},
+	StepStopGuests:   {true, "the virtual machines shut down"},
+	StepStopServices: {true, "the services stop"},
+	StepFlag:         {true, "setting noout for Ceph's OSDs"},
+	StepOff:          {true, "the nodes switch themselves off"},
+	StepCharge:       {false, "waiting for the battery"},
+	StepWake:         {false, "switching the nodes on"},
+	StepCeph:         {false, "waiting for Ceph"},
+	StepServices:     {false, "the services start"},
+	StepStartGuests:  {false, "the virtual machines start"},
 }
 
-// Doing returns what the order does now.
+// Stops reports whether the cluster is on its way down. o may be nil.
+func (o *Shutdown) Stops() bool {
+	return o != nil && shutdownSteps[o.Step].stops
+}
+
+// Doing returns what the shutdown does now.
 func (o *Shutdown) Doing() string {
-	text := map[Step]string{
-		StepHold: "suspending failover and fencing", StepStopGuests: "the virtual machines shut down", StepStopServices: "the services stop",
-		StepFlag: "setting noout for Ceph's OSDs", StepOff: "the nodes switch themselves off", StepCharge: "waiting for the battery",
-		StepWake: "switching the nodes on", StepCeph: "waiting for Ceph", StepServices: "the services start", StepStartGuests: "the virtual machines start",
-	}[o.Step]
+	text := cmp.Or(shutdownSteps[o.Step].doing, "step "+string(o.Step))
 	if o.Waits != "" {
 		text += ": " + o.Waits
 	}
@@ -122,15 +167,38 @@ func (o *Shutdown) Doing() string {
 // UPS is what the leader has last read of a UPS.
 type UPS struct {
 	Name string `json:"name"` // NAME@HOST:PORT
-	// "mains", "battery" or "low". If it does not answer, the newest state that is known
+	// "mains", "battery", "low", or "off" if its outlets have no power. If it does not respond, the newest state that is known
 	State   Supply `json:"state"`
 	Charge  int    `json:"chargePercent"`  // -1: not known
 	Runtime int    `json:"runtimeSeconds"` // -1: not known
-	Problem string `json:"problem"`        // why it does not answer, or empty
+	Problem string `json:"problem"`        // why it does not respond, or empty
+	// the cluster has started in spite of this state, and keepone acts on this UPS again when it reports something else
+	Ignored bool `json:"ignored"`
 }
 
-// OwnUPSes is reported by the leader.
+// LacksMains reports whether the UPS runs on its battery.
+func (u UPS) LacksMains() bool { return u.State == Battery || u.State == Low }
+
+// OwnUPSes is reported by the leader, and by a node that waits for a start.
 var OwnUPSes op.Field[[]UPS] = "UPSes"
+
+// OwnStart is reported by a node that has no leader and is about to switch the other nodes on.
+var OwnStart op.Field[*LocalStart] = "Start"
+
+// LocalStart is how far a node without a leader is with the start of the cluster.
+type LocalStart struct {
+	Step  Step // StepCharge or StepWake
+	Waits string
+}
+
+// localStart returns the start that the node of a snapshot carries out alone, or nil.
+func localStart(snapshot op.Snapshot) *Shutdown {
+	start := OwnStart.Of(snapshot.Facts.Own[snapshot.Facts.Self].Extra)
+	if snapshot.Facts.Quorum || start == nil {
+		return nil
+	}
+	return &Shutdown{Step: start.Step, Waits: start.Waits}
+}
 
 // PowerStatus is the state of the batteries.
 type PowerStatus struct {
@@ -140,6 +208,10 @@ type PowerStatus struct {
 	// "charge", "wake", "ceph", "start-services" or "start-guests". Empty: none
 	Step string `json:"step"`
 	Text string `json:"text"` // what happens now, or how the newest stop has ended
+	// no leader has responded, so this is what the queried node knows itself
+	NoLeader bool `json:"noLeader"`
+
+	configured bool // the cluster document contains [power]
 }
 
 // PowerReport is the answer of `keepone power status -o json`.
@@ -151,11 +223,17 @@ type PowerReport struct {
 // NewPowerReport returns the state of the batteries.
 func NewPowerReport(snapshot op.Snapshot) PowerReport {
 	power := CurrentPower(&snapshot.State)
-	s := PowerStatus{UPSes: append([]UPS{}, OwnUPSes.Of(snapshot.Facts.Own[snapshot.Facts.Leader].Extra)...), Asleep: []string{}, Text: power.Last}
+	reader := snapshot.Facts.Leader
+	if snapshot.Facts.FromFollower {
+		reader = snapshot.Facts.Self
+	}
+	s := PowerStatus{Asleep: []string{}, Text: power.Last, NoLeader: snapshot.Facts.FromFollower}
+	s.UPSes = append([]UPS{}, OwnUPSes.Of(snapshot.Facts.Own[reader].Extra)...)
+	s.configured = snapshot.State.Spec.Power != nil
 	for _, a := range power.Asleep {
 		s.Asleep, s.Text = append(s.Asleep, string(a.Node)), a.Doing()
 	}
-	if o := power.Order; o != nil {
+	if o := cmp.Or(localStart(snapshot), power.Order); o != nil {
 		s.Step, s.Text = string(o.Step), o.Doing()
 	}
 	return PowerReport{report.Schema, s}
@@ -166,10 +244,13 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	p, s := terminal.Printer{Style: style}, r.Power
 	t := terminal.Table{{"UPS", "STATE", "CHARGE", "RUNTIME", ""}}
 	for _, u := range s.UPSes {
-		color := map[Supply]terminal.Color{Mains: terminal.Green, Battery: terminal.Yellow, Low: terminal.Red}[u.State]
+		color := map[Supply]terminal.Color{Mains: terminal.Green, Battery: terminal.Yellow, Low: terminal.Red, Off: terminal.Red}[u.State]
 		row := []string{terminal.Bold.Paint(u.Name), color.Paint(string(u.State)), "-", "-", u.Problem}
 		if u.Problem != "" {
 			row[1] = terminal.Yellow.Paint(string(u.State) + "?")
+		}
+		if u.Ignored && u.Problem == "" {
+			row[4] = "ignored until it changes"
 		}
 		if u.Charge >= 0 {
 			row[2] = fmt.Sprintf("%d%%", u.Charge)
@@ -179,10 +260,15 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 		}
 		t = append(t, row)
 	}
-	if len(s.UPSes) > 0 {
+	switch {
+	case len(s.UPSes) > 0:
 		p.Table(t)
-	} else {
-		p.Wrap("", "", "The leader has read no UPS. /usr/share/doc/keepone/power.md.gz shows how to add [power] to the cluster document.", 0)
+	case s.NoLeader:
+		p.Wrap("", "", "This node has no leader, and has read no UPS. If the other nodes are off, `keepone power on` switches them on.", 0)
+	case s.configured:
+		p.Line("The leader has not read the UPSes yet.")
+	default:
+		p.Wrap("", "", "No UPS is configured. /usr/share/doc/keepone/power.md.gz shows how to add [power] to the cluster document.", 0)
 	}
 	if len(s.Asleep) > 0 {
 		p.Line("\nAsleep to save the battery: %s.", terminal.Names(s.Asleep, "and"))
@@ -190,6 +276,9 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	if s.Text != "" {
 		p.Line("")
 		p.Wrap(map[bool]string{true: "Now:  ", false: "Last: "}[s.Step != "" || len(s.Asleep) > 0], "      ", s.Text+".", 6)
+	}
+	if s.Step == string(StepCharge) {
+		p.Line("To start without waiting: `keepone power on`.")
 	}
 	return p.Print(w)
 }

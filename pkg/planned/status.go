@@ -32,7 +32,7 @@ type RollStatus struct {
 var Status = report.Feature{
 	Fields: []report.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
 	Metrics: []report.Metric{
-		{Name: "ups_on_battery", Help: "1 if the UPS runs on its battery.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return report.Number(u.State != Mains) })},
+		{Name: "ups_on_battery", Help: "1 if the UPS runs on its battery.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return report.Number(u.LacksMains()) })},
 		{Name: "ups_charge_percent", Help: "Charge of the UPS. Missing if it does not say.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return float64(u.Charge) })},
 	},
 }
@@ -72,7 +72,9 @@ func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
 		list.Add(report.RankNotice, report.NewProblem(KindRoll, "cluster", fmt.Sprintf("a roll of %s is at %s", r.By, r.Progress()), ""))
 	}
 	power := CurrentPower(&snapshot.State)
-	if o := power.Order; o != nil {
+	if start := localStart(snapshot); start != nil {
+		list.Add(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
+	} else if o := power.Order; o != nil {
 		list.Add(report.RankServiceDown, orderProblem(o))
 	}
 	var asleep []string
@@ -84,9 +86,13 @@ func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
 		if u.Problem != "" {
 			list.Add(report.RankAtRisk, report.NewProblem("ups", "cluster", fmt.Sprintf("the UPS %s can't be read: %s", u.Name, u.Problem),
 				"check upsd and its driver: `upsc "+u.Name+"`. Until then keepone does not notice a power cut"))
+		} else if u.Ignored && power.Order == nil {
+			list.Add(report.RankAtRisk, report.NewProblem("ups", "cluster",
+				fmt.Sprintf("the UPS %s is ignored: it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.Name, u.State),
+				"check the mains, the UPS and its driver: `upsc "+u.Name+"`. If the battery really empties: `keepone power off`"))
 		}
 	}
-	if at := slices.IndexFunc(upses, func(u UPS) bool { return u.State != Mains }); at >= 0 && power.Order == nil {
+	if at := slices.IndexFunc(upses, func(u UPS) bool { return u.LacksMains() && !u.Ignored }); at >= 0 && power.Order == nil {
 		text := fmt.Sprintf("%s: %s has no mains", core.OnBattery, upses[at].Name)
 		if len(asleep) > 0 {
 			text += ". Asleep: " + terminal.Names(asleep, "and")
@@ -96,6 +102,16 @@ func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
 	} else if len(asleep) > 0 && power.Order == nil {
 		list.Add(report.RankNotice, report.NewProblem(KindPower, "cluster", "nodes have slept to save the battery: "+power.Asleep[0].Doing(), ""))
 	}
+}
+
+// localStartProblem explains why a node without a leader has not started the cluster yet.
+func localStartProblem(node core.NodeName, start *Shutdown) report.Problem {
+	if start.Step == StepCharge {
+		return report.NewProblem(KindPower, "cluster", fmt.Sprintf("the start waits for the battery: %s. %s then switches the other nodes on", start.Waits, node),
+			"to start without waiting: `keepone power on`")
+	}
+	return report.NewProblem(KindPower, "cluster", fmt.Sprintf("the other nodes are being switched on by %s: %s", node, start.Waits),
+		"wait for their boot. If a node that has only an outlet stays off: `keepone power on`")
 }
 
 func orderProblem(o *Shutdown) report.Problem {

@@ -20,7 +20,7 @@ func init() {
 	addVM("power", vmThree, planning(darkMachines))
 }
 
-const runsAgain = "the cluster runs again: it was dark for"
+const runsAgain = "the cluster is running again: it was stopped for"
 
 // addUPS returns a step that starts upsd, and adds [power] with some keys to the document.
 func (p *plant) addUPS(keys string) func() error {

@@ -185,6 +185,15 @@ type clusterParts struct{ managerParts }
 // Now implements requests.Cluster.
 func (m clusterParts) Now() core.Time { return m.d.clusterNow() }
 
+// Leader implements requests.Cluster. A member of the real Raft forgets a leader that it no longer hears.
+func (m clusterParts) Leader() core.NodeName {
+	w, l := m.d.n.w, m.d.hint
+	if l == nil || !l.alive() || !w.raft.verified(l) || (l != m.d.n && !w.net.connected(m.d.n, l)) {
+		return ""
+	}
+	return l.name
+}
+
 // Leader implements manager.Replica.
 func (m managerParts) Leader() core.NodeName {
 	if m.d.hint == nil {

@@ -74,7 +74,7 @@ func (r *raft) recover(best *node, lost []*node) {
 	for _, m := range r.w.nodes { // nodes with a newer log take this node's State as a whole
 		m.disk.stored = min(m.disk.stored, keep)
 	}
-	best.out = false
+	best.out, best.disk.dark = false, nil
 	best.startDaemon()
 	r.elect(election)
 	r.w.at(10*time.Second, func() { r.rejoin(best, lost) })

@@ -37,61 +37,6 @@ type knownLimit struct {
 
 var knownLimits = []knownLimit{
 	{
-		// A UPS that does not respond keeps its stored state "low", so the nodes switch themselves off with the mains on.
-		"silent-ups-counts-as-low", staysDark, func(w *World) bool { return w.plant.wentOffBlind },
-	},
-	{
-		// The node that wakes the others and each new leader wait five minutes each for a UPS that does not respond.
-		"silent-ups-is-awaited-twice", staysDark, func(w *World) bool {
-			return w.plant.silent && stepOf(w.order()) == planned.StepCharge
-		},
-	},
-	{
-		// An outlet is still on after its node has shut down, so the power-on succeeds without an order.
-		"outlet-does-not-wake-its-node", staysDark, func(w *World) bool {
-			return w.shape.Devices == onlyOutlets && w.anyShutDown(func(n *node) bool { return !n.pdu.isCut() })
-		},
-	},
-	{
-		// Only a leader wakes a node that sleeps to save the battery, even if the quorum needs that node.
-		"sleeper-needs-a-leader", staysDark, func(w *World) bool {
-			return !w.hasLeader() && w.anyShutDown(func(n *node) bool { return n.disk.dark == nil })
-		},
-	},
-	{
-		// A node that has missed the orderly stop does not know which nodes to switch on.
-		"running-nodes-missed-the-stop", staysDark, func(w *World) bool {
-			informed := slices.ContainsFunc(w.nodes, func(n *node) bool { return n.alive() && n.disk.dark != nil })
-			someRun := slices.ContainsFunc(w.nodes, (*node).alive)
-			return !w.hasLeader() && someRun && !informed && w.anyShutDown(func(*node) bool { return true })
-		},
-	},
-	{
-		// A daemon that restarts after the others have gone off has no quorum. It neither follows them nor wakes them.
-		"daemon-restarts-in-the-last-step", staysDark, func(w *World) bool {
-			return !w.hasLeader() && slices.ContainsFunc(w.nodes, func(n *node) bool {
-				return n.disk.dark != nil && n.keptNote != nil && n.keptNote != n.daemon
-			})
-		},
-	},
-	{
-		// The start waits ten minutes for a node that does not come back, although the others are a quorum.
-		"start-waits-for-a-lost-node", staysDark, func(w *World) bool {
-			order := w.order()
-			if order == nil || (order.Step != planned.StepWake && order.Step != planned.StepCeph) {
-				return false
-			}
-			return slices.ContainsFunc(w.nodes, func(n *node) bool { return order.Off[n.name] != "" && !w.couldRunOnMains(n) })
-		},
-	},
-	{
-		// A holder that was lost in the maintenance mode of an orderly stop is not fenced when the stop is taken back.
-		"holder-lost-in-a-stop", staysDark, func(w *World) bool {
-			g := w.raft.newest().Services[service(0)].Grant
-			return w.order() != nil && !w.order().Stops() && g != nil && !w.names[g.Node].alive()
-		},
-	},
-	{
 		// A roll keeps its node drained, even if no other node is left for the front-end after an orderly stop.
 		"roll-has-drained-the-last-candidate", staysDark, func(w *World) bool {
 			state := w.raft.newest()

@@ -7,16 +7,8 @@ import (
 
 // limitScripts has a script for each known limit.
 var limitScripts = map[string]string{
-	"silent-ups-counts-as-low":            "at 20s battery-low for 60s\nat 60s ups-silent\nrun 12m",
-	"silent-ups-is-awaited-twice":         "at 20s battery-low for 4s\nat 35s ups-silent\nrun 12m",
-	"shutdown-waits-for-a-lost-host":      "guests 2\nprefer one n1\nat 19900ms power-cut n2\nat 20s battery-low for 75s\nat 115s boot n2\nrun 3m",
+	"shutdown-waits-for-a-lost-host":      "guests 2\nprefer one n1\nat 19s battery-low for 76s\nat 20400ms power-cut n2\nat 115s boot n2\nrun 3m",
 	"start-loses-its-drivers":             "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26500ms container-dies n2\nrun 1m",
-	"outlet-does-not-wake-its-node":       "devices outlets\nat 20s battery-low for 60s\nrun 6m",
-	"sleeper-needs-a-leader":              "prefer one n1\nat 20s on-battery for 100s\nat 70s power-cut n2\nrun 7m",
-	"running-nodes-missed-the-stop":       "at 10s pause n1\nat 20s battery-low for 80s\nrun 7m",
-	"daemon-restarts-in-the-last-step":    "prefer one n2\nat 20s battery-low for 60s\nat 29s daemon-down n1 for 5s\nrun 7m",
-	"start-waits-for-a-lost-node":         "at 20s battery-low for 60s\nat 60s bmc-dead n3\nrun 6m",
-	"holder-lost-in-a-stop":               "prefer one n2\nat 10s container-stubborn n2 for 30s\nat 20s battery-low for 10s\nat 24s pause n2\nrun 6m",
 	"node-leaves-without-front-end":       "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
 	"node-leaves-with-unlisted-vms":       "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26100ms ask-snapshot one off\nat 40s ask-rollback one off\nat 60s ask-roll\nrun 70s",
 	"roll-has-drained-the-last-candidate": "witness\nprefer one n2\nat 20s ask-roll-command\nat 22s battery-low for 10s\nat 22s power-cut n2\nrun 6m",

@@ -44,7 +44,6 @@ type node struct {
 	watchdogResets   int
 	leaving          bool                       // it shuts down
 	shutDown         bool                       // keepone has shut it down, and it has not booted since
-	keptNote         *daemon                    // the run of keeponed that has noted an orderly stop in this boot
 	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
 
 	shells  program           // commands of operators
@@ -105,7 +104,6 @@ func (n *node) forget() {
 	n.clock = localClock{since: n.w.now, read: boottime.Time(10 * time.Second), ppm: n.clock.ppm}
 	n.savedLeases, n.guardConf, n.watchdogArmed, n.belied = nil, core.Timing{}, false, false
 	n.agents.n, n.shells.n, n.view, n.asked = n, n, nil, nil
-	n.keptNote = nil
 	n.leaving, n.commands = false, map[string]*planned.Result{}
 	n.kept, n.links = map[string][]byte{}, map[string]string{}
 	n.here, n.frozen, n.paused = make([]*holding, n.w.shape.Services), nil, false

@@ -166,7 +166,11 @@ func (d *daemon) rehearse(ctx context.Context, snapshots rehearsal.Snapshots, o 
 // use has an operator use keepone at a node whose daemon answers. ended gets the answer, unless the
 // daemon ends first. It returns the process that serves the call, or nil.
 func (w *World) use(method string, in any, ended func(answer any, err error)) *process {
-	n := w.answering()
+	return w.useAt(w.answering(), method, in, ended)
+}
+
+// useAt is use at a certain node, which may be nil.
+func (w *World) useAt(n *node, method string, in any, ended func(answer any, err error)) *process {
 	if n == nil {
 		w.noEffect()
 		return nil

@@ -20,12 +20,10 @@ import (
 
 // plant has what rolls and orderly stops act on.
 type plant struct {
-	ups       nut.Reading
-	silent    bool
+	ups       upsModel
 	noOut     map[string]bool // by OSD
 	ran       map[string]bool // commands of rolls, by node and name
 	chargedBy time.Duration   // shortly after the battery is full again
-	cutsSoon  bool            // the UPS has been told to cut its outlets
 	planWatch
 }
 
@@ -33,10 +31,6 @@ const (
 	commandTakes  = 4 * time.Second
 	shutdownTakes = 3 * time.Second // after the services have stopped
 	rebootTakes   = 10 * time.Second
-	chargeTakes   = 15 * time.Second // from low to enough for a start
-	fullCharge    = 100
-	// upsDelay is ups.delay.shutdown: the UPS cuts its outlets so long after the command.
-	upsDelay = 20 * time.Second
 )
 
 // planCommands need a cluster with `plans`.
@@ -47,10 +41,12 @@ var planCommands = []command{
 	{name: "ask-power-drill", begin: operates(planned.MethodPowerOff, planned.PowerOff{Drill: true})},
 	{name: "on-battery", begin: withoutMains(nut.Reading{OnBattery: true, Charge: 80})},
 	{name: "battery-low", begin: withoutMains(nut.Reading{OnBattery: true, Low: true, Charge: 10})},
-	{name: "ups-silent", begin: func(w *World, _ *node, _ Act) func() { w.plant.silent = true; return func() { w.plant.silent = false } }},
+	{name: "ups-silent", begin: upsIsSilent},
+	{name: "ups-stuck", begin: upsIsStuck},
+	{name: "ups-shutdown-flag", begin: upsHasShutdownFlag},
 	{name: "ask-roll-resume", begin: operates(planned.MethodResumeRoll, planned.ResumeRoll{})},
 	{name: "ask-roll-stop", begin: operates(planned.MethodStopRoll, struct{}{})},
-	{name: "ask-power-on", begin: operates(planned.MethodPowerOn, struct{}{})},
+	{name: "ask-power-on", begin: askPowerOn},
 }
 
 // beginPlans is how many of planCommands begin a plan.
@@ -60,27 +56,16 @@ func operates(method string, in any) func(*World, *node, Act) func() {
 	return func(w *World, _ *node, _ Act) func() { w.use(method, in, nothing); return nil }
 }
 
-// withoutMains lets the first node boot when the mains return to a cluster that is off.
-func withoutMains(r nut.Reading) func(*World, *node, Act) func() {
-	return func(w *World, _ *node, a Act) func() {
-		w.plant.ups = r
-		w.plant.chargedBy = w.now + a.For + chargeTakes + 2*time.Second
-		return func() {
-			w.plant.ups = nut.Reading{Charge: r.Charge}
-			w.at(chargeTakes, func() {
-				if !w.plant.ups.OnBattery {
-					w.plant.ups.Charge = fullCharge
-				}
-			})
-			switch {
-			case w.plant.cutsSoon:
-			case !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power }):
-				w.nodes[0].boot()
-			case !slices.ContainsFunc(w.nodes, func(n *node) bool { return n.power && !n.leaving }):
-				w.at(upsDelay, w.nodes[0].boot) // no firmware sees its power return, so a person has to do it
-			}
+// askPowerOn also uses a node that has had no leader since its boot.
+func askPowerOn(w *World, _ *node, _ Act) func() {
+	at := w.answering()
+	for _, n := range w.nodes {
+		if at == nil && n.answers() && n.daemon != nil {
+			at = n
 		}
 	}
+	w.useAt(at, planned.MethodPowerOn, struct{}{}, nothing)
+	return nil
 }
 
 // drawPlan draws a plan that begins before the other faults, and often a second one in its middle.
@@ -88,8 +73,8 @@ func drawPlan(rng *rand.Rand, shape Shape) []Act {
 	first := drawAct(rng, shape, planCommands[rng.IntN(beginPlans)])
 	first.At, first.For = first.At/10, 4*first.For
 	acts := []Act{first}
-	if rng.IntN(3) == 0 { // something does not come back
-		lasting := drawAct(rng, shape, commandOf([]string{"ups-silent", "bmc-dead", "pause"}[rng.IntN(3)]))
+	if rng.IntN(2) == 0 { // something does not come back
+		lasting := drawAct(rng, shape, commandOf([]string{"ups-silent", "ups-stuck", "ups-shutdown-flag", "bmc-dead", "pause"}[rng.IntN(5)]))
 		lasting.At, lasting.For = 4*lasting.At, 0
 		acts = append(acts, lasting)
 	}
@@ -104,9 +89,13 @@ func drawPlan(rng *rand.Rand, shape Shape) []Act {
 	return acts
 }
 
-// powerSpec lets every node but the first one sleep.
-func powerSpec(nodes []core.NodeSpec) *core.PowerSpec {
+// powerSpec lets every node but the first one sleep. In a script a low battery counts at once, so that the script can aim
+// at one step of the shutdown.
+func powerSpec(nodes []core.NodeSpec, shape Shape) *core.PowerSpec {
 	p := &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "ups", Address: "nut", User: "keepone"}}, ShedAfter: 20 * time.Second, LowBelow: 25, StartAbove: 50, GuestsLimit: time.Minute}
+	if shape.Seed == 0 {
+		p.LowDelay = time.Nanosecond
+	}
 	for _, n := range slices.Backward(nodes[1:]) {
 		p.Shed = append(p.Shed, n.Name)
 	}
@@ -119,7 +108,7 @@ func (d *daemon) startSteward() {
 	s := &steward.Steward{
 		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
-		PowerOn: d.devices.power.On,
+		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown,
 	}
 	s.Handle()
 	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })
@@ -168,37 +157,14 @@ func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response
 type machine struct{ n *node }
 
 func (m machine) Keep(text []byte) error {
-	m.n.disk.dark, m.n.keptNote = text, m.n.daemon
+	if m.n.wrong.diskFull {
+		return errors.New("no space left on device")
+	}
+	m.n.disk.dark = text
 	return nil
 }
 
 func (m machine) Kept() []byte { return m.n.disk.dark }
-
-func (m machine) Read(context.Context, core.UPSSpec) (nut.Reading, error) {
-	if m.n.w.plant.silent {
-		return nut.Reading{}, errors.New("upsd does not answer in time")
-	}
-	return m.n.w.plant.ups, nil
-}
-
-// CutAndReturn cuts the power of all nodes after a delay. The first one boots as soon as there are mains.
-func (m machine) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
-	w := m.n.w
-	if _, err := m.Read(ctx, ups); err != nil {
-		return err
-	}
-	w.plant.cutsSoon = true
-	w.at(upsDelay, func() {
-		w.plant.cutsSoon = false
-		for _, n := range w.nodes {
-			n.cut()
-		}
-		if !w.plant.ups.OnBattery {
-			w.nodes[0].boot()
-		}
-	})
-	return nil
-}
 
 func (m machine) Run(_ context.Context, name string, _ []string, _ time.Duration) *planned.Result {
 	n, w := m.n, m.n.w

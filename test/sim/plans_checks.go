@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
-// keepone has to switch on what it has switched off. The operator boots such a node only after `keepone power off`,
-// after `keepone recover`, and after a known limit.
+// keepone has to switch on what it has switched off. The operator boots such a node only if no node has power and
+// none would boot, after `keepone recover`, and after a known limit.
 
 const (
 	// darkBound is how long the front-end may stay down when the mains are back and the battery is charged. It races the
@@ -19,13 +19,16 @@ const (
 	darkBound = 4 * time.Minute
 	// silentUPSWait is how much longer a start waits for a UPS that does not respond.
 	silentUPSWait = 5 * time.Minute
+	// stuckUPSWait is that for a UPS whose reading does not change, and stayedOnWait for either if no node has booted.
+	stuckUPSWait = 20 * time.Minute
+	stayedOnWait = 30 * time.Minute
 )
 
 // planWatch is what the checks remember about rolls and orderly stops.
 type planWatch struct {
 	darkSince     time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
 	rescued       bool          // a known limit has struck in this episode, so the operator boots every node
-	wentOffBlind  bool          // a node has shut down with the mains on, while the UPS did not respond
+	upsWait       time.Duration // the longest wait that the UPS has justified since darkSince
 	leftBlind     bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
 	leftUnlisted  bool          // a VM ran at that moment, and the database did not list it as active
 	stoppedBlind  bool          // the front-end did not run when the orderly stop was to shut the VMs down
@@ -47,12 +50,13 @@ func (w *World) awaitsMains() bool {
 	return w.plant.chargedBy > w.now
 }
 
-// checkDarkness checks that a cluster which keepone has stopped comes back with the mains.
+// checkDarkness checks that a cluster which keepone has stopped comes back with the mains (I9).
 func (w *World) checkDarkness() {
-	bound := darkBound
-	if w.plant.silent {
-		bound += silentUPSWait
+	if w.plant.darkSince == 0 {
+		w.plant.upsWait = 0
 	}
+	w.plant.upsWait = max(w.plant.upsWait, w.upsWait())
+	bound := darkBound + w.plant.upsWait
 	if !w.hasLasted(&w.plant.darkSince, w.isDarkOnMains(), bound) {
 		return
 	}
@@ -63,9 +67,26 @@ func (w *World) checkDarkness() {
 	}
 }
 
+// upsWait returns how long docs/power.md lets a start wait for the UPS as it is now.
+func (w *World) upsWait() time.Duration {
+	u, order := w.plant.ups, w.order()
+	hasBooted := order != nil && slices.ContainsFunc(w.nodes, func(n *node) bool {
+		return n.alive() && order.Off[n.name] != "" && order.Off[n.name] != n.life
+	})
+	switch {
+	case !u.silent && u.stuckAt == nil:
+		return 0
+	case !hasBooted:
+		return stayedOnWait
+	case u.stuckAt != nil:
+		return stuckUPSWait
+	}
+	return silentUPSWait
+}
+
 // isDarkOnMains reports whether the front-end is down only because keepone has stopped it or has shut nodes down.
 func (w *World) isDarkOnMains() bool {
-	onMains := !w.plant.ups.OnBattery && w.plant.ups.Charge == fullCharge
+	onMains := w.plant.ups.hasCharge()
 	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
 	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
 	isExcused := w.plant.rescued || isRecovering || w.ceph.images[0].needsOperator() || !w.faults.onlyHarmless()
@@ -108,8 +129,7 @@ func (w *World) quorumOnMains() bool {
 			return false
 		}
 	}
-	allShutDown := !slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.shutDown })
-	return usable > len(w.raft.voters)/2 && (allShutDown || slices.ContainsFunc(w.nodes, (*node).alive))
+	return usable > len(w.raft.voters)/2 && (w.plant.ups.cutsSoon || slices.ContainsFunc(w.nodes, (*node).alive))
 }
 
 func (w *World) couldRunOnMains(n *node) bool {
@@ -183,8 +203,9 @@ func migratesGuests(s *core.State, p planned.Power) bool {
 // checkShutdown checks a node that keepone is about to shut down or reboot.
 func (w *World) checkShutdown(n *node) {
 	order := w.order()
-	if w.plant.silent && !w.plant.ups.OnBattery {
-		w.plant.wentOffBlind = true
+	isLast := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && m.power && !m.leaving })
+	if order != nil && order.By == "" && isLast && !w.plant.ups.cutsSoon && w.faults.onlyHarmless() {
+		w.checks.breaks("keepone shuts the last node %s down, and the UPS will not make a node boot", n.name)
 	}
 	if order == nil && !w.keepsQuorumWithout(n) && !w.excuses(costsQuorum) {
 		w.checks.breaks("keepone shuts %s down, and the nodes that it leaves on are no quorum", n.name)
@@ -224,9 +245,13 @@ func (w *World) bootByHand(n *node) {
 		return
 	}
 	order := w.order()
-	firstAfterPowerOff := order != nil && order.By != "" && order.Off[n.name] != "" &&
-		!slices.ContainsFunc(w.nodes, func(m *node) bool { return m.power && order.Off[m.name] != "" })
-	if firstAfterPowerOff {
+	if order == nil || order.Off[n.name] == "" || w.plant.ups.cutsSoon {
+		return
+	}
+	// After `keepone power off` that is the operator's task. In an outage the last node has failed before it could tell the
+	// UPS, which checkShutdown allows only after a harmful fault.
+	isFirst := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m.power && (order.By == "" || order.Off[m.name] != "") })
+	if isFirst {
 		n.boot()
 	}
 }

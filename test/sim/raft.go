@@ -43,7 +43,7 @@ type disk struct {
 	stored uint64 // index up to which the log has every committed entry
 	lazy   bool   // fsync does nothing: a power cut loses the newest entries
 	torn   bool   // a power cut damages the newest entry
-	dark   []byte // the note of an orderly stop
+	dark   []byte // the boot record
 }
 
 // lose loses the entries that a power cut costs.

@@ -52,7 +52,7 @@ func New(shape Shape, verbose bool) *World {
 	}
 	spec := makeSpec(shape)
 	w.document = spec
-	w.plant = plant{ups: nut.Reading{Charge: fullCharge}, noOut: map[string]bool{}, ran: map[string]bool{}}
+	w.plant = plant{ups: upsModel{truth: nut.Reading{Charge: fullCharge}}, noOut: map[string]bool{}, ran: map[string]bool{}}
 	w.journal = journal{serving: make([]string, shape.Services), closed: shape.Seed > 0 && !verbose}
 	w.net, w.ceph, w.checks, w.faults = newNetwork(w), newCeph(w), newChecks(w), newFaultSet()
 	for i := range spec.Nodes {

@@ -43,7 +43,7 @@ func makeSpec(shape Shape) core.Spec {
 		})
 	}
 	if spec.Hosts = hostSpecs(shape); shape.Plans {
-		spec.Power = powerSpec(spec.Nodes)
+		spec.Power = powerSpec(spec.Nodes, shape)
 	}
 	for i := range shape.listed() {
 		spec.Services = append(spec.Services, makeService(shape, i))

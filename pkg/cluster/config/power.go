@@ -18,6 +18,7 @@ const (
 	defaultLowBelow    = 25
 	defaultStartAbove  = 50
 	defaultGuestsLimit = 2 * time.Minute
+	maxLowDelay        = 2 * time.Minute
 )
 
 // upsWord matches the names and users that the protocol of upsd takes without quotes.
@@ -38,7 +39,11 @@ func readBatteries(root section) powerPart {
 	p := powerPart{at: s, upses: s.list("ups"), PowerSpec: &core.PowerSpec{
 		Shed: nodeNamesOf(s, "shed"), ShedAfter: s.duration("shed_after", defaultShedAfter), GuestsLimit: s.duration("guests_limit", defaultGuestsLimit),
 		LowBelow: s.number("low_below", defaultLowBelow, 0, 95), StartAbove: s.number("start_above", defaultStartAbove, 0, 99),
+		LowAfter: s.duration("low_after", 0), LowRuntime: s.duration("low_runtime", 0), LowDelay: s.duration("low_delay", 0),
 	}}
+	if p.LowDelay == core.DefaultLowDelay {
+		p.LowDelay = 0 // the default needs no level
+	}
 	for _, at := range p.upses {
 		ups := core.UPSSpec{
 			Name: at.required("name", "ups"), Address: at.required("address", "10.0.0.250"), Nodes: nodeNamesOf(at, "nodes"),
@@ -69,6 +74,9 @@ func checkBatteries(r *reader, doc document, opts Options) {
 		doc.root.problem("power", `[power] can't be used with manager = "pacemaker": leave it out, and let upsmon shut the nodes down`)
 	case len(p.UPSes) == 0 || len(p.UPSes) > maxUPSes:
 		doc.root.problem("power", fmt.Sprintf("[power] needs 1 to %d [[power.ups]]", maxUPSes))
+	case p.LowDelay > maxLowDelay:
+		p.at.problem("low_delay", fmt.Sprintf("power.low_delay is %s: it must be at most %s, because a low battery lasts only minutes",
+			FormatDuration(p.LowDelay), FormatDuration(maxLowDelay)))
 	case p.StartAbove < p.LowBelow:
 		p.at.problem("start_above", fmt.Sprintf("power.start_above is %d, and low_below %d: the cluster would start with a battery that is low", p.StartAbove, p.LowBelow))
 	}
@@ -115,6 +123,13 @@ func (w *documentWriter) batteries(p *core.PowerSpec) {
 	w.texts("shed", texts(p.Shed))
 	w.duration("shed_after", p.ShedAfter)
 	w.line("low_below = %d\nstart_above = %d", p.LowBelow, p.StartAbove)
+	if p.LowAfter != 0 {
+		w.duration("low_after", p.LowAfter)
+	}
+	if p.LowRuntime != 0 {
+		w.duration("low_runtime", p.LowRuntime)
+	}
+	w.duration("low_delay", p.EffectiveLowDelay())
 	w.duration("guests_limit", p.GuestsLimit)
 	for _, ups := range p.UPSes {
 		w.line("[[power.ups]]")
@@ -150,6 +165,16 @@ func (d *differ) batteries(old, changed *core.PowerSpec) {
 	d.value("power: shed", was.Shed, is.Shed, EffectAtOnce, "")
 	d.value("power: shed_after", FormatDuration(was.ShedAfter), FormatDuration(is.ShedAfter), EffectAtOnce, "")
 	d.value("power: low_below", was.LowBelow, is.LowBelow, EffectAtOnce, "")
+	d.value("power: low_after", durationOrNone(was.LowAfter), durationOrNone(is.LowAfter), EffectAtOnce, "")
+	d.value("power: low_runtime", durationOrNone(was.LowRuntime), durationOrNone(is.LowRuntime), EffectAtOnce, "")
+	d.value("power: low_delay", FormatDuration(was.EffectiveLowDelay()), FormatDuration(is.EffectiveLowDelay()), EffectAtOnce, "")
 	d.value("power: start_above", was.StartAbove, is.StartAbove, EffectAtOnce, "")
 	d.value("power: guests_limit", FormatDuration(was.GuestsLimit), FormatDuration(is.GuestsLimit), EffectAtOnce, "")
+}
+
+func durationOrNone(d time.Duration) string {
+	if d == 0 {
+		return "none"
+	}
+	return FormatDuration(d)
 }

@@ -92,8 +92,11 @@ var documentReference = []tableReference{
 	{"power", []keyReference{
 		{"ups", kindTables, isRequired, "", "", "One `[[power.ups]]` for each UPS, at most 8. See [power.md](power.md)"},
 		{"shed", kindTexts, isNone, "", `["n4", "n5"]`, "Nodes that may be switched off on battery, in this order. Each needs a BMC, a fence device or `wake_on_lan`"},
-		{"shed_after", kindDuration, `"5m"`, "", `"1m"`, "Time on battery after which they are"},
+		{"shed_after", kindDuration, `"5m"`, "", `"1m"`, "Time on battery before the `shed` nodes shut down"},
 		{"low_below", kindNumber, "25", "per cent", "40", "With less charge a battery is low, also if its UPS does not say so. 0: only the UPS decides"},
+		{"low_after", kindDuration, isNone, "", `"10m"`, "Time on battery after which a battery counts as low. For a UPS that reports no charge"},
+		{"low_runtime", kindDuration, isNone, "", `"8m"`, "A battery counts as low if its UPS reports less remaining runtime"},
+		{"low_delay", kindDuration, `"5s"`, "", `"20s"`, "How long a UPS must report a low battery before that counts. At most 2 minutes"},
 		{"start_above", kindNumber, "50", "per cent", "80", "Charge that a start needs after the power is back. At least `low_below`"},
 		{"guests_limit", kindDuration, `"2m"`, "", `"5m"`, "Time for the virtual machines to shut down. The rest is then powered off"},
 	}},

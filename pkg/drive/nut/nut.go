@@ -16,9 +16,16 @@ import (
 // Reading is what a UPS reports.
 type Reading struct {
 	OnBattery bool
-	Low       bool // by the UPS's own limit, or because upsmon has ordered a shutdown
+	Low       bool // by the UPS's own threshold, while the battery discharges
 	Charge    int  // per cent; -1: it does not say
 	Runtime   int  // seconds; -1: it does not say
+
+	// Discharging means that the battery discharges although the UPS reports mains. Some models do that in an outage.
+	Discharging bool
+	// Off means that the outlets have no power.
+	Off bool
+	// ForcedShutdown means that a upsmon has requested a shutdown. upsd keeps this flag until it is restarted.
+	ForcedShutdown bool
 }
 
 // refusal is an answer that begins with ERR.
@@ -91,17 +98,33 @@ func (s session) number(ups, name string) (int, error) {
 	return -1, err
 }
 
-// Read returns the state of a UPS. During its own calibration a UPS runs on battery, and counts as on mains.
+// parseStatus returns the flags of ups.status. During its own calibration a UPS runs on battery, and counts as on mains.
+func parseStatus(status string) (Reading, error) {
+	flags := strings.Fields(status)
+	has := func(flag string) bool { return slices.Contains(flags, flag) }
+	if !slices.ContainsFunc([]string{"OL", "OB", "BYPASS", "OFF", "FSD"}, has) {
+		return Reading{}, fmt.Errorf("the UPS reports %.40q, which is neither on mains nor on battery", status)
+	}
+	r := Reading{ForcedShutdown: has("FSD")}
+	if has("CAL") {
+		return r, nil
+	}
+	r.OnBattery = has("OB")
+	r.Discharging = has("DISCHRG") && !r.OnBattery
+	r.Low = has("LB") && (r.OnBattery || r.Discharging)
+	r.Off = has("OFF") && !has("BYPASS")
+	return r, nil
+}
+
+// Read returns the state of a UPS.
 func Read(ctx context.Context, address, ups string) (r Reading, err error) {
 	err = talk(ctx, address, func(s session) error {
 		status, err := s.get(ups, "ups.status")
 		if err != nil {
 			return err
 		}
-		has := func(flag string) bool { return slices.Contains(strings.Fields(status), flag) }
-		r.OnBattery = has("OB") && !has("CAL") || has("FSD")
-		if r.Low = r.OnBattery && has("LB") || has("FSD"); !r.OnBattery && !has("OL") && !has("OB") && !has("BYPASS") {
-			return fmt.Errorf("the UPS reports %.40q, which is neither on mains nor on battery", status)
+		if r, err = parseStatus(status); err != nil {
+			return err
 		}
 		if r.Charge, err = s.number(ups, "battery.charge"); err != nil {
 			return err

@@ -36,7 +36,10 @@ func serve(t *testing.T, answers map[string]string) string {
 
 func TestRead(t *testing.T) {
 	for status, want := range map[string]Reading{
-		"OL CHRG": {}, "OL LB": {}, "OB CAL": {}, "BYPASS": {}, "OB DISCHRG": {OnBattery: true}, "OB LB": {OnBattery: true, Low: true}, "FSD OL": {OnBattery: true, Low: true},
+		"OL CHRG": {}, "OL LB": {}, "OB CAL": {}, "BYPASS": {}, "OB DISCHRG": {OnBattery: true}, "OB LB": {OnBattery: true, Low: true},
+		"FSD OL": {ForcedShutdown: true}, "FSD OB LB": {OnBattery: true, Low: true, ForcedShutdown: true},
+		"OFF": {Off: true}, "OL OFF": {Off: true}, "OL OFF BYPASS": {}, "OL OFF CAL": {},
+		"OL DISCHRG": {Discharging: true}, "OL DISCHRG LB": {Discharging: true, Low: true}, "OL DISCHRG LB CAL": {},
 	} {
 		got, err := Read(t.Context(), serve(t, map[string]string{
 			"GET VAR u ups.status": `VAR u ups.status "` + status + `"`, "GET VAR u battery.charge": `VAR u battery.charge "41.5"`, "GET VAR u battery.runtime": "ERR VAR-NOT-SUPPORTED",

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/roll"
 )
 
-// DarkFile is in the data directory from an orderly stop until the cluster has a leader again.
+// DarkFile is the boot record in the data directory. With it a node that has no quorum switches the other nodes on.
 const DarkFile = "dark.json"
 
 // machine implements Machine.

@@ -46,8 +46,11 @@ type Steward struct {
 	AskCeph func(context.Context, worker.Request) (worker.Response, error)
 	// PowerOn switches a node on. known has the nodes if State may not have them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
-	Machine Machine
-	UPSes   UPSes
+	// PowerOnAfterShutdown is PowerOn for a node that is known to have shut down. It may switch the node's outlets off
+	// and on. If it is nil, PowerOn is used.
+	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
+	Machine              Machine
+	UPSes                UPSes
 
 	once  sync.Once
 	roll  *roll.Controller
@@ -58,7 +61,8 @@ type Steward struct {
 func Register(d *feature.Daemon) {
 	s := &Steward{
 		Server: d.Requests, Boot: d.BootID, Leads: d.Leads, View: d.View, AskCeph: d.AskCeph, PowerOn: d.Power.On, UPSes: upsd{d.Keys.Unseal},
-		Machine: machine{Runner: roll.NewRunner(d.File.RunDir, d.File.DataDir), data: d.File.DataDir},
+		PowerOnAfterShutdown: d.Power.OnAfterShutdown,
+		Machine:              machine{Runner: roll.NewRunner(d.File.RunDir, d.File.DataDir), data: d.File.DataDir},
 	}
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
@@ -70,7 +74,7 @@ func (s *Steward) connect() {
 	s.once.Do(func() {
 		d := &daemon.Daemon{Server: s.Server, Boot: s.Boot, Leads: s.Leads, View: s.View, AskCeph: s.AskCeph}
 		s.roll = &roll.Controller{Daemon: d, Machine: s.Machine}
-		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn}
+		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn, PowerOnAfterShutdown: s.PowerOnAfterShutdown}
 	})
 }
 

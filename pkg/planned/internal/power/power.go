@@ -1,9 +1,18 @@
 // Package power reads the UPSes, lets nodes sleep on battery, shuts the cluster down, and starts it again.
+//
+// Each daemon runs three loops:
+//
+//   - watchUPSes reads the UPSes (ups.go).
+//   - lead runs on the leader. It records the readings (supply.go), and takes the steps of a sleep (shed.go) or of the
+//     shutdown (steps.go).
+//   - Wake does what a node has to do without a quorum. It keeps the boot record (bootrecord.go), switches this node off
+//     (poweroff.go), and switches the other nodes on (wake.go).
 package power
 
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -12,6 +21,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
+
+// powerActor is the name under which the plan makes its requests.
+const powerActor = "keepone's power plan"
 
 // Machine is the machine of this node.
 type Machine interface {
@@ -35,10 +47,16 @@ type Controller struct {
 	UPSes   UPSes
 	// PowerOn switches a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
+	// PowerOnAfterShutdown may also switch the node's outlets off and on. It may be nil.
+	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 
 	mu       sync.Mutex
-	readings []reading // of the leader
-	forced   bool      // an operator does not want to wait for the charge
+	record   bootRecord
+	readings []reading
+	powerOns map[core.NodeName]*powerOnState
+	start    *planned.LocalStart // nil unless this node starts the cluster without a leader
+	forcedBy string              // who has run `keepone power on` here without a leader
+	forcedAt time.Time
 }
 
 // Handle registers the requests.
@@ -49,10 +67,16 @@ func (s *Controller) Handle() {
 
 // Loops returns the loops that run once State is current. Wake runs from the start.
 func (s *Controller) Loops() []func(context.Context) {
-	return []func(context.Context){s.While(hasWork, s.readUPSes), s.While(hasWork, s.leadPower), s.While(hasWork, s.goDark)}
+	return []func(context.Context){s.While(hasWork, s.lead)}
 }
 
+// hasWork reports whether the leader has something to do. The row may outlast [power].
 func hasWork(state *core.State) bool {
 	p := planned.CurrentPower(state)
-	return state.Spec.Power != nil || p.Order != nil || len(p.Asleep) > 0
+	return state.Spec.Power != nil || p.Order != nil || len(p.Asleep) > 0 || len(p.UPSes) > 0
+}
+
+// hasLeader reports whether this node's State follows that of a leader.
+func (s *Controller) hasLeader() bool {
+	return s.IsCurrent() && s.Cluster.Leader() != ""
 }

@@ -1,178 +1,133 @@
 package power
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/planned"
-	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// What a node does by itself while the cluster goes off and comes back. It has no quorum then.
+// This file switches this node off in the last step of a shutdown. I9: a node boots only when its power returns, so one
+// node stays on unless that is going to happen.
 
 const (
-	// followLimit is how long one of the last nodes waits for those before it.
-	followLimit = time.Minute
-	wakeEvery   = 5 * time.Second
-	// wakeLimit ends the attempts to switch the others on, if they never make a quorum.
-	wakeLimit = time.Hour
+	// followTimeout is how long one of the last nodes waits for those before it.
+	followTimeout = time.Minute
+	// leaderTimeout is how long a daemon that has started or resumed in this step waits for the leader's State.
+	leaderTimeout = 15 * time.Second
 )
 
-// darkness is what a node keeps on its disk before it goes off: after its boot it has no State.
-type darkness struct {
-	Version int
-	Boot    core.BootID
-	Stays   bool            // the mains came back before this node went off, so it starts the others
-	Nodes   []core.NodeSpec // that went off with it
-	Power   *core.PowerSpec `json:",omitempty"` // nil: a start does not wait for a battery
+// offState is how far this node is in the step off.
+type offState struct {
+	began time.Time
+	stays bool
 }
 
-func (s *Controller) darkness() (d darkness, kept bool) {
-	return d, json.Unmarshal(s.Machine.Kept(), &d) == nil && d.Version == 1
-}
-
-func (s *Controller) keep(d darkness) {
-	d.Version = 1
-	text, err := json.Marshal(d)
-	if err == nil {
-		err = s.Machine.Keep(text)
+// takeTurn switches this node off when it is its turn, or lets it stay on.
+func (n *node) takeTurn(ctx context.Context, state *core.State, record bootRecord) {
+	if n.off.began.IsZero() {
+		n.off.began = n.polled
+		n.hasBooted = false
+		n.wake = wakeState{}
 	}
-	if err != nil {
-		s.Log.Warn("this node will not switch the others on after its next boot", "err", err)
+	shutdown := record.Shutdown
+	switch {
+	case n.forcer() != "":
+		n.stayOn("an operator has requested the start")
+	case !n.isInformed() && n.leaderless() < leaderTimeout:
+	case !n.isInformed() && !shutdown.ByOperator: // the shutdown may be long over, and the UPS may feed a cluster that runs
+		n.stayOn("it does not know whether the shutdown is over")
+	case n.awaitsOthers(state, shutdown):
+	case shutdown.ByOperator || record.Power == nil:
+		n.switchOff(ctx)
+	default:
+		n.switchOffOnBattery(ctx, state, record)
 	}
 }
 
-func (s *Controller) isForced() (forced bool) {
-	s.locked(func() { forced = s.forced })
-	return forced
-}
-
-// goDark switches this node off if State says so for this boot.
-func (s *Controller) goDark(ctx context.Context, state *core.State) {
-	p := planned.CurrentPower(state)
-	sleeps := slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool {
-		return a.Node == s.Node && a.Step == planned.StepOff && a.Boot == s.Boot
-	})
-	o := p.Order
-	switch d, kept := s.darkness(); {
-	case o == nil:
-		if s.locked(func() { s.forced = false }); sleeps {
-			s.switchOff(ctx)
+// awaitsOthers reports whether a node that goes off before this one is still on.
+func (n *node) awaitsOthers(state *core.State, shutdown *shutdownRecord) bool {
+	turn := slices.Index(shutdown.Last, n.Node)
+	if n.polled.Sub(n.off.began) >= followTimeout {
+		return false
+	}
+	view := n.View(*state)
+	for name := range shutdown.Off {
+		if slices.Index(shutdown.Last, name) < turn && isStillOn(view, name, shutdown.Off) {
+			return true
 		}
-	case o.Off[s.Node] != s.Boot:
-	case o.Step == planned.StepOff && (!kept || d.Boot != s.Boot || !d.Stays):
-		s.followOrder(ctx, state, o)
-	case !o.Stops(), o.Step == planned.StepOff && len(o.Off) == 1: // the order would wait for another node's boot
-		delete(o.Off, s.Node) // it has stayed on
-		daemon.Put(ctx, s.Daemon, state, planned.PowerTable, p, core.Event{})
 	}
+	return false
 }
 
-func (s *Controller) switchOff(ctx context.Context) {
-	s.Log.Info("this node switches itself off")
-	if err := s.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
-		s.Log.Error("this node does not switch itself off", "err", err)
-		_ = clock.Pause(ctx, wakeEvery)
+// isLast reports whether no node that is still on goes off after this one.
+func (n *node) isLast(state *core.State, shutdown *shutdownRecord) bool {
+	turn := slices.Index(shutdown.Last, n.Node)
+	view := n.View(*state)
+	return !slices.ContainsFunc(shutdown.Last[turn+1:], func(name core.NodeName) bool { return isStillOn(view, name, shutdown.Off) })
+}
+
+func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record bootRecord) {
+	readings := n.read(ctx, record.Power, nil)
+	own := feeding(readings, n.Node)
+	if len(own) == 0 || slices.ContainsFunc(own, reading.keepsFeeding) {
+		n.stayOn("it has mains")
 		return
 	}
-	_ = clock.Pause(ctx, offLimit) // this daemon ends before that
-}
-
-// followOrder waits for this node's turn, and switches it off. The last node stays on if the mains are back: no
-// power cut would make any node boot then.
-func (s *Controller) followOrder(ctx context.Context, state *core.State, o *planned.Shutdown) {
-	d := darkness{Boot: s.Boot}
-	if o.By == "" {
-		d.Power = state.Spec.Power
-	}
-	for _, node := range state.Spec.Nodes {
-		if _, off := o.Off[node.Name]; off {
-			d.Nodes = append(d.Nodes, node)
-		}
-	}
-	s.keep(d)
-	turn := slices.Index(o.Last, s.Node)
-	for began := clock.Now(ctx); turn >= 0 && clock.Since(ctx, began) < followLimit; {
-		view := s.View(*state)
-		if !slices.ContainsFunc(slices.Collect(maps.Keys(o.Off)), func(name core.NodeName) bool {
-			return slices.Index(o.Last, name) < turn && view.Nodes[name].Live == core.LiveOnline && view.Nodes[name].BootID == o.Off[name]
-		}) {
-			break
-		}
-		if clock.Pause(ctx, daemon.PollInterval/4) != nil {
-			return
-		}
-	}
-	if now := s.Cluster.State(); !s.isOff(&now) {
+	if n.isOverruled(state) {
 		return
 	}
-	if turn == len(o.Last)-1 && d.Power != nil {
-		readings := s.read(ctx, d.Power, nil)
-		if d.Stays = !slices.ContainsFunc(readings, func(r reading) bool { return r.State != planned.Mains }); d.Stays {
-			s.keep(d)
-			return
-		}
-		s.cutAndReturn(ctx, readings)
+	if n.isLast(state, record.Shutdown) && !n.cutAndReturn(ctx, readings) {
+		n.stayOn("its UPS will not cut the outlets, so no node would boot if the mains returned before the battery is empty")
+		return
 	}
-	s.switchOff(ctx)
+	n.switchOff(ctx)
 }
 
-// isOff reports whether the order has the nodes switched off.
-func (s *Controller) isOff(state *core.State) bool {
-	o := planned.CurrentPower(state).Order
-	return o != nil && o.Step == planned.StepOff
+// isOverruled reports whether something has changed since this round began. The next round then decides again.
+func (n *node) isOverruled(state *core.State) bool {
+	return n.forcer() != "" || n.Cluster.State().TablesVersion != state.TablesVersion
 }
 
-// cutAndReturn has each UPS on battery cut its outlets. So the nodes boot when the mains return, also if that is
-// before the battery is empty.
-func (s *Controller) cutAndReturn(ctx context.Context, readings []reading) {
+// keepsFeeding reports whether the UPS has mains, and no upsmon is about to cut its outlets.
+func (r reading) keepsFeeding() bool {
+	return r.state == planned.Mains && !r.values.ForcedShutdown
+}
+
+// cutAndReturn has each UPS without mains cut its outlets, so that the nodes boot when the mains return. It returns false
+// if that has failed for a UPS of this node. A UPS without a user is left to its operator.
+func (n *node) cutAndReturn(ctx context.Context, readings []reading) bool {
+	succeeded := true
 	for _, r := range readings {
-		if r.spec.User == "" || r.State == planned.Mains {
+		isNeeded := r.spec.Feeds(n.Node) || r.responds() // a silent UPS of other nodes may have mains, and a node that has stayed on
+		if r.spec.User == "" || r.keepsFeeding() || r.state == planned.Off || !isNeeded {
 			continue
 		}
-		limited, cancel := clock.WithTimeout(ctx, readLimit)
-		if err := s.UPSes.CutAndReturn(limited, r.spec); err != nil {
-			s.Log.Warn("the UPS will not cut its outlets", "ups", r.Name, "err", err)
-		}
+		limited, cancel := clock.WithTimeout(ctx, readTimeout)
+		err := n.UPSes.CutAndReturn(limited, r.spec)
 		cancel()
+		if err != nil {
+			n.Log.Warn("the UPS will not cut its outlets", "ups", r.name(), "err", err)
+			succeeded = succeeded && !r.spec.Feeds(n.Node)
+		}
 	}
+	return succeeded
 }
 
-// Wake switches the other nodes on if this one has booted after an orderly stop, or has stayed on. The leader
-// goes on as soon as there is one.
-func (s *Controller) Wake(ctx context.Context) {
-	var readings []reading
-	var began time.Time
-	for ; ctx.Err() == nil; _ = clock.Pause(ctx, wakeEvery) {
-		state, changed := s.Cluster.Watch()
-		d, kept := s.darkness()
-		switch {
-		case !kept:
-			if readings, began = nil, (time.Time{}); !s.isOff(&state) {
-				_, _ = clock.Wait(ctx, clock.Ever, changed)
-			}
-		case s.IsCurrent() && !s.isOff(&state), !began.IsZero() && clock.Since(ctx, began) > wakeLimit:
-			if err := s.Machine.Keep(nil); err != nil {
-				s.Log.Warn("the note of the orderly stop was not removed", "err", err)
-			}
-		case d.Boot != s.Boot || d.Stays:
-			var names []core.NodeName
-			var others []string
-			for _, node := range d.Nodes {
-				if names = append(names, node.Name); node.Name != s.Node && node.BMC != nil {
-					others = append(others, string(node.Name))
-				}
-			}
-			if readings = s.read(ctx, d.Power, readings); s.isForced() || uncharged(d.Power, readings, names) == "" {
-				began = cmp.Or(began, clock.Now(ctx))
-				s.switchOn(ctx, others, d.Nodes)
-			}
-		}
+func (n *node) stayOn(reason string) {
+	n.Log.Info("this node stays on, and will start the other nodes", "reason", reason)
+	n.off.stays = true
+}
+
+func (n *node) switchOff(ctx context.Context) {
+	n.Log.Info("this node switches itself off")
+	if err := n.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
+		n.Log.Error("this node does not switch itself off", "err", err)
+		_ = clock.Pause(ctx, powerOnInterval)
+		return
 	}
+	_ = clock.Pause(ctx, offTimeout) // this daemon exits before that
 }

@@ -5,69 +5,147 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
+// powerOff begins a shutdown or its drill.
 func (s *Controller) powerOff(ctx context.Context, c requests.Caller, ask planned.PowerOff, _ func(any) error) (struct{}, error) {
 	if err := s.CheckLevel(core.SetRow{}); err != nil {
 		return struct{}{}, err
 	}
 	return struct{}{}, s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
-		p := planned.CurrentPower(state)
-		switch why := cmp.Or(daemon.Obstacle(state), daemon.NotRunning(state)); {
-		case state.Spec.Manager == core.ManagerPacemaker:
-			return nil, errors.New("keepone can't stop a cluster that Pacemaker manages: shut all nodes down at the same time")
-		case p.Order != nil:
-			return nil, fmt.Errorf("an orderly stop has not ended: %s", p.Order.Doing())
-		case planned.CurrentRoll(state).Active():
-			return nil, daemon.RefuseDuringRoll(state)
-		case ask.Drill && why != "":
-			return nil, fmt.Errorf("no drill now: %s", why)
+		if err := checkPowerOff(state, ask); err != nil {
+			return nil, err
 		}
-		p.Order = &planned.Shutdown{By: s.Actor(c), Drill: ask.Drill, Began: clock.Now(ctx).UTC(), Step: planned.StepHold, Since: s.Cluster.Now()}
-		command, err := planned.PowerTable.Put(state, planned.Key, p)
-		command.EventKind, command.Reason = core.EventPower, "the cluster stops in order: requested by "+s.Actor(c)
+		row := planned.CurrentPower(state)
+		row.Order = &planned.Shutdown{By: s.Actor(c), Drill: ask.Drill, Began: clock.Now(ctx).UTC(), Step: planned.StepHold, Since: s.Cluster.Now()}
 		if ask.Drill {
-			command.Reason = "a drill of the orderly stop begins: requested by " + s.Actor(c)
+			return putWithEvent(state, row, "a drill of the orderly stop begins: requested by "+s.Actor(c))
 		}
-		return command, err
+		return putWithEvent(state, row, "the cluster stops in order: requested by "+s.Actor(c))
 	})
 }
 
-// powerOn ends the wait for the charge, and takes back a stop that an operator has ordered. On a node without a
-// leader it switches the others on.
-func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{}, _ func(any) error) (string, error) {
-	if _, dark := s.darkness(); dark && s.Cluster.Leader() == "" {
-		s.locked(func() { s.forced = true })
-		return "The other nodes are being switched on", nil
+func checkPowerOff(state *core.State, ask planned.PowerOff) error {
+	if state.Spec.Manager == core.ManagerPacemaker {
+		return errors.New("keepone can't stop a cluster that Pacemaker manages: shut all nodes down at the same time")
 	}
-	text := "The cluster starts without waiting for the charge"
-	err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
-		p := planned.CurrentPower(state)
-		switch o := p.Order; {
-		case o == nil:
+	if o := planned.CurrentPower(state).Order; o != nil {
+		return fmt.Errorf("an orderly stop has not ended: %s", o.Doing())
+	}
+	if err := daemon.RefuseDuringRoll(state); err != nil {
+		return err
+	}
+	obstacle := cmp.Or(daemon.Obstacle(state), daemon.NotRunning(state))
+	if ask.Drill && obstacle != "" {
+		return fmt.Errorf("no drill now: %s", obstacle)
+	}
+	return nil
+}
+
+func putWithEvent(state *core.State, row planned.Power, reason string) (core.Command, error) {
+	command, err := planned.PowerTable.Put(state, planned.Key, row)
+	command.EventKind = core.EventPower
+	command.Reason = reason
+	return command, err
+}
+
+// powerOn starts the cluster, whatever the UPSes report and with or without a quorum (I9).
+func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{}, _ func(any) error) (string, error) {
+	if s.hasLeader() {
+		text, err := s.forceStart(ctx, s.Actor(c))
+		if err == nil || api.IsRefused(err) {
+			return text, err
+		}
+	}
+	record := s.currentRecord()
+	others := record.others(s.Node)
+	if len(record.Nodes) == 0 {
+		return "", api.Refuse("this node has no leader, and has not learned of the other nodes yet: switch them on yourself")
+	}
+	s.setForcer(s.Actor(c), clock.Now(ctx))
+	var names, manual []string
+	for _, node := range record.Nodes {
+		if slices.Contains(others, node.Name) {
+			names = append(names, string(node.Name))
+			s.changePowerOn(node.Name, func(state *powerOnState) { state.isCycled = false })
+		} else if node.Name != s.Node {
+			manual = append(manual, string(node.Name))
+		}
+	}
+	text := "This node has no leader. The cluster starts as soon as it has a quorum"
+	if len(names) > 0 {
+		text += ". keepone switches " + terminal.Names(names, "and") + " on, and `keepone power status` shows how far that is"
+	}
+	if len(manual) > 0 {
+		text += ". Switch " + terminal.Names(manual, "and") + " on yourself, because keepone has no BMC, outlet or wake_on_lan for that"
+	}
+	return text, nil
+}
+
+// forceStart takes back a shutdown, ends the wait for the batteries, and wakes the nodes that sleep.
+func (s *Controller) forceStart(ctx context.Context, by string) (text string, err error) {
+	err = s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		row := planned.CurrentPower(state)
+		if row.Order == nil && len(row.Asleep) == 0 {
 			text = "The cluster is not stopped: nothing to do"
 			return nil, nil
-		case o.Stops() && o.By == "":
-			return nil, errors.New("the battery is low, and the cluster must stop")
-		case o.Stops():
-			o.Step, o.Since = planned.StepCharge, s.Cluster.Now()
 		}
-		p.Order.Force = true
-		command, err := planned.PowerTable.Put(state, planned.Key, p)
-		command.EventKind, command.Reason = core.EventPower, "the cluster starts: requested by "+s.Actor(c)
-		return command, err
+		text = "The cluster starts without waiting for the charge"
+		if len(row.UPSes) > 0 {
+			text += ". A UPS reports no mains, and keepone ignores it until it reports another state. If its battery runs empty before that, the nodes lose their power"
+		}
+		force(&row, state.Spec.Power, s.Cluster.Now())
+		return putWithEvent(state, row, "the cluster starts: requested by "+by)
 	})
 	return text, err
 }
 
-func (s *Controller) locked(change func()) {
+func force(row *planned.Power, spec *core.PowerSpec, now core.Time) {
+	ignoreReadings(row, spec, true)
+	for i := range row.Asleep {
+		if row.Asleep[i].Step == planned.StepAsleep {
+			beginWake(row, &row.Asleep[i], now)
+		}
+	}
+	if row.Order.Stops() {
+		beginStep(row.Order, planned.StepCharge, now)
+	}
+	if row.Order != nil {
+		row.Order.Force = true
+	}
+}
+
+// commitForce passes on a `keepone power on` that this node got while it had no leader.
+func (n *node) commitForce(ctx context.Context, by string) {
+	if _, err := n.forceStart(ctx, by); err == nil {
+		n.setForcer("", time.Time{})
+	}
+}
+
+// forcer returns who has run `keepone power on` here without a leader, or "". That request expires, because it must not
+// take back the shutdown of a later outage.
+func (n *node) forcer() string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.polled.Sub(n.forcedAt) > wakeWindow {
+		return ""
+	}
+	return n.forcedBy
+}
+
+func (s *Controller) setForcer(by string, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	change()
+	s.forcedBy = by
+	s.forcedAt = at
 }

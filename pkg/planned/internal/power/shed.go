@@ -4,217 +4,245 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
+
+// This file lets nodes sleep on battery. The steps of a node are noout, guests, drain, off, asleep and wake.
 
 const (
-	// starvingLimit is how long a node whose battery is low may take to leave, before the whole cluster stops.
-	starvingLimit = time.Minute
-	// sleepLimit is for each step of a node that only saves the battery.
-	sleepLimit = 10 * time.Minute
+	// lowBatteryLeaveTimeout is how long each step of a node whose battery is low may take, before the whole cluster stops.
+	lowBatteryLeaveTimeout = time.Minute
+	// sleepStepTimeout is for each step of a node that only saves the battery.
+	sleepStepTimeout = 10 * time.Minute
 	// longestSleep is how long the loss of a sleeping node is muted.
 	longestSleep = 7 * 24 * time.Hour
-	powerActor   = "keepone's power plan"
 )
 
-// leadPower takes the next step of the order, or of the nodes that sleep. The row keeps a UPS only while it
-// has no mains.
-func (s *Controller) leadPower(ctx context.Context, state *core.State) {
-	view, readings := s.View(*state), s.newest()
-	if !s.Leads() || !view.Settled || state.Spec.Power != nil && len(readings) != len(state.Spec.Power.UPSes) {
-		return
-	}
-	if state.Spec.Power == nil {
-		readings = nil
-	}
-	p, e := planned.CurrentPower(state), core.Event{Kind: core.EventPower}
-	changed, reason := noteSources(&p, readings, s.Cluster.Now())
-	starving := slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
-		return supplyOf(state.Spec.Power, p.UPSes, name).State != planned.Low || view.Nodes[name].Live != core.LiveOnline
-	})
-	switch e.Reason = reason; {
-	case changed:
-	case p.Order.Stops() && p.Order.By == "" && p.Order.Step != planned.StepOff && len(starving) == 0 && !anyLow(p):
-		s.turn(p.Order, planned.StepCharge)
-		e.Reason = core.PowerIsBack + ": the stop is taken back"
-	case len(starving) > 0 && (!p.Order.Stops() || p.Order.Drill) && (p.Order != nil || !s.canSpare(ctx, state, view, p, starving)):
-		if p.Order == nil {
-			p.Order = &planned.Shutdown{Began: clock.Now(ctx).UTC()}
-		}
-		p.Order.By, p.Order.Drill, p.Order.Force, p.Order.Notes = "", false, false, nil
-		s.turn(p.Order, planned.StepHold)
-		e.Reason = core.BatteryIsLow + ": the cluster stops in order, and starts again when the power is back"
-	case p.Order != nil:
-		s.leadOrder(ctx, state, view, &p, &e)
-	default:
-		e.Reason, e.Node = s.leadSleep(ctx, state, view, &p, starving)
-	}
-	if _, has := planned.PowerTable.Get(state, planned.Key); has || changed {
-		daemon.Put(ctx, s.Daemon, state, planned.PowerTable, p, e)
-	}
-}
-
-// lowSince returns when the newest battery became low.
-func lowSince(p planned.Power) (since core.Time) {
-	for _, source := range p.UPSes {
-		since = max(since, source.Low)
-	}
-	return since
-}
-
-func anyLow(p planned.Power) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(p.UPSes)), func(s planned.Source) bool { return s.State == planned.Low })
+func isAsleep(row planned.Power, name core.NodeName) bool {
+	return slices.ContainsFunc(row.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
 }
 
 // canSpare reports whether the cluster can go on without the nodes whose batteries are low.
-func (s *Controller) canSpare(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) bool {
+func (s *Controller) canSpare(ctx context.Context, p poll, low []core.NodeName) bool {
 	leaving := 0
-	for _, a := range p.Asleep {
-		if !slices.Contains(starving, a.Node) {
+	for _, a := range p.row.Asleep {
+		if !slices.Contains(low, a.Node) {
 			continue
 		}
-		if leaving++; a.Step == planned.StepWake || s.Cluster.Now().Sub(max(a.Since, lowSince(p))) > starvingLimit {
+		leaving++
+		since := max(a.Since, supplyOf(p.state.Spec.Power, *p.row, a.Node).Low)
+		if a.Step == planned.StepWake || p.now.Sub(since) > lowBatteryLeaveTimeout {
 			return false
 		}
 	}
-	return leaving == len(starving) || !state.Maintenance.On && s.whyAwake(ctx, state, view, p, starving) == ""
+	if leaving == len(low) {
+		return true
+	}
+	return !p.state.Maintenance.On && s.whyAwake(ctx, p, low) == ""
 }
 
-// whyAwake returns why the cluster needs some nodes, or "".
-func (s *Controller) whyAwake(ctx context.Context, state *core.State, view core.View, p planned.Power, nodes []core.NodeName) string {
+// whyAwake returns why the cluster needs some nodes beside those that sleep, or "".
+func (s *Controller) whyAwake(ctx context.Context, p poll, nodes []core.NodeName) string {
 	away := slices.Clone(nodes)
-	for _, a := range p.Asleep {
+	for _, a := range p.row.Asleep {
 		away = append(away, a.Node)
 	}
-	for _, spec := range state.Spec.Services {
-		svc := state.Services[spec.Name]
-		others, _ := core.Candidates(*state, view, s.Cluster.Now(), spec.Name, "")
-		stays := func(name core.NodeName) bool { return !slices.Contains(away, name) }
-		if !svc.Stopped && svc.Epoch > 0 && (svc.Grant == nil || !stays(svc.Grant.Node)) && !slices.ContainsFunc(others, stays) {
+	stays := func(name core.NodeName) bool { return !slices.Contains(away, name) }
+	for _, spec := range p.state.Spec.Services {
+		svc := p.state.Services[spec.Name]
+		isWanted := !svc.Stopped && svc.Epoch > 0
+		holderStays := svc.Grant != nil && stays(svc.Grant.Node)
+		others, _ := core.Candidates(*p.state, p.view, p.now, spec.Name, "")
+		if isWanted && !holderStays && !slices.ContainsFunc(others, stays) {
 			return "no other node could run " + string(spec.Name)
 		}
 	}
-	return s.WhyNeeded(ctx, state, view, away)
+	return s.WhyNeeded(ctx, p.state, p.view, away)
 }
 
-// leadSleep sends one more node to sleep, or takes the next step of each one. It returns an event.
-func (s *Controller) leadSleep(ctx context.Context, state *core.State, view core.View, p *planned.Power, starving []core.NodeName) (string, core.NodeName) {
-	if node := s.nextSleeper(ctx, state, view, *p, starving); node != "" {
-		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: s.Cluster.Now()}
-		if evacuation.Prepare(ctx, s.Daemon, state, &a) == "" {
-			p.Asleep = append(p.Asleep, a)
-			return fmt.Sprintf("%s goes to sleep to save the battery", node), node
+// leadSleep sends one more node to sleep, or takes the next step of each one. low lists the nodes whose batteries are low.
+func (s *Controller) leadSleep(ctx context.Context, p poll, low []core.NodeName) core.Event {
+	if node := s.nextSleeper(ctx, p, low); node != "" {
+		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: p.now}
+		if evacuation.Prepare(ctx, s.Daemon, p.state, &a) == "" {
+			p.row.Asleep = append(p.row.Asleep, a)
+			return core.Event{Node: node, Reason: fmt.Sprintf("%s goes to sleep to save the battery", node)}
 		}
 	}
-	for i := range p.Asleep {
-		a := &p.Asleep[i]
-		if a.Waits = s.sleepStep(ctx, state, view, p, a); a.Step == "" {
-			node := a.Node
-			s.ExpectLoss(ctx, node, 0)
-			p.Asleep = slices.Delete(p.Asleep, i, i+1)
-			return fmt.Sprintf("%s is in use again", node), node
-		}
-	}
-	return "", ""
+	return s.advanceSleepers(ctx, p)
 }
 
 // nextSleeper returns a node whose battery is low, or else the first one of shed that the cluster can spare.
-func (s *Controller) nextSleeper(ctx context.Context, state *core.State, view core.View, p planned.Power, starving []core.NodeName) core.NodeName {
-	sleeps := func(name core.NodeName) bool {
-		return slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
+func (s *Controller) nextSleeper(ctx context.Context, p poll, low []core.NodeName) core.NodeName {
+	for _, name := range low {
+		if !isAsleep(*p.row, name) {
+			return name
+		}
 	}
-	if at := slices.IndexFunc(starving, func(name core.NodeName) bool { return !sleeps(name) }); at >= 0 {
-		return starving[at]
-	}
-	busy := slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Step != planned.StepAsleep })
-	if state.Spec.Power == nil || busy || state.Maintenance.On || lostAwake(state, p) {
+	isBusy := slices.ContainsFunc(p.row.Asleep, func(a planned.Evacuation) bool { return a.Step != planned.StepAsleep })
+	if p.state.Spec.Power == nil || isBusy || p.state.Maintenance.On || isAwakeNodeLost(p) {
 		return ""
 	}
-	for _, name := range state.Spec.Power.Shed {
-		source := supplyOf(state.Spec.Power, p.UPSes, name)
-		due := source.State != planned.Mains && s.Cluster.Now().Sub(source.Since) >= state.Spec.Power.ShedAfter
-		rolled := planned.CurrentRoll(state).Active() && planned.CurrentRoll(state).Node == name
-		if due && !sleeps(name) && !rolled && !slices.Contains(p.Awake, name) && daemon.IsOnline(state, view, name) && len(requests.HeldBy(*state, name)) == 0 &&
-			s.whyAwake(ctx, state, view, p, []core.NodeName{name}) == "" {
+	for _, name := range p.state.Spec.Power.Shed {
+		if maySleep(p, name) && s.whyAwake(ctx, p, []core.NodeName{name}) == "" {
 			return name
 		}
 	}
 	return ""
 }
 
-// lostAwake reports whether a node is lost that does not sleep. Then the cluster needs the others.
-func lostAwake(state *core.State, p planned.Power) bool {
-	return slices.ContainsFunc(state.NodeNames(), func(name core.NodeName) bool {
-		lost := state.Nodes[name].State == core.NodeDown || state.Nodes[name].State == core.NodeFenced
-		return lost && !slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
-	})
+// maySleep reports whether a node of shed has been on battery for long enough, and has no other task.
+func maySleep(p poll, name core.NodeName) bool {
+	supply := supplyOf(p.state.Spec.Power, *p.row, name)
+	if supply.State == planned.Mains || p.now.Sub(supply.Since) < p.state.Spec.Power.ShedAfter {
+		return false
+	}
+	roll := planned.CurrentRoll(p.state)
+	isRolled := roll.Active() && roll.Node == name
+	hasSlept := isAsleep(*p.row, name) || slices.Contains(p.row.Awake, name)
+	return !isRolled && !hasSlept && daemon.IsOnline(p.state, p.view, name) && len(requests.HeldBy(*p.state, name)) == 0
 }
 
-// sleepStep works on the step of one node, and returns what it waits for. After the last step Step is empty.
-func (s *Controller) sleepStep(ctx context.Context, state *core.State, view core.View, p *planned.Power, a *planned.Evacuation) string {
-	now, supply := s.Cluster.Now(), supplyOf(state.Spec.Power, p.UPSes, a.Node).State
-	node, member := state.Nodes[a.Node]
-	wanted := supply == planned.Mains || supply == planned.Battery && lostAwake(state, *p)
+// isAwakeNodeLost reports whether a node is lost that does not sleep. Then the cluster needs the others.
+func isAwakeNodeLost(p poll) bool {
+	for name, node := range p.state.Nodes {
+		isLost := node.State == core.NodeDown || node.State == core.NodeFenced
+		if isLost && !isAsleep(*p.row, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// advanceSleepers polls the step of each node that sleeps. It stops at the first one whose sleep is over.
+func (s *Controller) advanceSleepers(ctx context.Context, p poll) core.Event {
+	for i := range p.row.Asleep {
+		a := &p.row.Asleep[i]
+		result := s.sleepStep(ctx, p, a)
+		if !result.IsDone() {
+			a.Waits = result.Reason
+			continue
+		}
+		node := a.Node
+		s.ExpectLoss(ctx, node, 0)
+		p.row.Asleep = slices.Delete(p.row.Asleep, i, i+1)
+		if isMember(p, node) && !daemon.IsOnline(p.state, p.view, node) { // its loss was muted, so nobody knows of it
+			return core.Event{Node: node, Reason: string(node) + core.IsDownAfterSleep}
+		}
+		return core.Event{Node: node, Reason: fmt.Sprintf("%s is in use again", node)}
+	}
+	return core.Event{}
+}
+
+func isMember(p poll, name core.NodeName) bool {
+	_, found := p.state.Nodes[name]
+	return found
+}
+
+// sleepStep polls the step of one node, and may begin its next step. It is done after the last step.
+func (s *Controller) sleepStep(ctx context.Context, p poll, a *planned.Evacuation) step.Result {
 	switch a.Step {
 	case planned.StepFlag, planned.StepGuests, planned.StepDrain:
-		if late := now.Sub(a.Since) > sleepLimit; wanted || late || !member {
-			p.Awake = append(p.Awake, a.Node)
-			evacuation.Advance(a, planned.StepWake, now)
-			return ""
-		}
-		s.ExpectLoss(ctx, a.Node, longestSleep)
-		waits := evacuation.Leave(ctx, s.Daemon, state, *a, powerActor)
-		if waits == "" && a.Step == planned.StepDrain {
-			waits = s.whyAwake(ctx, state, view, *p, nil)
-		}
-		if waits == "" {
-			evacuation.Advance(a, cmp.Or(evacuation.NextStep[a.Step], planned.StepOff), now)
-			a.Boot = node.BootID
-		}
-		return waits
+		return s.leave(ctx, p, a)
 	case planned.StepOff:
-		if node.BootID != a.Boot || view.Nodes[a.Node].Live == core.LiveDown || now.Sub(a.Since) > sleepLimit {
-			evacuation.Advance(a, planned.StepAsleep, now)
+		isOff := p.state.Nodes[a.Node].BootID != a.Boot || p.view.Nodes[a.Node].Live == core.LiveDown
+		if isOff || p.now.Sub(a.Since) > sleepStepTimeout {
+			evacuation.Advance(a, planned.StepAsleep, p.now)
+			return step.Record()
 		}
-		return ""
+		return step.Result{Outcome: step.Waiting}
 	case planned.StepAsleep:
-		waits := uncharged(state.Spec.Power, s.newest(), []core.NodeName{a.Node})
-		if booted := daemon.IsOnline(state, view, a.Node); wanted && (waits == "" || lostAwake(state, *p)) || booted || !member {
-			p.Awake = append(p.Awake, a.Node) // perhaps an operator has switched it on
-			evacuation.Advance(a, planned.StepWake, now)
-		}
-		return map[bool]string{true: waits}[supply == planned.Mains]
+		return sleep(p, a)
+	case planned.StepWake:
+		return s.wakeSleeper(ctx, p, a)
 	}
-	return s.wakeStep(ctx, state, view, a)
+	return step.Pause("this leader has an older version, which does not know that step")
 }
 
-// wakeStep switches a node on, and undoes its leaving. The loss of a node that does not come back is reported.
-func (s *Controller) wakeStep(ctx context.Context, state *core.State, view core.View, a *planned.Evacuation) string {
-	_, member := state.Nodes[a.Node]
-	isAwaited := member && s.Cluster.Now().Sub(a.Since) <= sleepLimit
-	if isAwaited {
-		if !daemon.IsOnline(state, view, a.Node) {
-			return cmp.Or(daemon.Reason(s.PowerOn(ctx, a.Node, nil)), "it boots")
-		}
-		if health, err := s.CephHealth(ctx, state); err == nil && slices.ContainsFunc(a.NoOut, func(id string) bool { return slices.Contains(health.OSDsDown, id) }) {
-			return "its OSDs start"
-		}
+// isWanted reports whether the cluster wants a node that sleeps back.
+func isWanted(p poll, name core.NodeName) bool {
+	supply := supplyOf(p.state.Spec.Power, *p.row, name).State
+	return supply == planned.Mains || (supply == planned.Battery && isAwakeNodeLost(p))
+}
+
+// beginWake begins the last step of a sleep. The node then stays on until the mains are back.
+func beginWake(row *planned.Power, a *planned.Evacuation, now core.Time) step.Result {
+	row.Awake = append(row.Awake, a.Node)
+	evacuation.Advance(a, planned.StepWake, now)
+	return step.Record()
+}
+
+// leave is the steps noout, guests and drain.
+func (s *Controller) leave(ctx context.Context, p poll, a *planned.Evacuation) step.Result {
+	if isWanted(p, a.Node) || p.now.Sub(a.Since) > sleepStepTimeout || !isMember(p, a.Node) || p.shutdown != nil {
+		return beginWake(p.row, a, p.now)
 	}
-	waits := evacuation.Undo(ctx, s.Daemon, state, a, powerActor)
+	s.ExpectLoss(ctx, a.Node, longestSleep)
+	waits := evacuation.Leave(ctx, s.Daemon, p.state, *a, powerActor)
+	if waits == "" && a.Step == planned.StepDrain {
+		waits = s.whyAwake(ctx, p, nil)
+	}
+	if waits != "" {
+		return step.Wait("%s", waits)
+	}
+	evacuation.Advance(a, cmp.Or(evacuation.NextStep[a.Step], planned.StepOff), p.now)
+	if a.Step == planned.StepOff {
+		a.Boot = p.state.Nodes[a.Node].BootID
+	}
+	return step.Record()
+}
+
+// sleep is the step asleep.
+func sleep(p poll, a *planned.Evacuation) step.Result {
+	if daemon.IsOnline(p.state, p.view, a.Node) || !isMember(p, a.Node) { // perhaps an operator has switched it on
+		return beginWake(p.row, a, p.now)
+	}
+	if !isWanted(p, a.Node) {
+		return step.Result{Outcome: step.Paused}
+	}
+	givenUp := withMains.doubts(p.readings, p.now.Sub(a.Since))
+	charged := awaitCharge(p.state.Spec.Power, p.readings, givenUp, []core.NodeName{a.Node})
+	if charged.IsDone() || isAwakeNodeLost(p) || p.shutdown != nil { // the start has waited for the batteries itself
+		return beginWake(p.row, a, p.now)
+	}
+	return charged
+}
+
+// wakeSleeper is the step wake. It switches the node on, and undoes its evacuation, also if the node does not come back.
+func (s *Controller) wakeSleeper(ctx context.Context, p poll, a *planned.Evacuation) step.Result {
+	isAwaited := isMember(p, a.Node) && p.now.Sub(a.Since) <= sleepStepTimeout
+	if isAwaited && !daemon.IsOnline(p.state, p.view, a.Node) {
+		if hasShutDown(*a) {
+			s.switchOnAfterShutdown(ctx, p, a.Node, a.Boot)
+		} else {
+			s.switchOn(ctx, a.Node, nil)
+		}
+		return step.Wait("%s", cmp.Or(daemon.Reason(s.powerOnOf(a.Node).err), "it boots"))
+	}
+	if isAwaited && s.awaitsOSDs(ctx, p, a) {
+		return step.Wait("its OSDs start")
+	}
+	waits := evacuation.Undo(ctx, s.Daemon, p.state, a, powerActor)
 	if waits == "" && isAwaited {
-		waits = evacuation.ReturnHost(ctx, s.Daemon, state, a.Node) // a failover may have interrupted the undrain
+		waits = evacuation.ReturnHost(ctx, s.Daemon, p.state, a.Node) // a failover may have interrupted the undrain
 	}
-	if waits == "" {
-		a.Step = ""
-	}
-	return waits
+	return step.Unless(waits)
+}
+
+// hasShutDown reports whether the node of a sleep has got the request to switch itself off.
+func hasShutDown(a planned.Evacuation) bool {
+	return a.Boot != ""
+}
+
+func (s *Controller) awaitsOSDs(ctx context.Context, p poll, a *planned.Evacuation) bool {
+	health, err := s.CephHealth(ctx, p.state)
+	return err == nil && slices.ContainsFunc(a.NoOut, func(id string) bool { return slices.Contains(health.OSDsDown, id) })
 }

@@ -1,184 +1,189 @@
 package power
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
 const (
-	readLimit = 3 * time.Second
-	// deadAfter is how long a UPS on battery may be silent before it counts as low. upsmon has 15 s.
-	deadAfter = 15 * time.Second
-	// blindAfter is how long a start waits for a UPS that does not answer. Its server may boot slowly.
-	blindAfter = 5 * time.Minute
+	readTimeout = 3 * time.Second
+	// longestPoll is the most that one poll adds to the time for which a UPS was silent or unchanged. A node that was
+	// paused has not watched the UPS meanwhile.
+	longestPoll = 2*readTimeout + daemon.PollInterval
 )
 
-// reading is what this node has last read of a UPS. State is empty if it has never answered this node.
+// reading is what this node knows of one UPS.
 type reading struct {
-	planned.UPS
-	spec   core.UPSSpec
-	silent time.Duration
-	heard  time.Time // or when it was first asked
+	spec    core.UPSSpec
+	problem string // why the newest poll got no response; empty: it got one
+
+	// These are from the newest response. state is empty if there has been none.
+	values nut.Reading
+	state  planned.Supply
+
+	polled    time.Time
+	silent    time.Duration // since the newest response
+	unchanged time.Duration // since the charge has passed extreme, or the mains have come or gone
+	extreme   int           // the highest charge on mains, or the lowest one on battery
 }
 
-// read asks all UPSes at the same time.
-func (s *Controller) read(ctx context.Context, spec *core.PowerSpec, last []reading) []reading {
-	if spec == nil {
-		return nil
+func (r reading) name() string { return planned.UPSName(r.spec) }
+
+func (r reading) responds() bool { return r.problem == "" }
+
+// next returns the reading after another poll.
+func (r reading) next(spec *core.PowerSpec, values nut.Reading, err error, now time.Time) reading {
+	passed := time.Duration(0)
+	if !r.polled.IsZero() {
+		passed = min(now.Sub(r.polled), longestPoll)
 	}
-	ctx, cancel := clock.WithTimeout(ctx, readLimit)
+	r.polled = now
+	r.problem = daemon.Reason(err)
+	r.unchanged += passed
+	if err != nil {
+		r.silent += passed
+		return r
+	}
+	state := classify(spec, values)
+	if r.isProgress(state, values.Charge) {
+		r.unchanged = 0
+		r.extreme = values.Charge
+	}
+	r.silent = 0
+	r.values = values
+	r.state = state
+	return r
+}
+
+// isProgress reports whether a response shows that the UPS works. A charge that only jitters does not.
+func (r reading) isProgress(state planned.Supply, charge int) bool {
+	hasMains := state == planned.Mains
+	switch {
+	case r.state == "" || hasMains != (r.state == planned.Mains):
+		return true
+	case hasMains:
+		return charge > r.extreme
+	}
+	return charge < r.extreme
+}
+
+// classify returns the state of a UPS by one response.
+func classify(spec *core.PowerSpec, values nut.Reading) planned.Supply {
+	drains := values.OnBattery || values.Discharging
+	lowCharge := drains && values.Charge >= 0 && values.Charge < spec.LowBelow
+	// Some UPSes report DISCHRG at all times, and the runtime of a full battery may be short.
+	lowRuntime := values.OnBattery && values.Runtime >= 0 && time.Duration(values.Runtime)*time.Second < spec.LowRuntime
+	switch {
+	case values.Low || lowCharge || lowRuntime:
+		return planned.Low
+	case values.Off:
+		return planned.Off
+	case values.OnBattery:
+		return planned.Battery
+	}
+	return planned.Mains
+}
+
+// read polls all UPSes at the same time. last are the readings before.
+func (s *Controller) read(ctx context.Context, spec *core.PowerSpec, last []reading) []reading {
+	ctx, cancel := clock.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	all := make([]reading, len(spec.UPSes))
-	var asked clock.Group
+	var polls clock.Group
 	for i, ups := range spec.UPSes {
-		r := &all[i]
-		*r = reading{UPS: planned.UPS{Name: planned.UPSName(ups)}, heard: clock.Now(ctx)}
-		if at := slices.IndexFunc(last, func(old reading) bool { return old.Name == r.Name }); at >= 0 {
-			*r = last[at]
-		}
-		asked.Go(ctx, func(ctx context.Context) {
-			got, err := s.UPSes.Read(ctx, ups)
-			if r.spec, r.Problem, r.Charge, r.Runtime, r.silent = ups, daemon.Reason(err), -1, -1, clock.Since(ctx, r.heard); err != nil {
-				return
-			}
-			r.State, r.Charge, r.Runtime, r.heard, r.silent = planned.Mains, got.Charge, got.Runtime, clock.Now(ctx), 0
-			if got.Low || got.OnBattery && got.Charge >= 0 && got.Charge < spec.LowBelow {
-				r.State = planned.Low
-			} else if got.OnBattery {
-				r.State = planned.Battery
-			}
+		before, _ := findReading(last, planned.UPSName(ups))
+		before.spec = ups
+		polls.Go(ctx, func(ctx context.Context) {
+			values, err := s.UPSes.Read(ctx, ups)
+			all[i] = before.next(spec, values, err, clock.Now(ctx))
 		})
 	}
-	asked.Wait()
+	polls.Wait()
 	return all
 }
 
-// readUPSes keeps the readings of the leader. It has a loop of its own, so that no slow step delays it.
-func (s *Controller) readUPSes(ctx context.Context, state *core.State) {
-	var next []reading
-	if s.Leads() {
-		next = s.read(ctx, state.Spec.Power, s.newest())
+func findReading(all []reading, name string) (reading, bool) {
+	at := slices.IndexFunc(all, func(r reading) bool { return r.name() == name })
+	if at < 0 {
+		return reading{}, false
 	}
-	known := planned.CurrentPower(state).UPSes
-	for i := range next {
-		r := &next[i]
-		if r.State = cmp.Or(r.State, known[r.Name].State, planned.Mains); r.State == planned.Battery && r.silent > deadAfter {
-			r.State = planned.Low
+	return all[at], true
+}
+
+// watchUPSes keeps the readings until ctx ends. It is a loop of its own, so that no slow step delays a reading.
+func (s *Controller) watchUPSes(ctx context.Context) {
+	for ctx.Err() == nil {
+		record := s.currentRecord()
+		var next []reading
+		if record.Power != nil && s.needsReadings(record) {
+			last, _ := s.readingsOf(record.Power)
+			next = s.read(ctx, record.Power, last)
+		}
+		s.mu.Lock()
+		s.readings = next
+		s.mu.Unlock()
+		_ = clock.Pause(ctx, record.pollInterval())
+	}
+}
+
+// needsReadings reports whether this node decides something by the UPSes now. A follower usually does not.
+func (s *Controller) needsReadings(record bootRecord) bool {
+	return s.Leads() || !s.hasLeader() || record.Shutdown != nil
+}
+
+// readingsOf returns the newest readings of the UPSes in spec, which may be nil. complete is false until each UPS was polled.
+func (s *Controller) readingsOf(spec *core.PowerSpec) (all []reading, complete bool) {
+	if spec == nil {
+		return nil, true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, ups := range spec.UPSes {
+		if r, found := findReading(s.readings, planned.UPSName(ups)); found {
+			all = append(all, r)
 		}
 	}
-	s.locked(func() { s.readings = next })
-	_ = clock.Pause(ctx, daemon.PollInterval)
+	return all, len(all) == len(spec.UPSes)
 }
 
-func (s *Controller) newest() (all []reading) {
-	s.locked(func() { all = s.readings })
-	return all
-}
-
-// AddOwn adds the readings to what this node reports about itself.
+// AddOwn adds the readings to what this node reports about itself, and how far its start of the cluster is.
 func (s *Controller) AddOwn(own *op.Own) {
+	state := s.Cluster.State()
+	var row planned.Power
+	if s.hasLeader() {
+		row = planned.CurrentPower(&state)
+	}
+	readings, _ := s.readingsOf(s.currentRecord().Power)
 	var all []planned.UPS
-	if s.Cluster.State().Spec.Power != nil {
-		for _, r := range s.newest() {
-			all = append(all, r.UPS)
-		}
+	for _, r := range readings {
+		all = append(all, r.describe(row))
 	}
 	planned.OwnUPSes.Set(&own.Extra, all)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	planned.OwnStart.Set(&own.Extra, s.start)
 }
 
-// supplyOf returns the best state of the UPSes that feed a node, and since when it has been without mains. A node
-// without a UPS has mains.
-func supplyOf(spec *core.PowerSpec, known map[string]planned.Source, node core.NodeName) planned.Source {
-	best := planned.Source{}
-	if spec != nil {
-		for _, ups := range spec.UPSes {
-			switch source := known[planned.UPSName(ups)]; {
-			case !ups.Feeds(node):
-			case source.State == "" || source.State == planned.Mains:
-				return planned.Source{State: planned.Mains}
-			case best.State != planned.Battery:
-				best = planned.Source{State: source.State, Since: max(best.Since, source.Since)}
-			}
-		}
+// describe returns the UPS as operators see it: with the state by which keepone acts, unless it is ignored.
+func (r reading) describe(row planned.Power) planned.UPS {
+	ups := planned.UPS{Name: r.name(), State: planned.Mains, Charge: -1, Runtime: -1, Problem: r.problem}
+	if r.responds() {
+		ups.State = r.state
+		ups.Charge = r.values.Charge
+		ups.Runtime = r.values.Runtime
 	}
-	best.State = cmp.Or(best.State, planned.Mains)
-	return best
-}
-
-// uncharged returns what a start of some nodes waits for, or "". Each of them needs one UPS with mains and charge.
-func uncharged(spec *core.PowerSpec, readings []reading, nodes []core.NodeName) string {
-	if spec != nil && len(readings) < len(spec.UPSes) {
-		return "the UPSes are being read"
+	if source, lacksMains := row.UPSes[ups.Name]; lacksMains {
+		ups.State = source.State
 	}
-	for _, node := range nodes {
-		waits := ""
-		for _, r := range readings {
-			if !r.spec.Feeds(node) {
-				continue
-			}
-			if waits = r.lacks(spec); waits == "" {
-				break
-			}
-		}
-		if waits != "" {
-			return waits
-		}
-	}
-	return ""
-}
-
-func (r reading) lacks(spec *core.PowerSpec) string {
-	switch {
-	case spec == nil || r.silent > blindAfter:
-		return ""
-	case r.Problem != "":
-		return r.Name + " does not answer"
-	case r.State != planned.Mains:
-		return r.Name + " has no mains"
-	case r.Charge >= 0 && r.Charge < spec.StartAbove:
-		return fmt.Sprintf("%s has %d%% of the %d%% that a start needs", r.Name, r.Charge, spec.StartAbove)
-	}
-	return ""
-}
-
-// noteSources copies the first change of a UPS into the row, and returns its event.
-func noteSources(p *planned.Power, readings []reading, now core.Time) (changed bool, reason string) {
-	known := map[string]planned.Source{}
-	for _, r := range readings {
-		was := p.UPSes[r.Name]
-		was.State = cmp.Or(was.State, planned.Mains)
-		is := was
-		// The charge of a battery rises a little when its load falls. That must not end a stop.
-		if !changed && r.State != was.State && (r.State != planned.Battery || was.State != planned.Low) {
-			if is.State, changed = r.State, true; was.State == planned.Mains || r.State == planned.Mains {
-				is.Since = now
-			}
-			if r.State == planned.Low {
-				is.Low = now
-			}
-			if was.State == planned.Mains {
-				reason = fmt.Sprintf("%s: %s has lost its mains", core.OnBattery, r.Name)
-			} else if r.State == planned.Mains && p.Order == nil {
-				reason = fmt.Sprintf("%s: %s was on battery for %s", core.PowerIsBack, r.Name, terminal.Duration(now.Sub(was.Since).Seconds()))
-			}
-		}
-		if is.State != planned.Mains {
-			known[r.Name] = is
-		}
-	}
-	changed = changed || len(known) != len(p.UPSes)
-	if p.UPSes = known; len(known) == 0 {
-		p.Awake = nil
-	}
-	return changed, reason
+	ups.Ignored = row.Ignored[ups.Name].State != ""
+	return ups
 }

@@ -1,0 +1,182 @@
+package power
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+const (
+	recordVersion = 2
+	// idleInterval is the time between two polls of a node in a cluster that has no UPS and no shutdown.
+	idleInterval = 5 * time.Second
+	// followInterval is the time between two polls while the nodes switch themselves off.
+	followInterval = daemon.PollInterval / 4
+)
+
+// bootRecord is the part of State that a node needs to start the cluster. Each node keeps it on its disk at all times,
+// because after a boot it has no State until there is a quorum (I9).
+type bootRecord struct {
+	Version int
+	Boot    core.BootID     // that has written the record
+	Nodes   []core.NodeSpec // that may be switched on
+	Fenced  []core.NodeName `json:",omitempty"` // those of Nodes that are switched on only if the quorum needs them
+	Power   *core.PowerSpec `json:",omitempty"`
+
+	OnBattery bool                          `json:",omitempty"`
+	Asleep    map[core.NodeName]core.BootID `json:",omitempty"` // boots that have shut down to save the battery
+	Shutdown  *shutdownRecord               `json:",omitempty"`
+}
+
+// shutdownRecord is the part of a planned.Shutdown that a node needs.
+type shutdownRecord struct {
+	ByOperator   bool                          `json:",omitempty"`
+	Force        bool                          `json:",omitempty"`
+	SwitchingOff bool                          `json:",omitempty"` // the step is off
+	Off          map[core.NodeName]core.BootID `json:",omitempty"`
+	Last         []core.NodeName               `json:",omitempty"`
+}
+
+// standing is whether a start switches a node on.
+type standing int
+
+const (
+	inUse   standing = iota
+	fenced           // it has failed before
+	retired          // an operator has drained it and shut it down, and may be working on it
+)
+
+func standingOf(state *core.State, row planned.Power, name core.NodeName) standing {
+	node := state.Nodes[name]
+	roll := planned.CurrentRoll(state)
+	isRolled := roll.Active() && roll.Node == name
+	isSwitchedOff := row.Order != nil && row.Order.Off[name] != ""
+	isLost := node.State == core.NodeDown || node.State == core.NodeFenced
+	switch {
+	case !isLost || isSwitchedOff || isRolled || isAsleep(row, name):
+		return inUse
+	case node.Standby:
+		return retired
+	case node.State == core.NodeFenced:
+		return fenced
+	}
+	return inUse
+}
+
+// recordOf returns the boot record for a State.
+func recordOf(state *core.State, boot core.BootID) bootRecord {
+	row := planned.CurrentPower(state)
+	record := bootRecord{Version: recordVersion, Boot: boot, Power: state.Spec.Power, OnBattery: len(row.UPSes) > 0}
+	for _, node := range state.Spec.Nodes {
+		standing := standingOf(state, row, node.Name)
+		if standing != retired {
+			record.Nodes = append(record.Nodes, node)
+		}
+		if standing == fenced {
+			record.Fenced = append(record.Fenced, node.Name)
+		}
+	}
+	for _, a := range row.Asleep {
+		if hasShutDown(a) && state.Nodes[a.Node].BootID == a.Boot {
+			record.Asleep = with(record.Asleep, a.Node, a.Boot)
+		}
+	}
+	if o := row.Order; o != nil {
+		record.Shutdown = &shutdownRecord{ByOperator: o.By != "", Force: o.Force, SwitchingOff: o.Step == planned.StepOff, Last: o.Last}
+		for name, off := range o.Off {
+			if record.Shutdown.SwitchingOff || state.Nodes[name].BootID == off { // otherwise it is back
+				record.Shutdown.Off = with(record.Shutdown.Off, name, off)
+			}
+		}
+	}
+	return record
+}
+
+// parseRecord reads a boot record of any version. An empty text is the record of a node that knows nothing.
+func parseRecord(text []byte) (bootRecord, error) {
+	var record bootRecord
+	if len(text) == 0 {
+		return record, nil
+	}
+	if err := json.Unmarshal(text, &record); err != nil {
+		return bootRecord{}, fmt.Errorf("read boot record: %w", err)
+	}
+	switch record.Version {
+	case 1:
+		return fromVersion1(record), nil
+	case recordVersion:
+		return record, nil
+	}
+	return bootRecord{}, fmt.Errorf("read boot record: it has version %d, and this keepone knows up to %d", record.Version, recordVersion)
+}
+
+// fromVersion1 converts the first version. A node wrote that only before it switched itself off, with the nodes that
+// did so too, and with Power only if the reason was a low battery.
+func fromVersion1(record bootRecord) bootRecord {
+	record.Version = recordVersion
+	record.Shutdown = &shutdownRecord{ByOperator: record.Power == nil}
+	for _, node := range record.Nodes {
+		record.Shutdown.Off = with(record.Shutdown.Off, node.Name, core.BootID("unknown"))
+	}
+	return record
+}
+
+// switchesOff reports whether a boot of a node has to switch itself off.
+func (r bootRecord) switchesOff(node core.NodeName, boot core.BootID) bool {
+	return r.Shutdown != nil && r.Shutdown.SwitchingOff && r.Shutdown.Off[node] == boot
+}
+
+// shutDownBoot returns the boot of a node that is known to have shut down.
+func (r bootRecord) shutDownBoot(node core.NodeName) (core.BootID, bool) {
+	if boot, sleeps := r.Asleep[node]; sleeps || r.Shutdown == nil {
+		return boot, sleeps
+	}
+	boot, isOff := r.Shutdown.Off[node]
+	return boot, isOff
+}
+
+// others returns the nodes that this one can switch on.
+func (r bootRecord) others(self core.NodeName) []core.NodeName {
+	var names []core.NodeName
+	for _, node := range r.Nodes {
+		if node.Name != self && node.CanBeSwitchedOn() {
+			names = append(names, node.Name)
+		}
+	}
+	return names
+}
+
+// inUse returns the nodes whose batteries a start waits for.
+func (r bootRecord) inUse() []core.NodeName {
+	var names []core.NodeName
+	for _, node := range r.Nodes {
+		if !slices.Contains(r.Fenced, node.Name) {
+			names = append(names, node.Name)
+		}
+	}
+	return names
+}
+
+func (r bootRecord) pollInterval() time.Duration {
+	if r.Power == nil && r.Shutdown == nil {
+		return idleInterval
+	}
+	return daemon.PollInterval
+}
+
+func (s *Controller) currentRecord() bootRecord {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.record
+}
+
+func (s *Controller) setRecord(record bootRecord) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.record = record
+}

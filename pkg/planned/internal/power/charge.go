@@ -1,0 +1,111 @@
+package power
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+)
+
+// This file decides when the batteries allow a start. I9: a start waits only for a UPS that shows progress.
+
+// patience is how long a start waits for a UPS that shows no progress.
+type patience struct {
+	silent    time.Duration
+	unchanged time.Duration
+}
+
+var (
+	// withMains applies if there is a sign of mains, such as the boot of this node. The machine of upsd may boot slowly,
+	// and a large battery gains one per cent in about ten minutes.
+	withMains = patience{silent: 5 * time.Minute, unchanged: 20 * time.Minute}
+	// withoutMains applies to a node that has stayed on. It races the rest of a low battery.
+	withoutMains = patience{silent: 30 * time.Minute, unchanged: 30 * time.Minute}
+)
+
+// doubts returns the UPSes for which a node has waited long enough, when it has been waiting for that time.
+func (p patience) doubts(readings []reading, waited time.Duration) map[string]planned.Doubt {
+	var doubts map[string]planned.Doubt
+	for _, r := range readings {
+		switch {
+		case min(r.silent, waited) >= p.silent:
+			doubts = with(doubts, r.name(), planned.DoubtSilent)
+		case min(r.unchanged, waited) >= p.unchanged:
+			doubts = with(doubts, r.name(), planned.DoubtStuck)
+		}
+	}
+	return doubts
+}
+
+// awaitCharge is done when each of the nodes may start: one of its UPSes has mains and the charge, or all are given up.
+// spec may be nil.
+func awaitCharge(spec *core.PowerSpec, readings []reading, givenUp map[string]planned.Doubt, nodes []core.NodeName) step.Result {
+	if spec != nil && len(readings) < len(spec.UPSes) {
+		return step.Pause("the UPSes are being read")
+	}
+	for _, node := range nodes {
+		own := feeding(readings, node)
+		if slices.ContainsFunc(own, func(r reading) bool { return r.lack(spec) == "" }) {
+			continue
+		}
+		for _, r := range own {
+			if !r.isGivenUp(givenUp) {
+				return step.Pause("%s", r.lack(spec))
+			}
+		}
+	}
+	return step.Done()
+}
+
+// feeding returns the readings of the UPSes that feed a node.
+func feeding(readings []reading, node core.NodeName) []reading {
+	return slices.DeleteFunc(slices.Clone(readings), func(r reading) bool { return !r.spec.Feeds(node) })
+}
+
+// isGivenUp reports whether a start no longer waits for this UPS. The node that gave up on a silent UPS may be the only
+// one that can't reach it.
+func (r reading) isGivenUp(givenUp map[string]planned.Doubt) bool {
+	doubt := givenUp[r.name()]
+	return doubt == planned.DoubtStuck || (doubt == planned.DoubtSilent && !r.responds())
+}
+
+// lack describes what the UPS lacks for a start. It returns "" if it lacks nothing.
+func (r reading) lack(spec *core.PowerSpec) string {
+	switch {
+	case !r.responds():
+		return r.name() + " does not respond"
+	case r.state == planned.Off:
+		return "the outlets of " + r.name() + " are off"
+	case r.state != planned.Mains:
+		return r.name() + " has no mains"
+	case r.values.Charge >= 0 && r.values.Charge < spec.StartAbove:
+		return fmt.Sprintf("%s has %d%% of the %d%% that a start needs", r.name(), r.values.Charge, spec.StartAbove)
+	}
+	return ""
+}
+
+// givenUpNotes returns a sentence for each UPS without which the cluster starts.
+func givenUpNotes(spec *core.PowerSpec, readings []reading, givenUp map[string]planned.Doubt) []string {
+	var notes []string
+	for _, r := range readings {
+		lack := r.lack(spec)
+		if lack != "" && r.isGivenUp(givenUp) {
+			notes = append(notes, "keepone has stopped waiting for a UPS: "+lack)
+		}
+	}
+	return notes
+}
+
+// mergeDoubts returns the doubts of the row with those of this node.
+func mergeDoubts(row, own map[string]planned.Doubt) (merged map[string]planned.Doubt, changed bool) {
+	for name, doubt := range own {
+		if row[name] != planned.DoubtStuck && row[name] != doubt {
+			row = with(row, name, doubt)
+			changed = true
+		}
+	}
+	return row, changed
+}

@@ -1,0 +1,101 @@
+package power
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+// poll is what the leader works with in one round.
+type poll struct {
+	state    *core.State
+	view     core.View
+	readings []reading
+	now      core.Time
+
+	// The round may change these, and the change is committed afterwards.
+	row      *planned.Power
+	shutdown *planned.Shutdown // row.Order
+
+	elapsed time.Duration // since the step of the shutdown began
+}
+
+// lead is one round of the leader. It commits at most one event.
+func (s *Controller) lead(ctx context.Context, state *core.State) {
+	if !s.Leads() {
+		return
+	}
+	view := s.View(*state)
+	readings, complete := s.readingsOf(state.Spec.Power)
+	if !view.Settled || !complete {
+		return
+	}
+	row := planned.CurrentPower(state)
+	event := s.decide(ctx, poll{state: state, view: view, readings: readings, now: s.Cluster.Now(), row: &row, shutdown: row.Order})
+	event.Kind = core.EventPower
+	daemon.Put(ctx, s.Daemon, state, planned.PowerTable, row, event)
+}
+
+// decide changes the row, and returns the event for that change. Its Reason is empty if there is none.
+func (s *Controller) decide(ctx context.Context, p poll) core.Event {
+	if reason := recordReadings(p.row, p.state.Spec.Power, p.readings, p.now); reason != "" {
+		return core.Event{Reason: reason}
+	}
+	low := lowBatteryNodes(p.state, *p.row)
+	lowAndOn := slices.DeleteFunc(slices.Clone(low), func(name core.NodeName) bool { return p.view.Nodes[name].Live != core.LiveOnline })
+	switch {
+	case len(low) == 0 && mayBeTakenBack(p.shutdown):
+		beginStep(p.shutdown, planned.StepCharge, p.now)
+		return core.Event{Reason: core.PowerIsBack + ": the stop is taken back"}
+	case len(lowAndOn) > 0 && s.mustShutDown(ctx, p, lowAndOn):
+		beginShutdown(p.row, clock.Now(ctx), p.now)
+		return core.Event{Reason: core.BatteryIsLow + ": the cluster stops in order, and starts again when the power is back"}
+	case p.shutdown == nil:
+		return s.leadSleep(ctx, p, lowAndOn)
+	}
+	// The start may need a node that has slept, for Ceph or for the front-end.
+	if isStarting(p.shutdown) {
+		if event := s.advanceSleepers(ctx, p); event.Reason != "" {
+			return event
+		}
+	}
+	return s.advanceShutdown(ctx, p)
+}
+
+// mayBeTakenBack reports whether the return of the mains ends the shutdown. In the step off each node decides that itself.
+func mayBeTakenBack(o *planned.Shutdown) bool {
+	return o.Stops() && o.By == "" && o.Step != planned.StepOff
+}
+
+// isStarting reports whether the start after a shutdown has stopped waiting for the batteries.
+func isStarting(o *planned.Shutdown) bool {
+	return !o.Stops() && o.Step != planned.StepCharge
+}
+
+// mustShutDown reports whether the low batteries of some nodes begin a shutdown of the cluster.
+func (s *Controller) mustShutDown(ctx context.Context, p poll, low []core.NodeName) bool {
+	if p.shutdown == nil {
+		return !s.canSpare(ctx, p, low)
+	}
+	return !p.shutdown.Stops() || p.shutdown.Drill
+}
+
+// beginShutdown begins a shutdown for a low battery. A start or a drill that it interrupts keeps its lists, so that the
+// next start undoes their changes too.
+func beginShutdown(row *planned.Power, wall time.Time, now core.Time) {
+	if row.Order == nil {
+		row.Order = &planned.Shutdown{Began: wall.UTC()}
+	}
+	o := row.Order
+	o.By = ""
+	o.Drill = false
+	o.Force = false
+	o.GivenUp = nil
+	o.Notes = nil
+	beginStep(o, planned.StepHold, now)
+}

@@ -1,0 +1,169 @@
+package power
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+const (
+	// longestRound is more than a round of a node takes. After a longer gap the node was paused, and has missed something.
+	longestRound = 25 * time.Second
+	// catchUpTime is how long a daemon that has started or resumed must have run with a leader, before its State counts as
+	// current. At first it may still believe in the leader of before.
+	catchUpTime = 3 * time.Second
+	// saveRetry is the time between two attempts to write the boot record to a disk that fails.
+	saveRetry = time.Minute
+)
+
+// node is what one daemon does by itself. Only the loop in Wake uses it.
+type node struct {
+	*Controller
+	saved      []byte    // the boot record on the disk
+	saveFailed time.Time // of the newest attempt that has failed
+
+	// hasBooted means that this node has booted during the present outage, so there have been mains.
+	hasBooted    bool
+	polled       time.Time
+	runningSince time.Time // the start of this daemon, or the end of its newest pause
+	leaderSeen   time.Time
+
+	off  offState
+	wake wakeState
+}
+
+// Wake reads the UPSes, and does what this node has to do without a quorum, until ctx ends.
+func (s *Controller) Wake(ctx context.Context) {
+	n := s.newNode(ctx)
+	join := clock.Go(ctx, s.watchUPSes)
+	defer join()
+	for ctx.Err() == nil {
+		state, changed := s.Cluster.Watch()
+		n.tend(ctx, &state)
+		record := s.currentRecord()
+		if record.switchesOff(s.Node, s.Boot) && !n.off.stays {
+			_ = clock.Pause(ctx, followInterval)
+			continue
+		}
+		_, _ = clock.Wait(ctx, record.pollInterval(), changed)
+	}
+}
+
+func (s *Controller) newNode(ctx context.Context) *node {
+	text := s.Machine.Kept()
+	record, err := parseRecord(text)
+	if err != nil {
+		s.Log.Warn("this node can't switch the other nodes on until it has had a leader", "err", err)
+	}
+	s.setRecord(record)
+	now := clock.Now(ctx)
+	return &node{Controller: s, saved: text, hasBooted: record.Boot != s.Boot, polled: now, runningSince: now}
+}
+
+// tend is one round.
+func (n *node) tend(ctx context.Context, state *core.State) {
+	now := clock.Now(ctx)
+	if now.Round(0).Sub(n.polled.Round(0)) > longestRound { // the wall clock also counts a suspend
+		n.runningSince = now
+	}
+	n.polled = now
+	hasLeader := n.hasLeader() && state.Spec.Cluster != ""
+	if hasLeader {
+		n.leaderSeen = now
+		n.updateRecord(ctx, state)
+	}
+	record := n.currentRecord()
+	if !record.switchesOff(n.Node, n.Boot) {
+		n.off = offState{}
+	} else if !n.off.stays {
+		n.takeTurn(ctx, state, record)
+		return
+	}
+	if hasLeader {
+		n.followLeader(ctx, state)
+		return
+	}
+	n.startCluster(ctx, state, record)
+}
+
+// isInformed reports whether this node has run without a gap since it last had the leader's State.
+func (n *node) isInformed() bool {
+	return n.leaderSeen.Sub(n.runningSince) >= catchUpTime
+}
+
+// leaderless returns for how long this node has been running without a leader.
+func (n *node) leaderless() time.Duration {
+	return min(n.polled.Sub(n.leaderSeen), n.polled.Sub(n.runningSince))
+}
+
+// updateRecord keeps the boot record as State is.
+func (n *node) updateRecord(ctx context.Context, state *core.State) {
+	record := recordOf(state, n.Boot)
+	n.setRecord(record)
+	text, err := json.Marshal(record)
+	if bytes.Equal(text, n.saved) || (clock.Since(ctx, n.saveFailed) < saveRetry && record.Shutdown == nil) {
+		return
+	}
+	if err == nil {
+		err = n.Machine.Keep(text)
+	}
+	if err == nil {
+		n.saved = text
+		return
+	}
+	if clock.Since(ctx, n.saveFailed) >= saveRetry {
+		n.saveFailed = clock.Now(ctx)
+		n.Log.Warn("the boot record was not written, so this node may not switch the other nodes on after its next boot", "err", err)
+	}
+}
+
+// followLeader tells the leader what only this node knows, and lets this node go to sleep.
+func (n *node) followLeader(ctx context.Context, state *core.State) {
+	n.publishStart(nil)
+	row := planned.CurrentPower(state)
+	o := row.Order
+	awaitsCharge := o != nil && (o.Step == planned.StepCharge || o.Step == planned.StepOff)
+	if !awaitsCharge && n.isInformed() {
+		n.hasBooted = false
+		n.wake = wakeState{}
+	}
+	if by := n.forcer(); by != "" {
+		n.commitForce(ctx, by)
+		return
+	}
+	switch {
+	case o == nil:
+		if n.isInformed() && n.goesToSleep(row) {
+			n.switchOff(ctx)
+		}
+	case n.hasStayedOn(o):
+		delete(o.Off, n.Node)
+		daemon.Put(ctx, n.Daemon, state, planned.PowerTable, row, core.Event{})
+	case o.Step == planned.StepCharge:
+		readings, _ := n.readingsOf(state.Spec.Power)
+		merged, changed := mergeDoubts(o.GivenUp, n.doubts(readings))
+		if changed {
+			o.GivenUp = merged
+			daemon.Put(ctx, n.Daemon, state, planned.PowerTable, row, core.Event{})
+		}
+	}
+}
+
+func (n *node) goesToSleep(row planned.Power) bool {
+	return slices.ContainsFunc(row.Asleep, func(a planned.Evacuation) bool {
+		return a.Node == n.Node && a.Step == planned.StepOff && a.Boot == n.Boot
+	})
+}
+
+// hasStayedOn reports whether the shutdown lists this boot although it will not switch itself off. The start would wait
+// for its reboot.
+func (n *node) hasStayedOn(o *planned.Shutdown) bool {
+	return o.Off[n.Node] == n.Boot && (o.Step != planned.StepOff || n.off.stays)
+}

@@ -1,0 +1,106 @@
+package power
+
+import (
+	"context"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file switches other nodes on. The calls run in the background, so that a dead BMC delays no other node and no step.
+
+const (
+	powerOnInterval = 5 * time.Second
+	// shutdownTime is how long a node must have been silent before its outlets may be switched off. Its guard exits
+	// before its file systems are unmounted.
+	shutdownTime = 45 * time.Second
+)
+
+// powerOnState is what this daemon has done to switch one node on.
+type powerOnState struct {
+	busy      bool
+	finished  time.Time // of the newest call
+	err       error     // of the newest call
+	isCycled  bool
+	cycledFor core.BootID // the boot that had shut down
+}
+
+// switchOn switches a node on, unless that was tried a moment ago. It is harmless for a node that runs.
+func (s *Controller) switchOn(ctx context.Context, node core.NodeName, known []core.NodeSpec) {
+	s.callPowerOn(ctx, node, func(ctx context.Context) error { return s.PowerOn(ctx, node, known) })
+}
+
+// switchOnAfterShutdown is the leader's way to switch on a node whose boot has shut down.
+func (s *Controller) switchOnAfterShutdown(ctx context.Context, p poll, node core.NodeName, boot core.BootID) {
+	hasBootedSince := p.state.Nodes[node].BootID != boot
+	if hasBootedSince || silenceOf(p.view.Nodes[node]) < shutdownTime {
+		s.switchOn(ctx, node, nil)
+		return
+	}
+	s.cycle(ctx, node, boot, nil)
+}
+
+// silenceOf returns for how long this node has not heard another one.
+func silenceOf(node core.NodeView) time.Duration {
+	return max(node.LastHeard, node.Silent)
+}
+
+// cycle is switchOn that may also switch the node's outlets off and on. It does that once for each boot that has shut down,
+// because a node is silent while it boots.
+func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.BootID, known []core.NodeSpec) {
+	last := s.powerOnOf(node)
+	if s.PowerOnAfterShutdown == nil || (last.isCycled && last.cycledFor == boot) {
+		s.switchOn(ctx, node, known)
+		return
+	}
+	s.callPowerOn(ctx, node, func(ctx context.Context) error {
+		cycled, err := s.PowerOnAfterShutdown(ctx, node, known)
+		if cycled {
+			s.changePowerOn(node, func(state *powerOnState) {
+				state.isCycled = true
+				state.cycledFor = boot
+			})
+		}
+		return err
+	})
+}
+
+// callPowerOn starts a call, unless one runs for that node or has just finished.
+func (s *Controller) callPowerOn(ctx context.Context, node core.NodeName, call func(context.Context) error) {
+	isDue := false
+	s.changePowerOn(node, func(state *powerOnState) {
+		isDue = !state.busy && clock.Since(ctx, state.finished) >= powerOnInterval
+		state.busy = state.busy || isDue
+	})
+	if !isDue {
+		return
+	}
+	s.Go(func(ctx context.Context) {
+		err := call(ctx)
+		if err != nil && ctx.Err() == nil { // its BMC may still be booting
+			s.Log.Debug("a node was not switched on", "node", node, "err", err)
+		}
+		s.changePowerOn(node, func(state *powerOnState) {
+			state.busy = false
+			state.finished = clock.Now(ctx)
+			state.err = err
+		})
+	})
+}
+
+func (s *Controller) changePowerOn(node core.NodeName, change func(*powerOnState)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.powerOns[node] == nil {
+		s.powerOns = with(s.powerOns, node, &powerOnState{})
+	}
+	change(s.powerOns[node])
+}
+
+// powerOnOf returns what this daemon has done to switch a node on.
+func (s *Controller) powerOnOf(node core.NodeName) powerOnState {
+	var copied powerOnState
+	s.changePowerOn(node, func(state *powerOnState) { copied = *state })
+	return copied
+}

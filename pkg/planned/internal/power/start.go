@@ -1,0 +1,114 @@
+package power
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+)
+
+// This file contains the steps on the way up, except that of the VMs.
+
+// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. Those of that node will not come.
+const lostOSDsTimeout = 20 * time.Second
+
+// awaitBatteries is the step charge.
+func (s *Controller) awaitBatteries(_ context.Context, p poll) step.Result {
+	o := p.shutdown
+	if o.Force || o.By != "" {
+		return step.Done()
+	}
+	result := awaitCharge(p.state.Spec.Power, p.readings, o.GivenUp, p.state.NodeNames())
+	if result.IsDone() {
+		o.Notes = append(o.Notes, givenUpNotes(p.state.Spec.Power, p.readings, o.GivenUp)...)
+	}
+	return result
+}
+
+// wakeNodes is the step wake. It waits for the nodes that the shutdown has switched off. A node that has stayed on removes
+// itself from that list.
+func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
+	var missing []string
+	for _, name := range p.state.NodeNames() {
+		boot, wasSwitchedOff := p.shutdown.Off[name]
+		isOnline := daemon.IsOnline(p.state, p.view, name)
+		switch {
+		case wasSwitchedOff && (!isOnline || p.state.Nodes[name].BootID == boot):
+			missing = append(missing, string(name))
+			s.switchOnAfterShutdown(ctx, p, name, boot)
+		case !isOnline && standingOf(p.state, *p.row, name) == inUse:
+			s.switchOn(ctx, name, nil) // it has missed the shutdown, and may have lost its power since
+		}
+	}
+	if len(missing) == 0 {
+		return step.Done()
+	}
+	return step.Wait("waiting for %s", terminal.Names(missing, "and"))
+}
+
+// awaitCeph is the step ceph. It waits for the OSDs that the shutdown has stopped, and removes their flags. The services
+// need not wait for more, because their start waits for Ceph itself.
+func (s *Controller) awaitCeph(ctx context.Context, p poll) step.Result {
+	health, err := s.CephHealth(ctx, p.state)
+	if err != nil {
+		return step.WaitFor(err)
+	}
+	down := slices.DeleteFunc(health.OSDsDown, func(id string) bool { return !slices.Contains(p.shutdown.NoOut, id) })
+	if len(down) > 0 && (allAreOnline(p) || p.elapsed < lostOSDsTimeout) {
+		return step.Wait("osd.%s is down", down[0])
+	}
+	return step.WaitFor(s.removeNoOut(ctx, p))
+}
+
+func allAreOnline(p poll) bool {
+	return !slices.ContainsFunc(p.state.NodeNames(), func(name core.NodeName) bool { return !daemon.IsOnline(p.state, p.view, name) })
+}
+
+func (s *Controller) removeNoOut(ctx context.Context, p poll) error {
+	err := s.SetNoOut(ctx, p.shutdown.NoOut, false)
+	if err == nil {
+		p.shutdown.NoOut = nil
+	}
+	return err
+}
+
+// startServices is the step start-services.
+func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
+	o := p.shutdown
+	if ownsMaintenance(p.state) {
+		if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestMaintenanceOff}); err != nil {
+			return step.WaitFor(err)
+		}
+		return step.Wait("maintenance mode ends")
+	}
+	o.Maintenance = false
+	if p.state.Maintenance.On && len(o.Services) > 0 {
+		return step.Pause("an operator's maintenance mode is on")
+	}
+	for len(o.Services) > 0 { // each is started once, so that an operator can stop it again
+		name := o.Services[0]
+		if p.state.Spec.Service(name) != nil && p.state.Services[name].Stopped {
+			return s.startService(ctx, p, name)
+		}
+		o.Services = o.Services[1:]
+	}
+	if down := daemon.NotRunning(p.state); down != "" {
+		return step.Wait("%s", down)
+	}
+	_ = s.removeNoOut(ctx, p) // if the step ceph has timed out. The report names flags that remain
+	return step.Done()
+}
+
+// startService requests the start of a service that the shutdown has stopped.
+func (s *Controller) startService(ctx context.Context, p poll, name core.ServiceName) step.Result {
+	if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestStart, Service: name}); err != nil {
+		return step.WaitFor(err)
+	}
+	return step.Wait("%s", requests.WhereIs(*p.state, name))
+}

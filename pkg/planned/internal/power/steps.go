@@ -1,0 +1,157 @@
+package power
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+)
+
+// The timeouts of the steps. Those on the way down race the battery.
+const (
+	holdTimeout = 20 * time.Second
+	flagTimeout = 15 * time.Second
+	offTimeout  = 5 * time.Minute // for nodes that fail to switch themselves off
+	// wakeTimeout and lostOSDsTimeout together are what one dead node costs: less than two minutes (I9).
+	wakeTimeout  = 70 * time.Second
+	cephTimeout  = 150 * time.Second
+	startTimeout = 10 * time.Minute
+)
+
+// shutdownStep is one step of the shutdown, or of the start after it.
+type shutdownStep struct {
+	name    planned.Step
+	timeout func(*core.State) time.Duration
+	// run is polled until it is done. It must be repeatable, because another leader may continue at any moment.
+	run func(*Controller, context.Context, poll) step.Result
+}
+
+// shutdownSteps lists the steps in their order. When a step times out, the report says so and the next one begins.
+//
+// The other transitions: a drill goes from noout to ceph. The mains or `keepone power on` lead from the way down to
+// charge. A low battery leads from the way up to hold.
+var shutdownSteps = []shutdownStep{
+	{planned.StepHold, fixed(holdTimeout), (*Controller).hold},
+	{planned.StepStopGuests, stopGuestsTimeout, (*Controller).stopGuests},
+	{planned.StepStopServices, stopServicesTimeout, (*Controller).stopServices},
+	{planned.StepFlag, fixed(flagTimeout), (*Controller).setNoOut},
+	{planned.StepOff, fixed(offTimeout), (*Controller).awaitNodesOff},
+
+	{planned.StepCharge, fixed(clock.Ever), (*Controller).awaitBatteries}, // charge.go bounds this wait
+	{planned.StepWake, fixed(wakeTimeout), (*Controller).wakeNodes},
+	{planned.StepCeph, fixed(cephTimeout), (*Controller).awaitCeph},
+	{planned.StepServices, fixed(startTimeout), (*Controller).startServices},
+	{planned.StepStartGuests, fixed(startTimeout), (*Controller).startGuests},
+}
+
+func fixed(timeout time.Duration) func(*core.State) time.Duration {
+	return func(*core.State) time.Duration { return timeout }
+}
+
+// pausedSlack is how much of its timeout a paused step may use up. Restarting the timeout is a commit.
+const pausedSlack = time.Minute
+
+// advanceShutdown polls the present step, and begins the next one if it is done or has timed out.
+func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
+	o := p.shutdown
+	at := slices.IndexFunc(shutdownSteps, func(known shutdownStep) bool { return known.name == o.Step })
+	if at < 0 { // a roll may upgrade keepone, and rows need no level
+		o.Waits = "this leader has an older version, which does not know that step"
+		return core.Event{}
+	}
+	if o.Stops() && s.keepMaintenance(ctx, p).Outcome == step.Recorded {
+		return core.Event{}
+	}
+	p.elapsed = p.now.Sub(o.Since)
+	timeout := shutdownSteps[at].timeout(p.state)
+	result := shutdownSteps[at].run(s, ctx, p)
+	switch result.Outcome {
+	case step.Recorded:
+		return core.Event{}
+	case step.Paused:
+		if timeout != clock.Ever && p.elapsed > min(pausedSlack, timeout/2) {
+			o.Since = p.now
+		}
+		o.Waits = result.Reason
+		return core.Event{}
+	case step.Waiting:
+		if p.elapsed < timeout {
+			o.Waits = result.Reason
+			return core.Event{}
+		}
+		o.Notes = append(o.Notes, fmt.Sprintf("The step %s %s: %s", o.Step, planned.Late, result.Reason))
+	case step.Finished:
+	}
+	if at == len(shutdownSteps)-1 {
+		return finishShutdown(p, clock.Now(ctx))
+	}
+	s.leaveStep(p, shutdownSteps[at+1].name)
+	return core.Event{}
+}
+
+// leaveStep begins the next step. What it changes is committed together with that transition.
+func (s *Controller) leaveStep(p poll, next planned.Step) {
+	o := p.shutdown
+	switch {
+	case next == planned.StepOff && o.Drill:
+		next = planned.StepCeph
+	case next == planned.StepOff:
+		listBoots(p, s.Node)
+	case next == planned.StepCharge && o.By == "":
+		ignoreReadings(p.row, p.state.Spec.Power, false)
+	case next == planned.StepCharge:
+		forgetReadings(p.row)
+	}
+	beginStep(o, next, s.Cluster.Now())
+}
+
+func beginStep(o *planned.Shutdown, name planned.Step, now core.Time) {
+	o.Step = name
+	o.Since = now
+	o.Waits = ""
+}
+
+// finishShutdown replaces the shutdown by its report.
+func finishShutdown(p poll, wall time.Time) core.Event {
+	o := p.shutdown
+	if len(o.NoOut) > 0 {
+		o.Notes = append(o.Notes, "Run `ceph osd unset-group noout osd."+strings.Join(o.NoOut, " osd.")+"`, because keepone could not")
+	}
+	p.row.Order = nil
+	p.row.Last = report(o, daemon.NotRunning(p.state), wall)
+	p.row.LastFailed = len(o.Notes) > 0
+	event := core.Event{Reason: p.row.Last}
+	if o.By == "" {
+		event.Phases = &core.Phases{Detect: max(time.Second, wall.Sub(o.Began))}
+	}
+	return event
+}
+
+// report describes a shutdown that has finished. down names a service that does not run, or is empty.
+func report(o *planned.Shutdown, down string, wall time.Time) string {
+	headline := "the cluster is running again: it was stopped"
+	switch {
+	case down != "":
+		headline = "the cluster has started only in part: " + down + ". It has been stopped"
+	case o.Drill:
+		headline = "the drill of the orderly stop is complete: the cluster was stopped"
+	}
+	duration := terminal.Duration(wall.Sub(o.Began).Seconds())
+	sentences := []string{fmt.Sprintf("%s for %s, from %s", headline, duration, o.Began.Local().Format("2 Jan 15:04 MST"))}
+	guests := 0
+	for _, ids := range o.Guests {
+		guests += len(ids)
+	}
+	if guests > 0 {
+		sentences = append(sentences, fmt.Sprintf("Virtual machines that keepone had stopped: %d", guests))
+	}
+	return strings.Join(append(sentences, o.Notes...), ". ")
+}

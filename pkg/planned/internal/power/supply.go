@@ -1,0 +1,197 @@
+package power
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// This file turns readings into the state of each UPS in the row, and those states into the supply of each node.
+
+const (
+	// deadAfter is how long a UPS on battery may be silent before it counts as low. upsmon also waits 15 s.
+	deadAfter = 15 * time.Second
+	// realDrop is the fall in per cent that shows that an ignored UPS really discharges.
+	realDrop = 2
+)
+
+// recordReadings copies the readings into the row. It stops at the first change that is an event, and returns its text.
+func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, now core.Time) string {
+	forgetOtherUPSes(p, readings)
+	for _, r := range readings {
+		if r.responds() {
+			recordFlags(p, r)
+			recordIgnored(p, r)
+		}
+		was := sourceOf(*p, r.name())
+		is := nextSource(*p, spec, r, now)
+		if is.State == planned.Mains {
+			delete(p.UPSes, r.name())
+		} else {
+			p.UPSes = with(p.UPSes, r.name(), is)
+		}
+		switch {
+		case was.State == planned.Mains && is.State != planned.Mains:
+			return fmt.Sprintf("%s: %s has lost its mains", core.OnBattery, r.name())
+		case was.State != planned.Mains && is.State == planned.Mains && r.state == planned.Mains && p.Order == nil:
+			return fmt.Sprintf("%s: %s was on battery for %s", core.PowerIsBack, r.name(), terminal.Duration(now.Sub(was.Since).Seconds()))
+		}
+	}
+	if len(p.UPSes) == 0 {
+		p.Awake = nil
+	}
+	return ""
+}
+
+// with returns the map with one more entry. m may be nil.
+func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
+	if m == nil {
+		m = map[K]V{}
+	}
+	m[key] = value
+	return m
+}
+
+// forgetOtherUPSes removes the UPSes that have left the cluster document.
+func forgetOtherUPSes(p *planned.Power, readings []reading) {
+	isGone := func(name string) bool {
+		_, found := findReading(readings, name)
+		return !found
+	}
+	maps.DeleteFunc(p.UPSes, func(name string, _ planned.Source) bool { return isGone(name) })
+	maps.DeleteFunc(p.Ignored, func(name string, _ planned.IgnoredReading) bool { return isGone(name) })
+	p.OutletsOff = slices.DeleteFunc(p.OutletsOff, isGone)
+	p.WithoutFSD = slices.DeleteFunc(p.WithoutFSD, isGone)
+}
+
+func recordFlags(p *planned.Power, r reading) {
+	name := r.name()
+	if !r.values.ForcedShutdown && !slices.Contains(p.WithoutFSD, name) {
+		p.WithoutFSD = append(p.WithoutFSD, name)
+	}
+	if r.state != planned.Off {
+		p.OutletsOff = slices.DeleteFunc(p.OutletsOff, func(other string) bool { return other == name })
+	} else if !slices.Contains(p.OutletsOff, name) {
+		p.OutletsOff = append(p.OutletsOff, name)
+	}
+}
+
+// recordIgnored lets an ignored UPS count again when it reports something new.
+func recordIgnored(p *planned.Power, r reading) {
+	ignored, isIgnored := p.Ignored[r.name()]
+	if !isIgnored {
+		return
+	}
+	if ignored.State == "" {
+		ignored.State = r.state
+		ignored.Charge = r.values.Charge
+		p.Ignored[r.name()] = ignored
+	}
+	drains := !ignored.ByOperator && r.values.Charge >= 0 && r.values.Charge <= ignored.Charge-realDrop
+	isHarmless := r.state == planned.Mains || r.state == planned.Off
+	if isHarmless || r.state != ignored.State || drains || requestsShutdown(*p, r) {
+		delete(p.Ignored, r.name())
+	}
+}
+
+// requestsShutdown reports whether a upsmon has set the flag FSD since the last shutdown.
+func requestsShutdown(p planned.Power, r reading) bool {
+	return r.responds() && r.values.ForcedShutdown && slices.Contains(p.WithoutFSD, r.name())
+}
+
+// sourceOf returns the state of a UPS in the row.
+func sourceOf(p planned.Power, name string) planned.Source {
+	source := p.UPSes[name]
+	source.State = cmp.Or(source.State, planned.Mains)
+	return source
+}
+
+// nextSource returns the state of a UPS after a reading. A UPS that is silent keeps its state.
+func nextSource(p planned.Power, spec *core.PowerSpec, r reading, now core.Time) planned.Source {
+	source := sourceOf(p, r.name())
+	_, isIgnored := p.Ignored[r.name()]
+	isForced := requestsShutdown(p, r)
+	onBattery := source.State != planned.Mains
+	if r.responds() {
+		onBattery = r.state == planned.Battery || r.state == planned.Low
+	}
+	switch {
+	case isIgnored || (!onBattery && !isForced):
+		return planned.Source{State: planned.Mains}
+	case source.State == planned.Low: // the charge rises a little when the load falls, and that must not end a shutdown
+		return source
+	case source.State == planned.Mains:
+		source = planned.Source{State: planned.Battery, Since: now}
+	}
+	if r.responds() && r.state == planned.Low {
+		source.Reported = cmp.Or(source.Reported, now)
+	} else if r.responds() {
+		source.Reported = 0
+	}
+	staysLow := source.Reported != 0 && now.Sub(source.Reported) >= spec.EffectiveLowDelay()
+	lastsTooLong := spec.LowAfter != 0 && now.Sub(source.Since) >= spec.LowAfter
+	if isForced || staysLow || lastsTooLong || r.silent > deadAfter {
+		source.State = planned.Low
+		source.Low = now
+	}
+	return source
+}
+
+// forgetReadings removes what the UPSes reported before a start (I9).
+func forgetReadings(p *planned.Power) {
+	p.UPSes = nil
+	p.OutletsOff = nil
+	p.WithoutFSD = nil
+}
+
+// ignoreReadings is forgetReadings, and also ignores each UPS for as long as it repeats its next response. Otherwise a
+// UPS or a driver that is stuck at "low" would shut the cluster down after each boot (I9). spec may be nil.
+func ignoreReadings(p *planned.Power, spec *core.PowerSpec, byOperator bool) {
+	forgetReadings(p)
+	if spec == nil {
+		return
+	}
+	for _, ups := range spec.UPSes {
+		p.Ignored = with(p.Ignored, planned.UPSName(ups), planned.IgnoredReading{ByOperator: byOperator})
+	}
+}
+
+// supplyOf returns the best state of the UPSes that feed a node, and since when the node has been without mains. A UPS
+// that is ignored or has its outlets off does not count. A node without a UPS that counts has mains. spec may be nil.
+func supplyOf(spec *core.PowerSpec, p planned.Power, node core.NodeName) planned.Source {
+	if spec == nil {
+		return planned.Source{State: planned.Mains}
+	}
+	var best planned.Source
+	for _, ups := range spec.UPSes {
+		name := planned.UPSName(ups)
+		_, isIgnored := p.Ignored[name]
+		if !ups.Feeds(node) || isIgnored || slices.Contains(p.OutletsOff, name) {
+			continue
+		}
+		source := sourceOf(p, name)
+		if source.State == planned.Mains {
+			return source
+		}
+		if best.State != planned.Battery {
+			best.State = source.State
+		}
+		best.Since = max(best.Since, source.Since)
+		best.Low = max(best.Low, source.Low)
+	}
+	best.State = cmp.Or(best.State, planned.Mains)
+	return best
+}
+
+// lowBatteryNodes returns the nodes whose supply is low.
+func lowBatteryNodes(state *core.State, p planned.Power) []core.NodeName {
+	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
+		return supplyOf(state.Spec.Power, p, name).State != planned.Low
+	})
+}

@@ -1,0 +1,166 @@
+package power
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+// This file switches the other nodes on while this node has no leader (I9). The leader goes on as soon as there is one.
+
+const (
+	// electionTime is longer than an election. After it a node without a leader wakes the nodes that sleep.
+	electionTime = 10 * time.Second
+	// aloneTime is how long a node that knows of no shutdown waits for a leader, before it takes the others for off.
+	aloneTime = 30 * time.Second
+	// fencedDelay is how long the other nodes have to form a quorum, before nodes that have failed earlier are switched on too.
+	fencedDelay = 4 * time.Minute
+	// wakeWindow ends the attempts for a node that was switched on and stays silent. An operator may want it off.
+	wakeWindow = time.Hour
+	// freshTime is how long after the loss of the leader the record proves that a node still sleeps. A majority that this
+	// node can't reach may wake it.
+	freshTime = time.Minute
+	// linkTime is how long a switch may need after upsd is reachable, until this node hears the nodes that run.
+	linkTime = 30 * time.Second
+)
+
+// wakeState is how far this node is with a start of the cluster.
+type wakeState struct {
+	waitingSince time.Time // for the batteries
+	wakingSince  time.Time
+	sawOutage    bool // a UPS was without mains or silent while this node had no leader
+}
+
+// startCluster is one round of a node without a leader.
+func (n *node) startCluster(ctx context.Context, state *core.State, record bootRecord) {
+	readings, _ := n.readingsOf(record.Power)
+	if slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() || r.state != planned.Mains }) {
+		n.wake.sawOutage = true
+	}
+	if record.Shutdown == nil && n.leaderless() >= electionTime {
+		n.wakeSleepers(ctx, state, record, readings)
+	}
+	isForced := n.forcer() != "" || (record.Shutdown != nil && record.Shutdown.Force)
+	if !isForced && !n.hasToStart(record) {
+		n.publishStart(nil)
+		return
+	}
+	byOperator := record.Shutdown != nil && record.Shutdown.ByOperator
+	if !isForced && !byOperator {
+		charged := awaitCharge(record.Power, readings, n.doubts(readings), record.inUse())
+		if !charged.IsDone() {
+			n.wake.wakingSince = time.Time{}
+			n.publishStart(&planned.LocalStart{Step: planned.StepCharge, Waits: charged.Reason})
+			return
+		}
+	}
+	n.wakeOthers(ctx, state, record, readings)
+}
+
+// hasToStart reports whether the other nodes may be off because of an outage or a shutdown, and not by an operator's hand.
+func (n *node) hasToStart(record bootRecord) bool {
+	isAlone := n.leaderless() >= aloneTime
+	switch {
+	case record.Shutdown == nil:
+		mayHaveMissedIt := !n.isInformed() || record.OnBattery || n.wake.sawOutage
+		return record.Power != nil && mayHaveMissedIt && isAlone
+	case n.hasBooted:
+		return true
+	case record.Shutdown.ByOperator:
+		return false
+	}
+	return n.off.stays || isAlone
+}
+
+// doubts returns the UPSes for which this node has waited long enough. Its first call begins that wait.
+func (n *node) doubts(readings []reading) map[string]planned.Doubt {
+	if n.wake.waitingSince.IsZero() {
+		n.wake.waitingSince = n.polled
+	}
+	patience := withoutMains
+	if n.hasBooted || slices.ContainsFunc(feeding(readings, n.Node), func(r reading) bool { return r.state == planned.Mains }) {
+		patience = withMains
+	}
+	return patience.doubts(readings, n.polled.Sub(n.wake.waitingSince))
+}
+
+// wakeSleepers switches on the nodes that sleep, because the quorum needs them, unless their batteries are low.
+func (n *node) wakeSleepers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
+	if n.leaderless() > wakeWindow || record.Power == nil || len(readings) < len(record.Power.UPSes) {
+		return
+	}
+	for _, name := range record.others(n.Node) {
+		boot, sleeps := record.Asleep[name]
+		if !sleeps || !slices.ContainsFunc(feeding(readings, name), reading.canFeed) {
+			continue
+		}
+		if n.isInformed() && n.leaderless() < freshTime && n.isSilent(state, name) {
+			n.cycle(ctx, name, boot, record.Nodes)
+		} else {
+			n.switchOn(ctx, name, record.Nodes)
+		}
+	}
+}
+
+// canFeed reports whether the UPS has mains, or a battery that is not low.
+func (r reading) canFeed() bool {
+	return r.responds() && (r.state == planned.Mains || r.state == planned.Battery)
+}
+
+// wakeOthers switches the other nodes on.
+func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
+	if n.wake.wakingSince.IsZero() {
+		n.Log.Info("this node has no leader, and switches the other nodes on")
+		n.wake.wakingSince = n.polled
+	}
+	waking := n.polled.Sub(n.wake.wakingSince)
+	isForced := n.forcer() != ""
+	// A node that can't reach the others can't tell whether they are off. So it cuts their power only if it has watched
+	// them go off and has been watching since, or for an operator.
+	hasWatched := n.isInformed() && waking >= linkTime && !slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() })
+	var failures, names []string
+	for _, name := range record.others(n.Node) {
+		last := n.powerOnOf(name)
+		isPostponed := slices.Contains(record.Fenced, name) && waking < fencedDelay
+		isGivenUp := waking > wakeWindow && last.err == nil
+		if (isPostponed || isGivenUp) && !isForced {
+			continue
+		}
+		boot, hasShutDown := record.shutDownBoot(name)
+		if hasShutDown && (hasWatched || isForced) && n.isSilent(state, name) {
+			n.cycle(ctx, name, boot, record.Nodes)
+		} else {
+			n.switchOn(ctx, name, record.Nodes)
+		}
+		names = append(names, string(name))
+		if last.err != nil {
+			failures = append(failures, daemon.Reason(last.err))
+		}
+	}
+	switch {
+	case len(failures) > 0:
+		n.publishStart(&planned.LocalStart{Step: planned.StepWake, Waits: failures[0]})
+	case len(names) > 0:
+		n.publishStart(&planned.LocalStart{Step: planned.StepWake, Waits: "waiting for " + terminal.Names(names, "and")})
+	default:
+		n.publishStart(nil)
+	}
+}
+
+// isSilent reports whether a node has been silent for long enough to have shut down. State may not list it after a boot.
+func (n *node) isSilent(state *core.State, name core.NodeName) bool {
+	known := *state
+	known.Nodes = map[core.NodeName]core.Node{name: state.Nodes[name]}
+	return silenceOf(n.View(known).Nodes[name]) >= shutdownTime
+}
+
+func (s *Controller) publishStart(start *planned.LocalStart) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.start = start
+}
