@@ -97,6 +97,9 @@ func (s Spec) needsLevel16() bool {
 	if s.usesWakeOnLAN() {
 		return true
 	}
+	if s.usesNeverSuspended() {
+		return true
+	}
 	return false
 }
 

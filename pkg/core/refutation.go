@@ -81,7 +81,7 @@ func (s *State) refutationOf(v View, name NodeName, proof Proof, now Time) Refut
 	switch {
 	case stored == RefutedByHeartbeat, s.wasHeardAfter(v, name, proof.At, now):
 		return RefutedByHeartbeat
-	case stored == RefutedByPower, v.SeenOn(name, proof.At):
+	case stored == RefutedByPower, v.SeenOn(name, proof.At) && s.Spec.OnRefutes(name, proof.Kind):
 		return RefutedByPower
 	}
 	return NotRefuted

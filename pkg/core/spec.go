@@ -160,6 +160,8 @@ type FenceDevice struct {
 	Level  int
 	Limit  time.Duration // of one call
 	Tested bool          `json:",omitempty"` // an operator has seen that it cuts the power of this machine
+	// NeverSuspended means that an operator has ruled out that the machine is suspended, see OffMayBeSuspended.
+	NeverSuspended bool `json:",omitempty"`
 }
 
 // TellsIdentity reports whether the device can report the system UUID of its machine.

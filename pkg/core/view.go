@@ -157,6 +157,8 @@ type Identity struct {
 	Verified bool
 	// Degraded says which of several fence devices does not work, while another one does.
 	Degraded string `json:",omitempty"`
+	// Warning says why a power-off or its proof may fail although the fence devices respond.
+	Warning DeviceWarning `json:",omitzero"`
 }
 
 // Ready says whether a node could take a service now.

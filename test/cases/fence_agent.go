@@ -20,6 +20,8 @@ func init() {
 	add("fence-agent/ipmilan", kind{edit: bmcAlone}, withIPMILan)
 	add("fence-agent/redfish", kind{edit: bmcAlone}, withRedfish)
 	add("fence-agent/levels", kind{edit: bmcAlone}, withLevels)
+	add("fence-agent/redirect", kind{edit: bmcAlone}, withRedirect)
+	add("fence-agent/delay", kind{edit: bmcAlone}, withDelay)
 	add("fence-agent/kg", kind{edit: bmcAlone}, withKey)
 }
 
@@ -99,6 +101,11 @@ func withIPMILan(ctx context.Context, c *cluster) error {
 
 // redfish serves a system for each node, with the GUID of its BMC. It returns the options of a device.
 func (c *cluster) redfish(ctx context.Context) (options func(*lab.Node) string, stop func(), err error) {
+	return c.redfishBehind(ctx, func(service http.Handler) http.Handler { return service })
+}
+
+// redfishBehind is redfish with a handler before the service.
+func (c *cluster) redfishBehind(ctx context.Context, front func(http.Handler) http.Handler) (options func(*lab.Node) string, stop func(), err error) {
 	routes := http.NewServeMux()
 	for _, n := range c.Nodes() {
 		system := "/redfish/v1/Systems/" + n.Name
@@ -125,7 +132,7 @@ func (c *cluster) redfish(ctx context.Context) (options func(*lab.Node) string, 
 			http.Error(w, "{}", http.StatusUnauthorized)
 			return
 		}
-		routes.ServeHTTP(w, r)
+		front(routes).ServeHTTP(w, r)
 	})}}
 	server.StartTLS()
 	return func(n *lab.Node) string {
@@ -154,6 +161,68 @@ func withRedfish(ctx context.Context, c *cluster) error {
 		devices(0), c.checks(ctx, canBeFenced),
 		func() error { _, err := c.keepone(ctx, c.anyUp(), "drill", "fence", "--yes"); return err },
 		c.poweredOffBy(ctx, func(*lab.Node) {}, "fence_redfish", "matches) read off twice"),
+	)
+}
+
+// withRedirect has BMCs that redirect each path to the one with a slash at its end. Their port is part of the address,
+// and their password comes from a script.
+func withRedirect(ctx context.Context, c *cluster) error {
+	options, stop, err := c.redfishBehind(ctx, func(service http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			path, hasSlash := strings.CutSuffix(r.URL.Path, "/")
+			if !hasSlash {
+				http.Redirect(w, r, path+"/", http.StatusPermanentRedirect)
+				return
+			}
+			r.URL.Path = path
+			service.ServeHTTP(w, r)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	defer stop()
+	const script = "/etc/keepone/bmc-password"
+	port := regexp.MustCompile(`", ipport = (\d+)`)
+	device := func(n *lab.Node, _ string) string {
+		text := strings.Replace(options(n), `password = "hush"`, `password_script = "sh `+script+`"`, 1)
+		return fmt.Sprintf("[node.fence]\nguid = %q\n%s", n.BMC().GUID, port.ReplaceAllString(text, `:$1"`))
+	}
+	return inTurn(
+		func() error {
+			return each(c.Nodes(), func(n *lab.Node) error { return write(n, script, "echo hush\n") })
+		},
+		func() error { return c.setDevices(ctx, device) },
+		c.checks(ctx, canBeFenced),
+		c.poweredOffBy(ctx, func(*lab.Node) {}, "fence_redfish", "matches) read off twice"),
+	)
+}
+
+// withDelay has options that act only on a power-off. delay is refused. power_wait fits into the limit, but the whole
+// power-off does not, and every report says so.
+func withDelay(ctx context.Context, c *cluster) error {
+	devices := func(limit, option string) error {
+		return c.setDevices(ctx, func(n *lab.Node, _ string) string {
+			return fmt.Sprintf("[node.fence]\nagent = \"fence_ipmilan\"\ntested = true\nlimit = %q\n"+
+				"options = { ip = %q, username = %q, password = %q, lanplus = true, cipher = 3, %s }\n",
+				limit, n.BMC().Address, n.BMC().User, n.BMC().Password, option)
+		})
+	}
+	if err := devices("10s", "delay = 15"); err == nil || !strings.Contains(err.Error(), "the option delay") {
+		return errors.Join(errors.New("a device with delay is not refused for that option"), err)
+	}
+	const tooSlow = "too slow for a whole power-off"
+	warns := func(command string) func() error {
+		return func() error {
+			return await(ctx, deviceBound, command, func() error {
+				out, _ := c.keepone(ctx, c.anyUp(), command) // with a problem the exit code is 1
+				return contains(command, strings.Join(strings.Fields(out), " "), []string{tooSlow, "power_wait"})
+			})
+		}
+	}
+	return inTurn(
+		func() error { return devices("9010ms", "power_wait = 9") },
+		c.checks(ctx, canBeFenced, tooSlow), warns("status"), warns("doctor"),
 	)
 }
 

@@ -138,10 +138,6 @@ func (c *cloud) checkGuests() {
 		}
 		attended := atWork && !state.Maintenance.On && w.plan() == ""
 		if w.hasLasted(&g.couldRun, attended && compared && c.isInCluster(state, g) && c.couldRestart(g), restartBound) {
-			if w.excuses(leavesGuestDown) {
-				g.byHand = afterKnownLimit
-				continue
-			}
 			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
 		}
 		if w.hasLasted(&g.unnoticed, attended && g.byHand.needsNotice() && c.isWatched(state, g), noticeBound) {

@@ -24,7 +24,6 @@ const (
 	costsQuorum                    // keepone shuts a node down that the quorum needs
 	stopsGuestLate                 // a shutdown that an orderly stop has requested hits a VM after its next start
 	losesGuestStart                // the front-end ends while it starts a VM, and nothing repeats that start
-	leavesGuestDown                // a VM of a lost host could run, and is not started
 	skipsRollback                  // an upgrade has failed, and was not rolled back
 )
 
@@ -43,15 +42,6 @@ var knownLimits = []knownLimit{
 			roll := planned.CurrentRoll(state)
 			isCandidate := func(n *node) bool { return n.name != roll.Node && !n.witness && n.alive() }
 			return roll.Active() && state.Nodes[roll.Node].Standby && !slices.ContainsFunc(w.nodes, isCandidate)
-		},
-	},
-	{
-		// The outlet of a dead node is still on. That refutes `keepone fence confirm` unless the VMs start at once.
-		"outlet-refutes-a-confirmation", leavesGuestDown, func(w *World) bool {
-			return w.shape.Devices != onlyBMC && slices.ContainsFunc(w.nodes, func(n *node) bool {
-				proof, _ := w.raft.newest().LastProof(n.name)
-				return proof.Kind == core.ProofHuman && !n.power && !n.pdu.isCut()
-			})
 		},
 	},
 	{

@@ -12,7 +12,6 @@ var limitScripts = map[string]string{
 	"node-leaves-without-front-end":       "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
 	"node-leaves-with-unlisted-vms":       "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26100ms ask-snapshot one off\nat 40s ask-rollback one off\nat 60s ask-roll\nrun 70s",
 	"roll-has-drained-the-last-candidate": "witness\nprefer one n2\nat 20s ask-roll-command\nat 22s battery-low for 10s\nat 22s power-cut n2\nrun 6m",
-	"outlet-refutes-a-confirmation":       "guests 2\ndevices outlets\nprefer one n1\nat 10s ask-maintenance 40s\nat 12s power-cut n2\nat 18s ask-confirm n2\nrun 4m",
 	"stop-without-front-end":              "guests 2\nprefer one n2\nat 10s container-stubborn n2 for 25s\nat 19s ask-restart one\nat 20s battery-low\nrun 2m",
 	"start-with-a-stopped-front-end":      "guests 2\nat 20s ask-power-drill\nat 22s ask-stop one\nrun 1m",
 	"second-roll-while-a-node-leaves":     "prefer one n1\nat 20s ask-roll\nrun 2m",

@@ -70,6 +70,7 @@ var manual = []struct {
 	}},
 	{"Outlets, with `devices`", []usage{
 		{"outlet-dead", "NODE", "One of the machine's two outlets does not respond"},
+		{"outlet-stuck", "NODE", "One of the two accepts the order to switch off, and stays on"},
 		{"outlets-lie", "NODE", "Both outlets report off, whatever is true, and ignore orders"},
 		{"outlets-slow", "NODE TIME", "Both outlets respond so much later"},
 	}},

@@ -14,9 +14,10 @@ type pdu struct {
 }
 
 type pduFaults struct {
-	dead bool // the second outlet does not respond
-	lies bool // both report off, and ignore orders
-	slow time.Duration
+	dead  bool // the second outlet does not respond
+	stuck bool // the second outlet accepts the order to switch off, and stays on
+	lies  bool // both report off, and ignore orders
+	slow  time.Duration
 }
 
 func (p pdu) well() bool { return p.pduFaults == pduFaults{} }
@@ -27,6 +28,7 @@ func (p pdu) isCut() bool { return p.off[0] && p.off[1] }
 // outletCommands need a cluster whose machines have outlets.
 var outletCommands = []command{
 	{name: "outlet-dead", begin: ofOutlets(func(f *pduFaults, _ Act) { f.dead = true })},
+	{name: "outlet-stuck", begin: ofOutlets(func(f *pduFaults, _ Act) { f.stuck = true })},
 	{name: "outlets-lie", begin: ofOutlets(func(f *pduFaults, _ Act) { f.lies = true })},
 	{name: "outlets-slow", begin: ofOutlets(func(f *pduFaults, a Act) { f.slow = a.slowness() })},
 }
@@ -81,7 +83,7 @@ func (o outlet) Switch(ctx context.Context, on bool) error {
 		return err
 	}
 	n, by := o.n, processOf(ctx).n.name
-	if n.pdu.lies {
+	if n.pdu.lies || (n.pdu.stuck && o.number == 1 && !on) {
 		return nil
 	}
 	wasCut := n.pdu.isCut()

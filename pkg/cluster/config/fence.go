@@ -1,7 +1,6 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"regexp"
@@ -22,9 +21,25 @@ const (
 	maxDeviceLimit     = 15 * time.Second
 )
 
-// secretOptions are the options of fence agents whose values are sealed, besides "password".
+// secretOptions are the options of fence agents that are sealed in every stored document, besides "password".
 var secretOptions = []string{
 	"passwd", "community", "snmp_priv_passwd", "hexadecimal_kg", "token", "apikey", "api_key", "access_key", "secret_key",
+}
+
+// Agents name their secrets as they like, so new documents are sealed by secretName. The value of an option that matches
+// publicName only says where the secret is, or how it is used.
+var (
+	secretName = regexp.MustCompile(`passw|passphrase|secret|token|community|credential|(^|_)(pass|pw|pwd)$|(api|access|auth|private|_)key$`)
+	publicName = regexp.MustCompile(`_(script|file|path|dir|profile|type|timeout|url|uri)$`)
+)
+
+// isSecretOption reports whether the value of an agent's option is sealed and hidden.
+func isSecretOption(key, value string) bool {
+	name := strings.ToLower(core.OptionName(key))
+	if isSecretKey(key) || strings.HasPrefix(value, SealedPrefix) || hasPassword(value) {
+		return true
+	}
+	return secretName.MatchString(name) && !publicName.MatchString(name)
 }
 
 // notPower are agents with all the actions of a power switch whose "off" is no state of the machine (I3).
@@ -84,7 +99,7 @@ func deviceSections(s section) []section {
 func readDevice(s section) core.FenceDevice {
 	d := core.FenceDevice{
 		Agent: s.required("agent", "fence_redfish"), Level: s.number("level", 1, 1, maxDevices), Limit: s.duration("limit", defaultDeviceLimit),
-		Tested: s.boolean("tested"), Options: readOptions(s.table("options")),
+		Tested: s.boolean("tested"), NeverSuspended: s.boolean("never_suspended"), Options: readOptions(s.table("options")),
 	}
 	switch {
 	case d.Agent != "" && !agentName.MatchString(d.Agent):
@@ -142,31 +157,11 @@ func checkPowerSecrets(at section, bmc core.BMCSpec, opts Options) {
 	}
 }
 
-// checkDevices reports a device that two machines have: a fence of one would stop the other.
-func checkDevices(r *reader, doc document) {
-	used := uniqueValues{}
-	claim := func(at section, bmc *core.BMCSpec, by string) {
-		for _, d := range bmcOrEmpty(bmc).Devices {
-			if name := deviceName(d); name != d.Agent {
-				used.claim(r, "fence device", name, by, at.place("fence"))
-			}
-		}
-	}
-	for _, node := range doc.nodes {
-		claim(node.at, node.BMC, "node "+string(node.Name))
-		if node.WakeOnLAN != "" {
-			used.claim(r, "wake_on_lan", node.WakeOnLAN, "node "+string(node.Name), node.at.place("wake_on_lan"))
-		}
-	}
-	for _, host := range doc.hosts {
-		claim(host.at, host.BMC, "host "+string(host.Name))
-	}
-}
-
 // deviceName returns the agent, and the options that say what it switches.
 func deviceName(d core.FenceDevice) string {
-	o := d.Options
-	parts := []string{d.Agent, cmp.Or(o["ip"], o["ipaddr"]), o["ipport"], o["switch"], cmp.Or(o["plug"], o["port"]), o["target"], cmp.Or(o["systems_uri"], o["systems-uri"])}
+	o := core.AgentOptions(d.Options)
+	host, port := o.Address()
+	parts := []string{d.Agent, plainHost(host), port, o.Get("switch"), o.Plug(), o.Get("target"), o.Get("systems_uri")}
 	return strings.Join(strings.Fields(strings.Join(parts, " ")), " ")
 }
 
@@ -180,13 +175,16 @@ func (w *documentWriter) power(table string, bmc core.BMCSpec) {
 		w.line("[[%s.fence]]", table)
 		w.text("agent", d.Agent)
 		w.line("level = %d\ntested = %t", d.Level, d.Tested)
+		if d.NeverSuspended {
+			w.line("never_suspended = true")
+		}
 		w.duration("limit", d.Limit)
 		if i == bmc.IdentifiedDevice() {
 			w.text("guid", bmc.GUID)
 		}
 		w.line("[%s.fence.options]", table)
 		for _, key := range slices.Sorted(maps.Keys(d.Options)) {
-			if isSecretKey(key) {
+			if isSecretOption(key, d.Options[key]) {
 				w.text(key, hiddenText)
 			} else {
 				w.text(key, d.Options[key])

@@ -116,7 +116,11 @@ type locatedText struct {
 }
 
 func (f locatedText) isPassword() bool {
-	return slices.Contains(secretKeys, f.path[strings.LastIndexByte(f.path, '.')+1:])
+	key := f.path[strings.LastIndexByte(f.path, '.')+1:]
+	if strings.HasSuffix(f.path, "."+optionsKey+"."+key) {
+		return isSecretOption(key, f.text) || f.text == hiddenText
+	}
+	return slices.Contains(secretKeys, key)
 }
 
 // texts adds every text in t to found, in the order of the file.

@@ -136,6 +136,7 @@ var documentReference = []tableReference{
 		{"level", kindNumber, "1", "level", "2", "Devices of one level must all be off. A level is used if the BMC and the levels before it fail"},
 		{"limit", kindDuration, `"10s"`, "", `"15s"`, "Time for one call of the agent. At most 15 s"},
 		{"tested", kindBool, "false", "", "true", "`true`: you have seen that it cuts the power of this machine. That ends the warning about its identity"},
+		{"never_suspended", kindBool, "false", "", "true", "`true`: nothing suspends this machine. Some agents [need that](fence-devices.md#suspended-machines) for a proof. It needs level 16"},
 		{"guid", kindText, isNone, "", `"4c4c4544004a3310804bb4c04f565931"`, "UUID that `fence_redfish` must report, for a machine without `[node.bmc]`"},
 	}},
 	{"host", []keyReference{

@@ -204,10 +204,27 @@ func (t *table) secrets(found []secret, user string) []secret {
 			(isSecretKey(key) || key == addressKey && hasPassword(v.text)) {
 			found = append(found, secret{v, key})
 		}
+		if key == optionsKey && user == "" {
+			found = entry.secretsOfAgent(found)
+			continue
+		}
 		found = entry.secrets(found, user)
 	}
 	for _, element := range t.elements {
 		found = element.secrets(found, user)
+	}
+	return found
+}
+
+// optionsKey is the key of the options of a fence agent.
+const optionsKey = "options"
+
+// secretsOfAgent adds the secrets among the options of a fence agent to found.
+func (t *table) secretsOfAgent(found []secret) []secret {
+	for _, key := range t.keys {
+		if v := t.entries[key].value; v != nil && v.kind == unstable.String && isSecretOption(key, v.text) {
+			found = append(found, secret{v, key})
+		}
 	}
 	return found
 }

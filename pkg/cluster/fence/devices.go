@@ -102,6 +102,7 @@ type step struct {
 	outlets  bool                                  // all of them switch only the machine's supply
 	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
 	wasOff   bool                                  // it has reported off since an earlier level last responded
+	cameOn   time.Time                             // when it first reported on after that; zero: it has not
 	failed   time.Time                             // when it last did not answer
 	ordered  time.Time                             // when it took the first order of the present power-off
 }
@@ -113,6 +114,9 @@ const (
 	escalateAfter = 5 * time.Second
 	// orderLife is longer than the attempts of one fence are apart.
 	orderLife = time.Minute
+	// powerOnShows is how long outlets that came on count as evidence that their machine is on. It covers two regular
+	// checks, which record the evidence. Later the machine may have failed with its outlets on.
+	powerOnShows = 2 * time.Minute
 )
 
 // chain is a Handle for several levels. The first one that answers decides: an outlet is still on when the
@@ -194,6 +198,7 @@ func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (readin
 	slices.Sort(off)
 	if len(off) == len(s.devices) {
 		reading.State, reading.Device = ipmi.Off, strings.Join(off, " and ")+" (identity not checked)"
+		reading.MayBeSuspended = slices.ContainsFunc(s.agents(), agentDevice.MayBeSuspended)
 		if checked && s.identity != nil {
 			reading.Device = strings.Join(off, " and ") + " (its GUID matches)"
 		}
@@ -201,8 +206,8 @@ func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (readin
 	return reading, off, err
 }
 
-// read returns the state of a level. A later level that reports on shows that the machine was switched on only if it
-// has been off: outlets stay on when the BMC switches the machine off.
+// read returns the state of a level. A later level of outlets that reports on shows that the machine was switched on only
+// if it has just been off: outlets stay on when the BMC switches the machine off.
 func (c *chain) read(ctx context.Context, s *step, checked bool) (reading ipmi.Reading, off []string, err error) {
 	reading, off, err = s.read(ctx, c.now(), checked)
 	if err != nil {
@@ -212,11 +217,15 @@ func (c *chain) read(ctx context.Context, s *step, checked bool) (reading ipmi.R
 	for _, later := range c.steps[at+1:] {
 		later.wasOff = false
 	}
-	if reading.State == ipmi.Off {
-		s.wasOff = true
+	switch {
+	case reading.State == ipmi.Off:
+		s.wasOff, s.cameOn = true, time.Time{}
+	case s.cameOn.IsZero():
+		s.cameOn = clock.Now(ctx)
+	case clock.Since(ctx, s.cameOn) > powerOnShows:
+		s.wasOff = false
 	}
-	isOutlet := at > 0 && s.identity == nil
-	reading.SupplyOnly = reading.State == ipmi.On && isOutlet && !s.wasOff
+	reading.SupplyOnly = reading.State == ipmi.On && at > 0 && s.outlets && !s.wasOff
 	return reading, off, nil
 }
 
@@ -345,6 +354,9 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 			report.GUID = guid
 		}
 		reading, off, err := c.read(ctx, s, false)
+		if err == nil {
+			s.prepare(ctx)
+		}
 		if err == nil && (report.Power.State == ipmi.Unknown || reading.State == ipmi.Off) {
 			report.Power = reading
 		}

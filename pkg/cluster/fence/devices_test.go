@@ -48,7 +48,7 @@ func server(reports string) (c *chain, bmc, left, right *outlet) {
 	left = &outlet{name: "left", feeds: bmc}
 	identity := func(ctx context.Context) (string, error) { _, err := bmc.IsOn(ctx); return reports, err }
 	c = newChain(rightGUID, boottime.Now)
-	c.steps = []*step{{devices: []Device{bmc}, identity: identity}, {devices: []Device{left, right}}}
+	c.steps = []*step{{devices: []Device{bmc}, identity: identity}, {devices: []Device{left, right}, outlets: true}}
 	return c, bmc, left, right
 }
 

@@ -95,8 +95,8 @@ func TestOnlyALaterOutletIsAMereSupply(t *testing.T) {
 		levels []Level
 		want   bool
 	}{
-		"the first level":         {[]Level{{Devices: []Device{&outlet{}}}}, false},
-		"a later outlet":          {[]Level{dead, {Devices: []Device{&outlet{}}}}, true},
+		"the first level":         {[]Level{{Devices: []Device{&outlet{}}, Outlets: true}}, false},
+		"a later outlet":          {[]Level{dead, {Devices: []Device{&outlet{}}, Outlets: true}}, true},
 		"a later one with a GUID": {[]Level{dead, {Devices: []Device{&outlet{}}, Identity: identity}}, false},
 	} {
 		reading, err := OpenLevels("", bubbleNow, c.levels...).Power(t.Context())

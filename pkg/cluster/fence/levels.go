@@ -89,7 +89,7 @@ func orderOff(ctx context.Context, bmc BMC, guid string, reading error) error {
 // hopeless reports whether the BMC would return the same error again within this attempt.
 func hopeless(err error) bool {
 	for _, known := range []error{
-		core.ErrPowerOffLimit, ErrIdentity, ipmi.ErrPassword, ipmi.ErrPrivilege, ipmi.ErrCipher, ipmi.ErrGUID, ipmi.ErrConfig, ipmi.ErrClosed,
+		core.ErrPowerOffLimit, ErrIdentity, ErrMayBeSuspended, ipmi.ErrPassword, ipmi.ErrPrivilege, ipmi.ErrCipher, ipmi.ErrGUID, ipmi.ErrConfig, ipmi.ErrClosed,
 	} {
 		if errors.Is(err, known) {
 			return true

@@ -13,10 +13,11 @@ import (
 
 // Why two readings were no proof.
 var (
-	ErrOn            = errors.New("power is on")
-	ErrUnsure        = errors.New("power readings contradict each other")
-	ErrNotPoweredOff = errors.New("not powered off")
-	ErrIdentity      = errors.New("the BMC at this address is not this node's: check for swapped BMC addresses")
+	ErrOn             = errors.New("power is on")
+	ErrUnsure         = errors.New("power readings contradict each other")
+	ErrMayBeSuspended = errors.New("its device reports off, which can also mean suspended. If the machine is off, run `keepone fence confirm`")
+	ErrNotPoweredOff  = errors.New("not powered off")
+	ErrIdentity       = errors.New("the BMC at this address is not this node's: check for swapped BMC addresses")
 )
 
 // Booked has each order of power-off asked for first, within its context: one that ask refuses is never given.
@@ -94,6 +95,9 @@ func identify(ctx context.Context, bmc BMC, guid string) (string, error) {
 func isOff(reading ipmi.Reading) error {
 	switch reading.State {
 	case ipmi.Off:
+		if reading.MayBeSuspended { // I3: the machine would continue with its VMs
+			return ErrMayBeSuspended
+		}
 		return nil
 	case ipmi.On:
 		return ErrOn

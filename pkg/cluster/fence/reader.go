@@ -196,7 +196,7 @@ func (r *Reader) Ready(ctx context.Context, node core.NodeName, nodes Nodes) err
 		return fmt.Errorf("check BMC of %s: %w: its GUID is %s, not %s", node, ErrIdentity, report.GUID, k.spec.GUID)
 	}
 	met := meet(ctx, node, k, report, nodes)
-	met.Degraded = report.Degraded
+	met.Degraded, met.Warning = report.Degraded, warningOf(k.handle)
 	r.remember(node, k, met)
 	if met.odd != nil {
 		return fmt.Errorf("check BMC of %s: %w", node, met.odd)

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -28,8 +29,14 @@ type Agent struct {
 	spec   core.FenceDevice
 	unseal func(string) (string, error) // returns a value that is not sealed as it is
 
-	mu      sync.Mutex
-	program string // empty: its metadata is not checked yet
+	needsLibrary atomic.Bool // only the agent's HTTP library reaches the Redfish service
+
+	mu         sync.Mutex
+	program    string // empty: its metadata is not checked yet
+	metadata   metadata
+	system     string          // path of the Redfish system; empty: not known
+	readings   []time.Duration // how long the newest ones took
+	poweredOff time.Time       // when the agent last switched the machine from on to off; zero if it was on since
 }
 
 // New returns an Agent without running it.
@@ -49,7 +56,7 @@ var statusLine = regexp.MustCompile(`(?m)^Status: (ON|OFF)\s*$`)
 // agent's word for it too.
 func (a *Agent) IsOn(ctx context.Context) (bool, error) {
 	const offCode = 2
-	out, err := a.run(ctx, "status")
+	out, took, err := a.run(ctx, "status")
 	var failed *drive.Error
 	said := ""
 	if found := statusLine.FindSubmatch(out); found != nil {
@@ -57,11 +64,17 @@ func (a *Agent) IsOn(ctx context.Context) (bool, error) {
 	}
 	switch {
 	case err == nil && said == "ON":
+		a.noteReading(took)
+		a.setPoweredOff(time.Time{})
 		return true, nil
 	case errors.As(err, &failed) && failed.Code == offCode && said == "OFF":
+		a.noteReading(took)
 		return false, nil
 	case err == nil:
 		err = errors.New("it reports neither on nor off")
+	}
+	if failed != nil {
+		a.setSystem("") // the path may be the reason
 	}
 	return false, fmt.Errorf("read power from %s: %w", a, err)
 }
@@ -69,15 +82,42 @@ func (a *Agent) IsOn(ctx context.Context) (bool, error) {
 // Switch orders power on or off. Only a later IsOn shows the result.
 func (a *Agent) Switch(ctx context.Context, on bool) error {
 	action := map[bool]string{true: "on", false: "off"}[on]
-	if _, err := a.run(ctx, action); err != nil {
+	if on {
+		a.setPoweredOff(time.Time{})
+	}
+	out, _, err := a.run(ctx, action)
+	if err != nil {
 		return fmt.Errorf("order power %s from %s: %w", action, a, err)
+	}
+	if !on && poweredOffLine.Match(out) {
+		a.setPoweredOff(time.Now())
 	}
 	return nil
 }
 
-// options returns the options with their secrets opened, and those secrets.
-func (a *Agent) options() (options map[string]string, secrets []string, err error) {
-	options = map[string]string{}
+// poweredOffLine is printed only for a machine that was on. For a suspended one the agent gives no order.
+var poweredOffLine = regexp.MustCompile(`(?m)^Success: Powered OFF\s*$`)
+
+// ownOffLasts is how long a power-off explains a reading of off. It covers the readings of an attempt, and is too short
+// for a machine to boot and be suspended.
+const ownOffLasts = time.Minute
+
+// MayBeSuspended reports whether a reading of off can mean that the machine is suspended. Such a reading is no proof (I3).
+func (a *Agent) MayBeSuspended() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.spec.OffMayBeSuspended() && time.Since(a.poweredOff) > ownOffLasts
+}
+
+func (a *Agent) setPoweredOff(at time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.poweredOff = at
+}
+
+// options returns the options for the agent with their secrets opened, and those secrets.
+func (a *Agent) options() (options core.AgentOptions, secrets []string, err error) {
+	options = core.AgentOptions{}
 	for name, stored := range a.spec.Options {
 		if options[name], err = a.unseal(stored); err != nil {
 			return nil, nil, fmt.Errorf("%w: open option %s: %w", ErrUnusable, name, err)
@@ -89,34 +129,65 @@ func (a *Agent) options() (options map[string]string, secrets []string, err erro
 			secrets = append(secrets, options[name])
 		}
 	}
+	for _, harmful := range a.spec.HarmfulOptions() {
+		if harmful.Ignored { // I3: some of them make the agent report off for a machine that runs
+			delete(options, harmful.Name)
+		}
+	}
 	return options, secrets, nil
 }
 
-func (a *Agent) run(ctx context.Context, action string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.spec.Limit)
+// run returns the output of an action, and how long the agent has taken.
+func (a *Agent) run(ctx context.Context, action string) ([]byte, time.Duration, error) {
+	limited, cancel := context.WithTimeout(ctx, a.spec.Limit)
 	defer cancel()
-	program, err := a.checked(ctx)
+	program, err := a.checked(limited)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	options, secrets, err := a.options()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	var in strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(options)) {
-		fmt.Fprintf(&in, "%s=%s\n", name, options[name])
-	}
-	out := &firstBytes{}
-	err = drive.Stream(ctx, strings.NewReader(in.String()+"action="+action+"\n"), out, program)
+	const most = 16 << 10
+	out, began := &firstBytes{most: most}, time.Now()
+	err = drive.Stream(limited, strings.NewReader(a.input(options, action)), out, program)
 	var failed *drive.Error
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, fmt.Errorf("no answer within %s: check the device's address, its power and the network to it", a.spec.Limit.Round(time.Millisecond))
+		return nil, 0, a.timeoutError(action, ctx.Err() != nil)
 	case errors.As(err, &failed):
 		failed.Output = reason(failed.Output, secrets)
 	}
-	return out.bytes(), err
+	return out.bytes(), time.Since(began), err
+}
+
+// input returns the standard input of the agent.
+func (a *Agent) input(options core.AgentOptions, action string) string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	var in strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		spelling, _ := a.metadata.spelling(name)
+		fmt.Fprintf(&in, "%s=%s\n", spelling, options[name])
+	}
+	if a.system != "" {
+		fmt.Fprintf(&in, "systems_uri=%s\n", a.system)
+	}
+	fmt.Fprintf(&in, "action=%s\n", action)
+	return in.String()
+}
+
+// timeoutError describes an action that did not finish. callerExpired is true if the device's limit was not reached.
+func (a *Agent) timeoutError(action string, callerExpired bool) error {
+	limit := a.spec.Limit.Round(time.Millisecond)
+	switch {
+	case callerExpired:
+		return errors.New("no answer in the time that was left: the device is slow or unreachable")
+	case action == "status":
+		return fmt.Errorf("no answer within %s: check the device's address, its power and the network to it", limit)
+	}
+	return fmt.Errorf("no answer within %s: the device is unreachable, or too slow for its limit. `keepone fence check` tells which", limit)
 }
 
 // logged is how an agent begins a line of its log.
@@ -132,7 +203,9 @@ func reason(output string, secrets []string) string {
 		}
 	}
 	for _, secret := range secrets {
-		last = strings.ReplaceAll(last, secret, core.HiddenPassword)
+		if secret != "" {
+			last = strings.ReplaceAll(last, secret, core.HiddenPassword)
+		}
 	}
 	const most = 200
 	return core.Truncate(objectAddress.ReplaceAllString(last, ""), most)
@@ -143,12 +216,48 @@ var objectAddress = regexp.MustCompile(` at 0x[0-9a-f]+`)
 
 // metadata is what an agent says about itself.
 type metadata struct {
-	Parameters []named `xml:"parameters>parameter"`
-	Actions    []named `xml:"actions>action"`
+	Parameters []parameter `xml:"parameters>parameter"`
+	Actions    []named     `xml:"actions>action"`
 }
 
 type named struct {
 	Name string `xml:"name,attr"`
+}
+
+type parameter struct {
+	Name    string `xml:"name,attr"`
+	Content struct {
+		Default string `xml:"default,attr"`
+	} `xml:"content"`
+}
+
+// spelling returns the name under which the agent lists an option, or false if it has no such option.
+func (m metadata) spelling(name string) (string, bool) {
+	for _, candidate := range []string{name, core.OptionName(name)} {
+		if slices.ContainsFunc(m.Parameters, func(p parameter) bool { return p.Name == candidate }) {
+			return candidate, true
+		}
+	}
+	return name, false
+}
+
+// defaultPowerWait returns how long the agent sleeps after an order without the option power_wait.
+func (m metadata) defaultPowerWait() time.Duration {
+	defaults := core.AgentOptions{}
+	for _, p := range m.Parameters {
+		defaults[p.Name] = p.Content.Default
+	}
+	return defaults.Seconds("power_wait", 0)
+}
+
+// find returns the path of the agent's program.
+func (a *Agent) find() (string, error) {
+	for _, name := range []string{a.spec.Agent, "/usr/sbin/" + a.spec.Agent} {
+		if program, err := exec.LookPath(name); err == nil {
+			return program, nil
+		}
+	}
+	return "", fmt.Errorf("%w: it is not installed on this node: `apt-get install fence-agents`", ErrUnusable)
 }
 
 // checked returns the agent's program. I3: an agent without the action reboot blocks a path to a storage,
@@ -160,11 +269,12 @@ func (a *Agent) checked(ctx context.Context) (string, error) {
 	if program != "" {
 		return program, nil
 	}
-	program, err := exec.LookPath(a.spec.Agent)
+	if !a.spec.SwitchesPower() {
+		return "", fmt.Errorf("%w: it reports off for a machine that is only unreachable", ErrUnusable)
+	}
+	program, err := a.find()
 	if err != nil {
-		if program, err = exec.LookPath("/usr/sbin/" + a.spec.Agent); err != nil {
-			return "", fmt.Errorf("%w: it is not installed on this node: `apt-get install fence-agents`", ErrUnusable)
-		}
+		return "", err
 	}
 	text, err := drive.Output(ctx, program, "-o", "metadata")
 	var m metadata
@@ -180,27 +290,27 @@ func (a *Agent) checked(ctx context.Context) (string, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.spec.Options)) {
-		if !slices.Contains(m.Parameters, named{name}) {
+		if _, known := m.spelling(name); !known {
 			return "", fmt.Errorf("%w: it has no option %s: `man %s` lists them under STDIN PARAMETERS", ErrUnusable, name, a.spec.Agent)
 		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.program = program
+	a.program, a.metadata = program, m
 	return program, nil
 }
 
 // firstBytes keeps the beginning of an output. A program that hangs may write to it later.
 type firstBytes struct {
+	most int
 	mu   sync.Mutex
 	kept []byte
 }
 
 func (f *firstBytes) Write(b []byte) (int, error) {
-	const most = 16 << 10
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.kept = append(f.kept, b[:min(len(b), most-len(f.kept))]...)
+	f.kept = append(f.kept, b[:min(len(b), f.most-len(f.kept))]...)
 	return len(b), nil
 }
 

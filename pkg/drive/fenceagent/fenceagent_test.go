@@ -23,7 +23,8 @@ func agent(t *testing.T, actions, script string, options map[string]string) *Age
 	for action := range strings.FieldsSeq(actions) {
 		list += `<action name="` + action + `"/>`
 	}
-	text := "#!/bin/sh\nif [ \"$2\" = metadata ]; then echo '<resource-agent><parameters><parameter name=\"password\"/></parameters><actions>" + list +
+	text := "#!/bin/sh\nif [ \"$2\" = metadata ]; then echo '<resource-agent><parameters><parameter name=\"password\"/><parameter name=\"delay\"/><parameter name=\"missing_as_off\"/>" +
+		"<parameter name=\"power_wait\"><content default=\"4\"/></parameter></parameters><actions>" + list +
 		"</actions></resource-agent>'; exit; fi\n" + script
 	if err := os.WriteFile(filepath.Join(dir, "fence_test"), []byte(text), 0o700); err != nil {
 		t.Fatal(err)

@@ -1,35 +1,39 @@
 package fenceagent
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/textproto"
-	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// fence_redfish does not print the UUID of its system, so this file asks the service for it. It speaks HTTP
-// itself, because the fence agent for Pacemaker must start fast, and does not link net/http.
+// fence_redfish does not print the UUID of its system, so this file requests it from the service. It finds the service
+// and logs in as the agent does.
 
 // resource has the members of Redfish's resources that are needed here.
 type resource struct {
 	UUID    string
 	Systems link
 	Members []link
+
+	path string // after redirects
 }
 
 type link struct {
 	ID string `json:"@odata.id"`
+}
+
+// service is the Redfish service of a device.
+type service struct {
+	address        string // host:port
+	user, password string
+	insecure       bool // its certificate is not verified
 }
 
 // Identity returns the UUID of the system that fence_redfish switches, without dashes, or "" if it has none.
@@ -40,87 +44,119 @@ func (a *Agent) Identity(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	system, err := findSystem(ctx, options)
+	system, err := a.findSystem(ctx, options)
 	if err != nil {
 		return "", fmt.Errorf("read the UUID from %s: %w", a, err)
 	}
 	return strings.ToLower(strings.ReplaceAll(system.UUID, "-", "")), nil
 }
 
-// findSystem chooses the system as the agent does: that of the options, or else the last one.
-func findSystem(ctx context.Context, options map[string]string) (resource, error) {
-	if path := cmp.Or(options["systems_uri"], options["systems-uri"]); path != "" {
-		return get(ctx, options, path)
+// findSystem chooses the system as the agent does: that of the options, or else the last one. It remembers the path,
+// which saves two responses here and in each run of the agent.
+func (a *Agent) findSystem(ctx context.Context, options core.AgentOptions) (resource, error) {
+	s, err := serviceOf(ctx, options)
+	if err != nil {
+		return resource{}, err
 	}
-	r, err := get(ctx, options, cmp.Or(options["redfish_uri"], options["redfish-uri"], "/redfish/v1"))
+	if path := a.knownSystem(); path != "" {
+		system, err := a.get(ctx, s, path)
+		if !errors.Is(err, errNoResource) {
+			return system, err
+		}
+		a.setSystem("") // a new firmware has other paths
+	}
+	path := options.Get("systems_uri")
+	if path == "" {
+		path, err = a.lastSystem(ctx, s, cmp.Or(options.Get("redfish_uri"), "/redfish/v1"))
+	}
+	if err != nil {
+		return resource{}, err
+	}
+	system, err := a.get(ctx, s, path)
 	if err == nil {
-		r, err = get(ctx, options, r.Systems.ID)
+		a.setSystem(system.path)
 	}
+	return system, err
+}
+
+// lastSystem returns the path of the last system of a service.
+func (a *Agent) lastSystem(ctx context.Context, s service, rootPath string) (string, error) {
+	root, err := a.get(ctx, s, rootPath)
+	if err != nil {
+		return "", err
+	}
+	systems, err := a.get(ctx, s, root.Systems.ID)
+	if err != nil {
+		return "", err
+	}
+	if len(systems.Members) == 0 {
+		return "", errors.New("the service has no system")
+	}
+	return systems.Members[len(systems.Members)-1].ID, nil
+}
+
+func serviceOf(ctx context.Context, options core.AgentOptions) (service, error) {
+	host, port := options.Address()
+	if host == "" {
+		return service{}, errors.New("its options have no ip")
+	}
+	s := service{
+		address: net.JoinHostPort(host, cmp.Or(port, "443")), insecure: options.HasFlag("ssl_insecure"),
+		user: options.Get("username", "login"), password: options.Get("password", "passwd"),
+	}
+	script, has := options.Lookup("password_script", "passwd_script")
+	if !has {
+		return s, nil
+	}
+	// The agent ignores the exit code. The script's output is in no error, because it may contain the password.
+	out, err := drive.Output(ctx, "/bin/sh", "-c", script)
+	s.password = strings.TrimRight(string(out), " \t\r\n\v\f")
+	if err != nil && s.password == "" {
+		return service{}, cmp.Or(ctx.Err(), errors.New("its password_script has failed, and printed no password"))
+	}
+	return s, nil
+}
+
+var errNoResource = errors.New("the service has no such resource")
+
+// get returns one resource.
+func (a *Agent) get(ctx context.Context, s service, path string) (resource, error) {
+	if !isPath(path) {
+		return resource{}, fmt.Errorf("%q is no path of a resource", path)
+	}
+	r, err := a.request(ctx, s, path)
 	switch {
 	case err != nil:
-		return r, err
-	case len(r.Members) == 0:
-		return r, errors.New("the service has no system")
+		return resource{}, cmp.Or(ctx.Err(), err)
+	case r.status == 401 || r.status == 403:
+		return resource{}, errors.New("login refused: check the device's user and password")
+	case r.status == 400 || r.status == 404:
+		return resource{}, fmt.Errorf("%w: %.80q", errNoResource, path)
+	case r.status/100 != 2:
+		return resource{}, fmt.Errorf("the service responds with status %d", r.status)
 	}
-	return get(ctx, options, r.Members[len(r.Members)-1].ID)
+	found := resource{path: r.path}
+	if err := json.Unmarshal(r.body, &found); err != nil {
+		return resource{}, fmt.Errorf("read %.80q: %w", path, err)
+	}
+	return found, nil
 }
 
-func get(ctx context.Context, options map[string]string, path string) (r resource, err error) {
-	const most = 1 << 20
-	if !strings.HasPrefix(path, "/") || strings.ContainsAny(path, " \r\n") {
-		return r, fmt.Errorf("%q is no path of a resource", path)
-	}
-	address := net.JoinHostPort(strings.Trim(cmp.Or(options["ip"], options["ipaddr"]), "[]"), cmp.Or(options["ipport"], "443"))
-	insecure := slices.Contains([]string{"1", "yes", "on", "true"}, strings.ToLower(options["ssl_insecure"]))
-	conn, err := (&tls.Dialer{Config: &tls.Config{InsecureSkipVerify: insecure}}).DialContext(ctx, "tcp", address) //nolint:gosec // as the operator has set it
-	if err != nil {
-		return r, err
-	}
-	defer func() { _ = conn.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	login := base64.StdEncoding.EncodeToString([]byte(cmp.Or(options["username"], options["login"]) + ":" + cmp.Or(options["password"], options["passwd"])))
-	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: %s\r\nAuthorization: Basic %s\r\nAccept: application/json\r\nOData-Version: 4.0\r\nConnection: close\r\n\r\n",
-		path, address, login); err != nil {
-		return r, cmp.Or(ctx.Err(), err)
-	}
-	body, err := readAnswer(bufio.NewReader(io.LimitReader(conn, most)))
-	if err == nil {
-		err = json.NewDecoder(body).Decode(&r)
-	}
-	if err != nil {
-		return r, cmp.Or(ctx.Err(), err)
-	}
-	return r, nil
+// isPath reports whether a text can stand in a request, and in an option of the agent.
+func isPath(text string) bool {
+	return strings.HasPrefix(text, "/") && !strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' })
 }
 
-// readAnswer returns the body of a successful answer.
-func readAnswer(in *bufio.Reader) (io.Reader, error) {
-	lines := textproto.NewReader(in)
-	status, err := lines.ReadLine()
-	if err != nil {
-		return nil, err
-	}
-	switch _, code, _ := strings.Cut(status, " "); {
-	case strings.HasPrefix(code, "401"), strings.HasPrefix(code, "403"):
-		return nil, errors.New("login refused: check the device's user and password")
-	case !strings.HasPrefix(code, "200"):
-		return nil, fmt.Errorf("the service answers %.40q", code)
-	}
-	header, err := lines.ReadMIMEHeader()
-	if err != nil || !strings.EqualFold(header.Get("Transfer-Encoding"), "chunked") {
-		return in, err
-	}
-	var body bytes.Buffer
-	for {
-		line, _ := lines.ReadLine() // after an error it is no number
-		digits, _, _ := strings.Cut(line, ";")
-		size, err := strconv.ParseUint(digits, 16, 31)
-		if err != nil || size == 0 {
-			return &body, err
-		}
-		if _, err := io.CopyN(&body, in, int64(size)); err != nil {
-			return nil, err
-		}
-		_, _ = lines.ReadLine() // the end of the chunk
+func (a *Agent) knownSystem() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.system
+}
+
+func (a *Agent) setSystem(path string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if path != a.system {
+		a.system, a.readings = path, nil // a reading takes another time now
 	}
 }

@@ -97,6 +97,8 @@ type Reading struct {
 	// SupplyOnly qualifies On: the BMC has not responded, and the machine's outlets are on. They are also on while the
 	// machine is off.
 	SupplyOnly bool
+	// MayBeSuspended qualifies Off: the device reports a suspended machine in the same way.
+	MayBeSuspended bool
 }
 
 // Report is the result of Check for a working BMC.

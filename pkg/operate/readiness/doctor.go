@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // examination collects the checks of one `keepone doctor`.
@@ -54,11 +55,15 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	for _, name := range e.state.NodeNames() {
 		e.links(name)
 		e.bmc(name)
+		e.devices("node", name)
 		e.hears(name)
 		e.fencing(name)
 		e.daemon(name)
 		e.clock(name)
 		e.networks(name)
+	}
+	for _, host := range e.state.Spec.Hosts {
+		e.devices("host", host.Name)
 	}
 	e.addresses()
 	e.ntp()
@@ -135,6 +140,13 @@ func (e *examination) links(name core.NodeName) {
 			problem = fmt.Sprintf("no heartbeat for %s: check cable, switch and address", silent.Round(time.Second))
 		}
 		e.add(name, fmt.Sprintf("link %d", link+1), problem, "heard")
+	}
+}
+
+// devices reports fence devices of a node or host that respond, and may fail in a fence.
+func (e *examination) devices(table string, name core.NodeName) {
+	for _, problem := range report.DeviceFindings(&e.state, e.facts.View, table, name) {
+		e.add(name, "fence devices", problem.Text+": "+problem.Next, "")
 	}
 }
 

@@ -216,3 +216,17 @@ func TestDoctorCaches(t *testing.T) {
 		}
 	}
 }
+
+func TestDoctorFenceDevices(t *testing.T) {
+	found := &core.Report{BMCIdentities: map[core.NodeName]core.Identity{
+		"b": {Warning: core.DeviceWarning{Text: "it is slow", Next: "replace it"}}, "kvm7": {Degraded: "an outlet is off"},
+	}}
+	e := examination{
+		state: core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}}},
+		facts: op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": {Report: found}}}},
+	}
+	e.devices("node", "b")
+	e.devices("host", "kvm7")
+	wantProblem(t, "a node", e, "b fence devices", "it is slow: replace it")
+	wantProblem(t, "a host", e, "kvm7 fence devices", "an outlet is off")
+}

@@ -59,6 +59,7 @@ const (
 	kindDown       = "down"    // a service does not run
 	kindFence      = "fence"   // one is open
 	kindFencing    = "fencing" // one would not be possible
+	kindDevice     = "device"  // a fence device responds, and may fail in a fence
 	kindCandidates = "candidates"
 	kindDaemon     = "daemon"
 	kindPowerOffs  = "power-offs"

@@ -106,15 +106,8 @@ func (b builder) deviceProblems(table string, name core.NodeName) []Problem {
 	if spec == nil || spec.BMC == nil {
 		return nil
 	}
-	var list []Problem
+	list := DeviceFindings(&b.state, b.facts.View, table, name)
 	about := table + " " + string(name)
-	for _, by := range b.state.NodeNames() {
-		if r := b.facts.View.Nodes[by].Report; r != nil && r.BMCs[name] == "" && r.BMCIdentities[name].Degraded != "" {
-			list = append(list, NewProblem(KindBMC, about, fmt.Sprintf("its fence devices do not all work: %s says: %s", by, r.BMCIdentities[name].Degraded),
-				"repair that device. Until then keepone uses the others"))
-			break
-		}
-	}
 	for i, d := range spec.BMC.Devices {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
 			return append(list, NewProblem("identity", about, fmt.Sprintf("its %s can't prove whose power it cuts. A fence may power off another machine", d.Agent),
@@ -122,4 +115,26 @@ func (b builder) deviceProblems(table string, name core.NodeName) []Problem {
 		}
 	}
 	return list
+}
+
+// DeviceFindings returns what the checks of the nodes have found about fence devices that can be used: a device that
+// fails while another one works, and reasons why a power-off or its proof may fail. table is "node" or "host".
+func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Problem {
+	var degraded, warned []Problem
+	about := table + " " + string(name)
+	for _, by := range state.NodeNames() {
+		r := view.Nodes[by].Report
+		if r == nil || r.BMCs[name] != "" {
+			continue
+		}
+		found := r.BMCIdentities[name]
+		if found.Degraded != "" && degraded == nil {
+			degraded = []Problem{NewProblem(KindBMC, about, fmt.Sprintf("its fence devices do not all work: %s says: %s", by, found.Degraded),
+				"repair that device. Until then keepone uses the others")}
+		}
+		if found.Warning.Text != "" && warned == nil {
+			warned = []Problem{NewProblem(kindDevice, about, found.Warning.Text, found.Warning.Next)}
+		}
+	}
+	return append(degraded, warned...)
 }

@@ -41,6 +41,7 @@ type Machine struct {
 	OffAt  core.Time  // of a proof that is not refuted, or of the newest reading that has not contradicted it
 
 	mayBeBooting bool // a silent host, which was switched on after its proof
+	ignoresOn    bool // its devices report on also while it is off, see core.Spec.OnRefutes
 }
 
 // BMCReading is the response of a BMC. If all fields are empty, the BMC is still being read.
@@ -71,6 +72,7 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	case fenced: // I3
 		m.State = Off
 		m.Proof, m.OffAt = proof.Kind, proof.At
+		m.ignoresOn = !s.Spec.OnRefutes(name, proof.Kind)
 	case s.IsHeard(v, name), s.MayBeBooting(v, name, now):
 	case node.State != core.NodeFenced, evidence != core.NotRefuted:
 		m.State = Silent
@@ -131,6 +133,7 @@ func ofGuardedHost(s *core.State, v core.View, name core.NodeName, guard openneb
 	case seen.Live == core.LiveOnline, seen.Live == core.LiveUnknown: // it has booted, may have, or is going down
 	case proven && evidence == core.NotRefuted: // I3
 		m.State, m.OffAt = Off, proof.At
+		m.ignoresOn = !s.Spec.OnRefutes(name, proof.Kind)
 	default:
 		m.State = Silent
 		m.Silent, m.Heard = seen.Silent, now.Add(-seen.Silent)
@@ -159,7 +162,7 @@ func (m Machine) with(last reading, now core.Time) Machine {
 func (m Machine) confirmedBy(last reading, now core.Time) Machine {
 	m.OffAt = max(m.OffAt, last.at)
 	switch {
-	case last.switchedOn:
+	case last.switchedOn && !m.ignoresOn:
 		m.State = Unknown
 	case last.distrusted && m.Proof == core.ProofBMCOff: // another node has believed a device that is wrong
 		m.State = Silent

@@ -36,7 +36,7 @@ func (s *Controller) see(ctx context.Context, state *core.State) (sight, string)
 // unrelated are kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
 // counted apart.
 var unrelated = []string{
-	planned.KindRoll, report.KindBackup, "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "power-offs",
+	planned.KindRoll, report.KindBackup, "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
 }
 
 // problems returns the problems that matter, by a name that stays the same while they last.
