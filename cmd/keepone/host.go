@@ -24,7 +24,7 @@ func hostCommand(c *console.Console) *cobra.Command {
 	}
 	remove := &cobra.Command{
 		Use: "remove USER@HOST...", Short: "Remove keepone-guard from a KVM host", Args: cobra.MinimumNArgs(1),
-		Long:    "keepone stops expecting heartbeats of the host, also if it can't be reached. The host stays in the cluster document, and OpenNebula's host hook can have it fenced.",
+		Long:    "keepone stops expecting heartbeats of the host and revokes its key, also if it can't be reached. The host stays in the cluster document, and OpenNebula's host hook can have it fenced.",
 		Example: "keepone host remove root@kvm7",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return remote.RemoveGuards(cmd.Context(), c, args, guardSteps(c))
@@ -39,6 +39,9 @@ func guardSteps(c *console.Console) remote.GuardSteps {
 		return func(ctx context.Context, names []string) (name, conf string, err error) {
 			var answer opennebula.HostGuard
 			err = c.CallAndFollow(ctx, opennebula.MethodHostGuard, opennebula.HostGuardRequest{Names: names, Action: action}, &answer)
+			if answer.KeyIsValid {
+				c.Notice("The key of %s stays valid. To revoke it, run `keepone upgrade finalize`, and repeat this command.", answer.Name)
+			}
 			return string(answer.Name), answer.Conf, err
 		}
 	}

@@ -74,6 +74,8 @@ const (
 type HostGuard struct {
 	Name core.NodeName
 	Conf string // text of the guard's configuration. It has the host's key
+	// KeyIsValid means that the guard was removed, and that its key can't be revoked before level 16.
+	KeyIsValid bool `json:",omitempty"`
 }
 
 // MethodSwitchGuests switches the VMs of a front-end off or on, for a stop of the whole cluster: SwitchGuests →

@@ -52,13 +52,16 @@ func (g *guardLink) run(ctx context.Context) {
 	}
 }
 
-// memberSum changes when a node joins or leaves, or has another key.
+// memberSum changes when a node joins or leaves, or when a node or host has another key.
 func memberSum(s core.State) int {
 	sum := 0
 	for i, name := range s.NodeNames() {
 		for _, b := range []byte(string(name) + string(s.Nodes[name].PublicKey)) {
 			sum = sum*31 + int(b) + i
 		}
+	}
+	for _, host := range s.Spec.Hosts {
+		sum = sum*31 + int(s.HostKeyGeneration(host.Name))
 	}
 	return sum
 }
@@ -88,7 +91,7 @@ func (g *guardLink) configure(ctx context.Context, state core.State) error {
 		guards = append(guards, peer)
 	}
 	for _, host := range state.Spec.Hosts { // those with a guard send heartbeats too
-		key, err := g.app.id.HostKey(host.Name)
+		key, err := g.app.id.HostKeyOf(host.Name, state.HostKeyGeneration(host.Name))
 		if err != nil {
 			return err
 		}

@@ -3,7 +3,9 @@ package pki
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/hkdf"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -374,6 +376,22 @@ func TestPairKeys(t *testing.T) {
 	}
 	if _, err := a.PairKey(nil); err == nil {
 		t.Error("no key")
+	}
+}
+
+// Guards that an earlier version has installed keep working, and each revocation gives a new key.
+func TestHostKeyGenerations(t *testing.T) {
+	a, _ := newCA(t, "a")
+	b := join(t, a, "b")
+	released, _ := hkdf.Key(sha256.New, a.seal, []byte("kvm7"), "keepone host heartbeat 1", 32)
+	seen := map[string]bool{}
+	for generation := range uint64(3) {
+		key, err := a.HostKeyOf("kvm7", generation)
+		ofOther, _ := b.HostKeyOf("kvm7", generation)
+		if err != nil || string(key) != string(ofOther) || seen[string(key)] || (string(key) == string(released)) != (generation == 0) {
+			t.Errorf("generation %d has a wrong key: %v", generation, err)
+		}
+		seen[string(key)] = true
 	}
 }
 

@@ -89,8 +89,16 @@ func (id *Identity) PairKey(peerPublic []byte) ([]byte, error) {
 
 // HostKey returns the key for the MAC of the heartbeats of a host that runs only keepone-guard. Every
 // member derives the same one. With it a host can speak only for itself, and can't read sealed secrets.
-func (id *Identity) HostKey(host core.NodeName) ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, id.seal, []byte(host), "keepone host heartbeat 1", 32)
+// It is the key of generation 0, see HostKeyOf.
+func (id *Identity) HostKey(host core.NodeName) ([]byte, error) { return id.HostKeyOf(host, 0) }
+
+// HostKeyOf is HostKey after the key was revoked that many times, see core.State.HostKeyGeneration.
+func (id *Identity) HostKeyOf(host core.NodeName, generation uint64) ([]byte, error) {
+	purpose := "keepone host heartbeat 1"
+	if generation > 0 {
+		purpose = fmt.Sprintf("%s generation %d", purpose, generation)
+	}
+	key, err := hkdf.Key(sha256.New, id.seal, []byte(host), purpose, 32)
 	if err != nil {
 		return nil, fmt.Errorf("derive the key of host %s: %w", host, err)
 	}

@@ -47,16 +47,37 @@ func (s *Server) hostGuard(ctx context.Context, _ requests.Caller, ask opennebul
 	case opennebula.GuardAdd:
 		err = s.addGuard(ctx, name)
 	case opennebula.GuardRemove:
-		err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
-			if _, has := opennebula.Guards.Get(s, string(name)); !has {
-				return nil, nil
-			}
-			return opennebula.Guards.Remove(s, string(name)), nil
-		})
+		answer.KeyIsValid, err = s.removeGuard(ctx, name)
 	default:
 		err = api.Refuse("unknown step %q", ask.Action)
 	}
 	return answer, err
+}
+
+// removeGuard stops expecting the heartbeats of a host, and then revokes its key. In the other order the host would count
+// as silent. keyIsValid is true if the cluster's level is too low for a revocation.
+func (s *Server) removeGuard(ctx context.Context, host core.NodeName) (keyIsValid bool, err error) {
+	err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+		if _, has := opennebula.Guards.Get(s, string(host)); !has {
+			return nil, nil
+		}
+		return opennebula.Guards.Remove(s, string(host)), nil
+	})
+	if err != nil {
+		return false, err
+	}
+	err = s.CommitChange(ctx, func(s *core.State) (core.Command, error) {
+		revoke, possible := s.RevokeHostKey(host)
+		keyIsValid = !possible
+		if !possible {
+			return nil, nil
+		}
+		return revoke, nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("revoke the key of %s: %w", host, err)
+	}
+	return keyIsValid, nil
 }
 
 // hostNamed returns the first [[host]] that has one of the names.

@@ -222,3 +222,18 @@ func TestGuardedHostOfARemovedServiceIsNotFenced(t *testing.T) {
 		}
 	})
 }
+
+func TestRemovalRevokesTheKeyOfAGuard(t *testing.T) {
+	for level, want := range map[int]uint64{15: 0, 16: 2} {
+		s, cluster := newGuardCloud(t, nil)
+		cluster.Change(func(state *core.State) { state.Level = level })
+		for range 2 {
+			if answer, err := guardStep(t.Context(), s, opennebula.GuardRemove); err != nil || answer.KeyIsValid != (want == 0) {
+				t.Errorf("level %d: %+v, %v", level, answer, err)
+			}
+		}
+		if state := s.Cluster.State(); state.HostKeyGeneration("kvm1") != want {
+			t.Errorf("level %d: the key was revoked %d times, want %d", level, state.HostKeyGeneration("kvm1"), want)
+		}
+	}
+}

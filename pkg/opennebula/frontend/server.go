@@ -72,7 +72,11 @@ func Register(d *feature.Daemon) {
 	s.Guests = Guests{
 		Cloud:       func(service core.ServiceName) (restart.Cloud, error) { return s.frontEnd(service) },
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
-		Locks:       helperLocks{d.Helpers, d.Ceph}, OwnView: d.View, HostKey: d.Keys.HostKey, HeartbeatPort: d.File.Ports.Heartbeat,
+		Locks:       helperLocks{d.Helpers, d.Ceph}, OwnView: d.View, HeartbeatPort: d.File.Ports.Heartbeat,
+		HostKey: func(host core.NodeName) ([]byte, error) {
+			state := s.Cluster.State()
+			return d.Keys.HostKeyOf(host, state.HostKeyGeneration(host))
+		},
 	}
 	s.Handle()
 	sockets := &hostSockets{

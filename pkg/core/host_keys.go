@@ -1,0 +1,25 @@
+package core
+
+import "strconv"
+
+// TableHostKeys has a row for each host whose guard's key was revoked, by its name. The value is the number of
+// revocations. The row outlives its host, so that a host with the same name does not get a revoked key.
+const TableHostKeys TableName = "host-keys"
+
+// HostKeyGeneration returns how often the key of a host's guard was revoked.
+func (s *State) HostKeyGeneration(host NodeName) uint64 {
+	generation, _ := strconv.ParseUint(s.Tables[TableHostKeys][string(host)].Value, 10, 64) // 0 without a row
+	return generation
+}
+
+// RevokeHostKey returns the command that gives the guard of a host another key. It returns false below level 16, because
+// older members would keep the revoked key and refuse the new one.
+func (s *State) RevokeHostKey(host NodeName) (SetRow, bool) {
+	if s.Level < level16 {
+		return SetRow{}, false
+	}
+	return SetRow{
+		Table: TableHostKeys, Key: string(host), Expect: s.Tables[TableHostKeys][string(host)].Version,
+		Value: strconv.FormatUint(s.HostKeyGeneration(host)+1, 10),
+	}, true
+}
