@@ -210,6 +210,8 @@ type PowerStatus struct {
 	Text string `json:"text"` // what happens now, or how the newest stop has ended
 	// no leader has responded, so this is what the queried node knows itself
 	NoLeader bool `json:"noLeader"`
+	// what would go wrong in an outage, the warnings first
+	Findings []UPSFinding `json:"findings"`
 
 	configured bool // the cluster document contains [power]
 }
@@ -236,6 +238,7 @@ func NewPowerReport(snapshot op.Snapshot) PowerReport {
 	if o := cmp.Or(localStart(snapshot), power.Order); o != nil {
 		s.Step, s.Text = string(o.Step), o.Doing()
 	}
+	s.Findings = currentUPSFindings(snapshot)
 	return PowerReport{report.Schema, s}
 }
 
@@ -280,5 +283,6 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	if s.Step == string(StepCharge) {
 		p.Line("To start without waiting: `keepone power on`.")
 	}
+	printUPSFindings(&p, s.Findings)
 	return p.Print(w)
 }

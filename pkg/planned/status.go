@@ -71,6 +71,7 @@ func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
 	default:
 		list.Add(report.RankNotice, report.NewProblem(KindRoll, "cluster", fmt.Sprintf("a roll of %s is at %s", r.By, r.Progress()), ""))
 	}
+	addUPSFindings(snapshot, list)
 	power := CurrentPower(&snapshot.State)
 	if start := localStart(snapshot); start != nil {
 		list.Add(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))

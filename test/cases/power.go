@@ -29,7 +29,7 @@ func (p *plant) addUPS(keys string) func() error {
 		if p.ups, err = p.AddUPS(p.ctx); err != nil {
 			return err
 		}
-		document := p.document + "\n[power]\n" + keys + "\n[[power.ups]]\nname = \"ups\"\naddress = \"" + lab.LabAddress + "\"\n"
+		document := p.document + "\n[power]\n" + keys + "\n[[power.ups]]\nname = \"ups\"\naddress = \"" + lab.LabAddress + "\"\n" + upsAccount
 		if _, err := p.Node(1).ExecInput(p.ctx, document, "tee", file); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,8 @@ type UPS struct {
 	dir     string
 	changes int
 	Stop    func()
+
+	cutRequests atomic.Int64
 }
 
 // AddUPS starts a UPS with the name "ups" that has mains and a full battery.
@@ -23,7 +26,8 @@ func (l *Lab) AddUPS(ctx context.Context) (*UPS, error) {
 	u := &UPS{lab: l, dir: filepath.Join(l.Work, "nut")}
 	err := errors.Join(
 		writeFile(u.dir+"/ups.conf", "pollinterval = 1\n[ups]\ndriver = dummy-ups\nport = ups.dev\n", 0o600),
-		writeFile(u.dir+"/upsd.conf", "LISTEN "+LabAddress+" 3493\n", 0o600), writeFile(u.dir+"/upsd.users", "", 0o600), u.Set("OL", 100),
+		writeFile(u.dir+"/upsd.conf", "LISTEN "+LabAddress+" 3493\n", 0o600), writeFile(u.dir+"/upsd.users", upsdUsers, 0o600), u.Set("OL", 100),
+		os.MkdirAll(u.dir+"/server", 0o700),
 	)
 	ctx, cancel := context.WithCancel(ctx)
 	var started []*exec.Cmd
@@ -33,14 +37,18 @@ func (l *Lab) AddUPS(ctx context.Context) (*UPS, error) {
 			_ = cmd.Wait() // it was killed
 		}
 	}
-	start := func(argv ...string) error {
+	start := func(state string, argv ...string) error {
 		cmd := exec.CommandContext(ctx, argv[0], append(argv[1:], "-F", "-u", "root")...)
-		cmd.Env = append(os.Environ(), "NUT_CONFPATH="+u.dir, "NUT_STATEPATH="+u.dir, "NUT_ALTPIDPATH="+u.dir)
+		cmd.Env = append(os.Environ(), "NUT_CONFPATH="+u.dir, "NUT_STATEPATH="+state, "NUT_ALTPIDPATH="+state)
 		started = append(started, cmd)
 		return cmd.Start()
 	}
 	listens := func() bool { _, err := os.Stat(u.dir + "/dummy-ups-ups"); return err == nil }
-	if err := errors.Join(err, start("/lib/nut/dummy-ups", "-a", "ups"), poll(ctx, cephBound, "dummy-ups", listens), start("/lib/nut/upsd")); err != nil {
+	err = errors.Join(
+		err, start(u.dir, "/lib/nut/dummy-ups", "-a", "ups"), poll(ctx, cephBound, "dummy-ups", listens),
+		u.addShutdownCommand(ctx, u.dir+"/dummy-ups-ups", u.dir+"/server/dummy-ups-ups"), start(u.dir+"/server", "/lib/nut/upsd"),
+	)
+	if err != nil {
 		u.Stop()
 		return nil, fmt.Errorf("start the UPS: %w", err)
 	}
@@ -52,6 +60,6 @@ func (u *UPS) Set(status string, charge int) error {
 	u.lab.Logf("UPS: %s, %d%%", status, charge)
 	u.changes++
 	next, stamp := u.dir+"/next", time.Unix(int64(u.changes), 0) // the driver reads the file when its time is another second
-	err := writeFile(next, fmt.Sprintf("battery.charge: %d\nbattery.runtime: %d\nups.status: %s\n", charge, 12*charge, status), 0o600)
+	err := writeFile(next, fmt.Sprintf("battery.charge: %d\nbattery.runtime: %d\nups.delay.shutdown: 120\nups.status: %s\n", charge, 12*charge, status), 0o600)
 	return errors.Join(err, os.Chtimes(next, stamp, stamp), os.Rename(next, u.dir+"/ups.dev"))
 }

@@ -67,6 +67,7 @@ func checkAddresses(r *reader, doc document) {
 	for _, host := range doc.hosts {
 		checkBMCAddress(host.at.table("bmc"), *host.BMC, used)
 	}
+	checkUPSAddresses(doc)
 }
 
 // checkServiceAddresses reports an address that no container can have, and a gateway that can't be one.

@@ -104,7 +104,7 @@ var documentReference = []tableReference{
 		{"name", kindText, isRequired, "", `"eaton"`, "Its name in Network UPS Tools, as `upsc -l HOST` shows it"},
 		{"address", kindText, isRequired, "", `"10.0.0.250"`, "Host of upsd, with `:PORT` if that is not 3493. Every node must reach it"},
 		{"nodes", kindTexts, "all", "", `["n1", "n2"]`, "Nodes that it feeds"},
-		{"user", kindText, isNone, "", `"keepone"`, "User of upsd that may run `shutdown.return`. Without one keepone only reads"},
+		{"user", kindText, isNone, "", `"keepone"`, "User of upsd with `instcmds = shutdown.return` and `upsmon secondary`. Without one keepone only reads"},
 		{"password", kindText, isNone, "", `"secret"`, "Its password. `keepone config apply` seals it"},
 	}},
 	{"notify", []keyReference{

@@ -137,7 +137,7 @@ func Read(ctx context.Context, address, ups string) (r Reading, err error) {
 
 // CutAndReturn has the UPS switch its outlets off after its delay, and on again when it has mains.
 func CutAndReturn(ctx context.Context, address, ups, user, password string) error {
-	quoted := `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", "", "\r", "").Replace(password) + `"`
+	quoted := quote(password)
 	return talk(ctx, address, func(s session) error {
 		for _, line := range []string{"USERNAME " + user, "PASSWORD " + quoted, "INSTCMD " + ups + " shutdown.return"} {
 			if _, err := s.ask(line); err != nil {

@@ -171,6 +171,8 @@ type Check struct {
 	What string
 	OK   bool
 	Text string // result; if not OK, also what to do
+	// Note: the check is OK, but an operator should read its text.
+	Note bool `json:",omitempty"`
 }
 
 // Output is a part of what a command printed.

@@ -23,13 +23,15 @@ type Check struct {
 	Name string `json:"what"`
 	OK   bool   `json:"ok"`
 	Text string `json:"words"` // the finding, and what to do if it failed
+	// the check has passed, but has found a risk that an operator may be unable to remove. Missing otherwise
+	Note bool `json:"note,omitempty"`
 }
 
 // NewDoctorReport returns the report for the answer of a daemon.
 func NewDoctorReport(d op.Doctor) DoctorReport {
 	r := DoctorReport{Schema: Schema, Checks: []Check{}}
 	for _, check := range d.Checks {
-		r.Checks = append(r.Checks, Check{string(check.Node), check.What, check.OK, check.Text})
+		r.Checks = append(r.Checks, Check{string(check.Node), check.What, check.OK, check.Text, check.Note})
 		if !check.OK {
 			r.Bad++
 		}
@@ -38,7 +40,7 @@ func NewDoctorReport(d op.Doctor) DoctorReport {
 }
 
 // DoctorText writes a DoctorReport as text. Equal findings of several nodes are one line. Problems
-// come first.
+// come first, then notes.
 func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	if r.Bad == 0 {
@@ -46,15 +48,19 @@ func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
 	} else {
 		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d checks failed.", r.Bad, len(r.Checks))))
 	}
-	bad, good := terminal.Printer{Style: style}, terminal.Printer{Style: style}
+	bad, notes, good := terminal.Printer{Style: style}, terminal.Printer{Style: style}, terminal.Printer{Style: style}
 	for _, g := range r.groups() {
-		if g.OK {
+		switch {
+		case g.Note:
+			notes.Wrap(terminal.Yellow.Paint("note")+" ", "     ", g.nodeNames(r)+": "+g.Name+": "+g.Text, 5)
+		case g.OK:
 			good.Wrap(terminal.Green.Paint("ok ")+"  ", "       ", g.Name+": "+g.Text+" ("+g.nodeNames(r)+")", 7)
-		} else {
+		default:
 			bad.Wrap(terminal.Red.Paint("BAD")+"  ", "     ", g.nodeNames(r)+": "+g.Name+": "+g.Text, 5)
 		}
 	}
 	p.Paragraph(&bad)
+	p.Paragraph(&notes)
 	p.Paragraph(&good)
 	return p.Print(w)
 }

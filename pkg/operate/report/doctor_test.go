@@ -28,3 +28,13 @@ func TestDoctorText(t *testing.T) {
 		}
 	}
 }
+
+// TestDoctorShowsNotesFirst: the end of a long list is cut off.
+func TestDoctorShowsNotesFirst(t *testing.T) {
+	d := op.Doctor{Checks: []op.Check{{What: "quorum", OK: true, Text: "a leads"}, {What: "UPS", OK: true, Note: true, Text: "it lacks a command"}}}
+	const want = "Everything that a failover needs works.\n\nnote cluster: UPS: it lacks a command\n\nok   quorum: a leads (cluster)\n"
+	var b bytes.Buffer
+	if err := DoctorText(&b, NewDoctorReport(d), terminal.Style{}); err != nil || b.String() != want {
+		t.Errorf("%v\n%s\nwant\n%s", err, b.String(), want)
+	}
+}

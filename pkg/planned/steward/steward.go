@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/power"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/roll"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/upscheck"
 )
 
 // Machine is the machine of this node.
@@ -67,6 +68,7 @@ func Register(d *feature.Daemon) {
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
+	upscheck.Register(d)
 }
 
 // connect creates the controllers at its first call.

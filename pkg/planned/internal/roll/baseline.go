@@ -43,7 +43,7 @@ var unrelated = []string{
 func (v sight) problems() map[string]report.Problem {
 	all := map[string]report.Problem{}
 	for _, p := range slices.Backward(v.status.Problems) {
-		if p.Severity != core.SeverityInfo && !slices.Contains(unrelated, p.Kind) && !strings.HasPrefix(p.Kind, "notify") {
+		if p.Severity != core.SeverityInfo && !slices.Contains(unrelated, p.Kind) && !strings.HasPrefix(p.Kind, "notify") && !strings.HasPrefix(p.Kind, "ups-") {
 			all[p.About+" "+p.Kind] = p
 		}
 	}
