@@ -17,6 +17,9 @@ func init() {
 	add("power/hanging-node", kind{takes: time.Minute}, planning(hangingInTheStop))
 	add("power/shed", kind{nodes: 5, takes: time.Minute}, planning(shedding))
 	add("power/by-hand", kind{spread: true, takes: 90 * time.Second}, planning(offByHand))
+	add("power/ups-stays-away", kind{takes: time.Minute}, planning(upsStaysAway))
+	add("power/shutdown-flag-stays", kind{takes: time.Minute}, planning(shutdownFlagStays))
+	add("power/last-node-stays", kind{takes: time.Minute}, planning(lastNodeStays))
 	addVM("power", vmThree, planning(darkMachines))
 }
 
@@ -91,7 +94,9 @@ func lowTwice(p *plant) error {
 		p.addUPS(""), p.battery("OB", 60), p.shows(planBound, "status", "has no mains"),
 		p.prints(holder, "roll --reboot --yes", false, "has no mains"),
 		p.battery("OB LB", 10), p.onlyOn(planBound), p.wentOffLast(holder, p.named(now.Leader)),
-		p.battery("OL", 30), p.switchOn(p.Node(2)), func() error { return pass(p.ctx, 8*time.Second) }, p.onlyOn(time.Second, p.Node(2)),
+		p.battery("OL", 30), p.switchOn(p.Node(2)),
+		p.shows(planBound, "status", "has 30% of the 50% that a start needs", "keepone power on"),
+		p.shows(planBound, "power status", "mains 30%", "waiting for the battery", "keepone power on"), p.onlyOn(time.Second, p.Node(2)),
 		p.battery("OL", 80), p.shows(planBound, "power status", runsAgain, "Virtual machines that keepone had stopped: 3"), guestsRun,
 		p.battery("OB", 20), p.onlyOn(planBound),
 		p.battery("OL", 30), func() error { return each(p.Nodes(), func(n *lab.Node) error { return n.PowerOn(p.ctx) }) },
@@ -117,7 +122,7 @@ func backInTheMiddle(p *plant) error {
 }
 
 // hangingInTheStop pauses the leader when the stop has begun. The battery then ends it. That node
-// has kept no note of the stop, so another one must boot first.
+// has missed the shutdown, and is the one that boots.
 func hangingInTheStop(p *plant) error {
 	holder, _, err := p.holder(p.ctx, p.Node(1))
 	if err != nil {
@@ -136,7 +141,7 @@ func hangingInTheStop(p *plant) error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
 		},
 		p.onlyOn(planBound, hangs), func() error { return hangs.PowerCut(p.ctx) },
-		p.battery("OL", 90), p.switchOn(p.others(hangs)[0]), p.shows(planBound, "power status", runsAgain),
+		p.battery("OL", 90), p.switchOn(hangs), p.shows(planBound, "power status", runsAgain),
 	)
 }
 
@@ -170,6 +175,52 @@ func offByHand(p *plant) error {
 		func() error { holder, _, err = p.holder(p.ctx, p.Node(1)); return err },
 		func() error { return p.prints(holder, "power off --yes", true, "the nodes switch themselves off")() }, p.onlyOn(planBound),
 		p.switchOn(p.Node(3)), p.shows(2*planBound, "power status", runsAgain), p.flagged(1), p.boots(1, 1, 1),
+	)
+}
+
+// upsStaysAway ends upsd while the UPS is on battery. A node boots, and an operator does not want to wait for upsd.
+func upsStaysAway(p *plant) error {
+	stopUPS := func() error {
+		p.ups.Stop()
+		return nil
+	}
+	return inTurn(
+		p.addUPS(""), p.battery("OB", 100), p.shows(planBound, "status", "has no mains"), stopUPS, p.onlyOn(planBound),
+		p.switchOn(p.Node(1)), p.shows(planBound, "status", "does not respond", "keepone power on"),
+		p.prints(p.Node(1), "power on", true, "keepone switches n2 and n3 on"), p.shows(planBound, "power status", runsAgain), p.staysOn,
+	)
+}
+
+// shutdownFlagStays has the flag FSD after the outage too, because upsd keeps it until it is restarted.
+func shutdownFlagStays(p *plant) error {
+	return inTurn(
+		p.addUPS(""), p.battery("FSD OB LB", 10), p.onlyOn(planBound),
+		p.battery("FSD OL", 100), p.switchOn(p.Node(3)), p.shows(planBound, "power status", runsAgain), p.staysOn,
+	)
+}
+
+// staysOn checks that no second shutdown follows the start. It waits for longer than low_delay and a shutdown take.
+func (p *plant) staysOn() error {
+	return inTurn(func() error { return pass(p.ctx, 15*time.Second) }, p.boots(1, 1, 1))
+}
+
+// lastNodeStays has a UPS that refuses shutdown.return and never reports a low battery. Nobody boots a node.
+func lastNodeStays(p *plant) error {
+	const file = "/etc/keepone/power.toml"
+	addUser := func() error {
+		_, err := sh(p.ctx, p.Node(1), `printf 'user = "nobody"\npassword = "wrong"\n' >>`+file)
+		return err
+	}
+	oneIsOn := func() error {
+		if on := slices.DeleteFunc(slices.Clone(p.Nodes()), func(n *lab.Node) bool { return !n.IsUp() }); len(on) != 1 {
+			return fmt.Errorf("%d nodes are on", len(on))
+		}
+		return nil
+	}
+	return inTurn(
+		p.addUPS(`low_after = "3s"`), addUser, p.prints(p.Node(1), "config apply --yes "+file, true), p.battery("OB", 100),
+		p.shows(planBound, "status", "start waits for the battery", "has no mains"), oneIsOn,
+		p.battery("OL", 100), p.shows(planBound, "power status", runsAgain), p.onlyOn(planBound, p.Nodes()...),
 	)
 }
 

@@ -355,6 +355,7 @@ func (w *World) undoRequests() {
 			}
 		}
 	}
+	w.powerOnByHand()
 	w.recheckDevices()
 	if w.cloud != nil {
 		w.cloud.mend()

@@ -32,6 +32,8 @@ type planWatch struct {
 	leftBlind     bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
 	leftUnlisted  bool          // a VM ran at that moment, and the database did not list it as active
 	stoppedBlind  bool          // the front-end did not run when the orderly stop was to shut the VMs down
+	poweredOn     bool          // an operator has run `keepone power on` after the repair
+	bootedByHand  bool          // an operator has booted the first node after a shutdown
 	resumes       int           // of a halted roll
 	stoppedGuests bool          // an orderly stop has requested the shutdown of VMs
 	guestsLate    bool          // the orderly stop has reported that the VMs did not shut down in time
@@ -252,7 +254,26 @@ func (w *World) bootByHand(n *node) {
 	// UPS, which checkShutdown allows only after a harmful fault.
 	isFirst := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m.power && (order.By == "" || order.Off[m.name] != "") })
 	if isFirst {
+		w.plant.bootedByHand = true
 		n.boot()
+	}
+}
+
+// powerOnByHand is an operator who follows the advice of the status after `keepone power off`: a node that has booted does
+// not switch outlets off and on unasked. In an outage that is only needed if a fault has kept the UPS from cutting them.
+func (w *World) powerOnByHand() {
+	order := w.order()
+	needsOutlets := w.shape.Devices != onlyBMC && !w.hasLeader() && order != nil
+	if !needsOutlets || w.plant.poweredOn || (order.By == "" && !w.plant.bootedByHand) {
+		return
+	}
+	for _, n := range w.nodes {
+		hasBooted := order.Off[n.name] != "" && order.Off[n.name] != n.life
+		if hasBooted && n.answers() && n.daemon != nil {
+			w.plant.poweredOn = true
+			w.useAt(n, planned.MethodPowerOn, struct{}{}, nothing)
+			return
+		}
 	}
 }
 

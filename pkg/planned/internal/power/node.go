@@ -80,9 +80,10 @@ func (n *node) tend(ctx context.Context, state *core.State) {
 		n.updateRecord(ctx, state)
 	}
 	record := n.currentRecord()
-	if !record.switchesOff(n.Node, n.Boot) {
+	if record.Shutdown == nil || !record.Shutdown.SwitchingOff {
 		n.off = offState{}
-	} else if !n.off.stays {
+	}
+	if record.switchesOff(n.Node, n.Boot) && !n.off.stays {
 		n.takeTurn(ctx, state, record)
 		return
 	}

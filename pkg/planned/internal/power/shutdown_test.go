@@ -1,7 +1,9 @@
 package power
 
 import (
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -23,6 +25,50 @@ func TestBootThatIsNotCommittedYetIsNotANewOne(t *testing.T) {
 		view := core.View{Nodes: map[core.NodeName]core.NodeView{"n1": {BootID: c.heard}}}
 		if got := anyHasBooted(state, view, order); got != c.want {
 			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+func TestEachStepIsDescribed(t *testing.T) {
+	isDown := true
+	for _, known := range shutdownSteps {
+		o := &planned.Shutdown{Step: known.name}
+		isDown = isDown && known.name != planned.StepCharge
+		if o.Stops() != isDown || o.Doing() == "step "+string(known.name) {
+			t.Errorf("%s is described as %q, and stops the cluster: %t", known.name, o.Doing(), o.Stops())
+		}
+	}
+}
+
+// A node with two UPSes has the state of the better one.
+func TestOneOfTwoUPSesTakesTheShutdownBack(t *testing.T) {
+	s, r := newSite(t), newRack("left", "right")
+	r.reports["left"], r.reports["right"] = lowBattery(10), lowBattery(10)
+	r.run(10)
+	r.row.Order = &planned.Shutdown{Step: planned.StepStopGuests}
+	r.reports["left"] = mains(10)
+	r.run(1)
+	state := s.State()
+	event := (&Controller{}).decide(t.Context(), poll{state: &state, view: s.View(), readings: r.readings, now: 1, row: &r.row, shutdown: r.row.Order})
+	if r.row.Order.Step != planned.StepCharge {
+		t.Errorf("the shutdown is at %s, with the event %q", r.row.Order.Step, event.Reason)
+	}
+}
+
+func TestReportOfAShutdown(t *testing.T) {
+	began := time.Now()
+	for want, c := range map[string]struct {
+		shutdown planned.Shutdown
+		down     string
+	}{
+		"the cluster is running again: it was stopped for 80 s, from ":     {planned.Shutdown{}, ""},
+		"the drill of the orderly stop is complete":                        {planned.Shutdown{Drill: true}, ""},
+		"the cluster has started only in part: one is blocked":             {planned.Shutdown{Drill: true}, "one is blocked"},
+		". Virtual machines that keepone had stopped: 2. The step is late": {planned.Shutdown{Guests: map[core.ServiceName][]int{"one": {4, 5}}, Notes: []string{"The step is late"}}, ""},
+	} {
+		c.shutdown.Began = began
+		if got := report(&c.shutdown, c.down, began.Add(80*time.Second)); !strings.Contains(got, want) {
+			t.Errorf("%q lacks %q", got, want)
 		}
 	}
 }
