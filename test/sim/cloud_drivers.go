@@ -49,6 +49,7 @@ func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*no
 			}
 		case s.killed && (c.muteDrivers || c.w.chance(0.5)):
 			c.w.say("the driver of %s never responds", g.name())
+			g.loginKilledBy = front.n.daemon
 		default:
 			ok := !failed && work(h.n)
 			if g.turn == turn {

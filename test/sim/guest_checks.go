@@ -25,10 +25,11 @@ const (
 
 // guestWatch is what the checks remember about a VM.
 type guestWatch struct {
-	byHand       handwork
-	lostWithHost bool          // a machine that it was active on has lost its power since it last ran well
-	couldRun     time.Duration // since then it is down although it could run; 0: it runs, or it can't
-	unnoticed    time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
+	byHand        handwork
+	lostWithHost  bool          // a machine that it was active on has lost its power since it last ran well
+	loginKilledBy *daemon       // the run of keeponed that has killed the login of its driver, which then did not respond
+	couldRun      time.Duration // since then it is down although it could run; 0: it runs, or it can't
+	unnoticed     time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
 }
 
 // checkStart checks that a VM that starts runs nowhere else (I3), and was not deleted.
@@ -190,6 +191,11 @@ func (c *cloud) couldRestart(g *guest) bool {
 		}
 	}
 	if own := c.hostOf(g).n; own.power {
+		// I3: a later run of keeponed does not know of that kill, and has to wait until ssh would have given up.
+		isKillForgotten := g.loginKilledBy != nil && g.loginKilledBy.n.daemon != g.loginKilledBy
+		if isKillForgotten && c.w.now < own.bootedAt+loginPatience {
+			return false
+		}
 		return c.reaches(own)
 	}
 	if c.looksLikeLostNetwork(c.hostOf(g).n) {
