@@ -40,6 +40,9 @@ const (
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
 const LevelFormat2 = level15
 
+// LevelStoppedVMs is the lowest State.Level at which all members shut VMs down by libvirt, and start them from a table.
+const LevelStoppedVMs = level16
+
 // LevelOf returns the lowest State.Level at which the command may be committed.
 func LevelOf(c Command) int {
 	switch c := commandValue(c).(type) {
@@ -91,6 +94,9 @@ func LevelOf(c Command) int {
 
 // needsLevel16 reports whether the document has a setting that members of level 15 would reject.
 func (s Spec) needsLevel16() bool {
+	if s.Power != nil && s.Power.ShedGuestsBelow != nil {
+		return true
+	}
 	if s.Power.usesThresholds() {
 		return true
 	}

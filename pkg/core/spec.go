@@ -40,6 +40,8 @@ type PowerSpec struct {
 	LowBelow    int           // per cent of charge at which a battery counts as low, also if its UPS does not say so
 	StartAbove  int           // per cent of charge that a start needs
 	GuestsLimit time.Duration // for the shutdown of the virtual machines
+	// ShedGuestsBelow is the priority below which VMs are shut down after ShedAfter on battery. nil: none is.
+	ShedGuestsBelow *int `json:",omitempty"`
 
 	// LowAfter is the time on battery after which a battery counts as low. 0: the time does not matter.
 	LowAfter time.Duration `json:",omitempty"`

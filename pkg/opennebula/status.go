@@ -35,6 +35,7 @@ var Status = report.Feature{
 
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	lossProblems(snapshot, s, list)
+	stoppedProblems(snapshot, list)
 	for _, svc := range s.Services {
 		own, name, about := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra, core.ServiceName(svc.Name), "service "+svc.Name
 		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {

@@ -113,8 +113,10 @@ type Shutdown struct {
 
 	Maintenance bool                       `json:",omitempty"`
 	Guests      map[core.ServiceName][]int `json:",omitempty"`
-	Services    []core.ServiceName         `json:",omitempty"`
-	NoOut       []string                   `json:",omitempty"`
+	// GuestsInTable means that the VMs are started from opennebula.StoppedVMs, and that Guests is only for the report.
+	GuestsInTable bool               `json:",omitempty"`
+	Services      []core.ServiceName `json:",omitempty"`
+	NoOut         []string           `json:",omitempty"`
 	// Off has the boots that switch themselves off. Those in Last follow the others, in this order.
 	Off   map[core.NodeName]core.BootID `json:",omitempty"`
 	Last  []core.NodeName               `json:",omitempty"`

@@ -16,6 +16,7 @@ import (
 //	cloud.go            the database, and the front-end that uses it
 //	cloud_lifecycle.go  the states of a VM
 //	cloud_drivers.go    the drivers, and their SSH connections
+//	cloud_libvirt.go    the shutdown of a VM
 //	cloud_monitoring.go the monitoring agents of the hosts
 //	cloud_client.go     the API for the restart; xmlrpc.go has it for everything else
 //	guests.go           what really runs, and what a daemon can learn about that
@@ -30,6 +31,7 @@ type cloud struct {
 	vms   []*guest
 	disks map[string]*guestDisk
 
+	queued      []func() // operations that wait for a thread of the driver
 	muteDrivers bool     // no driver responds after its SSH connection was closed
 	monitoredBy frontEnd // the run of the front-end whose timers the hosts have
 }
@@ -42,6 +44,7 @@ type cloudHost struct {
 	logins       time.Duration // when its sshd has started
 	sessions     []*session
 	libvirtHangs bool
+	hungAt       time.Duration // when its libvirt has last failed to respond
 	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.
 	initByRollback bool
 }
@@ -79,9 +82,12 @@ func newCloud(w *World) *cloud {
 			continue
 		}
 		for range w.shape.Guests {
-			g := &guest{id: len(c.vms)}
+			g := &guest{id: len(c.vms), guestHabits: habitsOf(w.shape, len(c.vms))}
 			disk := fmt.Sprint("disk", g.id)
 			g.d.Needs.Memory = guestMemory
+			if w.shape.Seed != 0 && g.id%4 == 3 {
+				g.d.Needs.Priority = -1 // it is shut down on battery
+			}
 			g.setDisks([]string{disk})
 			c.disks[disk] = &guestDisk{}
 			c.vms = append(c.vms, g)

@@ -6,6 +6,8 @@ import (
 )
 
 const (
+	// driverThreads is the number of operations that OpenNebula's driver works on at a time, in the whole cloud.
+	driverThreads = 15
 	// driverStart is how long a driver needs until it runs ssh.
 	driverStart = 500 * time.Millisecond
 	// loginPatience is how long ssh tries to reach a host. The driver continues if the host is back by then.
@@ -26,10 +28,53 @@ type session struct {
 // changed meanwhile. The work is done even then. A driver exits with the front-end that started it, and the next
 // front-end repeats nothing. A driver whose ssh is killed often crashes, and never responds.
 func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
+	front, turn := c.front(), g.turn
+	c.queued = append(c.queued, func() {
+		switch {
+		case c.front() == front:
+			c.runDriver(g, turn, h, after, work, done)
+		case g.turn == turn:
+			c.driverLost(g)
+		}
+	})
+	if len(c.queued) == 1 {
+		c.runQueued()
+	}
+}
+
+// runQueued gives the free threads to the oldest operations, until none is queued.
+func (c *cloud) runQueued() {
+	for len(c.queued) > 0 && c.busyThreads() < driverThreads {
+		c.queued[0]()
+		c.queued = c.queued[1:]
+	}
+	if len(c.queued) > 0 {
+		c.w.at(loginRetry/5, c.runQueued)
+	}
+}
+
+func (c *cloud) busyThreads() int {
+	front, busy := c.front(), 0
+	for _, h := range c.hosts {
+		for _, s := range h.sessions {
+			if s.front == front {
+				busy++
+			}
+		}
+	}
+	return busy
+}
+
+func (h *cloudHost) endSession(s *session) {
+	h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
+}
+
+// runDriver is drive for an operation that has got a thread. turn is that of the VM when the operation began.
+func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
 	s := &session{front: c.front(), opens: c.w.now + min(after, driverStart)}
 	h.sessions = append(h.sessions, s)
 	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)
-	turn, until := g.turn, c.w.now+loginPatience
+	until := c.w.now + loginPatience
 	var try func()
 	try = func() {
 		front := c.front()
@@ -40,7 +85,7 @@ func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*no
 			c.w.at(loginRetry, try)
 			return
 		}
-		h.sessions = slices.DeleteFunc(h.sessions, func(other *session) bool { return other == s })
+		h.endSession(s)
 		switch {
 		case front != s.front:
 			c.w.say("the driver of %s has exited with its front-end", g.name())

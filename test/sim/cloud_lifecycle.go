@@ -154,13 +154,13 @@ func (c *cloud) act(g *guest, action string) error {
 		return err
 	}
 	c.excuseByLie(g)
-	isPowerOff := action == "poweroff" || action == "poweroff-hard"
+	isHard := action == "poweroff-hard"
 	switch {
 	case action == "resume" && (g.d.State == oned.StatePoweroff || g.d.LCM == oned.LCMUnknown):
 		c.resume(g, deployTime)
-	case isPowerOff && (g.isIdle() || g.d.LCM == lcmShutdownPoweroff):
-		g.last().Action = oned.ActionPoweroff
-		c.shutDown(g, lcmShutdownPoweroff)
+	case (action == "poweroff" || isHard) && g.isIdle(), isHard && g.d.LCM == lcmShutdownPoweroff:
+		g.last().Action = powerOffAction(isHard)
+		c.powerOff(g, isHard)
 	case action == "resched" && g.isIdle():
 		g.d.Resched = true
 		c.w.at(slowOperation, func() { c.schedule(g) })
@@ -181,15 +181,11 @@ func (c *cloud) resume(g *guest, takes time.Duration) {
 	c.boot(g, lcmBootPoweroff, takes)
 }
 
-// shutDown has a driver shut the VM down. lcm says whether it is powered off or terminated.
-func (c *cloud) shutDown(g *guest, lcm int) {
-	g.set(lcm)
+// terminate has a driver shut the VM down for its deletion.
+func (c *cloud) terminate(g *guest) {
+	g.set(lcmShutdown)
 	work := func(n *node) bool {
 		c.w.note(eventGuest, "%s shuts down on %s", g.name(), n.name)
-		hitsLaterStart := g.runsOn(n) && g.d.LCM != lcmShutdown && g.d.LCM != lcmShutdownPoweroff
-		if hitsLaterStart && c.w.excuses(stopsGuestLate) {
-			g.byHand = afterKnownLimit
-		}
 		c.endCopy(g, n)
 		return true
 	}
@@ -357,7 +353,9 @@ func (c *cloud) retry(g *guest) {
 		c.boot(g, oned.LCMBoot, deployTime)
 	case lcmBootUnknown, lcmBootPoweroff:
 		c.boot(g, g.d.LCM, deployTime)
-	case lcmShutdown, lcmShutdownPoweroff:
-		c.shutDown(g, g.d.LCM)
+	case lcmShutdown:
+		c.terminate(g)
+	case lcmShutdownPoweroff:
+		c.powerOff(g, g.last().Action == oned.ActionPoweroffHard)
 	}
 }

@@ -44,6 +44,29 @@ func (c *cloud) checkStart(g *guest, n *node) {
 	}
 }
 
+// checkExit checks a process that a shutdown or a power-off by keepone ends.
+func (c *cloud) checkExit(g *guest, p *guestCopy) {
+	if !p.isAsked {
+		c.w.checks.breaks("%s is powered off on %s, and its guest was never asked to shut down", g.name(), p.n.name)
+	}
+	if g.hasTPM && !p.tpmIsSaved {
+		c.w.checks.breaks("%s stops on %s, and loses the state of its TPM", g.name(), p.n.name)
+	}
+}
+
+// checkGuestsWereAsked checks a node that an orderly stop switches off.
+func (c *cloud) checkGuestsWereAsked(n *node) {
+	h := c.hosts[n.id]
+	if h.libvirtHangs || (h.hungAt != 0 && c.w.now-h.hungAt < time.Second) {
+		return
+	}
+	for _, g := range c.vms {
+		if p := g.copyOn(n); p != nil && !p.isAsked && !g.hasTPM {
+			c.w.checks.breaks("keepone shuts %s down, and has never asked %s to shut down", n.name, g.name())
+		}
+	}
+}
+
 // checkOpen checks that no two VMs have one disk open for writing.
 func (c *cloud) checkOpen(g *guest, disk string) {
 	if other := c.writerOf(disk, g); other != nil {
@@ -261,11 +284,13 @@ func (c *cloud) namedInStatus() func(*guest) bool {
 		words = append(words, strings.FieldsFunc(p.Text, func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })...)
 		hasRepairs = hasRepairs || p.Kind == "repair"
 	}
+	waits := c.stoppedByKeepone().Waits
 	for _, h := range opennebula.LostHosts.Of(status.Extra) {
-		for _, wait := range h.Waits {
-			if len(wait.Names) > 0 && slices.Contains(words, wait.Names[0]) {
-				listed = append(listed, wait.VMs...)
-			}
+		waits = append(waits, h.Waits...)
+	}
+	for _, wait := range waits {
+		if len(wait.Names) > 0 && slices.Contains(words, wait.Names[0]) {
+			listed = append(listed, wait.VMs...)
 		}
 	}
 	return func(g *guest) bool {
@@ -300,6 +325,9 @@ func (c *cloud) unsettled() string {
 	}
 	if list := opennebula.UnconfirmedOf(c.w.raft.newest(), service(0)); !list.IsEmpty() {
 		return fmt.Sprintf("keepone has not confirmed the VMs %v", list.VMs)
+	}
+	if left := c.stoppedByKeepone(); !left.IsEmpty() {
+		return fmt.Sprintf("keepone still has to start the VMs %v", left.All())
 	}
 	for _, h := range c.hosts {
 		if h.state != oned.HostMonitored {

@@ -33,11 +33,14 @@ func (h handwork) needsNotice() bool { return h == noHandwork || h >= afterRollb
 func (c *cloud) driverLost(g *guest) {
 	switch {
 	case g.byHand != noHandwork:
-	case g.d.LCM == lcmBootPoweroff && c.w.excuses(losesGuestStart):
-		g.byHand = afterKnownLimit
+	case slices.Contains(c.stoppedByKeepone().All(), g.id): // keepone has to finish what it has begun
 	case !g.lostWithHost:
 		g.byHand = afterLostDriver
 	}
+}
+
+func (c *cloud) stoppedByKeepone() opennebula.Stopped {
+	return opennebula.StoppedOf(c.w.raft.newest(), service(0))
 }
 
 // watchTurns leaves the VMs to the operator when a rollback is announced. keepone distrusts the database from then on,

@@ -87,7 +87,7 @@ func guestTerminates(c *cloud, g *guest, _ Act) func() {
 	}
 	return c.w.affect(gone < len(c.vms)/2 && g.permits(oned.LockManage) == nil, func() {
 		g.terminated = true
-		c.shutDown(g, lcmShutdown)
+		c.terminate(g)
 	})
 }
 

@@ -32,6 +32,7 @@ type guest struct {
 
 	copies []*guestCopy // its processes, also those that have ended with their machines
 	broken bool         // each start fails
+	guestHabits
 
 	// What its user wants.
 	lock       oned.Lock
@@ -48,7 +49,9 @@ type guestCopy struct {
 	client string   // its address in Ceph
 	disks  []string // that it has open for writing
 	// disowned: a fence device has just reported its machine as off, and keepone has acted on that.
-	disowned bool
+	disowned   bool
+	isAsked    bool // its guest has got a shutdown request
+	tpmIsSaved bool // by OpenNebula's driver
 }
 
 // guestDisk is a persistent image on Ceph.
@@ -141,7 +144,8 @@ func (c *cloud) moveCopy(g *guest, from, to *node) {
 	p := g.copyOn(from)
 	disks := p.disks
 	c.endCopy(g, from)
-	c.addCopy(g, to, disks).disowned = p.disowned
+	moved := c.addCopy(g, to, disks)
+	moved.disowned, moved.isAsked = p.disowned, p.isAsked
 }
 
 // start starts a process of the VM. It returns false if that fails, or if the machine already runs the VM.
@@ -201,6 +205,7 @@ func (d *daemon) guests() frontend.Guests {
 	return frontend.Guests{
 		Cloud:       func(core.ServiceName) (restart.Cloud, error) { return onedOf{c, d}, nil },
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
+		Hypervisor:  d.n.hypervisor,
 		Locks:       guestLocks{c, d},
 		OwnView:     func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
 	}
@@ -248,6 +253,7 @@ func (c *cloud) describeDomains(n *node, script string) string {
 func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error) {
 	if c.hosts[n.id].libvirtHangs {
 		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, libvirt.Limit) // it fails either way
+		c.hosts[n.id].hungAt = c.w.now
 		return nil, errors.New("libvirt does not respond")
 	}
 	all := libvirt.Domains{}
@@ -277,12 +283,20 @@ func (d *daemon) runInFrontEnd(ctx context.Context, _ core.ServiceName, _ oned.U
 	return 0, "", nil
 }
 
-// runOverSSH runs a script on a host. It knows virsh's list and dumpxml, and any other script succeeds.
+// runOverSSH runs a script on a host.
 func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code int, output string) {
 	const noRoute = 3 * time.Second
 	if !c.reaches(n) {
 		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, noRoute) // it fails either way
 		return 255, "Connection timed out"
+	}
+	return c.runVirsh(ctx, n, script)
+}
+
+// runVirsh knows the commands of package libvirt. Any other script succeeds.
+func (c *cloud) runVirsh(ctx context.Context, n *node, script string) (code int, output string) {
+	if strings.Contains(script, "outcome=") {
+		return 0, c.stopDomains(ctx, n, script)
 	}
 	if !strings.Contains(script, "--name") {
 		return 0, c.describeDomains(n, script)

@@ -18,13 +18,10 @@ import (
 type symptom int
 
 const (
-	staysDark       symptom = iota // the mains are on, and the front-end does not come back
-	killsGuests                    // keepone shuts a node down under its VMs
-	leavesGuestsOff                // an orderly stop ends, and has not started its VMs
-	costsQuorum                    // keepone shuts a node down that the quorum needs
-	stopsGuestLate                 // a shutdown that an orderly stop has requested hits a VM after its next start
-	losesGuestStart                // the front-end ends while it starts a VM, and nothing repeats that start
-	skipsRollback                  // an upgrade has failed, and was not rolled back
+	staysDark     symptom = iota // the mains are on, and the front-end does not come back
+	killsGuests                  // keepone shuts a node down under its VMs
+	costsQuorum                  // keepone shuts a node down that the quorum needs
+	skipsRollback                // an upgrade has failed, and was not rolled back
 )
 
 // knownLimit is one such situation.
@@ -51,22 +48,6 @@ var knownLimits = []knownLimit{
 	{
 		// A roll or a sleep migrates only the VMs that OpenNebula lists as active. After a rollback others may run.
 		"node-leaves-with-unlisted-vms", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftUnlisted },
-	},
-	{
-		// An orderly stop shuts no VM down if the front-end is not running at that moment.
-		"stop-without-front-end", killsGuests, func(w *World) bool { return w.order() != nil && w.plant.stoppedBlind },
-	},
-	{
-		// An orderly stop forgets its VMs if an operator has stopped the front-end meanwhile.
-		"start-with-a-stopped-front-end", leavesGuestsOff, func(w *World) bool { return w.raft.newest().Services[service(0)].Stopped },
-	},
-	{
-		// An orderly stop also requests the shutdown of VMs whose host is lost. Their drivers continue when it is back.
-		"shutdown-waits-for-a-lost-host", stopsGuestLate, func(w *World) bool { return w.plant.stoppedGuests },
-	},
-	{
-		// The start after an orderly stop waits for a VM whose driver has exited with the front-end.
-		"start-loses-its-drivers", losesGuestStart, func(w *World) bool { return stepOf(w.order()) == planned.StepStartGuests },
 	},
 	{
 		// A node that shuts down still sends heartbeats, so a new roll takes it for available.

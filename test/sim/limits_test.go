@@ -7,13 +7,9 @@ import (
 
 // limitScripts has a script for each known limit.
 var limitScripts = map[string]string{
-	"shutdown-waits-for-a-lost-host":      "guests 2\nprefer one n1\nat 19s battery-low for 76s\nat 20400ms power-cut n2\nat 115s boot n2\nrun 3m",
-	"start-loses-its-drivers":             "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26500ms container-dies n2\nrun 1m",
 	"node-leaves-without-front-end":       "guests 2\nat 10s ask-stop one\nat 20s ask-roll\nrun 40s",
 	"node-leaves-with-unlisted-vms":       "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26100ms ask-snapshot one off\nat 40s ask-rollback one off\nat 60s ask-roll\nrun 70s",
 	"roll-has-drained-the-last-candidate": "witness\nprefer one n2\nat 20s ask-roll-command\nat 22s battery-low for 10s\nat 22s power-cut n2\nrun 6m",
-	"stop-without-front-end":              "guests 2\nprefer one n2\nat 10s container-stubborn n2 for 25s\nat 19s ask-restart one\nat 20s battery-low\nrun 2m",
-	"start-with-a-stopped-front-end":      "guests 2\nat 20s ask-power-drill\nat 22s ask-stop one\nrun 1m",
 	"second-roll-while-a-node-leaves":     "prefer one n1\nat 20s ask-roll\nrun 2m",
 	"orderly-stop-during-an-upgrade":      "prefer one n2\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 4m",
 	"move-during-an-upgrade":              "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-drain n2\nrun 1m",
@@ -27,6 +23,11 @@ var limitEvents = map[string]func(*World){
 
 // reportVM0AfterTheDrain lets OpenNebula's monitoring find a VM that the database lists as powered off.
 func reportVM0AfterTheDrain(w *World) {
+	w.at(25*time.Second, func() {
+		for _, g := range w.cloud.vms {
+			w.cloud.reported(g, false)
+		}
+	})
 	w.at(60500*time.Millisecond, func() {
 		w.cloud.reported(w.cloud.vms[0], true)
 		w.cloud.checkGuests()

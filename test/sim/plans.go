@@ -96,6 +96,7 @@ func powerSpec(nodes []core.NodeSpec, shape Shape) *core.PowerSpec {
 	if shape.Seed == 0 {
 		p.LowDelay = time.Nanosecond
 	}
+	p.ShedGuestsBelow = new(0)
 	for _, n := range slices.Backward(nodes[1:]) {
 		p.Shed = append(p.Shed, n.Name)
 	}
@@ -108,7 +109,7 @@ func (d *daemon) startSteward() {
 	s := &steward.Steward{
 		Server: d.requests, Boot: n.life, Leads: func() bool { return d.leads && d.barrier }, AskCeph: d.askCeph, Machine: machine{n}, UPSes: machine{n},
 		View:    func(s core.State) core.View { return d.observer.View(s, n.read(), n.w.raft.voterNames()) },
-		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown,
+		PowerOn: d.devices.power.On, PowerOnAfterShutdown: d.devices.power.OnAfterShutdown, Hypervisor: n.hypervisor,
 	}
 	s.Handle()
 	n.spawn(d, func(p *process) { s.Wake(p.ctx(p.within(0))) })

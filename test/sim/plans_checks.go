@@ -26,17 +26,14 @@ const (
 
 // planWatch is what the checks remember about rolls and orderly stops.
 type planWatch struct {
-	darkSince     time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
-	rescued       bool          // a known limit has struck in this episode, so the operator boots every node
-	upsWait       time.Duration // the longest wait that the UPS has justified since darkSince
-	leftBlind     bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
-	leftUnlisted  bool          // a VM ran at that moment, and the database did not list it as active
-	stoppedBlind  bool          // the front-end did not run when the orderly stop was to shut the VMs down
-	poweredOn     bool          // an operator has run `keepone power on` after the repair
-	bootedByHand  bool          // an operator has booted the first node after a shutdown
-	resumes       int           // of a halted roll
-	stoppedGuests bool          // an orderly stop has requested the shutdown of VMs
-	guestsLate    bool          // the orderly stop has reported that the VMs did not shut down in time
+	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
+	rescued      bool          // a known limit has struck in this episode, so the operator boots every node
+	upsWait      time.Duration // the longest wait that the UPS has justified since darkSince
+	leftBlind    bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
+	leftUnlisted bool          // a VM ran at that moment, and the database did not list it as active
+	poweredOn    bool          // an operator has run `keepone power on` after the repair
+	bootedByHand bool          // an operator has booted the first node after a shutdown
+	resumes      int           // of a halted roll
 }
 
 // order returns the orderly stop that is in progress, or nil.
@@ -147,16 +144,6 @@ func (w *World) watchPlans(was, is *core.State) {
 		return
 	}
 	before, after := planned.CurrentPower(was), planned.CurrentPower(is)
-	if stepOf(after.Order) == planned.StepStopGuests {
-		w.plant.stoppedGuests = true
-	}
-	if stepOf(before.Order) == planned.StepStopGuests && stepOf(after.Order) == planned.StepStopServices {
-		w.plant.stoppedBlind = !w.reachesFrontEnd(is)
-		w.plant.guestsLate = len(after.Order.Notes) > len(before.Order.Notes)
-	}
-	if before.Order != nil && after.Order == nil {
-		w.checkGuestsAreStarted()
-	}
 	if migratesGuests(was, before) && !migratesGuests(is, after) {
 		w.plant.leftBlind = !w.reachesFrontEnd(is)
 		w.plant.leftUnlisted = slices.ContainsFunc(w.cloud.vms, func(g *guest) bool {
@@ -179,23 +166,6 @@ func stepOf(order *planned.Shutdown) planned.Step {
 	return order.Step
 }
 
-// checkGuestsAreStarted is called when an orderly stop has ended. Without a known limit, the checks of VMs find those
-// that it has left off.
-func (w *World) checkGuestsAreStarted() {
-	var off []*guest
-	for _, g := range w.cloud.vms {
-		if !g.isIdle() && g.last().Action == oned.ActionPoweroff {
-			off = append(off, g)
-		}
-	}
-	if len(off) == 0 || !w.excuses(leavesGuestsOff) {
-		return
-	}
-	for _, g := range off {
-		g.byHand = afterKnownLimit
-	}
-}
-
 // migratesGuests reports whether a roll or a sleep is moving the VMs away from a node.
 func migratesGuests(s *core.State, p planned.Power) bool {
 	roll := planned.CurrentRoll(s)
@@ -215,7 +185,11 @@ func (w *World) checkShutdown(n *node) {
 	if w.runsUpgrade(n) && !w.excuses(skipsRollback) {
 		w.checks.breaks("keepone shuts %s down, and so interrupts an upgrade without its rollback", n.name)
 	}
-	if w.cloud == nil || (order != nil && w.plant.guestsLate) {
+	if w.cloud == nil {
+		return
+	}
+	if order != nil {
+		w.cloud.checkGuestsWereAsked(n)
 		return
 	}
 	for _, g := range w.cloud.vms {

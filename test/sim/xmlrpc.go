@@ -206,7 +206,8 @@ func (g *guest) writeState(b *strings.Builder) {
 func (g *guest) xml() string {
 	var b strings.Builder
 	g.writeState(&b)
-	fmt.Fprintf(&b, "<USER_TEMPLATE><ERROR>%s</ERROR></USER_TEMPLATE><TEMPLATE><MEMORY>%d</MEMORY>", g.d.Message, guestMemory>>10)
+	fmt.Fprintf(&b, "<USER_TEMPLATE><ERROR>%s</ERROR><KEEPONE_PRIORITY>%d</KEEPONE_PRIORITY></USER_TEMPLATE>", g.d.Message, g.d.Needs.Priority)
+	fmt.Fprintf(&b, "<TEMPLATE><MEMORY>%d</MEMORY>", guestMemory>>10)
 	for _, disk := range g.d.Needs.Images {
 		fmt.Fprintf(&b, "<DISK><DISK_ID>0</DISK_ID><PERSISTENT>YES</PERSISTENT><TYPE>RBD</TYPE><TM_MAD>ceph</TM_MAD><SOURCE>%s</SOURCE></DISK>", disk)
 	}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"math"
 	"net"
 	"regexp"
 	"slices"
@@ -43,6 +44,9 @@ func readBatteries(root section) powerPart {
 	}}
 	if p.LowDelay == core.DefaultLowDelay {
 		p.LowDelay = 0 // the default needs no level
+	}
+	if s.has("shed_guests_below") {
+		p.ShedGuestsBelow = new(s.number("shed_guests_below", 0, math.MinInt32, math.MaxInt32))
 	}
 	for _, at := range p.upses {
 		ups := core.UPSSpec{
@@ -131,6 +135,9 @@ func (w *documentWriter) batteries(p *core.PowerSpec) {
 	}
 	w.duration("low_delay", p.EffectiveLowDelay())
 	w.duration("guests_limit", p.GuestsLimit)
+	if p.ShedGuestsBelow != nil {
+		w.line("shed_guests_below = %d", *p.ShedGuestsBelow)
+	}
 	for _, ups := range p.UPSes {
 		w.line("[[power.ups]]")
 		w.text("name", ups.Name)
@@ -139,6 +146,13 @@ func (w *documentWriter) batteries(p *core.PowerSpec) {
 		w.text("user", ups.User)
 		w.secret(ups.Password)
 	}
+}
+
+func priorityText(priority *int) string {
+	if priority == nil {
+		return ""
+	}
+	return strconv.Itoa(*priority)
 }
 
 func (d *differ) batteries(old, changed *core.PowerSpec) {
@@ -170,6 +184,7 @@ func (d *differ) batteries(old, changed *core.PowerSpec) {
 	d.value("power: low_delay", FormatDuration(was.EffectiveLowDelay()), FormatDuration(is.EffectiveLowDelay()), EffectAtOnce, "")
 	d.value("power: start_above", was.StartAbove, is.StartAbove, EffectAtOnce, "")
 	d.value("power: guests_limit", FormatDuration(was.GuestsLimit), FormatDuration(is.GuestsLimit), EffectAtOnce, "")
+	d.value("power: shed_guests_below", priorityText(was.ShedGuestsBelow), priorityText(is.ShedGuestsBelow), EffectAtOnce, "")
 }
 
 func durationOrNone(d time.Duration) string {

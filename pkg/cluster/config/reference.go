@@ -98,6 +98,7 @@ var documentReference = []tableReference{
 		{"low_runtime", kindDuration, isNone, "", `"8m"`, "A battery counts as low if its UPS reports less remaining runtime"},
 		{"low_delay", kindDuration, `"5s"`, "", `"20s"`, "How long a UPS must report a low battery before that counts. At most 2 minutes"},
 		{"start_above", kindNumber, "50", "per cent", "80", "Charge that a start needs after the power is back. At least `low_below`"},
+		{"shed_guests_below", kindNumber, isNone, "", "0", "After `shed_after` on battery, VMs with a lower `KEEPONE_PRIORITY` are shut down until the mains are back. Needs level 16"},
 		{"guests_limit", kindDuration, `"2m"`, "", `"5m"`, "Time for the virtual machines to shut down. The rest is then powered off"},
 	}},
 	{"power.ups", []keyReference{

@@ -1,5 +1,5 @@
-// Package libvirt reports which virtual machines of OpenNebula a KVM host runs. It asks with virsh, as
-// OpenNebula does, and changes nothing.
+// Package libvirt reports which virtual machines of OpenNebula a KVM host runs, and shuts them down. It uses
+// virsh, as OpenNebula does.
 package libvirt
 
 import (

@@ -5,6 +5,7 @@ package libvirt
 import (
 	"context"
 	"errors"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -100,6 +101,35 @@ func create(t *testing.T, name string) {
 	}
 	if out, err := exec.Command("virsh", "--connect", "qemu:///system", "create", "--paused", file).CombinedOutput(); err != nil {
 		t.Fatalf("create %s: %s", name, out)
+	}
+}
+
+// TestRealShutdown: the machines have no guest, so they ignore the request. It runs before TestRealLibvirt stops libvirtd.
+func TestRealShutdown(t *testing.T) {
+	create(t, "one-1")
+	create(t, "one-2")
+	if out, err := exec.Command("virsh", "--connect", "qemu:///system", "resume", "one-1").CombinedOutput(); err != nil {
+		t.Fatalf("resume: %s", out)
+	}
+	asked, err := ShutDown(t.Context(), Here, []int{1, 3})
+	if err != nil || asked[1].Outcome != Accepted || asked[3].Outcome != Failed || !strings.Contains(asked[3].Cause, "one-3") {
+		t.Errorf("ShutDown = %+v, %v", asked, err)
+	}
+	if domains, err := List(t.Context(), Here); err != nil || !maps.Equal(domains, Domains{1: false, 2: true}) {
+		t.Errorf("after the request: %v, %v", domains, err)
+	}
+	if _, err := Destroy(t.Context(), Here, []int{1, 2}); err != nil {
+		t.Error(err)
+	}
+	// On a busy machine virsh may reach its timeout, and libvirtd continues.
+	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		domains, err := List(t.Context(), Here)
+		if err == nil && len(domains) == 0 {
+			return
+		}
+		if time.Since(began) > 3*Limit {
+			t.Fatalf("after the power-off: %v, %v", domains, err)
+		}
 	}
 }
 

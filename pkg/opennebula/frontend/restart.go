@@ -74,14 +74,14 @@ func (s *Server) KeepRestarting(ctx context.Context) {
 func (s *Server) runKey(state *core.State, service core.ServiceName) string {
 	setup, on := opennebula.Restarts(state, service)
 	g := state.Services[service].Grant
-	if !on || g == nil || g.Node != s.Node || g.Phase != core.PhaseRunning {
+	if !restart.IsNeeded(state, service) || g == nil || g.Node != s.Node || g.Phase != core.PhaseRunning {
 		return ""
 	}
 	login, err := frontEndLogin(*state.Spec.Service(service))
 	if err != nil {
 		return ""
 	}
-	return fmt.Sprint(g.Epoch, g.Run, g.Since, setup, login.User, login.Password, login.Port, state.Document.Version)
+	return fmt.Sprint(g.Epoch, g.Run, g.Since, on, setup, login.User, login.Password, login.Port, state.Document.Version)
 }
 
 func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, error) {

@@ -50,12 +50,14 @@ type Server struct {
 	undrains    undrains
 	monitoring  monitoringWatch
 	units       unitWatch
+	stops       stopMemories
 }
 
 // Guests is what the restart of virtual machines needs beside that.
 type Guests struct {
 	Cloud       func(core.ServiceName) (restart.Cloud, error)
 	ListDomains func(context.Context) (libvirt.Domains, error) // of this node
+	Hypervisor  libvirt.Exec                                   // runs virsh on this node, for a shutdown of VMs
 	Locks       Locks
 	OwnView     func(core.State) core.View
 	// HostKey and HeartbeatPort are for the guards of hosts.
@@ -72,6 +74,7 @@ func Register(d *feature.Daemon) {
 	s.Guests = Guests{
 		Cloud:       func(service core.ServiceName) (restart.Cloud, error) { return s.frontEnd(service) },
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return libvirt.List(ctx, libvirt.Here) },
+		Hypervisor:  libvirt.Here,
 		Locks:       helperLocks{d.Helpers, d.Ceph}, OwnView: d.View, HeartbeatPort: d.File.Ports.Heartbeat,
 		HostKey: func(host core.NodeName) ([]byte, error) {
 			state := s.Cluster.State()
@@ -105,6 +108,7 @@ func (s *Server) Handle() {
 	requests.Handle(s.Server, opennebula.MethodGuests, api.AccessChange, s.moveGuests)
 	requests.Handle(s.Server, opennebula.MethodReturnHost, api.AccessChange, s.returnHost)
 	requests.Handle(s.Server, opennebula.MethodSwitchGuests, api.AccessChange, s.switchGuests)
+	requests.Handle(s.Server, opennebula.MethodStopGuests, api.AccessChange, s.stopGuests)
 	requests.Handle(s.Server, opennebula.MethodForecast, api.AccessRead, s.forecast)
 	requests.Handle(s.Server, opennebula.MethodHostGuard, api.AccessChange, s.hostGuard)
 
@@ -117,6 +121,9 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workCountGuests, s.countGuestsHere)
 	requests.HandleWork(s.Server, workMoveGuests, s.moveGuestsHere)
 	requests.HandleWork(s.Server, workSwitchGuests, s.switchGuestsHere)
+	requests.HandleWork(s.Server, workListGuests, s.listGuestsHere)
+	requests.HandleWork(s.Server, workPowerOffGuests, s.powerOffGuestsHere)
+	requests.HandleWork(s.Server, workHypervisor, s.hypervisorHere)
 	requests.HandleWork(s.Server, workEnableHost, s.enableHostHere)
 	requests.HandleWork(s.Server, workDomains, s.domainsHere)
 	requests.HandleWork(s.Server, workForecast, s.forecastHere)

@@ -10,8 +10,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
+
+// This file and switch_start.go switch VMs by OpenNebula's drivers, for a leader in a cluster of level 15.
 
 const workSwitchGuests = "opennebula-switch-guests"
 
@@ -82,7 +85,7 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 // start on one host at a time.
 func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, open []int) {
 	if ask.Action == opennebula.ListRunning {
-		return nil, idsOf(vms, isActive)
+		return nil, idsOf(vms, func(vm oned.VM) bool { return isRunning(vm) || isUnderWay(vm) })
 	}
 	requested := slices.DeleteFunc(slices.Clone(vms), func(vm oned.VM) bool { return !slices.Contains(ask.VMs, vm.ID) })
 	switch ask.Action {
@@ -102,7 +105,7 @@ func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, op
 func startOrders(vms []oned.VM, most int) (due, open []int) {
 	starting := map[int]int{} // by host
 	for _, vm := range vms {
-		if isActive(vm) && !isRunning(vm) {
+		if isUnderWay(vm) {
 			starting[vm.HostID]++
 		}
 	}
@@ -114,7 +117,7 @@ func startOrders(vms []oned.VM, most int) (due, open []int) {
 				due = append(due, vm.ID)
 				starting[vm.HostID]++
 			}
-		case isActive(vm) && !isRunning(vm):
+		case isUnderWay(vm):
 			open = append(open, vm.ID)
 		}
 	}
@@ -134,6 +137,11 @@ func idsOf(vms []oned.VM, matches func(oned.VM) bool) []int {
 func isActive(vm oned.VM) bool { return vm.State == oned.StateActive }
 
 func isRunning(vm oned.VM) bool { return isActive(vm) && vm.LCM == oned.LCMRunning }
+
+// isUnderWay reports whether an active VM may soon run. One whose operation has failed stays as it is.
+func isUnderWay(vm oned.VM) bool {
+	return isActive(vm) && !isRunning(vm) && !vmstate.OfListed(vm).Failed
+}
 
 // refusesSwitch reports whether the VM has a lock with which OpenNebula neither starts it nor shuts it down.
 func refusesSwitch(vm oned.VM) bool { return vm.Lock == oned.LockUse || vm.Lock == oned.LockManage }

@@ -12,6 +12,7 @@ import (
 // LeaveToRestart returns the findings without orders for what the automatic restart is working on. It adds the VMs that
 // the restart can't start, with their reason.
 func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Finding {
+	found = leaveStopped(opennebula.StoppedOf(&f.State, service), found)
 	if _, on := opennebula.Restarts(&f.State, service); !on {
 		return found
 	}
@@ -23,6 +24,17 @@ func (f Facts) LeaveToRestart(service core.ServiceName, found []Finding) []Findi
 		}
 	}
 	return found
+}
+
+// leaveStopped drops the findings about VMs that keepone has shut down and starts again, unless they wait for an operator.
+func leaveStopped(stopped opennebula.Stopped, found []Finding) []Finding {
+	vms := stopped.All()
+	return slices.DeleteFunc(found, func(one Finding) bool {
+		needsOperator := slices.ContainsFunc(stopped.Waits, func(w opennebula.Wait) bool {
+			return w.For == opennebula.ForOperator && slices.Contains(w.VMs, one.VM)
+		})
+		return slices.Contains(vms, one.VM) && !needsOperator
+	})
 }
 
 // withoutStartsOfLeft drops the findings that would start a VM which was being shut down when its host was lost.

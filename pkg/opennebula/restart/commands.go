@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
@@ -66,6 +67,9 @@ func (r *Restarter) unchanged(state *core.State, s *survey) bool {
 		return false
 	}
 	now, _ := r.Cluster.Watch()
+	if s.stopped.Due != 0 && opennebula.StoppedOf(&now, r.Service).Since > s.stopped.Since { // keepone shuts VMs down again
+		return false
+	}
 	return r.mayAct(&now) && !slices.ContainsFunc(state.NodeNames(), func(name core.NodeName) bool {
 		return now.Nodes[name].State != state.Nodes[name].State || now.Nodes[name].BootID != state.Nodes[name].BootID
 	})
@@ -127,7 +131,11 @@ func (r *Restarter) send(ctx context.Context, state *core.State, s *survey, vm i
 		if isRetry(decided.command) {
 			record.tries++
 		}
-		r.Log.Info("command for a VM of a lost host", "service", string(r.Service), "vm", vm, "state", vmstate.Of(d).Name,
+		message := "command for a VM of a lost host"
+		if s.stopped.has(vm) {
+			message = "command for a VM that keepone has shut down"
+		}
+		r.Log.Info(message, "service", string(r.Service), "vm", vm, "state", vmstate.Of(d).Name,
 			"host", d.Last().Host, "command", string(decided.command))
 		return nil
 	}

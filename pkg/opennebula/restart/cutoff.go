@@ -28,7 +28,11 @@ func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *survey, lo
 			continue
 		}
 		var due []int
-		for _, vm := range l.trackedVMs() {
+		vms := l.trackedVMs()
+		if l.host.isOff() { // the host may have died before its VMs had shut down
+			vms = opennebula.SortedSet(slices.Concat(vms, s.dueOn(l.host)))
+		}
+		for _, vm := range vms {
 			decided, planned := p[vm]
 			isAboutToStart := decided.target != nil || decided.command.Starts()
 			isOnLostHost := planned && s.Details[vm].Last().HostID == l.host.ID

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
@@ -43,9 +44,13 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	}
 	state, _ := r.Cluster.Watch()
 	machines := r.powerReader().Machines(ctx, &state, view)
-	r.prepareFences(ctx, &state, machines)
-	losses, next := r.losses(&state, machines)
-	if len(losses) == 0 && r.swept {
+	var losses []*loss
+	var next pace
+	if _, restarts := opennebula.Restarts(&state, r.Service); restarts {
+		r.prepareFences(ctx, &state, machines)
+		losses, next = r.losses(&state, machines)
+	}
+	if len(losses) == 0 && r.swept && !opennebula.StoppedOf(&state, r.Service).IsDue() {
 		clear(r.vms)
 		return next, nil
 	}
@@ -75,9 +80,13 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 			return paceWatch, err
 		}
 	}
+	forStopped, err := r.storeStopped(ctx, &state, s, p)
+	if err != nil {
+		return paceWatch, err
+	}
 	err = r.carryOut(ctx, &state, s, losses, p)
 	r.forgetVMs(p)
-	return next, err
+	return max(next, forStopped), err
 }
 
 // forgetVMs drops the records of the VMs that run again, or that no loss concerns any more.
@@ -91,7 +100,8 @@ func (r *Restarter) forgetVMs(p plan) {
 // decide returns the decisions about the VMs of all losses. It asks the hosts only if something depends on them.
 func (r *Restarter) decide(ctx context.Context, state *core.State, s *survey, losses []*loss) (plan, error) {
 	isConcerned := func(vm oned.VM) bool {
-		return slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
+		isDue := s.stopped.Due != 0 && s.stopped.has(vm.ID)
+		return isDue || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
 	}
 	if err := r.readDetails(ctx, s, isConcerned); err != nil {
 		return nil, err
@@ -162,6 +172,7 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 			p[vm] = s.caseOf(vm, *record).decide()
 		}
 	}
+	r.planStopped(s, p)
 	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.WithDefaults().StartsPerHost)
 	return p
 }
@@ -174,7 +185,7 @@ func (l *loss) addHitVMs(s *survey) (left []int) {
 	})
 	for vm, d := range s.Details {
 		switch {
-		case slices.Contains(l.Pending, vm), !s.isHit(vm, d, l.host, l.Times.Heard):
+		case slices.Contains(l.Pending, vm), s.stopped.has(vm), !s.isHit(vm, d, l.host, l.Times.Heard):
 		case slices.Contains(l.Left, vm):
 			left = append(left, vm)
 		default:

@@ -38,7 +38,7 @@ func (s *survey) place(p plan, records map[int]*vmRecord, atOnce int) {
 	placing := newPlacer(s, p, records)
 	starting := map[int]int{}
 	for vm, d := range p {
-		isBeingStarted := d.outcome == inProgress && d.command == vmstate.None && !d.moves && !d.needsHosts
+		isBeingStarted := d.outcome == inProgress && d.command == vmstate.None && !d.moves && !d.needsHosts && !d.isWatched
 		if isBeingStarted {
 			own := s.Details[vm].Last().HostID
 			starting[own]++
@@ -52,6 +52,9 @@ func (s *survey) place(p plan, records map[int]*vmRecord, atOnce int) {
 		}
 		if d.target != nil {
 			destination = d.target.ID
+		}
+		if d.holdsTurn {
+			starting[destination]++
 		}
 		if d.command.Starts() {
 			starting[destination]++

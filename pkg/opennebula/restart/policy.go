@@ -38,6 +38,10 @@ type decision struct {
 	hangs bool
 	// needsHosts means that the decision depends on what hosts run, and they have not been asked in this pass.
 	needsHosts bool
+	// isWatched means that a stopped VM may still be shutting down, so nothing can be done about it yet.
+	isWatched bool
+	// holdsTurn means that the VM starts in the next pass, and keeps its turn from VMs with a lower priority.
+	holdsTurn bool
 }
 
 func waitFor(what opennebula.WaitsFor, format string, args ...any) decision {
@@ -377,13 +381,17 @@ func (c vmCase) onLiveHost() decision {
 	case c.isAboutToMoveHere():
 		return decision{}
 	case c.record.tries >= maxTries:
-		cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula names no reason")
-		return waitFor(opennebula.ForOperator, "it does not start on %s: %s", c.own.Name, core.Truncate(cause, maxReason))
+		return c.waitAfterFailedStarts()
 	}
 	if d, waits := c.waitForOtherHosts(); waits {
 		return d
 	}
 	return decision{command: c.state.HostUp}
+}
+
+func (c vmCase) waitAfterFailedStarts() decision {
+	cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula names no reason")
+	return waitFor(opennebula.ForOperator, "it does not start on %s: %s", c.own.Name, core.Truncate(cause, maxReason))
 }
 
 // isAboutToMoveHere reports whether OpenNebula has accepted a migration and has not begun it yet. The VM is then still

@@ -9,12 +9,13 @@ import (
 
 // vmRecord is what a Restarter remembers between passes about a VM of a lost host.
 type vmRecord struct {
-	state    string
-	host     int
-	placed   time.Time // the start of its present placement
-	hostDown core.Time // the newest proof or boot of that host
-	since    time.Time // the VM has been in that state, on that host, at least since then
-	leftOff  bool      // the row of its loss lists it as not meant to run
+	state     string
+	host      int
+	placed    time.Time // the start of its present placement
+	hostDown  core.Time // the newest proof or boot of that host
+	since     time.Time // the VM has been in that state, on that host, at least since then
+	leftOff   bool      // the row of its loss lists it as not meant to run
+	downAfter core.Time // opennebula.Stopped.Since of the shutdown after which it was seen without a process
 
 	commandAt time.Time // of its last command
 	started   bool      // this Restarter has requested its present start

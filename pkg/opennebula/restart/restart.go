@@ -17,6 +17,7 @@
 //	hosts.go        disables a lost host, and returns it to use
 //	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
 //	silent.go       has a host powered off that hangs
+//	stopped.go      starts the VMs that keepone has shut down because of an outage
 //	forecast.go     the same decisions for `keepone what-if`
 //
 // A VM starts on another host only if its own is proven off as a whole (I3), and no host reports it. Every other
@@ -224,8 +225,7 @@ func (r *Restarter) powerReader() *power.Reader {
 // holds reports whether the run of the front-end goes on, and keepone is to restart its virtual machines.
 func (r *Restarter) holds(s *core.State) bool {
 	g := s.Services[r.Service].Grant
-	_, on := opennebula.Restarts(s, r.Service)
-	if !on || g == nil {
+	if !IsNeeded(s, r.Service) || g == nil {
 		return false
 	}
 	isSameRun := g.Node == r.Node && g.Epoch == r.grant.Epoch && g.Run == r.grant.Run
@@ -276,6 +276,7 @@ func (r *Restarter) localFacts(s *core.State) string {
 	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
 	key := string(r.Service)
 	fmt.Fprint(&text, " ", s.Rows(opennebula.UnconfirmedVMs.Name)[key].Version, s.Rows(opennebula.UnlockedVMs.Name)[key].Version)
+	fmt.Fprint(&text, " ", s.Rows(opennebula.StoppedVMs.Name)[key].Version)
 	for _, name := range s.NodeNames() {
 		fmt.Fprint(&text, " ", s.Nodes[name].State, s.Nodes[name].Standby, s.Machines[name].LastDown())
 	}

@@ -91,7 +91,7 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
 	case m.BMC.Off:
 		l.Obstacle = r.requestFence(ctx, l)
-	case m.Silent < after || len(s.activeOn(l.host)) == 0:
+	case m.Silent < after || len(s.activeOn(l.host))+len(s.dueOn(l.host)) == 0:
 	case !m.BMC.On:
 		l.Obstacle, l.Advice = noProof(state, m)
 	case !l.host.Lost && (l.host.State == oned.HostDisabled || l.host.State == oned.HostOffline):

@@ -30,6 +30,7 @@ type survey struct {
 
 	turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
 	unconfirmed opennebula.Unconfirmed
+	stopped     stoppedSet
 	canUnlock   bool
 	// driversAreBusy means that an operation may be waiting for a free thread of its driver.
 	driversAreBusy bool
@@ -101,6 +102,7 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 		h.quiet = r.logins[h.ID].quietPeriodOf(h)
 		h.loginsEndedAt = r.logins[h.ID].endedAt
 	}
+	s.stopped = r.readStopped(state, s)
 	s.driversAreBusy = r.countOperations(s) >= busyDrivers
 	return s, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
@@ -52,6 +53,8 @@ type Steward struct {
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 	Machine              Machine
 	UPSes                UPSes
+	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it switches itself off.
+	Hypervisor libvirt.Exec
 
 	once  sync.Once
 	roll  *roll.Controller
@@ -65,6 +68,7 @@ func Register(d *feature.Daemon) {
 		PowerOnAfterShutdown: d.Power.OnAfterShutdown,
 		Machine:              machine{Runner: roll.NewRunner(d.File.RunDir, d.File.DataDir), data: d.File.DataDir},
 	}
+	s.Hypervisor = libvirt.Here
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
@@ -77,6 +81,7 @@ func (s *Steward) connect() {
 		d := &daemon.Daemon{Server: s.Server, Boot: s.Boot, Leads: s.Leads, View: s.View, AskCeph: s.AskCeph}
 		s.roll = &roll.Controller{Daemon: d, Machine: s.Machine}
 		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn, PowerOnAfterShutdown: s.PowerOnAfterShutdown}
+		s.power.Hypervisor = s.Hypervisor
 	})
 }
 

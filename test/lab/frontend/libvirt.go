@@ -31,7 +31,7 @@ func installVirsh() error {
 
 var domainName = regexp.MustCompile(`one-([0-9]+)`)
 
-// virsh answers `list --name`, any number of `dumpxml`, and `shutdown`, about the guests that running has.
+// virsh answers `list --name`, any number of `dumpxml`, `shutdown` and `destroy`, about the guests that running has.
 func virsh(command string, running []int, out io.Writer) error {
 	var asked []int
 	for _, match := range domainName.FindAllStringSubmatch(command, -1) {
@@ -54,7 +54,7 @@ func virsh(command string, running []int, out io.Writer) error {
 		for _, id := range asked {
 			fmt.Fprintf(out, "<domain type='kvm'>\n  <name>one-%d</name>\n</domain>\n\n", id)
 		}
-	case strings.Contains(command, "shutdown") && len(asked) == 1:
+	case (strings.Contains(command, "shutdown") || strings.Contains(command, "destroy")) && len(asked) == 1:
 		return stopGuest(strconv.Itoa(asked[0]), guestsHere()[asked[0]])
 	default:
 		return fmt.Errorf("unknown command %q", command)
@@ -71,9 +71,24 @@ func runAs(ctx context.Context, name string, args []string) error {
 	case len(args) < 2 || !strings.Contains(args[len(args)-1], "virsh"):
 		return errors.New("only virsh can be run on a host")
 	}
+	if strings.Contains(args[len(args)-1], "for name in ") {
+		stopOnHost(ctx, args[len(args)-2], args[len(args)-1], os.Stdout)
+		return nil
+	}
 	running, err := askHost(ctx, args[len(args)-2], orderList)
 	if err != nil {
 		return err
 	}
 	return virsh(args[len(args)-1], running, os.Stdout)
+}
+
+// stopOnHost stands for the script with which keepone stops the guests of a host. The container has no shell for it.
+func stopOnHost(ctx context.Context, host, script string, out io.Writer) {
+	for _, match := range domainName.FindAllStringSubmatch(script, -1) {
+		outcome := "accepted"
+		if _, err := askHost(ctx, host, "stop "+match[1]); err != nil {
+			outcome = "failed " + err.Error()
+		}
+		fmt.Fprintln(out, match[0], outcome)
+	}
 }

@@ -91,7 +91,7 @@ func (e Executor) send(ctx context.Context, a Action) error {
 		return e.API.ReportRunning(ctx, a.Seen.Last().HostID, a.VM, a.Seen.DeployID)
 	case vmstate.Migrate:
 		return e.API.Migrate(ctx, a.VM, a.Target)
-	case vmstate.Reschedule, vmstate.Unreschedule, vmstate.Resume, vmstate.Hold:
+	case vmstate.Reschedule, vmstate.Unreschedule, vmstate.Resume, vmstate.Hold, vmstate.PowerOff, vmstate.PowerOffHard:
 		return e.API.Act(ctx, a.VM, string(a.Command))
 	case vmstate.Retry:
 		return e.API.Recover(ctx, a.VM, oned.RecoverRetry)

@@ -54,6 +54,8 @@ const (
 	Fail          Command = "recover --failure"  // continues as if the driver had failed
 	Recreate      Command = "recover --recreate" // deletes the VM's disks, and deploys it from the beginning
 	Hold          Command = "hold"               // keeps a pending VM from the scheduler
+	PowerOff      Command = "poweroff"           // asks the guest to shut down
+	PowerOffHard  Command = "poweroff-hard"      // stops the VM without asking its guest
 	Unreschedule  Command = "unresched"          // cancels Reschedule
 )
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/nut"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -45,6 +46,8 @@ type Controller struct {
 	*daemon.Daemon
 	Machine Machine
 	UPSes   UPSes
+	// Hypervisor runs virsh on this node. It may be nil.
+	Hypervisor libvirt.Exec
 	// PowerOn switches a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
 	// PowerOnAfterShutdown may also switch the node's outlets off and on. It may be nil.
@@ -67,7 +70,7 @@ func (s *Controller) Handle() {
 
 // Loops returns the loops that run once State is current. Wake runs from the start.
 func (s *Controller) Loops() []func(context.Context) {
-	return []func(context.Context){s.While(hasWork, s.lead)}
+	return []func(context.Context){s.While(hasWork, s.lead), s.While(hasGuestsToShed, s.shedGuests)}
 }
 
 // hasWork reports whether the leader has something to do. The row may outlast [power].

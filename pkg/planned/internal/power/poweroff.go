@@ -123,6 +123,7 @@ func (n *node) stayOn(reason string) {
 }
 
 func (n *node) switchOff(ctx context.Context) {
+	n.stopOwnGuests(ctx)
 	n.Log.Info("this node switches itself off")
 	if err := n.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
 		n.Log.Error("this node does not switch itself off", "err", err)

@@ -1,0 +1,233 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file starts the VMs of opennebula.StoppedVMs, which keepone has shut down because of an outage. No loss counts
+// such a VM as hit. Once the VM is due, it gets the same commands as one that was hit, with the same checks (I3).
+
+const (
+	// A start that fails after an outage is repeated more often than after a loss, because storage and networks may
+	// still be starting.
+	maxTriesAfterStop = 10
+	slowRetryAfter    = time.Minute
+)
+
+// stoppedSet is the row of the front-end during one pass. VMs also has those of OnNodes that belong to this front-end.
+type stoppedSet struct {
+	opennebula.Stopped
+	isTurnedBack bool // the front-end's volume was turned back after the shutdown
+	driversEnded bool // the front-end has restarted after the shutdown
+	mayMove      bool // keepone restarts the VMs of lost hosts
+}
+
+// IsNeeded reports whether a front-end needs a Restarter.
+func IsNeeded(s *core.State, service core.ServiceName) bool {
+	_, restarts := opennebula.Restarts(s, service)
+	return restarts || opennebula.StoppedOf(s, service).IsDue()
+}
+
+func (r *Restarter) readStopped(state *core.State, s *survey) stoppedSet {
+	set := stoppedSet{Stopped: opennebula.StoppedOf(state, r.Service)}
+	set.isTurnedBack = set.Turn != state.Services[r.Service].TurnedBack.At
+	set.driversEnded = set.Since < StartOrdered(*state, r.Service)
+	_, set.mayMove = opennebula.Restarts(state, r.Service)
+	for _, h := range s.hosts {
+		set.VMs = slices.Concat(set.VMs, set.OnNodes[h.machine.Name], set.OnNodes[h.sharesNameOf])
+	}
+	set.VMs = opennebula.SortedSet(set.VMs)
+	set.OnNodes = nil
+	return set
+}
+
+func (set stoppedSet) has(vm int) bool {
+	_, found := slices.BinarySearch(set.VMs, vm)
+	return found
+}
+
+// dueOn returns the stopped VMs of a host that are to run again now.
+func (s *survey) dueOn(h *host) []int {
+	var vms []int
+	for _, vm := range s.VMs {
+		if s.stopped.Due != 0 && s.stopped.has(vm.ID) && vm.HostID == h.ID {
+			vms = append(vms, vm.ID)
+		}
+	}
+	return vms
+}
+
+// planStopped adds the decisions about the stopped VMs to a plan. They replace those of a loss.
+func (r *Restarter) planStopped(s *survey, p plan) {
+	for _, vm := range s.stopped.VMs {
+		_, exists := s.Details[vm]
+		_, isOfLoss := p[vm]
+		switch {
+		case exists && s.stopped.Due != 0:
+			record := r.trackVM(s, vm)
+			c := s.caseOf(vm, *record)
+			if c.own.isOff() || c.hasConfirmedAbsence(c.own) || (c.state.Phase == vmstate.PoweredOff && !c.own.HasLibvirt()) {
+				record.downAfter = s.stopped.Since
+			}
+			p[vm] = s.caseOf(vm, *record).decideStopped()
+		case isOfLoss:
+			p[vm] = waitFor(opennebula.ForHost, "keepone has shut it down, and starts it when the power is back")
+		}
+	}
+}
+
+// decideStopped returns what to do with a stopped VM that is due.
+func (c vmCase) decideStopped() decision {
+	isDoubtful := c.stopped.isTurnedBack || slices.Contains(c.stopped.Doubtful, c.id) || c.isUnconfirmed()
+	if c.isGivenUp() || (c.isStoppedByUser() && !isDoubtful) {
+		return decision{outcome: leftOff}
+	}
+	d := c.startStopped()
+	if isDoubtful && (d.moves || d.command != vmstate.None) { // I3
+		d = waitFor(opennebula.ForOperator, "OpenNebula's record of it is older than the rollback or restore. Check its disks, then run `onevm resume %d`", c.id)
+	}
+	d = c.withoutRefusedCommand(d)
+	// KEEPONE_RESTART = no is about crashes, so such a VM starts on its own host. keepone does nothing else for it.
+	needsMore := (d.moves || d.outcome == waiting) && (c.own.isOff() || d.waitsFor == opennebula.ForOperator)
+	if c.details.Needs.NoRestart && needsMore {
+		return decision{outcome: leftOff}
+	}
+	return d
+}
+
+// isGivenUp reports whether a user has suspended, undeployed, deleted or recreated the VM.
+func (c vmCase) isGivenUp() bool {
+	switch c.state.Phase {
+	case vmstate.Resting, vmstate.CleaningUp, vmstate.Deleting, vmstate.Preparing:
+		return true
+	case vmstate.ShuttingDown:
+		return !c.isPoweringOff()
+	}
+	return false
+}
+
+func (c vmCase) isPoweringOff() bool { return c.state.Name == "SHUTDOWN_POWEROFF" }
+
+// isStoppedByUser reports whether somebody else than keepone has run `onevm poweroff`.
+func (c vmCase) isStoppedByUser() bool {
+	action := c.details.Last().Action
+	isByCommand := action == oned.ActionPoweroff || action == oned.ActionPoweroffHard
+	isOff := c.state.Phase == vmstate.PoweredOff || c.isPoweringOff()
+	return isOff && isByCommand && !slices.Contains(c.stopped.ByOpenNebula, c.id)
+}
+
+func (c vmCase) startStopped() decision {
+	if c.record.tries >= maxTries && c.record.tries < maxTriesAfterStop && c.now.Sub(c.record.commandAt) > slowRetryAfter {
+		c.record.tries = 0
+	}
+	var d decision
+	switch {
+	case c.own.isOff() && (!c.stopped.mayMove || !c.own.HasLibvirt()):
+		return waitFor(opennebula.ForHost, "%s is off, and keepone does not restart the VMs of that host elsewhere", c.own.Name)
+	case c.own.isOff() && (c.isPoweringOff() || c.state.Phase == vmstate.BusyWhileOff):
+		return decision{command: c.state.HostOff, hangs: true}
+	case c.state.Phase == vmstate.BusyWhileOff, c.state.Phase == vmstate.MovingFilesWhileOff:
+		return c.waitForOperation()
+	case !c.own.HasLibvirt():
+		d = c.startWithoutLibvirt()
+	default:
+		d = c.restart()
+	}
+	switch {
+	case d.outcome == runsAgain && c.mayStillShutDown():
+		return decision{isWatched: true}
+	case d.outcome == runsAgain && c.isPoweringOff():
+		d = decision{command: vmstate.Fail}
+	}
+	if d.command != vmstate.None && c.own.isUp() && c.mayHaveDriver() {
+		if c.isPoweringOff() {
+			return decision{isWatched: true}
+		}
+		return c.waitForOperation()
+	}
+	d.holdsTurn = d.command == vmstate.ReportLost && c.own.isUp()
+	return d
+}
+
+func (c vmCase) waitForOperation() decision {
+	return waitFor(opennebula.ForOperator, "OpenNebula has not finished its operation %s", c.state.Name)
+}
+
+// mayStillShutDown reports whether the VM's process may be the one that got the shutdown request. That happens if the mains
+// return in the middle of the shutdown.
+func (c vmCase) mayStillShutDown() bool {
+	hasBootedSince := c.own.machine.Down > c.stopped.Since
+	wasDown := c.record.downAfter == c.stopped.Since
+	return !wasDown && !hasBootedSince && c.at < c.stopped.Until
+}
+
+// mayHaveDriver reports whether an operation other than a start may still be in progress. Unlike after a loss, its host may
+// have been up all the time.
+func (c vmCase) mayHaveDriver() bool {
+	isStarting := c.state.Phase == vmstate.Booting || c.state.Phase == vmstate.Restoring
+	if isStarting || !c.state.HasDriver() || c.now.Sub(c.record.since) > driverTime {
+		return false
+	}
+	return !c.stopped.driversEnded || vmstate.Began(c.details).After(c.started)
+}
+
+// startWithoutLibvirt is for a host with another hypervisor, such as LXC. Only OpenNebula knows what runs there.
+func (c vmCase) startWithoutLibvirt() decision {
+	switch {
+	case !c.own.isUp():
+		return waitFor(opennebula.ForHost, "%s does not respond", c.own.Name)
+	case c.state.Phase == vmstate.Running:
+		return decision{outcome: runsAgain}
+	case c.state.HasDriver() && c.now.Sub(c.record.since) <= driverTime:
+		return decision{isWatched: c.state.Phase != vmstate.Booting}
+	case c.state.Phase != vmstate.PoweredOff && c.state.Phase != vmstate.Unknown:
+		return c.waitForOperation()
+	case c.record.tries >= maxTries:
+		return c.waitAfterFailedStarts()
+	}
+	return decision{command: vmstate.Resume}
+}
+
+// storeStopped removes the VMs that need nothing more from the row, and enters why the others wait. It returns how soon the
+// next pass is needed.
+func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *survey, p plan) (pace, error) {
+	if !opennebula.StoppedOf(state, r.Service).IsDue() {
+		return paceNone, nil
+	}
+	isFinished := func(vm int) bool {
+		decided, exists := p[vm]
+		return !exists || decided.outcome == runsAgain || decided.outcome == leftOff
+	}
+	row := s.stopped.Stopped
+	for _, list := range []*[]int{&row.VMs, &row.ByOpenNebula, &row.Doubtful} {
+		*list = slices.DeleteFunc(slices.Clone(*list), isFinished)
+	}
+	row.Waits = s.waitsOf(p, row.VMs)
+	next := paceWatch
+	switch {
+	case row.IsEmpty():
+		row, next = opennebula.Stopped{}, paceNone
+	case slices.ContainsFunc(row.VMs, func(vm int) bool { return p[vm].isBusy() && !p[vm].isWatched }):
+		next = paceBusy
+	}
+	key := string(r.Service)
+	command, err := opennebula.StoppedVMs.Put(state, key, row)
+	if err != nil || command.Value == state.Rows(opennebula.StoppedVMs.Name)[key].Value {
+		return next, err
+	}
+	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	defer cancel()
+	if _, err := r.Cluster.Propose(ctx, command); err != nil {
+		return next, fmt.Errorf("store the VMs that keepone has shut down: %w", err)
+	}
+	return next, nil
+}

@@ -1,0 +1,126 @@
+package opennebula
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// StoppedVMs has a row for each front-end whose VMs keepone has shut down because of an outage. The leader adds the VMs
+// before it shuts them down. The holder of the front-end starts them, and removes those that run. The rows outlast the
+// shutdown of the cluster, so no VM is forgotten if the front-end or a host comes back late.
+var StoppedVMs = table.Table[Stopped]{Name: "stopped-vms"}
+
+// Stopped lists the VMs that keepone has to start again. All lists are sorted.
+type Stopped struct {
+	VMs []int `json:",omitempty"`
+	// OnNodes has the VMs that were found while the front-end did not respond. They belong to this front-end if their
+	// node is one of its hosts.
+	OnNodes map[core.NodeName][]int `json:",omitempty"`
+	// ByOpenNebula has the VMs for which keepone has used `onevm poweroff`. For any other VM that command was a user's.
+	ByOpenNebula []int `json:",omitempty"`
+	// Doubtful has the VMs whose records in OpenNebula may be outdated by a rollback or restore. keepone does not start them.
+	Doubtful []int `json:",omitempty"`
+	// Turn is core.TurnedBack.At when the last VM was added. After a later turn all VMs are doubtful.
+	Turn core.Time `json:",omitempty"`
+
+	Since core.Time `json:",omitempty"` // when the last VM was added
+	Due   core.Time `json:",omitempty"` // since then the VMs are to run again. 0: they stay off
+	// Until is how long a VM that still runs is watched, because its guest may be about to obey the shutdown request.
+	Until core.Time `json:",omitempty"`
+	Waits []Wait    `json:",omitempty"` // the VMs that are due and can't start now
+}
+
+// StoppedOf returns the row of a front-end, or the zero one.
+func StoppedOf(s *core.State, service core.ServiceName) Stopped {
+	row, _ := StoppedVMs.Get(s, string(service))
+	return row.Value
+}
+
+// All returns the VMs of VMs and of OnNodes.
+func (s Stopped) All() []int {
+	return SortedSet(slices.Concat(s.VMs, slices.Concat(slices.Collect(maps.Values(s.OnNodes))...)))
+}
+
+// IsEmpty reports whether no VM is left to start.
+func (s Stopped) IsEmpty() bool { return len(s.VMs) == 0 && len(s.OnNodes) == 0 }
+
+// IsDue reports whether some VMs are to be started now.
+func (s Stopped) IsDue() bool { return s.Due != 0 && !s.IsEmpty() }
+
+// Starting returns the VMs that are in none of the Waits.
+func (s Stopped) Starting() []int {
+	return slices.DeleteFunc(s.All(), func(vm int) bool {
+		return slices.ContainsFunc(s.Waits, func(w Wait) bool { return slices.Contains(w.VMs, vm) })
+	})
+}
+
+// SortedSet returns the IDs in order, each one once.
+func SortedSet(vms []int) []int { return slices.Compact(slices.Sorted(slices.Values(vms))) }
+
+// MethodStopGuests makes one round of a shutdown of VMs: StopGuests → Stopping. It adds the VMs to StoppedVMs, sends the
+// requests that are due, and does not wait for the guests. It needs core.LevelStoppedVMs.
+const MethodStopGuests = "opennebula-stop-guests"
+
+// StopGuests is the request for one round.
+type StopGuests struct {
+	Began core.Time // identifies the shutdown that the round belongs to
+	// Hard means that the time of the guests is over. The VMs that were asked in vain are powered off.
+	Hard  bool
+	Shed  *Shed      // nil: all VMs
+	Basis RowVersion // see SwitchGuests
+}
+
+// Shed selects the VMs that are shut down to save a battery.
+type Shed struct {
+	Below      int             // KEEPONE_PRIORITY
+	Nodes      []core.NodeName // that are on battery
+	Standalone bool            // the standalone hosts are on battery too
+}
+
+// Stopping is what a round has found.
+type Stopping struct {
+	// The shutdown waits for these.
+	Running          []int
+	AwaitedHosts     []string
+	AwaitedFrontEnds []core.ServiceName
+
+	// The shutdown continues without these.
+	SilentHosts     []string
+	AbsentFrontEnds []core.ServiceName
+	WithTPM         []int // only a front-end can shut them down
+
+	PoweredOff []int // in this and in earlier rounds, because their time was over
+}
+
+// stoppedProblems names the VMs that keepone has shut down, and that can't start although they are due.
+func stoppedProblems(snapshot op.Snapshot, list *report.Problems) {
+	state := &snapshot.State
+	for _, service := range state.ServiceNames() {
+		stopped := StoppedOf(state, service)
+		problem := report.Problem{Kind: "stopped-vms", About: "service " + string(service)}
+		count := len(stopped.All())
+		switch {
+		case count == 0:
+		case stopped.Due == 0:
+			problem.Text = fmt.Sprintf("keepone has shut down %d %s", count, plural(count, "VM", "VMs"))
+			problem.Next = "keepone starts them again when the power is back. `keepone power status` has details"
+			list.Add(report.RankNotice, problem)
+		case state.Services[service].Stopped:
+			problem.Text = fmt.Sprintf("%d %s that keepone has shut down can't start, because the front-end is stopped", count, plural(count, "VM", "VMs"))
+			problem.Next = fmt.Sprintf("run `keepone service start %s`", service)
+			list.Add(report.RankAtRisk, problem)
+		default:
+			for _, wait := range stopped.Waits {
+				problem.Text = "not started again after the shutdown: " + wait.Text()
+				problem.Next = "keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"
+				list.Add(report.RankAtRisk, problem)
+			}
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package power
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+// lastGuestsTimeout is how long a node waits for its own VMs before it switches itself off. It races the battery, and the
+// time for which the last nodes wait for this one.
+const lastGuestsTimeout = 40 * time.Second
+
+// stopOwnGuests shuts down the VMs that still run on this node. It needs neither a leader nor a front-end. Normally
+// there is none. Such a VM is not recorded, so the automatic restart starts it again as one of a lost host.
+func (s *Controller) stopOwnGuests(ctx context.Context) {
+	if s.Hypervisor == nil {
+		return
+	}
+	ctx, cancel := clock.WithTimeout(ctx, lastGuestsTimeout)
+	defer cancel()
+	results := libvirt.Results{}
+	for {
+		left, err := s.askOwnGuests(ctx, results)
+		if errors.Is(err, libvirt.ErrNone) || (err == nil && len(left) == 0) {
+			return
+		}
+		if err == nil {
+			err = clock.Pause(ctx, daemon.PollInterval)
+		}
+		if err != nil {
+			s.Log.Warn("this node switches itself off, and may still run virtual machines", "vms", left, "err", err)
+			return
+		}
+	}
+}
+
+// askOwnGuests sends a shutdown request to each VM that has none yet. It returns the VMs that are worth waiting for.
+func (s *Controller) askOwnGuests(ctx context.Context, results libvirt.Results) ([]int, error) {
+	domains, err := libvirt.List(ctx, s.Hypervisor)
+	if err != nil {
+		return nil, err
+	}
+	left := slices.DeleteFunc(slices.Sorted(maps.Keys(domains)), func(vm int) bool {
+		isPaused := domains[vm]
+		return isPaused || results[vm].Outcome == libvirt.HasTPM
+	})
+	unasked := slices.DeleteFunc(slices.Clone(left), func(vm int) bool { return results[vm].Outcome == libvirt.Accepted })
+	if len(unasked) == 0 {
+		return left, nil
+	}
+	s.Log.Info("shutting down the virtual machines that still run on this node", "vms", unasked)
+	asked, err := libvirt.ShutDown(ctx, s.Hypervisor, unasked)
+	maps.Copy(results, asked)
+	return left, err
+}
