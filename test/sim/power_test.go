@@ -61,6 +61,9 @@ func TestClusterComesBack(t *testing.T) {
 		"upsd fails on battery, so the last node stays on": {
 			"at 20s on-battery for 5s\nat 23s ups-silent\nrun 34m", 30 * minute, 32 * minute,
 		},
+		"the same with outlets": {
+			"devices outlets\nat 20s on-battery for 5s\nat 23s ups-silent\nrun 34m", 30 * minute, 33 * minute,
+		},
 		"upsd fails after a short outage": {
 			"at 20s battery-low for 4s\nat 35s ups-silent\nrun 10m", 5 * minute, 7 * minute,
 		},

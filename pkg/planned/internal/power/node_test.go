@@ -352,7 +352,7 @@ func TestNodeThatHasStayedOnCyclesOutletsOnce(t *testing.T) {
 	})
 }
 
-func TestNodeThatHasStayedOnCyclesNothingWithoutTheUPS(t *testing.T) {
+func TestNodeThatHasStayedOnStartsTheOthersWithoutTheUPS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := running(t)
 		s.report(silence, silence)
@@ -360,7 +360,19 @@ func TestNodeThatHasStayedOnCyclesNothingWithoutTheUPS(t *testing.T) {
 		s.after(time.Second)
 		s.loseLeader()
 		s.after(29 * time.Minute)
-		s.after(10*time.Minute, "on b", "on c")
+		s.after(10*time.Minute, "cycle b", "cycle c", "on b", "on c")
+	})
+}
+
+// The majority may have started the cluster long ago.
+func TestNodeThatIsCutOffDuringAStartCyclesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t)
+		s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepCharge, Off: map[core.NodeName]core.BootID{"c": "c1"}}})
+		s.after(time.Second)
+		s.report(silence, silence)
+		s.loseLeader()
+		s.after(time.Hour, "on b", "on c")
 	})
 }
 

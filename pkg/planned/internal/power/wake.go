@@ -121,8 +121,10 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 	waking := n.polled.Sub(n.wake.wakingSince)
 	isForced := n.forcer() != ""
 	// A node that can't reach the others can't tell whether they are off. So it cuts their power only if it has watched
-	// them go off and has been watching since, or for an operator.
-	hasWatched := n.isInformed() && waking >= linkTime && !slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() })
+	// them go off and has been watching since, or for an operator. Unless it has stayed on to start them, a UPS that is
+	// silent too means that its own network has failed.
+	hasNetwork := !slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() })
+	hasWatched := n.isInformed() && waking >= linkTime && (n.off.stays || hasNetwork)
 	var failures, names []string
 	for _, name := range record.others(n.Node) {
 		last := n.powerOnOf(name)
