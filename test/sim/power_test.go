@@ -115,10 +115,12 @@ func TestNodeThatBootsAfterABlackoutStartsTheOthers(t *testing.T) {
 	p.wantBack(90*time.Second, 2*time.Minute)
 }
 
-func TestDrainedNodeThatIsOffStaysOff(t *testing.T) {
-	p := play(t, "plans\nprefer one n1\nat 5s ask-drain n3\nat 10s power-cut n3\nat 20s battery-low for 60s\nrun 8m")
-	p.wantBack(95*time.Second, 2*time.Minute)
-	p.never(0, eventPowerOn, "n3", "an operator may be working on it")
+func TestNodeThatAnOperatorHasShutDownStaysOff(t *testing.T) {
+	for _, request := range []string{"ask-drain n3", "ask-maintenance 5m"} {
+		p := play(t, "plans\nprefer one n1\nat 5s "+request+"\nat 10s power-cut n3\nat 20s battery-low for 60s\nrun 8m")
+		p.wantServed()
+		p.never(0, eventPowerOn, "n3", "an operator may be working on it")
+	}
 }
 
 func TestFencedNodeIsSwitchedOnOnlyForTheQuorum(t *testing.T) {
@@ -158,6 +160,10 @@ func TestPowerOnAlwaysWorks(t *testing.T) {
 			p.never(c.at, "power", "the battery is low", "the UPS has reported nothing new")
 		})
 	}
+}
+
+func TestNoRollWhileAnIgnoredUPSReportsNoMains(t *testing.T) {
+	play(t, "plans\nat 20s battery-low\nat 25s ask-power-on\nat 100s ask-roll\nrun 2m").wantEvent(eventRefused, "reports no mains")
 }
 
 // The UPS that the first start has ignored counts again in the next outage.

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -46,6 +47,11 @@ func Obstacle(state *core.State) string {
 	for name, ups := range power.UPSes {
 		if ups.State != planned.Mains {
 			return name + " has no mains"
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(power.Ignored)) {
+		if power.Ignored[name].State != "" {
+			return name + " reports no mains"
 		}
 	}
 	switch {

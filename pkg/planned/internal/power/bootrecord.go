@@ -48,7 +48,7 @@ type standing int
 const (
 	inUse   standing = iota
 	fenced           // it has failed before
-	retired          // an operator has drained it and shut it down, and may be working on it
+	retired          // an operator has shut it down after a drain or in maintenance mode, and may be working on it
 )
 
 func standingOf(state *core.State, row planned.Power, name core.NodeName) standing {
@@ -60,7 +60,7 @@ func standingOf(state *core.State, row planned.Power, name core.NodeName) standi
 	switch {
 	case !isLost || isSwitchedOff || isRolled || isAsleep(row, name):
 		return inUse
-	case node.Standby:
+	case node.Standby || (state.Maintenance.On && !ownsMaintenance(state)):
 		return retired
 	case node.State == core.NodeFenced:
 		return fenced
