@@ -53,12 +53,14 @@ const (
 
 func standingOf(state *core.State, row planned.Power, name core.NodeName) standing {
 	node := state.Nodes[name]
+	if node.State != core.NodeDown && node.State != core.NodeFenced {
+		return inUse
+	}
 	roll := planned.CurrentRoll(state)
 	isRolled := roll.Active() && roll.Node == name
 	isSwitchedOff := row.Order != nil && row.Order.Off[name] != ""
-	isLost := node.State == core.NodeDown || node.State == core.NodeFenced
 	switch {
-	case !isLost || isSwitchedOff || isRolled || isAsleep(row, name):
+	case isSwitchedOff || isRolled || isAsleep(row, name):
 		return inUse
 	case node.Standby || (state.Maintenance.On && !ownsMaintenance(state)):
 		return retired

@@ -26,8 +26,9 @@ const (
 // node is what one daemon does by itself. Only the loop in Wake uses it.
 type node struct {
 	*Controller
-	saved      []byte    // the boot record on the disk
-	saveFailed time.Time // of the newest attempt that has failed
+	saved      []byte          // the boot record on the disk
+	recorded   <-chan struct{} // identifies the State of that record
+	saveFailed time.Time       // of the newest attempt that has failed
 
 	// hasBooted means that this node has booted during the present outage, so there have been mains.
 	hasBooted    bool
@@ -46,7 +47,7 @@ func (s *Controller) Wake(ctx context.Context) {
 	defer join()
 	for ctx.Err() == nil {
 		state, changed := s.Cluster.Watch()
-		n.tend(ctx, &state)
+		n.tend(ctx, &state, changed)
 		record := s.currentRecord()
 		if record.switchesOff(s.Node, s.Boot) && !n.off.stays {
 			_ = clock.Pause(ctx, followInterval)
@@ -67,8 +68,8 @@ func (s *Controller) newNode(ctx context.Context) *node {
 	return &node{Controller: s, saved: text, hasBooted: record.Boot != s.Boot, polled: now, runningSince: now}
 }
 
-// tend is one round.
-func (n *node) tend(ctx context.Context, state *core.State) {
+// tend is one round. changed is the channel that came with the State.
+func (n *node) tend(ctx context.Context, state *core.State, changed <-chan struct{}) {
 	now := clock.Now(ctx)
 	if now.Round(0).Sub(n.polled.Round(0)) > longestRound { // the wall clock also counts a suspend
 		n.runningSince = now
@@ -77,7 +78,9 @@ func (n *node) tend(ctx context.Context, state *core.State) {
 	hasLeader := n.hasLeader() && state.Spec.Cluster != ""
 	if hasLeader {
 		n.leaderSeen = now
-		n.updateRecord(ctx, state)
+		if changed != n.recorded && n.updateRecord(ctx, state) {
+			n.recorded = changed
+		}
 	}
 	record := n.currentRecord()
 	if record.Shutdown == nil || !record.Shutdown.SwitchingOff {
@@ -104,25 +107,29 @@ func (n *node) leaderless() time.Duration {
 	return min(n.polled.Sub(n.leaderSeen), n.polled.Sub(n.runningSince))
 }
 
-// updateRecord keeps the boot record as State is.
-func (n *node) updateRecord(ctx context.Context, state *core.State) {
+// updateRecord keeps the boot record as State is. It reports whether the record is on the disk.
+func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 	record := recordOf(state, n.Boot)
 	n.setRecord(record)
 	text, err := json.Marshal(record)
-	if bytes.Equal(text, n.saved) || (clock.Since(ctx, n.saveFailed) < saveRetry && record.Shutdown == nil) {
-		return
+	if bytes.Equal(text, n.saved) {
+		return true
+	}
+	if clock.Since(ctx, n.saveFailed) < saveRetry && record.Shutdown == nil {
+		return false
 	}
 	if err == nil {
 		err = n.Machine.Keep(text)
 	}
 	if err == nil {
 		n.saved = text
-		return
+		return true
 	}
 	if clock.Since(ctx, n.saveFailed) >= saveRetry {
 		n.saveFailed = clock.Now(ctx)
 		n.Log.Warn("the boot record was not written, so this node may not switch the other nodes on after its next boot", "err", err)
 	}
+	return false
 }
 
 // followLeader tells the leader what only this node knows, and lets this node go to sleep.
