@@ -57,6 +57,22 @@ func TestHasGrant(t *testing.T) {
 	}
 }
 
+// TestShutdownUnitOrder: the storage must stop after the services that use it.
+func TestShutdownUnitOrder(t *testing.T) {
+	text, err := os.ReadFile("../../packaging/systemd/keepone-shutdown.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, unit := range []string{
+		"ceph.target", "rbdmap.service", "snap.microceph.mon.service", "snap.microceph.osd.service",
+		"open-iscsi.service", "iscsid.service", "multipathd.service",
+	} {
+		if !regexp.MustCompile(`(?m)^After=(.* )?` + regexp.QuoteMeta(unit) + `( |$)`).Match(text) {
+			t.Errorf("the unit is not ordered after %s", unit)
+		}
+	}
+}
+
 // TestWaitForHolders: node c shuts down. It waits only if other nodes do so too and a service has
 // not stopped there.
 func TestWaitForHolders(t *testing.T) {
