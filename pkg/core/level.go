@@ -97,6 +97,9 @@ func (s Spec) needsLevel16() bool {
 	if s.Power != nil && s.Power.ShedGuestsBelow != nil {
 		return true
 	}
+	if s.usesSCSINames() {
+		return true
+	}
 	if s.Power.usesThresholds() {
 		return true
 	}

@@ -222,7 +222,7 @@ type VolumeSpec struct {
 	Mapper    string       // krbd or librbd
 	Cache     CacheSpec    `json:",omitzero"`
 	Snapshots SnapshotSpec `json:",omitzero"`
-	// LUN begins with LUNPrefix. A volume on it has only FS and Owner, and if it is Thin, Snapshots.
+	// LUN begins with LUNPrefix or SCSIPrefix. A volume on it has only FS and Owner, and if it is Thin, Snapshots.
 	LUN   string `json:",omitempty"`
 	Owner string `json:",omitempty"` // cluster/service, for the keys of its reservations
 	Thin  bool   `json:",omitempty"` // a new volume is a thin volume of LVM
@@ -234,8 +234,23 @@ func (v VolumeSpec) HasSnapshots() bool { return v.LUN == "" || v.Thin }
 // LUNPrefix is followed by the LUN's world wide name, in hexadecimal digits.
 const LUNPrefix = "/dev/disk/by-id/wwn-0x"
 
-// WWN returns the digits of the LUN's name, or "".
-func (v VolumeSpec) WWN() string { return strings.TrimPrefix(v.LUN, LUNPrefix) }
+// SCSIPrefix begins the name of a LUN that has no world wide name. It is followed by 2 and the digits of an EUI-64,
+// or by 1 and a T10 vendor identifier.
+const SCSIPrefix = "/dev/disk/by-id/scsi-"
+
+// WWN returns the digits of the LUN's world wide name, or "" if it has none.
+func (v VolumeSpec) WWN() string {
+	if v.hasSCSIName() {
+		return ""
+	}
+	return strings.TrimPrefix(v.LUN, LUNPrefix)
+}
+
+func (v VolumeSpec) hasSCSIName() bool { return strings.HasPrefix(v.LUN, SCSIPrefix) }
+
+func (s *Spec) usesSCSINames() bool {
+	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.hasSCSIName() })
+}
 
 func (s *Spec) usesLUNs() bool {
 	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN != "" })
@@ -258,7 +273,7 @@ const ScheduledSnapshots = 350
 // Name returns the image as Ceph's commands take it, or the name of the LUN.
 func (v VolumeSpec) Name() string {
 	if v.LUN != "" {
-		return "wwn-0x" + v.WWN()
+		return strings.TrimPrefix(v.LUN, "/dev/disk/by-id/")
 	}
 	if v.Namespace != "" {
 		return v.Pool + "/" + v.Namespace + "/" + v.Image

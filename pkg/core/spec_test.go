@@ -15,6 +15,7 @@ func TestVolumeNames(t *testing.T) {
 		{VolumeSpec{Pool: "p", Image: "i"}, "p/i", true},
 		{VolumeSpec{Pool: "p", Namespace: "n", Image: "i"}, "p/n/i", true},
 		{VolumeSpec{LUN: LUNPrefix + "60ab"}, "wwn-0x60ab", false},
+		{VolumeSpec{LUN: SCSIPrefix + "1IET_1"}, "scsi-1IET_1", false},
 		{VolumeSpec{LUN: LUNPrefix + "60ab", Thin: true}, "wwn-0x60ab", true},
 	} {
 		if c.volume.Name() != c.name || c.volume.HasSnapshots() != c.snapshots {
@@ -162,6 +163,14 @@ func TestTargetWantsItsSeveritiesAndServices(t *testing.T) {
 	} {
 		if c.target.Wants(c.severity, c.service) != c.want {
 			t.Errorf("%s: want %t", name, c.want)
+		}
+	}
+}
+
+func TestWWN(t *testing.T) {
+	for lun, want := range map[string]string{LUNPrefix + "60ab": "60ab", SCSIPrefix + "260ab": "", "": ""} {
+		if got := (VolumeSpec{LUN: lun}).WWN(); got != want {
+			t.Errorf("%q has the WWN %q, want %q", lun, got, want)
 		}
 	}
 }

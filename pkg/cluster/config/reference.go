@@ -161,7 +161,7 @@ var documentReference = []tableReference{
 		{"probe", kindTables, isNone, "", "", "One `[[service.probe]]` for each check whether the service answers"},
 	}},
 	{"service.volume", []keyReference{
-		{"lun", kindText, isNone, "", `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`, "A [LUN](lun.md) in place of an image of Ceph. The table then has only `fs` and `thin`"},
+		{"lun", kindText, isNone, "", `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`, "A [LUN](lun.md) in place of an image of Ceph. One without a WWN is named by its link `scsi-2…` or `scsi-1…`, which needs level 16. The table then has only `fs` and `thin`"},
 		{"thin", kindBool, "`false`", "", "true", "With `lun`: a new volume is a thin volume of LVM. It has snapshots, and the keys of their schedule"},
 		{"pool", kindText, isRequired, "", `"rbd"`, "Ceph pool"},
 		{"namespace", kindText, isNone, "", `"cloud"`, "RBD namespace in the pool. keepone's key needs its rights there: `osd 'profile rbd pool=rbd namespace=NAME'`"},

@@ -61,17 +61,34 @@ func nodeNames(texts []string) []core.NodeName {
 	return names
 }
 
-// lunName matches the link that udev makes for a LUN with an identifier of 8 or 16 bytes.
-var lunName = regexp.MustCompile("^" + core.LUNPrefix + "([0-9a-f]{16}){1,2}$")
+// The links that udev makes for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
+// and with a T10 vendor identifier.
+var (
+	naaLink = regexp.MustCompile("^" + core.LUNPrefix + "([0-9a-f]{16}){1,2}$")
+	euiLink = regexp.MustCompile("^" + core.SCSIPrefix + "2([0-9a-f]{8}){2,4}$")
+	t10Link = regexp.MustCompile("^" + core.SCSIPrefix + `1[\w#+.:=@-]{1,249}$`)
+
+	partitionLink = regexp.MustCompile(`-part[0-9]+$`)
+)
+
+// lunLink returns the link in udev's spelling, and whether it is that of a whole LUN.
+func lunLink(text string) (link string, ok bool) {
+	if t10Link.MatchString(text) {
+		return text, !partitionLink.MatchString(text)
+	}
+	link = strings.ToLower(text)
+	return link, naaLink.MatchString(link) || euiLink.MatchString(link)
+}
 
 func readLUN(s section, owner string) core.VolumeSpec {
-	volume := core.VolumeSpec{LUN: strings.ToLower(s.str("lun", "")), Owner: owner, FS: s.oneOf("fs", "ext4", "ext4", "xfs")}
+	link, ok := lunLink(s.str("lun", ""))
+	volume := core.VolumeSpec{LUN: link, Owner: owner, FS: s.oneOf("fs", "ext4", "ext4", "xfs")}
 	if volume.Thin = s.boolean("thin"); volume.Thin {
 		volume.Snapshots = readSnapshots(s)
 	}
-	if !lunName.MatchString(volume.LUN) {
-		s.problem("lun", fmt.Sprintf("%s is %q: write the whole LUN as %s…, which is the same on each node. `lsblk -o NAME,SIZE,WWN` shows the digits",
-			s.fullKey("lun"), volume.LUN, core.LUNPrefix))
+	if !ok {
+		s.problem("lun", fmt.Sprintf("%s is %q: write the whole LUN as %s…, which is the same on each node. `lsblk -o NAME,SIZE,WWN` shows the digits. "+
+			"For a LUN without a WWN, write its link %s2… or %[4]s1…", s.fullKey("lun"), volume.LUN, core.LUNPrefix, core.SCSIPrefix))
 	}
 	return volume
 }
