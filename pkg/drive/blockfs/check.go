@@ -37,7 +37,8 @@ func Format(ctx context.Context, device, fs string) error {
 	case "ext4":
 		argv = []string{"mkfs.ext4", "-q", "-E", "nodiscard", device}
 	case "xfs":
-		argv = []string{"mkfs.xfs", "-q", "-K", device}
+		// With sectors of 512 bytes, a backup could not be restored to a LUN with sectors of 4096.
+		argv = []string{"mkfs.xfs", "-q", "-K", "-s", "size=4096", device}
 	default:
 		return fail(worker.CodeFileSystem, "file system %q is not known: ext4 and xfs are", fs)
 	}
