@@ -23,12 +23,20 @@ type Unit interface {
 	Reservations(ctx context.Context) ([]Reservation, error)
 	// Register gives each path the key, whichever it had. 0 removes it.
 	Register(ctx context.Context, key Key) error
-	// Preempt removes another key from all paths of all nodes, aborts their commands, and takes their reservation.
+	// Preempt removes another key from all paths of all nodes, and takes their reservation. It also aborts their
+	// commands, unless the Unit is an AbortTester that can't.
 	Preempt(ctx context.Context, own, other Key) error
 	Reserve(ctx context.Context, own Key) error
 	// Epoch and SetEpoch use the LUN's own area. Only a registered node can write it.
 	Epoch(ctx context.Context) (core.Epoch, error)
 	SetEpoch(ctx context.Context, epoch core.Epoch) error
+}
+
+// AbortTester is a Unit whose target may lack PREEMPT AND ABORT. After a plain PREEMPT, the target still executes the
+// writes that it has already accepted.
+type AbortTester interface {
+	// CanAbort changes nothing. Its result is reliable while own is registered.
+	CanAbort(ctx context.Context, own Key) (bool, error)
 }
 
 // Reservation is the state of a LUN.
@@ -43,25 +51,71 @@ var (
 	ErrConflict = errors.New("reservation conflict")
 	// ErrNoReservations is returned by a target that does not have them.
 	ErrNoReservations = errors.New("the target has no persistent reservations")
+	// ErrNotLasting and ErrNoAbort are the reasons why a target with reservations gives no storage proof.
+	ErrNotLasting = errors.New("the target forgets its reservations without power (no APTPL)")
+	ErrNoAbort    = errors.New("the target can't abort the pending writes of a node (no PREEMPT AND ABORT)")
 )
 
 // LUN is a Storage that SCSI-3 persistent reservations guard.
 type LUN struct {
 	Unit Unit
 	Node string
+	// NodeNumber is unique in the cluster, and below 16. Only Borrow needs it.
+	NodeNumber int
 	// Claim preempts the keys of strangers too. An operator has confirmed that.
 	Claim bool
 }
 
 // CutOff implements Storage. This node keeps the reservation until the next holder takes it.
 func (l LUN) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
-	did, lasting, err := l.reserve(ctx, NewKey(order.Volume.Owner, l.Node, order.Epoch, false), always)
-	if err == nil && !lasting { // I6: after a power cut of the target the old holder could write again
-		err = errors.New("the target does not keep reservations without power")
-	} else if !errors.Is(err, ErrNoReservations) {
-		return did, err
+	own := NewKey(order.Volume.Owner, l.Node, order.Epoch, false)
+	if err := l.expectProof(ctx, own); err != nil {
+		return worker.CutOffDid{}, err
 	}
-	return did, &worker.Failure{Code: worker.CodeNoCap, Message: err.Error() + ", so only the BMC can prove that the holder is gone"}
+	if err := l.register(ctx, own, always); err != nil {
+		return worker.CutOffDid{}, err
+	}
+	// I6: after a plain PREEMPT, a write of the old holder could still reach the disk. The test is repeated with the
+	// key, and the success of preemptOthers shows that the key was registered during the test.
+	if err := l.requireAbort(ctx, own); err != nil {
+		return worker.CutOffDid{}, err
+	}
+	did, lasting, err := l.preemptOthers(ctx, own)
+	if err == nil && !lasting { // I6: after a power cut of the target the old holder could write again
+		return did, noProof(ErrNotLasting)
+	}
+	return did, err
+}
+
+// expectProof fails, and changes nothing, if the target evidently can't give a proof. The holder then keeps its key.
+// It may be writing its data back, and without a proof only that lets the service move on.
+func (l LUN) expectProof(ctx context.Context, own Key) error {
+	seen, err := l.Unit.Reservations(ctx)
+	switch {
+	case errors.Is(err, ErrNoReservations):
+		return noProof(err)
+	case err != nil:
+		return err
+	case seen[0].Holder.Related(own) && !seen[0].Lasting: // the holder has asked for APTPL
+		return noProof(ErrNotLasting)
+	}
+	return l.requireAbort(ctx, own)
+}
+
+func (l LUN) requireAbort(ctx context.Context, own Key) error {
+	tester, ok := l.Unit.(AbortTester)
+	if !ok {
+		return nil
+	}
+	aborts, err := tester.CanAbort(ctx, own)
+	if err == nil && !aborts {
+		return noProof(ErrNoAbort)
+	}
+	return err
+}
+
+func noProof(reason error) error {
+	return &worker.Failure{Code: worker.CodeNoCap, Message: reason.Error() + ", so only the BMC can prove that the holder is gone"}
 }
 
 // Take implements Storage. On a target without reservations only the epoch is checked: the fencing policy then
@@ -70,53 +124,147 @@ func (l LUN) Take(ctx context.Context, order worker.CutOff, ready func(context.C
 	return l.take(ctx, NewKey(order.Volume.Owner, l.Node, order.Epoch, true), ready)
 }
 
-// Borrow is Take for a job on the volume of a stopped service. The holder of the same epoch may take it away.
+// Borrow is Take for a job on the volume of a stopped service. The holder of the same epoch, or another job, may
+// take the LUN away.
 func (l LUN) Borrow(ctx context.Context, order worker.CutOff) error {
-	return l.take(ctx, NewKey(order.Volume.Owner, l.Node, order.Epoch, false), always)
+	seen, err := l.Unit.Reservations(ctx)
+	if err != nil && !errors.Is(err, ErrNoReservations) {
+		return err
+	}
+	return l.take(ctx, jobKey(order.Volume.Owner, l.NodeNumber, order.Epoch, keysOf(seen)), always)
 }
 
 func (l LUN) take(ctx context.Context, own Key, ready func(context.Context) error) error {
-	_, _, err := l.reserve(ctx, own, ready)
-	if errors.Is(err, ErrNoReservations) {
-		if err = ready(ctx); err == nil {
-			err = l.raise(ctx, own.Epoch())
-		}
+	err := l.reserve(ctx, own, ready)
+	if !errors.Is(err, ErrNoReservations) {
+		return err
 	}
-	return err
+	if err := ready(ctx); err != nil {
+		return err
+	}
+	return l.raise(ctx, own.Epoch())
 }
 
 // Rejoin registers a holder's key again: on a path that was away, or on a target that has lost it. The holder's
-// device must be suspended, and may only be resumed after nil. A holder that was replaced has no key then.
+// device must be suspended, and may only be resumed after nil. A holder that was replaced can't write then, on any
+// path.
 func (l LUN) Rejoin(ctx context.Context, own Key) error {
-	_, _, err := l.reserve(ctx, own, always)
-	if failure, is := errors.AsType[*worker.Failure](err); !is || failure.Code != worker.CodeEpochAhead && failure.Code != worker.CodeImageStranger {
+	err := l.reserve(ctx, own, always)
+	if !isRefusal(err) {
 		return err
 	}
+	now, err := l.standing(ctx, own)
+	if err != nil {
+		return err
+	}
+	if now.holder == own && now.carried <= own.Epoch() { // a node that replaces it has yet to preempt this key
+		return nil
+	}
+	if err := l.Unit.Register(ctx, 0); err != nil {
+		return fmt.Errorf("remove key %s: %w", own, err)
+	}
+	now, err = l.standing(ctx, own)
+	switch {
+	case err != nil:
+		return err
+	case now.registered: // I6: the key is on a path that is down, and would let this node write when it is back
+		return fmt.Errorf("the key %s is still registered on a path that does not respond", own)
+	case now.holder == 0 && now.replaced: // I6: without a reservation the target accepts writes from every node
+		return errors.New("another node has taken the LUN over, and the target has lost its reservation")
+	}
+	return nil
+}
+
+// isRefusal reports whether the LUN has a later epoch, or the key of a stranger.
+func isRefusal(err error) bool {
+	failure, ok := errors.AsType[*worker.Failure](err)
+	return ok && (failure.Code == worker.CodeEpochAhead || failure.Code == worker.CodeImageStranger)
+}
+
+// standing is the state of the LUN with regard to one key.
+type standing struct {
+	holder     Key
+	carried    core.Epoch // in the first block
+	registered bool       // on any path, also one that is down
+	replaced   bool       // the LUN has a later epoch, in its first block or in a key
+}
+
+func (l LUN) standing(ctx context.Context, own Key) (standing, error) {
+	seen, err := l.Unit.Reservations(ctx)
+	if err != nil {
+		return standing{}, err
+	}
+	carried, err := l.Unit.Epoch(ctx)
+	if err != nil {
+		return standing{}, err
+	}
+	keys := keysOf(seen)
+	isLater := func(key Key) bool { return key.Related(own) && key.Epoch() > own.Epoch() }
+	return standing{
+		holder:     seen[0].Holder,
+		carried:    carried,
+		registered: slices.Contains(keys, own),
+		replaced:   carried > own.Epoch() || slices.ContainsFunc(keys, isLater),
+	}, nil
+}
+
+// RemoveOldKeys preempts the keys that the holder's key supersedes. A node that was too slow for a takeover may have
+// left one, and can't remove it from a path that is down. It registers nothing, so the holder's writes can continue.
+func (l LUN) RemoveOldKeys(ctx context.Context, own Key) error {
 	seen, err := l.Unit.Reservations(ctx)
 	if err != nil {
 		return err
 	}
-	carried, err := l.Unit.Epoch(ctx)
-	if err != nil || seen[0].Holder == own && carried <= own.Epoch() { // no node has replaced it so far
-		return err
+	for _, key := range keysOf(seen) {
+		if !own.Supersedes(key) {
+			continue
+		}
+		// A conflict means that one of the two keys is gone.
+		if err := l.Unit.Preempt(ctx, own, key); err != nil && !errors.Is(err, ErrConflict) {
+			return fmt.Errorf("remove the old key %s: %w", key, err)
+		}
 	}
-	return l.Unit.Register(ctx, 0)
+	return nil
 }
 
 func always(context.Context) error { return nil }
 
+// keysOf returns each key that any path reports, once.
+func keysOf(seen []Reservation) []Key {
+	var keys []Key
+	for _, r := range seen {
+		keys = append(keys, r.Keys...)
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
 // reserve ends with own as the only key on every path, with the reservation, and with its epoch on the LUN.
-func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) error) (did worker.CutOffDid, lasting bool, err error) {
+func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) error) error {
+	if err := l.register(ctx, own, ready); err != nil {
+		return err
+	}
+	_, _, err := l.preemptOthers(ctx, own)
+	return err
+}
+
+// register gives each path the key, unless the LUN has a later epoch or the key of a stranger.
+func (l LUN) register(ctx context.Context, own Key, ready func(context.Context) error) error {
 	// I2: the new key replaces the one that this node has, which may be that of a later grant.
 	if _, _, err := l.look(ctx, own); err != nil {
-		return did, false, err
+		return err
 	}
 	if err := ready(ctx); err != nil {
-		return did, false, err
+		return err
 	}
 	if err := l.Unit.Register(ctx, own); err != nil {
-		return did, false, fmt.Errorf("register key %s: %w", own, err)
+		return fmt.Errorf("register key %s: %w", own, err)
 	}
+	return nil
+}
+
+// preemptOthers removes all keys but the registered key own, takes the reservation, and writes the epoch.
+func (l LUN) preemptOthers(ctx context.Context, own Key) (did worker.CutOffDid, lasting bool, err error) {
 	for range maxRounds {
 		seen, others, err := l.look(ctx, own) // I2: again, because another node may have been faster
 		switch {
@@ -138,7 +286,8 @@ func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) e
 			return did, false, fmt.Errorf("take the reservation: %w", err)
 		}
 	}
-	return did, false, errors.New("the LUN has other keys again after each attempt to remove them")
+	return did, false, errors.New("after each attempt the LUN has other keys again, or a path does not report the reservation: " +
+		"compare `sg_persist -k` and `sg_persist -r` on its paths")
 }
 
 // look returns the other keys. It fails if one of them must stay.
@@ -146,9 +295,7 @@ func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Ke
 	if seen, err = l.Unit.Reservations(ctx); err != nil {
 		return nil, nil, err
 	}
-	for _, r := range seen {
-		others = append(others, slices.DeleteFunc(slices.Clone(r.Keys), func(k Key) bool { return k == own })...)
-	}
+	others = slices.DeleteFunc(keysOf(seen), func(k Key) bool { return k == own })
 	for _, key := range others {
 		switch {
 		case !key.Related(own) && !l.Claim:
@@ -158,19 +305,24 @@ func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Ke
 		}
 	}
 	carried, err := l.Unit.Epoch(ctx)
-	if err == nil && carried > own.Epoch() { // I2: the target may have lost its keys
-		err = aheadOf(own.Epoch(), carried)
+	if err != nil {
+		return nil, nil, err
 	}
-	return seen, others, err
+	if carried > own.Epoch() { // I2: the target may have lost its keys
+		return nil, nil, aheadOf(own.Epoch(), carried)
+	}
+	return seen, others, nil
 }
 
 func (l LUN) raise(ctx context.Context, to core.Epoch) error {
 	carried, err := l.Unit.Epoch(ctx)
 	switch {
-	case err != nil || carried == to:
+	case err != nil:
 		return err
 	case carried > to:
 		return aheadOf(to, carried)
+	case carried == to:
+		return nil
 	}
 	return l.Unit.SetEpoch(ctx, to)
 }

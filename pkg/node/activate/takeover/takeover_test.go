@@ -118,6 +118,8 @@ func TestParseAddress(t *testing.T) {
 		"any:[::ffff:10.0.0.1]:0/1": "10.0.0.1:0/1",
 		"10.0.0.1":                  "",
 		"10.0.0.1:0/":               "",
+		"10.0.0.1/123":              "",
+		"123":                       "",
 		"":                          "",
 	} {
 		got, ok := takeover.ParseAddress(text)

@@ -1,5 +1,6 @@
 // Package fakelun is a target with the rules of SPC-4 for reservations of the type "write exclusive, registrants only".
-// Tests and the simulator use it. The lab case vm/lun has the kernel's own target.
+// Tests and the simulator use it. pkg/drive/lun is tested with tgt, and the lab case vm/lun has the kernel's
+// own target.
 package fakelun
 
 import (
@@ -20,6 +21,8 @@ type nexus struct {
 type Target struct {
 	Epoch    *core.Epoch // of its first block
 	Volatile bool        // it has no APTPL
+	NoAbort  bool        // it has only the plain PREEMPT
+	Bare     bool        // it has no reservations
 	keys     map[nexus]takeover.Key
 	holder   nexus // zero: there is no reservation
 }
@@ -29,6 +32,9 @@ func New(epoch *core.Epoch) *Target { return &Target{Epoch: epoch, keys: map[nex
 
 // Forget loses all keys, as a power cut of a target without APTPL does.
 func (t *Target) Forget() { clear(t.keys); t.holder = nexus{} }
+
+// Keys returns the key of each path of each node.
+func (t *Target) Keys() []takeover.Key { return slices.Sorted(maps.Values(t.keys)) }
 
 // Takes reports whether a write on a path of a node succeeds.
 func (t *Target) Takes(node string, path int) bool {
@@ -50,7 +56,10 @@ func (u Unit) Reservations(ctx context.Context) (all []takeover.Reservation, err
 		if err := u.Before(ctx); err != nil {
 			return nil, err
 		}
-		all = append(all, takeover.Reservation{Keys: slices.Sorted(maps.Values(u.keys)), Holder: u.keys[u.holder], Lasting: !u.Volatile})
+		if u.Bare {
+			return nil, takeover.ErrNoReservations
+		}
+		all = append(all, takeover.Reservation{Keys: u.Keys(), Holder: u.keys[u.holder], Lasting: !u.Volatile})
 	}
 	return all, nil
 }
@@ -90,6 +99,14 @@ func (u Unit) Preempt(ctx context.Context, own, other takeover.Key) error {
 		maps.DeleteFunc(u.keys, func(_ nexus, key takeover.Key) bool { return key == other })
 		return len(u.keys) < had
 	})
+}
+
+// CanAbort implements takeover.AbortTester.
+func (u Unit) CanAbort(ctx context.Context, _ takeover.Key) (bool, error) {
+	if err := u.Before(ctx); err != nil {
+		return false, err
+	}
+	return !u.NoAbort, nil
 }
 
 // Reserve implements takeover.Unit.
