@@ -28,8 +28,8 @@ if [ "${1:-}" = --list ]; then
 	printf '%s\n' "${packages[@]}" make ca-certificates procps
 	exit 0
 fi
-# Chromium opens the web page, promtool tests the alert rules, and libvirt runs real virtual machines.
-[ "${1:-}" != --test ] || packages+=(chromium prometheus)
+# Chromium opens the web page, promtool tests the alert rules, tgt is an iSCSI target, and libvirt runs real virtual machines.
+[ "${1:-}" != --test ] || packages+=(chromium prometheus tgt)
 case ${1:-} in --test | --guests) packages+=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra) ;; esac
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)
@@ -65,4 +65,10 @@ if ! { apt-get update -q && apt-get install -q -y --no-install-recommends "${mis
 	tail -20 "$log" >&2
 	echo "apt-get could not install: ${missing[*]}" >&2
 	exit 1
+fi
+# The package enables tgtd, which would listen on every address after the next boot. The tests start their own.
+if [[ " ${missing[*]} " == *" tgt "* ]]; then
+	update-rc.d tgt disable >"$log" 2>&1 || true # without an init script there is only the unit
+	if command -v systemctl >/dev/null; then SYSTEMCTL_SKIP_SYSV=1 systemctl --quiet disable tgt.service; fi
+	if [ -d /run/systemd/system ]; then systemctl stop tgt.service; fi # a policy-rc.d of this machine may have allowed its start
 fi

@@ -39,10 +39,12 @@ func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped,
 		return err
 	}
 	header, err := u.Volume(ctx) // the last holder may have grown it until now
-	if header.Started = plan.Epoch; err == nil {
-		err = u.SetHeader(header)
-	}
 	if err != nil {
+		return err
+	}
+	header = u.Own(header) // an older version may have written it without its owner
+	header.Started = plan.Epoch
+	if err := u.SetHeader(header); err != nil {
 		return err
 	}
 	name, held := lun.DeviceName(release.DeviceMapperName(plan.Service, plan.Epoch)), worker.Mapped{Address: u.Key(plan.Epoch).String()}

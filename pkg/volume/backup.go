@@ -116,6 +116,7 @@ func (s *Server) newBackup(c requests.Caller, ask BackupRequest) (*backupRun, er
 		job: BackupJob{
 			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: ask.Service, Place: place, Prepare: ask.Prepare, Full: ask.Full,
 			FullAfter: ask.FullAfter, Keep: ask.Keep, Epoch: borrowedEpoch(state.Services[ask.Service]),
+			NodeNumber: s.nodeNumber(&state, spec.Volume),
 		},
 	}, nil
 }

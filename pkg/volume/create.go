@@ -147,7 +147,7 @@ func (s *Server) volumeJob(ask CreateRequest) (Job, error) {
 			Mount:  filepath.Join(s.Jobs.Mounts, string(ask.Service)),
 			RunDir: release.Dir(s.Jobs.RunDir, ask.Service),
 		},
-		Limit: volumeLimit, Epoch: service.Epoch + 1,
+		Limit: volumeLimit, Epoch: service.Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
 	switch {
 	case ask.Claim:

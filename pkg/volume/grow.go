@@ -84,7 +84,7 @@ func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say f
 	job := Job{
 		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume},
 		Grow:   &GrowJob{Size: ask.Size, More: ask.More, Run: s.Jobs.RunDir, Service: ask.Service},
-		Limit:  growLimit, Epoch: state.Services[ask.Service].Epoch + 1,
+		Limit:  growLimit, Epoch: state.Services[ask.Service].Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
 	if g := state.Services[ask.Service].Grant; g == nil || g.Node != s.Node {
 		job.Grow.Run = "" // a record here is of an earlier run

@@ -36,6 +36,8 @@ type Job struct {
 	Snapshot *SnapshotJob   `json:",omitempty"`
 	Limit    time.Duration
 	Epoch    core.Epoch `json:",omitempty"` // of its key on a LUN: the one after the newest grant
+	// NodeNumber makes its key on a LUN unique in the cluster.
+	NodeNumber int `json:",omitempty"`
 }
 
 // CreateJob creates the image. It fails if the image exists.
@@ -130,6 +132,8 @@ type BackupJob struct {
 	// TidyOnly makes no backup. It reports what an interrupted one has left.
 	TidyOnly bool       `json:",omitempty"`
 	Epoch    core.Epoch `json:",omitempty"` // at which it may take a LUN; 0: a node holds the service
+	// NodeNumber makes its key on a LUN unique in the cluster.
+	NodeNumber int `json:",omitempty"`
 }
 
 // BackupNews is one line of a backup.

@@ -3,6 +3,7 @@ package volume
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -38,6 +39,15 @@ func borrowedEpoch(svc core.Service) core.Epoch {
 		return 0
 	}
 	return svc.Epoch + 1
+}
+
+// nodeNumber returns this node's position in the cluster document, from 1, for the key of a job on a LUN. It returns
+// 0 for a volume in Ceph.
+func (s *Server) nodeNumber(state *core.State, volume core.VolumeSpec) int {
+	if volume.LUN == "" {
+		return 0
+	}
+	return 1 + slices.IndexFunc(state.Spec.Nodes, func(node core.NodeSpec) bool { return node.Name == s.Node })
 }
 
 // mayBackUpLUN refuses a backup that this node can't read.

@@ -208,6 +208,7 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 	job := Job{Snapshot: &order, Limit: snapshotLimit, Epoch: borrowedEpoch(state.Services[service]), Volume: worker.Volume{
 		Ceph: s.Jobs.Ceph, Spec: spec.Volume, Mount: filepath.Join(s.Jobs.Mounts, string(service)), RunDir: release.Dir(s.Jobs.RunDir, service),
 	}}
+	job.NodeNumber = s.nodeNumber(&state, spec.Volume)
 	ctx, cancel := clock.WithTimeout(ctx, snapshotLimit)
 	defer cancel()
 	var found Snapshots

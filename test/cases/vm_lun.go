@@ -15,7 +15,7 @@ import (
 func init() {
 	addSAN("vm/lun", func(s *san) error {
 		return inTurn(s.connect, s.form, func() error {
-			return s.parts(s.looks, s.hangingHolder, s.pathLost, s.grow, s.targetAway, s.targetCut(true), s.targetCut(false), s.powerCut, s.backUpAndRestore, s.withoutReservations)
+			return s.parts(s.looks, s.hangingHolder, s.pathLost, s.grow, s.writeCache, s.targetAway, s.targetCut(true), s.targetCut(false), s.powerCut, s.backUpAndRestore, s.withoutReservations)
 		}, s.refusals)
 	})
 }
@@ -132,6 +132,8 @@ func (s *san) looks() error {
 	return inTurn(
 		s.shows(vmStep, "doctor --all", "its reservations outlast a power cut of the target"), s.shows(vmStep, "fence check", canBeFenced),
 		s.prints(first, "what-if --lose n2", true), s.prints(first, "volume snapshot one", false, "one is on a LUN without `thin = true`"), s.ownKeys,
+		s.on(first, "systemctl show --property After keepone-shutdown.service | grep -w open-iscsi.service"),
+		s.on(first, "dd if="+s.lun+` bs=512 count=1 iflag=direct | grep -a '"Owner":"[^"]*/one"'`),
 	)
 }
 
@@ -247,11 +249,10 @@ func (s *san) pathLost() error {
 	var holder *lab.Node
 	var epoch uint64
 	note := func() (err error) { holder, epoch, err = s.holder(s.ctx, s.anyUp()); return err }
-	wait := func() error { return pass(s.ctx, 25*time.Second) } // iSCSI and multipathd need 15 s to give a path up
 	return s.whileWriting(
-		s.drop(s.target.Address(1)), wait, s.prints(s.Node(1), "switchover one --yes", true), note,
+		s.drop(s.target.Address(1)), s.awaitPathLoss, s.prints(s.Node(1), "switchover one --yes", true), note,
 		s.drop(), s.ownKeys, func() error { return s.awaitPaths(holder) },
-		s.drop(s.target.Address(0)), wait, func() error { _, err := s.awaitAnswer(); return err }, s.drop(),
+		s.drop(s.target.Address(0)), s.awaitPathLoss, func() error { _, err := s.awaitAnswer(); return err }, s.drop(),
 		func() error { return s.staysAt(s.ctx, holder, epoch) }, s.whole,
 	)
 }
@@ -273,12 +274,51 @@ func (s *san) growTarget() error {
 	return s.on(s.target, `echo 921600 >/root/sectors; sync -f /root; dmsetup reload back --table "0 921600 linear /dev/vdb 0" && dmsetup resume back`)()
 }
 
-// grow is followed by a move to a node whose kernel has the old size.
+// grow happens while a path is down, and is followed by a move. Each node gives its multipath device the new size
+// without that path, and gets the path back.
 func (s *san) grow() error {
+	allPaths := func() error { return each(s.Nodes(), s.awaitPaths) }
 	return s.whileWriting(
-		func() error { return each(s.Nodes(), s.awaitPaths) }, s.prints(s.Node(1), "volume grow one --size 400M --yes", false, "grow it on its target"),
-		s.growTarget, s.prints(s.Node(1), "volume grow one --size 400M --yes", true), s.isLarger(330), s.move, s.isLarger(330),
+		allPaths, s.prints(s.Node(1), "volume grow one --size 400M --yes", false, "grow it on its target"),
+		s.drop(s.target.Address(0)), s.awaitPathLoss,
+		s.growTarget, s.prints(s.Node(1), "volume grow one --size 400M --yes", true), s.isLarger(330),
+		func() error { return each(s.Nodes(), s.awaitGrownMap) },
+		s.drop(), allPaths, s.whole, s.move, s.isLarger(330),
 	)
+}
+
+// awaitPathLoss waits for iSCSI and multipathd, which need 15 s to give a path up.
+func (s *san) awaitPathLoss() error { return pass(s.ctx, 25*time.Second) }
+
+// multipathDevice sets $map to the directory of the multipath device in sysfs, for the rest of a script.
+const multipathDevice = `map=$(dirname $(dirname $(grep -l ^mpath- /sys/block/dm-*/dm/uuid))); `
+
+func (s *san) awaitGrownMap(n *lab.Node) error {
+	return await(s.ctx, vmStep, "a larger multipath device on "+n.Name, func() error {
+		_, err := sh(s.ctx, n, "sleep 1; "+multipathDevice+`[ "$(cat $map/size)" = 921600 ]`)
+		return err
+	})
+}
+
+// writeCache starts the service after all nodes have scanned their paths while the target reported no write cache.
+// Under a reservation, tgt leaves a node in the same state. The holder must send flushes. The service is stopped
+// meanwhile, because without a cache the kernel's target refuses writes with FUA.
+func (s *san) writeCache() error {
+	targetReports := func(mode string) func() error {
+		return s.on(s.target, fmt.Sprintf(`echo %q >/sys/block/$(dmsetup info -c --noheadings -o blkdevname back)/queue/write_cache`, mode))
+	}
+	rescan := func(n *lab.Node) error {
+		return s.on(n, multipathDevice+`for path in /sys/block/sd?; do echo 1 >$path/device/rescan; done
+			multipathd reload map $(cat $map/dm/name) && grep -x 'write through' $map/queue/write_cache`)()
+	}
+	first := s.Node(1)
+	prepared := inTurn(s.prints(first, "service stop one --yes", true), targetReports("write through"), func() error { return each(s.Nodes(), rescan) })
+	return errors.Join(prepared, inTurn(
+		targetReports("write back"), s.prints(first, "service start one", true), s.whole,
+		s.withHolder(func(holder, _ *lab.Node) error {
+			return s.on(holder, multipathDevice+`grep -x 'write back' $map/holders/*/queue/write_cache`)()
+		}),
+	))
 }
 
 func (s *san) targetAway() error {

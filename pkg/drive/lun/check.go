@@ -14,7 +14,27 @@ import (
 )
 
 // Content returns the header, or nil for an empty LUN. It refuses a LUN that something else uses, or has written.
+// The header of another cluster or service is returned with the error.
 func (u *Unit) Content(ctx context.Context) (*Header, error) {
+	h, err := u.ContentOfAnyOwner(ctx)
+	if h == nil {
+		return nil, err
+	}
+	return h, u.checkOwner(*h)
+}
+
+// checkOwner refuses the volume of another cluster or service. A target without reservations, or one that has lost
+// them, has no key that would show the owner (I8).
+func (u *Unit) checkOwner(h Header) error {
+	if h.Owner == "" || h.Owner == ownerTag(u.spec.Owner) {
+		return nil
+	}
+	return u.fail(worker.CodeImageStranger, "has the volume of %q, and not that of %q: check that it is the right LUN. "+
+		"If that service no longer uses it, run `keepone volume claim`", h.Owner, u.spec.Owner)
+}
+
+// ContentOfAnyOwner is Content for a claim.
+func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	if len(u.foreign) > 0 {
 		return nil, u.fail(worker.CodeImageStranger, "is used on this node by %s", u.foreign[0])
 	}
@@ -22,6 +42,7 @@ func (u *Unit) Content(ctx context.Context) (*Header, error) {
 	if h != nil || err != nil {
 		return h, err
 	}
+	// Header has moved an active path to the front: blkid would find nothing on a standby path.
 	// The kernel keeps old blocks of a path for as long as multipathd has it open.
 	if _, err := drive.Run(ctx, "blockdev", "--flushbufs", u.live[0].block); err != nil {
 		return nil, fmt.Errorf("find out what is on the LUN: %w", err)
@@ -41,14 +62,16 @@ func (u *Unit) Content(ctx context.Context) (*Header, error) {
 // Volume returns the header of a complete volume, and refuses every other LUN.
 func (u *Unit) Volume(ctx context.Context) (Header, error) {
 	switch h, err := u.Content(ctx); {
+	case err != nil && h != nil:
+		return *h, err
 	case err != nil:
 		return Header{}, err
 	case h == nil:
 		return Header{}, u.fail(worker.CodeImageMissing, "is empty. If it had a volume, check its target. Otherwise run `keepone volume create` or `keepone volume restore`")
 	case h.Making != "":
 		return *h, u.fail(worker.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
-	case h.WWN != u.spec.WWN():
-		return *h, u.fail(worker.CodeImageCopy, "is a copy of wwn-0x%.32s, and may be older. To use it, run `keepone volume claim`", h.WWN)
+	case h.WWN != u.id:
+		return *h, u.fail(worker.CodeImageCopy, "is a copy of %s, and may be older. To use it, run `keepone volume claim`", describeID(h.WWN))
 	default:
 		return *h, u.Fits(h.Size)
 	}
@@ -62,16 +85,20 @@ func (u *Unit) Fits(size uint64) error {
 	return nil
 }
 
-// Inspect returns the state of the LUN, with why no node can start from it.
+// Inspect returns the state of the LUN, with why no node can start from it. It also gives this node's devices the
+// size of a volume that has grown, so that a failover does not depend on that.
 func (u *Unit) Inspect(ctx context.Context) (*worker.Image, error) {
 	h, problem := u.Volume(ctx)
+	if problem == nil {
+		problem = u.followGrowth(ctx, h.Size)
+	}
 	seen := &worker.Image{Size: cmp.Or(h.ThinSize, h.Size), Epoch: h.Epoch}
 	r, err := u.live[0].reservation()
 	if err != nil && !errors.Is(err, takeover.ErrNoReservations) {
 		return nil, err
 	}
 	for _, key := range r.Keys {
-		if key.Related(takeover.NewKey(u.spec.Owner, "", 0, false)) {
+		if u.isOwn(key) {
 			seen.Epoch = max(seen.Epoch, key.Epoch())
 		} else if problem == nil {
 			problem = errors.New(takeover.Stranger(key))
@@ -82,6 +109,9 @@ func (u *Unit) Inspect(ctx context.Context) (*worker.Image, error) {
 	}
 	return seen, nil
 }
+
+// isOwn reports whether a key is of this LUN's service.
+func (u *Unit) isOwn(key takeover.Key) bool { return key.Related(u.Key(0)) }
 
 // Check loads the kernel's modules, so that a failover needs no root disk for them. It finds out whether a holder
 // can be cut off.
@@ -99,12 +129,5 @@ func (u *Unit) Check(ctx context.Context) (*worker.Checked, error) {
 			}
 		}
 	}
-	switch can, _, err := u.live[0].lasts(); {
-	case errors.Is(err, takeover.ErrNoReservations):
-		return &worker.Checked{NoCutOff: err.Error()}, nil
-	case err == nil && !can:
-		return &worker.Checked{NoCutOff: "the target forgets its reservations without power (no APTPL)"}, nil
-	default:
-		return &worker.Checked{}, err
-	}
+	return u.checkTarget(ctx)
 }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,7 +18,7 @@ import (
 func DeviceName(top string) string { return top + deviceSuffix }
 
 // JobDevice returns the name of the device of a job.
-func (u *Unit) JobDevice() string { return jobPrefix + u.spec.WWN() }
+func (u *Unit) JobDevice() string { return jobPrefix + u.id }
 
 // Key returns the key of this node as a holder.
 func (u *Unit) Key(epoch core.Epoch) takeover.Key {
@@ -42,39 +40,25 @@ func (u *Unit) Storage(ctx context.Context) (takeover.LUN, error) {
 		}
 	}
 	u.own = nil
-	return takeover.LUN{Unit: u, Node: hostName()}, nil
+	return takeover.LUN{Unit: u, Node: hostName(), NodeNumber: u.NodeNumber}, nil
 }
 
-// base returns the device of multipathd, or else the first path. It has the kernel read the size again if the
-// LUN has grown.
+// base returns the device of multipathd, or else an active path, with at least the size.
 func (u *Unit) base(ctx context.Context, size uint64) (string, error) {
-	small := func(device string) bool {
-		sectors, _ := strconv.ParseUint(u.read(device, "size"), 10, 64) // 0 is too small
-		return sectors < size/512
+	if err := u.growBase(ctx, size); err != nil {
+		return "", err
 	}
-	for _, p := range u.live {
-		if small(p.name) {
-			if err := os.WriteFile(filepath.Join(u.sys, "block", p.name, "device/rescan"), []byte("1"), 0); err != nil {
-				return "", fmt.Errorf("read the size of %s again: %w", p.name, err)
-			}
-		}
-	}
-	if u.multipath == "" {
-		return u.live[0].block, nil
-	}
-	if small(u.multipath) {
-		if _, err := drive.Run(ctx, "multipathd", "resize", "map", u.read(u.multipath, "dm/name")); err != nil {
-			return "", fmt.Errorf("grow the multipath device: %w", err)
-		}
-	}
-	return "/dev/" + u.multipath, nil
+	return "/dev/" + u.baseDevice(), nil
 }
 
-// Base returns the device with the whole LUN, for reading.
+// Base returns the device with the whole LUN, for reading. It has the size in the header.
 func (u *Unit) Base(ctx context.Context, h Header) (string, error) { return u.base(ctx, h.Size) }
 
-// Attach creates a device for the volume behind the Area, or gives it a new size. It needs the Lock.
+// Attach creates a device for the volume behind the Area, or gives it a new size. It needs the Lock, and a key.
 func (u *Unit) Attach(ctx context.Context, name string, size uint64) (device string, err error) {
+	if err := u.refreshCacheMode(ctx); err != nil { // the new device inherits the mode
+		return "", err
+	}
 	return u.attach(ctx, name, size)
 }
 
@@ -144,69 +128,6 @@ func (l layout) removeAbove(ctx context.Context, device string) error {
 func (l layout) dmsetup(ctx context.Context, name string, args ...string) error {
 	if _, err := drive.Run(ctx, append(append([]string{"dmsetup"}, args...), name)...); err != nil && l.named(name) != "" {
 		return err
-	}
-	return nil
-}
-
-// Tended remembers for each LUN on which paths the holder's key was found.
-type Tended map[string]string
-
-// Tend gives the key of a holder on this node to paths that lack it. Writes on them would fail.
-func (t Tended) Tend(ctx context.Context, u *Unit) error {
-	device, own := u.holder()
-	if device == "" {
-		return nil
-	}
-	r, err := u.live[0].reservation()
-	if errors.Is(err, takeover.ErrNoReservations) {
-		return nil
-	}
-	paths, suspended := fmt.Sprint(own, u.live), u.read(device, "dm/suspended") == "1"
-	registered := len(slices.DeleteFunc(r.Keys, func(k takeover.Key) bool { return k != own }))
-	replaced := r.Holder != 0 && r.Holder != own && registered == 0
-	if err != nil || !suspended && (replaced || t[u.spec.LUN] == paths && r.Holder == own && registered >= len(u.live)) {
-		return err
-	}
-	unlock, err := u.Lock(ctx)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	if now, key := u.holder(); now != device || key != own {
-		return nil
-	}
-	// To replace a key by itself fails on a path that does not have it, and registers none.
-	lacks := slices.ContainsFunc(u.live, func(p path) bool { return p.reserveOut(register, own, own, r.Lasting) != nil })
-	if lacks || r.Holder != own || u.read(device, "dm/suspended") == "1" {
-		return u.rejoin(ctx, u.read(device, "dm/name"), own)
-	}
-	t[u.spec.LUN] = paths
-	return nil
-}
-
-// holder returns the device of a service on this node, and its key.
-func (u *Unit) holder() (device string, key takeover.Key) {
-	for _, device := range u.own {
-		name, is := strings.CutSuffix(u.read(device, "dm/uuid"), deviceSuffix)
-		if epoch, err := strconv.ParseUint(name[strings.LastIndexByte(name, '-')+1:], 10, 32); is && err == nil {
-			return device, u.Key(core.Epoch(epoch))
-		}
-	}
-	return "", 0
-}
-
-// rejoin holds the writes back while the key is registered: this holder may have been cut off a moment ago (I6).
-// After an error they wait until the next call succeeds.
-func (u *Unit) rejoin(ctx context.Context, name string, own takeover.Key) error {
-	_, err := drive.Run(ctx, "dmsetup", "suspend", "--noflush", "--nolockfs", "--noudevsync", name)
-	if err == nil {
-		err = takeover.LUN{Unit: u}.Rejoin(ctx, own)
-	}
-	if err == nil {
-		_, err = drive.Run(ctx, "dmsetup", "resume", "--noudevsync", name)
-	}
-	if err != nil {
-		return fmt.Errorf("register the holder's key again: %w", err)
 	}
 	return nil
 }

@@ -21,7 +21,9 @@ const (
 
 // Header is in the first block: a line with magic, version and checksum, and a line of JSON. See docs/formats.md.
 type Header struct {
-	WWN   string // of the LUN on which it was written
+	WWN string // of the LUN on which it was written; see idOf
+	// Owner names cluster and service; see ownerTag. Versions of level 15 do not write it.
+	Owner string `json:",omitempty"`
 	Size  uint64 // of the volume, with Area
 	Epoch core.Epoch
 	// Started is the epoch of the newest holder. Fences and jobs raise only Epoch.
@@ -32,6 +34,21 @@ type Header struct {
 	Group    string `json:",omitempty"`
 	ThinSize uint64 `json:",omitempty"`
 	Rollback string `json:",omitempty"`
+}
+
+// ownerTag returns core.VolumeSpec.Owner in at most 32 bytes, because the header must fit into one block.
+func ownerTag(owner string) string {
+	if len(owner) <= 32 {
+		return owner
+	}
+	return fmt.Sprintf("%.23s~%08x", owner, crc32.ChecksumIEEE([]byte(owner)))
+}
+
+// Own returns the header as that of this LUN and its service.
+func (u *Unit) Own(h Header) Header {
+	h.WWN = u.id
+	h.Owner = ownerTag(u.spec.Owner)
+	return h
 }
 
 func (h Header) encode(block []byte) error {

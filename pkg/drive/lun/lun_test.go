@@ -2,12 +2,16 @@ package lun
 
 import (
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"unsafe"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 func TestHeaderOfSGIO(t *testing.T) {
@@ -34,11 +38,84 @@ func TestFirstBlock(t *testing.T) {
 	}
 }
 
+// A header with the longest names and numbers fits into the smallest block.
+func TestLongestFirstBlock(t *testing.T) {
+	u := Unit{spec: core.VolumeSpec{LUN: core.SCSIPrefix + strings.Repeat("1", 250), Owner: strings.Repeat("o", 127)}}
+	u.id = idOf(u.spec)
+	order, err := json.Marshal(worker.Rollback{To: 1 << 43, Name: strings.Repeat("s", 100), Saved: "before-rollback-20260102-030405", Begun: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := u.Own(Header{Size: 1 << 50, Epoch: 1 << 31, Started: 1 << 31, Group: "keepone_" + u.id, ThinSize: 1 << 50, Rollback: string(order)})
+	if err := h.encode(make([]byte, headerSize)); err != nil {
+		t.Error(err)
+	}
+	if ownerTag(u.spec.Owner+"a") == ownerTag(u.spec.Owner+"b") {
+		t.Error("two long owners have one tag")
+	}
+}
+
+func TestOwnerOfTheFirstBlock(t *testing.T) {
+	u := Unit{spec: core.VolumeSpec{Owner: "ours/one"}}
+	for owner, refused := range map[string]bool{"ours/one": false, "": false, "ours/two": true, "theirs/one": true} {
+		if err := u.checkOwner(Header{Owner: owner}); (err != nil) != refused {
+			t.Errorf("the volume of %q: %v", owner, err)
+		}
+	}
+}
+
+// identityPage returns page 0x83 with designators in hexadecimal digits.
+func identityPage(t *testing.T, designators ...string) []byte {
+	t.Helper()
+	all := strings.Join(designators, "")
+	page, err := hex.DecodeString(fmt.Sprintf("0083%04x%s", len(all)/2, all))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return page
+}
+
+const (
+	portNAA  = "01930008" + "5000000000000001"
+	shortNAA = "01030008" + "5001405aabbccdde"
+	localNAA = "01030008" + "3000000100000001"
+	longEUI  = "01020010" + "0123456789abcdef6c9ce90011223344"
+	vendorID = "02010014" + "49455420202020203030302f3030303120000000" // "IET     000/0001 ", and zeros
+)
+
 func TestIdentity(t *testing.T) {
-	// The name of a port comes first, and the page ends in the middle of a third one.
-	page, _ := hex.DecodeString("0083001c" + "01930008" + "5000000000000001" + "01030008" + "6001405aabbccdde" + "010300ff")
-	if got := fmt.Sprint(parseIdentity(page)); got != "[6001405aabbccdde]" {
-		t.Error(got)
+	for want, page := range map[string][]byte{
+		"wwn-0x5001405aabbccdde":                                    identityPage(t, portNAA, shortNAA, "010300ff"), // it ends within a designator
+		"wwn-0x5001405aabbccdde wwn-0x3000000100000001":             identityPage(t, localNAA, shortNAA),
+		"scsi-1IET_000_0001":                                        identityPage(t, vendorID, "01030000"),
+		"scsi-20123456789abcdef6c9ce90011223344 scsi-1IET_000_0001": identityPage(t, vendorID, longEUI),
+		"": {0, 0x83},
+	} {
+		if got := strings.ReplaceAll(strings.Join(parseIdentity(page), " "), "/dev/disk/by-id/", ""); got != want {
+			t.Errorf("%x has the names %q, want %q", page, got, want)
+		}
+	}
+}
+
+func TestLUNsWithoutWWN(t *testing.T) {
+	const eui = "eui.0123456789abcdef6c9ce90011223344"
+	for _, c := range []struct {
+		wwid string
+		page []byte
+		want string
+	}{
+		{eui, nil, core.SCSIPrefix + "20123456789abcdef6c9ce90011223344"},
+		{eui, identityPage(t, vendorID, longEUI), core.SCSIPrefix + "20123456789abcdef6c9ce90011223344"},
+		{eui, identityPage(t, longEUI, shortNAA), core.LUNPrefix + "5001405aabbccdde"}, // the kernel prefers the longer one
+		{"t10.IET     000/0001", identityPage(t, vendorID), core.SCSIPrefix + "1IET_000_0001"},
+	} {
+		sys := sysfs(t, "sdb/device/wwid "+c.wwid, "sdc/device/wwid "+c.wwid, "sdb/device/vpd_pg83 "+string(c.page), "sdc/device/vpd_pg83 "+string(c.page))
+		if all := List(sys); len(all) != 1 || all[0] != (Found{c.want, 1 << 20, 2}) {
+			t.Errorf("%s: the LUNs are %v, want %s", c.wwid, all, c.want)
+		}
+		if l := readLayout(sys, c.want); l.multipath != "dm-0" {
+			t.Errorf("%s has the layout %+v", c.want, l)
+		}
 	}
 }
 
@@ -69,7 +146,7 @@ func sysfs(t *testing.T, more ...string) string {
 
 func TestHoldersInTheKernel(t *testing.T) {
 	sys := sysfs(t)
-	if l, all := readLayout(sys, "60"), fmt.Sprint(List(sys)); l.multipath != "dm-0" || len(l.foreign) > 0 || all != "[{/dev/disk/by-id/wwn-0x60 1048576 2}]" {
+	if l, all := readLayout(sys, core.LUNPrefix+"60"), fmt.Sprint(List(sys)); l.multipath != "dm-0" || len(l.foreign) > 0 || all != "[{/dev/disk/by-id/wwn-0x60 1048576 2}]" {
 		t.Errorf("%+v, %s", l, all)
 	}
 	for want, files := range map[string][]string{
@@ -77,11 +154,11 @@ func TestHoldersInTheKernel(t *testing.T) {
 		"the RAID md127":             {"sdc/sdc1/holders/md127"},
 		"has other paths too":        {"dm-0/slaves/sda"},
 	} {
-		if sys := sysfs(t, files...); !strings.Contains(fmt.Sprint(readLayout(sys, "60").foreign), want) || len(List(sys)) > 0 {
+		if sys := sysfs(t, files...); !strings.Contains(fmt.Sprint(readLayout(sys, core.LUNPrefix+"60").foreign), want) || len(List(sys)) > 0 {
 			t.Errorf("%v is not refused as %s", files, want)
 		}
 	}
-	u := Unit{layout: readLayout(sysfs(t, "dm-0/holders/dm-1", "dm-1/dm/uuid keepone-a-b-12-lun"), "60")}
+	u := Unit{layout: readLayout(sysfs(t, "dm-0/holders/dm-1", "dm-1/dm/uuid keepone-a-b-12-lun"), core.LUNPrefix+"60")}
 	if _, err := u.Storage(t.Context()); err == nil {
 		t.Error("a node with a device over the LUN may register")
 	}

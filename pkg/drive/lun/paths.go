@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // path is one way from this node to the LUN.
@@ -17,6 +15,7 @@ type path struct {
 	block   string // its device
 	generic string // the device of the driver sg, whose commands a process can abandon. Without that driver: block
 	running bool   // the kernel has not noticed that it is down
+	standby bool   // it accepts reservations, but reads and writes no blocks
 }
 
 // Names of the device mapper. release.DeviceMapperName has the first part of a service's device.
@@ -48,6 +47,20 @@ func (l layout) list(device, pattern string) (names []string) {
 	return names
 }
 
+// sizeOf returns the size that the kernel has for a device, or 0.
+func (l layout) sizeOf(device string) uint64 {
+	sectors, _ := strconv.ParseUint(l.read(device, "size"), 10, 64)
+	return sectors * 512
+}
+
+// largestPath returns the size of the LUN. A standby path may have the size 0.
+func (l layout) largestPath() (size uint64) {
+	for _, p := range l.paths {
+		size = max(size, l.sizeOf(p.name))
+	}
+	return size
+}
+
 // named returns the dm-N with a name, or "".
 func (l layout) named(name string) string {
 	for _, device := range l.list("", "dm-*") {
@@ -70,10 +83,10 @@ func (l layout) poolBelow(device string) string {
 }
 
 // readLayout reads only sysfs, and so does not hang.
-func readLayout(sys, wwn string) layout {
+func readLayout(sys, lun string) layout {
 	l := layout{sys: sys}
 	for _, name := range l.list("", "sd*") {
-		if l.read(name, "device/wwid") != "naa."+wwn {
+		if l.nameOf(name) != lun {
 			continue
 		}
 		p := path{name: name, block: "/dev/" + name, generic: "/dev/" + name, running: l.read(name, "device/state") == "running"}
@@ -124,12 +137,16 @@ type Found struct {
 func List(sys string) (all []Found) {
 	disks := layout{sys: sys}
 	for _, disk := range disks.list("", "sd*") {
-		wwn, has := strings.CutPrefix(disks.read(disk, "device/wwid"), "naa.")
+		name := disks.nameOf(disk)
 		at, _ := filepath.EvalSymlinks(filepath.Join(sys, "block", disk)) // one that is gone has no transport
 		shared := strings.Contains(at, "/session") || strings.Contains(at, "/rport-") || strings.Contains(at, "/end_device-")
-		if l := readLayout(sys, wwn); has && shared && len(l.paths) > 0 && l.paths[0].name == disk && len(l.foreign)+len(l.own)+len(l.list(disk, disk+"*")) == 0 {
-			sectors, _ := strconv.ParseUint(l.read(disk, "size"), 10, 64)
-			all = append(all, Found{core.LUNPrefix + wwn, sectors * 512, len(l.paths)})
+		if name == "" || !shared {
+			continue
+		}
+		l := readLayout(sys, name)
+		isUnused := len(l.foreign)+len(l.own)+len(l.list(disk, disk+"*")) == 0
+		if len(l.paths) > 0 && l.paths[0].name == disk && isUnused {
+			all = append(all, Found{name, l.largestPath(), len(l.paths)})
 		}
 	}
 	return all

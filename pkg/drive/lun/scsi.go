@@ -2,7 +2,6 @@ package lun
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"runtime"
@@ -31,17 +30,26 @@ type sgHeader struct {
 
 const (
 	sgIO               = 0x2285
+	noData             = -1
 	toDevice, toMemory = -2, -3
 	commandMillis      = 15000
 
-	statusCheck, statusBusy, statusConflict = 0x02, 0x08, 0x18
-	senseIllegal, senseAttention            = 0x05, 0x06
+	statusCheck, statusBusy, statusConflict     = 0x02, 0x08, 0x18
+	senseNotReady, senseIllegal, senseAttention = 0x02, 0x05, 0x06
+	// The additional sense codes for an operation that the target does not have.
+	invalidOperation, invalidCommandField = 0x20, 0x24
 	// attentions is more than a target queues for a path, such as after a reset and a preemption.
 	attentions = 16
 )
 
-// errIllegal is the answer to a command that the target does not have.
-var errIllegal = errors.New("illegal request")
+var (
+	// errIllegal is the response to a command that the target does not accept.
+	errIllegal = errors.New("illegal request")
+	// errUnsupported is errIllegal for the command itself, and not for its parameters.
+	errUnsupported = fmt.Errorf("%w: the target does not support the command", errIllegal)
+	// errNotReady is the response of a path that does not execute the command now, such as one in ALUA's state standby.
+	errNotReady = errors.New("not ready")
+)
 
 // send sends one command. It repeats one that the target has answered only with a unit attention.
 func send(device string, cdb []byte, direction int32, data []byte) error {
@@ -54,7 +62,7 @@ func send(device string, cdb []byte, direction int32, data []byte) error {
 		sense := make([]byte, 32)
 		h := sgHeader{
 			id: 'S', direction: direction, cdbLen: uint8(len(cdb)), senseCap: uint8(len(sense)), dataLen: uint32(len(data)),
-			data: &data[0], cdb: &cdb[0], sense: &sense[0], timeout: commandMillis,
+			data: unsafe.SliceData(data), cdb: &cdb[0], sense: &sense[0], timeout: commandMillis,
 		}
 		_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), sgIO, uintptr(unsafe.Pointer(&h)))
 		runtime.KeepAlive(&h)
@@ -68,6 +76,10 @@ func send(device string, cdb []byte, direction int32, data []byte) error {
 		case h.status == statusConflict:
 			return takeover.ErrConflict
 		case h.status == statusBusy, h.status == statusCheck && key == senseAttention:
+		case h.status == statusCheck && key == senseNotReady:
+			return fmt.Errorf("%s: %w (code %x)", device, errNotReady, code)
+		case h.status == statusCheck && key == senseIllegal && (code[0] == invalidOperation || code[0] == invalidCommandField):
+			return fmt.Errorf("%s: %w (code %x)", device, errUnsupported, code)
 		case h.status == statusCheck && key == senseIllegal:
 			return fmt.Errorf("%s: %w (code %x)", device, errIllegal, code)
 		case h.status != 0 || h.host != 0 || h.driver != 0:
@@ -81,24 +93,15 @@ func send(device string, cdb []byte, direction int32, data []byte) error {
 
 var big = binary.BigEndian
 
-// identity returns the NAA identifiers of the logical unit, from INQUIRY's page 0x83.
+// identity returns the names of the logical unit, from INQUIRY's page 0x83.
 func (p path) identity() ([]string, error) {
 	data := make([]byte, 1024)
 	err := send(p.generic, []byte{0x12, 1, 0x83, 4, 0, 0}, toMemory, data)
 	return parseIdentity(data), err
 }
 
-func parseIdentity(page []byte) (names []string) {
-	const naaOfUnit = 0x03
-	rest := page[4:min(len(page), 4+int(big.Uint16(page[2:])))]
-	for len(rest) >= 4 && len(rest) >= 4+int(rest[3]) {
-		if rest[1]&0x3f == naaOfUnit {
-			names = append(names, hex.EncodeToString(rest[4:4+int(rest[3])]))
-		}
-		rest = rest[4+int(rest[3]):]
-	}
-	return names
-}
+// testReady is TEST UNIT READY.
+func (p path) testReady() error { return send(p.generic, make([]byte, 6), noData, nil) }
 
 // capacity is READ CAPACITY (16).
 func (p path) capacity() (size uint64, block uint32, err error) {
@@ -111,7 +114,7 @@ func (p path) capacity() (size uint64, block uint32, err error) {
 // The service actions of PERSISTENT RESERVE IN and OUT (SPC-4).
 const (
 	readKeys, readReservation, reportCapabilities = 0, 1, 2
-	register, reserve, preemptAndAbort            = 0, 1, 5
+	register, reserve, preempt, preemptAndAbort   = 0, 1, 4, 5
 	registerAndIgnore                             = 6
 	// registrantsOnly is the type "write exclusive, registrants only".
 	registrantsOnly = 5
@@ -174,6 +177,22 @@ func (p path) reserveOut(action byte, own, other takeover.Key, lasting bool) err
 		data[20] = 1
 	}
 	return send(p.block, cdb, toDevice, data)
+}
+
+// unusedKey and its successor are never registered.
+const unusedKey takeover.Key = 0x6b65_6570_0000_0000
+
+// supports tries a kind of preemption on a key that does not exist, which changes nothing. A target that has the
+// command reports a conflict. Some targets also do that for any command of a path that does not have the key own.
+func (p path) supports(action byte, own takeover.Key) (bool, error) {
+	err := p.reserveOut(action, own, unusedKey+1, false)
+	switch {
+	case errors.Is(err, errUnsupported):
+		return false, nil
+	case err == nil, errors.Is(err, takeover.ErrConflict), errors.Is(err, errIllegal):
+		return true, nil
+	}
+	return false, fmt.Errorf("test whether the target can preempt: %w", err)
 }
 
 // forceAccess is the bit FUA: the command passes the target's cache.

@@ -42,7 +42,7 @@ type Thin struct {
 
 // NewThin returns the header for a thin volume of a size. Its pool takes the whole LUN.
 func (u *Unit) NewThin(size uint64) (Header, error) {
-	h := Header{Size: u.size &^ (Area - 1), Group: "keepone_" + u.spec.WWN(), ThinSize: size}
+	h := Header{Size: u.size &^ (Area - 1), Group: "keepone_" + u.id, ThinSize: size}
 	if need := (size + size/4 + 2*metadataSize(h.Size) + 4*Area) &^ (Area - 1); h.Size < need {
 		return h, u.fail(worker.CodeVolumeFull, "has %d MiB, and a thin volume of %d MiB needs %d MiB with its snapshots: grow it on its target", h.Size>>20, size>>20, need>>20)
 	}
@@ -54,6 +54,16 @@ func (u *Unit) mayBeThin() error {
 	_, _, err := u.live[0].lasts()
 	if errors.Is(err, takeover.ErrNoReservations) {
 		return u.fail(worker.CodeImageFeatures, "has no persistent reservations, which `thin = true` needs")
+	}
+	return err
+}
+
+// mayBorrowPool refuses a job without a holder on a target that can't abort: a start may come at any time, and the
+// job's last writes could reach the pool after it (I1).
+func (u *Unit) mayBorrowPool(ctx context.Context) error {
+	aborts, err := u.CanAbort(ctx, unusedKey)
+	if err == nil && !aborts {
+		return u.fail(worker.CodeImageFeatures, "allows changes of its thin pool only while the service runs, because %v: run `keepone service start` first", takeover.ErrNoAbort)
 	}
 	return err
 }
@@ -73,6 +83,16 @@ func (u *Unit) isThin(h Header) error {
 // Use returns the group for changes, on the device of a service on this node. Without one it borrows the LUN at
 // the epoch, which is 0 while any node holds the service. The caller must call End.
 func (u *Unit) Use(ctx context.Context, h Header, epoch core.Epoch) (Thin, error) {
+	return u.use(ctx, h, epoch, u.mayBorrowPool)
+}
+
+// UseForOrder is Use for an order to roll back, which any target with reservations allows. The order only changes
+// the first block. If a start at the same epoch comes first, the result is that of an order to a running service.
+func (u *Unit) UseForOrder(ctx context.Context, h Header, epoch core.Epoch) (Thin, error) {
+	return u.use(ctx, h, epoch, func(context.Context) error { return nil })
+}
+
+func (u *Unit) use(ctx context.Context, h Header, epoch core.Epoch, mayBorrow func(context.Context) error) (Thin, error) {
 	if err := u.isThin(h); err != nil {
 		return Thin{}, err
 	}
@@ -85,8 +105,14 @@ func (u *Unit) Use(ctx context.Context, h Header, epoch core.Epoch) (Thin, error
 	if epoch == 0 {
 		return Thin{}, u.fail(worker.CodeBusy, "is not in use on this node, because its service starts, stops or has moved: repeat the command")
 	}
+	if err := u.mayBeThin(); err != nil {
+		return Thin{}, err
+	}
+	if err := mayBorrow(ctx); err != nil {
+		return Thin{}, err
+	}
 	storage, err := u.Storage(ctx)
-	if err = errors.Join(err, u.mayBeThin()); err == nil {
+	if err == nil {
 		err = storage.Borrow(ctx, worker.CutOff{Volume: u.spec, Epoch: epoch})
 	}
 	if err == nil {
@@ -179,7 +205,7 @@ func (t Thin) deviceOf(name string) (string, error) {
 // Grow gives pool and volume the sizes of the header, and returns the device of the volume. It can be repeated.
 func (t Thin) Grow(ctx context.Context, h Header) (string, error) {
 	t.header = h
-	t.u.layout = readLayout(t.u.sys, t.u.spec.WWN()) // with the device of Use
+	t.u.layout = readLayout(t.u.sys, t.u.spec.LUN) // with the device of Use
 	if _, err := t.u.Attach(ctx, t.name, h.Size); err != nil {
 		return "", err
 	}

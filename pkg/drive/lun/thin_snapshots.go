@@ -46,7 +46,7 @@ func (u *Unit) Snapshots(ctx context.Context, h Header) (all []ceph.Snapshot, er
 	if h.Group == "" {
 		return nil, nil
 	}
-	name := readerPrefix + u.spec.WWN()
+	name := readerPrefix + u.id
 	if err := Remove(ctx, name); err != nil { // of a job that was killed
 		return nil, err
 	}

@@ -4,10 +4,12 @@
 package lun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -21,16 +23,21 @@ import (
 )
 
 const (
-	// answerLimit is for the first path that answers, and stragglerLimit for the others after that.
+	// answerLimit is for the first active path that responds, and stragglerLimit for the others after that.
 	answerLimit    = 4 * time.Second
 	stragglerLimit = time.Second
 )
 
-// Unit is a LUN on the paths that have answered when it was opened. It implements takeover.Unit.
+// Unit is a LUN on the paths that have responded when it was opened. It implements takeover.Unit.
 type Unit struct {
 	layout
+	// NodeNumber is takeover.LUN.NodeNumber. A job sets it before it borrows the LUN.
+	NodeNumber int
+
 	spec  core.VolumeSpec
-	live  []path
+	id    string // see idOf
+	run   string // directory for files that last until the next boot
+	live  []path // the first one is active
 	size  uint64 // as the target reports it now
 	block uint32
 }
@@ -39,62 +46,120 @@ func (u *Unit) fail(code worker.Code, format string, args ...any) error {
 	return &worker.Failure{Code: code, Message: "LUN " + u.spec.Name() + " " + fmt.Sprintf(format, args...)}
 }
 
+// pathReport is what a path responds when the LUN is opened.
+type pathReport struct {
+	path
+	names []string
+	size  uint64
+	block uint32
+	err   error // the path can't be used
+}
+
+// examine finds out what a path leads to, and whether it is active.
+func (p path) examine() pathReport {
+	r := pathReport{path: p}
+	r.names, r.err = p.identity()
+	if r.err != nil {
+		return r
+	}
+	if len(r.names) == 0 {
+		r.err = fmt.Errorf("%s reports no identifier", p.block)
+		return r
+	}
+	r.size, r.block, r.err = p.capacity()
+	if r.err == nil && !errors.Is(p.testReady(), errNotReady) {
+		return r
+	}
+	// A standby path needs the holder's key too, because the target can make it the active one at any time.
+	if _, err := p.reserveIn(readKeys); err != nil {
+		r.err = cmp.Or(r.err, fmt.Errorf("%s is not ready", p.block))
+		return r
+	}
+	r.standby = true
+	return r
+}
+
 // Open asks each path what it leads to now. The kernel only knows what it was at the last scan.
 func Open(ctx context.Context, spec core.VolumeSpec) (*Unit, error) {
-	u := &Unit{layout: readLayout("/sys", spec.WWN()), spec: spec}
+	return open(ctx, spec, "/sys", "/run")
+}
+
+func open(ctx context.Context, spec core.VolumeSpec, sys, run string) (*Unit, error) {
+	u := &Unit{layout: readLayout(sys, spec.LUN), spec: spec, id: idOf(spec), run: run}
 	if len(u.paths) == 0 {
 		return nil, u.fail(worker.CodeImageMissing, "is not on this node: check the login to its target, and `ls /dev/disk/by-id`")
 	}
-	type answer struct {
-		path
-		names []string
-		size  uint64
-		block uint32
-		err   error
-	}
-	answers, asked := make(chan answer, len(u.paths)), 0
-	for _, p := range slices.DeleteFunc(slices.Clone(u.paths), func(p path) bool { return !p.running }) {
-		asked++
-		go func() { // ends with the kernel's timeout
-			a := answer{path: p}
-			if a.names, a.err = p.identity(); a.err == nil {
-				a.size, a.block, a.err = p.capacity()
-			}
-			answers <- a
-		}()
-	}
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
-	defer cancel()
-	why := "check the target, and the network or fabric to it"
-	for range asked {
-		a, _, err := clock.Receive(ctx, answers)
-		if err != nil {
-			break
-		}
-		if len(a.names) > 0 && !slices.Contains(a.names, spec.WWN()) {
-			return nil, u.fail(worker.CodeImageStranger, "was replaced: its path %s now leads to wwn-0x%s. Correct the target, or remove the path with `rescan-scsi-bus.sh -r`", a.name, a.names[0])
-		}
-		if a.err != nil || len(a.names) == 0 {
-			why = fmt.Sprint(errors.Join(a.err, errors.New(why)))
-			continue
-		}
-		if u.live, u.size, u.block = append(u.live, a.path), a.size, a.block; len(u.live) == 1 {
-			defer time.AfterFunc(stragglerLimit, cancel).Stop()
+	var active, standby []path
+	var problems []string
+	for _, r := range examineAll(ctx, u.paths) {
+		switch {
+		case len(r.names) > 0 && !slices.Contains(r.names, spec.LUN):
+			return nil, u.fail(worker.CodeImageStranger, "was replaced: its path %s now leads to %s. Correct the target, or remove the path with `rescan-scsi-bus.sh -r`",
+				r.name, filepath.Base(r.names[0]))
+		case r.standby:
+			standby = append(standby, r.path)
+		case r.err != nil:
+			problems = append(problems, r.err.Error())
+		default:
+			active = append(active, r.path)
+			u.size, u.block = r.size, r.block
 		}
 	}
-	slices.SortFunc(u.live, func(a, b path) int { return strings.Compare(a.name, b.name) })
+	u.live = slices.Concat(active, standby)
+	why := strings.Join(append(problems, "check the target, and the network or fabric to it"), "; ")
 	switch {
 	case len(u.live) == 0:
-		return nil, u.fail(worker.CodeCephAway, "answers on none of its %d paths: %s", len(u.paths), strings.ReplaceAll(why, "\n", "; "))
+		return nil, u.fail(worker.CodeCephAway, "answers on none of its %d paths: %s", len(u.paths), why)
+	case len(active) == 0:
+		return nil, u.fail(worker.CodeCephAway, "has no active path on this node, and %d of %d are on standby or not ready: see `multipath -ll`; %s",
+			len(standby), len(u.paths), why)
 	case u.size <= Area || u.block < headerSize || u.block > Area:
 		return nil, u.fail(worker.CodeImageEmpty, "has a size of %d bytes: its target has lost the storage behind it. Repair that, and create nothing on it", u.size)
 	}
 	return u, nil
 }
 
+// examineAll returns the reports of the paths that respond in time, sorted by name.
+func examineAll(ctx context.Context, paths []path) (reports []pathReport) {
+	running := slices.DeleteFunc(slices.Clone(paths), func(p path) bool { return !p.running })
+	responses := make(chan pathReport, len(running))
+	for _, p := range running {
+		go func() { responses <- p.examine() }() // ends with the kernel's timeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	defer cancel()
+	hasActive := false
+	for range running {
+		r, _, err := clock.Receive(ctx, responses)
+		if err != nil {
+			break
+		}
+		reports = append(reports, r)
+		if r.err == nil && !r.standby && !hasActive {
+			hasActive = true
+			defer time.AfterFunc(stragglerLimit, cancel).Stop()
+		}
+	}
+	slices.SortFunc(reports, func(a, b pathReport) int { return strings.Compare(a.name, b.name) })
+	return reports
+}
+
+// onActivePath runs a command for blocks on the first path that is ready for it, and moves that path to the front.
+// The target may have switched its controllers since Open.
+func (u *Unit) onActivePath(command func(path) error) (err error) {
+	for i, p := range u.live {
+		err = command(p)
+		if !errors.Is(err, errNotReady) {
+			u.live[0], u.live[i] = u.live[i], u.live[0]
+			return err
+		}
+	}
+	return err
+}
+
 // Lock keeps other processes of this node from changing keys and devices, and reads the devices again.
 func (u *Unit) Lock(ctx context.Context) (unlock func(), err error) {
-	f, err := os.OpenFile("/run/keepone-lun-"+u.spec.WWN()+".lock", os.O_CREATE|os.O_RDWR, 0o600)
+	f, err := os.OpenFile(u.runFile("lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock the LUN: %w", err)
 	}
@@ -103,8 +168,12 @@ func (u *Unit) Lock(ctx context.Context) (unlock func(), err error) {
 			return nil, errors.Join(fmt.Errorf("wait for another process that uses the LUN: %w", err), f.Close())
 		}
 	}
-	u.layout = readLayout(u.sys, u.spec.WWN())
+	u.layout = readLayout(u.sys, u.spec.LUN)
 	return func() { _ = f.Close() }, nil
+}
+
+func (u *Unit) runFile(suffix string) string {
+	return filepath.Join(u.run, "keepone-lun-"+u.id+"."+suffix)
 }
 
 // Reservations implements takeover.Unit.
@@ -134,9 +203,23 @@ func (u *Unit) Register(_ context.Context, key takeover.Key) error {
 	return err
 }
 
-// Preempt implements takeover.Unit.
-func (u *Unit) Preempt(_ context.Context, own, other takeover.Key) error {
-	return u.live[0].reserveOut(preemptAndAbort, own, other, false)
+// Preempt implements takeover.Unit. It uses the plain PREEMPT only on a target for which CanAbort is false, so that
+// a fence never takes it for a proof (I6).
+func (u *Unit) Preempt(ctx context.Context, own, other takeover.Key) error {
+	err := u.live[0].reserveOut(preemptAndAbort, own, other, false)
+	if !errors.Is(err, errUnsupported) {
+		return err
+	}
+	aborts, untested := u.CanAbort(ctx, own)
+	if aborts || untested != nil {
+		return errors.Join(err, untested)
+	}
+	return u.live[0].reserveOut(preempt, own, other, false)
+}
+
+// CanAbort implements takeover.AbortTester.
+func (u *Unit) CanAbort(_ context.Context, own takeover.Key) (bool, error) {
+	return u.live[0].supports(preemptAndAbort, own)
 }
 
 // Reserve implements takeover.Unit.
@@ -147,9 +230,11 @@ func (u *Unit) Reserve(_ context.Context, own takeover.Key) error {
 // Header returns nil if the LUN has none.
 func (u *Unit) Header() (*Header, error) {
 	block := make([]byte, u.block)
-	if err := u.live[0].readFirst(block); errors.Is(err, takeover.ErrConflict) {
+	err := u.onActivePath(func(p path) error { return p.readFirst(block) })
+	if errors.Is(err, takeover.ErrConflict) {
 		return nil, u.fail(worker.CodeImageStranger, "is reserved by another machine, which lets no other one read it: see `sg_persist -r %s`", u.spec.LUN)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 	h, err := parseHeader(block)
@@ -164,7 +249,7 @@ func (u *Unit) SetHeader(h Header) error {
 	block := make([]byte, u.block)
 	err := h.encode(block)
 	if err == nil {
-		err = u.live[0].writeFirst(block)
+		err = u.onActivePath(func(p path) error { return p.writeFirst(block) })
 	}
 	if err != nil {
 		return fmt.Errorf("write the first block of the LUN: %w", err)

@@ -220,7 +220,7 @@ func (e *examination) daemon(name core.NodeName) {
 		case svc.Volume.LUN != "" && ready.CanCutOff:
 			fine = "the LUN answers, and its reservations outlast a power cut of the target"
 		case svc.Volume.LUN != "":
-			fine = "the LUN answers. It has no lasting reservations, so a failover needs the BMC"
+			fine = "the LUN answers. Its target can't cut a holder off, so a failover needs the BMC"
 		case !ready.FixesBlocklist:
 			fine += "; if an operator put this node on Ceph's blocklist for a limited time, remove that entry yourself " +
 				"(/usr/share/doc/keepone/administration.md.gz, Ceph maintenance)"

@@ -84,6 +84,24 @@ func TestChecksConnectAnew(t *testing.T) {
 	}
 }
 
+// TestTargetWithoutStorageProof: a policy that counts on a proof that the target can't give is reported before any failover.
+func TestTargetWithoutStorageProof(t *testing.T) {
+	s, target := newFakeStorage(t)
+	target.caps = worker.Response{Checked: &worker.Checked{NoCutOff: "no PREEMPT AND ABORT"}}
+	state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{LUN: core.LUNPrefix + "1"}}}}}
+
+	state.Spec.Fencing = core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}
+	got := s.CheckNow(t.Context(), state)["one"]
+	if got.MayCutOff() || !strings.Contains(got.Reason, "no PREEMPT AND ABORT") || !strings.Contains(got.Reason, `proofs = ["bmc-off"]`) {
+		t.Errorf("with storage in the policy: %+v", got)
+	}
+
+	state.Spec.Fencing.Proofs = []core.ProofKind{core.ProofBMCOff}
+	if got := s.CheckNow(t.Context(), state)["one"]; !got.OK || got.CanCutOff {
+		t.Errorf("without it: %+v", got)
+	}
+}
+
 // TestHangingCheck: while a check hangs, the last result no longer makes this node a candidate.
 func TestHangingCheck(t *testing.T) {
 	s, _ := newFakeStorage(t)

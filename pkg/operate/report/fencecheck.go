@@ -134,7 +134,7 @@ func (b builder) fenceCheckResult(by, name core.NodeName, hasBMC bool, problem s
 		}
 	}
 	for _, service := range b.state.ServiceNames() {
-		if ready, asked := r.Ready[service]; asked && b.eligible(name, service) {
+		if ready, asked := r.Ready[service]; asked && b.eligible(name, service) && !b.hasNoStorageProof(service, ready) {
 			cut := CutOffCheck{Service: string(service), Ready: ready.MayCutOff()}
 			if !cut.Ready {
 				cut.Reason = ready.Reason
@@ -143,6 +143,13 @@ func (b builder) fenceCheckResult(by, name core.NodeName, hasBMC bool, problem s
 		}
 	}
 	return out
+}
+
+// hasNoStorageProof reports whether a service is on a LUN whose target can't cut a holder off, under a policy that
+// does not need that.
+func (b builder) hasNoStorageProof(service core.ServiceName, ready core.Ready) bool {
+	spec := b.state.Spec.Service(service)
+	return spec != nil && spec.Volume.LUN != "" && ready.OK && !ready.CanCutOff
 }
 
 // FenceCheckText writes a FenceCheck as text.

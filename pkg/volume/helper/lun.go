@@ -30,6 +30,7 @@ type lunJob struct {
 
 func runOnLUN(ctx context.Context, job volume.Job, last *volume.JobProgress, step func(string, ...any)) error {
 	return withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
+		u.NodeNumber = job.NodeNumber
 		switch j := (lunJob{job, u, step}); {
 		case job.Create != nil:
 			err = j.create(ctx)
@@ -58,13 +59,24 @@ func (j lunJob) borrow(ctx context.Context) error {
 	return storage.Borrow(ctx, worker.CutOff{Volume: j.Volume.Spec, Epoch: j.Epoch})
 }
 
+// tryTakeover shows now what would otherwise show at the first failover.
+func (j lunJob) tryTakeover(ctx context.Context) error {
+	j.step("test the target's persistent reservations")
+	checked, err := j.unit.TryTakeover(ctx)
+	if err == nil && checked.NoCutOff != "" {
+		j.step(`%s, so it can't cut a holder off: the service starts only with proofs = ["bmc-off"] in [service.fencing]`, checked.NoCutOff)
+	}
+	return err
+}
+
 // fill makes a new volume for a file system of the size. Until write has succeeded it is marked as incomplete.
 func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
 	h, fits := lun.Header{Size: lun.Area + size}, j.unit.Fits(lun.Area+size)
 	if j.Volume.Spec.Thin {
 		h, fits = j.unit.NewThin(size)
 	}
-	h.WWN, h.Epoch, h.Making = j.Volume.Spec.WWN(), j.Epoch, time.Now().UTC().Format(time.RFC3339)
+	h = j.unit.Own(h)
+	h.Epoch, h.Making = j.Epoch, time.Now().UTC().Format(time.RFC3339)
 	isEmpty := func() error {
 		h, err := j.unit.Content(ctx)
 		if h != nil && h.Making == "" {
@@ -73,8 +85,10 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 		}
 		return errors.Join(err, fits)
 	}
-	// The second look is for a job on another node that was faster.
-	for _, step := range []func() error{isEmpty, func() error { return j.borrow(ctx) }, isEmpty, func() error { return j.unit.SetHeader(h) }} {
+	borrow := func() error { return j.borrow(ctx) }
+	tryTakeover := func() error { return j.tryTakeover(ctx) }
+	// The second check is for a job on another node that was faster.
+	for _, step := range []func() error{isEmpty, borrow, tryTakeover, borrow, isEmpty, func() error { return j.unit.SetHeader(h) }} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -156,6 +170,15 @@ type deviceImage struct {
 	size uint64
 }
 
+// WriteAt refuses a file system that the device can't hold as soon as its superblock arrives.
+func (d *deviceImage) WriteAt(data []byte, off int64) (int, error) {
+	n, err := d.File.WriteAt(data, off)
+	if err == nil && off < blockfs.SuperblockEnd {
+		err = blockfs.CheckSectorSize(d.File)
+	}
+	return n, err
+}
+
 func (d *deviceImage) Resize(size uint64) (err error) {
 	if size < d.size {
 		err = d.Zero(int64(size), int64(d.size-size))
@@ -174,7 +197,7 @@ func (d *deviceImage) Zero(off, length int64) error {
 		return nil
 	}
 	for zeros := make([]byte, min(length, lun.Area)); length > 0; {
-		n, err := d.WriteAt(zeros[:min(length, lun.Area)], off)
+		n, err := d.File.WriteAt(zeros[:min(length, lun.Area)], off)
 		if off, length = off+int64(n), length-int64(n); err != nil {
 			return err
 		}
@@ -207,9 +230,9 @@ func (j lunJob) restore(ctx context.Context) error {
 	})
 }
 
-// claim removes the keys of strangers, and makes the copy of a LUN the volume.
+// claim removes the keys of strangers, and makes the copy of a LUN, or that of another service, the volume.
 func (j lunJob) claim(ctx context.Context) error {
-	if _, err := j.unit.Content(ctx); err != nil {
+	if _, err := j.unit.ContentOfAnyOwner(ctx); err != nil {
 		return err
 	}
 	if err := j.borrow(ctx); err != nil {
@@ -220,8 +243,7 @@ func (j lunJob) claim(ctx context.Context) error {
 	if h == nil {
 		return err
 	}
-	h.WWN = j.Volume.Spec.WWN()
-	return j.unit.SetHeader(*h)
+	return j.unit.SetHeader(j.unit.Own(*h))
 }
 
 // sizes returns the old and the new size of a volume that is to grow.
@@ -258,7 +280,7 @@ func (j lunJob) grow(ctx context.Context) (*volume.Grown, error) {
 	}
 	if h.Size = max(h.Size, grown.Size); err == nil {
 		j.step("grow the volume from %d to %d MiB", grown.Was>>20, grown.Size>>20)
-		err = j.unit.SetHeader(h)
+		err = j.setSize(ctx, h)
 	}
 	if err != nil {
 		return nil, err
@@ -267,6 +289,15 @@ func (j lunJob) grow(ctx context.Context) (*volume.Grown, error) {
 		return grown, nil
 	}
 	return grown, j.growHere(ctx, grown, func(top string) (string, error) { return j.unit.Attach(ctx, lun.DeviceName(top), grown.Size) })
+}
+
+// setSize writes a header with a larger size. This node's devices grow first: if they can't, the volume keeps a
+// size with which it can start.
+func (j lunJob) setSize(ctx context.Context, h lun.Header) error {
+	if _, err := j.unit.Base(ctx, h); err != nil {
+		return err
+	}
+	return j.unit.SetHeader(h)
 }
 
 // growHere grows what is over the device that below returns.

@@ -105,6 +105,7 @@ func (h *backupHelper) exportThin(ctx context.Context, plan backup.Plan, w io.Wr
 		return io.NewSectionReader(f, 0, int64(size)), errors.Join(err, opened)
 	}
 	if err := withLUN(ctx, h.job.Volume, func(u *lun.Unit) error {
+		u.NodeNumber = h.job.NodeNumber
 		thin, err := useThin(ctx, u, h.job.Epoch)
 		if err != nil {
 			return err

@@ -48,15 +48,19 @@ func useThin(ctx context.Context, u *lun.Unit, epoch core.Epoch) (lun.Thin, erro
 // may last. It takes the snapshot at one moment, so that it is like the volume after a power cut.
 func (j lunJob) snapshots(ctx context.Context) (*volume.Snapshots, error) {
 	order := *j.Snapshot
+	h, err := j.unit.Volume(ctx)
+	if err != nil {
+		return nil, err
+	}
 	if order == (volume.SnapshotJob{}) {
-		h, err := j.unit.Volume(ctx)
-		if err != nil {
-			return nil, err
-		}
 		all, err := j.unit.Snapshots(ctx, h)
 		return &volume.Snapshots{All: all}, err
 	}
-	thin, err := useThin(ctx, j.unit, j.Epoch)
+	use := j.unit.Use
+	if order.Take == "" && order.Remove == "" {
+		use = j.unit.UseForOrder
+	}
+	thin, err := use(ctx, h, j.Epoch)
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +117,7 @@ func (j lunJob) growThin(ctx context.Context, h lun.Header) (_ *volume.Grown, er
 	}
 	h.Size, h.ThinSize = larger.Size, max(h.ThinSize, grown.Size)
 	j.step("grow the thin pool to %d MiB, and the volume from %d to %d MiB", h.Size>>20, grown.Was>>20, grown.Size>>20)
-	if err := j.unit.SetHeader(h); err != nil {
+	if err := j.setSize(ctx, h); err != nil {
 		return nil, err
 	}
 	device, err := thin.Grow(ctx, h)
@@ -192,7 +196,7 @@ func sizeOf(chain []backup.Backup) (size uint64) {
 
 // restoreInto writes the backups to a device that has only zeros.
 func restoreInto(ctx context.Context, device string, from backup.Source, chain []backup.Backup, step func(string, ...any)) error {
-	f, err := os.OpenFile(device, os.O_WRONLY, 0)
+	f, err := os.OpenFile(device, os.O_RDWR, 0)
 	if err != nil {
 		return fmt.Errorf("open the volume: %w", err)
 	}
