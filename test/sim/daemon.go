@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -344,6 +345,8 @@ func (c cephConnection) Do(ctx context.Context, r worker.Request) (worker.Respon
 		return worker.Response{}, &worker.Failure{Code: worker.CodeCephAway, Message: "Ceph does not answer"}
 	case r.Check != nil && (ceph.refuses || p.w.faults.keyless[c.d.n]):
 		return worker.Response{}, &worker.Failure{Code: worker.CodeNoCap, Message: "the keyring may not blocklist"}
+	case r.Check != nil && p.w.shape.NoAbort:
+		return worker.Response{Checked: &worker.Checked{NoCutOff: takeover.ErrNoAbort.Error()}}, nil
 	case r.Check != nil:
 		return worker.Response{Checked: &worker.Checked{FixesBlocklist: true}}, nil
 	}

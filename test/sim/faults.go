@@ -349,6 +349,9 @@ func (w *World) undoRequests() {
 			w.ask(core.AddRequest{RequestKind: core.RequestStart, Service: service(name)})
 		}
 		w.ceph.images[name].mend()
+		if holder := w.holderToFence(name); holder != nil {
+			w.ask(core.AddRequest{RequestKind: core.RequestFence, Node: holder.name})
+		}
 		if w.outdated(name) {
 			if g := s.Services[service(name)].Grant; w.names[g.Node].life == g.BootID { // once: it may be the only voter
 				w.names[g.Node].cut() // it boots at the next call

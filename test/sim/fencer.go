@@ -47,5 +47,8 @@ func (c cutter) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffD
 		did, err = l.CutOff(ctx, order)
 		return err
 	})
+	if err == nil && p.w.shape.NoAbort {
+		p.w.checks.breaks("I6: %s has a storage proof from a target that can't abort pending writes", c.d.n.name)
+	}
 	return did, err
 }

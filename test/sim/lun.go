@@ -40,6 +40,7 @@ func (img *image) onLUN(p *process, s *span, n *node, do func(context.Context, t
 func (img *image) withLock(p *process, s *span, n *node, do func(context.Context, takeover.LUN) error) error {
 	if img.target == nil {
 		img.target, img.users = fakelun.New(&img.epoch), map[*node]*process{}
+		img.target.NoAbort = p.w.shape.NoAbort
 	}
 	for img.users[n] != nil && !img.users[n].gone {
 		if err := (hand{p, s}).Pause(p.ctx(s), lockPoll); err != nil {
@@ -100,8 +101,11 @@ func (v *openImage) usePool(n *node, job volume.Job) error {
 		return nil
 	case job.Epoch == 0:
 		return broken(worker.CodeBusy, "the LUN is not in use on this node")
+	case n.w.shape.NoAbort && job.Snapshot.RollBack == "":
+		return broken(worker.CodeImageFeatures, "the LUN allows changes of its thin pool only while the service runs")
 	}
 	return v.img.onLUN(v.p, v.s, n, func(ctx context.Context, l takeover.LUN) error {
+		l.NodeNumber = job.NodeNumber
 		return l.Borrow(ctx, worker.CutOff{Volume: job.Volume.Spec, Epoch: job.Epoch})
 	})
 }
@@ -115,6 +119,16 @@ func (cl *client) barred() bool {
 		return !cl.img.accepts(cl.n) || (cl.n.power && cl.n.life != cl.boot)
 	}
 	return cl.n.w.ceph.banned(cl.address)
+}
+
+// holderToFence returns a holder that is on and has not vacated, if the target gives no storage proof. Otherwise it
+// returns nil. docs/lun.md tells the operator to fence that node.
+func (w *World) holderToFence(i int) *node {
+	g := w.raft.newest().Services[service(i)].Grant
+	if !w.shape.NoAbort || g == nil || g.Phase != core.PhaseContained || !w.names[g.Node].alive() {
+		return nil
+	}
+	return w.names[g.Node]
 }
 
 func lunOf(service core.ServiceName) core.VolumeSpec {

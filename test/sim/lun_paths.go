@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 )
 
@@ -20,6 +21,7 @@ const (
 var pathCommands = []command{
 	{name: "path-down", begin: pathDown},
 	{name: "paths-flap", begin: pathsFlap},
+	{name: "path-standby", begin: pathStandby},
 }
 
 func pathDown(w *World, n *node, a Act) func() {
@@ -28,6 +30,14 @@ func pathDown(w *World, n *node, a Act) func() {
 	}
 	n.deadPath = 1 + a.Much%pathsPerNode
 	return func() { n.deadPath = 0 }
+}
+
+func pathStandby(w *World, n *node, a Act) func() {
+	if !w.shape.LUN {
+		return w.noEffect()
+	}
+	n.standbyPath = 1 + a.Much%pathsPerNode
+	return func() { n.standbyPath = 0 }
 }
 
 func pathsFlap(w *World, n *node, a Act) func() {
@@ -46,9 +56,21 @@ func pathsFlap(w *World, n *node, a Act) func() {
 	return func() { over, n.deadPath = true, 0 }
 }
 
-// livePaths returns the node's paths that work.
+// livePaths returns the node's paths that respond, an active one first, as lun.Open does.
 func (n *node) livePaths() []int {
-	return slices.DeleteFunc([]int{0, 1}, func(path int) bool { return path+1 == n.deadPath })
+	paths := []int{0, 1}
+	if n.standbyPath == 1 {
+		slices.Reverse(paths)
+	}
+	return slices.DeleteFunc(paths, func(path int) bool { return path+1 == n.deadPath })
+}
+
+// activePaths returns the node's paths that carry writes. A standby path becomes active when the other one is down.
+func (n *node) activePaths() []int {
+	if n.standbyPath != 0 {
+		return n.livePaths()[:1]
+	}
+	return n.livePaths()
 }
 
 // accepts reports whether the LUN accepts a write of the node on one of its paths.
@@ -64,36 +86,49 @@ func (cl *client) waitsForKey() bool {
 	if cl.img.target == nil {
 		return false
 	}
-	onLivePath := slices.ContainsFunc(cl.n.livePaths(), func(path int) bool { return cl.img.target.Takes(string(cl.n.name), path) })
-	return cl.suspended || (!onLivePath && !cl.barred())
+	onActivePath := slices.ContainsFunc(cl.n.activePaths(), func(path int) bool { return cl.img.target.Takes(string(cl.n.name), path) })
+	return cl.suspended || (!onActivePath && !cl.barred())
 }
 
-// tendPaths is lun.Tended: it registers the key of a holder on the paths that lack it, while its device is suspended.
+// tendPaths is lun.Tended for the holders on a node.
 func (d *daemon) tendPaths(p *process) {
-	n := d.n
 	for {
 		p.sleep(tendEvery)
-		for _, h := range n.here {
-			cl := h.client
-			if cl == nil || !cl.alive {
-				continue
-			}
-			lacksKey := slices.ContainsFunc(n.livePaths(), func(path int) bool { return !cl.img.target.Takes(string(n.name), path) })
-			if !cl.suspended && (!lacksKey || cl.barred()) {
-				continue
-			}
-			err := cl.img.withLock(p, p.within(cutOffLimit), n, func(ctx context.Context, l takeover.LUN) error {
-				if !cl.alive {
-					return nil
-				}
-				cl.suspended = true
-				return l.Rejoin(ctx, takeover.NewKey(lunOf(h.name).Owner, string(n.name), cl.epoch, true))
-			})
-			p.w.say("%s registers its key for %s again: %v", n.name, h.name, err)
-			if err == nil {
-				cl.suspended = false
-				p.w.checks.dirty = true
+		for _, h := range d.n.here {
+			if h.client != nil && h.client.alive {
+				h.client.tend(p, h.name)
 			}
 		}
+	}
+}
+
+// tend registers the holder's key on the paths that lack it, while its device is suspended. Otherwise it removes
+// the keys that earlier holders have left.
+func (cl *client) tend(p *process, service core.ServiceName) {
+	n, target := cl.n, cl.img.target
+	own := takeover.NewKey(lunOf(service).Owner, string(n.name), cl.epoch, true)
+	withLock := func(do func(context.Context, takeover.LUN) error) error {
+		return cl.img.withLock(p, p.within(cutOffLimit), n, func(ctx context.Context, l takeover.LUN) error {
+			if !cl.alive {
+				return nil
+			}
+			return do(ctx, l)
+		})
+	}
+	lacksKey := slices.ContainsFunc(n.livePaths(), func(path int) bool { return !target.Takes(string(n.name), path) })
+	switch {
+	case cl.suspended || (lacksKey && !cl.barred()):
+		err := withLock(func(ctx context.Context, l takeover.LUN) error {
+			cl.suspended = true
+			return l.Rejoin(ctx, own)
+		})
+		p.w.say("%s registers its key for %s again: %v", n.name, service, err)
+		if err == nil {
+			cl.suspended = false
+			p.w.checks.dirty = true
+		}
+	case !cl.barred() && slices.ContainsFunc(target.Keys(), own.Supersedes):
+		err := withLock(func(ctx context.Context, l takeover.LUN) error { return l.RemoveOldKeys(ctx, own) })
+		p.w.say("%s removes old keys of %s: %v", n.name, service, err)
 	}
 }

@@ -84,6 +84,7 @@ var manual = []struct {
 		{"blocklisted-briefly", "NODE", "An administrator blocklists the node's storage clients for the time given by `for`"},
 		{"stranger", "[SERVICE]", "A client outside the cluster locks the image as soon as it is free"},
 		{"path-down", "NODE", "One of the node's two paths to the LUNs is down"},
+		{"path-standby", "NODE", "One of the node's two paths to the LUNs is on standby: it accepts keys, but no writes while the other path works"},
 		{"paths-flap", "NODE", "The node's two paths to the LUNs fail in turn, each for up to 20 ms × `much`"},
 		{"image-epoch", "SERVICE EPOCH", "The image has this epoch, as after a restore of the cluster from a backup"},
 		{"image-ahead", "[SERVICE]", "The service stops, and its image gets a higher epoch"},

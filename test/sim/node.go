@@ -32,6 +32,7 @@ type node struct {
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
 	deadPath         int           // to a LUN, from 1; 0: none
+	standbyPath      int           // the same
 	here             []*holding    // by service
 	wrong            wrongs
 	savedLeases      []byte        // guard.leases, of this boot

@@ -50,6 +50,9 @@ func Draw(seed uint64) Plan {
 	if shape.LUN = seed%12 == 7; shape.LUN {
 		shape.Converged = false
 	}
+	if seed%36 == 19 { // a third of those with LUNs
+		shape.NoAbort, shape.Policy = true, "bmc-only"
+	}
 	p := Plan{Shape: shape}
 	for range episodes {
 		p.Episodes = append(p.Episodes, drawEpisode(rng, shape))

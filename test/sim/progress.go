@@ -78,6 +78,10 @@ func (w *World) obstacle(i int) string {
 		return "its lock is of a grant that was lost: an operator has to claim it"
 	case w.outdated(i):
 		return "its holder was recovered without the newest grant: an operator has to reboot it"
+	case w.shape.NoAbort && s.Spec.PolicyOf(service(i)).Uses(core.ProofStorage):
+		return "its policy counts on a proof that its target can't give"
+	case w.holderToFence(i) != nil:
+		return "its target gives no storage proof: an operator has to fence the holder"
 	case img.coveted || img.owner == strangerAddr:
 		return "a stranger has its lock, or wants it"
 	case !w.ceph.well() || img.lingers > 0:

@@ -131,7 +131,7 @@ const (
 func TestFaultsMeetInOneSeed(t *testing.T) {
 	for seed, kinds := range map[uint64][]string{
 		mixedSeed: {"ask-roll", "battery-low", "bmc-slow", "bmc-lies", "ask-rollback", "vm-terminates", "vm-migrates", "vm-locked"},
-		lunSeed:   {"path-down", "paths-flap"},
+		lunSeed:   {"path-down", "paths-flap", "path-standby"},
 	} {
 		o := Play(Draw(seed), false)
 		if o.Bad() {

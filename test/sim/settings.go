@@ -25,6 +25,7 @@ type Shape struct {
 	Watchdog  bool   // every guard pets one
 	PowerOn   bool   // keepone switches on what it powered off
 	LUN       bool   // the volumes are on LUNs
+	NoAbort   bool   // their target has only the plain PREEMPT, as tgt
 	Plans     bool   // rolls and batteries
 	Devices   string // that cut the power of a machine, such as onlyOutlets
 	WakeOnLAN bool   // every node has an address for Wake-on-LAN
@@ -138,6 +139,7 @@ var settings = []setting{
 	toggle("wake-on-lan", "", "A packet starts a node that has shut down", func(s *Shape) *bool { return &s.WakeOnLAN }),
 	toggle("power-on", "", "keepone switches nodes on again that it powered off", func(s *Shape) *bool { return &s.PowerOn }),
 	toggle("lun", "", "The volumes are thin volumes on LUNs, with two paths from each node. `ceph-away` and `ceph-slow` are then faults of their target", func(s *Shape) *bool { return &s.LUN }),
+	toggle("plain-preempt", "", "With `lun`: the target has no PREEMPT AND ABORT, so it gives no `storage` proof", func(s *Shape) *bool { return &s.NoAbort }),
 	toggle("plans", "", "The nodes take rolls, and have a UPS. On battery all but n1 may sleep after 20 s", func(s *Shape) *bool { return &s.Plans }),
 	toggle("watchdog", "", "Every node has a watchdog of 10 s", func(s *Shape) *bool { return &s.Watchdog }),
 	toggle("converged", "", "Ceph runs on the nodes of the cluster", func(s *Shape) *bool { return &s.Converged }),
