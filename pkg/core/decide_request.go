@@ -76,6 +76,9 @@ func (d *decider) answerStop(r Request) (RequestState, string) {
 func (d *decider) answerMove(r Request) (RequestState, string) {
 	svc := d.s.Services[r.Service]
 	spec := d.s.Spec.Service(r.Service)
+	if d.s.RollsBack(r.Service) {
+		return RequestFailed, "superseded by a rollback, which starts the service"
+	}
 	if svc.Move == nil || svc.Move.Request != r.ID || spec == nil {
 		return RequestFailed, "superseded"
 	}

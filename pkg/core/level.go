@@ -34,7 +34,7 @@ const (
 	level13 = 13 // front-ends may fence hosts
 	level14 = 14 // long operations on a service, and what a turned back volume leaves behind
 	level15 = 15 // format 2 of log entries and snapshots; tables; settings for virtual machines
-	level16 = 16 // the settings that Spec.needsLevel16 lists
+	level16 = 16 // the settings that Spec.needsLevel16 lists; the rollback of an upgrade after a drain, a failover or a shutdown
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -42,6 +42,9 @@ const LevelFormat2 = level15
 
 // LevelStoppedVMs is the lowest State.Level at which all members shut VMs down by libvirt, and start them from a table.
 const LevelStoppedVMs = level16
+
+// LevelUnfinishedUpgrades is the lowest State.Level at which every leader tidies the table of unfinished upgrades.
+const LevelUnfinishedUpgrades = level16
 
 // LevelOf returns the lowest State.Level at which the command may be committed.
 func LevelOf(c Command) int {

@@ -173,11 +173,40 @@ func (s *State) Excluding(service ServiceName, kind OperationKind, within string
 		if o.suspended() && (kind == OperationRestore || kind == OperationAdoption) {
 			continue
 		}
+		if kind == OperationRollback && s.includesUpgrade(own) && s.yieldsToUpgrade(o) {
+			continue
+		}
 		if !kind.MayBegin(o.Kind) && (o.Token == "" || !slices.Contains(own, o.Token)) {
 			return o, true
 		}
 	}
 	return Operation{}, false
+}
+
+// includesUpgrade reports whether one of the tokens is that of an upgrade.
+func (s *State) includesUpgrade(tokens []string) bool {
+	return slices.ContainsFunc(s.Operations, func(o Operation) bool { return o.Kind == OperationUpgrade && slices.Contains(tokens, o.Token) })
+}
+
+// yieldsToUpgrade reports whether the rollback of a failed upgrade may begin during an operation that excludes other
+// rollbacks. A drain or a failover would otherwise leave the service with a half upgraded volume.
+func (s *State) yieldsToUpgrade(running Operation) bool {
+	if s.Level < level16 {
+		return false // members of an older version refuse it
+	}
+	if running.Kind == OperationDrain {
+		return slices.ContainsFunc(s.NodeNames(), func(name NodeName) bool {
+			node := s.Nodes[name]
+			return node.State == NodeOnline && !node.Standby && s.Spec.MayHold(name, running.Service)
+		})
+	}
+	return running.Kind == OperationMove && s.hasFailedOver(s.Services[running.Service])
+}
+
+// hasFailedOver reports whether an operator's failover has taken the service from its holder, and only waits for its start.
+func (s *State) hasFailedOver(svc Service) bool {
+	request, open := s.openMove(svc)
+	return open && request.Kind == RequestFailover && !svc.movePending()
 }
 
 // ancestors returns the token and those of the operations that it is a part of.

@@ -63,12 +63,14 @@ func (c NoteRollback) apply(n *nextState) error {
 // service.
 func (n *nextState) beginRollback(r Request) error {
 	svc, err := n.service(r.Service)
+	// checkOperations lets only the rollback of an upgrade get here during a failover.
+	replacesFailover := n.Level >= level16 && n.hasFailedOver(svc)
 	switch {
 	case err != nil:
 		return err
 	case n.Maintenance.On:
 		return fmt.Errorf("service %q: %w", r.Service, ErrMaintenance)
-	case svc.Move != nil:
+	case svc.Move != nil && !replacesFailover:
 		return fmt.Errorf("request %d is moving it: wait until it has ended: %w", svc.Move.Request, ErrRefused)
 	}
 	svc.Stopped, svc.NotBefore, svc.AvoidUntil, svc.Failures = false, 0, nil, nil

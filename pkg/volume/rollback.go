@@ -22,6 +22,8 @@ const MethodRollback = "volume-rollback"
 type RollbackRequest struct {
 	Service core.ServiceName
 	To      string // name of the snapshot
+	// NoWait returns once the request is committed, without the outcome.
+	NoWait bool `json:",omitempty"`
 }
 
 // RolledBack is the result of RollbackRequest.
@@ -44,11 +46,12 @@ const savedPrefix = "before-rollback-"
 // A later holder completes what an earlier one has begun. The rollback continues if the caller
 // hangs up.
 func (s *Server) RollBack(ctx context.Context, c requests.Caller, service core.ServiceName, to string, send func(any) error) (RolledBack, error) {
-	return s.rollBackWithin(ctx, c, service, to, "", send)
+	return s.rollBackWithin(ctx, c, RollbackRequest{Service: service, To: to}, "", send)
 }
 
 // rollBackWithin is RollBack as a part of another operation, such as an upgrade that has failed.
-func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, service core.ServiceName, to, within string, send func(any) error) (RolledBack, error) {
+func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, ask RollbackRequest, within string, send func(any) error) (RolledBack, error) {
+	service, to := ask.Service, ask.To
 	if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
 		return RolledBack{}, err
 	}
@@ -79,7 +82,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, service 
 	}
 	watched, cancel := clock.WithCancel(ctx)
 	join := clock.Go(watched, func(ctx context.Context) { s.watchRollback(ctx, c, service, requests.NewProgress(ctx, together).Say) })
-	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service}, rollback.Token, together)
+	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service, NoWait: ask.NoWait}, rollback.Token, together)
 	cancel()
 	join()
 	done := RolledBack{Answer: answer, Saved: saved}
@@ -123,5 +126,5 @@ func (s *Server) volumeRollback(ctx context.Context, c requests.Caller, ask Roll
 	if err := s.needsSnapshots(ask.Service, "a rollback"); err != nil {
 		return RolledBack{}, err
 	}
-	return s.RollBack(ctx, c, ask.Service, ask.To, send)
+	return s.rollBackWithin(ctx, c, ask, "", send)
 }

@@ -130,6 +130,10 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: ask.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
+	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: ask.AutoRollback}
+	if err := s.recordUpgrade(daemon, ask.Service, record); err != nil {
+		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
+	}
 	// The snapshot may have waited for a failover. A command that is sent to the lost holder would count as interrupted.
 	if current := s.Cluster.State().Services[ask.Service].Grant; current != nil {
 		holder = current.Node
@@ -138,6 +142,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	ran := s.runOf(ask.Service)
 	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{ask.Service, ask.Command}, send)
 	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
+		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	outcome := upgradeOutcome{}
@@ -147,6 +152,8 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	case exit != 0:
 		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), spoilt: true}
 	default:
+		record.Applied = true
+		s.updateUpgrade(daemon, ask.Service, upgrade.Token, &record)
 		outcome = s.restartUpgraded(daemon, c, ask.Service, ran, upgrade.Token, send)
 	}
 	if outcome.failure == "" && known {
@@ -162,21 +169,43 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	}
 	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: holder, Reason: fmt.Sprintf(
 		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s has the state before it", c.Name, s.Node, text, result.Snapshot)})
+	if result.Failure == "" {
+		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
+		return result, nil
+	}
+	record.Applied = !outcome.spoilt
+	record.Reported = true
+	s.updateUpgrade(daemon, ask.Service, upgrade.Token, &record)
 	if outcome.spoilt && ask.AutoRollback {
 		progress.Say(fmt.Sprintf("the upgrade failed: %s; roll back", result.Failure))
 		result.Saved, err = s.rollBackUpgrade(daemon, c, ask.Service, result.Snapshot, upgrade.Token, send)
 		if err != nil {
-			result.NotRolledBack = err.Error()
+			result.NotRolledBack = s.explainNoRollback(err)
+			return result, nil
 		}
+		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
 	}
 	return result, nil
 }
 
-// rollBackUpgrade returns the snapshot with the failed state. If the holder was lost, it first waits until
-// the cluster has dealt with that.
+// explainNoRollback returns why an automatic rollback has failed. An orderly stop turns maintenance mode on.
+func (s *Server) explainNoRollback(err error) string {
+	state := s.Cluster.State()
+	if state.Maintenance.On && state.Level >= core.LevelUnfinishedUpgrades {
+		return err.Error() + ". If an orderly stop of the cluster is the cause, keepone rolls back when the cluster starts again"
+	}
+	return err.Error()
+}
+
+// rollBackUpgrade returns the snapshot with the failed state. If the holder was lost, or an operator's
+// failover is taking the service from it, it first waits until the cluster has dealt with that.
 func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service core.ServiceName, to, within string, send func(any) error) (string, error) {
 	for began := clock.Now(ctx); ; {
 		_, err := s.HolderOf(service)
+		state := s.Cluster.State()
+		if o, excluded := state.Excluding(service, core.OperationRollback, within); excluded && o.Kind == core.OperationMove {
+			err = core.ExcludedBy(o, core.OperationRollback)
+		}
 		if err == nil {
 			break
 		}
@@ -187,7 +216,7 @@ func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service
 			return "", err
 		}
 	}
-	done, err := s.rollBackWithin(ctx, c, service, to, within, send)
+	done, err := s.rollBackWithin(ctx, c, RollbackRequest{Service: service, To: to}, within, send)
 	if err == nil && done.Answer.State != core.RequestDone {
 		err = errors.New(done.Answer.Text)
 	}

@@ -38,7 +38,7 @@ var features = map[string][]string{
 	"pacemaker":    nil,
 	"notify":       nil,
 	"availability": nil,
-	"planned":      {"opennebula"},                          // it has the virtual machines moved, stopped and started
+	"planned":      {"opennebula", "volume"},                // it has VMs moved, stopped and started, and upgrades rolled back
 	"web":          {"volume", "pacemaker", "availability"}, // the page shows their parts of a status
 	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -18,10 +17,9 @@ import (
 type symptom int
 
 const (
-	staysDark     symptom = iota // the mains are on, and the front-end does not come back
-	killsGuests                  // keepone shuts a node down under its VMs
-	costsQuorum                  // keepone shuts a node down that the quorum needs
-	skipsRollback                // an upgrade has failed, and was not rolled back
+	staysDark   symptom = iota // the mains are on, and the front-end does not come back
+	killsGuests                // keepone shuts a node down under its VMs
+	costsQuorum                // keepone shuts a node down that the quorum needs
 )
 
 // knownLimit is one such situation.
@@ -53,18 +51,6 @@ var knownLimits = []knownLimit{
 		// A node that shuts down still sends heartbeats, so a new roll takes it for available.
 		"second-roll-while-a-node-leaves", costsQuorum, func(w *World) bool {
 			return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.leaving })
-		},
-	},
-	{
-		// An orderly stop interrupts an upgrade, and later starts the service without the rollback.
-		"orderly-stop-during-an-upgrade", skipsRollback, func(w *World) bool { return w.order() != nil },
-	},
-	{
-		// A drain or a failover that an operator has requested excludes the rollback.
-		"move-during-an-upgrade", skipsRollback, func(w *World) bool {
-			return slices.ContainsFunc(w.raft.newest().Requests, func(r core.Request) bool {
-				return (r.Kind == core.RequestDrain || r.Kind == core.RequestFailover) && r.State == core.RequestOpen
-			})
 		},
 	},
 }

@@ -11,8 +11,6 @@ var limitScripts = map[string]string{
 	"node-leaves-with-unlisted-vms":       "guests 2\nprefer one n2\nat 20s ask-power-drill\nat 26100ms ask-snapshot one off\nat 40s ask-rollback one off\nat 60s ask-roll\nrun 70s",
 	"roll-has-drained-the-last-candidate": "witness\nprefer one n2\nat 20s ask-roll-command\nat 22s battery-low for 10s\nat 22s power-cut n2\nrun 6m",
 	"second-roll-while-a-node-leaves":     "prefer one n1\nat 20s ask-roll\nrun 2m",
-	"orderly-stop-during-an-upgrade":      "prefer one n2\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 4m",
-	"move-during-an-upgrade":              "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-drain n2\nrun 1m",
 }
 
 // limitEvents has what such a script can't say.

@@ -182,7 +182,7 @@ func (w *World) checkShutdown(n *node) {
 	if order == nil && !w.keepsQuorumWithout(n) && !w.excuses(costsQuorum) {
 		w.checks.breaks("keepone shuts %s down, and the nodes that it leaves on are no quorum", n.name)
 	}
-	if w.runsUpgrade(n) && !w.excuses(skipsRollback) {
+	if order == nil && w.runsUpgrade(n) {
 		w.checks.breaks("keepone shuts %s down, and so interrupts an upgrade without its rollback", n.name)
 	}
 	if w.cloud == nil {

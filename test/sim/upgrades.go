@@ -64,15 +64,22 @@ func (img *image) checkUpgrade(run *upgradeRun, result volume.Upgraded) {
 	// watchUpgrade looks only every lookEvery, and an operator's stop ends the upgrade at once.
 	name := service(slices.Index(img.w.ceph.images, img))
 	isStoppedByOperator := img.w.raft.newest().Services[name].Stopped && img.w.order() == nil
-	if !needsRollback || run.hindered || isStoppedByOperator || img.w.excuses(skipsRollback) {
+	if !needsRollback || run.hindered || isStoppedByOperator || img.isLeftToTheStart() {
 		return
 	}
 	img.w.checks.stalls("an upgrade has failed, and was not rolled back: %+v", result)
 }
 
+// isLeftToTheStart reports whether the start after an orderly stop has to finish an upgrade of the volume.
+func (img *image) isLeftToTheStart() bool {
+	name := service(slices.Index(img.w.ceph.images, img))
+	_, isUnfinished := volume.UnfinishedUpgrades.Get(img.w.raft.newest(), string(name))
+	return isUnfinished && img.w.order() != nil
+}
+
 // needsOperator reports whether an upgrade has left the volume spoilt.
 func (img *image) needsOperator() bool {
-	return img.spoilt && !slices.ContainsFunc(img.past.runs, func(run *upgradeRun) bool { return !run.p.gone })
+	return img.spoilt && !img.isLeftToTheStart() && !slices.ContainsFunc(img.past.runs, func(run *upgradeRun) bool { return !run.p.gone })
 }
 
 // mend is an operator who repairs what an upgrade has left spoilt.

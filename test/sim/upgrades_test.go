@@ -1,16 +1,43 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
-// The holder of a front-end is lost as the upgrade begins. The snapshot is taken on the next one. The command must run there too.
-// The simulator would notice a rollback after a command that has never run.
-func TestUpgradeFollowsAFailoverBeforeItsCommand(t *testing.T) {
-	p := play(t, `hosts 1
-prefer one n2
-at 20s power-cut n2
-at 20s ask-upgrade one
-run 2m`)
-	if _, succeeded := p.first(0, "volume", ": succeeded"); !succeeded {
-		t.Error("the upgrade has not succeeded")
+// wantRollback checks that a rollback succeeds, and returns when.
+func (p played) wantRollback() time.Duration {
+	p.t.Helper()
+	done, has := p.first(0, "request", "rollback done")
+	if !has {
+		p.t.Fatal("the upgrade was not rolled back")
 	}
+	p.wantServed()
+	return done.At
+}
+
+// The battery gets low while `keepone service upgrade --auto-rollback` runs its command.
+func TestStopDuringAnUpgrade(t *testing.T) {
+	p := play(t, "plans\nprefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 22s battery-low for 60s\nrun 5m")
+	p.wantRollback()
+	requested, _ := p.first(80*time.Second, "request", "rollback requested")
+	if started, _ := p.first(80*time.Second, eventAnswers, "one n"); requested.At == 0 || started.At < requested.At {
+		t.Errorf("the half upgraded service was started: %s", started)
+	}
+	if _, has := p.first(0, "power", "has interrupted an upgrade of one, which is rolled back"); !has {
+		t.Error("the report does not mention the upgrade")
+	}
+}
+
+// The simulator checks that the status names each VM that stays off after the rollback.
+func TestStopDuringAnUpgradeWithVMs(t *testing.T) {
+	play(t, "plans\nguests 1\nprefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 20500ms battery-low for 60s\nrun 6m").wantRollback()
+}
+
+func TestDrainDuringAnUpgrade(t *testing.T) {
+	play(t, "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-drain n2\nrun 2m").wantRollback()
+}
+
+func TestFailoverDuringAnUpgrade(t *testing.T) {
+	play(t, "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-failover one\nrun 3m").wantRollback()
 }

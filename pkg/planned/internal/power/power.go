@@ -70,7 +70,7 @@ func (s *Controller) Handle() {
 
 // Loops returns the loops that run once State is current. Wake runs from the start.
 func (s *Controller) Loops() []func(context.Context) {
-	return []func(context.Context){s.While(hasWork, s.lead), s.While(hasGuestsToShed, s.shedGuests)}
+	return []func(context.Context){s.While(hasWork, s.lead), s.While(hasGuestsToShed, s.shedGuests), s.While(hasAbandonedUpgrade, s.forgetUpgrades)}
 }
 
 // hasWork reports whether the leader has something to do. The row may outlast [power].

@@ -91,6 +91,9 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	if p.state.Maintenance.On && len(o.Services) > 0 {
 		return step.Pause("an operator's maintenance mode is on")
 	}
+	if result := s.finishUpgrades(ctx, p); !result.IsDone() {
+		return result
+	}
 	for len(o.Services) > 0 { // each is started once, so that an operator can stop it again
 		name := o.Services[0]
 		if p.state.Spec.Service(name) != nil && p.state.Services[name].Stopped {

@@ -1,0 +1,175 @@
+package power
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+	"github.com/keepone-ha/keepone/pkg/volume"
+)
+
+// This file finishes a `keepone service upgrade` that a shutdown has interrupted.
+
+const (
+	// undoWindow is how long after the beginning of a shutdown a service that runs may be rolled back. A shutdown that
+	// is taken back can wait for the charge for hours, and a rollback would undo what users have done meanwhile.
+	undoWindow = 15 * time.Minute
+	// failedStarts is how many starts of an upgraded service must fail before the upgrade counts as failed.
+	failedStarts = 2
+)
+
+// upgrade is the unfinished upgrade of a service.
+type upgrade struct {
+	volume.UnfinishedUpgrade
+	service core.ServiceName
+	changed core.Time // of its row
+}
+
+// unfinishedUpgrades returns the upgrades in the order of their services.
+func unfinishedUpgrades(state *core.State) []upgrade {
+	rows := volume.UnfinishedUpgrades.All(state)
+	var all []upgrade
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		all = append(all, upgrade{UnfinishedUpgrade: rows[name].Value, service: core.ServiceName(name), changed: rows[name].At})
+	}
+	return all
+}
+
+// isAttended reports whether the node that began the upgrade may still work on it.
+func (u upgrade) isAttended(state *core.State) bool {
+	return slices.ContainsFunc(state.RunningOperations(u.service), func(o core.Operation) bool { return o.Token == u.Operation })
+}
+
+// isRolledBack reports whether a rollback has succeeded since the upgrade.
+func (u upgrade) isRolledBack(state *core.State) bool {
+	return slices.ContainsFunc(state.Requests, func(r core.Request) bool {
+		return r.Kind == core.RequestRollback && r.Service == u.service && r.At > u.changed && r.State == core.RequestDone
+	})
+}
+
+// failsToStart reports whether the service has failed repeatedly since the upgrade.
+func (u upgrade) failsToStart(svc core.Service) bool {
+	failures := 0
+	for _, f := range svc.Failures {
+		if f.At > u.changed {
+			failures++
+		}
+	}
+	return failures >= failedStarts
+}
+
+func (u upgrade) wayBack() string {
+	return fmt.Sprintf("To return to the state before the upgrade: `keepone volume rollback %s --to %s`", u.service, u.Snapshot)
+}
+
+// finishUpgrades is the part of the step start-services that precedes the starts. It is done when the next service in
+// the shutdown's list may be started as usual. If a rollback is still refused when the step times out, its service stays
+// stopped, and the report says why.
+func (s *Controller) finishUpgrades(ctx context.Context, p poll) step.Result {
+	upgrades := unfinishedUpgrades(p.state)
+	// A rollback may take long, so the other services start first.
+	for at, name := range p.shutdown.Services {
+		isUpgraded := slices.ContainsFunc(upgrades, func(u upgrade) bool { return u.service == name })
+		if !isUpgraded && p.state.Services[name].Stopped {
+			p.shutdown.Services = slices.Concat([]core.ServiceName{name}, p.shutdown.Services[:at], p.shutdown.Services[at+1:])
+			return step.Done()
+		}
+	}
+	for _, u := range upgrades {
+		if result := s.finishUpgrade(ctx, p, u); !result.IsDone() {
+			return result
+		}
+	}
+	return step.Done()
+}
+
+// finishUpgrade takes the next step for one upgrade.
+func (s *Controller) finishUpgrade(ctx context.Context, p poll, u upgrade) step.Result {
+	svc := p.state.Services[u.service]
+	isRunning := !svc.Stopped && svc.Grant != nil && svc.Grant.Phase == core.PhaseRunning
+	interrupted := fmt.Sprintf("The stop has interrupted an upgrade of %s", u.service)
+	switch {
+	case p.state.RollsBack(u.service):
+		// The rollback starts the service. If it is stopped again, an operator has done that.
+		p.shutdown.Services = slices.DeleteFunc(p.shutdown.Services, func(name core.ServiceName) bool { return name == u.service })
+		return step.Wait("the interrupted upgrade of %s is being rolled back", u.service)
+	case svc.Stopped && !slices.Contains(p.shutdown.Services, u.service):
+		return step.Done() // an operator has stopped it
+	case u.isAttended(p.state) && svc.Stopped:
+		return step.Wait("the interrupted upgrade of %s has not exited yet", u.service)
+	case u.isAttended(p.state):
+		return step.Done() // the stop was taken back in time
+	case u.isRolledBack(p.state):
+		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s, which is rolled back to snapshot %s", interrupted, u.Snapshot))
+	case svc.Rollback.Unfinished():
+		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s during its rollback, which the start completes", interrupted))
+	case u.Applied && isRunning:
+		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s after its command had succeeded. %s", interrupted, u.wayBack()))
+	case u.Applied && (svc.Stopped || !u.failsToStart(svc)):
+		return step.Done() // I8: this start is the restart of the upgrade
+	case !u.AutoRollback, isRunning && clock.Since(ctx, p.shutdown.Began) > undoWindow:
+		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s, which is not rolled back, so %s may be half upgraded. %s", interrupted, u.service, u.wayBack()))
+	}
+	request := volume.RollbackRequest{Service: u.service, To: u.Snapshot, NoWait: true}
+	if _, err := daemon.Call[volume.RolledBack](ctx, s.Daemon, volume.MethodRollback, request); err != nil {
+		return step.Wait("%s is half upgraded, and its rollback to snapshot %s fails: %s", u.service, u.Snapshot, daemon.Reason(err))
+	}
+	return step.Wait("the interrupted upgrade of %s is being rolled back", u.service)
+}
+
+// closeUpgrade adds the outcome of an upgrade to the report of the shutdown, and then to the history.
+func (s *Controller) closeUpgrade(ctx context.Context, p poll, u upgrade, outcome string) step.Result {
+	if !slices.Contains(p.shutdown.Notes, outcome) {
+		p.shutdown.Notes = append(p.shutdown.Notes, outcome)
+		return step.Record()
+	}
+	return step.WaitFor(s.removeUpgrade(ctx, p.state, u, outcome))
+}
+
+// removeUpgrade removes the row of an upgrade. A reason that is not empty is added to the history.
+func (s *Controller) removeUpgrade(ctx context.Context, state *core.State, u upgrade, reason string) error {
+	remove := volume.UnfinishedUpgrades.Remove(state, string(u.service))
+	if reason != "" {
+		remove.EventKind = core.EventVolume
+		remove.Service = u.service
+		remove.Reason = reason
+	}
+	return s.Commit(ctx, remove)
+}
+
+// abandonedUpgrades returns the upgrades that neither their node nor a shutdown will finish.
+func abandonedUpgrades(state *core.State) []upgrade {
+	upgrades := unfinishedUpgrades(state)
+	if len(upgrades) == 0 || planned.CurrentPower(state).Order != nil {
+		return nil
+	}
+	return slices.DeleteFunc(upgrades, func(u upgrade) bool { return u.isAttended(state) || state.RollsBack(u.service) })
+}
+
+func hasAbandonedUpgrade(state *core.State) bool { return len(abandonedUpgrades(state)) > 0 }
+
+// forgetUpgrades removes the rows of abandoned upgrades. I8: otherwise a later shutdown would roll a service back that
+// has been in use since.
+func (s *Controller) forgetUpgrades(ctx context.Context, state *core.State) {
+	if !s.Leads() {
+		return
+	}
+	for _, u := range abandonedUpgrades(state) {
+		reason := ""
+		switch {
+		case u.Reported || u.isRolledBack(state):
+		case u.Applied:
+			reason = fmt.Sprintf("the command of an upgrade of %s has succeeded, but its node has not confirmed the restart. %s", u.service, u.wayBack())
+		default:
+			reason = fmt.Sprintf("an upgrade of %s was interrupted, and is not rolled back. %s", u.service, u.wayBack())
+		}
+		_ = s.removeUpgrade(ctx, state, u, reason) // the next round repeats it
+	}
+}

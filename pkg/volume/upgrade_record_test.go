@@ -1,0 +1,69 @@
+package volume
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+func (v *withVolume) unfinished() (UnfinishedUpgrade, bool) {
+	state := v.State()
+	row, has := UnfinishedUpgrades.Get(&state, "one")
+	return row.Value, has
+}
+
+// TestRecordOfAnUpgrade: the row exists while the command runs. It stays only if the upgrade is left unfinished.
+func TestRecordOfAnUpgrade(t *testing.T) {
+	for name, c := range map[string]struct {
+		exit           int
+		isInterrupted  bool
+		stays, applied bool
+	}{
+		"succeeds":                    {},
+		"is rolled back":              {exit: 1},
+		"a stop kills the command":    {exit: 137, isInterrupted: true, stays: true},
+		"a stop precedes the restart": {isInterrupted: true, stays: true, applied: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, v := newWithVolume(t)
+			result, err := upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+				if row, has := v.unfinished(); !has || row.Applied || !row.AutoRollback {
+					t.Errorf("%s: during the command: %+v", name, row)
+				}
+				if c.isInterrupted {
+					v.Apply(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour})
+					v.Apply(core.AddRequest{RequestKind: core.RequestStop, Service: "one"})
+					time.Sleep(time.Second)
+				}
+				return c.exit, nil
+			})
+			row, has := v.unfinished()
+			if err != nil || has != c.stays || row.Applied != c.applied || (has && (!row.Reported || row.Snapshot != result.Snapshot)) {
+				t.Errorf("%s: row %+v, result %+v, %v", name, row, result, err)
+			}
+			if c.stays && !c.applied && !strings.Contains(result.NotRolledBack, "when the cluster starts again") {
+				t.Errorf("%s: %q", name, result.NotRolledBack)
+			}
+		})
+	}
+}
+
+func TestNoRecordOfAnUpgradeBelowItsLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, v := newWithVolume(t)
+		v.Led.Lock()
+		v.Has.Level = core.LevelUnfinishedUpgrades - 1
+		v.Led.Unlock()
+		_, _ = upgrade(t, s, func(context.Context, core.ServiceName, []string, io.Writer) (int, error) {
+			if _, has := v.unfinished(); has {
+				t.Error("an older leader would never remove this row")
+			}
+			return 0, nil
+		})
+	})
+}
