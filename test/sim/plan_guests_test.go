@@ -188,7 +188,10 @@ func TestGuestsOfANodeThatStaysOff(t *testing.T) {
 		"listed as powered off": func(g *guest) { g.ignoresACPI = g.id == 0 }, // OpenNebula's monitoring gets the time to notice
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := play(t, "plans\nguests 2\nprefer one n2\nat 20s battery-low for 150s\nat 160s bmc-ignores-orders n3\nrun 16m", eachGuest(prepare))
+			p := play(t, "plans\nguests 2\nprefer one n2\nat 20s battery-low for 150s\nat 160s bmc-ignores-orders n3\nrun 6m", eachGuest(prepare))
+			if e, _ := p.first(0, eventGuest, "vm4 starts"); p.names["n3"].power || strings.Contains(e.Text, "n3") {
+				t.Errorf("n3 has come back: %s", e)
+			}
 			p.wantGuestsBack()
 		})
 	}

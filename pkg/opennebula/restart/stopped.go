@@ -177,7 +177,14 @@ func (c vmCase) mayHaveDriver() bool {
 	if isStarting || !c.state.HasDriver() || c.now.Sub(c.record.since) > driverTime {
 		return false
 	}
-	return !c.stopped.driversEnded || vmstate.Began(c.details).After(c.started)
+	began := vmstate.Began(c.details)
+	if began.IsZero() {
+		return !c.stopped.driversEnded && c.own.machine.Down <= c.stopped.Since
+	}
+	// The driver of a migration works on the source.
+	source := c.host(vmstate.Previous(c.details).HostID)
+	isSourceLost := c.state.Phase == vmstate.Migrating && source.machine.Down != 0 && c.wall(source.machine.Down).After(began)
+	return !began.Before(c.started) && !isSourceLost
 }
 
 // startWithoutLibvirt is for a host with another hypervisor, such as LXC. Only OpenNebula knows what runs there.

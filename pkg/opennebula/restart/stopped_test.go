@@ -150,6 +150,33 @@ func TestStoppedVMOfASilentHostWaitsForItsFence(t *testing.T) {
 	})
 }
 
+// Nothing ends a migration whose source has lost its power, or whose driver has exited with an earlier front-end.
+func TestStoppedVMThatWasBeingMigrated(t *testing.T) {
+	for name, c := range map[string]struct {
+		change     func(*world, *worldVM)
+		isFinished bool
+	}{
+		"its driver may work":         {func(*world, *worldVM) {}, false},
+		"its source has booted since": {func(w *world, _ *worldVM) { w.boot(n1) }, true},
+		"the front-end has restarted": {func(w *world, vm *worldVM) { vm.Placements[1].Start = w.epoch }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				vm := w.addStopped("RUNNING", n1)
+				w.beginMigration(vm, n3)
+				w.change(time.Second, func() {})
+				w.change(time.Second, func() { c.change(w, vm) })
+				w.putStopped(w.due(0))
+				w.start()
+				w.pass(time.Minute)
+				if runs := len(vm.runsOn) == 1; runs != c.isFinished {
+					t.Errorf("the VM is %s, and runs on %v. Sent: %q", vm.state(), vm.runsOn, w.sent)
+				}
+			})
+		})
+	}
+}
+
 func TestLossDoesNotStartAStoppedVM(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addStopped("RUNNING", n1)
