@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -17,97 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
-
-func rollCommand(c *console.Console) *cobra.Command {
-	var ask planned.StartRoll
-	var noWait bool
-	cmd := &cobra.Command{
-		Use: "roll [--reboot] [-- COMMAND...]", Short: "Update or reboot the nodes, one after the other", Args: cobra.ArbitraryArgs,
-		Long: "For each node keepone sets Ceph's noout, moves its virtual machines and services away, runs COMMAND as root, and reboots it " +
-			"with --reboot or if /run/reboot-required exists. It goes on when the node is as before. The front-end's node comes last.\n\n" +
-			"The roll continues if this command or its node ends. It halts at the first thing that is worse than before.",
-		Example: "keepone roll --reboot\nkeepone roll -- apt-get -y dist-upgrade\nkeepone roll --dry-run --reboot",
-	}
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if ask.Command = args; len(args) > 0 && cmd.ArgsLenAtDash() != 0 || len(args) == 0 && !ask.Reboot {
-			return console.WrongUsage(errors.New("give --reboot, or a command after --, or both. For a roll that has begun, use `keepone roll resume` or `keepone roll stop`"))
-		}
-		return startRoll(cmd.Context(), c, ask, noWait)
-	}
-	cmd.Flags().BoolVar(&ask.Reboot, "reboot", false, "reboot each node, also if the command does not ask for it")
-	cmd.Flags().BoolVar(&ask.DryRun, "dry-run", false, "only show the steps, with the times of the last roll")
-	cmd.Flags().DurationVar(&ask.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is ended")
-	cmd.Flags().DurationVar(&ask.WaitLimit, "timeout", 30*time.Minute, "`duration` of each other step, such as the reboot")
-	noWaitFlag(cmd, &noWait)
-	cmd.AddCommand(resumeRollCommand(c), &cobra.Command{
-		Use: "stop", Short: "End the roll, and undo what it has prepared", Example: "keepone roll stop", Args: cobra.NoArgs,
-		Long: "A command or a reboot that has begun is not interrupted, and that node stays drained.",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeRoll(cmd.Context(), c, planned.MethodStopRoll, struct{}{}, false)
-		},
-	})
-	return cmd
-}
-
-func resumeRollCommand(c *console.Console) *cobra.Command {
-	var ask planned.ResumeRoll
-	var noWait bool
-	cmd := &cobra.Command{
-		Use: "resume", Short: "Continue a roll that has halted, or follow one that runs", Example: "keepone roll resume", Args: cobra.NoArgs,
-		Long: "The step that has failed is repeated.",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeRoll(cmd.Context(), c, planned.MethodResumeRoll, ask, noWait)
-		},
-	}
-	cmd.Flags().BoolVar(&ask.Accept, "accept", false, "take the problems that the status shows now as normal")
-	noWaitFlag(cmd, &noWait)
-	return cmd
-}
-
-func startRoll(ctx context.Context, c *console.Console, ask planned.StartRoll, noWait bool) error {
-	var plan planned.Roll
-	dry := ask
-	dry.DryRun = true
-	if err := c.CallAndFollow(ctx, planned.MethodRoll, dry, &plan); err != nil {
-		return err
-	}
-	if err := planned.PlanText(c.Out, plan, c.Style()); err != nil || ask.DryRun {
-		return err
-	}
-	if err := c.Confirm(ctx, "Each node leaves the cluster for a while, and each service moves."); err != nil {
-		return err
-	}
-	return changeRoll(ctx, c, planned.MethodRoll, ask, noWait)
-}
-
-// changeRoll sends a request, and then prints each step of the roll until it ends or halts.
-func changeRoll(ctx context.Context, c *console.Console, method string, ask any, noWait bool) error {
-	var r planned.Roll
-	if err := c.CallAndFollow(ctx, method, ask, &r); err != nil {
-		return err
-	}
-	if noWait {
-		c.Printf("Accepted. `keepone status` shows how far the roll is.\n")
-		return nil
-	}
-	asked := r
-	err := followPlan(ctx, c, "the roll", func(s op.Snapshot) (string, bool) {
-		if now := planned.CurrentRoll(&s.State); now.ID == asked.ID && now.Since >= asked.Since { // otherwise State is behind
-			r = now
-		}
-		return r.Progress(), !r.Active() || r.Halted != "" && r.Stopping == ""
-	})
-	switch {
-	case err != nil:
-		return err
-	case r.Halted != "":
-		return fmt.Errorf("%w: %s. After the repair: `keepone roll resume`. Or end it: `keepone roll stop`", console.ErrFailed, r.Progress())
-	case r.Stopping != "" && method != planned.MethodStopRoll:
-		return fmt.Errorf("%w: %s", console.ErrFailed, r.Ended)
-	}
-	c.Printf("Done: %s.\n", r.Ended)
-	return nil
-}
 
 // followPlan prints each new line of a plan until it is over. keeponed may be restarted meanwhile.
 func followPlan(ctx context.Context, c *console.Console, what string, look func(op.Snapshot) (line string, over bool)) error {

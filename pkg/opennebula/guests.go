@@ -17,6 +17,8 @@ const MethodGuests = "opennebula-guests"
 type Guests struct {
 	Node core.NodeName
 	For  time.Duration // limit
+	// Except lists VMs that stay on the node. A holder below level 16 ignores it.
+	Except []int `json:",omitempty"`
 }
 
 // GuestsMoved is the answer to Guests.
@@ -31,6 +33,8 @@ type GuestLeft struct {
 	Name   string
 	State  string
 	Reason string // why it is stuck. Empty: it is being migrated, or waits for its turn
+	// Service is its front-end. It is empty in the response of a node below level 16.
+	Service core.ServiceName `json:",omitempty"`
 }
 
 // GuestsLeftText writes which VMs stay on a node, and why.

@@ -1,10 +1,8 @@
 package planned
 
 import (
-	"fmt"
-	"io"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -22,17 +20,31 @@ const (
 // Key is that of the one row of RollTable and of PowerTable.
 const Key = "plan"
 
-// RollTable has the newest roll, also after its end.
+// RollTable contains the newest roll, also after its end.
 var RollTable = table.Table[Roll]{Name: "roll"}
 
-// StartRoll asks for a roll.
+// StartRoll requests a roll.
 type StartRoll struct {
 	Command      []string `json:",omitempty"`
-	Reboot       bool     `json:",omitempty"` // also if the command does not ask for it
+	Reboot       bool     `json:",omitempty"` // also if the command does not require it
 	CommandLimit time.Duration
-	WaitLimit    time.Duration // of each other step
-	DryRun       bool          `json:",omitempty"` // only return the plan
+	WaitLimit    time.Duration   // of each other step
+	DryRun       bool            `json:",omitempty"` // only return the plan
+	Unmovable    UnmovablePolicy `json:",omitempty"` // empty: UnmovableRefuse
 }
+
+// UnmovablePolicy says what a roll does about VMs that can't migrate.
+type UnmovablePolicy string
+
+// The policies.
+const (
+	UnmovableRefuse UnmovablePolicy = "refuse" // the roll does not start
+	UnmovableStop   UnmovablePolicy = "stop"   // it shuts them down, and starts them when their node is back
+	UnmovableWait   UnmovablePolicy = "wait"   // it tries their migration, and waits until they have left
+)
+
+// UnmovablePolicies lists the policies.
+var UnmovablePolicies = []UnmovablePolicy{UnmovableRefuse, UnmovableStop, UnmovableWait}
 
 // ResumeRoll continues a roll that has halted.
 type ResumeRoll struct {
@@ -42,7 +54,7 @@ type ResumeRoll struct {
 // Step is one step of a plan. State stores the names.
 type Step string
 
-// The steps with which a node leaves, and comes back.
+// The steps with which a node leaves, and comes back. With UnmovableStop a roll also has StepStopGuests and StepStartGuests.
 const (
 	StepCheck   Step = "check"
 	StepFlag    Step = "noout"
@@ -66,6 +78,9 @@ type Evacuation struct {
 }
 
 // Roll goes through the nodes one after the other.
+//
+// A node below level 16 drops the fields that it does not know when it writes the row. So UnmovableStop needs level 16, and
+// the loss of any other such field is harmless.
 type Roll struct {
 	StartRoll
 	Away
@@ -84,15 +99,30 @@ type Roll struct {
 	Ended    string  `json:",omitempty"` // how
 	// Took has the seconds of each step on each node, from this roll or else from an earlier one.
 	Took map[core.NodeName]map[Step]float64 `json:",omitempty"`
+
+	// Rebooted lists the nodes that have rebooted in this roll.
+	Rebooted []core.NodeName `json:",omitempty"`
+	// PausedSince is when the step began to wait for something that its timeout does not apply to. 0: it does not.
+	PausedSince core.Time `json:",omitempty"`
+	// StoppedVMs lists the VMs of Node that the roll has to start again. A VM is recorded before its shutdown.
+	StoppedVMs map[core.ServiceName][]int `json:",omitempty"`
+	// Touched and CommandDone outlast a resumption that evacuates Node again.
+	Touched     bool `json:",omitempty"` // its command or its reboot has begun
+	CommandDone bool `json:",omitempty"` // its command has succeeded, and only the reboot is left
+	// GivesBack is set while a halted roll returns Node to use, because a service has no other node.
+	GivesBack bool `json:",omitempty"`
+
+	// Forecast is only in the response to a dry run. It is never stored.
+	Forecast *Forecast `json:",omitempty"`
 }
 
-// Result is how the command or the order to reboot has ended on a node.
+// Result is how the command or the request to reboot has ended on a node.
 type Result struct {
 	Failure        string `json:",omitempty"`
 	RebootRequired bool   `json:",omitempty"`
 }
 
-// Baseline is how well the cluster was before a roll.
+// Baseline is the health of the cluster before a roll.
 type Baseline struct {
 	Problems   []string                 `json:",omitempty"`
 	Nodes      map[core.NodeName]Health `json:",omitempty"`
@@ -103,96 +133,44 @@ type Baseline struct {
 // Health counts what works on a node.
 type Health struct{ Links, Storage, Uplinks, BMC, Watchdog int }
 
-// Active reports whether the roll has begun and not ended.
-func (r Roll) Active() bool { return r.ID != "" && r.Ended == "" }
-
 // CurrentRoll returns the newest roll, or the zero one.
 func CurrentRoll(s *core.State) Roll {
 	row, _ := RollTable.Get(s, Key)
 	return row.Value
 }
 
-// What returns what the roll does on each node.
-func (r StartRoll) What() string {
-	switch {
-	case len(r.Command) == 0:
-		return "reboot"
-	case r.Reboot:
-		return "`" + core.Truncate(strings.Join(r.Command, " "), 60) + "` and reboot"
-	}
-	return "`" + core.Truncate(strings.Join(r.Command, " "), 60) + "`"
+// Active reports whether the roll has begun and not ended.
+func (r Roll) Active() bool { return r.ID != "" && r.Ended == "" }
+
+// IsBusy reports whether a boot of a node has begun the roll's command or its reboot, and has reported no result.
+func (r Roll) IsBusy(node core.NodeName, boot core.BootID) bool {
+	return r.Node == node && r.Boot == boot && r.Begun && r.Result == nil
+}
+
+// StoppedIDs returns the IDs in StoppedVMs, sorted.
+func (r Roll) StoppedIDs() []int {
+	return slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(r.StoppedVMs))...)))
 }
 
 // InOrder returns nodes in the order of a roll: those without services first, and the holder of a front-end
 // last, so that it moves once.
 func InOrder(s *core.State, nodes []core.NodeName) []core.NodeName {
+	byName := func(a, b core.NodeName) int { return terminal.CompareNames(string(a), string(b)) }
+	return Reorder(s, slices.SortedFunc(slices.Values(nodes), byName))
+}
+
+// Reorder is InOrder for the rest of a roll, after services may have moved. Nodes with equal services keep their order.
+func Reorder(s *core.State, nodes []core.NodeName) []core.NodeName {
 	weight := map[core.NodeName]int{}
-	for name, svc := range s.Services {
-		if svc.Grant != nil {
-			weight[svc.Grant.Node]++
+	for _, spec := range s.Spec.Services {
+		grant := s.Services[spec.Name].Grant
+		if grant == nil {
+			continue
 		}
-		if spec := s.Spec.Service(name); svc.Grant != nil && spec != nil && spec.IsFrontEnd() {
-			weight[svc.Grant.Node] += len(s.Services)
+		weight[grant.Node]++
+		if spec.IsFrontEnd() {
+			weight[grant.Node] += len(s.Services)
 		}
 	}
-	return slices.SortedFunc(slices.Values(nodes), func(a, b core.NodeName) int {
-		if weight[a] != weight[b] {
-			return weight[a] - weight[b]
-		}
-		return terminal.CompareNames(string(a), string(b))
-	})
-}
-
-// Doing returns what happens with the node now.
-func (a Evacuation) Doing() string {
-	text := fmt.Sprintf(map[Step]string{
-		StepCheck: "checking whether %s may leave", StepFlag: "setting noout for the OSDs of %s", StepGuests: "the virtual machines leave %s",
-		StepDrain: "%s is being drained", StepCommand: "the command runs on %s", StepReboot: "%s reboots", StepWait: "waiting until %s is as before",
-		StepUndrain: "%s takes services again", StepOff: "%s switches itself off", StepAsleep: "%s sleeps", StepWake: "%s is being switched on",
-	}[a.Step], a.Node)
-	if a.Waits != "" {
-		text += ": " + a.Waits
-	}
-	return text
-}
-
-// Progress returns how far the roll is, in one line.
-func (r Roll) Progress() string {
-	switch {
-	case r.Ended != "":
-		return r.Ended
-	case r.Halted != "":
-		return fmt.Sprintf("%s at %s: %s", core.RollHalted, r.Node, r.Halted)
-	}
-	return fmt.Sprintf("node %d of %d: %s", len(r.Done)+1, len(r.Done)+1+len(r.Left), r.Doing())
-}
-
-// PlanText writes the steps of a roll that has not begun, with the times of the last one.
-func PlanText(w io.Writer, r Roll, style terminal.Style) error {
-	p := terminal.Printer{Style: style}
-	p.Wrap("", "", "On each node, in this order: "+r.What()+". The times are those of the last roll.", 0)
-	steps := []Step{StepCheck, StepFlag, StepGuests, StepDrain, StepCommand, StepReboot, StepWait, StepUndrain}
-	if len(r.Command) == 0 {
-		steps = slices.DeleteFunc(steps, func(s Step) bool { return s == StepCommand })
-	}
-	t := terminal.Table{{"NODE"}}
-	for _, step := range steps {
-		t[0] = append(t[0], strings.ToUpper(string(step)))
-	}
-	for _, node := range append([]core.NodeName{r.Node}, r.Left...) {
-		row := []string{terminal.Bold.Paint(string(node))}
-		for _, step := range steps {
-			if took, known := r.Took[node][step]; known {
-				row = append(row, terminal.Duration(took))
-			} else {
-				row = append(row, "-")
-			}
-		}
-		t = append(t, row)
-	}
-	p.Table(t)
-	if !r.Reboot {
-		p.Line("\nA node reboots only if it has /run/reboot-required after the command.")
-	}
-	return p.Print(w)
+	return slices.SortedStableFunc(slices.Values(nodes), func(a, b core.NodeName) int { return weight[a] - weight[b] })
 }

@@ -1,8 +1,6 @@
 package planned
 
 import (
-	"fmt"
-
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -13,17 +11,6 @@ var (
 	// PowerOf has the batteries. Missing without [power], unless an orderly stop runs.
 	PowerOf op.Field[*PowerStatus] = "power"
 )
-
-// RollStatus is how far a roll is.
-type RollStatus struct {
-	By   string `json:"by"`
-	Node string `json:"node"` // whose turn it is
-	// "check", "noout", "guests", "drain", "command", "reboot", "wait" or "undrain"
-	Step   string `json:"step"`
-	Done   int    `json:"done"`   // number of nodes
-	Left   int    `json:"left"`   // number of nodes after this one
-	Halted string `json:"halted"` // why it waits for an operator, or empty
-}
 
 // Status is this feature's part of a status.
 var Status = report.Feature{
@@ -46,7 +33,7 @@ func ofUPSes(value func(UPS) float64) func(op.Snapshot, report.Status, report.Ga
 
 func describe(snapshot op.Snapshot, s *report.Status) {
 	if r := CurrentRoll(&snapshot.State); r.Active() {
-		RollOf.Set(&s.Extra, &RollStatus{By: r.By, Node: string(r.Node), Step: string(r.Step), Done: len(r.Done), Left: len(r.Left), Halted: r.Halted})
+		RollOf.Set(&s.Extra, newRollStatus(r))
 	}
 	if p := NewPowerReport(snapshot).Power; snapshot.State.Spec.Power != nil || p.Step != "" {
 		PowerOf.Set(&s.Extra, &p)
@@ -60,14 +47,7 @@ const (
 )
 
 func problems(snapshot op.Snapshot, _ report.Status, list *report.Problems) {
-	switch r := CurrentRoll(&snapshot.State); {
-	case !r.Active():
-	case r.Halted != "":
-		list.Add(report.RankAtRisk, report.NewProblem(KindRoll, "cluster", r.Progress(),
-			"fix the cause. Then: `keepone roll resume`. To end the roll instead: `keepone roll stop`"))
-	default:
-		list.Add(report.RankNotice, report.NewProblem(KindRoll, "cluster", fmt.Sprintf("a roll of %s is at %s", r.By, r.Progress()), ""))
-	}
+	addRollProblem(CurrentRoll(&snapshot.State), list)
 	addUPSFindings(snapshot, list)
 	addPowerProblems(snapshot, list)
 }

@@ -16,6 +16,8 @@ import (
 func init() {
 	add("roll/five-nodes", kind{nodes: 5, spread: true, takes: 3 * time.Minute}, planning(rollOfFive))
 	add("roll/command", kind{takes: time.Minute}, planning(rollWithCommand))
+	add("roll/new-kernel", kind{takes: time.Minute}, planning(rollWithNewKernel))
+	add("roll/unmovable", kind{takes: 2 * time.Minute}, planning(rollWithUnmovableVMs))
 	add("roll/no-return", kind{}, planning(rollWithoutReturn))
 }
 
@@ -211,10 +213,13 @@ func rollWithCommand(p *plant) error {
 			return errors.Join(write(holder, script, text), write(fails, script, "echo No space left on device; exit 100\n"),
 				write(reboots, script, text+"touch /run/reboot-required\n"))
 		},
-		p.prints(holder, "roll --yes -- sh "+script+" $HOME;'", false, "at "+fails.Name+": the command has ended with 100: No space left on device"),
+		p.prints(holder, "roll --yes -- sh "+script+" $HOME;'", false, "at "+fails.Name+": the command has exited with 100: No space left on device"),
 		p.shows(planBound, "status", "keepone roll resume"),
+		p.prints(holder, "roll status", false, "halted at the step command", "sh "+script+` '$HOME;'\'''`),
+		p.shows(planBound, "status -o json", `"command": "sh `+script),
 		func() error { return write(fails, script, text) },
-		p.prints(holder, "roll resume", true, "Done: the roll is complete"), p.boots(want...),
+		p.prints(holder, "roll resume", true, "Done: the roll is complete", "a reboot on 1 of them"), p.boots(want...),
+		p.prints(holder, "roll status", true, reboots.Name+" done yes", fails.Name+" done -"),
 		func() error {
 			return each(p.Nodes(), func(n *lab.Node) error {
 				out, err := sh(p.ctx, n, "cat "+script+".ran")
@@ -240,7 +245,7 @@ func rollWithoutReturn(p *plant) error {
 	want := make([]int, 3)
 	want[p.broken.Index-1] = 1
 	return inTurn(
-		p.prints(holder, "roll --reboot --yes --timeout 10s", false, "at "+p.broken.Name+": the step reboot has not ended within 10 s: it is not back"),
+		p.prints(holder, "roll --reboot --yes --timeout 10s", false, "at "+p.broken.Name+": the step reboot has not finished within 10 s: the node is not back"),
 		p.shows(planBound, "status --all", "keepone roll stop", p.broken.Name), p.boots(want...),
 		p.prints(holder, "roll stop", true, "after 0 of 3 nodes", "stays drained until"),
 		p.prints(holder, "roll --reboot --yes", false, "no roll now: "+p.broken.Name+" is not online"),

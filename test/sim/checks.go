@@ -286,7 +286,6 @@ func (w *World) heard(was, is *core.State) {
 			c.failovers++
 		}
 	}
-	w.watchPlans(was, is)
 	w.cloud.watchTurns(was, is)
 	c.dirty = true
 	c.quiet()

@@ -251,6 +251,9 @@ func (c *cloud) describeDomains(n *node, script string) string {
 
 // askLibvirt returns the VMs that a machine runs.
 func (c *cloud) askLibvirt(ctx context.Context, n *node) (libvirt.Domains, error) {
+	if c == nil {
+		return nil, libvirt.ErrNone
+	}
 	if c.hosts[n.id].libvirtHangs {
 		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, libvirt.Limit) // it fails either way
 		c.hosts[n.id].hungAt = c.w.now

@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // This file lists the known limits of the product: situations in which a check of the simulator fails because of
@@ -16,11 +14,8 @@ import (
 // symptom is the check that a known limit excuses.
 type symptom int
 
-const (
-	staysDark   symptom = iota // the mains are on, and the front-end does not come back
-	killsGuests                // keepone shuts a node down under its VMs
-	costsQuorum                // keepone shuts a node down that the quorum needs
-)
+// staysDark: the mains are on, and the front-end does not come back.
+const staysDark symptom = iota
 
 // knownLimit is one such situation.
 type knownLimit struct {
@@ -29,31 +24,7 @@ type knownLimit struct {
 	applies func(w *World) bool
 }
 
-var knownLimits = []knownLimit{
-	{
-		// A roll keeps its node drained, even if no other node is left for the front-end after an orderly stop.
-		"roll-has-drained-the-last-candidate", staysDark, func(w *World) bool {
-			state := w.raft.newest()
-			roll := planned.CurrentRoll(state)
-			isCandidate := func(n *node) bool { return n.name != roll.Node && !n.witness && n.alive() }
-			return roll.Active() && state.Nodes[roll.Node].Standby && !slices.ContainsFunc(w.nodes, isCandidate)
-		},
-	},
-	{
-		// A roll or a sleep skips the migration of VMs if the front-end does not run.
-		"node-leaves-without-front-end", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftBlind },
-	},
-	{
-		// A roll or a sleep migrates only the VMs that OpenNebula lists as active. After a rollback others may run.
-		"node-leaves-with-unlisted-vms", killsGuests, func(w *World) bool { return w.order() == nil && w.plant.leftUnlisted },
-	},
-	{
-		// A node that shuts down still sends heartbeats, so a new roll takes it for available.
-		"second-roll-while-a-node-leaves", costsQuorum, func(w *World) bool {
-			return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.leaving })
-		},
-	},
-}
+var knownLimits []knownLimit
 
 // excuses reports whether a known limit explains a symptom, and counts that.
 func (w *World) excuses(s symptom) bool {

@@ -150,6 +150,7 @@ var manual = []struct {
 	{"Rolls and batteries, with `plans`", []usage{
 		{"ask-roll", "", "`keepone roll --reboot --timeout 1m`"},
 		{"ask-roll-command", "", "`keepone roll` with a command that takes 4 s"},
+		{"ask-roll-unmovable", "", "`keepone roll --reboot --unmovable stop --timeout 1m`. A VM with the lock `admin` can't migrate"},
 		{"ask-roll-resume", "", "`keepone roll resume`"},
 		{"ask-roll-stop", "", "`keepone roll stop`"},
 		{"ask-power-off", "", "`keepone power off`"},

@@ -72,7 +72,7 @@ func askPowerOn(w *World, _ *node, _ Act) func() {
 func drawPlan(rng *rand.Rand, shape Shape) []Act {
 	first := drawAct(rng, shape, planCommands[rng.IntN(beginPlans)])
 	first.At, first.For = first.At/10, 4*first.For
-	acts := []Act{first}
+	acts := withUnmovableVMs(shape, first)
 	if rng.IntN(2) == 0 { // something does not come back
 		lasting := drawAct(rng, shape, commandOf([]string{"ups-silent", "ups-stuck", "ups-shutdown-flag", "bmc-dead", "pause"}[rng.IntN(5)]))
 		lasting.At, lasting.For = 4*lasting.At, 0

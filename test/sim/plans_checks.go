@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -29,8 +28,6 @@ type planWatch struct {
 	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
 	rescued      bool          // a known limit has struck in this episode, so the operator boots every node
 	upsWait      time.Duration // the longest wait that the UPS has justified since darkSince
-	leftBlind    bool          // the front-end did not run when the VMs of a roll or a sleep were to migrate
-	leftUnlisted bool          // a VM ran at that moment, and the database did not list it as active
 	poweredOn    bool          // an operator has run `keepone power on` after the repair
 	bootedByHand bool          // an operator has booted the first node after a shutdown
 	resumes      int           // of a halted roll
@@ -138,38 +135,12 @@ func (w *World) couldRunOnMains(n *node) bool {
 	return n.alive()
 }
 
-// watchPlans notes whether the front-end ran when a step for the VMs ended.
-func (w *World) watchPlans(was, is *core.State) {
-	if !w.shape.Plans || w.cloud == nil {
-		return
-	}
-	before, after := planned.CurrentPower(was), planned.CurrentPower(is)
-	if migratesGuests(was, before) && !migratesGuests(is, after) {
-		w.plant.leftBlind = !w.reachesFrontEnd(is)
-		w.plant.leftUnlisted = slices.ContainsFunc(w.cloud.vms, func(g *guest) bool {
-			return g.d.State != oned.StateActive && len(g.copiesOf()) > 0
-		})
-	}
-}
-
-// reachesFrontEnd reports whether the front-end runs on a node that the leader hears.
-func (w *World) reachesFrontEnd(state *core.State) bool {
-	g := state.Services[service(0)].Grant
-	return w.serves(0) && g != nil && state.Nodes[g.Node].State == core.NodeOnline
-}
-
 // stepOf returns the step of an orderly stop, or "" if there is none.
 func stepOf(order *planned.Shutdown) planned.Step {
 	if order == nil {
 		return ""
 	}
 	return order.Step
-}
-
-// migratesGuests reports whether a roll or a sleep is moving the VMs away from a node.
-func migratesGuests(s *core.State, p planned.Power) bool {
-	roll := planned.CurrentRoll(s)
-	return (roll.Active() && roll.Step == planned.StepGuests) || slices.ContainsFunc(p.Asleep, func(a planned.Evacuation) bool { return a.Step == planned.StepGuests })
 }
 
 // checkShutdown checks a node that keepone is about to shut down or reboot.
@@ -179,7 +150,7 @@ func (w *World) checkShutdown(n *node) {
 	if order != nil && order.By == "" && isLast && !w.plant.ups.cutsSoon && w.faults.onlyHarmless() {
 		w.checks.breaks("keepone shuts the last node %s down, and the UPS will not make a node boot", n.name)
 	}
-	if order == nil && !w.keepsQuorumWithout(n) && !w.excuses(costsQuorum) {
+	if order == nil && !w.keepsQuorumWithout(n) {
 		w.checks.breaks("keepone shuts %s down, and the nodes that it leaves on are no quorum", n.name)
 	}
 	if order == nil && w.runsUpgrade(n) {
@@ -193,13 +164,10 @@ func (w *World) checkShutdown(n *node) {
 		return
 	}
 	for _, g := range w.cloud.vms {
-		if !g.runsOn(n) || g.byHand != noHandwork {
-			continue
-		}
-		if !w.excuses(killsGuests) {
+		if g.runsOn(n) {
 			w.checks.breaks("keepone shuts %s down, and %s", n.name, w.cloud.standing(g))
+			return
 		}
-		return
 	}
 }
 

@@ -33,10 +33,11 @@ func TestResumedRollDrainsItsNodeAgain(t *testing.T) {
 	p := play(t, `plans
 prefer one n2
 at 20s ask-roll-command
-at 20500ms ask-undrain n1
 at 200s ask-roll-resume
-run 5m`)
-	if _, halted := p.first(0, "roll", "it is not drained any more"); !halted {
+run 5m`, when(func(w *World) bool { return w.raft.newest().Nodes["n1"].Standby }, func(w *World) {
+		w.strike(Act{Command: "ask-undrain", Where: "n1"})
+	}))
+	if _, halted := p.first(0, "roll", "n1 is not drained any more"); !halted {
 		t.Error("the roll does not say why it has halted")
 	}
 	if _, complete := p.first(0, "roll", "is complete"); !complete {

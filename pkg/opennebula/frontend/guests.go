@@ -57,6 +57,7 @@ type guestOrder struct {
 	Service core.ServiceName
 	Node    core.NodeName
 	For     time.Duration
+	Except  []int `json:",omitempty"` // VMs that stay
 }
 
 // guestCount is the number of VMs that OpenNebula runs on a node.
@@ -129,12 +130,15 @@ func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebu
 	}
 	var all opennebula.GuestsMoved
 	for service := range frontEnds {
-		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For}, send)
+		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Except}, send)
 		if err != nil {
 			return all, err
 		}
 		all.Moved += moved.Moved
-		all.Left = append(all.Left, moved.Left...)
+		for _, left := range moved.Left {
+			left.Service = service
+			all.Left = append(all.Left, left)
+		}
 	}
 	return all, nil
 }
@@ -195,6 +199,7 @@ type evacuation struct {
 	client  *oned.Client
 	service core.ServiceName
 	node    core.NodeName
+	except  []int // VMs that stay
 	host    oned.Host
 	*evacuationRecord
 }
@@ -210,7 +215,7 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	}
 	key := evacuationKey{order.Service, order.Node}
 	s.undrains.cancel(key)
-	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
+	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, except: order.Except}
 	guests, err := e.look(ctx)
 	switch {
 	case err != nil:
@@ -261,7 +266,7 @@ func (e *evacuation) look(ctx context.Context) ([]guest, error) {
 	}
 	var guests []guest
 	for _, vm := range vms {
-		if vm.State != oned.StateActive {
+		if vm.State != oned.StateActive || slices.Contains(e.except, vm.ID) {
 			continue
 		}
 		state := oned.StateName(vm.State, vm.LCM)

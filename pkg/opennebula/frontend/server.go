@@ -63,6 +63,8 @@ type Guests struct {
 	// HostKey and HeartbeatPort are for the guards of hosts.
 	HostKey       func(core.NodeName) ([]byte, error)
 	HeartbeatPort uint16
+	// ListForeign returns the domains of this node that OpenNebula has not created. Nil: there are none.
+	ListForeign func(context.Context) ([]string, error)
 }
 
 // Register adds this feature to a daemon.
@@ -81,6 +83,7 @@ func Register(d *feature.Daemon) {
 			return d.Keys.HostKeyOf(host, state.HostKeyGeneration(host))
 		},
 	}
+	s.ListForeign = listForeignHere
 	s.Handle()
 	sockets := &hostSockets{
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
@@ -128,6 +131,7 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workDomains, s.domainsHere)
 	requests.HandleWork(s.Server, workForecast, s.forecastHere)
 	requests.HandleWork(s.Server, workHostView, s.hostViewHere)
+	s.handleMigration()
 	s.Remarks = append(s.Remarks, s.remark)
 }
 

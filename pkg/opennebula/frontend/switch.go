@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// This file and switch_start.go switch VMs by OpenNebula's drivers, for a leader in a cluster of level 15.
+// This file and switch_start.go switch VMs by OpenNebula's drivers, for a roll, and for a leader in a cluster of level 15.
 
 const workSwitchGuests = "opennebula-switch-guests"
 

@@ -9,7 +9,7 @@ import (
 )
 
 // ShutdownTable has a row for each node that has announced an orderly shutdown. The time of the row is that of the last
-// announcement. It only changes texts: a BMC can't tell a shutdown from a loss of power.
+// announcement. It changes texts, because a BMC can't tell a shutdown from a loss of power. A roll also waits for such a node.
 var ShutdownTable = table.Table[struct{}]{Name: "shutdowns"}
 
 const (

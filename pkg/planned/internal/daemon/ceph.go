@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
 // CephHealth returns Ceph's health, with the OSDs on some nodes.
@@ -38,25 +41,46 @@ func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {
 	return err
 }
 
-// WhyNeeded returns why Raft or Ceph can't do without some nodes, or "".
+// WhyNeeded returns why Raft or Ceph can't do without some nodes, or "". Nodes that are shutting down count as away too.
 func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.View, nodes []core.NodeName) string {
-	live, costs := 0, &worker.Costs{}
+	away := slices.Concat(nodes, ShuttingDown(state, d.Cluster.Now()))
+	live := 0
 	for _, voter := range view.Voters {
-		if view.CanVote(voter) && !slices.Contains(nodes, voter) {
+		if view.CanVote(voter) && !slices.Contains(away, voter) {
 			live++
-		}
-	}
-	for _, node := range state.Spec.Nodes {
-		if slices.Contains(nodes, node.Name) {
-			costs.At, costs.Names = append(costs.At, node.Links...), append(costs.Names, cmp.Or(node.HostName, string(node.Name)))
 		}
 	}
 	if live <= len(view.Voters)/2 {
 		return "the other nodes would have no quorum"
+	}
+	costs := &worker.Costs{}
+	for _, node := range state.Spec.Nodes {
+		if slices.Contains(away, node.Name) {
+			costs.At = append(costs.At, node.Links...)
+			costs.Names = append(costs.Names, cmp.Or(node.HostName, string(node.Name)))
+		}
 	}
 	answer, err := d.AskCeph(ctx, worker.Request{Costs: costs})
 	if err != nil || answer.Cost == nil {
 		return "ask Ceph: " + cmp.Or(err, errEmpty).Error()
 	}
 	return answer.Cost.Reason
+}
+
+// shutdownTimeout is how long a node counts as shutting down after a roll has told it to reboot. A node that is still in
+// the same boot after that time has not obeyed.
+const shutdownTimeout = 15 * time.Minute
+
+// ShuttingDown returns the nodes whose present boot is about to end, or has ended. Such a node may still send heartbeats.
+func ShuttingDown(state *core.State, now core.Time) []core.NodeName {
+	roll := planned.CurrentRoll(state) // also one that was stopped
+	var nodes []core.NodeName
+	for _, name := range state.NodeNames() {
+		// The node's own announcement comes only when systemd stops keepone-shutdown.service.
+		wasTold := roll.Step == planned.StepReboot && roll.IsBusy(name, state.Nodes[name].BootID) && now.Sub(roll.Since) < shutdownTimeout
+		if wasTold || report.WasShutDown(state, name, now) {
+			nodes = append(nodes, name)
+		}
+	}
+	return nodes
 }

@@ -4,9 +4,7 @@ package evacuation
 
 import (
 	"context"
-	"slices"
-	"strings"
-	"time"
+	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -16,65 +14,55 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// guestsRound is how long one look follows the migration of the virtual machines.
-const guestsRound = 10 * time.Second
-
 // Prepare notes what has to be undone later. That is committed before anything is changed.
 func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation) string {
 	health, err := d.CephHealth(ctx, state, a.Node)
-	a.NoOut, a.Drain = health.Unflagged, !state.Nodes[a.Node].Standby
-	return daemon.Reason(err)
+	if err != nil {
+		return daemon.Reason(err)
+	}
+	a.NoOut = health.Unflagged
+	a.Drain = !state.Nodes[a.Node].Standby
+	return ""
 }
 
-// Leave takes one of the steps noout, guests and drain.
+// Leave takes one of the steps noout, guests and drain. After the last one the node runs no service and no VM.
 func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.Evacuation, by string) string {
 	switch a.Step {
 	case planned.StepFlag:
 		return daemon.Reason(d.SetNoOut(ctx, a.NoOut, true))
 	case planned.StepGuests:
 		return MoveGuests(ctx, d, state, a.Node)
+	case planned.StepDrain:
+		if waits := DrainServices(ctx, d, state, a.Node, by); waits != "" {
+			return waits
+		}
+		// A VM may have started on the node since the step before, for example after an orderly stop.
+		return MoveGuests(ctx, d, state, a.Node)
 	}
-	if !state.Nodes[a.Node].Standby {
-		if err := d.Request(ctx, by, op.Request{Kind: core.RequestDrain, Node: a.Node}); err != nil {
+	return fmt.Sprintf("this version of keepone does not know the step %q", a.Step)
+}
+
+// NextStep has the step that follows each step of Leave but the last.
+var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuests, planned.StepGuests: planned.StepDrain}
+
+// DrainServices drains a node, and waits until its services run on other nodes.
+func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) string {
+	if !state.Nodes[node].Standby {
+		if err := d.Request(ctx, by, op.Request{Kind: core.RequestDrain, Node: node}); err != nil {
 			return daemon.Reason(err)
 		}
 		now := d.Cluster.State()
 		state = &now
 	}
-	if held := requests.HeldBy(*state, a.Node); len(held) > 0 {
+	if held := requests.HeldBy(*state, node); len(held) > 0 {
 		return requests.WhereIs(*state, held[0])
 	}
 	return daemon.NotRunning(state)
 }
 
-// NextStep has the step that follows each step of leave but the last.
-var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuests, planned.StepGuests: planned.StepDrain}
-
-// MoveGuests migrates the VMs away from a node.
-func MoveGuests(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) string {
-	if len(daemon.FrontEnds(state)) == 0 {
-		return ""
-	}
-	moved, err := daemon.Call[opennebula.GuestsMoved](ctx, d, opennebula.MethodGuests, opennebula.Guests{Node: node, For: guestsRound})
-	if err != nil || len(moved.Left) == 0 {
-		return daemon.Reason(err)
-	}
-	return core.Truncate(guestsLeftText(moved.Left), daemon.MaxReason)
-}
-
-// guestsLeftText names one of the VMs that have not left their node: the first one that is stuck, with its reason.
-func guestsLeftText(left []opennebula.GuestLeft) string {
-	example := left[0].Name
-	stuck := slices.IndexFunc(left, func(g opennebula.GuestLeft) bool { return g.Reason != "" })
-	if stuck >= 0 {
-		example = left[stuck].Name + ": " + strings.TrimSuffix(left[stuck].Reason, ".")
-	}
-	return daemon.LeftText(len(left), example)
-}
-
-// Undo undoes the steps of leave. The undrain also enables the host in OpenNebula.
+// Undo undoes the steps of Leave. The undrain also enables the host in OpenNebula.
 func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation, by string) string {
-	if _, member := state.Nodes[a.Node]; a.Drain && member {
+	if _, isMember := state.Nodes[a.Node]; a.Drain && isMember {
 		if err := d.Request(ctx, by, op.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
 			return daemon.Reason(err)
 		}
@@ -90,8 +78,17 @@ func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.E
 // ReturnHost returns what OpenNebula waits for until it uses an undrained node again, or "". The VMs of the next node may
 // need that host.
 func ReturnHost(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) string {
-	if len(daemon.FrontEnds(state)) == 0 {
+	frontEnds := daemon.FrontEnds(state)
+	if len(frontEnds) == 0 {
 		return ""
+	}
+	// The request leaves out a front-end that is failing over, and its host would stay disabled.
+	for _, name := range frontEnds {
+		service := state.Services[name]
+		isRunning := service.Grant != nil && service.Grant.Phase == core.PhaseRunning
+		if !isRunning && service.Epoch > 0 {
+			return requests.WhereIs(*state, name)
+		}
 	}
 	_, err := daemon.Call[struct{}](ctx, d, opennebula.MethodReturnHost, node)
 	return daemon.Reason(err)
@@ -99,5 +96,7 @@ func ReturnHost(ctx context.Context, d *daemon.Daemon, state *core.State, node c
 
 // Advance begins another step.
 func Advance(a *planned.Evacuation, step planned.Step, now core.Time) {
-	a.Step, a.Since, a.Waits = step, now, ""
+	a.Step = step
+	a.Since = now
+	a.Waits = ""
 }

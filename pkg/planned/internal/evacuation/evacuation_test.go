@@ -1,9 +1,13 @@
 package evacuation
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
 )
 
 func TestRollNamesTheStuckVM(t *testing.T) {
@@ -13,8 +17,120 @@ func TestRollNamesTheStuckVM(t *testing.T) {
 		"2 are left, such as web": {waits, waits},
 		"2 are left, such as db: No host has enough memory": {waits, stuck},
 	} {
-		if got := guestsLeftText(left); got != want {
+		if got := GuestsLeftText(left); got != want {
 			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
+
+func TestLeave(t *testing.T) {
+	vm := func(vms ...rolltest.VM) func(*rolltest.Cluster) {
+		return func(c *rolltest.Cluster) {
+			for _, one := range vms {
+				one.Node = "b"
+				c.VMs = append(c.VMs, &one)
+			}
+		}
+	}
+	fails := func(call string) func(*rolltest.Cluster) { return func(c *rolltest.Cluster) { c.Fails[call] = true } }
+	for _, test := range []struct {
+		step       planned.Step
+		prepare    func(*rolltest.Cluster)
+		log, waits string
+	}{
+		{planned.StepFlag, vm(), "noout b", ""},
+		{planned.StepFlag, fails("noout"), "", "noout fails"},
+		{planned.StepGuests, vm(rolltest.VM{}), "migrate vm0", ""},
+		{planned.StepGuests, vm(rolltest.VM{Slow: true}), "", "1 is left, vm0"},
+		{planned.StepGuests, vm(rolltest.VM{Slow: true, Phantom: true}), "", "1 is left, vm0"},
+		{planned.StepGuests, vm(rolltest.VM{Unlisted: true}), "", "b still runs the VM one-0: OpenNebula does not list it"},
+		{planned.StepGuests, vm(rolltest.VM{Unlisted: true}, rolltest.VM{Unlisted: true}), "", "b still runs 2 VMs, such as one-0"},
+		{planned.StepGuests, func(c *rolltest.Cluster) { c.Foreign["b"] = []string{"dns"} }, "", "b still runs the VM dns: OpenNebula does not manage it"},
+		{planned.StepGuests, fails(opennebula.MethodGuests), "", "opennebula-guests fails"},
+		{planned.StepGuests, fails(opennebula.MethodDomains), "", "b may run VMs"},
+		{planned.StepGuests, (*rolltest.Cluster).StopFrontEnd, "", ""},
+		{planned.StepGuests, func(c *rolltest.Cluster) { vm(rolltest.VM{})(c); c.StopFrontEnd() }, "", "b still runs the VM one-0: the front-end is stopped"},
+		{
+			planned.StepGuests, func(c *rolltest.Cluster) {
+				vm(rolltest.VM{})(c)
+				c.StopFrontEnd()
+				c.Has.Spec.Services[0].Probes = nil
+			}, "", "b still runs the VM one-0: no service has an opennebula probe",
+		},
+		{planned.StepDrain, vm(rolltest.VM{}), "drain b, migrate vm0", ""},
+		{planned.StepDrain, vm(rolltest.VM{Unlisted: true}), "drain b", "b still runs the VM one-0"},
+		{planned.StepDrain, fails("drain"), "", "drain fails"},
+		{planned.StepDrain, func(c *rolltest.Cluster) { c.SetStandby("b", true) }, "", "one on b"},
+		{planned.StepDrain, func(c *rolltest.Cluster) { c.Grant("a", core.PhaseStarting) }, "drain b", "one on a"},
+		{"firmware", vm(), "", "this version of keepone does not know the step"},
+	} {
+		c := rolltest.New(t)
+		test.prepare(c)
+		state := c.State()
+		waits := Leave(t.Context(), c.Daemon("a"), &state, planned.Evacuation{Node: "b", Step: test.step, NoOut: []string{"b"}}, "a test")
+		if c.Logged() != test.log || !strings.HasPrefix(waits, test.waits) || (waits == "") != (test.waits == "") {
+			t.Errorf("%s has done %q, and waits for %q. Want %q and %q", test.step, c.Logged(), waits, test.log, test.waits)
+		}
+	}
+}
+
+func TestUndoRevertsWhatPrepareHasNoted(t *testing.T) {
+	for name, test := range map[string]struct {
+		before, after func(*rolltest.Cluster)
+		log, waits    string
+	}{
+		"both":       {log: "undrain b, unset b"},
+		"drained":    {before: func(c *rolltest.Cluster) { c.SetStandby("b", true) }, log: "unset b"},
+		"flagged":    {before: func(c *rolltest.Cluster) { c.NoOut = []string{"b"} }, log: "undrain b"},
+		"removed":    {after: func(c *rolltest.Cluster) { delete(c.Has.Nodes, "b") }, log: "unset b"},
+		"no undrain": {after: func(c *rolltest.Cluster) { c.SetStandby("b", true); c.Fails["undrain"] = true }, waits: "undrain fails"},
+		"no Ceph":    {after: func(c *rolltest.Cluster) { c.Fails["noout"] = true }, log: "undrain b", waits: "noout fails"},
+	} {
+		c := rolltest.New(t)
+		d, a := c.Daemon("a"), planned.Evacuation{Node: "b"}
+		if test.before != nil {
+			test.before(c)
+		}
+		if waits := Prepare(t.Context(), d, &c.Has, &a); waits != "" {
+			t.Fatal(waits)
+		}
+		if test.after != nil {
+			test.after(c)
+		}
+		for range 2 { // nothing is undone twice
+			if waits := Undo(t.Context(), d, &c.Has, &a, "a test"); c.Logged() != test.log || waits != test.waits {
+				t.Errorf("%s: it has done %q, and waits for %q", name, c.Logged(), waits)
+			}
+		}
+	}
+	c := rolltest.New(t)
+	c.Fails["health"] = true
+	if Prepare(t.Context(), c.Daemon("a"), &c.Has, &planned.Evacuation{Node: "b"}) == "" {
+		t.Error("it is prepared without knowing its OSDs")
+	}
+}
+
+func TestReturnHostWaitsForTheFrontEnd(t *testing.T) {
+	for _, test := range []struct {
+		prepare func(*rolltest.Cluster)
+		waits   string
+	}{
+		{func(*rolltest.Cluster) {}, ""},
+		{(*rolltest.Cluster).StopFrontEnd, ""},
+		{func(c *rolltest.Cluster) { c.Grant("", "") }, "one runs on no node"},
+		{func(c *rolltest.Cluster) { c.Grant("a", core.PhaseStarting) }, "one on a: starting"},
+		{func(c *rolltest.Cluster) { c.Fails[opennebula.MethodReturnHost] = true }, "opennebula-return-host fails"},
+		{ // it has never run, so it has disabled no host
+			func(c *rolltest.Cluster) {
+				c.Grant("a", core.PhaseStarting)
+				c.ChangeFrontEnd(func(s *core.Service) { s.Epoch = 0 })
+			}, "",
+		},
+	} {
+		c := rolltest.New(t)
+		test.prepare(c)
+		if waits := ReturnHost(t.Context(), c.Daemon("a"), &c.Has, "b"); waits != test.waits {
+			t.Errorf("%q, want %q", waits, test.waits)
 		}
 	}
 }

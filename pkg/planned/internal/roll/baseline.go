@@ -2,7 +2,7 @@ package roll
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"maps"
 	"regexp"
 	"slices"
@@ -14,23 +14,31 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// sight is the cluster as the leader and Ceph see it now.
-type sight struct {
+// observation is the cluster as the leader and Ceph see it now.
+type observation struct {
+	state  core.State
+	now    core.Time
 	status report.Status
 	view   core.View
 	ceph   ceph.Health
 }
 
-// see returns why nothing can be judged now, or "".
-func (s *Controller) see(ctx context.Context, state *core.State) (sight, string) {
-	facts := s.Facts(ctx)
+var errUnsettled = errors.New("no leader has heard from every node yet")
+
+// observe returns an error if the cluster can't be judged now.
+func (c *Controller) observe(ctx context.Context) (observation, error) {
+	facts := c.Facts(ctx)
 	if !facts.Quorum || !facts.View.Settled {
-		return sight{}, "no leader has heard from every node yet"
+		return observation{}, errUnsettled
 	}
-	health, err := s.CephHealth(ctx, state)
-	return sight{report.NewStatus(op.Snapshot{State: *state, Facts: facts}, s.Views), facts.View, health}, daemon.Reason(err)
+	o := observation{state: c.Cluster.State(), now: c.Cluster.Now(), view: facts.View}
+	o.status = report.NewStatus(op.Snapshot{State: o.state, Facts: facts}, c.Views)
+	var err error
+	o.ceph, err = c.CephHealth(ctx, &o.state)
+	return o, err
 }
 
 // unrelated are kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
@@ -40,10 +48,11 @@ var unrelated = []string{
 }
 
 // problems returns the problems that matter, by a name that stays the same while they last.
-func (v sight) problems() map[string]report.Problem {
+func (o observation) problems() map[string]report.Problem {
 	all := map[string]report.Problem{}
-	for _, p := range slices.Backward(v.status.Problems) {
-		if p.Severity != core.SeverityInfo && !slices.Contains(unrelated, p.Kind) && !strings.HasPrefix(p.Kind, "notify") && !strings.HasPrefix(p.Kind, "ups-") {
+	for _, p := range slices.Backward(o.status.Problems) {
+		isUnrelated := slices.Contains(unrelated, p.Kind) || strings.HasPrefix(p.Kind, "notify") || strings.HasPrefix(p.Kind, "ups-")
+		if p.Severity != core.SeverityInfo && !isUnrelated {
 			all[p.About+" "+p.Kind] = p
 		}
 	}
@@ -51,67 +60,107 @@ func (v sight) problems() map[string]report.Problem {
 }
 
 func count[T any](list []T, works func(T) bool) int {
-	return len(slices.DeleteFunc(slices.Clone(list), func(one T) bool { return !works(one) }))
+	n := 0
+	for _, one := range list {
+		if works(one) {
+			n++
+		}
+	}
+	return n
 }
 
 func healthOf(n report.Node) planned.Health {
 	return planned.Health{
-		Links: count(n.Links, func(l report.Link) bool { return l.Up }), Storage: count(n.Storage, func(s report.Storage) bool { return s.Ready }),
-		Uplinks: count(n.Uplinks, func(u report.Uplink) bool { return u.Connected }),
-		BMC:     int(report.Number(n.BMC == "ready")), Watchdog: int(report.Number(n.Watchdog > 0)),
+		Links:    count(n.Links, func(l report.Link) bool { return l.Up }),
+		Storage:  count(n.Storage, func(s report.Storage) bool { return s.Ready }),
+		Uplinks:  count(n.Uplinks, func(u report.Uplink) bool { return u.Connected }),
+		BMC:      int(report.Number(n.BMC == "ready")),
+		Watchdog: int(report.Number(n.Watchdog > 0)),
 	}
 }
 
-func (v sight) baseline() planned.Baseline {
-	b := planned.Baseline{Nodes: map[core.NodeName]planned.Health{}, Candidates: map[string]int{}, Manager: v.ceph.Manager, Problems: slices.Sorted(maps.Keys(v.problems()))}
-	for _, n := range v.status.Nodes {
+func (o observation) baseline() planned.Baseline {
+	b := planned.Baseline{
+		Problems:   slices.Sorted(maps.Keys(o.problems())),
+		Nodes:      map[core.NodeName]planned.Health{},
+		Candidates: map[string]int{},
+		Manager:    o.ceph.Manager,
+	}
+	for _, n := range o.status.Nodes {
 		b.Nodes[core.NodeName(n.Name)] = healthOf(n)
 	}
-	for _, svc := range v.status.Services {
-		if svc.State == report.StateRunning {
-			b.Candidates[svc.Name] = len(svc.Next)
+	for _, service := range o.status.Services {
+		if service.State == report.StateRunning {
+			b.Candidates[service.Name] = len(service.Next)
 		}
 	}
 	return b
 }
 
-// worse returns the first thing that is worse than before, or "". While a node is drained there are fewer
-// candidates.
-func (v sight) worse(before planned.Baseline, drained bool) string {
-	for _, n := range v.status.Nodes {
-		if n.State != string(core.NodeOnline) || !v.view.CanVote(core.NodeName(n.Name)) {
-			return n.Name + " is not online"
-		}
+// nodePhase says whether the roll has drained its node. Services have fewer candidates then.
+type nodePhase int
+
+const (
+	whileInUse nodePhase = iota
+	whileDrained
+)
+
+// compare waits for the first thing that is worse than before.
+func (o observation) compare(before planned.Baseline, phase nodePhase) step.Result {
+	if result := allPresent(&o.state, o.now); !result.IsDone() {
+		return result
 	}
-	if why := v.ceph.Unwell(); why != "" {
-		return why
+	if result := o.allReport(); !result.IsDone() {
+		return result
 	}
-	if before.Manager && !v.ceph.Manager {
-		return "Ceph has no manager"
+	if unwell := o.ceph.Unwell(); unwell != "" {
+		return step.Unless(unwell)
 	}
-	problems := v.problems()
+	if before.Manager && !o.ceph.Manager {
+		return step.Wait("Ceph has no manager")
+	}
+	problems := o.problems()
 	for _, key := range slices.Sorted(maps.Keys(problems)) {
-		if p := problems[key]; !slices.Contains(before.Problems, key) {
-			return core.Truncate(p.About+": "+ages.ReplaceAllString(p.Text, ""), daemon.MaxReason)
+		if !slices.Contains(before.Problems, key) {
+			text := problems[key].About + ": " + ages.ReplaceAllString(problems[key].Text, "")
+			return step.Unless(core.Truncate(text, daemon.MaxReason))
 		}
 	}
-	for _, n := range v.status.Nodes {
-		if what := fewer(before.Nodes[core.NodeName(n.Name)], healthOf(n)); what != "" {
-			return fmt.Sprintf("%s of %s does not work as before", what, n.Name)
+	for _, n := range o.status.Nodes {
+		if part := brokenPart(before.Nodes[core.NodeName(n.Name)], healthOf(n)); part != "" {
+			return step.Wait("%s of %s does not work as before", part, n.Name)
 		}
 	}
-	for _, svc := range v.status.Services {
-		if had := before.Candidates[svc.Name]; !drained && svc.State == report.StateRunning && len(svc.Next) < had {
-			return fmt.Sprintf("%d nodes could take %s, and before it were %d", len(svc.Next), svc.Name, had)
+	if phase == whileDrained {
+		return step.Done()
+	}
+	for _, service := range o.status.Services {
+		had := before.Candidates[service.Name]
+		if service.State == report.StateRunning && len(service.Next) < had {
+			return step.Wait("only %d nodes could take %s, instead of %d", len(service.Next), service.Name, had)
 		}
 	}
-	return ""
+	return step.Done()
 }
 
-// ages matches ages in a text. With them each look would commit another one.
+// allReport checks that the leader has recent heartbeats and reports of every node. State learns of a loss later.
+func (o observation) allReport() step.Result {
+	for _, name := range o.state.NodeNames() {
+		if o.view.Nodes[name].Live != core.LiveOnline {
+			return step.Wait("the leader has no recent heartbeat from %s", name)
+		}
+		if !o.view.CanVote(name) {
+			return step.Wait("%s sends heartbeats, but the leader has no recent report from its keeponed. Check `systemctl status keeponed` and the load there", name)
+		}
+	}
+	return step.Done()
+}
+
+// ages matches ages in a text. With them each poll would commit a new reason.
 var ages = regexp.MustCompile(` for [0-9.]+ (s|min|h|d)\b`)
 
-func fewer(was, is planned.Health) string {
+// brokenPart names a part of a node that worked before and does not work now, or returns "".
+func brokenPart(was, is planned.Health) string {
 	switch {
 	case is.Links < was.Links:
 		return "a link"

@@ -2,8 +2,8 @@ package roll
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,53 +21,77 @@ import (
 
 // Runner runs the command of a roll on this machine.
 type Runner struct {
-	runs       string // folder that a boot empties
-	data       string
+	runs       string // directory that a boot empties
+	log        string
 	rebootMark string
+	bootDir    string
+	bootTime   func() (time.Time, error)
 	systemd    bool
 }
 
 // NewRunner returns a Runner that keeps its files in the daemon's directories.
 func NewRunner(runDir, dataDir string) Runner {
-	return Runner{runs: filepath.Join(runDir, "roll"), data: dataDir, rebootMark: "/run/reboot-required", systemd: systemd.Running()}
+	return Runner{
+		runs:       filepath.Join(runDir, "roll"),
+		log:        filepath.Join(dataDir, "roll.log"),
+		rebootMark: "/run/reboot-required",
+		bootDir:    "/boot",
+		bootTime:   bootTime,
+		systemd:    systemd.Running(),
+	}
 }
 
-// runner runs a command at most once, and writes its exit code. Its arguments are the file of that code, the
-// log, the time limit, and the command.
-const runner = `code=$1 log=$2 limit=$3; shift 3
+// wrapper runs a command at most once, and writes its exit code. Its arguments are the file for that code, the log, the
+// timeout, and the command.
+//
+// DEBIAN_FRONTEND answers only the questions of debconf and ucf. DPKG_FORCE replaces dpkg's defaults, so it repeats them.
+// It has no confdef, which would override a --force-confnew of the command.
+const wrapper = `code=$1 log=$2 limit=$3; shift 3
 mkdir "$code.begun" || exit 0
-DEBIAN_FRONTEND=noninteractive timeout -k 30 "$limit" "$@" >"$log" 2>&1 </dev/null
+export DEBIAN_FRONTEND=noninteractive DPKG_FORCE=security-mac,downgrade,confold NEEDRESTART_MODE=l
+timeout -k 30 "$limit" "$@" >"$log" 2>&1 </dev/null
 echo $? >"$code.new"; mv "$code.new" "$code"`
 
-// Run implements Machine. With systemd the command is a unit of its own: it may upgrade keepone, and must not
-// have the daemon's share of the processors.
-func (m Runner) Run(ctx context.Context, name string, command []string, limit time.Duration) *planned.Result {
-	code, log := filepath.Join(m.runs, name), filepath.Join(m.data, "roll.log")
-	if text, err := os.ReadFile(code); err == nil {
-		return m.result(strings.TrimSpace(string(text)), log, limit)
+// Run implements Machine.
+func (m Runner) Run(ctx context.Context, name string, command []string, timeout time.Duration) *planned.Result {
+	codeFile := filepath.Join(m.runs, name)
+	if code, err := os.ReadFile(codeFile); err == nil {
+		return m.result(strings.TrimSpace(string(code)), timeout)
 	}
-	if _, err := os.Stat(code + ".begun"); err == nil {
+	if _, err := os.Stat(codeFile + ".begun"); err == nil {
 		return nil
 	}
-	script := code + ".sh" // systemd would replace the $ in arguments
-	text := "set -- " + quoteAll(append([]string{code, log, strconv.Itoa(max(1, int(limit.Seconds())))}, command...)) + "\n" + runner + "\n"
-	err := errors.Join(os.MkdirAll(m.runs, 0o700), atomicfile.Write(script, []byte(text), 0o600))
-	switch {
-	case err != nil:
-	case m.systemd:
-		limited, cancel := context.WithTimeout(ctx, daemon.CallTimeout)
-		defer cancel()
-		_, err = drive.Run(limited, "systemd-run", "--collect", "--quiet", "--description=Command of keepone roll", "--property=KillMode=process", "/bin/sh", script)
-	default:
-		cmd := exec.Command("/bin/sh", script) //nolint:noctx // it outlives this daemon
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-		if err = cmd.Start(); err == nil {
-			go func() { _ = cmd.Wait() }() // returns when the command ends
-		}
-	}
+	err := m.start(ctx, codeFile, command, timeout)
 	if err != nil && ctx.Err() == nil {
 		return &planned.Result{Failure: "the command was not started: " + daemon.Reason(err)}
 	}
+	return nil
+}
+
+// start starts the wrapper. With systemd it is a unit of its own, because the command may upgrade keepone, and must not have
+// the daemon's share of the processors.
+func (m Runner) start(ctx context.Context, codeFile string, command []string, timeout time.Duration) error {
+	if err := os.MkdirAll(m.runs, 0o700); err != nil {
+		return fmt.Errorf("create its directory: %w", err)
+	}
+	seconds := strconv.Itoa(max(1, int(timeout.Seconds())))
+	arguments := append([]string{codeFile, m.log, seconds}, command...)
+	script := codeFile + ".sh" // systemd would replace the $ in arguments
+	if err := atomicfile.Write(script, []byte("set -- "+quoteAll(arguments)+"\n"+wrapper+"\n"), 0o600); err != nil {
+		return err
+	}
+	if m.systemd {
+		ctx, cancel := context.WithTimeout(ctx, daemon.CallTimeout)
+		defer cancel()
+		_, err := drive.Run(ctx, "systemd-run", "--collect", "--quiet", "--description=Command of keepone roll", "--property=KillMode=process", "/bin/sh", script)
+		return err
+	}
+	cmd := exec.Command("/bin/sh", script) //nolint:noctx // it outlives this daemon
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("start the shell: %w", err)
+	}
+	go func() { _ = cmd.Wait() }() // returns when the command exits
 	return nil
 }
 
@@ -79,18 +103,22 @@ func quoteAll(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-func (m Runner) result(code, log string, limit time.Duration) *planned.Result {
+func (m Runner) result(code string, timeout time.Duration) *planned.Result {
 	const timedOut = "124"
-	_, err := os.Stat(m.rebootMark)
-	r := &planned.Result{RebootRequired: err == nil}
-	switch code {
-	case "0":
-	case timedOut:
-		r.Failure = fmt.Sprintf("the command has not ended within %s. %s there has its output", limit, log)
-	default:
-		r.Failure = fmt.Sprintf("the command has ended with %.10s%s. %s there has its output", code, lastLine(log), log)
+	if code == timedOut {
+		return &planned.Result{Failure: fmt.Sprintf("the command has not exited within %s. Its output is in %s there", timeout, m.log)}
 	}
-	return r
+	if code != "0" {
+		return &planned.Result{Failure: fmt.Sprintf("the command has exited with %.10s%s. Its output is in %s there", code, lastLine(m.log), m.log)}
+	}
+	if _, err := os.Stat(m.rebootMark); err == nil {
+		return &planned.Result{RebootRequired: true}
+	}
+	booted, err := m.bootTime()
+	if err != nil {
+		return &planned.Result{Failure: "it is not known whether the node has a new kernel: " + daemon.Reason(err)}
+	}
+	return &planned.Result{RebootRequired: hasNewKernel(m.bootDir, booted)}
 }
 
 // lastLine returns the last line of a file after a colon, or "".
@@ -101,12 +129,9 @@ func lastLine(path string) string {
 		return ""
 	}
 	defer func() { _ = f.Close() }()
-	end, tail := int64(0), make([]byte, most)
-	if info, err := f.Stat(); err == nil {
-		end = info.Size()
-	}
-	n, _ := f.ReadAt(tail, max(0, end-most))
-	text := strings.TrimSpace(strings.ToValidUTF8(string(tail[:n]), "?"))
+	_, _ = f.Seek(-most, io.SeekEnd) // it fails for a shorter file, which is then read from its start
+	tail, _ := io.ReadAll(io.LimitReader(f, most))
+	text := strings.TrimSpace(strings.ToValidUTF8(string(tail), "?"))
 	if text == "" {
 		return ""
 	}

@@ -1,6 +1,8 @@
 package roll
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,30 +12,92 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
-func TestACommandRunsOnce(t *testing.T) {
+// testRunner returns a Runner in a directory of its own, on a machine that has booted an hour ago.
+func testRunner(t *testing.T) Runner {
 	dir := t.TempDir()
-	m := Runner{runs: filepath.Join(dir, "runs"), data: dir, rebootMark: filepath.Join(dir, "reboot")}
-	run := func(name string, limit time.Duration, command ...string) (r *planned.Result) {
-		for end := time.Now().Add(time.Minute); r == nil && time.Now().Before(end); time.Sleep(time.Millisecond) {
-			r = m.Run(t.Context(), name, command, limit)
+	m := NewRunner(dir, dir)
+	m.rebootMark, m.bootDir, m.systemd = filepath.Join(dir, "reboot"), dir, false
+	m.bootTime = func() (time.Time, error) { return time.Now().Add(-time.Hour), nil }
+	return m
+}
+
+func runToEnd(t *testing.T, m Runner, name string, timeout time.Duration, command ...string) planned.Result {
+	t.Helper()
+	for end := time.Now().Add(timeout + time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
+		if result := m.Run(t.Context(), name, command, timeout); result != nil {
+			return *result
 		}
-		if r == nil {
-			t.Fatalf("%s has not ended", name)
-		}
-		return r
 	}
+	t.Fatalf("%s has not exited", name)
+	return planned.Result{}
+}
+
+func TestACommandRunsOnce(t *testing.T) {
+	m := testRunner(t)
 	const word = `$HOME "it's"; *`
-	r := run("a", time.Minute, "sh", "-c", `printf %s "$1" >>"$0"`, m.rebootMark, word)
-	if text, _ := os.ReadFile(m.rebootMark); *r != (planned.Result{RebootRequired: true}) || string(text) != word {
-		t.Errorf("%+v, and it has written %q", r, text)
+	result := runToEnd(t, m, "a", time.Minute, "sh", "-c", `printf %s "$1" >>"$0"`, m.rebootMark, word)
+	if text, _ := os.ReadFile(m.rebootMark); result != (planned.Result{RebootRequired: true}) || string(text) != word {
+		t.Errorf("%+v, and it has written %q", result, text)
 	}
-	for want, r := range map[string]*planned.Result{
-		"ended with 7: last.": run("b", time.Minute, "sh", "-c", "echo first; echo last >&2; exit 7"),
-		"ended with 127":      run("c", time.Minute, "no-such-program"),
-		"not ended within 1s": run("d", time.Second, "sleep", "100"),
+}
+
+func TestFailedCommands(t *testing.T) {
+	m := testRunner(t)
+	for want, result := range map[string]planned.Result{
+		"exited with 7: last. Its":  runToEnd(t, m, "a", time.Minute, "sh", "-c", "seq 200; echo last. >&2; exit 7"),
+		"exited with 1: short. Its": runToEnd(t, m, "b", time.Minute, "sh", "-c", "echo short; exit 1"),
+		"exited with 1. Its":        runToEnd(t, m, "c", time.Minute, "false"),
+		"exited with 127":           runToEnd(t, m, "d", time.Minute, "no-such-program"),
+		"not exited within 1s":      runToEnd(t, m, "e", time.Second, "sleep", "100"),
 	} {
-		if !strings.Contains(r.Failure, want) {
-			t.Errorf("%q does not have %q", r.Failure, want)
+		if !strings.Contains(result.Failure, want) {
+			t.Errorf("%q does not contain %q", result.Failure, want)
 		}
+	}
+}
+
+func TestCommandInAUnit(t *testing.T) {
+	m := testRunner(t)
+	m.systemd = true
+	t.Setenv("PATH", t.TempDir()) // without systemd-run
+	if result := m.Run(t.Context(), "a", []string{"true"}, time.Minute); result == nil || !strings.Contains(result.Failure, "not started") {
+		t.Errorf("%+v", result)
+	}
+	stopped, cancel := context.WithCancel(t.Context())
+	cancel()
+	if result := m.Run(stopped, "a", []string{"true"}, time.Minute); result != nil {
+		t.Errorf("the end of the daemon is a failure of the command: %+v", result)
+	}
+	if err := os.Mkdir(filepath.Join(m.runs, "a.begun"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if result := m.Run(t.Context(), "a", []string{"true"}, time.Minute); result != nil {
+		t.Errorf("a command that runs was started again: %+v", result)
+	}
+}
+
+func TestNewKernelRequiresAReboot(t *testing.T) {
+	m := testRunner(t)
+	if result := runToEnd(t, m, "a", time.Minute, "touch", m.bootDir+"/initrd.img-6.1.0-9-amd64"); result != (planned.Result{}) {
+		t.Errorf("without a kernel: %+v", result)
+	}
+	// dpkg gives a file the time of its package.
+	if result := runToEnd(t, m, "b", time.Minute, "touch", "-d", "2001-01-01", m.bootDir+"/vmlinuz-6.1.0-9-amd64"); !result.RebootRequired {
+		t.Errorf("with a new kernel: %+v", result)
+	}
+	m.bootTime = func() (time.Time, error) { return time.Now().Add(time.Hour), nil }
+	if result := runToEnd(t, m, "c", time.Minute, "true"); result != (planned.Result{}) {
+		t.Errorf("with a kernel from before the boot: %+v", result)
+	}
+	m.bootTime = func() (time.Time, error) { return time.Time{}, errors.New("no /proc") }
+	if result := runToEnd(t, m, "d", time.Minute, "true"); !strings.Contains(result.Failure, "no /proc") {
+		t.Errorf("without the time of the boot: %+v", result)
+	}
+}
+
+func TestBootTimeIsInThePast(t *testing.T) {
+	booted, err := bootTime()
+	if age := time.Since(booted); err != nil || age <= 0 || age > 10*365*24*time.Hour {
+		t.Errorf("%s, %v", booted, err)
 	}
 }

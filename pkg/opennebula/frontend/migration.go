@@ -1,0 +1,109 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// This file tells a roll what a node runs, and which of its VMs can't migrate.
+
+const (
+	workAllDomains       = "list-all-domains"             // of any node
+	workPredictMigration = "opennebula-predict-migration" // of a holder
+)
+
+func (s *Server) handleMigration() {
+	requests.Handle(s.Server, opennebula.MethodDomains, api.AccessChange, s.allDomains)
+	requests.Handle(s.Server, opennebula.MethodPredictMigration, api.AccessChange, s.predictMigration)
+	requests.HandleWork(s.Server, workAllDomains, s.allDomainsHere)
+	requests.HandleWork(s.Server, workPredictMigration, s.predictMigrationHere)
+}
+
+// listForeignHere implements Guests.ListForeign.
+func listForeignHere(ctx context.Context) ([]string, error) {
+	names, err := libvirt.Foreign(ctx, libvirt.Here)
+	if err != nil && libvirt.IsUnused(libvirt.RunDir) {
+		return nil, libvirt.ErrNone
+	}
+	return names, err
+}
+
+// allDomains is opennebula.MethodDomains.
+func (s *Server) allDomains(ctx context.Context, c requests.Caller, node core.NodeName, _ func(any) error) (opennebula.Domains, error) {
+	domains, err := requests.Ask[opennebula.Domains](ctx, s.Server, c, node, workAllDomains, struct{}{}, func(string) {})
+	if !api.IsRefused(err) {
+		return domains, err
+	}
+	// A node below level 16 refuses that work.
+	running, err := requests.Ask[runningVMs](ctx, s.Server, c, node, workListVMs, struct{}{}, func(string) {})
+	for _, vm := range running.VMs {
+		domains.VMs = append(domains.VMs, vm.ID)
+	}
+	slices.Sort(domains.VMs)
+	return domains, err
+}
+
+func (s *Server) allDomainsHere(ctx context.Context, _ string, _ struct{}, _ func(string)) (opennebula.Domains, error) {
+	var foreign []string
+	var ours libvirt.Domains
+	var err error
+	if s.ListForeign != nil {
+		foreign, err = s.ListForeign(ctx)
+	}
+	if err == nil {
+		ours, err = s.ListDomains(ctx)
+	}
+	if errors.Is(err, libvirt.ErrNone) {
+		return opennebula.Domains{}, nil
+	}
+	return opennebula.Domains{VMs: slices.Sorted(maps.Keys(ours)), Foreign: foreign}, err
+}
+
+// predictMigration is opennebula.MethodPredictMigration.
+func (s *Server) predictMigration(ctx context.Context, c requests.Caller, node core.NodeName, _ func(any) error) (opennebula.Migration, error) {
+	state := s.Cluster.State()
+	holders := s.runningFrontEnds()
+	var all opennebula.Migration
+	for _, spec := range state.Spec.Services {
+		if !spec.IsFrontEnd() || state.Services[spec.Name].Stopped {
+			continue
+		}
+		if holders[spec.Name] == "" {
+			return opennebula.Migration{}, api.Refuse("%s is not running", spec.Name)
+		}
+		order := guestOrder{Service: spec.Name, Node: node}
+		one, err := requests.Ask[opennebula.Migration](ctx, s.Server, c, holders[spec.Name], workPredictMigration, order, func(string) {})
+		if err != nil {
+			return opennebula.Migration{}, err
+		}
+		all.Listed = append(all.Listed, one.Listed...)
+		all.Unmovable = append(all.Unmovable, one.Unmovable...)
+		all.Copied = append(all.Copied, one.Copied...)
+	}
+	return all, nil
+}
+
+func (s *Server) predictMigrationHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (opennebula.Migration, error) {
+	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	defer cancel()
+	reader, err := s.Cloud(order.Service)
+	if err != nil {
+		return opennebula.Migration{}, err
+	}
+	spec := s.Cluster.State().Spec
+	migration, err := restart.PredictMigration(ctx, reader, &spec, order.Service, order.Node)
+	if err != nil {
+		return opennebula.Migration{}, unanswered(order.Service, err)
+	}
+	return migration, nil
+}

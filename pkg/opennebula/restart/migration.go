@@ -1,0 +1,134 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// PredictMigration returns which VMs of a front-end could not be migrated away from a node now. It places them as a restart
+// does. A wrong prediction may shut a VM down, so in doubt a VM counts as movable.
+func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, service core.ServiceName, node core.NodeName) (opennebula.Migration, error) {
+	inventory, err := cloud.Read(ctx, reader)
+	if err != nil {
+		return opennebula.Migration{}, err
+	}
+	s := &survey{Inventory: inventory}
+	source := &host{Offer: oned.Offer{Host: oned.Host{ID: math.MinInt}}} // no VM is on it
+	for _, offer := range s.Hosts {
+		h := &host{Offer: offer}
+		machine, _ := spec.MachineOf(offer.Name)
+		if machine == node {
+			source = h
+		}
+		// OpenNebula needs a moment to learn the state and the size of a node that has just rebooted.
+		if h.State == oned.HostInit || (h.State.Failed() && spec.Node(machine) != nil) {
+			h.State = oned.HostMonitored
+			h.Free = oned.Size{Memory: math.MaxInt64, CPU: math.MaxInt64}
+		}
+		s.hosts = append(s.hosts, h)
+	}
+
+	var migration opennebula.Migration
+	var leaving []int
+	names := map[int]string{}
+	for _, vm := range s.VMs {
+		state := vmstate.OfListed(vm)
+		isHere := vm.State == oned.StateActive && vm.HostID == source.ID
+		isInTransit := state.Phase == vmstate.Migrating && !state.Failed // OpenNebula lists it on its target
+		if isHere || isInTransit {
+			migration.Listed = append(migration.Listed, vm.ID)
+		}
+		if isHere && !isInTransit && (state.IsMeantToRun() || state.Failed) {
+			leaving = append(leaving, vm.ID)
+			names[vm.ID] = core.Truncate(vm.Name, maxReason/2)
+		}
+	}
+	if len(leaving) == 0 {
+		return migration, nil
+	}
+	if err := s.ReadDetails(ctx, reader, leaving); err != nil {
+		return opennebula.Migration{}, err
+	}
+	if s.rules, err = reader.GroupRules(ctx); err != nil {
+		return opennebula.Migration{}, err
+	}
+
+	reasons := s.placeMigrations(leaving, source)
+	for _, id := range leaving {
+		details := s.Details[id]
+		vm := opennebula.MigratingVM{Service: service, ID: id, Name: names[id]}
+		switch {
+		case reasons[id] != "":
+			migration.Unmovable = append(migration.Unmovable, opennebula.UnmovableVM{
+				MigratingVM: vm,
+				Reason:      reasons[id],
+				Running:     vmstate.Of(details).Phase == vmstate.Running,
+				Stoppable:   !needsRepair(details) && details.Lock != oned.LockUse && details.Lock != oned.LockManage,
+			})
+		case !s.Storage.Shared[details.Last().Datastore]:
+			migration.Copied = append(migration.Copied, vm)
+		}
+	}
+	return migration, nil
+}
+
+// placeMigrations returns the reason for each of the VMs that can't leave its host.
+func (s *survey) placeMigrations(vms []int, source *host) map[int]string {
+	reasons := map[int]string{}
+	moves := plan{}
+	records := map[int]*vmRecord{}
+	for _, id := range vms {
+		details := s.Details[id]
+		reasons[id] = migrationObstacle(id, details, source.Name)
+		if reasons[id] != "" {
+			continue
+		}
+		details.Needs.Requirements = slices.DeleteFunc(slices.Clone(details.Needs.Requirements), s.isUndecidable)
+		s.Details[id] = details
+		moves[id] = decision{moves: true}
+		records[id] = &vmRecord{}
+	}
+	s.place(moves, records, len(moves))
+	for id, placed := range moves {
+		reasons[id] = placed.reason
+	}
+	return reasons
+}
+
+// isUndecidable reports whether keepone can't evaluate a requirement for some host. OpenNebula's scheduler may be able to.
+func (s *survey) isUndecidable(requirement string) bool {
+	return slices.ContainsFunc(s.hosts, func(h *host) bool {
+		_, err := h.Meets(requirement)
+		return err != nil
+	})
+}
+
+// migrationObstacle returns why OpenNebula does not migrate a VM to any host, or "". Unlike a restart, a migration can copy
+// disks, UEFI variables and the state of a TPM from the old host.
+func migrationObstacle(id int, d oned.Details, host string) string {
+	switch {
+	case needsRepair(d):
+		return fmt.Sprintf("it is in the state %s. `onevm show %d` has the cause", vmstate.Of(d).Name, id)
+	case d.Lock != oned.Unlocked:
+		return fmt.Sprintf("it is locked (%s). `onevm unlock %d` removes the lock", d.Lock, id)
+	case d.Needs.PCI:
+		return "it has a PCI device of " + host
+	case vmstate.UsesDriver(d, "dev"):
+		return "its disk is a block device of " + host
+	}
+	return ""
+}
+
+// needsRepair reports whether the VM stays in its state until an operator acts.
+func needsRepair(d oned.Details) bool {
+	state := vmstate.Of(d)
+	return state.Failed || state.Phase == vmstate.Unknown
+}

@@ -1,0 +1,73 @@
+package roll
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+func wellObserved() observation {
+	o := observation{}
+	o.ceph.Manager = true
+	o.status.Nodes = []report.Node{{
+		Name: "a", BMC: "ready", Watchdog: 1,
+		Links: []report.Link{{Up: true}, {Up: true}, {}}, Storage: []report.Storage{{Ready: true}}, Uplinks: []report.Uplink{{Connected: true}},
+	}}
+	o.status.Services = []report.Service{
+		{Name: "one", State: report.StateRunning, Next: []string{"a", "c"}},
+		{Name: "stopped", Next: []string{"a", "b", "c"}},
+	}
+	o.status.Problems = []report.Problem{{About: "b", Kind: "known", Severity: core.SeverityWarning}}
+	return o
+}
+
+func TestWhatIsWorseThanBefore(t *testing.T) {
+	problem := func(kind string, severity core.Severity) func(*observation) {
+		return func(o *observation) {
+			o.status.Problems = append(o.status.Problems, report.Problem{About: "c", Kind: kind, Severity: severity, Text: "silent for 12 s on a link"})
+		}
+	}
+	for _, c := range []struct {
+		change func(*observation)
+		want   string
+	}{
+		{func(*observation) {}, ""},
+		{func(o *observation) { o.ceph.Manager = false }, "Ceph has no manager"},
+		{func(o *observation) { o.status.Nodes[0].Links[1].Up = false }, "a link of a does not work as before"},
+		{func(o *observation) { o.status.Nodes[0].Links[2].Up = true }, ""},
+		{func(o *observation) { o.status.Nodes[0].Storage[0].Ready = false }, "the storage of a"},
+		{func(o *observation) { o.status.Nodes[0].Uplinks[0].Connected = false }, "the network for services of a"},
+		{func(o *observation) { o.status.Nodes[0].BMC = "unusable" }, "the BMC of a"},
+		{func(o *observation) { o.status.Nodes[0].Watchdog = 0 }, "the watchdog of a"},
+		{func(o *observation) { o.status.Services[0].Next = []string{"a"} }, "only 1 nodes could take one, instead of 2"},
+		{func(o *observation) { o.status.Services[0] = report.Service{Name: "one"} }, ""},
+		{func(o *observation) {
+			o.status.Services[1] = report.Service{Name: "stopped", State: report.StateRunning}
+		}, ""},
+		{problem("link", core.SeverityWarning), "c: silent on a link"},
+		{problem("link", core.SeverityInfo), ""},
+		{problem(planned.KindRoll, core.SeverityWarning), ""},
+		{problem("ups-login", core.SeverityWarning), ""},
+		{problem("notify-target", core.SeverityWarning), ""},
+	} {
+		now := wellObserved()
+		c.change(&now)
+		for _, phase := range []nodePhase{whileInUse, whileDrained} {
+			want := c.want
+			if phase == whileDrained && strings.HasPrefix(want, "only") {
+				want = ""
+			}
+			got := now.compare(wellObserved().baseline(), phase)
+			if got.IsDone() != (want == "") || !strings.HasPrefix(got.Reason, want) {
+				t.Errorf("phase %d: %q, want %q", phase, got.Reason, want)
+			}
+		}
+	}
+	if got := wellObserved().baseline().Problems; !slices.Equal(got, []string{"b known"}) {
+		t.Errorf("the problems of the baseline are %q", got)
+	}
+}

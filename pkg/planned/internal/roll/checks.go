@@ -1,0 +1,102 @@
+package roll
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+)
+
+// mayLeave is the leader's check before a node begins to leave, and before its command and its reboot.
+func (p *poll) mayLeave(ctx context.Context) step.Result {
+	state := p.Cluster.State() // the step may have changed it, or have taken a while
+	if result := noObstacle(&state); !result.IsDone() {
+		return result
+	}
+	if waits := daemon.NotRunning(&state); waits != "" {
+		return step.Unless(waits)
+	}
+	phase := whileInUse
+	if p.roll.Step != planned.StepCheck {
+		phase = whileDrained
+		if result := isDrained(&state, p.roll.Node); !result.IsDone() {
+			return result
+		}
+	}
+	now, result := p.asBefore(ctx, phase)
+	if !result.IsDone() {
+		return result
+	}
+	return step.Unless(p.WhyNeeded(ctx, &state, now.view, []core.NodeName{p.roll.Node}))
+}
+
+// mayBegin is the node's own check just before its command or its reboot. The leader's check may be old, as after a
+// resumption or a restart of keeponed. A leader below level 16 has not checked for VMs at all.
+func (p *poll) mayBegin(ctx context.Context) step.Result {
+	if result := noObstacle(p.state); !result.IsDone() {
+		return result
+	}
+	if result := p.isEmpty(ctx); !result.IsDone() {
+		return result
+	}
+	// libvirt may have taken a while, so these come last.
+	facts := p.Facts(ctx)
+	state := p.Cluster.State()
+	if !facts.Quorum {
+		return step.Wait("no leader has a quorum")
+	}
+	if result := allPresent(&state, p.now); !result.IsDone() {
+		return result
+	}
+	return step.Unless(p.WhyNeeded(ctx, &state, facts.View, []core.NodeName{p.roll.Node}))
+}
+
+// isEmpty checks that the node is drained, and that its reboot would end no VM without the operator's consent.
+func (p *poll) isEmpty(ctx context.Context) step.Result {
+	if result := isDrained(p.state, p.roll.Node); !result.IsDone() {
+		return result
+	}
+	domains, err := evacuation.Domains(ctx, p.Daemon, p.roll.Node)
+	if err != nil {
+		return step.WaitFor(err)
+	}
+	if p.stopsUnmovable() {
+		domains.Foreign = nil // the plan has said that they end
+	}
+	return step.Unless(evacuation.DomainsText(p.state, p.roll.Node, domains))
+}
+
+func isDrained(state *core.State, node core.NodeName) step.Result {
+	if !state.Nodes[node].Standby || len(requests.HeldBy(*state, node)) > 0 {
+		return step.Wait("%s is not drained any more", node)
+	}
+	return step.Done()
+}
+
+// allPresent checks that every node is online, and stays so.
+func allPresent(state *core.State, now core.Time) step.Result {
+	leaving := daemon.ShuttingDown(state, now)
+	for _, name := range state.NodeNames() {
+		if state.Nodes[name].State != core.NodeOnline {
+			return step.Wait("%s is not online", name)
+		}
+		if slices.Contains(leaving, name) {
+			return step.Wait("%s is shutting down", name)
+		}
+	}
+	return step.Done()
+}
+
+// asBefore checks that nothing is worse than before the roll.
+func (p *poll) asBefore(ctx context.Context, phase nodePhase) (observation, step.Result) {
+	now, err := p.observe(ctx)
+	if err != nil {
+		return now, step.WaitFor(err)
+	}
+	return now, now.compare(p.roll.Before, phase)
+}

@@ -1,0 +1,117 @@
+package roll
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
+)
+
+// forecast predicts what a roll would do about the VMs of each node, and whether that forbids the roll.
+func (c *Controller) forecast(ctx context.Context, now observation, ask planned.StartRoll, order []core.NodeName) *planned.Forecast {
+	f := &planned.Forecast{VMs: []planned.VMForecast{}, Notes: []string{}}
+	older := olderNodes(now.view, order)
+	var unknown error // the first one
+	for _, node := range order {
+		domains, err := evacuation.Domains(ctx, c.Daemon, node)
+		if err != nil {
+			f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("no roll now: %v. Check `virsh list` there", err))
+			continue
+		}
+		migration, err := c.predictMigration(ctx, &now.state, node)
+		if err != nil {
+			unknown = cmp.Or(unknown, err)
+			continue
+		}
+		f.VMs = append(f.VMs, forecastVMs(&now.state, node, ask.Unmovable, domains, migration)...)
+	}
+	if len(older) > 0 {
+		f.Notes = append(f.Notes, olderNote(ask, older))
+	}
+	waits := ask.Unmovable == planned.UnmovableWait
+	switch {
+	case unknown == nil:
+	case waits || len(older) > 0: // an older holder can't predict
+		f.Notes = append(f.Notes, fmt.Sprintf("It is not known which VMs can't migrate: %v", unknown))
+	default:
+		f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("no roll, because it is not known which VMs can't migrate: %v. --unmovable wait starts it anyway", unknown))
+	}
+	if !waits {
+		f.Refusal = cmp.Or(f.Refusal, blockedText(f.VMs, ask.Unmovable))
+	}
+	return f
+}
+
+// olderNodes returns the nodes below guestsLevel. The leader reports nothing to itself, and may be missing.
+func olderNodes(view core.View, nodes []core.NodeName) []string {
+	var older []string
+	for _, name := range nodes {
+		if report := view.Nodes[name].Report; report != nil && report.Level < guestsLevel {
+			older = append(older, string(name))
+		}
+	}
+	return older
+}
+
+func olderNote(ask planned.StartRoll, older []string) string {
+	note := fmt.Sprintf("An older version of keepone runs on %s. It reboots without a check for VMs that OpenNebula does not list", terminal.Names(older, "and"))
+	if len(ask.Command) > 0 && !ask.IsUpgrade() {
+		note += ". It does not answer dpkg's questions or notice a new kernel either, unless you use --upgrade"
+	}
+	return note
+}
+
+// forecastVMs returns the VMs of a node that do not simply migrate.
+func forecastVMs(state *core.State, node core.NodeName, policy planned.UnmovablePolicy, domains opennebula.Domains, migration opennebula.Migration) []planned.VMForecast {
+	var all []planned.VMForecast
+	add := func(id int, name string, action planned.VMAction, reason string) {
+		all = append(all, planned.VMForecast{Node: string(node), ID: id, Name: name, Action: action, Reason: reason})
+	}
+	stops := policy == planned.UnmovableStop
+	for _, vm := range migration.Unmovable {
+		if stops && vm.Stoppable {
+			add(vm.ID, vm.Name, planned.VMStop, vm.Reason)
+		} else {
+			add(vm.ID, vm.Name, planned.VMBlocks, vm.Reason)
+		}
+	}
+	for _, vm := range migration.Copied {
+		add(vm.ID, vm.Name, planned.VMCopy, "its disks are only on "+string(node))
+	}
+	for _, id := range domains.VMs {
+		if !slices.Contains(migration.Listed, id) {
+			add(id, evacuation.DomainName(id), planned.VMBlocks, evacuation.WhyUnlisted(state))
+		}
+	}
+	for _, name := range domains.Foreign {
+		if stops {
+			add(-1, name, planned.VMEnds, "OpenNebula does not manage it. libvirt's own settings for shutdown and autostart apply")
+		} else {
+			add(-1, name, planned.VMBlocks, evacuation.WhyForeign)
+		}
+	}
+	return all
+}
+
+// blockedText returns the refusal of a roll for the VMs that block it, or "".
+func blockedText(vms []planned.VMForecast, policy planned.UnmovablePolicy) string {
+	blocking := slices.DeleteFunc(slices.Clone(vms), func(vm planned.VMForecast) bool { return vm.Action != planned.VMBlocks })
+	if len(blocking) == 0 {
+		return ""
+	}
+	first := blocking[0]
+	text := fmt.Sprintf("no roll, because the VM %s can't leave %s: %s", first.Name, first.Node, first.Reason)
+	if len(blocking) > 1 {
+		text = fmt.Sprintf("no roll, because %d VMs can't leave their nodes, such as %s on %s: %s", len(blocking), first.Name, first.Node, first.Reason)
+	}
+	if policy == planned.UnmovableStop {
+		return text + ". keepone can't shut it down either"
+	}
+	return text + ". `--unmovable stop` shuts such VMs down and starts them again, if OpenNebula can. `--unmovable wait` leaves them to you"
+}

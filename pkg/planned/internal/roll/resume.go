@@ -1,0 +1,74 @@
+package roll
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// resumeRoll continues a roll that has halted. For any other active roll it changes nothing.
+func (c *Controller) resumeRoll(ctx context.Context, caller requests.Caller, ask planned.ResumeRoll, _ func(any) error) (planned.Roll, error) {
+	var accepted planned.Baseline
+	if ask.Accept {
+		now, err := c.observe(ctx)
+		if err != nil {
+			return planned.Roll{}, api.Refuse("%v", err)
+		}
+		accepted = now.baseline()
+	}
+	return c.changeRoll(ctx, func(state *core.State, r *planned.Roll) string {
+		if r.State() != planned.RollHalted {
+			return ""
+		}
+		event := "the roll is resumed by " + c.Actor(caller)
+		rewind(r, state.Nodes[r.Node])
+		r.Halted = ""
+		r.Waits = ""
+		r.GivesBack = false
+		if !ask.Accept {
+			return event
+		}
+		r.Before = accepted
+		if r.Step == planned.StepStartGuests {
+			event += fmt.Sprintf(", without a start of %s", planned.VMsText(r.StoppedIDs()))
+			r.StoppedVMs = nil
+		}
+		return event
+	})
+}
+
+// rewind returns to the migration of VMs if the command or the reboot is still to come, because the node may have been used
+// during the halt. A command that has failed runs again. One that may still be running is followed, and not started again.
+func rewind(r *planned.Roll, node core.Node) {
+	hasRebooted := node.BootID != r.Boot
+	switch r.Step {
+	case planned.StepDrain, planned.StepStopGuests:
+	case planned.StepCommand:
+		hasSucceeded := r.Result != nil && r.Result.Failure == ""
+		switch {
+		case r.IsBusy(r.Node, node.BootID):
+			return
+		case hasSucceeded && (hasRebooted || (!r.Reboot && !r.Result.RebootRequired)):
+			return
+		case hasSucceeded:
+			r.CommandDone = true
+		default:
+			r.Try++
+		}
+	case planned.StepReboot:
+		if hasRebooted || (r.IsBusy(r.Node, node.BootID) && node.Standby) {
+			return
+		}
+		r.CommandDone = len(r.Command) > 0
+	default:
+		return
+	}
+	r.Touched = r.Touched || r.Begun || r.CommandDone
+	r.Step = planned.StepGuests
+	r.Begun = false
+	r.Result = nil
+}

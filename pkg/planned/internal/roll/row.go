@@ -1,0 +1,72 @@
+package roll
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/planned"
+)
+
+// rowCommand returns the command that stores a roll, with an event unless that is empty.
+func rowCommand(state *core.State, r planned.Roll, event string) (core.SetRow, error) {
+	command, err := planned.RollTable.Put(state, planned.Key, r)
+	if err != nil {
+		return command, err
+	}
+	if _, known := stepNamed(r.Step); !known {
+		command.Value, err = keepUnknownFields(state, command.Value)
+	}
+	if event != "" {
+		command.EventKind = core.EventRoll
+		command.Reason = core.Truncate(event, core.MaxText-len("…"))
+	}
+	return command, err
+}
+
+// keepUnknownFields returns a new value of the row with the fields of the stored one that this version does not know. A
+// later version needs them to finish its step.
+func keepUnknownFields(state *core.State, value string) (string, error) {
+	known, err := json.Marshal(planned.CurrentRoll(state))
+	if err != nil {
+		return "", fmt.Errorf("encode the roll: %w", err)
+	}
+	fields := fieldsOf(state.Rows(planned.RollTable.Name)[planned.Key].Value)
+	for name := range fieldsOf(string(known)) {
+		delete(fields, name)
+	}
+	maps.Copy(fields, fieldsOf(value))
+	merged, err := json.Marshal(fields)
+	return string(merged), err
+}
+
+func fieldsOf(object string) map[string]json.RawMessage {
+	fields := map[string]json.RawMessage{}
+	_ = json.Unmarshal([]byte(object), &fields) // it was decoded or encoded as a Roll before
+	return fields
+}
+
+// commit stores a roll unless it is unchanged, and reports whether the row now has this value. It fails if the row has
+// changed since state, and the next poll then starts from the new one.
+func (c *Controller) commit(ctx context.Context, state *core.State, r planned.Roll, event core.Event) bool {
+	command, err := rowCommand(state, r, event.Reason)
+	if err == nil && event.Reason == "" && command.Value == state.Rows(command.Table)[planned.Key].Value {
+		return true
+	}
+	if err == nil {
+		command.Node = event.Node
+		err = c.Commit(ctx, command)
+	}
+	if err != nil {
+		c.Log.Debug("a step of the roll was not committed", "err", err)
+	}
+	return err == nil
+}
+
+// whatText is StartRoll.What for an event, which must leave room for the rest of its sentence.
+func whatText(r planned.Roll) string {
+	const rest = 400
+	return core.Truncate(r.What(), core.MaxText-rest)
+}

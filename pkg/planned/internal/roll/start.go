@@ -1,0 +1,137 @@
+package roll
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+)
+
+const (
+	maxCommand = 4 << 10 // bytes
+	// maxStoredCommand leaves room in the row for the rest of the roll. JSON needs six bytes for some characters.
+	maxStoredCommand = 3 * maxCommand
+	longestStep      = 24 * time.Hour
+	// reportsTimeout is how long a request waits for an election, or for the reports of a busy node.
+	reportsTimeout = 20 * time.Second
+	// guestsLevel is the level of the versions that check for VMs, and know planned.Roll.StoppedVMs.
+	guestsLevel = 16
+)
+
+// startRoll plans a roll, and starts it unless it is a dry run.
+func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask planned.StartRoll, _ func(any) error) (planned.Roll, error) {
+	if err := validate(ask); err != nil {
+		return planned.Roll{}, err
+	}
+	if err := c.CheckLevel(core.SetRow{}); err != nil {
+		return planned.Roll{}, err
+	}
+	r, err := c.plan(ctx, ask)
+	if err != nil || ask.DryRun {
+		return r, err
+	}
+	if r.Forecast.Refusal != "" {
+		return planned.Roll{}, api.Refuse("%s", r.Forecast.Refusal)
+	}
+	r.Forecast = nil
+	r.ID = c.Token()
+	r.By = c.Actor(caller)
+	err = c.CommitChange(ctx, func(state *core.State) (core.Command, error) {
+		if err := daemon.RefuseDuringRoll(state); err != nil {
+			return nil, err
+		}
+		r.Since = c.Cluster.Now()
+		// The row may be the only record of a reboot that another roll has begun since the plan was made.
+		if leaving := daemon.ShuttingDown(state, r.Since); len(leaving) > 0 {
+			return nil, api.Refuse("no roll now: %s is shutting down", leaving[0])
+		}
+		return rowCommand(state, r, fmt.Sprintf("a roll begins: %s on %d nodes, by %s", whatText(r), r.NodeCount(), r.By))
+	})
+	return r, err
+}
+
+func validate(ask planned.StartRoll) error {
+	stored, _ := json.Marshal(ask.Command) // strings can be encoded
+	switch {
+	case len(ask.Command) == 0 && !ask.Reboot:
+		return api.Refuse("a roll needs --reboot, a command, or both")
+	case len(strings.Join(ask.Command, " ")) > maxCommand:
+		return api.Refuse("the command has more than %d bytes: put it into a script on each node", maxCommand)
+	case len(stored) > maxStoredCommand:
+		return api.Refuse("the command has too many special characters: put it into a script on each node")
+	case min(ask.CommandLimit, ask.WaitLimit) <= 0 || max(ask.CommandLimit, ask.WaitLimit) > longestStep:
+		return api.Refuse("the timeouts of a roll must be between 1 s and 24 h")
+	case ask.Unmovable != "" && !slices.Contains(planned.UnmovablePolicies, ask.Unmovable):
+		return api.Refuse("unknown value %q of --unmovable: it must be refuse, stop or wait", ask.Unmovable)
+	}
+	return nil
+}
+
+// plan returns a roll with its Forecast. It refuses one that could not take its first step.
+func (c *Controller) plan(ctx context.Context, ask planned.StartRoll) (planned.Roll, error) {
+	state := c.Cluster.State()
+	if err := daemon.RefuseDuringRoll(&state); err != nil {
+		return planned.Roll{}, err
+	}
+	if ask.Unmovable == planned.UnmovableStop && state.Level < guestsLevel {
+		return planned.Roll{}, api.Refuse("no roll with --unmovable stop: %v", core.ErrLevel)
+	}
+	now, err := c.awaitReports(ctx)
+	if err != nil {
+		return planned.Roll{}, api.Refuse("no roll now: %v", err)
+	}
+	state = now.state
+	baseline := now.baseline()
+	for _, reason := range []string{daemon.Obstacle(&state), daemon.NotRunning(&state), now.compare(baseline, whileInUse).Reason} {
+		if reason != "" {
+			return planned.Roll{}, api.Refuse("no roll now: %s", reason)
+		}
+	}
+	order := planned.InOrder(&state, state.NodeNames()) // a leader has responded, so there is one
+	for _, node := range order {
+		if reason := c.WhyNeeded(ctx, &state, now.view, []core.NodeName{node}); reason != "" {
+			return planned.Roll{}, api.Refuse("no roll, because %s can't leave: %s", node, reason)
+		}
+	}
+	return planned.Roll{
+		StartRoll: ask,
+		Away:      planned.Evacuation{Node: order[0], Step: planned.StepCheck},
+		Left:      order[1:],
+		Before:    baseline,
+		Took:      planned.CurrentRoll(&state).Took,
+		Forecast:  c.forecast(ctx, now, ask, order),
+	}, nil
+}
+
+// awaitReports returns an observation in which every node reports, or the last one before reportsTimeout. It does not wait
+// if a node is known to be lost.
+func (c *Controller) awaitReports(ctx context.Context) (observation, error) {
+	began := clock.Now(ctx)
+	for {
+		now, err := c.observe(ctx)
+		isComplete := err == nil && (now.hasLostNode() || (now.allReport().IsDone() && !now.hasNodeIn(core.NodeSuspect)))
+		if isComplete || clock.Since(ctx, began) >= reportsTimeout {
+			return now, err
+		}
+		if err := clock.Pause(ctx, daemon.PollInterval); err != nil {
+			return now, err
+		}
+	}
+}
+
+func (o observation) hasLostNode() bool {
+	return o.hasNodeIn(core.NodeDown) || o.hasNodeIn(core.NodeFenced)
+}
+
+func (o observation) hasNodeIn(state core.NodeState) bool {
+	return slices.ContainsFunc(o.state.NodeNames(), func(name core.NodeName) bool { return o.state.Nodes[name].State == state })
+}

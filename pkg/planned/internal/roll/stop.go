@@ -1,0 +1,114 @@
+package roll
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
+)
+
+// undoTimeout is how long a stopped roll tries to undo its evacuation. It then tells the operator what is left.
+const undoTimeout = time.Minute
+
+func (c *Controller) stopRoll(ctx context.Context, caller requests.Caller, _ struct{}, _ func(any) error) (planned.Roll, error) {
+	return c.changeRoll(ctx, func(_ *core.State, r *planned.Roll) string {
+		if r.Stopping != "" {
+			return ""
+		}
+		r.Stopping = c.Actor(caller)
+		return "the roll is being stopped by " + r.Stopping
+	})
+}
+
+// windUp undoes the evacuation of a stopped roll, starts the VMs that it has shut down, and ends it. A node on which something
+// has begun stays drained, because no step has checked it since.
+func (p *poll) windUp(ctx context.Context) {
+	r := &p.roll
+	r.Touched = isTouched(*r)
+	if r.Touched && !r.GivesBack {
+		r.Drain = false
+	}
+	undone := step.Done()
+	if r.Step != planned.StepCheck {
+		undone = p.returnNode(ctx)
+	}
+	if !undone.IsDone() && p.now.Sub(r.Since) < undoTimeout {
+		r.Waits = undone.Reason
+		return
+	}
+	started := step.Done()
+	if p.hasStoppedVMs() {
+		var timeout time.Duration
+		started, timeout = p.restartGuests(ctx)
+		if !started.IsDone() && p.now.Sub(r.Since) < timeout {
+			r.Waits = started.Reason
+			return
+		}
+	}
+	r.Halted = ""
+	r.Ended = p.stoppedText(undone, started)
+	p.event.Reason = r.Ended
+}
+
+// isTouched reports whether the command or the reboot has begun on the node, and the node has not been checked since.
+func isTouched(r planned.Roll) bool {
+	switch r.Step {
+	case planned.StepCheck, planned.StepUndrain:
+		return false
+	case planned.StepFlag, planned.StepGuests, planned.StepDrain, planned.StepStopGuests, planned.StepCommand, planned.StepStartGuests:
+		return r.Touched || r.Begun
+	case planned.StepReboot:
+		return r.Touched || r.Begun || len(r.Command) > 0
+	}
+	return true // the step wait, or one of a later version
+}
+
+// restartGuests starts the VMs as soon as the node has finished its command or its reboot. It also returns how long that may take.
+func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
+	r := &p.roll
+	if r.IsBusy(r.Node, p.boot()) {
+		result := step.Wait("%s can start when the node has finished", planned.VMsText(r.StoppedIDs()))
+		if spec, known := stepNamed(r.Step); known && r.Halted == "" {
+			return result, spec.timeout(*r)
+		}
+		return result, undoTimeout // it has had its time
+	}
+	if r.Step != planned.StepStartGuests {
+		p.beginStep(planned.StepStartGuests)
+		return step.Record(), r.WaitLimit // a shutdown that is on its way is refused once the row has changed
+	}
+	return p.startGuests(ctx), min(r.WaitLimit, restartTimeout)
+}
+
+// restartTimeout is how long a stopped roll tries to start VMs. It races a guest's shutdown that has just begun.
+const restartTimeout = 10 * time.Minute
+
+// stoppedText says how the roll has ended, and what is left to the operator.
+func (p *poll) stoppedText(undone, started step.Result) string {
+	r := p.roll
+	text := fmt.Sprintf("the roll was stopped by %s after %d of %d nodes", r.Stopping, len(r.Done), r.NodeCount())
+	isDrained := p.state.Nodes[r.Node].Standby
+	switch {
+	case isDrained && (r.Drain || (r.Touched && !r.GivesBack)):
+		text += fmt.Sprintf(". %[1]s stays drained until `keepone undrain %[1]s`", r.Node)
+	case !isDrained && !undone.IsDone():
+		text += fmt.Sprintf(". If `onehost list` shows %[1]s as disabled, run `keepone undrain %[1]s`", r.Node)
+	}
+	if len(r.NoOut) > 0 && !undone.IsDone() {
+		text += fmt.Sprintf(". Run `ceph osd unset-group noout osd.%s`, because keepone could not: %s", strings.Join(r.NoOut, " osd."), undone.Reason)
+	}
+	if !started.IsDone() {
+		var ids []string
+		for _, id := range r.StoppedIDs() {
+			ids = append(ids, strconv.Itoa(id))
+		}
+		text += fmt.Sprintf(". Run `onevm resume %s`, because keepone could not: %s", strings.Join(ids, ","), started.Reason)
+	}
+	return text
+}

@@ -1,0 +1,138 @@
+package planned
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file contains the phrases about a roll that the history, the status and the commands share.
+
+// CommandLine returns the whole command as a shell would need it, on one line.
+func (r StartRoll) CommandLine() string {
+	var words []string
+	for _, word := range r.Command {
+		words = append(words, quoteForShell(word))
+	}
+	return strings.Join(words, " ")
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// quoteForShell quotes a word if necessary. It uses bash's $'…' for a word with characters that a terminal would not show
+// as they are. That includes a series of spaces, which a wrapped text would collapse.
+func quoteForShell(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	isHidden := func(r rune) bool { return !unicode.IsPrint(r) }
+	if !strings.ContainsFunc(word, isHidden) && !strings.Contains(word, "  ") {
+		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+	}
+	quoted := strconv.Quote(word)
+	return "$'" + strings.NewReplacer(`\\`, `\\`, `\"`, `"`, `'`, `\'`, "  ", `\x20\x20`).Replace(quoted[1:len(quoted)-1]) + "'"
+}
+
+// What returns what the roll does on each node.
+func (r StartRoll) What() string {
+	if len(r.Command) == 0 {
+		return "reboot"
+	}
+	what := "`" + r.CommandLine() + "`"
+	if r.IsUpgrade() {
+		what = "package upgrade"
+	}
+	if r.Reboot {
+		what += " and reboot"
+	}
+	return what
+}
+
+// stepTexts describes each step of an Evacuation.
+var stepTexts = map[Step]string{
+	StepCheck:       "checking whether %s may leave",
+	StepFlag:        "setting noout for the OSDs of %s",
+	StepGuests:      "the virtual machines leave %s",
+	StepDrain:       "%s is being drained",
+	StepStopGuests:  "shutting down the VMs that can't leave %s",
+	StepCommand:     "the command runs on %s",
+	StepReboot:      "%s reboots",
+	StepWait:        "waiting until %s is as before",
+	StepUndrain:     "%s takes services again",
+	StepStartGuests: "starting the VMs of %s again",
+	StepOff:         "%s switches itself off",
+	StepAsleep:      "%s sleeps",
+	StepWake:        "%s is being switched on",
+}
+
+// Doing returns what happens with the node now.
+func (a Evacuation) Doing() string {
+	text := fmt.Sprintf("%s is at the step %q of a later version of keepone", a.Node, a.Step)
+	if format, known := stepTexts[a.Step]; known {
+		text = fmt.Sprintf(format, a.Node)
+	}
+	if a.Waits != "" {
+		text += ": " + a.Waits
+	}
+	return text
+}
+
+// Progress returns how far the roll is, in one line.
+func (r Roll) Progress() string {
+	switch {
+	case r.Ended != "":
+		return r.Ended
+	case r.Stopping != "":
+		return "the roll is being stopped: " + r.Doing()
+	case r.Halted == "":
+		return fmt.Sprintf("node %d of %d: %s", len(r.Done)+1, r.NodeCount(), r.Doing())
+	}
+	text := fmt.Sprintf("%s at %s: %s", core.RollHalted, r.Node, r.Halted)
+	if len(r.StoppedVMs) > 0 {
+		text += fmt.Sprintf(". It starts %s again after a resume or a stop", VMsText(r.StoppedIDs()))
+	}
+	return text
+}
+
+// NodeCount returns the number of nodes of a roll that is not complete.
+func (r Roll) NodeCount() int { return len(r.Done) + 1 + len(r.Left) }
+
+// VMsText returns "VM 7", or "the VMs 7 and 9".
+func VMsText(ids []int) string {
+	const most = 20
+	var words []string
+	for _, id := range ids[:min(len(ids), most)] {
+		words = append(words, strconv.Itoa(id))
+	}
+	if len(ids) > most {
+		words = append(words, fmt.Sprintf("%d more", len(ids)-most))
+	}
+	if len(ids) == 1 {
+		return "VM " + words[0]
+	}
+	return "the VMs " + strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+// printCommand adds what the roll does on each node. A command has a line of its own, so that it can be copied.
+func printCommand(p *terminal.Printer, r StartRoll) {
+	const ifRequired = "A node reboots if it then has a new kernel or /run/reboot-required."
+	reboot := ifRequired
+	if r.Reboot {
+		reboot = "Each node reboots afterwards."
+	}
+	switch {
+	case len(r.Command) == 0:
+		p.Line("The roll reboots each node.")
+	case r.IsUpgrade():
+		p.Wrap("", "", "The roll upgrades the packages of each node with apt, and keeps changed configuration files. "+reboot, 0)
+	default:
+		p.Line("The roll runs this command as root on each node:")
+		p.Line("  %s", r.CommandLine())
+		p.Wrap("", "", reboot, 0)
+	}
+}
