@@ -137,6 +137,16 @@ func TestLUNRejoinLeavesNoKey(t *testing.T) {
 	}
 }
 
+// A holder that was replaced removes its key from the paths that respond, and does not wait for the new holder.
+func TestLUNRejoinRemovesItsKey(t *testing.T) {
+	target := heldByA(t)
+	takeAs(t, target, "c", 7)
+	register(t, target, "a", keyOfA)
+	if err := nodeAt(target, "a", proceed, 0, 1).Rejoin(t.Context(), keyOfA); err != nil || writes(target, "a") {
+		t.Errorf("%v, and the target is %+v", err, *target)
+	}
+}
+
 // I6: without a reservation every node can write, so a holder that was replaced stays suspended.
 func TestLUNRejoinAfterLostKeys(t *testing.T) {
 	for name, c := range map[string]struct {
