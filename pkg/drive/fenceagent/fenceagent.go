@@ -198,7 +198,8 @@ var logged = regexp.MustCompile(`^[-0-9 :,]*(ERROR|WARNING): `)
 func reason(output string, secrets []string) string {
 	last := ""
 	for line := range strings.Lines(output) {
-		if line = strings.TrimSpace(logged.ReplaceAllString(line, "")); line != "" && !strings.HasPrefix(line, "Please use '-h'") {
+		line = strings.TrimSpace(logged.ReplaceAllString(line, ""))
+		if line != "" && !strings.HasPrefix(line, "Please use '-h'") {
 			last = line
 		}
 	}
