@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -63,8 +62,8 @@ func (o AgentOptions) Plug() string {
 
 // Seconds returns the value of an option that is a time, or otherwise.
 func (o AgentOptions) Seconds(name string, otherwise time.Duration) time.Duration {
-	seconds, err := strconv.ParseUint(o.Get(name), 10, 31)
-	if err != nil {
+	var seconds uint32
+	if _, err := fmt.Sscanf(o.Get(name), "%d", &seconds); err != nil {
 		return otherwise
 	}
 	return time.Duration(seconds) * time.Second

@@ -1,6 +1,6 @@
 package core
 
-import "strconv"
+import "fmt"
 
 // TableHostKeys has a row for each host whose guard's key was revoked, by its name. The value is the number of
 // revocations. The row outlives its host, so that a host with the same name does not get a revoked key.
@@ -8,7 +8,8 @@ const TableHostKeys TableName = "host-keys"
 
 // HostKeyGeneration returns how often the key of a host's guard was revoked.
 func (s *State) HostKeyGeneration(host NodeName) uint64 {
-	generation, _ := strconv.ParseUint(s.Tables[TableHostKeys][string(host)].Value, 10, 64) // 0 without a row
+	var generation uint64
+	_, _ = fmt.Sscan(s.Tables[TableHostKeys][string(host)].Value, &generation) // 0 without a row
 	return generation
 }
 
@@ -20,6 +21,6 @@ func (s *State) RevokeHostKey(host NodeName) (SetRow, bool) {
 	}
 	return SetRow{
 		Table: TableHostKeys, Key: string(host), Expect: s.Tables[TableHostKeys][string(host)].Version,
-		Value: strconv.FormatUint(s.HostKeyGeneration(host)+1, 10),
+		Value: fmt.Sprint(s.HostKeyGeneration(host) + 1),
 	}, true
 }
