@@ -132,6 +132,9 @@ func (s *site) start(boot core.BootID) {
 		},
 		PowerOnAfterShutdown: func(_ context.Context, node core.NodeName, _ []core.NodeSpec) (bool, error) {
 			s.note("cycle " + string(node))
+			if slices.Contains(s.deadBMCs, node) {
+				return true, errors.New("an outlet does not respond")
+			}
 			return true, nil
 		},
 	}
@@ -349,6 +352,18 @@ func TestNodeThatHasStayedOnCyclesOutletsOnce(t *testing.T) {
 		s.after(25*time.Second, "on b", "on c")
 		s.after(20*time.Second, "cycle b", "on b", "on c") // c is still heard
 		s.after(10*time.Minute, "on b", "on c")
+	})
+}
+
+func TestCycleThatHasFailedIsRepeatedAfterABoot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t, func(s *site) { s.deadBMCs = []core.NodeName{"c"} })
+		s.put(lastStep("", "c"))
+		s.after(time.Second)
+		s.loseLeader()
+		s.after(time.Minute, "cycle b", "cycle c", "on b", "on c")
+		s.after(7*time.Minute, "on b", "on c")
+		s.after(time.Minute, "cycle c", "on b", "on c")
 	})
 }
 

@@ -15,15 +15,18 @@ const (
 	// shutdownTime is how long a node must have been silent before its outlets may be switched off. Its guard exits
 	// before its file systems are unmounted.
 	shutdownTime = 45 * time.Second
+	// cycleRetry is the pause after outlets have failed half way. It is longer than a boot, because the node may be booting.
+	cycleRetry = 8 * time.Minute
 )
 
 // powerOnState is what this daemon has done to switch one node on.
 type powerOnState struct {
-	busy      bool
-	finished  time.Time // of the newest call
-	err       error     // of the newest call
-	isCycled  bool
-	cycledFor core.BootID // the boot that had shut down
+	busy        bool
+	finished    time.Time // of the newest call
+	err         error     // of the newest call
+	isCycled    bool
+	cycledFor   core.BootID // the boot that had shut down
+	cycleFailed time.Time   // zero if the outlets went off and on
 }
 
 // switchOn switches a node on, unless that was tried a moment ago. It is harmless for a node that runs.
@@ -50,7 +53,9 @@ func silenceOf(node core.NodeView) time.Duration {
 // because a node is silent while it boots.
 func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.BootID, known []core.NodeSpec) {
 	last := s.powerOnOf(node)
-	if s.PowerOnAfterShutdown == nil || (last.isCycled && last.cycledFor == boot) {
+	isRetryDue := !last.cycleFailed.IsZero() && clock.Since(ctx, last.cycleFailed) >= cycleRetry
+	isDone := last.isCycled && last.cycledFor == boot && !isRetryDue
+	if s.PowerOnAfterShutdown == nil || isDone {
 		s.switchOn(ctx, node, known)
 		return
 	}
@@ -60,6 +65,10 @@ func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.Bo
 			s.changePowerOn(node, func(state *powerOnState) {
 				state.isCycled = true
 				state.cycledFor = boot
+				state.cycleFailed = time.Time{}
+				if err != nil {
+					state.cycleFailed = clock.Now(ctx)
+				}
 			})
 		}
 		return err
