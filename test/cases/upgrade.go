@@ -109,12 +109,14 @@ func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
 		{"upgrade the node that waits", false, u.upgradeIdle},
 		{"this version leads the release", false, u.leadOlder},
 		{"upgrade the holder under its running container", false, u.upgradeHolder},
+		{"a setting of level 16 is refused", false, u.refuseNewSetting},
 		{"finalize", false, u.finalize},
 		{"what was stored", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
 		{"start all nodes from their disks", false, u.coldStart},
 		{"what was stored, after the start", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
 		{"what the client wrote", false, func(context.Context) error { return u.written() }},
 		{"what the features stored", true, u.featuresWork},
+		{"a setting of level 16 is accepted", false, u.applyNewSetting},
 	} {
 		if step.features && !u.from.features {
 			continue
@@ -383,4 +385,29 @@ func (u *upgrade) coldStart(ctx context.Context) error {
 		}
 	}
 	return u.awaitWhole(ctx)
+}
+
+// applyNewSetting applies a document with a key at which members of every release would halt.
+func (u *upgrade) applyNewSetting(ctx context.Context) error {
+	const file = "/tmp/level16.toml"
+	withWake := func(text string) string {
+		return strings.Replace(text, "[[node]]\n", "[[node]]\nwake_on_lan = \"02:00:00:00:00:01\"\n", 1)
+	}
+	if err := u.edit(ctx, u.Node(1), file, withWake); err != nil {
+		return err
+	}
+	out, err := u.keepone(ctx, u.Node(1), "config", "apply", "--yes", file)
+	if err != nil {
+		return fmt.Errorf("%w: %s", err, out)
+	}
+	return nil
+}
+
+// refuseNewSetting checks that the setting waits for `keepone upgrade finalize`, although every node runs this version.
+func (u *upgrade) refuseNewSetting(ctx context.Context) error {
+	err := u.applyNewSetting(ctx)
+	if err == nil {
+		return errors.New("the setting was accepted")
+	}
+	return contains("config apply", strings.Join(strings.Fields(err.Error()), " "), []string{"keepone upgrade finalize"})
 }
