@@ -12,7 +12,7 @@
 //	firewall   tests and opens keepone's ports; finds rules that block a bridge
 //	hostnet    reads this machine's interfaces
 //	ipmi       reads and switches the power of one BMC over the network
-//	libvirt    lists the virtual machines of a KVM host
+//	libvirt    lists the virtual machines of a KVM host, and shuts them down
 //	localbmc   reads this node's own BMC, and creates a user in it
 //	lun        a LUN: paths, persistent reservations, first block, the device over it
 //	lxc        starts a container, and runs commands in it

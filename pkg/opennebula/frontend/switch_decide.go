@@ -130,7 +130,8 @@ func (r *stopRound) meantToRun(h *stopHost) []listedVM {
 	unconfirmed := opennebula.UnconfirmedOf(&r.state, h.cloud.service)
 	return slices.DeleteFunc(slices.Clone(h.VMs), func(vm listedVM) bool {
 		state := vm.state()
-		return !state.IsMeantToRun() || state.Failed || unconfirmed.Has(vm.ID) || !r.selects(&vm)
+		staysOff := !state.IsMeantToRun() || state.Failed
+		return staysOff || unconfirmed.Has(vm.ID) || !r.selects(&vm)
 	})
 }
 
@@ -217,12 +218,14 @@ func (r *stopRound) stopByLibvirt(h *stopHost, vm int) {
 }
 
 func (r *stopRound) stopByOpenNebula(h *stopHost, vm listedVM) {
-	c, record, state := h.cloud, r.recordOf(h, vm.ID), vm.state()
+	c, state := h.cloud, vm.state()
+	record := r.recordOf(h, vm.ID)
 	isIdle := state.Phase == vmstate.Running || state.Phase == vmstate.Unknown
+	awaitsGuest := state.Name == "SHUTDOWN_POWEROFF" && !record.poweredOff
 	switch request := r.nextRequest(record); {
 	case request == shutdownRequest && isIdle:
 		c.powerOff.ShutDown = append(c.powerOff.ShutDown, vm.ID)
-	case request == powerOffRequest && (isIdle || (state.Name == "SHUTDOWN_POWEROFF" && !record.poweredOff)):
+	case request == powerOffRequest && (isIdle || awaitsGuest):
 		c.powerOff.CutOff = append(c.powerOff.CutOff, vm.ID)
 		record.poweredOff = true
 	default:

@@ -154,7 +154,7 @@ func (r *stopRound) findClouds() {
 			continue
 		}
 		c := &stopCloud{service: spec.Name}
-		if g := service.Grant; g != nil && !service.Stopped && r.isHeard(g.Node) && r.view.Nodes[g.Node].BootID == g.BootID {
+		if g := service.Grant; g != nil && !service.Stopped && r.hearsHolder(g) {
 			c.holder = g.Node
 		}
 		r.clouds = append(r.clouds, c)
@@ -162,6 +162,10 @@ func (r *stopRound) findClouds() {
 }
 
 func (r *stopRound) isHeard(node core.NodeName) bool { return r.view.Nodes[node].Live != core.LiveDown }
+
+func (r *stopRound) hearsHolder(g *core.Grant) bool {
+	return r.isHeard(g.Node) && r.view.Nodes[g.Node].BootID == g.BootID
+}
 
 func askNode[Out any](ctx context.Context, s *Server, node core.NodeName, timeout time.Duration, work string, order any) (Out, error) {
 	ctx, cancel := clock.WithTimeout(ctx, timeout)

@@ -74,8 +74,7 @@ func (r *Restarter) planStopped(s *survey, p plan) {
 		switch {
 		case exists && s.stopped.Due != 0:
 			record := r.trackVM(s, vm)
-			c := s.caseOf(vm, *record)
-			if c.own.isOff() || c.hasConfirmedAbsence(c.own) || (c.state.Phase == vmstate.PoweredOff && !c.own.HasLibvirt()) {
+			if s.caseOf(vm, *record).hasNoProcess() {
 				record.downAfter = s.stopped.Since
 			}
 			p[vm] = s.caseOf(vm, *record).decideStopped()
@@ -83,6 +82,14 @@ func (r *Restarter) planStopped(s *survey, p plan) {
 			p[vm] = waitFor(opennebula.ForHost, "keepone has shut it down, and starts it when the power is back")
 		}
 	}
+}
+
+// hasNoProcess reports whether the VM is known not to run on its host.
+func (c vmCase) hasNoProcess() bool {
+	if !c.own.HasLibvirt() {
+		return c.state.Phase == vmstate.PoweredOff
+	}
+	return c.own.isOff() || c.hasConfirmedAbsence(c.own)
 }
 
 // decideStopped returns what to do with a stopped VM that is due.

@@ -56,7 +56,7 @@ func runsOnline(state *core.State, view core.View, service core.ServiceName) boo
 func (s *Controller) switchGuests(ctx context.Context, state *core.State, view core.View, o *planned.Shutdown, action string) string {
 	waits := ""
 	for _, service := range daemon.FrontEnds(state) {
-		if len(o.Guests[service]) == 0 || o.Stops() && !runsOnline(state, view, service) {
+		if len(o.Guests[service]) == 0 || (o.Stops() && !runsOnline(state, view, service)) {
 			continue
 		}
 		round := opennebula.SwitchGuests{Service: service, Action: action, VMs: o.Guests[service], Basis: powerRowOf(state)}
