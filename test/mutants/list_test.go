@@ -46,7 +46,7 @@ func TestParseRefuses(t *testing.T) {
 		t.Errorf("%+v, %v", all, err)
 	}
 	for name, text := range map[string]string{
-		"no guarantee":     strings.Replace(good, "I1", "I9", 1),
+		"no guarantee":     strings.Replace(good, "I1", "I0", 1),
 		"the id twice":     good + good,
 		"nothing taken":    strings.Replace(good, "-\tif held {\n", "", 1),
 		"no test":          strings.Replace(good, "by pkg/core TestX\n", "", 1),

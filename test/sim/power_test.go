@@ -82,6 +82,9 @@ func TestClusterComesBack(t *testing.T) {
 		"the holder hangs in a shutdown that is taken back": {
 			"at 10s container-stubborn n2 for 30s\nat 20s battery-low for 10s\nat 24s pause n2\nrun 5m", 45 * second, 45*second + 2*minute,
 		},
+		"the holder is dead, and only its power-off proves that": {
+			"devices outlets\npolicy bmc-only\nat 20s battery-low for 60s\nat 21200ms pause n2\nat 80200ms power-cut n2\nrun 6m", 95 * second, 100*second + 2*minute,
+		},
 		"the nodes have only outlets": {
 			"devices outlets\nat 20s battery-low for 60s\nrun 5m", 95 * second, 2 * minute,
 		},

@@ -77,6 +77,8 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		n.stayOn("it has mains")
 		return
 	}
+	n.stopOwnGuests(ctx)      // before the delay of the UPS begins
+	n.polled = clock.Now(ctx) // that wait was no pause
 	if n.isOverruled(state) {
 		return
 	}
@@ -84,7 +86,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		n.stayOn("its UPS will not cut the outlets, so no node would boot if the mains returned before the battery is empty")
 		return
 	}
-	n.switchOff(ctx)
+	n.shutDownMachine(ctx)
 }
 
 // isOverruled reports whether something has changed since this round began. The next round then decides again.
@@ -124,6 +126,10 @@ func (n *node) stayOn(reason string) {
 
 func (n *node) switchOff(ctx context.Context) {
 	n.stopOwnGuests(ctx)
+	n.shutDownMachine(ctx)
+}
+
+func (n *node) shutDownMachine(ctx context.Context) {
 	n.Log.Info("this node switches itself off")
 	if err := n.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
 		n.Log.Error("this node does not switch itself off", "err", err)

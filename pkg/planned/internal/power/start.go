@@ -15,8 +15,12 @@ import (
 
 // This file contains the steps on the way up, except that of the VMs.
 
-// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. Those of that node will not come.
-const lostOSDsTimeout = 20 * time.Second
+const (
+	// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. Those of that node will not come.
+	lostOSDsTimeout = 20 * time.Second
+	// missingHolderTimeout is how much later than the leader a holder may boot before it is powered off.
+	missingHolderTimeout = 100 * time.Second
+)
 
 // awaitBatteries is the step charge.
 func (s *Controller) awaitBatteries(_ context.Context, p poll) step.Result {
@@ -91,6 +95,11 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	if p.state.Maintenance.On && len(o.Services) > 0 {
 		return step.Pause("an operator's maintenance mode is on")
 	}
+	if holder := holderToFence(p); holder != "" {
+		if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
+			return step.WaitFor(err)
+		}
+	}
 	if result := s.finishUpgrades(ctx, p); !result.IsDone() {
 		return result
 	}
@@ -106,6 +115,24 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	}
 	_ = s.removeNoOut(ctx, p) // if the step ceph has timed out. The report names flags that remain
 	return step.Done()
+}
+
+// holderToFence returns a holder that has not come back with the other nodes, if only its power-off can free its service.
+// The leader itself would wait for five minutes, in case that node only boots slowly (I9).
+func holderToFence(p poll) core.NodeName {
+	if len(p.state.RecentlyPoweredOff(p.now)) >= p.state.Spec.PowerOffLimit() {
+		return ""
+	}
+	for _, f := range p.state.Fences {
+		node := p.view.Nodes[f.Node]
+		isMissing := node.NeverHeard && node.Silent >= missingHolderTimeout
+		isBlocked := slices.ContainsFunc(f.Targets, func(t core.Target) bool { return p.state.Services[t.Service].Blocked != "" })
+		isRequested := slices.ContainsFunc(p.state.Requests, func(r core.Request) bool { return r.Kind == core.RequestFence && r.BootID == f.BootID })
+		if f.Open() && !f.MayPowerOff && isMissing && isBlocked && !isRequested {
+			return f.Node
+		}
+	}
+	return ""
 }
 
 // startService requests the start of a service that the shutdown has stopped.
