@@ -106,6 +106,8 @@ type Roll struct {
 	PausedSince core.Time `json:",omitempty"`
 	// StoppedVMs lists the VMs of Node that the roll has to start again. A VM is recorded before its shutdown.
 	StoppedVMs map[core.ServiceName][]int `json:",omitempty"`
+	// StoppedTurn is core.TurnedBack.At of each front-end when the first of those VMs was recorded.
+	StoppedTurn map[core.ServiceName]core.Time `json:",omitempty"`
 	// Touched and CommandDone outlast a resumption that evacuates Node again.
 	Touched     bool `json:",omitempty"` // its command or its reboot has begun
 	CommandDone bool `json:",omitempty"` // its command has succeeded, and only the reboot is left

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
@@ -23,11 +22,12 @@ func withUnmovableVMs(shape Shape, first Act) []Act {
 	if shape.Guests == 0 || !strings.HasPrefix(first.Command, "ask-roll") || rng.IntN(2) == 0 {
 		return []Act{first}
 	}
+	const lockAdmin = 2 // see guestLocked. This lock forbids a migration, and allows a shutdown
 	var acts []Act
 	for range 2 {
 		name, _ := drawMachine(rng, shape)
 		lock := drawOn(rng, shape, name, "vm-locked")
-		lock.At, lock.Value = first.At, oned.LockAdmin.String()
+		lock.At, lock.Much = first.At, lockAdmin
 		acts = append(acts, lock)
 	}
 	first.Command = "ask-roll-unmovable"

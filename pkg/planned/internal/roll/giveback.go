@@ -40,8 +40,8 @@ func (p *poll) strandedService() core.ServiceName {
 	if !r.Drain || r.GivesBack || !p.state.Nodes[r.Node].Standby {
 		return ""
 	}
-	isCommandRunning := r.Step == planned.StepCommand && r.Halted == "" && r.IsBusy(r.Node, p.boot())
-	if isCommandRunning || slices.Contains(daemon.ShuttingDown(p.state, p.now), r.Node) {
+	isWorking := r.Halted == "" && r.IsBusy(r.Node, p.boot())
+	if isWorking || slices.Contains(daemon.ShuttingDown(p.state, p.now), r.Node) {
 		return ""
 	}
 	undrained := *p.state

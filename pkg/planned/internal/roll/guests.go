@@ -2,6 +2,7 @@ package roll
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -118,8 +119,12 @@ func (p *poll) recordStaying(ctx context.Context, staying []opennebula.Unmovable
 	if len(added) == 0 {
 		return step.Done()
 	}
-	if p.roll.StoppedVMs == nil {
+	if !p.hasStoppedVMs() {
 		p.roll.StoppedVMs = map[core.ServiceName][]int{}
+		p.roll.StoppedTurn = map[core.ServiceName]core.Time{}
+		for _, service := range daemon.FrontEnds(p.state) {
+			p.roll.StoppedTurn[service] = p.state.Services[service].TurnedBack.At
+		}
 	}
 	var names []string
 	for _, vm := range added {
@@ -135,6 +140,14 @@ func (p *poll) recordStaying(ctx context.Context, staying []opennebula.Unmovable
 func (p *poll) startGuests(ctx context.Context) step.Result {
 	if planned.CurrentPower(p.state).Order != nil {
 		return step.Pause("the whole cluster is stopping or starting")
+	}
+	if slices.ContainsFunc(p.state.ServiceNames(), p.isTurnedBack) {
+		if err := p.handOver(ctx); err != nil {
+			return step.WaitFor(err)
+		}
+		p.event.Reason = fmt.Sprintf("the roll does not start %s, because the front-end was rolled back. `keepone status` says what to do", planned.VMsText(p.roll.StoppedIDs()))
+		p.roll.StoppedVMs = nil
+		return step.Record()
 	}
 	if p.state.Nodes[p.roll.Node].State != core.NodeOnline {
 		return step.Wait("%s is not online", p.roll.Node)

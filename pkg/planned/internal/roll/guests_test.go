@@ -200,7 +200,14 @@ func TestUnmovableVMsAreStoppedAndStarted(t *testing.T) {
 		w.reach("c", planned.StepCheck)
 		w.wantText(w.Logged(), "drain a, poweroff vm1, reboot a, undrain a, unset a, resume vm0, resume vm1")
 	})
-	inWorld(t, "the process outlasts the shutdown", func(w *world) {
+	inWorld(t, "OpenNebula is ahead of libvirt", func(w *world) {
+		vm := w.addVM(pinned)
+		w.start(rebootStop)
+		w.until("off", func(planned.Roll) bool { return vm.Off })
+		vm.Lingers = true
+		w.waits(planned.StepStopGuests, "one-0")
+	})
+	inWorld(t, "an unlisted VM appears", func(w *world) {
 		vm := w.addVM(pinned)
 		w.start(rebootStop)
 		w.until("off", func(planned.Roll) bool { return vm.Off })
@@ -268,8 +275,12 @@ func TestStopStartsTheVMsAgain(t *testing.T) {
 	wantOn := func(w *world, want bool) {
 		w.t.Helper()
 		w.ends("stopped")
-		if r := w.roll(); w.VMs[0].Off == want || strings.Contains(r.Ended, "`onevm resume 0`") == want {
+		if r := w.roll(); w.VMs[0].Off == want || strings.Contains(r.Ended, "starts VM 0 as soon as it can") == want {
 			w.t.Errorf("off: %t. %s", w.VMs[0].Off, r.Ended)
+		}
+		row, handedOver := opennebula.StoppedVMs.Get(&w.Has, "one")
+		if handedOver == want || (handedOver && (!row.Value.IsDue() || len(row.Value.ByOpenNebula) != 1 || row.Value.Doubtful != nil)) {
+			w.t.Errorf("handed over: %+v", row.Value)
 		}
 	}
 	for _, step := range []planned.Step{planned.StepReboot, planned.StepWait, planned.StepStartGuests} {
@@ -292,7 +303,7 @@ func TestStopStartsTheVMsAgain(t *testing.T) {
 		w.begun()
 		w.stop()
 		w.run(4 * time.Minute)
-		w.waits(planned.StepReboot, "VM 0 can start when")
+		w.waits(planned.StepReboot, "can start when")
 		w.Boot("a")
 		wantOn(w, true)
 	})
@@ -302,7 +313,7 @@ func TestStopStartsTheVMsAgain(t *testing.T) {
 		w.start(with(update, planned.UnmovableStop))
 		w.begun()
 		w.stop()
-		w.waits(planned.StepCommand, "VM 0 can start when")
+		w.waits(planned.StepCommand, "can start when")
 		w.result = &planned.Result{RebootRequired: true}
 		wantOn(w, true)
 		w.wantCount("reboot", 0)
@@ -331,4 +342,64 @@ func TestStopStartsTheVMsAgain(t *testing.T) {
 		w.stop()
 		wantOn(w, false)
 	})
+}
+
+func TestVMsAreHandedOver(t *testing.T) {
+	rollBack := func(w *world) { w.ChangeFrontEnd(func(s *core.Service) { s.TurnedBack.At = w.At }) }
+	for name, c := range map[string]struct {
+		before, after func(*world)
+		doubtful      string
+	}{
+		"rolled back before the shutdown": {before: rollBack},
+		"rolled back since":               {after: rollBack, doubtful: "[0 7]"},
+	} {
+		inWorld(t, name, func(w *world) {
+			w.addVM(pinned)
+			if c.before != nil {
+				c.before(w)
+			}
+			w.start(rebootStop)
+			w.reach("a", planned.StepStartGuests)
+			if c.after == nil {
+				w.ends("complete")
+				w.wantCount("resume", 1)
+				return
+			}
+			c.after(w)
+			w.commit(opennebula.StoppedVMs.Put(&w.Has, "one", opennebula.Stopped{VMs: []int{7}})) // held back on battery
+			w.ends("complete")
+			w.wantCount("resume", 0)
+			w.wantText(w.Events[2], "does not start VM 0")
+			if row := opennebula.StoppedOf(&w.Has, "one"); fmt.Sprint(row.Doubtful) != c.doubtful || row.IsDue() {
+				w.t.Errorf("%+v", row)
+			}
+		})
+	}
+	inWorld(t, "beside VMs that are not doubtful", func(w *world) {
+		w.commit(opennebula.StoppedVMs.Put(&w.Has, "one", opennebula.Stopped{VMs: []int{7}}))
+		p := w.on("a").newPoll(&w.Has)
+		p.roll.StoppedVMs = map[core.ServiceName][]int{"one": {0}}
+		if row := p.withStoppedVMs("one"); fmt.Sprint(row.VMs, row.Doubtful) != "[0 7] []" {
+			w.t.Errorf("%+v", row)
+		}
+	})
+	for name, prepare := range map[string]func(*world){"stop": (*world).stop, "rollback": rollBack} {
+		inWorld(t, "not forgotten without a commit/"+name, func(w *world) {
+			w.addVM(pinned).Broken = true
+			w.start(rebootStop)
+			w.reach("a", planned.StepStartGuests)
+			prepare(w)
+			w.Fails["commit"] = true
+			w.Pass(time.Hour)
+			p := w.on("a").newPoll(&w.Has)
+			if name == "stop" {
+				p.windUp(w.t.Context())
+			} else {
+				p.startGuests(w.t.Context())
+			}
+			if !p.roll.Active() || !p.hasStoppedVMs() {
+				w.t.Error(p.roll.Progress())
+			}
+		})
+	}
 }

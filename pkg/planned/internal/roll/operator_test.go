@@ -289,6 +289,15 @@ func TestStop(t *testing.T) {
 				resumed(w)
 			}, "unset a", drained,
 		},
+		"resumed twice": {
+			update, func(w *world) {
+				w.result.Failure = "7"
+				resumed(w)
+				w.reach("a", planned.StepCommand)
+				w.Has.Maintenance.On = true
+				resumed(w)
+			}, "unset a", drained,
+		},
 		"resumed before command": {
 			update, func(w *world) {
 				w.reach("a", planned.StepCommand)

@@ -52,10 +52,8 @@ func fieldsOf(object string) map[string]json.RawMessage {
 // changed since state, and the next poll then starts from the new one.
 func (c *Controller) commit(ctx context.Context, state *core.State, r planned.Roll, event core.Event) bool {
 	command, err := rowCommand(state, r, event.Reason)
-	if err == nil && event.Reason == "" && command.Value == state.Rows(command.Table)[planned.Key].Value {
-		return true
-	}
-	if err == nil {
+	isUnchanged := command.Value == state.Rows(planned.RollTable.Name)[planned.Key].Value // each event comes with a change
+	if err == nil && !isUnchanged {
 		command.Node = event.Node
 		err = c.Commit(ctx, command)
 	}

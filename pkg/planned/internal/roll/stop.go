@@ -3,13 +3,13 @@ package roll
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
@@ -51,6 +51,10 @@ func (p *poll) windUp(ctx context.Context) {
 			return
 		}
 	}
+	if err := p.handOver(ctx); err != nil {
+		r.Waits = daemon.Reason(err)
+		return
+	}
 	r.Halted = ""
 	r.Ended = p.stoppedText(undone, started)
 	p.event.Reason = r.Ended
@@ -73,7 +77,7 @@ func isTouched(r planned.Roll) bool {
 func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
 	r := &p.roll
 	if r.IsBusy(r.Node, p.boot()) {
-		result := step.Wait("%s can start when the node has finished", planned.VMsText(r.StoppedIDs()))
+		result := step.Wait("the VMs can start when the node has finished")
 		if spec, known := stepNamed(r.Step); known && r.Halted == "" {
 			return result, spec.timeout(*r)
 		}
@@ -104,11 +108,7 @@ func (p *poll) stoppedText(undone, started step.Result) string {
 		text += fmt.Sprintf(". Run `ceph osd unset-group noout osd.%s`, because keepone could not: %s", strings.Join(r.NoOut, " osd."), undone.Reason)
 	}
 	if !started.IsDone() {
-		var ids []string
-		for _, id := range r.StoppedIDs() {
-			ids = append(ids, strconv.Itoa(id))
-		}
-		text += fmt.Sprintf(". Run `onevm resume %s`, because keepone could not: %s", strings.Join(ids, ","), started.Reason)
+		text += fmt.Sprintf(". keepone starts %s as soon as it can, see `keepone status`. So far: %s", planned.VMsText(r.StoppedIDs()), started.Reason)
 	}
 	return text
 }

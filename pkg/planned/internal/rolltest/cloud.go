@@ -26,6 +26,7 @@ type VM struct {
 	Deaf      bool   // it ignores its shutdown
 	Broken    bool   // its start fails
 	Unlisted  bool   // it runs, and OpenNebula does not know that
+	Lingers   bool   // its process outlasts its shutdown
 	Phantom   bool   // OpenNebula lists it as running, and it has no process
 }
 
@@ -56,7 +57,7 @@ func (c *Cluster) handleOpenNebula(server *requests.Server) {
 func (c *Cluster) domains(node core.NodeName) (opennebula.Domains, error) {
 	domains := opennebula.Domains{Foreign: c.Foreign[node]}
 	for id, vm := range c.VMs {
-		if vm.Node == node && !vm.Off && !vm.Phantom {
+		if vm.Node == node && (!vm.Off || vm.Lingers) && !vm.Phantom {
 			domains.VMs = append(domains.VMs, id)
 		}
 	}
