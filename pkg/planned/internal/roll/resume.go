@@ -49,13 +49,14 @@ func rewind(r *planned.Roll, node core.Node) {
 	case planned.StepDrain, planned.StepStopGuests:
 	case planned.StepCommand:
 		hasSucceeded := r.Result != nil && r.Result.Failure == ""
+		needsReboot := hasSucceeded && !hasRebooted && (r.Reboot || r.Result.RebootRequired)
 		switch {
 		case r.IsBusy(r.Node, node.BootID):
 			return
-		case hasSucceeded && (hasRebooted || (!r.Reboot && !r.Result.RebootRequired)):
-			return
-		case hasSucceeded:
+		case needsReboot:
 			r.CommandDone = true
+		case hasSucceeded:
+			return
 		default:
 			r.Try++
 		}

@@ -98,8 +98,9 @@ func (p *poll) stoppedText(undone, started step.Result) string {
 	r := p.roll
 	text := fmt.Sprintf("the roll was stopped by %s after %d of %d nodes", r.Stopping, len(r.Done), r.NodeCount())
 	isDrained := p.state.Nodes[r.Node].Standby
+	isUnchecked := r.Touched && !r.GivesBack
 	switch {
-	case isDrained && (r.Drain || (r.Touched && !r.GivesBack)):
+	case isDrained && (r.Drain || isUnchecked):
 		text += fmt.Sprintf(". %[1]s stays drained until `keepone undrain %[1]s`", r.Node)
 	case !isDrained && !undone.IsDone():
 		text += fmt.Sprintf(". If `onehost list` shows %[1]s as disabled, run `keepone undrain %[1]s`", r.Node)
