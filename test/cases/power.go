@@ -25,6 +25,9 @@ func init() {
 
 const runsAgain = "the cluster is running again: it was stopped for"
 
+// atOnce lets the shutdown begin before the probes notice a front-end that a case has paused.
+const atOnce = `low_delay = "100ms"`
+
 // addUPS returns a step that starts upsd, and adds [power] with some keys to the document.
 func (p *plant) addUPS(keys string) func() error {
 	return func() (err error) {
@@ -113,8 +116,8 @@ func backInTheMiddle(p *plant) error {
 		return err
 	}
 	return inTurn(
-		p.addUPS(""), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"), p.battery("OL", 90),
+		p.addUPS(atOnce), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"), p.battery("OL", 90),
 		p.shows(planBound, "history --all", "the stop is taken back"),
 		func() error { _ = holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT); return nil }, // it may have been killed
 		p.shows(planBound, "power status", runsAgain), p.boots(0, 0, 0),
@@ -135,8 +138,8 @@ func hangingInTheStop(p *plant) error {
 	hangs := p.named(now.Leader)
 	p.staysOff = true
 	return inTurn(
-		p.addUPS(""), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"),
+		p.addUPS(atOnce), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"),
 		func() error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
 		},
@@ -178,48 +181,66 @@ func offByHand(p *plant) error {
 	)
 }
 
-// upsStaysAway ends upsd while the UPS is on battery. A node boots, and an operator does not want to wait for upsd.
+// upsStaysAway ends upsd while the UPS is on battery. The last node stays on, and an operator does not want to wait for upsd.
 func upsStaysAway(p *plant) error {
 	stopUPS := func() error {
 		p.ups.Stop()
 		return nil
 	}
+	powerOn := func() error { return p.prints(p.anyUp(), "power on", true, "keepone switches n")() }
 	return inTurn(
-		p.addUPS(""), p.battery("OB", 100), p.shows(planBound, "status", "has no mains"), stopUPS, p.onlyOn(planBound),
-		p.switchOn(p.Node(1)), p.shows(planBound, "status", "does not respond", "keepone power on"),
-		p.prints(p.Node(1), "power on", true, "keepone switches n2 and n3 on"), p.shows(planBound, "power status", runsAgain), p.staysOn,
+		p.addUPS(""), p.battery("OB", 100), p.shows(planBound, "status", "has no mains"), stopUPS,
+		p.shows(planBound, "status", "start waits for the battery", "does not respond", "keepone power on"), p.awaitOneIsOn,
+		powerOn, p.shows(planBound, "power status", runsAgain), p.staysOn(2),
 	)
+}
+
+func (p *plant) awaitOneIsOn() error {
+	return await(p.ctx, planBound, "one node that is on", func() error {
+		on := slices.DeleteFunc(slices.Clone(p.Nodes()), func(n *lab.Node) bool { return !n.IsUp() })
+		if len(on) != 1 {
+			return fmt.Errorf("%d nodes are on", len(on))
+		}
+		return nil
+	})
 }
 
 // shutdownFlagStays has the flag FSD after the outage too, because upsd keeps it until it is restarted.
 func shutdownFlagStays(p *plant) error {
 	return inTurn(
 		p.addUPS(""), p.battery("FSD OB LB", 10), p.onlyOn(planBound),
-		p.battery("FSD OL", 100), p.switchOn(p.Node(3)), p.shows(planBound, "power status", runsAgain), p.staysOn,
+		p.battery("FSD OL", 100), p.switchOn(p.Node(3)), p.shows(planBound, "power status", runsAgain), p.staysOn(3),
 	)
 }
 
-// staysOn checks that no second shutdown follows the start. It waits for longer than low_delay and a shutdown take.
-func (p *plant) staysOn() error {
-	return inTurn(func() error { return pass(p.ctx, 15*time.Second) }, p.boots(1, 1, 1))
+// staysOn returns a step that checks that no second shutdown follows the start, after so many nodes went off in the first
+// one. It waits for longer than low_delay and a shutdown take.
+func (p *plant) staysOn(wentOff int) func() error {
+	return func() error {
+		if err := pass(p.ctx, 15*time.Second); err != nil {
+			return err
+		}
+		ended := 0
+		for _, n := range p.Nodes() {
+			ended += len(n.BootEnds())
+		}
+		if ended != wentOff {
+			return fmt.Errorf("nodes have gone off %d times, and not %d", ended, wentOff)
+		}
+		return nil
+	}
 }
 
 // lastNodeStays has a UPS that refuses shutdown.return and never reports a low battery. Nobody boots a node.
 func lastNodeStays(p *plant) error {
 	const file = "/etc/keepone/power.toml"
-	addUser := func() error {
-		_, err := sh(p.ctx, p.Node(1), `printf 'user = "nobody"\npassword = "wrong"\n' >>`+file)
+	spoilLogin := func() error {
+		_, err := sh(p.ctx, p.Node(1), `sed -i '/power.ups/,$s/^user = .*/user = "nobody"/' `+file)
 		return err
 	}
-	oneIsOn := func() error {
-		if on := slices.DeleteFunc(slices.Clone(p.Nodes()), func(n *lab.Node) bool { return !n.IsUp() }); len(on) != 1 {
-			return fmt.Errorf("%d nodes are on", len(on))
-		}
-		return nil
-	}
 	return inTurn(
-		p.addUPS(`low_after = "3s"`), addUser, p.prints(p.Node(1), "config apply --yes "+file, true), p.battery("OB", 100),
-		p.shows(planBound, "status", "start waits for the battery", "has no mains"), oneIsOn,
+		p.addUPS(`low_after = "3s"`), spoilLogin, p.prints(p.Node(1), "config apply --yes "+file, true, "user or password of a UPS"),
+		p.battery("OB", 100), p.shows(planBound, "status", "start waits for the battery", "has no mains"), p.awaitOneIsOn, p.cutRequests(0),
 		p.battery("OL", 100), p.shows(planBound, "power status", runsAgain), p.onlyOn(planBound, p.Nodes()...),
 	)
 }

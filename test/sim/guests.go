@@ -202,8 +202,14 @@ func (c *cloud) heartbeat(h *node) {
 // guests returns what a daemon needs to restart VMs.
 func (d *daemon) guests() frontend.Guests {
 	c := d.n.w.cloud
+	cloud := func(core.ServiceName) (restart.Cloud, error) {
+		if c == nil { // a front-end without VMs
+			return d.frontEnds().Client(core.ServiceSpec{}, core.ProbeSpec{})
+		}
+		return onedOf{c, d}, nil
+	}
 	return frontend.Guests{
-		Cloud:       func(core.ServiceName) (restart.Cloud, error) { return onedOf{c, d}, nil },
+		Cloud:       cloud,
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
 		Hypervisor:  d.n.hypervisor,
 		Locks:       guestLocks{c, d},

@@ -159,6 +159,8 @@ var manual = []struct {
 		{"on-battery", "", "The UPS has no mains"},
 		{"battery-low", "", "The same, and its battery is low. The UPS cuts its outlets 20 s after keepone's command. When the mains return n1 boots if all nodes are off, and the charge takes 15 s"},
 		{"ups-silent", "", "upsd does not answer"},
+		{"ups-stuck", "", "The driver of the UPS repeats its present reading"},
+		{"ups-shutdown-flag", "", "A upsmon sets the flag FSD, and does not cut the power"},
 	}},
 	{"Cluster document", []usage{
 		{"set-services", "SERVICE...", "The document lists these services"},

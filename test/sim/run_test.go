@@ -122,7 +122,7 @@ func TestManual(t *testing.T) {
 
 // mixedSeed has VMs, plans and levels of fence devices, and lunSeed has LUNs.
 const (
-	mixedSeed = 682
+	mixedSeed = 29158
 	lunSeed   = 7
 )
 
