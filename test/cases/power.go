@@ -25,8 +25,8 @@ func init() {
 
 const runsAgain = "the cluster is running again: it was stopped for"
 
-// atOnce lets the shutdown begin before the probes notice a front-end that a case has paused.
-const atOnce = `low_delay = "100ms"`
+// noLowDelay lets the shutdown begin before the probes notice a front-end that a case has paused.
+const noLowDelay = `low_delay = "100ms"`
 
 // addUPS returns a step that starts upsd, and adds [power] with some keys to the document.
 func (p *plant) addUPS(keys string) func() error {
@@ -116,7 +116,7 @@ func backInTheMiddle(p *plant) error {
 		return err
 	}
 	return inTurn(
-		p.addUPS(atOnce), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
 		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"), p.battery("OL", 90),
 		p.shows(planBound, "history --all", "the stop is taken back"),
 		func() error { _ = holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT); return nil }, // it may have been killed
@@ -138,7 +138,7 @@ func hangingInTheStop(p *plant) error {
 	hangs := p.named(now.Leader)
 	p.staysOff = true
 	return inTurn(
-		p.addUPS(atOnce), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
+		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
 		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"),
 		func() error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
