@@ -16,6 +16,8 @@ type vmRecord struct {
 	since     time.Time // the VM has been in that state, on that host, at least since then
 	leftOff   bool      // the row of its loss lists it as not meant to run
 	downAfter core.Time // opennebula.Stopped.Since of the shutdown after which it was seen without a process
+	// ranAfter is core.TurnedBack.At of the rollback or restore after which its host has confirmed that it runs.
+	ranAfter core.Time
 
 	commandAt time.Time // of its last command
 	started   bool      // this Restarter has requested its present start

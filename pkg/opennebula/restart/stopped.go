@@ -26,9 +26,10 @@ const (
 // stoppedSet is the row of the front-end during one pass. VMs also has those of OnNodes that belong to this front-end.
 type stoppedSet struct {
 	opennebula.Stopped
-	isTurnedBack bool // the front-end's volume was turned back after the shutdown
-	driversEnded bool // the front-end has restarted after the shutdown
-	mayMove      bool // keepone restarts the VMs of lost hosts
+	turn         core.Time // of the newest rollback or restore
+	isTurnedBack bool      // the front-end's volume was turned back after the shutdown
+	driversEnded bool      // the front-end has restarted after the shutdown
+	mayMove      bool      // keepone restarts the VMs of lost hosts
 }
 
 // IsNeeded reports whether a front-end needs a Restarter.
@@ -39,7 +40,8 @@ func IsNeeded(s *core.State, service core.ServiceName) bool {
 
 func (r *Restarter) readStopped(state *core.State, s *survey) stoppedSet {
 	set := stoppedSet{Stopped: opennebula.StoppedOf(state, r.Service)}
-	set.isTurnedBack = set.Turn != state.Services[r.Service].TurnedBack.At
+	set.turn = state.Services[r.Service].TurnedBack.At
+	set.isTurnedBack = set.Turn != set.turn
 	set.driversEnded = set.Since < StartOrdered(*state, r.Service)
 	_, set.mayMove = opennebula.Restarts(state, r.Service)
 	for _, h := range s.hosts {
@@ -77,6 +79,9 @@ func (r *Restarter) planStopped(s *survey, p plan) {
 			if s.caseOf(vm, *record).hasNoProcess() {
 				record.downAfter = s.stopped.Since
 			}
+			if s.caseOf(vm, *record).isConfirmedRunning() {
+				record.ranAfter = s.stopped.turn
+			}
 			p[vm] = s.caseOf(vm, *record).decideStopped()
 		case isOfLoss:
 			p[vm] = waitFor(opennebula.ForHost, "keepone has shut it down, and starts it when the power is back")
@@ -92,9 +97,16 @@ func (c vmCase) hasNoProcess() bool {
 	return c.own.isOff() || c.hasConfirmedAbsence(c.own)
 }
 
+// isConfirmedRunning reports whether the VM's host runs it as OpenNebula's present database says.
+func (c vmCase) isConfirmedRunning() bool {
+	return c.state.Phase == vmstate.Running && c.hasCurrentResponse(c.own) && c.own.domains.Has(c.id) && !c.isUnconfirmed()
+}
+
 // decideStopped returns what to do with a stopped VM that is due.
 func (c vmCase) decideStopped() decision {
-	isDoubtful := c.stopped.isTurnedBack || slices.Contains(c.stopped.Doubtful, c.id) || c.isUnconfirmed()
+	// A VM that has run since the rollback is like any other one, whose host may be lost.
+	isOlderThanTurn := c.stopped.isTurnedBack && (c.stopped.turn == 0 || c.record.ranAfter != c.stopped.turn)
+	isDoubtful := isOlderThanTurn || slices.Contains(c.stopped.Doubtful, c.id) || c.isUnconfirmed()
 	if c.isGivenUp() || (c.isStoppedByUser() && !isDoubtful) {
 		return decision{outcome: leftOff}
 	}

@@ -233,3 +233,23 @@ func TestFailedStartOfAStoppedVMIsRepeatedTenTimes(t *testing.T) {
 		w.wantStopped("[0]", "the image is missing")
 	})
 }
+
+// The VM is still watched, because its guest may obey the shutdown request late.
+func TestStoppedVMThatHasRunSinceARollbackSurvivesItsHost(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n1)
+		row := w.due(0)
+		row.Until = w.Now().Add(time.Hour)
+		w.putStopped(row)
+		w.change(time.Second, func() {})
+		w.turnBack()
+		w.storeUnconfirmed()
+		w.start()
+		w.pass(10 * time.Second)
+		w.wantStopped("[0]", "")
+		w.change(10*time.Second, func() { w.cutPower(n1) })
+		if len(vm.runsOn) != 1 {
+			t.Errorf("the VM is %s, and runs on %v. Sent: %q", vm.state(), vm.runsOn, w.sent)
+		}
+	})
+}
