@@ -169,6 +169,22 @@ func TestNoRollWhileAnIgnoredUPSReportsNoMains(t *testing.T) {
 	play(t, "plans\nat 20s battery-low\nat 25s ask-power-on\nat 100s ask-roll\nrun 2m").wantEvent(eventRefused, "reports no mains")
 }
 
+// With this policy a holder that may still be in maintenance mode could only be replaced by an operator.
+func TestHolderThatIsLostRightAfterTheStart(t *testing.T) {
+	p := play(t, "plans\npolicy both\nprefer one n2\nat 20s ask-power-drill\nrun 2m", func(w *World) {
+		var watch func()
+		watch = func() {
+			if g := w.raft.newest().Services[service(0)].Grant; g != nil && g.Epoch == 2 {
+				w.names[g.Node].cut()
+				return
+			}
+			w.at(time.Millisecond, watch)
+		}
+		w.at(20*time.Second, watch)
+	})
+	p.wantServed()
+}
+
 // The UPS that the first start has ignored counts again in the next outage.
 func TestSecondOutageAfterAStuckUPS(t *testing.T) {
 	p := play(t, "plans\nat 20s battery-low for 60s\nat 25s ups-stuck for 200s\nat 100s ask-power-on\nat 300s battery-low for 60s\nrun 8m")

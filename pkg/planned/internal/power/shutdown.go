@@ -48,7 +48,7 @@ func (s *Controller) keepMaintenance(ctx context.Context, p poll) step.Result {
 	}
 	period := shortMaintenance
 	isDue := mode.End.Sub(p.now) < renewBefore
-	if isReleased(p) { // the long period covers the wait for the batteries
+	if isReleased(p) && !p.shutdown.Drill { // the long period covers the wait for the batteries
 		period = core.MaxMaintenance
 		isDue = mode.End.Sub(p.now) <= shortMaintenance
 	}

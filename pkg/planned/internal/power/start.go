@@ -18,6 +18,8 @@ import (
 const (
 	// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. Those of that node will not come.
 	lostOSDsTimeout = 20 * time.Second
+	// confirmTimeout is how long the services wait until all nodes know that maintenance mode has ended.
+	confirmTimeout = 10 * time.Second
 	// missingHolderTimeout is how much later than the leader a holder may boot before it is powered off.
 	missingHolderTimeout = 100 * time.Second
 )
@@ -95,6 +97,9 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	if p.state.Maintenance.On && len(o.Services) > 0 {
 		return step.Pause("an operator's maintenance mode is on")
 	}
+	if node := stillInMaintenance(p); node != "" && len(o.Services) > 0 {
+		return step.Wait("%s has not confirmed the end of maintenance mode", node)
+	}
 	if holder := holderToFence(p); holder != "" {
 		if err := s.Request(ctx, powerActor, op.Request{Kind: core.RequestFence, Node: holder}); err != nil {
 			return step.WaitFor(err)
@@ -115,6 +120,21 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	}
 	_ = s.removeNoOut(ctx, p) // if the step ceph has timed out. The report names flags that remain
 	return step.Done()
+}
+
+// stillInMaintenance returns a node that is online and may not know yet that maintenance mode has ended. If it got a service
+// and were lost at once, only an operator could replace it (I5).
+func stillInMaintenance(p poll) core.NodeName {
+	if p.elapsed > confirmTimeout {
+		return ""
+	}
+	for _, name := range p.state.NodeNames() {
+		boot, hasAccepted := p.state.Maintenance.Accepted[name]
+		if hasAccepted && boot == p.state.Nodes[name].BootID && daemon.IsOnline(p.state, p.view, name) {
+			return name
+		}
+	}
+	return ""
 }
 
 // holderToFence returns a holder that has not come back with the other nodes, if only its power-off can free its service.
