@@ -19,7 +19,6 @@ const (
 	afterLie        // a fence device has reported the VM's machine as off while it was on
 	afterLostLog    // `keepone recover` has lost what keepone knew of the VM
 	afterLostDriver // the front-end has ended during an operation, and no machine of the VM was lost
-	afterKnownLimit // see limits.go
 
 	// The operator acts only when the status names the VM.
 	afterRollback        // no host has confirmed the VM since the database was turned back

@@ -36,7 +36,6 @@ const (
 	eventShutdown = "shutdown"
 	eventWatchdog = "watchdog" // it resets a node
 	eventRefused  = "refused"  // a request or a document
-	eventLimit    = "limit"    // a known limit of the product excuses a check
 	eventAgent    = "agent"    // the result of a resource agent that the script ran
 )
 

@@ -43,8 +43,9 @@ type node struct {
 	watchdogArmed    bool          // its watchdog is on
 	keptAliveAt      time.Duration // last
 	watchdogResets   int
-	leaving          bool                       // it shuts down
-	shutDown         bool                       // keepone has shut it down, and it has not booted since
+	leaving          bool // it shuts down
+	shutDown         bool // keepone has shut it down, and it has not booted since
+	shutDownAt       time.Duration
 	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
 
 	shells  program           // commands of operators

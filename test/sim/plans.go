@@ -207,7 +207,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		}
 		w.on(n, shutdownTakes, func() {
 			n.cut()
-			n.shutDown = !reboot
+			n.shutDown, n.shutDownAt = !reboot, w.now
 			if reboot {
 				w.at(rebootTakes, n.boot)
 			}

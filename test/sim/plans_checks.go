@@ -10,7 +10,7 @@ import (
 )
 
 // keepone has to switch on what it has switched off. The operator boots such a node only if no node has power and
-// none would boot, after `keepone recover`, and after a known limit.
+// none would boot, if its devices were failing when keepone tried, and after `keepone recover`.
 
 const (
 	// darkBound is how long the front-end may stay down when the mains are back and the battery is charged. It races the
@@ -26,7 +26,6 @@ const (
 // planWatch is what the checks remember about rolls and orderly stops.
 type planWatch struct {
 	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
-	rescued      bool          // a known limit has struck in this episode, so the operator boots every node
 	upsWait      time.Duration // the longest wait that the UPS has justified since darkSince
 	poweredOn    bool          // an operator has run `keepone power on` after the repair
 	bootedByHand bool          // an operator has booted the first node after a shutdown
@@ -57,10 +56,7 @@ func (w *World) checkDarkness() {
 		return
 	}
 	w.plant.darkSince = 0
-	w.plant.rescued = w.excuses(staysDark)
-	if !w.plant.rescued {
-		w.checks.stalls("the mains have been back for %s, and the front-end is down: %s", bound, w.unsettled())
-	}
+	w.checks.stalls("the mains have been back for %s, and the front-end is down: %s", bound, w.unsettled())
 }
 
 // upsWait returns how long docs/power.md lets a start wait for the UPS as it is now.
@@ -85,7 +81,7 @@ func (w *World) isDarkOnMains() bool {
 	onMains := w.plant.ups.hasCharge()
 	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
 	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
-	isExcused := w.plant.rescued || isRecovering || w.ceph.images[0].needsOperator() || !w.faults.onlyHarmless()
+	isExcused := isRecovering || w.ceph.images[0].needsOperator() || !w.faults.onlyHarmless()
 	if !onMains || isExcused || w.serves(0) {
 		return false
 	}
@@ -184,11 +180,15 @@ func (w *World) keepsQuorumWithout(n *node) bool {
 
 // bootByHand is an operator who switches on a node that is off, unless that is keepone's task.
 func (w *World) bootByHand(n *node) {
-	if !n.shutDown || w.plant.rescued || w.raft.forgot {
+	if !n.shutDown || w.raft.forgot {
 		n.boot()
 		return
 	}
 	order := w.order()
+	if w.plan() == "" && n.deviceRepairedAt > n.shutDownAt { // the report of the start names this node
+		n.boot()
+		return
+	}
 	if order == nil || order.Off[n.name] == "" || w.plant.ups.cutsSoon {
 		return
 	}
@@ -226,7 +226,7 @@ func (w *World) planStep() string {
 		return ""
 	}
 	roll, power := planned.CurrentRoll(w.raft.newest()), planned.CurrentPower(w.raft.newest())
-	step := fmt.Sprint(w.plant.rescued, roll.Node, roll.Step)
+	step := fmt.Sprint(roll.Node, roll.Step)
 	for _, a := range power.Asleep {
 		step += string(a.Node) + string(a.Step)
 	}

@@ -18,8 +18,7 @@ type Outcome struct {
 	Time      time.Duration // of the cluster
 	Calm      time.Duration // of that: skipped, because nothing happened
 	Kinds     map[string]bool
-	Limits    map[string]int // how often each known limit of the product has excused a check
-	Trace     uint64         // checksum: equal runs have equal ones
+	Trace     uint64 // checksum: equal runs have equal ones
 	Lines     []string
 	Events    []Event // of the script
 	Log       string  // the same as text, with the State at its end
@@ -64,7 +63,7 @@ func Watch(p Plan, look func(core.State, core.View, core.Time)) Outcome {
 }
 
 func (w *World) play(p Plan) Outcome {
-	o := Outcome{Plan: p, Kinds: w.faults.seen, Limits: w.limitsUsed}
+	o := Outcome{Plan: p, Kinds: w.faults.seen}
 	for i, e := range p.Episodes {
 		if i == 0 && e.Calm > 0 && !w.settle(w.bound()) {
 			w.checks.stalls("the cluster never came up: %s", w.unsettled())
@@ -165,9 +164,6 @@ func (w *World) settle(bound time.Duration) bool {
 		}
 		if now := w.planStep(); now != step {
 			step, until = now, min(w.now+bound, last)
-		}
-		if w.shape.Plans && w.now >= until && !w.plant.rescued && w.excuses(staysDark) {
-			w.plant.rescued, until = true, w.now+bound
 		}
 		if w.now-tidied > 10*time.Second {
 			tidied = w.now

@@ -28,7 +28,6 @@ type Summary struct {
 	Time                                 time.Duration // of all clusters
 	Calm                                 time.Duration // of that: skipped, because nothing happened
 	Kinds                                map[string]bool
-	Limits                               map[string]int // how often each known limit of the product has excused a check
 	Took                                 time.Duration
 }
 
@@ -42,7 +41,7 @@ const (
 // continue.
 func Seeds(o Options) Summary {
 	began := time.Now()
-	s := Summary{Kinds: map[string]bool{}, Limits: map[string]int{}}
+	s := Summary{Kinds: map[string]bool{}}
 	next := make(chan uint64)
 	var mu sync.Mutex
 	var jobs sync.WaitGroup
@@ -75,7 +74,6 @@ func Seeds(o Options) Summary {
 	close(next)
 	jobs.Wait()
 	s.Took = time.Since(began)
-	fmt.Fprintf(o.Out, "known limits: %s\n", describeLimits(s.Limits))
 	fmt.Fprintf(o.Out, "played: %.1f of %.0f cluster hours event by event, the rest was calm\n", (s.Time - s.Calm).Hours(), s.Time.Hours())
 	fmt.Fprintln(o.Out, s.line(o.First))
 	return s
@@ -87,9 +85,6 @@ func (s *Summary) add(o Outcome) {
 	s.Time += o.Time
 	s.Calm += o.Calm
 	maps.Copy(s.Kinds, o.Kinds)
-	for name, uses := range o.Limits {
-		s.Limits[name] += uses
-	}
 	if len(o.Broken) > 0 {
 		s.Violations++
 	} else if o.Stalled != "" {

@@ -40,14 +40,13 @@ type World struct {
 	backups  map[core.ServiceName]*backups
 	document core.Spec // what the cluster document has while no fault changes it
 
-	limitsUsed map[string]int // how often each known limit has excused a check
-	finalizes  bool           // no node gets an older version again
+	finalizes bool // no node gets an older version again
 }
 
 // New creates a cluster without faults.
 func New(shape Shape, verbose bool) *World {
 	w := &World{
-		rng: source(shape.Seed), shape: shape, limitsUsed: map[string]int{},
+		rng: source(shape.Seed), shape: shape,
 		names: map[core.NodeName]*node{}, backups: map[core.ServiceName]*backups{}, trace: newTrace(verbose), clients: serviceNetwork{unplugged: map[*node]bool{}},
 	}
 	spec := makeSpec(shape)
