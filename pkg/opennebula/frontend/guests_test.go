@@ -126,8 +126,8 @@ func TestGuestsThatStay(t *testing.T) {
 		began := time.Now()
 		moved, err := s.moveGuests(t.Context(), root, opennebula.Guests{Node: "n3", For: time.Hour}, requeststest.Ignore)
 		want := opennebula.GuestsMoved{Moved: 1, Left: []opennebula.GuestLeft{
-			{VM: 2, Name: "vm2", State: "RUNNING", Reason: "No host meets SCHED_REQUIREMENTS"},
-			{VM: 3, Name: "vm3", State: "UNKNOWN", Reason: "OpenNebula does not know whether it runs. Check with `virsh list`"},
+			{VM: 2, Name: "vm2", State: "RUNNING", Reason: "No host meets SCHED_REQUIREMENTS", Service: "one"},
+			{VM: 3, Name: "vm3", State: "UNKNOWN", Reason: "OpenNebula does not know whether it runs. Check with `virsh list`", Service: "one"},
 		}}
 		if err != nil || !reflect.DeepEqual(moved, want) || time.Since(began) > 10*time.Minute {
 			t.Errorf("%+v, %v after %s", moved, err, time.Since(began))
