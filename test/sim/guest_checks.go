@@ -143,6 +143,12 @@ func (c *cloud) isSettled(g *guest) bool {
 	return c.runsAsListed(g) && (g.isIdle() || g.byHand == noHandwork)
 }
 
+// isBeingStopped reports whether keepone has requested the VM's shutdown, and does not want it to run yet.
+func isBeingStopped(state *core.State, g *guest) bool {
+	stopped := opennebula.StoppedOf(state, service(0))
+	return stopped.Due == 0 && slices.Contains(stopped.All(), g.id)
+}
+
 // checkGuests checks that each VM that is down runs again if it can, and is named in the status if it does not.
 func (c *cloud) checkGuests() {
 	w := c.w
@@ -154,6 +160,10 @@ func (c *cloud) checkGuests() {
 		if g.terminated || len(g.copiesOf()) > 0 {
 			g.couldRun, g.unnoticed = 0, 0
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
+			// keepone's request to shut down may be older than the rollback, and the guest may still obey it.
+			if g.byHand == afterRollback && isBeingStopped(state, g) {
+				continue
+			}
 			if isConfirmed && !unconfirmed.Has(g.id) && c.runsWell(g) {
 				g.guestWatch = guestWatch{}
 				g.copyOn(c.hostOf(g).n).disowned = false
