@@ -19,7 +19,8 @@ import (
 func (d *Daemon) CephHealth(ctx context.Context, state *core.State, names ...core.NodeName) (ceph.Health, error) {
 	ask := &worker.Health{}
 	for _, node := range state.Spec.Nodes {
-		if node.BMC = nil; slices.Contains(names, node.Name) {
+		if slices.Contains(names, node.Name) {
+			node.BMC = nil // the helper needs no secrets
 			ask.Nodes = append(ask.Nodes, node)
 		}
 	}

@@ -46,7 +46,8 @@ func (d *Daemon) While(work func(*core.State) bool, look func(context.Context, *
 				_, _ = clock.Wait(ctx, clock.Ever, changed)
 				continue
 			}
-			if look(ctx, &state); d.Cluster.State().TablesVersion == state.TablesVersion { // otherwise the next step is due
+			look(ctx, &state)
+			if d.Cluster.State().TablesVersion == state.TablesVersion { // otherwise the next step is due
 				_ = clock.Pause(ctx, PollInterval)
 			}
 		}
@@ -61,7 +62,10 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 		return true
 	}
 	if e.Reason != "" {
-		command.EventKind, command.Reason, command.Node, command.Phases = e.Kind, core.Truncate(e.Reason, core.MaxText/2), e.Node, e.Phases
+		command.EventKind = e.Kind
+		command.Reason = core.Truncate(e.Reason, core.MaxText/2)
+		command.Node = e.Node
+		command.Phases = e.Phases
 	}
 	if err == nil {
 		err = d.Commit(ctx, command)
