@@ -15,7 +15,11 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 	power := CurrentPower(&snapshot.State)
 	status := NewPowerReport(snapshot).Power
 	if start := localStart(snapshot); start != nil {
+		// The missing quorum follows from this problem. A status that is cut shows the steps of the first one only.
+		others := list[report.RankNoQuorum]
+		list[report.RankNoQuorum] = nil
 		list.Add(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
+		list.Add(report.RankNoQuorum, others...)
 	} else if power.Order != nil {
 		list.Add(report.RankServiceDown, orderProblem(power.Order))
 	}

@@ -121,3 +121,12 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 		})
 	}
 }
+
+// The advice for a missing quorum is to switch the nodes on, which is wrong while the battery is empty.
+func TestWaitForTheBatteryPrecedesTheMissingQuorum(t *testing.T) {
+	snapshot := powerCase{noLeader: true, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}}.snapshot(t)
+	cards := report.NewStatus(snapshot, []report.Feature{Status}).Cards
+	if len(cards) < 2 || cards[0].ID != KindPower || !strings.Contains(strings.Join(cards[0].Steps, " "), "keepone power on") {
+		t.Errorf("the cards are %+v", cards)
+	}
+}

@@ -117,7 +117,7 @@ func backInTheMiddle(p *plant) error {
 	}
 	return inTurn(
 		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"), p.battery("OL", 90),
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"), p.battery("OL", 90),
 		p.shows(planBound, "history --all", "the stop is taken back"),
 		func() error { _ = holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT); return nil }, // it may have been killed
 		p.shows(planBound, "power status", runsAgain), p.boots(0, 0, 0),
@@ -139,7 +139,7 @@ func hangingInTheStop(p *plant) error {
 	p.staysOff = true
 	return inTurn(
 		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the services stop"),
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"),
 		func() error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
 		},
