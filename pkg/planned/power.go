@@ -123,7 +123,7 @@ type Shutdown struct {
 	Notes []string                      `json:",omitempty"` // steps that reached their limits
 }
 
-// Late is in each of the Notes of an order.
+// Late is in the note about a step of a shutdown that has timed out.
 const Late = "has reached its limit"
 
 // CurrentPower returns the row of PowerTable, or the zero one.

@@ -529,6 +529,19 @@ func TestBootRecordOfVersion1(t *testing.T) {
 	}
 }
 
+// Only a node that is known to have shut down may have its outlets switched off and on.
+func TestBootRecordForgetsTheShutdownOfANodeThatIsBack(t *testing.T) {
+	s := newSite(t)
+	s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepWake, Off: map[core.NodeName]core.BootID{"b": "b0", "c": "c1"}}})
+	state := s.State()
+	record := recordOf(&state, "a1")
+	for node, want := range map[core.NodeName]bool{"b": false, "c": true} {
+		if _, got := record.shutDownBoot(node); got != want {
+			t.Errorf("%s counts as shut down: %t", node, got)
+		}
+	}
+}
+
 func TestBootRecordThatIsNotUnderstood(t *testing.T) {
 	later, _ := json.Marshal(bootRecord{Version: recordVersion + 1, Nodes: []core.NodeSpec{{Name: "b"}}})
 	for _, text := range []string{string(later), `{"Version":2,"Nodes":[{"Na`} {
