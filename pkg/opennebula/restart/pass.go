@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
@@ -144,13 +145,17 @@ func addHostsOf(d oned.Details, hosts map[int]bool) {
 
 // concerns reports whether the details of a VM are needed for the loss.
 func (l *loss) concerns(vm oned.VM) bool {
+	// The short form does not name the source of a migration.
+	isMigrating := vmstate.OfListed(vm).Phase == vmstate.Migrating
 	switch {
 	case slices.Contains(l.trackedVMs(), vm.ID):
 		return true
+	case isMigrating && l.machine.State == power.Silent:
+		return true
 	case !l.isProven(), l.isOutdated:
 		return false
-	case vm.State == oned.StateActive: // the short form does not name the source of a migration
-		return vm.HostID == l.host.ID || vmstate.OfListed(vm).Phase == vmstate.Migrating
+	case vm.State == oned.StateActive:
+		return vm.HostID == l.host.ID || isMigrating
 	}
 	return vm.HostID == l.host.ID && vm.State == oned.StatePoweroff && vm.Action == oned.ActionMonitor
 }

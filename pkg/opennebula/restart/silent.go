@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 // The time between two requests to fence a machine doubles from the first to the last.
@@ -71,15 +72,27 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 	return paceWatch
 }
 
-// activeOn returns the VMs that OpenNebula counts as running on a host, which may be nil.
+// activeOn returns the VMs that OpenNebula counts as running on a host, and those that are being migrated away from it.
+// The host may be nil.
 func (s *survey) activeOn(h *host) (vms []int) {
+	if h == nil {
+		return nil
+	}
 	for _, vm := range s.VMs {
-		if h != nil && vm.HostID == h.ID && vm.State == oned.StateActive {
+		isListed := vm.HostID == h.ID && vm.State == oned.StateActive
+		if isListed || s.isLeaving(vm.ID, h) {
 			vms = append(vms, vm.ID)
 		}
 	}
 	slices.Sort(vms)
 	return vms
+}
+
+// isLeaving reports whether a VM is being migrated away from a host. OpenNebula lists such a VM on the target, although
+// it runs on the source until the very end.
+func (s *survey) isLeaving(vm int, source *host) bool {
+	d, isRead := s.Details[vm]
+	return isRead && vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == source.ID
 }
 
 // fenceIfDue asks for the fence of a silent machine, or enters why it does not. core and the front-end's checks may

@@ -58,8 +58,13 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 		"an operator has disabled it": {
 			"on", inState(oned.HostDisabled, false), "", "*not powered off because it is " + oned.HostDisabled.String() + " in OpenNebula. If it hangs: `keepone fence n1`",
 		},
-		"it is offline":            {"on", inState(oned.HostOffline, false), "", "*not powered off because it is " + oned.HostOffline.String() + " in OpenNebula*"},
-		"its VM is powered off":    {"on", func(w *world) { w.vms[0].set("POWEROFF") }, "", "no VM of n1 waits*"},
+		"it is offline":                 {"on", inState(oned.HostOffline, false), "", "*not powered off because it is " + oned.HostOffline.String() + " in OpenNebula*"},
+		"its VM is powered off":         {"on", func(w *world) { w.vms[0].set("POWEROFF") }, "", "no VM of n1 waits*"},
+		"its VM is being migrated away": {"on", func(w *world) { w.beginMigration(w.vms[0], n2) }, "fence n1", waits},
+		"a VM of another host is being migrated": {"on", func(w *world) {
+			w.vms[0].set("POWEROFF")
+			w.beginMigration(w.addVM("RUNNING", n2), n3)
+		}, "", "no VM of n1 waits*"},
 		"it is not a host":         {"on", func(w *world) { w.hosts[n1].Driver = "lxc" }, "", "no VM of n1 waits*"},
 		"the leader proves it off": {"off", func(*world) {}, "", waits},
 		"its BMC is still queried": {core.PowerPending, func(*world) {}, "", waits},
