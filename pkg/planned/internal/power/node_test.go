@@ -33,6 +33,7 @@ type site struct {
 	reports    map[string]nut.Reading // a UPS without one is silent
 	refusing   []string               // UPSes that refuse shutdown.return
 	heard      []core.NodeName
+	silent     time.Duration // since the newest heartbeat of those nodes
 	disk       []byte
 	diskFails  bool
 	deadBMCs   []core.NodeName
@@ -42,6 +43,7 @@ type site struct {
 func newSite(t *testing.T) *site {
 	s := &site{Led: requeststest.NewLed(t, core.Level), t: t, reports: map[string]nut.Reading{"left": mains(100), "right": mains(100)}}
 	s.Has.Spec.Cluster = "test"
+	s.Has.Spec.Timing.Heartbeat = 200 * time.Millisecond
 	s.Has.Spec.Power = &core.PowerSpec{UPSes: []core.UPSSpec{{Name: "left", User: "u"}, {Name: "right", User: "u"}}, LowBelow: 25, StartAbove: 50}
 	return s
 }
@@ -108,7 +110,7 @@ func (s *site) view(state core.State) core.View {
 		v.Nodes[name] = core.NodeView{Live: core.LiveDown, Silent: time.Hour}
 		s.change(func() {
 			if name == "a" || slices.Contains(s.heard, name) {
-				v.Nodes[name] = core.NodeView{Live: core.LiveOnline, BootID: node.BootID, Report: &core.Report{}}
+				v.Nodes[name] = core.NodeView{Live: core.LiveOnline, BootID: node.BootID, Silent: s.silent, Report: &core.Report{}}
 			}
 		})
 	}
@@ -265,6 +267,31 @@ func TestNodesGoOffInTurn(t *testing.T) {
 				s.put(lastStep("", c.last...))
 				s.after(55*time.Second, c.soon...)
 				s.after(10*time.Second, c.late...)
+			})
+		})
+	}
+}
+
+// A node that has just lost its power counts as online for another second, and will never tell the UPS.
+func TestNodeDoesNotRelyOnALastNodeThatMissesHeartbeats(t *testing.T) {
+	for name, c := range map[string]struct {
+		then func(*site)
+		want []string
+	}{
+		"it is heard again": {func(s *site) { s.silent = 399 * time.Millisecond }, []string{"off"}},
+		"it is lost":        {func(s *site) { s.heard = nil }, []string{"cut left", "cut right", "off"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := running(t, func(s *site) {
+					s.heard = []core.NodeName{"b"}
+					s.silent = 400 * time.Millisecond
+				})
+				s.report(lowBattery(10), lowBattery(10))
+				s.put(lastStep("", "a", "b"))
+				s.after(time.Second)
+				s.change(func() { c.then(s) })
+				s.after(time.Second, c.want...)
 			})
 		})
 	}

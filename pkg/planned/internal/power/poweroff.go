@@ -65,9 +65,28 @@ func (n *node) awaitsOthers(state *core.State, shutdown *shutdownRecord) bool {
 
 // isLast reports whether no node that is still on goes off after this one.
 func (n *node) isLast(state *core.State, shutdown *shutdownRecord) bool {
-	turn := slices.Index(shutdown.Last, n.Node)
+	return len(n.laterNodes(n.View(*state), shutdown)) == 0
+}
+
+// isUnsureOfLast reports whether the nodes that go off after this one have all missed heartbeats, but still count as on.
+// That lasts until one is heard again, or until they count as lost and this node is the last one.
+func (n *node) isUnsureOfLast(state *core.State, shutdown *shutdownRecord) bool {
 	view := n.View(*state)
-	return !slices.ContainsFunc(shutdown.Last[turn+1:], func(name core.NodeName) bool { return isStillOn(view, name, shutdown.Off) })
+	isHeard := func(name core.NodeName) bool { return view.Nodes[name].Silent < 2*state.Spec.Timing.Heartbeat }
+	later := n.laterNodes(view, shutdown)
+	return len(later) > 0 && !slices.ContainsFunc(later, isHeard)
+}
+
+// laterNodes returns the nodes that are still on, and go off after this one.
+func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeName {
+	turn := slices.Index(shutdown.Last, n.Node)
+	var names []core.NodeName
+	for _, name := range shutdown.Last[turn+1:] {
+		if isStillOn(view, name, shutdown.Off) {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record bootRecord) {
@@ -79,7 +98,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 	}
 	n.stopOwnGuests(ctx)      // before the delay of the UPS begins
 	n.polled = clock.Now(ctx) // that wait was no pause
-	if n.isOverruled(state) {
+	if n.isOverruled(state) || n.isUnsureOfLast(state, record.Shutdown) {
 		return
 	}
 	if n.isLast(state, record.Shutdown) && !n.cutAndReturn(ctx, readings) {
