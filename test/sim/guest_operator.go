@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -40,6 +41,20 @@ func (c *cloud) driverLost(g *guest) {
 
 func (c *cloud) stoppedByKeepone() opennebula.Stopped {
 	return opennebula.StoppedOf(c.w.raft.newest(), service(0))
+}
+
+// watchTime returns for how long keepone watches the VMs that have got its shutdown request and still run, because their
+// guests may yet obey. It returns 0 if keepone has to start one of them.
+func (c *cloud) watchTime() time.Duration {
+	if c == nil {
+		return 0
+	}
+	stopped := c.stoppedByKeepone()
+	isDown := func(g *guest) bool { return slices.Contains(stopped.All(), g.id) && !c.runsAsListed(g) }
+	if !stopped.IsDue() || slices.ContainsFunc(c.vms, isDown) {
+		return 0
+	}
+	return stopped.Until.Sub(stopped.Due)
 }
 
 // watchTurns leaves the VMs to the operator when a rollback is announced. keepone distrusts the database from then on,

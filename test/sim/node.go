@@ -46,6 +46,8 @@ type node struct {
 	leaving          bool // it shuts down
 	shutDown         bool // keepone has shut it down, and it has not booted since
 	shutDownAt       time.Duration
+	witnesses        map[*node]core.BootID      // the boots that were running when keepone shut it down
+	cutAt            time.Duration              // when it last lost its power
 	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
 
 	shells  program           // commands of operators
@@ -158,6 +160,7 @@ func (n *node) cut() {
 	n.shells.end()
 	n.endPacemaker()
 	n.power = false
+	n.cutAt = n.w.now
 	n.disk.lose(n)
 	for _, h := range n.here {
 		h.client.vanish()

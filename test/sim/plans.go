@@ -208,6 +208,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		w.on(n, shutdownTakes, func() {
 			n.cut()
 			n.shutDown, n.shutDownAt = !reboot, w.now
+			n.witnesses = w.runningBoots()
 			if reboot {
 				w.at(rebootTakes, n.boot)
 			}

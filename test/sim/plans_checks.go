@@ -126,9 +126,33 @@ func (w *World) quorumOnMains() bool {
 
 func (w *World) couldRunOnMains(n *node) bool {
 	if n.shutDown {
-		return n.bmc.well() && n.pdu.well()
+		return n.bmc.well() && n.pdu.well() && !w.needsWitness(n)
 	}
 	return n.alive()
+}
+
+// needsWitness reports whether only a cut of its outlets would boot a node, and nobody may order that. A node that has not
+// seen it go off can't tell it from a node that runs with a majority behind a failed switch.
+func (w *World) needsWitness(n *node) bool {
+	if w.shape.Devices != onlyOutlets || w.shape.WakeOnLAN || w.plant.ups.cutsSoon || w.hasLeader() {
+		return false
+	}
+	for witness, boot := range n.witnesses {
+		if witness.alive() && witness.life == boot {
+			return false
+		}
+	}
+	return true
+}
+
+func (w *World) runningBoots() map[*node]core.BootID {
+	boots := map[*node]core.BootID{}
+	for _, n := range w.nodes {
+		if n.alive() {
+			boots[n] = n.life
+		}
+	}
+	return boots
 }
 
 // stepOf returns the step of an orderly stop, or "" if there is none.
@@ -139,10 +163,15 @@ func stepOf(order *planned.Shutdown) planned.Step {
 	return order.Step
 }
 
+// mustSeemOn reports whether a node has power, or has lost it so recently that no other node can know that.
+func (w *World) mustSeemOn(n *node) bool {
+	return n.power || w.now-n.cutAt < 2*w.raft.newest().Spec.Timing.Heartbeat
+}
+
 // checkShutdown checks a node that keepone is about to shut down or reboot.
 func (w *World) checkShutdown(n *node) {
 	order := w.order()
-	isLast := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && m.power && !m.leaving })
+	isLast := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m != n && !m.leaving && w.mustSeemOn(m) })
 	if order != nil && order.By == "" && isLast && !w.plant.ups.cutsSoon && w.faults.onlyHarmless() {
 		w.checks.breaks("keepone shuts the last node %s down, and the UPS will not make a node boot", n.name)
 	}
@@ -194,7 +223,10 @@ func (w *World) bootByHand(n *node) {
 	}
 	// After `keepone power off` that is the operator's task. In an outage the last node has failed before it could tell the
 	// UPS, which checkShutdown allows only after a harmful fault.
-	isFirst := !slices.ContainsFunc(w.nodes, func(m *node) bool { return m.power && (order.By == "" || order.Off[m.name] != "") })
+	isFirst := !slices.ContainsFunc(w.nodes, func(m *node) bool {
+		hasBooted := order.Off[m.name] != "" && order.Off[m.name] != m.life
+		return m.power && (order.By == "" || hasBooted)
+	})
 	if isFirst {
 		w.plant.bootedByHand = true
 		n.boot()

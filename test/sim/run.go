@@ -157,7 +157,7 @@ func lone(e Episode) time.Duration {
 func (w *World) settle(bound time.Duration) bool {
 	tidied, step := time.Duration(0), w.planStep()
 	last := w.now + allStepsBound
-	for until := w.now + bound; w.now < until && !w.checks.failed(); {
+	for until := w.now + bound; w.now < until+w.cloud.watchTime() && !w.checks.failed(); {
 		w.Run(w.now + lookSettled)
 		if w.unsettled() == "" {
 			return true
