@@ -1,10 +1,8 @@
 // Package evacuation takes a node out of use and returns it to use, for a roll and for a node that sleeps on battery.
-// Each step returns what it still waits for, or "".
 package evacuation
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -12,91 +10,91 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
 // Prepare notes what has to be undone later. That is committed before anything is changed.
-func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation) string {
+func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation) step.Result {
 	health, err := d.CephHealth(ctx, state, a.Node)
 	if err != nil {
-		return daemon.Reason(err)
+		return step.WaitFor(err)
 	}
 	a.NoOut = health.Unflagged
 	a.Drain = !state.Nodes[a.Node].Standby
-	return ""
+	return step.Done()
 }
 
 // Leave takes one of the steps noout, guests and drain. After the last one the node runs no service and no VM.
-func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.Evacuation, by string) string {
+func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.Evacuation, by string) step.Result {
 	switch a.Step {
 	case planned.StepFlag:
-		return daemon.Reason(d.SetNoOut(ctx, a.NoOut, true))
+		return step.WaitFor(d.SetNoOut(ctx, a.NoOut, true))
 	case planned.StepGuests:
 		return MoveGuests(ctx, d, state, a.Node)
 	case planned.StepDrain:
-		if waits := DrainServices(ctx, d, state, a.Node, by); waits != "" {
-			return waits
+		if result := DrainServices(ctx, d, state, a.Node, by); !result.IsDone() {
+			return result
 		}
 		// A VM may have started on the node since the step before, for example after an orderly stop.
 		return MoveGuests(ctx, d, state, a.Node)
 	}
-	return fmt.Sprintf("this version of keepone does not know the step %q", a.Step)
+	return step.Wait("this version of keepone does not know the step %q", a.Step)
 }
 
 // NextStep has the step that follows each step of Leave but the last.
 var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuests, planned.StepGuests: planned.StepDrain}
 
 // DrainServices drains a node, and waits until its services run on other nodes.
-func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) string {
+func DrainServices(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, by string) step.Result {
 	if !state.Nodes[node].Standby {
 		if err := d.Request(ctx, by, op.Request{Kind: core.RequestDrain, Node: node}); err != nil {
-			return daemon.Reason(err)
+			return step.WaitFor(err)
 		}
 		now := d.Cluster.State()
 		state = &now
 	}
 	if held := requests.HeldBy(*state, node); len(held) > 0 {
-		return requests.WhereIs(*state, held[0])
+		return step.Wait("%s", requests.WhereIs(*state, held[0]))
 	}
-	return daemon.NotRunning(state)
+	return step.Unless(daemon.NotRunning(state))
 }
 
 // Undo undoes the steps of Leave. The undrain also enables the host in OpenNebula.
-func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation, by string) string {
+func Undo(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation, by string) step.Result {
 	if _, isMember := state.Nodes[a.Node]; a.Drain && isMember {
 		if err := d.Request(ctx, by, op.Request{Kind: core.RequestUndrain, Node: a.Node}); err != nil {
-			return daemon.Reason(err)
+			return step.WaitFor(err)
 		}
 	}
 	a.Drain = false
 	if err := d.SetNoOut(ctx, a.NoOut, false); err != nil {
-		return daemon.Reason(err)
+		return step.WaitFor(err)
 	}
 	a.NoOut = nil
-	return ""
+	return step.Done()
 }
 
-// ReturnHost returns what OpenNebula waits for until it uses an undrained node again, or "". The VMs of the next node may
-// need that host.
-func ReturnHost(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) string {
+// ReturnHost waits until OpenNebula uses an undrained node again. The VMs of the next node may need that host.
+func ReturnHost(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) step.Result {
 	frontEnds := daemon.FrontEnds(state)
 	if len(frontEnds) == 0 {
-		return ""
+		return step.Done()
 	}
 	// The request leaves out a front-end that is failing over, and its host would stay disabled.
 	for _, name := range frontEnds {
 		service := state.Services[name]
 		isRunning := service.Grant != nil && service.Grant.Phase == core.PhaseRunning
 		if !isRunning && service.Epoch > 0 {
-			return requests.WhereIs(*state, name)
+			return step.Wait("%s", requests.WhereIs(*state, name))
 		}
 	}
 	_, err := daemon.Call[struct{}](ctx, d, opennebula.MethodReturnHost, node)
-	return daemon.Reason(err)
+	return step.WaitFor(err)
 }
 
 // Advance begins another step.
-func Advance(a *planned.Evacuation, step planned.Step, now core.Time) {
-	a.Step = step
+func Advance(a *planned.Evacuation, next planned.Step, now core.Time) {
+	a.Step = next
 	a.Since = now
 	a.Waits = ""
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
 func TestRollNamesTheStuckVM(t *testing.T) {
@@ -67,9 +68,9 @@ func TestLeave(t *testing.T) {
 		c := rolltest.New(t)
 		test.prepare(c)
 		state := c.State()
-		waits := Leave(t.Context(), c.Daemon("a"), &state, planned.Evacuation{Node: "b", Step: test.step, NoOut: []string{"b"}}, "a test")
-		if c.Logged() != test.log || !strings.HasPrefix(waits, test.waits) || (waits == "") != (test.waits == "") {
-			t.Errorf("%s has done %q, and waits for %q. Want %q and %q", test.step, c.Logged(), waits, test.log, test.waits)
+		result := Leave(t.Context(), c.Daemon("a"), &state, planned.Evacuation{Node: "b", Step: test.step, NoOut: []string{"b"}}, "a test")
+		if c.Logged() != test.log || !strings.HasPrefix(result.Reason, test.waits) || result.IsDone() != (test.waits == "") {
+			t.Errorf("%s has done %q, and waits for %q. Want %q and %q", test.step, c.Logged(), result.Reason, test.log, test.waits)
 		}
 	}
 }
@@ -91,21 +92,22 @@ func TestUndoRevertsWhatPrepareHasNoted(t *testing.T) {
 		if test.before != nil {
 			test.before(c)
 		}
-		if waits := Prepare(t.Context(), d, &c.Has, &a); waits != "" {
-			t.Fatal(waits)
+		if result := Prepare(t.Context(), d, &c.Has, &a); !result.IsDone() {
+			t.Fatal(result.Reason)
 		}
 		if test.after != nil {
 			test.after(c)
 		}
 		for range 2 { // nothing is undone twice
-			if waits := Undo(t.Context(), d, &c.Has, &a, "a test"); c.Logged() != test.log || waits != test.waits {
-				t.Errorf("%s: it has done %q, and waits for %q", name, c.Logged(), waits)
+			result := Undo(t.Context(), d, &c.Has, &a, "a test")
+			if c.Logged() != test.log || result != step.Unless(test.waits) {
+				t.Errorf("%s: it has done %q, and waits for %q", name, c.Logged(), result.Reason)
 			}
 		}
 	}
 	c := rolltest.New(t)
 	c.Fails["health"] = true
-	if Prepare(t.Context(), c.Daemon("a"), &c.Has, &planned.Evacuation{Node: "b"}) == "" {
+	if Prepare(t.Context(), c.Daemon("a"), &c.Has, &planned.Evacuation{Node: "b"}).IsDone() {
 		t.Error("it is prepared without knowing its OSDs")
 	}
 }
@@ -129,8 +131,8 @@ func TestReturnHostWaitsForTheFrontEnd(t *testing.T) {
 	} {
 		c := rolltest.New(t)
 		test.prepare(c)
-		if waits := ReturnHost(t.Context(), c.Daemon("a"), &c.Has, "b"); waits != test.waits {
-			t.Errorf("%q, want %q", waits, test.waits)
+		if result := ReturnHost(t.Context(), c.Daemon("a"), &c.Has, "b"); result != step.Unless(test.waits) {
+			t.Errorf("%+v, want %q", result, test.waits)
 		}
 	}
 }

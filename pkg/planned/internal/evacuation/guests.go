@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
 // guestsRound is how long one poll follows the migration of the VMs.
@@ -17,19 +18,19 @@ const guestsRound = 10 * time.Second
 
 // MoveGuests migrates the VMs away from a node, and waits until the node's libvirt runs none. OpenNebula's list is no
 // proof of that: the front-end may be stopped, or its database may be older than the VM.
-func MoveGuests(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) string {
+func MoveGuests(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName) step.Result {
 	left, err := Migrate(ctx, d, state, node, nil)
 	if err != nil {
-		return daemon.Reason(err)
+		return step.WaitFor(err)
 	}
 	if len(left) > 0 {
-		return GuestsLeftText(left)
+		return step.Wait("%s", GuestsLeftText(left))
 	}
 	domains, err := Domains(ctx, d, node)
 	if err != nil {
-		return daemon.Reason(err)
+		return step.WaitFor(err)
 	}
-	return DomainsText(state, node, domains)
+	return step.Unless(DomainsText(state, node, domains))
 }
 
 // Migrate migrates the VMs of a node for one round, except some. It returns those that have not left yet.

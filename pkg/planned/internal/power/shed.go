@@ -72,7 +72,7 @@ func (s *Controller) whyAwake(ctx context.Context, p poll, nodes []core.NodeName
 func (s *Controller) leadSleep(ctx context.Context, p poll, low []core.NodeName) core.Event {
 	if node := s.nextSleeper(ctx, p, low); node != "" {
 		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: p.now}
-		if evacuation.Prepare(ctx, s.Daemon, p.state, &a) == "" {
+		if evacuation.Prepare(ctx, s.Daemon, p.state, &a).IsDone() {
 			p.row.Asleep = append(p.row.Asleep, a)
 			return core.Event{Node: node, Reason: fmt.Sprintf("%s goes to sleep to save the battery", node)}
 		}
@@ -182,16 +182,18 @@ func beginWake(row *planned.Power, a *planned.Evacuation, now core.Time) step.Re
 
 // leave is the steps noout, guests and drain.
 func (s *Controller) leave(ctx context.Context, p poll, a *planned.Evacuation) step.Result {
-	if isWanted(p, a.Node) || p.now.Sub(a.Since) > sleepStepTimeout || !isMember(p, a.Node) || p.shutdown != nil {
+	hasTimedOut := p.now.Sub(a.Since) > sleepStepTimeout
+	isPointless := !isMember(p, a.Node) || p.shutdown != nil
+	if isWanted(p, a.Node) || hasTimedOut || isPointless {
 		return beginWake(p.row, a, p.now)
 	}
 	s.ExpectLoss(ctx, a.Node, longestSleep)
-	waits := evacuation.Leave(ctx, s.Daemon, p.state, *a, powerActor)
-	if waits == "" && a.Step == planned.StepDrain {
-		waits = s.whyAwake(ctx, p, nil)
+	result := evacuation.Leave(ctx, s.Daemon, p.state, *a, powerActor)
+	if result.IsDone() && a.Step == planned.StepDrain {
+		result = step.Unless(s.whyAwake(ctx, p, nil))
 	}
-	if waits != "" {
-		return step.Wait("%s", waits)
+	if !result.IsDone() {
+		return result
 	}
 	evacuation.Advance(a, cmp.Or(evacuation.NextStep[a.Step], planned.StepOff), p.now)
 	if a.Step == planned.StepOff {
@@ -230,11 +232,11 @@ func (s *Controller) wakeSleeper(ctx context.Context, p poll, a *planned.Evacuat
 	if isAwaited && s.awaitsOSDs(ctx, p, a) {
 		return step.Wait("its OSDs start")
 	}
-	waits := evacuation.Undo(ctx, s.Daemon, p.state, a, powerActor)
-	if waits == "" && isAwaited {
-		waits = evacuation.ReturnHost(ctx, s.Daemon, p.state, a.Node) // a failover may have interrupted the undrain
+	result := evacuation.Undo(ctx, s.Daemon, p.state, a, powerActor)
+	if result.IsDone() && isAwaited {
+		return evacuation.ReturnHost(ctx, s.Daemon, p.state, a.Node) // a failover may have interrupted the undrain
 	}
-	return step.Unless(waits)
+	return result
 }
 
 // hasShutDown reports whether the node of a sleep has got the request to switch itself off.

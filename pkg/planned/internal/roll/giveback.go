@@ -82,7 +82,7 @@ func (p *poll) giveBack(ctx context.Context) {
 		evacuation.Undo(ctx, p.Daemon, p.state, &drain, p.actor()) // the next poll repeats it if it fails
 		return
 	}
-	if evacuation.ReturnHost(ctx, p.Daemon, p.state, p.roll.Node) == "" {
+	if evacuation.ReturnHost(ctx, p.Daemon, p.state, p.roll.Node).IsDone() {
 		p.roll.GivesBack = false
 	}
 }

@@ -79,7 +79,7 @@ func (p *poll) check(ctx context.Context) step.Result {
 	if result := p.mayLeave(ctx); !result.IsDone() {
 		return result
 	}
-	return step.Unless(evacuation.Prepare(ctx, p.Daemon, p.state, &p.roll.Away))
+	return evacuation.Prepare(ctx, p.Daemon, p.state, &p.roll.Away)
 }
 
 func (p *poll) setNoOut(ctx context.Context) step.Result {
@@ -108,7 +108,7 @@ func (p *poll) drain(ctx context.Context) step.Result {
 	p.ExpectLoss(ctx, p.roll.Node, p.roll.CommandLimit+laterSteps*p.roll.WaitLimit)
 	var result step.Result
 	if p.stopsUnmovable() {
-		result = step.Unless(evacuation.DrainServices(ctx, p.Daemon, p.state, p.roll.Node, p.actor()))
+		result = evacuation.DrainServices(ctx, p.Daemon, p.state, p.roll.Node, p.actor())
 	} else {
 		result = p.leave(ctx)
 	}
@@ -119,7 +119,7 @@ func (p *poll) drain(ctx context.Context) step.Result {
 }
 
 func (p *poll) leave(ctx context.Context) step.Result {
-	return step.Unless(evacuation.Leave(ctx, p.Daemon, p.state, p.roll.Away, p.actor()))
+	return evacuation.Leave(ctx, p.Daemon, p.state, p.roll.Away, p.actor())
 }
 
 func (p *poll) needsCommand() bool { return len(p.roll.Command) > 0 && !p.roll.CommandDone }
@@ -195,10 +195,10 @@ func (p *poll) undrain(ctx context.Context) step.Result {
 
 // returnNode undoes the evacuation, and waits until OpenNebula uses the host again.
 func (p *poll) returnNode(ctx context.Context) step.Result {
-	if waits := evacuation.Undo(ctx, p.Daemon, p.state, &p.roll.Away, p.actor()); waits != "" {
-		return step.Unless(waits)
+	if result := evacuation.Undo(ctx, p.Daemon, p.state, &p.roll.Away, p.actor()); !result.IsDone() {
+		return result
 	}
-	return step.Unless(evacuation.ReturnHost(ctx, p.Daemon, p.state, p.roll.Node))
+	return evacuation.ReturnHost(ctx, p.Daemon, p.state, p.roll.Node)
 }
 
 // noObstacle pauses a step during maintenance mode, an operation on a volume, and a power failure.
