@@ -1,0 +1,237 @@
+package power
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/planned"
+	"github.com/keepone-ha/keepone/pkg/planned/internal/rolltest"
+)
+
+// onBattery returns a leader whose cluster has been on battery for shed_after. c may sleep.
+func onBattery(t *testing.T) *leader {
+	l := newLeader(t)
+	l.Has.Spec.Power.Shed = []core.NodeName{"c"}
+	l.supply(planned.Battery, time.Minute, "a", "b", "c")
+	return l
+}
+
+// sleepers returns the nodes that sleep, with their steps.
+func (l *leader) sleepers() string {
+	var all []string
+	for _, a := range l.row.Asleep {
+		all = append(all, string(a.Node)+" "+describe(a.Step, a.Waits))
+	}
+	return strings.Join(all, ", ")
+}
+
+// sleeps puts c at a step of its sleep. From the step off on it is drained, and has got the request to shut down.
+func (l *leader) sleeps(name planned.Step) {
+	a := planned.Evacuation{Node: "c", Step: name, Since: l.At, NoOut: []string{"c"}, Drain: true}
+	if slices.Contains([]planned.Step{planned.StepOff, planned.StepAsleep, planned.StepWake}, name) {
+		a.Boot = "c1"
+		l.SetStandby("c", true)
+		l.lose("c", time.Hour)
+	}
+	l.row.Asleep = append(l.row.Asleep, a)
+}
+
+// returns lets c boot.
+func (l *leader) returns() {
+	delete(l.lost, "c")
+	l.Boot("c")
+}
+
+func (l *leader) getsMains(charge int) {
+	delete(l.row.UPSes, "c@nut")
+	l.reports["c"] = mains(charge)
+}
+
+func (l *leader) rolls(node core.NodeName) {
+	command, err := planned.RollTable.Put(&l.Has, planned.Key, planned.Roll{ID: "1", Away: planned.Evacuation{Node: node, Step: planned.StepDrain}})
+	if err == nil {
+		_, err = l.Propose(l.t.Context(), command)
+	}
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// onlyCanHold leaves one node that is ready to take the front-end.
+func (l *leader) onlyCanHold(node core.NodeName) {
+	l.ChangeFacts = func(f *op.Facts) {
+		for name, view := range f.View.Nodes {
+			if name != node {
+				view.Report.Ready = nil
+			}
+		}
+	}
+}
+
+func TestWhichNodeGoesToSleep(t *testing.T) {
+	const goes = "c noout"
+	for name, c := range map[string]struct {
+		prepare func(*leader)
+		want    string
+	}{
+		"a node of shed":               {func(*leader) {}, goes},
+		"before shed_after":            {func(l *leader) { l.supply(planned.Battery, time.Minute-1, "c") }, ""},
+		"it has mains":                 {func(l *leader) { l.getsMains(100) }, ""},
+		"it has been woken before":     {func(l *leader) { l.row.Awake = []core.NodeName{"c"} }, ""},
+		"it runs a service":            {func(l *leader) { l.Grant("c", core.PhaseRunning) }, ""},
+		"it is suspect":                {func(l *leader) { l.SetState("c", core.NodeSuspect) }, ""},
+		"a roll is at that node":       {func(l *leader) { l.rolls("c") }, ""},
+		"a roll is at another node":    {func(l *leader) { l.rolls("a") }, goes},
+		"maintenance mode is on":       {func(l *leader) { l.maintain("root", time.Hour) }, ""},
+		"another node is lost":         {func(l *leader) { l.lose("a", time.Minute) }, ""},
+		"Ceph needs it":                {func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, ""},
+		"its OSDs are not known":       {func(l *leader) { l.Fails["health"] = true }, ""},
+		"only it could take over":      {func(l *leader) { l.onlyCanHold("c") }, goes},
+		"only it could start one":      {func(l *leader) { l.onlyCanHold("c"); l.Grant("", "") }, ""},
+		"another node could start one": {func(l *leader) { l.Grant("", "") }, goes},
+		"one is stopped":               {func(l *leader) { l.onlyCanHold("c"); l.StopFrontEnd() }, goes},
+		"one has never run": {func(l *leader) {
+			l.onlyCanHold("c")
+			l.ChangeFrontEnd(func(s *core.Service) { *s = core.Service{} })
+		}, goes},
+		"a second one would cost the quorum": {func(l *leader) {
+			l.Has.Spec.Power.Shed = []core.NodeName{"c", "a"}
+			l.sleeps(planned.StepAsleep)
+		}, "c asleep"},
+		"a holder whose battery is low": {func(l *leader) { l.supply(planned.Low, time.Second, "b") }, "b noout"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := onBattery(t)
+			c.prepare(l)
+			l.round()
+			l.want("the sleepers", l.sleepers(), c.want)
+		})
+	}
+}
+
+func TestWhenOneLowBatteryStopsTheCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		prepare func(*leader)
+		stops   bool
+	}{
+		"its node can sleep":        {func(*leader) {}, false},
+		"maintenance mode is on":    {func(l *leader) { l.maintain("root", time.Hour) }, true},
+		"it leaves already":         {func(l *leader) { l.sleeps(planned.StepGuests); l.maintain("root", time.Hour) }, false},
+		"its step has lasted":       {func(l *leader) { l.sleeps(planned.StepGuests); l.Pass(lowBatteryLeaveTimeout) }, false},
+		"its step lasts too long":   {func(l *leader) { l.sleeps(planned.StepGuests); l.Pass(lowBatteryLeaveTimeout + 1) }, true},
+		"it has given up its sleep": {func(l *leader) { l.sleeps(planned.StepWake); l.returns() }, true},
+		"another node sleeps": {func(l *leader) {
+			l.row.Asleep = []planned.Evacuation{{Node: "a", Step: planned.StepGuests, Since: l.At}}
+		}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := onBattery(t)
+			l.supply(planned.Low, time.Second, "c")
+			c.prepare(l)
+			l.round()
+			if stops := l.row.Order != nil; stops != c.stops {
+				t.Errorf("the cluster stops: %t", stops)
+			}
+		})
+	}
+}
+
+func TestStepsOfASleep(t *testing.T) {
+	nothing := func(*leader) {}
+	stillOn := func(l *leader) {
+		delete(l.lost, "c")
+		l.SetState("c", core.NodeOnline)
+	}
+	starts := func(l *leader) { l.row.Order = &planned.Shutdown{Step: planned.StepStartGuests, Since: l.At} }
+	for name, c := range map[string]struct {
+		step      planned.Step
+		prepare   func(*leader)
+		want, log string
+	}{
+		"noout":                {planned.StepFlag, nothing, "c guests", "noout c"},
+		"a VM is slow":         {planned.StepGuests, func(l *leader) { l.VMs = []*rolltest.VM{{Node: "c", Slow: true}} }, "c guests: 1 is left, vm0", ""},
+		"the VMs have left":    {planned.StepGuests, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain", ""},
+		"drain":                {planned.StepDrain, nothing, "c off", "drain c"},
+		"Ceph needs it now":    {planned.StepDrain, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain: too few copies", "drain c"},
+		"the mains return":     {planned.StepDrain, func(l *leader) { l.getsMains(10) }, "c wake", ""},
+		"a step times out":     {planned.StepDrain, func(l *leader) { l.Pass(sleepStepTimeout + 1) }, "c wake", ""},
+		"another node is lost": {planned.StepDrain, func(l *leader) { l.lose("a", time.Minute) }, "c wake", ""},
+		"the cluster starts":   {planned.StepDrain, starts, "c wake", ""},
+
+		"it is still on":     {planned.StepOff, stillOn, "c off", ""},
+		"it has gone off":    {planned.StepOff, nothing, "c asleep", ""},
+		"it has rebooted":    {planned.StepOff, (*leader).returns, "c asleep", ""},
+		"it does not go off": {planned.StepOff, func(l *leader) { stillOn(l); l.Pass(sleepStepTimeout + 1) }, "c asleep", ""},
+
+		"it sleeps":                      {planned.StepAsleep, nothing, "c asleep", ""},
+		"an operator switches it on":     {planned.StepAsleep, (*leader).returns, "c wake", ""},
+		"an operator removes it":         {planned.StepAsleep, func(l *leader) { delete(l.Has.Nodes, "c") }, "c wake", ""},
+		"its battery charges":            {planned.StepAsleep, func(l *leader) { l.getsMains(49) }, "c asleep: c@nut has 49%…", ""},
+		"its battery is charged":         {planned.StepAsleep, func(l *leader) { l.getsMains(50) }, "c wake", ""},
+		"a start has waited for that":    {planned.StepAsleep, func(l *leader) { l.getsMains(49); starts(l) }, "c wake", ""},
+		"a fenced node needs a standby":  {planned.StepAsleep, func(l *leader) { l.SetState("a", core.NodeFenced) }, "c wake", ""},
+		"but not one with a low battery": {planned.StepAsleep, func(l *leader) { l.lose("a", time.Minute); l.supply(planned.Low, 0, "c") }, "c asleep", ""},
+
+		"it is switched on":                {planned.StepWake, nothing, "c wake: it boots", "cycle c"},
+		"it was lost before its shutdown":  {planned.StepWake, func(l *leader) { l.row.Asleep[0].Boot = "" }, "c wake: it boots", "on c"},
+		"its BMC fails":                    {planned.StepWake, func(l *leader) { l.row.Asleep[0].Boot = ""; l.Fails["on"] = true }, "c wake: its BMC does not respond", "on c"},
+		"its OSD is down":                  {planned.StepWake, func(l *leader) { l.returns(); l.Health.OSDsDown = []string{"c"} }, "c wake: its OSDs start", ""},
+		"Ceph does not say so":             {planned.StepWake, func(l *leader) { l.returns(); l.Fails["health"] = true }, "", "undrain c, unset c"},
+		"its undrain fails":                {planned.StepWake, func(l *leader) { l.returns(); l.Fails["undrain"] = true }, "c wake: undrain fails", ""},
+		"OpenNebula does not use it again": {planned.StepWake, func(l *leader) { l.returns(); l.Fails[opennebula.MethodReturnHost] = true }, "c wake: opennebula-return-host fails", "undrain c, unset c"},
+
+		"a step of a later version": {"firmware", nothing, "c firmware: this leader has an older version…", ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := onBattery(t)
+			l.sleeps(c.step)
+			c.prepare(l)
+			l.round()
+			l.want("the sleepers", l.sleepers(), c.want)
+			l.want("the requests", l.Logged(), c.log)
+		})
+	}
+}
+
+// A node switches itself off only in the boot that the step off names.
+func TestSleepNamesTheBootOnlyAfterTheDrain(t *testing.T) {
+	l := onBattery(t)
+	l.sleeps(planned.StepFlag)
+	for _, want := range []string{"", "", "c1"} {
+		l.round()
+		l.want("the boot at "+l.sleepers(), string(l.row.Asleep[0].Boot), want)
+	}
+}
+
+func TestEndOfASleep(t *testing.T) {
+	for want, prepare := range map[string]func(*leader){
+		"c is in use again": (*leader).returns,
+		"c" + core.IsDownAfterSleep: func(l *leader) {
+			l.Health.OSDsDown = []string{"c"}
+			l.Fails[opennebula.MethodReturnHost] = true
+			l.Pass(sleepStepTimeout + 1)
+		},
+	} {
+		l := onBattery(t)
+		l.sleeps(planned.StepWake)
+		prepare(l)
+		l.round()
+		l.want("the event", l.event.Reason, want)
+		l.want("the requests", l.Logged(), "undrain c, unset c")
+	}
+}
+
+// The start may need the node for Ceph or for the front-end.
+func TestSleeperIsWokenOnlyAfterTheWaitForTheBatteries(t *testing.T) {
+	for name, want := range map[planned.Step]string{planned.StepHold: "c asleep", planned.StepCharge: "c asleep", planned.StepWake: "c wake"} {
+		l := atStep(t, name)
+		l.sleeps(planned.StepAsleep)
+		l.round()
+		l.want("at the step "+string(name), l.sleepers(), want)
+	}
+}
