@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -28,6 +29,25 @@ func (r *Restarter) markAgentRestart(ctx context.Context, h *host, restarts bool
 	}
 	h.RestartsAgent = restarts
 	return nil
+}
+
+// enableWithNewAgent enables a host that no loss looks after, and has OpenNebula start its monitoring agent. If it is
+// interrupted, finishAgentRestarts completes it.
+func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h *host) error {
+	if err := r.markAgentRestart(ctx, h, true); err != nil {
+		return err
+	}
+	if err := r.Cloud.SetHost(ctx, h.ID, oned.OfflineHost); err != nil {
+		return err
+	}
+	h.State = oned.HostOffline
+	if err := clock.Pause(ctx, offlinePause); err != nil {
+		return err
+	}
+	if err := r.endOffline(ctx, state, h); err != nil {
+		return err
+	}
+	return r.markAgentRestart(ctx, h, false)
 }
 
 // finishAgentRestarts handles the marked hosts that no loss looks after. They remain after a rollback, and after the

@@ -59,10 +59,13 @@ func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, los
 			continue
 		}
 		var err error
-		if isForKeeponeToEnable(state, h) {
-			err = r.enable(ctx, h)
-		} else {
+		switch {
+		case !isForKeeponeToEnable(state, h):
 			err = r.leaveAsItIs(ctx, h)
+		case s.mayLackAgent(h):
+			err = r.enableWithNewAgent(ctx, state, h)
+		default:
+			err = r.enable(ctx, h)
 		}
 		if err != nil {
 			return err
@@ -70,6 +73,11 @@ func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, los
 	}
 	r.swept = isDone
 	return nil
+}
+
+// mayLackAgent reports whether a host has booted since OpenNebula last had data from its monitoring agent.
+func (s *survey) mayLackAgent(h *host) bool {
+	return h.machine.Down != 0 && !h.Heard.After(s.wall(h.machine.Down))
 }
 
 // isForKeeponeToEnable reports whether only the loss keeps a host disabled. `keepone undrain` enables a drained node.

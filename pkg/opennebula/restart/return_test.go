@@ -104,6 +104,29 @@ func TestMarkOfAnEarlierVolumeOutlastsAFailure(t *testing.T) {
 	}
 }
 
+// The agent has stopped with the host, and the rollback has interrupted the undrain that would have started it again.
+func TestHostThatHasBootedBeforeARollbackGetsItsAgent(t *testing.T) {
+	for hasAgent, want := range map[bool]string{false: "offline n1; enable n1", true: "enable n1"} {
+		inWorld(t, func(w *world) {
+			w.pass(time.Minute)
+			w.hosts[n1].State = oned.HostDisabled // by a drain, so the loss leaves the agent to the undrain
+			w.boot(n1)
+			w.onePass(w.idleRestarter())
+			w.pass(time.Minute)
+			w.turnBack()
+			w.hosts[n1].Lost = true
+			if hasAgent {
+				w.hosts[n1].Heard = time.Now()
+			}
+			w.onePass(w.idleRestarter())
+			w.wantSent(want)
+			if h := w.hosts[n1]; h.Lost || h.RestartsAgent {
+				t.Errorf("it is still marked: %+v", h)
+			}
+		})
+	}
+}
+
 func TestMarkOfAHostThatKeeponeDoesNotWatchIsIgnored(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.hosts = append(w.hosts, &worldHost{Offer: oned.Offer{Host: oned.Host{ID: 3, Name: "other", State: oned.HostDisabled}, Lost: true}})
