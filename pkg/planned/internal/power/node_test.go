@@ -313,6 +313,62 @@ func TestDaemonThatRestartsInTheLastStepCutsNoPower(t *testing.T) {
 	}
 }
 
+func TestOnlyTheListedBootGoesToSleep(t *testing.T) {
+	for name, c := range map[string]struct {
+		sleep planned.Evacuation
+		want  []string
+	}{
+		"this boot":       {planned.Evacuation{Node: "a", Step: planned.StepOff, Boot: "a1"}, []string{"off"}},
+		"an earlier boot": {planned.Evacuation{Node: "a", Step: planned.StepOff, Boot: "a0"}, nil},
+		"another node":    {planned.Evacuation{Node: "b", Step: planned.StepOff, Boot: "a1"}, nil},
+		"it is wanted":    {planned.Evacuation{Node: "a", Step: planned.StepWake, Boot: "a1"}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := running(t)
+				s.put(planned.Power{Asleep: []planned.Evacuation{c.sleep}})
+				s.after(time.Minute, c.want...)
+			})
+		})
+	}
+}
+
+// A new leader must not wait for the UPS again.
+func TestNodeTellsTheLeaderThatItHasGivenUpAUPS(t *testing.T) {
+	for name, c := range map[string]struct {
+		boot  core.BootID
+		right nut.Reading
+		after time.Duration
+	}{
+		"it has booted":           {"a2", silence, withMains.silent},
+		"its other UPS has mains": {"a1", mains(10), withMains.silent},
+		"it has no sign of mains": {"a1", silence, withoutMains.silent},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := running(t)
+				s.stop()
+				s.report(silence, c.right)
+				s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepCharge}})
+				s.start(c.boot)
+				s.after(c.after - 10*time.Second)
+				early := s.row().Order.GivenUp["left@"]
+				s.after(20 * time.Second)
+				if late := s.row().Order.GivenUp["left@"]; early != "" || late != planned.DoubtSilent {
+					t.Errorf("before the timeout %q, after it %q", early, late)
+				}
+			})
+		})
+	}
+}
+
+func TestStartAfterAnOperatorsShutdownDoesNotWaitForTheCharge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := booted(t, "root")
+		s.after(10*time.Second, "on b", "on c")
+	})
+}
+
 // booted returns a site whose node has shut down with the others, and has booted alone.
 func booted(t *testing.T, by string) *site {
 	s := running(t, func(s *site) { s.heard = []core.NodeName{"b"} })
