@@ -139,8 +139,23 @@ func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []s
 	img.spoilt = p.w.chance(0.3)
 	u.ended = p.w.now
 	p.w.say("the command of the upgrade exits with %d", u.exit)
-	p.w.at(resultTravels, func() { u.resultIsLost = !d.n.alive() || !p.w.raft.majority(d.n) })
+	d.watchResult(service, u)
 	return u.exit, nil
+}
+
+// watchResult records whether the holder is lost before the exit code of a command has arrived. A node that is paused
+// receives it only after it has resumed.
+func (d *daemon) watchResult(service core.ServiceName, u *upgraded) {
+	w := d.n.w
+	receiverIsPaused := slices.ContainsFunc(w.raft.newest().RunningOperations(service), func(o core.Operation) bool {
+		return o.Kind == core.OperationUpgrade && w.names[o.Node].paused
+	})
+	w.at(resultTravels, func() {
+		u.resultIsLost = !d.n.alive() || !w.raft.majority(d.n)
+		if receiverIsPaused && !u.resultIsLost {
+			d.watchResult(service, u)
+		}
+	})
 }
 
 // rehearse keeps a clone of a snapshot for some seconds. It implements volume.Rehearse.
