@@ -128,10 +128,20 @@ func runsOn(node string) string {
 	return fmt.Sprintf(`document.querySelector("h1").textContent === "Front-end runs on %s"`, node)
 }
 
+// moveOpenedRow shows the page with the opened row last and then first, as when its node loses and gets a fault.
+const moveOpenedRow = `for (const where of ["append", "prepend"]) {
+	const copy = document.getElementById("live").cloneNode(true);
+	const row = copy.querySelector('[data-key="' + details.parentElement.dataset.key + '"]');
+	row.parentElement[where](row);
+	show(copy.outerHTML);
+}`
+
 // watchFailover cuts the holder's power. The open page shows the failover, and keeps what its reader has
 // opened, selected and focused.
 func (w webVisit) watchFailover(ctx context.Context, holder *lab.Node) error {
-	const opened = `[document.activeElement.textContent, getSelection().toString(), details.open, details.isConnected, scrollY > 0]`
+	// The text of the focused row is not compared, because it changes with the node's roles and faults.
+	const opened = `[document.activeElement === details.querySelector("summary"), getSelection().toString(), details.open,
+		details.isConnected, scrollY > 0]`
 	var before, after []any
 	err := inTurn(w.sees(runsOn(holder.Name)), w.isAccessible, func() error {
 		return w.evaluate(fmt.Sprintf(`
@@ -154,12 +164,13 @@ func (w webVisit) watchFailover(ctx context.Context, holder *lab.Node) error {
 		func() error { return nothingLost(t.Verdict) },
 		w.sees(runsOn(t.To.Name)),
 		w.sees(fmt.Sprintf(`document.getElementById("moves").parentElement.textContent.includes(%q)`, title)),
+		w.orders(browserOrder{Do: "evaluate", In: moveOpenedRow}),
 		func() error { return w.evaluate(opened, &after) }, // after a reload there would be no details
 	)
 	if err != nil {
 		return err
 	}
-	if !slices.Equal(before, after) || before[1] == "" || before[2] != true {
+	if !slices.Equal(before, after) || before[0] != true || before[1] == "" || before[2] != true {
 		return fmt.Errorf("focus, selection, details and position were %v and became %v", before, after)
 	}
 	return w.isAccessible()

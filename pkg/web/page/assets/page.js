@@ -65,6 +65,20 @@ function updateChildren(have, want) {
   }
 }
 
+// rememberSelection returns a function that selects the same text again. The browser drops a selection whose row
+// is moved, which happens when a node gets or loses a fault.
+function rememberSelection() {
+  const selection = getSelection();
+  const { anchorNode, anchorOffset, focusNode, focusOffset, isCollapsed } = selection;
+  const exists = (node, offset) => node.isConnected && offset <= (node.length ?? node.childNodes.length);
+  return () => {
+    if (isCollapsed || (selection.anchorNode === anchorNode && selection.focusNode === focusNode)) return;
+    if (exists(anchorNode, anchorOffset) && exists(focusNode, focusOffset)) {
+      selection.setBaseAndExtent(anchorNode, anchorOffset, focusNode, focusOffset);
+    }
+  };
+}
+
 function show(html) {
   const live = document.getElementById("live");
   const next = new DOMParser().parseFromString(html, "text/html").getElementById("live");
@@ -75,7 +89,9 @@ function show(html) {
   }
   const focused = document.activeElement;
   const inside = live.contains(focused);
+  const restoreSelection = rememberSelection();
   update(live, next);
+  restoreSelection();
   if (inside && document.activeElement !== focused) {
     (focused.isConnected ? focused : live).focus({ preventScroll: true });
   }
