@@ -151,7 +151,8 @@ func (d *daemon) watchResult(service core.ServiceName, u *upgraded) {
 		return o.Kind == core.OperationUpgrade && w.names[o.Node].paused
 	})
 	w.at(resultTravels, func() {
-		u.resultIsLost = !d.n.alive() || !w.raft.majority(d.n)
+		hasRestarted := d.n.daemon != d
+		u.resultIsLost = hasRestarted || !d.n.alive() || !w.raft.majority(d.n)
 		if receiverIsPaused && !u.resultIsLost {
 			d.watchResult(service, u)
 		}
