@@ -79,6 +79,14 @@ func (img *image) accepts(n *node) bool {
 }
 
 // mayWrite reports whether the client can write, now or when a path comes back.
+// hasKeyOfLaterHolder reports whether a holder with a higher epoch is registered at the LUN.
+func (img *image) hasKeyOfLaterHolder(than core.Epoch) bool {
+	if img.target == nil {
+		return false
+	}
+	return slices.ContainsFunc(img.target.Keys(), func(key takeover.Key) bool { return key.IsHolder() && key.Epoch() > than })
+}
+
 func (cl *client) mayWrite() bool { return !cl.suspended && !cl.barred() }
 
 // waitsForKey reports whether the client's writes are held back until its key is registered again.

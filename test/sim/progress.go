@@ -119,10 +119,14 @@ func (w *World) obstacle(i int) string {
 // outdated reports whether a service is contained under a grant that is older than its image. That
 // happens after a recovery from a log without the newest grants. No storage proof can end such a
 // grant, and docs/troubleshooting.md says to reboot the holder. An image that is one epoch ahead is
-// normal: the order to cut off the holder has written that epoch.
+// normal: the order to cut off the holder has written that epoch. A LUN also shows whether a holder had that epoch.
 func (w *World) outdated(i int) bool {
 	g := w.raft.newest().Services[service(i)].Grant
-	return g != nil && g.Phase == core.PhaseContained && w.ceph.images[i].epoch > g.Epoch+1
+	if g == nil || g.Phase != core.PhaseContained {
+		return false
+	}
+	img := w.ceph.images[i]
+	return img.epoch > g.Epoch+1 || img.hasKeyOfLaterHolder(g.Epoch)
 }
 
 func (w *World) couldLead(n *node) bool {

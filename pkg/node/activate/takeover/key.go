@@ -50,6 +50,9 @@ func (k Key) String() string { return fmt.Sprintf("%#x", uint64(k)) }
 // Epoch returns the epoch of one of keepone's keys.
 func (k Key) Epoch() core.Epoch { return core.Epoch(uint32(k)) }
 
+// IsHolder reports whether the key is that of a holder, and not that of a fence or a job.
+func (k Key) IsHolder() bool { return k&holderBit != 0 }
+
 // Related reports whether both keys are of one service.
 func (k Key) Related(other Key) bool { return k>>40 == other>>40 }
 
@@ -60,7 +63,7 @@ func (k Key) Supersedes(other Key) bool { return other != k && other.Related(k) 
 // get too. That holder wins.
 func (k Key) yields(to Key) bool {
 	if k.Epoch() == to.Epoch() {
-		return k&holderBit == 0
+		return !k.IsHolder()
 	}
 	return k.Epoch() < to.Epoch()
 }

@@ -301,7 +301,7 @@ func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Ke
 		case !key.Related(own) && !l.Claim:
 			return nil, nil, &worker.Failure{Code: worker.CodeImageStranger, Message: Stranger(key)}
 		case key.Related(own) && !key.yields(own):
-			return nil, nil, aheadOf(own.Epoch(), key.Epoch())
+			return nil, nil, heldByLaterGrant(own, key)
 		}
 	}
 	carried, err := l.Unit.Epoch(ctx)
@@ -325,6 +325,18 @@ func (l LUN) raise(ctx context.Context, to core.Epoch) error {
 		return nil
 	}
 	return l.Unit.SetEpoch(ctx, to)
+}
+
+// heldByLaterGrant returns the failure for a related key that own may not preempt.
+func heldByLaterGrant(own, key Key) error {
+	if key.Epoch() > own.Epoch() {
+		return aheadOf(own.Epoch(), key.Epoch())
+	}
+	return &worker.Failure{
+		Code: worker.CodeEpochAhead,
+		Message: fmt.Sprintf("the LUN has the key %s of a later holder, with epoch %d; a cluster that was recovered "+
+			"or restored continues above it when the last holder is proven off", key, key.Epoch()),
+	}
 }
 
 // Stranger says what to do about a key that is not of the service.

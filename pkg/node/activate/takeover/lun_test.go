@@ -2,7 +2,9 @@ package takeover_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -89,6 +91,19 @@ func TestLUNRejoin(t *testing.T) {
 		if err := nodeAt(target, "a", proceed, 0, 1).Rejoin(t.Context(), own); err != nil || c.paths != [2]bool{target.Takes("a", 0), target.Takes("a", 1)} || writes(target, "y") {
 			t.Errorf("%s: %v, %+v", name, err, *target)
 		}
+	}
+}
+
+// A cluster that has lost its newest grant fences the previous holder with the epoch of that grant.
+func TestLUNFenceSparesAHolderOfItsOwnEpoch(t *testing.T) {
+	target := heldByA(t)
+	_, err := nodeAt(target, "b", proceed, 0).CutOff(t.Context(), worker.CutOff{Epoch: 5})
+	failure, isFailure := errors.AsType[*worker.Failure](err)
+	if !isFailure || failure.Code != worker.CodeEpochAhead || !strings.Contains(failure.Message, "of a later holder, with epoch 5") {
+		t.Errorf("the fence returned %v", err)
+	}
+	if !writes(target, "a") {
+		t.Error("the holder was cut off")
 	}
 }
 
