@@ -145,6 +145,9 @@ func (c *cloud) isSettled(g *guest) bool {
 
 // isBeingStopped reports whether keepone has requested the VM's shutdown, and does not want it to run yet.
 func isBeingStopped(state *core.State, g *guest) bool {
+	if slices.Contains(planned.CurrentRoll(state).StoppedVMs[service(0)], g.id) {
+		return true
+	}
 	stopped := opennebula.StoppedOf(state, service(0))
 	return stopped.Due == 0 && slices.Contains(stopped.All(), g.id)
 }
