@@ -227,9 +227,12 @@ func (w *World) bootByHand(n *node) {
 		hasBooted := order.Off[m.name] != "" && order.Off[m.name] != m.life
 		return m.power && (order.By == "" || hasBooted)
 	})
-	if isFirst {
+	switch {
+	case isFirst:
 		w.plant.bootedByHand = true
 		n.boot()
+	case w.needsWitness(n) && !w.quorumOnMains() && w.plant.ups.hasCharge():
+		askPowerOn(w, nil, Act{}) // docs/safety.md: only an operator may have its outlets cycled
 	}
 }
 
