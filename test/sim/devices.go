@@ -153,8 +153,14 @@ func (w *World) canProveOff(n *node) bool {
 	return bmc.well() && pdu.well() && !w.isDistrusted(n) && !w.mayStillBeBooting(n)
 }
 
-// isDistrusted reports whether keepone still has a problem with a device that has been repaired.
-func (w *World) isDistrusted(n *node) bool { return n.deviceRepairedAt > 0 && w.deviceProblem(n) }
+// isDistrusted reports whether keepone still has a problem with a device that has been repaired, or has seemed to lie.
+func (w *World) isDistrusted(n *node) bool {
+	return (n.deviceRepairedAt > 0 || n.hasBootedAtOnce) && w.deviceProblem(n)
+}
+
+// instantBoot is how long after a reading "off" keepone takes a heartbeat as evidence that the BMC is another machine's.
+// No real machine boots that fast, but a script may boot one.
+const instantBoot = 1500 * time.Millisecond
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
 // machine may only be slower to boot than the others.

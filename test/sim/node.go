@@ -29,6 +29,7 @@ type node struct {
 	bmc              *bmc
 	pdu              pdu
 	deviceRepairedAt time.Duration // when the last fault of its fence devices ended; 0: they had none
+	hasBootedAtOnce  bool          // within instantBoot after a loss of power
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
 	deadPath         int           // to a LUN, from 1; 0: none
@@ -179,6 +180,9 @@ func (n *node) boot() {
 	n.pdu.off = [2]bool{} // whoever boots it has switched its outlets on
 	n.boots++
 	n.bootedAt = n.w.now
+	if n.w.now-n.cutAt < instantBoot {
+		n.hasBootedAtOnce = true
+	}
 	n.forget()
 	n.w.say("%s boots as %s", n.name, n.life)
 	if c := n.w.cloud; c != nil {
