@@ -259,6 +259,7 @@ func TestServicesStartAfterMaintenanceMode(t *testing.T) {
 			then(l)
 		}
 	}
+	neverStarted := func(s *core.Service) { *s = core.Service{Name: s.Name} }
 	unconfirmed := func(l *leader) { l.Has.Maintenance.Accepted = map[core.NodeName]core.BootID{"c": "c1"} }
 	runSteps(t, map[string]stepCase{
 		"the plan's own mode": {
@@ -278,6 +279,7 @@ func TestServicesStartAfterMaintenanceMode(t *testing.T) {
 		"that node is lost":                        {planned.StepServices, stopped(func(l *leader) { unconfirmed(l); l.lose("c", time.Minute) }), starts, "start one"},
 		"that node has rebooted":                   {planned.StepServices, stopped(func(l *leader) { unconfirmed(l); l.Boot("c") }), starts, "start one"},
 		"the start is refused":                     {planned.StepServices, stopped(func(l *leader) { l.Fails["start"] = true }), "start-services: start fails", ""},
+		"it has never been started":                {planned.StepServices, func(l *leader, _ *planned.Shutdown) { l.ChangeFrontEnd(neverStarted) }, "start-guests", ""},
 		"the service is starting":                  {planned.StepServices, func(l *leader, _ *planned.Shutdown) { l.Grant("b", core.PhaseStarting) }, starts, ""},
 		"an operator has stopped it":               {planned.StepServices, func(l *leader, _ *planned.Shutdown) { l.StopFrontEnd() }, "start-guests", ""},
 		"it has left the cluster document":         {planned.StepServices, stopped(func(l *leader) { l.Has.Spec.Services = nil }), "start-guests", ""},
@@ -285,6 +287,26 @@ func TestServicesStartAfterMaintenanceMode(t *testing.T) {
 			o.Services = []core.ServiceName{"one"}
 			o.NoOut = []string{"c"}
 		}, "start-guests", "unset c"},
+	})
+}
+
+// loseHolder makes b a holder that has not come back, and whose fence may not power it off.
+func (l *leader) loseHolder() {
+	l.lost["b"] = core.NodeView{NeverHeard: true, Silent: missingHolderTimeout}
+	l.ChangeFrontEnd(func(s *core.Service) { s.Blocked = "no proof" })
+	l.Has.Fences = []core.Fence{{Node: "b", BootID: "b1", State: core.FenceRequested, Targets: []core.Target{{Service: "one"}}}}
+}
+
+func TestServicesStartAfterTheFenceIsRequested(t *testing.T) {
+	runSteps(t, map[string]stepCase{
+		"the request is accepted": {planned.StepServices, func(l *leader, _ *planned.Shutdown) {
+			l.loseHolder()
+			l.Grant("b", core.PhaseStarting)
+		}, "start-services: one …", "fence b"},
+		"the request is refused": {planned.StepServices, func(l *leader, _ *planned.Shutdown) {
+			l.loseHolder()
+			l.Fails["fence"] = true
+		}, "start-services: fence fails", ""},
 	})
 }
 
@@ -304,9 +326,7 @@ func TestMissingHolderIsFenced(t *testing.T) {
 		"there is another request": {func(l *leader) { l.Has.Requests = []core.Request{{Kind: core.RequestDrain, BootID: "b1"}} }, "b"},
 	} {
 		l := atStep(t, planned.StepServices)
-		l.lost["b"] = core.NodeView{NeverHeard: true, Silent: missingHolderTimeout}
-		l.ChangeFrontEnd(func(s *core.Service) { s.Blocked = "no proof" })
-		l.Has.Fences = []core.Fence{{Node: "b", BootID: "b1", State: core.FenceRequested, Targets: []core.Target{{Service: "one"}}}}
+		l.loseHolder()
 		c.change(l)
 		got := holderToFence(poll{state: &l.Has, view: l.controller.View(l.Has), now: l.At})
 		l.want(name, string(got), string(c.want))
