@@ -75,6 +75,8 @@ type Loss struct {
 	Names []string `json:",omitempty"`
 	// Migrating lists the VMs of Pending that were being migrated, and may never have stopped.
 	Migrating []int `json:",omitempty"`
+	// Unreachable lists the VMs of a machine that is silent again before it is back in use, and that can't be fenced.
+	Unreachable []int `json:",omitempty"`
 	// Remaining has the VMs that were still down when the machine was back in use.
 	Remaining Remaining `json:",omitzero"`
 	// Return is how far a machine that has booted is back in use.
@@ -201,7 +203,7 @@ func nameVMs(names []string, count int) string {
 
 // DownVMs returns the VMs that are to run again and do not, sorted.
 func (l Loss) DownVMs() []int {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(l.Pending, l.Remaining.VMs))))
+	return SortedSet(slices.Concat(l.Pending, l.Unreachable, l.Remaining.VMs))
 }
 
 // AllWaits returns the groups of VMs that can't start now, also those that remain from an earlier loss.
@@ -238,8 +240,9 @@ func (l Loss) Summary(machine core.NodeName) string {
 		where := fmt.Sprintf(" again on %s after %s", enumerate(slices.Sorted(maps.Keys(l.Running))), lasted(l.Times.Ran.Sub(l.Times.Heard)))
 		parts = append(parts, part{running, "runs" + where, "run" + where})
 	}
+	isSilent := l.Down == 0 || len(l.Unreachable) > 0
 	switch rest := len(l.StartingVMs()); {
-	case rest > 0 && l.Obstacle != "" && l.Down == 0:
+	case rest > 0 && l.Obstacle != "" && isSilent:
 		parts = append(parts, part{rest, "may be down", "may be down"})
 	case rest > 0 && l.Obstacle != "":
 		parts = append(parts, part{rest, "can't start", "can't start"})

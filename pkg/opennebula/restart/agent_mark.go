@@ -31,6 +31,11 @@ func (r *Restarter) markAgentRestart(ctx context.Context, h *host, restarts bool
 	return nil
 }
 
+// isOfflineForAgent reports whether keepone may have set the host of a loss offline.
+func (l *loss) isOfflineForAgent() bool {
+	return l.Return == opennebula.ReturnAgentDue || l.host.RestartsAgent
+}
+
 // enableWithNewAgent enables a host that no loss looks after, and has OpenNebula start its monitoring agent. If it is
 // interrupted, finishAgentRestarts completes it.
 func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h *host) error {

@@ -25,7 +25,7 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 		if !l.Open || h == nil || !h.isOff() {
 			continue
 		}
-		isOfflineForAgent := l.Return == opennebula.ReturnAgentDue || h.RestartsAgent
+		isOfflineForAgent := l.isOfflineForAgent()
 		l.Return = ""
 		if h.State == oned.HostDisabled || (h.State == oned.HostOffline && !isOfflineForAgent) {
 			continue

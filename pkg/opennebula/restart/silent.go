@@ -72,6 +72,20 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 	return paceWatch
 }
 
+// updateSilentAgain is for a machine that is silent before its last loss is closed. VMs may have started there since that
+// loss, and the status has to name them if no fence follows.
+func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *survey, l *loss) {
+	r.fenceIfDue(ctx, state, s, l)
+	if l.Obstacle == "" {
+		return
+	}
+	for _, vm := range s.activeOn(l.host) {
+		if !slices.Contains(l.Pending, vm) && !slices.Contains(l.Left, vm) {
+			l.Unreachable = append(l.Unreachable, vm)
+		}
+	}
+}
+
 // activeOn returns the VMs that OpenNebula counts as running on a host, and those that are being migrated away from it.
 // The host may be nil.
 func (s *survey) activeOn(h *host) (vms []int) {
@@ -107,7 +121,7 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 	case m.Silent < after || len(s.activeOn(l.host))+len(s.dueOn(l.host)) == 0:
 	case !m.BMC.On:
 		l.Obstacle, l.Advice = noProof(state, m)
-	case !l.host.Lost && (l.host.State == oned.HostDisabled || l.host.State == oned.HostOffline):
+	case l.mayBeUnderMaintenance():
 		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.Name, l.host.State), fence
 	case !m.IsNode && s.mostHostsHang():
 		l.Obstacle, l.Advice = "Most hosts are silent and on, so their network may be the cause, and none is powered off", "Check that network. "+fence
@@ -117,6 +131,18 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 			l.Advice = fence
 		}
 	}
+}
+
+// mayBeUnderMaintenance reports whether an operator or a drain has taken the host out of use. The restart does that too: it
+// disables a lost host, and sets a host offline to start its monitoring agent.
+func (l *loss) mayBeUnderMaintenance() bool {
+	if l.host.Lost {
+		return false
+	}
+	if l.host.State == oned.HostOffline {
+		return !l.isOfflineForAgent()
+	}
+	return l.host.State == oned.HostDisabled
 }
 
 // noProof returns why a machine whose BMC does not answer can't be proven off, and what to do.

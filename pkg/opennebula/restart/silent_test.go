@@ -89,6 +89,44 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 	}
 }
 
+// n1 reboots, a VM starts there, and n1 hangs in the second for which keepone sets it offline.
+func TestNodeThatHangsBeforeItIsBackInUse(t *testing.T) {
+	hangWhileOffline := func(w *world, power string) {
+		w.start()
+		w.pass(time.Second)
+		w.change(0, func() { w.boot(n1) })
+		for range 100 {
+			if w.hosts[n1].State != oned.HostOffline {
+				w.pass(100 * time.Millisecond)
+			}
+		}
+		w.wantSent("offline n1")
+		w.change(guestsAfter+5*time.Second, func() {
+			w.addVM("RUNNING", n1)
+			w.silence(n1, power)
+		})
+	}
+	t.Run("it is fenced", func(t *testing.T) {
+		inWorld(t, func(w *world) {
+			hangWhileOffline(w, "on")
+			w.wantSent("fence n1")
+		})
+	})
+	t.Run("its VMs are named if it can't be fenced", func(t *testing.T) {
+		inWorld(t, func(w *world) {
+			hangWhileOffline(w, "nothing (dead)")
+			w.wantReason("1 VM of n1 may be down. *its BMC can't be read*")
+			if names := w.row().Names; !slices.Equal(names, []string{"vm0"}) {
+				t.Errorf("the row names %q", names)
+			}
+			w.change(time.Minute, func() { w.hearAgain(n1) })
+			if row := w.row(); row.IsUnfinished() || len(row.DownVMs()) > 0 {
+				t.Errorf("n1 is heard again: %+v", row)
+			}
+		})
+	})
+}
+
 func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
 	for name, c := range map[string]struct {
 		power, otherPower string // the other host is heard if that is empty

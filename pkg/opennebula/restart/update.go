@@ -18,6 +18,7 @@ import (
 // the next pass.
 func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l *loss, p plan) pace {
 	l.Obstacle, l.Advice = "", ""
+	l.Unreachable = nil
 	next := paceNone
 	if len(l.remaining.VMs) > 0 {
 		next = r.updateRemaining(s, l, p)
@@ -89,7 +90,7 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *surv
 		}
 	}
 	if l.machine.State == power.Silent {
-		r.fenceIfDue(ctx, state, s, l)
+		r.updateSilentAgain(ctx, state, s, l)
 	}
 	var next pace
 	switch {
