@@ -64,7 +64,8 @@ func unconfirmedProblems(snapshot op.Snapshot, list *report.Problems) {
 	}
 }
 
-// KindRollbackNotDone is the kind of the problem that a rollback leaves if it fails before the front-end has stopped.
+// KindRollbackNotDone is the kind of the problem that a rollback leaves if it fails before the front-end has stopped,
+// or if `keepone recover` loses it before the VMs are compared.
 const KindRollbackNotDone = "rollback-not-done"
 
 // rollbackStartTime is more than a rollback needs from its announcement until its request.
@@ -83,7 +84,7 @@ func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 		}
 		list.Add(report.RankAtRisk, report.Problem{
 			Kind: KindRollbackNotDone, About: "service " + string(name),
-			Text: fmt.Sprintf("a %s was begun and not carried out, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+			Text: fmt.Sprintf("a %s was begun and not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
 			Next: fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name),
 		})
 	}

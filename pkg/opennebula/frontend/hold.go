@@ -83,7 +83,7 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	if err != nil {
 		return err
 	}
-	mark := strconv.FormatInt(int64(service.TurnedBack.At), 10)
+	mark := holdMark(service.TurnedBack)
 	var failed error
 	for _, h := range hosts {
 		if held[h.ID] == mark || h.State == oned.HostDisabled || h.State == oned.HostOffline {
@@ -94,6 +94,9 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	return failed
 }
 
+// holdMark returns the mark of the hosts that are disabled because of a rollback or restore.
+func holdMark(turn core.TurnedBack) string { return strconv.FormatInt(int64(turn.At), 10) }
+
 // conclude ends the comparison that follows a turned back volume, if everything that runs is where OpenNebula has
 // it. Then OpenNebula may start VMs again.
 func (r *repair) conclude(ctx context.Context) error {
@@ -101,6 +104,9 @@ func (r *repair) conclude(ctx context.Context) error {
 		return err
 	}
 	service := r.facts.State.Services[r.service]
+	if !service.TurnedBack.Pending() {
+		return r.resumeLostHold(ctx, service)
+	}
 	if !service.IsTurnedBack() || !r.compared.Agrees() || !r.isHere() {
 		return nil
 	}

@@ -1,0 +1,57 @@
+package frontend
+
+import (
+	"context"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+)
+
+// resumeLostHold handles hosts that holdHosts has disabled although State has no pending comparison. Nothing else would
+// enable them.
+//
+// If their mark is that of the finished comparison, OpenNebula's database has lost their release in a crash. Any other mark
+// belongs to a rollback that `keepone recover` has lost with the end of the log.
+func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error {
+	isDisabled := func(h oned.Host) bool { return h.State == oned.HostDisabled }
+	if !slices.ContainsFunc(r.facts.Hosts, isDisabled) || r.facts.State.Level < core.LevelOf(core.TurnBack{}) {
+		return nil
+	}
+	held, err := r.client.HeldHosts(ctx)
+	if err != nil {
+		return r.unanswered(err)
+	}
+	state := r.server.Cluster.State()
+	if state.Services[r.service].TurnedBack != service.TurnedBack || !r.isHere() {
+		return nil // the marks may be those of a rollback that has begun since the look
+	}
+	needsRelease := false
+	for _, h := range r.facts.Hosts {
+		switch {
+		case held[h.ID] == "" || !isDisabled(h):
+		case held[h.ID] == holdMark(service.TurnedBack):
+			needsRelease = true
+		default:
+			return r.recordLostRollback(ctx, h)
+		}
+	}
+	if needsRelease {
+		return r.releaseHosts(ctx)
+	}
+	return nil
+}
+
+// recordLostRollback makes the comparison pending again. I3: the database may list a VM on another host than the one that
+// runs it, so the hosts must not simply be enabled.
+func (r *repair) recordLostRollback(ctx context.Context, held oned.Host) error {
+	if err := r.server.Commit(ctx, core.TurnBack{Service: r.service, Cause: core.TurnRollback}); err != nil {
+		return err
+	}
+	r.server.AddEvent(ctx, core.AddEvent{
+		EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
+		Reason: "host " + core.Truncate(held.Name, maxHostName) + " is disabled because of a rollback or restore that is missing from the history: " +
+			"the virtual machines have to be compared with the hosts again",
+	})
+	return nil
+}
