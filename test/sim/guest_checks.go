@@ -159,6 +159,7 @@ func (c *cloud) checkGuests() {
 	compared := !state.Services[service(0)].TurnedBack.Pending() && !w.ceph.images[0].awaitsRollback()
 	atWork := w.serves(0) && w.hasLeader()
 	unconfirmed := opennebula.UnconfirmedOf(state, service(0))
+	awaitsUPS := w.shedGuestsMayWait()
 	for _, g := range c.vms {
 		if g.terminated || len(g.copiesOf()) > 0 {
 			g.couldRun, g.unnoticed = 0, 0
@@ -173,7 +174,8 @@ func (c *cloud) checkGuests() {
 			}
 			continue
 		}
-		attended := atWork && !state.Maintenance.On && w.plan() == ""
+		isShed := awaitsUPS && isBeingStopped(state, g)
+		attended := atWork && !state.Maintenance.On && w.plan() == "" && !isShed
 		if w.hasLasted(&g.couldRun, attended && compared && c.isInCluster(state, g) && c.couldRestart(g), restartBound) {
 			w.checks.stalls("%s for %s, although it could run", c.standing(g), restartBound)
 		}
@@ -195,9 +197,22 @@ func (c *cloud) isWatched(state *core.State, g *guest) bool {
 
 // isInCluster reports whether the machine of a VM is a member or a standalone host. keepone has no proof for any other.
 func (c *cloud) isInCluster(state *core.State, g *guest) bool {
-	name := c.hostOf(g).n.name
+	return hasMachine(state, c.hostOf(g).n.name)
+}
+
+func hasMachine(state *core.State, name core.NodeName) bool {
 	_, isMember := state.Nodes[name]
 	return isMember || state.Spec.Host(name) != nil
+}
+
+// mayRunOnRemovedNode reports whether the target of a failed migration is off, and an operator has removed it from the
+// cluster. keepone can neither query that node nor prove it off (I3). The status must still name the VM.
+func (c *cloud) mayRunOnRemovedNode(g *guest) bool {
+	return slices.ContainsFunc(g.d.Placements, func(p oned.Placement) bool {
+		n := c.hosts[p.HostID].n
+		wasFailedTarget := p.Run.IsZero() && p.Prolog.IsZero()
+		return wasFailedTarget && !n.power && !hasMachine(c.w.raft.newest(), n.name)
+	})
 }
 
 // hasLasted reports whether a condition has been true for longer than a bound. since keeps its beginning.
@@ -214,7 +229,7 @@ func (w *World) hasLasted(since *time.Duration, condition bool, bound time.Durat
 // couldRestart reports whether keepone has everything that it needs to start a VM that is down. It uses the truth,
 // and not what keepone believes.
 func (c *cloud) couldRestart(g *guest) bool {
-	if g.byHand != noHandwork || !c.w.faults.onlyHarmless() {
+	if g.byHand != noHandwork || !c.w.faults.onlyHarmless() || c.mayRunOnRemovedNode(g) {
 		return false
 	}
 	for _, h := range c.hosts {

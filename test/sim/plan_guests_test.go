@@ -224,3 +224,13 @@ func TestGuestsOfALowPriorityAreShedOnBattery(t *testing.T) {
 	}
 	p.wantGuestsBack()
 }
+
+// The UPS reports that the mains are back, and falls silent before its battery is charged.
+func TestShedGuestsStartWithoutTheUPS(t *testing.T) {
+	p := play(t, "plans\nguests 2\nprefer one n2\nat 20s on-battery for 1m\nat 82s ups-silent\nrun 8m", eachGuest(func(g *guest) { g.d.Needs.Priority = -(g.id % 2) }))
+	p.wantShutDown(time.Minute, 1, 3)
+	if e, _ := p.first(0, eventGuest, "starts on"); e.At < silentUPSWait {
+		t.Errorf("keepone has not waited for the UPS: %s", e)
+	}
+	p.wantGuestsBack()
+}

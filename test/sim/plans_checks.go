@@ -27,6 +27,7 @@ const (
 type planWatch struct {
 	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
 	upsWait      time.Duration // the longest wait that the UPS has justified since darkSince
+	shedSince    time.Duration // since then only a faulty UPS holds back the VMs that were shed; 0: it does not
 	poweredOn    bool          // an operator has run `keepone power on` after the repair
 	bootedByHand bool          // an operator has booted the first node after a shutdown
 	resumes      int           // of a halted roll
@@ -76,12 +77,37 @@ func (w *World) upsWait() time.Duration {
 	return silentUPSWait
 }
 
+// shedGuestsMayWait reports whether docs/power.md lets the VMs that were shed on battery wait for the UPS as it is now.
+func (w *World) shedGuestsMayWait() bool {
+	u := w.plant.ups
+	wait := silentUPSWait
+	if u.stuckAt != nil {
+		wait = stuckUPSWait
+	}
+	isWaiting := (u.silent || u.stuckAt != nil) && w.plan() == ""
+	isOverdue := w.hasLasted(&w.plant.shedSince, isWaiting, wait)
+	return isWaiting && !isOverdue
+}
+
+// hasUnfenceableHolder reports whether the front-end's holder is lost, and its policy needs a fence device that has failed.
+// I9 does not override the policy.
+func (w *World) hasUnfenceableHolder() bool {
+	state := w.raft.newest()
+	grant := state.Services[service(0)].Grant
+	if grant == nil {
+		return false
+	}
+	holder, policy := w.names[grant.Node], state.Spec.PolicyOf(service(0))
+	needsDevice := policy.Require == core.RequireAll || !policy.Uses(core.ProofStorage)
+	return needsDevice && !holder.alive() && !w.devicesWork(holder)
+}
+
 // isDarkOnMains reports whether the front-end is down only because keepone has stopped it or has shut nodes down.
 func (w *World) isDarkOnMains() bool {
 	onMains := w.plant.ups.hasCharge()
 	// During `keepone recover` an operator keeps keeponed stopped on some nodes, and decides which nodes run.
 	isRecovering := (w.raft.recovering || w.raft.forgot) && slices.ContainsFunc(w.nodes, func(n *node) bool { return n.out })
-	isExcused := isRecovering || w.ceph.images[0].needsOperator() || !w.faults.onlyHarmless()
+	isExcused := isRecovering || w.ceph.images[0].needsOperator() || w.hasUnfenceableHolder() || !w.faults.onlyHarmless()
 	if !onMains || isExcused || w.serves(0) {
 		return false
 	}
