@@ -89,8 +89,11 @@ func (r *Restarter) planStopped(s *survey, p plan) {
 	}
 }
 
-// hasNoProcess reports whether the VM is known not to run on its host.
+// hasNoProcess reports whether the VM is known not to run.
 func (c vmCase) hasNoProcess() bool {
+	if c.state.Phase == vmstate.Migrating {
+		return false // OpenNebula lists the VM on the target while the source still runs it
+	}
 	if !c.own.HasLibvirt() {
 		return c.state.Phase == vmstate.PoweredOff
 	}

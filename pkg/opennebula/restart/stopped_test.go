@@ -253,3 +253,20 @@ func TestStoppedVMThatHasRunSinceARollbackSurvivesItsHost(t *testing.T) {
 		}
 	})
 }
+
+// The VM got its shutdown request on the source of a migration whose target is lost. Its guest obeys late.
+func TestStoppedVMIsWatchedAfterItsMigrationFails(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("RUNNING", n2)
+		w.beginMigration(vm, n1)
+		w.cutPower(n1)
+		w.putStopped(w.due(0))
+		w.start()
+		w.pass(20 * time.Second)
+		w.wantStopped("[0]", "")
+		w.forgetSent()
+		w.change(20*time.Second, func() { vm.runsOn = nil })
+		w.wantSent("lose n2; resume vm0")
+		w.wantStopped("[]", "")
+	})
+}
