@@ -44,6 +44,10 @@ func Inspect(ctx context.Context, address, ups string) (Inspection, error) {
 		if err != nil {
 			return err
 		}
+		// While its driver starts, a UPS has the status WAIT, and seems to lack all other variables and commands.
+		if _, err := parseStatus(status); err != nil {
+			return err
+		}
 		found.Flags = strings.Fields(status)
 		if found.Charge, err = s.number(ups, "battery.charge"); err != nil {
 			return err

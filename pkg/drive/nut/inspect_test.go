@@ -50,6 +50,7 @@ func TestInspectAServerWithoutLists(t *testing.T) {
 
 func TestInspectRejectsWhatItDoesNotUnderstand(t *testing.T) {
 	for _, changes := range []map[string]string{
+		{"GET VAR u ups.status": `VAR u ups.status "WAIT"`},
 		{"GET VAR u ups.delay.shutdown": "ERR DATA-STALE"},
 		{"LIST CMD u": "ERR DATA-STALE"},
 		{"LIST CMD u": "OK"},
