@@ -35,6 +35,7 @@ type node struct {
 	polled       time.Time
 	runningSince time.Time // the start of this daemon, or the end of its newest pause
 	leaderSeen   time.Time
+	ledSince     time.Time // the first of the consecutive rounds with a leader; zero without a leader
 
 	off  offState
 	wake wakeState
@@ -78,9 +79,14 @@ func (n *node) tend(ctx context.Context, state *core.State, changed <-chan struc
 	hasLeader := n.hasLeader() && state.Spec.Cluster != ""
 	if hasLeader {
 		n.leaderSeen = now
+		if n.ledSince.IsZero() {
+			n.ledSince = now
+		}
 		if changed != n.recorded && n.updateRecord(ctx, state) {
 			n.recorded = changed
 		}
+	} else {
+		n.ledSince = time.Time{}
 	}
 	record := n.currentRecord()
 	if record.Shutdown == nil || !record.Shutdown.SwitchingOff {
@@ -100,6 +106,12 @@ func (n *node) tend(ctx context.Context, state *core.State, changed <-chan struc
 // isInformed reports whether this node has run without a gap since it last had the leader's State.
 func (n *node) isInformed() bool {
 	return n.leaderSeen.Sub(n.runningSince) >= catchUpTime
+}
+
+// hasCaughtUp reports whether this node has had a leader for long enough to have applied the log. Its first State after a
+// boot may lack the last steps of the shutdown, which the new leader has to commit again.
+func (n *node) hasCaughtUp() bool {
+	return n.isInformed() && n.leaderSeen.Sub(n.ledSince) >= catchUpTime
 }
 
 // leaderless returns for how long this node has been running without a leader.
@@ -138,7 +150,7 @@ func (n *node) followLeader(ctx context.Context, state *core.State) {
 	row := planned.CurrentPower(state)
 	o := row.Order
 	awaitsCharge := o != nil && (o.Step == planned.StepCharge || o.Step == planned.StepOff)
-	if !awaitsCharge && n.isInformed() {
+	if !awaitsCharge && n.hasCaughtUp() { // I9: an old State must not restart the wait for the battery
 		n.hasBooted = false
 		n.wake = wakeState{}
 	}

@@ -362,6 +362,24 @@ func TestNodeTellsTheLeaderThatItHasGivenUpAUPS(t *testing.T) {
 	}
 }
 
+// The node has waited for the UPS alone. Its first State after the election lacks the last step of the shutdown.
+func TestWaitForAUPSOutlastsTheReplayOfTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t)
+		s.report(silence, silence)
+		s.restart("a2")
+		s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepFlag}})
+		s.after(aloneTime+withMains.silent+10*time.Second, "on b", "on c")
+		s.change(func() { s.leaderless = false })
+		time.Sleep(catchUpTime / 2)
+		s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepCharge}})
+		time.Sleep(10 * time.Second)
+		if doubt := s.row().Order.GivenUp["left@"]; doubt != planned.DoubtSilent {
+			t.Errorf("the leader waits for the UPS again: its doubt is %q", doubt)
+		}
+	})
+}
+
 func TestStartAfterAnOperatorsShutdownDoesNotWaitForTheCharge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := booted(t, "root")

@@ -123,7 +123,7 @@ func (s *Controller) watchUPSes(ctx context.Context) {
 	for ctx.Err() == nil {
 		record := s.currentRecord()
 		var next []reading
-		if record.Power != nil && s.needsReadings(record) {
+		if record.Power != nil && s.needsReadings() {
 			last, _ := s.readingsOf(record.Power)
 			next = s.read(ctx, record.Power, last)
 		}
@@ -135,8 +135,14 @@ func (s *Controller) watchUPSes(ctx context.Context) {
 }
 
 // needsReadings reports whether this node decides something by the UPSes now. A follower usually does not.
-func (s *Controller) needsReadings(record bootRecord) bool {
-	return s.Leads() || !s.hasLeader() || record.Shutdown != nil
+func (s *Controller) needsReadings() bool {
+	if s.Leads() || !s.hasLeader() {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// A node that has missed the shutdown learns of it only in its next round, and must keep the time that it has waited.
+	return s.record.Shutdown != nil || s.start != nil
 }
 
 // readingsOf returns the newest readings of the UPSes in spec, which may be nil. complete is false until each UPS was polled.
