@@ -47,7 +47,8 @@ type node struct {
 	leaving          bool // it shuts down
 	shutDown         bool // keepone has shut it down, and it has not booted since
 	shutDownAt       time.Duration
-	witnesses        map[*node]core.BootID      // the boots that were running when keepone shut it down
+	witnesses        map[*node]core.BootID // the boots that were running when keepone shut it down
+	pausedAt         time.Duration
 	cutAt            time.Duration              // when it last lost its power
 	commands         map[string]*planned.Result // of rolls, in this boot; nil: it runs
 
@@ -206,6 +207,7 @@ func (n *node) pause() {
 	if n.alive() {
 		n.w.say("%s is paused", n.name)
 		n.paused = true
+		n.pausedAt = n.w.now
 		n.w.ceph.changed()
 		n.w.net.changed()
 	}
@@ -218,6 +220,7 @@ func (n *node) resume() {
 		return
 	}
 	n.w.say("%s resumes", n.name)
+	n.w.dropWitnessAfterPause(n)
 	n.guardFreeSince, n.freeSince = n.w.now, n.w.now
 	n.paused = false
 	waited := n.frozen

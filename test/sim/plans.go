@@ -199,6 +199,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 	}
 	w.checkShutdown(n)
 	n.leaving = true
+	witnesses := w.memberBoots()
 	n.shells.run(func(p *process) {
 		for _, h := range n.here {
 			if h.hasRecord {
@@ -208,7 +209,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		w.on(n, shutdownTakes, func() {
 			n.cut()
 			n.shutDown, n.shutDownAt = !reboot, w.now
-			n.witnesses = w.runningBoots()
+			n.witnesses = witnesses
 			if reboot {
 				w.at(rebootTakes, n.boot)
 			}

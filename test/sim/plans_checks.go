@@ -171,10 +171,23 @@ func (w *World) needsWitness(n *node) bool {
 	return true
 }
 
-func (w *World) runningBoots() map[*node]core.BootID {
+// dropWitnessAfterPause is called when a node resumes. After a long pause it can't know whether the nodes that it saw go off
+// have been started since.
+func (w *World) dropWitnessAfterPause(witness *node) {
+	const longPause = 24 * time.Second // with a poll, that is more than a round of a node may take
+	if w.now-witness.pausedAt < longPause {
+		return
+	}
+	for _, n := range w.nodes {
+		delete(n.witnesses, witness)
+	}
+}
+
+// memberBoots returns the boots that can see a shutdown which begins now. A node that is still booting does not know of it.
+func (w *World) memberBoots() map[*node]core.BootID {
 	boots := map[*node]core.BootID{}
 	for _, n := range w.nodes {
-		if n.alive() {
+		if n.alive() && w.raft.newest().Nodes[n.name].BootID == n.life {
 			boots[n] = n.life
 		}
 	}

@@ -180,6 +180,9 @@ func (w *World) isUnknownToLeader(n *node) bool {
 		return false
 	}
 	view := leader.daemon.observer.View(*leader.daemon.state(), leader.read(), w.raft.voterNames())
+	if n.outside {
+		return view.Hosts[n.name].NeverHeard
+	}
 	return view.Nodes[n.name].NeverHeard
 }
 
