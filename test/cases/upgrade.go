@@ -19,7 +19,10 @@ const (
 	newDir = "new" // of this version
 )
 
-const firstCommit = "a25cc87"
+const (
+	firstCommit  = "a25cc87"
+	fourthCommit = "769b1afd"
+)
 
 // release is a released commit, from which a cluster can be upgraded (docs/formats.md).
 type release struct {
@@ -31,19 +34,14 @@ var releases = []release{
 	{name: "first", commit: firstCommit},
 	{name: "second", commit: "092d305", features: true},
 	{name: "third", commit: "a4b27073", features: true},
-	{name: "fourth", commit: "769b1afd", features: true},
+	{name: "fourth", commit: fourthCommit, features: true},
 }
 
 func init() {
 	for _, from := range releases {
 		lab.Register(lab.Case{
 			Name: "upgrade/from-" + from.name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: needs, Programs: oldDir,
-			Prepare: func(ctx context.Context, host *lab.Host, work string) error {
-				if err := host.CopyPrograms(filepath.Join(work, newDir)); err != nil {
-					return err
-				}
-				return host.BuildPrograms(ctx, from.commit, filepath.Join(work, oldDir))
-			},
+			Prepare: from.prepare,
 			Run: func(ctx context.Context, t *lab.T) error {
 				u := &upgrade{from: from}
 				err := u.run(ctx, t.Lab)
@@ -54,6 +52,14 @@ func init() {
 			},
 		})
 	}
+}
+
+// prepare puts the programs of the release and of this version into a lab's work folder.
+func (r release) prepare(ctx context.Context, host *lab.Host, work string) error {
+	if err := host.CopyPrograms(filepath.Join(work, newDir)); err != nil {
+		return err
+	}
+	return host.BuildPrograms(ctx, r.commit, filepath.Join(work, oldDir))
 }
 
 // upgrade is a cluster during its upgrade from a release to this version.

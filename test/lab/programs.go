@@ -116,6 +116,10 @@ func (n *Node) ownPrograms() (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", fmt.Errorf("install programs on %s: %w", n.Name, err)
 	}
+	// The stand-in for OpenNebula is also the node's hypervisor. No release contains it.
+	if err := copyProgram(filepath.Join(n.lab.BinDir, FrontendProgram), filepath.Join(dir, FrontendProgram)); err != nil {
+		return "", fmt.Errorf("install programs on %s: %w", n.Name, err)
+	}
 	return dir, n.InstallPrograms(n.lab.opts.Programs)
 }
 
