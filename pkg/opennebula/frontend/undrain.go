@@ -123,6 +123,15 @@ func (s *Server) resetMonitoring(ctx context.Context, client *oned.Client, host 
 	if err := s.awaitLogin(ctx, host.Name, order, say); err != nil {
 		return err
 	}
+	// A rollback, or an undrain by another holder, may have removed the mark during the wait. Without the mark nothing
+	// would enable the host after an interruption.
+	drained, err := client.DrainedHosts(ctx)
+	if err != nil {
+		return err
+	}
+	if !drained[host.ID] {
+		return api.Refuse("%s was changed in OpenNebula meanwhile, so keepone leaves that host as it is. `onehost list` shows its state", order.Node)
+	}
 	if err := client.SetHost(ctx, host.ID, oned.OfflineHost); err != nil {
 		return err
 	}

@@ -206,3 +206,18 @@ func TestUndrainWithSeveralFrontEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestUndrainLeavesAHostThatWasEnabledDuringItsWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, host := newRebooted(t)
+		m.refuseLogins("n3")
+		m.enableHost(t.Context(), root, "n3")
+		synctest.Wait()
+		host.state, host.mark = oned.HostMonitored, ""
+		m.refuseLogins()
+		time.Sleep(loginWait)
+		if got := m.cloud.taken(); got != nil {
+			t.Errorf("did %q", got)
+		}
+	})
+}
