@@ -250,6 +250,20 @@ func TestLastNodeGoesOffOnlyIfANodeWillBoot(t *testing.T) {
 	}
 }
 
+// The operator's request can't be committed, because the other nodes have gone off.
+func TestPowerOnKeepsTheLastNodeOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t, func(s *site) { s.heard = []core.NodeName{"b"} })
+		s.put(lastStep("root", "b", "a"))
+		s.after(5 * time.Second)
+		s.loseLeader()
+		if _, err := s.controller.powerOn(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil); err != nil {
+			t.Fatal(err)
+		}
+		s.after(2*followTimeout, "on b", "cycle c", "on c")
+	})
+}
+
 func TestNodesGoOffInTurn(t *testing.T) {
 	for name, c := range map[string]struct {
 		last       []core.NodeName

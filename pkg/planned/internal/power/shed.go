@@ -92,7 +92,7 @@ func (s *Controller) nextSleeper(ctx context.Context, p poll, low []core.NodeNam
 		return ""
 	}
 	for _, name := range p.state.Spec.Power.Shed {
-		if maySleep(p, name) && s.whyAwake(ctx, p, []core.NodeName{name}) == "" {
+		if maySleep(p, name) && canBeWoken(p, name) && s.whyAwake(ctx, p, []core.NodeName{name}) == "" {
 			return name
 		}
 	}
@@ -109,6 +109,20 @@ func maySleep(p poll, name core.NodeName) bool {
 	isRolled := roll.Active() && roll.Node == name
 	hasSlept := isAsleep(*p.row, name) || slices.Contains(p.row.Awake, name)
 	return !isRolled && !hasSlept && daemon.IsOnline(p.state, p.view, name) && len(requests.HeldBy(*p.state, name)) == 0
+}
+
+// canBeWoken reports whether each node could switch a node on again. Any of them may lead when the mains return, or be the
+// only one left when the quorum needs the sleeping node.
+func canBeWoken(p poll, name core.NodeName) bool {
+	if spec := p.state.Spec.Node(name); spec != nil && spec.WakeOnLAN != "" {
+		return true
+	}
+	for _, other := range p.view.Nodes {
+		if other.Report != nil && other.Report.BMCs[name] != "" {
+			return false
+		}
+	}
+	return true
 }
 
 // isAwakeNodeLost reports whether a node is lost that does not sleep. Then the cluster needs the others.

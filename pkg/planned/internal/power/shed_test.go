@@ -73,13 +73,26 @@ func (l *leader) onlyCanHold(node core.NodeName) {
 	}
 }
 
+// distrusts has b report a problem with the fence device of a node.
+func (l *leader) distrusts(node core.NodeName) {
+	l.ChangeFacts = func(f *op.Facts) {
+		f.View.Nodes["b"].Report.BMCs = map[core.NodeName]string{node: "it says off while the node's heartbeats arrive"}
+	}
+}
+
 func TestWhichNodeGoesToSleep(t *testing.T) {
 	const goes = "c noout"
 	for name, c := range map[string]struct {
 		prepare func(*leader)
 		want    string
 	}{
+		"its BMC fails, and it has Wake-on-LAN": {func(l *leader) {
+			l.distrusts("c")
+			l.Has.Spec.Node("c").WakeOnLAN = "02:00:00:00:00:03"
+		}, goes},
 		"a node of shed":               {func(*leader) {}, goes},
+		"its BMC fails":                {func(l *leader) { l.distrusts("c") }, ""},
+		"another BMC fails":            {func(l *leader) { l.distrusts("a") }, goes},
 		"before shed_after":            {func(l *leader) { l.supply(planned.Battery, time.Minute-1, "c") }, ""},
 		"it has mains":                 {func(l *leader) { l.getsMains(100) }, ""},
 		"it has been woken before":     {func(l *leader) { l.row.Awake = []core.NodeName{"c"} }, ""},
