@@ -147,7 +147,8 @@ func (w *World) quorumOnMains() bool {
 			return false
 		}
 	}
-	return usable > len(w.raft.voters)/2 && (w.plant.ups.cutsSoon || slices.ContainsFunc(w.nodes, (*node).alive))
+	canBegin := func(n *node) bool { return n.alive() && hasMachine(w.raft.newest(), n.name) } // not a node that was removed
+	return usable > len(w.raft.voters)/2 && (w.plant.ups.cutsSoon || slices.ContainsFunc(w.nodes, canBegin))
 }
 
 func (w *World) couldRunOnMains(n *node) bool {
@@ -261,10 +262,10 @@ func (w *World) bootByHand(n *node) {
 		return
 	}
 	// After `keepone power off` that is the operator's task. In an outage the last node has failed before it could tell the
-	// UPS, which checkShutdown allows only after a harmful fault.
+	// UPS, which checkShutdown allows only after a harmful fault, or the node whose firmware boots was removed.
 	isFirst := !slices.ContainsFunc(w.nodes, func(m *node) bool {
 		hasBooted := order.Off[m.name] != "" && order.Off[m.name] != m.life
-		return m.power && (order.By == "" || hasBooted)
+		return m.power && hasMachine(w.raft.newest(), m.name) && (order.By == "" || hasBooted)
 	})
 	switch {
 	case isFirst:
