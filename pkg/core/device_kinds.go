@@ -43,10 +43,15 @@ func (d FenceDevice) OffMayBeSuspended() bool {
 // hasOnlyOutlets reports whether no device of a node or host knows the machine's own state.
 func (s *Spec) hasOnlyOutlets(name NodeName) bool {
 	machine := s.Machine(name)
-	if machine == nil || machine.BMC == nil || machine.BMC.Address != "" || len(machine.BMC.Devices) == 0 {
+	return machine != nil && machine.HasOnlyOutlets()
+}
+
+// HasOnlyOutlets reports whether the machine has fence devices, and each one is an outlet.
+func (n NodeSpec) HasOnlyOutlets() bool {
+	if n.BMC == nil || n.BMC.Address != "" || len(n.BMC.Devices) == 0 {
 		return false
 	}
-	return !slices.ContainsFunc(machine.BMC.Devices, func(d FenceDevice) bool { return !d.IsOutlet() })
+	return !slices.ContainsFunc(n.BMC.Devices, func(d FenceDevice) bool { return !d.IsOutlet() })
 }
 
 // OnRefutes reports whether a reading of on is evidence against a proof that a node or host is off. Outlets stay on when

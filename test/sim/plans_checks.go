@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -272,8 +273,31 @@ func (w *World) bootByHand(n *node) {
 		w.plant.bootedByHand = true
 		n.boot()
 	case w.needsWitness(n) && !w.quorumOnMains() && w.plant.ups.hasCharge():
-		askPowerOn(w, nil, Act{}) // docs/safety.md: only an operator may have its outlets cycled
+		w.cycleByHand(n)
 	}
+}
+
+// cycleByHand is an operator who starts a node that has only outlets, as docs/power.md describes: by `keepone power on`, or
+// by its power button if each node that runs has missed the shutdown.
+func (w *World) cycleByHand(off *node) {
+	for _, n := range w.nodes {
+		if !n.power || !hasMachine(w.raft.newest(), n.name) || !n.hasRecordedShutdownOf(off) {
+			continue
+		}
+		if n.answers() && n.daemon != nil {
+			w.useAt(n, planned.MethodPowerOn, struct{}{}, nothing)
+		}
+		return
+	}
+	off.boot()
+}
+
+// hasRecordedShutdownOf reports whether the node's boot record lists another node as shut down.
+func (n *node) hasRecordedShutdownOf(other *node) bool {
+	var record struct {
+		Shutdown struct{ Off map[core.NodeName]core.BootID }
+	}
+	return json.Unmarshal(n.disk.dark, &record) == nil && record.Shutdown.Off[other.name] != ""
 }
 
 // powerOnByHand is an operator who follows the advice of the status after `keepone power off`: a node that has booted does

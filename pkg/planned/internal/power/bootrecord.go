@@ -153,6 +153,20 @@ func (r bootRecord) others(self core.NodeName) []core.NodeName {
 	return names
 }
 
+// staysUncut returns the other nodes that only a cut of their outlets could start, and that are not known to have shut down.
+// They may run with a majority that this node can't reach.
+func (r bootRecord) staysUncut(self core.NodeName) []string {
+	var names []string
+	for _, node := range r.Nodes {
+		_, hasShutDown := r.shutDownBoot(node.Name)
+		needsCut := node.HasOnlyOutlets() && node.WakeOnLAN == ""
+		if node.Name != self && needsCut && !hasShutDown {
+			names = append(names, string(node.Name))
+		}
+	}
+	return names
+}
+
 // inUse returns the nodes whose batteries a start waits for.
 func (r bootRecord) inUse() []core.NodeName {
 	var names []core.NodeName

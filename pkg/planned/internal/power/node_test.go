@@ -523,6 +523,33 @@ func TestPowerOnWithoutALeader(t *testing.T) {
 	})
 }
 
+func TestPowerOnNamesTheOutletsThatItDoesNotCut(t *testing.T) {
+	outlet := &core.BMCSpec{Devices: []core.FenceDevice{{Agent: "fence_apc_snmp"}}}
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t, func(s *site) { s.Has.Spec.Nodes[1].BMC = outlet })
+		s.loseLeader()
+		text, err := s.controller.powerOn(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil)
+		if err != nil || !strings.Contains(text, "has not seen b shut down") {
+			t.Errorf("%q, %v", text, err)
+		}
+	})
+	record := bootRecord{
+		Nodes: []core.NodeSpec{
+			{Name: "self", BMC: outlet},
+			{Name: "missed", BMC: outlet},
+			{Name: "seen", BMC: outlet},
+			{Name: "lan", BMC: outlet, WakeOnLAN: "02:00:00:00:00:01"},
+			{Name: "ipmi", BMC: &core.BMCSpec{Address: "bmc", Devices: outlet.Devices}},
+			{Name: "redfish", BMC: &core.BMCSpec{Devices: []core.FenceDevice{{Agent: "fence_redfish"}}}},
+			{Name: "none"},
+		},
+		Shutdown: &shutdownRecord{Off: map[core.NodeName]core.BootID{"seen": "1"}},
+	}
+	if got := record.staysUncut("self"); !slices.Equal(got, []string{"missed"}) {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestPowerOnNamesTheNodesThatNeedAPerson(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := running(t, func(s *site) { s.Has.Spec.Nodes[2].BMC = nil })

@@ -89,6 +89,10 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	if len(manual) > 0 {
 		text += ". Switch " + terminal.Names(manual, "and") + " on yourself, because keepone has no BMC, outlet or wake_on_lan for that"
 	}
+	if uncut := record.staysUncut(s.Node); len(uncut) > 0 {
+		text += ". This node has not seen " + terminal.Names(uncut, "and") + " shut down, so it switches no outlet off there. " +
+			"If such a node is off behind outlets that are on, press its power button"
+	}
 	return text, nil
 }
 
