@@ -6,13 +6,16 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestGrown waits for a mapping that gets its new size late.
-func TestGrown(t *testing.T) {
+func TestGrown(t *testing.T) { synctest.Test(t, testGrown) }
+
+func testGrown(t *testing.T) {
 	k, _ := mapped(t, "")
 	file := filepath.Join(k.sys, "class/block/rbd3/size")
 	set := func(sectors string) {
@@ -21,7 +24,7 @@ func TestGrown(t *testing.T) {
 		}
 	}
 	set("2048\n")
-	short, cancel := context.WithTimeout(t.Context(), 3*growPause)
+	short, cancel := context.WithTimeout(t.Context(), 2*growPause+growPause/2) // between two polls
 	defer cancel()
 	if failure, ok := errors.AsType[*worker.Failure](k.grown(short, "/dev/rbd3", 2<<20)); !ok || failure.Code != worker.CodeUnknown {
 		t.Errorf("a mapping with its old size: %v", failure)
