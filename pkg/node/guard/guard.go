@@ -242,12 +242,18 @@ func (g *Guard) receiveAcks(ctx context.Context) {
 }
 
 // Acknowledge renews the leases that the leader names. An acknowledgement for another boot or
-// another cluster is ignored (I4).
+// another cluster is ignored (I4). Maintenance mode does not begin until every service with an
+// expired lease is contained.
 func (g *Guard) Acknowledge(a Ack) {
 	if a.Cluster != g.conf.Cluster || a.BootID != g.BootID {
 		return
 	}
 	now := g.Node.Now()
+	if g.services.awaitContainment(now) {
+		// I3, I5: the service may have a new holder. Maintenance mode would move its deadline into the
+		// future, which stops the attempts to contain it and the reset by the watchdog.
+		a.Maintenance = 0
+	}
 	changed, err := g.leases.Acknowledge(a, now)
 	if err != nil {
 		return

@@ -125,6 +125,16 @@ func (s *services) nextDeadline(latest boottime.Time) boottime.Time {
 	return latest
 }
 
+// awaitContainment reports whether a service has passed its deadline and is not contained yet.
+func (s *services) awaitContainment(now boottime.Time) bool {
+	for _, svc := range s.all {
+		if svc.state != ServiceContained && now >= s.leases.Deadline(svc.id()) {
+			return true
+		}
+	}
+	return false
+}
+
 // overdue reports whether a service should have been contained overdueAfter ago. The watchdog is
 // not petted then.
 func (s *services) overdue(now boottime.Time) bool {
