@@ -92,6 +92,8 @@ func (w *World) obstacle(i int) string {
 		return "the script has a fault of the service"
 	case w.managed() && !w.ring.well():
 		return "Pacemaker is not well, or was told otherwise"
+	case w.managed() && w.isStartingAnotherSpoiltService(i):
+		return "Pacemaker waits for the start of another service to fail"
 	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
 		return "Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage"
 	case w.managed() && slices.ContainsFunc(w.nodes, func(n *node) bool { return !n.power && w.isDistrusted(n) }):
@@ -114,6 +116,23 @@ func (w *World) obstacle(i int) string {
 		return "there is no quorum"
 	}
 	return ""
+}
+
+// isStartingAnotherSpoiltService reports whether Pacemaker runs an operation on the container of another service that an
+// upgrade has spoilt. Pacemaker calculates no new transition until each pending action has finished, even after an abort
+// (pcmk__execute_graph, abort_transition_graph).
+func (w *World) isStartingAnotherSpoiltService(i int) bool {
+	for other, img := range w.ceph.images {
+		if other == i || !img.spoilt {
+			continue
+		}
+		for _, n := range w.nodes {
+			if n.pcmk != nil && n.pcmk.locked[containerOf(service(other))] {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // outdated reports whether a service is contained under a grant that is older than its image. That
