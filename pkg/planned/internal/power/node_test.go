@@ -523,6 +523,26 @@ func TestPowerOnWithoutALeader(t *testing.T) {
 	})
 }
 
+func TestRepeatedPowerOnInterruptsNoBoot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := booted(t, "")
+		s.after(time.Minute)
+		powerOn := func(wantBooting bool) {
+			t.Helper()
+			text, err := s.controller.powerOn(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil)
+			if err != nil || strings.Contains(text, "b and c may still be booting") != wantBooting {
+				t.Errorf("%q, %v", text, err)
+			}
+		}
+		powerOn(false)
+		s.after(time.Minute, "cycle b", "cycle c", "on b", "on c")
+		powerOn(true)
+		s.after(cycleRetry, "on b", "on c")
+		powerOn(false)
+		s.after(time.Minute, "cycle b", "cycle c", "on b", "on c")
+	})
+}
+
 func TestPowerOnNamesTheOutletsThatItDoesNotCut(t *testing.T) {
 	outlet := &core.BMCSpec{Devices: []core.FenceDevice{{Agent: "fence_apc_snmp"}}}
 	synctest.Test(t, func(t *testing.T) {

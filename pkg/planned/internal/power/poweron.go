@@ -15,7 +15,7 @@ const (
 	// shutdownTime is how long a node must have been silent before its outlets may be switched off. Its guard exits
 	// before its file systems are unmounted.
 	shutdownTime = 45 * time.Second
-	// cycleRetry is the pause after outlets have failed half way. It is longer than a boot, because the node may be booting.
+	// cycleRetry is the pause before outlets are cycled again. It is longer than a boot, because the node may be booting.
 	cycleRetry = 8 * time.Minute
 )
 
@@ -26,7 +26,25 @@ type powerOnState struct {
 	err         error     // of the newest call
 	isCycled    bool
 	cycledFor   core.BootID // the boot that had shut down
-	cycleFailed time.Time   // zero if the outlets went off and on
+	cycledAt    time.Time
+	cycleFailed bool // the outlets did not go off and on
+}
+
+// mayBeBooting reports whether the node's outlets went off and on less than cycleRetry ago.
+func (state *powerOnState) mayBeBooting(now time.Time) bool {
+	return state.isCycled && !state.cycleFailed && now.Sub(state.cycledAt) < cycleRetry
+}
+
+// allowAnotherCycle lets the outlets of a node be switched off and on again. It returns false if that could interrupt a boot.
+func (s *Controller) allowAnotherCycle(node core.NodeName, now time.Time) bool {
+	isAllowed := false
+	s.changePowerOn(node, func(state *powerOnState) {
+		isAllowed = !state.mayBeBooting(now)
+		if isAllowed {
+			state.isCycled = false
+		}
+	})
+	return isAllowed
 }
 
 // switchOn switches a node on, unless that was tried a moment ago. It is harmless for a node that runs.
@@ -53,7 +71,7 @@ func silenceOf(node core.NodeView) time.Duration {
 // because a node is silent while it boots.
 func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.BootID, known []core.NodeSpec) {
 	last := s.powerOnOf(node)
-	isRetryDue := !last.cycleFailed.IsZero() && clock.Since(ctx, last.cycleFailed) >= cycleRetry
+	isRetryDue := last.cycleFailed && clock.Since(ctx, last.cycledAt) >= cycleRetry
 	isDone := last.isCycled && last.cycledFor == boot && !isRetryDue
 	if s.PowerOnAfterShutdown == nil || isDone {
 		s.switchOn(ctx, node, known)
@@ -65,10 +83,8 @@ func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.Bo
 			s.changePowerOn(node, func(state *powerOnState) {
 				state.isCycled = true
 				state.cycledFor = boot
-				state.cycleFailed = time.Time{}
-				if err != nil {
-					state.cycleFailed = clock.Now(ctx)
-				}
+				state.cycledAt = clock.Now(ctx)
+				state.cycleFailed = err != nil
 			})
 		}
 		return err

@@ -73,11 +73,13 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 		return "", api.Refuse("this node has no leader, and has not learned of the other nodes yet: switch them on yourself")
 	}
 	s.setForcer(s.Actor(c), clock.Now(ctx))
-	var names, manual []string
+	var names, booting, manual []string
 	for _, node := range record.Nodes {
 		if slices.Contains(others, node.Name) {
 			names = append(names, string(node.Name))
-			s.changePowerOn(node.Name, func(state *powerOnState) { state.isCycled = false })
+			if !s.allowAnotherCycle(node.Name, clock.Now(ctx)) {
+				booting = append(booting, string(node.Name))
+			}
 		} else if node.Name != s.Node {
 			manual = append(manual, string(node.Name))
 		}
@@ -85,6 +87,10 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	text := "This node has no leader. The cluster starts as soon as it has a quorum"
 	if len(names) > 0 {
 		text += ". keepone switches " + terminal.Names(names, "and") + " on, and `keepone power status` shows how far that is"
+	}
+	if len(booting) > 0 {
+		text += ". " + terminal.Names(booting, "and") + " may still be booting, because keepone cycled the outlets less than " +
+			terminal.Duration(cycleRetry.Seconds()) + " ago. Repeat this command after that time to cycle them again"
 	}
 	if len(manual) > 0 {
 		text += ". Switch " + terminal.Names(manual, "and") + " on yourself, because keepone has no BMC, outlet or wake_on_lan for that"
