@@ -60,6 +60,7 @@ type hostRecord struct {
 const (
 	markLost         = "KEEPONE_LOST"
 	markDrained      = "KEEPONE_DRAINED"
+	markHeld         = "KEEPONE_HELD"
 	markAgentRestart = "KEEPONE_AGENT_RESTART"
 )
 
@@ -152,6 +153,7 @@ func (c *cloud) hostOf(g *guest) *cloudHost { return c.hosts[g.last().HostID] }
 // offer gives each host room for three times the VMs that it starts with.
 func (c *cloud) offer(h *cloudHost) oned.Offer {
 	offer := oned.Offer{Host: oned.Host{ID: h.n.id, Name: string(h.n.name), State: h.state}, Driver: "kvm", Lost: h.hasMark(markLost), Heard: h.dataAt}
+	offer.Held = h.hasMark(markHeld)
 	offer.RestartsAgent = h.hasMark(markAgentRestart)
 	for _, g := range c.vms {
 		if g.d.State != oned.StateDone && g.last().HostID == h.n.id {

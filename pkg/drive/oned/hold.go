@@ -53,6 +53,6 @@ func (c *Client) ReleaseHost(ctx context.Context, host int, enable bool) error {
 
 func (c *Client) markHeld(ctx context.Context, host int, mark string) error {
 	const merge = 1
-	_, err := c.call(ctx, "one.host.update", xmlrpc.Int(host), xmlrpc.String(`KEEPONE_HELD="`+mark+`"`), xmlrpc.Int(merge))
+	_, err := c.call(ctx, "one.host.update", xmlrpc.Int(host), xmlrpc.String(heldMark+`="`+mark+`"`), xmlrpc.Int(merge))
 	return err
 }

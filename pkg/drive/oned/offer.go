@@ -18,6 +18,7 @@ type Offer struct {
 	Cluster int
 	Free    Size
 	Lost    bool // it has the mark of MarkLost
+	Held    bool // it has a mark of HoldHost
 	// RestartsAgent means that it has the mark of MarkAgentRestart.
 	RestartsAgent bool
 	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of the host's template, or else of its cluster's. oned uses
@@ -115,6 +116,7 @@ func offerOf(host element) Offer {
 		Cluster:       int(host.number("CLUSTER_ID")),
 		Free:          Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
 		Lost:          host.child("TEMPLATE", lostMark).Text == "yes",
+		Held:          host.child("TEMPLATE", heldMark).Text != "",
 		RestartsAgent: host.child("TEMPLATE", agentRestartMark).Text == "yes",
 		Firmware:      vmDefault(host, "OS", "FIRMWARE"),
 		TPM:           vmDefault(host, "TPM", "MODEL"),
@@ -143,6 +145,7 @@ func vmDefault(host element, path ...string) string {
 // keepone's attributes in the template of a host.
 const (
 	lostMark         = "KEEPONE_LOST"
+	heldMark         = "KEEPONE_HELD"
 	agentRestartMark = "KEEPONE_AGENT_RESTART"
 )
 

@@ -14,8 +14,8 @@ import (
 // If their mark is that of the finished comparison, OpenNebula's database has lost their release in a crash. Any other mark
 // belongs to a rollback that `keepone recover` has lost with the end of the log.
 func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error {
-	isDisabled := func(h oned.Host) bool { return h.State == oned.HostDisabled }
-	if !slices.ContainsFunc(r.facts.Hosts, isDisabled) || r.facts.State.Level < core.LevelOf(core.TurnBack{}) {
+	isMarked := func(h oned.Offer) bool { return h.Held }
+	if !slices.ContainsFunc(r.inventory.Hosts, isMarked) || r.facts.State.Level < core.LevelOf(core.TurnBack{}) {
 		return nil
 	}
 	held, err := r.client.HeldHosts(ctx)
@@ -29,7 +29,10 @@ func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error
 	needsRelease := false
 	for _, h := range r.facts.Hosts {
 		switch {
-		case held[h.ID] == "" || !isDisabled(h):
+		case held[h.ID] == "":
+		case h.State != oned.HostDisabled:
+			// An operator has changed the host. With the mark, its next drain or loss would look like a lost rollback.
+			needsRelease = true
 		case held[h.ID] == holdMark(service.TurnedBack):
 			needsRelease = true
 		default:

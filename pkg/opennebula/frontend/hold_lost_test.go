@@ -48,6 +48,9 @@ func TestHeldHostsWithoutAPendingComparison(t *testing.T) {
 				if turn.Pending() != c.wantPending || cloud.hosts[1].state != c.wantState {
 					t.Errorf("the host is %s, and the service has %+v", cloud.hosts[1].state, turn)
 				}
+				if isMarked := cloud.hosts[1].held != ""; isMarked != c.wantPending {
+					t.Errorf("the host has the mark %q", cloud.hosts[1].held)
+				}
 			})
 		})
 	}
