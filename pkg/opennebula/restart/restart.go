@@ -300,11 +300,22 @@ func StartOrdered(state core.State, service core.ServiceName) core.Time {
 		return state.Now
 	}
 	for _, e := range slices.Backward(state.History) {
-		// Pacemaker stops and starts the container within one grant, and only the stop has an event.
-		precedesRun := e.Kind == core.EventGrant || e.Kind == core.EventRestart || e.Kind == core.EventPromoted
-		if precedesRun && e.Service == service && e.Epoch == g.Epoch {
+		if precedesRun(e.Kind, g) && e.Service == service && e.Epoch == g.Epoch {
 			return e.At
 		}
 	}
 	return g.Times.Granted
+}
+
+// precedesRun reports whether the present run of a grant began after every event of that kind. Pacemaker starts the
+// container again within one grant, and that start has no event.
+func precedesRun(kind core.EventKind, g *core.Grant) bool {
+	switch kind {
+	case core.EventGrant, core.EventRestart, core.EventPromoted:
+		return true
+	case core.EventFailed:
+		// Pacemaker's start may overtake the report of its stop. Without Pacemaker, a failed run may resume.
+		return g.Staged && g.Phase != core.PhaseFailed
+	}
+	return false
 }

@@ -507,3 +507,26 @@ func TestStartOrderedIsThatOfThePresentRun(t *testing.T) {
 		}
 	}
 }
+
+func TestStartOrderedAfterAFailure(t *testing.T) {
+	const granted, failed = 1, 2
+	for name, c := range map[string]struct {
+		grant core.Grant
+		want  core.Time
+	}{
+		"Pacemaker has started another run": {core.Grant{Staged: true, Phase: core.PhaseRunning}, failed},
+		"Pacemaker has not stopped it yet":  {core.Grant{Staged: true, Phase: core.PhaseFailed}, granted},
+		"the failed run has resumed":        {core.Grant{Phase: core.PhaseRunning}, granted},
+	} {
+		state := core.State{
+			Services: map[core.ServiceName]core.Service{"one": {Grant: &c.grant}},
+			History: []core.Event{
+				{Kind: core.EventGrant, Service: "one", At: granted},
+				{Kind: core.EventFailed, Service: "one", At: failed},
+			},
+		}
+		if got := StartOrdered(state, "one"); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
