@@ -37,6 +37,7 @@ type site struct {
 	disk       []byte
 	diskFails  bool
 	deadBMCs   []core.NodeName
+	guests     *ownGuests // nil: the node has no libvirt
 	done       []string
 }
 
@@ -139,6 +140,9 @@ func (s *site) start(boot core.BootID) {
 			}
 			return true, nil
 		},
+	}
+	if s.guests != nil {
+		s.controller.Hypervisor = s.guests.run
 	}
 	server.Go(s.controller.Wake)
 	s.stop = func() {
@@ -262,6 +266,26 @@ func TestPowerOnKeepsTheLastNodeOn(t *testing.T) {
 		}
 		s.after(2*followTimeout, "on b", "cycle c", "on c")
 	})
+}
+
+func TestNodeStaysOnIfTheStartBeginsWhileItsGuestsStop(t *testing.T) {
+	for name, by := range map[string]string{"low battery": "", "keepone power off": "root"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := running(t, func(s *site) { s.guests = &ownGuests{other: "accepted"} })
+				s.report(lowBattery(10), lowBattery(10))
+				row := lastStep(by, "a")
+				s.put(row)
+				s.after(lastGuestsTimeout / 2)
+				row.Order.Step = planned.StepWake
+				s.put(row)
+				s.after(lastGuestsTimeout)
+				if _, isListed := s.row().Order.Off["a"]; isListed {
+					t.Error("the start waits for a boot of this node")
+				}
+			})
+		})
+	}
 }
 
 func TestNodesGoOffInTurn(t *testing.T) {

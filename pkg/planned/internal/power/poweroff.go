@@ -42,7 +42,7 @@ func (n *node) takeTurn(ctx context.Context, state *core.State, record bootRecor
 		n.stayOn("it does not know whether the shutdown is over")
 	case n.awaitsOthers(state, shutdown):
 	case shutdown.ByOperator || record.Power == nil:
-		n.switchOff(ctx)
+		n.switchOffForOperator(ctx, state)
 	default:
 		n.switchOffOnBattery(ctx, state, record)
 	}
@@ -87,6 +87,15 @@ func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeN
 		}
 	}
 	return names
+}
+
+// switchOffForOperator switches this node off, unless the start has begun while its VMs were shutting down.
+func (n *node) switchOffForOperator(ctx context.Context, state *core.State) {
+	n.stopOwnGuests(ctx)
+	n.polled = clock.Now(ctx) // that wait was no pause
+	if !n.isOverruled(state) {
+		n.shutDownMachine(ctx)
+	}
 }
 
 func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record bootRecord) {

@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
@@ -56,6 +57,22 @@ func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
 		return step.Done()
 	}
 	return step.Wait("waiting for %s", terminal.Names(missing, "and"))
+}
+
+// awaitsLateNode reports whether the step wake continues past its timeout, for a node that went off during that step. No
+// later step switches nodes on, and the outlets of that node are cycled only after shutdownTime.
+func awaitsLateNode(p poll) bool {
+	if p.shutdown.Step != planned.StepWake || p.elapsed >= 2*wakeTimeout {
+		return false
+	}
+	for name, boot := range p.shutdown.Off {
+		node := p.view.Nodes[name]
+		hasGoneOff := node.BootID == boot && node.Live != core.LiveOnline
+		if hasGoneOff && silenceOf(node) < wakeTimeout {
+			return true
+		}
+	}
+	return false
 }
 
 // awaitCeph is the step ceph. It waits for the OSDs that the shutdown has stopped, and removes their flags. The services

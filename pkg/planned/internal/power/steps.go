@@ -83,7 +83,7 @@ func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 		o.Waits = result.Reason
 		return core.Event{}
 	case step.Waiting:
-		if p.elapsed < timeout {
+		if p.elapsed < timeout || awaitsLateNode(p) {
 			o.Waits = result.Reason
 			return core.Event{}
 		}

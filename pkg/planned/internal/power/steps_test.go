@@ -353,6 +353,27 @@ func TestStepThatTimesOutIsReported(t *testing.T) {
 	}
 }
 
+func TestWakeWaitsForANodeThatWentOffLate(t *testing.T) {
+	for name, c := range map[string]struct {
+		elapsed time.Duration
+		node    core.NodeView
+		want    planned.Step
+	}{
+		"it went off during the step": {wakeTimeout, core.NodeView{Live: core.LiveDown, BootID: "c1", Silent: time.Minute}, planned.StepWake},
+		"it was off before":           {wakeTimeout, core.NodeView{Live: core.LiveDown, BootID: "c1", Silent: wakeTimeout}, planned.StepCeph},
+		"it does not go off":          {wakeTimeout, core.NodeView{Live: core.LiveOnline, BootID: "c1"}, planned.StepCeph},
+		"it was lost after its boot":  {wakeTimeout, core.NodeView{Live: core.LiveDown, BootID: "c2", Silent: time.Minute}, planned.StepCeph},
+		"the extension is over":       {2 * wakeTimeout, core.NodeView{Live: core.LiveDown, BootID: "c1", Silent: time.Minute}, planned.StepCeph},
+	} {
+		l := atStep(t, planned.StepWake)
+		l.row.Order.Off = map[core.NodeName]core.BootID{"c": "c1"}
+		l.lost["c"] = c.node
+		l.Pass(c.elapsed)
+		l.round()
+		l.want(name, string(l.row.Order.Step), string(c.want))
+	}
+}
+
 func TestPausedStepDoesNotTimeOut(t *testing.T) {
 	l := atStep(t, planned.StepServices)
 	l.hasStopped()
