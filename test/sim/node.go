@@ -228,6 +228,9 @@ func (n *node) resume() {
 	if n.guard != nil {
 		n.guard.wake()
 	}
+	if n.isMistakenForDC() {
+		n.tellPartners()
+	}
 	if c := n.pcmk; c != nil {
 		n.w.on(n, 100*time.Millisecond, func() {
 			if n.pcmk == c {

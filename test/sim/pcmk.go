@@ -198,6 +198,15 @@ func (c *pacemakerd) elect() {
 	}
 }
 
+// isMistakenForDC reports whether another node follows this one, whose Pacemaker is not the DC. The others postpone their
+// election while their DC is paused, even if its Pacemaker had exited just before.
+func (n *node) isMistakenForDC() bool {
+	if n.pcmk != nil && n.pcmk.leads {
+		return false
+	}
+	return slices.ContainsFunc(n.view, func(m *node) bool { return m != n && m.pcmk != nil && m.pcmk.dc == n })
+}
+
 // wakes handles the end of a pause that corosync did not notice. If there are two DCs, they elect
 // one.
 func (c *pacemakerd) wakes() {
