@@ -28,6 +28,7 @@ type daemon struct {
 	program
 	observer *observe.Observer
 
+	startedAt time.Duration
 	applied   uint64
 	appliedAt boottime.Time
 	ready     bool  // it has heard from a leader since it started, or has led
@@ -65,7 +66,7 @@ func (n *node) startDaemon() {
 	}
 	r := n.w.raft
 	d := &daemon{
-		program: program{n: n}, wall: n.wall,
+		program: program{n: n}, wall: n.wall, startedAt: n.w.now,
 		wake: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1), endTerm: func() {},
 	}
 	d.helpers.n = n

@@ -29,6 +29,7 @@ type planWatch struct {
 	darkSince    time.Duration // since then the front-end could run on mains; 0: it runs, or it can't
 	upsWait      time.Duration // the longest wait that the UPS has justified since darkSince
 	shedSince    time.Duration // since then only a faulty UPS holds back the VMs that were shed; 0: it does not
+	ledAt        time.Duration // when the cluster last had a leader
 	poweredOn    bool          // an operator has run `keepone power on` after the repair
 	bootedByHand bool          // an operator has booted the first node after a shutdown
 	resumes      int           // of a halted roll
@@ -49,6 +50,9 @@ func (w *World) awaitsMains() bool {
 
 // checkDarkness checks that a cluster which keepone has stopped comes back with the mains (I9).
 func (w *World) checkDarkness() {
+	if w.hasLeader() {
+		w.plant.ledAt = w.now
+	}
 	if w.plant.darkSince == 0 {
 		w.plant.upsWait = 0
 	}
@@ -166,11 +170,18 @@ func (w *World) needsWitness(n *node) bool {
 		return false
 	}
 	for witness, boot := range n.witnesses {
-		if witness.alive() && witness.life == boot {
+		if witness.alive() && witness.life == boot && !w.hasRestartedWithoutLeader(witness) {
 			return false
 		}
 	}
 	return true
+}
+
+// hasRestartedWithoutLeader reports whether a node's keeponed started too late to catch up with the last leader. It does not
+// know for how long it was away, so it is in the same position as after a long pause.
+func (w *World) hasRestartedWithoutLeader(n *node) bool {
+	const catchUpTime = 4 * time.Second // with a poll
+	return n.daemon != nil && n.daemon.startedAt+catchUpTime > w.plant.ledAt
 }
 
 // dropWitnessAfterPause is called when a node resumes. After a long pause it can't know whether the nodes that it saw go off
