@@ -309,6 +309,7 @@ func (a *App) newAgent() *agent.Agent {
 func (a *App) work(ctx context.Context) {
 	loops := []func(context.Context){
 		a.guard.run, a.members.Keep, a.newReporter().Run, a.newExecutor().Run, a.leader.Run, a.closeRemoved, a.power.Run,
+		a.followLeaderTime,
 		func(ctx context.Context) { a.containers.CopyConsoles(ctx, a.log) },
 		func(ctx context.Context) {
 			if a.catchUp(ctx) == nil {

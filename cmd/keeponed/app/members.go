@@ -100,17 +100,32 @@ func (a *App) catchUp(ctx context.Context) error {
 	}
 }
 
+// followLeaderTime requests the leader's cluster time whenever this node has set its own time back.
+func (a *App) followLeaderTime(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.replica.TimeSetBack():
+			_ = a.catchUp(ctx) // fails only when ctx is cancelled
+		}
+	}
+}
+
 // askTime advances the cluster time to the leader's. Older versions don't answer. Then the time is
 // late until the next entry.
 func (a *App) askTime(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
+	term := a.replica.Term()
 	var now core.Time
 	if err := a.peers.Call(ctx, a.replica.Leader(), methodTime, struct{}{}, &now); err != nil {
 		a.log.Debug("ask the leader for the cluster time", "err", err)
 		return
 	}
-	a.replica.AdvanceTime(now)
+	if a.replica.Term() == term { // a later leader may count from an earlier time
+		a.replica.AdvanceTime(now)
+	}
 }
 
 // warnIdentity logs a warning if this node's log was made with another identity, for instance if

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -16,6 +17,7 @@ import (
 type view struct {
 	state   core.State
 	index   uint64        // of the log entry; 0 after a restore
+	term    uint64        // of the same entry
 	at      boottime.Time // 0: never
 	changed chan struct{} // closed when there is a newer view
 }
@@ -28,13 +30,15 @@ type fsm struct {
 	fail    func(error)
 	failed  <-chan struct{}
 
+	timeSetBack chan struct{} // see Replica.TimeSetBack
+
 	lastApplied atomic.Uint64 // index of the newest entry that was applied or refused
 	started     atomic.Bool   // New has returned
 	unreadable  error         // error of a snapshot that could not be restored
 }
 
 func newFSM(opts Options) *fsm {
-	f := &fsm{clock: opts.Clock, onApply: opts.OnApply}
+	f := &fsm{clock: opts.Clock, onApply: opts.OnApply, timeSetBack: make(chan struct{}, 1)}
 	f.view.Store(&view{changed: make(chan struct{})})
 	return f
 }
@@ -65,8 +69,26 @@ func (f *fsm) Apply(l *raft.Log) any {
 		f.fail(err)
 		return err
 	}
-	f.set(&view{state: s, index: l.Index, at: f.countedFrom(old, s.Now), changed: make(chan struct{})})
+	next := &view{state: s, index: l.Index, term: l.Term, at: f.countedFrom(old, s.Now), changed: make(chan struct{})}
+	// A leader that has just started continues from the time of the last entry, which may be days old. A node that kept
+	// its own time would take every new proof or boot for that old.
+	if next.term != old.term && f.clock().Sub(next.at) > maxTimeLead {
+		next.at = f.clock()
+		defer f.announceTimeSetBack()
+	}
+	f.set(next)
 	return nil
+}
+
+// maxTimeLead is how far this node's cluster time may be ahead of the first entry of a new leader. It is more than a commit
+// usually takes.
+const maxTimeLead = 250 * time.Millisecond
+
+func (f *fsm) announceTimeSetBack() {
+	select {
+	case f.timeSetBack <- struct{}{}:
+	default:
+	}
 }
 
 // countedFrom returns the local time that corresponds to now, the cluster time of a new State.
@@ -114,6 +136,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	f.set(&view{state: s, at: f.clock(), changed: make(chan struct{})})
+	f.announceTimeSetBack()
 	return nil
 }
 

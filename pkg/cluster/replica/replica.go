@@ -298,6 +298,10 @@ func (r *Replica) AdvanceTime(now core.Time) {
 	}
 }
 
+// TimeSetBack returns a channel that has a value when cluster time was set back to that of a snapshot, or of a new
+// leader's first entry. Either may have arrived late, so the caller should pass the leader's time to AdvanceTime.
+func (r *Replica) TimeSetBack() <-chan struct{} { return r.fsm.timeSetBack }
+
 // Leader returns the name of the leader, or "" if it is unknown.
 func (r *Replica) Leader() core.NodeName {
 	_, id := r.raft.LeaderWithID()

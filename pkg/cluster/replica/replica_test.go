@@ -93,6 +93,50 @@ func TestTimeAfterARestart(t *testing.T) {
 	})
 }
 
+// The new leader has restarted in a quiet cluster, and is elected before it has learned the time.
+func TestFollowersAdoptTheTimeOfANewLeader(t *testing.T) {
+	run(t, 3, func(t *testing.T, c *cluster) {
+		old := c.leader()
+		mustPropose(t, old, 1)
+		time.Sleep(time.Second)
+		stopped := c.kill(c.follower().opts.Self)
+		time.Sleep(5 * time.Minute)
+		restarted := c.start(stopped.opts.Self, stopped.dir, nil)
+		time.Sleep(15 * time.Second)
+		if err := old.TransferLeadership(t.Context(), restarted.opts.Self); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if lead := old.Now().Sub(c.leader().Now()); lead < 4*time.Minute || len(old.TimeSetBack()) > 0 {
+			t.Fatalf("the follower is only %s ahead: nothing is tested", lead)
+		}
+		mustPropose(t, restarted, 2)
+		time.Sleep(time.Second)
+		if lead := old.Now().Sub(restarted.Now()); lead.Abs() > maxTimeLead {
+			t.Errorf("the follower is %s ahead of the leader", lead)
+		}
+		if len(old.TimeSetBack()) == 0 {
+			t.Error("the follower has not announced its new time")
+		}
+	})
+}
+
+func TestLateEntryDoesNotSetTheTimeBack(t *testing.T) {
+	run(t, 3, func(t *testing.T, c *cluster) {
+		leader, follower := c.leader(), c.follower()
+		mustPropose(t, leader, 1)
+		time.Sleep(time.Second)
+		c.isolate(follower.opts.Self, true)
+		mustPropose(t, leader, 2)
+		time.Sleep(time.Minute)
+		c.isolate(follower.opts.Self, false)
+		time.Sleep(30 * time.Second)
+		if late := leader.Now().Sub(follower.Now()); late > time.Second || !marked(follower.State(), 2) {
+			t.Errorf("the follower is %s behind the leader", late)
+		}
+	})
+}
+
 func TestIsolatedLeaderKnowsNothing(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {
 		old := c.leader()
