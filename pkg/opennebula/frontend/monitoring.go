@@ -13,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
 // This file finds the hosts that OpenNebula should monitor and does not.
@@ -102,8 +103,8 @@ func exemptFromMonitoring(state *core.State, view core.View, now core.Time, host
 	}
 	name, _ := state.Spec.MachineOf(host.Name)
 	node, isNode := state.Nodes[name]
-	guard, hasGuard := opennebula.Guards.Get(state, string(name))
-	booted := max(state.Machines[name].Booted, guard.Value.Booted)
+	guard, hasGuard := power.GuardOf(state, name)
+	booted := max(state.Machines[name].Booted, guard.Booted)
 	switch {
 	case isNode && view.Nodes[name].Live != core.LiveOnline, hasGuard && view.Hosts[name].Live != core.LiveOnline:
 		return "it sends no heartbeats"

@@ -87,7 +87,7 @@ func Of(s *core.State, v core.View, name core.NodeName, now core.Time) (Machine,
 	if s.Spec.Host(name) == nil {
 		return OfNode(s, v, name, now), true
 	}
-	guard, hasGuard := guardOf(s, name)
+	guard, hasGuard := GuardOf(s, name)
 	if !hasGuard {
 		return Machine{Name: name}, false
 	}
@@ -107,12 +107,12 @@ func readByLeader(signs core.SignsOfLife) BMCReading {
 	return BMCReading{Failure: signs.Power}
 }
 
-// guardOf returns the boots of a host with keepone-guard. The time of a boot is that of its commit, because the cluster
-// time of the node that has noted it may have been late. A boot that seems too old would hide the VMs that it has stopped.
-func guardOf(s *core.State, name core.NodeName) (opennebula.Guard, bool) {
+// GuardOf returns the boot of a host with keepone-guard. The time of a boot is that of its commit, because the node that
+// has noted it may have been behind the leader or ahead. Either would hide the VMs that the boot has stopped.
+func GuardOf(s *core.State, name core.NodeName) (opennebula.Guard, bool) {
 	row, has := opennebula.Guards.Get(s, string(name))
 	if row.Value.Booted != 0 {
-		row.Value.Booted = max(row.Value.Booted, row.At)
+		row.Value.Booted = row.At
 	}
 	return row.Value, has
 }

@@ -21,7 +21,7 @@ func newState(kind core.ProofKind) *core.State {
 		Nodes:    map[core.NodeName]core.Node{"n1": {BootID: "b", State: core.NodeDown}},
 		Machines: map[core.NodeName]core.Machine{"n1": {Booted: bootedAt}},
 		Tables: map[core.TableName]map[string]core.Row{
-			opennebula.Guards.Name:  {"h1": {Value: `{"Boot":"b","Booted":1000000000}`}},
+			opennebula.Guards.Name:  {"h1": {Value: `{"Boot":"b","Booted":1000000000}`, At: bootedAt}},
 			core.TableRefutedProofs: {},
 		},
 	}
@@ -128,16 +128,6 @@ func TestMachineIsSeenOnBeforeThatIsStored(t *testing.T) {
 	wantBoth(t, "seen on", r.Machines(t.Context(), s, v), Unknown)
 }
 
-func TestBootOfAHostHasTheTimeOfItsCommit(t *testing.T) {
-	for value, want := range map[string]core.Time{`{"Boot":"b","Booted":1}`: provenAt, `{"Boot":"b"}`: 0} {
-		s := newState("")
-		s.Tables[opennebula.Guards.Name] = map[string]core.Row{"h1": {Value: value, At: provenAt}}
-		if m, _ := Of(s, viewOf(core.LiveOnline, "b"), "h1", provenAt); m.Down != want || m.State != Up {
-			t.Errorf("%s: %+v", value, m)
-		}
-	}
-}
-
 func TestOnlyABootOrAProofForTheWholeNodeIsADownEvent(t *testing.T) {
 	const booted = "online: " + core.ReasonBooted
 	for name, c := range map[string]struct {
@@ -172,5 +162,18 @@ func TestNodeIsNotUpOnceItsHeartbeatsAreLate(t *testing.T) {
 	s.Nodes["n1"] = core.Node{BootID: "b", State: core.NodeOnline}
 	if m := OfNode(s, viewOf(core.LiveSuspect, "b"), "n1", provenAt); m.State != Silent {
 		t.Errorf("%+v", m)
+	}
+}
+
+// The cluster time of the node that notes the boot may be behind the leader's, or ahead.
+func TestBootOfAHostHasTheTimeOfItsCommit(t *testing.T) {
+	for _, committed := range []core.Time{bootedAt / 2, 2 * bootedAt} {
+		s := newState("")
+		row := s.Tables[opennebula.Guards.Name]["h1"]
+		row.At = committed
+		s.Tables[opennebula.Guards.Name]["h1"] = row
+		if m, _ := Of(s, viewOf(core.LiveOnline, "b"), "h1", provenAt); m.Down != committed {
+			t.Errorf("the boot is at %d, want %d", m.Down, committed)
+		}
 	}
 }

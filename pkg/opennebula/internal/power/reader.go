@@ -108,7 +108,7 @@ func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Mac
 	}
 	v.Hosts = newestHostViews(r.Cluster.OwnView(*s).Hosts, v.Hosts)
 	for _, host := range s.Spec.Hosts {
-		guard, hasGuard := guardOf(s, host.Name)
+		guard, hasGuard := GuardOf(s, host.Name)
 		if !hasGuard {
 			continue
 		}
