@@ -26,7 +26,7 @@ type Stopped struct {
 	ByOpenNebula []int `json:",omitempty"`
 	// Doubtful has the VMs whose records in OpenNebula may be outdated by a rollback or restore. keepone does not start them.
 	Doubtful []int `json:",omitempty"`
-	// Turn is core.TurnedBack.At when the last VM was added. After a later turn all VMs are doubtful.
+	// Turn is core.TurnedBack.At when Doubtful was last updated. After a later turn all VMs are doubtful.
 	Turn core.Time `json:",omitempty"`
 
 	Since core.Time `json:",omitempty"` // when the last VM was added
@@ -45,6 +45,14 @@ func StoppedOf(s *core.State, service core.ServiceName) Stopped {
 // All returns the VMs of VMs and of OnNodes.
 func (s Stopped) All() []int {
 	return SortedSet(slices.Concat(s.VMs, slices.Concat(slices.Collect(maps.Values(s.OnNodes))...)))
+}
+
+// DoubtfulAfter returns the doubtful VMs. turn is the present core.TurnedBack.At of the front-end.
+func (s Stopped) DoubtfulAfter(turn core.Time) []int {
+	if s.Turn != turn {
+		return s.All()
+	}
+	return slices.Clone(s.Doubtful)
 }
 
 // IsEmpty reports whether no VM is left to start.

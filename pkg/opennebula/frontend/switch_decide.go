@@ -265,10 +265,12 @@ func withStopped(state *core.State, service core.ServiceName, add opennebula.Sto
 		row.OnNodes[node] = opennebula.SortedSet(slices.Concat(row.OnNodes[node], vms))
 	}
 	unconfirmed, added := opennebula.UnconfirmedOf(state, service), add.All()
+	earlier, doubtful := was.All(), was.DoubtfulAfter(turn.At)
 	for _, vm := range row.All() {
-		isDoubtful := was.Turn != turn.At || slices.Contains(was.Doubtful, vm)
+		isDoubtful := slices.Contains(doubtful, vm)
 		if slices.Contains(added, vm) {
-			isDoubtful = turn.Pending() || unconfirmed.Has(vm)
+			isConfirmed := slices.Contains(earlier, vm) && !isDoubtful
+			isDoubtful = (turn.Pending() && !isConfirmed) || unconfirmed.Has(vm)
 		}
 		if isDoubtful {
 			row.Doubtful = append(row.Doubtful, vm)

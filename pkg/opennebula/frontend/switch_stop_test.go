@@ -326,6 +326,21 @@ func TestShutdownAfterARollbackMarksDoubtfulVMs(t *testing.T) {
 	})
 }
 
+// The comparison has confirmed VM 1, and is still pending.
+func TestShutdownKeepsTheConfirmationOfAVM(t *testing.T) {
+	inBubble(t, "", func(t *testing.T) {
+		r := newStopRig(t)
+		for range 3 {
+			r.add(3, running, "accepted")
+		}
+		r.cluster.changeService(func(s *core.Service) { s.TurnedBack = core.TurnedBack{Cause: core.TurnRollback, At: 1} })
+		putRow(t, r.server, opennebula.UnconfirmedVMs, "one", opennebula.Unconfirmed{Turn: 1})
+		putRow(t, r.server, opennebula.StoppedVMs, "one", opennebula.Stopped{VMs: []int{1, 2}, Doubtful: []int{2}, Turn: 1})
+		r.round(0, gently, "n3 shutdown one-1 one-2 one-3", "Running:[1 2 3]")
+		r.wantRecorded("[1 2 3] map[] [] [2 3]")
+	})
+}
+
 func TestShutdownOfAnEarlierPlanStopsNoVM(t *testing.T) {
 	inBubble(t, "", func(t *testing.T) {
 		r := newStopRig(t)

@@ -53,7 +53,9 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 			unconfirmed = opennebula.UnconfirmedOf(&f.State, r.service)
 		}
 	}
-	if r.compared.TurnedBack.Pending() || !unconfirmed.IsEmpty() || reconcile.OrdersVM(found) {
+	doubtful := r.doubtfulStoppedVMs()
+	needsConfirmation := !unconfirmed.IsEmpty() || len(doubtful) > 0
+	if r.compared.TurnedBack.Pending() || needsConfirmation || reconcile.OrdersVM(found) {
 		r.compared.Places = r.places(ctx, f)
 		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were asked
 			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next look
@@ -64,17 +66,16 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 			return nil, err
 		}
 	}
+	if err := r.confirmStopped(ctx, doubtful); err != nil {
+		return nil, err
+	}
 	return r.compared.Compare(found), nil
 }
 
 // confirm stores which of the unconfirmed VMs are still unconfirmed now that the machines have been asked.
 func (r *repair) confirm(ctx context.Context, earlier opennebula.Unconfirmed) error {
-	unread := slices.DeleteFunc(r.compared.NeedConfirmation(earlier), func(vm int) bool {
-		_, isRead := r.inventory.Details[vm]
-		return isRead
-	})
-	if err := r.inventory.ReadDetails(ctx, r.client, unread); err != nil {
-		return r.unanswered(err)
+	if err := r.readMissingDetails(ctx, r.compared.NeedConfirmation(earlier)); err != nil {
+		return err
 	}
 	r.compared.Unconfirmed = r.compared.Confirm(earlier)
 	key := string(r.service)
@@ -89,6 +90,18 @@ func (r *repair) confirm(ctx context.Context, earlier opennebula.Unconfirmed) er
 		}
 		return command, nil
 	})
+}
+
+// readMissingDetails reads the details of those VMs that this comparison has not read yet.
+func (r *repair) readMissingDetails(ctx context.Context, vms []int) error {
+	unread := slices.DeleteFunc(slices.Clone(vms), func(vm int) bool {
+		_, isRead := r.inventory.Details[vm]
+		return isRead
+	})
+	if err := r.inventory.ReadDetails(ctx, r.client, unread); err != nil {
+		return r.unanswered(err)
+	}
+	return nil
 }
 
 // places asks all machines which VMs they run.

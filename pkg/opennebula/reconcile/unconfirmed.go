@@ -78,6 +78,19 @@ func (f Comparison) doubtAbout(vm oned.VM) doubt {
 	if vmstate.Of(d).Phase == vmstate.Resting || vmstate.WasPoweredOffByUser(d) || d.Needs.NoRestart {
 		return noDoubt // keepone would not start it anyway
 	}
+	return f.doubtOfHost(vm)
+}
+
+// RunsAsListed reports whether the VM's host has confirmed that it runs the VM as OpenNebula lists it. It needs the Places
+// and the VM's details.
+func (f Comparison) RunsAsListed(vm oned.VM) bool {
+	d, isRead := f.Details[vm.ID]
+	return isRead && d.State == oned.StateActive && f.doubtOfHost(vm) == noDoubt
+}
+
+// doubtOfHost returns why the VM's host does not confirm it.
+func (f Comparison) doubtOfHost(vm oned.VM) doubt {
+	d := f.Details[vm.ID]
 	at := slices.IndexFunc(f.Places, func(p Place) bool { return p.HostID == vm.HostID })
 	if at < 0 {
 		return notRunning

@@ -108,8 +108,9 @@ func (c vmCase) isConfirmedRunning() bool {
 // decideStopped returns what to do with a stopped VM that is due.
 func (c vmCase) decideStopped() decision {
 	// A VM that has run since the rollback is like any other one, whose host may be lost.
-	isOlderThanTurn := c.stopped.isTurnedBack && (c.stopped.turn == 0 || c.record.ranAfter != c.stopped.turn)
-	isDoubtful := isOlderThanTurn || slices.Contains(c.stopped.Doubtful, c.id) || c.isUnconfirmed()
+	hasRunSinceTurn := c.stopped.turn != 0 && c.record.ranAfter == c.stopped.turn
+	isOlderThanTurn := c.stopped.isTurnedBack || slices.Contains(c.stopped.Doubtful, c.id)
+	isDoubtful := (isOlderThanTurn && !hasRunSinceTurn) || c.isUnconfirmed()
 	if c.isGivenUp() || (c.isStoppedByUser() && !isDoubtful) {
 		return decision{outcome: leftOff}
 	}

@@ -240,6 +240,7 @@ func TestStoppedVMThatHasRunSinceARollbackSurvivesItsHost(t *testing.T) {
 		vm := w.addVM("RUNNING", n1)
 		row := w.due(0)
 		row.Until = w.Now().Add(time.Hour)
+		row.Doubtful = []int{0}
 		w.putStopped(row)
 		w.change(time.Second, func() {})
 		w.turnBack()

@@ -40,9 +40,7 @@ func (p *poll) withStoppedVMs(service core.ServiceName) opennebula.Stopped {
 		row = opennebula.Stopped{Due: p.now} // otherwise a power failure may hold the row's VMs back, and these with them
 	}
 	turn := p.state.Services[service].TurnedBack.At
-	if row.Turn != turn {
-		row.Doubtful = row.All()
-	}
+	row.Doubtful = row.DoubtfulAfter(turn)
 	if p.isTurnedBack(service) {
 		row.Doubtful = opennebula.SortedSet(slices.Concat(row.Doubtful, vms))
 	}
