@@ -288,6 +288,18 @@ func TestNodeStaysOnIfTheStartBeginsWhileItsGuestsStop(t *testing.T) {
 	}
 }
 
+func TestChangeOfATableDoesNotRepeatTheWaitForGuests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t, func(s *site) { s.guests = &ownGuests{other: "accepted"} })
+		row := lastStep("root", "a")
+		s.put(row)
+		s.after(lastGuestsTimeout / 2)
+		row.Order.Notes = []string{"something else has changed"}
+		s.put(row)
+		s.after(lastGuestsTimeout, "off")
+	})
+}
+
 func TestNodesGoOffInTurn(t *testing.T) {
 	for name, c := range map[string]struct {
 		last       []core.NodeName
@@ -564,6 +576,9 @@ func TestRepeatedPowerOnInterruptsNoBoot(t *testing.T) {
 		s.after(cycleRetry, "on b", "on c")
 		powerOn(false)
 		s.after(time.Minute, "cycle b", "cycle c", "on b", "on c")
+		if !s.controller.allowAnotherCycle("b", "a later boot", time.Now()) {
+			t.Error("b counts as booting although it has shut down again")
+		}
 	})
 }
 

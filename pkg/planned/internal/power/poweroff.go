@@ -18,12 +18,16 @@ const (
 	followTimeout = time.Minute
 	// leaderTimeout is how long a daemon that has started or resumed in this step waits for the leader's State.
 	leaderTimeout = 15 * time.Second
+	// repeatedGuestsTimeout is enough for a shutdown request to a VM that has started since the first round.
+	repeatedGuestsTimeout = 3 * time.Second
 )
 
 // offState is how far this node is in the step off.
 type offState struct {
 	began time.Time
 	stays bool
+	// hasAwaitedGuests means that the node's VMs have had their time to shut down.
+	hasAwaitedGuests bool
 }
 
 // takeTurn switches this node off when it is its turn, or lets it stay on.
@@ -91,8 +95,7 @@ func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeN
 
 // switchOffForOperator switches this node off, unless the start has begun while its VMs were shutting down.
 func (n *node) switchOffForOperator(ctx context.Context, state *core.State) {
-	n.stopOwnGuests(ctx)
-	n.polled = clock.Now(ctx) // that wait was no pause
+	n.awaitOwnGuests(ctx)
 	if !n.isOverruled(state) {
 		n.shutDownMachine(ctx)
 	}
@@ -105,8 +108,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		n.stayOn("it has mains")
 		return
 	}
-	n.stopOwnGuests(ctx)      // before the delay of the UPS begins
-	n.polled = clock.Now(ctx) // that wait was no pause
+	n.awaitOwnGuests(ctx) // before the delay of the UPS begins
 	if n.isOverruled(state) || n.isUnsureOfLast(state, record.Shutdown) {
 		return
 	}
@@ -115,6 +117,19 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		return
 	}
 	n.shutDownMachine(ctx)
+}
+
+// awaitOwnGuests shuts down the VMs of this node. Only the first round waits for long, because a guest that ignores the
+// request would delay each round.
+func (n *node) awaitOwnGuests(ctx context.Context) {
+	if n.off.hasAwaitedGuests {
+		var cancel context.CancelFunc
+		ctx, cancel = clock.WithTimeout(ctx, repeatedGuestsTimeout)
+		defer cancel()
+	}
+	n.stopOwnGuests(ctx)
+	n.off.hasAwaitedGuests = true
+	n.polled = clock.Now(ctx) // that wait was no pause
 }
 
 // isOverruled reports whether something has changed since this round began. The next round then decides again.

@@ -36,10 +36,12 @@ func (state *powerOnState) mayBeBooting(now time.Time) bool {
 }
 
 // allowAnotherCycle lets the outlets of a node be switched off and on again. It returns false if that could interrupt a boot.
-func (s *Controller) allowAnotherCycle(node core.NodeName, now time.Time) bool {
+// boot is the one that has shut down.
+func (s *Controller) allowAnotherCycle(node core.NodeName, boot core.BootID, now time.Time) bool {
 	isAllowed := false
 	s.changePowerOn(node, func(state *powerOnState) {
-		isAllowed = !state.mayBeBooting(now)
+		hasShutDownAgain := boot != "" && boot != state.cycledFor
+		isAllowed = hasShutDownAgain || !state.mayBeBooting(now)
 		if isAllowed {
 			state.isCycled = false
 		}

@@ -77,7 +77,8 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	for _, node := range record.Nodes {
 		if slices.Contains(others, node.Name) {
 			names = append(names, string(node.Name))
-			if !s.allowAnotherCycle(node.Name, clock.Now(ctx)) {
+			boot, _ := record.shutDownBoot(node.Name)
+			if !s.allowAnotherCycle(node.Name, boot, clock.Now(ctx)) {
 				booting = append(booting, string(node.Name))
 			}
 		} else if node.Name != s.Node {
