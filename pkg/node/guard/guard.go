@@ -104,7 +104,8 @@ func New(c Config) *Guard {
 	if err == nil {
 		err = g.leases.Decode(string(text))
 	}
-	if g.noGrace = err; err != nil {
+	g.noGrace = err
+	if err != nil {
 		g.readRecords(c.Node.Now())
 	}
 	return g
@@ -249,7 +250,7 @@ func (g *Guard) Acknowledge(a Ack) {
 		return
 	}
 	now := g.Node.Now()
-	if g.services.awaitContainment(now) {
+	if g.services.needContainment(now) {
 		// I3, I5: the service may have a new holder. Maintenance mode would move its deadline into the
 		// future, which stops the attempts to contain it and the reset by the watchdog.
 		a.Maintenance = 0

@@ -82,7 +82,8 @@ func (s *services) has(id GrantID) bool { return s.known(id.Service) && s.all[id
 func (s *services) expired(now boottime.Time) []release.Record {
 	var records []release.Record
 	for _, svc := range s.all {
-		if svc.state == ServiceContained || svc.containing || now < svc.retryAt || now < s.leases.Deadline(svc.id()) {
+		isHandled := svc.state == ServiceContained || svc.containing
+		if isHandled || now < svc.retryAt || now < s.leases.Deadline(svc.id()) {
 			continue
 		}
 		svc.containing = true
@@ -125,8 +126,8 @@ func (s *services) nextDeadline(latest boottime.Time) boottime.Time {
 	return latest
 }
 
-// awaitContainment reports whether a service has passed its deadline and is not contained yet.
-func (s *services) awaitContainment(now boottime.Time) bool {
+// needContainment reports whether a service has passed its deadline and is not contained yet.
+func (s *services) needContainment(now boottime.Time) bool {
 	for _, svc := range s.all {
 		if svc.state != ServiceContained && now >= s.leases.Deadline(svc.id()) {
 			return true
