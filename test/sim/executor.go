@@ -58,7 +58,12 @@ func (c *pacemakerd) execute(a action, ended func(ocf.Code)) {
 	c.n.agents.run(func(p *process) {
 		p.await(forever, func() bool { return !c.locked[a.resource] })
 		c.locked[a.resource] = true
-		defer func() { c.locked[a.resource] = false; c.n.w.on(c.n, 0, c.n.agents.stir) }()
+		c.pending[a.resource] = true
+		defer func() {
+			c.locked[a.resource] = false
+			c.pending[a.resource] = false
+			c.n.w.on(c.n, 0, c.n.agents.stir)
+		}()
 		probe := a.verb == ocf.Monitor
 		code := c.n.act(p, a, 0, 0)
 		if c.n.pcmk != c {

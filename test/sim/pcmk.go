@@ -29,6 +29,7 @@ type pacemakerd struct {
 	history map[string]place               // of this node's own operations
 	turns   map[string]int                 // by resource, number of its newest monitors
 	locked  map[string]bool                // resources with a running operation
+	pending map[string]bool                // those whose operation is an action of a transition, and not a recurring monitor
 	attrs   map[core.NodeName]attributeSet // known to this node's attrd
 	held    time.Duration                  // no fence starts before this time
 	busy    int                            // running actions
@@ -59,7 +60,7 @@ func (n *node) startPacemaker() {
 	}
 	n.pcmk = &pacemakerd{
 		n: n, members: map[core.NodeName]*member{}, history: map[string]place{}, locked: map[string]bool{}, turns: map[string]int{},
-		attrs: map[core.NodeName]attributeSet{n.name: {}},
+		attrs: map[core.NodeName]attributeSet{n.name: {}}, pending: map[string]bool{},
 	}
 	n.pcmk.brain.n = n
 	for _, m := range n.w.nodes {

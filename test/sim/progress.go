@@ -92,7 +92,7 @@ func (w *World) obstacle(i int) string {
 		return "the script has a fault of the service"
 	case w.managed() && !w.ring.well():
 		return "Pacemaker is not well, or was told otherwise"
-	case w.managed() && w.isStartingAnotherSpoiltService(i):
+	case w.managed() && w.awaitsAnotherSpoiltService(i):
 		return "Pacemaker waits for the start of another service to fail"
 	case w.managed() && slices.ContainsFunc(w.nodes, w.mayStillBeBooting):
 		return "Pacemaker waits for the fence of a node that keepone does not switch off so soon after an outage"
@@ -118,16 +118,16 @@ func (w *World) obstacle(i int) string {
 	return ""
 }
 
-// isStartingAnotherSpoiltService reports whether Pacemaker runs an operation on the container of another service that an
+// awaitsAnotherSpoiltService reports whether Pacemaker has a pending action for the container of another service that an
 // upgrade has spoilt. Pacemaker calculates no new transition until each pending action has finished, even after an abort
 // (pcmk__execute_graph, abort_transition_graph).
-func (w *World) isStartingAnotherSpoiltService(i int) bool {
+func (w *World) awaitsAnotherSpoiltService(i int) bool {
 	for other, img := range w.ceph.images {
 		if other == i || !img.spoilt {
 			continue
 		}
 		for _, n := range w.nodes {
-			if n.pcmk != nil && n.pcmk.locked[containerOf(service(other))] {
+			if n.pcmk != nil && n.pcmk.pending[containerOf(service(other))] {
 				return true
 			}
 		}
