@@ -177,3 +177,11 @@ func TestBootOfAHostHasTheTimeOfItsCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestHostHasNoBootTimeBeforeItsFirstReboot(t *testing.T) {
+	s := newState("")
+	s.Tables[opennebula.Guards.Name] = map[string]core.Row{"h1": {Value: `{"Boot":"b"}`, At: provenAt}}
+	if m, _ := Of(s, viewOf(core.LiveOnline, "b"), "h1", provenAt); m.Down != 0 || m.State != Up {
+		t.Errorf("%+v", m)
+	}
+}
