@@ -91,6 +91,7 @@ type upgraded struct {
 	answered bool // the service has answered after the command and a restart
 	// resultIsLost means that the holder was lost as the command exited. keepone must take it for interrupted.
 	resultIsLost bool
+	isNotStored  bool // the holder had lost its volume when the command exited, so the upgrade has failed
 }
 
 // resultTravels is more than the exit code of a command needs to the node that polls for it.
@@ -101,7 +102,8 @@ func (u *upgraded) undone(c *checks, name string) {
 	switch {
 	case u == nil:
 		c.breaks("I8: a volume is rolled back to %s, and no command has changed it since", name)
-	case u.ended > 0 && u.exit == 0 && u.answered && !u.resultIsLost:
+	case u.resultIsLost, u.isNotStored:
+	case u.ended > 0 && u.exit == 0 && u.answered:
 		c.breaks("I8: a volume is rolled back to %s after an upgrade that succeeded", name)
 	}
 }
@@ -138,6 +140,7 @@ func (d *daemon) runCommand(ctx context.Context, service core.ServiceName, _ []s
 	}
 	img.spoilt = p.w.chance(0.3)
 	u.ended = p.w.now
+	u.isNotStored = d.writeBack(ctx, service) != nil
 	p.w.say("the command of the upgrade exits with %d", u.exit)
 	d.watchResult(service, u)
 	return u.exit, nil

@@ -106,7 +106,11 @@ func tell(o Options, seed uint64, text []byte) {
 		return
 	}
 	path := filepath.Join(o.Save, fmt.Sprintf("seed-%d.txtar", seed))
-	if err := os.WriteFile(path, text, 0o644); err != nil {
+	err := os.MkdirAll(o.Save, 0o755)
+	if err == nil {
+		err = os.WriteFile(path, text, 0o644)
+	}
+	if err != nil {
 		fmt.Fprintf(o.Out, "write scenario: %v\n", err)
 		return
 	}

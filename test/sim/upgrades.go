@@ -64,7 +64,9 @@ func (img *image) checkUpgrade(run *upgradeRun, result volume.Upgraded) {
 	// watchUpgrade looks only every lookEvery, and an operator's stop ends the upgrade at once.
 	name := service(slices.Index(img.w.ceph.images, img))
 	isStoppedByOperator := img.w.raft.newest().Services[name].Stopped && img.w.order() == nil
-	if !needsRollback || run.hindered || isStoppedByOperator || img.isLeftToTheStart() {
+	// A node that an operator removes is lost to the cluster. Nothing may refuse that, because it also locks out an intruder.
+	isHindered := run.hindered || !img.w.isMember(run.p.n)
+	if !needsRollback || isHindered || isStoppedByOperator || img.isLeftToTheStart() {
 		return
 	}
 	img.w.checks.stalls("an upgrade has failed, and was not rolled back: %+v", result)
