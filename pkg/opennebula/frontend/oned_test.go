@@ -291,6 +291,8 @@ func (o *fakeOned) act(vm *onedVM, action string) (payload, refusal string) {
 		vm.resched = true
 	case action == "hold" && vm.state == oned.StatePending:
 		vm.state = oned.StateHold
+	case action == "poweroff" && vm.state == oned.StateActive && vm.lcm == oned.LCMRunning:
+		vm.lcm = lcmShutdownPoweroff
 	case action == "unresched":
 		vm.resched = false
 	case action == "resume" && vm.state == 8:

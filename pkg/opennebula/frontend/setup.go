@@ -44,7 +44,7 @@ func (s *Server) frontEnd(service core.ServiceName) (*oned.Client, error) {
 // frontEndLogin returns the probe with which keepone logs in to OpenNebula. It refuses a service
 // without one.
 func frontEndLogin(spec core.ServiceSpec) (core.ProbeSpec, error) {
-	at := slices.IndexFunc(spec.Probes, func(p core.ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" && p.Password != "" })
+	at := slices.IndexFunc(spec.Probes, opennebula.IsLogin)
 	if at < 0 {
 		return core.ProbeSpec{}, api.Refuse("keepone can't log in to OpenNebula, because service %q has no probe of kind opennebula with a password. "+
 			"Add these lines to the service in the cluster document, then run `keepone config apply FILE`:\n\n"+

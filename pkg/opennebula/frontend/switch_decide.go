@@ -194,14 +194,15 @@ const (
 
 // nextRequest returns the request that is due, and counts it as sent. No VM is powered off that was not asked before.
 func (r *stopRound) nextRequest(record *stopRecord) stopRequest {
-	if record.first.IsZero() {
-		record.first = r.now
-	}
+	wasAsked := !record.first.IsZero()
 	switch {
-	case r.ask.Hard && r.now.Sub(record.first) >= leastShutdownTime:
+	case r.ask.Hard && wasAsked && r.now.Sub(record.first) >= leastShutdownTime:
 		return powerOffRequest
 	case r.now.Before(record.next):
 		return noRequest
+	}
+	if !wasAsked {
+		record.first = r.now
 	}
 	record.next = r.now.Add(retryShutdownAfter)
 	return shutdownRequest
@@ -225,6 +226,7 @@ func (r *stopRound) stopByOpenNebula(h *stopHost, vm listedVM) {
 	switch request := r.nextRequest(record); {
 	case request == shutdownRequest && isIdle:
 		c.powerOff.ShutDown = append(c.powerOff.ShutDown, vm.ID)
+		c.asked = append(c.asked, record)
 	case request == powerOffRequest && (isIdle || awaitsGuest):
 		c.powerOff.CutOff = append(c.powerOff.CutOff, vm.ID)
 		record.poweredOff = true

@@ -98,6 +98,7 @@ type stopCloud struct {
 
 	add      opennebula.Stopped // to its row
 	powerOff powerOffOrder
+	asked    []*stopRecord // of powerOff.ShutDown
 }
 
 // stopHost is a machine during a round.
@@ -138,6 +139,9 @@ func (s *Server) stopGuests(ctx context.Context, _ requests.Caller, ask opennebu
 	r.decide()
 	for _, c := range r.clouds {
 		if err := s.recordStopped(ctx, c, ask.Basis); err != nil {
+			for _, record := range r.memory.vms {
+				r.markUnsent(record)
+			}
 			return opennebula.Stopping{}, err
 		}
 	}
@@ -150,7 +154,7 @@ func (s *Server) stopGuests(ctx context.Context, _ requests.Caller, ask opennebu
 func (r *stopRound) findClouds() {
 	for _, spec := range r.state.Spec.Services {
 		service := r.state.Services[spec.Name]
-		if _, err := frontEndLogin(spec); err != nil || service.Epoch == 0 {
+		if !opennebula.MayHaveVMs(&r.state, spec.Name) {
 			continue
 		}
 		c := &stopCloud{service: spec.Name}
@@ -330,6 +334,9 @@ func (s *Server) sendStops(ctx context.Context, r *stopRound) {
 		sending.Go(ctx, func(ctx context.Context) {
 			if _, err := askNode[struct{}](ctx, s, c.holder, switchLimit, workPowerOffGuests, order); err != nil {
 				s.Log.Warn("OpenNebula has not shut down some virtual machines", "service", string(c.service), "err", err)
+				for _, record := range c.asked {
+					r.markUnsent(record)
+				}
 			}
 		})
 	}
@@ -341,6 +348,9 @@ func (s *Server) sendToHypervisor(ctx context.Context, r *stopRound, h *stopHost
 	response, err := s.askHypervisor(ctx, h, libvirt.Limit, order)
 	if err != nil {
 		s.Log.Warn("libvirt has not shut down the virtual machines", "host", h.Name, "err", err)
+		for _, vm := range order.ShutDown {
+			r.markUnsent(r.memory.vms[vmOnHost{h.key(), vm}])
+		}
 		return
 	}
 	for _, vm := range slices.Concat(order.ShutDown, order.Destroy) {
@@ -355,6 +365,14 @@ func (s *Server) sendToHypervisor(ctx context.Context, r *stopRound, h *stopHost
 		default:
 			record.next = r.now.Add(repeatShutdownAfter)
 		}
+	}
+}
+
+// markUnsent takes back the first request of a VM if this round has failed to deliver it. Otherwise a later round would
+// power off a guest that was never asked.
+func (r *stopRound) markUnsent(record *stopRecord) {
+	if record.first.Equal(r.now) {
+		record.first = time.Time{}
 	}
 }
 

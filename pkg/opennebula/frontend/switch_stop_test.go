@@ -164,6 +164,35 @@ func TestShutdownRequestsAreRepeatedUntilThePowerOff(t *testing.T) {
 	})
 }
 
+func TestUndeliveredShutdownRequestDoesNotCount(t *testing.T) {
+	for name, fail := range map[string]func(*stopRig) error{
+		"the quorum is lost": func(*stopRig) error { return errors.New("no leader") },
+		"the node is cut off after its listing": func(r *stopRig) error {
+			r.daemonHangs = true
+			return nil
+		},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			r := newStopRig(t)
+			r.add(3, running, "accepted")
+			isBroken := true
+			intercept(r.server, r.cloud, func(step string) error {
+				if step == "core.SetRow" && isBroken {
+					return fail(r)
+				}
+				return nil
+			})
+			if _, err := r.server.stopGuests(t.Context(), root, gently, nil); len(r.sent) > 0 {
+				t.Fatalf("sent %q, %v", r.sent, err)
+			}
+			isBroken = false
+			r.daemonHangs = false
+			r.round(time.Minute, hard, "n3 shutdown one-1", "Running:[1]")
+			r.round(leastShutdownTime, hard, "n3 destroy one-1", "Running:[1] PoweredOff:[1]")
+		})
+	}
+}
+
 func TestShutdownOfAVMInEachState(t *testing.T) {
 	const recorded, notRecorded = "[1] map[] [] []", "[] map[] [] []"
 	for name, c := range map[string]struct {
@@ -212,7 +241,9 @@ func TestOpenNebulaShutsDownWhatLibvirtCannot(t *testing.T) {
 			vm := prepare(r)
 			r.round(0, gently, "vm.action poweroff 1", "Running:[1]")
 			r.wantRecorded("[1] map[] [1] []")
-			r.cloud.change(func() { vm.lcm = lcmShutdownPoweroff })
+			if vm.lcm != lcmShutdownPoweroff {
+				t.Fatalf("OpenNebula has not accepted the request: the VM has the state %d", vm.lcm)
+			}
 			r.round(time.Minute, gently, "", "Running:[1]")
 			r.round(0, hard, "vm.action poweroff-hard 1", "Running:[1] PoweredOff:[1]")
 			r.round(time.Second, hard, "", "Running:[1] PoweredOff:[1]")

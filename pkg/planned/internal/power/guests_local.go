@@ -16,11 +16,11 @@ import (
 // time for which the last nodes wait for this one.
 const lastGuestsTimeout = 40 * time.Second
 
-// stopOwnGuests shuts down the VMs that still run on this node. It needs neither a leader nor a front-end. Normally
-// there is none. Such a VM is not recorded, so the automatic restart starts it again as one of a lost host.
-func (s *Controller) stopOwnGuests(ctx context.Context) {
+// stopOwnGuests shuts down the VMs that still run on this node, and returns those that got a request. It needs neither a
+// leader nor a front-end. Normally there is no such VM.
+func (s *Controller) stopOwnGuests(ctx context.Context) []int {
 	if s.Hypervisor == nil {
-		return
+		return nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, lastGuestsTimeout)
 	defer cancel()
@@ -28,16 +28,17 @@ func (s *Controller) stopOwnGuests(ctx context.Context) {
 	for {
 		left, err := s.askOwnGuests(ctx, results)
 		if errors.Is(err, libvirt.ErrNone) || (err == nil && len(left) == 0) {
-			return
+			break
 		}
 		if err == nil {
 			err = clock.Pause(ctx, daemon.PollInterval)
 		}
 		if err != nil {
 			s.Log.Warn("this node switches itself off, and may still run virtual machines", "vms", left, "err", err)
-			return
+			break
 		}
 	}
+	return slices.Sorted(maps.Keys(results))
 }
 
 // askOwnGuests sends a shutdown request to each VM that has none yet. It returns the VMs that are worth waiting for.

@@ -37,8 +37,9 @@ type node struct {
 	leaderSeen   time.Time
 	ledSince     time.Time // the first of the consecutive rounds with a leader; zero without a leader
 
-	off  offState
-	wake wakeState
+	off        offState
+	wake       wakeState
+	unrecorded map[core.ServiceName]unrecordedGuests
 }
 
 // Wake reads the UPSes, and does what this node has to do without a quorum, until ctx ends.
@@ -147,6 +148,7 @@ func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 // followLeader tells the leader what only this node knows, and lets this node go to sleep.
 func (n *node) followLeader(ctx context.Context, state *core.State) {
 	n.publishStart(nil)
+	n.recordGuests(ctx, state)
 	row := planned.CurrentPower(state)
 	o := row.Order
 	awaitsCharge := o != nil && (o.Step == planned.StepCharge || o.Step == planned.StepOff)
@@ -161,7 +163,7 @@ func (n *node) followLeader(ctx context.Context, state *core.State) {
 	switch {
 	case o == nil:
 		if n.isInformed() && n.goesToSleep(row) {
-			n.switchOff(ctx)
+			n.switchOff(ctx, state)
 		}
 	case n.hasStayedOn(o):
 		delete(o.Off, n.Node)

@@ -95,7 +95,7 @@ func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeN
 
 // switchOffForOperator switches this node off, unless the start has begun while its VMs were shutting down.
 func (n *node) switchOffForOperator(ctx context.Context, state *core.State) {
-	n.awaitOwnGuests(ctx)
+	n.awaitOwnGuests(ctx, state)
 	if !n.isOverruled(state) {
 		n.shutDownMachine(ctx)
 	}
@@ -108,7 +108,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		n.stayOn("it has mains")
 		return
 	}
-	n.awaitOwnGuests(ctx) // before the delay of the UPS begins
+	n.awaitOwnGuests(ctx, state) // before the delay of the UPS begins
 	if n.isOverruled(state) || n.isUnsureOfLast(state, record.Shutdown) {
 		return
 	}
@@ -121,13 +121,13 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 
 // awaitOwnGuests shuts down the VMs of this node. Only the first round waits for long, because a guest that ignores the
 // request would delay each round.
-func (n *node) awaitOwnGuests(ctx context.Context) {
+func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
 	if n.off.hasAwaitedGuests {
 		var cancel context.CancelFunc
 		ctx, cancel = clock.WithTimeout(ctx, repeatedGuestsTimeout)
 		defer cancel()
 	}
-	n.stopOwnGuests(ctx)
+	n.rememberGuests(state, n.stopOwnGuests(ctx))
 	n.off.hasAwaitedGuests = true
 	n.polled = clock.Now(ctx) // that wait was no pause
 }
@@ -167,8 +167,8 @@ func (n *node) stayOn(reason string) {
 	n.off.stays = true
 }
 
-func (n *node) switchOff(ctx context.Context) {
-	n.stopOwnGuests(ctx)
+func (n *node) switchOff(ctx context.Context, state *core.State) {
+	n.rememberGuests(state, n.stopOwnGuests(ctx))
 	n.shutDownMachine(ctx)
 }
 
