@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -77,11 +78,15 @@ func (s *Server) runKey(state *core.State, service core.ServiceName) string {
 	if !restart.IsNeeded(state, service) || g == nil || g.Node != s.Node || g.Phase != core.PhaseRunning {
 		return ""
 	}
-	login, err := frontEndLogin(*state.Spec.Service(service))
+	spec := state.Spec.Service(service)
+	login, err := frontEndLogin(*spec)
 	if err != nil {
 		return ""
 	}
-	return fmt.Sprint(g.Epoch, g.Run, g.Since, on, setup, login.User, login.Password, login.Port, state.Document.Version)
+	// Other changes of the cluster document keep the Restarter. A new one would not know which drivers this one has
+	// stopped, and would wait minutes for them.
+	settings, _ := json.Marshal([]any{login, spec.Network, state.Spec.Nodes, state.Spec.Hosts}) // State is stored as JSON
+	return fmt.Sprint(g.Epoch, g.Run, g.Since, on, setup, string(settings))
 }
 
 func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, error) {

@@ -37,12 +37,19 @@ func TestOneRestarterForEachRun(t *testing.T) {
 		change  func(*clouded)
 		started int
 	}{
-		"nothing changes":        {func(*clouded) {}, 0},
-		"the front-end restarts": {func(c *clouded) { c.changeService(func(s *core.Service) { s.Grant.Run++ }) }, 1},
-		"the front-end stops":    {(*clouded).stopService, 0},
-		"the front-end moves":    {func(c *clouded) { c.moveTo("n3") }, 0},
-		"the hook takes over":    {func(c *clouded) { c.changeSpec(func(s *core.ServiceSpec) { s.Guests.ByHook = true }) }, 0},
-		"the probe is removed":   {func(c *clouded) { c.changeSpec(func(s *core.ServiceSpec) { s.Probes = nil }) }, 0},
+		"nothing changes":         {func(*clouded) {}, 0},
+		"the front-end restarts":  {func(c *clouded) { c.changeService(func(s *core.Service) { s.Grant.Run++ }) }, 1},
+		"the front-end stops":     {(*clouded).stopService, 0},
+		"another setting changes": {func(c *clouded) { c.Change(func(s *core.State) { s.Document.Version++ }) }, 0},
+		"the hosts change":        {func(c *clouded) { c.Change(func(s *core.State) { s.Spec.Hosts = []core.HostSpec{{Name: "kvm9"}} }) }, 1},
+		"the password changes": {func(c *clouded) {
+			c.changeSpec(func(s *core.ServiceSpec) {
+				s.Probes = []core.ProbeSpec{{Kind: "opennebula", User: "oneadmin", Password: "another"}}
+			})
+		}, 1},
+		"the front-end moves":  {func(c *clouded) { c.moveTo("n3") }, 0},
+		"the hook takes over":  {func(c *clouded) { c.changeSpec(func(s *core.ServiceSpec) { s.Guests.ByHook = true }) }, 0},
+		"the probe is removed": {func(c *clouded) { c.changeSpec(func(s *core.ServiceSpec) { s.Probes = nil }) }, 0},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newRestartingCloud(t)
