@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // With the setting `guests`, service one is an OpenNebula and every machine is one of its KVM hosts. The product's
@@ -202,10 +203,14 @@ func (c *cloud) restore(db *database) {
 		h.hostRecord = db.hosts[i].clone()
 		h.initByRollback = h.state == oned.HostInit || h.noCapacity
 	}
+	removedLocks, _ := opennebula.UnlockedVMs.Get(c.w.raft.newest(), string(service(0)))
 	for i, g := range c.vms {
 		g.d = cloneDetails(db.vms[i])
 		g.turn++
-		g.lock = g.d.Lock
+		// A lock that keepone has removed for a command is still the user's wish.
+		if _, isRemoved := removedLocks.Value[g.id]; !isRemoved || g.d.Lock != oned.Unlocked {
+			g.lock = g.d.Lock
+		}
 		g.byHand = afterRollback
 	}
 }
