@@ -135,7 +135,22 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	if down := daemon.NotRunning(p.state); down != "" {
 		return step.Wait("%s", down)
 	}
+	if result := awaitLostHolders(p); !result.IsDone() {
+		return result
+	}
 	_ = s.removeNoOut(ctx, p) // if the step ceph has timed out. The report names flags that remain
+	return step.Done()
+}
+
+// awaitLostHolders waits for the services whose holder was lost before it could stop them. State lists such a service as
+// running until its fence is ordered, and only this step has that holder powered off in time (I9).
+func awaitLostHolders(p poll) step.Result {
+	for _, name := range p.state.ServiceNames() {
+		service := p.state.Services[name]
+		if service.Grant != nil && !service.Stopped && !daemon.IsOnline(p.state, p.view, service.Grant.Node) {
+			return step.Wait("%s was running on %s, which does not respond", name, service.Grant.Node)
+		}
+	}
 	return step.Done()
 }
 

@@ -283,6 +283,15 @@ func TestServicesStartAfterMaintenanceMode(t *testing.T) {
 		"the service is starting":                  {planned.StepServices, func(l *leader, _ *planned.Shutdown) { l.Grant("b", core.PhaseStarting) }, starts, ""},
 		"an operator has stopped it":               {planned.StepServices, func(l *leader, _ *planned.Shutdown) { l.StopFrontEnd() }, "start-guests", ""},
 		"it has left the cluster document":         {planned.StepServices, stopped(func(l *leader) { l.Has.Spec.Services = nil }), "start-guests", ""},
+		"its holder was lost before the stop": {planned.StepServices, func(l *leader, _ *planned.Shutdown) {
+			l.Grant("b", core.PhaseRunning)
+			l.lose("b", time.Minute)
+		}, "start-services: one was running on b, which does not respond", ""},
+		"and an operator has stopped it": {planned.StepServices, func(l *leader, _ *planned.Shutdown) {
+			l.Grant("b", core.PhaseRunning)
+			l.ChangeFrontEnd(func(s *core.Service) { s.Stopped = true })
+			l.lose("b", time.Minute)
+		}, "start-guests", ""},
 		"it runs, and flags are left": {planned.StepServices, func(_ *leader, o *planned.Shutdown) {
 			o.Services = []core.ServiceName{"one"}
 			o.NoOut = []string{"c"}
