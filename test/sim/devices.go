@@ -163,9 +163,12 @@ func (w *World) isDistrusted(n *node) bool {
 const instantBoot = 1500 * time.Millisecond
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
-// machine may only be slower to boot than the others.
+// machine may only be slower to boot than the others. Outlets that have reported off and then on look like a power-on too.
 func (w *World) mayStillBeBooting(n *node) bool {
-	return !n.power && w.shape.Devices == onlyOutlets && !n.pdu.isCut() && w.afterOutage(n)
+	if n.power || w.shape.Devices != onlyOutlets || n.pdu.isCut() {
+		return false
+	}
+	return w.afterOutage(n) || w.raft.newest().MayBeBooting(core.View{}, n.name, w.clusterNow())
 }
 
 // recheckDevices is an operator who runs `keepone fence check` after the repair of a device.
