@@ -164,11 +164,14 @@ const instantBoot = 1500 * time.Millisecond
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
 // machine may only be slower to boot than the others. Outlets that have reported off and then on look like a power-on too.
+// docs/safety.md leaves such a node to the operator, and gives a standalone host five minutes.
 func (w *World) mayStillBeBooting(n *node) bool {
 	if n.power || w.shape.Devices != onlyOutlets || n.pdu.isCut() {
 		return false
 	}
-	return w.afterOutage(n) || w.raft.newest().MayBeBooting(core.View{}, n.name, w.clusterNow())
+	state := w.raft.newest()
+	isLeftToOperator := !n.outside && state.Refutation(core.View{}, n.name) == core.RefutedByPower
+	return w.afterOutage(n) || isLeftToOperator || state.MayBeBooting(core.View{}, n.name, w.clusterNow())
 }
 
 // recheckDevices is an operator who runs `keepone fence check` after the repair of a device.

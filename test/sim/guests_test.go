@@ -36,3 +36,17 @@ run 60s`, cutWhenUnlocked)
 	}
 	p.wantEachGuestOnce()
 }
+
+// The outlets of n3 report off and then on during maintenance mode, and n3 never boots.
+func TestGuestsOfANodeThatIsSwitchedOnAndDoesNotBoot(t *testing.T) {
+	p := play(t, `guests 2
+devices outlets
+prefer one n2
+at 398s ask-maintenance 30s
+at 400s outlets-lie n3 for 6s
+at 402s power-cut n3
+at 15m ask-confirm n3
+run 16m`)
+	p.wantEvent("guests", "n3 was off, has been switched on again")
+	p.wantEvent("guests", "2 VMs of n3 run again on n1 and n2")
+}

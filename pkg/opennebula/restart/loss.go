@@ -58,7 +58,7 @@ func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss
 		case wentDown && l.isNewIncident():
 			l.begin(s, since)
 		case l.Open:
-		case isSilentLoss(m, after):
+		case isSilentLoss(m, after), wentDown && isSwitchedOnAgain(s, m):
 			l.beginSilence(wentDown)
 		default:
 			if !l.isRemoved {
@@ -108,6 +108,12 @@ func isSilentLoss(m power.Machine, after time.Duration) bool {
 		return false
 	}
 	return m.Silent >= after || (m.BMC.Off && !m.IsNode)
+}
+
+// isSwitchedOnAgain reports whether a machine was switched on after its proof, and is not heard yet. Its VMs wait for its
+// boot, which may take minutes, so the status has to name them.
+func isSwitchedOnAgain(s *core.State, m power.Machine) bool {
+	return m.State == power.Unknown && s.Refutation(core.View{}, m.Name) == core.RefutedByPower
 }
 
 // paceBeforeLoss returns how soon to look again at a machine that does not count as lost yet.

@@ -68,6 +68,10 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 	case power.Silent:
 		r.fenceIfDue(ctx, state, s, l)
 	case power.Unknown:
+		isSlow := s.at.Sub(l.machine.Down) >= bootTime
+		if isSlow && len(l.Pending) > 0 && isSwitchedOnAgain(state, l.machine) {
+			l.Obstacle, l.Advice = slowBoot(l.machine)
+		}
 	}
 	return paceWatch
 }
@@ -158,6 +162,15 @@ func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
 		return obstacle, "Repair its BMC. Or pull its power cord, and only then run `onevm resched` for its VMs"
 	}
 	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
+}
+
+// slowBoot returns why the VMs of a machine wait that was switched on after its proof, and what to do.
+func slowBoot(m power.Machine) (obstacle, advice string) {
+	obstacle = fmt.Sprintf("%s was off, has been switched on again, and has not booted yet", m.Name)
+	if !m.IsNode {
+		return obstacle, "Wait. It gets five minutes to boot"
+	}
+	return obstacle, fmt.Sprintf("If it does not boot, pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
 }
 
 // mostHostsHang reports whether several hosts with a guard are silent without being off, and more than are heard.
