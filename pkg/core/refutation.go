@@ -40,6 +40,20 @@ const (
 // follows the clocks of the leaders, and two clocks differ by less than 0.2 %.
 func WithDrift(d time.Duration) time.Duration { return d + d/ClockRate }
 
+// AgeOf returns how long ago something was committed at the cluster time at. now and wall are the caller's clocks.
+//
+// Cluster time alone can make a proof seem fresh, because it skips the time before the election of a leader that has just
+// started. So the wall clock of the history counts too. A wall clock that is wrong never makes the result smaller.
+func (s *State) AgeOf(at, now Time, wall time.Time) time.Duration {
+	age := now.Sub(at)
+	next := slices.IndexFunc(s.History, func(e Event) bool { return e.At >= at && !e.Wall.IsZero() })
+	if next < 0 {
+		return age
+	}
+	event := s.History[next]
+	return max(age, event.At.Sub(at)+wall.Sub(event.Wall))
+}
+
 // LastProof returns the newest proof that a node or host is off, refuted or not. It returns false if there is none, if
 // the node has booted since, or if a newer fence of the host was not confirmed.
 func (s *State) LastProof(name NodeName) (Proof, bool) {

@@ -72,7 +72,8 @@ func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, fol
 // an operator may have switched the node on since, and keepone does not know what runs there.
 func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, error) {
 	p, known := state.NodeProof(r.BootID)
-	if known && p.At.Add(freshProof) >= r.At {
+	isFresh := p.At > r.At || state.AgeOf(p.At, r.At, clock.Now(ctx)) <= freshProof
+	if known && isFresh {
 		return pacemaker.Fenced{Proof: p.Kind, Scope: core.ScopeNode, Text: r.Answer}, nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, readLimit)

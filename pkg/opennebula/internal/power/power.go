@@ -42,6 +42,7 @@ type Machine struct {
 
 	mayBeBooting bool // a silent host, which was switched on after its proof
 	ignoresOn    bool // its devices report on also while it is off, see core.Spec.OnRefutes
+	timeBase     int  // of the Reader that has returned it
 }
 
 // BMCReading is the response of a BMC. If all fields are empty, the BMC is still being read.
@@ -142,6 +143,14 @@ func ofGuardedHost(s *core.State, v core.View, name core.NodeName, guard openneb
 	return m
 }
 
+// withRealAge returns the machine with an OffAt that includes the time which cluster time has skipped (I3).
+func (m Machine) withRealAge(s *core.State, now core.Time, wall time.Time) Machine {
+	if m.State == Off {
+		m.OffAt = now.Add(-s.AgeOf(m.OffAt, now, wall))
+	}
+	return m
+}
+
 // needsReading reports whether the classification of a machine depends on a reading of its BMC.
 func (m Machine) needsReading() bool { return m.State == Off || (m.State == Silent && !m.IsNode) }
 
@@ -160,7 +169,9 @@ func (m Machine) with(last reading, now core.Time) Machine {
 // confirmedBy returns whether a proof still counts (I3). It does if the BMC reports off, or has failed by its own
 // timeout. While a response is outstanding, the BMC has done neither.
 func (m Machine) confirmedBy(last reading, now core.Time) Machine {
-	m.OffAt = max(m.OffAt, last.at)
+	if last.at != 0 {
+		m.OffAt = max(m.OffAt, last.at)
+	}
 	switch {
 	case last.switchedOn && !m.ignoresOn:
 		m.State = Unknown

@@ -23,6 +23,8 @@ const (
 	// wantedFor is how long a BMC is still read after the last question about its machine. A machine may stay off
 	// for months.
 	wantedFor = 30 * time.Second
+	// maxTimeSlip is how far cluster time may fall behind this node's clock between two queries.
+	maxTimeSlip = time.Second
 )
 
 // Cluster is keepone's cluster, as a Reader needs it.
@@ -47,6 +49,9 @@ type Reader struct {
 	mu      sync.Mutex
 	polls   map[core.NodeName]*poll
 	changes int // readings that may have changed a classification
+	// timeOrigin is this node's clock at cluster time 0, as of the last query. timeBase counts its jumps.
+	timeOrigin time.Time
+	timeBase   int
 }
 
 // poll is the repeated reading of one BMC. The Reader's mutex guards the fields after stop.
@@ -100,10 +105,15 @@ func (r *Reader) Facts(s *core.State) string {
 // Machines returns the nodes that may run virtual machines, and then the hosts with a guard. v is a leader's view. It
 // waits for no BMC.
 func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Machine {
+	timeBase := r.currentTimeBase()
+	classify := func(m Machine) Machine {
+		m.timeBase = timeBase
+		return r.withReading(m.withRealAge(s, r.Cluster.Now(), clock.Now(ctx)))
+	}
 	var all []Machine
 	for _, name := range s.NodeNames() {
 		if spec := s.Spec.Node(name); spec != nil && !spec.Witness {
-			all = append(all, r.withReading(OfNode(s, v, name, r.Cluster.Now())))
+			all = append(all, classify(OfNode(s, v, name, r.Cluster.Now())))
 		}
 	}
 	v.Hosts = newestHostViews(r.Cluster.OwnView(*s).Hosts, v.Hosts)
@@ -115,7 +125,7 @@ func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Mac
 		if seen := v.Hosts[host.Name]; seen.Live == core.LiveOnline && seen.BootID != guard.Boot {
 			r.noteBoot(ctx, host.Name, seen.BootID) // the next call has it
 		}
-		all = append(all, r.withReading(ofGuardedHost(s, v, host.Name, guard, r.Cluster.Now())))
+		all = append(all, classify(ofGuardedHost(s, v, host.Name, guard, r.Cluster.Now())))
 	}
 	return all
 }
@@ -135,8 +145,34 @@ func newestHostViews(own, leader map[core.NodeName]core.HostView) map[core.NodeN
 
 // StillOff reports whether a machine that Machines has returned as Off still counts as off (I3).
 func (r *Reader) StillOff(m Machine) bool {
+	if m.timeBase != r.currentTimeBase() {
+		return false
+	}
 	s, _ := r.Cluster.Watch()
 	return s.Refutation(core.View{}, m.Name) == core.NotRefuted && r.withReading(m).State == Off
+}
+
+// currentTimeBase returns a number that changes when this node adopts the earlier cluster time of a new leader. The
+// readings from before would seem newer than they are, so they are repeated (I3).
+func (r *Reader) currentTimeBase() int {
+	if r.running == nil {
+		return 0
+	}
+	origin := clock.Now(r.running).Add(-r.Cluster.Now().Sub(0))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	wasSetBack := !r.timeOrigin.IsZero() && origin.Sub(r.timeOrigin) > maxTimeSlip
+	r.timeOrigin = origin
+	if !wasSetBack {
+		return r.timeBase
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.polls)) {
+		old := r.polls[name]
+		old.stop()
+		r.polls[name] = &poll{about: old.about, stop: old.stop, last: reading{switchedOn: old.last.switchedOn}}
+	}
+	r.timeBase++
+	return r.timeBase
 }
 
 // withReading returns the classification with the newest reading. It starts or stops the poll of the machine's BMC.

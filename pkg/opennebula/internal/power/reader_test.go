@@ -482,3 +482,46 @@ func TestBootIsStoredOnlyWhileItsHostIsHeard(t *testing.T) {
 		t.Errorf("%+v", c.proposed)
 	}
 }
+
+// provenNow returns machines whose proofs are in the history, with the present wall clock.
+func provenNow() *core.State {
+	s := newState(core.ProofBMCOff)
+	s.History = []core.Event{{At: bootedAt, Wall: time.Now().Add(-time.Hour)}, {At: provenAt, Wall: time.Now()}}
+	return s
+}
+
+// I3: the cluster has had no leader for a minute, and the machines were switched on meanwhile.
+func TestProofIsNotFreshAfterSkippedTime(t *testing.T) {
+	for skipped, want := range map[time.Duration]State{0: Off, time.Minute: Unknown} {
+		synctest.Test(t, func(t *testing.T) {
+			s := provenNow()
+			time.Sleep(skipped)
+			r, c := started(t, s, reportsOn)
+			wantBoth(t, "at first", c.watch(t, r, 0), want)
+			if m := Read(t.Context(), s, c.view, "n1", c.isOff, c.Now); m.State != want {
+				t.Errorf("after %s: %+v", skipped, m)
+			}
+		})
+	}
+}
+
+// I3: a new leader continues from the time of the proof.
+func TestReadingsAreRepeatedWhenClusterTimeIsSetBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := started(t, provenNow(), reportsOff)
+		before := c.watch(t, r, time.Minute)
+		wantBoth(t, "before", before, Off)
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		c.began = time.Now()
+		if r.StillOff(before[0]) {
+			t.Error("a classification from before still counts")
+		}
+		wantBoth(t, "at once", c.watch(t, r, 0), Unknown)
+		after := c.watch(t, r, time.Second)
+		wantBoth(t, "after a new reading", after, Off)
+		if !r.StillOff(after[0]) {
+			t.Error("the new classification does not count")
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -52,6 +53,7 @@ func Read(ctx context.Context, s *core.State, v core.View, name core.NodeName, i
 	if !hasHeartbeats {
 		return readUnguardedHost(ctx, s, v, name, isOff, now)
 	}
+	m = m.withRealAge(s, now(), clock.Now(ctx))
 	if m.State != Off || now().Sub(m.OffAt) < readAgain {
 		return m
 	}
