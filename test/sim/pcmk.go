@@ -328,8 +328,11 @@ func (c *pacemakerd) carryOut(p *process, acts []action) {
 	c.busy = 0
 }
 
-// result adds the result of an operation to the DC's knowledge.
+// result adds the result of an operation to the DC's knowledge. A former DC must not share what it once knew.
 func (c *pacemakerd) result(a action, code ocf.Code) {
+	if c.n.pcmk != c || !c.leads {
+		return
+	}
 	m := c.members[a.node.name]
 	is := &member{expected: m.expected, dirty: m.dirty, at: maps.Clone(m.at)}
 	if is.at == nil {

@@ -76,7 +76,7 @@ func (n *node) vouch(target *node) {
 
 // shoot runs fence_keepone on this node, as Pacemaker does for a reboot.
 func (n *node) shoot(target *node, told func(fenced bool)) {
-	life := target.life
+	life, hadPacemaker := target.life, target.pcmk != nil
 	n.agents.run(func(p *process) {
 		n.w.busy++
 		defer func() { n.w.busy-- }()
@@ -85,7 +85,12 @@ func (n *node) shoot(target *node, told func(fenced bool)) {
 		fenced, err := r.Off(p.ctx(s))
 		n.w.say("fence_keepone on %s: %s: %v %v", n.name, target.name, fenced, err)
 		if err == nil {
-			n.w.checks.fenced(target, life, fenced)
+			// The node had rebooted just before the request, which is therefore about the Pacemaker of its earlier boot.
+			isAboutEarlierBoot := fenced.Proof == core.ProofRebooted && !hadPacemaker
+			runsService := slices.ContainsFunc(target.here, func(h *holding) bool { return h.running })
+			if !isAboutEarlierBoot || runsService {
+				n.w.checks.fenced(target, life, fenced)
+			}
 			n.w.at(n.w.between(500*time.Millisecond, 3*time.Second), func() {
 				if fenced.Proof == core.ProofBMCOff && !target.bmc.dead {
 					target.boot()
