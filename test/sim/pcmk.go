@@ -369,9 +369,17 @@ func (c *pacemakerd) record(a action, probe bool, code ocf.Code) {
 	if is.role == was.role && is.failed == was.failed {
 		return
 	}
-	for _, m := range c.n.peers() {
-		if m.pcmk.leads {
+	deliver := func(m *node) {
+		if c.n.pcmk == c && m.pcmk != nil && slices.Contains(m.view, c.n) {
 			m.pcmk.result(action{node: c.n, resource: a.resource, verb: ocf.Monitor}, ocf.Success)
+		}
+	}
+	for _, m := range c.n.partners() {
+		switch {
+		case m.alive():
+			deliver(m)
+		case m.paused: // corosync loses no message to a member
+			c.n.w.on(m, 0, func() { deliver(m) })
 		}
 	}
 }
