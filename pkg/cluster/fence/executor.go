@@ -126,7 +126,23 @@ func (x *Executor) attempt(ctx context.Context, order core.Fence) {
 	}, parts)
 	log.Info("fencing ended", "confirmed", result.Confirmed, "note", result.Note)
 	if c, ok := Ended(x.cfg.Replica.State(), order, result); ok && ctx.Err() == nil {
-		x.propose(ctx, c)
+		x.reportEnd(ctx, c, 2*state.SlowAttemptLimit(order))
+	}
+}
+
+// reportRetry is the pause between two proposals of the end of an attempt.
+const reportRetry = 500 * time.Millisecond
+
+// reportEnd repeats the proposal until State has the end of the attempt. If it were lost with the quorum, the leader would
+// wait for the whole timeout before the next attempt.
+func (x *Executor) reportEnd(ctx context.Context, end core.EndAttempt, timeout time.Duration) {
+	ctx, cancel := clock.WithTimeout(ctx, timeout)
+	defer cancel()
+	for !x.propose(ctx, end) && clock.Pause(ctx, reportRetry) == nil {
+		order, _ := find(x.cfg.Replica.State(), end.Fence)
+		if order.State != core.FenceRequested {
+			return
+		}
 	}
 }
 
@@ -164,12 +180,15 @@ func (x *Executor) commitPowerOff(ctx context.Context, order core.Fence) error {
 	return fmt.Errorf("commit power-off: %s: %w", outcome, err)
 }
 
-func (x *Executor) propose(ctx context.Context, c core.Command) {
+// propose reports whether the command is known to be committed.
+func (x *Executor) propose(ctx context.Context, c core.Command) bool {
 	ctx, cancel := clock.WithTimeout(ctx, ProposeLimit)
 	defer cancel()
-	if outcome, err := x.cfg.Replica.Propose(ctx, c); outcome != core.Done {
+	outcome, err := x.cfg.Replica.Propose(ctx, c)
+	if outcome != core.Done {
 		x.cfg.Log.Warn("result of a fence was not committed", "command", c.Kind(), "outcome", outcome.String(), "err", err)
 	}
+	return outcome == core.Done
 }
 
 // powerOffCheck is made before each order of power-off. Ceph is asked only until the first order

@@ -19,6 +19,8 @@ type cluster struct {
 	state   core.State
 	changed chan struct{}
 	asked   int // BMCs
+
+	noLeaderUntil time.Time
 }
 
 // newCluster has an order to fence n2.
@@ -63,6 +65,9 @@ func (c *cluster) Watch() (core.State, <-chan struct{}) {
 func (c *cluster) Propose(_ context.Context, command core.Command) (core.Outcome, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if time.Now().Before(c.noLeaderUntil) {
+		return core.Refused, errors.New("no leader")
+	}
 	next, err := core.Apply(c.state, core.Entry{At: c.state.Now.Add(time.Second), By: "n1", Command: command})
 	if err != nil {
 		return core.Refused, err
@@ -123,6 +128,19 @@ func TestAttemptEndsWithItsOrder(t *testing.T) {
 		cancel()
 		<-running
 	})
+}
+
+func TestEndOfAnAttemptIsReportedWhenTheQuorumIsBack(t *testing.T) {
+	for outage, want := range map[time.Duration]core.FenceState{30 * time.Second: core.FenceFailed, time.Hour: core.FenceRequested} {
+		synctest.Test(t, func(t *testing.T) {
+			c, order := newCluster(t)
+			c.noLeaderUntil = time.Now().Add(outage)
+			c.executor().attempt(t.Context(), order)
+			if got := c.State().Fences[0].State; got != want || time.Since(c.noLeaderUntil) > reportRetry {
+				t.Errorf("%s after an outage of %s, the fence is %s", time.Since(c.noLeaderUntil), outage, got)
+			}
+		})
+	}
 }
 
 // TestAttemptsBeginOnce: State changes many times during an attempt.
