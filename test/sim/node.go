@@ -47,6 +47,7 @@ type node struct {
 	leaving          bool // it shuts down
 	shutDown         bool // keepone has shut it down, and it has not booted since
 	shutDownAt       time.Duration
+	shutdownTook     time.Duration
 	witnesses        map[*node]core.BootID // the boots that were running when keepone shut it down
 	pausedAt         time.Duration
 	cutAt            time.Duration              // when it last lost its power

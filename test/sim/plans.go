@@ -199,7 +199,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 	}
 	w.checkShutdown(n)
 	n.leaving = true
-	witnesses := w.memberBoots()
+	witnesses, began := w.memberBoots(), w.now
 	n.shells.run(func(p *process) {
 		for _, h := range n.here {
 			if h.hasRecord {
@@ -209,6 +209,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		w.on(n, shutdownTakes, func() {
 			n.cut()
 			n.shutDown, n.shutDownAt = !reboot, w.now
+			n.shutdownTook = w.now - began
 			n.witnesses = witnesses
 			if reboot {
 				w.at(rebootTakes, n.boot)

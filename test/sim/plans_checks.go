@@ -11,12 +11,14 @@ import (
 )
 
 // keepone has to switch on what it has switched off. The operator boots such a node only if no node has power and
-// none would boot, if its devices were failing when keepone tried, and after `keepone recover`.
+// none would boot, if its devices were failing when keepone tried, if its shutdown has hung, and after `keepone recover`.
 
 const (
 	// darkBound is how long the front-end may stay down when the mains are back and the battery is charged. It races the
 	// rest of the stop, two boots, and the wait for Ceph.
 	darkBound = 4 * time.Minute
+	// wakeStepTime is how long a start waits for a node that hangs in its shutdown.
+	wakeStepTime = 70 * time.Second
 	// silentUPSWait is how much longer a start waits for a UPS that does not respond.
 	silentUPSWait = 5 * time.Minute
 	// stuckUPSWait is that for a UPS whose reading does not change, and stayedOnWait for either if no node has booted.
@@ -266,7 +268,8 @@ func (w *World) bootByHand(n *node) {
 		return
 	}
 	order := w.order()
-	if w.plan() == "" && n.deviceRepairedAt > n.shutDownAt { // the report of the start names this node
+	hasMissedStart := n.deviceRepairedAt > n.shutDownAt || n.shutdownTook >= wakeStepTime
+	if w.plan() == "" && hasMissedStart { // the report of the start names this node
 		n.boot()
 		return
 	}
