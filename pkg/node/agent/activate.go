@@ -366,7 +366,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			last = err
 		}
 		if clock.Pause(ctx, startProbeInterval) != nil {
-			return &worker.Failure{Code: worker.CodeUnknown, Message: fmt.Sprintf("does not answer within its start limit of %s: %v", spec.StartLimit, last)}
+			return startLimitFailure(spec, last)
 		}
 		here, err := r.cfg.Node.Inspect(r.name)
 		if err != nil || here.Record == nil {

@@ -32,6 +32,7 @@ type runner struct {
 	writingBack atomic.Bool
 	reboots     reboots
 	failedStart failedStart
+	adopted     adoptedStart
 	heldStop    heldStop
 	warner      warner
 	recheck     chan struct{}

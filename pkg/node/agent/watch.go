@@ -98,8 +98,11 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			continue
 		}
 		// A run that has not answered yet, adopted after a restart of the daemon, has until its
-		// start limit. The leader checks that limit.
+		// start limit.
 		if _, g := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); g.Phase == core.PhaseStarting {
+			if r.isAdoptedStartLate(ctx, grant, *spec) {
+				return r.failAdoptedStart(ctx, now, grant, startLimitFailure(*spec, err))
+			}
 			continue
 		}
 		if r.mayStillBoot(ctx, *spec, here) {

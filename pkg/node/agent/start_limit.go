@@ -1,0 +1,44 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// adoptedStart is a run that an earlier daemon has started, and that has not passed a probe yet.
+type adoptedStart struct {
+	epoch core.Epoch
+	run   int
+	since time.Time // its first failed probe under this daemon
+}
+
+func startLimitFailure(spec core.ServiceSpec, lastProbe error) *worker.Failure {
+	message := fmt.Sprintf("does not answer within its start limit of %s: %v", spec.StartLimit, lastProbe)
+	return &worker.Failure{Code: worker.CodeUnknown, Message: message}
+}
+
+// isAdoptedStartLate reports whether an adopted run has failed its probes for a whole start limit under Pacemaker. Without
+// Pacemaker the leader checks that limit.
+func (r *runner) isAdoptedStartLate(ctx context.Context, grant core.Grant, spec core.ServiceSpec) bool {
+	if r.adopted.epoch != grant.Epoch || r.adopted.run != grant.Run {
+		r.adopted = adoptedStart{epoch: grant.Epoch, run: grant.Run, since: clock.Now(ctx)}
+	}
+	state := r.cfg.Replica.State()
+	if state.Spec.Manager != core.ManagerPacemaker || state.Maintenance.On || ctx.Err() != nil {
+		return false
+	}
+	return r.wanted(state, grant) && clock.Since(ctx, r.adopted.since) >= spec.StartLimit
+}
+
+// failAdoptedStart does what the earlier daemon would have done at the start limit.
+func (r *runner) failAdoptedStart(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
+	if grant.Staged {
+		return r.reportFailedRestart(ctx, state, grant, failure)
+	}
+	return r.stopAfter(ctx, state, grant, failure)
+}
