@@ -54,6 +54,9 @@ func (a *agent) claim(ctx context.Context, c ocf.Call, n node.Node) error {
 		if tried >= int(a.attempts) || clock.Since(ctx, began) >= attemptsFor || !errors.As(err, &refusal) || refusal.Code != ocf.ErrGeneric {
 			return err
 		}
+		if a.hasBrokenVolume(ctx, n) {
+			return err
+		}
 		c.Note("attempt %d of %d to start %s: %v", tried, a.attempts, a.name(), err)
 		if _, err := a.stop(ctx, c); err != nil {
 			return err
@@ -62,6 +65,16 @@ func (a *agent) claim(ctx context.Context, c ocf.Call, n node.Node) error {
 			return err
 		}
 	}
+}
+
+// hasBrokenVolume reports whether the next attempt would use a mapping that has failed. Pacemaker recovers the volume's
+// own resource only after this start has finished.
+func (a *agent) hasBrokenVolume(ctx context.Context, n node.Node) bool {
+	if a.mode.Word != modeContainer {
+		return false // each attempt maps the volume again
+	}
+	result, responded := n.Probe(ctx, a.name(), pacemaker.DepthVolume)
+	return responded && !result.OK
 }
 
 // mounted checks the results of the resources before this one.

@@ -260,6 +260,26 @@ func TestAttempts(t *testing.T) {
 	}
 }
 
+func TestStartIsNotRepeatedOnABrokenVolume(t *testing.T) {
+	for mode, want := range map[string]int{modeContainer: 1, modeWhole: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			w := nodetest.New(t)
+			w.Activate(t)
+			w.Facts = release.Facts{Mounted: true, MapperAlive: true, MapperHasProcesses: true}
+			w.Probed = pacemaker.Probed{Reason: "its device can't be read"}
+			claims := 0
+			w.Claim = func(context.Context, pacemaker.Claim, func(op.Progress)) (pacemaker.Claimed, error) {
+				claims++
+				return pacemaker.Claimed{}, api.Refuse("its volume fails")
+			}
+			o := w.Run(t.Context(), New, ocf.Start, "OCF_RESKEY_attempts=3", "OCF_RESKEY_mode="+mode)
+			if o.Code != ocf.ErrGeneric || claims != want {
+				t.Errorf("mode %s: %v after %d claims, want %d", mode, o.Code, claims, want)
+			}
+		})
+	}
+}
+
 func TestAttemptsPauseForTheBackoff(t *testing.T) {
 	for backoff, want := range map[time.Duration]time.Duration{0: time.Second, 8 * time.Second: 8 * time.Second, time.Hour: 45 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
