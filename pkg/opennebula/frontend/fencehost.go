@@ -54,7 +54,8 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 	}
 	state := cluster.State()
 	if r, ok := requestWith(state, f.token); ok {
-		return r.State != core.RequestOpen && cluster.Now().Sub(r.Closed) > answerValid
+		// I3: cluster time can go back with a new leader, and the machine may have booted since the response.
+		return r.State != core.RequestOpen && state.AgeOf(r.Closed, cluster.Now(), now) > answerValid
 	}
 	if api.IsRefused(f.err) { // perhaps because of another node's request, which this one did not know yet
 		_, open := state.OpenHostFence(machine)

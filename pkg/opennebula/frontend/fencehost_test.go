@@ -181,6 +181,25 @@ func TestLeaderLostAfterCommit(t *testing.T) {
 	}
 }
 
+// A leader that has just started continues cluster time at the last commit, however long ago that was.
+func TestOldResponseIsNotRepeatedWhenClusterTimeGoesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLed(t, core.Level)
+		closed, began := l.Now(), time.Now()
+		l.Has.Requests = []core.Request{{Token: "1", State: core.RequestDone, Closed: closed}}
+		l.Has.History = []core.Event{{Kind: core.EventRequest, At: closed, Wall: began}}
+		fence := &hostFence{token: "1", ended: make(chan struct{}), at: began}
+		close(fence.ended)
+
+		if fence.isOver(l, "kvm7", began.Add(answerValid)) {
+			t.Error("a fresh response is not repeated")
+		}
+		if !fence.isOver(l, "kvm7", began.Add(time.Minute)) {
+			t.Error("a response is repeated after a minute")
+		}
+	})
+}
+
 // TestRefusalIsRepeated: a container that repeats a request in a loop writes little to the log. The request is
 // made again when it could succeed.
 func TestRefusalIsRepeated(t *testing.T) {
