@@ -16,8 +16,8 @@ import (
 // time for which the last nodes wait for this one.
 const lastGuestsTimeout = 40 * time.Second
 
-// stopOwnGuests shuts down the VMs that still run on this node, and returns those that got a request. It needs neither a
-// leader nor a front-end. Normally there is no such VM.
+// stopOwnGuests shuts down the VMs that still run on this node, and returns those that may have got a request. It needs
+// neither a leader nor a front-end. Normally there is no such VM.
 func (s *Controller) stopOwnGuests(ctx context.Context) []int {
 	if s.Hypervisor == nil {
 		return nil
@@ -57,6 +57,12 @@ func (s *Controller) askOwnGuests(ctx context.Context, results libvirt.Results) 
 	}
 	s.Log.Info("shutting down the virtual machines that still run on this node", "vms", unasked)
 	asked, err := libvirt.ShutDown(ctx, s.Hypervisor, unasked)
+	if err != nil {
+		for _, vm := range unasked { // I9: the request may have arrived, so the start has to know the VM
+			results[vm] = libvirt.Result{Outcome: libvirt.Failed}
+		}
+		return left, err
+	}
 	maps.Copy(results, asked)
-	return left, err
+	return left, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -366,6 +367,22 @@ func (o *ownGuests) run(_ context.Context, argv ...string) ([]byte, error) {
 		list += "one-1\n"
 	}
 	return []byte(list), nil
+}
+
+func TestGuestsCountAsStoppedIfTheResponseIsLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, own := newGuestRig(t), &ownGuests{other: "paused"}
+		g.Hypervisor = func(ctx context.Context, argv ...string) ([]byte, error) {
+			out, err := own.run(ctx, argv...)
+			if len(own.requests) > 0 {
+				return nil, context.DeadlineExceeded
+			}
+			return out, err
+		}
+		if got := g.stopOwnGuests(t.Context()); !slices.Equal(got, []int{1}) {
+			t.Errorf("the node remembers the VMs %v, want only 1", got)
+		}
+	})
 }
 
 func TestNodeAsksItsOwnGuestsBeforeItGoesOff(t *testing.T) {

@@ -383,6 +383,18 @@ func TestOnlyTheListedBootGoesToSleep(t *testing.T) {
 	}
 }
 
+// The first State of a daemon may be old, and the mains may be back.
+func TestDaemonThatHasJustStartedDoesNotGoToSleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		s.put(planned.Power{Asleep: []planned.Evacuation{{Node: "a", Step: planned.StepOff, Boot: "a1"}}})
+		s.start("a1")
+		s.after(catchUpTime / 2)
+		s.put(planned.Power{})
+		s.after(time.Minute)
+	})
+}
+
 // A new leader must not wait for the UPS again.
 func TestNodeTellsTheLeaderThatItHasGivenUpAUPS(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -652,6 +664,18 @@ func TestNodeWithoutALeaderWakesSleepersUnlessTheBatteryIsLow(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The other nodes may have woken the sleeper while this daemon was not running.
+func TestDaemonThatRestartsCutsNoPowerOfASleeper(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t)
+		s.report(battery(80), battery(80))
+		s.put(planned.Power{Asleep: []planned.Evacuation{{Node: "c", Step: planned.StepAsleep, Boot: "c1"}}})
+		s.after(time.Minute)
+		s.restart("a1")
+		s.after(20*time.Second, "on c")
+	})
 }
 
 func TestWhenANodeTakesTheOthersForOff(t *testing.T) {
