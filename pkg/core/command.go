@@ -18,7 +18,7 @@ type Command interface {
 // Entry is a committed command.
 type Entry struct {
 	At   Time      // cluster time of the leader that proposed it
-	Wall time.Time // wall clock of that leader; only shown to operators
+	Wall time.Time // wall clock of that leader; for operators, and for State.AgeOf
 	By   NodeName  // node that proposed it; for a forwarded command, the name in its certificate
 	Command
 }

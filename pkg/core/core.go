@@ -16,9 +16,12 @@ type BootID string
 // container carries it, so that a holder whose grant has ended is refused (I2).
 type Epoch uint64
 
-// Time is cluster time: the age of the cluster, as its leaders counted it on CLOCK_BOOTTIME. It
-// never goes back, and wall clocks do not change it. Time without a leader may be missing, so it
-// can be late but never early.
+// Time is cluster time: the age of the cluster, as its leaders counted it on CLOCK_BOOTTIME. Wall
+// clocks do not change it, and it never goes back from one entry of the log to the next.
+//
+// It can be late but never early, because a leader that has just started continues at the last
+// entry. The current time of the other nodes then goes back to that leader's. Use State.AgeOf to
+// decide whether something is recent.
 type Time time.Duration
 
 // Add returns t plus d.
@@ -41,8 +44,8 @@ func (o Outcome) String() string {
 	return [...]string{"unknown", "done", "refused"}[o]
 }
 
-// ClockOffset compares the wall clocks of two machines. No decision depends on them, but Ceph's monitors
-// need equal clocks.
+// ClockOffset compares the wall clocks of two machines. Ceph's monitors need equal clocks, and
+// State.AgeOf needs clocks that agree within a few seconds.
 type ClockOffset struct {
 	Ahead     time.Duration // of the one that measures
 	Precision time.Duration // Ahead is at most this wrong; 0: it is not known
