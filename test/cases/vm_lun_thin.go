@@ -170,12 +170,26 @@ func (s *san) poolFull() error {
 	})()
 }
 
+// startSnapshotScript requests the snapshot "cut", and exits while lvcreate runs. lvcreate can
+// finish between two polls. The script then removes the snapshot and tries again.
+const startSnapshotScript = `
+for try in 1 2 3; do
+	keepone volume snapshot one --name cut >/root/cut 2>&1 &
+	while kill -0 $! 2>/dev/null; do
+		pgrep -f 'lvm [l]vcreate' && exit 0
+		sleep 0.1
+	done
+	cat /root/cut
+	keepone volume snapshot remove one cut || exit 1
+done
+echo "no poll has seen LVM create the snapshot"
+exit 1`
+
 // thinHolderHangs pauses the holder while LVM takes a snapshot. It goes on after the failover.
 func (s *san) thinHolderHangs() error {
 	return s.withHolder(func(holder, other *lab.Node) error {
 		return s.afterWriting(
-			s.on(holder, `keepone volume snapshot one --name cut >/root/cut 2>&1 &
-				until pgrep -f 'lvm [l]vcreate'; do sleep 0.5; kill -0 $! || { cat /root/cut; exit 1; }; done`),
+			s.on(holder, startSnapshotScript),
 			func() error { return holder.Pause(s.ctx) }, func() error { _, err := s.awaitHolder(s.ctx, vmTakeover, holder); return err },
 			func() error { return holder.Continue(s.ctx) }, s.whole, s.refusedWrite(holder), s.keptIfDone(holder),
 			s.prints(other, "volume snapshot one --name later", true),
