@@ -40,3 +40,17 @@ func TestLockOfALUNExcludesASecondProcess(t *testing.T) {
 		t.Errorf("%d of 2 processes have held the lock", finished)
 	}
 }
+
+// The holder can't be powered off without losing the quorum, and its target gives no storage proof.
+func TestFailoverOfAContainerThatExits(t *testing.T) {
+	p := play(t, `
+policy bmc-only
+lun
+plain-preempt
+at 20s power-cut holder
+at 60s ask-failover one
+at 61s container-dies holder
+run 70s`)
+	p.wantEvent("failed", "the container ended")
+	p.wantServed()
+}

@@ -55,6 +55,12 @@ const (
 func nextStep(s core.State, self core.NodeName, instance core.BootID, name core.ServiceName, here LocalService, claimed bool) (Step, core.Grant) {
 	d, g := dutyOf(s, self, instance, name)
 	step := stepFor(d, g, here)
+	awaitsRestart := step == StepWait && d == dutyRun && g.Phase == core.PhaseFailed
+	if awaitsRestart && s.Services[name].FailoverRequested() {
+		// The leader sends no orders to a holder that it fences. If the policy's proof is
+		// unavailable, only this node's report can finish the failover.
+		return StepCleanUp, g
+	}
 	if claimed || s.Spec.Manager != core.ManagerPacemaker {
 		return step, g
 	}
