@@ -73,6 +73,8 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 		return false, "", api.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
 	case !ours && !state.Spec.MayHold(n.Name, ask.Service): // the document may have changed since the claim began
 		return false, "", api.Refuse("this node is not eligible for %s by the cluster document", ask.Service)
+	case !ours && node.Standby: // a drain can commit after Pacemaker has scheduled the start
+		return false, "", api.Refuse("this node is drained: run `keepone undrain %s` to allow services on it", n.Name)
 	case !ours && n.hasOutdatedVolume(g, ask):
 		return false, "", api.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
 	case g == nil && state.Maintenance.On:

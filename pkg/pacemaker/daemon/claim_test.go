@@ -82,3 +82,26 @@ func TestContainerOnAnOutdatedVolumeIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// Pacemaker starts nothing on other nodes while a claim waits, and a drained node gets no new grant.
+func TestClaimOnADrainedNode(t *testing.T) {
+	for name, c := range map[string]struct {
+		grant   *core.Grant
+		refused bool
+	}{
+		"the service has no holder":  {refused: true},
+		"another node is the holder": {grant: &core.Grant{Node: "b", BootID: "boot/b1", Epoch: 5}, refused: true},
+		"this node is the holder":    {grant: &core.Grant{Node: "a", BootID: "boot/a1", Epoch: 5, Phase: core.PhaseStarting}},
+	} {
+		n, _ := standing(t, nil)
+		state := core.State{
+			Spec:     eligible("a"),
+			Nodes:    map[core.NodeName]core.Node{"a": {Standby: true}},
+			Services: map[core.ServiceName]core.Service{"one": {Grant: c.grant}},
+		}
+		met, _, err := n.claimMet(state, pacemaker.Claim{Service: "one"})
+		if met || api.IsRefused(err) != c.refused {
+			t.Errorf("%s: met %t, %v", name, met, err)
+		}
+	}
+}
