@@ -231,6 +231,7 @@ func TestNodeMayBootSlowly(t *testing.T) {
 		"the old one is silent":          expect(true, up("c", time.Hour), seenAs("c", LiveSuspect)),
 		"one has not reported":           expect(true, noReport("c")),
 		"its own report does not count":  expect(true, up("b", time.Hour)),
+		"the old one has no vote":        expect(false, up("c", time.Hour), func(x *situation) { x.v.Voters = []NodeName{"a"} }),
 	}, slowToBoot("b"))
 }
 

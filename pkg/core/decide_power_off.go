@@ -84,14 +84,14 @@ func (d *decider) powerOffThrottled(target NodeName) string {
 }
 
 // mayBootSlowly reports whether a node or a host with a guard that was never heard may only be slow: every other
-// voter that is online has booted, or got back its network, only recently. A node's storage clients may
+// member that is online has booted, or got back its network, only recently. A node's storage clients may
 // still be cut off, and a bmc-off proof still counts.
 func (d *decider) mayBootSlowly(target NodeName) bool {
 	neverHeard := d.v.Nodes[target].NeverHeard || (d.s.HasGuard(target) && d.v.Hosts[target].NeverHeard)
 	if !neverHeard {
 		return false
 	}
-	return !slices.ContainsFunc(d.v.Voters, func(name NodeName) bool {
+	return !slices.ContainsFunc(d.s.NodeNames(), func(name NodeName) bool {
 		v := d.v.Nodes[name]
 		return name != target && v.Live == LiveOnline && v.Report != nil && (v.Report.Uptime == 0 || v.Report.Uptime >= slowBootTime)
 	})
