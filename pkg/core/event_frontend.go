@@ -1,5 +1,8 @@
 package core
 
+// EventStorageFence records that a KVM host was cut off from Ceph, or may use Ceph again.
+const EventStorageFence EventKind = "storage-fence"
+
 // The kinds of event about faults inside a running front-end, which its probes do not show. Its holder adds them.
 const (
 	EventDriverFailed EventKind = "driver-failed" // a driver of OpenNebula can't start

@@ -85,6 +85,8 @@ type GuestsSpec struct {
 	ByHook        bool          `json:",omitempty"` // keepone leaves that to OpenNebula's host hook
 	After         time.Duration `json:",omitempty"` // silence after which a host with virtual machines is powered off
 	StartsPerHost int           `json:",omitempty"` // at the same time
+	// NoStorageFence means that the VMs of a host whose fence devices do not respond wait for an operator.
+	NoStorageFence bool `json:",omitempty"`
 }
 
 // The defaults of GuestsSpec.
@@ -95,7 +97,14 @@ const (
 
 // WithDefaults returns the settings with a value in each field.
 func (g GuestsSpec) WithDefaults() GuestsSpec {
-	return GuestsSpec{ByHook: g.ByHook, After: cmp.Or(g.After, DefaultGuestsAfter), StartsPerHost: cmp.Or(g.StartsPerHost, DefaultStartsPerHost)}
+	g.After = cmp.Or(g.After, DefaultGuestsAfter)
+	g.StartsPerHost = cmp.Or(g.StartsPerHost, DefaultStartsPerHost)
+	return g
+}
+
+// disablesStorageFence reports whether a service has storage_fence = false.
+func (s *Spec) disablesStorageFence() bool {
+	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Guests.NoStorageFence })
 }
 
 // setsGuests reports whether a service has other values than the defaults.

@@ -9,7 +9,7 @@ import (
 // Level is the number of the features that this version knows. It rises by one whenever an older
 // version would halt at something that this one may commit: a command, a field of a command, or a
 // field of State. New features are not used until State.Level shows that every member knows them.
-const Level = level16 + ahead
+const Level = level17 + ahead
 
 // The levels, and what each one added.
 const (
@@ -35,6 +35,7 @@ const (
 	level14 = 14 // long operations on a service, and what a turned back volume leaves behind
 	level15 = 15 // format 2 of log entries and snapshots; tables; settings for virtual machines
 	level16 = 16 // the settings that Spec.needsLevel16 lists; the rollback of an upgrade after a drain, a failover or a shutdown
+	level17 = 17 // the storage fence of KVM hosts, and its setting
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -45,6 +46,9 @@ const LevelStoppedVMs = level16
 
 // LevelUnfinishedUpgrades is the lowest State.Level at which every leader tidies the table of unfinished upgrades.
 const LevelUnfinishedUpgrades = level16
+
+// LevelStorageFence is the lowest State.Level at which every node removes its own storage fence when it is back.
+const LevelStorageFence = level17
 
 // LevelOf returns the lowest State.Level at which the command may be committed.
 func LevelOf(c Command) int {
@@ -90,7 +94,7 @@ func LevelOf(c Command) int {
 			levelIf(c.Spec.hasCache(), levelCache), levelIf(c.Spec.probesNeedLevel8(), level8), levelIf(c.Spec.movesAfterOwnLimit(), level9),
 			levelIf(c.Spec.schedulesSnapshots() || c.Spec.schedulesBackups(), level11), levelIf(c.Spec.notifies(), level12), levelIf(c.Spec.usesHosts(), level13),
 			levelIf(c.Spec.sealsPlaces(), level14), levelIf(c.Spec.setsGuests() || c.Spec.usesFenceDevices() || c.Spec.Power != nil || c.Spec.usesLUNs(), level15),
-			levelIf(c.Spec.needsLevel16(), level16))
+			levelIf(c.Spec.needsLevel16(), level16), levelIf(c.Spec.disablesStorageFence(), level17))
 	}
 	return 0
 }

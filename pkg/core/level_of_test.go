@@ -55,6 +55,7 @@ func TestLevelOfSettings(t *testing.T) {
 		"a fence device":         expect(level15, editSpec(func(s *Spec) { s.Node("a").BMC.Devices = []FenceDevice{{}} })),
 		"a UPS":                  expect(level15, editSpec(func(s *Spec) { s.Power = &PowerSpec{} })),
 		"a LUN with an EUI":      expect(level16, service(func(svc *ServiceSpec) { svc.Volume.LUN = SCSIPrefix + "21" })),
+		"no storage fence":       expect(level17, service(func(svc *ServiceSpec) { svc.Guests.NoStorageFence = true })),
 		"a LUN":                  expect(level15, service(func(svc *ServiceSpec) { svc.Volume.LUN = LUNPrefix + "1" })),
 	}, editSpec(func(s *Spec) { s.Hosts = nil }))
 }

@@ -192,7 +192,7 @@ func (c SetRow) needsLeader(s *State) bool {
 
 // memberEvents are the kinds of event that any member may add with a row.
 var memberEvents = []EventKind{
-	"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower,
+	"", EventConfig, EventVolume, EventBackup, EventGuests, EventRoll, EventPower, EventStorageFence,
 	EventDriverFailed, EventDriverWorks, EventUnmonitored, EventMonitored,
 }
 

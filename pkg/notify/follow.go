@@ -21,7 +21,7 @@ var classes = map[core.EventKind]class{
 	core.EventGrant: classOutage, core.EventStarted: classOutage, core.EventPromoted: classOutage, core.EventFailed: classOutage,
 	core.EventRestart: classOutage, core.EventRelease: classOutage, core.EventVacated: classOutage, core.EventContained: classOutage,
 	core.EventFailover: classOutage, core.EventSwitchover: classOutage, core.EventBlocked: classOutage, core.EventOutage: classOutage,
-	core.EventNode: classNode, core.EventFence: classNode,
+	core.EventNode: classNode, core.EventFence: classNode, core.EventStorageFence: classOwn,
 	core.EventRequest: classOwn, core.EventMaintenance: classOwn, core.EventConfig: classOwn, core.EventMember: classOwn,
 	core.EventProblem: classOwn, core.EventResolved: classOwn, core.EventVolume: classOwn, core.EventUpgrade: classOwn, core.EventBackup: classOwn,
 	core.EventRepair: classOwn, core.EventGuests: classOwn, core.EventBlackout: classOwn, core.EventRoll: classOwn, core.EventPower: classOwn,
@@ -289,6 +289,7 @@ func (f *follower) own(e core.Event) {
 			delete(f.problems, key)
 		}
 		f.add(e, func(p *present) note { return p.planned(e, low) })
+	case core.EventStorageFence: // the message about the host's VMs reports it
 	case core.EventBlackout:
 		away := f.explainReturns(e)
 		f.add(e, func(p *present) note { return p.blackout(e, away) })

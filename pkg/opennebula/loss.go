@@ -27,6 +27,8 @@ type Setup struct {
 	Since       core.Time // of the first setup. Earlier losses are left to `keepone opennebula reconcile`
 	Pools       []string  `json:",omitempty"` // of its datastores on Ceph
 	MonitorPort int       `json:",omitempty"`
+	// StorageFence is set by a setup from core.LevelStorageFence on.
+	StorageFence bool `json:",omitempty"`
 }
 
 // Restarts returns the setup of a service, and whether keepone restarts its virtual machines.

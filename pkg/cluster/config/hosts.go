@@ -76,6 +76,7 @@ func readGuests(s section) (g core.GuestsSpec) {
 	if starts := s.number("starts_per_host", core.DefaultStartsPerHost, 1, maxStartsPerHost); starts != core.DefaultStartsPerHost {
 		g.StartsPerHost = starts
 	}
+	g.NoStorageFence = !s.booleanOr("storage_fence", true)
 	return g
 }
 
@@ -91,6 +92,7 @@ func (w *documentWriter) guests(g core.GuestsSpec) {
 	w.text("restart_by", formatRestartBy(g))
 	w.duration("guests_after", g.After)
 	w.line("starts_per_host = %d", g.StartsPerHost)
+	w.line("storage_fence = %t", !g.NoStorageFence)
 }
 
 func (d *differ) guests(old, changed core.GuestsSpec) {
@@ -98,6 +100,7 @@ func (d *differ) guests(old, changed core.GuestsSpec) {
 	d.value("opennebula: restart_by", formatRestartBy(old), formatRestartBy(changed), EffectAtOnce, "")
 	d.value("opennebula: guests_after", FormatDuration(old.After), FormatDuration(changed.After), EffectAtOnce, "")
 	d.value("opennebula: starts_per_host", old.StartsPerHost, changed.StartsPerHost, EffectAtOnce, "")
+	d.value("opennebula: storage_fence", !old.NoStorageFence, !changed.NoStorageFence, EffectAtOnce, "")
 }
 
 // checkHosts reports names, host names and BMCs that two machines have, and too many hosts.

@@ -201,6 +201,7 @@ var documentReference = []tableReference{
 		{"restart_by", kindText, "", "", `"hook"`, "What starts the VMs of a lost host again: `\"keepone\"` within seconds, or OpenNebula's host `\"hook\"` within minutes. Both need `keepone opennebula setup`. See [guests.md](guests.md)"},
 		{"guests_after", kindDuration, "", "", `"1m"`, "A host with VMs that is silent for so long, and whose BMC reports on, is powered off. Use more than your switches pause. At least 5 s"},
 		{"starts_per_host", kindNumber, "", "", "8", "How many VMs of lost hosts start on one host at the same time"},
+		{"storage_fence", kindBool, "", "", "false", "`true`: a silent host whose fence devices do not respond is cut off from Ceph, and its VMs start elsewhere. `false` needs level 17"},
 	}},
 	{"service.restart", []keyReference{
 		{"failures", kindNumber, "", "failures", "5", "After this many failures within `window` the service moves to another node"},

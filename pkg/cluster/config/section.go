@@ -89,9 +89,14 @@ func (s section) oneOf(key, otherwise string, allowed ...string) string {
 	return text
 }
 
-func (s section) boolean(key string) bool {
+func (s section) boolean(key string) bool { return s.booleanOr(key, false) }
+
+func (s section) booleanOr(key string, otherwise bool) bool {
 	entry, ok := s.get(key, unstable.Bool, "true or false")
-	return ok && entry.value.text == "true"
+	if !ok {
+		return otherwise
+	}
+	return entry.value.text == "true"
 }
 
 func (s section) number(key string, otherwise, low, high int) int {

@@ -16,6 +16,10 @@ type Needs struct {
 	PCI          bool     // it has a device of its host
 	// Images are its disks on Ceph that only it writes, as POOL/IMAGE.
 	Images []string
+	// SharedImages are its disks on Ceph that other VMs may write too.
+	SharedImages []string
+	// WritesOutsideCeph means that it has a writable disk or file system that is no RBD image.
+	WritesOutsideCeph bool
 	// Persistent are its disks that only it writes, and that users can detach and give to another VM.
 	Persistent []PersistentDisk
 	// Drivers has TM_MAD of each of its disks.
@@ -23,6 +27,9 @@ type Needs struct {
 	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
 	NoRestart bool // KEEPONE_RESTART = "no"
 }
+
+// WritableImages returns all its writable disks on Ceph.
+func (n Needs) WritableImages() []string { return slices.Concat(n.Images, n.SharedImages) }
 
 // PersistentDisk is a disk that is an image of a datastore, and not a copy of one.
 type PersistentDisk struct {
@@ -97,13 +104,18 @@ func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
 		if d.Driver != "" {
 			n.Drivers = append(n.Drivers, d.Driver)
 		}
-		if isYes(d.ReadOnly) || isYes(d.Shareable) {
+		if isYes(d.ReadOnly) {
 			continue
 		}
-		if image := d.image(vm); image != "" {
+		switch image := d.image(vm); {
+		case image == "":
+			n.WritesOutsideCeph = true
+		case isYes(d.Shareable):
+			n.SharedImages = append(n.SharedImages, image)
+		default:
 			n.Images = append(n.Images, image)
 		}
-		if isYes(d.Persistent) && d.Source != "" {
+		if isYes(d.Persistent) && !isYes(d.Shareable) && d.Source != "" {
 			n.Persistent = append(n.Persistent, PersistentDisk{Source: d.Source, File: "disk." + d.ID})
 		}
 	}

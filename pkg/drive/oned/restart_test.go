@@ -15,7 +15,7 @@ func TestNeeds(t *testing.T) {
 <USER_TEMPLATE><SCHED_REQUIREMENTS>B = 2</SCHED_REQUIREMENTS><KEEPONE_PRIORITY> -3</KEEPONE_PRIORITY><KEEPONE_RESTART>No</KEEPONE_RESTART></USER_TEMPLATE></VM>`)
 	want := Needs{
 		Size: Size{512 << 10, 25}, Requirements: []string{"A = 1", "B = 2"}, PCI: true, Images: []string{"one/one-3-7-0", "ssd/one-4", "one/one-sys-7-2"},
-		Drivers: []string{"ceph", "ssh"}, Priority: -3, NoRestart: true,
+		Drivers: []string{"ceph", "ssh"}, Priority: -3, NoRestart: true, SharedImages: []string{"one/one-5"}, WritesOutsideCeph: true,
 	}
 	if err != nil || !reflect.DeepEqual(d.Needs, want) || d.DeployID != "one-7" {
 		t.Errorf("%+v, %v", d, err)

@@ -37,7 +37,7 @@ func Text(e core.Event, service string) string {
 		return nodeText(e)
 	case core.EventFence:
 		return fenceText(e, service)
-	case core.EventGuests, core.EventBlackout, core.EventRoll, core.EventPower:
+	case core.EventGuests, core.EventBlackout, core.EventRoll, core.EventPower, core.EventStorageFence:
 		return e.Reason
 	case core.EventMaintenance:
 		return "maintenance mode is " + shortTimes.Replace(e.Reason)

@@ -27,7 +27,8 @@ type Event struct {
 	// "blocked", "problem" (of a BMC, or of a running service's storage or network, for more than 5
 	// s), "mended" (its end), "volume", "upgrade" (it was finalized), "backup" (one by schedule
 	// failed, or they work again), "repair" (keepone ran a command of OpenNebula after a failure),
-	// "guests" (what has become of the virtual machines of a lost host),
+	// "guests" (what has become of the virtual machines of a lost host), "storage-fence" (a host was cut off from
+	// Ceph, or may use it again),
 	// "outage" (a service was stopped because no leader renewed its lease), "blackout" (most nodes were
 	// off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a sleeping node, or an
 	// orderly stop), "driver-failed" (a driver of OpenNebula can't start), "driver-works" (the end of that),
