@@ -1,5 +1,6 @@
 // Command keepone-host is keepone's program in the container of an OpenNebula front-end. OpenNebula's
-// host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts.
+// host hook runs it to have hosts fenced, and each of OpenNebula's drivers runs it when it starts. On a standalone KVM
+// host it watches for a storage fence.
 package main
 
 import (
@@ -13,6 +14,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/keepone-ha/keepone/pkg/base/version"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula/faststart/driver"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
@@ -21,6 +23,7 @@ const usage = `Usage: keepone-host fence [HOST]   fence a host, and wait until i
        keepone-host state HOST     is the host fenced now?
        keepone-host list           show the hosts that keepone can fence
        keepone-host drivers        show OpenNebula's drivers that can't start
+       keepone-host watch-ceph     on a KVM host: destroy its VMs on Ceph if Ceph refuses the host
        keepone-host version
 
 Without HOST, fence reads from standard input what OpenNebula passes to fence_host.sh.
@@ -59,6 +62,10 @@ func main() {
 func run(ctx context.Context, dir string, args []string, in io.Reader, out io.Writer) error {
 	if len(args) == 1 && args[0] == "version" {
 		fmt.Fprintln(out, version.Version, version.Commit)
+		return nil
+	}
+	if len(args) == 1 && args[0] == "watch-ceph" {
+		watchCeph(ctx, libvirt.Host{Run: libvirt.Here}, out)
 		return nil
 	}
 	request, err := parse(args, in)

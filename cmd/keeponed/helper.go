@@ -29,6 +29,7 @@ var helperSets = []map[string]worker.Helper{
 	},
 	helper.Helpers,
 	{frontend.LocksHelper: {Run: worker.WithoutArguments(helperLocks)}},
+	{frontend.FenceHelper: {Run: worker.WithoutArguments(helperStorageFence)}},
 }
 
 // runHelper runs one of the helper processes, which call Ceph and LXC for the daemon, so that the

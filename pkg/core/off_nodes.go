@@ -31,6 +31,17 @@ func (s *State) OffNodes() []OffNode {
 	return off
 }
 
+// DownNodes returns the nodes that are down without a proof, so they may still run. Since is when they were declared down.
+func (s *State) DownNodes() []OffNode {
+	var down []OffNode
+	for _, name := range s.NodeNames() {
+		if node := s.Nodes[name]; node.State == NodeDown {
+			down = append(down, OffNode{Name: name, BootID: node.BootID, Since: node.Since, Addresses: s.addressesOf(name)})
+		}
+	}
+	return down
+}
+
 // addressesOf returns the addresses of a node's links, and of its storage clients that State still
 // has. Ceph may have a network of its own.
 func (s *State) addressesOf(name NodeName) []netip.Addr {
@@ -39,7 +50,11 @@ func (s *State) addressesOf(name NodeName) []netip.Addr {
 		all = slices.Clone(node.Links)
 	}
 	for _, svc := range s.Services {
-		for _, client := range svc.LostClients {
+		clients := slices.Clone(svc.LostClients)
+		if svc.Grant != nil {
+			clients = append(clients, Client{Node: svc.Grant.Node, Addresses: svc.Grant.Clients})
+		}
+		for _, client := range clients {
 			for _, address := range client.Addresses {
 				if ip, ok := clientIP(address); ok && client.Node == name {
 					all = append(all, ip)

@@ -75,7 +75,8 @@ type Loss struct {
 	Waits   []Wait           `json:",omitempty"` // of Pending, those that can't start now
 	// Names has the names of the first VMs that are down without being in a Wait.
 	Names []string `json:",omitempty"`
-	// Migrating lists the VMs of Pending that were being migrated, and may never have stopped.
+	// Migrating lists the VMs of Pending that may never have stopped: they were being migrated, or their host was only
+	// cut off from Ceph.
 	Migrating []int `json:",omitempty"`
 	// Unreachable lists the VMs of a machine that is silent again before it is back in use, and that can't be fenced.
 	Unreachable []int `json:",omitempty"`
@@ -141,7 +142,7 @@ type Told struct {
 
 // Wait is a group of virtual machines that can't start for the same reason.
 type Wait struct {
-	For    WaitsFor `json:"for"`    // "capacity", "host" (the lost one) or "operator"
+	For    WaitsFor `json:"for"`    // "capacity", "host" (the lost one), "proof" (that it is off) or "operator"
 	Reason string   `json:"reason"` // why they can't start now
 	VMs    []int    `json:"vms"`    // their IDs
 	Names  []string `json:"names"`  // of the first five
@@ -154,6 +155,7 @@ type WaitsFor string
 const (
 	ForCapacity WaitsFor = "capacity"
 	ForHost     WaitsFor = "host"
+	ForProof    WaitsFor = "proof"
 	ForOperator WaitsFor = "operator"
 )
 
@@ -263,14 +265,15 @@ type part struct {
 }
 
 func waitParts(machine core.NodeName, waits []Wait, one, many string) (parts []part) {
-	for _, kind := range []WaitsFor{ForCapacity, ForHost, ForOperator} {
+	for _, kind := range []WaitsFor{ForCapacity, ForHost, ForProof, ForOperator} {
 		p := part{}
 		for _, w := range waits {
 			if w.For == kind {
 				p.count += len(w.VMs)
 			}
 		}
-		what := cmp.Or(map[WaitsFor]string{ForHost: string(machine), ForOperator: "an operator"}[kind], string(kind))
+		texts := map[WaitsFor]string{ForHost: string(machine), ForProof: fmt.Sprintf("proof that %s is off", machine), ForOperator: "an operator"}
+		what := cmp.Or(texts[kind], string(kind))
 		p.one, p.many = one+" for "+what, many+" for "+what
 		if p.count > 0 {
 			parts = append(parts, p)

@@ -36,7 +36,8 @@ type LostHost struct {
 	// why keepone can do nothing about the whole host, or empty
 	Obstacle string `json:"obstacle"`
 
-	loss Loss
+	loss   Loss
+	isNode bool
 }
 
 // GuardedHost is a KVM host that runs keepone-guard alone.
@@ -67,6 +68,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 			Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.DownVMs()),
 			Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
 		}
+		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
 		one.Running, _ = l.Counts()
 		if one.Running > 0 {
 			one.Seconds = report.Seconds(l.Times.Ran.Sub(l.Times.Heard))
@@ -74,6 +76,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 		lost = append(lost, one)
 	}
 	LostHosts.Set(&s.Extra, lost)
+	describeStorageFences(snapshot, s)
 	var guarded []GuardedHost
 	for _, host := range snapshot.State.Spec.Hosts {
 		if _, has := Guards.Get(&snapshot.State, string(host.Name)); has {
@@ -92,6 +95,7 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 			h.addProblems(snapshot.Facts.Now, list)
 		}
 	}
+	storageFenceProblems(snapshot, s, list)
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
@@ -143,6 +147,12 @@ func (w Wait) advice(h LostHost) string {
 		return fmt.Sprintf("make room on another host, or power %s on. keepone then starts them", h.Name)
 	case ForHost:
 		return fmt.Sprintf("power %s on. keepone then starts them there", h.Name)
+	case ForProof:
+		byHand := "`onevm resched` for them"
+		if h.isNode {
+			byHand = fmt.Sprintf("`keepone fence confirm %s`", h.Name)
+		}
+		return fmt.Sprintf("power %s on, or make sure that it is off and run %s. A switched PDU as a second fence device would protect such VMs", h.Name, byHand)
 	case ForOperator:
 	}
 	// A start by hand can be the very thing that destroys a disk, so this advises none.
@@ -161,6 +171,7 @@ func printLosses(p *terminal.Printer, s report.Status) {
 			lines.Wrap("", "  ", h.Text+".", 0)
 		}
 	}
+	printStorageFences(&lines, s)
 	p.Paragraph(&lines)
 }
 

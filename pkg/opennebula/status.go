@@ -29,7 +29,7 @@ const (
 
 // Status is this feature's part of a status.
 var Status = report.Feature{
-	Fields: []report.Member{LostHosts, GuardedHosts}, WhatIfFields: []report.Member{Forecasts},
+	Fields: []report.Member{LostHosts, GuardedHosts, CutOffHosts}, WhatIfFields: []report.Member{Forecasts},
 	Describe: describe, Problems: problems, Print: printLosses, Metrics: []report.Metric{guestsDown},
 }
 

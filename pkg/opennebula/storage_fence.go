@@ -1,10 +1,12 @@
 package opennebula
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -60,6 +62,23 @@ const (
 
 // IsActive reports whether the machine's addresses may be on the blocklist.
 func (f StorageFence) IsActive() bool { return f.Step != "" && f.Step != FenceReleased }
+
+// IsProven reports whether the OSDs have had the entries, and the release has not begun. Such a fence returns to
+// FenceBlocking for a moment when VMs are added.
+func (f StorageFence) IsProven() bool {
+	return f.Proven != 0 && (f.Step == FenceBlocked || f.Step == FenceBlocking)
+}
+
+// AddressList returns the blocked addresses, separated by commas.
+func (f StorageFence) AddressList() string { return strings.Join(f.addressTexts(), ", ") }
+
+func (f StorageFence) addressTexts() []string {
+	texts := []string{}
+	for _, address := range f.Addresses {
+		texts = append(texts, address.String())
+	}
+	return texts
+}
 
 // Covers reports whether the VM's old copy can't write.
 func (f StorageFence) Covers(vm int) bool {
@@ -173,10 +192,8 @@ func FenceObstacles(s *core.State, service core.ServiceName) map[core.NodeName]F
 			all[m.Name] = ofService
 		case !isChecked || row.Value.Boot != BootOf(s, m.Name): // I3: another boot may have other addresses
 			all[m.Name] = FenceObstacle{Kind: FenceUnchecked}
-		case row.Value.Obstacle.Exists():
-			all[m.Name] = row.Value.Obstacle
 		default:
-			all[m.Name] = sharedAddress(m.Name, row.Value.Addresses, owners)
+			all[m.Name] = cmp.Or(sharedAddress(m.Name, row.Value.Addresses, owners), row.Value.Obstacle)
 		}
 	}
 	return all
@@ -209,6 +226,16 @@ func AddressOwners(s *core.State) map[netip.Addr][]core.NodeName {
 		}
 	}
 	return owners
+}
+
+// CephAddressesOf returns the addresses from which the present boot of a machine reaches Ceph, or nil.
+func CephAddressesOf(s *core.State, machine core.NodeName) []netip.Addr {
+	row, _ := CephAddresses.Get(s, string(machine))
+	isCurrent := row.Value.Boot == BootOf(s, machine) && row.Value.Obstacle.Kind != FenceUnchecked
+	if !isCurrent || sharedAddress(machine, row.Value.Addresses, AddressOwners(s)).Exists() {
+		return nil
+	}
+	return row.Value.Addresses
 }
 
 // BootOf returns the newest known boot of a node or of a host with a guard, and otherwise "".

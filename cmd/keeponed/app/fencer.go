@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -86,6 +87,7 @@ func (a *App) saveFencing(state core.State) error {
 func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
+		MoreAddresses: a.offers.CephAddresses,
 	}
 }
 
@@ -110,6 +112,20 @@ func (cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error {
 	for _, socket := range cephmon.Sockets(cephSockets) {
 		_, err := cephmon.Monitor{Socket: socket}.ReplaceQuorum(ctx, off)
 		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+var _ cephnotify.SilentMachine = cephMachine{}
+
+func (cephMachine) MonitorResponds(ctx context.Context, at []netip.Addr) bool {
+	return ceph.AnyResponds(ctx, cephmon.MonitorAddresses(at))
+}
+
+func (cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {
+	var errs []error
+	for _, socket := range cephmon.Sockets(cephSockets) {
+		errs = append(errs, cephmon.Monitor{Socket: socket}.CallElection(ctx, at))
 	}
 	return errors.Join(errs...)
 }

@@ -57,8 +57,8 @@ type Right struct {
 // Rights are all caps for the monitors.
 var Rights = []Right{
 	{"profile rbd", "use images, and put a lost node's client on the blocklist", nil},
-	{`allow command "osd blocklist" with blocklistop=rm`, "replace a blocklist entry that would end too soon", func(a Access) bool { return !a.FixesBlocklist }},
-	{`allow command "osd down"`, "mark the OSDs of a node down that is proven to be off", func(a Access) bool { return !a.MarksDown }},
+	{`allow command "osd blocklist" with blocklistop=rm`, "release a host from its storage fence, and replace a blocklist entry that would expire too soon", func(a Access) bool { return !a.FixesBlocklist }},
+	{`allow command "osd down"`, "mark the OSDs of a lost node down", func(a Access) bool { return !a.MarksDown }},
 	{`allow command "osd set-group" with flags=noout`, "keep the data on the OSDs of a node that a roll or a low battery switches off", nil},
 	{`allow command "osd unset-group" with flags=noout`, "end that", nil},
 }

@@ -1,4 +1,4 @@
-// Package cephnotify tells Ceph that a node is off, once that is proven. Where Ceph's monitors and
+// Package cephnotify tells Ceph that a node is lost. Where Ceph's monitors and
 // OSDs run on the same nodes, Ceph otherwise finds out by its own timeouts, and answers no client for
 // half a minute.
 //
@@ -6,8 +6,9 @@
 // Each node with a monitor has the monitors elect a leader. The leader of this cluster marks the OSDs
 // of the lost node down and dead.
 //
-// Only a proof that the whole node is off counts. Ceph then serves data without waiting for the lost
-// OSDs. If such an OSD still ran, its clients might read old data for some seconds.
+// That needs a proof that the whole node is off, because Ceph then serves data without waiting for the lost
+// OSDs. If such an OSD still ran, its clients might read old data for some seconds. silent.go has the steps
+// that need no proof.
 package cephnotify
 
 import (
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -51,7 +53,7 @@ type OSDs interface {
 	Close()
 }
 
-// Notifier tells Ceph about each node that is proven off.
+// Notifier tells Ceph about each node that is down or proven off.
 type Notifier struct {
 	Watch   func() (core.State, <-chan struct{})
 	Now     func() core.Time
@@ -59,6 +61,8 @@ type Notifier struct {
 	Machine Machine
 	Connect func() OSDs
 	Log     *slog.Logger
+	// MoreAddresses returns the addresses of a node in Ceph's own network. It may be nil.
+	MoreAddresses func(*core.State, core.NodeName) []netip.Addr
 }
 
 // Run works until ctx ends. State must have all that was committed before. Nodes that are off by then
@@ -69,6 +73,11 @@ func (n Notifier) Run(ctx context.Context) {
 	for _, off := range before.OffNodes() {
 		told[off.Name] = off.BootID
 	}
+	toldDown := map[core.NodeName]core.Time{}
+	for _, down := range before.DownNodes() {
+		toldDown[down.Name] = down.Since
+	}
+	machine, handlesSilence := n.Machine.(SilentMachine)
 	var group clock.Group
 	defer group.Wait()
 	for ctx.Err() == nil {
@@ -79,11 +88,26 @@ func (n Notifier) Run(ctx context.Context) {
 			}
 			told[off.Name] = off.BootID
 			if n.Now().Sub(off.Since) < window {
-				group.Go(ctx, func(ctx context.Context) { n.tell(ctx, off) })
+				group.Go(ctx, func(ctx context.Context) { n.tell(ctx, n.withAllAddresses(&state, off)) })
+			}
+		}
+		for _, down := range state.DownNodes() {
+			since, wasTold := toldDown[down.Name]
+			toldDown[down.Name] = down.Since
+			isNew := !wasTold || since != down.Since
+			if handlesSilence && isNew && !state.Maintenance.On && n.Now().Sub(down.Since) < window {
+				group.Go(ctx, func(ctx context.Context) { n.tellSilent(ctx, machine, n.withAllAddresses(&state, down)) })
 			}
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, changed)
 	}
+}
+
+func (n Notifier) withAllAddresses(state *core.State, node core.OffNode) core.OffNode {
+	if n.MoreAddresses != nil {
+		node.Addresses = slices.Concat(node.Addresses, n.MoreAddresses(state, node.Name))
+	}
+	return node
 }
 
 func (n Notifier) tell(ctx context.Context, off core.OffNode) {

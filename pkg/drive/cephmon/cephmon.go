@@ -75,6 +75,20 @@ func (m Monitor) ReplaceQuorum(ctx context.Context, off []netip.Addr) (bool, err
 	}
 }
 
+// CallElection starts an election if the monitors' quorum includes a monitor at one of the addresses. It does not
+// shorten the election, and so needs no proof: the lease of a monitor that is only isolated expires meanwhile.
+func (m Monitor) CallElection(ctx context.Context, silent []netip.Addr) error {
+	status, err := m.status(ctx)
+	if err != nil {
+		return err
+	}
+	hasQuorum := status.settledWithout(nil) // an election that is under way would begin again
+	if !hasQuorum || status.settledWithout(silent) {
+		return nil
+	}
+	return m.ask(ctx, nil, "quorum enter")
+}
+
 // shortenElection sets a short timeout for elections until restore is called. It is not stored: a
 // monitor that restarts has its own again.
 func (m Monitor) shortenElection(ctx context.Context) (restore func(), err error) {
@@ -181,7 +195,20 @@ func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error)
 }
 
 // IsMonitorPort reports whether Ceph's monitors listen on the port.
-func IsMonitorPort(port uint16) bool { return port == 3300 || port == 6789 }
+func IsMonitorPort(port uint16) bool { return slices.Contains(monitorPorts, port) }
+
+var monitorPorts = []uint16{3300, 6789}
+
+// MonitorAddresses returns where a monitor on a machine with these addresses would listen.
+func MonitorAddresses(machine []netip.Addr) []netip.AddrPort {
+	var all []netip.AddrPort
+	for _, address := range machine {
+		for _, port := range monitorPorts {
+			all = append(all, netip.AddrPortFrom(address, port))
+		}
+	}
+	return all
+}
 
 // IsOSDPort reports whether Ceph's OSDs listen on ports of this range by default.
 func IsOSDPort(port uint16) bool {

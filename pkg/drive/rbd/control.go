@@ -148,7 +148,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 			return fail(worker.CodeUnknown, "Ceph took %v on the blocklist but does not list it", missing)
 		}
 		for _, a := range missing {
-			if err := ctx.Err(); err != nil {
+			if err := checkDeadline(ctx); err != nil {
 				return fmt.Errorf("blocklist %s: %w", a, err)
 			}
 			if until, short := listed[normal(a)]; short && try > 0 {

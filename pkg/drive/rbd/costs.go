@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -43,7 +42,7 @@ func (c *Conn) Costs(of worker.Costs) (*worker.Cost, error) {
 }
 
 func (c *Conn) costsOfOSDs(at []netip.Addr) (*worker.Cost, error) {
-	osds, err := c.osdsAt(at)
+	osds, err := c.upOSDsAt(at)
 	if err != nil || len(osds) == 0 {
 		return &worker.Cost{}, err
 	}
@@ -94,31 +93,6 @@ func (c *Conn) monsAt(at []netip.Addr) ([]string, error) {
 	for _, m := range status.Monmap.Mons {
 		if slices.Contains(status.Quorum, m.Name) && m.Public.at(at) {
 			found = append(found, m.Name)
-		}
-	}
-	return found, nil
-}
-
-// osdsAt are the OSDs that count as up at the addresses.
-func (c *Conn) osdsAt(at []netip.Addr) ([]string, error) {
-	out, err := c.command(map[string]any{"prefix": "osd dump", "format": "json"})
-	if err != nil {
-		return nil, classify(err, "list Ceph's OSDs")
-	}
-	var dump struct {
-		OSDs []struct {
-			ID     int `json:"osd"`
-			Up     int
-			Public addresses `json:"public_addrs"`
-		}
-	}
-	if err := json.Unmarshal(out, &dump); err != nil {
-		return nil, fmt.Errorf("read Ceph's OSDs: %w", err)
-	}
-	var found []string
-	for _, o := range dump.OSDs {
-		if o.Up == 1 && o.Public.at(at) {
-			found = append(found, strconv.Itoa(o.ID))
 		}
 	}
 	return found, nil

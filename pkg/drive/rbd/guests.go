@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/ceph/go-ceph/rbd"
 
@@ -31,9 +30,14 @@ func (c *Conn) LockOwners(image string) ([]string, error) {
 		return nil, classify(err, "open image "+image)
 	}
 	defer func() { _ = img.Close() }()
+	owners, err := lockOwners(img)
+	return owners, classify(err, "list lockers of "+image)
+}
+
+func lockOwners(img *rbd.Image) ([]string, error) {
 	_, lockers, err := img.ListLockers() // a read-only handle can't be asked for owners
 	if err != nil {
-		return nil, classify(err, "list lockers of "+image)
+		return nil, err
 	}
 	var all []string
 	for _, l := range lockers {
@@ -63,29 +67,17 @@ func (c *Conn) unreadablePool(pool string) error {
 	return fail(worker.CodeNoCap, "client.%s may not read the pool %s", c.user, pool)
 }
 
-// addedAtOnce entries wait for the same commit of the monitors, which takes up to a second.
-const addedAtOnce = 64
-
 // BlocklistAll puts clients on Ceph's blocklist for years. Ceph then drops their watches, and the next client of
-// their images takes the lock at once.
+// their images takes the lock at once. The entries share a commit of the monitors, which takes up to a second.
 func (c *Conn) BlocklistAll(ctx context.Context, addresses []string) error {
-	errs := make([]error, len(addresses))
-	free := make(chan struct{}, addedAtOnce)
-	var adding sync.WaitGroup
-	for i, address := range addresses {
-		free <- struct{}{}
-		adding.Go(func() { // librados allows commands for the monitors from several threads
-			defer func() { <-free }()
-			if errs[i] = ctx.Err(); errs[i] == nil {
-				errs[i] = c.blocklistAdd(address, blocklistFor)
-			}
-		})
-	}
-	adding.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return fmt.Errorf("cut off clients: %w", err)
+	err := inParallel(addresses, func(address string) error { // librados allows commands from several threads
+		if err := checkDeadline(ctx); err != nil {
+			return err
 		}
+		return c.blocklistAdd(address, blocklistFor)
+	})
+	if err != nil {
+		return fmt.Errorf("cut off clients: %w", err)
 	}
 	return nil
 }

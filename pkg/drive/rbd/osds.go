@@ -1,6 +1,10 @@
 package rbd
 
 import (
+	"context"
+	"net/netip"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -16,14 +20,73 @@ const mapEvery = 250 * time.Millisecond
 // OSDs wait for the end of their read leases, which takes 16 s.
 func (c *Conn) OSDsUp(r worker.OSDs) (*worker.Up, error) {
 	osds, err := c.osdsAt(r.At)
-	if err != nil || len(osds) == 0 || !r.MarkDown {
-		return &worker.Up{OSDs: osds}, err
+	switch {
+	case err != nil:
+		return nil, err
+	case r.MarkDown: // one that was marked down without a proof still has its lease
+		err = c.markDown(slices.Concat(osds.up, osds.down), true)
+	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
+		return &worker.Up{}, nil
+	case r.MarkSilentDown:
+		err = c.markDown(osds.up, false)
 	}
-	_, err = c.command(map[string]any{"prefix": "osd down", "ids": osds, "definitely_dead": true})
+	if err != nil {
+		return nil, err
+	}
+	return &worker.Up{OSDs: osds.up}, nil
+}
+
+func (c *Conn) markDown(osds []string, dead bool) error {
+	if len(osds) == 0 {
+		return nil
+	}
+	_, err := c.command(map[string]any{"prefix": "osd down", "ids": osds, "definitely_dead": dead})
 	if isRefusal(err) {
-		return nil, fail(worker.CodeNoCap, "mark osd.%s down: refused: Ceph must give this key mon 'allow command \"osd down\"'", strings.Join(osds, ", osd."))
+		return fail(worker.CodeNoCap, "mark osd.%s down: refused: Ceph must give this key mon 'allow command \"osd down\"'", strings.Join(osds, ", osd."))
 	}
-	return &worker.Up{OSDs: osds}, classify(err, "mark OSDs down")
+	return classify(err, "mark OSDs down")
+}
+
+// machineOSDs has the IDs of the OSDs on one machine.
+type machineOSDs struct {
+	up, down  []string
+	listening []netip.AddrPort // the addresses of those that are up
+}
+
+// osdsAt returns the OSDs whose last public address is one of a machine's.
+func (c *Conn) osdsAt(at []netip.Addr) (machineOSDs, error) {
+	var dump struct {
+		OSDs []struct {
+			ID     int `json:"osd"`
+			Up     int
+			Public addresses `json:"public_addrs"`
+		}
+	}
+	var found machineOSDs
+	if err := c.query(map[string]any{"prefix": "osd dump"}, &dump); err != nil {
+		return found, err
+	}
+	for _, o := range dump.OSDs {
+		if !o.Public.at(at) {
+			continue
+		}
+		if o.Up != 1 {
+			found.down = append(found.down, strconv.Itoa(o.ID))
+			continue
+		}
+		found.up = append(found.up, strconv.Itoa(o.ID))
+		for _, one := range o.Public.List {
+			if address, err := netip.ParseAddrPort(one.Addr); err == nil {
+				found.listening = append(found.listening, address)
+			}
+		}
+	}
+	return found, nil
+}
+
+func (c *Conn) upOSDsAt(at []netip.Addr) ([]string, error) {
+	osds, err := c.osdsAt(at)
+	return osds.up, err
 }
 
 // FollowMaps has the client ask for the newest map of the OSDs again and again until stop is called. A

@@ -113,6 +113,6 @@ func AllowReading(ctx context.Context, c *console.Console, pools []string) (bool
 	if _, err := admin.PutUser(ctx, node.Ceph.User, cephcli.Caps{Mon: caps.Mon, OSD: caps.OSD, Mgr: caps.Mgr}); err != nil {
 		return false, err
 	}
-	c.Printf("Allowed Ceph's user client.%s to read %s.\n", node.Ceph.User, strings.Join(pools, ", "))
+	c.Printf("Allowed Ceph's user client.%s to read %s, and to remove entries from the blocklist.\n", node.Ceph.User, strings.Join(pools, ", "))
 	return true, nil
 }

@@ -30,6 +30,10 @@ const (
 	guardConf     = "/etc/keepone/host-guard.conf"
 	guardUnit     = "keepone-host-guard.service"
 	guardUnitFile = "/etc/systemd/system/" + guardUnit
+
+	watchProgram  = "/usr/local/lib/keepone/keepone-host"
+	watchUnit     = "keepone-host-ceph.service"
+	watchUnitFile = "/etc/systemd/system/" + watchUnit
 )
 
 // guardUnitText has the priorities of keepone-guard.service. Such a guard stops nothing, so it may see less.
@@ -60,6 +64,24 @@ RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6
 WantedBy=multi-user.target
 `
 
+// watchUnitText is a unit of its own, because the guard starts no processes.
+const watchUnitText = `# Installed by "keepone host add", and removed by "keepone host remove".
+[Unit]
+Description=keepone: destroy the VMs of this KVM host if it is cut off from Ceph
+After=network.target
+
+[Service]
+ExecStart=` + watchProgram + ` watch-ceph
+Restart=always
+RestartSec=5
+NoNewPrivileges=yes
+ProtectSystem=full
+ProtectHome=read-only
+
+[Install]
+WantedBy=multi-user.target
+`
+
 const hostFactsScript = `echo "user $(id -u)"; echo "machine $(uname -m)"; echo "name $(uname -n)"
 [ ! -d /run/systemd/system ] || echo "systemd yes"`
 
@@ -74,7 +96,7 @@ sync "$1.new"
 mv "$1.new" "$1"`
 
 const (
-	startGuardScript  = `systemctl daemon-reload && systemctl --quiet enable "$1" && systemctl restart "$1"`
+	startGuardScript  = `systemctl daemon-reload && systemctl --quiet enable "$@" && systemctl restart "$@"`
 	removeGuardScript = `[ ! -e "$2" ] || systemctl --quiet disable --now "$1" || exit; shift; rm -f "$@" && systemctl daemon-reload`
 )
 
@@ -88,6 +110,10 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 	if err != nil {
 		return fmt.Errorf("read keepone-guard: %w", err)
 	}
+	watcher, err := os.ReadFile(filepath.Join(filepath.Dir(own), "keepone-host"))
+	if err != nil {
+		return fmt.Errorf("read keepone-host: %w", err)
+	}
 	return eachHost(c, targets, "add", func(host sshNode) error {
 		names, err := checkHost(ctx, host)
 		if err != nil {
@@ -97,12 +123,19 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 		if err != nil {
 			return err
 		}
-		for _, file := range [][3]string{{guardProgram, "755", string(program)}, {guardConf, "600", conf}, {guardUnitFile, "644", guardUnitText}} {
+		files := [][3]string{
+			{guardProgram, "755", string(program)},
+			{guardConf, "600", conf},
+			{guardUnitFile, "644", guardUnitText},
+			{watchProgram, "755", string(watcher)},
+			{watchUnitFile, "644", watchUnitText},
+		}
+		for _, file := range files {
 			if _, err := host.run(ctx, installLimit, strings.NewReader(file[2]), putScript, file[0], file[1]); err != nil {
 				return fmt.Errorf("write %s: %w", file[0], err)
 			}
 		}
-		if _, err := host.run(ctx, connectLimit, nil, startGuardScript, guardUnit); err != nil {
+		if _, err := host.run(ctx, connectLimit, nil, startGuardScript, guardUnit, watchUnit); err != nil {
 			return fmt.Errorf("start %s: %w", guardUnit, err)
 		}
 		if _, _, err := steps.Add(ctx, []string{name}); err != nil {
@@ -128,6 +161,9 @@ func RemoveGuards(ctx context.Context, c *console.Console, targets []string, ste
 		}
 		if _, err := host.run(ctx, connectLimit, nil, removeGuardScript, guardUnit, guardUnitFile, guardConf, guardProgram); err != nil {
 			return fmt.Errorf("remove %s: %w", guardUnit, err)
+		}
+		if _, err := host.run(ctx, connectLimit, nil, removeGuardScript, watchUnit, watchUnitFile, watchProgram); err != nil {
+			return fmt.Errorf("remove %s: %w", watchUnit, err)
 		}
 		c.Printf("Done: keepone-guard is removed from %s.\n", name)
 		return nil

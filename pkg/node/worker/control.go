@@ -133,6 +133,8 @@ type OSDs struct {
 	// MarkDown marks them down and dead, so that Ceph does not wait for them. It must be proven that
 	// the machine is off.
 	MarkDown bool
+	// MarkSilentDown marks them down, but not dead, unless one of them responds. The result has only those that were marked.
+	MarkSilentDown bool `json:",omitempty"`
 }
 
 // Up is the result of OSDs.

@@ -34,6 +34,8 @@ const (
 type usableHosts struct {
 	Checks    []op.Check
 	Unchecked []string // hosts that are not monitored, and need not be yet
+	// StorageFence has the further lines for `keepone doctor`.
+	StorageFence []op.Check `json:",omitempty"`
 }
 
 // checkUsable returns a check of the monitoring and a check of the login for each host of a front-end on this node.
@@ -129,7 +131,12 @@ func (s *Server) reachLibvirt(ctx context.Context, service core.ServiceName, hos
 }
 
 func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.ServiceName, _ func(string)) (usableHosts, error) {
-	return s.checkUsable(ctx, service)
+	var ofFence []op.Check
+	join := clock.Go(ctx, func(ctx context.Context) { ofFence, _ = s.checkStorageFence(ctx, service) })
+	result, err := s.checkUsable(ctx, service)
+	join()
+	result.StorageFence = ofFence
+	return result, err
 }
 
 // doctor returns the lines of `keepone doctor` about the hosts of each front-end that runs and has been set up.
@@ -145,6 +152,7 @@ func (s *Server) doctor(ctx context.Context) []op.Check {
 		}
 		result, err := requests.Ask[usableHosts](ctx, s.Server, requests.Caller{Name: "keepone doctor"}, holders[service], workCheckUsable, service, func(string) {})
 		all = append(all, summarizeUsable(service, result, err)...)
+		all = append(all, result.StorageFence...)
 	}
 	return all
 }

@@ -91,7 +91,7 @@ func TestRepeatedSetup(t *testing.T) {
 		"the hooks' directory is a link": {
 			change: func(m *memoryCloud) { m.files[hooksDir] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "install OpenNebula",
 		},
-		"a new pool":                  {change: func(m *memoryCloud) { m.cloud.cephPool = "vms" }, did: noted},
+		"a new pool":                  {change: func(m *memoryCloud) { m.cloud.cephPool = "vms" }, did: noted + "\n" + enabledStorageFence},
 		"another port of monitord":    {change: monitorConf(0, nil), did: noted},
 		"monitord.conf is unreadable": {change: monitorConf(2, nil)},
 		"its reading is interrupted":  {change: monitorConf(0, errBroken)},

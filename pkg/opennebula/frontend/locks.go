@@ -2,8 +2,6 @@ package frontend
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -54,24 +52,10 @@ func (h helperLocks) Check(ctx context.Context, pools []string) error {
 }
 
 func (h helperLocks) run(ctx context.Context, job LocksJob) (map[string][]string, error) {
-	helper, err := worker.Spawn[LocksDone](ctx, h.helpers, LocksHelper)
-	if err != nil {
-		return nil, fmt.Errorf("start the helper for Ceph: %w", err)
+	job.Ceph = forLostHost(h.ceph)
+	done, err := runCephHelper[LocksDone](ctx, h.helpers, LocksHelper, job)
+	if err == nil && done.Failure != nil {
+		return done.Owners, done.Failure
 	}
-	defer helper.Kill()
-	job.Ceph = h.ceph
-	job.Ceph.Timeout = 4 * worker.CephTimeout // the lost host may have had a monitor
-	_ = helper.Send(job)                      // an error means that it has ended, which its news show
-	select {
-	case <-ctx.Done():
-		return nil, errors.New("no answer from Ceph in time")
-	case done, answered := <-helper.News():
-		switch {
-		case !answered:
-			return nil, worker.ErrControl
-		case done.Failure != nil:
-			return done.Owners, done.Failure
-		}
-		return done.Owners, nil
-	}
+	return done.Owners, err
 }

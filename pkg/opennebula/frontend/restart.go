@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
@@ -95,7 +96,11 @@ func (s *Server) newRestarter(service core.ServiceName) (*restart.Restarter, err
 		return nil, err
 	}
 	parts := restartParts{s, service}
-	return &restart.Restarter{Node: s.Node, Service: service, Cluster: parts, Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}, nil
+	r := &restart.Restarter{Node: s.Node, Service: service, Cluster: parts, Cloud: cloud, Machines: parts, Locks: s.Locks, Log: s.Log}
+	if s.Fences.Ceph != nil {
+		r.StorageFencer = storagefence.Fencer{Service: service, Cluster: parts, Ceph: s.Fences.Ceph, Witness: witness{s, service}, Log: s.Log}
+	}
+	return r, nil
 }
 
 // restartParts implements restart.Cluster, restart.Machines and restart.LoginCounter.

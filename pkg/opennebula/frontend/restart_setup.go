@@ -38,13 +38,14 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 	}
 	err = s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		old, had := opennebula.Setups.Get(state, string(f.Service))
-		switch did, setup.Since = "", old.Value.Since; {
-		case had && slices.Equal(old.Value.Pools, setup.Pools) && old.Value.MonitorPort == setup.MonitorPort:
+		setup.Since = old.Value.Since
+		if !had {
+			setup.Since = s.Cluster.Now()
+		}
+		setup.StorageFence = state.Level >= core.LevelStorageFence
+		did = describeSetup(old.Value, had, setup, state.Spec.Service(f.Service))
+		if did == "" && old.Value.StorageFence == setup.StorageFence {
 			return nil, nil
-		case had:
-			did = "Noted the pools of OpenNebula's datastores and the port of its monitoring."
-		default:
-			did, setup.Since = "Switched on the restart of the VMs of lost hosts.", s.Cluster.Now()
 		}
 		c, err := opennebula.Setups.Put(state, string(f.Service), setup)
 		c.Service = f.Service
@@ -54,6 +55,25 @@ func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, er
 		return "", err
 	}
 	return did, nil
+}
+
+const enabledStorageFence = "Enabled the storage fence: a host that fails together with its BMC is cut off from Ceph, and its VMs start elsewhere.\n" +
+	"To disable it, set storage_fence = false under [service.opennebula]."
+
+// describeSetup returns what a setup changes for the operator, or "".
+func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, service *core.ServiceSpec) string {
+	var did []string
+	switch {
+	case !had:
+		did = append(did, "Switched on the restart of the VMs of lost hosts.")
+	case !slices.Equal(old.Pools, setup.Pools) || old.MonitorPort != setup.MonitorPort:
+		did = append(did, "Noted the pools of OpenNebula's datastores and the port of its monitoring.")
+	}
+	usesFence := func(s opennebula.Setup) bool { return s.StorageFence && len(s.Pools) > 0 }
+	if usesFence(setup) && !usesFence(old) && service != nil && !service.Guests.NoStorageFence {
+		did = append(did, enabledStorageFence)
+	}
+	return strings.Join(did, "\n")
 }
 
 // endRestarts removes what State has about the restarts of a front-end. Hosts that are lost stay disabled.
@@ -114,7 +134,9 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 		return done, err
 	}
 	check, refused := s.checkPools(ctx, f, pools, setup)
-	if done.Checks = append(done.Checks, check); refused {
+	ofFence, lacksPermission := s.checkStorageFence(ctx, f.Service)
+	done.Checks = slices.Concat(done.Checks, []op.Check{check}, ofFence)
+	if refused || lacksPermission {
 		done.Unreadable = pools
 	}
 	return done, nil

@@ -65,6 +65,7 @@ type Guests struct {
 	HeartbeatPort uint16
 	// ListForeign returns the domains of this node that OpenNebula has not created. Nil: there are none.
 	ListForeign func(context.Context) ([]string, error)
+	Fences      StorageFences
 }
 
 // Register adds this feature to a daemon.
@@ -84,6 +85,9 @@ func Register(d *feature.Daemon) {
 		},
 	}
 	s.ListForeign = listForeignHere
+	s.Fences = StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: s.hostOverSSH}
+	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
+	d.CephAddresses = opennebula.CephAddressesOf
 	s.Handle()
 	sockets := &hostSockets{
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},
@@ -128,6 +132,7 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workPowerOffGuests, s.powerOffGuestsHere)
 	requests.HandleWork(s.Server, workHypervisor, s.hypervisorHere)
 	requests.HandleWork(s.Server, workEnableHost, s.enableHostHere)
+	requests.HandleWork(s.Server, workReachesDevice, s.reachesDeviceHere)
 	requests.HandleWork(s.Server, workDomains, s.domainsHere)
 	requests.HandleWork(s.Server, workForecast, s.forecastHere)
 	requests.HandleWork(s.Server, workHostView, s.hostViewHere)

@@ -39,6 +39,7 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, 
 	for _, h := range s.hosts {
 		failures = append(failures, r.reportLost(ctx, s, h, p))
 	}
+	r.verifyStorageFences(ctx, s, p)
 	r.cutOff(ctx, state, s, losses, p)
 	for _, vm := range s.inOrder(p) {
 		command := p[vm].command
@@ -85,7 +86,7 @@ func (r *Restarter) reportLost(ctx context.Context, s *survey, h *host, p plan) 
 		case vm.HostID != h.ID:
 		case p[vm.ID].command == vmstate.ReportLost:
 			isDue = true
-		case !h.isOff():
+		case !s.hostFor(vm.ID, h.ID).isOff():
 			others = append(others, vm.ID)
 		}
 	}

@@ -56,7 +56,7 @@ func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *sur
 	for _, vm := range vms {
 		images = append(images, s.Details[vm].Needs.Images...)
 	}
-	if len(images) == 0 {
+	if len(images) == 0 || lost.machine.IsCutOff() { // a storage fence includes the lock owners
 		return nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, cutLimit)

@@ -37,7 +37,7 @@ func (l loginRecord) quietPeriodOf(h *host) quietPeriod {
 
 // isWatchingLogins reports whether the connections to a host still have to be closed.
 func (r *Restarter) isWatchingLogins(s *survey, h *host) bool {
-	return h.machine.State != power.Up && s.now.Before(r.logins[h.ID].until)
+	return h.machine.Physical().State != power.Up && s.now.Before(r.logins[h.ID].until)
 }
 
 // hasHangingDriver reports whether a driver may be waiting for the host.

@@ -51,7 +51,8 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 		r.prepareFences(ctx, &state, machines)
 		losses, next = r.losses(&state, machines)
 	}
-	if len(losses) == 0 && r.swept && !opennebula.StoppedOf(&state, r.Service).IsDue() {
+	needsFence := r.anyNeedsStorageFence(&state, machines)
+	if len(losses) == 0 && !needsFence && r.swept && !opennebula.StoppedOf(&state, r.Service).IsDue() {
 		clear(r.vms)
 		return next, nil
 	}
@@ -73,6 +74,9 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	}
 	p, err := r.decide(ctx, &state, s, losses)
 	if err != nil {
+		return paceWatch, err
+	}
+	if err := r.requestStorageFences(ctx, &state, s, p); err != nil {
 		return paceWatch, err
 	}
 	for _, l := range losses {
@@ -195,7 +199,7 @@ func (l *loss) addHitVMs(s *survey) (left []int) {
 			left = append(left, vm)
 		default:
 			l.Pending = append(l.Pending, vm)
-			if vmstate.Of(d).Phase == vmstate.Migrating {
+			if vmstate.Of(d).Phase == vmstate.Migrating || l.machine.IsCutOff() {
 				l.Migrating = append(l.Migrating, vm)
 			}
 		}

@@ -100,7 +100,7 @@ type vmCase struct {
 
 func (s *survey) caseOf(vm int, record vmRecord) vmCase {
 	d := s.Details[vm]
-	return vmCase{survey: s, id: vm, details: d, state: vmstate.Of(d), record: record, own: s.host(d.Last().HostID)}
+	return vmCase{survey: s, id: vm, details: d, state: vmstate.Of(d), record: record, own: s.hostFor(vm, d.Last().HostID)}
 }
 
 // decide returns what to do with a VM that was hit by the loss of a host.
@@ -211,7 +211,7 @@ func (c vmCase) restart() decision {
 	case c.own.isOff():
 		return c.onDeadHost()
 	case !c.own.isUp(): // I3: it may run there
-		return waitFor(opennebula.ForHost, "%s is neither heard nor proven off", c.own.Name)
+		return c.waitForOwnHost()
 	case !c.asked:
 		return decision{needsHosts: true}
 	case c.own.domains == nil:
@@ -248,7 +248,8 @@ func (c vmCase) hasConfirmedAbsence(h *host) bool {
 func (c vmCase) waitForOtherHosts() (decision, bool) {
 	for _, possible := range vmstate.PossibleCopies(c.details) {
 		h := c.host(possible.HostID)
-		wasDownSince := h.machine.Down != 0 && possible.IsGoneAfter(c.wall(h.machine.Down))
+		down := h.machine.Physical().Down // the release from a storage fence leaves some VMs running
+		wasDownSince := down != 0 && possible.IsGoneAfter(c.wall(down))
 		switch {
 		case h.removed, h.isOff(), wasDownSince, c.hasConfirmedAbsence(h):
 			continue

@@ -17,11 +17,13 @@
 //	hosts.go        disables a lost host, and returns it to use
 //	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
 //	silent.go       has a host powered off that hangs
+//	storagefence.go has a host cut off from Ceph whose fence devices do not respond
 //	stopped.go      starts the VMs that keepone has shut down because of an outage
 //	forecast.go     the same decisions for `keepone what-if`
 //
-// A VM starts on another host only if its own is proven off as a whole (I3), and no host reports it. Every other
-// start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second copy.
+// A VM starts on another host only if its own is proven off as a whole or cut off from all the VM's disks (I3), and
+// no host reports it. Every other start is on the host that OpenNebula has for the VM, whose hypervisor refuses a second
+// copy.
 package restart
 
 import (
@@ -121,6 +123,8 @@ type Restarter struct {
 	Machines Machines
 	Locks    Locks
 	Log      *slog.Logger
+	// StorageFencer is nil if storage fences are unavailable.
+	StorageFencer StorageFencer
 
 	grant core.Grant
 	// started is the wall clock at which this run was ordered. It is computed once: cluster time stands still
@@ -137,6 +141,7 @@ type memory struct {
 	logins   map[int]loginRecord // by host
 	agents   map[int]*agentStart // by host
 	fences   map[core.NodeName]*fenceTry
+	storage  map[core.NodeName]*storageAttempt
 	power    *power.Reader
 	fencing  clock.Group
 	querying clock.Group
@@ -148,7 +153,7 @@ type memory struct {
 func newMemory() memory {
 	return memory{
 		vms: map[int]*vmRecord{}, queries: map[queryKey]*queries{}, logins: map[int]loginRecord{},
-		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{},
+		agents: map[int]*agentStart{}, fences: map[core.NodeName]*fenceTry{}, storage: map[core.NodeName]*storageAttempt{},
 	}
 }
 

@@ -118,13 +118,17 @@ func (s *survey) isLeaving(vm int, source *host) bool {
 func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey, l *loss) {
 	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
 	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
+	noStorageFence, isPending := r.storageObstacle(state, m.Name)
+	deviceResponds := m.BMC.On || noStorageFence.Kind == opennebula.FenceDeviceResponds
 	switch {
 	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
 	case m.BMC.Off:
 		l.Obstacle = r.requestFence(ctx, l)
 	case m.Silent < after || len(s.activeOn(l.host))+len(s.dueOn(l.host)) == 0:
-	case !m.BMC.On:
+	case !deviceResponds && isPending:
+	case !deviceResponds:
 		l.Obstacle, l.Advice = noProof(state, m)
+		r.explainNoStorageFence(l, noStorageFence)
 	case l.mayBeUnderMaintenance():
 		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.Name, l.host.State), fence
 	case !m.IsNode && s.mostHostsHang():
@@ -162,6 +166,21 @@ func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
 		return obstacle, "Repair its BMC. Or pull its power cord, and only then run `onevm resched` for its VMs"
 	}
 	return obstacle, fmt.Sprintf("Pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
+}
+
+// explainNoStorageFence adds to the obstacle of a loss why the machine is not cut off from Ceph either.
+func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObstacle) {
+	switch {
+	case l.Obstacle == "" || r.StorageFencer == nil:
+		return
+	case !obstacle.Exists() || obstacle.Kind == opennebula.FenceNoDatastore:
+		l.Advice += ". A switched PDU as a second fence device would protect VMs whose disks are not all on Ceph"
+		return
+	}
+	l.Obstacle += ". It is not cut off from Ceph, because " + obstacle.Text()
+	if obstacle.Kind == opennebula.FenceNoPermission { // no other cause can be removed while the machine is silent
+		l.Advice += ". Or " + obstacle.Advice(r.Service)
+	}
 }
 
 // slowBoot returns why the VMs of a machine wait that was switched on after its proof, and what to do.

@@ -92,6 +92,9 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *surv
 	if l.machine.State == power.Silent {
 		r.updateSilentAgain(ctx, state, s, l)
 	}
+	if l.machine.IsCutOff() {
+		r.fenceCutOffHost(ctx, s, l)
+	}
 	var next pace
 	switch {
 	case l.host.isUp(): // VMs that are being started do not hold the host back

@@ -8,6 +8,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net/netip"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
@@ -89,6 +90,8 @@ type Offers struct {
 	// Inspector is set by the feature that knows the software in the containers.
 	Inspector Inspector
 	Manager   Manager
+	// CephAddresses returns the addresses from which a machine reaches Ceph, as far as they are known.
+	CephAddresses func(*core.State, core.NodeName) []netip.Addr
 }
 
 // WhenCurrent adds loops that begin once State has all that was committed before this daemon started.

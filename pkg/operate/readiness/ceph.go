@@ -160,9 +160,20 @@ type lostOSDs struct{ Connection }
 
 // Up implements cephnotify.OSDs.
 func (l lostOSDs) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+	return l.request(ctx, worker.OSDs{At: at, MarkDown: markDown})
+}
+
+var _ cephnotify.SilentOSDs = lostOSDs{}
+
+// MarkSilentDown implements cephnotify.SilentOSDs.
+func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error) {
+	return l.request(ctx, worker.OSDs{At: at, MarkSilentDown: true})
+}
+
+func (l lostOSDs) request(ctx context.Context, osds worker.OSDs) ([]string, error) {
 	ctx, cancel := clock.WithTimeout(ctx, osdsLimit)
 	defer cancel()
-	answer, err := l.Do(ctx, worker.Request{Limit: osdsLimit, OSDs: &worker.OSDs{At: at, MarkDown: markDown}})
+	answer, err := l.Do(ctx, worker.Request{Limit: osdsLimit, OSDs: &osds})
 	if err != nil {
 		return nil, err
 	}

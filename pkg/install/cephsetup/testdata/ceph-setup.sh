@@ -6,8 +6,9 @@ set -e
 # The user client.keepone. It keeps its key, and these caps replace all that it
 # has. They allow it to:
 # - use images, and put a lost node's client on the blocklist
-# - replace a blocklist entry that would end too soon
-# - mark the OSDs of a node down that is proven to be off
+# - release a host from its storage fence, and replace a blocklist entry that
+#   would expire too soon
+# - mark the OSDs of a lost node down
 # - keep the data on the OSDs of a node that a roll or a low battery switches
 #   off
 # - end that

@@ -3,6 +3,7 @@
 //
 //	power.go    the classification; does no I/O
 //	reading.go  one reading of a BMC, and the classification of a single machine
+//	storage.go  what a storage fence changes in the classification
 //	event.go    the same facts in the history
 //	reader.go   classifies all machines again and again, and reads their BMCs in the background
 package power
@@ -24,7 +25,7 @@ const (
 	Unknown State = iota
 	Up
 	Silent // no heartbeats, and no proof that counts
-	Off    // proven for the whole machine, and neither heard nor seen on since
+	Off    // proven for the whole machine, and neither heard nor seen on since; or see Machine.IsCutOff
 )
 
 // Machine is a node or a standalone host.
@@ -39,6 +40,9 @@ type Machine struct {
 	Silent time.Duration
 	BMC    BMCReading // while it is silent
 	OffAt  core.Time  // of a proof that is not refuted, or of the newest reading that has not contradicted it
+	// Fence is its newest storage fence, or nil. With one, State, Down and Proof may hold only for VMs on Ceph.
+	Fence    *opennebula.StorageFence
+	physical *Machine
 
 	mayBeBooting bool // a silent host, which was switched on after its proof
 	ignoresOn    bool // its devices report on also while it is off, see core.Spec.OnRefutes

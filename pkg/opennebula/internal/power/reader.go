@@ -85,13 +85,17 @@ func (r *Reader) Start(ctx context.Context) (stop func()) {
 // News returns a channel that has a value when a reading has changed Facts.
 func (r *Reader) News() <-chan struct{} { return r.news }
 
-// Facts returns a text that changes with the readings, the refuted proofs, and the heartbeats of nodes with such a
-// proof. State has none of these in the nodes' states.
+// Facts returns a text that changes with the readings, the storage fences, the refuted proofs, and the heartbeats of
+// nodes with such a proof. State has none of these in the nodes' states.
 func (r *Reader) Facts(s *core.State) string {
 	var text strings.Builder
 	r.mu.Lock()
 	fmt.Fprint(&text, " ", r.changes)
 	r.mu.Unlock()
+	fences := s.Rows(opennebula.StorageFences.Name)
+	for _, key := range slices.Sorted(maps.Keys(fences)) {
+		fmt.Fprint(&text, " ", fences[key].Version)
+	}
 	refuted := s.Rows(core.TableRefutedProofs)
 	for _, key := range slices.Sorted(maps.Keys(refuted)) {
 		fmt.Fprint(&text, " ", refuted[key].Version)
@@ -108,7 +112,8 @@ func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Mac
 	timeBase := r.currentTimeBase()
 	classify := func(m Machine) Machine {
 		m.timeBase = timeBase
-		return r.withReading(m.withRealAge(s, r.Cluster.Now(), clock.Now(ctx)))
+		m = r.withReading(m.withRealAge(s, r.Cluster.Now(), clock.Now(ctx)))
+		return m.withStorageFence(opennebula.StorageFenceOf(s, m.Name))
 	}
 	var all []Machine
 	for _, name := range s.NodeNames() {
@@ -149,6 +154,9 @@ func (r *Reader) StillOff(m Machine) bool {
 		return false
 	}
 	s, _ := r.Cluster.Watch()
+	if m.IsCutOff() {
+		return m.isStillCutOff(&s)
+	}
 	return s.Refutation(core.View{}, m.Name) == core.NotRefuted && r.withReading(m).State == Off
 }
 

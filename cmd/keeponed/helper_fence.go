@@ -1,0 +1,64 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/keepone-ha/keepone/pkg/drive/rbd"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
+)
+
+// helperStorageFence carries out one frontend.FenceJob. The daemon kills it if it hangs.
+func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+	var job frontend.FenceJob
+	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithDeadline(ctx, job.Deadline)
+	defer cancel()
+	done, err := doFenceJob(ctx, job)
+	if err != nil {
+		done.Failure = worker.AsFailure(err)
+	}
+	return json.NewEncoder(stdout).Encode(done)
+}
+
+// doFenceJob leaves its connection open, because the process exits afterwards.
+func doFenceJob(ctx context.Context, job frontend.FenceJob) (done frontend.FenceDone, err error) {
+	conn, err := rbd.Control(job.Ceph)
+	if err != nil {
+		return done, err
+	}
+	defer conn.FollowMaps()() // the lost host may have had an OSD
+	switch job.Action {
+	case frontend.FenceListMonitors:
+		done.Addresses, err = conn.MonitorAddresses()
+	case frontend.FenceCheckPermissions:
+		err = checkFencePermissions(conn, job.Pools)
+	case frontend.FenceListClients, frontend.FencePingClients:
+		done.Clients, err = conn.ImageClients(job.Images, job.Action == frontend.FencePingClients)
+	case frontend.FenceBlock:
+		err = conn.BlockHost(ctx, job.HostBlock)
+	case frontend.FenceListBlocked:
+		done.Addresses, err = conn.BlockedHosts(job.Addresses)
+	case frontend.FenceUnblock:
+		err = conn.UnblockHost(ctx, job.Addresses)
+	default:
+		err = fmt.Errorf("unknown action %q", job.Action)
+	}
+	return done, err
+}
+
+func checkFencePermissions(conn *rbd.Conn, pools []string) error {
+	for _, pool := range pools {
+		err := conn.CheckReadable(pool)
+		if err != nil && worker.AsFailure(err).Code != worker.CodeImageMissing { // that pool is in another Ceph cluster
+			return err
+		}
+	}
+	return conn.CheckMayUnblock()
+}

@@ -1,0 +1,89 @@
+package cephnotify
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+// This file is for a node that is down without a proof, as after a pulled plug. It only does sooner what Ceph would do by
+// itself, and Ceph still waits for the leases of the lost daemons. Daemons that respond are left alone, because the node may
+// be silent only to keepone.
+
+// SilentMachine is an optional part of Machine.
+type SilentMachine interface {
+	// MonitorResponds reports whether a monitor of Ceph responds at one of the addresses.
+	MonitorResponds(ctx context.Context, at []netip.Addr) bool
+	// CallElection is ReplaceQuorum with the monitors' own timeout, which outlasts the lease of a monitor that still runs.
+	CallElection(ctx context.Context, at []netip.Addr) error
+}
+
+// SilentOSDs is an optional part of OSDs.
+type SilentOSDs interface {
+	// MarkSilentDown marks the OSDs at the addresses down, but not dead, unless one of them responds. It returns those that
+	// it has marked.
+	MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error)
+}
+
+// tellSilent stops early if the node is heard again or proven off.
+func (n Notifier) tellSilent(ctx context.Context, machine SilentMachine, down core.OffNode) {
+	ctx, cancel := clock.WithTimeout(ctx, window-n.Now().Sub(down.Since))
+	defer cancel()
+	log := n.Log.With("node", string(down.Name))
+	if machine.MonitorResponds(ctx, down.Addresses) || !n.stillDown(down) {
+		return
+	}
+	if err := n.Machine.LeaveMonitors(down.Addresses); err != nil {
+		log.Info("can't close the connections with the Ceph monitor of a silent node", "err", err)
+	}
+	if err := machine.CallElection(ctx, down.Addresses); err != nil {
+		log.Info("can't start an election of Ceph's monitors without a silent node", "err", err)
+	}
+	if !n.awaitSilentDown(ctx, down, log) {
+		return
+	}
+	if err := n.Machine.LeaveOSDs(down.Addresses); err != nil {
+		log.Info("can't close the connections with the OSDs of a silent node", "err", err)
+	}
+}
+
+// awaitSilentDown returns true once no OSD of the node is up for Ceph. The leader marks them down at most once, because an OSD
+// that is marked down again and again exits.
+func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *slog.Logger) bool {
+	osds := n.Connect()
+	defer osds.Close()
+	marker, mayMark := osds.(SilentOSDs)
+	for pause := firstPause; ctx.Err() == nil && n.stillDown(down); pause = min(2*pause, lastPause) {
+		up, err := osds.Up(ctx, down.Addresses, false)
+		if err == nil && len(up) == 0 {
+			return true
+		}
+		if err == nil && mayMark && n.Leads() && n.stillDown(down) {
+			mayMark = false
+			marked, err := marker.MarkSilentDown(ctx, down.Addresses)
+			failure, _ := errors.AsType[*worker.Failure](err)
+			switch {
+			case len(marked) > 0:
+				log.Info("marked the OSDs of a silent node down", "osds", marked)
+				return true
+			case failure != nil && failure.Code == worker.CodeNoCap:
+				log.Warn("keepone's Ceph user may not mark OSDs down, so Ceph needs about 30 s to notice a lost node: see keepone ceph setup", "err", err)
+			case err != nil:
+				log.Info("can't mark the OSDs of a silent node down", "err", err)
+			}
+		}
+		_ = clock.Pause(ctx, pause)
+	}
+	return false
+}
+
+func (n Notifier) stillDown(down core.OffNode) bool {
+	state, _ := n.Watch()
+	return slices.ContainsFunc(state.DownNodes(), func(is core.OffNode) bool { return is.Name == down.Name && is.Since == down.Since })
+}

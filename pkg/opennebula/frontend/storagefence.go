@@ -1,0 +1,173 @@
+package frontend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// This file connects package storagefence with the daemon, and looks for signs of life outside of Ceph.
+
+// workReachesDevice is the work of any node: it reports whether a fence device of a machine responds to it.
+const workReachesDevice = "reaches-fence-device"
+
+// deviceTimeout is how long each node tries that. The device's own timeout has already expired for one node.
+const deviceTimeout = 3 * time.Second
+
+// FencedHost is a KVM host as a storage fence checks and releases it.
+type FencedHost = storagefence.Host
+
+// StorageFences is what storage fences need. Without Ceph there are none.
+type StorageFences struct {
+	Ceph storagefence.Ceph
+	// Local is this node, and Remote a host as the front-end reaches it, by its name in OpenNebula.
+	Local  FencedHost
+	Remote func(service core.ServiceName, host string) FencedHost
+}
+
+// hostOverSSH implements StorageFences.Remote.
+func (s *Server) hostOverSSH(service core.ServiceName, host string) FencedHost {
+	return libvirt.Host{Run: libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
+		return s.login(ctx, service, host, script)
+	})}
+}
+
+// KeepStorageFences checks hosts for a storage fence and releases those that are back, until ctx is done.
+func (s *Server) KeepStorageFences(ctx context.Context) {
+	keeper := &storagefence.Keeper{
+		Node: s.Node, Cluster: restartParts{server: s}, Ceph: s.Fences.Ceph, Leader: s.Cluster.Leader, View: s.OwnView, Local: s.Fences.Local, Log: s.Log,
+		Remote: func(ctx context.Context, service core.ServiceName, machine core.NodeName) storagefence.Host {
+			return s.Fences.Remote(service, s.nameInOpenNebula(ctx, service, machine))
+		},
+	}
+	keeper.Run(ctx)
+}
+
+// witness implements storagefence.Witness.
+type witness struct {
+	*Server
+	service core.ServiceName
+}
+
+func signOfLife(format string, args ...any) opennebula.FenceObstacle {
+	return opennebula.FenceObstacle{Kind: opennebula.FenceSignOfLife, Detail: fmt.Sprintf(format, args...)}
+}
+
+func checkFailed(format string, args ...any) opennebula.FenceObstacle {
+	return opennebula.FenceObstacle{Kind: opennebula.FenceFailed, Detail: fmt.Sprintf(format, args...)}
+}
+
+func (w witness) Probe(ctx context.Context, machine core.NodeName) opennebula.FenceObstacle {
+	login := w.beginLogin(w.service, machine)
+	var reacher core.NodeName
+	joinDevices := clock.Go(ctx, func(ctx context.Context) { reacher = w.nodeThatReachesDevice(ctx, machine) })
+	began := clock.Now(ctx)
+	hasLoggedIn := login.succeedsWithin(ctx, loginLimit)
+	wasPaused := login.wasOverslept(began, clock.Now(ctx))
+	joinDevices()
+	switch err := errors.Join(login.whyNotTried(), ctx.Err()); {
+	case hasLoggedIn:
+		return signOfLife("the front-end can log in there")
+	case reacher != "":
+		return opennebula.FenceObstacle{Kind: opennebula.FenceDeviceResponds, Detail: string(reacher)}
+	case err != nil:
+		return checkFailed("the front-end can't try to log in there: %v", err)
+	case wasPaused:
+		return checkFailed("%s was paused during the login there", w.Node)
+	}
+	return opennebula.FenceObstacle{}
+}
+
+// nodeThatReachesDevice returns a node to which a fence device of the machine responds, or "".
+func (w witness) nodeThatReachesDevice(ctx context.Context, machine core.NodeName) core.NodeName {
+	ctx, cancel := clock.WithTimeout(ctx, deviceTimeout)
+	defer cancel()
+	state := w.Cluster.State()
+	names := state.NodeNames()
+	reaches := make([]bool, len(names))
+	var asked clock.Group
+	for i, name := range names {
+		if name == machine || state.Nodes[name].State != core.NodeOnline {
+			continue
+		}
+		asked.Go(ctx, func(ctx context.Context) { // a node that does not respond could not power the machine off either
+			reaches[i], _ = requests.Ask[bool](ctx, w.Server.Server, requests.Caller{Name: "keepone"}, name, workReachesDevice, machine, func(string) {})
+		})
+	}
+	asked.Wait()
+	for i, name := range names {
+		if reaches[i] {
+			return name
+		}
+	}
+	return ""
+}
+
+func (s *Server) reachesDeviceHere(ctx context.Context, _ string, machine core.NodeName, _ func(string)) (bool, error) {
+	ctx, cancel := clock.WithTimeout(ctx, deviceTimeout)
+	defer cancel()
+	_, err := s.IsOff(ctx, machine)
+	return err == nil || errors.Is(err, fence.ErrSupplyOnly), nil
+}
+
+func (w witness) CheckSilence(ctx context.Context, machine core.NodeName) opennebula.FenceObstacle {
+	var hostViews map[core.NodeName]core.HostView
+	if state := w.Cluster.State(); state.Spec.Host(machine) != nil {
+		hostViews = w.hostViews(ctx, machine)
+	}
+	view, err := w.leaderView(ctx)
+	if err != nil {
+		return checkFailed("the cluster has no leader")
+	}
+	state := w.Cluster.State()
+	if obstacle := w.checkMayFence(&state, view); obstacle.Exists() {
+		return obstacle
+	}
+	return judgeSilence(&state, view, hostViews, machine, state.Spec.Service(w.service).Guests.WithDefaults().After)
+}
+
+// checkMayFence returns an obstacle if the cluster has changed since the restart has requested the fence.
+func (w witness) checkMayFence(state *core.State, view core.View) opennebula.FenceObstacle {
+	service := state.Services[w.service]
+	switch {
+	case service.Grant == nil || service.Grant.Node != w.Node || service.TurnedBack.Pending():
+		return checkFailed("the front-end has moved, or was rolled back")
+	case state.Maintenance.On:
+		return checkFailed("maintenance mode has begun")
+	}
+	if lost := core.MaybeCutOff(*state, view, w.Cluster.Now(), w.service); lost != "" { // its failed login says nothing then
+		return checkFailed("the front-end may have lost its network on %s: %s", w.Node, lost)
+	}
+	return opennebula.ServiceFenceObstacle(state, w.service)
+}
+
+// silenceSlack is how much two nodes may differ about the beginning of a silence.
+const silenceSlack = time.Second
+
+// judgeSilence returns an obstacle if a node has heard the machine within the time after. hostViews has each node's view of
+// a standalone host.
+func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeName]core.HostView, machine core.NodeName, after time.Duration) opennebula.FenceObstacle {
+	node, isNode := leader.Nodes[machine]
+	switch {
+	case state.IsHeard(leader, machine), isNode && node.Silent+silenceSlack < after:
+		return signOfLife("it was heard a moment ago")
+	case node.SignsOfLife.Corosync:
+		return signOfLife("corosync counts it as a member")
+	}
+	for _, name := range state.NodeNames() {
+		// A node that has never heard the host may have listened for a short time only.
+		if view := hostViews[name]; view.BootID != "" && view.Silent+silenceSlack < after {
+			return signOfLife("%s receives its heartbeats", name)
+		}
+	}
+	return opennebula.FenceObstacle{}
+}

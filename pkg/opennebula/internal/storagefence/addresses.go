@@ -1,0 +1,118 @@
+package storagefence
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// A Ceph client takes the address from which it has reached its first monitor, and the OSDs compare that one with the
+// blocklist. So the addresses of a host are those of its routes to the monitors. The watchers of its running VMs confirm them.
+
+const (
+	// sampleSize is the number of VMs whose watchers are compared with the addresses of their host.
+	sampleSize = 16
+	// secondOpinionAfter races a VM that is starting or stopping, and so has no watcher.
+	secondOpinionAfter = 5 * time.Second
+)
+
+// checkAddresses stores the addresses of a machine, and whether a storage fence would work for it. It returns an error if
+// the check should be repeated soon.
+func (k *Keeper) checkAddresses(ctx context.Context, machine core.NodeName, host Host) error {
+	state, _ := k.Cluster.Watch()
+	found, failure := k.findAddresses(ctx, &state, machine, host)
+	if failure == nil && found.Obstacle.Exists() && found.Obstacle.Kind != opennebula.FenceNoPermission {
+		if err := clock.Pause(ctx, secondOpinionAfter); err != nil {
+			return err
+		}
+		found, failure = k.findAddresses(ctx, &state, machine, host)
+	}
+	old, _ := opennebula.CephAddresses.Get(&state, string(machine))
+	switch {
+	case failure != nil && old.Value.Boot == found.Boot: // the machine may have just been unplugged
+		return failure
+	case failure != nil:
+		found.Obstacle = opennebula.FenceObstacle{Kind: opennebula.FenceUnchecked, Detail: detailOf(failure)}
+		found.Addresses = old.Value.Addresses // they still explain old locks
+	case found.Obstacle.Exists():
+		failure = errors.New(found.Obstacle.Text())
+	}
+	command, err := opennebula.CephAddresses.Put(&state, string(machine), found)
+	if err == nil && command.Value != state.Rows(command.Table)[command.Key].Value {
+		ctx, cancel := clock.WithTimeout(ctx, commitTimeout)
+		defer cancel()
+		_, err = k.Cluster.Propose(ctx, command)
+	}
+	return errors.Join(failure, err)
+}
+
+func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine core.NodeName, host Host) (opennebula.HostAddresses, error) {
+	ctx, cancel := clock.WithTimeout(ctx, 2*cephTimeout)
+	defer cancel()
+	found := opennebula.HostAddresses{Boot: opennebula.BootOf(state, machine)}
+	monitors, err := k.Ceph.Monitors(ctx)
+	if err != nil {
+		return found, err
+	}
+	own, err := host.Addresses(ctx, monitors)
+	if err != nil {
+		return found, err
+	}
+	if len(own.Sources) == 0 {
+		return found, errors.New("it has no route to Ceph's monitors")
+	}
+	found.Addresses = addressSet(own.Sources)
+	if node := state.Spec.Node(machine); node != nil { // its route may change to another link when one fails
+		found.Addresses = addressSet(found.Addresses, node.Links)
+	}
+	var watching []netip.Addr
+	err = k.Ceph.CheckPermissions(ctx, opennebula.Pools(state))
+	if err == nil {
+		watching, found.Obstacle, err = k.compareWatchers(ctx, host, slices.Concat(own.Local, own.Sources))
+	}
+	if refused := obstacleOf(err); refused.Kind == opennebula.FenceNoPermission {
+		found.Obstacle = refused
+		return found, nil
+	}
+	found.Addresses = addressSet(found.Addresses, watching)
+	return found, err
+}
+
+// compareWatchers returns the local addresses from which the host's VMs watch their images. It returns an obstacle if the
+// host has such VMs, and Ceph sees none of them at a local address.
+func (k *Keeper) compareWatchers(ctx context.Context, host Host, local []netip.Addr) ([]netip.Addr, opennebula.FenceObstacle, error) {
+	copies, _ := host.Copies(ctx) // without libvirt there is nothing to compare, as without VMs
+	var images []string
+	for _, c := range copies[:min(len(copies), sampleSize)] {
+		images = append(images, c.Images...)
+	}
+	if len(images) == 0 {
+		return nil, opennebula.FenceObstacle{}, nil
+	}
+	clients, err := k.Ceph.Clients(ctx, images, false)
+	if err != nil {
+		return nil, opennebula.FenceObstacle{}, err
+	}
+	var watching []netip.Addr
+	obstacle := opennebula.FenceObstacle{Kind: opennebula.FenceOtherCluster, Detail: images[0]}
+	for _, image := range images {
+		for _, watcher := range clients[image].Watchers {
+			if ip := ceph.ClientIP(watcher); slices.Contains(local, ip) {
+				watching = append(watching, ip)
+			} else {
+				obstacle = unknownAddress(watcher, image)
+			}
+		}
+	}
+	if len(watching) > 0 {
+		return watching, opennebula.FenceObstacle{}, nil
+	}
+	return nil, obstacle, nil
+}

@@ -1,0 +1,243 @@
+package storagefence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+)
+
+// Witness looks for signs of life outside of Ceph. Each method returns no obstacle only if it has looked and found none.
+type Witness interface {
+	// Probe has the front-end log in to the machine, and every node read its fence devices.
+	Probe(context.Context, core.NodeName) opennebula.FenceObstacle
+	// CheckSilence checks that no node has heard the machine for guests_after, and that the front-end may fence now.
+	CheckSilence(context.Context, core.NodeName) opennebula.FenceObstacle
+}
+
+// Fencer cuts hosts off for one front-end.
+type Fencer struct {
+	Service core.ServiceName
+	Cluster Cluster
+	Ceph    Ceph
+	Witness Witness
+	Log     *slog.Logger
+}
+
+// Request names a silent machine and its VMs.
+type Request struct {
+	Machine core.NodeName
+	Heard   core.Time // its last heartbeat
+	Due     core.Time // when it will have been silent for guests_after. The checks run before that
+	VMs     []VM
+}
+
+// VM is a VM that may have a process on the machine.
+type VM struct {
+	ID     int
+	Images []string // its writable disks on Ceph
+	// CanMove means that it writes to nothing else, and that another host could run it.
+	CanMove bool
+	// IsNew means that OpenNebula is still creating its images, and has never started it.
+	IsNew bool
+}
+
+// evidenceValid is how long after their start the checks for signs of life count. It races a pause of this node.
+const evidenceValid = cephTimeout + 5*time.Second
+
+// Fence cuts a machine off unless something shows life. If the machine is cut off already, it adds the VMs to that fence.
+func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObstacle {
+	r := readRecord(f.Cluster, request.Machine)
+	if r.IsProven() {
+		return obstacleOf(f.extend(ctx, r, request.VMs))
+	}
+	// The permissions may have been granted since the last check, and are tested again below.
+	known := opennebula.FenceObstacles(&r.state, f.Service)[request.Machine]
+	if known.Exists() && known.Kind != opennebula.FenceNoPermission {
+		return known
+	}
+	if r.mayHaveCommandInFlight(opennebula.FenceUnblocking) { // I3: that command would remove the new entries
+		return obstacleOf(errors.New("its last storage fence is still being removed"))
+	}
+	f.begin(r, request)
+	began := clock.Now(ctx)
+	clients, obstacle := f.checkLifeless(ctx, r, request.VMs)
+	if obstacle.Exists() {
+		return obstacle
+	}
+	if err := clock.Pause(ctx, max(0, request.Due.Sub(f.Cluster.Now()))); err != nil {
+		return obstacleOf(err)
+	}
+	if obstacle := f.Witness.CheckSilence(ctx, request.Machine); obstacle.Exists() {
+		return obstacle
+	}
+	if clock.Since(ctx, began) > evidenceValid {
+		return obstacleOf(errors.New("the checks for signs of life took too long"))
+	}
+	return obstacleOf(f.block(ctx, r, request.VMs, clients))
+}
+
+// begin replaces the record by a new fence, without a commit. It keeps what an unfinished one still has to clean up.
+func (f Fencer) begin(r *record, request Request) {
+	checked, _ := opennebula.CephAddresses.Get(&r.state, string(r.machine))
+	next := opennebula.StorageFence{Service: f.Service, Addresses: checked.Value.Addresses, Heard: request.Heard, Began: f.Cluster.Now()}
+	if r.IsActive() {
+		next.Addresses = addressSet(next.Addresses, r.Addresses)
+		next.VMs = r.VMs
+	}
+	r.StorageFence = next
+}
+
+// checkLifeless returns the clients of the VMs' disks, or why the machine must not be cut off.
+func (f Fencer) checkLifeless(ctx context.Context, r *record, vms []VM) (map[string]ceph.ImageClients, opennebula.FenceObstacle) {
+	ctx, cancel := clock.WithTimeout(ctx, cephTimeout)
+	defer cancel()
+	var probed opennebula.FenceObstacle
+	var refusal error
+	var checks clock.Group
+	checks.Go(ctx, func(ctx context.Context) { probed = f.Witness.Probe(ctx, r.machine) })
+	checks.Go(ctx, func(ctx context.Context) { refusal = f.Ceph.CheckPermissions(ctx, nil) })
+	clients, err := f.Ceph.Clients(ctx, imagesOf(vms), true)
+	checks.Wait()
+	switch {
+	case probed.Exists():
+		return nil, probed
+	case err != nil:
+		return nil, obstacleOf(err)
+	case refusal != nil: // the host could never be released without an operator
+		return nil, obstacleOf(refusal)
+	}
+	if obstacle := judgeClients(clients, r.Addresses, opennebula.AddressOwners(&r.state)); obstacle.Exists() {
+		return nil, obstacle
+	}
+	if !slices.ContainsFunc(vms, func(vm VM) bool { return vm.CanMove && vm.isInCluster(clients) }) {
+		return nil, opennebula.FenceObstacle{Kind: opennebula.FenceOtherCluster, Detail: "images"}
+	}
+	return clients, opennebula.FenceObstacle{}
+}
+
+// judgeClients returns an obstacle if a client of the machine responds. A client at the address of no known machine is
+// one too, because the machine may use that address, and the fence would miss it (I3).
+func judgeClients(clients map[string]ceph.ImageClients, own []netip.Addr, owners map[netip.Addr][]core.NodeName) opennebula.FenceObstacle {
+	for _, image := range slices.Sorted(maps.Keys(clients)) {
+		found := clients[image]
+		if found.Missing {
+			continue
+		}
+		if len(clientsAt(own, found.Responding)) > 0 {
+			return opennebula.FenceObstacle{Kind: opennebula.FenceSignOfLife, Detail: "its Ceph client of " + image + " responds"}
+		}
+		for _, client := range slices.Concat(found.Watchers, found.Owners) {
+			if len(owners[ceph.ClientIP(client)]) == 0 {
+				return unknownAddress(client, image)
+			}
+		}
+	}
+	return opennebula.FenceObstacle{}
+}
+
+func unknownAddress(client, image string) opennebula.FenceObstacle {
+	return opennebula.FenceObstacle{Kind: opennebula.FenceUnknownAddress, Detail: fmt.Sprintf("%s uses %s", ceph.ClientIP(client), image)}
+}
+
+// clientsAt returns the clients that have one of the addresses.
+func clientsAt(addresses []netip.Addr, clients []string) []string {
+	return slices.DeleteFunc(slices.Clone(clients), func(client string) bool { return !slices.Contains(addresses, ceph.ClientIP(client)) })
+}
+
+func imagesOf(vms []VM) []string {
+	var images []string
+	for _, vm := range vms {
+		images = append(images, vm.Images...)
+	}
+	return images
+}
+
+// isInCluster reports whether keepone's Ceph cluster has all images of the VM. Its blocklist protects no others (I3).
+func (vm VM) isInCluster(clients map[string]ceph.ImageClients) bool {
+	isMissing := func(image string) bool {
+		found, wasRead := clients[image]
+		return !wasRead || found.Missing
+	}
+	return vm.IsNew || !slices.ContainsFunc(vm.Images, isMissing)
+}
+
+// extend adds VMs to a fence that is proven.
+func (f Fencer) extend(ctx context.Context, r *record, vms []VM) error {
+	bounded, cancel := clock.WithTimeout(ctx, cephTimeout)
+	defer cancel()
+	clients, err := f.Ceph.Clients(bounded, imagesOf(vms), false)
+	if err != nil {
+		return err
+	}
+	return f.block(ctx, r, vms, clients)
+}
+
+// block adds the blocklist entries, and then commits the VMs that may start elsewhere.
+func (f Fencer) block(ctx context.Context, r *record, vms []VM, clients map[string]ceph.ImageClients) error {
+	block := ceph.HostBlock{Addresses: r.Addresses}
+	covered, foreign := slices.Clone(r.VMs), slices.Clone(r.Foreign)
+	for _, vm := range vms {
+		switch {
+		case !vm.CanMove:
+		case vm.isInCluster(clients):
+			covered = append(covered, vm.ID)
+			block.Images = append(block.Images, vm.Images...)
+		default:
+			foreign = append(foreign, vm.ID)
+		}
+	}
+	for _, image := range block.Images {
+		block.Clients = append(block.Clients, clientsAt(r.Addresses, slices.Concat(clients[image].Watchers, clients[image].Owners))...)
+	}
+	slices.Sort(block.Clients)
+	block.Clients = slices.Compact(block.Clients)
+
+	bounded, cancel := clock.WithTimeout(ctx, cephTimeout)
+	defer cancel()
+	// Without this commit, a holder that dies now would leave entries that nobody removes.
+	if err := r.commit(bounded, opennebula.FenceBlocking, ""); err != nil {
+		return err
+	}
+	if err := f.Ceph.Block(bounded, block); err != nil {
+		return err
+	}
+	r.VMs = opennebula.SortedSet(covered)
+	r.Foreign = opennebula.SortedSet(foreign)
+	event := ""
+	if r.Proven == 0 {
+		r.Proven = f.Cluster.Now()
+		event = fmt.Sprintf("%s is cut off from Ceph (%s), because it shows no sign of life and no fence device responds", r.machine, r.AddressList())
+	}
+	return r.commit(ctx, opennebula.FenceBlocked, event)
+}
+
+// Verify returns nil if a machine is still cut off. It restores entries that an operator has removed, or that are about to
+// expire. vms are about to start elsewhere.
+func (f Fencer) Verify(ctx context.Context, machine core.NodeName, vms []VM) error {
+	r := readRecord(f.Cluster, machine)
+	if !r.IsProven() {
+		return errOvertaken
+	}
+	bounded, cancel := clock.WithTimeout(ctx, cephTimeout)
+	defer cancel()
+	blocked, err := f.Ceph.Blocked(bounded, r.Addresses)
+	if err != nil {
+		return err
+	}
+	if len(blocked) < len(r.Addresses) {
+		f.Log.Warn("a host that is cut off is missing from Ceph's blocklist: adding it again", "host", string(machine))
+	} else if r.Step == opennebula.FenceBlocked {
+		return nil
+	}
+	return f.extend(ctx, r, vms)
+}

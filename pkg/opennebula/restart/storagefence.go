@@ -1,0 +1,290 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+)
+
+// This file decides when a host gets a storage fence, and for which VMs the host then counts as off.
+
+// StorageFencer cuts hosts off from Ceph. storagefence.Fencer implements it.
+type StorageFencer interface {
+	Fence(context.Context, storagefence.Request) opennebula.FenceObstacle
+	Verify(context.Context, core.NodeName, []storagefence.VM) error
+}
+
+const (
+	// The pause after a storage fence that was refused or has failed doubles from the first to the last.
+	firstStoragePause = 2 * time.Second
+	lastStoragePause  = 20 * time.Second
+	// verifiedFor is how long after a check of the blocklist VMs start without another one.
+	verifiedFor = 10 * time.Second
+	// pluggedInTime is how long a host that is cut off may boot after its BMC has returned. Then it counts as hanging.
+	pluggedInTime = 5 * time.Minute
+)
+
+// storageAttempt is the newest attempt to cut off a machine during its present silence.
+type storageAttempt struct {
+	bmcOnSince time.Time // zero: its BMC does not report on
+
+	mu         sync.Mutex
+	isRunning  bool
+	obstacle   opennebula.FenceObstacle
+	next       time.Time
+	pause      time.Duration
+	verifiedAt time.Time
+}
+
+func (r *Restarter) storageAttemptOf(machine core.NodeName) *storageAttempt {
+	if r.storage[machine] == nil {
+		r.storage[machine] = &storageAttempt{}
+	}
+	return r.storage[machine]
+}
+
+func (a *storageAttempt) isDue(now time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !a.isRunning && !now.Before(a.next)
+}
+
+func (a *storageAttempt) lastObstacle() opennebula.FenceObstacle {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.obstacle
+}
+
+// finish records the result of an attempt.
+func (a *storageAttempt) finish(obstacle opennebula.FenceObstacle, now time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.isRunning = false
+	a.obstacle = obstacle
+	if obstacle.Exists() {
+		a.pause = min(max(2*a.pause, firstStoragePause), lastStoragePause)
+	} else {
+		a.pause = 0
+		a.verifiedAt = now
+	}
+	a.next = now.Add(a.pause)
+}
+
+// needsStorageFence reports whether a machine has almost been silent for guests_after, and its fence devices have failed.
+// The checks for signs of life use the remaining time.
+func (r *Restarter) needsStorageFence(state *core.State, m power.Machine) bool {
+	after := state.Spec.Service(r.Service).Guests.WithDefaults().After
+	if r.StorageFencer == nil || m.State != power.Silent || m.Silent < after-LoginAhead {
+		return false
+	}
+	spec := state.Spec.Machine(m.Name)
+	hasNoDevice := spec != nil && spec.BMC == nil
+	return (hasNoDevice || m.BMC.Failure != "") && !opennebula.ServiceFenceObstacle(state, r.Service).Exists()
+}
+
+// anyNeedsStorageFence also forgets the attempts for the machines that are heard again.
+func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Machine) bool {
+	for _, m := range machines {
+		if m.Physical().State == power.Up {
+			delete(r.storage, m.Name)
+		}
+	}
+	return slices.ContainsFunc(machines, func(m power.Machine) bool { return r.needsStorageFence(state, m) })
+}
+
+// requestStorageFences begins the fences that are due, and extends those that lack a VM. They run in the background.
+func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State, s *survey, p plan) error {
+	for _, h := range s.hosts {
+		isNeeded := r.needsStorageFence(state, h.machine) || (r.StorageFencer != nil && h.machine.IsCutOff())
+		if !isNeeded || !h.HasLibvirt() || !r.storageAttemptOf(h.machine.Name).isDue(s.now) {
+			continue
+		}
+		vms, err := r.vmsToFence(ctx, s, h, p)
+		if err != nil {
+			return err
+		}
+		// A fence also takes their disks from the VMs that can't move, so at least one VM must gain from it.
+		gains := func(vm storagefence.VM) bool {
+			return vm.CanMove && (h.machine.IsCutOff() || !s.Details[vm.ID].Needs.NoRestart)
+		}
+		if slices.ContainsFunc(vms, gains) {
+			after := state.Spec.Service(r.Service).Guests.WithDefaults().After
+			r.beginStorageFence(storagefence.Request{Machine: h.machine.Name, Heard: h.machine.Heard, Due: h.machine.Heard.Add(after), VMs: vms})
+		}
+	}
+	return nil
+}
+
+// vmsToFence returns the VMs that may have a process on a host, without those that its fence has dealt with.
+func (r *Restarter) vmsToFence(ctx context.Context, s *survey, h *host, p plan) ([]storagefence.VM, error) {
+	isUnread := func(vm oned.VM) bool {
+		_, isRead := s.Details[vm.ID]
+		mayBeThere := vm.HostID == h.ID || vmstate.OfListed(vm).Phase == vmstate.Migrating
+		return !isRead && vm.State == oned.StateActive && mayBeThere
+	}
+	if err := r.readDetails(ctx, s, isUnread); err != nil {
+		return nil, err
+	}
+	ids := s.activeOn(h)
+	for vm := range p {
+		if mayRunOn(s.Details[vm], h) {
+			ids = append(ids, vm)
+		}
+	}
+	var vms []storagefence.VM
+	for _, vm := range opennebula.SortedSet(ids) {
+		isDealtWith := h.machine.IsCutOff() && (h.machine.Fence.Covers(vm) || slices.Contains(h.machine.Fence.Foreign, vm))
+		if !isDealtWith {
+			vms = append(vms, s.fenceVM(vm, h))
+		}
+	}
+	return vms, nil
+}
+
+// mayRunOn reports whether the history of a VM allows that it has a process on the host.
+func mayRunOn(d oned.Details, h *host) bool {
+	for _, possible := range vmstate.PossibleCopies(d) {
+		if possible.HostID == h.ID {
+			return true
+		}
+	}
+	return d.Last().HostID == h.ID
+}
+
+func (s *survey) fenceVM(vm int, h *host) storagefence.VM {
+	d := s.Details[vm]
+	return storagefence.VM{
+		ID: vm, Images: d.Needs.WritableImages(),
+		CanMove: vmstate.WritesOnlyToCeph(d, h.Offer) && vmstate.Obstacle(d, h.Offer, s.Storage) == "",
+		IsNew:   vmstate.Of(d).Phase == vmstate.Preparing && !vmstate.HasEverRun(d),
+	}
+}
+
+func (r *Restarter) beginStorageFence(request storagefence.Request) {
+	attempt := r.storageAttemptOf(request.Machine)
+	attempt.mu.Lock()
+	defer attempt.mu.Unlock()
+	attempt.isRunning = true
+	r.fencing.Go(r.running, func(ctx context.Context) {
+		obstacle := r.StorageFencer.Fence(ctx, request)
+		if obstacle.Exists() && obstacle != attempt.lastObstacle() && ctx.Err() == nil {
+			r.Log.Warn("a silent host is not cut off from Ceph", "service", string(r.Service), "host", string(request.Machine), "cause", obstacle.Text())
+		}
+		attempt.finish(obstacle, clock.Now(ctx))
+	})
+}
+
+// storageObstacle returns why a silent machine has no storage fence. isPending means that the first attempt has not
+// finished. Both are empty if none of its VMs would gain from one.
+func (r *Restarter) storageObstacle(state *core.State, machine core.NodeName) (obstacle opennebula.FenceObstacle, isPending bool) {
+	if r.StorageFencer == nil {
+		return opennebula.FenceObstacle{}, false
+	}
+	if ofService := opennebula.ServiceFenceObstacle(state, r.Service); ofService.Exists() {
+		return ofService, false
+	}
+	attempt := r.storageAttemptOf(machine)
+	attempt.mu.Lock()
+	defer attempt.mu.Unlock()
+	hasJustSucceeded := !attempt.verifiedAt.IsZero() && clock.Since(r.running, attempt.verifiedAt) < verifiedFor
+	return attempt.obstacle, !attempt.obstacle.Exists() && (attempt.isRunning || hasJustSucceeded)
+}
+
+// fenceCutOffHost tries to get a proof for the VMs that a storage fence does not cover, once the host's BMC responds again.
+func (r *Restarter) fenceCutOffHost(ctx context.Context, s *survey, l *loss) {
+	m, attempt := l.machine, r.storageAttemptOf(l.machine.Name)
+	if obstacle := attempt.lastObstacle(); obstacle.Exists() && len(l.Pending) > 0 {
+		l.Obstacle = fmt.Sprintf("keepone can't confirm that %s is cut off from Ceph: %s", m.Name, obstacle.Text())
+		l.Advice = "Check `ceph status`. keepone tries again"
+	}
+	if !m.BMC.On {
+		attempt.bmcOnSince = time.Time{}
+	} else if attempt.bmcOnSince.IsZero() {
+		attempt.bmcOnSince = s.now
+	}
+	hangs := m.BMC.On && s.now.Sub(attempt.bmcOnSince) >= pluggedInTime && !l.mayBeUnderMaintenance()
+	needsProof := slices.ContainsFunc(l.Waits, func(w opennebula.Wait) bool { return w.For == opennebula.ForProof })
+	if needsProof && (hangs || (m.BMC.Off && !m.IsNode)) { // the leader commits the proof of a node that is off
+		l.Obstacle = r.requestFence(ctx, l)
+	}
+}
+
+// verifyStorageFences takes the command from each VM that is about to start, and whose old host may not be on the blocklist
+// any more (I3). An operator may have cleared the blocklist while the VM was waiting.
+func (r *Restarter) verifyStorageFences(ctx context.Context, s *survey, p plan) {
+	for _, h := range s.hosts {
+		if !h.machine.IsCutOff() {
+			continue
+		}
+		var starting []storagefence.VM
+		for _, vm := range s.inOrder(p) {
+			if p[vm].command.Starts() && h.machine.Fence.Covers(vm) {
+				starting = append(starting, s.fenceVM(vm, h))
+			}
+		}
+		if len(starting) == 0 || r.isVerified(ctx, h.machine.Name, starting) {
+			continue
+		}
+		for _, vm := range starting {
+			p[vm.ID] = decision{}
+		}
+	}
+}
+
+func (r *Restarter) isVerified(ctx context.Context, machine core.NodeName, vms []storagefence.VM) bool {
+	attempt := r.storageAttemptOf(machine)
+	attempt.mu.Lock()
+	isRecent := clock.Since(ctx, attempt.verifiedAt) < verifiedFor
+	attempt.mu.Unlock()
+	if isRecent || r.StorageFencer == nil || !attempt.isDue(clock.Now(ctx)) {
+		return isRecent
+	}
+	var obstacle opennebula.FenceObstacle
+	if err := r.StorageFencer.Verify(ctx, machine, vms); err != nil {
+		obstacle = opennebula.FenceObstacle{Kind: opennebula.FenceFailed, Detail: core.Truncate(err.Error(), maxReason)}
+	}
+	attempt.finish(obstacle, clock.Now(ctx))
+	return !obstacle.Exists()
+}
+
+// hostFor returns a host as it counts for one VM. A host that is cut off from Ceph is only silent for a VM that the fence
+// does not cover (I3).
+func (s *survey) hostFor(vm, id int) *host {
+	h := s.host(id)
+	if !h.machine.IsCutOff() || (h.machine.Fence.Covers(vm) && vmstate.WritesOnlyToCeph(s.Details[vm], h.Offer)) {
+		return h
+	}
+	silent := *h
+	silent.machine = h.machine.Physical()
+	return &silent
+}
+
+// host hides survey.host from the policy, which must not take a storage fence for a proof of the whole machine.
+func (c vmCase) host(id int) *host { return c.hostFor(c.id, id) }
+
+// waitForOwnHost is for a VM whose host is neither up, nor off for this VM.
+func (c vmCase) waitForOwnHost() decision {
+	machine := c.survey.host(c.own.ID).machine
+	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage)
+	switch {
+	case machine.IsBeingReleased():
+		return waitFor(opennebula.ForHost, "%s is back, and is still cut off from Ceph", c.own.Name)
+	case !machine.IsCutOff():
+		return waitFor(opennebula.ForHost, "%s is neither heard nor proven off", c.own.Name)
+	case obstacle != "":
+		return waitFor(opennebula.ForHost, "%s", obstacle)
+	case !vmstate.WritesOnlyToCeph(c.details, c.own.Offer), slices.Contains(machine.Fence.Foreign, c.id):
+		return waitFor(opennebula.ForProof, "it may still run on %s, and its data is not all on keepone's Ceph cluster", c.own.Name)
+	}
+	return decision{} // the fence is being extended to this VM
+}

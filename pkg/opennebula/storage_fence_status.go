@@ -1,0 +1,78 @@
+package opennebula
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// CutOffHosts lists the nodes and hosts whose addresses keepone has put on Ceph's blocklist. Missing if there is none.
+const CutOffHosts op.Field[[]CutOffHost] = "cutOffHosts"
+
+// CutOffHost is a node or host with a storage fence.
+type CutOffHost struct {
+	Name      string   `json:"name"`
+	Addresses []string `json:"addresses"` // that are blocked
+	// "blocking", "blocked", "cleaning" (it is back, and its old VMs are being destroyed) or "unblocking"
+	Step    string `json:"step"`
+	Failure string `json:"failure"` // why it is not released although it is back, or empty
+}
+
+// slowRelease is how long after its return a node may still be cut off without a problem in the status.
+const slowRelease = 20 * time.Second
+
+func describeStorageFences(snapshot op.Snapshot, s *report.Status) {
+	var all []CutOffHost
+	rows := StorageFences.All(&snapshot.State)
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		if fence := rows[name].Value; fence.IsActive() {
+			all = append(all, CutOffHost{Name: name, Addresses: fence.addressTexts(), Step: string(fence.Step), Failure: fence.Failure})
+		}
+	}
+	CutOffHosts.Set(&s.Extra, all)
+}
+
+func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
+	for _, h := range CutOffHosts.Of(s.Extra) {
+		name := core.NodeName(h.Name)
+		problem := report.Problem{Kind: "storage-fence", About: "host " + h.Name, Mutable: true}
+		node, isNode := snapshot.State.Nodes[name]
+		hasJustReturned := isNode && snapshot.Facts.Now.Sub(node.Since) < slowRelease
+		switch {
+		case snapshot.State.Spec.Machine(name) == nil:
+			var commands []string
+			for _, address := range StorageFenceOf(&snapshot.State, name).Addresses {
+				commands = append(commands, "`ceph osd blocklist rm "+ceph.AllClientsAt(address)+"`")
+			}
+			problem.Text = "it was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph"
+			problem.Next = "make sure that it is off or has rebooted. Only then run " + strings.Join(commands, " and ")
+			list.Add(report.RankMinor, problem)
+		case h.Failure != "" && !hasJustReturned:
+			problem.Text = "it stays cut off from Ceph and gets no VMs, because keepone can't release it: " + h.Failure
+			problem.Next = fmt.Sprintf("keepone tries again. If an old VM or libvirt hangs there, reboot %s. Do not edit Ceph's blocklist", h.Name)
+			list.Add(report.RankAtRisk, problem)
+		}
+	}
+}
+
+func printStorageFences(lines *terminal.Printer, s report.Status) {
+	for _, h := range CutOffHosts.Of(s.Extra) {
+		text := "%s is cut off from Ceph (%s). keepone releases it when it is back."
+		switch FenceStep(h.Step) {
+		case FenceBlocking:
+			text = "%s is being cut off from Ceph (%s)."
+		case FenceCleaning, FenceUnblocking:
+			text = "%s is cut off from Ceph (%s), and is being released."
+		case FenceBlocked, FenceReleased:
+		}
+		lines.Wrap("", "  ", fmt.Sprintf(text, h.Name, strings.Join(h.Addresses, ", ")), 0)
+	}
+}
