@@ -71,7 +71,7 @@ var (
 	processPattern    = regexp.MustCompile(`^process (\d{1,9}) (\d{1,9}) (\S+) (.*)$`)
 	unsentPattern     = regexp.MustCompile(`^unsent ([0-9A-F]{4})$`)
 	sessionPattern    = regexp.MustCompile(`^sshd(-session)?: oneadmin(@notty)?$`)
-	deploymentPattern = regexp.MustCompile(`^(\S*(sh|ruby) )?\S*/vmm/[^/ ]+/(deploy|restore)\b|^\S*virsh .*\b(create|restore) `)
+	deploymentPattern = regexp.MustCompile(`^(\S*(sh|ruby) )?\S*/vmm/[^/ ]+/(deploy|restore)\b|^\S*virsh (.* )?(create|restore) `)
 )
 
 // parseWriters reads the output of writersScript. It ignores other lines, such as a greeting of the login shell.

@@ -96,7 +96,8 @@ func (w witness) nodeThatReachesDevice(ctx context.Context, machine core.NodeNam
 	reaches := make([]bool, len(names))
 	var asked clock.Group
 	for i, name := range names {
-		if name == machine || state.Nodes[name].State != core.NodeOnline {
+		isOnline := name == w.Node || state.Nodes[name].State == core.NodeOnline
+		if name == machine || !isOnline {
 			continue
 		}
 		asked.Go(ctx, func(ctx context.Context) { // a node that does not respond could not power the machine off either

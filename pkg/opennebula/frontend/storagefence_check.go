@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -45,20 +46,29 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 	if err != nil {
 		return line(false, "its permissions in Ceph can't be checked: "+err.Error()), false
 	}
-	if checks = hostObstacles(&state, service); len(checks) > 0 {
+	const works = "a silent host whose BMC does not respond is cut off from Ceph, and its VMs start elsewhere. "
+	switch checks, unchecked := hostObstacles(&state, service); {
+	case len(checks) > 0:
 		return checks, false
+	case len(unchecked) > 0:
+		return line(true, works+"Not checked yet: "+terminal.Names(unchecked, "and")), false
 	}
-	return line(true, "a silent host whose BMC does not respond is cut off from Ceph, and its VMs start elsewhere"), false
+	return line(true, works+"Each host is checked"), false
 }
 
-// hostObstacles returns a line for each machine whose own check has found an obstacle.
-func hostObstacles(state *core.State, service core.ServiceName) (checks []op.Check) {
+// hostObstacles returns a line for each machine whose own check has found an obstacle, and the machines whose check is due.
+func hostObstacles(state *core.State, service core.ServiceName) (checks []op.Check, unchecked []string) {
 	obstacles := opennebula.FenceObstacles(state, service)
 	for _, m := range state.Spec.Machines() {
 		obstacle := obstacles[m.Name]
+		sendsHeartbeats := state.Spec.Host(m.Name) == nil || state.HasGuard(m.Name)
+		if !obstacle.Exists() || m.Witness || !sendsHeartbeats {
+			continue
+		}
 		isNotCheckedYet := obstacle.Kind == opennebula.FenceUnchecked && obstacle.Detail == ""
 		// The caller has just tested the permissions, and the machine's check is repeated soon.
-		if !obstacle.Exists() || isNotCheckedYet || obstacle.Kind == opennebula.FenceNoPermission {
+		if isNotCheckedYet || obstacle.Kind == opennebula.FenceNoPermission {
+			unchecked = append(unchecked, string(m.Name))
 			continue
 		}
 		checks = append(checks, op.Check{
@@ -66,7 +76,7 @@ func hostObstacles(state *core.State, service core.ServiceName) (checks []op.Che
 			Text: explainObstacle(fmt.Sprintf("%s could not be cut off from Ceph", m.Name), obstacle, service),
 		})
 	}
-	return checks
+	return checks, unchecked
 }
 
 func explainObstacle(effect string, obstacle opennebula.FenceObstacle, service core.ServiceName) string {

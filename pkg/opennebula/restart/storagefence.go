@@ -74,7 +74,7 @@ func (a *storageAttempt) finish(obstacle opennebula.FenceObstacle, now time.Time
 	if obstacle.Exists() {
 		a.pause = min(max(2*a.pause, firstStoragePause), lastStoragePause)
 	} else {
-		a.pause = 0
+		a.pause = watchPause // a pass that is under way has not seen the result
 		a.verifiedAt = now
 	}
 	a.next = now.Add(a.pause)

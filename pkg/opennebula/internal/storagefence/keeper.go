@@ -2,6 +2,7 @@ package storagefence
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -56,6 +57,8 @@ const (
 	busyTick    = 500 * time.Millisecond
 	// lateEntryTime is how long after a release the blocklist is still checked.
 	lateEntryTime = 10 * time.Minute
+	// daemonStartTime is how long the holder leaves the release to a node whose keeponed is not healthy yet.
+	daemonStartTime = time.Minute
 	// checksAtOnce limits the logins and the helper processes after a setup or a failover with many hosts.
 	checksAtOnce = 2
 )
@@ -212,7 +215,7 @@ func (k *Keeper) ownTasks(state *core.State) (all []task) {
 // releaseHeard is release for a machine whose failure to respond is a problem.
 func (k *Keeper) releaseHeard(ctx context.Context, machine core.NodeName, host Host) error {
 	err := k.release(ctx, machine, host)
-	if err != nil {
+	if err != nil && !errors.Is(err, errNotStored) { // storing that would also disturb the node that has changed the row
 		k.noteFailure(ctx, machine, err)
 	}
 	return err
@@ -238,8 +241,10 @@ func (k *Keeper) fenceTasks(state *core.State, service core.ServiceName) (all []
 		}
 		view := k.View(*state)
 		node := view.Nodes[machine]
+		member := state.Nodes[machine]
+		hasJustReturned := member.State != core.NodeOnline || k.Cluster.Now().Sub(member.Since) < daemonStartTime
 		switch {
-		case node.Live == core.LiveOnline && node.Daemon: // it releases itself
+		case node.Live == core.LiveOnline && (node.Daemon || hasJustReturned): // it releases itself
 			continue
 		case view.Hosts[machine].Live == core.LiveOnline:
 			add(releaseTask, func(ctx context.Context) error { return k.releaseHeard(ctx, machine, k.Remote(ctx, service, machine)) })

@@ -69,7 +69,10 @@ const (
 	maxDetail = 200
 )
 
-var errOvertaken = errors.New("another node has changed its storage fence")
+var (
+	errNotStored = errors.New("can't store the storage fence")
+	errOvertaken = errors.New("another node has changed its storage fence")
+)
 
 // record is the row of one machine as it was last read or written.
 type record struct {
@@ -111,10 +114,14 @@ func (r *record) commit(ctx context.Context, step opennebula.FenceStep, event st
 		command.Node = r.machine
 		command.Reason = core.Truncate(event, core.MaxText)
 	}
-	if _, err := r.cluster.Propose(ctx, command); err != nil {
-		return fmt.Errorf("store the storage fence: %w", err)
+	_, err = r.cluster.Propose(ctx, command)
+	if err == nil {
+		err = r.awaitApplied(ctx, command)
 	}
-	return r.awaitApplied(ctx, command)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotStored, err)
+	}
+	return nil
 }
 
 // awaitApplied waits until this node's State has a command that the leader has committed.
@@ -130,7 +137,7 @@ func (r *record) awaitApplied(ctx context.Context, command core.SetRow) error {
 			return nil
 		}
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
-			return fmt.Errorf("store the storage fence: %w", err)
+			return err
 		}
 	}
 }
