@@ -23,9 +23,10 @@ import (
 // world is what a Restarter on n2 works with: keepone's cluster, OpenNebula, and the nodes n1, n2 and n3, which are
 // the hosts 0, 1 and 2. It is meant for single rules. The simulator has the timing of whole clusters.
 type world struct {
-	t     *testing.T
-	epoch time.Time // cluster time 0
-	stop  func()    // of the running Restarter
+	t      *testing.T
+	epoch  time.Time // cluster time 0
+	stop   func()    // of the running Restarter
+	fencer StorageFencer
 
 	mu      sync.Mutex
 	state   core.State
@@ -109,7 +110,7 @@ func (w *world) start() {
 }
 
 func (w *world) restarter() *Restarter {
-	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, Log: slog.New(slog.DiscardHandler)}
+	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Log: slog.New(slog.DiscardHandler)}
 }
 
 // idleRestarter returns a Restarter that makes only the passes that the test calls. It reads no BMC.

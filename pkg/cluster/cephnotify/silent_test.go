@@ -1,0 +1,74 @@
+package cephnotify
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// silentCluster also has the steps that need no proof.
+type silentCluster struct {
+	*cluster
+	monitorResponds, osdResponds bool
+}
+
+func (c silentCluster) MonitorResponds(context.Context, []netip.Addr) bool { return c.monitorResponds }
+
+func (c silentCluster) CallElection(context.Context, []netip.Addr) error {
+	c.note("call election")
+	return nil
+}
+
+func (c silentCluster) MarkSilentDown(context.Context, []netip.Addr) ([]string, error) {
+	c.note("plain down")
+	if c.osdResponds {
+		return nil, nil
+	}
+	return []string{"1"}, nil
+}
+
+func TestNodeThatIsDownWithoutAProof(t *testing.T) {
+	elects := []string{"leave monitors", "call election"}
+	all := slices.Concat(elects, []string{"plain down", "leave OSDs"})
+	for name, c := range map[string]struct {
+		given func(*silentCluster, *Notifier)
+		want  []string
+	}{
+		"the leader":           {func(*silentCluster, *Notifier) {}, all},
+		"a follower":           {func(c *silentCluster, _ *Notifier) { c.leads = false }, elects},
+		"its monitor responds": {func(c *silentCluster, _ *Notifier) { c.monitorResponds = true }, nil},
+		"its OSD responds":     {func(c *silentCluster, _ *Notifier) { c.osdResponds = true }, all[:3]},
+		"it is back before Ceph has a quorum": {func(c *silentCluster, _ *Notifier) {
+			c.away = 5
+			time.AfterFunc(time.Second, func() { c.set(core.Node{Name: "b", State: core.NodeOnline}, "") })
+		}, elects},
+		"Ceph has a network of its own": {func(c *silentCluster, n *Notifier) {
+			links := c.state.Spec.Nodes[1].Links
+			c.state.Spec.Nodes[1].Links = nil
+			n.MoreAddresses = func(*core.State, core.NodeName) []netip.Addr { return links }
+		}, all},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				silent := silentCluster{cluster: newCluster()}
+				n := silent.notifier()
+				c.given(&silent, &n)
+				n.Machine, n.Connect = silent, func() OSDs { return silent }
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				for _, at := range []time.Duration{time.Millisecond, 500 * time.Millisecond} { // any change of State
+					time.AfterFunc(at, func() { silent.set(core.Node{Name: "b", BootID: "b1", State: core.NodeDown}, core.ProofStorage) })
+				}
+				n.Run(ctx)
+				if !slices.Equal(silent.did, c.want) {
+					t.Errorf("did %q, want %q", silent.did, c.want)
+				}
+			})
+		})
+	}
+}
