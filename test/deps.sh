@@ -24,13 +24,14 @@ packages=(
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
 	debhelper lintian apt-utils gpg                       # the package that they install, and its repository
 )
+guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra)
 if [ "${1:-}" = --list ]; then
-	printf '%s\n' "${packages[@]}" make ca-certificates procps
+	printf '%s\n' "${packages[@]}" "${guests[@]}" make ca-certificates procps
 	exit 0
 fi
 # Chromium opens the web page, promtool tests the alert rules, tgt is an iSCSI target, and libvirt runs real virtual machines.
 [ "${1:-}" != --test ] || packages+=(chromium prometheus tgt)
-case ${1:-} in --test | --guests) packages+=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra) ;; esac
+case ${1:-} in --test | --guests) packages+=("${guests[@]}") ;; esac
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)
 have=$(go env GOVERSION 2>&1) || true

@@ -83,6 +83,10 @@ var benches = append([]benchCase{
 		mark: mark{Median: 5, Max: 10}, note: "as converged, with the settings that keepone ceph setup recommends",
 	},
 	{
+		name: "converged-unplugged", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}, run: lose(cutWithBMC),
+		mark: mark{Median: 20, Max: 20}, note: "as converged, and the BMC dies too",
+	},
+	{
 		name: "converged-bystander", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}, run: loseBystander,
 		note: "a node is lost that only runs a monitor and an OSD: the front-end's clients wait for Ceph",
 	},

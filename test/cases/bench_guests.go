@@ -16,8 +16,14 @@ func init() {
 		{name: "guests", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut}.measure},
 		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
 		{name: "guests-hang", mark: mark{Median: 30, Max: 40}, run: guestLoss{bad: hang}.measure},
+		{name: "guests-unplugged", mark: mark{Median: 20, Max: 20}, run: guestLoss{bad: cutWithBMC}.measure, note: "host and BMC die together"},
+		{
+			name: "guests-unplugged-converged", mark: mark{Median: 25, Max: 25}, run: guestLoss{bad: cutWithBMC}.measure,
+			opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, note: "the host also runs a monitor and an OSD",
+		},
 	} {
-		b.unit, b.nodes, b.opts, b.prepare = "s", 3, lab.Options{DefaultPaxos: true}, lab.PrepareGuests
+		b.unit, b.nodes, b.prepare = "s", 3, lab.PrepareGuests
+		b.opts.DefaultPaxos = !b.opts.CephSpread
 		b.views = []view{{name: b.name + "-written", phase: "written"}, {name: b.name + "-first-boot", phase: "first-boot"}}
 		benches = append(benches, b)
 	}
@@ -106,6 +112,9 @@ func (s *estate) timeBoot(ctx context.Context, before int) (runs, written time.T
 // arrange moves the front-end to the node of the virtual machine, or away from it, and returns that node.
 func (l guestLoss) arrange(ctx context.Context, s *estate) (*lab.Node, error) {
 	if err := s.awaitBack(ctx, s.Node(1)); err != nil {
+		return nil, err
+	}
+	if err := s.awaitAddressesKnown(ctx); err != nil {
 		return nil, err
 	}
 	starts, err := s.GuestStarts(0)

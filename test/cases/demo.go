@@ -49,7 +49,7 @@ func demo(ctx context.Context, host *lab.Host, args []string) error {
 	to := flags.String("json", "", "write the figures to this file")
 	manager := flags.String("manager", "keepone", "who orders the service: keepone, or pacemaker with corosync")
 	nodes := flags.Int("n", 3, "number of nodes")
-	guests := flags.Bool("guests", false, "at the end, a node with a virtual machine loses its power")
+	guests := flags.Bool("guests", false, "at the end, a node with a virtual machine is unplugged")
 	if err := flags.Parse(args); err != nil {
 		return fmt.Errorf("%w: %w", lab.ErrUsage, err)
 	}
@@ -257,7 +257,7 @@ func tell(ctx context.Context, t teller, l *lab.Lab, p play, guests bool) (demoR
 	return r, nil
 }
 
-// tellGuests starts a real virtual machine, and cuts the power of its node.
+// tellGuests starts a real virtual machine, and pulls the plug of its node.
 func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error {
 	c := all.keepones()
 	fmt.Fprintln(t.out)
@@ -276,9 +276,13 @@ func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error 
 	if err != nil {
 		return err
 	}
-	t.say("the virtual machine writes numbers to its disk; cutting the power of its node %s now", n.Name)
+	if err := s.awaitAddressesKnown(ctx); err != nil {
+		return err
+	}
+	t.say("the virtual machine writes numbers to its disk; pulling the plug of its node %s now, so its BMC dies too", n.Name)
+	t.say("after 15 s without a sign of life, keepone cuts %s off from Ceph", n.Name)
 	began := time.Now()
-	if err := n.PowerCut(ctx); err != nil {
+	if err := cutWithBMC(ctx, n); err != nil {
 		return err
 	}
 	runs, written, err := s.timeBoot(ctx, 1)
@@ -288,7 +292,7 @@ func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error 
 	lives := s.GuestLives(ids[0])
 	r.GuestSeconds, r.GuestWrittenSeconds = runs.Sub(began).Seconds(), written.Sub(began).Seconds()
 	t.say("it had written %d on %s, and has found %d on %s", lives[0].Wrote, n.Name, lives[1].Found, lives[1].Node)
-	fmt.Fprintf(t.out, "guest: power cut to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.GuestSeconds, r.GuestWrittenSeconds)
+	fmt.Fprintf(t.out, "guest: pulled plug to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.GuestSeconds, r.GuestWrittenSeconds)
 	return nil
 }
 

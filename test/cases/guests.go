@@ -19,7 +19,6 @@ func init() {
 		"dies":           {nodes: 3, real: true, run: hostOfGuestsDies},
 		"hangs":          {nodes: 3, real: true, run: hostOfGuestsHangs},
 		"network":        {nodes: 3, real: true, run: managementNetworkLost},
-		"bmc-dead":       {nodes: 3, real: true, run: guestsWithDeadBMC},
 		"holder":         {nodes: 3, real: true, run: holderOfGuestsDies},
 		"holder-between": {nodes: 5, real: true, run: lostBetween(func(s status) string { return s.Services[0].Holder })},
 		"leader-between": {nodes: 5, real: true, run: lostBetween(func(s status) string { return s.Leader })},
@@ -38,7 +37,9 @@ type guestCase struct {
 	nodes int
 	real  bool // see estate
 	guard bool // the last node is a host without keeponed
-	run   func(context.Context, *estate) error
+	// prepare runs before the nodes become hosts. It may be nil.
+	prepare func(context.Context, *cluster) error
+	run     func(context.Context, *estate) error
 }
 
 func (g guestCase) labCase(name string) lab.Case {
@@ -48,6 +49,9 @@ func (g guestCase) labCase(name string) lab.Case {
 			edits = append(edits, withKVMHost)
 		}
 		c, err := form(ctx, t.Lab, edits...)
+		if err == nil && g.prepare != nil {
+			err = g.prepare(ctx, c)
+		}
 		if err != nil {
 			return err
 		}
@@ -215,24 +219,6 @@ func (s *estate) partition(ctx context.Context, n *lab.Node) error {
 		}
 	}
 	return nil
-}
-
-func guestsWithDeadBMC(ctx context.Context, s *estate) error {
-	n, ids, err := s.victim(ctx, "")
-	if err != nil {
-		return err
-	}
-	n.BMC().StopAnswering()
-	return steps(
-		func() error { s.away = []*lab.Node{n}; return s.partition(ctx, n) },
-		func() error {
-			return s.awaitOutput(ctx, "status", "1 VM of "+n.Name+" may be down", "keepone fence confirm "+n.Name)
-		},
-		func() error { return s.untouched(n, ids) },
-		func() error { return n.PowerCut(ctx) },
-		func() error { _, err := s.keepone(ctx, s.anyUp(), "fence", "confirm", n.Name, "--yes"); return err },
-		func() error { return s.awaitRestart(ctx, ids, n) },
-	)
 }
 
 func holderOfGuestsDies(ctx context.Context, s *estate) error {

@@ -94,7 +94,8 @@ func (s *estate) setUp(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(s.says(ctx, n, []string{"opennebula", "setup", service},
-		"Switched on the restart of the VMs", "Allowed Ceph's user client.keepone to read one", "keepone can find the locks of lost VMs"), os.Remove(n.Path(adminKeyring)))
+		"Switched on the restart of the VMs", "Allowed Ceph's user client.keepone to read one", "keepone can find the locks of lost VMs",
+		"Enabled the storage fence"), os.Remove(n.Path(adminKeyring)))
 }
 
 // hostStates returns the state of each of OpenNebula's hosts, in the order of the nodes.

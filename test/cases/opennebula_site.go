@@ -34,7 +34,9 @@ func withKVMHost(c *cluster) {
 // cloud is a cluster whose front-end manages virtual machines on all nodes of the lab.
 type cloud struct {
 	*cluster
-	outside *lab.Node // the KVM host without keepone
+	// keepsOldCopies means that a host is cut off from Ceph and stays on. The OSD's log then shows that only one copy writes.
+	keepsOldCopies bool
+	outside        *lab.Node // the KVM host without keepone
 }
 
 // guest is a virtual machine as OpenNebula reports it.

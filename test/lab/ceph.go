@@ -2,9 +2,6 @@ package lab
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -51,21 +48,19 @@ func newCeph(l *Lab) *ceph {
 		lab: l, dir: filepath.Join(l.Work, "ceph"), spread: l.opts.CephSpread,
 		keys: map[string]string{}, daemons: map[string]*cephDaemon{},
 	}
-	for _, entity := range append([]string{"mon.", "client.admin", CephUser}, c.osds()...) {
-		c.keys[entity] = newCephKey()
-	}
 	return c
 }
 
-// newCephKey returns a new secret in Ceph's format: type 1 (AES), creation time, length, 16 bytes.
-func newCephKey() string {
-	raw := make([]byte, 12, 28)
-	binary.LittleEndian.PutUint16(raw[0:], 1)
-	binary.LittleEndian.PutUint32(raw[2:], uint32(time.Now().Unix()))
-	binary.LittleEndian.PutUint16(raw[10:], 16)
-	secret := make([]byte, 16)
-	_, _ = rand.Read(secret) // never fails (crypto/rand)
-	return base64.StdEncoding.EncodeToString(append(raw, secret...))
+// generateKeys has Ceph generate the keys, because the type that it accepts depends on its release.
+func (c *ceph) generateKeys(ctx context.Context) error {
+	for _, entity := range append([]string{"mon.", "client.admin", CephUser}, c.osds()...) {
+		key, err := RunTool(ctx, "ceph-authtool", "--gen-print-key")
+		if err != nil {
+			return fmt.Errorf("generate the key of %s: %w", entity, err)
+		}
+		c.keys[entity] = strings.TrimSpace(key)
+	}
+	return nil
 }
 
 func (c *ceph) count() int {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,7 +17,8 @@ import (
 const GuestPool = "one"
 
 // guestInit is all that a real guest runs. It counts on from the number in the first sector of its disk. Each
-// line on its console begins with a line break, because a guest that loses its power leaves half of one.
+// line on its console begins with a line break, because a guest that loses its power leaves half of one. It does not
+// write while its second disk begins with "wait", and it repeats a write that has failed.
 const guestInit = `#!/bin/busybox sh
 /bin/busybox --install -s /bin
 mount -t devtmpfs none /dev
@@ -25,10 +27,15 @@ for module in $(cat /modules/order); do insmod /modules/$module; done
 count=$(head -c 20 /dev/vda | tr -dc 0-9)
 count=${count:-0}
 printf '\nfound %s %s ;' $count $node
+while head -c 4 /dev/vdb | grep -q wait; do sleep 0.5; done
+dmesg -n 1
 while :; do
-	count=$((count + 1))
-	printf '%-511s\n' $count | dd of=/dev/vda bs=512 iflag=fullblock conv=fsync,notrunc status=none || poweroff -f
-	printf '\nwrote %s %s ;' $count $node
+	if printf '%-511s\n' $((count + 1)) | dd of=/dev/vda bs=512 iflag=fullblock conv=fsync,notrunc 2>/dev/null; then
+		count=$((count + 1))
+		printf '\nwrote %s %s ;' $count $node
+	else
+		printf '\nfailed %s %s ;' $count $node
+	fi
 	sleep 0.2
 done
 `
@@ -110,9 +117,10 @@ func (l *Lab) AddGuestDisk(ctx context.Context, id int) error {
 
 // GuestLife is one boot of a real guest.
 type GuestLife struct {
-	Node  string
-	Found int // the number that was on its disk
-	Wrote int // the last one that it was told is on disk; 0: none yet
+	Node   string
+	Found  int // the number that was on its disk
+	Wrote  int // the last one that it was told is on disk; 0: none yet
+	Failed int // number of its writes that have failed
 }
 
 // GuestLives returns the boots of a real guest, from its console.
@@ -125,9 +133,44 @@ func (l *Lab) GuestLives(id int) (lives []GuestLife) {
 		case err != nil:
 		case verb == "found":
 			lives = append(lives, GuestLife{Node: node, Found: count})
-		case verb == "wrote" && len(lives) > 0 && lives[len(lives)-1].Node == node:
-			lives[len(lives)-1].Wrote = count
+		case verb == "wrote":
+			lastLifeOn(lives, node).Wrote = count
+		case verb == "failed":
+			lastLifeOn(lives, node).Failed++
 		}
 	}
 	return lives
+}
+
+// lastLifeOn returns the newest boot on a node. An old copy writes to the same console as the new one.
+func lastLifeOn(lives []GuestLife, node string) *GuestLife {
+	for i, life := range slices.Backward(lives) {
+		if life.Node == node {
+			return &lives[i]
+		}
+	}
+	return &GuestLife{} // the lines of two copies were mixed
+}
+
+// HoldGuestWrites keeps every copy of a real guest from its first write, or lets them begin.
+func (l *Lab) HoldGuestWrites(id int, hold bool) error {
+	word := "free"
+	if hold {
+		word = "wait"
+	}
+	disk, err := os.OpenFile(filepath.Join(l.Shared("guests"), strconv.Itoa(id)+".context"), os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = disk.WriteString(word)
+	return errors.Join(err, disk.Close())
+}
+
+// HoldDeployment makes the script that deploys a real guest on a node wait before it calls libvirt, or lets it continue.
+func (l *Lab) HoldDeployment(id int, n *Node, hold bool) error {
+	file := filepath.Join(l.Shared("guests"), fmt.Sprintf("%d.hold-%s", id, n.Name))
+	if hold {
+		return os.WriteFile(file, nil, 0o644)
+	}
+	return os.Remove(file)
 }

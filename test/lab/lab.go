@@ -87,6 +87,9 @@ func (l *Lab) build(ctx context.Context) error {
 			l.writers = &Writers{}
 		}
 		l.ceph = newCeph(l)
+		if err := l.ceph.generateKeys(ctx); err != nil {
+			return err
+		}
 		if err := l.ceph.writeClientFiles(); err != nil {
 			return err
 		}

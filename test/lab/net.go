@@ -302,6 +302,18 @@ func (n *Node) Heal(ctx context.Context) error {
 	for _, t := range []Traffic{CorosyncTraffic, RaftTraffic, HeartbeatTraffic} {
 		script.WriteString(n.traffic("add", t, AllLinks) + n.traffic("delete", t, AllLinks))
 	}
+	n.lab.Logf("%s: heal", n.Name)
+	return n.filter(ctx, script.String()+n.endOfIsolation())
+}
+
+// EndIsolation ends Isolate for this node. BlockTraffic and Partition stay.
+func (n *Node) EndIsolation(ctx context.Context) error {
+	n.lab.Logf("%s: end of isolation", n.Name)
+	return n.filter(ctx, n.endOfIsolation())
+}
+
+func (n *Node) endOfIsolation() string {
+	var script strings.Builder
 	for i := range links {
 		for _, set := range BothWays.sets() {
 			// Deleting an element that does not exist is an error, so add it first.
@@ -309,8 +321,7 @@ func (n *Node) Heal(ctx context.Context) error {
 			fmt.Fprintf(&script, "delete element bridge lab %s { %q }\n", set, portName(n.Index, i))
 		}
 	}
-	n.lab.Logf("%s: heal", n.Name)
-	return n.filter(ctx, script.String())
+	return script.String()
 }
 
 func (n *Node) filter(ctx context.Context, script string) error {

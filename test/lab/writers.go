@@ -27,6 +27,7 @@ type WriteSpan struct {
 	Image  string // Ceph's id of the image
 	Client string // IP:0/NONCE
 	From   time.Time
+	To     time.Time
 	Writes int
 }
 
@@ -76,11 +77,12 @@ func (w *Writers) wrote(image, client string, now time.Time) {
 		}
 		if last.Client == client {
 			last.Writes++
+			last.To = now
 			return
 		}
 		break
 	}
-	turn := WriteSpan{Image: image, Client: client, From: now, Writes: 1}
+	turn := WriteSpan{Image: image, Client: client, From: now, To: now, Writes: 1}
 	for _, t := range w.turns {
 		if t.Image == image && t.Client == client {
 			w.twice = append(w.twice, turn)

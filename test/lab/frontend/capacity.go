@@ -13,6 +13,7 @@ import (
 //	PCI = yes     it has a PCI device
 //	APART = NAME  it is in the VM group NAME, whose VMs must not share a host
 //	LAB_DISKS = N it has that many disks on Ceph instead of one
+//	LAB_NFS = yes it also has a disk on a shared file system
 //
 // A host has LAB_MEMORY MiB, or 64 GiB, and 64 processors.
 
@@ -37,6 +38,9 @@ func (g *guest) templates() string {
 	devices := ""
 	for id := range g.disks() {
 		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>RBD</DISK_TYPE><POOL_NAME>%s</POOL_NAME><TM_MAD>ceph</TM_MAD><TYPE>fs</TYPE></DISK>", id, guestPool)
+	}
+	if g.Template.get("LAB_NFS") != "" {
+		devices += fmt.Sprintf("<DISK><DISK_ID>%d</DISK_ID><DISK_TYPE>FILE</DISK_TYPE><TM_MAD>shared</TM_MAD><TYPE>FILE</TYPE></DISK>", g.disks())
 	}
 	if g.Template.get("PCI") != "" {
 		devices += "<PCI><DEVICE>0aa9</DEVICE></PCI>"

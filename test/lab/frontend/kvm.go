@@ -104,8 +104,12 @@ func serveHost(ctx context.Context) error {
 		go func() {
 			defer conn.Close()
 			_ = conn.SetDeadline(time.Now().Add(orderLimit))
-			line, err := bufio.NewReader(io.LimitReader(conn, 100)).ReadString('\n')
-			if err == nil {
+			input := bufio.NewReader(io.LimitReader(conn, maxScript))
+			switch line, err := input.ReadString('\n'); {
+			case err != nil:
+			case line == orderShell+"\n":
+				serveShell(input, conn)
+			default:
 				fmt.Fprintln(conn, host.obey(strings.Fields(line)))
 			}
 		}()
@@ -116,7 +120,7 @@ func serveHost(ctx context.Context) error {
 // a process that stands for one.
 func newHypervisor(ctx context.Context) (start func(id string) error, err error) {
 	if _, err := os.Stat(guestKernel); err == nil {
-		return startDomain, startLibvirt(ctx)
+		return startDomain, errors.Join(installDeployScript(), startLibvirt(ctx))
 	}
 	if err := installVirsh(); err != nil {
 		return nil, fmt.Errorf("install virsh: %w", err)

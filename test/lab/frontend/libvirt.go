@@ -52,7 +52,7 @@ func virsh(command string, running []int, out io.Writer) error {
 		}
 	case strings.Contains(command, "dumpxml"):
 		for _, id := range asked {
-			fmt.Fprintf(out, "<domain type='kvm'>\n  <name>one-%d</name>\n</domain>\n\n", id)
+			fmt.Fprintf(out, "<domain type='kvm' id='%d'>\n  <name>one-%d</name>\n</domain>\n\n", id+1, id)
 		}
 	case (strings.Contains(command, "shutdown") || strings.Contains(command, "destroy")) && len(asked) == 1:
 		return stopGuest(strconv.Itoa(asked[0]), guestsHere()[asked[0]])
@@ -68,6 +68,8 @@ func runAs(ctx context.Context, name string, args []string) error {
 	switch {
 	case filepath.Base(name) == "virsh":
 		return virsh(strings.Join(args, " "), slices.Sorted(maps.Keys(guestsHere())), os.Stdout)
+	case len(args) >= 2 && isShellScript(args[len(args)-1]):
+		return runOnHost(ctx, args[len(args)-2], args[len(args)-1], os.Stdout)
 	case len(args) < 2 || !strings.Contains(args[len(args)-1], "virsh"):
 		return errors.New("only virsh can be run on a host")
 	}

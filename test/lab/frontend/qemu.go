@@ -82,6 +82,19 @@ const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'
 <serial type='file'><source path='%[3]s/%[1]s.console' append='on'/></serial>
 </devices></domain>`
 
+// The script for a deployment has the path of OpenNebula's. It takes the deployment file, and waits while a second file exists.
+const (
+	deployScriptPath = "/var/tmp/one/vmm/kvm/deploy"
+	deployScript     = `while [ -e "$2" ]; do sleep 0.2; done; virsh --connect qemu:///system create "$1"`
+)
+
+func installDeployScript() error {
+	if err := os.MkdirAll(filepath.Dir(deployScriptPath), 0o755); err != nil {
+		return err
+	}
+	return os.WriteFile(deployScriptPath, []byte(deployScript), 0o755)
+}
+
 // startDomain starts a guest with libvirt, and adds the node's name to the guest's file as runGuest does.
 func startDomain(id string) error {
 	node, err := os.Hostname()
@@ -104,8 +117,9 @@ func startDomain(id string) error {
 	if err := os.WriteFile(file, fmt.Appendf(nil, deployment, id, node, guestFolder), 0o644); err != nil {
 		return err
 	}
-	if err := runVirsh("create", file); err != nil {
-		return err
+	hold := filepath.Join(guestFolder, id+".hold-"+node)
+	if out, err := exec.Command("/bin/sh", deployScriptPath, file, hold).CombinedOutput(); err != nil {
+		return fmt.Errorf("deploy: %w: %s", err, strings.TrimSpace(string(out)))
 	}
 	starts, err := os.OpenFile(filepath.Join(guestFolder, id), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {

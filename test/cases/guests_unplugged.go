@@ -1,0 +1,351 @@
+package cases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// In these cases a host is lost together with its BMC, and keepone cuts it off from Ceph. At the end of each, the OSD's log
+// must show no write of the host between the cut and its release.
+func init() {
+	for name, c := range map[string]guestCase{
+		"unplugged":                {nodes: 3, run: plugIsPulled},
+		"bmc-dead":                 {nodes: 3, run: isolatedHostKeepsWriting},
+		"unplugged-frozen":         {nodes: 3, run: frozenHostContinues, prepare: useStorageAddresses},
+		"unplugged-never-written":  {nodes: 3, run: diskWasNeverWritten},
+		"unplugged-deploying":      {nodes: 3, run: deploymentsInFlight},
+		"unplugged-returns":        {nodes: 3, run: hostReturnsDuringTheCut},
+		"unplugged-holder-between": {nodes: 5, run: lostDuringTheCut(func(s status) string { return s.Services[0].Holder })},
+		"unplugged-leader-between": {nodes: 5, run: lostDuringTheCut(func(s status) string { return s.Leader })},
+		"unplugged-no-permission":  {nodes: 3, run: permissionIsMissing},
+		"unplugged-standalone":     {nodes: 4, run: standaloneHostIsIsolated, guard: true},
+	} {
+		play := c.run
+		c.real = true
+		c.run = func(ctx context.Context, s *estate) error {
+			if err := play(ctx, s); err != nil {
+				return err
+			}
+			return errors.Join(s.noWriteWhileCutOff(ctx), s.nothingBroken(ctx))
+		}
+		labCase := c.labCase("guests/" + name)
+		labCase.LogWriters = true
+		lab.Register(labCase)
+	}
+	converged := guestCase{nodes: 3, real: true, run: convergedHolderIsUnplugged}.labCase("guests/unplugged-converged")
+	converged.CephSpread = true
+	converged.CephTiming = lab.CephDefaults
+	lab.Register(converged)
+}
+
+// plugIsPulled has one VM on Ceph, and one with a disk elsewhere, which waits for an operator.
+func plugIsPulled(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "", "LAB_NFS = yes")
+	if err != nil {
+		return err
+	}
+	onCeph, elsewhere := ids[:1], ids[1:]
+	return steps(
+		func() error { return cutWithBMC(ctx, n) },
+		func() error { return s.awaitRestart(ctx, onCeph, n) },
+		func() error {
+			return s.awaitOutput(ctx, "status", n.Name+" is cut off from Ceph", "1 waits for proof that "+n.Name+" is off", "A switched PDU")
+		},
+		func() error {
+			return errors.Join(s.expectStarts(elsewhere[0], n.Name), s.awaitBlocked(ctx, n.Address(0), true))
+		},
+		func() error { _, err := s.Ceph(ctx, "osd", "blocklist", "clear"); return err },
+		func() error { return s.awaitBlocked(ctx, n.Address(0), true) },
+		func() error { _, err := s.keepone(ctx, s.anyUp(), "fence", "confirm", n.Name, "--yes"); return err },
+		func() error { return s.awaitRestart(ctx, elsewhere, n) },
+		func() error { return s.awaitReleased(ctx, n) },
+		func() error { return s.startedOnce(ids, n) },
+		func() error { return s.awaitPrinted(ctx, "history", n.Name+" may use Ceph again") },
+	)
+}
+
+// isolatedHostKeepsWriting loses its links and its BMC, and still reaches Ceph. Its VM moves only after it has lost its power.
+func isolatedHostKeepsWriting(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "")
+	if err != nil {
+		return err
+	}
+	s.loseBMC(n)
+	return steps(
+		func() error { return s.partition(ctx, n) },
+		func() error {
+			return s.awaitOutput(ctx, "status", "1 VM of "+n.Name+" may be down", "its Ceph client of one/one-sys-0-0 responds", "keepone fence confirm "+n.Name)
+		},
+		func() error { return pass(ctx, 10*time.Second) }, // keepone tries again
+		func() error {
+			return errors.Join(s.untouched(n, ids), s.keepsWriting(ctx, ids[0]), s.awaitBlocked(ctx, n.Address(0), false))
+		},
+		func() error { return n.PowerCut(ctx) },
+		func() error { return s.awaitRestart(ctx, ids, n) },
+	)
+}
+
+// storageAddress is an address of a node that is none of its links.
+func storageAddress(n *lab.Node) string { return lab.LinkAddress(150+n.Index, 0) }
+
+// useStorageAddresses has every node reach Ceph from its storageAddress.
+func useStorageAddresses(ctx context.Context, c *cluster) error {
+	for _, n := range c.Nodes() {
+		script := fmt.Sprintf(`device=$(ip -o route get %[1]s | sed 's/.* dev \([^ ]*\).*/\1/') &&
+			ip address add %[2]s/32 dev $device && ip route add %[1]s dev $device src %[2]s`, lab.LabAddress, storageAddress(n))
+		if _, err := sh(ctx, n, script); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// frozenHostContinues after its VM runs elsewhere. The second VM can't move, and has lost its disk, so it is restarted in place.
+func frozenHostContinues(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "", "PCI = yes")
+	if err != nil {
+		return err
+	}
+	s.loseBMC(n)
+	return steps(
+		func() error { return n.Pause(ctx) },
+		func() error { return s.awaitRestart(ctx, ids[:1], n) },
+		func() error { return s.awaitBlocked(ctx, storageAddress(n), true) },
+		func() error { return n.Continue(ctx) },
+		func() error { return s.awaitRestart(ctx, ids, nil) },
+		func() error { return errors.Join(s.awaitCopies(ctx, n, 1), s.expectStarts(ids[1], n.Name, n.Name)) },
+		func() error { return s.awaitBack(ctx, n) },
+		func() error { return s.awaitBlocked(ctx, storageAddress(n), false) },
+	)
+}
+
+// diskWasNeverWritten has no lock, and Ceph has also dropped its watcher before the cut, so no client of it is known. The
+// host then reaches Ceph and no node, and its old copy tries its first write.
+func diskWasNeverWritten(ctx context.Context, s *estate) error {
+	n, _, err := s.fenceableVictim(ctx)
+	if err != nil {
+		return err
+	}
+	const image = lab.GuestPool + "/one-sys-0-0"
+	ids := []int{0}
+	maintenance := func(args ...string) error {
+		_, err := s.keepone(ctx, s.anyUp(n), append([]string{"maintenance"}, args...)...)
+		return err
+	}
+	s.loseBMC(n)
+	return steps(
+		func() error { return errors.Join(s.HoldGuestWrites(0, true), s.deployOnly(ctx, n)) },
+		func() error { return s.awaitLife(ctx, 0, 0, "its boot", func(lab.GuestLife) bool { return true }) },
+		func() error { return errors.Join(maintenance("on", "--for", "10m"), n.Stop(ctx, lab.Daemon)) },
+		func() error { return n.Isolate(ctx, lab.AllLinks, lab.BothWays) },
+		func() error { return s.awaitNoClient(ctx, image) },
+		func() error { return maintenance("off") },
+		func() error { return s.awaitGuests(ctx, ids, n) },
+		func() error { return s.reconnectOnlyCeph(ctx, n) },
+		func() error { s.endedLives[0] = 1; return s.HoldGuestWrites(0, false) },
+		func() error {
+			return s.awaitLife(ctx, 0, 0, "a refused write", func(old lab.GuestLife) bool { return old.Failed > 0 })
+		},
+		func() error { return s.awaitRestart(ctx, ids, n) },
+		func() error { return n.Start(ctx, lab.Daemon) }, // it learns of the cut from Ceph
+		func() error { return errors.Join(s.awaitCopies(ctx, n, 0), s.awaitBlocked(ctx, n.Address(0), true)) },
+		func() error { return s.awaitBack(ctx, n) },
+	)
+}
+
+// deploymentsInFlight has two deployments that hang on the host. One continues while the host is cut off, the other one would
+// continue after its release.
+func deploymentsInFlight(ctx context.Context, s *estate) error {
+	n, _, err := s.fenceableVictim(ctx)
+	if err != nil {
+		return err
+	}
+	ids := []int{0, 1}
+	for _, id := range ids {
+		if err := errors.Join(s.HoldDeployment(id, n, true), s.deployOnly(ctx, n)); err != nil {
+			return err
+		}
+	}
+	const deployScript = "^/bin/sh /var/tmp/one/vmm/kvm/deploy"
+	s.loseBMC(n)
+	s.keepsOldCopies = false
+	return steps(
+		func() error { return awaitProcesses(ctx, n, deployScript, 2) },
+		func() error { return s.partition(ctx, n) },
+		func() error { return s.awaitRestart(ctx, ids, n) },
+		func() error {
+			return errors.Join(s.HoldDeployment(0, n, false), awaitProcesses(ctx, n, deployScript, 1))
+		},
+		func() error {
+			log, err := sh(ctx, n, "cat /var/log/libvirt/qemu/one-0.log")
+			return errors.Join(err, contains("the log of qemu", log, []string{"transport endpoint shutdown"}))
+		},
+		func() error { return s.awaitBack(ctx, n) },
+		func() error {
+			return errors.Join(s.HoldDeployment(1, n, false), awaitProcesses(ctx, n, deployScript, 0))
+		},
+		func() error { return s.awaitCopies(ctx, n, 0) },
+	)
+}
+
+// hostReturnsDuringTheCut: the host is heard again while Ceph commits the entries. Its VM loses its disk and is restarted.
+func hostReturnsDuringTheCut(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "")
+	if err != nil {
+		return err
+	}
+	s.loseBMC(n)
+	return steps(
+		func() error { return n.Pause(ctx) },
+		func() error { return s.duringTheCut(ctx, n, func() error { return n.Continue(ctx) }) },
+		func() error { return s.awaitWrites(ctx, ids) },
+		func() error { return s.awaitBack(ctx, n) },
+		func() error {
+			return errors.Join(s.keepsWriting(ctx, ids[0]), s.awaitBlocked(ctx, n.Address(0), false))
+		},
+	)
+}
+
+// lostDuringTheCut cuts the power of a second node while Ceph commits the entries for a frozen host.
+func lostDuringTheCut(second func(status) string) func(context.Context, *estate) error {
+	return func(ctx context.Context, s *estate) error {
+		n, ids, err := s.fenceableVictim(ctx, "")
+		if err != nil {
+			return err
+		}
+		now, err := s.status(ctx, n)
+		if err != nil {
+			return err
+		}
+		s.loseBMC(n)
+		return steps(
+			func() error { return n.Pause(ctx) },
+			func() error {
+				return s.duringTheCut(ctx, n, func() error { return s.named(second(now)).PowerCut(ctx) })
+			},
+			func() error { return s.awaitRestart(ctx, ids, n) },
+			func() error { return n.Continue(ctx) },
+			func() error { return errors.Join(s.awaitCopies(ctx, n, 0), s.awaitBack(ctx, n)) },
+			func() error { return s.startedOnce(ids, n) },
+		)
+	}
+}
+
+// permissionIsMissing: keepone does not cut off a host that it could not release. It continues once it has the permission.
+func permissionIsMissing(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "")
+	if err != nil {
+		return err
+	}
+	const (
+		osdCaps = "profile rbd pool=rbd, profile rbd-read-only pool=" + lab.GuestPool
+		cause   = "client.keepone may not remove entries from Ceph's blocklist"
+	)
+	return steps(
+		func() error { return s.awaitOutput(ctx, "doctor", "is cut off from Ceph, and its VMs start elsewhere") },
+		func() error { return s.SetCaps(ctx, lab.CephUser, "mon", "profile rbd", "osd", osdCaps) },
+		func() error { return s.awaitPrinted(ctx, "doctor", cause) },
+		func() error { return cutWithBMC(ctx, n) },
+		func() error {
+			return s.awaitOutput(ctx, "status", cause, "keepone fence confirm "+n.Name, "keepone ceph setup")
+		},
+		func() error {
+			return errors.Join(s.expectStarts(ids[0], n.Name), s.awaitBlocked(ctx, n.Address(0), false))
+		},
+		func() error {
+			return s.SetCaps(ctx, lab.CephUser, "mon", `profile rbd, allow command "osd blocklist" with blocklistop=rm`, "osd", osdCaps)
+		},
+		func() error { return s.awaitRestart(ctx, ids, n) },
+	)
+}
+
+// standaloneHostIsIsolated twice. First it learns of the cut from Ceph's refusal, then from the front-end's login.
+func standaloneHostIsIsolated(ctx context.Context, s *estate) error {
+	n := s.Lab.Nodes()[len(s.Nodes())]
+	isolateWithVM := func() error {
+		ids, err := s.create(ctx, n, "")
+		s.expectLoss(ids)
+		s.loseBMC(n)
+		return steps(
+			func() error { return errors.Join(err, s.awaitAddressesKnown(ctx)) },
+			func() error { return n.Isolate(ctx, lab.AllLinks, lab.BothWays) },
+			func() error { return s.awaitRestart(ctx, ids, n) },
+			func() error { return s.awaitCopies(ctx, n, 1) },
+		)
+	}
+	watchUntilDestroyed := func() error {
+		watching, stop := context.WithCancel(ctx)
+		defer stop()
+		watch, err := n.Launch(watching, "/usr/local/lib/keepone/keepone-host", "watch-ceph")
+		if err != nil {
+			return err
+		}
+		err = errors.Join(s.reconnectOnlyCeph(ctx, n), s.awaitCopies(ctx, n, 0))
+		stop()
+		_, _ = watch.Wait(restartLimit) // it was killed
+		return errors.Join(err, contains("watch-ceph", watch.Output(), []string{"destroying VM 0"}))
+	}
+	return steps(
+		func() error { return s.addGuard(ctx, n) },
+		isolateWithVM,
+		watchUntilDestroyed,
+		func() error { return s.awaitBlocked(ctx, n.Address(0), true) },
+		func() error { return errors.Join(n.Heal(ctx), s.awaitBack(ctx, n)) },
+		isolateWithVM,
+		func() error { return errors.Join(n.Heal(ctx), s.awaitCopies(ctx, n, 0)) },
+		func() error { return errors.Join(s.awaitBack(ctx, n), s.awaitBlocked(ctx, n.Address(0), false)) },
+	)
+}
+
+// convergedHolderIsUnplugged loses the front-end, a VM, a monitor and an OSD. The node then stays on the blocklist for a
+// while, to show what that does to its daemons and to keepone's own client.
+func convergedHolderIsUnplugged(ctx context.Context, s *estate) error {
+	n, _, err := s.holder(ctx, s.anyUp())
+	if err != nil {
+		return err
+	}
+	ids, err := s.create(ctx, n, "")
+	s.expectLoss(ids)
+	setMonCaps := func(caps string) error {
+		return s.SetCaps(ctx, lab.CephUser, "mon", caps, "osd", "profile rbd pool=rbd, profile rbd-read-only pool="+lab.GuestPool)
+	}
+	return steps(
+		func() error { return errors.Join(err, s.awaitAddressesKnown(ctx)) },
+		func() error { return cutWithBMC(ctx, n) },
+		func() error { return s.awaitRestart(ctx, ids, n) },
+		func() error { return errors.Join(setMonCaps("profile rbd"), n.BMC().Heal(ctx), n.PowerOn(ctx)) },
+		func() error { return s.AwaitMonitors(ctx, 3) },
+		func() error { return s.awaitOSDServes(ctx, n.Index-1) },
+		func() error { return s.keepsWriting(ctx, ids[0]) },
+		func() error {
+			return s.awaitOutput(ctx, "status", "keepone can't release it", "may not remove entries")
+		},
+		func() error {
+			return errors.Join(s.awaitBlocked(ctx, n.Address(0), true), s.expectHost(ctx, n, hostDisabled))
+		},
+		func() error { return setMonCaps(`profile rbd, allow command "osd blocklist" with blocklistop=rm`) },
+		func() error { return s.awaitReleased(ctx, n) },
+		func() error { _, err := s.keepone(ctx, n, "switchover", service, "--to", n.Name, "--yes"); return err },
+	)
+}
+
+// awaitOSDServes waits until an OSD is the primary of a placement group again, and has completed a write there.
+func (s *estate) awaitOSDServes(ctx context.Context, osd int) error {
+	attempt := 0
+	return await(ctx, bootLimit, fmt.Sprintf("a write through osd.%d", osd), func() error {
+		attempt++
+		image := "probe" + strconv.Itoa(attempt)
+		placed, err := s.Ceph(ctx, "osd", "map", lab.GuestPool, "rbd_id."+image)
+		if err != nil || !strings.HasSuffix(strings.TrimSpace(placed), fmt.Sprintf("p%d)", osd)) {
+			return errors.Join(err, errors.New(placed))
+		}
+		_, err = s.RBD(ctx, "create", lab.GuestPool+"/"+image, "--size", "1M")
+		return err
+	})
+}
