@@ -37,9 +37,7 @@ type guestCase struct {
 	nodes int
 	real  bool // see estate
 	guard bool // the last node is a host without keeponed
-	// prepare runs before the nodes become hosts. It may be nil.
-	prepare func(context.Context, *cluster) error
-	run     func(context.Context, *estate) error
+	run   func(context.Context, *estate) error
 }
 
 func (g guestCase) labCase(name string) lab.Case {
@@ -49,9 +47,6 @@ func (g guestCase) labCase(name string) lab.Case {
 			edits = append(edits, withKVMHost)
 		}
 		c, err := form(ctx, t.Lab, edits...)
-		if err == nil && g.prepare != nil {
-			err = g.prepare(ctx, c)
-		}
 		if err != nil {
 			return err
 		}

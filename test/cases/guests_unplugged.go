@@ -17,7 +17,7 @@ func init() {
 	for name, c := range map[string]guestCase{
 		"unplugged":                {nodes: 3, run: plugIsPulled},
 		"bmc-dead":                 {nodes: 3, run: isolatedHostKeepsWriting},
-		"unplugged-frozen":         {nodes: 3, run: frozenHostContinues, prepare: useStorageAddresses},
+		"unplugged-frozen":         {nodes: 3, run: frozenHostContinues},
 		"unplugged-never-written":  {nodes: 3, run: diskWasNeverWritten},
 		"unplugged-deploying":      {nodes: 3, run: deploymentsInFlight},
 		"unplugged-returns":        {nodes: 3, run: hostReturnsDuringTheCut},
@@ -91,21 +91,6 @@ func isolatedHostKeepsWriting(ctx context.Context, s *estate) error {
 	)
 }
 
-// storageAddress is an address of a node that is none of its links.
-func storageAddress(n *lab.Node) string { return lab.LinkAddress(150+n.Index, 0) }
-
-// useStorageAddresses has every node reach Ceph from its storageAddress.
-func useStorageAddresses(ctx context.Context, c *cluster) error {
-	for _, n := range c.Nodes() {
-		script := fmt.Sprintf(`device=$(ip -o route get %[1]s | sed 's/.* dev \([^ ]*\).*/\1/') &&
-			ip address add %[2]s/32 dev $device && ip route add %[1]s dev $device src %[2]s`, lab.LabAddress, storageAddress(n))
-		if _, err := sh(ctx, n, script); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // frozenHostContinues after its VM runs elsewhere. The second VM can't move, and has lost its disk, so it is restarted in place.
 func frozenHostContinues(ctx context.Context, s *estate) error {
 	n, ids, err := s.fenceableVictim(ctx, "", "PCI = yes")
@@ -116,12 +101,12 @@ func frozenHostContinues(ctx context.Context, s *estate) error {
 	return steps(
 		func() error { return n.Pause(ctx) },
 		func() error { return s.awaitRestart(ctx, ids[:1], n) },
-		func() error { return s.awaitBlocked(ctx, storageAddress(n), true) },
+		func() error { return s.awaitBlocked(ctx, n.Address(0), true) },
 		func() error { return n.Continue(ctx) },
 		func() error { return s.awaitRestart(ctx, ids, nil) },
 		func() error { return errors.Join(s.awaitCopies(ctx, n, 1), s.expectStarts(ids[1], n.Name, n.Name)) },
 		func() error { return s.awaitBack(ctx, n) },
-		func() error { return s.awaitBlocked(ctx, storageAddress(n), false) },
+		func() error { return s.awaitBlocked(ctx, n.Address(0), false) },
 	)
 }
 
@@ -265,6 +250,16 @@ func permissionIsMissing(ctx context.Context, s *estate) error {
 	)
 }
 
+// storageAddress is an address of a host that is on none of its links, and that OpenNebula does not know.
+func storageAddress(n *lab.Node) string { return lab.LinkAddress(150+n.Index, 0) }
+
+// useStorageAddress has a host reach Ceph from its storageAddress.
+func useStorageAddress(ctx context.Context, n *lab.Node) error {
+	_, err := sh(ctx, n, fmt.Sprintf(`device=$(ip -o route get %[1]s | sed 's/.* dev \([^ ]*\).*/\1/') &&
+		ip address add %[2]s/32 dev $device && ip route add %[1]s dev $device src %[2]s`, lab.LabAddress, storageAddress(n)))
+	return err
+}
+
 // standaloneHostIsIsolated twice. First it learns of the cut from Ceph's refusal, then from the front-end's login.
 func standaloneHostIsIsolated(ctx context.Context, s *estate) error {
 	n := s.Lab.Nodes()[len(s.Nodes())]
@@ -292,14 +287,15 @@ func standaloneHostIsIsolated(ctx context.Context, s *estate) error {
 		return errors.Join(err, contains("watch-ceph", watch.Output(), []string{"destroying VM 0"}))
 	}
 	return steps(
+		func() error { return useStorageAddress(ctx, n) },
 		func() error { return s.addGuard(ctx, n) },
 		isolateWithVM,
 		watchUntilDestroyed,
-		func() error { return s.awaitBlocked(ctx, n.Address(0), true) },
+		func() error { return s.awaitBlocked(ctx, storageAddress(n), true) },
 		func() error { return errors.Join(n.Heal(ctx), s.awaitBack(ctx, n)) },
 		isolateWithVM,
 		func() error { return errors.Join(n.Heal(ctx), s.awaitCopies(ctx, n, 0)) },
-		func() error { return errors.Join(s.awaitBack(ctx, n), s.awaitBlocked(ctx, n.Address(0), false)) },
+		func() error { return errors.Join(s.awaitBack(ctx, n), s.awaitBlocked(ctx, storageAddress(n), false)) },
 	)
 }
 
