@@ -127,7 +127,11 @@ func (h LostHost) addProblems(now core.Time, list *report.Problems) {
 		add(text, h.loss.Advice)
 	}
 	for _, w := range h.Waits {
-		add(w.Text(), w.advice(h))
+		text := w.Text()
+		if w.For == ForProof { // the card of the lost node repeats the text before the colon
+			text = nameVMs(w.Names, len(w.VMs)) + " may be down: " + w.Reason
+		}
+		add(text, w.advice(h))
 	}
 	if h.Obstacle == "" && starting > 0 && (isSlow || !h.Open) {
 		add(h.loss.notStartedYet(), "`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for")

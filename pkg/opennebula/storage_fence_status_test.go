@@ -1,0 +1,50 @@
+package opennebula
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+func TestStatusOfAStorageFence(t *testing.T) {
+	for name, c := range map[string]struct {
+		machine       string
+		fence         StorageFence
+		line, problem string
+	}{
+		"it is cut off":  {"b", StorageFence{Step: FenceBlocked}, "b is cut off from Ceph (192.0.2.7). keepone releases it when it is back.", ""},
+		"it is released": {"b", StorageFence{Step: FenceReleased}, "", ""},
+		"its release fails": {
+			"b", StorageFence{Step: FenceCleaning, Failure: "libvirt hangs"}, "b is cut off from Ceph (192.0.2.7), and is being released.", "can't release it: libvirt hangs",
+		},
+		"it was removed": {
+			"gone", StorageFence{Step: FenceBlocking}, "gone is being cut off from Ceph (192.0.2.7).", "`ceph osd blocklist rm 192.0.2.7:0/0`",
+		},
+	} {
+		c.fence.Addresses = []netip.Addr{netip.MustParseAddr("192.0.2.7")}
+		put := func(s *core.State) (core.SetRow, error) { return StorageFences.Put(s, c.machine, c.fence) }
+		status := report.NewStatus(withRow(t, put, 0), []report.Feature{Status})
+		var p terminal.Printer
+		Status.Print(&p, status)
+		problem := ""
+		for _, found := range status.Problems {
+			if found.Kind == "storage-fence" {
+				problem = found.Text + found.Next
+			}
+		}
+		if line := written(t, p.Print); line != c.line || !strings.Contains(problem, c.problem) || (problem == "") != (c.problem == "") {
+			t.Errorf("%s: line %q, problem %q", name, line, problem)
+		}
+	}
+}
+
+func TestVMThatWaitsForAProofMayBeDown(t *testing.T) {
+	loss := Loss{Down: 1, Open: true, Pending: []int{7}, Waits: AddWait(nil, ForProof, "it has a disk on NFS", 7, "db")}
+	if got := problemTexts(statusOfLoss(t, loss, 0)); got != "critical: VM db may be down: it has a disk on NFS" {
+		t.Error(got)
+	}
+}
