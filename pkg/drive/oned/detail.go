@@ -73,34 +73,43 @@ func (c *Client) Details(ctx context.Context, vm int) (Details, error) {
 	return parseDetails(answer.Text())
 }
 
+// vmDocument is the long form of a VM.
+type vmDocument struct {
+	XMLName xml.Name `xml:"VM"`
+	State   int      `xml:"STATE"`
+	LCM     int      `xml:"LCM_STATE"`
+	Resched int      `xml:"RESCHED"`
+	Lock    Lock     `xml:"LOCK>LOCKED"`
+	Heard   int64    `xml:"LAST_POLL"`
+	History []struct {
+		Host      string `xml:"HOSTNAME"`
+		HostID    int    `xml:"HID"`
+		Datastore int    `xml:"DS_ID"`
+		Driver    string `xml:"TM_MAD"`
+		Action    int    `xml:"ACTION"`
+		Start     int64  `xml:"STIME"`
+		Prolog    int64  `xml:"PSTIME"`
+		Run       int64  `xml:"RSTIME"`
+		RunEnd    int64  `xml:"RETIME"`
+		Epilog    int64  `xml:"ESTIME"`
+	} `xml:"HISTORY_RECORDS>HISTORY"`
+	ID       int          `xml:"ID"`
+	Name     string       `xml:"NAME"`
+	Created  int64        `xml:"STIME"`
+	DeployID string       `xml:"DEPLOY_ID"`
+	Template vmTemplate   `xml:"TEMPLATE"`
+	User     userTemplate `xml:"USER_TEMPLATE"`
+}
+
 func parseDetails(payload string) (Details, error) {
-	var v struct {
-		XMLName xml.Name `xml:"VM"`
-		State   int      `xml:"STATE"`
-		LCM     int      `xml:"LCM_STATE"`
-		Resched int      `xml:"RESCHED"`
-		Lock    Lock     `xml:"LOCK>LOCKED"`
-		Heard   int64    `xml:"LAST_POLL"`
-		History []struct {
-			Host      string `xml:"HOSTNAME"`
-			HostID    int    `xml:"HID"`
-			Datastore int    `xml:"DS_ID"`
-			Driver    string `xml:"TM_MAD"`
-			Action    int    `xml:"ACTION"`
-			Start     int64  `xml:"STIME"`
-			Prolog    int64  `xml:"PSTIME"`
-			Run       int64  `xml:"RSTIME"`
-			RunEnd    int64  `xml:"RETIME"`
-			Epilog    int64  `xml:"ESTIME"`
-		} `xml:"HISTORY_RECORDS>HISTORY"`
-		ID       int          `xml:"ID"`
-		DeployID string       `xml:"DEPLOY_ID"`
-		Template vmTemplate   `xml:"TEMPLATE"`
-		User     userTemplate `xml:"USER_TEMPLATE"`
-	}
+	var v vmDocument
 	if err := xml.Unmarshal([]byte(payload), &v); err != nil {
 		return Details{}, fmt.Errorf("read a VM of OpenNebula: %s: %q", xmlrpc.SyntaxError(err), xmlrpc.Excerpt(payload))
 	}
+	return v.details(), nil
+}
+
+func (v vmDocument) details() Details {
 	d := Details{State: v.State, LCM: v.LCM, Resched: v.Resched == 1, Message: strings.TrimSpace(v.User.Scheduler), Heard: unixTime(v.Heard)}
 	d.Firmware = strings.TrimSpace(v.Template.Firmware)
 	d.TPM = strings.TrimSpace(v.Template.TPM)
@@ -117,7 +126,7 @@ func parseDetails(payload string) (Details, error) {
 			Start: unixTime(h.Start), Prolog: unixTime(h.Prolog), Run: unixTime(h.Run), RunEnd: unixTime(h.RunEnd), Epilog: unixTime(h.Epilog),
 		})
 	}
-	return d, nil
+	return d
 }
 
 // IsUEFI reports whether a value of OS/FIRMWARE gives a VM UEFI variables.

@@ -32,6 +32,9 @@ func (o Offer) Meets(requirement string) (bool, error) {
 	return met, nil
 }
 
+// MayDependOnVMs reports whether the result of Meets may change with Offer.VMs, as for CURRENT_VMS and VMS/ID.
+func MayDependOnVMs(requirement string) bool { return strings.Contains(requirement, "VMS") }
+
 const (
 	wordSyntax   = `[A-Za-z]\w*|"[^"]*"`
 	numberSyntax = `-?[0-9]+(?:\.[0-9]+)?`
