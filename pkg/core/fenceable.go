@@ -1,7 +1,9 @@
 package core
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -104,4 +106,29 @@ func (s *State) firstProblem(v View, node NodeName, ask func(*Report) (string, b
 		return "no other node has tried it yet", false
 	}
 	return problem, true
+}
+
+// HasWorkingOutlets reports whether another node could fence a machine by switched outlets, which still respond when the
+// machine has lost its power supply. Reports do not say which of several devices has failed, so all must work.
+func (s *State) HasWorkingOutlets(v View, name NodeName) bool {
+	machine := s.Spec.Machine(name)
+	if machine == nil || machine.BMC == nil || !machine.BMC.hasLevelOfOutlets() {
+		return false
+	}
+	problem, _ := s.firstProblem(v, name, func(r *Report) (string, bool) {
+		problem, tried := r.BMCs[name]
+		return cmp.Or(problem, r.BMCIdentities[name].Degraded), tried
+	})
+	return problem == ""
+}
+
+// hasLevelOfOutlets reports whether all fence devices of some level are outlets.
+func (b *BMCSpec) hasLevelOfOutlets() bool {
+	needsMachine := map[int]bool{}
+	for _, device := range b.Devices {
+		if !device.IsOutlet() || !device.SwitchesPower() {
+			needsMachine[device.Level] = true
+		}
+	}
+	return slices.ContainsFunc(b.Devices, func(d FenceDevice) bool { return !needsMachine[d.Level] })
 }

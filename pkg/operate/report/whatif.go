@@ -32,7 +32,15 @@ type WhatIf struct {
 	Ceph     []string        `json:"ceph"`
 	Services []WhatIfService `json:"services"`
 	Steps    []WhatIfStep    `json:"steps"` // like events of the history
-	Extra    op.Extra        `json:"-"`
+	// the prediction if the plug is pulled, so that the BMC has no power either. Missing with "--bmc-dead"
+	Unplugged *WhatIfUnplugged `json:"unplugged,omitempty"`
+	Extra     op.Extra         `json:"-"`
+}
+
+// WhatIfUnplugged is the part of a prediction that differs if the machine's plug is pulled.
+type WhatIfUnplugged struct {
+	BMC      string          `json:"bmc"` // why no fence device could prove anything. Empty: a switched PDU could
+	Services []WhatIfService `json:"services"`
 }
 
 // WhatIfService is the prediction for one service.
@@ -86,6 +94,18 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 		out.Steps = append(out.Steps, WhatIfStep{Seconds(s.After), string(e.Kind), event.Line(e)})
 	}
 	return out, nil
+}
+
+// NewWhatIfWithUnplugged is NewWhatIf with a second prediction for a pulled plug, unless q rules out all fence devices.
+func NewWhatIfWithUnplugged(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
+	out, err := NewWhatIf(snapshot, features, q)
+	if err != nil || q.BMCDead {
+		return out, err
+	}
+	q.Unplugged = true
+	second, err := NewWhatIf(snapshot, features, q)
+	out.Unplugged = &WhatIfUnplugged{BMC: second.BMC, Services: second.Services}
+	return out, err
 }
 
 func whatIfService(s core.State, o whatif.Outcome) WhatIfService {
@@ -142,6 +162,31 @@ func WhatIfText(w io.Writer, a WhatIf, style terminal.Style) error {
 		p.Wrap(fmt.Sprintf("  %7.2f s  ", step.After), "             ", step.Text, 13)
 	}
 	return p.Print(w)
+}
+
+// UnpluggedText writes what would become of the services if the plug were pulled. a.Unplugged must be set.
+func UnpluggedText(w io.Writer, a WhatIf, style terminal.Style) error {
+	p := terminal.Printer{Style: style}
+	heading := terminal.Bold.Paint("If the plug of "+a.Lose+" is pulled,") + " its BMC does not respond either."
+	if a.Unplugged.BMC == "" {
+		heading = terminal.Bold.Paint("If the plug of "+a.Lose+" is pulled,") + " keepone fences it by its switched PDU."
+	}
+	p.Wrap("", "", heading, 0)
+	for _, s := range a.Unplugged.Services {
+		switch {
+		case s.Missing != "":
+			p.Problem(fmt.Sprintf("%s would be down. Reason: %s", s.Name, s.Missing), "")
+		case s.Phases != nil:
+			p.Wrap("", "", fmt.Sprintf("%s would run again on %s after %s, with the proof %s.", s.Name, s.To, terminal.Duration(s.Phases.Total), s.Proof), 0)
+		case s.Affected:
+			p.Wrap("", "", fmt.Sprintf("%s would run again on %s.", s.Name, terminal.Names(s.Next, "or")), 0)
+		}
+	}
+	if !slices.ContainsFunc(a.Unplugged.Services, func(s WhatIfService) bool { return s.Affected || s.Missing != "" }) {
+		p.Line("No service would move.")
+	}
+	_, err := io.WriteString(w, "\n"+p.String())
+	return err
 }
 
 // conditions returns what the prediction assumes.

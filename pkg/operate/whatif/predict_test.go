@@ -111,7 +111,7 @@ func (m *builder) do(c core.Command) {
 // a", "holds front a", "starts front 400ms 200ms 1s" (times of past starts), "bmc a PROBLEM",
 // "identified a" (its BMC), "cap a PROBLEM", "standby a", "silent a", "maintenance", "manager
 // pacemaker", "fenceable_only", "idle a REASON" (Pacemaker starts nothing there), "lose a",
-// "bmc-dead", "only front".
+// "bmc-dead", "unplugged", "pdu a", "only front".
 func cluster(t *testing.T, script string) (core.State, core.View, Loss) {
 	m := &builder{t: t}
 	var later [][]string
@@ -231,6 +231,10 @@ func (m *builder) line(words []string) {
 		m.loss.Node = core.NodeName(words[1])
 	case "bmc-dead":
 		m.loss.BMCDead = true
+	case "unplugged":
+		m.loss.Unplugged = true
+	case "pdu":
+		m.s.Spec.Node(core.NodeName(words[1])).BMC.Devices = []core.FenceDevice{{Agent: "fence_apc_snmp"}}
 	case "idle":
 		if m.loss.ManagerExcludes == nil {
 			m.loss.ManagerExcludes = map[core.NodeName]string{}

@@ -44,6 +44,8 @@ func newSimulation(s core.State, v core.View, now core.Time, loss Loss) *simulat
 		w.bmcProblem = "it has none in the cluster document"
 	case loss.BMCDead:
 		w.bmcProblem = "it has failed too"
+	case loss.Unplugged && !s.HasWorkingOutlets(v, loss.Node):
+		w.bmcProblem = "it has no power either"
 	}
 	for _, name := range s.ServiceNames() {
 		w.pastStarts[name] = medianStartTimes(s.History, name)
@@ -97,7 +99,9 @@ func (w *simulation) updateView() {
 	if silent >= t.Down {
 		n.Live = core.LiveDown
 	}
-	if w.bmcProblem == "" && silent >= max(w.firstReading(), w.leaderSince.Sub(w.started))+t.OffReadings {
+	// Outlets stay on when a power supply fails, so only a fence gets a proof from them.
+	reportsOff := w.bmcProblem == "" && !w.loss.Unplugged
+	if reportsOff && silent >= max(w.firstReading(), w.leaderSince.Sub(w.started))+t.OffReadings {
 		n.OffProof = w.offProof()
 		if n.Live == core.LiveOnline {
 			n.Live = core.LiveSuspect
@@ -143,8 +147,10 @@ func (w *simulation) runFences() {
 		if f.State != core.FenceRequested || f.Node != w.loss.Node || age < cutOffTime {
 			continue
 		}
-		if w.bmcProblem == "" {
+		waitsForBMC := w.loss.Unplugged && age < attemptTime // outlets are used only after the BMC's timeout
+		if w.bmcProblem == "" && !waitsForBMC {
 			w.commit(f.Executor, core.AddProof{Fence: f.ID, Proof: *w.offProof()})
+			w.provenOff = cmp.Or(w.provenOff, w.now)
 		}
 		notes := []string{"bmc-off: " + cmp.Or(w.bmcProblem, "off")}
 		for _, t := range f.Targets {

@@ -19,8 +19,10 @@ import (
 // Loss describes the node or standalone host that is lost. It loses its power, and sends no heartbeat any more.
 type Loss struct {
 	Node    core.NodeName
-	BMCDead bool             // its BMC fails with it
-	Service core.ServiceName // only this service; empty: all
+	BMCDead bool // its BMC fails with it, and so do its other fence devices
+	// Unplugged means that its power supply fails. Its BMC fails with it, and switched outlets still respond.
+	Unplugged bool
+	Service   core.ServiceName // only this service; empty: all
 	// ManagerExcludes has the nodes on which the cluster manager would start nothing, with the
 	// reason. keepone can't know that from its own State.
 	ManagerExcludes map[core.NodeName]string
