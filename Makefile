@@ -99,7 +99,7 @@ fuzz: ## every fuzz target for TIME=30s, on its corpus and beyond; CASE=part of 
 	@test/fuzz.sh '$(TIME)' '$(CASE)'
 
 golden: ## write the output that tests expect (scenarios, reports, web pages, metadata, setup, the dashboard, the tables of cluster-document.md and outputs.md). Read the difference before you commit it
-	GOLDEN=write go test -count=1 ./test/scenario ./pkg/notify ./pkg/operate/report ./pkg/cluster/config ./pkg/pacemaker ./pkg/pacemaker/setup ./pkg/volume ./pkg/install/cephsetup ./cmd/features ./pkg/web/page ./fencing/fence_keepone ./packaging/monitoring/dashboard -run '^Test(Scenarios|Messages|README|Golden|Metadata|ReferencePage|OutputsPage)$$'
+	GOLDEN=write go test -count=1 ./test/scenario ./pkg/notify ./pkg/operate/report ./pkg/cluster/config ./pkg/pacemaker ./pkg/pacemaker/setup ./pkg/volume ./pkg/install/cephsetup ./pkg/opennebula/internal/protection ./cmd/features ./pkg/web/page ./fencing/fence_keepone ./packaging/monitoring/dashboard -run '^Test(Scenarios|Messages|README|Golden|Metadata|ReferencePage|OutputsPage)$$'
 	@git diff --stat
 
 demo: build ## a cluster of N=3 nodes loses its holder, and the front-end answers again; MANAGER=pacemaker has Pacemaker order it, GUESTS=1 adds virtual machines

@@ -15,6 +15,7 @@ import (
 // Views has each feature with a part in a status, in the order of its lines and problems.
 var Views = []report.Feature{
 	opennebula.Status,
+	opennebula.ProtectionStatus,
 	volume.Status,
 	pacemaker.Status,
 	notify.Status,

@@ -22,7 +22,7 @@ var answers = map[string]any{
 	"volume backup list": volume.BackupList{}, "volume snapshot list": volume.SnapshotList{}, "web token list": web.TokenList{},
 	"notify list": notify.Targets{}, "opennebula setup": opennebula.SetupChecks{}, "opennebula reconcile": opennebula.Repairs{},
 	"explain": report.Explanation{}, "history --summary": availability.Summary{}, "power status": planned.PowerReport{},
-	"roll status": planned.RollReport{},
+	"roll status": planned.RollReport{}, "vm list": opennebula.VMList{}, "host list": opennebula.HostList{},
 }
 
 // TestReleasedFields keeps the JSON fields of the released versions, with their types.

@@ -30,7 +30,7 @@ func hostCommand(c *console.Console) *cobra.Command {
 			return remote.RemoveGuards(cmd.Context(), c, args, guardSteps(c))
 		},
 	}
-	return commandGroup("host", "Watch KVM hosts that are no nodes", "keepone host add root@kvm7", add, remove)
+	return commandGroup("host", "List KVM hosts, and monitor standalone ones", "keepone host list\nkeepone host add root@kvm7", hostListCommand(c), add, remove)
 }
 
 // guardSteps returns the cluster's part of these commands.

@@ -74,6 +74,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		explainCommand(c),
 		doctorCommand(c),
 		whatIfCommand(c),
+		vmCommand(c),
 	)
 	addGroup(root, groupOperate, "Operate services and nodes:",
 		serviceCommand(c),

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,10 +25,11 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 	var lose, service string
 	var bmcDead bool
 	cmd := nightCommand(c, &cobra.Command{
-		Use: "what-if --lose NODE", Short: "Predict what happens if a node is lost now",
+		Use: "what-if --lose NODE", Short: "Predict what happens if a node or host is lost now",
 		Long: "Applies the leader's rules to a copy of the cluster's state. Nothing is changed. " +
-			"It shows each step, the proof, the expected time, and what would prevent the failover. After `keepone opennebula setup` it also shows where the node's VMs would start.\n\n" +
-			"The exit code is 1 if a service would stay down or go down.",
+			"It shows each step, the proof, the expected time, and what would prevent the failover. After `keepone opennebula setup` it also shows where the VMs would start.\n\n" +
+			"It predicts two cases: the machine fails and its BMC responds, or its plug is pulled and the BMC has no power either.\n\n" +
+			"The exit code is 1 if a service would stay down or go down in the first case.",
 		Example: "keepone what-if --lose n1\nkeepone what-if --lose n1 --bmc-dead",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if lose == "" {
@@ -42,7 +44,7 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 			found.NotPoweredOff = cost.Reason
 		}
 		guests := forecastGuests(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
-		why := hostWithoutRestart(state, found)
+		why := hostWithoutRestart(state, found, guests)
 		if why != "" {
 			for i, f := range guests {
 				guests[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: why}
@@ -51,30 +53,48 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 		opennebula.Forecasts.Set(&found.Extra, guests)
 		return result{
 			value: found, problems: slices.ContainsFunc(found.Services, func(s report.WhatIfService) bool { return s.Missing != "" }),
-			text: func(w io.Writer, s terminal.Style) error {
-				if why == "" {
-					return errors.Join(report.WhatIfText(w, found, s), opennebula.ForecastText(w, found, guests, s))
-				}
-				p := terminal.Printer{Style: s}
-				p.Line("")
-				p.Problem(why, "")
-				return errors.Join(report.WhatIfText(w, found, s), p.Print(w))
-			},
+			text: func(w io.Writer, s terminal.Style) error { return whatIfText(w, found, guests, why, s) },
 		}, nil
 	})
 	cmd.Flags().StringVar(&lose, "lose", "", "`node` or standalone host that loses its power")
-	cmd.Flags().BoolVar(&bmcDead, "bmc-dead", false, "assume that its BMC does not answer either")
+	cmd.Flags().BoolVar(&bmcDead, "bmc-dead", false, "assume that none of its fence devices responds")
 	cmd.Flags().StringVar(&service, "service", "", "only show this `service`")
 	return cmd
 }
 
+// whatIfText writes both cases of a prediction. noRestart is the result of hostWithoutRestart.
+func whatIfText(w io.Writer, loss report.WhatIf, guests []opennebula.Forecast, noRestart string, style terminal.Style) error {
+	var rest strings.Builder
+	var err error
+	if noRestart == "" {
+		err = opennebula.ForecastText(&rest, loss, guests, style)
+	} else {
+		p := terminal.Printer{Style: style}
+		p.Problem(noRestart, "")
+		rest.WriteString("\n" + p.String())
+	}
+	mayDiffer := loss.BMC == "" && loss.NoAction == "" && noRestart == ""
+	if loss.Unplugged != nil && mayDiffer {
+		err = errors.Join(err, report.UnpluggedText(&rest, loss, style), opennebula.UnpluggedForecastText(&rest, loss, guests, style))
+	}
+	if style.Lines > 0 { // the steps matter least, so they give up their lines
+		style.Lines = max(style.Lines-strings.Count(rest.String(), "\n"), style.Lines/2)
+	}
+	if err := errors.Join(err, report.WhatIfText(w, loss, style)); err != nil {
+		return err
+	}
+	_, err = io.WriteString(w, rest.String())
+	return err
+}
+
 // hostWithoutRestart returns why keepone would not restart the VMs of a lost standalone host. It returns "" if keepone
 // would, and for a node.
-func hostWithoutRestart(state core.State, loss report.WhatIf) string {
+func hostWithoutRestart(state core.State, loss report.WhatIf, guests []opennebula.Forecast) string {
 	name := core.NodeName(loss.Lose)
+	knowsStorageFence := slices.ContainsFunc(guests, func(f opennebula.Forecast) bool { return f.StorageFence != nil })
 	switch {
 	case state.Spec.Host(name) == nil:
-	case loss.BMC != "":
+	case loss.BMC != "" && !knowsStorageFence:
 		return fmt.Sprintf("The VMs of %s would stay down, because only its BMC can prove that a standalone host is off", name)
 	case !state.HasGuard(name):
 		return fmt.Sprintf("%s has no guard, so its VMs would stay down until OpenNebula's host hook starts them. `keepone host add root@%[1]s` installs the guard", name)
@@ -92,7 +112,7 @@ func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer
 			if node := snapshot.State.Spec.Node(q.Node); node != nil {
 				q.Ceph = survey.Recovery(*node)
 			}
-			answer, err = report.NewWhatIf(snapshot, c.Views, q)
+			answer, err = report.NewWhatIfWithUnplugged(snapshot, c.Views, q)
 		}
 		return err
 	})

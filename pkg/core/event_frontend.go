@@ -10,3 +10,9 @@ const (
 	EventUnmonitored  EventKind = "unmonitored"   // OpenNebula does not monitor a host that is enabled
 	EventMonitored    EventKind = "monitored"     // the end of that
 )
+
+// The kinds of event about the protection of VMs. The holder of the front-end adds them from LevelStorageFence on.
+const (
+	EventUnprotected EventKind = "unprotected" // VMs would not restart after the loss of their host
+	EventProtected   EventKind = "protected"   // the end of that
+)

@@ -11,7 +11,11 @@ import (
 // This file reports the faults inside a running front-end.
 
 // faultBegunBy has the kind of event that begins a fault, for each kind that ends one.
-var faultBegunBy = map[core.EventKind]core.EventKind{core.EventDriverWorks: core.EventDriverFailed, core.EventMonitored: core.EventUnmonitored}
+var faultBegunBy = map[core.EventKind]core.EventKind{
+	core.EventDriverWorks: core.EventDriverFailed,
+	core.EventMonitored:   core.EventUnmonitored,
+	core.EventProtected:   core.EventUnprotected,
+}
 
 // fault follows an event that begins or changes a fault. A target gets only the newest description.
 func (f *follower) fault(e core.Event) {
@@ -54,6 +58,11 @@ func (p *present) fault(e core.Event) note {
 	if e.Kind == core.EventUnmonitored {
 		n.title, n.card = "OpenNebula does not monitor all hosts", report.CardID(report.KindMonitoring, e.Service)
 		n.next = fmt.Sprintf("`keepone opennebula setup %s --check` tests each host.", e.Service)
+	}
+	if e.Kind == core.EventUnprotected {
+		n.title = "VMs are not protected"
+		n.card = "" // the status has a line about them, and no card that could be muted
+		n.next = "`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template."
 	}
 	return n
 }

@@ -26,6 +26,7 @@ var classes = map[core.EventKind]class{
 	core.EventProblem: classOwn, core.EventResolved: classOwn, core.EventVolume: classOwn, core.EventUpgrade: classOwn, core.EventBackup: classOwn,
 	core.EventRepair: classOwn, core.EventGuests: classOwn, core.EventBlackout: classOwn, core.EventRoll: classOwn, core.EventPower: classOwn,
 	core.EventDriverFailed: classOwn, core.EventDriverWorks: classOwn, core.EventUnmonitored: classOwn, core.EventMonitored: classOwn,
+	core.EventUnprotected: classOwn, core.EventProtected: classOwn,
 }
 
 // Knows reports whether messages exist for events of this kind. A test calls it for every kind of core.
@@ -302,9 +303,9 @@ func (f *follower) own(e core.Event) {
 		told := before.told || before.ID != 0 && before.ID <= f.since && before.LeavesGuestsDown()
 		f.problems[key] = problem{Event: e, at: len(f.found), told: told && e.LeavesGuestsDown()}
 		f.add(e, func(p *present) note { return p.guests(e, told) })
-	case core.EventDriverFailed, core.EventUnmonitored:
+	case core.EventDriverFailed, core.EventUnmonitored, core.EventUnprotected:
 		f.fault(e)
-	case core.EventDriverWorks, core.EventMonitored:
+	case core.EventDriverWorks, core.EventMonitored, core.EventProtected:
 		f.faultOver(e)
 	case core.EventBackup:
 		key = problemKey{service: e.Service, kind: e.Kind}

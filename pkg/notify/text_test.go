@@ -98,6 +98,16 @@ func TestTexts(t *testing.T) {
 			0, core.SeverityInfo,
 			"Front-end: all drivers run again. The problem began at 03:12 UTC. No action needed.",
 		},
+		"a VM is not protected": {
+			[]core.Event{problem(core.EventUnprotected, "one", "", "1 VM would stay down")},
+			0, core.SeverityWarning,
+			"Front-end: 1 VM would stay down. `keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template.",
+		},
+		"a VM is protected again": {
+			[]core.Event{problem(core.EventUnprotected, "one", "", "1 VM would stay down"), problem(core.EventProtected, "one", "", "no VM is at risk")},
+			0, core.SeverityInfo,
+			"Front-end: no VM is at risk. The problem began at 03:12 UTC. No action needed.",
+		},
 		"a host is not monitored": {
 			[]core.Event{problem(core.EventUnmonitored, "one", "", "OpenNebula does not monitor n3")},
 			0, core.SeverityWarning,

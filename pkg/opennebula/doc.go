@@ -10,6 +10,8 @@
 //	hostsocket  the socket in the container, by which OpenNebula's hook asks for a fence
 //	faststart   files for the container's systemd, and keepone-host's part in the start of a driver
 //
+// Package internal/protection predicts for each VM whether it would restart.
+//
 // No virtual machine may run twice. Nothing here starts or moves one unless its host is proven off or
 // has said that it does not run there. A change of that needs a test in reconcile or restart, and a
 // scenario host-* or guests-* in test/scenario. Whether a host may be powered off is decided in core.

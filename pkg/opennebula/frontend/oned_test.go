@@ -223,7 +223,7 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 			payload += fmt.Sprintf("<MONITORING><TIMESTAMP>%d</TIMESTAMP><ID>%d</ID></MONITORING>", h.heard.Truncate(2*time.Minute).Unix(), h.id)
 		}
 		return "<MONITORING_DATA>" + payload + "</MONITORING_DATA>", ""
-	case "one.vmpool.info":
+	case "one.vmpool.info", "one.vmpool.infoextended":
 		for _, vm := range o.vms {
 			payload += o.vm(vm)
 		}

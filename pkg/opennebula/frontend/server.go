@@ -105,6 +105,7 @@ func Register(d *feature.Daemon) {
 		opennebula.OwnUnconnected.Set(&own.Extra, sockets.unconnected.list())
 	})
 	d.Inspector = s
+	s.registerProtection(d)
 }
 
 // Handle adds this feature's methods and work to the server of requests.

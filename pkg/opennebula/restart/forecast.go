@@ -2,14 +2,18 @@ package restart
 
 import (
 	"context"
+	"maps"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// Forecast returns what would become of the running VMs of a node if it were proven off now. It changes nothing.
+// Forecast returns what would become of the running VMs of a node or standalone host if it were proven off now, and if
+// it were cut off from Ceph. It changes nothing.
 func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebula.Forecast, error) {
 	forecast := opennebula.Forecast{Service: string(r.Service), Starts: map[string][]int{}, Waits: []opennebula.Wait{}}
 	state, _ := r.Cluster.Watch()
@@ -17,37 +21,188 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 	if err != nil {
 		return forecast, err
 	}
-	s, err := r.read(ctx, &state, r.powerReader().Machines(ctx, &state, view))
+	s, err := r.readForForecast(ctx, &state, view)
 	if err != nil || s.hostOf(node) == nil {
 		return forecast, err
 	}
 	lost := s.hostOf(node)
-	lost.machine.State = power.Off
 	if err := r.readDetails(ctx, s, func(vm oned.VM) bool { return vm.HostID == lost.ID && vm.State == oned.StateActive }); err != nil {
 		return forecast, err
 	}
-	s.assumeHostsRespond()
-	p, records := plan{}, map[int]*vmRecord{}
-	for vm := range s.Details {
-		records[vm] = &vmRecord{since: s.now}
-		p[vm] = s.caseOf(vm, *records[vm]).decide()
+	poweredOff, cutOff := s.simulateLoss(lost, requirementResults{})
+	forecast.Starts, forecast.Waits = s.startsAndWaits(poweredOff.plan)
+
+	obstacle := opennebula.FenceObstacles(&state, r.Service)[node]
+	fence := opennebula.StorageForecast{Obstacle: obstacle.Kind, Detail: obstacle.Detail, Starts: map[string][]int{}, Waits: []opennebula.Wait{}}
+	if !obstacle.Exists() {
+		fence.After = state.Spec.Service(r.Service).Guests.WithDefaults().After.Seconds()
+		fence.Starts, fence.Waits = s.startsAndWaits(cutOff.plan)
 	}
-	s.place(p, records, len(p))
-	for _, vm := range s.inOrder(p) {
-		if target := p[vm].target; target != nil {
-			forecast.Starts[target.Name] = append(forecast.Starts[target.Name], vm)
-		}
-	}
-	forecast.Waits = append(forecast.Waits, s.waitsOf(p, s.inOrder(p))...)
+	forecast.StorageFence = &fence
 	return forecast, nil
 }
 
-// assumeHostsRespond enters for each host that is up that it runs none of the VMs in question.
-func (s *survey) assumeHostsRespond() {
+// ForecastAll returns what would become of each VM if its host alone were lost now. It changes nothing. It requests the
+// details of every VM, so r.Cloud should be an *oned.Snapshot.
+func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view core.View) (protection.Forecast, error) {
+	var forecast protection.Forecast
+	s, err := r.readForForecast(ctx, state, view)
+	if err != nil {
+		return forecast, err
+	}
+	if err := r.readDetails(ctx, s, func(oned.VM) bool { return true }); err != nil {
+		return forecast, err
+	}
+	s.assumeMigrationsSucceed()
+	results := requirementResults{}
+	ifPoweredOff, ifCutOff := map[int]protection.Outcome{}, map[int]protection.Outcome{}
 	for _, h := range s.hosts {
-		if h.isUp() {
+		if err := ctx.Err(); err != nil {
+			return forecast, err
+		}
+		forecast.Hosts = append(forecast.Hosts, protection.Host{Offer: h.Offer, Machine: h.machine, SharesNameOf: h.sharesNameOf})
+		poweredOff, cutOff := s.simulateLoss(h, results)
+		for vm := range poweredOff.plan {
+			ifPoweredOff[vm] = poweredOff.outcomeOf(vm)
+			ifCutOff[vm] = cutOff.outcomeOf(vm)
+		}
+	}
+	for _, vm := range s.VMs {
+		needs := s.Details[vm.ID].Needs
+		forecast.VMs = append(forecast.VMs, protection.VM{
+			VM: vm, Priority: needs.Priority, NoRestart: needs.NoRestart, IfPoweredOff: ifPoweredOff[vm.ID], IfCutOff: ifCutOff[vm.ID],
+		})
+	}
+	return forecast, nil
+}
+
+// readForForecast returns a survey in which each usable host has responded that it runs no VM of another host.
+func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view core.View) (*survey, error) {
+	s, err := r.read(ctx, state, r.powerReader().Machines(ctx, state, view))
+	if err != nil {
+		return nil, err
+	}
+	for _, h := range s.hosts {
+		if h.isUp() && !opennebula.StorageFenceOf(state, h.machine.Name).IsActive() {
 			h.response = response{askedAt: s.now, domains: map[int]bool{}}
 		}
 	}
 	s.asked = true
+	return s, nil
+}
+
+// assumeMigrationsSucceed treats a VM that is being migrated as running on its target, because the forecast is shown
+// for longer than a migration takes.
+func (s *survey) assumeMigrationsSucceed() {
+	for vm, details := range s.Details {
+		if vmstate.Of(details).Phase == vmstate.Migrating {
+			details.LCM = oned.LCMRunning
+			s.Details[vm] = details
+		}
+	}
+}
+
+// simulatedLoss is the plan for the VMs of one host.
+type simulatedLoss struct {
+	plan  plan
+	kinds map[int]opennebula.ReasonKind // of the VMs that wait
+}
+
+func (l simulatedLoss) outcomeOf(vm int) protection.Outcome {
+	d := l.plan[vm]
+	if d.target != nil {
+		return protection.Outcome{Target: d.target.Name}
+	}
+	return protection.Outcome{Kind: l.kinds[vm], Text: d.reason}
+}
+
+// simulateLoss runs the policy and the placement of a real restart for the active VMs of a host: once for a host that
+// is proven off, and once for a storage fence. The second case moves fewer VMs, so their targets may differ.
+func (s *survey) simulateLoss(lost *host, results requirementResults) (poweredOff, cutOff simulatedLoss) {
+	before := *lost
+	defer func() { *lost = before }()
+	lost.machine.State = power.Off
+	lost.response = response{}
+
+	poweredOff = simulatedLoss{plan: plan{}, kinds: map[int]opennebula.ReasonKind{}}
+	records := map[int]*vmRecord{}
+	var uncovered []int
+	for _, vm := range s.VMs {
+		if vm.HostID != lost.ID || vm.State != oned.StateActive {
+			continue
+		}
+		records[vm.ID] = &vmRecord{since: s.now}
+		c := s.caseOf(vm.ID, *records[vm.ID])
+		d := c.decide()
+		poweredOff.plan[vm.ID] = d
+		if d.outcome == waiting {
+			poweredOff.kinds[vm.ID] = c.kindOfWait(d)
+		}
+		if d.moves && !vmstate.WritesOnlyToCeph(c.details, lost.Offer) {
+			uncovered = append(uncovered, vm.ID)
+		}
+	}
+	cutOff = simulatedLoss{plan: maps.Clone(poweredOff.plan), kinds: maps.Clone(poweredOff.kinds)}
+	s.placeSimulated(poweredOff, lost, records, results)
+	if len(uncovered) == 0 {
+		return poweredOff, poweredOff
+	}
+	for _, vm := range uncovered {
+		cutOff.plan[vm] = waitFor(opennebula.ForOperator, "its storage is not all on Ceph, so only a switched PDU protects it from a pulled plug")
+		cutOff.kinds[vm] = opennebula.ReasonOutsideCeph
+	}
+	s.placeSimulated(cutOff, lost, records, results)
+	return poweredOff, cutOff
+}
+
+// kindOfWait classifies a decision of the policy to wait.
+func (c vmCase) kindOfWait(d decision) opennebula.ReasonKind {
+	kind, _ := vmstate.ClassifyObstacle(c.details, c.own.Offer, c.Storage)
+	if d.waitsFor == opennebula.ForHost && kind != "" {
+		return kind
+	}
+	return opennebula.ReasonOperator
+}
+
+// placeSimulated chooses the targets, and classifies the VMs that get none.
+func (s *survey) placeSimulated(l simulatedLoss, lost *host, records map[int]*vmRecord, results requirementResults) {
+	for vm, rank := range s.placeWith(results, l.plan, records, len(l.plan)) {
+		switch {
+		case rank == rankRequirements:
+			l.kinds[vm] = opennebula.ReasonRequirements
+		case rank == rankRules:
+			l.kinds[vm] = opennebula.ReasonVMGroup
+		case rank == rankCapacity:
+			l.kinds[vm] = opennebula.ReasonCapacity
+		case s.hasUnmonitoredPeer(lost):
+			l.kinds[vm] = opennebula.ReasonUnmonitored
+			l.plan[vm] = waitFor(opennebula.ForHost, "OpenNebula does not monitor the other hosts of its cluster")
+		default:
+			l.kinds[vm] = opennebula.ReasonNoOtherHost
+		}
+	}
+}
+
+// hasUnmonitoredPeer reports whether an enabled host could take VMs of the lost one if OpenNebula monitored it.
+func (s *survey) hasUnmonitoredPeer(lost *host) bool {
+	for _, h := range s.hosts {
+		isUnmonitored := h.State.Failed() || h.State == oned.HostInit
+		mayBeUp := h.machine.Name == "" || h.isUp()
+		if h.isPeerOf(lost) && isUnmonitored && mayBeUp {
+			return true
+		}
+	}
+	return false
+}
+
+// startsAndWaits returns the VMs of a plan by their targets, and those that wait. Neither result is nil.
+func (s *survey) startsAndWaits(p plan) (map[string][]int, []opennebula.Wait) {
+	starts := map[string][]int{}
+	vms := s.inOrder(p)
+	for _, vm := range vms {
+		if target := p[vm].target; target != nil {
+			starts[target.Name] = append(starts[target.Name], vm)
+		}
+	}
+	return starts, append([]opennebula.Wait{}, s.waitsOf(p, vms)...)
 }

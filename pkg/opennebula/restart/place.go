@@ -30,12 +30,50 @@ type placer struct {
 	offers  map[int]*oned.Offer // of the hosts that can take VMs, with the VMs that this pass has given them
 	where   map[int]int         // host of each VM that counts for the rules of VM groups
 	given   map[int]int         // number of VMs that start on each host, or are to
+	ranks   map[int]int         // of the highest objection, for each VM without a target
+	results requirementResults
+}
+
+// requirementResults caches whether hosts meet requirements, because most VMs have the same ones. It is valid for one
+// survey.
+type requirementResults map[requirementKey]requirementResult
+
+type requirementKey struct {
+	host        int
+	requirement string
+}
+
+type requirementResult struct {
+	met bool
+	err error
+}
+
+// maxResults limits the memory of the cache if each VM has a requirement of its own.
+const maxResults = 50_000
+
+// meets returns offer.Meets(requirement).
+func (results requirementResults) meets(offer *oned.Offer, requirement string) (bool, error) {
+	key := requirementKey{offer.ID, requirement}
+	if result, isCached := results[key]; isCached {
+		return result.met, result.err
+	}
+	met, err := offer.Meets(requirement)
+	if len(results) < maxResults && !oned.MayDependOnVMs(requirement) {
+		results[key] = requirementResult{met, err}
+	}
+	return met, err
 }
 
 // place gives a host to each VM of the plan that needs one. A VM that can't start yet keeps its room from VMs with a
 // lower priority. place also takes the command from the VMs that would be more than atOnce starts on their host.
 func (s *survey) place(p plan, records map[int]*vmRecord, atOnce int) {
-	placing := newPlacer(s, p, records)
+	s.placeWith(requirementResults{}, p, records, atOnce)
+}
+
+// placeWith is place with a cache that several plans share. It returns the rank of the highest objection for each VM
+// that has found no host.
+func (s *survey) placeWith(results requirementResults, p plan, records map[int]*vmRecord, atOnce int) map[int]int {
+	placing := newPlacer(s, p, records, results)
 	starting := map[int]int{}
 	for vm, d := range p {
 		isBeingStarted := d.outcome == inProgress && d.command == vmstate.None && !d.moves && !d.needsHosts && !d.isWatched
@@ -64,10 +102,15 @@ func (s *survey) place(p plan, records map[int]*vmRecord, atOnce int) {
 		}
 		p[vm] = d
 	}
+	return placing.ranks
 }
 
-func newPlacer(s *survey, p plan, records map[int]*vmRecord) placer {
-	placing := placer{survey: s, plan: p, records: records, offers: map[int]*oned.Offer{}, where: map[int]int{}, given: map[int]int{}}
+func newPlacer(s *survey, p plan, records map[int]*vmRecord, results requirementResults) placer {
+	placing := placer{
+		survey: s, plan: p, records: records, results: results,
+		offers: map[int]*oned.Offer{}, where: make(map[int]int, len(s.VMs)), given: map[int]int{}, ranks: map[int]int{},
+	}
+	isOff := map[int]bool{}
 	for _, h := range s.hosts {
 		// A host is usable only if OpenNebula monitors it.
 		if h.isUp() && h.State == oned.HostMonitored && (!s.asked || h.domains != nil) {
@@ -76,6 +119,7 @@ func newPlacer(s *survey, p plan, records map[int]*vmRecord) placer {
 			placing.offers[h.ID] = &offer
 		}
 		if h.isOff() {
+			isOff[h.ID] = true
 			continue
 		}
 		// Like the scheduler, this counts VMs that are powered off or suspended: they will start on their host.
@@ -84,7 +128,7 @@ func newPlacer(s *survey, p plan, records map[int]*vmRecord) placer {
 		}
 	}
 	for _, vm := range s.VMs {
-		if vm.State == oned.StateActive && !s.host(vm.HostID).isOff() {
+		if vm.State == oned.StateActive && !isOff[vm.HostID] {
 			placing.where[vm.ID] = vm.HostID
 		}
 	}
@@ -95,8 +139,13 @@ func newPlacer(s *survey, p plan, records map[int]*vmRecord) placer {
 func (p placer) choose(vm int, d decision) decision {
 	var fitting []*host
 	reason, rank := "no other host of its cluster is in use and responds", rankNone
+	details := p.Details[vm]
+	from := p.host(details.Last().HostID)
 	for _, h := range p.hosts {
-		text, reached := p.objection(vm, h)
+		if !h.isPeerOf(from) {
+			continue
+		}
+		text, reached := p.objection(vm, &details, h)
 		if text == "" {
 			fitting = append(fitting, h)
 		} else if reached > rank {
@@ -104,6 +153,7 @@ func (p placer) choose(vm int, d decision) decision {
 		}
 	}
 	if len(fitting) == 0 {
+		p.ranks[vm] = rank
 		if !p.hostIsReturning || rank != rankNone { // otherwise the wait is too short to report
 			d.outcome = waiting
 			d.waitsFor = waitsForRank(rank)
@@ -176,14 +226,19 @@ const (
 	rankRefused
 )
 
-// objection returns why the VM can't start on the host, or "".
-func (p placer) objection(vm int, h *host) (text string, rank int) {
-	d, offer := p.Details[vm], p.offers[h.ID]
-	if from := p.host(d.Last().HostID); offer == nil || h.ID == from.ID || h.Cluster != from.Cluster || h.Driver != from.Driver {
+// isPeerOf reports whether the host is another one with the same cluster and hypervisor.
+func (h *host) isPeerOf(other *host) bool {
+	return h.ID != other.ID && h.Cluster == other.Cluster && h.Driver == other.Driver
+}
+
+// objection returns why the VM can't start on a peer of its host, or "".
+func (p placer) objection(vm int, d *oned.Details, h *host) (text string, rank int) {
+	offer := p.offers[h.ID]
+	if offer == nil {
 		return "it is not in use", rankNone
 	}
 	for _, requirement := range d.Needs.Requirements {
-		switch met, err := offer.Meets(requirement); {
+		switch met, err := p.results.meets(offer, requirement); {
 		case err != nil:
 			return fmt.Sprintf("keepone can't evaluate its requirement %s: %s", core.Truncate(requirement, maxReason/2), core.Truncate(err.Error(), maxReason/2)), rankRequirements
 		case !met:

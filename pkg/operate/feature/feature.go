@@ -87,6 +87,8 @@ type Offers struct {
 	Own []func(*op.Own)
 	// Checks are this node's further lines of `keepone doctor`.
 	Checks []readiness.Check
+	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
+	PlannedWork []func(*core.State) bool
 	// Inspector is set by the feature that knows the software in the containers.
 	Inspector Inspector
 	Manager   Manager

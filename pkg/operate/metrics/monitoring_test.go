@@ -245,6 +245,10 @@ func everything() op.Snapshot {
 	look.Facts.Own["a"], look.Facts.Leader = own, "a"
 	look.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": {Epoch: 7, Lease: time.Second}}
 	look.State.Tables = map[core.TableName]map[string]core.Row{opennebula.Losses.Name: {"front/b": {Value: `{"Open":true,"Pending":[3]}`}}}
+	look.State.Tables[opennebula.Setups.Name] = map[string]core.Row{"front": {}}
+	opennebula.OwnProtection.Set(&own.Extra, map[core.ServiceName]opennebula.ProtectionReading{"front": {
+		Summary: opennebula.ProtectionSummary{Service: "front"}, At: look.Facts.Now, Basis: opennebula.ProtectionBasis(&look.State, "front"),
+	}})
 	return look
 }
 

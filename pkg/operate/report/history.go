@@ -32,7 +32,8 @@ type Event struct {
 	// "outage" (a service was stopped because no leader renewed its lease), "blackout" (most nodes were
 	// off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a sleeping node, or an
 	// orderly stop), "driver-failed" (a driver of OpenNebula can't start), "driver-works" (the end of that),
-	// "unmonitored" (OpenNebula does not monitor an enabled host), "monitored" (the end of that)
+	// "unmonitored" (OpenNebula does not monitor an enabled host), "monitored" (the end of that),
+	// "unprotected" (VMs would not restart after the loss of their host), "protected" (the end of that)
 	Kind    string `json:"kind"`
 	Service string `json:"service"`
 	Node    string `json:"node"`

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 // Storage is what decides whether the disks of a VM can be used from another host.
@@ -31,20 +32,26 @@ func UsesDriver(d oned.Details, driver string) bool {
 
 // Obstacle returns why the VM can run only on its present host, or "" if it can start on another one.
 func Obstacle(d oned.Details, host oned.Offer, storage Storage) string {
+	_, text := ClassifyObstacle(d, host, storage)
+	return text
+}
+
+// ClassifyObstacle returns the kind of the Obstacle with its text. Both are empty if there is none.
+func ClassifyObstacle(d oned.Details, host oned.Offer, storage Storage) (kind opennebula.ReasonKind, text string) {
 	hasLocalDisk := slices.ContainsFunc(localDrivers, func(driver string) bool { return UsesDriver(d, driver) })
 	switch {
 	case hasLocalDisk, !storage.Shared[d.Last().Datastore]:
-		return "its disks are only on " + host.Name
+		return opennebula.ReasonLocalDisks, "its disks are only on " + host.Name
 	case storage.BeforeVersion7 && UsesDriver(d, SANDriver):
-		return "OpenNebula 6 can't move disks of the driver " + SANDriver + " without " + host.Name
+		return opennebula.ReasonLocalDisks, "OpenNebula 6 can't move disks of the driver " + SANDriver + " without " + host.Name
 	case d.Needs.PCI:
-		return "it has a PCI device of " + host.Name
+		return opennebula.ReasonPCI, "it has a PCI device of " + host.Name
 	case hasTPM(d, host):
-		return "the state of its TPM is only on " + host.Name
+		return opennebula.ReasonTPM, "the state of its TPM is only on " + host.Name
 	case hasLocalUEFIVariables(d, host):
-		return "its UEFI variables are only on " + host.Name
+		return opennebula.ReasonUEFI, "its UEFI variables are only on " + host.Name
 	}
-	return ""
+	return "", ""
 }
 
 // HasFilesOnHost reports whether the VM has UEFI variables or a TPM whose state is only on its host.

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+)
+
+func vmCommand(c *console.Console) *cobra.Command {
+	var service string
+	var unprotected bool
+	list := reportCommand(c, &cobra.Command{
+		Use: "list", Short: "Show whether each VM would restart if its host failed now",
+		Long: "Lists each VM with the host on which it would restart, or with the reason why it would not. Nothing is changed.\n\n" +
+			"A VM is `protected` if it restarts both when its host's BMC responds and when the host's plug is pulled. " +
+			"With `bmc-only` it stays down after a pulled plug. With `storage-only` it restarts only if keepone can cut its host off from Ceph, " +
+			"because no fence device works. KEEPONE_RESTART = no in its template makes it `excluded`.\n\n" +
+			"The exit code is 1 if OpenNebula can't be read, or if --unprotected lists a VM.",
+		Example: "keepone vm list\nkeepone vm list --unprotected -o json",
+	}, func(cmd *cobra.Command, _ []string) (result, error) {
+		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service)})
+		if err != nil {
+			return result{}, err
+		}
+		vms := opennebula.NewVMList(reports, unprotected)
+		return result{
+			value:    vms,
+			problems: hasUnknown(reports) || (unprotected && len(vms.VMs) > 0),
+			text:     func(w io.Writer, s terminal.Style) error { return opennebula.VMListText(w, vms, s) },
+		}, nil
+	})
+	list.Flags().BoolVar(&unprotected, "unprotected", false, "only show running VMs that lack full protection")
+	list.Flags().StringVar(&service, "service", "", "only show the VMs of this `service`")
+	return commandGroup("vm", "Show the protection of virtual machines", "keepone vm list", list)
+}
+
+func hostListCommand(c *console.Console) *cobra.Command {
+	var service string
+	list := reportCommand(c, &cobra.Command{
+		Use: "list", Short: "Show whether the cluster could lose each KVM host",
+		Long: "Lists each KVM host of OpenNebula: how it is monitored, how it would be fenced, how many of its VMs are protected, " +
+			"and whether the other hosts have room for them. Nothing is changed.\n\n" +
+			"The exit code is 1 if OpenNebula can't be read.",
+		Example: "keepone host list",
+	}, func(cmd *cobra.Command, _ []string) (result, error) {
+		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), OnlyHosts: true})
+		if err != nil {
+			return result{}, err
+		}
+		hosts := opennebula.NewHostList(reports)
+		return result{
+			value:    hosts,
+			problems: hasUnknown(reports),
+			text:     func(w io.Writer, s terminal.Style) error { return opennebula.HostListText(w, hosts, s) },
+		}, nil
+	})
+	list.Flags().StringVar(&service, "service", "", "only show the hosts of this `service`")
+	return list
+}
+
+func queryProtection(ctx context.Context, c *console.Console, request opennebula.ProtectionRequest) ([]opennebula.ProtectionReport, error) {
+	const margin = 10 * time.Second // keeponed's own timeout gives the better message
+	ctx, cancel := context.WithTimeout(ctx, opennebula.ProtectionTimeout+margin)
+	defer cancel()
+	var reports []opennebula.ProtectionReport
+	err := c.Daemon.Call(ctx, opennebula.MethodProtection, request, nil, &reports)
+	return reports, err
+}
+
+func hasUnknown(reports []opennebula.ProtectionReport) bool {
+	for _, r := range reports {
+		if r.Summary.Unknown != "" {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,154 @@
+package frontend
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
+)
+
+// This file connects package protection with the daemon.
+
+// peerProtection is a method of the node protocol. It is not work of the holder, because the holder keeps each result
+// of its work for minutes, and this one can have megabytes.
+const peerProtection = "opennebula-protection"
+
+// cephSurveyTimeout keeps a Ceph that does not respond from delaying a reading.
+const cephSurveyTimeout = 3 * time.Second
+
+// protectionServer reads the protection of the front-ends on this node, and requests that of the others.
+type protectionServer struct {
+	*Server
+	monitor    *protection.Monitor
+	surveyCeph func(context.Context) (op.Ceph, error)
+	// lastSurvey is Ceph's newest response. It needs no lock, because the monitor makes one reading at a time.
+	lastSurvey ceph.Survey
+}
+
+func (s *Server) registerProtection(d *feature.Daemon) {
+	p := s.newProtectionServer(d.Survey, func(state *core.State) bool {
+		return slices.ContainsFunc(d.PlannedWork, func(isActive func(*core.State) bool) bool { return isActive(state) })
+	})
+	requests.Handle(s.Server, opennebula.MethodProtection, api.AccessRead, p.list)
+	d.Peers.Handle(peerProtection, p.servePeer)
+	d.WhenCurrent(p.monitor.Run)
+	d.Own = append(d.Own, func(own *op.Own) { opennebula.OwnProtection.Set(&own.Extra, p.monitor.Readings()) })
+}
+
+func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, error), hasPlan func(*core.State) bool) *protectionServer {
+	p := &protectionServer{Server: s, surveyCeph: surveyCeph}
+	p.monitor = protection.NewMonitor(protection.Config{Node: s.Node, Cluster: s.Cluster, Read: p.read, HasPlan: hasPlan, Log: s.Log})
+	return p
+}
+
+// list returns a report for each front-end. One that can't be read has the reason, so that it does not look protected.
+func (p *protectionServer) list(ctx context.Context, _ requests.Caller, request opennebula.ProtectionRequest, _ func(any) error) ([]opennebula.ProtectionReport, error) {
+	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
+	defer cancel()
+	state := p.Cluster.State()
+	if request.Service != "" && state.Spec.Service(request.Service) == nil {
+		return nil, requests.NoService(request.Service)
+	}
+	var all []opennebula.ProtectionReport
+	for _, spec := range state.Spec.Services {
+		if request.Service != "" && request.Service != spec.Name {
+			continue
+		}
+		if _, err := frontEndLogin(spec); err != nil {
+			continue
+		}
+		found, err := p.requestFromHolder(ctx, opennebula.ProtectionRequest{Service: spec.Name, OnlyHosts: request.OnlyHosts})
+		if err != nil {
+			found = opennebula.ProtectionReport{Summary: opennebula.UnknownProtection(spec.Name, err.Error())}
+		}
+		all = append(all, found)
+	}
+	if len(all) == 0 {
+		return nil, api.Refuse("keepone can't log in to OpenNebula: the service needs a probe of the kind opennebula, with a user and a password")
+	}
+	return all, nil
+}
+
+func (p *protectionServer) requestFromHolder(ctx context.Context, request opennebula.ProtectionRequest) (opennebula.ProtectionReport, error) {
+	var found opennebula.ProtectionReport
+	holder := p.runningFrontEnds()[request.Service]
+	if holder == "" {
+		return found, errors.New("the front-end is not running")
+	}
+	if holder == p.Node {
+		return p.reportHere(ctx, request)
+	}
+	err := p.Call(ctx, holder, peerProtection, request, &found)
+	return found, err
+}
+
+func (p *protectionServer) servePeer(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
+	var request opennebula.ProtectionRequest
+	if err := json.Unmarshal(body, &request); err != nil {
+		return nil, api.Refuse("read request: %v", err)
+	}
+	if p.runningFrontEnds()[request.Service] != p.Node {
+		return nil, api.Refuse("the front-end is not running on %s", p.Node)
+	}
+	return p.reportHere(ctx, request)
+}
+
+func (p *protectionServer) reportHere(ctx context.Context, request opennebula.ProtectionRequest) (opennebula.ProtectionReport, error) {
+	found, err := p.monitor.Report(ctx, request.Service)
+	if request.OnlyHosts {
+		found.VMs = nil
+	}
+	return found, err
+}
+
+// read makes one reading of a front-end on this node.
+func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
+	var none opennebula.ProtectionReport
+	client, err := p.frontEnd(service)
+	if err != nil {
+		return none, err
+	}
+	restarter, err := p.newRestarter(service)
+	if err != nil {
+		return none, err
+	}
+	restarter.Cloud, err = client.Snapshot(ctx)
+	if err != nil {
+		return none, fmt.Errorf("read OpenNebula's VMs: %w", err)
+	}
+	in := protection.Input{Service: service, Features: p.Views, Ceph: p.cephSurvey(ctx)}
+	facts := p.SettledFacts(ctx)
+	if !facts.Quorum || facts.FromFollower || !facts.View.Settled {
+		return none, errors.New("the cluster has no leader")
+	}
+	in.Snapshot = op.Snapshot{State: p.Cluster.State(), Facts: facts}
+	in.Forecast, err = restarter.ForecastAll(ctx, &in.Snapshot.State, facts.View)
+	if err != nil {
+		return none, fmt.Errorf("read OpenNebula: %w", err)
+	}
+	return protection.Assess(in)
+}
+
+// cephSurvey returns Ceph's layout, or the last one that is known. Without any, Ceph counts as running elsewhere, as
+// it does for `keepone what-if`.
+func (p *protectionServer) cephSurvey(ctx context.Context) ceph.Survey {
+	ctx, cancel := clock.WithTimeout(ctx, cephSurveyTimeout)
+	defer cancel()
+	found, err := p.surveyCeph(ctx)
+	if err == nil && found.Problem == "" {
+		p.lastSurvey = found.Survey
+	}
+	return p.lastSurvey
+}

@@ -1,0 +1,168 @@
+package protection
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/whatif"
+)
+
+// hostLoss is what would keep the VMs of a host down, wherever they could go.
+type hostLoss struct {
+	opennebula.HostProtection
+	always      []opennebula.Reason // however the host fails
+	ofDevice    []opennebula.Reason // why no fence device could prove the host off
+	ifUnplugged []opennebula.Reason
+	isCritical  bool // see opennebula.ProtectionSummary
+}
+
+// assessHost returns the host without its VMs. obstacle is that of its storage fence.
+func (in *Input) assessHost(h Host, obstacle opennebula.FenceObstacle) (*hostLoss, error) {
+	state := &in.Snapshot.State
+	machine, isListed := state.Spec.MachineOf(h.Name)
+	loss := &hostLoss{HostProtection: opennebula.HostProtection{
+		Service: string(in.Service), ID: h.ID, Name: core.Truncate(h.Name, maxName), Machine: string(machine), State: h.State.String(),
+		Heartbeats: heartbeatsOf(h.Machine), FreeMemory: h.Free.Memory << 10, Fencing: []opennebula.FenceMethod{}, Reasons: []opennebula.Reason{},
+	}}
+	isMonitored := h.Machine.Name != ""
+	if isMonitored {
+		loss.Lost = h.Machine.State != power.Up || opennebula.StorageFenceOf(state, machine).IsActive()
+	}
+	loss.always = in.whyNoRestart(h, loss.HostProtection)
+	if isListed {
+		in.assessDevices(loss, machine)
+	}
+	if isMonitored && !loss.Lost {
+		in.assessPulledPlug(loss, h, obstacle)
+	}
+	if h.Machine.IsNode && len(loss.always) == 0 {
+		if err := in.assessFrontEnd(loss, machine); err != nil {
+			return nil, err
+		}
+	}
+	loss.Reasons = append(loss.Reasons, slices.Concat(loss.always, loss.ofDevice, loss.ifUnplugged)...)
+	return loss, nil
+}
+
+func heartbeatsOf(m power.Machine) opennebula.HeartbeatSource {
+	switch {
+	case m.IsNode:
+		return opennebula.HeartbeatsOfNode
+	case m.Name != "":
+		return opennebula.HeartbeatsOfGuard
+	}
+	return opennebula.HeartbeatsNone
+}
+
+// whyNoRestart returns why keepone would not react to the loss of the host, or nothing.
+func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []opennebula.Reason {
+	state, name := &in.Snapshot.State, shown.Name
+	_, restarts := opennebula.Restarts(state, in.Service)
+	spec := state.Spec.Service(in.Service)
+	switch {
+	case spec != nil && spec.Guests.ByHook:
+		return because(opennebula.ReasonRestartDisabled, "keepone leaves the restart of VMs to OpenNebula's host hook", `set restart_by = "keepone" in the cluster document`)
+	case !restarts:
+		return because(opennebula.ReasonRestartDisabled, "keepone does not restart VMs yet", fmt.Sprintf("run `keepone opennebula setup %s`", in.Service))
+	case !h.HasLibvirt():
+		return because(opennebula.ReasonNotKVM, name+" is not a KVM host, so keepone leaves it to OpenNebula's host hook", "")
+	case h.SharesNameOf != "":
+		return because(opennebula.ReasonUnknownHost, fmt.Sprintf("%s and another host both match the name %s", name, h.SharesNameOf), "set host_name in the cluster document")
+	case h.Machine.Name == "" && state.Spec.Host(core.NodeName(shown.Machine)) == nil:
+		return because(opennebula.ReasonUnknownHost, name+" is not a host in the cluster document", "add a [[host]] for it, and run `keepone host add root@"+name+"`")
+	case h.Machine.Name == "":
+		return because(opennebula.ReasonNoGuard, name+" has no guard, so keepone would not notice its loss", "run `keepone host add root@"+name+"`")
+	case shown.Lost:
+		return because(opennebula.ReasonHostLost, name+" is lost, or not back in use yet", "`keepone status` shows what happens to its VMs")
+	case state.Maintenance.On:
+		return because(opennebula.ReasonMaintenance, "keepone restarts no VM in maintenance mode", "when the work is done, run `keepone maintenance off`")
+	}
+	return nil
+}
+
+// assessDevices enters the fence devices that work, or why none does.
+func (in *Input) assessDevices(loss *hostLoss, machine core.NodeName) {
+	state, view := &in.Snapshot.State, in.Snapshot.Facts.View
+	spec := state.Spec.Machine(machine)
+	problem, isTested := state.BMCProblem(view, machine)
+	switch {
+	case spec.BMC == nil:
+		loss.ofDevice = because(opennebula.ReasonNoFenceDevice, loss.Name+" has no fence device", "add its BMC or a switched PDU to the cluster document")
+	case !isTested:
+		loss.ofDevice = because(opennebula.ReasonFenceUntested, loss.Name+" has a fence device that no other node has tested yet", "run `keepone fence check`")
+	case problem != "":
+		text := loss.Name + " has no working fence device: " + core.Truncate(problem, maxDetail)
+		loss.ofDevice = because(opennebula.ReasonNoFenceDevice, text, "repair the device, and test it with `keepone fence check`")
+	case spec.HasOnlyOutlets():
+		loss.Fencing = append(loss.Fencing, opennebula.FenceByPDU)
+	case state.HasWorkingOutlets(view, machine):
+		loss.Fencing = append(loss.Fencing, opennebula.FenceByBMC, opennebula.FenceByPDU)
+	default:
+		loss.Fencing = append(loss.Fencing, opennebula.FenceByBMC)
+	}
+}
+
+// assessPulledPlug enters whether the host could be fenced without its BMC.
+func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.FenceObstacle) {
+	if h.State == oned.HostDisabled || h.State == oned.HostOffline {
+		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not fence it after a pulled plug", loss.Name, h.State)
+		loss.ifUnplugged = because(opennebula.ReasonHostDisabled, text, "")
+		return
+	}
+	if !obstacle.Exists() {
+		loss.Fencing = append(loss.Fencing, opennebula.FenceByStorage)
+		return
+	}
+	if slices.Contains(loss.Fencing, opennebula.FenceByPDU) {
+		return
+	}
+	kind, subject := opennebula.ReasonStorageFenceBroken, loss.Name
+	switch obstacle.Kind {
+	case opennebula.FenceDisabled, opennebula.FenceNeedsSetup, opennebula.FenceNoDatastore:
+		kind, subject = opennebula.ReasonNoStorageFence, "a host"
+	case opennebula.FenceOtherCluster:
+		kind = opennebula.ReasonNoStorageFence
+	}
+	text := fmt.Sprintf("keepone can't cut %s off from Ceph after a pulled plug, because %s", subject, core.Truncate(obstacle.Text(), maxDetail))
+	loss.ifUnplugged = because(kind, text, obstacle.Advice(in.Service))
+}
+
+// assessFrontEnd enters whether the cluster and the front-end would survive the loss of a node, as `keepone what-if`
+// predicts it. Without them no VM restarts.
+func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
+	question := whatif.Loss{Node: node, Service: in.Service, Ceph: in.Ceph.Recovery(*in.Snapshot.State.Spec.Node(node))}
+	prediction, err := report.NewWhatIfWithUnplugged(in.Snapshot, in.Features, question)
+	if err != nil {
+		return err
+	}
+	advice := fmt.Sprintf("`keepone what-if --lose %s` shows the reason", node)
+	isDown := func(s report.WhatIfService) bool { return s.Missing != "" }
+	switch {
+	case prediction.NoAction != "":
+		loss.always = because(opennebula.ReasonQuorum, "keepone would lose its quorum with "+loss.Name, "bring the missing nodes back, or add a node or a witness")
+	case slices.ContainsFunc(prediction.Services, isDown):
+		loss.always = because(opennebula.ReasonFrontEnd, "OpenNebula itself would be down after the loss of "+loss.Name, advice)
+	case slices.ContainsFunc(prediction.Unplugged.Services, isDown):
+		text := "OpenNebula itself would be down if the plug of " + loss.Name + " were pulled"
+		loss.ifUnplugged = append(loss.ifUnplugged, because(opennebula.ReasonFrontEnd, text, advice)...)
+	}
+	// The cluster can't lose such a node even if the node runs no VM.
+	loss.isCritical = len(loss.always) > 0
+	return nil
+}
+
+// count adds one of the host's VMs.
+func (h *hostLoss) count(vm opennebula.VMProtection) {
+	h.VMs.Add(vm.Protection)
+	if hasKind(vm.Reasons, opennebula.ReasonCapacity, opennebula.ReasonNoOtherHost, opennebula.ReasonUnmonitored) {
+		h.WithoutRoom++
+	}
+	if vm.Protection == opennebula.ProtectionNone && !isTiedToHost(vm) && !h.Lost {
+		h.isCritical = true
+	}
+}

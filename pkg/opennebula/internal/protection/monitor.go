@@ -1,0 +1,217 @@
+package protection
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/table"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// Cluster is the replicated State with its clock.
+type Cluster interface {
+	table.Cluster
+	Now() core.Time
+}
+
+// Config connects a Monitor with its daemon.
+type Config struct {
+	Node    core.NodeName
+	Cluster Cluster
+	// Read reads a front-end on this node, and returns the result of Assess.
+	Read func(context.Context, core.ServiceName) (opennebula.ProtectionReport, error)
+	// HasPlan reports whether a roll or a power plan is under way.
+	HasPlan func(*core.State) bool
+	Log     *slog.Logger
+}
+
+// Monitor keeps the protection of the front-ends on this node up to date.
+type Monitor struct {
+	Config
+	turn chan struct{} // holds one token, so that one reading runs at a time
+
+	mu       sync.Mutex
+	readings map[core.ServiceName]reading
+}
+
+// reading is the newest result for a front-end. The zero value is due at once.
+type reading struct {
+	report opennebula.ProtectionReport
+	basis  string
+	began  core.Time
+	trends map[int]trend
+
+	ended    time.Time
+	rest     time.Duration // after its end, before which only a change of the cluster justifies a request for another one
+	interval time.Duration // after its end, until the next regular one
+}
+
+const (
+	// tick is how often the Monitor checks whether a reading is due. That costs no call.
+	tick = 5 * time.Second
+	// firstInterval follows a change of the cluster, because OpenNebula and the tests of BMCs lag behind State. It doubles
+	// up to opennebula.ProtectionInterval.
+	firstInterval = 30 * time.Second
+	// The rest after a reading is restFactor times its duration, and at least minRest. That limits the load that a script
+	// with `keepone vm list` can cause.
+	restFactor = 10
+	minRest    = 2 * time.Second
+	// commitTimeout covers an election.
+	commitTimeout = 10 * time.Second
+)
+
+// NewMonitor returns a Monitor without readings.
+func NewMonitor(c Config) *Monitor {
+	m := &Monitor{Config: c, turn: make(chan struct{}, 1), readings: map[core.ServiceName]reading{}}
+	m.turn <- struct{}{}
+	return m
+}
+
+// Run makes the regular readings until ctx is canceled.
+func (m *Monitor) Run(ctx context.Context) {
+	for clock.Pause(ctx, tick) == nil {
+		state, _ := m.Cluster.Watch()
+		m.forgetOthers(&state)
+		for _, service := range state.ServiceNames() {
+			if m.isDue(ctx, &state, service) {
+				_, _ = m.Report(ctx, service) // it fails only if ctx is canceled
+			}
+		}
+	}
+}
+
+func (m *Monitor) holds(state *core.State, service core.ServiceName) bool {
+	g := state.Services[service].Grant
+	return g != nil && g.Node == m.Node && g.Phase == core.PhaseRunning
+}
+
+// forgetOthers drops the readings of front-ends that do not run here any more.
+func (m *Monitor) forgetOthers(state *core.State) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for service := range m.readings {
+		if !m.holds(state, service) {
+			delete(m.readings, service)
+		}
+	}
+}
+
+func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.ServiceName) bool {
+	if !m.holds(state, service) {
+		return false
+	}
+	if _, restarts := opennebula.Restarts(state, service); !restarts {
+		return false
+	}
+	last := m.last(service)
+	age := clock.Since(ctx, last.ended)
+	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service)
+	return isOutdated && age >= last.rest && !isRestarting(state, m.Cluster.Now())
+}
+
+// isRestarting reports whether the VMs of a lost host are being started. A reading would compete with that for oned and
+// for this daemon's processor. A restart that makes no progress does not count.
+func isRestarting(state *core.State, now core.Time) bool {
+	for _, row := range opennebula.Losses.All(state) {
+		if len(row.Value.StartingVMs()) > 0 && now.Sub(row.At) < opennebula.SlowStart {
+			return true
+		}
+	}
+	return false
+}
+
+func (m *Monitor) last(service core.ServiceName) reading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.readings[service]
+}
+
+// Readings returns the newest summary of each front-end, or nil if there is none. It does not wait.
+func (m *Monitor) Readings() map[core.ServiceName]opennebula.ProtectionReading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.readings) == 0 {
+		return nil
+	}
+	all := map[core.ServiceName]opennebula.ProtectionReading{}
+	for service, r := range m.readings {
+		all[service] = opennebula.ProtectionReading{Summary: r.report.Summary, At: r.began, Basis: r.basis}
+	}
+	return all
+}
+
+// Report returns the current protection of a front-end on this node. It reads OpenNebula unless it has just done so.
+// The report of a failed reading has Summary.Unknown set. The caller must not change the report's lists.
+func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
+	if _, _, err := clock.Receive(ctx, m.turn); err != nil {
+		return opennebula.ProtectionReport{}, fmt.Errorf("wait for another reading of OpenNebula: %w", err)
+	}
+	defer func() { m.turn <- struct{}{} }()
+	state, _ := m.Cluster.Watch()
+	current := m.last(service)
+	isFresh := clock.Since(ctx, current.ended) < current.rest && current.basis == opennebula.ProtectionBasis(&state, service)
+	if !isFresh {
+		current = m.read(ctx, &state, service, current)
+		if err := ctx.Err(); err != nil { // a caller that gives up says nothing about OpenNebula
+			return opennebula.ProtectionReport{}, err
+		}
+		m.mu.Lock()
+		m.readings[service] = current
+		m.mu.Unlock()
+		m.notify(ctx, service, current)
+	}
+	current.report.Summary.Age = report.Seconds(m.Cluster.Now().Sub(current.began))
+	return current.report, nil
+}
+
+// read returns the reading that follows last.
+func (m *Monitor) read(ctx context.Context, state *core.State, service core.ServiceName, last reading) reading {
+	next := reading{basis: opennebula.ProtectionBasis(state, service), began: m.Cluster.Now(), trends: last.trends}
+	began := clock.Now(ctx)
+	limited, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
+	defer cancel()
+	found, err := m.Read(limited, service)
+	next.ended = clock.Now(ctx)
+	next.rest = min(max(restFactor*next.ended.Sub(began), minRest), opennebula.ProtectionInterval)
+	next.interval = min(2*last.interval, opennebula.ProtectionInterval)
+	if next.basis != last.basis {
+		next.interval = firstInterval
+	}
+	if err != nil {
+		if last.report.Summary.Unknown == "" && ctx.Err() == nil {
+			m.Log.Warn("can't check the protection of the VMs", "service", string(service), "err", err)
+			next.interval = firstInterval
+		}
+		next.rest = min(next.rest, firstInterval) // a timeout takes long, but costs little
+		next.report.Summary = opennebula.UnknownProtection(service, err.Error())
+		return next
+	}
+	next.report = found
+	c := circumstancesOf(state, found.Hosts, m.HasPlan(state))
+	next.trends, next.report.Summary.AtRisk = nextTrends(last.trends, found.VMs, c, next.began)
+	return next
+}
+
+// notify commits the event that a reading makes due. After a failure the next reading tries again.
+func (m *Monitor) notify(ctx context.Context, service core.ServiceName, r reading) {
+	if r.report.Summary.Unknown != "" { // its empty list would look as if all VMs were deleted
+		return
+	}
+	limited, cancel := clock.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	_, err := table.Commit(limited, m.Cluster, func(state *core.State) (core.Command, error) {
+		if r.basis != opennebula.ProtectionBasis(state, service) { // planned work or a failover has begun meanwhile
+			return nil, nil
+		}
+		return noticeCommand(state, service, r.report.VMs, r.trends, r.began)
+	})
+	if err != nil && ctx.Err() == nil {
+		m.Log.Warn("unprotected VMs were not added to the history", "service", string(service), "err", err)
+	}
+}

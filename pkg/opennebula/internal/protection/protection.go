@@ -1,0 +1,209 @@
+// Package protection works out whether each VM would restart if its host were lost now. Package restart says where
+// each VM would go. This package adds whether the host could be fenced, and whether the front-end would survive.
+//
+//	protection.go  the protection of each VM, and the summary; does no I/O
+//	host.go        what the loss of one host would mean; does no I/O
+//	notice.go      decides when VMs are reported; does no I/O
+//	monitor.go     reads OpenNebula regularly and on request, and commits the events
+package protection
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// Forecast is what the restart would do with each VM, provided that its host is fenced and the front-end runs.
+type Forecast struct {
+	Hosts []Host
+	VMs   []VM
+}
+
+// Host is a host of OpenNebula.
+type Host struct {
+	oned.Offer
+	Machine      power.Machine // has no name if keepone receives no heartbeats from the host
+	SharesNameOf core.NodeName // the machine whose name fits this host and another one
+}
+
+// VM is a VM with its outcome for each kind of fence.
+type VM struct {
+	oned.VM
+	Priority               int
+	NoRestart              bool
+	IfPoweredOff, IfCutOff Outcome
+}
+
+// Outcome is the host on which a VM would start, or else the reason why it would wait.
+type Outcome struct {
+	Target string
+	Kind   opennebula.ReasonKind
+	Text   string
+}
+
+// Input is all that the protection of a front-end's VMs depends on.
+type Input struct {
+	Service  core.ServiceName
+	Snapshot op.Snapshot // with the facts of a settled leader
+	Features []report.Feature
+	Ceph     ceph.Survey
+	Forecast Forecast
+}
+
+const (
+	maxName          = 128 // bytes of a name in OpenNebula
+	maxDetail        = 200 // bytes of another program's message
+	maxCriticalNames = 4
+)
+
+// Assess returns the protection of all VMs and hosts. It leaves Summary.Age and Summary.AtRisk to the Monitor.
+func Assess(in Input) (opennebula.ProtectionReport, error) {
+	out := opennebula.ProtectionReport{Summary: opennebula.ProtectionSummary{Service: string(in.Service), CriticalNames: []string{}}}
+	obstacles := opennebula.FenceObstacles(&in.Snapshot.State, in.Service)
+	hosts := map[int]*hostLoss{}
+	for _, h := range in.Forecast.Hosts {
+		loss, err := in.assessHost(h, obstacles[h.Machine.Name])
+		if err != nil {
+			return out, err
+		}
+		hosts[h.ID] = loss
+	}
+	for _, vm := range in.Forecast.VMs {
+		host := hosts[vm.HostID]
+		assessed := in.assessVM(vm, host)
+		out.VMs = append(out.VMs, assessed)
+		out.Summary.VMs.Add(assessed.Protection)
+		if host != nil {
+			host.count(assessed)
+		}
+	}
+	slices.SortFunc(out.VMs, func(a, b opennebula.VMProtection) int { return cmp.Compare(a.ID, b.ID) })
+
+	byName := func(a, b Host) int { return terminal.CompareNames(a.Name, b.Name) }
+	for _, h := range slices.SortedFunc(slices.Values(in.Forecast.Hosts), byName) {
+		host := hosts[h.ID]
+		if h.HasLibvirt() {
+			out.Hosts = append(out.Hosts, host.HostProtection)
+		}
+		if !host.isCritical {
+			continue
+		}
+		out.Summary.CriticalHosts++
+		if out.Summary.CriticalHosts <= maxCriticalNames {
+			out.Summary.CriticalNames = append(out.Summary.CriticalNames, host.Name)
+		}
+	}
+	return out, nil
+}
+
+// assessVM returns the protection of a VM. host is nil if OpenNebula lists no such host.
+func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
+	state := vmstate.OfListed(vm.VM)
+	out := opennebula.VMProtection{
+		Service: string(in.Service), ID: vm.ID, Name: core.Truncate(vm.Name, maxName), State: state.Name, Priority: vm.Priority,
+		Reasons: []opennebula.Reason{},
+	}
+	if slices.Contains([]int{oned.StateActive, oned.StatePoweroff, oned.StateSuspended}, vm.State) {
+		out.Host = core.Truncate(vm.Host, maxName)
+	}
+	switch {
+	case vm.State != oned.StateActive || !state.IsMeantToRun():
+		out.Protection = opennebula.ProtectionNotRunning
+		return out
+	case vm.NoRestart:
+		out.Protection = opennebula.ProtectionExcluded
+		return out
+	case host == nil || vm.IfPoweredOff == Outcome{}:
+		out.Protection = opennebula.ProtectionUnknown
+		return out
+	}
+
+	unplugged := vm.IfCutOff
+	if slices.Contains(host.Fencing, opennebula.FenceByPDU) {
+		unplugged = vm.IfPoweredOff
+	}
+	always := slices.Concat(in.reasonsOf(vm.IfPoweredOff), host.always)
+	ifUnplugged := in.reasonsOf(unplugged)
+	if len(ifUnplugged) == 0 { // otherwise a repair of the host would not help
+		ifUnplugged = host.ifUnplugged
+	}
+	switch {
+	case len(always) > 0:
+		out.Protection = opennebula.ProtectionNone
+		out.Reasons = always
+	case hasKind(host.ofDevice, opennebula.ReasonFenceUntested):
+		out.Protection = opennebula.ProtectionUnknown
+		out.Reasons = host.ofDevice
+	case len(host.ofDevice) > 0 && len(ifUnplugged) > 0:
+		out.Protection = opennebula.ProtectionNone
+		out.Reasons = slices.Concat(host.ofDevice, ifUnplugged)
+	case len(host.ofDevice) > 0:
+		out.Protection = opennebula.ProtectionStorageOnly
+		out.Reasons = host.ofDevice
+		out.UnpluggedTarget = unplugged.Target
+	case len(ifUnplugged) > 0:
+		out.Protection = opennebula.ProtectionBMCOnly
+		out.Reasons = ifUnplugged
+		out.Target = vm.IfPoweredOff.Target
+	default:
+		out.Protection = opennebula.ProtectionFull
+		out.Target = vm.IfPoweredOff.Target
+		out.UnpluggedTarget = unplugged.Target
+	}
+	return out
+}
+
+// reasonsOf returns the reason of an outcome with its advice, or nothing if the VM would start.
+func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
+	if o.Target != "" {
+		return nil
+	}
+	const accept = "set KEEPONE_RESTART = no in its template to leave it off after a failure"
+	advice := ""
+	switch o.Kind {
+	case opennebula.ReasonLocalDisks:
+		advice = "move it to a datastore on Ceph, or " + accept
+	case opennebula.ReasonPCI, opennebula.ReasonTPM:
+		advice = "remove the device, or " + accept
+	case opennebula.ReasonUEFI:
+		advice = "use a system datastore on a shared file system, or " + accept
+	case opennebula.ReasonOutsideCeph:
+		advice = "add a switched PDU as a fence device of its host, or move its disks to Ceph"
+	case opennebula.ReasonCapacity:
+		advice = "free capacity on the other hosts, or add a host. KEEPONE_PRIORITY decides which VMs get the room"
+	case opennebula.ReasonRequirements:
+		advice = "change its SCHED_REQUIREMENTS, or make a second host meet them"
+	case opennebula.ReasonVMGroup:
+		advice = "relax the rules of its VM group, or add a host"
+	case opennebula.ReasonNoOtherHost:
+		advice = "enable or add another host in its cluster"
+	case opennebula.ReasonUnmonitored:
+		advice = fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", in.Service)
+	case opennebula.ReasonOperator:
+		advice = fmt.Sprintf("if that lasts, run `keepone opennebula reconcile %s`", in.Service)
+	}
+	return because(o.Kind, o.Text, advice)
+}
+
+func because(kind opennebula.ReasonKind, text, advice string) []opennebula.Reason {
+	return []opennebula.Reason{{Kind: kind, Text: text, Advice: advice}}
+}
+
+func hasKind(reasons []opennebula.Reason, kinds ...opennebula.ReasonKind) bool {
+	return slices.ContainsFunc(reasons, func(r opennebula.Reason) bool { return slices.Contains(kinds, r.Kind) })
+}
+
+// isTiedToHost reports whether the VM could not move in any cluster.
+func isTiedToHost(vm opennebula.VMProtection) bool {
+	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonTPM, opennebula.ReasonUEFI)
+}

@@ -1,0 +1,211 @@
+package opennebula
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// This file contains the types that say whether each VM would restart after the loss of its host. Package
+// internal/protection computes them, and docs/protection.md explains them.
+
+// MethodProtection returns the protection of all VMs and hosts: ProtectionRequest → []ProtectionReport.
+const MethodProtection = "opennebula-protection"
+
+const (
+	// ProtectionInterval is the longest time between two readings of OpenNebula.
+	ProtectionInterval = 4 * time.Minute
+	// ProtectionTimeout is the timeout of one reading. 5,000 VMs take some seconds.
+	ProtectionTimeout = 90 * time.Second
+)
+
+// ProtectionRequest selects what MethodProtection returns.
+type ProtectionRequest struct {
+	Service   core.ServiceName `json:",omitempty"` // empty: every front-end
+	OnlyHosts bool             `json:",omitempty"`
+}
+
+// ProtectionReport is the result of one reading of a front-end. It has no hosts and VMs if Summary.Unknown is set.
+type ProtectionReport struct {
+	Summary ProtectionSummary
+	Hosts   []HostProtection
+	VMs     []VMProtection // sorted by ID
+}
+
+// Protection says after which failures of its host a VM would restart.
+type Protection string
+
+// The values of Protection.
+const (
+	ProtectionFull        Protection = "protected"
+	ProtectionBMCOnly     Protection = "bmc-only"     // not after a pulled plug
+	ProtectionStorageOnly Protection = "storage-only" // not while its host shows a sign of life
+	ProtectionNone        Protection = "unprotected"
+	ProtectionUnknown     Protection = "unknown"
+	ProtectionExcluded    Protection = "excluded" // by KEEPONE_RESTART = no
+	ProtectionNotRunning  Protection = "not-running"
+)
+
+// IsLacking reports whether the VM should be protected, and is not known to be protected in both cases.
+func (p Protection) IsLacking() bool {
+	return p != ProtectionFull && p != ProtectionExcluded && p != ProtectionNotRunning
+}
+
+// VMProtection is the prediction for one VM.
+type VMProtection struct {
+	Service  string `json:"service"`
+	ID       int    `json:"id"`
+	Name     string `json:"name"`     // chosen by its owner, and cut to 128 bytes
+	Host     string `json:"host"`     // in OpenNebula, or empty
+	State    string `json:"state"`    // as "onevm show" prints it
+	Priority int    `json:"priority"` // its "KEEPONE_PRIORITY"
+	// "protected", "bmc-only", "storage-only", "unprotected", "unknown", "excluded" or "not-running"
+	Protection Protection `json:"protection"`
+	// the host on which it would restart after a fence device has proven its host off, or empty
+	Target string `json:"target"`
+	// the host on which it would restart after a pulled plug, or empty
+	UnpluggedTarget string   `json:"unpluggedTarget"`
+	Reasons         []Reason `json:"reasons"` // why it lacks protection, the most important one first
+}
+
+// HostProtection is the prediction for one KVM host.
+type HostProtection struct {
+	Service string `json:"service"`
+	ID      int    `json:"id"`
+	Name    string `json:"name"`    // in OpenNebula
+	Machine string `json:"machine"` // its name in the cluster document, or empty
+	State   string `json:"state"`   // in OpenNebula: "on", "init", "error", "disabled" or "offline"
+	// what sends its heartbeats: "node", "guard" or "none"
+	Heartbeats HeartbeatSource `json:"heartbeats"`
+	Lost       bool            `json:"lost"` // it is silent, off, or cut off from Ceph now
+	// the ways to fence it that work now: "bmc" (also Redfish or a hypervisor), "pdu" and "storage"
+	Fencing    []FenceMethod    `json:"fencing"`
+	VMs        ProtectionCounts `json:"vms"`
+	FreeMemory int64            `json:"freeMemoryBytes"` // that OpenNebula has not allocated
+	// number of its VMs that could move, but for which no other host is available or has the capacity
+	WithoutRoom int      `json:"withoutRoom"`
+	Reasons     []Reason `json:"reasons"` // those that concern the host as a whole
+}
+
+// HeartbeatSource is what tells keepone that a host is up.
+type HeartbeatSource string
+
+// The values of HeartbeatSource.
+const (
+	HeartbeatsOfNode  HeartbeatSource = "node"
+	HeartbeatsOfGuard HeartbeatSource = "guard"
+	HeartbeatsNone    HeartbeatSource = "none"
+)
+
+// FenceMethod is a way to make sure that the VMs of a host do not write any more.
+type FenceMethod string
+
+// The values of FenceMethod.
+const (
+	FenceByBMC     FenceMethod = "bmc"
+	FenceByPDU     FenceMethod = "pdu"
+	FenceByStorage FenceMethod = "storage"
+)
+
+// Reason is one cause of missing protection.
+type Reason struct {
+	Kind   ReasonKind `json:"kind"`   // see [the list](protection.md#reasons)
+	Text   string     `json:"text"`   // for people
+	Advice string     `json:"advice"` // what to do, or empty
+}
+
+// ReasonKind identifies a Reason.
+type ReasonKind string
+
+// The reasons in the VM itself.
+const (
+	ReasonLocalDisks  ReasonKind = "local-disks"
+	ReasonPCI         ReasonKind = "pci-device"
+	ReasonTPM         ReasonKind = "tpm"
+	ReasonUEFI        ReasonKind = "uefi-variables"
+	ReasonOutsideCeph ReasonKind = "outside-ceph"
+	ReasonOperator    ReasonKind = "needs-operator"
+)
+
+// The reasons in the other hosts.
+const (
+	ReasonCapacity     ReasonKind = "no-capacity"
+	ReasonRequirements ReasonKind = "requirements"
+	ReasonVMGroup      ReasonKind = "vm-group"
+	ReasonUnmonitored  ReasonKind = "hosts-unmonitored"
+	ReasonNoOtherHost  ReasonKind = "no-other-host"
+)
+
+// The reasons in the VM's host.
+const (
+	ReasonUnknownHost        ReasonKind = "unknown-host"
+	ReasonNotKVM             ReasonKind = "not-kvm"
+	ReasonNoGuard            ReasonKind = "no-guard"
+	ReasonHostLost           ReasonKind = "host-lost"
+	ReasonHostDisabled       ReasonKind = "host-disabled"
+	ReasonNoFenceDevice      ReasonKind = "no-fence-device"
+	ReasonFenceUntested      ReasonKind = "fence-untested"
+	ReasonNoStorageFence     ReasonKind = "no-storage-fence"
+	ReasonStorageFenceBroken ReasonKind = "storage-fence-broken"
+)
+
+// The reasons in the cluster.
+const (
+	ReasonRestartDisabled ReasonKind = "restart-disabled"
+	ReasonMaintenance     ReasonKind = "maintenance"
+	ReasonQuorum          ReasonKind = "quorum"
+	ReasonFrontEnd        ReasonKind = "front-end"
+)
+
+// ProtectionCounts contains the number of running VMs for each Protection.
+type ProtectionCounts struct {
+	Protected   int `json:"protected"`
+	BMCOnly     int `json:"bmcOnly"`
+	StorageOnly int `json:"storageOnly"`
+	Unprotected int `json:"unprotected"`
+	Unknown     int `json:"unknown"`
+	Excluded    int `json:"excluded"`
+}
+
+// Add counts one VM.
+func (c *ProtectionCounts) Add(p Protection) {
+	switch p {
+	case ProtectionFull:
+		c.Protected++
+	case ProtectionBMCOnly:
+		c.BMCOnly++
+	case ProtectionStorageOnly:
+		c.StorageOnly++
+	case ProtectionNone:
+		c.Unprotected++
+	case ProtectionUnknown:
+		c.Unknown++
+	case ProtectionExcluded:
+		c.Excluded++
+	case ProtectionNotRunning:
+	}
+}
+
+// Wanted returns the number of VMs that should be protected.
+func (c ProtectionCounts) Wanted() int {
+	return c.Protected + c.BMCOnly + c.StorageOnly + c.Unprotected + c.Unknown
+}
+
+// ProtectionSummary sums up the protection of the VMs of one front-end.
+type ProtectionSummary struct {
+	Service string           `json:"service"`
+	Unknown string           `json:"unknown"`    // why there is no current result, or empty. If it is set, all numbers are 0
+	Age     float64          `json:"ageSeconds"` // since OpenNebula was read
+	VMs     ProtectionCounts `json:"vms"`        // number of running VMs with each protection
+	// number of VMs that lack protection, and would cause a notification if that lasted
+	AtRisk int `json:"atRisk"`
+	// number of hosts whose loss would stop the front-end, or leave VMs down that are not tied to their host
+	CriticalHosts int      `json:"criticalHosts"`
+	CriticalNames []string `json:"criticalNames"` // of the first four
+}
+
+// UnknownProtection returns the summary of a front-end without a current result.
+func UnknownProtection(service core.ServiceName, why string) ProtectionSummary {
+	const maxWhy = 300
+	return ProtectionSummary{Service: string(service), Unknown: core.Truncate(why, maxWhy), CriticalNames: []string{}}
+}

@@ -1,0 +1,188 @@
+package opennebula
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// Protections is the protection of the VMs of each front-end for which keepone restarts them. Missing if there is none.
+const Protections op.Field[[]ProtectionSummary] = "protection"
+
+// OwnProtection contains the newest reading of each front-end, as its holder reports it.
+const OwnProtection op.Field[map[core.ServiceName]ProtectionReading] = "Protection"
+
+// ProtectionReading is a summary with the facts that show whether it is still current.
+type ProtectionReading struct {
+	Summary ProtectionSummary
+	At      core.Time // when the reading began
+	Basis   string    // ProtectionBasis at that time
+}
+
+// maxProtectionAge allows for a slow reading at both ends of the interval.
+const maxProtectionAge = ProtectionInterval + 2*ProtectionTimeout
+
+// ProtectionBasis returns a digest of the parts of State on which the protection of a front-end's VMs depends.
+func ProtectionBasis(s *core.State, service core.ServiceName) string {
+	digest := fnv.New64a()
+	fmt.Fprintln(digest, s.Maintenance.On, s.Document.Version)
+	if g := s.Services[service].Grant; g != nil {
+		fmt.Fprintln(digest, g.Epoch, g.Run)
+	}
+	for _, name := range s.NodeNames() {
+		node := s.Nodes[name]
+		fmt.Fprintln(digest, name, node.State, node.Standby, node.BootID)
+	}
+	for _, name := range []core.TableName{Setups.Name, Guards.Name, Losses.Name, CephAddresses.Name, StorageFences.Name, UnconfirmedVMs.Name} {
+		rows := s.Rows(name)
+		for _, key := range slices.Sorted(maps.Keys(rows)) {
+			fmt.Fprintln(digest, name, key, rows[key].Version)
+		}
+	}
+	return fmt.Sprintf("%x", digest.Sum64())
+}
+
+// ProtectionStatus is the part of a status about the protection of VMs. It is separate from Status, so that its line
+// does not push the lines about a lost host off a small screen.
+var ProtectionStatus = report.Feature{
+	Fields: []report.Member{Protections}, Describe: describeProtection, Print: printProtection, Metrics: protectionMetrics,
+}
+
+func describeProtection(snapshot op.Snapshot, s *report.Status) {
+	var all []ProtectionSummary
+	for _, service := range snapshot.State.ServiceNames() {
+		if _, restarts := Restarts(&snapshot.State, service); restarts {
+			all = append(all, currentProtection(snapshot, service))
+		}
+	}
+	Protections.Set(&s.Extra, all)
+}
+
+// currentProtection returns the holder's summary, unless that may be out of date.
+func currentProtection(snapshot op.Snapshot, service core.ServiceName) ProtectionSummary {
+	if !snapshot.Facts.Quorum {
+		return UnknownProtection(service, "the cluster has no quorum")
+	}
+	grant := snapshot.State.Services[service].Grant
+	if grant == nil || grant.Phase != core.PhaseRunning {
+		return UnknownProtection(service, "the front-end is not running")
+	}
+	reading, isReported := OwnProtection.Of(snapshot.Facts.Own[grant.Node].Extra)[service]
+	age := max(snapshot.Facts.Now.Sub(reading.At), 0)
+	switch {
+	case !isReported:
+		return UnknownProtection(service, "it has not been checked yet")
+	case age > maxProtectionAge:
+		return UnknownProtection(service, "the last check was "+terminal.Duration(age.Seconds())+" ago")
+	case reading.Basis != ProtectionBasis(&snapshot.State, service):
+		return UnknownProtection(service, "the cluster has changed since the last check")
+	}
+	reading.Summary.Age = report.Seconds(age)
+	return reading.Summary
+}
+
+func printProtection(p *terminal.Printer, s report.Status) {
+	all := Protections.Of(s.Extra)
+	for _, summary := range all {
+		if summary.Unknown == "" && summary.VMs.Wanted() == 0 {
+			continue
+		}
+		text := summary.line(len(all) > 1)
+		if summary.VMs.Protected < summary.VMs.Wanted() {
+			text += " See `keepone vm list`."
+		}
+		p.Wrap("", "  ", text, 2)
+	}
+}
+
+// line returns Text, after the name of the service if there are several.
+func (s ProtectionSummary) line(withService bool) string {
+	if withService {
+		return s.Service + ": " + s.Text()
+	}
+	return s.Text()
+}
+
+// Text returns sentences such as "23 of 25 VMs are protected. The cluster can lose any one host."
+func (s ProtectionSummary) Text() string {
+	wanted := s.VMs.Wanted()
+	if s.Unknown != "" {
+		return terminal.WithFullStop("VM protection is unknown: " + s.Unknown)
+	}
+	if wanted == 0 {
+		return "No running VM needs protection."
+	}
+	parts := []string{fmt.Sprintf("%d of %d %s protected", s.VMs.Protected, wanted, plural(wanted, "VM is", "VMs are"))}
+	if s.VMs.BMCOnly > 0 {
+		parts = append(parts, fmt.Sprintf("%d only while the host's BMC responds", s.VMs.BMCOnly))
+	}
+	if s.VMs.StorageOnly > 0 {
+		parts = append(parts, fmt.Sprintf("%d only by the storage fence", s.VMs.StorageOnly))
+	}
+	if s.VMs.Unknown > 0 {
+		parts = append(parts, fmt.Sprintf("%d not checked yet", s.VMs.Unknown))
+	}
+	text := strings.Join(parts, ", ") + "."
+	isQualified := len(parts) > 1
+	switch {
+	case s.CriticalHosts > len(s.CriticalNames):
+		return fmt.Sprintf("%s The cluster can't afford to lose any of %d hosts.", text, s.CriticalHosts)
+	case s.CriticalHosts > 0:
+		return fmt.Sprintf("%s The cluster can't afford to lose %s.", text, terminal.Names(s.CriticalNames, "or"))
+	case isQualified || s.VMs.Protected == 0:
+		return text
+	}
+	return text + " The cluster can lose any one host."
+}
+
+var protectionMetrics = []report.Metric{
+	{
+		Name: "protection_known", Labels: []string{"service"},
+		Help: "1 if the protection of the VMs is known. Otherwise the other metrics about protection are missing.",
+		Collect: func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+			for _, summary := range Protections.Of(s.Extra) {
+				gauge(report.Number(summary.Unknown == ""), summary.Service)
+			}
+		},
+	},
+	{
+		Name: "protection_vms", Labels: []string{"service", "protection"},
+		Help: "Running VMs by their protection: protected, bmc-only, storage-only, unprotected, unknown or excluded.",
+		Collect: collectKnown(func(s ProtectionSummary, gauge report.Gauge) {
+			gauge(float64(s.VMs.Protected), s.Service, string(ProtectionFull))
+			gauge(float64(s.VMs.BMCOnly), s.Service, string(ProtectionBMCOnly))
+			gauge(float64(s.VMs.StorageOnly), s.Service, string(ProtectionStorageOnly))
+			gauge(float64(s.VMs.Unprotected), s.Service, string(ProtectionNone))
+			gauge(float64(s.VMs.Unknown), s.Service, string(ProtectionUnknown))
+			gauge(float64(s.VMs.Excluded), s.Service, string(ProtectionExcluded))
+		}),
+	},
+	{
+		Name: "protection_vms_at_risk", Labels: []string{"service"},
+		Help:    "VMs that are unprotected or whose storage fence is broken, unless planned work or a lost host explains that.",
+		Collect: collectKnown(func(s ProtectionSummary, gauge report.Gauge) { gauge(float64(s.AtRisk), s.Service) }),
+	},
+	{
+		Name: "protection_critical_hosts", Labels: []string{"service"},
+		Help:    "Hosts whose loss would stop the front-end, or leave VMs down that are not tied to their host.",
+		Collect: collectKnown(func(s ProtectionSummary, gauge report.Gauge) { gauge(float64(s.CriticalHosts), s.Service) }),
+	},
+}
+
+// collectKnown returns a collector that skips the front-ends without a current result.
+func collectKnown(collect func(ProtectionSummary, report.Gauge)) func(op.Snapshot, report.Status, report.Gauge) {
+	return func(_ op.Snapshot, s report.Status, gauge report.Gauge) {
+		for _, summary := range Protections.Of(s.Extra) {
+			if summary.Unknown == "" {
+				collect(summary, gauge)
+			}
+		}
+	}
+}
