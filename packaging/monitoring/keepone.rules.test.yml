@@ -218,3 +218,37 @@ tests:
               summary: The volume of one is 95% full
               description: When the volume is full, one fails on every node, and a failover does not help. Free space in the container, or grow the volume. It can be grown while the service runs.
               runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevolumealmostfull
+
+  - name: VMs lose their protection, briefly and then for long, with a failover in between
+    interval: 1m
+    input_series:
+      - {series: 'up{job="keepone",instance="n1"}', values: '1x60'}
+      - {series: 'keepone_quorum{instance="n1"}', values: '1x60'}
+      - {series: 'keepone_protection_vms_at_risk{service="one",instance="n1"}', values: '1x9 0x9 2x9 stale _ 2x17 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 34m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 36m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeeponeVMsUnprotected",alertstate="firing",service="one",severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 51m}
+
+  - name: the protection of a running and of a stopped front-end is unknown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="keepone",instance="n1"}', values: '1x60'}
+      - {series: 'keepone_quorum{instance="n1"}', values: '1x60'}
+      - {series: 'keepone_maintenance{instance="n1"}', values: '0x39 1x20'}
+      - {series: 'keepone_service_state{service="one",state="running",instance="n1"}', values: '1x60'}
+      - {series: 'keepone_service_state{service="two",state="running",instance="n1"}', values: '0x60'}
+      - {series: 'keepone_service_state{service="two",state="stopped",instance="n1"}', values: '1x60'}
+      - {series: 'keepone_protection_known{service="one",instance="n1"}', values: '0x60'}
+      - {series: 'keepone_protection_known{service="two",instance="n1"}', values: '0x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 29m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 31m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KeeponeProtectionUnknown",alertstate="firing",service="one",severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 45m}

@@ -122,6 +122,35 @@ groups:
           description: "Node {{ $labels.node }} has not been online for 15 minutes. Services run on the other nodes, but the cluster survives fewer failures until it is back. keepone powers it on only if the cluster document says so."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponenodelost
 
+      # keepone leaves planned work and lost hosts out of this metric. The range bridges the gap after a failover.
+      - alert: KeeponeVMsUnprotected
+        expr: |
+          min by (cluster, service) (last_over_time(keepone_protection_vms_at_risk[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "VMs of {{ $labels.service }} are not protected{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
+          description: "{{ $value }} of the running VMs may stay down if their host fails. `keepone vm list --unprotected` shows the reasons and what to do."
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponevmsunprotected
+
+      - alert: KeeponeProtectionUnknown
+        expr: |
+          max by (cluster, service) (
+            keepone_protection_known and on (cluster, instance) keepone_quorum == 1
+          ) == 0
+          and on (cluster, service)
+            max by (cluster, service) (keepone_service_state{state="running"}) == 1
+          unless on (cluster)
+            min by (cluster) (keepone_maintenance and on (cluster, instance) keepone_quorum == 1) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The protection of the VMs of {{ $labels.service }} is unknown{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
+          description: "The front-end is running, but keepone has not been able to check its VMs for 30 minutes. A restart of VMs may fail for the same reason. `keepone vm list` shows the error."
+          runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeprotectionunknown
+
       # Backups, BMCs, links, certificates, notifications: everything that status shows and can wait.
       - alert: KeeponeNeedsAttention
         expr: |
