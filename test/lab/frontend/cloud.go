@@ -25,6 +25,7 @@ type cloud struct {
 	hosts  []*host
 	guests []*guest
 	hooks  []*hook
+	crowd  crowd
 	queue  []*action // of the drivers for virtual machines, in the order of their arrival
 }
 

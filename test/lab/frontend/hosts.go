@@ -69,7 +69,7 @@ func (c *cloud) hostList() string {
 	for _, h := range c.hosts {
 		all.WriteString(c.hostXML(h, ""))
 	}
-	return all.String()
+	return all.String() + c.crowd.hostList()
 }
 
 // host returns the host that a call names. It needs c.mu.
