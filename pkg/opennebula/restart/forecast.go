@@ -121,7 +121,8 @@ func (l simulatedLoss) outcomeOf(vm int) protection.Outcome {
 func (s *survey) simulateLoss(lost *host, results requirementResults) (poweredOff, cutOff simulatedLoss) {
 	before := *lost
 	defer func() { *lost = before }()
-	lost.machine.State = power.Off
+	// A new value, because an earlier storage fence of the machine must not limit the simulated proof.
+	lost.machine = power.Machine{Name: before.machine.Name, IsNode: before.machine.IsNode, State: power.Off, Down: before.machine.Down}
 	lost.response = response{}
 
 	poweredOff = simulatedLoss{plan: plan{}, kinds: map[int]opennebula.ReasonKind{}}

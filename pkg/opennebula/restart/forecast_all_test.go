@@ -78,6 +78,16 @@ func TestForecastAllGivesEachLossAllTheRoom(t *testing.T) {
 	})
 }
 
+func TestEarlierStorageFenceDoesNotChangeTheForecast(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.state.Tables[opennebula.StorageFences.Name] = map[string]core.Row{"n1": {Value: `{"Step":"released"}`}}
+		if got := outcomesOf(w.forecastAll()[0]); got != "n2 n2" {
+			t.Error(got)
+		}
+	})
+}
+
 func TestRequirementAboutOtherVMsIsNotCached(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.hosts[n3].State = oned.HostDisabled

@@ -109,8 +109,10 @@ func (in *Input) assessDevices(loss *hostLoss, machine core.NodeName) {
 
 // assessPulledPlug enters whether the host could be fenced without its BMC.
 func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.FenceObstacle) {
-	if h.State == oned.HostDisabled || h.State == oned.HostOffline {
-		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not fence it after a pulled plug", loss.Name, h.State)
+	hasPDU := slices.Contains(loss.Fencing, opennebula.FenceByPDU)
+	isOutOfUse := h.State == oned.HostDisabled || h.State == oned.HostOffline
+	if hasPDU && isOutOfUse { // such a host is never powered off, and a PDU that responds rules out the storage fence
+		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not switch its outlets off after a pulled plug", loss.Name, h.State)
 		loss.ifUnplugged = because(opennebula.ReasonHostDisabled, text, "")
 		return
 	}
@@ -118,7 +120,7 @@ func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.Fe
 		loss.Fencing = append(loss.Fencing, opennebula.FenceByStorage)
 		return
 	}
-	if slices.Contains(loss.Fencing, opennebula.FenceByPDU) {
+	if hasPDU {
 		return
 	}
 	kind, subject := opennebula.ReasonStorageFenceBroken, loss.Name

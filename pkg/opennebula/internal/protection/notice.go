@@ -37,7 +37,8 @@ const (
 
 func (r reported) has(vm int) bool {
 	at, isListed := slices.BinarySearch(r.VMs, vm)
-	return isListed || (r.Through != 0 && at == len(r.VMs) && vm <= r.Through)
+	isAfterCut := r.Through != 0 && at == len(r.VMs)
+	return isListed || (isAfterCut && vm <= r.Through)
 }
 
 // risk is what a reading means for the notification about a VM.

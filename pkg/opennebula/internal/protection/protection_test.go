@@ -103,6 +103,8 @@ func withGuard(in *Input) {
 	in.setRow(opennebula.CephAddresses.Name, "kvm7", opennebula.HostAddresses{Boot: "first"})
 }
 
+func disabled(in *Input) { in.Forecast.Hosts[0].State = oned.HostDisabled }
+
 func cutOff(in *Input) {
 	in.setRow(opennebula.StorageFences.Name, "a", opennebula.StorageFence{Step: opennebula.FenceCleaning})
 }
@@ -155,7 +157,8 @@ func TestProtectionOfAVM(t *testing.T) {
 		"host without a guard":         {standalone, "unprotected / no-guard"},
 		"host with a guard":            {both(standalone, withGuard), "protected b/b"},
 		"host for containers":          {func(in *Input) { in.Forecast.Hosts[0].Driver = "lxc" }, "unprotected / not-kvm"},
-		"disabled host":                {func(in *Input) { in.Forecast.Hosts[0].State = oned.HostDisabled }, "bmc-only b/ host-disabled"},
+		"disabled host":                {disabled, "protected b/b"},
+		"disabled host, PDU":           {both(disabled, withPDU), "bmc-only b/ host-disabled"},
 		"silent host":                  {func(in *Input) { in.Forecast.Hosts[0].Machine.State = power.Silent }, "unprotected / host-lost"},
 		"host is cut off":              {cutOff, "unprotected / host-lost"},
 		"host is missing":              {func(in *Input) { in.Forecast.VMs[0].HostID = 9 }, "unknown /"},
