@@ -19,6 +19,8 @@ const (
 	// the writes of those that keepone marked down. It fits failovers with paxos_propose_interval 1 s and
 	// 0.25 s on three nodes with one OSD each.
 	mapChanges = 4
+	// readLeasePercent of osd_heartbeat_grace is the read lease of an OSD, at the default osd_pool_default_read_lease_ratio.
+	readLeasePercent = 80
 )
 
 // Recovery is how Ceph survives the loss of a node. The zero value stands for a node without monitors
@@ -29,6 +31,10 @@ type Recovery struct {
 	Alone time.Duration
 	// Helped is the time after keepone has proven that the node is off. 0: keepone can't help.
 	Helped time.Duration
+	// Unproven is the time after keepone has declared the node down without a proof. 0: keepone can't help.
+	Unproven time.Duration
+	// ReadLease is the time after the loss for which Ceph waits in that case, because the node's OSDs may still serve reads.
+	ReadLease time.Duration
 	// Never is why Ceph does not answer until the node returns; empty: it does.
 	Never string
 }
@@ -44,6 +50,7 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 	if len(lost.monitors) > 0 {
 		monitors = 2*l.seconds(lease) + l.seconds(electionTimeout)
 		r.Helped = electionTime
+		r.Unproven = l.seconds(electionTimeout)
 	}
 	if len(lost.osds) > 0 {
 		osds = l.seconds(heartbeatGrace) + reportTime
@@ -51,8 +58,11 @@ func (s Survey) Recovery(node core.NodeSpec) Recovery {
 			osds = l.seconds(reportTimeout)
 		}
 		r.Helped += mapChanges * l.seconds(proposeInterval)
+		r.Unproven += mapChanges * l.seconds(proposeInterval)
+		r.ReadLease = l.seconds(heartbeatGrace) * readLeasePercent / 100
 		if !s.Access.MarksDown {
 			r.Helped = 0
+			r.Unproven = 0
 		}
 	}
 	r.Alone = max(monitors, osds)

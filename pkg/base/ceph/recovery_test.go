@@ -38,3 +38,13 @@ func TestRecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestRecoveryWithoutAProof(t *testing.T) {
+	defaults := survey(t, "three-hosts", "rbd")
+	if r := defaults.Recovery(nodes()[0]); r.Unproven <= r.Helped || r.ReadLease != 16*time.Second {
+		t.Errorf("%+v", r)
+	}
+	if r := without(defaults).Recovery(nodes()[0]); r.Unproven != 0 {
+		t.Errorf("without the permission for `osd down`: %+v", r)
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/txtar"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
@@ -111,7 +112,7 @@ func (m *builder) do(c core.Command) {
 // a", "holds front a", "starts front 400ms 200ms 1s" (times of past starts), "bmc a PROBLEM",
 // "identified a" (its BMC), "cap a PROBLEM", "standby a", "silent a", "maintenance", "manager
 // pacemaker", "fenceable_only", "idle a REASON" (Pacemaker starts nothing there), "lose a",
-// "bmc-dead", "unplugged", "pdu a", "only front".
+// "bmc-dead", "unplugged", "pdu a", "converged" (the lost node runs Ceph), "only front".
 func cluster(t *testing.T, script string) (core.State, core.View, Loss) {
 	m := &builder{t: t}
 	var later [][]string
@@ -233,6 +234,8 @@ func (m *builder) line(words []string) {
 		m.loss.BMCDead = true
 	case "unplugged":
 		m.loss.Unplugged = true
+	case "converged":
+		m.loss.Ceph = ceph.Recovery{Alone: 30 * time.Second, Helped: 5 * time.Second, Unproven: 9 * time.Second, ReadLease: 16 * time.Second}
 	case "pdu":
 		m.s.Spec.Node(core.NodeName(words[1])).BMC.Devices = []core.FenceDevice{{Agent: "fence_apc_snmp"}}
 	case "idle":

@@ -241,11 +241,14 @@ type cephOutage struct {
 	waiting map[core.ServiceName]core.Time // since when a fence or a start has waited for Ceph
 }
 
-// updateCeph ends the outage if Ceph has recovered. A proof that the node is off lets keepone help.
+// updateCeph ends the outage if Ceph has recovered. keepone speeds that up, most of all with a proof that the node is off.
 func (w *simulation) updateCeph() {
 	c := w.loss.Ceph
 	helped := c.Helped > 0 && w.provenOff != 0 && w.now.Sub(w.provenOff) >= c.Helped
-	if !w.ceph.over && c.Never == "" && (helped || w.now.Sub(w.started) >= c.Alone) {
+	elapsed := w.now.Sub(w.started)
+	helpedWithoutProof := c.Unproven > 0 && elapsed >= max(w.state.Spec.Timing.Down+c.Unproven, c.ReadLease)
+	hasRecovered := helped || helpedWithoutProof || elapsed >= c.Alone
+	if !w.ceph.over && c.Never == "" && hasRecovered {
 		w.ceph.over, w.ceph.overAt = true, w.now
 	}
 }
