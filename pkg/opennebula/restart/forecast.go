@@ -149,7 +149,7 @@ func (s *survey) simulateLoss(lost *host, results requirementResults) (poweredOf
 		return poweredOff, poweredOff
 	}
 	for _, vm := range uncovered {
-		cutOff.plan[vm] = waitFor(opennebula.ForOperator, "its storage is not all on Ceph, so only a switched PDU protects it from a pulled plug")
+		cutOff.plan[vm] = waitFor(opennebula.ForProof, "its storage is not all on Ceph, so only a switched PDU protects it from a pulled plug")
 		cutOff.kinds[vm] = opennebula.ReasonOutsideCeph
 	}
 	s.placeSimulated(cutOff, lost, records, results)
