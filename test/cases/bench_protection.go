@@ -19,7 +19,7 @@ func init() {
 		benches = append(benches, benchCase{
 			name: fmt.Sprint("protection-", vms), unit: "% of a core", nodes: 3, runs: 3, mark: mark{Median: allowed, Max: allowed},
 			edit: probesByDefault, run: protectionCost{hosts: vms / 50, vms: vms}.measure,
-			note: "the processor time of keeponed and its helpers during one reading (phase cpu), divided by the time between two readings",
+			note: "the processor time of keeponed during one reading (phase cpu), divided by the time between two readings",
 		})
 	}
 }
@@ -34,23 +34,39 @@ func (p protectionCost) measure(ctx context.Context, c *cluster) (sample, error)
 			return sample{}, err
 		}
 		c.estate = s
-		if _, err := s.oned(ctx, "lab.crowd", p.hosts, p.vms); err != nil {
-			return sample{}, err
-		}
 	}
 	now, err := c.status(ctx, c.anyUp())
 	if err != nil {
 		return sample{}, err
 	}
 	var result sample
-	err = await(ctx, 2*opennebula.ProtectionInterval, "a new reading of OpenNebula", func() error {
-		if err := pause(ctx, time.Second); err != nil {
+	holder := c.named(now.Services[0].Holder)
+	err = await(ctx, opennebula.ProtectionInterval, "a new reading of OpenNebula", func() error {
+		if err := p.outdateLastReading(ctx, c, holder); err != nil {
 			return err
 		}
-		result, err = p.measureReading(ctx, c, c.named(now.Services[0].Holder))
+		result, err = p.measureReading(ctx, c, holder)
 		return err
 	})
 	return result, err
+}
+
+// outdateLastReading has an empty cloud read in maintenance mode, and then fills the cloud. Otherwise the holder would
+// reuse its last reading for a minute or more.
+func (p protectionCost) outdateLastReading(ctx context.Context, c *cluster, holder *lab.Node) error {
+	keepone := func(args ...string) func() error {
+		return func() error {
+			_, err := c.keepone(ctx, holder, args...)
+			return err
+		}
+	}
+	crowd := func(hosts, vms int) func() error {
+		return func() error {
+			_, err := c.estate.oned(ctx, "lab.crowd", hosts, vms)
+			return err
+		}
+	}
+	return steps(crowd(1, 0), keepone("maintenance", "on", "--for", "10m"), keepone("host", "list"), crowd(p.hosts, p.vms), keepone("maintenance", "off"))
 }
 
 // measureReading runs `keepone host list`. It fails unless the command has caused a whole reading.
