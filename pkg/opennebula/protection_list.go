@@ -159,7 +159,7 @@ func (h HostProtection) row() []string {
 	}
 	room := terminal.Green.Paint("yes")
 	switch {
-	case h.VMs.Wanted() == 0:
+	case h.VMs.Wanted() == 0, h.Lost:
 		room = "-"
 	case h.WithoutRoom > 0:
 		room = terminal.Red.Paint(fmt.Sprintf("not for %d %s", h.WithoutRoom, plural(h.WithoutRoom, "VM", "VMs")))

@@ -146,7 +146,7 @@ func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
 	isDown := func(s report.WhatIfService) bool { return s.Missing != "" }
 	switch {
 	case prediction.NoAction != "":
-		loss.always = because(opennebula.ReasonQuorum, "keepone would lose its quorum with "+loss.Name, "bring the missing nodes back, or add a node or a witness")
+		loss.always = because(opennebula.ReasonQuorum, "keepone would lose its quorum without "+loss.Name, "bring the missing nodes back, or add a node or a witness")
 	case slices.ContainsFunc(prediction.Services, isDown):
 		loss.always = because(opennebula.ReasonFrontEnd, "OpenNebula itself would be down after the loss of "+loss.Name, advice)
 	case slices.ContainsFunc(prediction.Unplugged.Services, isDown):

@@ -160,7 +160,7 @@ func TestProtectionOfAVM(t *testing.T) {
 		"disabled host":                {disabled, "protected b/b"},
 		"disabled host, PDU":           {both(disabled, withPDU), "bmc-only b/ host-disabled"},
 		"silent host":                  {func(in *Input) { in.Forecast.Hosts[0].Machine.State = power.Silent }, "unprotected / host-lost"},
-		"host is cut off":              {cutOff, "unprotected / host-lost"},
+		"host is cut off":              {both(cutOff, waitsFor(opennebula.ReasonPCI)), "unprotected / host-lost"},
 		"host is missing":              {func(in *Input) { in.Forecast.VMs[0].HostID = 9 }, "unknown /"},
 		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
 		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
