@@ -85,13 +85,10 @@ func parseCephLogins(text []byte) ([]CephLogin, error) {
 // refusalScript takes the UUID of a secret, and arguments of rbd. If libvirt does not reveal the key, rbd uses the keyring
 // that OpenNebula's drivers use.
 const refusalScript = `key=$(virsh --quiet --connect qemu:///system secret-get-value "$0" 2>/dev/null) || exec rbd "$@"
-printf %s "$key" | rbd --keyfile /dev/stdin "$@"`
+printf %s "$key" | rbd --keyfile=- "$@"`
 
-// The exit code of rbd is an errno.
-const (
-	exitNoImage     = 2   // ENOENT
-	exitBlocklisted = 108 // ESHUTDOWN
-)
+// exitBlocklisted is ESHUTDOWN. The exit code of rbd is an errno.
+const exitBlocklisted = 108
 
 // IsRefusedByCeph reports whether Ceph refuses a new client on this host because of its blocklist.
 func (h Host) IsRefusedByCeph(ctx context.Context, login CephLogin) (bool, error) {
@@ -103,12 +100,12 @@ func (h Host) IsRefusedByCeph(ctx context.Context, login CephLogin) (bool, error
 			argv = append(argv, option[0]+"="+option[1])
 		}
 	}
-	_, err := h.Run(ctx, append(argv, "info", "--pool="+login.Pool, "--image=keepone-no-such-image")...)
+	_, err := h.Run(ctx, append(argv, "namespace", "list", "--pool="+login.Pool)...) // one small read
 	failed, hasExitCode := errors.AsType[*drive.Error](err)
 	switch {
 	case hasExitCode && failed.Code == exitBlocklisted:
 		return true, nil
-	case err == nil, hasExitCode && failed.Code == exitNoImage:
+	case err == nil:
 		return false, nil
 	}
 	return false, fmt.Errorf("probe pool %s: %w", login.Pool, err)

@@ -151,7 +151,7 @@ func TestParseCephLogins(t *testing.T) {
 }
 
 func TestOnlyTheBlocklistIsARefusal(t *testing.T) {
-	for code, want := range map[int]string{108: "true false", 2: "false false", 110: "false true", 13: "false true"} {
+	for code, want := range map[int]string{108: "true false", 2: "false true", 110: "false true", 13: "false true"} {
 		host := Host{Run: func(context.Context, ...string) ([]byte, error) {
 			return nil, &drive.Error{Code: code, Err: errors.New("failed")}
 		}}

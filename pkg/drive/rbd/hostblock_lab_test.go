@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -96,6 +99,29 @@ func TestBlockedHostCannotWrite(t *testing.T) {
 	}
 	if writeAsGuest(owner) == nil {
 		t.Error("the old lock owner has written after the release")
+	}
+}
+
+// A standalone host has no key of keepone, and finds its entry with rbd and the key of its VMs.
+func TestHostNoticesTheRefusal(t *testing.T) {
+	c, here := control(t, "mender"), []netip.Addr{netip.MustParseAddr("127.0.0.1")}
+	defer func() { _ = c.UnblockHost(t.Context(), here) }()
+	dir, key := t.TempDir(), tool(t, "ceph", "auth", "get-key", "client.ha")
+	virsh := fmt.Sprintf("#!/bin/sh\n[ \"$5\" = readable ] && echo %s\n", key)
+	if err := os.WriteFile(filepath.Join(dir, "virsh"), []byte(virsh), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	for _, want := range []bool{false, true} {
+		for _, secret := range []string{"readable", "private"} {
+			login := libvirt.CephLogin{Pool: cephtest.Pool, Config: cluster.Client("ha").Conf, User: "ha", Secret: secret}
+			if isRefused, err := (libvirt.Host{Run: libvirt.Here}).IsRefusedByCeph(t.Context(), login); isRefused != want || err != nil {
+				t.Errorf("with a %s secret: refused: %t, %v", secret, isRefused, err)
+			}
+		}
+		if err := c.BlockHost(t.Context(), ceph.HostBlock{Addresses: here}); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

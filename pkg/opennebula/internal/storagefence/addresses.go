@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
@@ -57,11 +58,7 @@ func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine c
 	ctx, cancel := clock.WithTimeout(ctx, 2*cephTimeout)
 	defer cancel()
 	found := opennebula.HostAddresses{Boot: opennebula.BootOf(state, machine)}
-	monitors, err := k.Ceph.Monitors(ctx)
-	if err != nil {
-		return found, err
-	}
-	own, err := host.Addresses(ctx, monitors)
+	own, err := k.addressesOf(ctx, host)
 	if err != nil {
 		return found, err
 	}
@@ -83,6 +80,17 @@ func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine c
 	}
 	found.Addresses = addressSet(found.Addresses, watching)
 	return found, err
+}
+
+// addressesOf returns the addresses of a host, with the sources of its routes to Ceph's monitors.
+func (k *Keeper) addressesOf(ctx context.Context, host Host) (libvirt.Addresses, error) {
+	ctx, cancel := clock.WithTimeout(ctx, cephTimeout)
+	defer cancel()
+	monitors, err := k.Ceph.Monitors(ctx)
+	if err != nil {
+		return libvirt.Addresses{}, err
+	}
+	return host.Addresses(ctx, monitors)
 }
 
 // compareWatchers returns the local addresses from which the host's VMs watch their images. It returns an obstacle if the

@@ -28,6 +28,9 @@ type Keeper struct {
 	Remote func(context.Context, core.ServiceName, core.NodeName) Host
 	Log    *slog.Logger
 
+	began     time.Time
+	hadLeader bool // since began. Until then State may be old or empty
+
 	mu        sync.Mutex
 	schedules map[taskKey]*schedule
 }
@@ -59,6 +62,8 @@ const (
 	lateEntryTime = 10 * time.Minute
 	// daemonStartTime is how long the holder leaves the release to a node whose keeponed is not healthy yet.
 	daemonStartTime = time.Minute
+	// electionTime is more than a daemon that starts needs to find the leader.
+	electionTime = 5 * time.Second
 	// checksAtOnce limits the logins and the helper processes after a setup or a failover with many hosts.
 	checksAtOnce = 2
 )
@@ -86,11 +91,12 @@ type schedule struct {
 // Run works until ctx is done.
 func (k *Keeper) Run(ctx context.Context) {
 	k.schedules = map[taskKey]*schedule{}
+	k.began = clock.Now(ctx)
 	var running clock.Group
 	defer running.Wait()
 	for {
 		state, changed := k.Cluster.Watch()
-		tasks := k.tasks(&state)
+		tasks := k.tasks(&state, clock.Now(ctx))
 		for _, t := range k.takeDue(tasks, clock.Now(ctx)) {
 			running.Go(ctx, func(ctx context.Context) { k.finish(ctx, t, t.run(ctx)) })
 		}
@@ -156,8 +162,12 @@ func (k *Keeper) finish(ctx context.Context, t task, err error) {
 }
 
 // tasks returns everything that this node is responsible for now.
-func (k *Keeper) tasks(state *core.State) []task {
-	all := k.ownTasks(state)
+func (k *Keeper) tasks(state *core.State, now time.Time) []task {
+	if k.Leader() != "" {
+		k.hadLeader = true
+	}
+	startedAlone := !k.hadLeader && now.Sub(k.began) >= electionTime
+	all := k.ownTasks(state, startedAlone)
 	for _, service := range state.ServiceNames() {
 		grant := state.Services[service].Grant
 		if grant != nil && grant.Node == k.Node && grant.Phase == core.PhaseRunning {
@@ -187,7 +197,7 @@ func checkSubject(state *core.State, machine core.NodeName) string {
 	return fmt.Sprint(state.Nodes[machine].BootID, guard.Version, state.Document.Version)
 }
 
-func (k *Keeper) ownTasks(state *core.State) (all []task) {
+func (k *Keeper) ownTasks(state *core.State, startedAlone bool) (all []task) {
 	add := func(kind taskKind, about string, run func(context.Context) error) {
 		all = append(all, task{taskKey{kind, k.Node}, about, run})
 	}
@@ -196,7 +206,7 @@ func (k *Keeper) ownTasks(state *core.State) (all []task) {
 	mayBeFenced := spec != nil && !spec.Witness && checkedService(state) != ""
 	switch {
 	case k.Leader() == "":
-		if mayBeFenced || r.IsActive() {
+		if mayBeFenced || r.IsActive() || startedAlone {
 			add(refusalTask, "", k.destroyIfRefused)
 		}
 		return all

@@ -125,9 +125,7 @@ func (k *Keeper) noteFailure(ctx context.Context, machine core.NodeName, failure
 // destroyIfRefused destroys this node's old copies if Ceph has the node on its blocklist. It is for a node that reaches
 // Ceph and no leader, and so can't learn of its fence from State.
 func (k *Keeper) destroyIfRefused(ctx context.Context) error {
-	state, _ := k.Cluster.Watch()
-	checked, _ := opennebula.CephAddresses.Get(&state, string(k.Node))
-	fence := opennebula.StorageFence{Addresses: checked.Value.Addresses}
+	var fence opennebula.StorageFence
 	writers, err := k.Local.Writers(ctx)
 	if err != nil {
 		return err
@@ -136,6 +134,11 @@ func (k *Keeper) destroyIfRefused(ctx context.Context) error {
 	if len(old.Copies) == 0 {
 		return nil
 	}
+	own, err := k.addressesOf(ctx, k.Local) // a daemon that has started without a leader has none in State
+	if err != nil {
+		return err
+	}
+	fence.Addresses = own.Sources
 	isBlocked, err := k.isBlocked(ctx, fence) // after the listing, so that no VM was started after a release
 	if err != nil || !isBlocked {
 		return err

@@ -120,6 +120,12 @@ func TestNodeWithoutALeaderLearnsFromCeph(t *testing.T) {
 		w.runKeeper("n1", time.Minute)
 		w.wantDid(": kill [1] []", "")
 	})
+	inWorld(t, "its daemon has just started, and has no State", func(w *world) {
+		w.leader, w.state = "", core.State{}
+		w.blocked = []netip.Addr{storageIP}
+		w.runKeeper("n1", time.Minute)
+		w.wantDid(": kill [1] []", "")
+	})
 }
 
 func TestLateEntryIsRemoved(t *testing.T) {
