@@ -54,6 +54,7 @@ func plugIsPulled(ctx context.Context, s *estate) error {
 	return steps(
 		func() error { return cutWithBMC(ctx, n) },
 		func() error { return s.awaitRestart(ctx, onCeph, n) },
+		func() error { return s.explained(ctx, "until it was cut off from Ceph") },
 		func() error {
 			return s.awaitOutput(ctx, "status", n.Name+" is cut off from Ceph", "1 waits for proof that "+n.Name+" is off", "A switched PDU")
 		},
@@ -162,6 +163,7 @@ func deploymentsInFlight(ctx context.Context, s *estate) error {
 	s.keepsOldCopies = false
 	return steps(
 		func() error { return awaitProcesses(ctx, n, deployScript, 2) },
+		func() error { return n.Stop(ctx, lab.Daemon) }, // it would learn of the cut from Ceph, and kill both
 		func() error { return s.partition(ctx, n) },
 		func() error { return s.awaitRestart(ctx, ids, n) },
 		func() error {
@@ -171,7 +173,7 @@ func deploymentsInFlight(ctx context.Context, s *estate) error {
 			log, err := sh(ctx, n, "cat /var/log/libvirt/qemu/one-0.log")
 			return errors.Join(err, contains("the log of qemu", log, []string{"transport endpoint shutdown"}))
 		},
-		func() error { return s.awaitBack(ctx, n) },
+		func() error { return errors.Join(n.Start(ctx, lab.Daemon), s.awaitBack(ctx, n)) },
 		func() error {
 			return errors.Join(s.HoldDeployment(1, n, false), awaitProcesses(ctx, n, deployScript, 0))
 		},

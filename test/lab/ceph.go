@@ -112,7 +112,7 @@ keyring = %s
 	if c.spread {
 		size, minSize = 3, 2
 	}
-	socket := "" // the daemons beside the nodes would use the machine's own folder
+	socket := dir + "/$name.asok" // `ceph tell` needs one. Beside the nodes, /run/ceph is the machine's own folder
 	if c.spread {
 		socket = "/run/ceph/$cluster-$name.asok"
 	}
