@@ -320,6 +320,9 @@ func (p *present) guests(e core.Event, told bool) note {
 		n.severity, n.title, n.next = core.SeverityCritical, fmt.Sprintf("VMs of %s are down", e.Node), "`keepone status` shows what they wait for."
 		n.ends = false
 	}
+	if e.Proof == core.ProofStorage {
+		n.what += fmt.Sprintf(" keepone had cut %s off from Ceph, because no fence device responded.", e.Node)
+	}
 	if n.reach = n.severity; told {
 		n.reach = core.SeverityCritical
 	}

@@ -57,7 +57,8 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 			list.Add(report.RankMinor, problem)
 		case h.Failure != "" && !hasJustReturned:
 			problem.Text = "it stays cut off from Ceph and gets no VMs, because keepone can't release it: " + h.Failure
-			problem.Next = fmt.Sprintf("keepone tries again. If an old VM or libvirt hangs there, reboot %s. Do not edit Ceph's blocklist", h.Name)
+			problem.Next = fmt.Sprintf("if an old VM or libvirt hangs there, reboot %s. If a permission is missing, run the script that `keepone ceph setup` prints. "+
+				"keepone then releases it by itself", h.Name)
 			list.Add(report.RankAtRisk, problem)
 		}
 	}

@@ -162,6 +162,9 @@ func (l *loss) begin(s *core.State, since core.Time) {
 			times.Noticed = f.Ordered
 		}
 	}
+	if m.IsCutOff() {
+		times.Noticed = m.Fence.Began
+	}
 	told := opennebula.Told{}
 	if l.Open {
 		told = l.Told

@@ -178,6 +178,9 @@ func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObst
 		return
 	}
 	l.Obstacle += ". It is not cut off from Ceph, because " + obstacle.Text()
+	if obstacle.Kind == opennebula.FenceSignOfLife {
+		l.Advice = "It still runs, so try to repair its network first. If that fails: " + l.Advice
+	}
 	if obstacle.Kind == opennebula.FenceNoPermission { // no other cause can be removed while the machine is silent
 		l.Advice += ". Or " + obstacle.Advice(r.Service)
 	}

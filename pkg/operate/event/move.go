@@ -102,9 +102,13 @@ func Phases(e core.Event) []Phase {
 	}
 	short := func(phase Phase) bool { return phase.Took < time.Millisecond }
 	if e.Kind == core.EventGuests {
+		fence := "until it was proven off"
+		if e.Proof == core.ProofStorage {
+			fence = "checks for signs of life, until it was cut off from Ceph"
+		}
 		return slices.DeleteFunc([]Phase{
 			{"detect", ph.Detect, "from the last heartbeat until the host was taken for lost"},
-			{"fence", ph.Fence, "until it was proven off"},
+			{"fence", ph.Fence, fence},
 			{"probe", ph.Probe, "until OpenNebula answered, and keepone was allowed to act"},
 			{"storage", ph.Storage, "host disabled, its clients cut off from the disks"},
 			{"start", ph.Start, "until the last virtual machine ran"},
