@@ -29,6 +29,8 @@ func newBMC(n *node) *bmc {
 	return &bmc{n: n, guid: guidOf(n.id), lag: 200 * time.Millisecond}
 }
 
+func (b *bmc) isDead() bool { return b.dead || b.n.isPlugPulled || b.n.isBMCPortDown }
+
 func guidOf(id int) string { return fmt.Sprintf("a123456789abcdefa123456789ab%04x", id+1) }
 
 // line is the connection of one process to a BMC.
@@ -41,7 +43,7 @@ type line struct {
 func (l line) call() (*bmc, error) {
 	w, b := l.p.w, l.b
 	took := w.between(5*time.Millisecond, 20*time.Millisecond) + b.slow
-	dead := b.dead || b.n.pdu.isCut()
+	dead := b.isDead() || b.n.pdu.isCut()
 	if dead {
 		took = 3 * time.Second
 	}

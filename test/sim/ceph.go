@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"net/netip"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -32,6 +33,9 @@ type ceph struct {
 	stall     time.Duration // the monitors commit nothing until then
 	quorum    bool          // of the monitors, if they run on the nodes
 	blocked   [objects]time.Duration
+
+	blockedAddresses map[netip.Addr]*listing // entries for all clients at an IP address
+	proposals        []func()                // changes that the monitors have received, and not committed yet
 }
 
 // image is one RBD image.
@@ -77,7 +81,7 @@ type write struct {
 }
 
 func newCeph(w *World) *ceph {
-	return &ceph{w: w, osdmap: 1, quorum: true, blocklist: map[string]*listing{}}
+	return &ceph{w: w, osdmap: 1, quorum: true, blocklist: map[string]*listing{}, blockedAddresses: map[netip.Addr]*listing{}}
 }
 
 // monitors returns on how many nodes, from the first one, Ceph has a monitor if it runs on the nodes.
@@ -110,6 +114,17 @@ func (c *ceph) answers() bool { return !c.away && c.quorum }
 
 // ask is one operation of a control connection. With commit the monitors have to commit a change.
 func (c *ceph) ask(p *process, s *span, commit bool) error {
+	if err := c.askMonitors(p, s, commit); err != nil {
+		return err
+	}
+	if !commit && !c.w.shape.LUN && c.blocksMachine(p.n) {
+		return errBlocklisted
+	}
+	return nil
+}
+
+// askMonitors is ask for an operation that needs no OSD, and so also works on a machine that is blocked.
+func (c *ceph) askMonitors(p *process, s *span, commit bool) error {
 	limit := c.w.now + cephTimeout
 	if err := c.wait(p, s, c.w.between(200*time.Microsecond, time.Millisecond)+c.w.between(0, c.slow)); err != nil {
 		return err
@@ -147,7 +162,7 @@ const blocklistFor = 10 * 365 * 24 * time.Hour
 func (c *ceph) ban(addresses []string) uint64 {
 	c.osdmap++
 	for _, a := range addresses {
-		if c.banned(a) {
+		if c.blocklist[a].isListed() {
 			c.blocklist[a].until = c.w.now + blocklistFor
 		} else {
 			c.blocklist[a] = &listing{since: c.osdmap, until: c.w.now + blocklistFor}
@@ -197,8 +212,15 @@ func (l *listing) brief(now time.Duration) bool {
 
 // banned reports whether the monitors have the address on the blocklist.
 func (c *ceph) banned(address string) bool {
-	l := c.blocklist[address]
-	return l != nil && l.gone == 0
+	return c.blocklist[address].isListed() || c.addressEntry(address).isListed()
+}
+
+// isListed reports whether the entry exists, and has not been removed.
+func (l *listing) isListed() bool { return l != nil && l.gone == 0 }
+
+// isIn reports whether an osdmap contains the entry.
+func (l *listing) isIn(osdmap uint64) bool {
+	return l != nil && osdmap >= l.since && (l.gone == 0 || osdmap < l.gone)
 }
 
 // client is a data client, the mapping of one holder.
@@ -282,7 +304,7 @@ func (cl *client) reach(k int) bool {
 		return !cl.barred()
 	}
 	o.osdmap = max(o.osdmap, cl.osdmap)
-	if l := c.blocklist[cl.address]; l != nil && o.osdmap >= l.since && (l.gone == 0 || o.osdmap < l.gone) {
+	if c.blocklist[cl.address].isIn(o.osdmap) || c.addressEntry(cl.address).isIn(o.osdmap) {
 		cl.cut = true
 		return false
 	}

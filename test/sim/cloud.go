@@ -14,16 +14,17 @@ import (
 // With the setting `guests`, service one is an OpenNebula and every machine is one of its KVM hosts. The product's
 // own code restarts the VMs, and compares them with the database after a rollback.
 //
-//	cloud.go            the database, and the front-end that uses it
-//	cloud_lifecycle.go  the states of a VM
-//	cloud_drivers.go    the drivers, and their SSH connections
-//	cloud_libvirt.go    the shutdown of a VM
-//	cloud_monitoring.go the monitoring agents of the hosts
-//	cloud_client.go     the API for the restart; xmlrpc.go has it for everything else
-//	guests.go           what really runs, and what a daemon can learn about that
-//	guest_users.go      what users do with VMs
-//	guest_operator.go   what an operator repairs by hand
-//	guest_checks.go     the guarantees
+//	cloud.go             the database, and the front-end that uses it
+//	cloud_lifecycle.go   the states of a VM
+//	cloud_drivers.go     the drivers, and their SSH connections
+//	cloud_deployments.go the starts that have reached their host
+//	cloud_libvirt.go     the shutdown of a VM
+//	cloud_monitoring.go  the monitoring agents of the hosts
+//	cloud_client.go      the API for the restart; xmlrpc.go has it for everything else
+//	guests.go            what really runs, and what a daemon can learn about that
+//	guest_users.go       what users do with VMs
+//	guest_operator.go    what an operator repairs by hand
+//	guest_checks.go      the guarantees
 
 // cloud is the OpenNebula in service one, with its hosts and VMs.
 type cloud struct {
@@ -35,15 +36,19 @@ type cloud struct {
 	queued      []func() // operations that wait for a thread of the driver
 	muteDrivers bool     // no driver responds after its SSH connection was closed
 	monitoredBy frontEnd // the run of the front-end whose timers the hosts have
+	processes   int      // how many VMs and deployments were started
+	osdmap      uint64   // that all OSDs with disks of VMs have
 }
 
 // cloudHost is a KVM host.
 type cloudHost struct {
 	hostRecord
 	agentState
+	hostFence
 	n            *node
 	logins       time.Duration // when its sshd has started
 	sessions     []*session
+	deployments  []*deployment
 	libvirtHangs bool
 	hungAt       time.Duration // when its libvirt has last failed to respond
 	// initByRollback means that the database was turned back to a moment at which the host's agent was being started.
@@ -106,6 +111,9 @@ func newCloud(w *World) *cloud {
 func (c *cloud) everySecond() {
 	c.w.at(time.Second, func() {
 		c.monitor()
+		c.useDisks()
+		c.watchSignsOfLife()
+		c.watchWellHosts()
 		c.checkGuests()
 		c.everySecond()
 	})

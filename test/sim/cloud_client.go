@@ -70,7 +70,10 @@ func (o onedOf) VMs(ctx context.Context) (all []oned.VM, err error) {
 }
 
 func (o onedOf) Details(ctx context.Context, vm int) (d oned.Details, err error) {
-	err = o.run(ctx, func() { d = cloneDetails(o.c.vms[vm].d) })
+	err = o.run(ctx, func() {
+		d = cloneDetails(o.c.vms[vm].d)
+		d.Needs.WritesOutsideCeph = o.c.vms[vm].writesOutsideCeph
+	})
 	return d, err
 }
 

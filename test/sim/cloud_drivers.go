@@ -13,6 +13,8 @@ const (
 	// loginPatience is how long ssh tries to reach a host. The driver continues if the host is back by then.
 	loginPatience = 127 * time.Second
 	loginRetry    = 500 * time.Millisecond
+	// noRoute is how long keepone's own login to a lost host takes to fail.
+	noRoute = 3 * time.Second
 	// sshdDelay is how long after its power-on a machine lets the front-end log in. Real ones need longer.
 	sshdDelay = 16 * time.Second
 )
@@ -28,11 +30,24 @@ type session struct {
 // changed meanwhile. The work is done even then. A driver exits with the front-end that started it, and the next
 // front-end repeats nothing. A driver whose ssh is killed often crashes, and never responds.
 func (c *cloud) drive(g *guest, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
+	c.enqueue(g, h, driverJob{after: after, work: work, done: done})
+}
+
+// driverJob contains the arguments of drive.
+type driverJob struct {
+	after time.Duration
+	work  func(*node) bool
+	done  func(ok bool)
+	// arrives is called with the rest of the delay if the first login succeeds. It may be nil.
+	arrives func(time.Duration)
+}
+
+func (c *cloud) enqueue(g *guest, h *cloudHost, job driverJob) {
 	front, turn := c.front(), g.turn
 	c.queued = append(c.queued, func() {
 		switch {
 		case c.front() == front:
-			c.runDriver(g, turn, h, after, work, done)
+			c.runDriver(g, turn, h, job)
 		case g.turn == turn:
 			c.driverLost(g)
 		}
@@ -70,8 +85,8 @@ func (h *cloudHost) endSession(s *session) {
 }
 
 // runDriver is drive for an operation that has got a thread. turn is that of the VM when the operation began.
-func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, after time.Duration, work func(*node) bool, done func(ok bool)) {
-	s := &session{front: c.front(), opens: c.w.now + min(after, driverStart)}
+func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, job driverJob) {
+	s := &session{front: c.front(), opens: c.w.now + min(job.after, driverStart)}
 	h.sessions = append(h.sessions, s)
 	c.w.say("%s is %s: a driver logs in to %s", g.name(), g.stateName(), h.n.name)
 	until := c.w.now + loginPatience
@@ -96,13 +111,20 @@ func (c *cloud) runDriver(g *guest, turn int, h *cloudHost, after time.Duration,
 			c.w.say("the driver of %s never responds", g.name())
 			g.loginKilledBy = front.n.daemon
 		default:
-			ok := !failed && work(h.n)
+			ok := !failed && job.work(h.n)
 			if g.turn == turn {
-				done(ok)
+				job.done(ok)
 			}
 		}
 	}
-	c.w.at(after, try)
+	c.w.at(job.after, try)
+	if job.arrives != nil {
+		c.w.at(driverStart, func() {
+			if c.front() == s.front && !s.killed && c.reaches(h.n) {
+				job.arrives(job.after - driverStart)
+			}
+		})
+	}
 }
 
 // endLogins kills the ssh processes for a host in the container on one node, and returns their number. A holder

@@ -111,7 +111,8 @@ func (c *cloud) boot(g *guest, lcm int, takes time.Duration) {
 	if lcm != lcmBootUnknown {
 		g.last().Run = c.w.wall()
 	}
-	c.drive(g, c.hostOf(g), takes, func(n *node) bool { return c.start(g, n) }, g.booted)
+	d := &deployment{c: c, g: g, h: c.hostOf(g)}
+	c.enqueue(g, d.h, driverJob{after: takes, arrives: d.arrive, work: d.finish, done: g.booted})
 }
 
 func (g *guest) booted(ok bool) {
@@ -235,6 +236,7 @@ func (c *cloud) migrate(g *guest, to *cloudHost) error {
 		return refuse("not enough memory on %s", to.n.name)
 	}
 	c.excuseByLie(g)
+	c.excuseByClearing(g)
 	c.redeploy(g, to)
 	return nil
 }
@@ -265,6 +267,9 @@ func (c *cloud) migrateLive(g *guest, to *cloudHost) {
 	turn := g.turn
 	transfer := func(*node) bool {
 		if !g.runsOn(from.n) || !c.reaches(to.n) || g.turn != turn {
+			return false
+		}
+		if g.copyOn(from.n).hasLostDisks() || c.w.ceph.blocksMachine(to.n) {
 			return false
 		}
 		c.w.note(eventGuest, "%s migrates to %s", g.name(), to.n.name)

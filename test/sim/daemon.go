@@ -94,6 +94,7 @@ func (n *node) startDaemon() {
 		_ = d.agent.Run(p.ctx(p.within(0)))
 	})
 	if n.w.cloud != nil {
+		n.spawn(d, func(p *process) { d.frontEnd.KeepStorageFences(p.ctx(p.within(0))) })
 		n.spawn(d, func(p *process) {
 			p.await(forever, func() bool { return d.ready })
 			d.frontEnd.KeepRestarting(p.ctx(p.within(0)))

@@ -26,16 +26,17 @@ const (
 // guestWatch is what the checks remember about a VM.
 type guestWatch struct {
 	byHand        handwork
-	lostWithHost  bool          // a machine that it was active on has lost its power since it last ran well
+	lostWithHost  bool          // a machine that it was active on has lost its power or Ceph since it last ran well
 	loginKilledBy *daemon       // the run of keeponed that has killed the login of its driver, which then did not respond
 	couldRun      time.Duration // since then it is down although it could run; 0: it runs, or it can't
 	unnoticed     time.Duration // since then it is down, and the status could name it; 0: it runs, or it was named
 }
 
-// checkStart checks that a VM that starts runs nowhere else (I3), and was not deleted.
+// checkStart checks that a VM that starts has no other copy that can write (I3), and was not deleted.
 func (c *cloud) checkStart(g *guest, n *node) {
 	for _, other := range g.copies {
-		if other.runs() && !other.disowned {
+		isExcused := other.disowned || c.isExposed(g, other.n) || c.isExposed(g, n)
+		if c.canWrite(g, other) && !isExcused {
 			c.w.checks.breaks("I3: %s starts on %s, and runs on %s", g.name(), n.name, other.n.name)
 		}
 	}
@@ -103,6 +104,11 @@ func (c *cloud) excuseByLie(g *guest) {
 			g.byHand = afterLie
 		}
 	}
+	for _, h := range c.hosts {
+		if h.n.seemsOff() {
+			h.dropDeployments(g)
+		}
+	}
 }
 
 // checkHostIsBack checks a host that keepone takes for usable again.
@@ -113,11 +119,20 @@ func (c *cloud) checkHostIsBack(h *cloudHost) {
 	}
 }
 
-// powerLost notes the VMs that are lost with a machine.
+// powerLost removes what a machine loses with its power.
 func (c *cloud) powerLost(n *node) {
 	if c == nil {
 		return
 	}
+	h := c.hosts[n.id]
+	h.deployments = nil
+	h.exposed = nil
+	h.unsentUntil = 0
+	c.noteLostGuests(n)
+}
+
+// noteLostGuests notes the VMs that are lost with a machine.
+func (c *cloud) noteLostGuests(n *node) {
 	for _, g := range c.vms {
 		listed := g.d.State == oned.StateActive && c.hostOf(g).n == n
 		if listed || g.runsOn(n) {
@@ -129,7 +144,7 @@ func (c *cloud) powerLost(n *node) {
 // runsAsListed reports whether the VM runs once, on the host and with the disks that the database has for it.
 func (c *cloud) runsAsListed(g *guest) bool {
 	p := g.copyOn(c.hostOf(g).n)
-	return p != nil && len(g.copiesOf()) == 1 && slices.Equal(p.disks, g.d.Needs.Images)
+	return p != nil && !p.hasLostDisks() && len(g.copiesOf()) == 1 && slices.Equal(p.disks, g.d.Needs.Images)
 }
 
 // runsWell is runsAsListed for a VM on which no operation is in progress.
@@ -161,7 +176,7 @@ func (c *cloud) checkGuests() {
 	unconfirmed := opennebula.UnconfirmedOf(state, service(0))
 	awaitsUPS := w.shedGuestsMayWait()
 	for _, g := range c.vms {
-		if g.terminated || len(g.copiesOf()) > 0 {
+		if g.terminated || !c.isDown(g) {
 			g.couldRun, g.unnoticed = 0, 0
 			isConfirmed := atWork && compared && !c.hostOf(g).n.seemsOff()
 			// keepone's request to shut down may be older than the rollback, and the guest may still obey it.
@@ -233,6 +248,9 @@ func (c *cloud) couldRestart(g *guest) bool {
 		return false
 	}
 	for _, h := range c.hosts {
+		if !h.n.belied && g.gainsFromStorageFence() && c.couldCutOff(h) {
+			continue
+		}
 		if h.n.belied || (!h.n.power && !c.w.canProveOff(h.n)) {
 			return false
 		}
@@ -241,13 +259,16 @@ func (c *cloud) couldRestart(g *guest) bool {
 			return false
 		}
 	}
-	if own := c.hostOf(g).n; own.power {
+	if own := c.hostOf(g).n; own.power && !c.isLifeless(own) {
 		// I3: a later run of keeponed does not know of that kill, and has to wait until ssh would have given up.
 		isKillForgotten := g.loginKilledBy != nil && g.loginKilledBy.n.daemon != g.loginKilledBy
 		if isKillForgotten && c.w.now < own.bootedAt+loginPatience {
 			return false
 		}
 		return c.reaches(own)
+	}
+	if own := c.hostOf(g); own.n.power && (!g.gainsFromStorageFence() || !c.couldCutOff(own)) {
+		return false
 	}
 	if c.looksLikeLostNetwork(c.hostOf(g).n) {
 		return false
@@ -280,7 +301,7 @@ func (c *cloud) isRestarting() bool {
 
 // anyDown reports whether some VM is down that its user wants to run.
 func (c *cloud) anyDown() bool {
-	return c != nil && slices.ContainsFunc(c.vms, func(g *guest) bool { return !g.terminated && len(g.copiesOf()) == 0 })
+	return c != nil && slices.ContainsFunc(c.vms, func(g *guest) bool { return !g.terminated && c.isDown(g) })
 }
 
 // status returns what `keepone status` shows. The cluster has a leader, and the front-end runs.
@@ -331,6 +352,9 @@ func (c *cloud) standing(g *guest) string {
 	is := "is down"
 	if on := g.copiesOf(); len(on) > 0 {
 		is = fmt.Sprint("runs on ", on)
+		if c.isDown(g) {
+			is += " without its disks"
+		}
 	}
 	return fmt.Sprintf("%s %s (%s on %s)", g.name(), is, g.stateName(), g.last().Host)
 }
@@ -339,6 +363,11 @@ func (c *cloud) standing(g *guest) string {
 func (c *cloud) unsettled() string {
 	if c == nil {
 		return ""
+	}
+	for _, h := range c.hosts {
+		if left := c.leftOfStorageFence(h); left != "" {
+			return left
+		}
 	}
 	for _, g := range c.vms {
 		if !c.isSettled(g) {

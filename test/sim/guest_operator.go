@@ -131,13 +131,14 @@ func (c *cloud) mendHost(state *core.State, h *cloudHost) {
 func (c *cloud) mendGuest(state *core.State, g *guest) {
 	h := c.hostOf(g)
 	for _, other := range c.hosts {
+		other.dropDeployments(g)
 		if (other != h || g.d.State == oned.StateDone) && g.runsOn(other.n) {
 			c.w.say("an operator shuts %s down on %s", g.name(), other.n.name)
 			c.endCopy(g, other.n)
 		}
 	}
 	// A machine needs minutes to boot, in which keepone sees that it is on. An operator can start nothing before.
-	hostIsBack := c.reaches(h.n) && !h.hasMark(markLost) && state.Nodes[h.n.name].State != core.NodeFenced
+	hostIsBack := c.reaches(h.n) && !c.w.ceph.blocksMachine(h.n) && !h.hasMark(markLost) && state.Nodes[h.n.name].State != core.NodeFenced
 	isDrained := h.hasMark(markDrained) || state.Nodes[h.n.name].Standby
 	switch {
 	case state.Services[service(0)].TurnedBack.Pending():
@@ -157,6 +158,7 @@ func (c *cloud) mendGuest(state *core.State, g *guest) {
 func (c *cloud) terminateByHand(g *guest) {
 	c.w.say("an operator deletes %s", g.name())
 	for _, h := range c.hosts {
+		h.dropDeployments(g)
 		c.endCopy(g, h.n)
 	}
 	c.remove(g)
@@ -169,5 +171,6 @@ func (c *cloud) endEpisode() {
 	}
 	for _, g := range c.vms {
 		g.lock, g.d.Lock = oned.Unlocked, oned.Unlocked
+		g.writesOutsideCeph = false
 	}
 }

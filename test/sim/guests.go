@@ -20,8 +20,9 @@ import (
 
 // Kinds of events about VMs.
 const (
-	eventGuest = "guest"      // a process of one starts, moves or ends
-	eventCloud = "opennebula" // the state of a host or the lock of a VM changes
+	eventGuest     = "guest"      // a process of one starts, moves or ends
+	eventCloud     = "opennebula" // the state of a host or the lock of a VM changes
+	eventBlocklist = "blocklist"  // the addresses of a machine are added or removed
 )
 
 // guest is a VM. A rollback turns back only d.
@@ -33,6 +34,7 @@ type guest struct {
 	copies []*guestCopy // its processes, also those that have ended with their machines
 	broken bool         // each start fails
 	guestHabits
+	writesOutsideCeph bool
 
 	// What its user wants.
 	lock       oned.Lock
@@ -46,12 +48,17 @@ type guest struct {
 type guestCopy struct {
 	n      *node
 	life   core.BootID
+	id     int      // of its domain in libvirt
 	client string   // its address in Ceph
 	disks  []string // that it has open for writing
 	// disowned: a fence device has just reported its machine as off, and keepone has acted on that.
 	disowned   bool
 	isAsked    bool // its guest has got a shutdown request
 	tpmIsSaved bool // by OpenNebula's driver
+
+	watchedAt   time.Duration // when it last renewed its watches
+	wasFenced   bool          // it has existed during a storage fence of its machine
+	hasIOErrors bool          // Ceph has refused it
 }
 
 // guestDisk is a persistent image on Ceph.
@@ -104,7 +111,9 @@ func (c *cloud) put(g *guest, n *node) {
 }
 
 func (c *cloud) addCopy(g *guest, n *node, disks []string) *guestCopy {
-	p := &guestCopy{n: n, life: n.life, client: fmt.Sprintf("%s:0/%d", linkAddr(n.id, 0), g.id<<20+g.turn)}
+	const firstNonce = 1 << 20 // the clients of services have lower ones
+	p := &guestCopy{n: n, life: n.life, id: c.nextProcess(), watchedAt: c.w.now, wasFenced: c.hosts[n.id].isFenced}
+	p.client = fmt.Sprintf("%s:0/%d", linkAddr(n.id, 0), firstNonce+p.id)
 	g.copies = slices.DeleteFunc(g.copies, func(other *guestCopy) bool { return !other.runs() })
 	g.copies = append(g.copies, p)
 	for _, name := range disks {
@@ -153,6 +162,11 @@ func (c *cloud) start(g *guest, n *node) bool {
 	if g.runsOn(n) {
 		return false
 	}
+	if len(g.d.Needs.Images) > 0 && c.w.ceph.blocksMachine(n) {
+		g.d.Message = "Ceph refuses its host"
+		c.w.note(eventGuest, "%s can't open its disks on %s", g.name(), n.name)
+		return false
+	}
 	if g.broken {
 		g.d.Message = "its image is damaged"
 		g.byHand = afterFailedStart
@@ -162,7 +176,7 @@ func (c *cloud) start(g *guest, n *node) bool {
 	c.checkStart(g, n)
 	waits := ""
 	for _, name := range g.d.Needs.Images {
-		if disk := c.disks[name]; disk.owner != "" && !disk.cut {
+		if disk := c.disks[name]; disk.owner != "" && !disk.cut && !c.w.ceph.banned(disk.owner) {
 			waits = ", and waits for its lock"
 		}
 	}
@@ -176,7 +190,8 @@ func (c *cloud) founding(state *core.State) (all []core.Command) {
 	if c == nil {
 		return nil
 	}
-	setup, _ := opennebula.Setups.Put(state, string(service(0)), opennebula.Setup{}) // the values can be encoded
+	value := opennebula.Setup{Pools: []string{"one"}, StorageFence: state.Level >= core.LevelStorageFence}
+	setup, _ := opennebula.Setups.Put(state, string(service(0)), value) // the values can be encoded
 	all = append(all, setup)
 	for _, n := range c.w.hosts {
 		row, _ := opennebula.Guards.Put(state, string(n.name), opennebula.Guard{Boot: n.life})
@@ -213,6 +228,7 @@ func (d *daemon) guests() frontend.Guests {
 		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
 		Hypervisor:  d.n.hypervisor,
 		Locks:       guestLocks{c, d},
+		Fences:      d.storageFences(),
 		OwnView:     func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
 	}
 }
@@ -294,7 +310,6 @@ func (d *daemon) runInFrontEnd(ctx context.Context, _ core.ServiceName, _ oned.U
 
 // runOverSSH runs a script on a host.
 func (c *cloud) runOverSSH(ctx context.Context, n *node, script string) (code int, output string) {
-	const noRoute = 3 * time.Second
 	if !c.reaches(n) {
 		_ = hand{processOf(ctx), spanOf(ctx)}.Pause(ctx, noRoute) // it fails either way
 		return 255, "Connection timed out"
@@ -335,6 +350,9 @@ func (l guestLocks) ask(ctx context.Context) error {
 	processOf(ctx).sleep(w.between(50*time.Millisecond, 300*time.Millisecond) + w.ceph.slow)
 	if w.ceph.away || !w.net.reachesCeph(l.d.n) {
 		return errors.New("no answer from Ceph")
+	}
+	if w.ceph.blocksMachine(l.d.n) {
+		return errBlocklisted
 	}
 	return nil
 }

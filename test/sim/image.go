@@ -89,7 +89,7 @@ func (h holder) Lock(context.Context) error {
 	case !h.cl.alive: // a stop has ended it
 		return errDevice
 	case h.p.w.ceph.banned(h.cl.address):
-		return &worker.Failure{Code: worker.CodeBlocklisted, Message: "this client has been cut off"}
+		return errBlocklisted
 	case img.owner != "" && img.owner != h.cl.address:
 		return &worker.Failure{Code: worker.CodeImageStranger, Message: "locked by " + img.owner}
 	}

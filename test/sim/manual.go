@@ -19,6 +19,7 @@ var manual = []struct {
 }{
 	{"Power and programs of a node", []usage{
 		{"power-cut", "NODE", "The node loses its power, until `boot`"},
+		{"pull-plug", "NODE", "The node and its BMC lose their power. The node boots at the end of the fault"},
 		{"boot", "NODE", "The node has power again and boots"},
 		{"reboot", "NODE", "The node loses its power, and boots after a quarter of the time given by `for`"},
 		{"reboot-storm", "NODE", "`much` percent of the nodes, this one first, lose their power one after the other and boot"},
@@ -54,6 +55,8 @@ var manual = []struct {
 		{"reorder", "NODE", "Datagrams from and to the node are up to 20 ms × `much` late, so that they overtake each other"},
 		{"unplug", "NODE", "The node's cable to the services' network is unplugged. Clients of a service there can't reach it"},
 		{"unplug-flap", "NODE", "The same for 14 s of every 20 s"},
+		{"unreachable", "NODE", "`isolate`, `unplug` and `bmc-dead` together, as behind a dead switch"},
+		{"reaches-only-ceph", "NODE", "The same, but the node reaches Ceph"},
 		{"router-down", "", "The gateway of the services' network does not answer"},
 	}},
 	{"BMC", []usage{
@@ -81,6 +84,8 @@ var manual = []struct {
 		{"osdmaps-late", "", "OSDs learn of the blocklist up to 200 ms × `much` late"},
 		{"watcher-lingers", "", "Ceph lists a client for 100 ms × `much` after it was cut off"},
 		{"blocklist-refused", "[NODE]", "The Ceph key of all nodes, or of this one, may not blocklist clients"},
+		{"unblock-refused", "", "The Ceph key may not remove entries from the blocklist"},
+		{"blocklist-cleared", "", "An administrator removes the entries of all storage fences from the blocklist"},
 		{"blocklisted-briefly", "NODE", "An administrator blocklists the node's storage clients for the time given by `for`"},
 		{"stranger", "[SERVICE]", "A client outside the cluster locks the image as soon as it is free"},
 		{"path-down", "NODE", "One of the node's two paths to the LUNs is down"},
@@ -143,7 +148,9 @@ var manual = []struct {
 		{"vm-terminates", "NODE", "A user terminates that VM in 3 s, and attaches its disks to the last VM that runs on another host"},
 		{"vm-gives-disks", "NODE", "The same with the disks, but that VM runs on without them"},
 		{"vm-broken", "NODE", "Each start of that VM fails"},
-		{"libvirt-hangs", "NODE", "libvirt does not say which VMs the machine runs"},
+		{"vm-never-writes", "NODE", "That VM has not written to its disks, so they have no lock"},
+		{"vm-writes-elsewhere", "NODE", "That VM also has a disk on shared storage outside Ceph"},
+		{"libvirt-hangs", "NODE", "libvirt does not say which VMs the machine runs, and destroys none"},
 		{"drivers-mute", "", "A driver of OpenNebula never responds after its ssh was killed. With a seed half of them do not anyway"},
 		{"ask-reconcile", "", "`keepone opennebula reconcile one --apply`"},
 	}},

@@ -29,6 +29,8 @@ type node struct {
 	bmc              *bmc
 	pdu              pdu
 	deviceRepairedAt time.Duration // when the last fault of its fence devices ended; 0: they had none
+	isPlugPulled     bool          // its BMC has no power either
+	isBMCPortDown    bool
 	hasBootedAtOnce  bool          // within instantBoot after a loss of power
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
@@ -180,6 +182,10 @@ func (n *node) boot() {
 	}
 	n.power, n.shutDown = true, false
 	n.pdu.off = [2]bool{} // whoever boots it has switched its outlets on
+	if n.isPlugPulled {
+		n.isPlugPulled = false
+		n.deviceRepairedAt = n.w.now
+	}
 	n.boots++
 	n.bootedAt = n.w.now
 	if n.w.now-n.cutAt < instantBoot {

@@ -26,7 +26,7 @@ import (
 func (d *daemon) newRequests() *requests.Server {
 	parts := managerParts{agentParts{d}}
 	s := &requests.Server{
-		Node: d.n.name, Cluster: clusterParts{parts}, Manager: manager.Requests(tools{d.n}), Log: slog.New(slog.DiscardHandler), Facts: d.facts,
+		Node: d.n.name, Cluster: clusterParts{parts}, Manager: manager.Requests(tools{d.n}), Log: slog.New(traceHandler{d.n}), Facts: d.facts,
 		Started: time.Unix(0, 0).Add(d.n.w.now), Current: d.current,
 		Token: func() string { d.n.w.tokens++; return fmt.Sprint("request-", d.n.w.tokens) },
 		Go:    func(f func(context.Context)) { d.run(func(p *process) { f(p.ctx(p.within(0))) }) },

@@ -57,6 +57,11 @@ func Draw(seed uint64) Plan {
 	for range episodes {
 		p.Episodes = append(p.Episodes, drawEpisode(rng, shape))
 	}
+	if shape.Guests > 0 {
+		for range storageFenceEpisodes {
+			p.Episodes = append(p.Episodes, drawStorageFence(rng, shape))
+		}
+	}
 	return p
 }
 

@@ -124,7 +124,7 @@ func (d *daemon) startSteward() {
 // askCeph answers a steward. If Ceph runs on the nodes, each one has an OSD with its number.
 func (d *daemon) askCeph(ctx context.Context, r worker.Request) (worker.Response, error) {
 	w := d.n.w
-	if err := w.ceph.ask(processOf(ctx), spanOf(ctx), r.NoOut != nil); err != nil {
+	if err := w.ceph.askMonitors(processOf(ctx), spanOf(ctx), r.NoOut != nil); err != nil {
 		return worker.Response{}, err
 	}
 	if !w.net.reachesCeph(d.n) {

@@ -244,7 +244,7 @@ func (t *network) clear(n *node) bool {
 }
 
 func (b *bmc) well() bool {
-	return !b.dead && !b.lies && !b.ignores && b.lag <= time.Second && !b.flaps && b.swapped == nil && b.refuses == nil && b.slow == 0
+	return !b.isDead() && !b.lies && !b.ignores && b.lag <= time.Second && !b.flaps && b.swapped == nil && b.refuses == nil && b.slow == 0
 }
 
 func (c *ceph) well() bool {

@@ -82,7 +82,7 @@ func newRaft(w *World, spec core.Spec) *raft {
 		}
 		state = is
 	}
-	level, policy := core.Level, spec.Fencing
+	level, policy := w.shape.level(), spec.Fencing
 	if w.shape.Seed%4 == 1 && w.shape.Policy != "strict" && w.shape.Guests == 0 {
 		level = 0 // founded by an older version: see mixedVersions
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -33,7 +34,12 @@ type Shape struct {
 	Hosts     int    // KVM hosts without keepone
 	Guests    int    // virtual machines on each node and host
 	Prefer    [mostServices]string
+
+	Level          int // of the cluster; 0: the newest
+	NoStorageFence bool
 }
+
+func (s Shape) level() int { return cmp.Or(s.Level, core.Level) }
 
 const mostServices = 3
 
@@ -124,6 +130,12 @@ var settings = []setting{
 		name: "guests", args: "N", help: "Virtual machines on each node and host: vm0, vm1 and so on. keepone restarts them, and hosts have a guard. A machine has room for three times as many",
 		read:  func(s *Shape, args []string) error { return number(&s.Guests, 1, 100, args) },
 		write: func(s Shape) []string { return given(s.Guests > 0, strconv.Itoa(s.Guests)) },
+	},
+	toggle("no-storage-fence", "", "With `guests`: the cluster document has `storage_fence = false`", func(s *Shape) *bool { return &s.NoStorageFence }),
+	{
+		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`. The storage fence needs 17",
+		read:  func(s *Shape, args []string) error { return number(&s.Level, core.LevelStoppedVMs, core.Level, args) },
+		write: func(s Shape) []string { return given(s.Level > 0, strconv.Itoa(s.Level)) },
 	},
 	{
 		name: "devices", args: bmcAndOutlets + "|" + onlyOutlets, help: "Each machine has two outlets as a level of fence devices, after its BMC or without one",

@@ -63,6 +63,7 @@ func makeService(shape Shape, i int) core.ServiceSpec {
 	}
 	if i == 0 && shape.Hosts+shape.Guests > 0 {
 		s.Probes = []core.ProbeSpec{frontEndLogin()}
+		s.Guests.NoStorageFence = shape.NoStorageFence
 	}
 	for _, n := range strings.Fields(shape.Prefer[i]) {
 		s.Prefer = append(s.Prefer, core.NodeName(n))
