@@ -113,6 +113,13 @@ func TestStorageFenceOfAHostThatReturnsInTheMiddle(t *testing.T) {
 	}
 }
 
+// The host continues just after the entries have landed, so the start of vm4 fails before a pass has seen the fence.
+func TestStorageFenceRepeatsAStartThatItHasBroken(t *testing.T) {
+	p := play(t, fenceCluster+"at 9s vm-restarts n3\nat 10s unreachable n3 for 15520ms\nat 25s ask-maintenance 5s\nrun 60s")
+	p.wantEvent(eventGuest, "the deployment of vm4 is killed on n3")
+	p.wantReleased()
+}
+
 func TestStorageFenceSurvivesALossInTheMiddle(t *testing.T) {
 	for _, role := range []string{"leader", "holder"} {
 		t.Run(role, func(t *testing.T) {
@@ -129,9 +136,9 @@ func TestStorageFenceIsRestoredAfterAnOperatorClearsIt(t *testing.T) {
 	}
 }
 
-// The monitors commit the entries long after keepone has given up, and after the host has returned.
+// The monitors commit the entries long after keepone has given up, and after the host has returned. They also break a start.
 func TestStorageFenceThatLandsLate(t *testing.T) {
-	play(t, fenceCluster+"at 10s unreachable n3 for 20s\nat 20s mons-stall for 45s\nrun 110s").wantReleased()
+	play(t, fenceCluster+"at 10s unreachable n3 for 20s\nat 20s mons-stall for 45s\nat 64s vm-restarts n3\nrun 110s").wantReleased()
 }
 
 // A node that reaches Ceph and no other node learns of its fence from the blocklist.

@@ -161,7 +161,8 @@ func (l *loss) concerns(vm oned.VM) bool {
 	case vm.State == oned.StateActive:
 		return vm.HostID == l.host.ID || isMigrating
 	}
-	return vm.HostID == l.host.ID && vm.State == oned.StatePoweroff && vm.Action == oned.ActionMonitor
+	mayBeHit := vm.Action == oned.ActionMonitor || (vm.Action == noAction && l.machine.Proof == core.ProofStorage)
+	return vm.HostID == l.host.ID && vm.State == oned.StatePoweroff && mayBeHit
 }
 
 // planFor adds the VMs that were hit to their losses, and returns what to do with each.

@@ -77,6 +77,9 @@ func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool
 		placement = vmstate.Previous(d)
 	case placement.HostID != lost.ID, phase == vmstate.Resting:
 		return false
+	case phase == vmstate.PoweredOff && lost.machine.Proof == core.ProofStorage && hasFailedToResume(d):
+		wasInFlight := placement.Run.After(s.wall(heard).Add(-resumeTime)) && placement.Run.Before(down)
+		return wasInFlight && placement.Run.After(s.turned)
 	case phase == vmstate.PoweredOff:
 		// An earlier state of the database says nothing about a later loss.
 		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.wall(heard), down) && placement.RunEnd.After(s.turned)

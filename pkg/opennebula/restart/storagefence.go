@@ -32,6 +32,8 @@ const (
 	verifiedFor = 10 * time.Second
 	// pluggedInTime is how long a host that is cut off may boot after its BMC has returned. Then it counts as hanging.
 	pluggedInTime = 5 * time.Minute
+	// resumeTime is how long before a host's last heartbeat a start may have begun that its storage fence has broken.
+	resumeTime = 30 * time.Second
 )
 
 // storageAttempt is the newest attempt to cut off a machine during its present silence.
@@ -255,6 +257,17 @@ func (r *Restarter) isVerified(ctx context.Context, machine core.NodeName, vms [
 	}
 	attempt.finish(obstacle, clock.Now(ctx))
 	return !obstacle.Exists()
+}
+
+// noAction is the action of a placement that no operation has closed.
+const noAction oned.Action = 0
+
+// hasFailedToResume reports whether a VM is powered off because its start has failed, which OpenNebula does not record as an
+// action. A start fails if it continues on a host that is back and still cut off.
+func hasFailedToResume(d oned.Details) bool {
+	// After any other action, the last placement may belong to an operation on a VM that is off.
+	beforeStart := []oned.Action{noAction, oned.ActionPoweroff, oned.ActionPoweroffHard, oned.ActionMonitor}
+	return d.Last().Action == noAction && slices.Contains(beforeStart, vmstate.Previous(d).Action)
 }
 
 // hostFor returns a host as it counts for one VM. A host that is cut off from Ceph is only silent for a VM that the fence
