@@ -262,7 +262,7 @@ func (c *cloud) couldRestart(g *guest) bool {
 	if own := c.hostOf(g).n; own.power && !c.isLifeless(own) {
 		// I3: a later run of keeponed does not know of that kill, and has to wait until ssh would have given up.
 		isKillForgotten := g.loginKilledBy != nil && g.loginKilledBy.n.daemon != g.loginKilledBy
-		if isKillForgotten && c.w.now < own.bootedAt+loginPatience {
+		if isKillForgotten && c.w.now < max(own.bootedAt, c.hostOf(g).unblockedAt)+loginPatience {
 			return false
 		}
 		return c.reaches(own)

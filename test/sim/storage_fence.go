@@ -18,6 +18,7 @@ import (
 // hostFence is the truth about the storage fence of a host.
 type hostFence struct {
 	isFenced    bool          // keepone has added its entries, and has not removed them
+	unblockedAt time.Duration // when keepone last removed them
 	lifelessAt  time.Duration // when it last showed no sign of life; 0: never
 	unsentUntil time.Duration // until then its kernel sends the requests of a destroyed VM
 	clearedAt   time.Duration // when an operator last removed its entries; 0: never

@@ -262,6 +262,7 @@ func (c *cloud) unblock(addresses []netip.Addr) {
 			c.checkUnblock(h)
 		}
 		h.isFenced = false
+		h.unblockedAt = c.w.now
 		h.exposed = nil
 	}
 	c.w.ceph.unblockAddresses(addresses)
