@@ -25,6 +25,7 @@ packages=(
 	debhelper lintian apt-utils gpg                       # the package that they install, and its repository
 )
 guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra)
+[ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
 if [ "${1:-}" = --list ]; then
 	printf '%s\n' "${packages[@]}" "${guests[@]}" make ca-certificates procps
 	exit 0

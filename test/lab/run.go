@@ -131,6 +131,10 @@ func move(from, to string) error {
 	if os.Rename(from, to) == nil {
 		return nil
 	}
+	sockets, _ := filepath.Glob(filepath.Join(from, "ceph", "*.asok"))
+	for _, socket := range sockets { // they can't be copied
+		_ = os.Remove(socket)
+	}
 	if err := errors.Join(os.CopyFS(to, os.DirFS(from)), os.RemoveAll(from)); err != nil {
 		return fmt.Errorf("keep logs: %w", err)
 	}

@@ -102,7 +102,7 @@ func Start(dir string) (*Cluster, error) {
 		{"ceph", "-c", f("ceph.conf"), "--connect-timeout", "20", "osd", "new", "33333333-2222-3333-4444-555555555555"},
 		{"ceph", "-c", f("ceph.conf"), "auth", "import", "-i", f("keyring")},
 		{"ceph-osd", "-c", f("ceph.conf"), "-i", "0", "--mkfs", "--osd-uuid", "33333333-2222-3333-4444-555555555555"},
-		{"ceph-osd", "-c", f("ceph.conf"), "-i", "0"},
+		{"env", "--chdir=/", "ceph-osd", "-c", f("ceph.conf"), "-i", "0"}, // Debian 13 has a relative osd_class_dir
 		{"ceph", "-c", f("ceph.conf"), "osd", "pool", "create", Pool, "8", "8"},
 		{"rbd", "-c", f("ceph.conf"), "pool", "init", Pool},
 	} {
