@@ -96,6 +96,7 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 		}
 	}
 	storageFenceProblems(snapshot, s, list)
+	leftRunningProblems(snapshot, list)
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {

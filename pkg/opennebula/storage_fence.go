@@ -44,6 +44,8 @@ type StorageFence struct {
 	VMs []int `json:",omitempty"`
 	// Foreign lists the VMs with an RBD image that was not found there.
 	Foreign []int `json:",omitempty"`
+	// LeftRunning lists the VMs that had lost their disks, and that the release has not destroyed because they have a TPM.
+	LeftRunning []int `json:",omitempty"`
 	// Failure is why the last attempt to release the machine has failed.
 	Failure string `json:",omitempty"`
 }

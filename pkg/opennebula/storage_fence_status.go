@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -61,6 +62,26 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 				"keepone then releases it by itself", h.Name)
 			list.Add(report.RankAtRisk, problem)
 		}
+	}
+}
+
+// leftRunningProblems names the VMs that may need a reboot, for a day after the release of their host.
+func leftRunningProblems(snapshot op.Snapshot, list *report.Problems) {
+	rows := StorageFences.All(&snapshot.State)
+	for _, name := range slices.Sorted(maps.Keys(rows)) {
+		fence := rows[name].Value
+		if len(fence.LeftRunning) == 0 || fence.IsActive() || snapshot.Facts.Now.Sub(fence.Released) > shownFor {
+			continue
+		}
+		var ids []string
+		for _, vm := range fence.LeftRunning {
+			ids = AddName(ids, strconv.Itoa(vm))
+		}
+		list.Add(report.RankMinor, report.Problem{
+			Kind: "storage-fence", About: "host " + name, Mutable: true,
+			Text: nameVMs(ids, len(fence.LeftRunning)) + " may have had I/O errors: the host was cut off from Ceph, and keepone does not restart a VM with a TPM",
+			Next: "check each guest. To restart one, run `onevm poweroff --hard ID` and `onevm resume ID`",
+		})
 	}
 }
 

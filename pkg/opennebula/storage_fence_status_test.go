@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -21,6 +22,8 @@ func TestStatusOfAStorageFence(t *testing.T) {
 		"its release fails": {
 			"b", StorageFence{Step: FenceCleaning, Failure: "libvirt hangs"}, "b is cut off from Ceph (192.0.2.7), and is being released.", "can't release it: libvirt hangs",
 		},
+		"a VM with a TPM was left running": {"b", StorageFence{Step: FenceReleased, Released: core.Time(100 * time.Hour), LeftRunning: []int{3}}, "", "VM 3 may have had I/O errors"},
+		"that was days ago":                {"b", StorageFence{Step: FenceReleased, Released: 1, LeftRunning: []int{3}}, "", ""},
 		"it was removed": {
 			"gone", StorageFence{Step: FenceBlocking}, "gone is being cut off from Ceph (192.0.2.7).", "`ceph osd blocklist rm 192.0.2.7:0/0`",
 		},

@@ -59,7 +59,7 @@ func (c *cloud) showsLife(h *cloudHost) bool {
 	if n.outside && !n.isLost() {
 		return true
 	}
-	if c.reaches(n) && !h.libvirtHangs {
+	if c.reaches(n) {
 		return true
 	}
 	if n.prompt() && w.hasLeader() && w.raft.leader.prompt() && w.net.connected(w.raft.leader, n) {

@@ -39,6 +39,14 @@ type loginAttempt struct {
 
 // beginLogin tries in the background to ask a machine's libvirt from the front-end.
 func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *loginAttempt {
+	return s.beginLoginWith(service, machine, func(ctx context.Context, hostName string) error {
+		_, err := restartParts{s, service}.Domains(ctx, "", hostName)
+		return err
+	})
+}
+
+// beginLoginWith is beginLogin for any command.
+func (s *Server) beginLoginWith(service core.ServiceName, machine core.NodeName, login func(ctx context.Context, hostName string) error) *loginAttempt {
 	attempt := &loginAttempt{started: make(chan struct{}), done: make(chan struct{})}
 	s.Go(func(ctx context.Context) {
 		defer close(attempt.done)
@@ -47,7 +55,7 @@ func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *lo
 		close(attempt.started)
 		ctx, cancel := clock.WithTimeout(ctx, loginLimit)
 		defer cancel()
-		_, err := restartParts{s, service}.Domains(ctx, "", hostName)
+		err := login(ctx, hostName)
 		attempt.succeeded = err == nil || errors.Is(err, libvirt.ErrNone)
 		if _, is := errors.AsType[loginNotTried](err); is && ctx.Err() == nil {
 			attempt.notTried = err

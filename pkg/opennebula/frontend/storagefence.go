@@ -67,7 +67,11 @@ func checkFailed(format string, args ...any) opennebula.FenceObstacle {
 }
 
 func (w witness) Probe(ctx context.Context, machine core.NodeName) opennebula.FenceObstacle {
-	login := w.beginLogin(w.service, machine)
+	// Unlike a power-off, a storage fence does not cure a libvirt that hangs, so the login alone counts.
+	login := w.beginLoginWith(w.service, machine, func(ctx context.Context, hostName string) error {
+		_, err := w.login(ctx, w.service, hostName, "true")
+		return err
+	})
 	var reacher core.NodeName
 	joinDevices := clock.Go(ctx, func(ctx context.Context) { reacher = w.nodeThatReachesDevice(ctx, machine) })
 	began := clock.Now(ctx)

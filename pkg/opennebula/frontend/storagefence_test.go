@@ -2,6 +2,8 @@ package frontend
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -27,10 +29,20 @@ func TestProbeForSignsOfLife(t *testing.T) {
 		"another node reaches its BMC": {login: sshFailed, device: errBroken, othersReach: true, want: opennebula.FenceDeviceResponds},
 	} {
 		inBubble(t, name, func(t *testing.T) {
-			s := guardedFront(newLed(t, core.Level), false, core.HostView{}, func() core.HostView { return core.HostView{} })
-			s.IsOff = func(context.Context, core.NodeName) (bool, error) { return false, c.device }
-			if !c.othersReach {
-				s.Call = func(context.Context, core.NodeName, string, any, any) error { return errBroken }
+			l := newLed(t, core.Level)
+			s, others := l.front("b", false, c.device), l.front("a", false, errBroken)
+			if c.othersReach {
+				others = l.front("a", false, nil)
+			}
+			s.Call = func(ctx context.Context, node core.NodeName, _ string, request, response any) error {
+				called := others
+				if node == s.Node {
+					called = s
+				}
+				body, _ := json.Marshal(request)
+				answer, err := called.ServeHolder(ctx, s.Node, body)
+				body, _ = json.Marshal(answer)
+				return errors.Join(err, json.Unmarshal(body, response))
 			}
 			respondToLogins(s, "kvm7.example.org", func() int { return c.login })
 			if got := (witness{s, "one"}).Probe(t.Context(), "kvm7"); got.Kind != c.want {

@@ -97,7 +97,7 @@ func (r *Restarter) needsStorageFence(state *core.State, m power.Machine) bool {
 // anyNeedsStorageFence also forgets the attempts for the machines that are heard again.
 func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Machine) bool {
 	for _, m := range machines {
-		if m.Physical().State == power.Up {
+		if m.Physical().State == power.Up && !m.IsCutOff() {
 			delete(r.storage, m.Name)
 		}
 	}
@@ -279,6 +279,7 @@ func (s *survey) hostFor(vm, id int) *host {
 	}
 	silent := *h
 	silent.machine = h.machine.Physical()
+	silent.machine.State = power.Silent // also if it is heard, because nothing can start there
 	return &silent
 }
 

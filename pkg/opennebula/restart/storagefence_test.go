@@ -261,3 +261,19 @@ func TestStorageFenceDoesNotEndAPossibleCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestVMsMoveIfTheReleaseCannotBegin(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.withStorageFence()
+		w.addVMOnCeph().Needs.Memory = 200
+		w.addVMOnCeph().Needs.WritesOutsideCeph = true
+		w.silenceN1(deadBMC, time.Minute)
+		w.forgetSent()
+		w.change(time.Second, func() { w.hearAgain(n1) })
+		w.change(time.Minute, func() { w.hosts[n2].Free.Memory = 300 })
+		w.wantSent("")
+		w.editFence(func(fence *opennebula.StorageFence) { fence.Failure = "libvirt hangs" })
+		w.pass(time.Minute)
+		w.wantSent("migrate vm0 to n2")
+	})
+}

@@ -22,7 +22,9 @@ const (
 type shellResult struct{ Output, Failure string }
 
 // isShellScript reports whether a command of keepone is a script that needs a real shell on the host.
-func isShellScript(command string) bool { return strings.Contains(command, "echo keepone-end") }
+func isShellScript(command string) bool {
+	return command == "true" || strings.Contains(command, "echo keepone-end")
+}
 
 func runOnHost(ctx context.Context, host, script string, out io.Writer) error {
 	conn, err := (&net.Dialer{Timeout: listLimit}).DialContext(ctx, "tcp", net.JoinHostPort(host, hostPort))

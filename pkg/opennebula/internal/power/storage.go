@@ -16,8 +16,10 @@ func (m Machine) withStorageFence(fence opennebula.StorageFence) Machine {
 	physical := m
 	m.physical = &physical
 	m.Fence = &fence
+	// A machine that is back stays blocked until its release begins, so its VMs need not wait if that fails.
+	isStuck := m.State == Up && fence.Failure != ""
 	switch {
-	case fence.IsProven() && m.State == Silent:
+	case fence.IsProven() && (m.State == Silent || isStuck):
 		m.State = Off
 		m.Down, m.Proof, m.Heard = max(m.Down, fence.Proven), core.ProofStorage, fence.Heard
 	case fence.IsActive() && m.State == Up: // it may have old copies, and a new VM there could not open its disks
@@ -40,7 +42,7 @@ func (m Machine) Physical() Machine {
 func (m Machine) IsCutOff() bool { return m.State == Off && m.Physical().State != Off }
 
 // IsBeingReleased reports whether the machine is heard again, and still has its storage fence.
-func (m Machine) IsBeingReleased() bool { return m.State != Up && m.Physical().State == Up }
+func (m Machine) IsBeingReleased() bool { return m.State == Unknown && m.Physical().State == Up }
 
 // isStillCutOff reports whether the fence of a machine that IsCutOff has not begun to be released.
 func (m Machine) isStillCutOff(s *core.State) bool {

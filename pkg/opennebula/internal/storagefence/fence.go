@@ -60,9 +60,7 @@ func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObst
 	if r.IsProven() {
 		return obstacleOf(f.extend(ctx, r, request.VMs))
 	}
-	// The permissions may have been granted since the last check, and are tested again below.
-	known := opennebula.FenceObstacles(&r.state, f.Service)[request.Machine]
-	if known.Exists() && known.Kind != opennebula.FenceNoPermission {
+	if known := f.knownObstacle(r); known.Exists() {
 		return known
 	}
 	if r.mayHaveCommandInFlight(opennebula.FenceUnblocking) { // I3: that command would remove the new entries
@@ -84,6 +82,18 @@ func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObst
 		return obstacleOf(errors.New("the checks for signs of life took too long"))
 	}
 	return obstacleOf(f.block(ctx, r, request.VMs, clients))
+}
+
+// knownObstacle returns what the last check of the machine has found, unless it does not matter now.
+func (f Fencer) knownObstacle(r *record) opennebula.FenceObstacle {
+	known := opennebula.FenceObstacles(&r.state, f.Service)[r.machine]
+	switch {
+	case known.Kind == opennebula.FenceNoPermission: // it may have been granted since, and is tested again
+		return opennebula.FenceObstacle{}
+	case known.Kind == opennebula.FenceUnchecked && r.IsActive(): // it has booted, and has not been used since its last fence
+		return opennebula.FenceObstacle{}
+	}
+	return known
 }
 
 // begin replaces the record by a new fence, without a commit. It keeps what an unfinished one still has to clean up.
@@ -234,10 +244,13 @@ func (f Fencer) Verify(ctx context.Context, machine core.NodeName, vms []VM) err
 	if err != nil {
 		return err
 	}
-	if len(blocked) < len(r.Addresses) {
-		f.Log.Warn("a host that is cut off is missing from Ceph's blocklist: adding it again", "host", string(machine))
-	} else if r.Step == opennebula.FenceBlocked {
+	isMissing := len(blocked) < len(r.Addresses)
+	if !isMissing && r.Step == opennebula.FenceBlocked {
 		return nil
 	}
-	return f.extend(ctx, r, vms)
+	err = f.extend(ctx, r, vms)
+	if isMissing && err == nil {
+		f.Log.Warn("a host that is cut off was missing from Ceph's blocklist, and was added again", "host", string(machine))
+	}
+	return err
 }

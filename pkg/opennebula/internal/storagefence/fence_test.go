@@ -116,7 +116,8 @@ func TestFenceDuringARelease(t *testing.T) {
 		w.requestFence(firstVM)
 		w.wantDid(blocksFirstVM, opennebula.FenceBlocked)
 	})
-	inWorld(t, "remembers the old copies", func(w *world) {
+	inWorld(t, "remembers the addresses and the old copies", func(w *world) {
+		w.setAddresses("n1", opennebula.HostAddresses{Boot: "earlier", Addresses: []netip.Addr{storageIP}})
 		w.setFence(opennebula.FenceCleaning, 7)
 		w.requestFence(firstVM)
 		if !slices.Equal(w.fence().VMs, []int{1, 7}) {

@@ -93,6 +93,12 @@ func (k *Keeper) clean(ctx context.Context, r *record, host Host, writers libvir
 	case slices.ContainsFunc(left.UnsentTo, cephmon.IsOSDPort):
 		return errors.New("its kernel is still sending requests of old copies to Ceph")
 	}
+	r.LeftRunning = nil
+	for _, c := range writers.Copies {
+		if len(c.Images) > 0 {
+			r.LeftRunning = append(r.LeftRunning, c.VM)
+		}
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package storagefence
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -29,8 +30,8 @@ func TestReleaseDestroysOnlyAffectedVMs(t *testing.T) {
 		w.survivors = libvirt.Writers{Sessions: []int{21}, UnsentTo: []uint16{22}}
 		w.runKeeper("n1", time.Minute)
 		w.wantDid("cleaning: kill [1 2] [10 20]; unblocking: unblock", opennebula.FenceReleased)
-		if w.fence().Released == 0 {
-			w.t.Error("the restart would not look for the destroyed VMs")
+		if fence := w.fence(); fence.Released == 0 || !slices.Equal(fence.LeftRunning, []int{3}) {
+			w.t.Errorf("fence %+v", fence)
 		}
 	})
 }
