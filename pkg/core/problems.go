@@ -68,7 +68,7 @@ func NewProblems(s State, v View, now Time) []AddEvent {
 	is.bmcs(s, v)
 	for _, name := range s.ServiceNames() {
 		if g := s.Services[name].Grant; g != nil && (g.Phase == PhaseRunning || g.Phase == PhasePromoted) {
-			is.storage(s, v, name)
+			is.storage(s, v, name, now)
 			is.network(s, v, name)
 		}
 	}
@@ -140,7 +140,7 @@ func (f findings) bmcs(s State, v View) {
 
 // storage checks the service's storage on every node that could run it. If all of them report a
 // problem, it adds one problem for all.
-func (f findings) storage(s State, v View, service ServiceName) {
+func (f findings) storage(s State, v View, service ServiceName, now Time) {
 	var reasons []string
 	speak := 0
 	for _, name := range s.NodeNames() {
@@ -149,7 +149,7 @@ func (f findings) storage(s State, v View, service ServiceName) {
 			continue
 		}
 		ready, tried := node.Report.Ready[service]
-		if !tried {
+		if !tried || (!ready.OK && s.mayAwaitRelease(name, now)) {
 			continue
 		}
 		speak++
@@ -167,6 +167,18 @@ func (f findings) storage(s State, v View, service ServiceName) {
 		slices.Sort(reasons)
 		f.problems[all] = "no node could take it now: " + strings.Join(slices.Compact(reasons), "; ")
 	}
+}
+
+// TableStorageFences has a row for each machine that has had a storage fence, by its name.
+const TableStorageFences TableName = "storage-fences"
+
+// releaseTime is more than a node that is back needs to remove its storage fence.
+const releaseTime = 30 * time.Second
+
+// mayAwaitRelease reports whether Ceph may refuse a node only because it has just returned from a storage fence.
+func (s *State) mayAwaitRelease(name NodeName, now Time) bool {
+	_, wasFenced := s.Tables[TableStorageFences][string(name)]
+	return wasFenced && now.Sub(s.Nodes[name].Since) < releaseTime
 }
 
 // network checks the holder's connection to the service's network. The history has the end of such a

@@ -20,7 +20,7 @@ var (
 	CephAddresses = table.Table[HostAddresses]{Name: "ceph-addresses"}
 	// StorageFences has the newest storage fence of each node and host, by its name. A row outlives its service and its
 	// machine, because the blocklist entries do.
-	StorageFences = table.Table[StorageFence]{Name: "storage-fences"}
+	StorageFences = table.Table[StorageFence]{Name: core.TableStorageFences}
 )
 
 // HostAddresses is the result of the last check whether a storage fence would work for a machine.

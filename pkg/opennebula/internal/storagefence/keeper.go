@@ -61,7 +61,7 @@ const (
 	// lateEntryTime is how long after a release the blocklist is still checked.
 	lateEntryTime = 10 * time.Minute
 	// daemonStartTime is how long the holder leaves the release to a node whose keeponed is not healthy yet.
-	daemonStartTime = time.Minute
+	daemonStartTime = 10 * time.Second
 	// electionTime is more than a daemon that starts needs to find the leader.
 	electionTime = 5 * time.Second
 	// checksAtOnce limits the logins and the helper processes after a setup or a failover with many hosts.
