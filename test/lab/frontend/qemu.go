@@ -35,6 +35,7 @@ remember_owner = 0
 dynamic_ownership = 0
 seccomp_sandbox = 0
 stdio_handler = "file"
+max_core = 0
 `
 
 func runVirsh(args ...string) error {
