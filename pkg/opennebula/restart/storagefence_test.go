@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/storagefence"
 )
@@ -275,5 +276,24 @@ func TestVMsMoveIfTheReleaseCannotBegin(t *testing.T) {
 		w.editFence(func(fence *opennebula.StorageFence) { fence.Failure = "libvirt hangs" })
 		w.pass(time.Minute)
 		w.wantSent("migrate vm0 to n2")
+	})
+}
+
+// OpenNebula has moved a VM on NFS away from n1 without stopping it, and its start on n3 has failed. A boot of n1 would have
+// stopped the first copy, and a release has not.
+func TestReleaseIsNoBoot(t *testing.T) {
+	inWorld(t, func(w *world) {
+		vm := w.addVM("BOOT_FAILURE", n1)
+		vm.Needs.Images = nil
+		vm.Placements[0].Action = oned.ActionMigrate
+		w.place(vm, oned.Placement{HostID: n3, Prolog: time.Now(), Run: time.Now()})
+		w.hosts[n1].libvirtDown = true
+		w.releaseN1()
+		w.start()
+		w.pass(time.Minute)
+		w.change(time.Minute, func() { w.boot(n3) })
+		if waits := w.rowOf("n3").AllWaits(); len(vm.runsOn) > 1 || len(waits) != 1 {
+			t.Errorf("the VM runs on %v, and waits for %+v", vm.runsOn, waits)
+		}
 	})
 }
