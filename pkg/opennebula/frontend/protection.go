@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/protection"
@@ -96,7 +97,7 @@ func (p *protectionServer) requestFromHolder(ctx context.Context, request openne
 
 func (p *protectionServer) servePeer(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var request opennebula.ProtectionRequest
-	if err := json.Unmarshal(body, &request); err != nil {
+	if err := format1.Unmarshal(body, &request); err != nil {
 		return nil, api.Refuse("read request: %v", err)
 	}
 	if p.runningFrontEnds()[request.Service] != p.Node {
