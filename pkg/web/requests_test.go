@@ -40,7 +40,7 @@ var webMethods = map[string]Role{
 	pacemaker.MethodClaim: never, pacemaker.MethodWake: never, pacemaker.MethodHealth: never, pacemaker.MethodProbe: never, pacemaker.MethodPublish: never,
 	pacemaker.MethodFence: never, op.MethodPower: never, pacemaker.MethodLeader: never,
 	planned.MethodRoll: never, planned.MethodResumeRoll: never, planned.MethodStopRoll: never, planned.MethodPowerOff: never, planned.MethodPowerOn: never,
-	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never,
+	opennebula.MethodSwitchGuests: never, opennebula.MethodReturnHost: never, opennebula.MethodProtection: never,
 	opennebula.MethodDomains: never, opennebula.MethodPredictMigration: never, opennebula.MethodStopGuests: never,
 	notify.MethodTest: never, opennebula.MethodSetup: never, opennebula.MethodCheck: never, opennebula.MethodForecast: never, opennebula.MethodHostGuard: never,
 }
