@@ -61,7 +61,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 // refresh has the mapping's client read the image's header.
 func (k kernel) refresh(ctx context.Context, device string) error {
 	done := make(chan error, 1)
-	go func() { done <- os.WriteFile(k.of(device, "refresh"), []byte("1"), 0) }() // ends with the request's own bound
+	go func() { done <- writeAttribute(k.of(device, "refresh"), "1") }() // returns after the request's own timeout
 	select {
 	case err := <-done:
 		if err != nil {
@@ -71,6 +71,16 @@ func (k kernel) refresh(ctx context.Context, device string) error {
 	case <-ctx.Done():
 		return &worker.Failure{Code: worker.CodeCephAway, Message: "the kernel's client can't read the image's header: Ceph gives it no answer"}
 	}
+}
+
+// writeAttribute writes to a file in sysfs, without creating or truncating it.
+func writeAttribute(path, value string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteString(value)
+	return errors.Join(err, file.Close())
 }
 
 // osdmap returns the epoch of the map that the mapping's client has; shown is false without debugfs.

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -16,7 +15,7 @@ import (
 func mapped(t *testing.T, osdmap string) (k kernel, calls string) {
 	t.Helper()
 	dir := t.TempDir()
-	k, calls = kernel{sys: filepath.Join(dir, "sys"), debug: filepath.Join(dir, "debug"), limit: 100 * time.Millisecond}, filepath.Join(dir, "calls")
+	k, calls = kernel{sys: filepath.Join(dir, "sys"), debug: filepath.Join(dir, "debug"), limit: barrierLimit}, filepath.Join(dir, "calls")
 	for path, text := range map[string]string{
 		"sys/bus/rbd/devices/3/client_addr":  "10.0.0.1:0/42\n",
 		"sys/bus/rbd/devices/3/client_id":    "client4123\n",
