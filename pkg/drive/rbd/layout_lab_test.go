@@ -93,8 +93,32 @@ func TestSetup(t *testing.T) {
 	}
 }
 
+// useOwnCluster replaces the shared cluster until the test finishes.
+func useOwnCluster(t *testing.T) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "keepone-ceph-") // t.TempDir is too long for Ceph's sockets
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := cephtest.Start(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	shared := cluster
+	cluster = own
+	t.Cleanup(func() {
+		cluster = shared
+		if err := own.Stop(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestSurveyChangesNothing: also with a key that may change something.
 func TestSurveyChangesNothing(t *testing.T) {
+	// The OSD map of the shared cluster changes by itself: blocklist entries of earlier tests expire, and the monitor
+	// blocklists the manager of TestCostsByManager 30 s after it was killed.
+	useOwnCluster(t)
 	volume := freshImage(t)
 	epoch := func() string {
 		first, _, _ := strings.Cut(strings.TrimSpace(tool(t, "ceph", "osd", "dump")), "\n")
