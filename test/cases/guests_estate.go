@@ -31,6 +31,21 @@ type estate struct {
 // addEstate makes every node a host with the driver kvm or qemu and without virtual machines, and runs `keepone
 // opennebula setup`.
 func addEstate(ctx context.Context, c *cluster, real bool, driver string) (*estate, error) {
+	s, err := addKVMHosts(ctx, c, real, driver)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.setUp(ctx, enabledRestarts, enabledStorageFence)
+}
+
+// Output of `keepone opennebula setup`.
+const (
+	enabledRestarts     = "Switched on the restart of the VMs"
+	enabledStorageFence = "Enabled the storage fence"
+)
+
+// addKVMHosts is addEstate without the setup.
+func addKVMHosts(ctx context.Context, c *cluster, real bool, driver string) (*estate, error) {
 	s := &estate{cloud: &cloud{cluster: c}, real: real, endedLives: map[int]int{}}
 	if err := c.AddGuestPool(ctx); err != nil {
 		return nil, err
@@ -57,7 +72,7 @@ func addEstate(ctx context.Context, c *cluster, real bool, driver string) (*esta
 			return nil, err
 		}
 	}
-	return s, s.setUp(ctx)
+	return s, nil
 }
 
 // defaultMonitoring is how long OpenNebula needs to notice that a host is away. With the stand-in's own time the host
@@ -80,7 +95,7 @@ func (s *estate) failMonitoring(ctx context.Context, n *lab.Node) error {
 
 // setUp runs the setup on a node that has the key of Ceph's administrator for a moment. Before it, keepone's user may
 // use only its own pool.
-func (s *estate) setUp(ctx context.Context) error {
+func (s *estate) setUp(ctx context.Context, want ...string) error {
 	const adminKeyring = "/etc/ceph/ceph.client.admin.keyring"
 	key, err := s.Ceph(ctx, "auth", "get-key", "client.admin")
 	if err != nil {
@@ -93,9 +108,8 @@ func (s *estate) setUp(ctx context.Context) error {
 	if err := write(n, adminKeyring, "[client.admin]\nkey = "+strings.TrimSpace(key)+"\n"); err != nil {
 		return err
 	}
-	return errors.Join(s.says(ctx, n, []string{"opennebula", "setup", service},
-		"Switched on the restart of the VMs", "Allowed Ceph's user client.keepone to read one", "keepone can find the locks of lost VMs",
-		"Enabled the storage fence"), os.Remove(n.Path(adminKeyring)))
+	want = append(want, "Allowed Ceph's user client.keepone to read one", "keepone can find the locks of lost VMs")
+	return errors.Join(s.says(ctx, n, []string{"opennebula", "setup", service}, want...), os.Remove(n.Path(adminKeyring)))
 }
 
 // hostStates returns the state of each of OpenNebula's hosts, in the order of the nodes.

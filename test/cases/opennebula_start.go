@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -32,6 +33,13 @@ sed -i '1a MAD = [ EXECUTABLE = "one_new", ARGUMENTS = "-t 1" ]' /etc/one/oned.c
 // fastStart sets up a front-end with SQLite, which then gets a new driver and a broken one. After a
 // power cut it answers without waiting for either. Status names the broken one until it is repaired.
 func fastStart(ctx context.Context, c *cluster) error {
+	// For the storage fence the setup checks the datastores' pool, and permissions that `keepone ceph setup` grants.
+	if err := c.AddGuestPool(ctx); err != nil {
+		return err
+	}
+	if err := c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd"); err != nil {
+		return err
+	}
 	if err := c.says(ctx, c.anyUp(), []string{"opennebula", "setup", service}, "Installed the fast start", "its drivers load at the same time"); err != nil {
 		return err
 	}

@@ -25,8 +25,11 @@ func init() {
 // outagesDuringAnUpgrade has the battery run low at each stage of a rolling upgrade. Each version has to start the nodes
 // of the other one, from the boot record and the rows that the other one has written.
 func outagesDuringAnUpgrade(p *plant) error {
-	cloud, err := addEstate(p.ctx, p.cluster, false, "kvm")
+	cloud, err := addKVMHosts(p.ctx, p.cluster, false, "kvm")
 	if err != nil {
+		return err
+	}
+	if err := cloud.setUp(p.ctx, enabledRestarts); err != nil {
 		return err
 	}
 	ids, err := cloud.create(p.ctx, p.Node(2), "", "")
@@ -61,5 +64,6 @@ func outagesDuringAnUpgrade(p *plant) error {
 		rolls,
 		shutsDown, install(p.Node(3)), startsFrom(p.Node(2)),
 		p.prints(p.Node(1), "upgrade finalize --yes", true), p.boots(4, 4, 4),
+		func() error { return cloud.setUp(p.ctx, enabledStorageFence) },
 	)
 }
