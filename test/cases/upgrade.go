@@ -371,15 +371,33 @@ func (u *upgrade) finalize(ctx context.Context) error {
 	})
 }
 
-// coldStart cuts the power of all nodes at once, and restores it.
+// coldStart cuts the power of all nodes at once, compares their disks, and restores the power. It repeats that if the cut
+// has interrupted the replication of an entry.
 func (u *upgrade) coldStart(ctx context.Context) error {
 	holder, _, err := u.holder(ctx, u.anyUp())
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(u.keepNames(ctx, holder), u.sameDisks(ctx)); err != nil {
+	if err := u.keepNames(ctx, holder); err != nil {
 		return err
 	}
+	const attempts = 3
+	for range attempts {
+		err = u.sameDisks(ctx)
+		if !errors.Is(err, errUnevenLogs) {
+			break
+		}
+		if err := u.powerCycleAll(ctx); err != nil {
+			return err
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return u.powerCycleAll(ctx)
+}
+
+func (u *upgrade) powerCycleAll(ctx context.Context) error {
 	for _, n := range u.Nodes() {
 		if err := n.PowerCut(ctx); err != nil {
 			return err

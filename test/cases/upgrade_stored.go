@@ -108,47 +108,65 @@ func (u *upgrade) sameDisks(ctx context.Context) error {
 		all.Go(func() { errs[i] = n.Halt(ctx, lab.Daemon) })
 	}
 	all.Wait()
-	states := make([]map[string]any, len(errs))
+	states := make([]appliedLog, len(errs))
 	for i, n := range u.Nodes() {
 		var err error
 		states[i], err = u.state(ctx, n, newDir)
 		errs[i] = errors.Join(errs[i], err)
-		if !reflect.DeepEqual(states[i], states[0]) {
-			errs[i] = errors.Join(errs[i], fmt.Errorf("%w: %s has the State\n%v\nand %s\n%v", lab.ErrBroken, u.Node(1).Name, states[0], n.Name, states[i]))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+	var uneven error
+	for i, n := range u.Nodes() {
+		switch {
+		case states[i].last != states[0].last:
+			uneven = fmt.Errorf("%w: %+v on %s, %+v on %s", errUnevenLogs, states[0].last, u.Node(1).Name, states[i].last, n.Name)
+		case !reflect.DeepEqual(states[i].state, states[0].state):
+			return fmt.Errorf("%w: %s has the State\n%v\nand %s\n%v", lab.ErrBroken, u.Node(1).Name, states[0].state, n.Name, states[i].state)
 		}
 	}
-	return errors.Join(errs...)
+	return uneven
+}
+
+// errUnevenLogs means that the daemons were killed while an entry was being replicated, so that their States can't be compared.
+var errUnevenLogs = errors.New("the Raft logs end with different entries")
+
+// appliedLog is the State after all entries of a Raft log, committed or not.
+type appliedLog struct {
+	last  struct{ Term, Index uint64 }
+	state map[string]any
 }
 
 // state returns the State that a version's programs compute from a copy of a node's Raft log.
 // `keeponed recover` applies all of it and saves a snapshot. Free text is left out: it differs
 // between versions.
-func (u *upgrade) state(ctx context.Context, n *lab.Node, programs string) (map[string]any, error) {
+func (u *upgrade) state(ctx context.Context, n *lab.Node, programs string) (appliedLog, error) {
 	dir, err := os.MkdirTemp(u.Work, "state-")
 	if err != nil {
-		return nil, fmt.Errorf("copy log: %w", err)
+		return appliedLog{}, fmt.Errorf("copy log: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	if err := os.CopyFS(filepath.Join(dir, "data"), os.DirFS(n.Path("/var/lib/keepone"))); err != nil {
-		return nil, fmt.Errorf("copy log of %s: %w", n.Name, err)
+		return appliedLog{}, fmt.Errorf("copy log of %s: %w", n.Name, err)
 	}
 	file := filepath.Join(dir, "node.toml")
 	text := fmt.Sprintf("name = %q\nlinks = [%q]\ndata_dir = %q\n", n.Name, n.Address(0), filepath.Join(dir, "data"))
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		return nil, fmt.Errorf("copy log of %s: %w", n.Name, err)
+		return appliedLog{}, fmt.Errorf("copy log of %s: %w", n.Name, err)
 	}
 	program := filepath.Join(u.Work, programs, "keeponed")
 	if out, err := exec.CommandContext(ctx, program, "--node-file", file, "recover").CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("apply log of %s with the programs in %s: %w: %s", n.Name, programs, err, out)
+		return appliedLog{}, fmt.Errorf("apply log of %s with the programs in %s: %w: %s", n.Name, programs, err, out)
 	}
 	return newestState(filepath.Join(dir, "data/raft/snapshots"))
 }
 
 // newestState reads the JSON in the newest snapshot below a folder.
-func newestState(dir string) (map[string]any, error) {
+func newestState(dir string) (appliedLog, error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*", "state.bin")) // the pattern is well-formed
 	if len(files) == 0 {
-		return nil, fmt.Errorf("no snapshot is in %s", dir)
+		return appliedLog{}, fmt.Errorf("no snapshot is in %s", dir)
 	}
 	written := func(path string) int64 {
 		info, err := os.Stat(path)
@@ -157,15 +175,21 @@ func newestState(dir string) (map[string]any, error) {
 		}
 		return info.ModTime().UnixNano()
 	}
-	text, err := os.ReadFile(slices.MaxFunc(files, func(a, b string) int { return cmp.Compare(written(a), written(b)) }))
+	newest := slices.MaxFunc(files, func(a, b string) int { return cmp.Compare(written(a), written(b)) })
+	var applied appliedLog
+	if _, err := fmt.Sscanf(filepath.Base(filepath.Dir(newest)), "%d-%d-", &applied.last.Term, &applied.last.Index); err != nil {
+		return appliedLog{}, fmt.Errorf("parse the term and index in %s: %w", newest, err)
+	}
+	text, err := os.ReadFile(newest)
 	if err != nil {
-		return nil, fmt.Errorf("read snapshot: %w", err)
+		return appliedLog{}, fmt.Errorf("read snapshot: %w", err)
 	}
 	state, err := wire.DecodeSnapshot(text)
 	if err != nil {
-		return nil, err
+		return appliedLog{}, err
 	}
-	return withoutWords(state)
+	applied.state, err = withoutWords(state)
+	return applied, err
 }
 
 // withoutWords returns a State in JSON without the fields that hold free text.
