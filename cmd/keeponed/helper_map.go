@@ -15,7 +15,6 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd/krbd"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -60,7 +59,11 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		return say(stdout, answer)
 	}
 	if plan.Volume.Spec.Mapper == "krbd" {
-		return say(stdout, mapKernel(limited, plan))
+		answer, err := mapKernel(limited, plan)
+		if err != nil {
+			answer.Failure = worker.AsFailure(err)
+		}
+		return say(stdout, answer)
 	}
 	lastToKill()
 	m, answer := mapUser(limited, plan)
@@ -243,51 +246,4 @@ func (m *mapped) end() error {
 		errs = append(errs, release.SaveMapperExit(m.plan.Run, m.plan.Service, exit))
 	}
 	return errors.Join(errs...)
-}
-
-// mapKernel maps through the kernel. No process stays, so this function does what the data client
-// would do.
-func mapKernel(ctx context.Context, plan worker.Plan) worker.Mapped {
-	cache := activate.BeginCache(ctx, plan)
-	device, address, err := acquireKernel(ctx, plan)
-	if err != nil {
-		return worker.Mapped{Failure: worker.AsFailure(err)}
-	}
-	mapped, err := cache.Over(ctx, worker.Mapped{Device: device, Address: address})
-	if err != nil {
-		return worker.Mapped{Failure: worker.AsFailure(errors.Join(err, krbd.Unmap(context.WithoutCancel(ctx), device)))}
-	}
-	return mapped
-}
-
-func acquireKernel(ctx context.Context, plan worker.Plan) (device, address string, err error) {
-	control, err := rbd.Control(plan.Volume.Ceph)
-	if err != nil {
-		return "", "", err
-	}
-	defer control.Close()
-	defer control.FollowMaps()()
-	if err := prepare(ctx, control, plan, false); err != nil {
-		return "", "", err
-	}
-	if err := activate.Ready(ctx, activate.RunDir(plan.Run), guardLease{plan.Run}, plan); err != nil {
-		return "", "", err
-	}
-	known, err := control.Settle(ctx, plan.Volume.Spec)
-	if err != nil {
-		return "", "", err
-	}
-	from := krbd.Cluster{Options: control.MapOptions(), Monitors: control.Monitors(), OSDMap: known}
-	if device, address, err = krbd.Map(ctx, plan.Volume, from); err != nil {
-		return "", "", err
-	}
-	// The lock is held. A higher epoch now means that a later grant exists (I1, I2).
-	seen, err := control.Inspect(plan.Volume.Spec)
-	if err == nil {
-		err = rbd.Fit(plan.Volume.Spec, seen, plan.Epoch)
-	}
-	if err != nil {
-		return "", "", errors.Join(err, krbd.Unmap(context.WithoutCancel(ctx), device))
-	}
-	return device, address, nil
 }

@@ -99,5 +99,18 @@ func (t *teardown) checkNoMapper() error {
 	case t.record.Storage.Address != "" && !t.record.Storage.Kind.ByKernel():
 		return errors.New("an unknown mapper opened the image: its last writes may be lost")
 	}
+	return t.checkNoLockLeft()
+}
+
+// checkNoLockLeft returns an error if the kernel may have left the image's lock to a dead client (I3).
+// Call it once the mapper's cgroup is empty, because the mapper can write its marks until then.
+func (t *teardown) checkNoLockLeft() error {
+	marks, err := ReadMarks(t.runDir, t.record.Service, t.record.Epoch, t.record.Run)
+	if err != nil {
+		return err
+	}
+	if marks.Locking {
+		return errors.New("the kernel did not finish mapping the image, and may have left its lock behind")
+	}
 	return nil
 }

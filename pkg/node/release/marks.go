@@ -16,11 +16,12 @@ import (
 type Marks struct {
 	ShutdownRequested bool   // its init was asked to shut down
 	Contained         bool   // no process of it can run, and its link is down
+	Locking           bool   // the kernel was told to lock the image, and the result is unknown: a dead client may hold the lock
 	Unmapping         bool   // an order to unmap was given and not answered yet: the storage client may still exist
 	Dirty             bool   // it could not be flushed, unmounted and unmapped without an error. It is never vacated
 	Vacated           bool   // it was flushed, unmounted and unmapped without an error
 	AddressConflict   bool   // when it started, another node answered for its addresses
-	Reason            string // of the newest mark
+	Reason            string // of the newest mark, other than those about Locking
 }
 
 // MarkKind is the kind of a mark.
@@ -30,6 +31,8 @@ type MarkKind string
 const (
 	MarkShutdownRequested MarkKind = "halted"
 	MarkContained         MarkKind = "contained"
+	MarkLocking           MarkKind = "locking"
+	MarkLockKnown         MarkKind = "lock-known" // a device holds the lock, or no client of the run does
 	MarkUnmapping         MarkKind = "unmapping"
 	MarkUnmapped          MarkKind = "unmapped" // the order to unmap was answered
 	MarkDirty             MarkKind = "dirty"
@@ -71,6 +74,10 @@ func (m Marks) has(kind MarkKind) bool {
 		return m.ShutdownRequested
 	case MarkContained:
 		return m.Contained
+	case MarkLocking:
+		return m.Locking
+	case MarkLockKnown:
+		return !m.Locking
 	case MarkUnmapping:
 		return m.Unmapping
 	case MarkUnmapped:
@@ -92,6 +99,9 @@ func (m *Marks) set(text string) {
 		m.ShutdownRequested = true
 	case MarkContained:
 		m.Contained = true
+	case MarkLocking, MarkLockKnown:
+		m.Locking = MarkKind(kind) == MarkLocking
+		return // the mapper may write these after a stop, whose reason must stay
 	case MarkUnmapping, MarkUnmapped:
 		m.Unmapping = MarkKind(kind) == MarkUnmapping
 	case MarkDirty:

@@ -220,6 +220,75 @@ func TestStopAfterInterruptedUnmap(t *testing.T) {
 	}
 }
 
+// TestStopAfterInterruptedMap: if `rbd map` is killed, the kernel may drop its client without releasing
+// the lock. Only the mapper's marks show that.
+func TestStopAfterInterruptedMap(t *testing.T) {
+	r := exampleRecord()
+	r.Storage = Storage{Mount: "/m", Kind: KindKRBD, Pool: "rbd", Image: "one"}
+	for name, tt := range map[string]struct {
+		marks   []MarkKind
+		vacated bool
+	}{
+		"before the lock":            {nil, true},
+		"during the lock":            {[]MarkKind{MarkLocking}, false},
+		"after the lock":             {[]MarkKind{MarkLocking, MarkLockKnown}, true},
+		"during the second attempt":  {[]MarkKind{MarkLocking, MarkLockKnown, MarkLocking}, false},
+		"the second attempt settles": {[]MarkKind{MarkLocking, MarkLocking, MarkLockKnown}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for _, kind := range tt.marks {
+				if err := Mark(dir, r.Service, r.Epoch, r.Run, kind, ""); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for range 2 {
+				w := fakeHost{}
+				res := w.host().stop(t.Context(), dir, r, Options{}.withDefaults())
+				if res.Vacated != tt.vacated || !res.Contained {
+					t.Errorf("contained %t, vacated %t: %q", res.Contained, res.Vacated, res.Reasons)
+				}
+			}
+		})
+	}
+}
+
+// TestMapIsInterruptedDuringStop: the mapper starts `rbd map` and dies after the stop has first read the marks.
+func TestMapIsInterruptedDuringStop(t *testing.T) {
+	dir := t.TempDir()
+	r := exampleRecord()
+	r.Storage = Storage{Mount: "/m", Kind: KindKRBD, Pool: "rbd", Image: "one"}
+	w := newFakeHost()
+	w.after = func() {
+		if w.log[len(w.log)-1] != "sync" {
+			return
+		}
+		if err := Mark(dir, r.Service, r.Epoch, r.Run, MarkLocking, ""); err != nil {
+			t.Error(err)
+		}
+	}
+	if res := w.host().stop(t.Context(), dir, r, Options{}.withDefaults()); res.Vacated {
+		t.Error("vacated although the lock may be left")
+	}
+}
+
+// TestLockMarksKeepTheReason: the agent reports the reason of the newest mark as the cause of a stop.
+func TestLockMarksKeepTheReason(t *testing.T) {
+	dir := t.TempDir()
+	err := errors.Join(
+		Mark(dir, "one", 3, 1, MarkContained, LeaseEnded),
+		Mark(dir, "one", 3, 1, MarkLocking, ""),
+		Mark(dir, "one", 3, 1, MarkLockKnown, ""),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	marks, err := ReadMarks(dir, "one", 3, 1)
+	if err != nil || marks.Reason != LeaseEnded {
+		t.Errorf("reason %q, error %v", marks.Reason, err)
+	}
+}
+
 // TestOldMapperExitWithKernelMapping: a volume that the kernel maps has no mapper. The exit report
 // of a mapper from before the change does not count.
 func TestOldMapperExitWithKernelMapping(t *testing.T) {
