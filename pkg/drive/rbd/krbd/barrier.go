@@ -21,10 +21,9 @@ const (
 // kernel is where this machine's kernel shows its mappings.
 type kernel struct {
 	sys, debug string
-	limit      time.Duration // of the barrier
 }
 
-var thisKernel = kernel{sys: "/sys", debug: "/sys/kernel/debug", limit: barrierLimit}
+var thisKernel = kernel{sys: "/sys", debug: "/sys/kernel/debug"}
 
 func (k kernel) of(device, name string) string {
 	return filepath.Join(k.sys, "bus/rbd/devices", strings.TrimPrefix(filepath.Base(device), "rbd"), name)
@@ -39,7 +38,7 @@ func (k kernel) of(device, name string) string {
 // epoch (rbd.Conn.Settle). So the header is read again, and where debugfs shows the client's map it is
 // compared.
 func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, k.limit)
+	ctx, cancel := context.WithTimeout(ctx, barrierLimit)
 	defer cancel()
 	for {
 		if err := k.refresh(ctx, device); err != nil {
@@ -53,7 +52,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 		case <-time.After(barrierPause):
 		case <-ctx.Done():
 			return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
-				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, k.limit)}
+				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, barrierLimit)}
 		}
 	}
 }

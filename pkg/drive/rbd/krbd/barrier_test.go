@@ -15,7 +15,7 @@ import (
 func mapped(t *testing.T, osdmap string) (k kernel, calls string) {
 	t.Helper()
 	dir := t.TempDir()
-	k, calls = kernel{sys: filepath.Join(dir, "sys"), debug: filepath.Join(dir, "debug"), limit: barrierLimit}, filepath.Join(dir, "calls")
+	k, calls = kernel{sys: filepath.Join(dir, "sys"), debug: filepath.Join(dir, "debug")}, filepath.Join(dir, "calls")
 	for path, text := range map[string]string{
 		"sys/bus/rbd/devices/3/client_addr":  "10.0.0.1:0/42\n",
 		"sys/bus/rbd/devices/3/client_id":    "client4123\n",
