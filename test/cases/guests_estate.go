@@ -94,7 +94,7 @@ func (s *estate) failMonitoring(ctx context.Context, n *lab.Node) error {
 }
 
 // setUp runs the setup on a node that has the key of Ceph's administrator for a moment. Before it, keepone's user may
-// use only its own pool.
+// use only its own pool. want lists what the setup must print besides the new permission.
 func (s *estate) setUp(ctx context.Context, want ...string) error {
 	const adminKeyring = "/etc/ceph/ceph.client.admin.keyring"
 	key, err := s.Ceph(ctx, "auth", "get-key", "client.admin")
