@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -128,8 +129,36 @@ func farOffset(number int) uint64 { return uint64(number) * farEvery }
 // rollbackHelper is the command of the process that rolls a volume back.
 const rollbackHelper = "keeponed\x00helper\x00rollback"
 
+// slowDownRollback lets a rollback run for a quarter of the time, until stop is called. A rollback stores
+// its progress twice a second, and a fast machine would finish it before the third interruption.
+func (c *cluster) slowDownRollback(ctx context.Context) (stop func()) {
+	const runs, pauses = 25 * time.Millisecond, 75 * time.Millisecond
+	ctx, cancel := context.WithCancel(ctx)
+	var slowing sync.WaitGroup
+	slowing.Go(func() {
+		for pass(ctx, runs) == nil {
+			for _, n := range c.Nodes() {
+				helper := processOf(n, rollbackHelper)
+				if helper == 0 {
+					continue
+				}
+				// The helper may exit at any time, so an error means nothing.
+				_ = unix.Kill(helper, unix.SIGSTOP)
+				_ = pass(ctx, pauses)
+				_ = unix.Kill(helper, unix.SIGCONT)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		slowing.Wait()
+	}
+}
+
 // rollingBack waits until a node has rolled back more objects than before, and returns it.
 func (c *cluster) rollingBack(ctx context.Context, before uint64) (at *lab.Node, done uint64, err error) {
+	fullSpeed := c.slowDownRollback(ctx)
+	defer fullSpeed()
 	err = await(ctx, takeoverBound, "progress of the rollback", func() error {
 		text, err := c.RBD(ctx, "image-meta", "get", lab.Pool+"/one", "keepone.rollback")
 		if err != nil {
