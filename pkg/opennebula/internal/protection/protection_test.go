@@ -162,6 +162,7 @@ func TestProtectionOfAVM(t *testing.T) {
 		"silent host":                  {func(in *Input) { in.Forecast.Hosts[0].Machine.State = power.Silent }, "unprotected / host-lost"},
 		"host is cut off":              {both(cutOff, waitsFor(opennebula.ReasonPCI)), "unprotected / host-lost"},
 		"host is missing":              {func(in *Input) { in.Forecast.VMs[0].HostID = 9 }, "unknown /"},
+		"no forecast":                  {func(in *Input) { in.Forecast.VMs[0].IfPoweredOff = Outcome{} }, "unknown /"},
 		"two reasons":                  {both(waitsFor(opennebula.ReasonTPM), standalone), "unprotected / tpm no-guard"},
 		"excluded":                     {func(in *Input) { in.Forecast.VMs[0].NoRestart = true }, "excluded /"},
 		"powered off":                  {func(in *Input) { in.Forecast.VMs[0].State = oned.StatePoweroff }, "not-running /"},
