@@ -53,7 +53,10 @@ func addVM(name string, group *lab.Group, run func(ctx context.Context, c *clust
 	lab.Register(lab.Case{
 		Name: "vm/" + name, Nodes: group.Nodes, Machines: true, Limit: vmCaseLimit, Group: group,
 		Run: func(ctx context.Context, t *lab.T) error {
-			return t.Formed.(*cluster).withJournals(ctx, name, run) // the result of formShared
+			// The machines are restored before each case, so a case's changes to the document must not
+			// reach the next one. It gets a copy of the result of formShared.
+			c := *t.Formed.(*cluster)
+			return c.withJournals(ctx, name, run)
 		},
 	})
 }
