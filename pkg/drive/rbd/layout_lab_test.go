@@ -4,6 +4,7 @@ package rbd
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -114,12 +115,34 @@ func useOwnCluster(t *testing.T) {
 	})
 }
 
+// awaitFirstSnapScrub waits for the last change that a new cluster makes to its OSD map by itself. About a second after
+// its start, the OSD scrubs its purged snapshots, and the monitor records the time.
+func awaitFirstSnapScrub(t *testing.T) {
+	t.Helper()
+	const timeout = time.Minute
+	for began := time.Now(); time.Since(began) < timeout; time.Sleep(100 * time.Millisecond) {
+		var dump struct {
+			OSDs []struct {
+				Scrubbed string `json:"last_purged_snaps_scrub"`
+			} `json:"osd_xinfo"`
+		}
+		if err := json.Unmarshal([]byte(tool(t, "ceph", "osd", "dump", "--format", "json")), &dump); err != nil {
+			t.Fatal(err)
+		}
+		if len(dump.OSDs) == 1 && dump.OSDs[0].Scrubbed != "0.000000" {
+			return
+		}
+	}
+	t.Fatalf("the OSD has not scrubbed its purged snapshots within %s", timeout)
+}
+
 // TestSurveyChangesNothing: also with a key that may change something.
 func TestSurveyChangesNothing(t *testing.T) {
 	// The OSD map of the shared cluster changes by itself: blocklist entries of earlier tests expire, and the monitor
 	// blocklists the manager of TestCostsByManager 30 s after it was killed.
 	useOwnCluster(t)
 	volume := freshImage(t)
+	awaitFirstSnapScrub(t)
 	epoch := func() string {
 		first, _, _ := strings.Cut(strings.TrimSpace(tool(t, "ceph", "osd", "dump")), "\n")
 		return first
