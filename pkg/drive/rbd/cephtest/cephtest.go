@@ -50,6 +50,9 @@ osd_pool_default_pg_num = 8
 osd_pool_default_pg_autoscale_mode = off
 mon_allow_pool_size_one = true
 osd_crush_chooseleaf_type = 0
+# Tests pause the OSD. If its read lease of 16 s expires meanwhile, a placement group without replicas
+# stays "waiting for readable" forever, because only a replica's acknowledgement clears that state.
+osd_pool_default_read_lease_ratio = 60
 [mon]
 paxos_propose_interval = 0.05
 paxos_min_wait = 0.02
