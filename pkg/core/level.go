@@ -6,55 +6,11 @@ import (
 	"strings"
 )
 
-// Level is the number of the features that this version knows. It rises by one whenever an older
-// version would halt at something that this one may commit: a command, a field of a command, or a
-// field of State. New features are not used until State.Level shows that every member knows them.
-const Level = level17 + ahead
-
-// The levels, and what each one added.
-const (
-	levelEvents           = 1
-	levelPowerOffs        = 2 // and Finalize
-	levelWatchdog         = 3
-	levelPowerOn          = 4
-	levelCache            = 5
-	levelContainedFailure = 6 // field of Contained
-	levelNoBMC            = 6 // Pacemaker may request the fence of a node without a BMC
-	// a contained grant needs a storage proof or one that its policy accepts; the event of a
-	// power-off has its reason
-	levelContainedProof = 7
-	// probes that only warn, keys of the members' certificates, outages, the next holder in a
-	// release
-	level8 = 8
-	level9 = 9 // a service's own limit for a lost network
-	// invitations, and nodes that bring their section of the cluster document
-	level10 = 10
-	level11 = 11 // volumes: rollback, and snapshots and backups by schedule
-	level12 = 12 // notifications, and tokens for the web page
-	level13 = 13 // front-ends may fence hosts
-	level14 = 14 // long operations on a service, and what a turned back volume leaves behind
-	level15 = 15 // format 2 of log entries and snapshots; tables; settings for virtual machines
-	level16 = 16 // the settings that Spec.needsLevel16 lists; the rollback of an upgrade after a drain, a failover or a shutdown
-	level17 = 17 // the storage fence of KVM hosts, and its setting
-)
-
-// LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
-const LevelFormat2 = level15
-
-// LevelStoppedVMs is the lowest State.Level at which all members shut VMs down by libvirt, and start them from a table.
-const LevelStoppedVMs = level16
-
-// LevelUnfinishedUpgrades is the lowest State.Level at which every leader tidies the table of unfinished upgrades.
-const LevelUnfinishedUpgrades = level16
-
-// LevelStorageFence is the lowest State.Level at which every node removes its own storage fence when it is back.
-const LevelStorageFence = level17
-
 // LevelOf returns the lowest State.Level at which the command may be committed.
 func LevelOf(c Command) int {
 	switch c := commandValue(c).(type) {
 	case AddEvent:
-		return max(levelEvents, levelIf(c.EventKind == EventRepair, level13))
+		return max(levelEvents, levelIf(c.EventKind == EventRepair, levelHosts))
 	case StartPowerOff, Finalize:
 		return levelPowerOffs
 	case PowerOn:
@@ -62,27 +18,35 @@ func LevelOf(c Command) int {
 	case SetWatchdog:
 		return levelWatchdog
 	case IssueToken:
-		return levelIf(c.Invites, level10)
+		return levelIf(c.Invites, levelInvitations)
 	case AddRequest:
-		return max(levelIf(c.RequestKind == RequestRollback, level11), levelIf(c.RequestKind == RequestHostFence, level13), levelIf(c.Operation != "", level14),
-			levelIf(c.Epoch != 0, level15))
+		return max(
+			levelIf(c.RequestKind == RequestRollback, levelSnapshots),
+			levelIf(c.RequestKind == RequestHostFence, levelHosts),
+			levelIf(c.Operation != "", levelOperations),
+			levelIf(c.Epoch != 0, levelRequestEpoch),
+		)
 	case Join:
 		if c.Configure != nil {
-			return max(LevelOf(*c.Configure), level10)
+			return max(LevelOf(*c.Configure), levelInvitations)
 		}
-		return levelIf(len(c.PublicKey) > publicKeySize, level8)
+		return levelIf(len(c.PublicKey) > publicKeySize, levelCertificateKeys)
 	case AddOutage:
-		return level8
+		return levelOutages
 	case NoteBackup:
-		return level11
-	case NoteDelivery, AddWebToken, RevokeWebToken:
-		return level12
-	case TurnBack, Compared, NoteRollback, BeginOperation, RenewOperation, EndOperation:
-		return level14
+		return levelBackups
+	case NoteDelivery:
+		return levelNotifications
+	case AddWebToken, RevokeWebToken:
+		return levelWebTokens
+	case TurnBack, Compared, NoteRollback:
+		return levelRollbackRecords
+	case BeginOperation, RenewOperation, EndOperation:
+		return levelOperations
 	case SetRow:
-		return level15
+		return levelTables
 	case Release:
-		return levelIf(c.To != "", level8)
+		return levelIf(c.To != "", levelNextHolder)
 	case Contained:
 		return levelIf(c.Failure != "", levelContainedFailure)
 	case OrderFence:
@@ -90,33 +54,9 @@ func LevelOf(c Command) int {
 	case AssignFence:
 		return levelIf(c.RecordsPowerOff, levelPowerOffs)
 	case Configure:
-		return max(levelIf(c.Spec.PowerOffsPerHour != 0, levelPowerOffs), levelIf(c.Spec.UsesWatchdogProof(), levelWatchdog), levelIf(c.Spec.PowerOn, levelPowerOn),
-			levelIf(c.Spec.hasCache(), levelCache), levelIf(c.Spec.probesNeedLevel8(), level8), levelIf(c.Spec.movesAfterOwnLimit(), level9),
-			levelIf(c.Spec.schedulesSnapshots() || c.Spec.schedulesBackups(), level11), levelIf(c.Spec.notifies(), level12), levelIf(c.Spec.usesHosts(), level13),
-			levelIf(c.Spec.sealsPlaces(), level14), levelIf(c.Spec.setsGuests() || c.Spec.usesFenceDevices() || c.Spec.Power != nil || c.Spec.usesLUNs(), level15),
-			levelIf(c.Spec.needsLevel16(), level16), levelIf(c.Spec.disablesStorageFence(), level17))
+		return levelOfSpec(c.Spec)
 	}
 	return 0
-}
-
-// needsLevel16 reports whether the document has a setting that members of level 15 would reject.
-func (s Spec) needsLevel16() bool {
-	if s.Power != nil && s.Power.ShedGuestsBelow != nil {
-		return true
-	}
-	if s.usesSCSINames() {
-		return true
-	}
-	if s.Power.usesThresholds() {
-		return true
-	}
-	if s.usesWakeOnLAN() {
-		return true
-	}
-	if s.usesNeverSuspended() {
-		return true
-	}
-	return false
 }
 
 func levelIf(uses bool, level int) int {
@@ -129,8 +69,8 @@ func levelIf(uses bool, level int) int {
 // ErrLevel is returned for commands that need a higher level than the cluster's.
 var ErrLevel = errors.New("it needs the new version on every node: upgrade them, then run `keepone upgrade finalize`")
 
-// CheckWithView returns an error if the leader must not commit the command because of what it
-// observes. view returns the leader's View.
+// CheckWithView returns an error if the leader's observations forbid committing the command. view
+// returns the leader's View.
 func CheckWithView(s State, c Command, view func() View) error {
 	var err error
 	switch c := commandValue(c).(type) {
@@ -165,7 +105,8 @@ func CheckWithView(s State, c Command, view func() View) error {
 }
 
 func (c Leave) checkQuorum(v View) error {
-	switch live, all := v.votes(c.Node); {
+	live, all := v.votes(c.Node)
+	switch {
 	case all == 0:
 		return fmt.Errorf("%q has the only vote: add another node first, for example a witness: %w", c.Node, ErrRefused)
 	case live <= all/2 && !v.Settled:
@@ -206,7 +147,8 @@ func CheckMemberLevels(s State, c Command, view func() View) error {
 func MembersBelowLevel(s State, v View, level int) []string {
 	var behind []string
 	for _, name := range s.NodeNames() {
-		switch r := v.Nodes[name].Report; {
+		r := v.Nodes[name].Report
+		switch {
 		case r == nil:
 			behind = append(behind, fmt.Sprintf("%s sends no report (start it, or `keepone node remove %s`)", name, name))
 		case r.Level < level:
@@ -231,8 +173,8 @@ func CheckLevel(level int) error {
 	return fmt.Errorf("an upgrade was finalised, and this version is older (it knows level %d, the cluster is at %d)", Level, level)
 }
 
-// Finalize raises State.Level. After that the new features are used, and no node can return to an
-// older version. The leader commits it only if every member reports the level, see
+// Finalize raises State.Level, which enables the new features. No node can be downgraded
+// afterwards. The leader commits it only if every member reports the level, see
 // MembersBelowLevel.
 type Finalize struct {
 	Level   int
@@ -245,10 +187,12 @@ type Finalize struct {
 func (Finalize) Kind() string { return "Finalize" }
 
 func (c Finalize) apply(n *nextState) error {
-	if c.Level < n.Level || c.Level == n.Level && !n.lacksCertificateKey(c.Keys) {
+	// Repeating the present level is useful only to store certificate keys that are missing.
+	changesNothing := c.Level == n.Level && !n.lacksCertificateKey(c.Keys)
+	if c.Level < n.Level || changesNothing {
 		return fmt.Errorf("the last upgrade is finalised already: %w", ErrRefused)
 	}
-	if !n.HasTables() && c.Level >= level15 {
+	if !n.HasTables() && c.Level >= levelTables {
 		n.moveIntoTables()
 	}
 	n.Level = c.Level

@@ -13,13 +13,13 @@ func TestLevelOfCommands(t *testing.T) {
 		want    int
 	}{
 		"join":                    {Join{PublicKey: key}, 0},
-		"join with both keys":     {Join{PublicKey: PublicKeys(key, key)}, level8},
-		"join by invitation":      {Join{Configure: &Configure{}}, level10},
+		"join with both keys":     {Join{PublicKey: PublicKeys(key, key)}, 8},
+		"join by invitation":      {Join{Configure: &Configure{}}, 10},
 		"request":                 {switchover, 0},
-		"request for a rollback":  {rollback, level11},
-		"request of a front-end":  {hostFenceC, level13},
-		"request in an operation": {AddRequest{Operation: "x"}, level14},
-		"request with an epoch":   {AddRequest{Epoch: 1}, level15},
+		"request for a rollback":  {rollback, 11},
+		"request of a front-end":  {hostFenceC, 13},
+		"request in an operation": {AddRequest{Operation: "x"}, 14},
+		"request with an epoch":   {AddRequest{Epoch: 1}, 15},
 	} {
 		if got := LevelOf(c.command); got != c.want {
 			t.Errorf("%s: got level %d, want %d", name, got, c.want)
@@ -38,30 +38,30 @@ func TestLevelOfSettings(t *testing.T) {
 		"watchdogs":              expect(levelWatchdog, withPolicy("strict")),
 		"watchdogs of a service": expect(levelWatchdog, service(func(svc *ServiceSpec) { svc.Policy = &watchdogs })),
 		"a cache":                expect(levelCache, service(func(svc *ServiceSpec) { svc.Volume.Cache.Group = "ssd" })),
-		"a probe that warns":     expect(level8, service(func(svc *ServiceSpec) { svc.Probes = []ProbeSpec{{Action: ActionWarn}} })),
-		"move_after":             expect(level9, service(func(svc *ServiceSpec) { svc.MoveAfter = time.Minute })),
-		"snapshots":              expect(level11, service(func(svc *ServiceSpec) { svc.Volume.Snapshots.Daily = 7 })),
-		"backups":                expect(level11, place(BackupPlace{To: "/backups"})),
-		"a plain password":       expect(level11, place(BackupPlace{To: "restic:rest:https://u:p@host/"})),
-		"a sealed password":      expect(level14, place(BackupPlace{To: "restic:rest:https://u:sealed:x@host/"})),
-		"a sealed environment":   expect(level14, place(BackupPlace{To: "restic:s3:host", Environment: "sealed:x"})),
-		"a target":               expect(level12, editSpec(func(s *Spec) { s.Notify = []NotifySpec{{Name: "mail"}} })),
-		"heartbeat_url":          expect(level12, editSpec(func(s *Spec) { s.HeartbeatURL = "sealed:x" })),
-		"a standalone host":      expect(level13, editSpec(func(s *Spec) { s.Hosts = []HostSpec{{Name: "kvm7"}} })),
-		"a host name":            expect(level13, editSpec(func(s *Spec) { s.Node("a").HostName = "kvm1" })),
-		"reconcile":              expect(level13, service(func(svc *ServiceSpec) { svc.Reconcile = ReconcileAuto })),
-		"guests":                 expect(level15, service(func(svc *ServiceSpec) { svc.Guests.ByHook = true })),
-		"a K_g":                  expect(level15, editSpec(func(s *Spec) { s.Node("a").BMC.Key = "sealed:x" })),
-		"a fence device":         expect(level15, editSpec(func(s *Spec) { s.Node("a").BMC.Devices = []FenceDevice{{}} })),
-		"a UPS":                  expect(level15, editSpec(func(s *Spec) { s.Power = &PowerSpec{} })),
-		"a LUN with an EUI":      expect(level16, service(func(svc *ServiceSpec) { svc.Volume.LUN = SCSIPrefix + "21" })),
-		"no storage fence":       expect(level17, service(func(svc *ServiceSpec) { svc.Guests.NoStorageFence = true })),
-		"a LUN":                  expect(level15, service(func(svc *ServiceSpec) { svc.Volume.LUN = LUNPrefix + "1" })),
+		"a probe that warns":     expect(8, service(func(svc *ServiceSpec) { svc.Probes = []ProbeSpec{{Action: ActionWarn}} })),
+		"move_after":             expect(9, service(func(svc *ServiceSpec) { svc.MoveAfter = time.Minute })),
+		"snapshots":              expect(11, service(func(svc *ServiceSpec) { svc.Volume.Snapshots.Daily = 7 })),
+		"backups":                expect(11, place(BackupPlace{To: "/backups"})),
+		"a plain password":       expect(11, place(BackupPlace{To: "restic:rest:https://u:p@host/"})),
+		"a sealed password":      expect(14, place(BackupPlace{To: "restic:rest:https://u:sealed:x@host/"})),
+		"a sealed environment":   expect(14, place(BackupPlace{To: "restic:s3:host", Environment: "sealed:x"})),
+		"a target":               expect(12, editSpec(func(s *Spec) { s.Notify = []NotifySpec{{Name: "mail"}} })),
+		"heartbeat_url":          expect(12, editSpec(func(s *Spec) { s.HeartbeatURL = "sealed:x" })),
+		"a standalone host":      expect(13, editSpec(func(s *Spec) { s.Hosts = []HostSpec{{Name: "kvm7"}} })),
+		"a host name":            expect(13, editSpec(func(s *Spec) { s.Node("a").HostName = "kvm1" })),
+		"reconcile":              expect(13, service(func(svc *ServiceSpec) { svc.Reconcile = ReconcileAuto })),
+		"guests":                 expect(15, service(func(svc *ServiceSpec) { svc.Guests.ByHook = true })),
+		"a K_g":                  expect(15, editSpec(func(s *Spec) { s.Node("a").BMC.Key = "sealed:x" })),
+		"a fence device":         expect(15, editSpec(func(s *Spec) { s.Node("a").BMC.Devices = []FenceDevice{{}} })),
+		"a UPS":                  expect(15, editSpec(func(s *Spec) { s.Power = &PowerSpec{} })),
+		"a LUN with an EUI":      expect(16, service(func(svc *ServiceSpec) { svc.Volume.LUN = SCSIPrefix + "21" })),
+		"no storage fence":       expect(17, service(func(svc *ServiceSpec) { svc.Guests.NoStorageFence = true })),
+		"a LUN":                  expect(15, service(func(svc *ServiceSpec) { svc.Volume.LUN = LUNPrefix + "1" })),
 	}, editSpec(func(s *Spec) { s.Hosts = nil }))
 }
 
 func TestFeatureBeginsAtItsLevel(t *testing.T) {
-	for level, has := range map[int]func(*State) bool{level8: (*State).HasCertificateKeys, level14: (*State).SealsPlaces} {
+	for level, has := range map[int]func(*State) bool{8: (*State).HasCertificateKeys, 14: (*State).SealsPlaces} {
 		if has(&State{Level: level - 1}) || !has(&State{Level: level}) {
 			t.Errorf("the feature of level %d begins at another one", level)
 		}

@@ -1,0 +1,303 @@
+package core
+
+import "reflect"
+
+// Level is the highest feature level that this version supports. It rises by one whenever an older
+// version would halt at something that this one may commit: a command, a field of a command, a
+// setting, or a field of State. A feature is not used until State.Level shows that every member
+// supports it.
+const Level = levelStorageFence + ahead
+
+// The level that introduced each feature. Features of the same release share a number. The numbers
+// are stored, so they never change.
+const (
+	levelInitial   = 0 // supported by every version
+	levelEvents    = 1
+	levelPowerOffs = 2 // and Finalize
+	levelWatchdog  = 3
+	levelPowerOn   = 4
+	levelCache     = 5
+
+	levelContainedFailure = 6 // Contained.Failure
+	levelNoBMC            = 6 // Pacemaker may request the fence of a node without a BMC
+
+	// A contained grant needs a storage proof or a proof that its policy accepts, and the event of a
+	// power-off contains the reason.
+	levelContainedProof = 7
+
+	levelWarningProbes   = 8
+	levelCertificateKeys = 8 // State contains the public keys of the members' certificates
+	levelOutages         = 8
+	levelNextHolder      = 8 // a release names the next holder
+	levelLostClients     = 8 // storage clients of earlier holders are tracked until they are cut off
+
+	levelMoveAfter   = 9
+	levelInvitations = 10 // a joining node brings its section of the cluster document
+
+	levelSnapshots = 11 // scheduled snapshots, and rollbacks
+	levelBackups   = 11
+
+	levelNotifications = 12
+	levelWebTokens     = 12
+
+	levelHosts = 13 // standalone hosts, and fences that a front-end requests
+
+	levelOperations      = 14 // long operations on a service
+	levelRollbackRecords = 14 // the progress of a rollback, and the comparison of VMs afterwards
+	levelMachines        = 14 // State.Machines, and a separate power-off limit for hosts
+	levelBackupSecrets   = 14
+
+	levelTables       = 15 // and format 2 of log entries and snapshots
+	levelRequestEpoch = 15
+	levelGuests       = 15 // settings for restarting VMs
+	levelFenceDevices = 15 // and the K_g of a BMC
+	levelUPS          = 15
+	levelLUNs         = 15
+
+	levelUpgradeRollback   = 16 // an upgrade is rolled back after a drain, a failover or a shutdown
+	levelStoppedVMs        = 16
+	levelHostKeys          = 16
+	levelBatteryThresholds = 16
+	levelSCSINames         = 16
+	levelWakeOnLAN         = 16
+	levelNeverSuspended    = 16
+
+	levelStorageFence = 17 // of KVM hosts
+)
+
+// LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
+const LevelFormat2 = levelTables
+
+// LevelStoppedVMs is the lowest State.Level at which all members shut VMs down through libvirt, and start them from a table.
+const LevelStoppedVMs = levelStoppedVMs
+
+// LevelUnfinishedUpgrades is the lowest State.Level at which every leader cleans up the table of unfinished upgrades.
+const LevelUnfinishedUpgrades = levelUpgradeRollback
+
+// LevelStorageFence is the lowest State.Level at which every node removes its own storage fence when it is back.
+const LevelStorageFence = levelStorageFence
+
+// The levels by number.
+const (
+	level8  = 8
+	level10 = 10
+	level11 = 11
+	level12 = 12
+	level13 = 13
+	level14 = 14
+	level15 = 15
+	level16 = 16
+)
+
+// settingLevels lists every field of Spec and of the types in it, with the level that introduced the field. A document
+// needs that level if the field is set, because an older member halts at a log entry with an unknown field. The default
+// of a new setting must therefore be the zero value, and must be omitted from JSON.
+var settingLevels = map[reflect.Type]map[string]int{
+	reflect.TypeFor[Spec](): {
+		"Cluster":          levelInitial,
+		"Manager":          levelInitial,
+		"Timing":           levelInitial,
+		"Fencing":          levelInitial,
+		"Nodes":            levelInitial,
+		"Services":         levelInitial,
+		"ClientScope":      levelInitial,
+		"PowerOffsPerHour": levelPowerOffs,
+		"PowerOn":          levelPowerOn,
+		"Notify":           levelNotifications,
+		"HeartbeatURL":     levelNotifications,
+		"Hosts":            levelHosts,
+		"Power":            levelUPS,
+	},
+	reflect.TypeFor[Timing](): {
+		"Heartbeat":    levelInitial,
+		"Suspect":      levelInitial,
+		"Lease":        levelInitial,
+		"LeaseMargin":  levelInitial,
+		"Down":         levelInitial,
+		"RaftElection": levelInitial,
+		"OffReadings":  levelInitial,
+	},
+	reflect.TypeFor[Policy](): {
+		"Require":       levelInitial,
+		"Proofs":        levelInitial,
+		"FenceableOnly": levelInitial,
+	},
+	reflect.TypeFor[PowerSpec](): {
+		"UPSes":           levelUPS,
+		"Shed":            levelUPS,
+		"ShedAfter":       levelUPS,
+		"LowBelow":        levelUPS,
+		"StartAbove":      levelUPS,
+		"GuestsLimit":     levelUPS,
+		"ShedGuestsBelow": levelStoppedVMs,
+		"LowAfter":        levelBatteryThresholds,
+		"LowRuntime":      levelBatteryThresholds,
+		"LowDelay":        levelBatteryThresholds,
+	},
+	reflect.TypeFor[UPSSpec](): {
+		"Name":     levelUPS,
+		"Address":  levelUPS,
+		"Nodes":    levelUPS,
+		"User":     levelUPS,
+		"Password": levelUPS,
+	},
+	reflect.TypeFor[NotifySpec](): {
+		"Name":     levelNotifications,
+		"URL":      levelNotifications,
+		"Severity": levelNotifications,
+		"Services": levelNotifications,
+	},
+	reflect.TypeFor[NodeSpec](): {
+		"Name":      levelInitial,
+		"Links":     levelInitial,
+		"Witness":   levelInitial,
+		"BMC":       levelInitial,
+		"HostName":  levelHosts,
+		"WakeOnLAN": levelWakeOnLAN,
+	},
+	reflect.TypeFor[HostSpec](): {
+		"Name":     levelHosts,
+		"HostName": levelHosts,
+		"BMC":      levelHosts,
+	},
+	reflect.TypeFor[BMCSpec](): {
+		"Address":     levelInitial,
+		"User":        levelInitial,
+		"Password":    levelInitial,
+		"CipherSuite": levelInitial,
+		"GUID":        levelInitial,
+		"Key":         levelFenceDevices,
+		"Devices":     levelFenceDevices,
+	},
+	reflect.TypeFor[FenceDevice](): {
+		"Agent":          levelFenceDevices,
+		"Options":        levelFenceDevices,
+		"Level":          levelFenceDevices,
+		"Limit":          levelFenceDevices,
+		"Tested":         levelFenceDevices,
+		"NeverSuspended": levelNeverSuspended,
+	},
+	reflect.TypeFor[ServiceSpec](): {
+		"Name":       levelInitial,
+		"Volume":     levelInitial,
+		"Network":    levelInitial,
+		"Probes":     levelInitial,
+		"Nodes":      levelInitial,
+		"Prefer":     levelInitial,
+		"Policy":     levelInitial,
+		"Restart":    levelInitial,
+		"StartLimit": levelInitial,
+		"StopLimit":  levelInitial,
+		"MoveAfter":  levelMoveAfter,
+		"Backup":     levelBackups,
+		"Reconcile":  levelHosts,
+		"Guests":     levelGuests,
+	},
+	reflect.TypeFor[VolumeSpec](): {
+		"Pool":      levelInitial,
+		"Namespace": levelInitial,
+		"Image":     levelInitial,
+		"FS":        levelInitial,
+		"Mapper":    levelInitial,
+		"Cache":     levelCache,
+		"Snapshots": levelSnapshots,
+		"LUN":       levelLUNs,
+		"Owner":     levelLUNs,
+		"Thin":      levelLUNs,
+	},
+	reflect.TypeFor[CacheSpec](): {
+		"Group": levelCache,
+		"Size":  levelCache,
+	},
+	reflect.TypeFor[SnapshotSpec](): {
+		"Hourly": levelSnapshots,
+		"Daily":  levelSnapshots,
+		"Weekly": levelSnapshots,
+	},
+	reflect.TypeFor[NetworkSpec](): {
+		"Bridge":    levelInitial,
+		"MAC":       levelInitial,
+		"Addresses": levelInitial,
+		"Gateway":   levelInitial,
+	},
+	reflect.TypeFor[ProbeSpec](): {
+		"Kind":     levelInitial,
+		"Port":     levelInitial,
+		"Path":     levelInitial,
+		"Command":  levelInitial,
+		"User":     levelInitial,
+		"Password": levelInitial,
+		"Interval": levelInitial,
+		"Timeout":  levelInitial,
+		"Failures": levelInitial,
+		"Action":   levelWarningProbes,
+	},
+	reflect.TypeFor[RestartSpec](): {
+		"Failures":   levelInitial,
+		"Window":     levelInitial,
+		"Backoff":    levelInitial,
+		"MaxBackoff": levelInitial,
+	},
+	reflect.TypeFor[BackupSpec](): {
+		"Place":     levelBackups,
+		"Every":     levelBackups,
+		"Start":     levelBackups,
+		"FullAfter": levelBackups,
+		"Keep":      levelBackups,
+	},
+	reflect.TypeFor[BackupPlace](): {
+		"To":           levelBackups,
+		"PasswordFile": levelBackups,
+		"CephConf":     levelBackups,
+		"CephUser":     levelBackups,
+		"Environment":  levelBackupSecrets,
+	},
+	reflect.TypeFor[GuestsSpec](): {
+		"ByHook":         levelGuests,
+		"After":          levelGuests,
+		"StartsPerHost":  levelGuests,
+		"NoStorageFence": levelStorageFence,
+	},
+}
+
+// levelOfSpec returns the lowest level at which every member understands the document.
+func levelOfSpec(s Spec) int {
+	return max(
+		levelOfFields(reflect.ValueOf(s)),
+		// These values are newer than their fields.
+		levelIf(s.UsesWatchdogProof(), levelWatchdog),
+		levelIf(s.sealsPlaces(), levelBackupSecrets),
+		levelIf(s.usesSCSINames(), levelSCSINames),
+	)
+}
+
+// levelOfFields returns the highest level of the fields that are set in v, at any depth.
+func levelOfFields(v reflect.Value) int {
+	level := levelInitial
+	switch v.Kind() {
+	case reflect.Pointer:
+		return levelOfFields(v.Elem())
+	case reflect.Slice:
+		for i := range v.Len() {
+			level = max(level, levelOfFields(v.Index(i)))
+		}
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			isEmptyList := value.Kind() == reflect.Slice && value.Len() == 0
+			if field.IsExported() && !value.IsZero() && !isEmptyList {
+				level = max(level, levelOfField(v.Type(), field.Name), levelOfFields(value))
+			}
+		}
+	}
+	return level
+}
+
+// levelOfField returns the level from settingLevels. A field that is missing there gets a level that no cluster has
+// reached, so the document is refused before it can halt a member.
+func levelOfField(in reflect.Type, name string) int {
+	level, isListed := settingLevels[in][name]
+	if !isListed {
+		return Level + 1
+	}
+	return level
+}
