@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -21,54 +20,6 @@ func checkDocument(r *reader, doc document, opts Options) {
 	for _, service := range doc.services {
 		checkPlacement(r, doc, service)
 		checkFenceable(doc, service)
-	}
-}
-
-// maxTimeWithoutLeader is how long no leader may acknowledge heartbeats. The others notice a silent
-// leader within two election timeouts. The election takes up to two more, because Raft draws each
-// timeout between one and two.
-func maxTimeWithoutLeader(t core.Timing) time.Duration { return 4 * t.RaftElection }
-
-func checkTiming(doc document) {
-	t := doc.timing
-	at := doc.root.table("timing")
-	for _, rule := range []struct {
-		broken     bool
-		key        string
-		rule, have string
-	}{
-		{
-			3*t.Heartbeat > t.Suspect, "suspect", "suspect must be at least 3 × heartbeat, so that one lost packet does no harm",
-			fmt.Sprintf("suspect is %s, heartbeat %s", FormatDuration(t.Suspect), FormatDuration(t.Heartbeat)),
-		},
-		{
-			t.Suspect >= t.Lease, "lease", "lease must be more than suspect",
-			fmt.Sprintf("lease is %s, suspect %s", FormatDuration(t.Lease), FormatDuration(t.Suspect)),
-		},
-		{
-			t.Lease > t.Down, "down", "down must be at least lease, so that a node has stopped its services before it may be powered off",
-			fmt.Sprintf("down is %s, lease %s", FormatDuration(t.Down), FormatDuration(t.Lease)),
-		},
-		{
-			t.Lease-t.AckInterval() < maxTimeWithoutLeader(t)+t.Heartbeat, "lease",
-			"five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a change of leader",
-			fmt.Sprintf("lease is %s, raft_election %s, heartbeat %s", FormatDuration(t.Lease), FormatDuration(t.RaftElection), FormatDuration(t.Heartbeat)),
-		},
-		{
-			t.LeaseMargin < 100*time.Millisecond, "lease_margin",
-			"lease_margin must be at least 100ms: the guard needs time to stop a service", "lease_margin is " + FormatDuration(t.LeaseMargin),
-		},
-		{t.Lease > time.Minute, "lease", "lease must be at most 1m: clocks drift apart", "lease is " + FormatDuration(t.Lease)},
-		{t.Heartbeat < 10*time.Millisecond, "heartbeat", "heartbeat must be at least 10ms", "heartbeat is " + FormatDuration(t.Heartbeat)},
-		{
-			t.RaftElection < 50*time.Millisecond, "raft_election", "raft_election must be at least 50ms",
-			"raft_election is " + FormatDuration(t.RaftElection),
-		},
-		{t.OffReadings > 5*time.Second, "off_readings", "off_readings must be at most 5s", "off_readings is " + FormatDuration(t.OffReadings)},
-	} {
-		if rule.broken {
-			at.problem(rule.key, fmt.Sprintf("timing: %s; %s", rule.have, rule.rule))
-		}
 	}
 }
 

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"reflect"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -163,13 +162,6 @@ func (d *differ) bmc(old, changed *core.BMCSpec) {
 	d.value("BMC GUID", was.GUID, now.GUID, EffectAtOnce, "it is used after the identity of the BMC is checked")
 }
 
-func bmcOrEmpty(bmc *core.BMCSpec) core.BMCSpec {
-	if bmc == nil {
-		return core.BMCSpec{}
-	}
-	return *bmc
-}
-
 func (d *differ) service(old *core.ServiceSpec, service core.ServiceSpec) {
 	if old == nil {
 		d.add(Change{Text: fmt.Sprintf("service %s is new", service.Name), Effect: EffectAtOnce, Consequence: "it is started"})
@@ -211,45 +203,4 @@ func (d *differ) probes(old, changed []core.ProbeSpec) {
 	for i := range old {
 		d.secret("password of probe "+old[i].Kind, old[i].Password, changed[i].Password, EffectAtOnce)
 	}
-}
-
-func formatProbes(probes []core.ProbeSpec) string {
-	var list []string
-	for _, p := range probes {
-		text := p.Kind
-		if p.Port != 0 {
-			text += fmt.Sprintf(" :%d", p.Port)
-		}
-		for _, part := range []string{p.Path, strings.Join(p.Command, " "), p.User} {
-			if part != "" {
-				text += " " + part
-			}
-		}
-		text = fmt.Sprintf("%s every %s within %s, %d failures", text, FormatDuration(p.Interval), FormatDuration(p.Timeout), p.Failures)
-		if p.WarnOnly() {
-			text += ", action warn"
-		}
-		list = append(list, text)
-	}
-	return strings.Join(list, "; ")
-}
-
-func formatRestart(r core.RestartSpec) string {
-	return fmt.Sprintf("%d failures in %s, pause %s to %s", r.Failures, FormatDuration(r.Window), FormatDuration(r.Backoff), FormatDuration(r.MaxBackoff))
-}
-
-func formatPolicy(p *core.Policy) string {
-	if p == nil {
-		return "the cluster's"
-	}
-	kinds := slices.Clone(p.Proofs)
-	names := make([]string, len(kinds))
-	for i, kind := range kinds {
-		names[i] = string(kind)
-	}
-	text := string(p.Require) + " of " + strings.Join(names, ", ")
-	if p.FenceableOnly {
-		text += ", only nodes that can be fenced"
-	}
-	return text
 }

@@ -74,20 +74,6 @@ func readPower(s section) *core.BMCSpec {
 	return bmc
 }
 
-// readWakeOnLAN returns a node's MAC address for Wake-on-LAN in its usual form, or "".
-func readWakeOnLAN(s section) string {
-	const key = "wake_on_lan"
-	text := s.str(key, "")
-	if text == "" {
-		return ""
-	}
-	address := readMAC(s, key, text)
-	if address == "00:00:00:00:00:00" {
-		s.problem(key, fmt.Sprintf("%s is %s, which no network card has: `ethtool -P INTERFACE` prints the address", s.fullKey(key), address))
-	}
-	return address
-}
-
 // deviceSections returns the one [fence] of a machine, or each [[fence]].
 func deviceSections(s section) []section {
 	if entry := s.entry.entries["fence"]; entry != nil && !entry.array && entry.value == nil {

@@ -3,7 +3,6 @@ package config
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -26,65 +25,6 @@ func readHost(s section) hostPart {
 		part.BMC = &core.BMCSpec{}
 	}
 	return part
-}
-
-func readBMC(s section) *core.BMCSpec {
-	return &core.BMCSpec{
-		Address:     readBMCAddress(s),
-		User:        s.required("user", "admin"),
-		Password:    s.str("password", ""),
-		CipherSuite: readCipherSuite(s),
-		GUID:        s.str("guid", ""),
-		Key:         s.str("kg_key", ""),
-	}
-}
-
-// The values of [service.opennebula] reconcile. State has nothing for the default.
-const (
-	reconcileReport = "report"
-	reconcileAuto   = core.ReconcileAuto
-)
-
-func readReconcile(s section) string {
-	if s.oneOf("reconcile", reconcileReport, reconcileReport, reconcileAuto) == reconcileAuto {
-		return reconcileAuto
-	}
-	return ""
-}
-
-// The values of restart_by.
-const (
-	restartByKeepone = "keepone"
-	restartByHook    = "hook"
-)
-
-const (
-	// minGuestsAfter is more than the default of timing.down, before which no node is fenced.
-	minGuestsAfter   = 5 * time.Second
-	maxStartsPerHost = 100
-)
-
-// readGuests leaves out the defaults, which older versions know too.
-func readGuests(s section) (g core.GuestsSpec) {
-	g.ByHook = s.oneOf("restart_by", restartByKeepone, restartByKeepone, restartByHook) == restartByHook
-	if after := s.duration("guests_after", core.DefaultGuestsAfter); after < minGuestsAfter {
-		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and more than your switches pause",
-			s.fullKey("guests_after"), FormatDuration(after), FormatDuration(minGuestsAfter)))
-	} else if after != core.DefaultGuestsAfter {
-		g.After = after
-	}
-	if starts := s.number("starts_per_host", core.DefaultStartsPerHost, 1, maxStartsPerHost); starts != core.DefaultStartsPerHost {
-		g.StartsPerHost = starts
-	}
-	g.NoStorageFence = !s.booleanOr("storage_fence", true)
-	return g
-}
-
-func formatRestartBy(g core.GuestsSpec) string {
-	if g.ByHook {
-		return restartByHook
-	}
-	return restartByKeepone
 }
 
 func (w *documentWriter) guests(g core.GuestsSpec) {
@@ -148,13 +88,6 @@ func (w *documentWriter) bmc(bmc core.BMCSpec) {
 	if bmc.Key != "" {
 		w.text("kg_key", hiddenText)
 	}
-}
-
-func formatReconcile(value string) string {
-	if value == "" {
-		return reconcileReport
-	}
-	return value
 }
 
 // hosts adds the changes of [[host]].

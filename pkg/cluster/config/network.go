@@ -1,0 +1,100 @@
+package config
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"net"
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+func readNetwork(s section, cluster, service string) core.NetworkSpec {
+	network := core.NetworkSpec{Bridge: s.required("bridge", "br0"), MAC: deriveMAC(cluster, service)}
+	if len(network.Bridge) > 15 || strings.ContainsAny(network.Bridge, "/ \t\n\x00") {
+		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid name of an interface", s.fullKey("bridge"), network.Bridge))
+	}
+	if text := s.str("mac", network.MAC); text != network.MAC {
+		network.MAC = readMAC(s, "mac", text)
+	}
+	network.Addresses = readPrefixes(s)
+	if text := s.str("gateway", ""); text != "" {
+		network.Gateway = readGateway(s, text, network.Addresses)
+	}
+	return network
+}
+
+// minMoveAfter is more than it takes to notice that a gateway is silent.
+const minMoveAfter = 15 * time.Second
+
+// readMoveAfter returns 0 for the default, which older versions know too.
+func readMoveAfter(s section) time.Duration {
+	limit := s.duration("move_after", core.DefaultMoveAfter)
+	if limit < minMoveAfter {
+		s.problem("move_after", fmt.Sprintf("%s is %s: use at least %s, and more than the reboot of a switch takes",
+			s.fullKey("move_after"), FormatDuration(limit), FormatDuration(minMoveAfter)))
+	}
+	if limit == core.DefaultMoveAfter {
+		return 0
+	}
+	return limit
+}
+
+func readMAC(s section, key, text string) string {
+	address, err := net.ParseMAC(text)
+	if err != nil || len(address) != 6 {
+		s.problem(key, fmt.Sprintf("%s is %q: it must be a MAC address such as \"02:00:5e:10:00:01\"", s.fullKey(key), text))
+		return text
+	}
+	if address[0]&1 != 0 {
+		s.problem(key, fmt.Sprintf("%s is %s, a multicast address: the second digit must be even", s.fullKey(key), address))
+	}
+	return address.String()
+}
+
+func readPrefixes(s section) []netip.Prefix {
+	var list []netip.Prefix
+	for _, p := range s.texts("addresses") {
+		prefix, err := netip.ParsePrefix(p.text)
+		switch {
+		case err != nil:
+			s.r.add(p.place, "%s: %q is not an address with its prefix length, such as \"10.0.0.10/24\"", s.fullKey("addresses"), p.text)
+		case prefix.Addr().IsUnspecified() || prefix.Addr().IsMulticast() || !prefix.IsSingleIP() && prefix.Masked().Addr() == prefix.Addr() && prefix.Bits() < prefix.Addr().BitLen()-1:
+			s.r.add(p.place, "%s: %s is the address of a network, not of a container", s.fullKey("addresses"), prefix)
+		default:
+			list = append(list, prefix)
+		}
+	}
+	if !s.has("addresses") || s.isEmpty("addresses") {
+		s.problem("addresses", fmt.Sprintf("%s is missing: addresses = [\"10.0.0.10/24\"]", s.fullKey("addresses")))
+	}
+	return list
+}
+
+func readGateway(s section, text string, addresses []netip.Prefix) netip.Addr {
+	gateway, err := netip.ParseAddr(text)
+	if err != nil {
+		s.problem("gateway", fmt.Sprintf("%s is %q: it must be an IP address", s.fullKey("gateway"), text))
+		return netip.Addr{}
+	}
+	for _, prefix := range addresses {
+		if prefix.Contains(gateway) || gateway.IsLinkLocalUnicast() {
+			return gateway
+		}
+	}
+	if len(addresses) > 0 {
+		s.problem("gateway", fmt.Sprintf("%s is %s, which is in none of the networks of addresses", s.fullKey("gateway"), gateway))
+	}
+	return gateway
+}
+
+// deriveMAC returns the default MAC address of a service: unicast and locally administered. It
+// depends only on the two names, so it stays the same when the service moves.
+func deriveMAC(cluster, service string) string {
+	sum := sha256.Sum256([]byte("keepone mac\x00" + cluster + "\x00" + service))
+	address := net.HardwareAddr(sum[:6])
+	address[0] = address[0]&^0x01 | 0x02
+	return address.String()
+}

@@ -1,0 +1,75 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// DefaultPolicy returns the default fencing policy.
+func DefaultPolicy() core.Policy {
+	return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}
+}
+
+// StrictPolicy returns the policy "strict". It does not accept the proof storage alone. Either the
+// node is off, or its watchdog has ended the service and its storage client is cut off.
+func StrictPolicy() core.Policy {
+	return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofWatchdog}}
+}
+
+// readPolicy reads [fencing] or [service.fencing]: the name of a preset, or require and proofs.
+func readPolicy(s section) core.Policy {
+	policy := DefaultPolicy()
+	if s.oneOf("policy", "default", "default", "strict") == "strict" {
+		policy = StrictPolicy()
+	}
+	if s.has("policy") && (s.has("require") || s.has("proofs")) {
+		s.problem("policy", fmt.Sprintf("%s is a preset: leave out either policy, or require and proofs", s.fullKey("policy")))
+	}
+	policy.Require = core.Require(s.oneOf("require", string(policy.Require), string(core.RequireAny), string(core.RequireAll)))
+	if s.has("proofs") {
+		policy.Proofs = readProofs(s)
+	}
+	policy.FenceableOnly = s.boolean("fenceable_only")
+	return policy
+}
+
+func readProofs(s section) []core.ProofKind {
+	var proofs []core.ProofKind
+	seen := map[string]bool{}
+	for _, p := range s.texts("proofs") {
+		switch kind := core.ProofKind(p.text); {
+		case seen[p.text]:
+			s.r.add(p.place, "%s has %s twice", s.fullKey("proofs"), p.text)
+		case kind == core.ProofBMCOff || kind == core.ProofStorage || kind == core.ProofWatchdog:
+			proofs = append(proofs, kind)
+		case kind == core.ProofRebooted || kind == core.ProofHuman:
+			s.r.add(p.place, "%s: %s always counts, so leave it out", s.fullKey("proofs"), kind)
+		default:
+			s.r.add(p.place, "%s: unknown proof %q: it must be bmc-off, storage or watchdog", s.fullKey("proofs"), p.text)
+		}
+		seen[p.text] = true
+	}
+	if len(seen) == 0 {
+		s.problem("proofs", fmt.Sprintf("%s is empty: after the loss of its node a service could never start again", s.fullKey("proofs")))
+	}
+	return proofs
+}
+
+func formatPolicy(p *core.Policy) string {
+	if p == nil {
+		return "the cluster's"
+	}
+	kinds := slices.Clone(p.Proofs)
+	names := make([]string, len(kinds))
+	for i, kind := range kinds {
+		names[i] = string(kind)
+	}
+	text := string(p.Require) + " of " + strings.Join(names, ", ")
+	if p.FenceableOnly {
+		text += ", only nodes that can be fenced"
+	}
+	return text
+}

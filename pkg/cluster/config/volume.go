@@ -1,0 +1,79 @@
+package config
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// The links that udev makes for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
+// and with a T10 vendor identifier.
+var (
+	naaLink = regexp.MustCompile("^" + core.LUNPrefix + "([0-9a-f]{16}){1,2}$")
+	euiLink = regexp.MustCompile("^" + core.SCSIPrefix + "2([0-9a-f]{8}){2,4}$")
+	t10Link = regexp.MustCompile("^" + core.SCSIPrefix + `1[\w#+.:=@-]{1,249}$`)
+
+	partitionLink = regexp.MustCompile(`-part[0-9]+$`)
+)
+
+// lunLink returns the link in udev's spelling, and whether it is that of a whole LUN.
+func lunLink(text string) (link string, ok bool) {
+	if t10Link.MatchString(text) {
+		return text, !partitionLink.MatchString(text)
+	}
+	link = strings.ToLower(text)
+	return link, naaLink.MatchString(link) || euiLink.MatchString(link)
+}
+
+func readLUN(s section, owner string) core.VolumeSpec {
+	link, ok := lunLink(s.str("lun", ""))
+	volume := core.VolumeSpec{LUN: link, Owner: owner, FS: s.oneOf("fs", "ext4", "ext4", "xfs")}
+	if volume.Thin = s.boolean("thin"); volume.Thin {
+		volume.Snapshots = readSnapshots(s)
+	}
+	if !ok {
+		s.problem("lun", fmt.Sprintf("%s is %q: write the whole LUN as %s…, which is the same on each node. `lsblk -o NAME,SIZE,WWN` shows the digits. "+
+			"For a LUN without a WWN, write its link %s2… or %[4]s1…", s.fullKey("lun"), volume.LUN, core.LUNPrefix, core.SCSIPrefix))
+	}
+	return volume
+}
+
+func readVolume(s section, owner string) core.VolumeSpec {
+	if s.has("lun") && !s.has("pool") && !s.has("image") {
+		return readLUN(s, owner)
+	}
+	if s.str("lun", "") != "" {
+		s.problem("lun", s.path+" has either lun, or pool and image")
+	}
+	if s.boolean("thin") {
+		s.problem("thin", s.fullKey("thin")+" is only for a LUN: an image of Ceph has snapshots without it")
+	}
+	volume := core.VolumeSpec{
+		Pool:      s.required("pool", "rbd"),
+		Namespace: s.str("namespace", ""),
+		Image:     s.required("image", "frontend"),
+		FS:        s.oneOf("fs", "ext4", "ext4", "xfs"),
+		Mapper:    s.oneOf("mapper", "krbd", "krbd", "librbd"),
+	}
+	volume.Snapshots = readSnapshots(s)
+	if s.has("cache") {
+		volume.Cache = readCache(s.table("cache"), volume.Mapper)
+	}
+	for _, part := range []struct{ key, text string }{{"pool", volume.Pool}, {"namespace", volume.Namespace}, {"image", volume.Image}} {
+		if strings.ContainsAny(part.text, "/@ \t\n\x00") {
+			s.problem(part.key, fmt.Sprintf("%s is %q: it must not contain /, @ or blanks", s.fullKey(part.key), part.text))
+		}
+	}
+	return volume
+}
+
+// checkLUNs refuses what the agents for Pacemaker do not have.
+func checkLUNs(doc document) {
+	for _, service := range doc.services {
+		if service.Volume.LUN != "" && doc.manager == core.ManagerPacemaker {
+			service.at.table("volume").problem("lun", `a LUN can't be used with manager = "pacemaker"`)
+		}
+	}
+}
