@@ -19,6 +19,64 @@ const (
 	timeOfDay = "15:04"
 )
 
+var backupSettings = settingTable[core.BackupSpec]{name: "service.backup", diffPrefix: "backup: ", settings: []setting[core.BackupSpec]{
+	{
+		key: "to", kind: kindString, byDefault: isRequired, example: `"/mnt/nas/keepone"`,
+		about: "A directory that is mounted on several nodes, `rbd:POOL/IMAGE` or `restic:REPOSITORY`. " +
+			"Initialize it with `keepone volume backup SERVICE --to … --init`",
+		value:  func(b core.BackupSpec) any { return b.Place.String() },
+		effect: summarized,
+	},
+	{
+		key: "password_file", kind: kindPath, byDefault: isNone, example: `"/etc/keepone/restic"`,
+		about:  "File on each node that contains the restic repository's password",
+		value:  func(b core.BackupSpec) any { return b.Place.PasswordFile },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "environment", kind: kindString, byDefault: isNone, example: `"B2_ACCOUNT_ID=a\nB2_ACCOUNT_KEY=b"`,
+		about:  "Environment variables for restic, one `NAME=VALUE` per line. Sealed",
+		value:  func(b core.BackupSpec) any { return sensitive(b.Place.Environment) },
+		effect: summarized,
+	},
+	{
+		key: "ceph_conf", kind: kindPath, byDefault: isNone, example: `"/etc/ceph/other.conf"`,
+		about:  "Configuration file on each node, if the target image is in another Ceph cluster",
+		value:  func(b core.BackupSpec) any { return b.Place.CephConf },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "ceph_user", kind: kindString, byDefault: isNone, example: `"backup"`,
+		about:  "User in that Ceph cluster, without `client.`",
+		value:  func(b core.BackupSpec) any { return b.Place.CephUser },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "every", kind: kindDuration, example: `"6h"`,
+		about:  "Interval between backups, 1 to 24 hours",
+		value:  func(b core.BackupSpec) any { return b.Every },
+		effect: summarized,
+	},
+	{
+		key: "start", kind: kindString, example: `"22:30"`,
+		about:  "Time of one of the backups, in UTC",
+		value:  func(b core.BackupSpec) any { return formatStart(b.Start) },
+		effect: summarized,
+	},
+	{
+		key: "full_after", kind: kindNumber, example: "6",
+		about:  "Incremental backups between two full backups, 0 to 1000",
+		value:  func(b core.BackupSpec) any { return b.FullAfter },
+		effect: summarized,
+	},
+	{
+		key: "keep", kind: kindNumber, example: "4",
+		about:  "Full backups to keep, each with its incremental backups",
+		value:  func(b core.BackupSpec) any { return b.Keep },
+		effect: summarized,
+	},
+}}
+
 func readBackup(s section) core.BackupSpec {
 	spec := core.BackupSpec{
 		Place: core.BackupPlace{
@@ -88,24 +146,6 @@ func OpenPlace(p core.BackupPlace, open func(sealed string) (string, error)) (co
 }
 
 func formatStart(d time.Duration) string { return time.Unix(0, 0).UTC().Add(d).Format(timeOfDay) }
-
-func (w *documentWriter) backup(b core.BackupSpec) {
-	if b == (core.BackupSpec{}) {
-		return
-	}
-	w.line("[service.backup]")
-	w.text("to", b.Place.String())
-	w.text("password_file", b.Place.PasswordFile)
-	if b.Place.Environment != "" {
-		w.text("environment", hiddenText)
-	}
-	w.text("ceph_conf", b.Place.CephConf)
-	w.text("ceph_user", b.Place.CephUser)
-	w.duration("every", b.Every)
-	w.text("start", formatStart(b.Start))
-	w.line("full_after = %d", b.FullAfter)
-	w.line("keep = %d", b.Keep)
-}
 
 func formatBackup(b core.BackupSpec) string {
 	if b == (core.BackupSpec{}) {

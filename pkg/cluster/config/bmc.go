@@ -8,6 +8,45 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var bmcSettings = settingTable[core.BMCSpec]{name: "node.bmc", diffPrefix: "BMC ", settings: []setting[core.BMCSpec]{
+	{
+		key: "address", kind: kindString, byDefault: isRequired, example: `"10.1.0.101"`,
+		about:  "Host name or IP address. Add `:PORT` if the port is not 623, or if the BMC shares its node's address",
+		value:  func(b core.BMCSpec) any { return b.Address },
+		effect: EffectAtOnce, consequence: "it is used after the identity of the BMC is checked",
+	},
+	{
+		key: "user", kind: kindString, byDefault: isRequired, example: `"keepone"`,
+		about:  "IPMI user with the OPERATOR privilege",
+		value:  func(b core.BMCSpec) any { return b.User },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "password", kind: kindString, byDefault: isRequired, example: `"secret"`,
+		about:  "At most 20 bytes; some BMCs store only 16. Sealed",
+		value:  func(b core.BMCSpec) any { return sensitive(b.Password) },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "cipher_suite", kind: kindNumber, example: "17",
+		about:  "3, 8 or 17. The other suites do not both sign and encrypt",
+		value:  func(b core.BMCSpec) any { return b.CipherSuite },
+		effect: EffectAtOnce, label: "cipher suite",
+	},
+	{
+		key: "guid", kind: kindString, byDefault: isNone, example: `"4c4c4544004a3310804bb4c04f565931"`,
+		about:  "GUID that the BMC must report, which detects swapped addresses. Omit it if several BMCs report the same one",
+		value:  func(b core.BMCSpec) any { return b.GUID },
+		effect: EffectAtOnce, label: "GUID", consequence: "it is used after the identity of the BMC is checked",
+	},
+	{
+		key: "kg_key", kind: kindString, byDefault: isNone, example: `"0x4b67"`,
+		about:  "The BMC's key K_g: text, or `0x` and hexadecimal digits. Sealed",
+		value:  func(b core.BMCSpec) any { return sensitive(b.Key) },
+		effect: EffectAtOnce,
+	},
+}}
+
 func readBMC(s section) *core.BMCSpec {
 	return &core.BMCSpec{
 		Address:     readBMCAddress(s),

@@ -19,6 +19,27 @@ const minCacheSize = 64 << 20
 // volumeGroupName matches the names that LVM allows.
 var volumeGroupName = regexp.MustCompile(`^[A-Za-z0-9+_.][A-Za-z0-9+_.-]{0,62}$`)
 
+var cacheSettings = settingTable[core.CacheSpec]{name: "service.volume.cache", diffPrefix: "cache: ", settings: []setting[core.CacheSpec]{
+	{
+		key: "volume_group", kind: kindString, byDefault: isRequired, example: `"ssd"`,
+		about:  "LVM volume group, with the same name on every node that has one",
+		value:  func(c core.CacheSpec) any { return c.Group },
+		effect: summarized,
+	},
+	{
+		key: "size", kind: kindSize, byDefault: isRequired, example: `"20G"`,
+		about:  "At least `\"64M\"`",
+		value:  func(c core.CacheSpec) any { return formatSize(c.Size) },
+		effect: summarized,
+	},
+	{
+		key: "mode", kind: kindString, example: `"writethrough"`,
+		about:  "The only mode: a write is acknowledged once it is in Ceph",
+		value:  func(core.CacheSpec) any { return cacheModeWriteThrough },
+		effect: summarized,
+	},
+}}
+
 func readCache(s section, mapper string) core.CacheSpec {
 	cache := core.CacheSpec{Group: s.required("volume_group", "ssd")}
 	if cache.Group != "" && !volumeGroupName.MatchString(cache.Group) {

@@ -1,10 +1,13 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
+	"net/netip"
 	"reflect"
-	"strconv"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -39,23 +42,118 @@ func (c Change) String() string {
 	return text
 }
 
-// Diff returns the changes between two documents, in the order of the document. If old is empty,
-// all nodes and services are new.
+// Diff returns the changes between two documents. If old is empty, all nodes and services are new.
+//
+// The lines for single settings come from their declarations. This file adds the lines for parts that are added or removed,
+// and those that summarize several settings.
 func Diff(old, changed core.Spec) []Change {
-	d := differ{}
+	d := &differ{}
+	identity, others := topSettings.split("cluster", "manager")
+	heartbeat, others := others.split("heartbeat_url")
 	if old.Cluster != "" {
-		d.value("cluster", old.Cluster, changed.Cluster, EffectRefused, "every certificate contains the name")
-		d.value("manager", old.Manager, changed.Manager, EffectMaintenance, "another program starts and stops the services")
-		d.timing(old.Timing, changed.Timing)
-		d.value("fencing", formatPolicy(&old.Fencing), formatPolicy(&changed.Fencing), EffectAtOnce,
-			"also for fences that are open now")
-		d.value("shots_per_hour", strconv.Itoa(old.PowerOffLimit()), strconv.Itoa(changed.PowerOffLimit()), EffectAtOnce, "limit of automatic power-off")
-		d.value("power_on", strconv.FormatBool(old.PowerOn), strconv.FormatBool(changed.PowerOn), EffectAtOnce, "for nodes that keepone powers off automatically")
-		d.value("pacemaker.client_scope", strconv.FormatBool(old.ClientScope), strconv.FormatBool(changed.ClientScope), EffectAtOnce,
-			"whether Pacemaker may count a node as fenced once its storage is cut off")
+		identity.diff(d, old, changed)
+		timingSettings.diff(d, old.Timing, changed.Timing)
+		d.policy(&old.Fencing, &changed.Fencing)
+		others.diff(d, old, changed)
+		pacemakerSettings.diff(d, old, changed)
 	}
-	d.batteries(old.Power, changed.Power)
-	d.notify(old, changed)
+	d.power(old.Power, changed.Power)
+	heartbeat.diff(d, old, changed)
+	d.targets(old.Notify, changed.Notify)
+	d.nodes(old, changed)
+	d.hosts(old, changed)
+	d.services(old, changed)
+	return d.changes
+}
+
+// differ collects changes.
+type differ struct {
+	changes []Change
+	subject string           // prefix that names the part being compared, such as "node n1: "
+	service core.ServiceName // the service being compared, if any
+}
+
+func (d *differ) add(c Change) { d.changes = append(d.changes, c) }
+
+// within runs compare with a longer subject.
+func (d *differ) within(subject string, compare func()) {
+	outer := d.subject
+	d.subject += subject + ": "
+	compare()
+	d.subject = outer
+}
+
+// value adds a change if old and changed differ. The change does not contain sensitive values.
+func (d *differ) value(label string, old, changed any, effect Effect, consequence string) {
+	if reflect.DeepEqual(old, changed) {
+		return
+	}
+	text := d.subject + label + " changed"
+	if _, isSensitive := changed.(sensitive); !isSensitive {
+		text = fmt.Sprintf("%s%s %s → %s", d.subject, label, formatValue(old), formatValue(changed))
+	}
+	d.add(Change{Text: text, Effect: effect, Consequence: consequence, Service: d.service})
+}
+
+func formatValue(value any) string {
+	const none = "(none)"
+	switch value := value.(type) {
+	case nil:
+		return none
+	case time.Duration:
+		return FormatDuration(value)
+	case netip.Addr:
+		if !value.IsValid() {
+			return none
+		}
+	}
+	return cmp.Or(strings.Trim(fmt.Sprint(value), "[]"), none)
+}
+
+// policy compares two fencing policies. nil stands for the cluster's policy.
+func (d *differ) policy(old, changed *core.Policy) {
+	d.value("fencing", formatPolicy(old), formatPolicy(changed), EffectAtOnce, "also for fences that are open now")
+	if old != nil && changed != nil {
+		policySettings.diff(d, *old, *changed)
+	}
+}
+
+func (d *differ) power(old, changed *core.PowerSpec) {
+	d.value("power: UPSes", formatUPSes(old), formatUPSes(changed), EffectAtOnce, "`keepone power status` shows what they report")
+	if old == nil || changed == nil {
+		return
+	}
+	d.value("power: user or password of a UPS", upsLogins(old), upsLogins(changed), EffectAtOnce, "")
+	if len(old.UPSes) == len(changed.UPSes) {
+		for i, ups := range changed.UPSes {
+			d.within("power: UPS "+ups.Name, func() { upsSettings.diff(d, old.UPSes[i], ups) })
+		}
+	}
+	onBattery, others := powerSettings.split("shed", "shed_after", "low_below", "low_after", "low_runtime", "low_delay")
+	onBattery.diff(d, *old, *changed)
+	others.diff(d, *old, *changed)
+}
+
+func (d *differ) targets(old, changed []core.NotifySpec) {
+	index := func(targets []core.NotifySpec, name string) int {
+		return slices.IndexFunc(targets, func(t core.NotifySpec) bool { return t.Name == name })
+	}
+	for _, target := range old {
+		if index(changed, target.Name) < 0 {
+			d.add(Change{Text: fmt.Sprintf("notify %s is removed", target.Name), Effect: EffectAtOnce})
+		}
+	}
+	for _, target := range changed {
+		i := index(old, target.Name)
+		if i < 0 {
+			d.add(Change{Text: fmt.Sprintf("notify %s is new", target.Name), Effect: EffectAtOnce, Consequence: "`keepone notify test` sends a message"})
+			continue
+		}
+		d.within("notify "+target.Name, func() { notifySettings.diff(d, old[i], target) })
+	}
+}
+
+func (d *differ) nodes(old, changed core.Spec) {
 	for _, node := range old.Nodes {
 		if changed.Node(node.Name) == nil {
 			d.add(Change{
@@ -64,10 +162,66 @@ func Diff(old, changed core.Spec) []Change {
 			})
 		}
 	}
+	membership, others := nodeSettings.split("links", "witness")
 	for _, node := range changed.Nodes {
-		d.node(old.Node(node.Name), node)
+		was := old.Node(node.Name)
+		if was == nil {
+			d.add(Change{
+				Text: fmt.Sprintf("node %s is new", node.Name), Effect: EffectAtOnce,
+				Consequence: fmt.Sprintf("`keepone node add %s` creates its token", node.Name),
+			})
+			continue
+		}
+		d.within("node "+string(node.Name), func() {
+			membership.diff(d, *was, node)
+			others.diff(d, *was, node)
+			d.powerControl(bmcOrEmpty(was.BMC), bmcOrEmpty(node.BMC))
+		})
 	}
-	d.hosts(old, changed)
+}
+
+func (d *differ) hosts(old, changed core.Spec) {
+	for _, host := range old.Hosts {
+		if changed.Host(host.Name) == nil {
+			d.add(Change{Text: fmt.Sprintf("host %s is removed", host.Name), Effect: EffectAtOnce, Consequence: "keepone can't fence it for OpenNebula"})
+		}
+	}
+	for _, host := range changed.Hosts {
+		was := old.Host(host.Name)
+		if was == nil {
+			d.add(Change{Text: fmt.Sprintf("host %s is new", host.Name), Effect: EffectAtOnce, Consequence: "`keepone fence check` tests its BMC"})
+			continue
+		}
+		d.within("host "+string(host.Name), func() {
+			hostSettings.diff(d, *was, host)
+			d.powerControl(bmcOrEmpty(was.BMC), bmcOrEmpty(host.BMC))
+		})
+	}
+}
+
+// powerControl compares the BMC and the fence devices of a machine.
+func (d *differ) powerControl(old, changed core.BMCSpec) {
+	login, others := bmcSettings.split("address", "user", "password", "kg_key")
+	login.diff(d, old, changed)
+	d.devices(old.Devices, changed.Devices)
+	others.diff(d, old, changed)
+}
+
+func (d *differ) devices(old, changed []core.FenceDevice) {
+	if formatDevices(old) != formatDevices(changed) {
+		d.value("fence devices", formatDevices(old), formatDevices(changed), EffectAtOnce, "`keepone fence check` tests them")
+		return
+	}
+	// The options may contain passwords.
+	d.value("settings of its fence devices", sensitive(fmt.Sprint(old)), sensitive(fmt.Sprint(changed)), EffectAtOnce, "")
+	for i := range min(len(old), len(changed)) {
+		d.within(changed[i].Agent, func() {
+			deviceSettings.diff(d, deviceValues{FenceDevice: old[i]}, deviceValues{FenceDevice: changed[i]})
+		})
+	}
+}
+
+func (d *differ) services(old, changed core.Spec) {
 	for _, service := range old.Services {
 		if changed.Service(service.Name) == nil {
 			d.add(Change{
@@ -77,122 +231,37 @@ func Diff(old, changed core.Spec) []Change {
 		}
 	}
 	for _, service := range changed.Services {
-		d.service(old.Service(service.Name), service)
-	}
-	return d.changes
-}
-
-// differ collects changes. subject is the prefix for the part of the document that is being
-// compared.
-type differ struct {
-	changes []Change
-	subject string
-	of      core.ServiceName
-}
-
-func (d *differ) add(c Change) { d.changes = append(d.changes, c) }
-
-// value adds a change if old and changed differ.
-func (d *differ) value(what string, old, changed any, effect Effect, means string) {
-	if reflect.DeepEqual(old, changed) {
-		return
-	}
-	d.add(Change{
-		Text:   fmt.Sprintf("%s%s %s → %s", d.subject, what, formatValue(old), formatValue(changed)),
-		Effect: effect, Consequence: means, Service: d.of,
-	})
-}
-
-// secret adds a change of a password, without the values.
-func (d *differ) secret(what, old, changed string, effect Effect) {
-	if old != changed {
-		d.add(Change{Text: d.subject + what + " changed", Effect: effect, Service: d.of})
-	}
-}
-
-func formatValue(v any) string {
-	text := strings.Trim(fmt.Sprint(v), "[]")
-	if text == "" || text == "invalid IP" {
-		return "(none)"
-	}
-	return text
-}
-
-func (d *differ) timing(old, changed core.Timing) {
-	effects := map[string]Effect{"lease": EffectMaintenance, "lease_margin": EffectMaintenance, "raft_election": EffectRestart}
-	means := map[string]string{
-		"lease":        "services still have leases of the old length",
-		"lease_margin": "services still have leases of the old length",
-	}
-	now := timingKeys(&changed)
-	for i, was := range timingKeys(&old) {
-		effect, ok := effects[was.key]
-		if !ok {
-			effect = EffectAtOnce
+		was := old.Service(service.Name)
+		if was == nil {
+			d.add(Change{Text: fmt.Sprintf("service %s is new", service.Name), Effect: EffectAtOnce, Consequence: "it is started"})
+			continue
 		}
-		d.value("timing: "+was.key, FormatDuration(*was.value), FormatDuration(*now[i].value), effect, means[was.key])
+		d.service = service.Name
+		d.within("service "+string(service.Name), func() { d.oneService(*was, service) })
+		d.service = ""
 	}
 }
 
-func (d *differ) node(old *core.NodeSpec, node core.NodeSpec) {
-	if old == nil {
-		d.add(Change{
-			Text: fmt.Sprintf("node %s is new", node.Name), Effect: EffectAtOnce,
-			Consequence: fmt.Sprintf("`keepone node add %s` creates its token", node.Name),
-		})
-		return
-	}
-	d.subject = fmt.Sprintf("node %s: ", node.Name)
-	d.value("links", old.Links, node.Links, EffectAtOnce, "its node file needs the same links")
-	d.value("witness", old.Witness, node.Witness, EffectAtOnce, "a service that runs on it stays until it is moved")
-	d.value("host_name", old.HostName, node.HostName, EffectAtOnce, "")
-	d.value("wake_on_lan", old.WakeOnLAN, node.WakeOnLAN, EffectAtOnce, "")
-	d.bmc(old.BMC, node.BMC)
-	d.subject = ""
+func (d *differ) oneService(old, changed core.ServiceSpec) {
+	placement, others := serviceSettings.split("nodes", "prefer")
+	d.volume(old.Volume, changed.Volume)
+	networkSettings.diff(d, old, changed)
+	d.probes(old.Probes, changed.Probes)
+	placement.diff(d, old, changed)
+	d.policy(old.Policy, changed.Policy)
+	d.backup(old.Backup, changed.Backup)
+	openNebulaSettings.diff(d, old, changed)
+	d.value("restart", formatRestart(old.Restart), formatRestart(changed.Restart), EffectAtOnce, "")
+	restartSettings.diff(d, old.Restart, changed.Restart)
+	others.diff(d, old, changed)
 }
 
-func (d *differ) bmc(old, changed *core.BMCSpec) {
-	was, now := bmcOrEmpty(old), bmcOrEmpty(changed)
-	d.value("BMC address", was.Address, now.Address, EffectAtOnce, "it is used after the identity of the BMC is checked")
-	d.value("BMC user", was.User, now.User, EffectAtOnce, "")
-	d.secret("BMC password", was.Password, now.Password, EffectAtOnce)
-	d.secret("BMC kg_key", was.Key, now.Key, EffectAtOnce)
-	d.devices(was.Devices, now.Devices)
-	d.value("BMC cipher suite", was.CipherSuite, now.CipherSuite, EffectAtOnce, "")
-	d.value("BMC GUID", was.GUID, now.GUID, EffectAtOnce, "it is used after the identity of the BMC is checked")
-}
-
-func (d *differ) service(old *core.ServiceSpec, service core.ServiceSpec) {
-	if old == nil {
-		d.add(Change{Text: fmt.Sprintf("service %s is new", service.Name), Effect: EffectAtOnce, Consequence: "it is started"})
-		return
-	}
-	d.subject, d.of = fmt.Sprintf("service %s: ", service.Name), service.Name
-	d.value("volume", old.Volume.Name(), service.Volume.Name(), EffectStopped, "")
-	d.value("file system", old.Volume.FS, service.Volume.FS, EffectStopped, "")
-	d.value("mapper", old.Volume.Mapper, service.Volume.Mapper, EffectStopped, "")
-	d.value("cache", formatCache(old.Volume.Cache), formatCache(service.Volume.Cache), EffectNextStart, "a restart on the same node keeps the present cache")
-	d.snapshots(old.Volume.Snapshots, service.Volume.Snapshots)
-	d.value("bridge", old.Network.Bridge, service.Network.Bridge, EffectNextStart, "")
-	d.value("MAC", old.Network.MAC, service.Network.MAC, EffectNextStart, "")
-	d.value("addresses", old.Network.Addresses, service.Network.Addresses, EffectNextStart, "")
-	d.value("gateway", old.Network.Gateway, service.Network.Gateway, EffectNextStart, "")
-	d.value("move_after", FormatDuration(old.MoveLimit()), FormatDuration(service.MoveLimit()), EffectAtOnce, "")
-	d.probes(old.Probes, service.Probes)
-	d.value("nodes", old.Nodes, service.Nodes, EffectAtOnce, "it stays on its node until it is moved")
-	d.value("prefer", old.Prefer, service.Prefer, EffectAtOnce, "a running service does not move for this")
-	d.value("fencing", formatPolicy(old.Policy), formatPolicy(service.Policy), EffectAtOnce, "also for fences that are open now")
-	d.value("backup", formatBackup(old.Backup), formatBackup(service.Backup), EffectAtOnce, "")
-	if was, is := old.Backup.Place, service.Backup.Place; was.String() == is.String() { // otherwise the place is new
-		d.secret("password of the place for backups", was.To, is.To, EffectAtOnce)
-		d.secret("environment of restic", was.Environment, is.Environment, EffectAtOnce)
-	}
-	d.value("opennebula: reconcile", formatReconcile(old.Reconcile), formatReconcile(service.Reconcile), EffectAtOnce, "after the next failover")
-	d.guests(old.Guests, service.Guests)
-	d.value("restart", formatRestart(old.Restart), formatRestart(service.Restart), EffectAtOnce, "")
-	d.value("start_limit", FormatDuration(old.StartLimit), FormatDuration(service.StartLimit), EffectNextStart, "")
-	d.value("stop_limit", FormatDuration(old.StopLimit), FormatDuration(service.StopLimit), EffectAtOnce, "")
-	d.subject, d.of = "", ""
+func (d *differ) volume(old, changed core.VolumeSpec) {
+	d.value("volume", old.Name(), changed.Name(), EffectStopped, "")
+	volumeSettings.diff(d, old, changed)
+	d.value("cache", formatCache(old.Cache), formatCache(changed.Cache), EffectNextStart, "a restart on the same node keeps the present cache")
+	cacheSettings.diff(d, old.Cache, changed.Cache)
+	snapshotSettings.diff(d, old.Snapshots, changed.Snapshots)
 }
 
 func (d *differ) probes(old, changed []core.ProbeSpec) {
@@ -200,7 +269,18 @@ func (d *differ) probes(old, changed []core.ProbeSpec) {
 	if len(old) != len(changed) {
 		return
 	}
-	for i := range old {
-		d.secret("password of probe "+old[i].Kind, old[i].Password, changed[i].Password, EffectAtOnce)
+	for i, was := range old {
+		d.value("password of probe "+was.Kind, sensitive(was.Password), sensitive(changed[i].Password), EffectAtOnce, "")
+		d.within("probe "+was.Kind, func() { probeSettings.diff(d, was, changed[i]) })
 	}
+}
+
+func (d *differ) backup(old, changed core.BackupSpec) {
+	d.value("backup", formatBackup(old), formatBackup(changed), EffectAtOnce, "")
+	if old.Place.String() != changed.Place.String() {
+		return // a new destination implies new credentials
+	}
+	d.value("password of the place for backups", sensitive(old.Place.To), sensitive(changed.Place.To), EffectAtOnce, "")
+	d.value("environment of restic", sensitive(old.Place.Environment), sensitive(changed.Place.Environment), EffectAtOnce, "")
+	backupSettings.diff(d, old, changed)
 }

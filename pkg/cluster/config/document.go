@@ -17,6 +17,53 @@ const (
 	maxServiceName = 12
 )
 
+var topSettings = settingTable[core.Spec]{name: "", settings: []setting[core.Spec]{
+	{
+		key: "cluster", kind: kindString, byDefault: isRequired, example: `"garage"`,
+		about:  "Name of the cluster. It can't be changed",
+		value:  func(s core.Spec) any { return s.Cluster },
+		effect: EffectRefused, consequence: "every certificate contains the name",
+	},
+	{
+		key: "manager", kind: kindString, byDefault: `"keepone"`, example: `"pacemaker"`,
+		about:  "What starts, stops and moves the services: `\"keepone\"` or `\"pacemaker\"`",
+		value:  func(s core.Spec) any { return s.Manager },
+		effect: EffectMaintenance, consequence: "another program starts and stops the services",
+	},
+	{
+		key: "shots_per_hour", kind: kindNumber, example: "5",
+		about: "Maximum number of nodes that are powered off automatically per hour, 1 to 100. " +
+			"Standalone hosts are counted separately. `keepone fence` is not limited",
+		value:     func(s core.Spec) any { return s.PowerOffLimit() },
+		commented: true,
+		effect:    EffectAtOnce, consequence: "limit of automatic power-off",
+	},
+	{
+		key: "power_on", kind: kindBool, example: "true",
+		about:     "Power a node on again after it was powered off automatically. Not supported with Pacemaker",
+		value:     func(s core.Spec) any { return s.PowerOn },
+		commented: true,
+		effect:    EffectAtOnce, consequence: "for nodes that keepone powers off automatically",
+	},
+	{
+		key: "heartbeat_url", kind: kindString, byDefault: isNone, example: `"https://hc.example.org/ping/1234"`,
+		about:     "URL that the leader requests every minute while the cluster is healthy. Sealed",
+		value:     func(s core.Spec) any { return sensitive(s.HeartbeatURL) },
+		commented: true,
+		effect:    EffectAtOnce,
+	},
+}}
+
+var pacemakerSettings = settingTable[core.Spec]{name: "pacemaker", diffPrefix: "pacemaker.", settings: []setting[core.Spec]{
+	{
+		key: "client_scope", kind: kindBool, example: "true",
+		about:     "Let Pacemaker count a node as fenced once its storage clients are cut off, provided that it runs only keepone's resources",
+		value:     func(s core.Spec) any { return s.ClientScope },
+		commented: true,
+		effect:    EffectAtOnce, consequence: "whether Pacemaker may count a node as fenced once its storage is cut off",
+	},
+}}
+
 // document is a cluster document with the positions of its parts.
 type document struct {
 	root             section

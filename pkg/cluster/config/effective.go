@@ -2,9 +2,8 @@ package config
 
 import (
 	"fmt"
-	"net/netip"
+	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -15,9 +14,8 @@ import (
 // hiddenText replaces passwords.
 const hiddenText = "(hidden)"
 
-// EffectiveDocument returns a document with every setting, defaults included. Its passwords are
-// hidden. It begins with the thresholds after which a silent node is suspect, loses its leases and
-// is down.
+// EffectiveDocument returns a document with every setting, including defaults, and with hidden passwords. It begins with
+// a comment on the times after which a silent node is suspect, loses its leases and is down.
 func EffectiveDocument(spec core.Spec) string {
 	w := &documentWriter{}
 	t := spec.Timing
@@ -27,32 +25,36 @@ func EffectiveDocument(spec core.Spec) string {
 	w.line("#   %-6s lease: the node stops its services. %s later the leader relies on that", FormatDuration(t.Lease), FormatDuration(t.LeaseMargin))
 	w.line("#   %-6s down: the node may be fenced", FormatDuration(t.Down))
 	w.line("")
-	w.text("cluster", spec.Cluster)
-	w.text("manager", string(spec.Manager))
-	w.described("", "shots_per_hour", strconv.Itoa(spec.PowerOffLimit()))
-	w.described("", "power_on", strconv.FormatBool(spec.PowerOn))
-	if spec.HeartbeatURL != "" {
-		w.described("", "heartbeat_url", quoteTOML(hiddenText))
-	}
+	topSettings.show(w, spec)
 	w.line("\n[timing]")
-	for _, d := range timingKeys(&t) {
-		w.described("timing", d.key, quoteTOML(FormatDuration(*d.value)))
-	}
+	timingSettings.show(w, spec.Timing)
 	w.line("\n[fencing]")
 	w.policy(spec.Fencing)
 	if spec.Manager == core.ManagerPacemaker {
 		w.line("\n[pacemaker]")
-		w.described("pacemaker", "client_scope", strconv.FormatBool(spec.ClientScope))
+		pacemakerSettings.show(w, spec)
 	}
-	w.batteries(spec.Power)
+	if spec.Power != nil {
+		w.line("\n[power]")
+		powerSettings.show(w, *spec.Power)
+		for _, ups := range spec.Power.UPSes {
+			w.line("[[power.ups]]")
+			upsSettings.show(w, ups)
+		}
+	}
 	for _, target := range spec.Notify {
-		w.notify(target)
+		w.line("\n[[notify]]")
+		notifySettings.show(w, target)
 	}
 	for _, node := range spec.Nodes {
-		w.node(node)
+		w.line("\n[[node]]")
+		nodeSettings.show(w, node)
+		w.powerControl("node", bmcOrEmpty(node.BMC))
 	}
 	for _, host := range spec.Hosts {
-		w.host(host)
+		w.line("\n[[host]]")
+		hostSettings.show(w, host)
+		w.powerControl("host", bmcOrEmpty(host.BMC))
 	}
 	for _, service := range spec.Services {
 		w.service(service)
@@ -64,18 +66,18 @@ type documentWriter struct{ b strings.Builder }
 
 func (w *documentWriter) line(format string, args ...any) { fmt.Fprintf(&w.b, format+"\n", args...) }
 
-// described writes a key below its description.
-func (w *documentWriter) described(table, key, value string) {
+// comment writes text as a wrapped comment.
+func (w *documentWriter) comment(text string) {
 	const width = 80
-	comment := "#"
-	for word := range strings.FieldsSeq(describe(table, key)) {
-		if utf8.RuneCountInString(comment)+1+utf8.RuneCountInString(word) > width {
-			w.line("%s", comment)
-			comment = "#"
+	line := "#"
+	for word := range strings.FieldsSeq(text) {
+		if utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width {
+			w.line("%s", line)
+			line = "#"
 		}
-		comment += " " + word
+		line += " " + word
 	}
-	w.line("%s\n%s = %s", comment, key, value)
+	w.line("%s", line)
 }
 
 // text writes a key, unless its value is empty.
@@ -85,32 +87,20 @@ func (w *documentWriter) text(key, value string) {
 	}
 }
 
+// texts writes a list, unless it is empty.
 func (w *documentWriter) texts(key string, values []string) {
-	if len(values) == 0 {
-		return
-	}
-	quoted := make([]string, len(values))
-	for i, value := range values {
-		quoted[i] = quoteTOML(value)
-	}
-	w.line("%s = [%s]", key, strings.Join(quoted, ", "))
-}
-
-func (w *documentWriter) duration(key string, d time.Duration) { w.text(key, FormatDuration(d)) }
-
-func (w *documentWriter) secret(password string) {
-	if password != "" {
-		w.text("password", hiddenText)
+	if len(values) > 0 {
+		w.line("%s = %s", key, tomlValue(values))
 	}
 }
 
 func (w *documentWriter) policy(p core.Policy) {
-	w.text("require", string(p.Require))
-	w.texts("proofs", texts(p.Proofs))
+	proofs, others := policySettings.split("require", "proofs")
+	proofs.show(w, p)
 	if slices.Contains(p.Proofs, core.ProofWatchdog) {
 		w.line("# watchdog only counts once the storage client is cut off too")
 	}
-	w.described("fencing", "fenceable_only", strconv.FormatBool(p.FenceableOnly))
+	others.show(w, p)
 }
 
 func texts[T ~string](values []T) []string {
@@ -129,85 +119,60 @@ func stringers[T fmt.Stringer](values []T) []string {
 	return list
 }
 
-func (w *documentWriter) node(node core.NodeSpec) {
-	w.line("\n[[node]]")
-	w.text("name", string(node.Name))
-	w.texts("links", stringers(node.Links))
-	w.text("host_name", node.HostName)
-	w.text("wake_on_lan", node.WakeOnLAN)
-	w.line("witness = %t", node.Witness)
-	if node.BMC == nil {
-		return
+// powerControl writes [bmc] and [[fence]] below parent, which is "node" or "host".
+func (w *documentWriter) powerControl(parent string, bmc core.BMCSpec) {
+	if bmc.Address != "" {
+		w.line("[%s.bmc]", parent)
+		bmcSettings.show(w, bmc)
 	}
-	w.power("node", *node.BMC)
+	for i, device := range bmc.Devices {
+		values := deviceValues{FenceDevice: device}
+		if i == bmc.IdentifiedDevice() {
+			values.guid = bmc.GUID
+		}
+		w.line("[[%s.fence]]", parent)
+		deviceSettings.show(w, values)
+		w.line("[%s.fence.options]", parent)
+		for _, key := range slices.Sorted(maps.Keys(device.Options)) {
+			value := device.Options[key]
+			if isSecretOption(key, value) {
+				value = hiddenText
+			}
+			w.text(key, value)
+		}
+	}
 }
 
 func (w *documentWriter) service(s core.ServiceSpec) {
 	w.line("\n[[service]]")
-	w.text("name", string(s.Name))
-	w.texts("nodes", texts(s.Nodes))
-	w.texts("prefer", texts(s.Prefer))
-	w.duration("start_limit", s.StartLimit)
-	w.duration("stop_limit", s.StopLimit)
+	serviceSettings.show(w, s)
 	w.line("[service.volume]")
-	w.text("lun", s.Volume.LUN)
-	if s.Volume.Thin {
-		w.line("thin = true")
-	}
-	w.text("pool", s.Volume.Pool)
-	w.text("namespace", s.Volume.Namespace)
-	w.text("image", s.Volume.Image)
-	w.text("fs", s.Volume.FS)
-	w.text("mapper", s.Volume.Mapper)
+	volumeSettings.show(w, s.Volume)
 	if s.Volume.HasSnapshots() {
-		w.snapshots(s.Volume.Snapshots)
+		snapshotSettings.show(w, s.Volume.Snapshots)
 	}
-	if cache := s.Volume.Cache; cache != (core.CacheSpec{}) {
+	if s.Volume.Cache != (core.CacheSpec{}) {
 		w.line("[service.volume.cache]")
-		w.text("volume_group", cache.Group)
-		w.text("size", formatSize(cache.Size))
-		w.text("mode", cacheModeWriteThrough)
+		cacheSettings.show(w, s.Volume.Cache)
 	}
 	w.line("[service.network]")
-	w.text("bridge", s.Network.Bridge)
-	w.text("mac", s.Network.MAC)
-	w.texts("addresses", stringers(s.Network.Addresses))
-	if s.Network.Gateway != (netip.Addr{}) {
-		w.text("gateway", s.Network.Gateway.String())
+	networkSettings.show(w, s)
+	if s.Backup != (core.BackupSpec{}) {
+		w.line("[service.backup]")
+		backupSettings.show(w, s.Backup)
 	}
-	w.duration("move_after", s.MoveLimit())
-	w.backup(s.Backup)
 	w.line("[service.opennebula]")
-	w.text("reconcile", formatReconcile(s.Reconcile))
-	w.guests(s.Guests)
+	openNebulaSettings.show(w, s)
 	w.line("[service.restart]")
-	w.line("failures = %d", s.Restart.Failures)
-	w.duration("window", s.Restart.Window)
-	w.duration("backoff", s.Restart.Backoff)
-	w.duration("max_backoff", s.Restart.MaxBackoff)
+	restartSettings.show(w, s.Restart)
 	if s.Policy != nil {
 		w.line("[service.fencing]")
 		w.policy(*s.Policy)
 	}
 	for _, probe := range s.Probes {
-		w.probe(probe)
+		w.line("[[service.probe]]")
+		probeSettings.show(w, probe)
 	}
-}
-
-func (w *documentWriter) probe(p core.ProbeSpec) {
-	w.line("[[service.probe]]")
-	w.text("kind", p.Kind)
-	if p.Port != 0 {
-		w.line("port = %d", p.Port)
-	}
-	w.text("path", p.Path)
-	w.texts("command", p.Command)
-	w.text("user", p.User)
-	w.secret(p.Password)
-	w.duration("interval", p.Interval)
-	w.duration("timeout", p.Timeout)
-	w.line("failures = %d", p.Failures)
-	w.text("action", p.Action)
 }
 
 // FormatDuration returns a duration as it is written in the files: 10m, not 10m0s.

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +19,57 @@ const (
 	defaultDeviceLimit = 10 * time.Second
 	maxDeviceLimit     = 15 * time.Second
 )
+
+// deviceValues are the values of one [[fence]]. The GUID is stored in the machine's BMCSpec.
+type deviceValues struct {
+	core.FenceDevice
+	guid string
+}
+
+var deviceSettings = settingTable[deviceValues]{name: "node.fence", settings: []setting[deviceValues]{
+	{
+		key: "agent", kind: kindString, byDefault: isRequired, example: `"fence_redfish"`,
+		about:  "Program from the fence-agents package",
+		value:  func(d deviceValues) any { return d.Agent },
+		effect: summarized,
+	},
+	{
+		key: "level", kind: kindNumber, byDefault: "1", example: "2",
+		about:  "All devices of a level must be off. A level is used if the BMC and the lower levels fail",
+		value:  func(d deviceValues) any { return d.Level },
+		effect: summarized,
+	},
+	{
+		key: "tested", kind: kindBool, byDefault: "false", example: "true",
+		about:  "You have verified that the device powers off this machine. Removes the warning about its identity",
+		value:  func(d deviceValues) any { return d.Tested },
+		effect: summarized,
+	},
+	{
+		key: "never_suspended", kind: kindBool, byDefault: "false", example: "true",
+		about:    "The machine is never suspended. Some agents need this to prove that it is off",
+		value:    func(d deviceValues) any { return d.NeverSuspended },
+		omitZero: true,
+		effect:   summarized,
+	},
+	{
+		key: "limit", kind: kindDuration, byDefault: `"10s"`, example: `"15s"`,
+		about:  "Timeout for one call of the agent. At most 15 s",
+		value:  func(d deviceValues) any { return d.Limit },
+		effect: summarized,
+	},
+	{
+		key: "guid", kind: kindString, byDefault: isNone, example: `"4c4c4544004a3310804bb4c04f565931"`,
+		about:  "UUID that `fence_redfish` must report, for a machine without `[node.bmc]`",
+		value:  func(d deviceValues) any { return d.guid },
+		effect: summarized,
+	},
+	{
+		key: "options", kind: kindTable, byDefault: isNone, example: `{ip = "10.0.9.2"}`,
+		about:  "Options that `man AGENT` lists under STDIN PARAMETERS. Passwords are sealed",
+		effect: summarized,
+	},
+}}
 
 // secretOptions are the options of fence agents that are sealed in every stored document, besides "password".
 var secretOptions = []string{
@@ -151,43 +201,10 @@ func deviceName(d core.FenceDevice) string {
 	return strings.Join(strings.Fields(strings.Join(parts, " ")), " ")
 }
 
-// power writes [bmc] and [[fence]] of a node or host.
-func (w *documentWriter) power(table string, bmc core.BMCSpec) {
-	if bmc.Address != "" {
-		w.line("[%s.bmc]", table)
-		w.bmc(bmc)
+func formatDevices(devices []core.FenceDevice) string {
+	var list []string
+	for _, device := range devices {
+		list = append(list, fmt.Sprintf("%s (level %d)", deviceName(device), device.Level))
 	}
-	for i, d := range bmc.Devices {
-		w.line("[[%s.fence]]", table)
-		w.text("agent", d.Agent)
-		w.line("level = %d\ntested = %t", d.Level, d.Tested)
-		if d.NeverSuspended {
-			w.line("never_suspended = true")
-		}
-		w.duration("limit", d.Limit)
-		if i == bmc.IdentifiedDevice() {
-			w.text("guid", bmc.GUID)
-		}
-		w.line("[%s.fence.options]", table)
-		for _, key := range slices.Sorted(maps.Keys(d.Options)) {
-			if isSecretOption(key, d.Options[key]) {
-				w.text(key, hiddenText)
-			} else {
-				w.text(key, d.Options[key])
-			}
-		}
-	}
-}
-
-func (d *differ) devices(old, changed []core.FenceDevice) {
-	names := func(devices []core.FenceDevice) string {
-		var list []string
-		for _, device := range devices {
-			list = append(list, fmt.Sprintf("%s (level %d)", deviceName(device), device.Level))
-		}
-		return strings.Join(list, ", ")
-	}
-	if d.value("fence devices", names(old), names(changed), EffectAtOnce, "`keepone fence check` tests them"); names(old) == names(changed) {
-		d.secret("settings of its fence devices", fmt.Sprint(old), fmt.Sprint(changed), EffectAtOnce)
-	}
+	return strings.Join(list, ", ")
 }

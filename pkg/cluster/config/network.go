@@ -11,6 +11,41 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var networkSettings = settingTable[core.ServiceSpec]{name: "service.network", settings: []setting[core.ServiceSpec]{
+	{
+		key: "bridge", kind: kindString, byDefault: isRequired, example: `"br0"`,
+		about:  "Bridge on the node that the container connects to",
+		value:  func(s core.ServiceSpec) any { return s.Network.Bridge },
+		effect: EffectNextStart,
+	},
+	{
+		key: "mac", kind: kindString, byDefault: "derived from the names", example: `"02:00:5e:10:00:01"`,
+		about:  "MAC address, the same on every node",
+		value:  func(s core.ServiceSpec) any { return s.Network.MAC },
+		effect: EffectNextStart, label: "MAC",
+	},
+	{
+		key: "addresses", kind: kindAddresses, byDefault: isRequired, example: `["10.0.0.50/24"]`,
+		about:  "Addresses of the container, with prefix length",
+		value:  func(s core.ServiceSpec) any { return s.Network.Addresses },
+		effect: EffectNextStart,
+	},
+	{
+		key: "gateway", kind: kindAddress, byDefault: isNone, example: `"10.0.0.254"`,
+		about:    "Default route. Without it the container reaches only its own network",
+		value:    func(s core.ServiceSpec) any { return s.Network.Gateway },
+		omitZero: true,
+		effect:   EffectNextStart,
+	},
+	{
+		key: "move_after", kind: kindDuration, example: `"10m"`,
+		about: "The service moves if its node loses this network for this long and another node has it. " +
+			"At least 15 s, and longer than a switch takes to reboot",
+		value:  func(s core.ServiceSpec) any { return s.MoveLimit() },
+		effect: EffectAtOnce,
+	},
+}}
+
 func readNetwork(s section, cluster, service string) core.NetworkSpec {
 	network := core.NetworkSpec{Bridge: s.required("bridge", "br0"), MAC: deriveMAC(cluster, service)}
 	if len(network.Bridge) > 15 || strings.ContainsAny(network.Bridge, "/ \t\n\x00") {

@@ -13,6 +13,33 @@ import (
 // maxTargets limits [[notify]]: each target costs a message for each event.
 const maxTargets = 16
 
+var notifySettings = settingTable[core.NotifySpec]{name: "notify", settings: []setting[core.NotifySpec]{
+	{
+		key: "name", kind: kindString, byDefault: isRequired, example: `"phone"`,
+		about:  "Name of the target",
+		value:  func(n core.NotifySpec) any { return n.Name },
+		effect: summarized,
+	},
+	{
+		key: "url", kind: kindString, byDefault: isRequired, example: `"ntfy://ntfy.sh/my-topic"`,
+		about:  "Messaging service and address, including the password or token. Sealed",
+		value:  func(n core.NotifySpec) any { return sensitive(n.URL) },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "severity", kind: kindString, example: `"critical"`,
+		about:  "Lowest severity that is sent: `\"info\"`, `\"warning\"` or `\"critical\"`",
+		value:  func(n core.NotifySpec) any { return n.Severity },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "services", kind: kindStrings, byDefault: "all", example: `["one"]`,
+		about:  "Services whose events are sent. Events of nodes and the cluster are always sent",
+		value:  func(n core.NotifySpec) any { return n.Services },
+		effect: EffectAtOnce,
+	},
+}}
+
 // notifyPart is one [[notify]] with its positions.
 type notifyPart struct {
 	core.NotifySpec
@@ -73,45 +100,5 @@ func checkNotify(r *reader, doc document, opts Options) {
 				r.add(name.place, "notify.services: the document has no service %q", name.text)
 			}
 		}
-	}
-}
-
-func (w *documentWriter) notify(t core.NotifySpec) {
-	w.line("\n[[notify]]")
-	w.text("name", t.Name)
-	w.text("url", hiddenText)
-	w.text("severity", string(t.Severity))
-	w.texts("services", texts(t.Services))
-}
-
-// notify adds the changes of [[notify]] and heartbeat_url.
-func (d *differ) notify(old, changed core.Spec) {
-	if old.HeartbeatURL != changed.HeartbeatURL {
-		d.add(Change{Text: "heartbeat_url changed", Effect: EffectAtOnce})
-	}
-	find := func(spec core.Spec, name string) *core.NotifySpec {
-		for i := range spec.Notify {
-			if spec.Notify[i].Name == name {
-				return &spec.Notify[i]
-			}
-		}
-		return nil
-	}
-	for _, target := range old.Notify {
-		if find(changed, target.Name) == nil {
-			d.add(Change{Text: fmt.Sprintf("notify %s is removed", target.Name), Effect: EffectAtOnce})
-		}
-	}
-	for _, target := range changed.Notify {
-		was := find(old, target.Name)
-		if was == nil {
-			d.add(Change{Text: fmt.Sprintf("notify %s is new", target.Name), Effect: EffectAtOnce, Consequence: "`keepone notify test` sends a message"})
-			continue
-		}
-		d.subject = fmt.Sprintf("notify %s: ", target.Name)
-		d.secret("url", was.URL, target.URL, EffectAtOnce)
-		d.value("severity", was.Severity, target.Severity, EffectAtOnce, "")
-		d.value("services", was.Services, target.Services, EffectAtOnce, "")
-		d.subject = ""
 	}
 }

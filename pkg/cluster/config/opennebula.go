@@ -7,6 +7,41 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebula", diffPrefix: "opennebula: ", settings: []setting[core.ServiceSpec]{
+	{
+		key: "reconcile", kind: kindString, example: `"auto"`,
+		about:  "After a failover of the front-end, `\"report\"` lists what needs repair in OpenNebula, and `\"auto\"` repairs it",
+		value:  func(s core.ServiceSpec) any { return formatReconcile(s.Reconcile) },
+		effect: EffectAtOnce, consequence: "after the next failover",
+	},
+	{
+		key: "restart_by", kind: kindString, example: `"hook"`,
+		about: "What restarts the VMs of a failed host: `\"keepone\"` within seconds, " +
+			"or OpenNebula's host `\"hook\"` within minutes. Both need `keepone opennebula setup`",
+		value:  func(s core.ServiceSpec) any { return formatRestartBy(s.Guests) },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "guests_after", kind: kindDuration, example: `"1m"`,
+		about: "Silence after which a host with VMs is powered off if its BMC reports on. " +
+			"At least 5 s, and longer than any pause of your switches",
+		value:  func(s core.ServiceSpec) any { return s.Guests.WithDefaults().After },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "starts_per_host", kind: kindNumber, example: "8",
+		about:  "VMs of failed hosts that start on one host at the same time",
+		value:  func(s core.ServiceSpec) any { return s.Guests.WithDefaults().StartsPerHost },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "storage_fence", kind: kindBool, example: "false",
+		about:  "Cut a silent host off from Ceph if its fence devices do not respond, so that its VMs can start elsewhere",
+		value:  func(s core.ServiceSpec) any { return !s.Guests.NoStorageFence },
+		effect: EffectAtOnce,
+	},
+}}
+
 // The values of [service.opennebula] reconcile. State has nothing for the default.
 const (
 	reconcileReport = "report"

@@ -8,6 +8,33 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var policySettings = settingTable[core.Policy]{name: "fencing", diffPrefix: "fencing: ", settings: []setting[core.Policy]{
+	{
+		key: "policy", kind: kindString, byDefault: `"default"`, example: `"strict"`,
+		about:  "Preset that replaces `require` and `proofs`. `\"default\"`: bmc-off or storage. `\"strict\"`: bmc-off or watchdog",
+		effect: summarized,
+	},
+	{
+		key: "require", kind: kindString, example: `"all"`,
+		about:  "Whether `\"any\"` or `\"all\"` of the proofs are needed",
+		value:  func(p core.Policy) any { return p.Require },
+		effect: summarized,
+	},
+	{
+		key: "proofs", kind: kindStrings, example: `["bmc-off"]`,
+		about:  "Accepted proofs: `bmc-off`, `storage`, `watchdog`. A reboot and `keepone fence confirm` always count",
+		value:  func(p core.Policy) any { return p.Proofs },
+		effect: summarized,
+	},
+	{
+		key: "fenceable_only", kind: kindBool, example: "true",
+		about:     "Do not start a service on a node that currently can't be fenced",
+		value:     func(p core.Policy) any { return p.FenceableOnly },
+		commented: true,
+		effect:    summarized,
+	},
+}}
+
 // DefaultPolicy returns the default fencing policy.
 func DefaultPolicy() core.Policy {
 	return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}

@@ -22,6 +22,98 @@ const (
 	maxLowDelay        = 2 * time.Minute
 )
 
+var powerSettings = settingTable[core.PowerSpec]{name: "power", diffPrefix: "power: ", settings: []setting[core.PowerSpec]{
+	{
+		key: "shed", kind: kindStrings, byDefault: isNone, example: `["n4", "n5"]`,
+		about:  "Nodes that may be shut down on battery, in this order. Each needs a BMC, a fence device or `wake_on_lan`",
+		value:  func(p core.PowerSpec) any { return p.Shed },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "shed_after", kind: kindDuration, byDefault: `"5m"`, example: `"1m"`,
+		about:  "Time on battery before the `shed` nodes shut down",
+		value:  func(p core.PowerSpec) any { return p.ShedAfter },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "low_below", kind: kindNumber, byDefault: "25", example: "40",
+		about:  "Charge in percent below which a battery counts as low. 0: only the UPS decides",
+		value:  func(p core.PowerSpec) any { return p.LowBelow },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "start_above", kind: kindNumber, byDefault: "50", example: "80",
+		about:  "Charge in percent that is needed to start after an outage. At least `low_below`",
+		value:  func(p core.PowerSpec) any { return p.StartAbove },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "low_after", kind: kindDuration, byDefault: isNone, example: `"10m"`,
+		about:    "Time on battery after which a battery counts as low, for a UPS that reports no charge",
+		value:    func(p core.PowerSpec) any { return optionalDuration(p.LowAfter) },
+		omitZero: true,
+		effect:   EffectAtOnce,
+	},
+	{
+		key: "low_runtime", kind: kindDuration, byDefault: isNone, example: `"8m"`,
+		about:    "Remaining runtime below which a battery counts as low",
+		value:    func(p core.PowerSpec) any { return optionalDuration(p.LowRuntime) },
+		omitZero: true,
+		effect:   EffectAtOnce,
+	},
+	{
+		key: "low_delay", kind: kindDuration, byDefault: `"5s"`, example: `"20s"`,
+		about:  "How long a battery must be low before keepone reacts. At most 2 minutes",
+		value:  func(p core.PowerSpec) any { return p.EffectiveLowDelay() },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "guests_limit", kind: kindDuration, byDefault: `"2m"`, example: `"5m"`,
+		about:  "Timeout for shutting down the VMs. The remaining ones are powered off",
+		value:  func(p core.PowerSpec) any { return p.GuestsLimit },
+		effect: EffectAtOnce,
+	},
+	{
+		key: "shed_guests_below", kind: kindNumber, byDefault: isNone, example: "0",
+		about:  "After `shed_after`, VMs with a lower `KEEPONE_PRIORITY` are shut down until mains power returns",
+		value:  func(p core.PowerSpec) any { return optionalNumber(p.ShedGuestsBelow) },
+		effect: EffectAtOnce,
+	},
+}}
+
+var upsSettings = settingTable[core.UPSSpec]{name: "power.ups", settings: []setting[core.UPSSpec]{
+	{
+		key: "name", kind: kindString, byDefault: isRequired, example: `"eaton"`,
+		about:  "Name in Network UPS Tools, as `upsc -l HOST` shows it",
+		value:  func(u core.UPSSpec) any { return u.Name },
+		effect: summarized,
+	},
+	{
+		key: "address", kind: kindString, byDefault: isRequired, example: `"10.0.0.250"`,
+		about:  "Host of upsd, with `:PORT` unless that is 3493. Every node must reach it",
+		value:  func(u core.UPSSpec) any { return u.Address },
+		effect: summarized,
+	},
+	{
+		key: "nodes", kind: kindStrings, byDefault: "all", example: `["n1", "n2"]`,
+		about:  "Nodes that the UPS supplies",
+		value:  func(u core.UPSSpec) any { return u.Nodes },
+		effect: summarized,
+	},
+	{
+		key: "user", kind: kindString, byDefault: isNone, example: `"keepone"`,
+		about:  "upsd user with `instcmds = shutdown.return` and `upsmon secondary`. Without one, keepone only reads the status",
+		value:  func(u core.UPSSpec) any { return u.User },
+		effect: summarized,
+	},
+	{
+		key: "password", kind: kindString, byDefault: isNone, example: `"secret"`,
+		about:  "Password of that user. Sealed",
+		value:  func(u core.UPSSpec) any { return sensitive(u.Password) },
+		effect: summarized,
+	},
+}}
+
 // upsWord matches the names and users that the protocol of upsd takes without quotes.
 var upsWord = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
@@ -119,77 +211,43 @@ func checkUPS(at section, ups core.UPSSpec, opts Options) {
 	}
 }
 
-func (w *documentWriter) batteries(p *core.PowerSpec) {
-	if p == nil {
-		return
-	}
-	w.line("\n[power]")
-	w.texts("shed", texts(p.Shed))
-	w.duration("shed_after", p.ShedAfter)
-	w.line("low_below = %d\nstart_above = %d", p.LowBelow, p.StartAbove)
-	if p.LowAfter != 0 {
-		w.duration("low_after", p.LowAfter)
-	}
-	if p.LowRuntime != 0 {
-		w.duration("low_runtime", p.LowRuntime)
-	}
-	w.duration("low_delay", p.EffectiveLowDelay())
-	w.duration("guests_limit", p.GuestsLimit)
-	if p.ShedGuestsBelow != nil {
-		w.line("shed_guests_below = %d", *p.ShedGuestsBelow)
-	}
-	for _, ups := range p.UPSes {
-		w.line("[[power.ups]]")
-		w.text("name", ups.Name)
-		w.text("address", ups.Address)
-		w.texts("nodes", texts(ups.Nodes))
-		w.text("user", ups.User)
-		w.secret(ups.Password)
-	}
-}
+// optionalDuration is a duration for which 0 means that the setting is disabled.
+type optionalDuration time.Duration
 
-func priorityText(priority *int) string {
-	if priority == nil {
-		return ""
-	}
-	return strconv.Itoa(*priority)
-}
-
-func (d *differ) batteries(old, changed *core.PowerSpec) {
-	var was, is core.PowerSpec
-	if old != nil {
-		was = *old
-	}
-	if changed != nil {
-		is = *changed
-	}
-	describe := func(p core.PowerSpec) (upses []string, logins string) {
-		for _, u := range p.UPSes {
-			upses, logins = append(upses, u.Name+"@"+u.Address+strings.TrimSuffix(" for "+strings.Join(texts(u.Nodes), ","), " for ")), logins+u.User+u.Password
-		}
-		return upses, logins
-	}
-	oldUPSes, oldLogins := describe(was)
-	newUPSes, newLogins := describe(is)
-	d.value("power: UPSes", oldUPSes, newUPSes, EffectAtOnce, "`keepone power status` shows what they report")
-	if old == nil || changed == nil {
-		return
-	}
-	d.secret("power: user or password of a UPS", oldLogins, newLogins, EffectAtOnce)
-	d.value("power: shed", was.Shed, is.Shed, EffectAtOnce, "")
-	d.value("power: shed_after", FormatDuration(was.ShedAfter), FormatDuration(is.ShedAfter), EffectAtOnce, "")
-	d.value("power: low_below", was.LowBelow, is.LowBelow, EffectAtOnce, "")
-	d.value("power: low_after", durationOrNone(was.LowAfter), durationOrNone(is.LowAfter), EffectAtOnce, "")
-	d.value("power: low_runtime", durationOrNone(was.LowRuntime), durationOrNone(is.LowRuntime), EffectAtOnce, "")
-	d.value("power: low_delay", FormatDuration(was.EffectiveLowDelay()), FormatDuration(is.EffectiveLowDelay()), EffectAtOnce, "")
-	d.value("power: start_above", was.StartAbove, is.StartAbove, EffectAtOnce, "")
-	d.value("power: guests_limit", FormatDuration(was.GuestsLimit), FormatDuration(is.GuestsLimit), EffectAtOnce, "")
-	d.value("power: shed_guests_below", priorityText(was.ShedGuestsBelow), priorityText(is.ShedGuestsBelow), EffectAtOnce, "")
-}
-
-func durationOrNone(d time.Duration) string {
+func (d optionalDuration) String() string {
 	if d == 0 {
 		return "none"
 	}
-	return FormatDuration(d)
+	return FormatDuration(time.Duration(d))
+}
+
+func optionalNumber(n *int) any {
+	if n == nil {
+		return nil
+	}
+	return *n
+}
+
+// formatUPSes returns each UPS with the nodes that it supplies.
+func formatUPSes(power *core.PowerSpec) []string {
+	if power == nil {
+		return nil
+	}
+	var list []string
+	for _, ups := range power.UPSes {
+		text := ups.Name + "@" + ups.Address
+		if len(ups.Nodes) > 0 {
+			text += " for " + strings.Join(texts(ups.Nodes), ",")
+		}
+		list = append(list, text)
+	}
+	return list
+}
+
+func upsLogins(power *core.PowerSpec) sensitive {
+	var logins strings.Builder
+	for _, ups := range power.UPSes {
+		logins.WriteString(ups.User + ups.Password)
+	}
+	return sensitive(logins.String())
 }

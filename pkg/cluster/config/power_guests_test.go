@@ -22,7 +22,7 @@ func TestShedGuestsBelow(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := priorityText(spec.Power.ShedGuestsBelow); got != priority || core.LevelOf(core.Configure{Spec: spec}) != level {
+		if got := tomlValue(optionalNumber(spec.Power.ShedGuestsBelow)); got != priority || core.LevelOf(core.Configure{Spec: spec}) != level {
 			t.Errorf("%q is read as %q, with level %d", key, got, core.LevelOf(core.Configure{Spec: spec}))
 		}
 	}

@@ -16,6 +16,70 @@ const (
 	opennebulaPort       = 2633
 )
 
+var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings: []setting[core.ProbeSpec]{
+	{
+		key: "kind", kind: kindString, byDefault: isRequired, example: `"opennebula"`,
+		about:  "`\"opennebula\"`, `\"raftstatus\"`, `\"http\"`, `\"tcp\"` or `\"exec\"`",
+		value:  func(p core.ProbeSpec) any { return p.Kind },
+		effect: summarized,
+	},
+	{
+		key: "port", kind: kindNumber, byDefault: "2633 for OpenNebula", example: "2616",
+		about:    "Port on the service's address. Required for `http` and `tcp`",
+		value:    func(p core.ProbeSpec) any { return p.Port },
+		omitZero: true,
+		effect:   summarized,
+	},
+	{
+		key: "path", kind: kindString, byDefault: "`\"/RPC2\"`, or `\"/\"` for `http`", example: `"/login"`,
+		about:  "Path of the request",
+		value:  func(p core.ProbeSpec) any { return p.Path },
+		effect: summarized,
+	},
+	{
+		key: "command", kind: kindStrings, byDefault: isNone, example: `["/usr/bin/true"]`,
+		about:  "Program and arguments of an `exec` probe",
+		value:  func(p core.ProbeSpec) any { return p.Command },
+		effect: summarized,
+	},
+	{
+		key: "user", kind: kindString, byDefault: isNone, example: `"oneadmin"`,
+		about:  "User for `opennebula` and `raftstatus`",
+		value:  func(p core.ProbeSpec) any { return p.User },
+		effect: summarized,
+	},
+	{
+		key: "password", kind: kindString, byDefault: isNone, example: `"secret"`,
+		about:  "Password of that user. Sealed",
+		value:  func(p core.ProbeSpec) any { return sensitive(p.Password) },
+		effect: summarized,
+	},
+	{
+		key: "interval", kind: kindDuration, byDefault: `"2s"`, example: `"5s"`,
+		about:  "Interval between checks. All probes that can restart a service use the shortest of their intervals",
+		value:  func(p core.ProbeSpec) any { return p.Interval },
+		effect: summarized,
+	},
+	{
+		key: "timeout", kind: kindDuration, byDefault: `"2s"`, example: `"10s"`,
+		about:  "Timeout for one response",
+		value:  func(p core.ProbeSpec) any { return p.Timeout },
+		effect: summarized,
+	},
+	{
+		key: "failures", kind: kindNumber, byDefault: "3", example: "5",
+		about:  "Consecutive failures that restart the service",
+		value:  func(p core.ProbeSpec) any { return p.Failures },
+		effect: summarized,
+	},
+	{
+		key: "action", kind: kindString, byDefault: "restart", example: `"warn"`,
+		about:  "`\"warn\"`: only report a failure",
+		value:  func(p core.ProbeSpec) any { return p.Action },
+		effect: summarized,
+	},
+}}
+
 // probeKinds are the kinds of probes.
 var probeKinds = []string{"tcp", "http", "opennebula", "raftstatus", "exec"}
 

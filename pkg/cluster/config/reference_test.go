@@ -12,7 +12,69 @@ import (
 
 const referencePage = "../../../docs/cluster-document.md"
 
-// TestReferencePage: docs/cluster-document.md has the tables that reference.go describes.
+// keyReference is the part of a setting that does not depend on the type of its table.
+type keyReference struct {
+	key, kind, byDefault, example, about string
+	effect                               Effect
+	isSensitive                          bool
+}
+
+type tableReference struct {
+	table string
+	keys  []keyReference
+}
+
+func referenceOf[T any](t settingTable[T]) tableReference {
+	reference := tableReference{table: t.name}
+	for _, s := range t.settings {
+		key := keyReference{key: s.key, kind: s.kind, byDefault: s.byDefault, example: s.example, about: s.about, effect: s.effect}
+		if s.value != nil {
+			var empty T
+			_, key.isSensitive = s.value(empty).(sensitive)
+		}
+		reference.keys = append(reference.keys, key)
+	}
+	return reference
+}
+
+func documentReference() []tableReference {
+	volume := referenceOf(volumeSettings)
+	volume.keys = append(volume.keys, referenceOf(snapshotSettings).keys...)
+	return []tableReference{
+		referenceOf(topSettings),
+		referenceOf(timingSettings),
+		referenceOf(policySettings),
+		referenceOf(pacemakerSettings),
+		referenceOf(powerSettings),
+		referenceOf(upsSettings),
+		referenceOf(notifySettings),
+		referenceOf(nodeSettings),
+		referenceOf(bmcSettings),
+		referenceOf(deviceSettings),
+		referenceOf(hostSettings),
+		referenceOf(serviceSettings),
+		volume,
+		referenceOf(cacheSettings),
+		referenceOf(backupSettings),
+		referenceOf(networkSettings),
+		referenceOf(openNebulaSettings),
+		referenceOf(restartSettings),
+		referenceOf(probeSettings),
+	}
+}
+
+func nodeFileReference() []tableReference {
+	var tables []tableReference
+	for _, table := range nodeFileSettings {
+		tables = append(tables, referenceOf(table))
+	}
+	return tables
+}
+
+// sharedTables have the keys of another table.
+var sharedTables = map[string]string{"service.fencing": "fencing", "host.bmc": "node.bmc", "host.fence": "node.fence"}
+
+// TestReferencePage: docs/cluster-document.md has the tables that the settings declare.
 // GOLDEN=write writes them.
 func TestReferencePage(t *testing.T) {
 	text, err := os.ReadFile(referencePage)
@@ -25,8 +87,8 @@ func TestReferencePage(t *testing.T) {
 		t.Fatal("the page has no headings \"Cluster document\" and \"Node file\"")
 	}
 	spec, nodeFile := defaultDocument(t), defaultNodeFile()
-	page := before + "\n## Cluster document\n" + withTables(t, document, documentReference, spec) +
-		"\n## Node file\n" + withTables(t, node, nodeFileReference, nodeFile)
+	page := before + "\n## Cluster document\n" + withTables(t, document, documentReference(), spec) +
+		"\n## Node file\n" + withTables(t, node, nodeFileReference(), nodeFile)
 	if page == string(text) {
 		return
 	}
@@ -60,31 +122,22 @@ func withTables(t *testing.T, part string, reference []tableReference, defaults 
 func markdownTable(t *testing.T, table tableReference, defaults *reader) string {
 	t.Helper()
 	var b strings.Builder
-	b.WriteString("| key | type | default | unit | example | meaning |\n|---|---|---|---|---|---|\n")
+	b.WriteString("| Key | Type | Default | Example | Description |\n|---|---|---|---|---|\n")
 	for _, k := range table.keys {
 		byDefault := k.byDefault
-		if byDefault == "" && k.kind != kindTable {
+		if byDefault == "" {
 			byDefault = defaultOf(t, defaults, table.table, k.key)
 		}
-		unit := k.unit
-		switch k.kind {
-		case kindDuration:
-			unit = "ms, s, m, h"
-		case kindSize:
-			unit = "M, G, T"
-		}
-		example := k.example
-		if example != "" {
-			example = "`" + example + "`"
-		}
-		if strings.HasPrefix(byDefault, `"`) {
+		if isLiteral.MatchString(byDefault) {
 			byDefault = "`" + byDefault + "`"
 		}
-		row := fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |", k.key, k.kind, byDefault, unit, example, k.about)
-		b.WriteString(strings.ReplaceAll(row, "|  |", "| |") + "\n")
+		fmt.Fprintf(&b, "| `%s` | %s | %s | `%s` | %s |\n", k.key, k.kind, byDefault, k.example, k.about)
 	}
-	return strings.ReplaceAll(b.String(), "|  |", "| |")
+	return b.String()
 }
+
+// isLiteral matches a default that is a TOML value, not a description.
+var isLiteral = regexp.MustCompile(`^(".*"|[0-9]+|true|false)$`)
 
 // defaultOf returns the value that a key has in a file with all defaults.
 func defaultOf(t *testing.T, defaults *reader, path, key string) string {
@@ -145,43 +198,47 @@ func knownKeys(root section) map[string][]string {
 func checkSameKeys(t *testing.T, reference []tableReference, parser map[string][]string) {
 	t.Helper()
 	for _, table := range reference {
-		var keys []string
+		var declared, parsed []string
 		for _, k := range table.keys {
-			keys = append(keys, k.key)
-			if k.kind != kindTable && k.kind != kindTables && (k.about == "" || k.example == "") {
-				t.Errorf("[%s] %s has no description or example", table.table, k.key)
+			declared = append(declared, k.key)
+			if k.kind == "" || k.about == "" || k.example == "" {
+				t.Errorf("[%s] %s needs a kind, a description and an example", table.table, k.key)
 			}
 		}
-		slices.Sort(keys)
-		if !slices.Equal(keys, parser[table.table]) {
-			t.Errorf("[%s]: reference.go has %v, the parser knows %v", table.table, keys, parser[table.table])
+		for _, key := range parser[table.table] {
+			if _, isTable := parser[joinPath(table.table, key)]; !isTable {
+				parsed = append(parsed, key)
+			}
 		}
-		delete(parser, table.table)
+		slices.Sort(declared)
+		if !slices.Equal(declared, parsed) {
+			t.Errorf("[%s] declares %v, but the parser reads %v", table.table, declared, parsed)
+		}
 	}
-	for path := range parser {
-		t.Errorf("reference.go has no table [%s]", path)
+	for path, keys := range parser {
+		original, isShared := sharedTables[path]
+		isDeclared := slices.ContainsFunc(reference, func(r tableReference) bool { return r.table == path })
+		switch {
+		case isShared && !slices.Equal(keys, parser[original]):
+			t.Errorf("[%s] has other keys than [%s]: %v", path, original, keys)
+		case !isShared && !isDeclared:
+			t.Errorf("the table [%s] is not declared", path)
+		}
 	}
 }
 
-// TestReferenceKeys: reference.go describes exactly the keys that the parser knows.
+// TestReferenceKeys: exactly the keys that the parser reads are declared.
 func TestReferenceKeys(t *testing.T) {
 	r := newDocumentReader("all", strings.Join([]string{
-		"[timing]", "[fencing]", "[pacemaker]", "[power]", "[[power.ups]]", "[[notify]]", "[[node]]", "[node.bmc]", "[[node.fence]]", "[[service]]", "[service.volume]", "[service.volume.cache]",
-		"[service.network]", "[service.backup]", "[service.restart]", "[service.opennebula]", "[[host]]", "[host.bmc]", "[service.fencing]", "[[service.probe]]",
+		"[timing]", "[fencing]", "[pacemaker]", "[power]", "[[power.ups]]", "[[notify]]",
+		"[[node]]", "[node.bmc]", "[[node.fence]]", "[[host]]", "[host.bmc]", "[[host.fence]]",
+		"[[service]]", "[service.volume]", "[service.volume.cache]", "[service.network]", "[service.backup]",
+		"[service.restart]", "[service.opennebula]", "[service.fencing]", "[[service.probe]]",
 	}, "\n"))
-	parser := knownKeys(readDocument(r).root)
-	if !slices.Equal(parser["service.fencing"], parser["fencing"]) {
-		t.Errorf("[service.fencing] has other keys than [fencing]: %v", parser["service.fencing"])
-	}
-	delete(parser, "service.fencing")
-	if !slices.Equal(parser["host.bmc"], parser["node.bmc"]) {
-		t.Errorf("[host.bmc] has other keys than [node.bmc]: %v", parser["host.bmc"])
-	}
-	delete(parser, "host.bmc")
-	checkSameKeys(t, documentReference, parser)
+	checkSameKeys(t, documentReference(), knownKeys(readDocument(r).root))
 
 	r = newReader("all", "[ports]\n[ceph]\n[metrics]\n[web]\n[watchdog]\n[log]\n")
 	root := r.section()
 	readNodeFile(root)
-	checkSameKeys(t, nodeFileReference, knownKeys(root))
+	checkSameKeys(t, nodeFileReference(), knownKeys(root))
 }

@@ -14,6 +14,40 @@ const (
 	defaultStopLimit  = 30 * time.Second
 )
 
+var serviceSettings = settingTable[core.ServiceSpec]{name: "service", settings: []setting[core.ServiceSpec]{
+	{
+		key: "name", kind: kindString, byDefault: isRequired, example: `"one"`,
+		about:  "Name of the service, at most 12 characters",
+		value:  func(s core.ServiceSpec) any { return s.Name },
+		effect: summarized,
+	},
+	{
+		key: "nodes", kind: kindStrings, byDefault: "all except witnesses", example: `["n1", "n2"]`,
+		about:  "Nodes that may run the service",
+		value:  func(s core.ServiceSpec) any { return s.Nodes },
+		effect: EffectAtOnce, consequence: "it stays on its node until it is moved",
+	},
+	{
+		key: "prefer", kind: kindStrings, byDefault: isNone, example: `["n2"]`,
+		about:  "Preferred nodes, in order. A running service is never moved to them",
+		value:  func(s core.ServiceSpec) any { return s.Prefer },
+		effect: EffectAtOnce, consequence: "a running service does not move for this",
+	},
+	{
+		key: "start_limit", kind: kindDuration, example: `"10m"`,
+		about: "Timeout for a start, from locking the volume to the first response. " +
+			"Raise it for a large volume, whose file system check takes longer",
+		value:  func(s core.ServiceSpec) any { return s.StartLimit },
+		effect: EffectNextStart,
+	},
+	{
+		key: "stop_limit", kind: kindDuration, example: `"1m"`,
+		about:  "Timeout for a clean stop, after which the processes are killed",
+		value:  func(s core.ServiceSpec) any { return s.StopLimit },
+		effect: EffectAtOnce,
+	},
+}}
+
 type servicePart struct {
 	core.ServiceSpec
 	at section
@@ -53,6 +87,33 @@ func nodeNames(texts []string) []core.NodeName {
 	}
 	return names
 }
+
+var restartSettings = settingTable[core.RestartSpec]{name: "service.restart", diffPrefix: "restart: ", settings: []setting[core.RestartSpec]{
+	{
+		key: "failures", kind: kindNumber, example: "5",
+		about:  "Failures within `window` after which the service moves to another node",
+		value:  func(r core.RestartSpec) any { return r.Failures },
+		effect: summarized,
+	},
+	{
+		key: "window", kind: kindDuration, example: `"30m"`,
+		about:  "Period in which failures are counted, and for which a node is avoided after a failure",
+		value:  func(r core.RestartSpec) any { return r.Window },
+		effect: summarized,
+	},
+	{
+		key: "backoff", kind: kindDuration, example: `"5s"`,
+		about:  "Delay before the second attempt. It doubles with each further attempt",
+		value:  func(r core.RestartSpec) any { return r.Backoff },
+		effect: summarized,
+	},
+	{
+		key: "max_backoff", kind: kindDuration, example: `"1m"`,
+		about:  "Longest delay. At least `backoff`",
+		value:  func(r core.RestartSpec) any { return r.MaxBackoff },
+		effect: summarized,
+	},
+}}
 
 // DefaultRestart returns the defaults of [service.restart].
 func DefaultRestart() core.RestartSpec {

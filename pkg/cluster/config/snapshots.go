@@ -10,6 +10,29 @@ import (
 // longer.
 const maxSnapshots = 200
 
+const snapshotsRemain = "existing ones of a kind that is set to 0 are left"
+
+var snapshotSettings = settingTable[core.SnapshotSpec]{name: "service.volume", settings: []setting[core.SnapshotSpec]{
+	{
+		key: "hourly_snapshots", kind: kindNumber, example: "24",
+		about:  "Hourly snapshots to keep, 0 to 200. At most 350 for all three schedules together",
+		value:  func(s core.SnapshotSpec) any { return s.Hourly },
+		effect: EffectAtOnce, consequence: snapshotsRemain,
+	},
+	{
+		key: "daily_snapshots", kind: kindNumber, example: "7",
+		about:  "Daily snapshots to keep. They are taken after midnight UTC",
+		value:  func(s core.SnapshotSpec) any { return s.Daily },
+		effect: EffectAtOnce, consequence: snapshotsRemain,
+	},
+	{
+		key: "weekly_snapshots", kind: kindNumber, example: "4",
+		about:  "Weekly snapshots to keep. They are taken on Monday after 00:00 UTC",
+		value:  func(s core.SnapshotSpec) any { return s.Weekly },
+		effect: EffectAtOnce, consequence: snapshotsRemain,
+	},
+}}
+
 func readSnapshots(s section) core.SnapshotSpec {
 	return core.SnapshotSpec{
 		Hourly: s.number("hourly_snapshots", 0, 0, maxSnapshots),
@@ -28,17 +51,4 @@ func checkSnapshots(doc document) {
 				"The kernel maps no image with more than 510, and manual ones and backups need some too", service.Name, all, core.ScheduledSnapshots))
 		}
 	}
-}
-
-func (w *documentWriter) snapshots(s core.SnapshotSpec) {
-	w.line("hourly_snapshots = %d", s.Hourly)
-	w.line("daily_snapshots = %d", s.Daily)
-	w.line("weekly_snapshots = %d", s.Weekly)
-}
-
-func (d *differ) snapshots(old, changed core.SnapshotSpec) {
-	const means = "existing ones of a kind that is set to 0 are left"
-	d.value("hourly_snapshots", old.Hourly, changed.Hourly, EffectAtOnce, means)
-	d.value("daily_snapshots", old.Daily, changed.Daily, EffectAtOnce, means)
-	d.value("weekly_snapshots", old.Weekly, changed.Weekly, EffectAtOnce, means)
 }

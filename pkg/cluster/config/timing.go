@@ -7,6 +7,59 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var timingSettings = settingTable[core.Timing]{name: "timing", diffPrefix: "timing: ", settings: []setting[core.Timing]{
+	{
+		key: "heartbeat", kind: kindDuration, example: `"100ms"`,
+		about:     "Interval between heartbeats. At least 10 ms",
+		value:     func(t core.Timing) any { return t.Heartbeat },
+		commented: true,
+		effect:    EffectAtOnce,
+	},
+	{
+		key: "suspect", kind: kindDuration, example: `"2s"`,
+		about: "Silence after which a node is suspect, and its BMC and storage clients are queried. " +
+			"The BMC is first queried after two missed heartbeats. At least 3 × `heartbeat`",
+		value:     func(t core.Timing) any { return t.Suspect },
+		commented: true,
+		effect:    EffectAtOnce,
+	},
+	{
+		key: "lease", kind: kindDuration, example: `"5s"`,
+		about:     "A node stops its services this long after its last acknowledged heartbeat. More than `suspect`, at most 1 minute",
+		value:     func(t core.Timing) any { return t.Lease },
+		commented: true,
+		effect:    EffectMaintenance, consequence: "services still have leases of the old length",
+	},
+	{
+		key: "lease_margin", kind: kindDuration, example: `"500ms"`,
+		about:     "Extra time before the leader treats a lease as expired. At least 100 ms",
+		value:     func(t core.Timing) any { return t.LeaseMargin },
+		commented: true,
+		effect:    EffectMaintenance, consequence: "services still have leases of the old length",
+	},
+	{
+		key: "down", kind: kindDuration, example: `"5s"`,
+		about:     "Silence after which a node may be fenced. At least `lease`",
+		value:     func(t core.Timing) any { return t.Down },
+		commented: true,
+		effect:    EffectAtOnce,
+	},
+	{
+		key: "raft_election", kind: kindDuration, example: `"800ms"`,
+		about:     "Raft's heartbeat and election timeout. At least 50 ms. Four times this plus `heartbeat` must fit into five sixths of `lease`",
+		value:     func(t core.Timing) any { return t.RaftElection },
+		commented: true,
+		effect:    EffectRestart,
+	},
+	{
+		key: "off_readings", kind: kindDuration, example: `"1s"`,
+		about:     "Interval between the two BMC readings that prove that a node is off. At most 5 s",
+		value:     func(t core.Timing) any { return t.OffReadings },
+		commented: true,
+		effect:    EffectAtOnce,
+	},
+}}
+
 // DefaultTiming returns the defaults of [timing].
 func DefaultTiming() core.Timing {
 	return core.Timing{
@@ -25,28 +78,15 @@ func DefaultTiming() core.Timing {
 }
 
 func readTiming(s section) core.Timing {
-	t := DefaultTiming()
-	for _, d := range timingKeys(&t) {
-		*d.value = s.duration(d.key, *d.value)
-	}
-	return t
-}
-
-// timingKey is one duration of [timing].
-type timingKey struct {
-	key   string
-	value *time.Duration
-}
-
-func timingKeys(t *core.Timing) []timingKey {
-	return []timingKey{
-		{"heartbeat", &t.Heartbeat},
-		{"suspect", &t.Suspect},
-		{"lease", &t.Lease},
-		{"lease_margin", &t.LeaseMargin},
-		{"down", &t.Down},
-		{"raft_election", &t.RaftElection},
-		{"off_readings", &t.OffReadings},
+	defaults := DefaultTiming()
+	return core.Timing{
+		Heartbeat:    s.duration("heartbeat", defaults.Heartbeat),
+		Suspect:      s.duration("suspect", defaults.Suspect),
+		Lease:        s.duration("lease", defaults.Lease),
+		LeaseMargin:  s.duration("lease_margin", defaults.LeaseMargin),
+		Down:         s.duration("down", defaults.Down),
+		RaftElection: s.duration("raft_election", defaults.RaftElection),
+		OffReadings:  s.duration("off_readings", defaults.OffReadings),
 	}
 }
 

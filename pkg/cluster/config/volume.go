@@ -8,6 +8,52 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", settings: []setting[core.VolumeSpec]{
+	{
+		key: "lun", kind: kindString, byDefault: isNone, example: `"/dev/disk/by-id/wwn-0x6001405a1b2c3d4e"`,
+		about:  "LUN to use instead of an RBD image. For a LUN without a WWN, use its `scsi-2…` or `scsi-1…` link",
+		value:  func(v core.VolumeSpec) any { return v.LUN },
+		effect: summarized,
+	},
+	{
+		key: "thin", kind: kindBool, byDefault: "false", example: "true",
+		about:    "Create the volume on the LUN as an LVM thin volume, which supports snapshots",
+		value:    func(v core.VolumeSpec) any { return v.Thin },
+		omitZero: true,
+		effect:   EffectAtOnce, consequence: "an existing volume is not converted",
+	},
+	{
+		key: "pool", kind: kindString, byDefault: isRequired, example: `"rbd"`,
+		about:  "Ceph pool",
+		value:  func(v core.VolumeSpec) any { return v.Pool },
+		effect: summarized,
+	},
+	{
+		key: "namespace", kind: kindString, byDefault: isNone, example: `"cloud"`,
+		about:  "RBD namespace. keepone's key needs the capability `osd 'profile rbd pool=POOL namespace=NAME'`",
+		value:  func(v core.VolumeSpec) any { return v.Namespace },
+		effect: summarized,
+	},
+	{
+		key: "image", kind: kindString, byDefault: isRequired, example: `"one"`,
+		about:  "Name of the RBD image",
+		value:  func(v core.VolumeSpec) any { return v.Image },
+		effect: summarized,
+	},
+	{
+		key: "fs", kind: kindString, example: `"xfs"`,
+		about:  "File system: `\"ext4\"` or `\"xfs\"`",
+		value:  func(v core.VolumeSpec) any { return v.FS },
+		effect: EffectStopped, label: "file system",
+	},
+	{
+		key: "mapper", kind: kindString, example: `"librbd"`,
+		about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client, for kernels without the rbd module",
+		value:  func(v core.VolumeSpec) any { return v.Mapper },
+		effect: EffectStopped,
+	},
+}}
+
 // The links that udev makes for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
 // and with a T10 vendor identifier.
 var (
