@@ -16,7 +16,7 @@ import (
 // agentsWithAddress are prefixes of the agents that can't work without the option ip.
 var agentsWithAddress = []string{"fence_redfish", "fence_apc", "fence_eaton", "fence_drac", "fence_virsh", "fence_vmware_", "fence_pve"}
 
-// machinePart is a node or a host.
+// machinePart is a node or a standalone host.
 type machinePart struct {
 	name string // such as "node n1"
 	at   section

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"strings"
+	"unicode"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -68,5 +69,29 @@ func checkHosts(r *reader, doc document, used uniqueValues) {
 func claimHostName(r *reader, names uniqueValues, name, by string, at section) {
 	if name != "" {
 		names.claim(r, "host_name", strings.ToLower(name), by, at.place("host_name"))
+	}
+}
+
+// checkHostNames reports a host_name that OpenNebula can't have, or that identifies another machine. I3: a host_name
+// takes precedence over the name of a machine, so a fence for one host would power off the other. Older versions
+// accepted both, so only new documents are checked.
+func checkHostNames(doc document) {
+	spec := doc.spec()
+	machines := spec.Machines()
+	for i, part := range machinesOf(doc) { // the same order
+		hostName := machines[i].HostName
+		key := part.at.fullKey("host_name")
+		if strings.ContainsFunc(hostName, func(c rune) bool { return unicode.IsSpace(c) || !unicode.IsPrint(c) }) {
+			part.at.problem("host_name", fmt.Sprintf("%s is %q: it must not contain spaces or control characters. Use the name that `onehost list` shows",
+				key, hostName))
+		}
+		for j, other := range machines {
+			// The host_name of the other machine would replace its name. A name with a domain is accepted, because it is
+			// the way to tell n1.a.example from n1.b.example.
+			if i != j && hostName != "" && other.HostName == "" && strings.EqualFold(hostName, string(other.Name)) {
+				part.at.problem("host_name", fmt.Sprintf("%s of %s is %q, the name of another machine, so a fence of that host would power off %s. "+
+					"If the name is correct, set host_name for %s too", key, part.name, hostName, machines[i].Name, other.Name))
+			}
+		}
 	}
 }

@@ -136,3 +136,36 @@ func TestLUN(t *testing.T) {
 		}
 	}
 }
+
+func TestHostNamesOfNewDocuments(t *testing.T) {
+	const ofNodeB = "name = \"b\"\n"
+	for name, c := range map[string]struct{ ofHost, ofNodeB, want string }{
+		"name of a node":       {`"a"`, "", `host.host_name of host kvm7 is "a", the name of another machine`},
+		"in upper case":        {`"A"`, "", `is "A", the name of another machine`},
+		"name of a host":       {`"k"`, `"kvm8"`, `node.host_name of node b is "kvm8", the name of another machine`},
+		"space":                {`"kvm 7"`, "", "must not contain spaces or control characters"},
+		"escape character":     {`"k"`, `"b\u001b[2J"`, `node.host_name is "b\x1b[2J": it must not contain`},
+		"its own name":         {`"kvm7"`, `"b"`, ""},
+		"in another domain":    {`"a.other.example"`, "", ""},
+		"the node has another": {`"b"`, `"kvm2"`, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			text := goodDocument(t)
+			if c.ofNodeB != "" {
+				text = strings.Replace(text, ofNodeB, ofNodeB+"host_name = "+c.ofNodeB+"\n", 1)
+			}
+			text += "[[host]]\nname = \"kvm7\"\nhost_name = " + c.ofHost + "\nbmc = {address = \"10.0.9.7\", user = \"u\", password = \"p\"}\n" +
+				"[[host]]\nname = \"kvm8\"\nbmc = {address = \"10.0.9.8\", user = \"u\", password = \"p\"}\n"
+			if _, err := Parse(text, Options{}); err != nil {
+				t.Fatalf("a stored document does not open: %v", err)
+			}
+			_, err := Parse(text, Options{UserInput: true})
+			switch {
+			case c.want == "" && err != nil:
+				t.Error(err)
+			case c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)):
+				t.Errorf("got %v, want %s", err, c.want)
+			}
+		})
+	}
+}

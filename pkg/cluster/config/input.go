@@ -48,6 +48,7 @@ func checkUserInput(r *reader, doc document) {
 	}
 	checkSharedBMCs(r, doc)
 	checkAddresses(r, doc)
+	checkHostNames(doc)
 	checkSize(r, doc)
 	for _, service := range doc.services {
 		if service.at.isEmpty("nodes") {
