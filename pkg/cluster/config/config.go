@@ -4,9 +4,9 @@
 package config
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -47,8 +47,15 @@ func (p Problem) String() string {
 	return fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.Message)
 }
 
-// Problems is the error for an invalid file. It has all problems, in the file's order.
+// Problems is the error for an invalid file. It lists the problems in the file's order. A long list is truncated, and
+// its last entry says how many problems were omitted.
 type Problems []Problem
+
+// The limits of what is reported for one file.
+const (
+	maxProblems = 50
+	maxMessage  = 1000 // bytes; a message may quote a very long key or value
+)
 
 func (p Problems) Error() string {
 	lines := make([]string, len(p))
@@ -58,26 +65,52 @@ func (p Problems) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// err returns p as a sorted error, or nil if there are no problems.
+// err returns p as a sorted and truncated error, or nil if there are no problems.
 func (p Problems) err() error {
 	if len(p) == 0 {
 		return nil
 	}
+	return p.sorted().truncated()
+}
+
+// sorted sorts p by position, and returns it without duplicates.
+func (p Problems) sorted() Problems {
 	slices.SortStableFunc(p, func(a, b Problem) int {
-		if a.Line != b.Line {
-			return a.Line - b.Line
-		}
-		return a.Column - b.Column
+		return cmp.Or(a.Line-b.Line, a.Column-b.Column)
 	})
-	return slices.Compact(p) // a table that is read twice has its problems twice
+	return slices.Compact(p) // a table that is read twice reports its problems twice
+}
+
+func (p Problems) truncated() Problems {
+	for i, problem := range p {
+		if len(problem.Message) > maxMessage {
+			p[i].Message = strings.ToValidUTF8(problem.Message[:maxMessage], "") + "…"
+		}
+	}
+	if len(p) <= maxProblems {
+		return p
+	}
+	rest := Problem{File: p[0].File, Message: count(len(p)-maxProblems, "more problem") + " not shown"}
+	return append(p[:maxProblems:maxProblems], rest)
 }
 
 // Parse reads a cluster document and fills in the defaults. The error is a Problems. Passwords are
 // returned as they are in the text.
 func Parse(text string, opts Options) (core.Spec, error) {
+	if opts.UserInput {
+		if err := checkItemCount(opts.File, text); err != nil {
+			return core.Spec{}, err
+		}
+	}
+	spec, problems := parse(text, opts)
+	return spec, problems.err()
+}
+
+// parse is Parse with the complete list of problems.
+func parse(text string, opts Options) (core.Spec, Problems) {
 	r := newDocumentReader(opts.File, text)
-	if err := r.problems.err(); err != nil && r.broken {
-		return core.Spec{}, err
+	if r.broken {
+		return core.Spec{}, r.problems.sorted()
 	}
 	doc := readDocument(r)
 	checkDocument(r, doc, opts)
@@ -85,39 +118,43 @@ func Parse(text string, opts Options) (core.Spec, error) {
 		checkUserInput(r, doc)
 		checkSnapshots(doc)
 	}
-	if err := r.problems.err(); err != nil {
-		return core.Spec{}, err
+	if len(r.problems) > 0 {
+		return core.Spec{}, r.problems.sorted()
 	}
 	return doc.spec(), nil
 }
 
-// ParseChange reads a document that is to replace the present one. It refuses what Parse refuses for an
-// operator, except problems that the present document has too: the change does not make them worse. It
-// returns those as known.
+// ParseChange reads a document that is to replace the present one. It refuses what Parse refuses as
+// user input, except for problems that the present document has too, because the change does not make
+// those worse. It returns them as known.
 func ParseChange(text, present string, opts Options) (spec core.Spec, known Problems, err error) {
+	if err := checkItemCount(opts.File, text); err != nil {
+		return core.Spec{}, nil, err
+	}
 	opts.UserInput = true
-	spec, err = Parse(text, opts)
-	var problems, had Problems
-	if !errors.As(err, &problems) || present == "" {
-		return spec, nil, err
+	spec, problems := parse(text, opts)
+	if len(problems) == 0 || present == "" {
+		return spec, nil, problems.err()
 	}
 	opts.Sealed = false
-	_, before := Parse(present, opts)
-	errors.As(before, &had)
-	found := map[string]int{}
-	for _, p := range had {
-		found[p.withoutLines()]++
+	_, before := parse(present, opts)
+	tolerated := map[string]int{}
+	for _, p := range before {
+		tolerated[p.withoutLines()]++
 	}
 	var fresh Problems
 	for _, p := range problems {
-		if found[p.withoutLines()]--; found[p.withoutLines()] >= 0 {
+		message := p.withoutLines()
+		if tolerated[message] > 0 {
+			tolerated[message]--
 			known = append(known, p)
 		} else {
 			fresh = append(fresh, p)
 		}
 	}
+	known = known.truncated()
 	if len(fresh) > 0 {
-		return core.Spec{}, known, fresh
+		return core.Spec{}, known, fresh.err()
 	}
 	opts.UserInput, opts.Growing = false, true
 	spec, err = Parse(text, opts) // the rules for stored documents have no exception

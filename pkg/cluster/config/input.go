@@ -49,6 +49,7 @@ func checkUserInput(r *reader, doc document) {
 	checkSharedBMCs(r, doc)
 	checkAddresses(r, doc)
 	checkHostNames(doc)
+	checkProbeCount(doc)
 	checkSize(r, doc)
 	for _, service := range doc.services {
 		if service.at.isEmpty("nodes") {
@@ -141,14 +142,13 @@ func (t *table) texts(found []locatedText, path string) []locatedText {
 	return found
 }
 
+// lineNumbers lists the lines of found, which is in the file's order.
 func lineNumbers(found []locatedText) string {
 	var numbers []string
 	for _, f := range found {
-		if n := strconv.Itoa(f.line); !slices.Contains(numbers, n) {
-			numbers = append(numbers, n)
-		}
+		numbers = append(numbers, strconv.Itoa(f.line))
 	}
-	return strings.Join(numbers, ", ")
+	return strings.Join(slices.Compact(numbers), ", ")
 }
 
 // otherLines returns the lines of all texts except the first.

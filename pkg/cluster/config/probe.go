@@ -134,3 +134,18 @@ func formatProbes(probes []core.ProbeSpec) string {
 	}
 	return strings.Join(list, "; ")
 }
+
+// maxProbes limits the probes of one service, because its node runs all of them every few seconds.
+const maxProbes = 32
+
+// checkProbeCount reports each probe beyond the limit, so that ParseChange lets a stored document lose such probes but
+// not gain any.
+func checkProbeCount(doc document) {
+	for _, service := range doc.services {
+		for i, at := range service.at.list("probe") {
+			if i >= maxProbes {
+				at.problem("", fmt.Sprintf("service %s has more than %d probes: remove this one", service.Name, maxProbes))
+			}
+		}
+	}
+}

@@ -55,6 +55,14 @@ func HidePasswords(text string) (string, error) {
 	})
 }
 
+// HasHiddenPasswords reports whether a document is the result of HidePasswords.
+func HasHiddenPasswords(text string) bool {
+	r := newDocumentReader("cluster document", text)
+	return slices.ContainsFunc(r.root.secrets(nil, ""), func(s secret) bool {
+		return s.password() == hiddenPassword || (s.inAddress() && s.password() == core.HiddenPassword)
+	})
+}
+
 // CheckSealed reports sealed passwords that open can't decrypt, such as those of another cluster.
 // Otherwise the first fence would fail.
 func CheckSealed(text string, open func(sealed string) (string, error)) error {

@@ -11,9 +11,6 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// maxText is the maximum size of a file. A document with 15 nodes and 32 services has about 20 KiB.
-const maxText = 1 << 20
-
 // place is a position in a file.
 type place struct{ line, column int }
 
@@ -29,14 +26,15 @@ type value struct {
 // duplicate, and has positions only for its own errors. Most problems are about valid TOML, such as
 // an address that two nodes have, and edits need the position of a valid value.
 type reader struct {
-	file     string
-	text     string
-	lists    []string // tables that may be there several times, such as [[node]]
-	parser   unstable.Parser
-	root     *table
-	headers  []header // in the order of the file
-	problems Problems
-	broken   bool // the text is not valid TOML, so it can't be checked further
+	file       string
+	text       string
+	lists      []string // tables that may be there several times, such as [[node]]
+	parser     unstable.Parser
+	lineStarts []int // offset of each line
+	root       *table
+	headers    []header // in the order of the file
+	problems   Problems
+	broken     bool // the text is not valid TOML, so it can't be checked further
 }
 
 // header is the start of a [section] or [[section]].
@@ -82,9 +80,17 @@ func newReader(file, text string, lists ...string) *reader {
 		return r
 	}
 	r.parser.Reset(data)
+	r.lineStarts = lineStarts(text)
 	current := r.root
 	for r.parser.NextExpression() {
 		expr := r.parser.Expression()
+		if isTooDeep(expr, 0) {
+			r.broken = true
+			keys := expr.Key()
+			keys.Next()
+			r.add(r.startOf(keys.Node().Raw), "this key or value is nested more than %d levels deep", maxDepth)
+			return r
+		}
 		switch expr.Kind {
 		case unstable.Table, unstable.ArrayTable:
 			current = r.header(expr)
@@ -159,9 +165,21 @@ func (r *reader) add(at place, format string, args ...any) {
 	r.problems = append(r.problems, Problem{r.file, at.line, at.column, fmt.Sprintf(format, args...)})
 }
 
+// startOf returns the position of a range. The parser's own method scans the text from its beginning for each call.
 func (r *reader) startOf(of unstable.Range) place {
-	start := r.parser.Shape(of).Start
-	return place{start.Line, start.Column}
+	offset := int(of.Offset)
+	line, _ := slices.BinarySearch(r.lineStarts, offset+1) // the number of lines that begin at or before offset
+	return place{line, offset - r.lineStarts[line-1] + 1}
+}
+
+func lineStarts(text string) []int {
+	starts := []int{0}
+	for i := range len(text) {
+		if text[i] == '\n' {
+			starts = append(starts, i+1)
+		}
+	}
+	return starts
 }
 
 // header returns the table of a [header] or [[header]].

@@ -1,0 +1,70 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2/unstable"
+)
+
+// maxText is the maximum size of a file. A document with 15 nodes and 32 services has about 20 KiB.
+const maxText = 1 << 20
+
+// maxDepth limits the parts of a dotted key, and the nesting of values. The cost of deeper ones grows quadratically. No
+// valid file comes close, so the limit also applies to stored documents.
+const maxDepth = 16
+
+// maxItems limits the keys, tables and list elements of a new document, because the time to check them grows
+// quadratically. A large cluster has a few thousand.
+const maxItems = 20_000
+
+// isTooDeep reports whether a node, which is depth levels below its expression, exceeds maxDepth. Each part of a key and
+// each array counts as a level.
+func isTooDeep(node *unstable.Node, depth int) bool {
+	switch node.Kind {
+	case unstable.KeyValue, unstable.Table, unstable.ArrayTable:
+		for keys := node.Key(); keys.Next(); {
+			depth++
+		}
+	case unstable.Array:
+		depth++
+	}
+	if depth > maxDepth {
+		return true
+	}
+	for children := node.Children(); children.Next(); {
+		if isTooDeep(children.Node(), depth) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkItemCount returns a Problems if text has more than maxItems. It leaves syntax errors to the reader.
+func checkItemCount(file, text string) error {
+	var parser unstable.Parser
+	parser.Reset([]byte(strings.TrimPrefix(text, "\ufeff")))
+	items := 0
+	for parser.NextExpression() {
+		items += countItems(parser.Expression())
+		if items > maxItems {
+			return Problems{{File: file, Message: fmt.Sprintf("the document is too large: it has more than %d keys, tables and list elements", maxItems)}}
+		}
+	}
+	return nil
+}
+
+func countItems(node *unstable.Node) int {
+	items := 0
+	switch node.Kind {
+	case unstable.KeyValue, unstable.Table, unstable.ArrayTable:
+		items++
+	}
+	for children := node.Children(); children.Next(); {
+		items += countItems(children.Node())
+		if node.Kind == unstable.Array {
+			items++
+		}
+	}
+	return items
+}
