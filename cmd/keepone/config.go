@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -15,15 +16,19 @@ import (
 )
 
 func configCommand(c *console.Console) *cobra.Command {
-	return commandGroup("config", "Check, show and change the cluster document", "keepone config show",
-		configCheckCommand(c), configDiffCommand(c), configApplyCommand(c), configShowCommand(c))
+	return commandGroup("config", "Show, check and change the cluster document", "keepone config show\nkeepone config edit",
+		configCheckCommand(c), configDiffCommand(c), configApplyCommand(c), configEditCommand(c), configShowCommand(c))
 }
 
 func configCheckCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "check FILE", Short: "Check a file, without a cluster", Args: cobra.ExactArgs(1), Example: "keepone config check cluster.toml",
+		Use: "check FILE", Short: "Validate a file, without contacting a cluster", Args: cobra.ExactArgs(1),
+		Example: "keepone config check cluster.toml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			_, spec, err := install.CheckDocument(cmd.Context(), c, args[0])
+			spec, err := untilInterrupted(cmd.Context(), func() (core.Spec, error) {
+				_, spec, err := install.CheckDocument(cmd.Context(), c, args[0])
+				return spec, err
+			})
 			if err != nil {
 				return err
 			}
@@ -33,19 +38,49 @@ func configCheckCommand(c *console.Console) *cobra.Command {
 	}
 }
 
+var errReadInterrupted = errors.New("interrupted while reading the cluster document")
+
+// untilInterrupted returns the result of read, or an error as soon as ctx is canceled. Neither reading a pipe nor parsing
+// can be canceled, so read then continues until the process exits.
+func untilInterrupted[T any](ctx context.Context, read func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := read()
+		done <- result{value, err}
+	}()
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		var none T
+		return none, errReadInterrupted
+	}
+}
+
 func configDiffCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "diff FILE", Short: "Show what a file would change, and when", Args: cobra.ExactArgs(1), Example: "keepone config diff cluster.toml",
+		Use: "diff FILE", Short: "Show what a file would change, and when it takes effect", Args: cobra.ExactArgs(1), Example: "keepone config diff cluster.toml",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			_, _, err := showChanges(cmd.Context(), c, args[0])
-			return err
+			_, changes, err := checkChanges(cmd.Context(), c, args[0])
+			if err != nil {
+				return err
+			}
+			printChanges(c, changes)
+			return nil
 		},
 	}
 }
 
-// showChanges checks a document and prints what it would change.
-func showChanges(ctx context.Context, c *console.Console, path string) (string, op.Changes, error) {
-	text, _, err := c.ReadNewDocument(ctx, path)
+// checkChanges validates the document in a file, and returns its text and what it would change.
+func checkChanges(ctx context.Context, c *console.Console, path string) (string, op.Changes, error) {
+	text, err := untilInterrupted(ctx, func() (string, error) {
+		text, _, err := c.ReadNewDocument(ctx, path)
+		return text, err
+	})
 	if err != nil {
 		return "", op.Changes{}, err
 	}
@@ -53,6 +88,10 @@ func showChanges(ctx context.Context, c *console.Console, path string) (string, 
 	if err := c.Query(ctx, op.MethodConfigCheck, op.Config{Text: text, File: path}, &changes); err != nil {
 		return "", op.Changes{}, err
 	}
+	return text, changes, nil
+}
+
+func printChanges(c *console.Console, changes op.Changes) {
 	if len(changes.Lines) == 0 {
 		c.Printf("Nothing changes.\n")
 	}
@@ -65,21 +104,22 @@ func showChanges(ctx context.Context, c *console.Console, path string) (string, 
 	for line := range strings.Lines(changes.Refused) {
 		c.Notice("  %s", strings.TrimSuffix(line, "\n"))
 	}
-	return text, changes, nil
 }
 
 func configApplyCommand(c *console.Console) *cobra.Command {
 	var expect uint64
 	cmd := &cobra.Command{
-		Use: "apply FILE", Short: "Make a file the new cluster document", Args: cobra.ExactArgs(1),
-		Long:    "Shows the changes first. Passwords in the file may be plain text: keepone seals them before they leave this node, and in the file too.",
+		Use: "apply FILE", Short: "Replace the cluster document with a file", Args: cobra.ExactArgs(1),
+		Long: "Shows the changes, and asks for confirmation in a terminal. The file may contain plain-text passwords. " +
+			"keepone seals (encrypts) them before they leave this node, and then replaces them in the file too.",
 		Example: "keepone config show --document > cluster.toml\nkeepone config apply cluster.toml",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		text, changes, err := showChanges(cmd.Context(), c, args[0])
+		text, changes, err := checkChanges(cmd.Context(), c, args[0])
 		if err != nil {
 			return err
 		}
+		printChanges(c, changes)
 		if changes.Refused != "" {
 			return fmt.Errorf("%w: the cluster document stays at version %d", console.ErrRefused, changes.Version)
 		}
@@ -95,30 +135,38 @@ func configApplyCommand(c *console.Console) *cobra.Command {
 		if expect == 0 {
 			expect = changes.Version // apply only the changes that were shown
 		}
-		var applied op.Changes
-		request := op.Config{Text: text, File: args[0], Expect: expect}
-		if err := c.CallAndFollow(cmd.Context(), op.MethodConfigApply, request, &applied); err != nil {
+		version, err := applyDocument(cmd.Context(), c, op.Config{Text: text, File: args[0], Expect: expect})
+		if err != nil {
 			return err
 		}
-		c.Printf("Done: the cluster document is version %d.\n", applied.Version)
-		if console.HasPlainPassword(text) && c.Query(cmd.Context(), op.MethodConfig, struct{}{}, &have) == nil && have.Version == applied.Version {
+		if console.HasPlainPassword(text) && c.Query(cmd.Context(), op.MethodConfig, struct{}{}, &have) == nil && have.Version == version {
 			c.SealFile(args[0], text, have.Text)
 		}
 		return nil
 	}
-	cmd.Flags().Uint64Var(&expect, "expect", 0, "refuse if the cluster has another `version` of the document")
+	cmd.Flags().Uint64Var(&expect, "expect", 0, "apply only if the current document has this `version`")
 	return cmd
 }
 
-// sameText ignores line ends at the end of the documents, because editors add one.
+// applyDocument replaces the cluster document, and returns its new version.
+func applyDocument(ctx context.Context, c *console.Console, request op.Config) (uint64, error) {
+	var applied op.Changes
+	if err := c.CallAndFollow(ctx, op.MethodConfigApply, request, &applied); err != nil {
+		return 0, err
+	}
+	c.Printf("Done: the cluster document is version %d.\n", applied.Version)
+	return applied.Version, nil
+}
+
+// sameText reports whether two documents are equal except for trailing newlines, which editors add.
 func sameText(a, b string) bool { return strings.TrimRight(a, "\n") == strings.TrimRight(b, "\n") }
 
 func configShowCommand(c *console.Console) *cobra.Command {
 	var document bool
 	cmd := &cobra.Command{
-		Use: "show", Short: "Show every setting, defaults included",
-		Long: "The output has no passwords, so `keepone config apply` refuses it. To change the document, edit the output of " +
-			"`keepone config show --document` and apply that.",
+		Use: "show", Short: "Show every setting, including defaults",
+		Long: "Passwords are hidden in the output, so it can't be applied. To change the document, run `keepone config edit`, " +
+			"or edit the output of `keepone config show --document` and apply that.",
 		Example: "keepone config show\nkeepone config show --document > cluster.toml",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
