@@ -51,7 +51,7 @@ func checkAddresses(r *reader, doc document) {
 			continue
 		}
 		if other, taken := used[plainAddr(addr)]; taken {
-			host.at.problem("host_name", fmt.Sprintf("%s is %s, which is %s: write the name that OpenNebula has for host %s",
+			host.at.problem("host_name", fmt.Sprintf("%s is %s, which is %s: use OpenNebula's name for host %s",
 				host.at.fullKey("host_name"), host.HostName, other, host.Name))
 		}
 		used.add(addr, host.at.place("host_name"), "the address of host %s", host.Name)
@@ -75,7 +75,7 @@ func checkServiceAddresses(r *reader, service servicePart, at section) {
 	gateway := service.Network.Gateway
 	for i, prefix := range service.Network.Addresses {
 		if prefix.Addr() == Broadcast(prefix) {
-			r.add(at.texts("addresses")[i].place, "%s: %s is the broadcast address of its network: write another one", at.fullKey("addresses"), prefix)
+			r.add(at.texts("addresses")[i].place, "%s: %s is the broadcast address of its network: use another address", at.fullKey("addresses"), prefix)
 		}
 		if !gateway.IsValid() || !prefix.Contains(gateway) {
 			continue
@@ -92,7 +92,7 @@ func checkServiceAddresses(r *reader, service servicePart, at section) {
 			}
 		}
 		if problem != "" {
-			at.problem("gateway", fmt.Sprintf("%s is %s, %s: write that of the router, or leave it out", at.fullKey("gateway"), gateway, problem))
+			at.problem("gateway", fmt.Sprintf("%s is %s, %s: use the router's address, or omit the key", at.fullKey("gateway"), gateway, problem))
 		}
 	}
 }
@@ -124,14 +124,14 @@ func checkBMCAddress(at section, bmc core.BMCSpec, used addressUses) {
 	problem := ""
 	switch {
 	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		at.problem("address", fmt.Sprintf("%s is %s, which is not the address of one machine", at.fullKey("address"), addr))
+		at.problem("address", fmt.Sprintf("%s is %s, which is not a unicast address", at.fullKey("address"), addr))
 	case addr.IsLoopback():
 		problem = "which is a different machine on each node"
 	case taken:
 		problem = "which is " + other.String()
 	}
 	if problem != "" {
-		at.problem("address", fmt.Sprintf("%s is %s, %s: a BMC has an address of its own. If this one is right, add the port: %q",
+		at.problem("address", fmt.Sprintf("%s is %s, %s: a BMC needs its own address. If this one is correct, add the port: %q",
 			at.fullKey("address"), bmc.Address, problem, net.JoinHostPort(bmc.Address, bmcPort)))
 	}
 }

@@ -13,7 +13,7 @@ func documentWithHost(t *testing.T) string {
 // TestAddressesThatCannotWork: each such pair of a service, gateway, link, host and BMC is one problem
 // with its cause. A stored document with it is still read.
 func TestAddressesThatCannotWork(t *testing.T) {
-	const ownAddress = `: a BMC has an address of its own. If this one is right, add the port: `
+	const ownAddress = `: a BMC needs its own address. If this one is correct, add the port: `
 	for _, c := range []struct{ name, old, with, want string }{
 		{"BMC at another node's address", `"10.0.9.1"`, `"10.0.1.2"`, `c.toml:11:1: node.bmc.address is 10.0.1.2, which is an address of node b (line 17)` + ownAddress + `"10.0.1.2:623"`},
 		{"BMC at its node's address", `"10.0.9.2"`, `"10.0.0.2"`, `c.toml:18:9: node.bmc.address is 10.0.0.2, which is an address of node b (line 17)` + ownAddress + `"10.0.0.2:623"`},
@@ -21,15 +21,15 @@ func TestAddressesThatCannotWork(t *testing.T) {
 		{"BMC at the service's address", `"10.0.9.1"`, `"10.0.2.10"`, `c.toml:11:1: node.bmc.address is 10.0.2.10, which is the address of service front (line 34)` + ownAddress + `"10.0.2.10:623"`},
 		{"BMC at the gateway's address", `"10.0.9.1"`, `"10.0.2.1"`, `c.toml:11:1: node.bmc.address is 10.0.2.1, which is the gateway of service front (line 35)` + ownAddress + `"10.0.2.1:623"`},
 		{"BMC on loopback", `"10.0.9.1"`, `"::1"`, `c.toml:11:1: node.bmc.address is ::1, which is a different machine on each node` + ownAddress + `"[::1]:623"`},
-		{"BMC without an address", `"10.0.9.1"`, `"0.0.0.0"`, `c.toml:11:1: node.bmc.address is 0.0.0.0, which is not the address of one machine`},
+		{"BMC without an address", `"10.0.9.1"`, `"0.0.0.0"`, `c.toml:11:1: node.bmc.address is 0.0.0.0, which is not a unicast address`},
 		{"host's BMC at a node's address", `"10.0.9.21"`, `"10.0.0.1"`, `c.toml:45:1: host.bmc.address is 10.0.0.1, which is an address of node a (line 9)` + ownAddress + `"10.0.0.1:623"`},
 		{"host's BMC at its host's address", `"10.0.9.21"`, `"10.0.0.21"`, `c.toml:45:1: host.bmc.address is 10.0.0.21, which is the address of host kvm1 (line 43)` + ownAddress + `"10.0.0.21:623"`},
-		{"host with the service's address", `"10.0.0.21"`, `"10.0.2.10"`, `c.toml:43:1: host.host_name is 10.0.2.10, which is the address of service front (line 34): write the name that OpenNebula has for host kvm1`},
-		{"gateway is the service", `gateway = "10.0.2.1"`, `gateway = "10.0.2.10"`, `c.toml:35:1: service.network.gateway is 10.0.2.10, the address of the service itself: write that of the router, or leave it out`},
-		{"gateway is the network", `gateway = "10.0.2.1"`, `gateway = "10.0.2.0"`, `c.toml:35:1: service.network.gateway is 10.0.2.0, the address of the whole network: write that of the router, or leave it out`},
-		{"gateway is the broadcast address", `gateway = "10.0.2.1"`, `gateway = "10.0.2.255"`, `c.toml:35:1: service.network.gateway is 10.0.2.255, the broadcast address of its network: write that of the router, or leave it out`},
-		{"service at the broadcast address", `"10.0.2.10/24"`, `"10.0.2.10/24", "10.0.2.127/25"`, `c.toml:34:30: service.network.addresses: 10.0.2.127/25 is the broadcast address of its network: write another one`},
-		{"IPv6 gateway is the service", "\"10.0.2.10/24\"]\ngateway = \"10.0.2.1\"", "\"fd00::a/64\"]\ngateway = \"fd00:0::A\"", `c.toml:35:1: service.network.gateway is fd00::a, the address of the service itself: write that of the router, or leave it out`},
+		{"host with the service's address", `"10.0.0.21"`, `"10.0.2.10"`, `c.toml:43:1: host.host_name is 10.0.2.10, which is the address of service front (line 34): use OpenNebula's name for host kvm1`},
+		{"gateway is the service", `gateway = "10.0.2.1"`, `gateway = "10.0.2.10"`, `c.toml:35:1: service.network.gateway is 10.0.2.10, the address of the service itself: use the router's address, or omit the key`},
+		{"gateway is the network", `gateway = "10.0.2.1"`, `gateway = "10.0.2.0"`, `c.toml:35:1: service.network.gateway is 10.0.2.0, the address of the whole network: use the router's address, or omit the key`},
+		{"gateway is the broadcast address", `gateway = "10.0.2.1"`, `gateway = "10.0.2.255"`, `c.toml:35:1: service.network.gateway is 10.0.2.255, the broadcast address of its network: use the router's address, or omit the key`},
+		{"service at the broadcast address", `"10.0.2.10/24"`, `"10.0.2.10/24", "10.0.2.127/25"`, `c.toml:34:30: service.network.addresses: 10.0.2.127/25 is the broadcast address of its network: use another address`},
+		{"IPv6 gateway is the service", "\"10.0.2.10/24\"]\ngateway = \"10.0.2.1\"", "\"fd00::a/64\"]\ngateway = \"fd00:0::A\"", `c.toml:35:1: service.network.gateway is fd00::a, the address of the service itself: use the router's address, or omit the key`},
 	} {
 		text := strings.Replace(documentWithHost(t), c.old, c.with, 1)
 		if _, err := Parse(text, Options{File: "c.toml", UserInput: true}); err == nil || err.Error() != c.want {

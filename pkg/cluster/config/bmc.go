@@ -75,7 +75,7 @@ func readBMCAddress(s section) string {
 func readCipherSuite(s section) int {
 	suite := s.number("cipher_suite", 3, 0, 17)
 	if suite != 3 && suite != 8 && suite != 17 {
-		s.problem("cipher_suite", fmt.Sprintf("%s is %d: it must be 3, 8 or 17. With the others, any machine on the network could answer as the BMC",
+		s.problem("cipher_suite", fmt.Sprintf("%s is %d: it must be 3, 8 or 17. With the others, any machine on the network could impersonate the BMC",
 			s.fullKey("cipher_suite"), suite))
 	}
 	return suite

@@ -43,7 +43,7 @@ var cacheSettings = settingTable[core.CacheSpec]{name: "service.volume.cache", d
 func readCache(s section, mapper string) core.CacheSpec {
 	cache := core.CacheSpec{Group: s.required("volume_group", "ssd")}
 	if cache.Group != "" && !volumeGroupName.MatchString(cache.Group) {
-		s.problem("volume_group", fmt.Sprintf("%s is %q: that is not a valid name of an LVM volume group", s.fullKey("volume_group"), cache.Group))
+		s.problem("volume_group", fmt.Sprintf("%s is %q: that is not a valid LVM volume group name", s.fullKey("volume_group"), cache.Group))
 	}
 	if text := s.required("size", "20G"); text != "" {
 		size, err := ParseSize(text)

@@ -127,7 +127,7 @@ func checkUniqueService(r *reader, used uniqueValues, service servicePart) {
 	if service.Volume.LUN != "" {
 		used.claim(r, "volume", service.Volume.Name(), by, volume.place("lun"))
 		if service.at.has("backup") && !service.Volume.Thin {
-			service.at.problem("backup", "a schedule of backups needs snapshots: set `thin = true` for the LUN, or stop the service for `keepone volume backup --to`")
+			service.at.problem("backup", "scheduled backups need snapshots: set `thin = true` for the LUN, or stop the service for `keepone volume backup --to`")
 		}
 	}
 	if network.has("mac") {
@@ -146,7 +146,7 @@ func checkPasswords(doc document, opts Options) {
 		case password == "":
 			s.problem("password", whose+" has no password. Add password = \"...\". keepone seals it before it leaves this node")
 		case opts.Sealed && !strings.HasPrefix(password, SealedPrefix):
-			s.problem("password", whose+" has a plain-text password, but only sealed ones are replicated")
+			s.problem("password", whose+" has a plain-text password, but only sealed values may be replicated")
 		}
 	}
 	bmc := func(at section, password, whose string) {
@@ -195,7 +195,7 @@ func checkPlacement(r *reader, doc document, service servicePart) {
 		}
 	}
 	if eligible == 0 && len(doc.nodes) > 0 {
-		service.at.problem("nodes", fmt.Sprintf("service %s has no node that may run it", service.Name))
+		service.at.problem("nodes", fmt.Sprintf("service %s has no eligible node", service.Name))
 	}
 }
 
@@ -207,7 +207,7 @@ func invalidPlacement(doc document, service servicePart, key string, name core.N
 	case doc.nodes[i].Witness:
 		return "which is a witness and runs no services"
 	case key == "prefer" && len(service.Nodes) > 0 && !slices.Contains(service.Nodes, name):
-		return "which is not among its nodes"
+		return "which is not in the service's list of nodes"
 	}
 	return ""
 }

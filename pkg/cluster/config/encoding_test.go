@@ -75,7 +75,7 @@ func TestReadTextWhole(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Parse(text, Options{File: "c.toml"}); err == nil || !strings.Contains(err.Error(), "at most 1048576 are read") {
+	if _, err := Parse(text, Options{File: "c.toml"}); err == nil || !strings.Contains(err.Error(), "the limit is 1048576") {
 		t.Errorf("a file of %d bytes: %v", len(text), err)
 	}
 }

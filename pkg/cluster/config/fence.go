@@ -141,10 +141,10 @@ func readDevice(s section) core.FenceDevice {
 	case d.Agent != "" && !agentName.MatchString(d.Agent):
 		s.problem("agent", fmt.Sprintf("%s is %q: it must be the name of a program such as fence_redfish, without a path", s.fullKey("agent"), d.Agent))
 	case slices.Contains(notPower, d.Agent):
-		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its answer proves nothing", d.Agent))
+		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its response proves nothing", d.Agent))
 	}
 	if d.Limit > maxDeviceLimit {
-		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into an attempt to fence", s.fullKey("limit"), FormatDuration(d.Limit), FormatDuration(maxDeviceLimit)))
+		s.problem("limit", fmt.Sprintf("%s is %s: at most %s fit into a fencing attempt", s.fullKey("limit"), FormatDuration(d.Limit), FormatDuration(maxDeviceLimit)))
 	}
 	return d
 }
@@ -162,7 +162,7 @@ func readOptions(s section) map[string]string {
 		case v != nil && v.kind == unstable.String && !strings.ContainsAny(v.text, "\r\n"):
 			options[key] = v.text
 		case isSecretKey(key):
-			s.problem(key, s.fullKey(key)+" must be a text in quotes, on one line")
+			s.problem(key, s.fullKey(key)+" must be a string in quotes, on one line")
 		case v != nil && v.kind == unstable.Integer:
 			options[key] = v.text
 		case v != nil && v.kind == unstable.Bool:
@@ -170,7 +170,7 @@ func readOptions(s section) map[string]string {
 				options[key] = "1"
 			}
 		default:
-			s.problem(key, s.fullKey(key)+" must be a text on one line, a number, true or false")
+			s.problem(key, s.fullKey(key)+" must be a string on one line, a number, true or false")
 		}
 	}
 	return options
@@ -180,14 +180,14 @@ func readOptions(s section) map[string]string {
 func checkPowerSecrets(at section, bmc core.BMCSpec, opts Options) {
 	isPlain := func(value string) bool { return value != "" && !strings.HasPrefix(value, SealedPrefix) }
 	if _, err := ipmi.ParseKey(bmc.Key); isPlain(bmc.Key) && err != nil {
-		at.table("bmc").problem("kg_key", "kg_key must be a text of up to 20 bytes, or 0x and up to 40 hexadecimal digits")
+		at.table("bmc").problem("kg_key", "kg_key must be a string of up to 20 bytes, or 0x and up to 40 hexadecimal digits")
 	} else if isPlain(bmc.Key) && opts.Sealed {
-		at.table("bmc").problem("kg_key", "kg_key is plain text, but only sealed ones are replicated")
+		at.table("bmc").problem("kg_key", "kg_key is plain text, but only sealed values may be replicated")
 	}
 	for _, d := range bmc.Devices {
 		for key, value := range d.Options {
 			if isSecretKey(key) && isPlain(value) && opts.Sealed {
-				at.problem("fence", fmt.Sprintf("the option %s of %s is plain text, but only sealed ones are replicated", key, d.Agent))
+				at.problem("fence", fmt.Sprintf("the option %s of %s is plain text, but only sealed values may be replicated", key, d.Agent))
 			}
 		}
 	}

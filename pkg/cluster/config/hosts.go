@@ -37,7 +37,7 @@ func readHost(s section) hostPart {
 	part.Name = core.NodeName(s.label("name", maxNodeName))
 	part.HostName = s.str("host_name", "")
 	if part.BMC = readPower(s); part.BMC == nil {
-		s.problem("bmc", fmt.Sprintf("host %s has no [host.bmc]: keepone powers hosts off by their BMC, or by [host.fence]", part.Name))
+		s.problem("bmc", fmt.Sprintf("host %s has no [host.bmc]: keepone needs a BMC or a [host.fence] device to power it off", part.Name))
 		part.BMC = &core.BMCSpec{}
 	}
 	return part

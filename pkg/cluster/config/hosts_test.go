@@ -77,7 +77,7 @@ func TestFenceDevices(t *testing.T) {
 		"[node.fence]\nagent = \"fence_apc\"\nguid = \"4c4c4544004a3310804bb4c04f565931\"":     "only for the first fence_redfish",
 		redfish + "options = { action = \"reboot\" }":                                          "is set by keepone",
 		redfish + "options = { ip = \"a\\naction=off\" }":                                      "on one line",
-		redfish + "options = { password = 1234 }":                                              "a text in quotes",
+		redfish + "options = { password = 1234 }":                                              "a string in quotes",
 		redfish + "level = 2\n" + redfish:                                                      "in the order of their levels",
 		redfish + "limit = \"1m\"":                                                             "at most 15s",
 		"[node.bmc]\naddress = \"10.0.9.1\"\nuser = \"u\"\npassword = \"p\"\nkg_key = \"0xg\"": "hexadecimal digits",
@@ -99,7 +99,7 @@ func TestPower(t *testing.T) {
 	const ups = "\n[[power.ups]]\nname = \"ups\"\naddress = \"10.0.0.9\"\n"
 	for power, want := range map[string]string{
 		"shed = [\"a\"]" + ups + "user = \"k\"\npassword = \"hush\"": "",
-		"": "needs 1 to 8", "shed = [\"b\"]" + ups: "b has no BMC", "start_above = 10" + ups: "would start with a battery that is low",
+		"": "needs 1 to 8", "shed = [\"b\"]" + ups: "b has no BMC", "start_above = 10" + ups: "would start with a low battery",
 		ups + "nodes = [\"x\"]": "has no node", ups + "user = \"k\"": "or neither", ups + ups: "ups@10.0.0.9:3493",
 		strings.Replace(ups, "10.0.0.9", "localhost", 1): "a different machine on each node", strings.Replace(ups, `"ups"`, `"ups@a"`, 1): "without @HOST",
 	} {
@@ -121,7 +121,7 @@ func TestLUN(t *testing.T) {
 	for volume, want := range map[string]string{
 		lun: "", `lun = "/dev/sdb"`: "lsblk -o NAME,SIZE,WWN", strings.Replace(lun, "4E", "4E-part1", 1): "write the whole LUN", lun + "pool = \"rbd\"": "either lun, or pool",
 		lun + "daily_snapshots = 1": "daily_snapshots", lun + "[service.backup]\nto = \"/b\"": "set `thin = true`",
-		lun + "thin = true\ndaily_snapshots = 1\n[service.backup]\nto = \"/b\"": "", "pool = \"rbd\"\nimage = \"one\"\nthin = true": "is only for a LUN",
+		lun + "thin = true\ndaily_snapshots = 1\n[service.backup]\nto = \"/b\"": "", "pool = \"rbd\"\nimage = \"one\"\nthin = true": "applies only to a LUN",
 	} {
 		spec, err := Parse(head+volume, Options{})
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {

@@ -33,7 +33,7 @@ func checkSize(r *reader, doc document) {
 		return // both have valid texts only
 	}
 	if len(text)+len(settings)+sealing*len(r.root.secrets(nil, ""))+others > maxStored {
-		r.add(place{}, "the document is too large: its text and its settings may have 1 MiB together. Shorten its comments")
+		r.add(place{}, "the document is too large: its text and its parsed settings must fit into 1 MiB together. Shorten its comments")
 	}
 }
 
@@ -82,7 +82,7 @@ func checkCopiedTexts(r *reader, doc document) {
 		r.add(doc.nodes[0].at.place("links"), "this is the unchanged example: write your own addresses, and your passwords instead of \"…\" (line %s)",
 			lineNumbers(dots))
 	case untouched:
-		r.add(doc.nodes[0].at.place("links"), "every address is that of the example: write your own. If these are yours, change the cluster's name %s",
+		r.add(doc.nodes[0].at.place("links"), "all addresses are those of the example: use your own. If these are yours, change the cluster's name %s",
 			example.cluster)
 	case len(dots) > 0:
 		r.add(dots[0].place, "%s is a placeholder, \"%s\"%s: write the real value", dots[0].path, strings.TrimSpace(dots[0].text), otherLines(dots))

@@ -36,7 +36,7 @@ var badInput = []struct {
 	{"typographic end", `"demo"`, `"demo”`, false, `c.toml:2:16: not valid TOML: ” is a typographic quote: write " instead`},
 	{"typographic apostrophe", `"demo"`, `‘demo’`, false, `c.toml:2:11: not valid TOML: ‘ is a typographic quote: write " instead`},
 	{"no-break space after a key", "cluster =", "cluster\u00a0=", false, `c.toml:2:8: not valid TOML: there is a no-break space (U+00A0): write a plain space`},
-	{"no quotes", `"demo"`, `über`, false, `c.toml:2:11: not valid TOML: ü is outside of quotes`},
+	{"no quotes", `"demo"`, `über`, false, `c.toml:2:11: not valid TOML: ü must be inside quotes`},
 	{"one bracket", "[[node]]\nname = \"a\"", "[node]\nname = \"a\"", false, `c.toml:7:2: [node] must be [[node]], because there may be several`},
 	{"one bracket, probe", "[[service.probe]]", "[service.probe]", false, `c.toml:36:10: [service.probe] must be [[service.probe]], because there may be several`},
 	{"two brackets", "[service.network]", "[[service.network]]", false, `c.toml:32:11: service.network must be a table: [service.network]`},
@@ -109,7 +109,7 @@ func TestUserInputExample(t *testing.T) {
 	filled := strings.ReplaceAll(text, `"…"`, `"geheim"`)
 	for _, c := range []struct{ name, text, want string }{
 		{"as installed", text, `c.toml:7:1: this is the unchanged example: write your own addresses, and your passwords instead of "…" (line 11, 32)`},
-		{"addresses", filled, `c.toml:7:1: every address is that of the example: write your own. If these are yours, change the cluster's name garage`},
+		{"addresses", filled, `c.toml:7:1: all addresses are those of the example: use your own. If these are yours, change the cluster's name garage`},
 		{"passwords", strings.ReplaceAll(text, "10.", "172."), `c.toml:11:1: node.bmc.password is a placeholder, "…" (also on line 32): write the real value`},
 		{"another name", strings.Replace(filled, `"garage"`, `"attic"`, 1), ""},
 		{"another address", strings.Replace(filled, `10.0.0.50`, `10.0.0.51`, 1), ""},

@@ -49,7 +49,7 @@ var networkSettings = settingTable[core.ServiceSpec]{name: "service.network", se
 func readNetwork(s section, cluster, service string) core.NetworkSpec {
 	network := core.NetworkSpec{Bridge: s.required("bridge", "br0"), MAC: deriveMAC(cluster, service)}
 	if len(network.Bridge) > 15 || strings.ContainsAny(network.Bridge, "/ \t\n\x00") {
-		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid name of an interface", s.fullKey("bridge"), network.Bridge))
+		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid interface name", s.fullKey("bridge"), network.Bridge))
 	}
 	if text := s.str("mac", network.MAC); text != network.MAC {
 		network.MAC = readMAC(s, "mac", text)
@@ -68,7 +68,7 @@ const minMoveAfter = 15 * time.Second
 func readMoveAfter(s section) time.Duration {
 	limit := s.duration("move_after", core.DefaultMoveAfter)
 	if limit < minMoveAfter {
-		s.problem("move_after", fmt.Sprintf("%s is %s: use at least %s, and more than the reboot of a switch takes",
+		s.problem("move_after", fmt.Sprintf("%s is %s: use at least %s, and longer than a switch takes to reboot",
 			s.fullKey("move_after"), FormatDuration(limit), FormatDuration(minMoveAfter)))
 	}
 	if limit == core.DefaultMoveAfter {

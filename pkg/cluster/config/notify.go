@@ -61,7 +61,7 @@ func readNotify(s section) notifyPart {
 	}
 	if !strings.HasPrefix(part.URL, SealedPrefix) && part.URL != "" {
 		if scheme, _, ok := strings.Cut(part.URL, "://"); !ok || scheme == "" { // keepone-notify checks the rest
-			s.problem("url", fmt.Sprintf("%s must begin with the kind of service, such as \"ntfy://\" or \"smtp://\": docs/notifications.md has examples", s.fullKey("url")))
+			s.problem("url", fmt.Sprintf("%s must begin with the scheme of a messaging service, such as \"ntfy://\" or \"smtp://\": docs/notifications.md has examples", s.fullKey("url")))
 		}
 	}
 	return part
@@ -83,14 +83,14 @@ func readHeartbeatURL(s section) string {
 func checkNotify(r *reader, doc document, opts Options) {
 	plain := func(text string) bool { return opts.Sealed && text != "" && !strings.HasPrefix(text, SealedPrefix) }
 	if plain(doc.heartbeatURL) {
-		doc.root.problem("heartbeat_url", "heartbeat_url is plain text, but only sealed ones are replicated")
+		doc.root.problem("heartbeat_url", "heartbeat_url is plain text, but only sealed values may be replicated")
 	}
 	if len(doc.notify) > maxTargets {
 		r.add(doc.notify[maxTargets].at.entry.place, "the document has %d [[notify]]: at most %d are allowed", len(doc.notify), maxTargets)
 	}
 	for i, target := range doc.notify {
 		if plain(target.URL) {
-			target.at.problem("url", fmt.Sprintf("the url of [[notify]] %s is plain text, but only sealed ones are replicated", target.Name))
+			target.at.problem("url", fmt.Sprintf("the url of [[notify]] %s is plain text, but only sealed values may be replicated", target.Name))
 		}
 		if slices.ContainsFunc(doc.notify[:i], func(other notifyPart) bool { return other.Name == target.Name && target.Name != "" }) {
 			target.at.problem("name", fmt.Sprintf("two [[notify]] have the name %q", target.Name))

@@ -31,7 +31,7 @@ func TestNotify(t *testing.T) {
 	}
 	for _, c := range []struct{ old, changed, want string }{
 		{`"phone"`, `""`, "notify.name is missing"},
-		{"ntfy://:tk_secret@ntfy.example.org/keepone", "my-topic", `must begin with the kind of service`},
+		{"ntfy://:tk_secret@ntfy.example.org/keepone", "my-topic", `must begin with the scheme of a messaging service`},
 		{`["front"]`, `["fornt"]`, `no service "fornt"`},
 		{"https://hc", "hc", "must be a URL"},
 		{"services", "severity = \"bad\"\nservices", "must be one of info, warning, critical"},

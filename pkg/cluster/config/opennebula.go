@@ -78,7 +78,7 @@ const (
 func readGuests(s section) (g core.GuestsSpec) {
 	g.ByHook = s.oneOf("restart_by", restartByKeepone, restartByKeepone, restartByHook) == restartByHook
 	if after := s.duration("guests_after", core.DefaultGuestsAfter); after < minGuestsAfter {
-		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and more than your switches pause",
+		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and longer than any pause of your switches",
 			s.fullKey("guests_after"), FormatDuration(after), FormatDuration(minGuestsAfter)))
 	} else if after != core.DefaultGuestsAfter {
 		g.After = after

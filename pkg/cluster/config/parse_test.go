@@ -63,7 +63,7 @@ var badDocuments = []struct {
 	{"negative", `lease = "3s"`, `lease = "-3s"`, `c.toml:5:1: timing.lease is -3s: it must be more than 0 and at most 24h`},
 	{
 		"suspect too short", `lease = "3s"`, `suspect = "500ms"`,
-		`c.toml:5:1: timing: suspect is 500ms, heartbeat 200ms; suspect must be at least 3 × heartbeat, so that one lost packet does no harm`,
+		`c.toml:5:1: timing: suspect is 500ms, heartbeat 200ms; suspect must be at least 3 × heartbeat, so that one lost packet is tolerated`,
 	},
 	{
 		"lease above down", `lease = "3s"`, `lease = "4s"`,
@@ -72,7 +72,7 @@ var badDocuments = []struct {
 	{"lease not above suspect", `lease = "3s"`, `suspect = "3s"`, `c.toml:4:2: timing: lease is 3s, suspect 3s; lease must be more than suspect`},
 	{
 		"lease too short for an election", `lease = "3s"`, `lease = "1500ms"`,
-		`c.toml:5:1: timing: lease is 1.5s, raft_election 400ms, heartbeat 200ms; five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a change of leader`,
+		`c.toml:5:1: timing: lease is 1.5s, raft_election 400ms, heartbeat 200ms; five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a leader election`,
 	},
 	{
 		"margin", `lease = "3s"`, `lease_margin = "10ms"`,
@@ -96,15 +96,15 @@ var badDocuments = []struct {
 	},
 	{
 		"no proof", `[timing]`, "[fencing]\nproofs = []\n[timing]",
-		`c.toml:5:1: fencing.proofs is empty: after the loss of its node a service could never start again`,
+		`c.toml:5:1: fencing.proofs is empty: a service could never be restarted after its node fails`,
 	},
 	{
 		"preset and proofs", `[timing]`, "[fencing]\npolicy = \"default\"\nproofs = [\"storage\"]\n[timing]",
-		`c.toml:5:1: fencing.policy is a preset: leave out either policy, or require and proofs`,
+		`c.toml:5:1: fencing.policy is a preset: use either policy, or require and proofs`,
 	},
 	{
 		"bad name", `name = "b"`, `name = "B_1"`,
-		`c.toml:16:1: node.name is "B_1": a name may only have lower-case letters, digits and, not at its ends, hyphens`,
+		`c.toml:16:1: node.name is "B_1": a name may contain only lower-case letters, digits and hyphens, and must not begin or end with a hyphen`,
 	},
 	{"long service", `name = "front"`, `name = "front-end-of-it"`, `c.toml:26:1: service.name is "front-end-of-it": it has 15 characters, at most 12 are allowed`},
 	{"duplicate node", `name = "b"`, `name = "a"`, `c.toml:16:1: two nodes have the name a: the other one is on line 8`},
@@ -121,7 +121,7 @@ var badDocuments = []struct {
 		`c.toml:10:7: the BMC of node a has no password. Add password = "...". keepone seals it before it leaves this node`,
 	},
 	{"cipher suite", `cipher_suite = 17`, `cipher_suite = 18`, `c.toml:18:70: node.bmc.cipher_suite is 18: it must be from 0 to 17`},
-	{"suite that signs nothing", `cipher_suite = 17`, `cipher_suite = 1`, `c.toml:18:70: node.bmc.cipher_suite is 1: it must be 3, 8 or 17. With the others, any machine on the network could answer as the BMC`},
+	{"suite that signs nothing", `cipher_suite = 17`, `cipher_suite = 1`, `c.toml:18:70: node.bmc.cipher_suite is 1: it must be 3, 8 or 17. With the others, any machine on the network could impersonate the BMC`},
 	{
 		"links differ", `["10.0.0.2", "10.0.1.2"]`, `["10.0.0.2"]`,
 		`c.toml:17:1: node b has 1 link and node a has 2 links: each node needs one address for each link`,
@@ -130,14 +130,14 @@ var badDocuments = []struct {
 		`c.toml:17:22: node.links: "node-b" is not an IP address`},
 	{"unknown preferred node", `prefer = ["a"]`, `prefer = ["x"]`, `c.toml:27:11: prefer of service front names x, which is not a node of this document`},
 	{"witness preferred", `prefer = ["a"]`, `prefer = ["w"]`, `c.toml:27:11: prefer of service front names w, which is a witness and runs no services`},
-	{"no eligible node", `prefer = ["a"]`, `nodes = ["w"]`, "c.toml:27:1: service front has no node that may run it\n" +
+	{"no eligible node", `prefer = ["a"]`, `nodes = ["w"]`, "c.toml:27:1: service front has no eligible node\n" +
 		`c.toml:27:10: nodes of service front names w, which is a witness and runs no services`},
 	{
 		"preferred but not eligible", `prefer = ["a"]`, "nodes = [\"b\"]\nprefer = [\"a\"]",
-		`c.toml:28:11: prefer of service front names a, which is not among its nodes`,
+		`c.toml:28:11: prefer of service front names a, which is not in the service's list of nodes`,
 	},
 	{"no image", `image = "frontend"`, ``, `c.toml:29:10: service.volume.image is missing: image = "frontend"`},
-	{"odd image", `image = "frontend"`, `image = "a/b@c"`, `c.toml:31:1: service.volume.image is "a/b@c": it must not contain /, @ or blanks`},
+	{"odd image", `image = "frontend"`, `image = "a/b@c"`, `c.toml:31:1: service.volume.image is "a/b@c": it must not contain /, @ or whitespace`},
 	{"mapper", `image = "frontend"`, "image = \"f\"\nmapper = \"nbd\"", `c.toml:32:1: service.volume.mapper is "nbd": it must be one of krbd, librbd`},
 	{"file system", `image = "frontend"`, "image = \"f\"\nfs = \"btrfs\"", `c.toml:32:1: service.volume.fs is "btrfs": it must be one of ext4, xfs`},
 	{
@@ -157,7 +157,7 @@ var badDocuments = []struct {
 	{
 		"cache without a size", `image = "frontend"`, "image = \"f\"\n[service.volume.cache]\nvolume_group = \"/dev/sdb\"\nmode = \"fast\"",
 		`c.toml:32:17: service.volume.cache.size is missing: size = "20G"` + "\n" +
-			`c.toml:33:1: service.volume.cache.volume_group is "/dev/sdb": that is not a valid name of an LVM volume group` + "\n" +
+			`c.toml:33:1: service.volume.cache.volume_group is "/dev/sdb": that is not a valid LVM volume group name` + "\n" +
 			`c.toml:34:1: service.volume.cache.mode is "fast": it must be one of writethrough`,
 	},
 	{
@@ -186,7 +186,7 @@ var badDocuments = []struct {
 	},
 	{
 		"all at once", `cluster = "demo"`, "cluster = \"demo\"\nmanger = \"x\"\nmanager = 1",
-		"c.toml:3:1: unknown key manger; did you mean manager?\nc.toml:4:1: manager must be a text in quotes",
+		"c.toml:3:1: unknown key manger; did you mean manager?\nc.toml:4:1: manager must be a string in quotes",
 	},
 }
 
@@ -235,7 +235,7 @@ func TestParseReportsAllProblems(t *testing.T) {
 			"bmc-off without a BMC", strings.Replace(goodDocument(t), "[timing]", "[fencing]\nproofs = [\"bmc-off\"]\n[timing]", 1) + node("c", "10.0.0.9"),
 			"c.toml:27:3: service front needs the proof bmc-off, but node c has no [node.bmc]",
 		},
-		{"huge", strings.Repeat("#", maxText+1), "c.toml: the file has 1048577 bytes: at most 1048576 are read"},
+		{"huge", strings.Repeat("#", maxText+1), "c.toml: the file has 1048577 bytes: the limit is 1048576"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse(c.text, Options{File: "c.toml"})

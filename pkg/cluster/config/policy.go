@@ -53,7 +53,7 @@ func readPolicy(s section) core.Policy {
 		policy = StrictPolicy()
 	}
 	if s.has("policy") && (s.has("require") || s.has("proofs")) {
-		s.problem("policy", fmt.Sprintf("%s is a preset: leave out either policy, or require and proofs", s.fullKey("policy")))
+		s.problem("policy", fmt.Sprintf("%s is a preset: use either policy, or require and proofs", s.fullKey("policy")))
 	}
 	policy.Require = core.Require(s.oneOf("require", string(policy.Require), string(core.RequireAny), string(core.RequireAll)))
 	if s.has("proofs") {
@@ -80,7 +80,7 @@ func readProofs(s section) []core.ProofKind {
 		seen[p.text] = true
 	}
 	if len(seen) == 0 {
-		s.problem("proofs", fmt.Sprintf("%s is empty: after the loss of its node a service could never start again", s.fullKey("proofs")))
+		s.problem("proofs", fmt.Sprintf("%s is empty: a service could never be restarted after its node fails", s.fullKey("proofs")))
 	}
 	return proofs
 }

@@ -174,7 +174,7 @@ func checkBatteries(r *reader, doc document, opts Options) {
 		p.at.problem("low_delay", fmt.Sprintf("power.low_delay is %s: it must be at most %s, because a low battery lasts only minutes",
 			FormatDuration(p.LowDelay), FormatDuration(maxLowDelay)))
 	case p.StartAbove < p.LowBelow:
-		p.at.problem("start_above", fmt.Sprintf("power.start_above is %d, and low_below %d: the cluster would start with a battery that is low", p.StartAbove, p.LowBelow))
+		p.at.problem("start_above", fmt.Sprintf("power.start_above is %d, and low_below %d: the cluster would start with a low battery", p.StartAbove, p.LowBelow))
 	}
 	checkNames := func(s section, key string, needsBMC bool) {
 		for _, name := range s.texts(key) {
@@ -182,7 +182,7 @@ func checkBatteries(r *reader, doc document, opts Options) {
 			case at < 0:
 				r.add(name.place, "%s: the document has no node %q", s.fullKey(key), name.text)
 			case needsBMC && !doc.nodes[at].CanBeSwitchedOn():
-				r.add(name.place, "%s: %s has no BMC, fence device or wake_on_lan, so keepone could not switch it on again", s.fullKey(key), name.text)
+				r.add(name.place, "%s: %s has no BMC, fence device or wake_on_lan, so keepone could not power it on again", s.fullKey(key), name.text)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func checkUPS(at section, ups core.UPSSpec, opts Options) {
 	case (ups.User == "") != (ups.Password == "") || ups.User != "" && !upsWord.MatchString(ups.User):
 		at.problem("user", at.path+" needs both a user of upsd.users and its password, or neither")
 	case opts.Sealed && ups.Password != "" && !strings.HasPrefix(ups.Password, SealedPrefix):
-		at.problem("password", "the UPS "+ups.Name+" has a plain-text password, but only sealed ones are replicated")
+		at.problem("password", "the UPS "+ups.Name+" has a plain-text password, but only sealed values may be replicated")
 	}
 }
 

@@ -57,7 +57,7 @@ func (s section) get(key string, kind unstable.Kind, want string) (*table, bool)
 }
 
 func (s section) str(key, otherwise string) string {
-	if entry, ok := s.get(key, unstable.String, "a text in quotes"); ok {
+	if entry, ok := s.get(key, unstable.String, "a string in quotes"); ok {
 		return entry.value.text
 	}
 	return otherwise
@@ -167,14 +167,14 @@ func (s section) file(key, otherwise string) string {
 
 // texts returns a list of texts with their positions.
 func (s section) texts(key string) []textAt {
-	entry, ok := s.get(key, unstable.Array, "a list of texts")
+	entry, ok := s.get(key, unstable.Array, "a list of strings")
 	if !ok {
 		return nil
 	}
 	var list []textAt
 	for _, element := range entry.elements {
 		if element.value == nil || element.value.kind != unstable.String {
-			s.r.add(element.place, "%s must hold texts in quotes", s.fullKey(key))
+			s.r.add(element.place, "%s must contain strings in quotes", s.fullKey(key))
 			continue
 		}
 		list = append(list, textAt{element.value.text, element.place})
@@ -230,7 +230,7 @@ func notLabel(text string, most int) string {
 	for i, c := range []byte(text) {
 		inner := i > 0 && i < len(text)-1
 		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-' && inner) {
-			return "a name may only have lower-case letters, digits and, not at its ends, hyphens"
+			return "a name may contain only lower-case letters, digits and hyphens, and must not begin or end with a hyphen"
 		}
 	}
 	if len(text) > most {

@@ -47,7 +47,7 @@ func checkSnapshots(doc document) {
 	for _, service := range doc.services {
 		s := service.Volume.Snapshots
 		if all := s.Hourly + s.Daily + s.Weekly; all > core.ScheduledSnapshots {
-			service.at.table("volume").problem("hourly_snapshots", fmt.Sprintf("the schedules of service %s keep %d snapshots in all: use at most %d. "+
+			service.at.table("volume").problem("hourly_snapshots", fmt.Sprintf("the schedules of service %s keep %d snapshots in total: use at most %d. "+
 				"The kernel maps no image with more than 510, and manual ones and backups need some too", service.Name, all, core.ScheduledSnapshots))
 		}
 	}

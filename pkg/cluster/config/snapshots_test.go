@@ -33,7 +33,7 @@ addresses = ["10.0.0.9/24"]
 kind = "tcp"
 port = 80
 `
-	if _, err := Parse(text, Options{File: "c.toml", UserInput: true}); err == nil || !strings.Contains(err.Error(), "c.toml:16") || !strings.Contains(err.Error(), "keep 351 snapshots in all") {
+	if _, err := Parse(text, Options{File: "c.toml", UserInput: true}); err == nil || !strings.Contains(err.Error(), "c.toml:16") || !strings.Contains(err.Error(), "keep 351 snapshots in total") {
 		t.Errorf("351 snapshots: %v", err)
 	}
 	if _, err := Parse(strings.Replace(text, "= 51", "= 50", 1), Options{File: "c.toml", UserInput: true}); err != nil {

@@ -104,7 +104,7 @@ func checkTiming(doc document) {
 		rule, have string
 	}{
 		{
-			3*t.Heartbeat > t.Suspect, "suspect", "suspect must be at least 3 × heartbeat, so that one lost packet does no harm",
+			3*t.Heartbeat > t.Suspect, "suspect", "suspect must be at least 3 × heartbeat, so that one lost packet is tolerated",
 			fmt.Sprintf("suspect is %s, heartbeat %s", FormatDuration(t.Suspect), FormatDuration(t.Heartbeat)),
 		},
 		{
@@ -117,7 +117,7 @@ func checkTiming(doc document) {
 		},
 		{
 			t.Lease-t.AckInterval() < maxTimeWithoutLeader(t)+t.Heartbeat, "lease",
-			"five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a change of leader",
+			"five sixths of lease must be at least 4 × raft_election + heartbeat, so that services survive a leader election",
 			fmt.Sprintf("lease is %s, raft_election %s, heartbeat %s", FormatDuration(t.Lease), FormatDuration(t.RaftElection), FormatDuration(t.Heartbeat)),
 		},
 		{

@@ -67,7 +67,7 @@ func newReader(file, text string, lists ...string) *reader {
 	r := &reader{file: file, text: text, lists: lists, root: newTable(place{1, 1})}
 	if len(text) > maxText {
 		r.broken = true
-		r.add(place{}, "the file has %d bytes: at most %d are read", len(text), maxText)
+		r.add(place{}, "the file has %d bytes: the limit is %d", len(text), maxText)
 		return r
 	}
 	data := []byte(text)
@@ -150,7 +150,7 @@ func (r *reader) findOddCharacter(where place) (place, string) {
 			return where, "this line was copied from a Markdown text: delete it"
 		}
 		if c >= utf8.RuneSelf && c != utf8.RuneError {
-			return where, fmt.Sprintf("%c is outside of quotes", c)
+			return where, fmt.Sprintf("%c must be inside quotes", c)
 		}
 	}
 	for i, c := range line {

@@ -29,12 +29,12 @@ func unusableUPSHost(doc document, host string) string {
 	}
 	addr = plainAddr(addr)
 	if addr.IsUnspecified() || addr.IsMulticast() || addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}) {
-		return "which is not the address of one machine"
+		return "which is not a unicast address"
 	}
 	for _, service := range doc.services {
 		for _, prefix := range service.Network.Addresses {
 			if plainAddr(prefix.Addr()) == addr {
-				return fmt.Sprintf("the address of service %s. The orderly stop stops that service: run upsd on a machine that stays on", service.Name)
+				return fmt.Sprintf("the address of service %s. A cluster shutdown stops that service: run upsd on a machine that stays on", service.Name)
 			}
 		}
 	}

@@ -91,10 +91,10 @@ func readVolume(s section, owner string) core.VolumeSpec {
 		return readLUN(s, owner)
 	}
 	if s.str("lun", "") != "" {
-		s.problem("lun", s.path+" has either lun, or pool and image")
+		s.problem("lun", s.path+" must have either lun, or pool and image")
 	}
 	if s.boolean("thin") {
-		s.problem("thin", s.fullKey("thin")+" is only for a LUN: an image of Ceph has snapshots without it")
+		s.problem("thin", s.fullKey("thin")+" applies only to a LUN: an RBD image supports snapshots without it")
 	}
 	volume := core.VolumeSpec{
 		Pool:      s.required("pool", "rbd"),
@@ -109,7 +109,7 @@ func readVolume(s section, owner string) core.VolumeSpec {
 	}
 	for _, part := range []struct{ key, text string }{{"pool", volume.Pool}, {"namespace", volume.Namespace}, {"image", volume.Image}} {
 		if strings.ContainsAny(part.text, "/@ \t\n\x00") {
-			s.problem(part.key, fmt.Sprintf("%s is %q: it must not contain /, @ or blanks", s.fullKey(part.key), part.text))
+			s.problem(part.key, fmt.Sprintf("%s is %q: it must not contain /, @ or whitespace", s.fullKey(part.key), part.text))
 		}
 	}
 	return volume
