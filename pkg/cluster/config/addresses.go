@@ -16,33 +16,33 @@ type addressUse struct {
 
 func (u addressUse) String() string { return fmt.Sprintf("%s (line %d)", u.what, u.line) }
 
-// addressUses finds the use of an address, however it is written.
+// addressUses maps the canonical form of each address to its first use.
 type addressUses map[netip.Addr]addressUse
 
-func plainAddr(addr netip.Addr) netip.Addr { return addr.Unmap().WithZone("") }
+func canonicalAddr(addr netip.Addr) netip.Addr { return addr.Unmap().WithZone("") }
 
-func (u addressUses) add(addr netip.Addr, where place, format string, args ...any) {
-	if addr = plainAddr(addr); addr.IsValid() {
-		if _, known := u[addr]; !known {
-			u[addr] = addressUse{fmt.Sprintf(format, args...), where.line}
-		}
+func (u addressUses) add(addr netip.Addr, where position, format string, args ...any) {
+	addr = canonicalAddr(addr)
+	_, known := u[addr]
+	if addr.IsValid() && !known {
+		u[addr] = addressUse{fmt.Sprintf(format, args...), where.line}
 	}
 }
 
-// checkAddresses reports addresses that can't work, and those that two parts use of which each needs
-// its own. checkUnique finds two nodes or services with one address.
+// checkAddresses reports addresses that can't work, and addresses that are used for two different
+// purposes. checkUnique finds two nodes or services with the same address.
 func checkAddresses(r *reader, doc document) {
 	used := addressUses{}
 	for _, service := range doc.services {
 		at := service.at.table("network")
 		checkServiceAddresses(r, service, at)
 		for _, prefix := range service.Network.Addresses {
-			used.add(prefix.Addr(), at.place("addresses"), "the address of service %s", service.Name)
+			used.add(prefix.Addr(), at.position("addresses"), "the address of service %s", service.Name)
 		}
 	}
 	for _, node := range doc.nodes {
 		for _, link := range node.Links {
-			used.add(link, node.at.place("links"), "an address of node %s", node.Name)
+			used.add(link, node.at.position("links"), "an address of node %s", node.Name)
 		}
 	}
 	for _, host := range doc.hosts {
@@ -50,14 +50,14 @@ func checkAddresses(r *reader, doc document) {
 		if err != nil {
 			continue
 		}
-		if other, taken := used[plainAddr(addr)]; taken {
+		if other, taken := used[canonicalAddr(addr)]; taken {
 			host.at.problem("host_name", fmt.Sprintf("%s is %s, which is %s: use OpenNebula's name for host %s",
 				host.at.fullKey("host_name"), host.HostName, other, host.Name))
 		}
-		used.add(addr, host.at.place("host_name"), "the address of host %s", host.Name)
+		used.add(addr, host.at.position("host_name"), "the address of host %s", host.Name)
 	}
 	for _, service := range doc.services {
-		used.add(service.Network.Gateway, service.at.table("network").place("gateway"), "the gateway of service %s", service.Name)
+		used.add(service.Network.Gateway, service.at.table("network").position("gateway"), "the gateway of service %s", service.Name)
 	}
 	for _, node := range doc.nodes {
 		if node.BMC != nil {
@@ -70,12 +70,12 @@ func checkAddresses(r *reader, doc document) {
 	checkUPSAddresses(doc)
 }
 
-// checkServiceAddresses reports an address that no container can have, and a gateway that can't be one.
+// checkServiceAddresses reports an address that is invalid for a container or for a gateway.
 func checkServiceAddresses(r *reader, service servicePart, at section) {
 	gateway := service.Network.Gateway
 	for i, prefix := range service.Network.Addresses {
 		if prefix.Addr() == Broadcast(prefix) {
-			r.add(at.texts("addresses")[i].place, "%s: %s is the broadcast address of its network: use another address", at.fullKey("addresses"), prefix)
+			r.add(at.texts("addresses")[i].position, "%s: %s is the broadcast address of its network: use another address", at.fullKey("addresses"), prefix)
 		}
 		if !gateway.IsValid() || !prefix.Contains(gateway) {
 			continue
@@ -109,7 +109,7 @@ func Broadcast(network netip.Prefix) netip.Addr {
 	return netip.AddrFrom4(last)
 }
 
-// checkBMCAddress reports a BMC with the address of something else (I3: what answers there is not the
+// checkBMCAddress reports a BMC with the address of something else (I3: whatever responds there is not the
 // BMC of this machine). An address with a port is accepted: a simulated BMC may be a process on a node,
 // and some old boards share an address with their BMC.
 func checkBMCAddress(at section, bmc core.BMCSpec, used addressUses) {
@@ -120,7 +120,7 @@ func checkBMCAddress(at section, bmc core.BMCSpec, used addressUses) {
 	if err != nil {
 		return // a name
 	}
-	other, taken := used[plainAddr(addr)]
+	other, taken := used[canonicalAddr(addr)]
 	problem := ""
 	switch {
 	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}):

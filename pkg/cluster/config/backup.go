@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The defaults of a schedule of backups. A month is kept at least.
+// The defaults of a backup schedule. They keep at least a month.
 const (
 	defaultBackupEvery = 24 * time.Hour
 	defaultBackupStart = "02:00"
@@ -80,9 +80,15 @@ var backupSettings = settingTable[core.BackupSpec]{name: "service.backup", diffP
 func readBackup(s section) core.BackupSpec {
 	spec := core.BackupSpec{
 		Place: core.BackupPlace{
-			To: s.required("to", "/mnt/nas/keepone"), PasswordFile: s.str("password_file", ""), Environment: s.str("environment", ""), CephConf: s.str("ceph_conf", ""), CephUser: s.str("ceph_user", ""),
+			To:           s.required("to", "/mnt/nas/keepone"),
+			PasswordFile: s.str("password_file", ""),
+			Environment:  s.str("environment", ""),
+			CephConf:     s.str("ceph_conf", ""),
+			CephUser:     s.str("ceph_user", ""),
 		},
-		Every: s.duration("every", defaultBackupEvery), FullAfter: s.number("full_after", defaultFullAfter, 0, 1000), Keep: s.number("keep", defaultBackupsKept, 1, 1000),
+		Every:     s.duration("every", defaultBackupEvery),
+		FullAfter: s.number("full_after", defaultFullAfter, 0, 1000),
+		Keep:      s.number("keep", defaultBackupsKept, 1, 1000),
 	}
 	if err := spec.Place.Check(); err != nil && spec.Place.To != "" {
 		s.problem("to", fmt.Sprintf("%s: %v", s.fullKey("to"), err))
@@ -107,7 +113,7 @@ func readBackup(s section) core.BackupSpec {
 
 var variable = regexp.MustCompile(`^([A-Za-z_][A-Za-z0-9_]*)=`)
 
-// environmentProblem returns why a plain-text environment is refused. It contains no value.
+// environmentProblem returns why a plain-text environment is refused, or "". The result never quotes a value.
 func environmentProblem(text string) string {
 	if strings.HasPrefix(text, SealedPrefix) {
 		return ""
@@ -125,7 +131,7 @@ func environmentProblem(text string) string {
 	return ""
 }
 
-// OpenPlace returns a place of the cluster document with its secrets. open decrypts one.
+// OpenPlace returns a backup destination with its secrets decrypted by open.
 func OpenPlace(p core.BackupPlace, open func(sealed string) (string, error)) (core.BackupPlace, error) {
 	address := secret{&value{text: p.To}, addressKey}
 	if hasPassword(p.To) && strings.HasPrefix(address.password(), SealedPrefix) {

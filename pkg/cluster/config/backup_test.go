@@ -70,8 +70,8 @@ func TestSealPlace(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, text)
 	}
 	spec := parse(text, true)
-	place := spec.Services[0].Backup.Place
-	if opened, err := OpenPlace(place, unsealReversible); err != nil || opened != plain {
+	position := spec.Services[0].Backup.Place
+	if opened, err := OpenPlace(position, unsealReversible); err != nil || opened != plain {
 		t.Errorf("opened %+v, want %+v: %v", opened, plain, err)
 	}
 	if err := CheckSealed(text, unsealReversible); err != nil {

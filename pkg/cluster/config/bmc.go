@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -64,7 +65,7 @@ func readBMCAddress(s section) string {
 	if h, _, err := net.SplitHostPort(address); err == nil {
 		host = h
 	}
-	if address != "" && (host == "" || !hostName(host)) {
+	if address != "" && (host == "" || !isHostName(host)) {
 		s.problem("address", fmt.Sprintf("%s is %q: it must be a host or host:port", s.fullKey("address"), address))
 	}
 	return address
@@ -81,17 +82,15 @@ func readCipherSuite(s section) int {
 	return suite
 }
 
-func hostName(host string) bool {
+// isHostName reports whether host is an IP address, or contains only the characters of a DNS name.
+func isHostName(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}
-	for _, c := range []byte(host) {
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '.') {
-			return false
-		}
-	}
-	return true
+	return dnsCharacters.MatchString(host)
 }
+
+var dnsCharacters = regexp.MustCompile(`^[a-zA-Z0-9.-]*$`)
 
 func bmcOrEmpty(bmc *core.BMCSpec) core.BMCSpec {
 	if bmc == nil {

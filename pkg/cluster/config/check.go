@@ -15,7 +15,7 @@ func checkDocument(r *reader, doc document, opts Options) {
 	checkUnique(r, doc)
 	checkPasswords(doc, opts)
 	checkNotify(r, doc, opts)
-	checkBatteries(r, doc, opts)
+	checkPowerTable(r, doc, opts)
 	checkLUNs(doc)
 	for _, service := range doc.services {
 		checkPlacement(r, doc, service)
@@ -25,10 +25,10 @@ func checkDocument(r *reader, doc document, opts Options) {
 
 // checkMembers checks the number of nodes, and that each has the same number of links.
 func checkMembers(doc document, opts Options) {
-	data := 0
+	eligible := 0
 	for _, node := range doc.nodes {
 		if !node.Witness {
-			data++
+			eligible++
 		}
 		if len(node.Links) == 0 && len(node.links) == 0 {
 			node.at.problem("links", fmt.Sprintf("node %s has no links: links = [\"10.0.0.1\"]", node.Name))
@@ -41,7 +41,7 @@ func checkMembers(doc document, opts Options) {
 	switch {
 	case len(doc.nodes) == 0:
 		doc.root.problem("node", "no node: a cluster needs at least one [[node]]")
-	case data == 0:
+	case eligible == 0:
 		doc.root.problem("node", "every node is a witness, so no service can run")
 	case len(doc.nodes) == 2 && !opts.Growing:
 		doc.nodes[1].at.problem("name", "with two nodes, neither knows whether the other one or the cable has failed. Add a third [[node]]. "+
@@ -54,21 +54,21 @@ func checkMembers(doc document, opts Options) {
 	}
 }
 
-// uniqueValues has the values that only one part of the document may use.
-type uniqueValues map[string]struct {
+// uniqueValues records values that only one part of the document may use.
+type uniqueValues map[string]firstUse
+
+type firstUse struct {
 	by string
-	place
+	position
 }
 
-func (t uniqueValues) claim(r *reader, what, key, by string, where place) {
+// claim records that a value is used, and reports it if another part has used it before.
+func (t uniqueValues) claim(r *reader, what, key, by string, where position) {
 	if have, ok := t[what+key]; ok {
 		r.add(where, "%s %s of %s is already used by %s, line %d", what, key, by, have.by, have.line)
 		return
 	}
-	t[what+key] = struct {
-		by string
-		place
-	}{by, where}
+	t[what+key] = firstUse{by, where}
 }
 
 // checkUnique reports values that two parts of the document use.
@@ -76,25 +76,25 @@ func checkUnique(r *reader, doc document) {
 	used := uniqueValues{}
 	name := func(kind, name string, at section) {
 		if have, ok := used[kind+name]; ok {
-			r.add(at.place("name"), "two %ss have the name %s: the other one is on line %d", kind, name, have.line)
+			r.add(at.position("name"), "two %ss have the name %s: the other one is on line %d", kind, name, have.line)
 		}
-		used.claim(&reader{}, kind, name, "", at.place("name"))
+		used.claim(&reader{}, kind, name, "", at.position("name"))
 	}
 	for _, node := range doc.nodes {
 		if node.Name != "" {
 			name("node", string(node.Name), node.at)
 		}
 		for i, link := range node.Links {
-			where := node.at.place("links")
+			where := node.at.position("links")
 			if i < len(node.links) {
-				where = node.links[i].place
+				where = node.links[i].position
 			}
 			used.claim(r, "address", link.String(), "node "+string(node.Name), where)
 		}
 		if node.BMC != nil && node.BMC.Address != "" {
 			bmc := node.at.table("bmc")
-			used.claim(r, "BMC address", node.BMC.Address, "node "+string(node.Name), bmc.place("address"))
-			checkUniqueGUID(r, used, *node.BMC, "node "+string(node.Name), bmc.place("guid"))
+			used.claim(r, "BMC address", node.BMC.Address, "node "+string(node.Name), bmc.position("address"))
+			checkUniqueGUID(r, used, *node.BMC, "node "+string(node.Name), bmc.position("guid"))
 		}
 	}
 	checkHosts(r, doc, used)
@@ -107,7 +107,7 @@ func checkUnique(r *reader, doc document) {
 }
 
 // checkUniqueGUID reports a GUID that two machines have. It would not identify either of them.
-func checkUniqueGUID(r *reader, used uniqueValues, bmc core.BMCSpec, by string, where place) {
+func checkUniqueGUID(r *reader, used uniqueValues, bmc core.BMCSpec, by string, where position) {
 	guid := strings.ToLower(bmc.GUID)
 	if have, ok := used["BMC GUID"+guid]; ok && guid != "" {
 		r.add(where, "BMC GUID %s of %s is already used by %s, line %d. If both BMCs report it, leave out guid for both", guid, by, have.by, have.line)
@@ -122,19 +122,19 @@ func checkUniqueService(r *reader, used uniqueValues, service servicePart) {
 	by := "service " + string(service.Name)
 	network, volume := service.at.table("network"), service.at.table("volume")
 	if service.Volume.Image != "" {
-		used.claim(r, "volume", service.Volume.Name(), by, volume.place("image"))
+		used.claim(r, "volume", service.Volume.Name(), by, volume.position("image"))
 	}
 	if service.Volume.LUN != "" {
-		used.claim(r, "volume", service.Volume.Name(), by, volume.place("lun"))
+		used.claim(r, "volume", service.Volume.Name(), by, volume.position("lun"))
 		if service.at.has("backup") && !service.Volume.Thin {
 			service.at.problem("backup", "scheduled backups need snapshots: set `thin = true` for the LUN, or stop the service for `keepone volume backup --to`")
 		}
 	}
 	if network.has("mac") {
-		used.claim(r, "MAC", service.Network.MAC, by, network.place("mac"))
+		used.claim(r, "MAC", service.Network.MAC, by, network.position("mac"))
 	}
 	for _, prefix := range service.Network.Addresses {
-		used.claim(r, "address", prefix.Addr().String(), by, network.place("addresses"))
+		used.claim(r, "address", prefix.Addr().String(), by, network.position("addresses"))
 	}
 }
 
@@ -169,7 +169,9 @@ func checkPasswords(doc document, opts Options) {
 	}
 	for _, service := range doc.services {
 		for i, at := range service.at.list("probe") {
-			if probe := service.Probes[i]; probe.User != "" || probe.Password != "" || probe.Kind == "opennebula" {
+			probe := service.Probes[i]
+			logsIn := probe.User != "" || probe.Password != "" || probe.Kind == "opennebula"
+			if logsIn {
 				check(at, probe.Password, fmt.Sprintf("the %s probe of service %s", probe.Kind, service.Name))
 				if probe.User == "" {
 					at.problem("user", fmt.Sprintf("the %s probe of service %s has no user", probe.Kind, service.Name))
@@ -183,14 +185,14 @@ func checkPasswords(doc document, opts Options) {
 func checkPlacement(r *reader, doc document, service servicePart) {
 	eligible := 0
 	for _, node := range doc.nodes {
-		if !node.Witness && (len(service.Nodes) == 0 || slices.Contains(service.Nodes, node.Name)) {
+		if service.mayRunOn(node) {
 			eligible++
 		}
 	}
 	for _, key := range []string{"nodes", "prefer"} {
 		for _, p := range service.at.texts(key) {
 			if why := invalidPlacement(doc, service, key, core.NodeName(p.text)); why != "" {
-				r.add(p.place, "%s of service %s names %s, %s", key, service.Name, p.text, why)
+				r.add(p.position, "%s of service %s names %s, %s", key, service.Name, p.text, why)
 			}
 		}
 	}
@@ -224,7 +226,7 @@ func checkFenceable(doc document, service servicePart) {
 		return
 	}
 	for _, node := range doc.nodes {
-		if node.Witness || node.BMC != nil || len(service.Nodes) > 0 && !slices.Contains(service.Nodes, node.Name) {
+		if !service.mayRunOn(node) || node.BMC != nil {
 			continue
 		}
 		service.at.problem("fencing", fmt.Sprintf("service %s needs the proof bmc-off, but node %s has no [node.bmc]: "+

@@ -1,6 +1,9 @@
 // Package config reads the two configuration files, both TOML. The node file stays on its node. The
 // cluster document is replicated. Unknown keys are errors. Problems are reported all at once, each
 // with its file and line. Only LoadNode and ReadText do I/O.
+//
+// Each table of the cluster document has one file, such as power.go for [power]. The file declares
+// the table's settings (see setting.go), and parses and validates them.
 package config
 
 import (
@@ -18,11 +21,11 @@ import (
 // SealedPrefix marks a password that only the nodes of the cluster can decrypt.
 const SealedPrefix = "sealed:"
 
-// Options say how a cluster document is read.
+// Options control how a cluster document is read.
 type Options struct {
-	File   string // its name in problems
+	File   string // the name that problems show
 	Sealed bool   // plain-text passwords are problems, as in every replicated document
-	// UserInput also reports what an operator can't mean, such as a placeholder. A stored document
+	// UserInput also reports likely mistakes, such as a placeholder. A stored document
 	// is read without it, because an older version may have accepted such a document.
 	UserInput bool
 	// Growing allows two nodes, which a cluster has while it is being built.
@@ -109,7 +112,7 @@ func Parse(text string, opts Options) (core.Spec, error) {
 // parse is Parse with the complete list of problems.
 func parse(text string, opts Options) (core.Spec, Problems) {
 	r := newDocumentReader(opts.File, text)
-	if r.broken {
+	if r.unparsable {
 		return core.Spec{}, r.problems.sorted()
 	}
 	doc := readDocument(r)
@@ -161,10 +164,10 @@ func ParseChange(text, present string, opts Options) (spec core.Spec, known Prob
 	return spec, known, err
 }
 
-// lineNumber matches the numbers of lines in a message.
+// lineNumber matches the line numbers in a message.
 var lineNumber = regexp.MustCompile(`\bline [0-9]+(, [0-9]+)*`)
 
-// withoutLines returns the message as it is wherever the problem stands.
+// withoutLines returns the message without line numbers, so that it can be compared across files.
 func (p Problem) withoutLines() string { return lineNumber.ReplaceAllString(p.Message, "line") }
 
 // Digest returns a short hash of a document's text.

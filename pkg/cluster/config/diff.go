@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Effect says when a change takes effect, or what it requires.
+// Effect describes when a change takes effect, or what it requires.
 type Effect string
 
 // The effects of a change.

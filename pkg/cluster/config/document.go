@@ -9,11 +9,11 @@ import (
 // The limits of a document.
 const (
 	maxNodes       = 15
-	maxServices    = 32 // a heartbeat has all of them in one packet
+	maxServices    = 32 // all of them must fit into one heartbeat packet
 	maxDuration    = 24 * time.Hour
 	maxNodeName    = 63
 	maxBMCPassword = 20 // IPMI 2.0 §22.30
-	// With the prefix "ko-" it is the name of a network interface, which has at most 15 bytes.
+	// The name of the network interface is "ko-" and the service name, and is limited to 15 bytes.
 	maxServiceName = 12
 )
 
@@ -83,7 +83,17 @@ type document struct {
 }
 
 func (d document) spec() core.Spec {
-	spec := core.Spec{Cluster: d.cluster, Manager: d.manager, Timing: d.timing, Fencing: d.fencing, ClientScope: d.clientScope, PowerOffsPerHour: d.powerOffsPerHour, PowerOn: d.powerOn, HeartbeatURL: d.heartbeatURL, Power: d.power.PowerSpec}
+	spec := core.Spec{
+		Cluster:          d.cluster,
+		Manager:          d.manager,
+		Timing:           d.timing,
+		Fencing:          d.fencing,
+		ClientScope:      d.clientScope,
+		PowerOffsPerHour: d.powerOffsPerHour,
+		PowerOn:          d.powerOn,
+		HeartbeatURL:     d.heartbeatURL,
+		Power:            d.power.PowerSpec,
+	}
 	for _, target := range d.notify {
 		spec.Notify = append(spec.Notify, target.NotifySpec)
 	}
@@ -112,7 +122,8 @@ func readDocument(r *reader) document {
 	if root.has("shots_per_hour") {
 		doc.powerOffsPerHour = root.number("shots_per_hour", core.DefaultPowerOffLimit, 1, 100)
 	}
-	if doc.powerOn = root.boolean("power_on"); doc.powerOn && doc.manager == core.ManagerPacemaker {
+	doc.powerOn = root.boolean("power_on")
+	if doc.powerOn && doc.manager == core.ManagerPacemaker {
 		root.problem("power_on", `power_on can't be used with manager = "pacemaker": leave it out. Pacemaker's stonith-action decides whether a fenced node is powered on`)
 	}
 	if root.has("fencing") {
@@ -123,7 +134,8 @@ func readDocument(r *reader) document {
 		doc.clientScope = at.boolean("client_scope")
 		at.checkUnknownKeys()
 	}
-	doc.heartbeatURL, doc.power = readHeartbeatURL(root), readBatteries(root)
+	doc.heartbeatURL = readHeartbeatURL(root)
+	doc.power = readPowerTable(root)
 	for _, at := range root.list("notify") {
 		doc.notify = append(doc.notify, readNotify(at))
 	}

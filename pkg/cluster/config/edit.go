@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// NodeSection returns the [[node]] section of a new node, with the password of its BMC as it is.
+// NodeSection returns the [[node]] section of a new node, with the password of its BMC unchanged.
 func NodeSection(node core.NodeSpec) string {
 	w := &documentWriter{}
 	w.line("[[node]]")
@@ -34,7 +34,7 @@ func NodeSection(node core.NodeSpec) string {
 }
 
 // AddNode returns the document with the section of a new node after the last [[node]]. The rest of
-// the text stays as it is. The result is not checked: the node may have the name of another one.
+// the text is unchanged. The result is not checked: the node may have the name of another one.
 func AddNode(text string, node core.NodeSpec) (string, error) {
 	end, err := nodesEnd(text)
 	if err != nil {
@@ -82,7 +82,7 @@ func nodesEnd(text string) (int, error) {
 // node does.
 func lastNode(text string) (start, next int, err error) {
 	r := newDocumentReader("cluster document", text)
-	if r.broken {
+	if r.unparsable {
 		return 0, 0, fmt.Errorf("add node: %w", r.problems.err())
 	}
 	start, next = -1, len(text)
@@ -135,7 +135,7 @@ func SetGUID(text string, name core.NodeName, guid string) (string, error) {
 }
 
 // ServiceSection returns the [[service]] section of a new service. Settings that have defaults are
-// left out, and passwords are as they are.
+// left out, and passwords are unchanged.
 func ServiceSection(s core.ServiceSpec) string {
 	w := &documentWriter{}
 	w.line("[[service]]")

@@ -11,10 +11,10 @@ import (
 )
 
 // ReadText returns the text of a file as UTF-8, without a byte-order mark. It converts UTF-16 that
-// begins with such a mark. For other encodings the error is a Problems with the name file.
+// begins with such a mark. For other encodings the error is a Problems that names file.
 func ReadText(file string, from io.Reader) (string, error) {
-	const most = 2*maxText + 2 // of UTF-16
-	data, err := io.ReadAll(io.LimitReader(from, most+1))
+	const limit = 2*maxText + 2 // of UTF-16
+	data, err := io.ReadAll(io.LimitReader(from, limit+1))
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", file, err)
 	}
@@ -85,7 +85,7 @@ const typographicQuotes = "“”„‟«»" + apostrophes
 // apostrophes are the typographic quotes that may be part of a text.
 const apostrophes = "‘’‚‛"
 
-// invisible has characters that look like a blank or can't be seen.
+// invisible contains characters that look like a space or can't be seen.
 const invisible = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u200b\u2060\u202f\u205f\u3000\u00ad\ufeff"
 
 // characterProblem returns the problem of a character that word processors and web pages use

@@ -15,7 +15,7 @@ import (
 
 const (
 	maxDevices = 6 // of one machine
-	// The limits of one call of an agent. An attempt to fence has 15 s for a reading and an order.
+	// The timeouts of one call of an agent. A fencing attempt has 15 s to read the state and power off.
 	defaultDeviceLimit = 10 * time.Second
 	maxDeviceLimit     = 15 * time.Second
 )
@@ -76,7 +76,7 @@ var secretOptions = []string{
 	"passwd", "community", "snmp_priv_passwd", "hexadecimal_kg", "token", "apikey", "api_key", "access_key", "secret_key",
 }
 
-// Agents name their secrets as they like, so new documents are sealed by secretName. The value of an option that matches
+// Agents have no convention for the names of secrets, so new documents are sealed by secretName. The value of an option that matches
 // publicName only says where the secret is, or how it is used.
 var (
 	secretName = regexp.MustCompile(`passw|passphrase|secret|token|community|credential|(^|_)(pass|pw|pwd)$|(api|access|auth|private|_)key$`)
@@ -92,13 +92,13 @@ func isSecretOption(key, value string) bool {
 	return secretName.MatchString(name) && !publicName.MatchString(name)
 }
 
-// notPower are agents with all the actions of a power switch whose "off" is no state of the machine (I3).
-var notPower = []string{"fence_dummy", "fence_sbd", "fence_watchdog", "fence_kdump", "fence_heuristics_ping", "fence_compute", "fence_evacuate", "fence_keepone"}
+// nonPowerAgents have all the actions of a power switch, but their "off" does not mean that the machine is off (I3).
+var nonPowerAgents = []string{"fence_dummy", "fence_sbd", "fence_watchdog", "fence_kdump", "fence_heuristics_ping", "fence_compute", "fence_evacuate", "fence_keepone"}
 
 var agentName, optionName = regexp.MustCompile(`^fence_[a-z0-9_]+$`), regexp.MustCompile(`^[a-zA-Z][-\w]*$`)
 
-// readPower reads [bmc] and [fence] of a node or host. It returns nil if it has neither.
-func readPower(s section) *core.BMCSpec {
+// readPowerControl reads [bmc] and [fence] of a node or host. It returns nil if it has neither.
+func readPowerControl(s section) *core.BMCSpec {
 	hasBMC, hasDevices := s.has("bmc"), s.has("fence")
 	if !hasBMC && !hasDevices {
 		return nil
@@ -108,7 +108,8 @@ func readPower(s section) *core.BMCSpec {
 		bmc = readBMC(s.table("bmc"))
 	}
 	for i, at := range deviceSections(s) {
-		device, guid := readDevice(at), at.str("guid", "")
+		device := readDevice(at)
+		guid := at.str("guid", "")
 		bmc.Devices = append(bmc.Devices, device)
 		switch {
 		case i == maxDevices:
@@ -134,13 +135,17 @@ func deviceSections(s section) []section {
 
 func readDevice(s section) core.FenceDevice {
 	d := core.FenceDevice{
-		Agent: s.required("agent", "fence_redfish"), Level: s.number("level", 1, 1, maxDevices), Limit: s.duration("limit", defaultDeviceLimit),
-		Tested: s.boolean("tested"), NeverSuspended: s.boolean("never_suspended"), Options: readOptions(s.table("options")),
+		Agent:          s.required("agent", "fence_redfish"),
+		Level:          s.number("level", 1, 1, maxDevices),
+		Limit:          s.duration("limit", defaultDeviceLimit),
+		Tested:         s.boolean("tested"),
+		NeverSuspended: s.boolean("never_suspended"),
+		Options:        readOptions(s.table("options")),
 	}
 	switch {
 	case d.Agent != "" && !agentName.MatchString(d.Agent):
 		s.problem("agent", fmt.Sprintf("%s is %q: it must be the name of a program such as fence_redfish, without a path", s.fullKey("agent"), d.Agent))
-	case slices.Contains(notPower, d.Agent):
+	case slices.Contains(nonPowerAgents, d.Agent):
 		s.problem("agent", fmt.Sprintf("%s does not cut a machine's power, so its response proves nothing", d.Agent))
 	}
 	if d.Limit > maxDeviceLimit {
@@ -149,12 +154,13 @@ func readDevice(s section) core.FenceDevice {
 	return d
 }
 
-// readOptions reads a table with any keys. An agent takes numbers, and 1 for true.
+// readOptions reads a table with arbitrary keys. Numbers become strings, and true becomes "1".
 func readOptions(s section) map[string]string {
 	options := map[string]string{}
 	for _, key := range s.entry.keys {
 		s.known[key] = true
-		switch v := s.entry.entries[key].value; {
+		v := s.entry.entries[key].value
+		switch {
 		case key == "action" || key == "option":
 			s.problem(key, s.fullKey(key)+" is set by keepone: leave it out")
 		case !optionName.MatchString(key):
@@ -166,7 +172,7 @@ func readOptions(s section) map[string]string {
 		case v != nil && v.kind == unstable.Integer:
 			options[key] = v.text
 		case v != nil && v.kind == unstable.Bool:
-			if v.text == "true" { // an agent takes any value of some flags for true
+			if v.text == "true" { // false is omitted, because agents treat any value of some flags as true
 				options[key] = "1"
 			}
 		default:
@@ -193,11 +199,11 @@ func checkPowerSecrets(at section, bmc core.BMCSpec, opts Options) {
 	}
 }
 
-// deviceName returns the agent, and the options that say what it switches.
+// deviceName returns the agent, and the options that identify what it switches.
 func deviceName(d core.FenceDevice) string {
 	o := core.AgentOptions(d.Options)
 	host, port := o.Address()
-	parts := []string{d.Agent, plainHost(host), port, o.Get("switch"), o.Plug(), o.Get("target"), o.Get("systems_uri")}
+	parts := []string{d.Agent, canonicalHost(host), port, o.Get("switch"), o.Plug(), o.Get("target"), o.Get("systems_uri")}
 	return strings.Join(strings.Fields(strings.Join(parts, " ")), " ")
 }
 

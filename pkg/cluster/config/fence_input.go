@@ -34,13 +34,13 @@ func machinesOf(doc document) []machinePart {
 	return machines
 }
 
-// checkDevices reports fence devices that can't work, and a device that two machines have: a fence of one would stop the
-// other.
+// checkDevices reports fence devices that can't work, and a device that two machines share, because fencing one would
+// power off the other.
 func checkDevices(r *reader, doc document) {
 	used := uniqueValues{}
 	machines := machinesOf(doc)
 	for _, machine := range machines {
-		where := machine.at.place("fence")
+		where := machine.at.position("fence")
 		for _, d := range machine.bmc.Devices {
 			if name := deviceName(d); name != d.Agent {
 				used.claim(r, "fence device", name, machine.name, where)
@@ -57,7 +57,7 @@ func checkDevices(r *reader, doc document) {
 	}
 	for _, node := range doc.nodes {
 		if node.WakeOnLAN != "" {
-			used.claim(r, "wake_on_lan", node.WakeOnLAN, "node "+string(node.Name), node.at.place("wake_on_lan"))
+			used.claim(r, "wake_on_lan", node.WakeOnLAN, "node "+string(node.Name), node.at.position("wake_on_lan"))
 		}
 	}
 }
@@ -65,7 +65,7 @@ func checkDevices(r *reader, doc document) {
 // deviceProblems returns the reasons why a device can't power off its machine, or can't prove that.
 func deviceProblems(d core.FenceDevice) []string {
 	var problems []string
-	if !d.SwitchesPower() && !slices.Contains(notPower, d.Agent) {
+	if !d.SwitchesPower() && !slices.Contains(nonPowerAgents, d.Agent) {
 		problems = append(problems, "it does not cut a machine's power, so its response proves nothing")
 	}
 	for _, option := range d.HarmfulOptions() {
@@ -95,7 +95,7 @@ func isBMCOf(d core.FenceDevice, bmc core.BMCSpec) bool {
 	options := core.AgentOptions(d.Options)
 	host, port := options.Address()
 	bmcHost, portOfBMC := splitBMC(bmc.Address)
-	if host == "" || plainHost(host) != plainHost(bmcHost) {
+	if host == "" || canonicalHost(host) != canonicalHost(bmcHost) {
 		return false
 	}
 	if _, _, err := net.SplitHostPort(bmc.Address); err == nil && portOfBMC != bmcPort {
@@ -104,10 +104,10 @@ func isBMCOf(d core.FenceDevice, bmc core.BMCSpec) bool {
 	return options.Plug() == "" && options.Get("target") == ""
 }
 
-// plainHost returns one form for the ways to write a host name or an address.
-func plainHost(host string) string {
+// canonicalHost returns the same result for all spellings of a host name or an address.
+func canonicalHost(host string) string {
 	if addr, err := netip.ParseAddr(host); err == nil {
-		return plainAddr(addr).String()
+		return canonicalAddr(addr).String()
 	}
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }

@@ -36,7 +36,8 @@ func readHost(s section) hostPart {
 	part := hostPart{at: s}
 	part.Name = core.NodeName(s.label("name", maxNodeName))
 	part.HostName = s.str("host_name", "")
-	if part.BMC = readPower(s); part.BMC == nil {
+	part.BMC = readPowerControl(s)
+	if part.BMC == nil {
 		s.problem("bmc", fmt.Sprintf("host %s has no [host.bmc]: keepone needs a BMC or a [host.fence] device to power it off", part.Name))
 		part.BMC = &core.BMCSpec{}
 	}
@@ -50,25 +51,25 @@ func checkHosts(r *reader, doc document, used uniqueValues) {
 	}
 	names := uniqueValues{}
 	for _, node := range doc.nodes {
-		names.claim(&reader{}, "name", string(node.Name), "node "+string(node.Name), node.at.place("name"))
+		names.claim(&reader{}, "name", string(node.Name), "node "+string(node.Name), node.at.position("name"))
 		claimHostName(r, names, node.HostName, "node "+string(node.Name), node.at)
 	}
 	for _, host := range doc.hosts {
 		by := "host " + string(host.Name)
 		if host.Name != "" {
-			names.claim(r, "name", string(host.Name), by, host.at.place("name"))
+			names.claim(r, "name", string(host.Name), by, host.at.position("name"))
 		}
 		claimHostName(r, names, host.HostName, by, host.at)
 		if host.BMC.Address != "" {
-			used.claim(r, "BMC address", host.BMC.Address, by, host.at.table("bmc").place("address"))
-			checkUniqueGUID(r, used, *host.BMC, by, host.at.table("bmc").place("guid"))
+			used.claim(r, "BMC address", host.BMC.Address, by, host.at.table("bmc").position("address"))
+			checkUniqueGUID(r, used, *host.BMC, by, host.at.table("bmc").position("guid"))
 		}
 	}
 }
 
 func claimHostName(r *reader, names uniqueValues, name, by string, at section) {
 	if name != "" {
-		names.claim(r, "host_name", strings.ToLower(name), by, at.place("host_name"))
+		names.claim(r, "host_name", strings.ToLower(name), by, at.position("host_name"))
 	}
 }
 
@@ -85,10 +86,14 @@ func checkHostNames(doc document) {
 			part.at.problem("host_name", fmt.Sprintf("%s is %q: it must not contain spaces or control characters. Use the name that `onehost list` shows",
 				key, hostName))
 		}
+		if hostName == "" {
+			continue
+		}
 		for j, other := range machines {
-			// The host_name of the other machine would replace its name. A name with a domain is accepted, because it is
+			// A machine with a host_name is not known by its name. A name with a domain is accepted, because it is
 			// the way to tell n1.a.example from n1.b.example.
-			if i != j && hostName != "" && other.HostName == "" && strings.EqualFold(hostName, string(other.Name)) {
+			isKnownByThatName := other.HostName == "" && strings.EqualFold(hostName, string(other.Name))
+			if i != j && isKnownByThatName {
 				part.at.problem("host_name", fmt.Sprintf("%s of %s is %q, the name of another machine, so a fence of that host would power off %s. "+
 					"If the name is correct, set host_name for %s too", key, part.name, hostName, machines[i].Name, other.Name))
 			}

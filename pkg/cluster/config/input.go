@@ -12,28 +12,28 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// example has the values by which an unchanged packaging/deb/cluster.toml is recognised.
+// example contains the values by which an unchanged packaging/deb/cluster.toml is recognised.
 var example = struct {
 	cluster   string
 	addresses []string
 }{"garage", []string{"10.0.0.1", "10.1.0.1", "10.1.0.101", "10.0.0.50/24", "10.0.0.254"}}
 
-// maxStored is the size of an entry in Raft's log, see pkg/cluster/wire. It has the document and its settings.
+// maxStored is the maximum size of a Raft log entry, see pkg/cluster/wire. The entry contains the text and the parsed settings.
 const maxStored = 1 << 20
 
 // checkSize reports a document that the cluster could not store.
 func checkSize(r *reader, doc document) {
 	const (
-		sealing = 100     // bytes that a sealed password may need more
+		sealing = 100     // extra bytes of a sealed password
 		others  = 4 << 10 // the rest of the entry
 	)
 	text, err := json.Marshal(r.text)
 	settings, err2 := json.Marshal(doc.spec())
 	if err != nil || err2 != nil {
-		return // both have valid texts only
+		return // cannot happen: both contain only plain values
 	}
 	if len(text)+len(settings)+sealing*len(r.root.secrets(nil, ""))+others > maxStored {
-		r.add(place{}, "the document is too large: its text and its parsed settings must fit into 1 MiB together. Shorten its comments")
+		r.add(position{}, "the document is too large: its text and its parsed settings must fit into 1 MiB together. Shorten its comments")
 	}
 }
 
@@ -62,7 +62,7 @@ func checkUserInput(r *reader, doc document) {
 // checkCopiedTexts reports placeholders, hidden passwords, and characters that were copied from a
 // web page. It reports each kind once, because a file may have many of them.
 func checkCopiedTexts(r *reader, doc document) {
-	var dots, hiddenAt []locatedText
+	var dots, hiddenAt []keyedString
 	for _, t := range r.root.texts(nil, "") {
 		text := strings.TrimSpace(t.text)
 		switch {
@@ -75,27 +75,28 @@ func checkCopiedTexts(r *reader, doc document) {
 		}
 	}
 	if len(hiddenAt) > 0 {
-		r.add(hiddenAt[0].place, "the passwords are hidden in this file. As root, run `keepone config show --document` and edit its output instead")
+		r.add(hiddenAt[0].position, "the passwords are hidden in this file. As root, run `keepone config show --document` and edit its output instead")
 	}
-	switch untouched := untouchedExample(doc); {
+	untouched := untouchedExample(doc)
+	switch {
 	case untouched && len(dots) > 0:
-		r.add(doc.nodes[0].at.place("links"), "this is the unchanged example: write your own addresses, and your passwords instead of \"…\" (line %s)",
+		r.add(doc.nodes[0].at.position("links"), "this is the unchanged example: write your own addresses, and your passwords instead of \"…\" (line %s)",
 			lineNumbers(dots))
 	case untouched:
-		r.add(doc.nodes[0].at.place("links"), "all addresses are those of the example: use your own. If these are yours, change the cluster's name %s",
+		r.add(doc.nodes[0].at.position("links"), "all addresses are those of the example: use your own. If these are yours, change the cluster's name %s",
 			example.cluster)
 	case len(dots) > 0:
-		r.add(dots[0].place, "%s is a placeholder, \"%s\"%s: write the real value", dots[0].path, strings.TrimSpace(dots[0].text), otherLines(dots))
+		r.add(dots[0].position, "%s is a placeholder, \"%s\"%s: write the real value", dots[0].path, strings.TrimSpace(dots[0].text), otherLines(dots))
 	}
 }
 
 // checkCharacters reports characters that were copied from a web page or a word processor. A text
 // that needs such a character can have it as an escape sequence, such as \u00A0.
-func (r *reader) checkCharacters(t locatedText) {
+func (r *reader) checkCharacters(t keyedString) {
 	raw := string(r.parser.Raw(t.raw))
 	for _, c := range raw {
 		if strings.ContainsRune(invisible, c) {
-			r.add(t.place, "%s: %s. If you need it, write \\u%04X", t.path, characterProblem(c), c)
+			r.add(t.position, "%s: %s. If you need it, write \\u%04X", t.path, characterProblem(c), c)
 			return
 		}
 	}
@@ -105,19 +106,19 @@ func (r *reader) checkCharacters(t locatedText) {
 	}
 	first, last := text[0], text[len(text)-1]
 	if strings.ContainsRune(typographicQuotes, first) && strings.ContainsRune(typographicQuotes, last) && strings.ContainsRune(raw, first) {
-		r.add(t.place, "%s has typographic quotes inside its quotes: delete them. If you need them, write \\u%04X and \\u%04X",
+		r.add(t.position, "%s has typographic quotes inside its quotes: delete them. If you need them, write \\u%04X and \\u%04X",
 			t.path, first, last)
 	}
 }
 
-// locatedText is a text with its position and key.
-type locatedText struct {
-	textAt
+// keyedString is a string with its position and full key.
+type keyedString struct {
+	stringAt
 	path string
 	raw  unstable.Range
 }
 
-func (f locatedText) isPassword() bool {
+func (f keyedString) isPassword() bool {
 	key := f.path[strings.LastIndexByte(f.path, '.')+1:]
 	if strings.HasSuffix(f.path, "."+optionsKey+"."+key) {
 		return isSecretOption(key, f.text) || f.text == hiddenText
@@ -125,10 +126,10 @@ func (f locatedText) isPassword() bool {
 	return slices.Contains(secretKeys, key)
 }
 
-// texts adds every text in t to found, in the order of the file.
-func (t *table) texts(found []locatedText, path string) []locatedText {
+// texts appends every string in t to found, in the order of the file.
+func (t *table) texts(found []keyedString, path string) []keyedString {
 	if t.value != nil && t.value.kind == unstable.String {
-		found = append(found, locatedText{textAt{t.value.text, t.place}, path, t.value.raw})
+		found = append(found, keyedString{stringAt{t.value.text, t.position}, path, t.value.raw})
 	}
 	for _, key := range t.keys {
 		found = t.entries[key].texts(found, joinPath(path, key))
@@ -137,13 +138,13 @@ func (t *table) texts(found []locatedText, path string) []locatedText {
 		found = element.texts(found, path)
 	}
 	if path == "" {
-		slices.SortStableFunc(found, func(a, b locatedText) int { return int(a.raw.Offset) - int(b.raw.Offset) })
+		slices.SortStableFunc(found, func(a, b keyedString) int { return int(a.raw.Offset) - int(b.raw.Offset) })
 	}
 	return found
 }
 
 // lineNumbers lists the lines of found, which is in the file's order.
-func lineNumbers(found []locatedText) string {
+func lineNumbers(found []keyedString) string {
 	var numbers []string
 	for _, f := range found {
 		numbers = append(numbers, strconv.Itoa(f.line))
@@ -152,7 +153,7 @@ func lineNumbers(found []locatedText) string {
 }
 
 // otherLines returns the lines of all texts except the first.
-func otherLines(found []locatedText) string {
+func otherLines(found []keyedString) string {
 	if len(found) < 2 {
 		return ""
 	}
@@ -184,7 +185,8 @@ func checkBMC(at section, node nodePart) {
 	address, full := node.BMC.Address, at.fullKey("address")
 	host, port := splitBMC(address)
 	number, err := strconv.Atoi(port)
-	switch _, notIP := netip.ParseAddr(host); {
+	_, notIP := netip.ParseAddr(host)
+	switch {
 	case address == "":
 	case strings.Contains(address, "://"):
 		at.problem("address", fmt.Sprintf("%s is %q, a URL: write only the host, without %s", full, address, address[:strings.Index(address, "://")+3]))
@@ -193,7 +195,7 @@ func checkBMC(at section, node nodePart) {
 	case err != nil || number < 1 || number > 65535:
 		at.problem("address", fmt.Sprintf("%s is %q: the port must be a number from 1 to 65535", full, address))
 	}
-	if guid := plainGUID(node.BMC.GUID); guid != "" && guid != "…" && guid != "..." {
+	if guid := canonicalGUID(node.BMC.GUID); guid != "" && guid != "…" && guid != "..." {
 		switch {
 		case len(guid) != 32 || strings.Trim(guid, "0123456789abcdef") != "":
 			at.problem("guid", fmt.Sprintf("%s is %q: a GUID has 32 hexadecimal digits. Leave it out if you don't know it", at.fullKey("guid"), node.BMC.GUID))
@@ -203,7 +205,7 @@ func checkBMC(at section, node nodePart) {
 	}
 }
 
-func plainGUID(guid string) string {
+func canonicalGUID(guid string) string {
 	return strings.ToLower(strings.ReplaceAll(strings.TrimSpace(guid), "-", ""))
 }
 
@@ -219,7 +221,7 @@ func splitBMC(address string) (host, port string) {
 }
 
 // checkSharedBMCs reports two nodes with the same BMC, also if its address is written in two ways.
-// checkUnique finds equal texts. I3: such a BMC would prove one node off although only the other
+// checkUnique finds identical spellings. I3: such a BMC would prove one node off although only the other
 // one is.
 func checkSharedBMCs(r *reader, doc document) {
 	seen := map[string]nodePart{}
@@ -239,8 +241,8 @@ func checkSharedBMCs(r *reader, doc document) {
 			continue
 		}
 		if other.BMC.Address != node.BMC.Address {
-			r.add(node.at.table("bmc").place("address"), "nodes %s and %s have the same BMC: %s is %s, line %d. Each node needs its own",
-				other.Name, node.Name, node.BMC.Address, other.BMC.Address, other.at.table("bmc").place("address").line)
+			r.add(node.at.table("bmc").position("address"), "nodes %s and %s have the same BMC: %s is %s, line %d. Each node needs its own",
+				other.Name, node.Name, node.BMC.Address, other.BMC.Address, other.at.table("bmc").position("address").line)
 		}
 	}
 }

@@ -42,7 +42,7 @@ var nodeSettings = settingTable[core.NodeSpec]{name: "node", settings: []setting
 type nodePart struct {
 	core.NodeSpec
 	at    section
-	links []textAt
+	links []stringAt
 }
 
 func readNode(s section) nodePart {
@@ -52,7 +52,7 @@ func readNode(s section) nodePart {
 	part.Witness = s.boolean("witness")
 	part.HostName = s.str("host_name", "")
 	part.WakeOnLAN = readWakeOnLAN(s)
-	part.BMC = readPower(s)
+	part.BMC = readPowerControl(s)
 	return part
 }
 

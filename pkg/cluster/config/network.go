@@ -61,10 +61,10 @@ func readNetwork(s section, cluster, service string) core.NetworkSpec {
 	return network
 }
 
-// minMoveAfter is more than it takes to notice that a gateway is silent.
+// minMoveAfter exceeds the time to detect an unreachable gateway.
 const minMoveAfter = 15 * time.Second
 
-// readMoveAfter returns 0 for the default, which older versions know too.
+// readMoveAfter returns 0 for the default, so that the default needs no level.
 func readMoveAfter(s section) time.Duration {
 	limit := s.duration("move_after", core.DefaultMoveAfter)
 	if limit < minMoveAfter {
@@ -95,9 +95,9 @@ func readPrefixes(s section) []netip.Prefix {
 		prefix, err := netip.ParsePrefix(p.text)
 		switch {
 		case err != nil:
-			s.r.add(p.place, "%s: %q is not an address with its prefix length, such as \"10.0.0.10/24\"", s.fullKey("addresses"), p.text)
-		case prefix.Addr().IsUnspecified() || prefix.Addr().IsMulticast() || !prefix.IsSingleIP() && prefix.Masked().Addr() == prefix.Addr() && prefix.Bits() < prefix.Addr().BitLen()-1:
-			s.r.add(p.place, "%s: %s is the address of a network, not of a container", s.fullKey("addresses"), prefix)
+			s.r.add(p.position, "%s: %q is not an address with its prefix length, such as \"10.0.0.10/24\"", s.fullKey("addresses"), p.text)
+		case prefix.Addr().IsUnspecified(), prefix.Addr().IsMulticast(), isNetworkAddress(prefix):
+			s.r.add(p.position, "%s: %s is the address of a network, not of a container", s.fullKey("addresses"), prefix)
 		default:
 			list = append(list, prefix)
 		}
@@ -106,6 +106,13 @@ func readPrefixes(s section) []netip.Prefix {
 		s.problem("addresses", fmt.Sprintf("%s is missing: addresses = [\"10.0.0.10/24\"]", s.fullKey("addresses")))
 	}
 	return list
+}
+
+// isNetworkAddress reports whether a prefix has no host bits set. In a /31 or /127 and longer prefixes, every address is
+// usable.
+func isNetworkAddress(prefix netip.Prefix) bool {
+	hostBits := prefix.Addr().BitLen() - prefix.Bits()
+	return hostBits > 1 && prefix.Masked().Addr() == prefix.Addr()
 }
 
 func readGateway(s section, text string, addresses []netip.Prefix) netip.Addr {

@@ -24,11 +24,11 @@ const DefaultNodePath = "/etc/keepone/node.toml"
 // next start. `keepone init` writes it: the cluster document with sealed passwords.
 const FirstDocumentFile = "founding.toml"
 
-// ElectionFile is the file in the data directory with the timeout of Raft's elections. Raft needs it
-// before it has the cluster document.
+// ElectionFile is the file in the data directory with the timeout of Raft's elections. Raft needs the timeout
+// before the cluster document is available.
 const ElectionFile = "raft-election"
 
-// NodeFile has the settings that a node needs before it can reach its cluster. It is never
+// NodeFile contains the settings that a node needs before it can reach its cluster. It is never
 // replicated.
 type NodeFile struct {
 	Name       core.NodeName
@@ -39,18 +39,18 @@ type NodeFile struct {
 	VolumesDir string // mount points
 	CgroupRoot string
 	Ceph       Ceph
-	Metrics    string // host:port of Prometheus metrics, empty: off
+	Metrics    string // host:port of Prometheus metrics, empty: disabled
 	Web        Web
 	Watchdog   Watchdog
 	Log        slog.Level
 }
 
-// Web has the settings of this node's web page.
+// Web configures this node's web page.
 type Web struct {
-	Listen      string // address:port, empty: off
-	Certificate string // empty: one of the cluster's CA
+	Listen      string // address:port, empty: disabled
+	Certificate string // empty: issued by the cluster's CA
 	Key         string
-	URL         string // at which browsers find the page; empty: made of Listen
+	URL         string // at which browsers find the page; empty: derived from Listen
 }
 
 // Watchdog is the watchdog that this node's guard arms.
@@ -78,7 +78,7 @@ type Ports struct {
 	Guard     uint16 // UDP: the guard, sends heartbeats and receives acknowledgements
 }
 
-// Ceph has the settings of this node's Ceph client.
+// Ceph configures this node's Ceph client.
 type Ceph struct {
 	Conf    string
 	Keyring string
@@ -116,10 +116,10 @@ func DefaultNode() NodeFile {
 
 func volumesIn(dataDir string) string { return filepath.Join(dataDir, "volumes") }
 
-// ParseNode parses a node file. Problems have the name file.
+// ParseNode parses a node file. file is the name that problems show.
 func ParseNode(text, file string) (NodeFile, error) {
 	r := newReader(file, text)
-	if err := r.problems.err(); err != nil && r.broken {
+	if err := r.problems.err(); err != nil && r.unparsable {
 		return NodeFile{}, err
 	}
 	root := r.section()
@@ -188,7 +188,8 @@ func readWeb(s section) Web {
 	if s.has("key") {
 		web.Key = s.file("key", "")
 	}
-	if web.URL = strings.TrimSuffix(s.str("url", ""), "/"); web.URL != "" {
+	web.URL = strings.TrimSuffix(s.str("url", ""), "/")
+	if web.URL != "" {
 		if u, err := url.Parse(web.URL); err != nil || u.Hostname() == "" || web.URL != "https://"+u.Host {
 			s.problem("url", fmt.Sprintf(`%s must have only a host and a port, such as "https://n1.example.org:7443"`, s.fullKey("url")))
 		}
@@ -207,7 +208,8 @@ func readWatchdog(s section) Watchdog {
 	case w.Device != "" && !watchdogDevice.MatchString(w.Device):
 		s.problem("device", fmt.Sprintf("%s is %q: it must have a number, such as \"/dev/watchdog0\". `ls /sys/class/watchdog` lists them", s.fullKey("device"), w.Device))
 	case w.Timeout < minWatchdogTimeout || w.Timeout > maxWatchdogTimeout || w.Timeout%time.Second != 0:
-		s.problem("timeout", fmt.Sprintf("%s is %s: it must be whole seconds, from %s to %s", s.fullKey("timeout"), FormatDuration(w.Timeout), FormatDuration(minWatchdogTimeout), FormatDuration(maxWatchdogTimeout)))
+		s.problem("timeout", fmt.Sprintf("%s is %s: it must be whole seconds, from %s to %s", s.fullKey("timeout"),
+			FormatDuration(w.Timeout), FormatDuration(minWatchdogTimeout), FormatDuration(maxWatchdogTimeout)))
 	}
 	if w.Device == "" {
 		return Watchdog{}
@@ -224,7 +226,7 @@ func readLevel(s section) slog.Level {
 	return level
 }
 
-// Text returns n as a node file. It has the settings that operators may want to change.
+// Text returns n as a node file. It contains the settings that operators may want to change.
 func (n NodeFile) Text() string {
 	links := make([]string, len(n.Links))
 	for i, link := range n.Links {

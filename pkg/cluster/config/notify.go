@@ -44,7 +44,7 @@ var notifySettings = settingTable[core.NotifySpec]{name: "notify", settings: []s
 type notifyPart struct {
 	core.NotifySpec
 	at       section
-	services []textAt
+	services []stringAt
 }
 
 func readNotify(s section) notifyPart {
@@ -67,16 +67,23 @@ func readNotify(s section) notifyPart {
 	return part
 }
 
-// readHeartbeatURL reads heartbeat_url.
 func readHeartbeatURL(s section) string {
 	text := s.str("heartbeat_url", "")
 	if text == "" || strings.HasPrefix(text, SealedPrefix) {
 		return text
 	}
-	if u, err := url.Parse(text); err != nil || strings.ContainsFunc(text, unicode.IsSpace) || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" {
+	if !isHTTPURL(text) {
 		s.problem("heartbeat_url", "heartbeat_url must be a URL without spaces that begins with https:// or http://")
 	}
 	return text
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil || strings.ContainsFunc(text, unicode.IsSpace) {
+		return false
+	}
+	return (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
 }
 
 // checkNotify checks the names in [[notify]], and that the URLs are sealed where they must be.
@@ -86,7 +93,7 @@ func checkNotify(r *reader, doc document, opts Options) {
 		doc.root.problem("heartbeat_url", "heartbeat_url is plain text, but only sealed values may be replicated")
 	}
 	if len(doc.notify) > maxTargets {
-		r.add(doc.notify[maxTargets].at.entry.place, "the document has %d [[notify]]: at most %d are allowed", len(doc.notify), maxTargets)
+		r.add(doc.notify[maxTargets].at.entry.position, "the document has %d [[notify]]: at most %d are allowed", len(doc.notify), maxTargets)
 	}
 	for i, target := range doc.notify {
 		if plain(target.URL) {
@@ -97,7 +104,7 @@ func checkNotify(r *reader, doc document, opts Options) {
 		}
 		for _, name := range target.services {
 			if !slices.ContainsFunc(doc.services, func(s servicePart) bool { return string(s.Name) == name.text }) {
-				r.add(name.place, "notify.services: the document has no service %q", name.text)
+				r.add(name.position, "notify.services: the document has no service %q", name.text)
 			}
 		}
 	}

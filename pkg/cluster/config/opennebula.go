@@ -42,7 +42,7 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 	},
 }}
 
-// The values of [service.opennebula] reconcile. State has nothing for the default.
+// The values of [service.opennebula] reconcile. The default is stored as "".
 const (
 	reconcileReport = "report"
 	reconcileAuto   = core.ReconcileAuto
@@ -74,10 +74,11 @@ const (
 	maxStartsPerHost = 100
 )
 
-// readGuests leaves out the defaults, which older versions know too.
+// readGuests returns zero values for the defaults, so that the defaults need no level.
 func readGuests(s section) (g core.GuestsSpec) {
 	g.ByHook = s.oneOf("restart_by", restartByKeepone, restartByKeepone, restartByHook) == restartByHook
-	if after := s.duration("guests_after", core.DefaultGuestsAfter); after < minGuestsAfter {
+	after := s.duration("guests_after", core.DefaultGuestsAfter)
+	if after < minGuestsAfter {
 		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and longer than any pause of your switches",
 			s.fullKey("guests_after"), FormatDuration(after), FormatDuration(minGuestsAfter)))
 	} else if after != core.DefaultGuestsAfter {

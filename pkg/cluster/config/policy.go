@@ -41,7 +41,7 @@ func DefaultPolicy() core.Policy {
 }
 
 // StrictPolicy returns the policy "strict". It does not accept the proof storage alone. Either the
-// node is off, or its watchdog has ended the service and its storage client is cut off.
+// node is off, or its watchdog has stopped the service and its storage client is cut off.
 func StrictPolicy() core.Policy {
 	return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofWatchdog}}
 }
@@ -69,13 +69,13 @@ func readProofs(s section) []core.ProofKind {
 	for _, p := range s.texts("proofs") {
 		switch kind := core.ProofKind(p.text); {
 		case seen[p.text]:
-			s.r.add(p.place, "%s has %s twice", s.fullKey("proofs"), p.text)
+			s.r.add(p.position, "%s has %s twice", s.fullKey("proofs"), p.text)
 		case kind == core.ProofBMCOff || kind == core.ProofStorage || kind == core.ProofWatchdog:
 			proofs = append(proofs, kind)
 		case kind == core.ProofRebooted || kind == core.ProofHuman:
-			s.r.add(p.place, "%s: %s always counts, so leave it out", s.fullKey("proofs"), kind)
+			s.r.add(p.position, "%s: %s always counts, so leave it out", s.fullKey("proofs"), kind)
 		default:
-			s.r.add(p.place, "%s: unknown proof %q: it must be bmc-off, storage or watchdog", s.fullKey("proofs"), p.text)
+			s.r.add(p.position, "%s: unknown proof %q: it must be bmc-off, storage or watchdog", s.fullKey("proofs"), p.text)
 		}
 		seen[p.text] = true
 	}

@@ -114,7 +114,7 @@ var upsSettings = settingTable[core.UPSSpec]{name: "power.ups", settings: []sett
 	},
 }}
 
-// upsWord matches the names and users that the protocol of upsd takes without quotes.
+// upsWord matches the names and users that upsd's protocol accepts without quotes.
 var upsWord = regexp.MustCompile(`^[\w.-]{1,64}$`)
 
 // powerPart is [power] with its positions.
@@ -124,15 +124,20 @@ type powerPart struct {
 	upses []section
 }
 
-func readBatteries(root section) powerPart {
+func readPowerTable(root section) powerPart {
 	if !root.has("power") {
 		return powerPart{}
 	}
 	s := root.table("power")
 	p := powerPart{at: s, upses: s.list("ups"), PowerSpec: &core.PowerSpec{
-		Shed: nodeNamesOf(s, "shed"), ShedAfter: s.duration("shed_after", defaultShedAfter), GuestsLimit: s.duration("guests_limit", defaultGuestsLimit),
-		LowBelow: s.number("low_below", defaultLowBelow, 0, 95), StartAbove: s.number("start_above", defaultStartAbove, 0, 99),
-		LowAfter: s.duration("low_after", 0), LowRuntime: s.duration("low_runtime", 0), LowDelay: s.duration("low_delay", 0),
+		Shed:        nodeNamesOf(s, "shed"),
+		ShedAfter:   s.duration("shed_after", defaultShedAfter),
+		GuestsLimit: s.duration("guests_limit", defaultGuestsLimit),
+		LowBelow:    s.number("low_below", defaultLowBelow, 0, 95),
+		StartAbove:  s.number("start_above", defaultStartAbove, 0, 99),
+		LowAfter:    s.duration("low_after", 0),
+		LowRuntime:  s.duration("low_runtime", 0),
+		LowDelay:    s.duration("low_delay", 0),
 	}}
 	if p.LowDelay == core.DefaultLowDelay {
 		p.LowDelay = 0 // the default needs no level
@@ -142,8 +147,11 @@ func readBatteries(root section) powerPart {
 	}
 	for _, at := range p.upses {
 		ups := core.UPSSpec{
-			Name: at.required("name", "ups"), Address: at.required("address", "10.0.0.250"), Nodes: nodeNamesOf(at, "nodes"),
-			User: at.str("user", ""), Password: at.str("password", ""),
+			Name:     at.required("name", "ups"),
+			Address:  at.required("address", "10.0.0.250"),
+			Nodes:    nodeNamesOf(at, "nodes"),
+			User:     at.str("user", ""),
+			Password: at.str("password", ""),
 		}
 		if _, _, err := net.SplitHostPort(ups.Address); err != nil && ups.Address != "" {
 			ups.Address = net.JoinHostPort(strings.Trim(ups.Address, "[]"), "3493")
@@ -160,7 +168,7 @@ func nodeNamesOf(s section, key string) (names []core.NodeName) {
 	return names
 }
 
-func checkBatteries(r *reader, doc document, opts Options) {
+func checkPowerTable(r *reader, doc document, opts Options) {
 	p := doc.power
 	if p.PowerSpec == nil {
 		return
@@ -176,13 +184,14 @@ func checkBatteries(r *reader, doc document, opts Options) {
 	case p.StartAbove < p.LowBelow:
 		p.at.problem("start_above", fmt.Sprintf("power.start_above is %d, and low_below %d: the cluster would start with a low battery", p.StartAbove, p.LowBelow))
 	}
-	checkNames := func(s section, key string, needsBMC bool) {
+	checkNames := func(s section, key string, needsPowerOn bool) {
 		for _, name := range s.texts(key) {
-			switch at := slices.IndexFunc(doc.nodes, func(n nodePart) bool { return string(n.Name) == name.text }); {
+			at := slices.IndexFunc(doc.nodes, func(n nodePart) bool { return string(n.Name) == name.text })
+			switch {
 			case at < 0:
-				r.add(name.place, "%s: the document has no node %q", s.fullKey(key), name.text)
-			case needsBMC && !doc.nodes[at].CanBeSwitchedOn():
-				r.add(name.place, "%s: %s has no BMC, fence device or wake_on_lan, so keepone could not power it on again", s.fullKey(key), name.text)
+				r.add(name.position, "%s: the document has no node %q", s.fullKey(key), name.text)
+			case needsPowerOn && !doc.nodes[at].CanBeSwitchedOn():
+				r.add(name.position, "%s: %s has no BMC, fence device or wake_on_lan, so keepone could not power it on again", s.fullKey(key), name.text)
 			}
 		}
 	}
@@ -191,20 +200,24 @@ func checkBatteries(r *reader, doc document, opts Options) {
 	for i, at := range p.upses {
 		checkNames(at, "nodes", false)
 		checkUPS(at, p.UPSes[i], opts)
-		used.claim(r, "UPS", p.UPSes[i].Name+"@"+p.UPSes[i].Address, fmt.Sprint("[[power.ups]] ", i+1), at.place("name"))
+		used.claim(r, "UPS", p.UPSes[i].Name+"@"+p.UPSes[i].Address, fmt.Sprint("[[power.ups]] ", i+1), at.position("name"))
 	}
 }
 
 func checkUPS(at section, ups core.UPSSpec, opts Options) {
 	host, port, _ := net.SplitHostPort(ups.Address)
-	switch n, err := strconv.ParseUint(port, 10, 16); {
+	number, err := strconv.ParseUint(port, 10, 16)
+	isValidHost := host != "" && isHostName(host)
+	isValidPort := err == nil && number != 0
+	isLoginIncomplete := (ups.User == "") != (ups.Password == "")
+	switch {
 	case ups.Name != "" && !upsWord.MatchString(ups.Name):
 		at.problem("name", fmt.Sprintf("%s is %q: write the name that `upsc -l` shows, without @HOST", at.fullKey("name"), ups.Name))
-	case ups.Address != "" && (host == "" || !hostName(host) || err != nil || n == 0):
+	case ups.Address != "" && (!isValidHost || !isValidPort):
 		at.problem("address", at.fullKey("address")+" must be a host or host:port")
 	case host == "localhost" || net.ParseIP(host).IsLoopback():
 		at.problem("address", at.fullKey("address")+" is a different machine on each node: write the address at which all nodes reach upsd")
-	case (ups.User == "") != (ups.Password == "") || ups.User != "" && !upsWord.MatchString(ups.User):
+	case isLoginIncomplete, ups.User != "" && !upsWord.MatchString(ups.User):
 		at.problem("user", at.path+" needs both a user of upsd.users and its password, or neither")
 	case opts.Sealed && ups.Password != "" && !strings.HasPrefix(ups.Password, SealedPrefix):
 		at.problem("password", "the UPS "+ups.Name+" has a plain-text password, but only sealed values may be replicated")

@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The defaults of a probe. With core.DefaultProbeFailures in a row a dead service is noticed within
+// The defaults of a probe. With core.DefaultProbeFailures consecutive failures, a dead service is detected within
 // 6 s, and a short pause is ignored.
 const (
 	defaultProbeInterval = 2 * time.Second
@@ -80,12 +80,11 @@ var probeSettings = settingTable[core.ProbeSpec]{name: "service.probe", settings
 	},
 }}
 
-// probeKinds are the kinds of probes.
 var probeKinds = []string{"tcp", "http", "opennebula", "raftstatus", "exec"}
 
 func readProbe(s section) core.ProbeSpec {
 	probe := core.ProbeSpec{
-		Kind:     s.oneOf("kind", "", append([]string{}, probeKinds...)...),
+		Kind:     s.oneOf("kind", "", probeKinds...),
 		Path:     s.str("path", ""),
 		Command:  s.strings("command"),
 		User:     s.str("user", ""),

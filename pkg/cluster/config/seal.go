@@ -10,9 +10,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// SealPasswords returns the document with sealed passwords. Comments and layout stay. sealer gets a
+// SealPasswords returns the document with sealed passwords. Comments and layout are preserved. sealer receives a
 // plain-text password and returns it sealed, with or without SealedPrefix. The error is a Problems
-// if text is not TOML, or that of sealer.
+// if text is not TOML, or sealer's error.
 func SealPasswords(text string, sealer func(password string) (string, error)) (string, error) {
 	return seal(text, sealer, false)
 }
@@ -83,7 +83,7 @@ func CheckSealed(text string, open func(sealed string) (string, error)) error {
 	return r.problems.err()
 }
 
-// PasswordOwner says to what a password belongs: the BMC of a node, or the probes of a service.
+// PasswordOwner identifies the owner of a password: the BMC of a node, or the probes of a service.
 type PasswordOwner struct {
 	Node    core.NodeName
 	Service core.ServiceName
@@ -139,7 +139,7 @@ type secret struct {
 
 func (s secret) inAddress() bool { return s.key == addressKey }
 
-// inURL replaces the characters of base64 that end the first part of an address.
+// inURL replaces the base64 characters that are not allowed in the user part of a URL.
 var inURL, outOfURL = strings.NewReplacer("+", "-", "/", "_"), strings.NewReplacer("-", "+", "_", "/")
 
 func (s secret) password() string {
@@ -187,15 +187,15 @@ func rewrite(text string, secrets []secret, change func(secret) (string, error))
 	return out.String(), nil
 }
 
-// secretKeys are the keys whose values are sealed. The URL of a notification has a password or a
-// token in it, and the environment of restic the keys of a store.
+// secretKeys are the keys whose values are sealed. The URL of a notification contains a password or a
+// token, and restic's environment contains storage credentials.
 var secretKeys = []string{"password", "url", "heartbeat_url", "environment", "kg_key"}
 
 func isSecretKey(key string) bool {
 	return slices.Contains(secretKeys, key) || slices.Contains(secretOptions, key)
 }
 
-// addressKey is the key of a place for backups, whose address may have a password.
+// addressKey is the key of a backup destination, whose address may contain a password.
 const addressKey = "to"
 
 func hasPassword(address string) bool {
@@ -208,9 +208,9 @@ func hasPassword(address string) bool {
 func (t *table) secrets(found []secret, user string) []secret {
 	for _, key := range t.keys {
 		entry := t.entries[key]
-		if v := entry.value; v != nil && v.kind == unstable.String && (user == "" || t.hasText("user", user)) &&
-			(isSecretKey(key) || key == addressKey && hasPassword(v.text)) {
-			found = append(found, secret{v, key})
+		belongsToUser := user == "" || t.hasText("user", user)
+		if belongsToUser && isSecretValue(key, entry.value) {
+			found = append(found, secret{entry.value, key})
 		}
 		if key == optionsKey && user == "" {
 			found = entry.secretsOfAgent(found)
@@ -222,6 +222,14 @@ func (t *table) secrets(found []secret, user string) []secret {
 		found = element.secrets(found, user)
 	}
 	return found
+}
+
+// isSecretValue reports whether the value of a key is a password, or an address that contains one.
+func isSecretValue(key string, v *value) bool {
+	if v == nil || v.kind != unstable.String {
+		return false
+	}
+	return isSecretKey(key) || (key == addressKey && hasPassword(v.text))
 }
 
 // optionsKey is the key of the options of a fence agent.

@@ -27,15 +27,15 @@ func (r *reader) section() section {
 	return section{r: r, entry: r.root, known: map[string]bool{}, sections: &[]section{}}
 }
 
-// place returns the position of a key, or that of the section if the key is missing.
-func (s section) place(key string) place {
+// position returns the position of a key, or that of the section if the key is missing.
+func (s section) position(key string) position {
 	if entry, ok := s.entry.entries[key]; ok {
-		return entry.place
+		return entry.position
 	}
-	return s.entry.place
+	return s.entry.position
 }
 
-func (s section) problem(key, message string) { s.r.add(s.place(key), "%s", message) }
+func (s section) problem(key, message string) { s.r.add(s.position(key), "%s", message) }
 
 func (s section) has(key string) bool {
 	s.known[key] = true
@@ -56,17 +56,17 @@ func (s section) get(key string, kind unstable.Kind, want string) (*table, bool)
 	return entry, true
 }
 
-func (s section) str(key, otherwise string) string {
+func (s section) str(key, fallback string) string {
 	if entry, ok := s.get(key, unstable.String, "a string in quotes"); ok {
 		return entry.value.text
 	}
-	return otherwise
+	return fallback
 }
 
 // fullKey returns the key with its section, such as service.volume.pool.
 func (s section) fullKey(key string) string { return joinPath(s.path, key) }
 
-// required returns the text of a key, and reports a missing one with an example.
+// required returns a string, and reports a missing key with an example.
 func (s section) required(key, example string) string {
 	text := s.str(key, "")
 	if text == "" && (!s.has(key) || s.isText(key)) {
@@ -80,42 +80,42 @@ func (s section) isText(key string) bool {
 	return entry != nil && entry.value != nil && entry.value.kind == unstable.String
 }
 
-func (s section) oneOf(key, otherwise string, allowed ...string) string {
-	text := s.str(key, otherwise)
+func (s section) oneOf(key, fallback string, allowed ...string) string {
+	text := s.str(key, fallback)
 	if !slices.Contains(allowed, text) {
 		s.problem(key, fmt.Sprintf("%s is %q: it must be one of %s", s.fullKey(key), text, strings.Join(allowed, ", ")))
-		return otherwise
+		return fallback
 	}
 	return text
 }
 
 func (s section) boolean(key string) bool { return s.booleanOr(key, false) }
 
-func (s section) booleanOr(key string, otherwise bool) bool {
+func (s section) booleanOr(key string, fallback bool) bool {
 	entry, ok := s.get(key, unstable.Bool, "true or false")
 	if !ok {
-		return otherwise
+		return fallback
 	}
 	return entry.value.text == "true"
 }
 
-func (s section) number(key string, otherwise, low, high int) int {
+func (s section) number(key string, fallback, low, high int) int {
 	entry, ok := s.get(key, unstable.Integer, "a number without quotes")
 	if !ok {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.ParseInt(entry.value.text, 0, 32)
 	if err != nil || int(n) < low || int(n) > high {
 		s.problem(key, fmt.Sprintf("%s is %s: it must be from %d to %d", s.fullKey(key), entry.value.text, low, high))
-		return otherwise
+		return fallback
 	}
 	return int(n)
 }
 
-func (s section) duration(key string, otherwise time.Duration) time.Duration {
+func (s section) duration(key string, fallback time.Duration) time.Duration {
 	entry, ok := s.get(key, unstable.String, `a duration in quotes, such as "3s" or "200ms"`)
 	if !ok {
-		return otherwise
+		return fallback
 	}
 	d, err := time.ParseDuration(entry.value.text)
 	if err != nil {
@@ -124,11 +124,11 @@ func (s section) duration(key string, otherwise time.Duration) time.Duration {
 			rule = "write " + quoteTOML(FormatDuration(meant))
 		}
 		s.problem(key, fmt.Sprintf("%s is %q: %s", s.fullKey(key), entry.value.text, rule))
-		return otherwise
+		return fallback
 	}
 	if d <= 0 || d > maxDuration {
 		s.problem(key, fmt.Sprintf("%s is %s: it must be more than 0 and at most %s", s.fullKey(key), d, FormatDuration(maxDuration)))
-		return otherwise
+		return fallback
 	}
 	return d
 }
@@ -156,36 +156,36 @@ func guessDuration(text string) time.Duration {
 }
 
 // file returns an absolute path.
-func (s section) file(key, otherwise string) string {
-	text := s.str(key, otherwise)
+func (s section) file(key, fallback string) string {
+	text := s.str(key, fallback)
 	if !filepath.IsAbs(text) {
 		s.problem(key, fmt.Sprintf("%s is %q: it must be an absolute path", s.fullKey(key), text))
-		return otherwise
+		return fallback
 	}
 	return filepath.Clean(text)
 }
 
-// texts returns a list of texts with their positions.
-func (s section) texts(key string) []textAt {
+// texts returns a list of strings with their positions.
+func (s section) texts(key string) []stringAt {
 	entry, ok := s.get(key, unstable.Array, "a list of strings")
 	if !ok {
 		return nil
 	}
-	var list []textAt
+	var list []stringAt
 	for _, element := range entry.elements {
 		if element.value == nil || element.value.kind != unstable.String {
-			s.r.add(element.place, "%s must contain strings in quotes", s.fullKey(key))
+			s.r.add(element.position, "%s must contain strings in quotes", s.fullKey(key))
 			continue
 		}
-		list = append(list, textAt{element.value.text, element.place})
+		list = append(list, stringAt{element.value.text, element.position})
 	}
 	return list
 }
 
-// textAt is a text with its position.
-type textAt struct {
+// stringAt is a string with its position.
+type stringAt struct {
 	text string
-	place
+	position
 }
 
 func (s section) strings(key string) []string {
@@ -202,9 +202,9 @@ func (s section) addrs(key string) []netip.Addr {
 		addr, err := netip.ParseAddr(p.text)
 		switch {
 		case err != nil:
-			s.r.add(p.place, "%s: %q is not an IP address", s.fullKey(key), p.text)
+			s.r.add(p.position, "%s: %q is not an IP address", s.fullKey(key), p.text)
 		case addr.IsUnspecified() || addr.IsMulticast():
-			s.r.add(p.place, "%s: %s can't be the address of a node", s.fullKey(key), addr)
+			s.r.add(p.position, "%s: %s can't be the address of a node", s.fullKey(key), addr)
 		default:
 			list = append(list, addr.Unmap())
 		}
@@ -214,48 +214,47 @@ func (s section) addrs(key string) []netip.Addr {
 
 // label returns a name. It must be a DNS label, because it becomes part of the names of cgroups,
 // interfaces and certificates.
-func (s section) label(key string, most int) string {
+func (s section) label(key string, limit int) string {
 	text := s.required(key, "a")
 	if text == "" {
 		return ""
 	}
-	if why := notLabel(text, most); why != "" {
+	if why := labelProblem(text, limit); why != "" {
 		s.problem(key, fmt.Sprintf("%s is %q: %s", s.fullKey(key), text, why))
 	}
 	return text
 }
 
-// notLabel returns why text is not a valid name, or "".
-func notLabel(text string, most int) string {
-	for i, c := range []byte(text) {
-		inner := i > 0 && i < len(text)-1
-		if !(c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-' && inner) {
-			return "a name may contain only lower-case letters, digits and hyphens, and must not begin or end with a hyphen"
-		}
+// labelProblem returns why text is not a valid name, or "". text is not empty.
+func labelProblem(text string, limit int) string {
+	if !dnsLabel.MatchString(text) {
+		return "a name may contain only lower-case letters, digits and hyphens, and must not begin or end with a hyphen"
 	}
-	if len(text) > most {
-		return fmt.Sprintf("it has %d characters, at most %d are allowed", len(text), most)
+	if len(text) > limit {
+		return fmt.Sprintf("it has %d characters, at most %d are allowed", len(text), limit)
 	}
 	return ""
 }
 
-// table returns a table below this one. A missing one is empty.
+var dnsLabel = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]*[a-z0-9])?$`)
+
+// table returns a subtable. A missing subtable is empty.
 func (s section) table(key string) section {
-	made := section{r: s.r, entry: newTable(s.entry.place), path: s.fullKey(key), known: map[string]bool{}, sections: s.sections}
+	child := section{r: s.r, entry: newTable(s.entry.position), path: s.fullKey(key), known: map[string]bool{}, sections: s.sections}
 	if !s.has(key) {
-		return made
+		return child
 	}
 	entry := s.entry.entries[key]
 	if entry.value != nil || entry.array {
-		s.problem(key, fmt.Sprintf("%s must be a table: [%s]", made.path, made.path))
+		s.problem(key, fmt.Sprintf("%s must be a table: [%s]", child.path, child.path))
 		if !entry.array || len(entry.elements) == 0 {
-			return made
+			return child
 		}
-		entry = entry.elements[0] // [[timing]] instead of [timing]: its keys are right
+		entry = entry.elements[0] // [[timing]] instead of [timing]: its keys can still be checked
 	}
-	made.entry = entry
-	*s.sections = append(*s.sections, made)
-	return made
+	child.entry = entry
+	*s.sections = append(*s.sections, child)
+	return child
 }
 
 // list returns the tables of a list, such as [[node]].
@@ -271,12 +270,12 @@ func (s section) list(key string) []section {
 	var list []section
 	for _, element := range entry.elements {
 		if element.value != nil {
-			s.r.add(element.place, "%s must be a list of tables: [[%s]]", path, path)
+			s.r.add(element.position, "%s must be a list of tables: [[%s]]", path, path)
 			continue
 		}
-		made := section{r: s.r, entry: element, path: path, known: map[string]bool{}, sections: s.sections}
-		*s.sections = append(*s.sections, made)
-		list = append(list, made)
+		child := section{r: s.r, entry: element, path: path, known: map[string]bool{}, sections: s.sections}
+		*s.sections = append(*s.sections, child)
+		list = append(list, child)
 	}
 	return list
 }
@@ -300,7 +299,10 @@ func (s section) checkUnknownKeys() {
 // isEmpty reports whether a key has an empty list.
 func (s section) isEmpty(key string) bool {
 	entry := s.entry.entries[key]
-	return entry != nil && entry.value != nil && entry.value.kind == unstable.Array && len(entry.elements) == 0
+	if entry == nil || entry.value == nil {
+		return false
+	}
+	return entry.value.kind == unstable.Array && len(entry.elements) == 0
 }
 
 // nearest returns the known key that is most similar to a mistyped one. It returns "" if none is
@@ -309,7 +311,8 @@ func nearest(key string, known map[string]bool) string {
 	best, distance := "", 3
 	for candidate := range known {
 		d := editDistance(key, candidate)
-		if d < distance || d == distance && best != "" && candidate < best {
+		winsTie := d == distance && candidate < best // so that the result does not depend on the order of the map
+		if d < distance || winsTie {
 			best, distance = candidate, d
 		}
 	}

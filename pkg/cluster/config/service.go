@@ -2,13 +2,14 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The default time limits of a service. A front-end starts within seconds and stops in three. The
-// limits allow for a cold cache and a check of the file system.
+// The default timeouts of a service. A front-end starts within seconds and stops in three. The
+// timeouts allow for a cold cache and a check of the file system.
 const (
 	defaultStartLimit = 2 * time.Minute
 	defaultStopLimit  = 30 * time.Second
@@ -53,6 +54,11 @@ type servicePart struct {
 	at section
 }
 
+func (s servicePart) mayRunOn(node nodePart) bool {
+	isListed := len(s.Nodes) == 0 || slices.Contains(s.Nodes, node.Name)
+	return isListed && !node.Witness
+}
+
 func readService(s section, cluster string) servicePart {
 	part := servicePart{at: s}
 	part.Name = core.ServiceName(s.label("name", maxServiceName))
@@ -74,7 +80,8 @@ func readService(s section, cluster string) servicePart {
 	}
 	part.Restart = readRestart(s.table("restart"))
 	frontEnd := s.table("opennebula")
-	part.Reconcile, part.Guests = readReconcile(frontEnd), readGuests(frontEnd)
+	part.Reconcile = readReconcile(frontEnd)
+	part.Guests = readGuests(frontEnd)
 	part.StartLimit = s.duration("start_limit", defaultStartLimit)
 	part.StopLimit = s.duration("stop_limit", defaultStopLimit)
 	return part

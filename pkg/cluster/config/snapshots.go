@@ -6,8 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// maxSnapshots is the most that the schedule keeps of one kind. Each snapshot makes Ceph's maps
-// longer.
+// maxSnapshots limits the snapshots of one schedule, because each snapshot enlarges Ceph's maps.
 const maxSnapshots = 200
 
 const snapshotsRemain = "existing ones of a kind that is set to 0 are left"
@@ -41,7 +40,7 @@ func readSnapshots(s section) core.SnapshotSpec {
 	}
 }
 
-// checkSnapshots reports schedules that keep so many snapshots in all that no node could map the image.
+// checkSnapshots reports schedules that keep so many snapshots in total that no node could map the image.
 // An older version accepted that, so only new documents are checked.
 func checkSnapshots(doc document) {
 	for _, service := range doc.services {

@@ -90,16 +90,16 @@ func readTiming(s section) core.Timing {
 	}
 }
 
-// maxTimeWithoutLeader is how long no leader may acknowledge heartbeats. The others notice a silent
-// leader within two election timeouts. The election takes up to two more, because Raft draws each
-// timeout between one and two.
+// maxTimeWithoutLeader returns the longest gap in acknowledgements when a leader fails. The followers notice a silent
+// leader within two election timeouts. The election takes up to two more, because Raft randomizes each
+// timeout to between one and two times the setting.
 func maxTimeWithoutLeader(t core.Timing) time.Duration { return 4 * t.RaftElection }
 
 func checkTiming(doc document) {
 	t := doc.timing
 	at := doc.root.table("timing")
 	for _, rule := range []struct {
-		broken     bool
+		violated   bool
 		key        string
 		rule, have string
 	}{
@@ -132,7 +132,7 @@ func checkTiming(doc document) {
 		},
 		{t.OffReadings > 5*time.Second, "off_readings", "off_readings must be at most 5s", "off_readings is " + FormatDuration(t.OffReadings)},
 	} {
-		if rule.broken {
+		if rule.violated {
 			at.problem(rule.key, fmt.Sprintf("timing: %s; %s", rule.have, rule.rule))
 		}
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// place is a position in a file.
-type place struct{ line, column int }
+// position is a line and a column, both counted from 1.
+type position struct{ line, column int }
 
 // value is a plain value or an array.
 type value struct {
@@ -22,19 +22,19 @@ type value struct {
 }
 
 // reader builds the tree of a document and collects its problems. Syntax, values and positions come
-// from go-toml's parser. Its decoder can't replace the tree: it stops at the first wrong type or
+// from go-toml's parser. Its decoder can't replace the tree, because it stops at the first wrong type or
 // duplicate, and has positions only for its own errors. Most problems are about valid TOML, such as
 // an address that two nodes have, and edits need the position of a valid value.
 type reader struct {
 	file       string
 	text       string
-	lists      []string // tables that may be there several times, such as [[node]]
+	lists      []string // tables that may be repeated, such as [[node]]
 	parser     unstable.Parser
 	lineStarts []int // offset of each line
 	root       *table
 	headers    []header // in the order of the file
 	problems   Problems
-	broken     bool // the text is not valid TOML, so it can't be checked further
+	unparsable bool // the text is not valid TOML, so it can't be checked further
 }
 
 // header is the start of a [section] or [[section]].
@@ -45,7 +45,7 @@ type header struct {
 
 // table is a node of the tree: a table, an array or a plain value.
 type table struct {
-	place
+	position
 	keys     []string
 	entries  map[string]*table
 	elements []*table
@@ -54,20 +54,20 @@ type table struct {
 	array    bool
 }
 
-func newTable(at place) *table { return &table{place: at, entries: map[string]*table{}} }
+func newTable(at position) *table { return &table{position: at, entries: map[string]*table{}} }
 
 // newDocumentReader reads a cluster document.
 func newDocumentReader(file, text string) *reader {
 	return newReader(file, text, "node", "service", "service.probe")
 }
 
-// newReader reads a file. A syntax error sets broken. Duplicate keys and tables are ordinary
+// newReader reads a file. A syntax error sets unparsable. Duplicate keys and tables are ordinary
 // problems.
 func newReader(file, text string, lists ...string) *reader {
-	r := &reader{file: file, text: text, lists: lists, root: newTable(place{1, 1})}
+	r := &reader{file: file, text: text, lists: lists, root: newTable(position{1, 1})}
 	if len(text) > maxText {
-		r.broken = true
-		r.add(place{}, "the file has %d bytes: the limit is %d", len(text), maxText)
+		r.unparsable = true
+		r.add(position{}, "the file has %d bytes: the limit is %d", len(text), maxText)
 		return r
 	}
 	data := []byte(text)
@@ -75,8 +75,8 @@ func newReader(file, text string, lists ...string) *reader {
 		copy(data, "   ")
 	}
 	if strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) == "" {
-		r.broken = true
-		r.add(place{1, 0}, "the file is empty")
+		r.unparsable = true
+		r.add(position{1, 0}, "the file is empty")
 		return r
 	}
 	r.parser.Reset(data)
@@ -85,7 +85,7 @@ func newReader(file, text string, lists ...string) *reader {
 	for r.parser.NextExpression() {
 		expr := r.parser.Expression()
 		if isTooDeep(expr, 0) {
-			r.broken = true
+			r.unparsable = true
 			keys := expr.Key()
 			keys.Next()
 			r.add(r.startOf(keys.Node().Raw), "this key or value is nested more than %d levels deep", maxDepth)
@@ -106,13 +106,13 @@ func newReader(file, text string, lists ...string) *reader {
 // grammar.
 func (r *reader) finish(data []byte) {
 	if err := r.parser.Error(); err != nil {
-		r.broken = true
+		r.unparsable = true
 		var syntax *unstable.ParserError
-		where := place{}
+		where := position{}
 		if errors.As(err, &syntax) && len(syntax.Highlight) > 0 {
 			where = r.startOf(r.parser.Range(syntax.Highlight))
 		}
-		at, why := r.findOddCharacter(where)
+		at, why := r.findCopiedCharacter(where)
 		if why == "" {
 			why = strings.TrimPrefix(err.Error(), "toml: ")
 		}
@@ -124,8 +124,8 @@ func (r *reader) finish(data []byte) {
 	}
 	var whole map[string]any
 	if err := toml.Unmarshal(data, &whole); err != nil {
-		r.broken = true
-		where := place{}
+		r.unparsable = true
+		where := position{}
 		var decode *toml.DecodeError
 		if errors.As(err, &decode) {
 			where.line, where.column = decode.Position()
@@ -134,9 +134,9 @@ func (r *reader) finish(data []byte) {
 	}
 }
 
-// findOddCharacter looks for a typographic or invisible character as the cause of a syntax error.
+// findCopiedCharacter looks for a typographic or invisible character as the cause of a syntax error.
 // It returns the character's position and problem. The parser itself names only a byte.
-func (r *reader) findOddCharacter(where place) (place, string) {
+func (r *reader) findCopiedCharacter(where position) (position, string) {
 	if where.line == 0 {
 		return where, ""
 	}
@@ -155,21 +155,21 @@ func (r *reader) findOddCharacter(where place) (place, string) {
 	}
 	for i, c := range line {
 		if why := characterProblem(c); why != "" && !strings.ContainsRune(apostrophes, c) {
-			return place{where.line, i + 1}, why
+			return position{where.line, i + 1}, why
 		}
 	}
 	return where, ""
 }
 
-func (r *reader) add(at place, format string, args ...any) {
+func (r *reader) add(at position, format string, args ...any) {
 	r.problems = append(r.problems, Problem{r.file, at.line, at.column, fmt.Sprintf(format, args...)})
 }
 
 // startOf returns the position of a range. The parser's own method scans the text from its beginning for each call.
-func (r *reader) startOf(of unstable.Range) place {
+func (r *reader) startOf(of unstable.Range) position {
 	offset := int(of.Offset)
 	line, _ := slices.BinarySearch(r.lineStarts, offset+1) // the number of lines that begin at or before offset
-	return place{line, offset - r.lineStarts[line-1] + 1}
+	return position{line, offset - r.lineStarts[line-1] + 1}
 }
 
 func lineStarts(text string) []int {
@@ -200,7 +200,7 @@ func (r *reader) header(expr *unstable.Node) *table {
 	return at
 }
 
-func (r *reader) open(in *table, array bool, name, path string, where place) *table {
+func (r *reader) open(in *table, array bool, name, path string, where position) *table {
 	if !array && slices.Contains(r.lists, path) {
 		r.add(where, "[%[1]s] must be [[%[1]s]], because there may be several", path)
 		array = true // so that its keys are checked too
@@ -224,12 +224,13 @@ func (r *reader) open(in *table, array bool, name, path string, where place) *ta
 		have.elements = append(have.elements, element)
 		return element
 	}
-	have.explicit, have.place = true, where
+	have.explicit = true
+	have.position = where
 	return have
 }
 
 // child returns an entry, and creates it if it is missing.
-func (t *table) child(name string, where place) *table {
+func (t *table) child(name string, where position) *table {
 	if have, ok := t.entries[name]; ok {
 		return have
 	}
@@ -277,9 +278,9 @@ func (r *reader) fill(entry *table, from *unstable.Node) {
 		entry.value = &value{kind: unstable.Array}
 		for children := from.Children(); children.Next(); {
 			child := children.Node()
-			element := newTable(entry.place)
+			element := newTable(entry.position)
 			if child.Raw.Length > 0 {
-				element.place = r.startOf(child.Raw)
+				element.position = r.startOf(child.Raw)
 			}
 			r.fill(element, child)
 			entry.elements = append(entry.elements, element)

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// checkUPSAddresses reports an address at which no upsd can respond during an orderly stop. The address of a node or
+// checkUPSAddresses reports an address at which no upsd can respond during a cluster shutdown. The address of a node or
 // of the gateway is accepted, because the UPS may be plugged into either.
 func checkUPSAddresses(doc document) {
 	for i, at := range doc.power.upses {
@@ -27,13 +27,13 @@ func unusableUPSHost(doc document, host string) string {
 		}
 		return ""
 	}
-	addr = plainAddr(addr)
+	addr = canonicalAddr(addr)
 	if addr.IsUnspecified() || addr.IsMulticast() || addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}) {
 		return "which is not a unicast address"
 	}
 	for _, service := range doc.services {
 		for _, prefix := range service.Network.Addresses {
-			if plainAddr(prefix.Addr()) == addr {
+			if canonicalAddr(prefix.Addr()) == addr {
 				return fmt.Sprintf("the address of service %s. A cluster shutdown stops that service: run upsd on a machine that stays on", service.Name)
 			}
 		}

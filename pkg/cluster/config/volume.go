@@ -54,7 +54,7 @@ var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", setti
 	},
 }}
 
-// The links that udev makes for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
+// The links that udev creates for a LUN: with an NAA identifier of 8 or 16 bytes, with an EUI-64 of 8, 12 or 16 bytes,
 // and with a T10 vendor identifier.
 var (
 	naaLink = regexp.MustCompile("^" + core.LUNPrefix + "([0-9a-f]{16}){1,2}$")
@@ -64,7 +64,7 @@ var (
 	partitionLink = regexp.MustCompile(`-part[0-9]+$`)
 )
 
-// lunLink returns the link in udev's spelling, and whether it is that of a whole LUN.
+// lunLink returns the link in udev's spelling, and whether it names a whole LUN.
 func lunLink(text string) (link string, ok bool) {
 	if t10Link.MatchString(text) {
 		return text, !partitionLink.MatchString(text)
@@ -76,7 +76,8 @@ func lunLink(text string) (link string, ok bool) {
 func readLUN(s section, owner string) core.VolumeSpec {
 	link, ok := lunLink(s.str("lun", ""))
 	volume := core.VolumeSpec{LUN: link, Owner: owner, FS: s.oneOf("fs", "ext4", "ext4", "xfs")}
-	if volume.Thin = s.boolean("thin"); volume.Thin {
+	volume.Thin = s.boolean("thin")
+	if volume.Thin {
 		volume.Snapshots = readSnapshots(s)
 	}
 	if !ok {
@@ -115,7 +116,7 @@ func readVolume(s section, owner string) core.VolumeSpec {
 	return volume
 }
 
-// checkLUNs refuses what the agents for Pacemaker do not have.
+// checkLUNs reports LUNs under Pacemaker, whose resource agents do not support them.
 func checkLUNs(doc document) {
 	for _, service := range doc.services {
 		if service.Volume.LUN != "" && doc.manager == core.ManagerPacemaker {
