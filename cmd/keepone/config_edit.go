@@ -73,7 +73,7 @@ func editDocument(ctx context.Context, c *console.Console) error {
 		return fmt.Errorf("%w: only root may change the cluster document: use sudo", console.ErrRefused)
 	}
 
-	// SIGINT must not cancel the whole command, because editors use it as a key. Only the questions listen for it.
+	// SIGINT must not cancel the whole command, because editors use it as a key. Only the review listens for it.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 
@@ -139,6 +139,10 @@ func (e documentEdit) runEditor(ctx context.Context) error {
 	cmd.Stderr = os.Stderr
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 5 * time.Second // for the editor to restore the terminal before it is killed
+	// Stop waits for signals that are being delivered, so a Ctrl-C that was meant for the editor does not reach the review.
+	ignored := make(chan os.Signal, 1)
+	signal.Notify(ignored, os.Interrupt)
+	defer signal.Stop(ignored)
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("run editor %q: %w. Nothing was applied", e.editor, err)
 	}
@@ -159,9 +163,10 @@ func (e documentEdit) reviewAndApply(untilTerminated context.Context) (editAgain
 	ctx, stop := signal.NotifyContext(untilTerminated, os.Interrupt)
 	defer stop()
 	text, choice, err := e.review(ctx)
+	// Only a Ctrl-C at a question discards the changes. At any other moment it may have been meant for the editor.
 	pressedCtrlC := ctx.Err() != nil && untilTerminated.Err() == nil
 	switch {
-	case pressedCtrlC, choice == choiceDiscard:
+	case choice == choiceDiscard, pressedCtrlC && errors.Is(err, console.ErrNotConfirmed):
 		return false, errEditDiscarded
 	case err != nil:
 		return false, err
