@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const referencePage = "../../../docs/cluster-document.md"
+const referencePage = "../../../docs/settings.md"
 
 // keyReference is the part of a setting that does not depend on the type of its table.
 type keyReference struct {
@@ -74,7 +74,7 @@ func nodeFileReference() []tableReference {
 // sharedTables have the keys of another table.
 var sharedTables = map[string]string{"service.fencing": "fencing", "host.bmc": "node.bmc", "host.fence": "node.fence"}
 
-// TestReferencePage: docs/cluster-document.md has the tables that the settings declare.
+// TestReferencePage: docs/settings.md has the tables that the settings declare.
 // GOLDEN=write writes them.
 func TestReferencePage(t *testing.T) {
 	text, err := os.ReadFile(referencePage)
@@ -93,7 +93,7 @@ func TestReferencePage(t *testing.T) {
 		return
 	}
 	if os.Getenv("GOLDEN") != "write" {
-		t.Fatal("docs/cluster-document.md is out of date: run GOLDEN=write go test ./pkg/cluster/config")
+		t.Fatal("docs/settings.md is out of date: run GOLDEN=write go test ./pkg/cluster/config")
 	}
 	if err := os.WriteFile(referencePage, []byte(page), 0o644); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestReferencePage(t *testing.T) {
 func withTables(t *testing.T, part string, reference []tableReference, defaults *reader) string {
 	t.Helper()
 	for _, table := range reference {
-		heading := "Top of the file"
+		heading := "Top level"
 		if table.table != "" {
 			heading = "`\\[+" + regexp.QuoteMeta(table.table) + "\\]+`"
 		}
