@@ -26,6 +26,7 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 	var ask volume.BackupRequest
 	cmd := &cobra.Command{
 		Use: "backup SERVICE", Short: "Back up a service's volume while the service runs", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "to"},
 		Long: "It writes what has changed since the last backup to a directory of this node, such as a mounted share, and reads it back. " +
 			"Another Ceph cluster or a restic repository can have the backups too. " +
 			"Prepare a new place once with --init. Without that a share that is not mounted would fill the node's own disk.\n\n" +
@@ -102,8 +103,9 @@ func volumeBackupListCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
 	cmd := reportCommand(c, &cobra.Command{
 		Use: "list", Short: "List the backups in a directory or another place", Args: cobra.NoArgs,
-		Long:    "It reads only that place, and works on any machine. The exit code is 1 if a backup can't be used.",
-		Example: "keepone volume backup list --to /mnt/nas/keepone",
+		Annotations: map[string]string{likelyFlag: "to"},
+		Long:        "It reads only that place, and works on any machine. The exit code is 1 if a backup can't be used.",
+		Example:     "keepone volume backup list --to /mnt/nas/keepone",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if err := completePlace(&from, "--to"); err != nil {
 			return result{}, console.WrongUsage(err)
@@ -134,6 +136,7 @@ func volumeRestoreCommand(c *console.Console) *cobra.Command {
 	var at string
 	cmd := &cobra.Command{
 		Use: "restore SERVICE", Short: "Create a service's volume from a backup", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "from"},
 		Long: "It creates the image, also in a new cluster whose document has the service. An existing image is refused: " +
 			"rename it with `rbd rename` first. No node starts the service before all is restored.\n\n" +
 			"Without --from it uses the place in [service.backup] of the cluster document.\n\n" +

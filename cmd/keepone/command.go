@@ -18,7 +18,7 @@ import (
 func commandGroup(name, short, example string, subs ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name + " COMMAND", Short: short, Example: example, DisableFlagsInUseLine: true,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: showHelp,
 	}
 	cmd.AddCommand(subs...)
 	return cmd
@@ -63,32 +63,17 @@ func nightCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.C
 	return reportCommand(c, cmd, find)
 }
 
-func allFlag(cmd *cobra.Command) {
-	cmd.Flags().Bool("all", false, fmt.Sprintf("show everything, also if that takes more than %d lines", terminal.Screen))
-}
-
-// styleOf limits the lines of a command that has --all, unless that or --lines is given.
+// styleOf returns the style for the text of cmd. A command with --all shortens its text to one screen, but only on a
+// terminal, so that a pipe or a file always gets every line.
 func styleOf(c *console.Console, cmd *cobra.Command) terminal.Style {
 	style := c.Style()
-	if all, err := cmd.Flags().GetBool("all"); err == nil && !all && !cmd.Flags().Changed("lines") {
+	all, err := cmd.Flags().GetBool("all")
+	canShorten := err == nil
+	wantsMore := all || cmd.Flags().Changed("lines")
+	if canShorten && !wantsMore && c.PrintsToTerminal() {
 		style.Lines = terminal.Screen
 	}
 	return style
-}
-
-func outputFlag(cmd *cobra.Command, output *string) {
-	cmd.Flags().StringVarP(output, "output", "o", "text", "`format` of the output: text or json")
-}
-
-func checkOutput(output string) error {
-	if output != "text" && output != "json" {
-		return console.WrongUsage(fmt.Errorf("unknown output %q: it must be text or json", output))
-	}
-	return nil
-}
-
-func noWaitFlag(cmd *cobra.Command, noWait *bool) {
-	cmd.Flags().BoolVar(noWait, "no-wait", false, "return as soon as the request is accepted")
 }
 
 // serviceRequestCommand returns a command that sends a request about one service.

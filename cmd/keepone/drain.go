@@ -29,7 +29,7 @@ func drainCommand(c *console.Console) *cobra.Command {
 	var guests bool
 	var limit time.Duration
 	cmd.Flags().BoolVar(&guests, "guests", false, "first migrate OpenNebula's VMs to other hosts")
-	cmd.Flags().DurationVar(&limit, "guests-timeout", guestsTimeout, "with --guests: `duration` after which the migration has failed")
+	durationFlag(cmd, &limit, "guests-timeout", guestsTimeout, "with --guests: `duration` after which the migration has failed")
 	drain := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		noWait := cmd.Flags().Changed("no-wait")

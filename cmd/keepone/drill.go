@@ -135,6 +135,7 @@ func drillRestoreCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
 	cmd := &cobra.Command{
 		Use: "restore SERVICE", Short: "Restore and start the newest backup for a trial", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "from"},
 		Long: "It restores the newest backup into a temporary image, on a node that does not run the service, and starts it there without a network. " +
 			"It must pass the service's probes. Then everything is removed. The running service is not touched.\n\n" +
 			"Without --from it uses the place in [service.backup] of the cluster document. The node that restores must reach it.\n\n" +

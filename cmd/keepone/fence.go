@@ -17,7 +17,7 @@ import (
 
 func fenceCommand(c *console.Console) *cobra.Command {
 	cmd := nodeRequestCommand(c, core.RequestFence, &cobra.Command{
-		Use: "fence NODE", Short: "Fence a node: power it off with everything on it", Annotations: map[string]string{hostsToo: "yes"},
+		Use: "fence NODE", Short: "Fence a node: power it off with everything on it", Annotations: map[string]string{acceptsHosts: "yes"},
 		Long: "Its services start on other nodes as soon as a proof shows that the node is off.\n\n" +
 			"NODE may also be a [[host]] of the cluster document, which does not run keepone.",
 		Example: "keepone fence n1\nkeepone fence check",
@@ -53,8 +53,9 @@ func fenceListCommand(c *console.Console) *cobra.Command {
 func fenceShowCommand(c *console.Console) *cobra.Command {
 	return nightCommand(c, &cobra.Command{
 		Use: "show ID", Short: "Show one fence: its attempts, its proofs, what is missing", Args: cobra.ExactArgs(1),
-		Long:    "`keepone fence list` shows the ID of each fence. Proofs are judged by the present cluster document.",
-		Example: "keepone fence show 40",
+		Long:              "`keepone fence list` shows the ID of each fence. Proofs are judged by the present cluster document.",
+		Example:           "keepone fence show 40",
+		ValidArgsFunction: completeArguments(c, fenceIDs),
 	}, func(cmd *cobra.Command, args []string) (result, error) {
 		id, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil {

@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
 // helpWidth is the width of a help text, in columns.
@@ -65,31 +64,4 @@ func writeSubcommands(w io.Writer, cmd *cobra.Command) {
 	}
 }
 
-// strictArgs makes wrong arguments and unknown subcommands usage errors.
-func strictArgs(cmd *cobra.Command) {
-	check := cmd.Args
-	cmd.SuggestionsMinimumDistance = 2 // letters
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if check == nil {
-			check = cobra.NoArgs
-		}
-		if err := check(cmd, args); err != nil {
-			return console.WrongUsage(withSuggestion(cmd, args, err))
-		}
-		return nil
-	}
-	for _, sub := range cmd.Commands() {
-		strictArgs(sub)
-	}
-}
-
-// withSuggestion adds the subcommand that args probably meant.
-func withSuggestion(cmd *cobra.Command, args []string, err error) error {
-	if len(args) == 0 {
-		return err
-	}
-	if like := cmd.SuggestionsFor(args[0]); len(like) > 0 {
-		return fmt.Errorf("%w (did you mean %s?)", err, strings.Join(like, " or "))
-	}
-	return err
-}
+func showHelp(cmd *cobra.Command, _ []string) error { return cmd.Help() }

@@ -15,6 +15,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
+// defaultHistoryEvents is the number of events that `keepone history` lists without -n and --all.
+const defaultHistoryEvents = 40
+
 // fetchHistory returns the newest events. An empty service means all services, limit 0 all events.
 func fetchHistory(ctx context.Context, c *console.Console, service string, limit int) (report.History, error) {
 	snapshot, err := c.Snapshot(ctx)
@@ -30,7 +33,8 @@ func historyCommand(c *console.Console) *cobra.Command {
 	var all, sum bool
 	cmd := reportCommand(c, &cobra.Command{
 		Use: "history", Short: "List what keepone did and why, newest last",
-		Example: "keepone history\nkeepone history --service one -n 100\nkeepone history --summary",
+		Annotations: map[string]string{likelyFlag: "service"},
+		Example:     "keepone history\nkeepone history --service one -n 100\nkeepone history --summary",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if limit < 0 {
 			return result{}, console.WrongUsage(fmt.Errorf("-n %d: the count can't be negative. --all shows every event", limit))
@@ -45,7 +49,7 @@ func historyCommand(c *console.Console) *cobra.Command {
 		return result{value: h, text: func(w io.Writer, s terminal.Style) error { return report.HistoryText(w, h, s) }}, err
 	})
 	cmd.Flags().StringVar(&service, "service", "", "only events of this `service`")
-	cmd.Flags().IntVarP(&limit, "lines", "n", 40, "`count` of the newest events to show. Without it, text has what fits on a screen")
+	cmd.Flags().IntVarP(&limit, "lines", "n", defaultHistoryEvents, "`count` of the newest events to show. Without it, text has what fits on a screen")
 	cmd.Flags().BoolVar(&all, "all", false, "show every event that is stored")
 	cmd.Flags().BoolVar(&sum, "summary", false, "show the availability of each service over 30 days instead")
 	return cmd
@@ -67,8 +71,9 @@ func summary(ctx context.Context, c *console.Console, service string) (result, e
 func explainCommand(c *console.Console) *cobra.Command {
 	return nightCommand(c, &cobra.Command{
 		Use: "explain ID", Short: "Show one failover or other event, step by step", Args: cobra.ExactArgs(1),
-		Long:    "`keepone history` shows the ID of each event.",
-		Example: "keepone explain 37",
+		Long:              "`keepone history` shows the ID of each event.",
+		Example:           "keepone explain 37",
+		ValidArgsFunction: completeArguments(c, eventIDs),
 	}, func(cmd *cobra.Command, args []string) (result, error) {
 		id, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil {

@@ -74,6 +74,9 @@ func adoptCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		o.Target = strings.Join(args, "")
+		if err := atMostOneFlag(cmd, "check", "undo", "commit", "resume"); err != nil {
+			return err
+		}
 		if len(o.Checked) > 0 && !o.Undo {
 			return console.WrongUsage(errors.New("--checked needs --undo"))
 		}
@@ -95,7 +98,6 @@ func adoptCommand(c *console.Console) *cobra.Command {
 	f.StringSliceVar(&o.Checked, "checked", nil, "with --undo: `host` that is not asked, because it runs only VMs that it ran at the switch")
 	f.BoolVar(&o.Commit, "commit", false, "remove the way back to the old front-end")
 	f.BoolVar(&o.Resume, "resume", false, "continue after the switch, as this node does when it boots")
-	cmd.MarkFlagsMutuallyExclusive("check", "undo", "commit", "resume")
 	return cmd
 }
 

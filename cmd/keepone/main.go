@@ -36,6 +36,7 @@ func run(ctx context.Context, c *console.Console, args []string) int {
 	root.SetIn(c.In)
 	root.SetOut(c.Out)
 	root.SetErr(c.Err)
+	addBuiltinCommands(root)
 	cmd, err := root.ExecuteContextC(ctx)
 	c.PrintError(err, cmd.UseLine())
 	return console.ExitCode(err)
@@ -61,9 +62,9 @@ func rootCommand(c *console.Console) *cobra.Command {
 		Version:               fmt.Sprintf("%s (%s)", version.Version, version.Commit),
 		SilenceUsage:          true, SilenceErrors: true,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: showHelp,
 	}
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return console.WrongUsage(err) })
+	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()
 	flags.StringVar(&c.NodeFile, "node-file", config.DefaultNodePath, "`file` with this node's settings")
 	flags.StringVar(&c.RunDir, "run-dir", "", "`directory` of keeponed's socket (default: run_dir of the node file)")
@@ -112,6 +113,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 	root.SetHelpCommandGroupID(groupLook)
 	root.SetCompletionCommandGroupID(groupSetUp)
 	addNameChecks(c, root)
+	addNameCompletions(c, root)
 	strictArgs(root)
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(cmd.OutOrStdout(), helpText(cmd)) })
 	return root

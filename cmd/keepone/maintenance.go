@@ -15,8 +15,9 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 	var lasts time.Duration
 	on := &cobra.Command{
 		Use: "on", Short: "Start maintenance mode, or extend it",
-		Long:    "Until maintenance mode ends, keepone starts, moves and fences nothing. Running services continue, even if their node loses its connection to the cluster.",
-		Example: "keepone maintenance on --for 2h",
+		Annotations: map[string]string{likelyFlag: "for"},
+		Long:        "Until maintenance mode ends, keepone starts, moves and fences nothing. Running services continue, even if their node loses its connection to the cluster.",
+		Example:     "keepone maintenance on --for 2h",
 	}
 	on.RunE = func(cmd *cobra.Command, _ []string) error {
 		if lasts <= 0 {
@@ -24,7 +25,7 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 		}
 		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenance, For: lasts})
 	}
-	on.Flags().DurationVar(&lasts, "for", 0, "`duration` of maintenance mode, such as 2h or 90m")
+	durationFlag(on, &lasts, "for", 0, "`duration` of maintenance mode, such as 2h or 90m")
 	off := &cobra.Command{Use: "off", Short: "End maintenance mode now", Example: "keepone maintenance off"}
 	off.RunE = func(cmd *cobra.Command, _ []string) error {
 		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenanceOff})

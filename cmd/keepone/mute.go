@@ -11,27 +11,30 @@ import (
 )
 
 func muteCommand(c *console.Console) *cobra.Command {
-	var lasts days
+	var lasts time.Duration
 	cmd := &cobra.Command{
 		Use: "mute ID", Short: "Quieten a known problem for a limited time", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "for"},
 		Long: "`keepone status` shows the ID in brackets. Its first word alone mutes all problems of that kind.\n\n" +
 			"A muted problem takes one line of the status, and sends no notification. It is shown again if it becomes critical.",
-		Example: "keepone mute bmc/n2 --for 3d",
+		Example:           "keepone mute bmc/n2 --for 3d",
+		ValidArgsFunction: completeArguments(c, mutableProblems),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if lasts <= 0 {
 			return console.WrongUsage(errors.New("a mute needs an end, such as --for 12h or --for 3d"))
 		}
-		return runMute(cmd, c, op.Mute{ID: args[0], For: time.Duration(lasts)})
+		return runMute(cmd, c, op.Mute{ID: args[0], For: lasts})
 	}
-	cmd.Flags().Var(&lasts, "for", "`duration` of the mute, such as 12h or 3d")
+	durationFlag(cmd, &lasts, "for", 0, "`duration` of the mute, such as 12h or 3d")
 	return cmd
 }
 
 func unmuteCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
 		Use: "unmute ID", Short: "Show a muted problem again", Args: cobra.ExactArgs(1), Example: "keepone unmute bmc/n2",
-		RunE: func(cmd *cobra.Command, args []string) error { return runMute(cmd, c, op.Mute{ID: args[0]}) },
+		ValidArgsFunction: completeArguments(c, mutedProblems),
+		RunE:              func(cmd *cobra.Command, args []string) error { return runMute(cmd, c, op.Mute{ID: args[0]}) },
 	}
 }
 

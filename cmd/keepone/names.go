@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -19,162 +19,171 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// The names that commands take. An argument is written NODE in the usage, the value of an option
-// `node`.
+// nameKind is a kind of name in the cluster document. A command declares that it takes such a name through its help:
+// NODE or SERVICE in its Use line, `node` or `service` in the usage of a flag.
+type nameKind string
+
 const (
-	nodeArgument    = "NODE"
-	serviceArgument = "SERVICE"
-	hostName        = "HOST" // of a [[host]]: only in the place of a node
+	nodeName    nameKind = "node"
+	serviceName nameKind = "service"
+	hostName    nameKind = "host" // a standalone host: see acceptsHosts
 )
 
-// hostsToo is the annotation of a command whose NODE may also be a host that does not run keepone.
-const hostsToo = "hosts"
+// acceptsHosts is the key of an annotation, for a command that accepts a standalone host wherever it takes a node.
+const acceptsHosts = "accepts-hosts"
 
-// namesFor returns the names that the arguments of a command may have.
-func namesFor(cmd *cobra.Command, kind string, have map[string][]string) []string {
-	if kind == nodeArgument && cmd.Annotations[hostsToo] != "" {
-		return slices.Concat(have[kind], have[hostName])
+// acceptedKinds returns the kinds of names that cmd accepts for a placeholder. It returns nil if the placeholder stands
+// for something else.
+func acceptedKinds(cmd *cobra.Command, placeholder string) []nameKind {
+	switch kind := nameKind(strings.ToLower(placeholder)); {
+	case kind == nodeName && cmd.Annotations[acceptsHosts] != "":
+		return []nameKind{nodeName, hostName}
+	case kind == nodeName || kind == serviceName:
+		return []nameKind{kind}
 	}
-	return have[kind]
+	return nil
 }
 
-// addNameChecks makes cmd and its subcommands refuse a node or service that the cluster does not
-// have, before they ask or do anything. It also makes shells complete these names.
+// argumentKinds returns the kinds of names that cmd accepts as its first argument.
+func argumentKinds(cmd *cobra.Command) []nameKind {
+	arguments := argumentsOf(cmd)
+	if len(arguments) == 0 {
+		return nil
+	}
+	return acceptedKinds(cmd, arguments[0])
+}
+
+// flagKinds returns the kinds of names that cmd accepts as the value of a flag.
+func flagKinds(cmd *cobra.Command, flag *pflag.Flag) []nameKind {
+	placeholder, _ := pflag.UnquoteUsage(flag)
+	return acceptedKinds(cmd, placeholder)
+}
+
+// takesSeveralNames reports whether all arguments of cmd are names. Otherwise only the first one is.
+func takesSeveralNames(cmd *cobra.Command) bool {
+	return strings.Contains(cmd.Use, "NODE...") || strings.Contains(cmd.Use, "SERVICE...")
+}
+
+// addNameChecks makes cmd and its subcommands reject an unknown node or service before they prompt or change anything.
 func addNameChecks(c *console.Console, cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		addNameChecks(c, sub)
 	}
-	kind := nameArgument(cmd)
-	switch {
-	case kind != "":
-		several := strings.Contains(cmd.Use, "...") && !strings.Contains(cmd.Use, " -- ")
-		cmd.ValidArgsFunction = completeNames(c, kind, func(args []string) bool { return several || len(args) == 0 })
-	case !strings.Contains(cmd.Use, "FILE"):
-		cmd.ValidArgsFunction = cobra.NoFileCompletions
-	}
-	kindOfFlag := map[string]string{}
-	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		name, _ := pflag.UnquoteUsage(f)
-		if kind := strings.ToUpper(name); kind == nodeArgument || kind == serviceArgument {
-			kindOfFlag[f.Name] = kind
-			// It only fails for an unknown flag.
-			_ = cmd.RegisterFlagCompletionFunc(f.Name, completeNames(c, kind, func([]string) bool { return true }))
-		}
-	})
 	run := cmd.RunE
-	if kind == "" && len(kindOfFlag) == 0 || run == nil {
+	if run == nil {
 		return
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkKnownNames(c, cmd, kind, args, kindOfFlag); err != nil {
+		if err := checkKnownNames(c, cmd, args); err != nil {
 			return err
 		}
 		return run(cmd, args)
 	}
 }
 
-// nameArgument returns whether the command's arguments are nodes or services. It returns "" if they
-// are neither.
-func nameArgument(cmd *cobra.Command) string {
-	words := strings.Fields(cmd.Use)
-	for i, word := range words {
-		word = strings.TrimSuffix(strings.Trim(word, "[]"), "...")
-		if (word == nodeArgument || word == serviceArgument) && !strings.HasPrefix(words[i-1], "--") {
-			return word
-		}
+// addNameCompletions makes shells complete nodes and services for cmd and its subcommands.
+func addNameCompletions(c *console.Console, cmd *cobra.Command) {
+	for _, sub := range cmd.Commands() {
+		addNameCompletions(c, sub)
 	}
-	return ""
+	switch kinds := argumentKinds(cmd); {
+	case cmd.ValidArgsFunction != nil: // the command has its own completion
+	case kinds != nil && takesSeveralNames(cmd):
+		cmd.ValidArgsFunction = complete(c, clusterNames(kinds...))
+	case kinds != nil:
+		cmd.ValidArgsFunction = completeArguments(c, clusterNames(kinds...))
+	case !strings.Contains(cmd.Use, "FILE"):
+		cmd.ValidArgsFunction = cobra.NoFileCompletions
+	}
+	cmd.LocalNonPersistentFlags().VisitAll(func(flag *pflag.Flag) {
+		if kinds := flagKinds(cmd, flag); kinds != nil {
+			completeFlag(cmd, flag.Name, complete(c, clusterNames(kinds...)))
+		}
+	})
 }
 
-// checkKnownNames returns a usage error for a name that is not in the cluster document. It does not
-// check the arguments of `service stop --local`, which must work without a cluster (I7).
-func checkKnownNames(c *console.Console, cmd *cobra.Command, kind string, args []string, kindOfFlag map[string]string) error {
-	if dash := cmd.ArgsLenAtDash(); dash > 0 && strings.Contains(cmd.Use, " -- ") {
-		args = args[:dash] // a command for a container follows
-	}
-	wanted := map[string][]string{}
-	if kind != "" && len(args) > 0 {
-		named := args[:1] // what follows is something else, such as a snapshot
-		if strings.Contains(cmd.Use, "...") {
-			named = args
+// typedName is a name on the command line, with the kinds that it may have.
+type typedName struct {
+	name  string
+	kinds []nameKind
+}
+
+// typedNames returns the nodes and services in the arguments and flags of a command.
+func typedNames(cmd *cobra.Command, args []string) []typedName {
+	var typed []typedName
+	if kinds := argumentKinds(cmd); kinds != nil {
+		if len(args) > 1 && !takesSeveralNames(cmd) {
+			args = args[:1] // a snapshot, or a command for the container, follows
 		}
-		wanted[kind] = append(wanted[kind], named...)
-	}
-	for flag, kind := range kindOfFlag {
-		if f := cmd.Flags().Lookup(flag); f.Changed {
-			wanted[kind] = append(wanted[kind], f.Value.String())
+		for _, name := range args {
+			typed = append(typed, typedName{name, kinds})
 		}
 	}
-	local := cmd.Flags().Lookup("local")
-	if len(wanted[nodeArgument])+len(wanted[serviceArgument]) == 0 || local != nil && local.Changed {
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if kinds := flagKinds(cmd, flag); kinds != nil {
+			typed = append(typed, typedName{flag.Value.String(), kinds})
+		}
+	})
+	return typed
+}
+
+// checkKnownNames returns a usage error for a name that is not in the cluster document.
+func checkKnownNames(c *console.Console, cmd *cobra.Command, args []string) error {
+	typed := typedNames(cmd, args)
+	// I7: `service stop --local` must work without a cluster.
+	if len(typed) == 0 || cmd.Flags().Changed("local") {
 		return nil
 	}
-	have, err := fetchNames(cmd.Context(), c)
+	names, err := fetchNames(cmd.Context(), c)
 	if errors.Is(err, api.ErrNoDaemon) || errors.Is(err, api.ErrNoAccess) {
 		return err
 	}
 	if err != nil {
-		return nil // the daemon checks them too
+		return nil // keeponed checks the names too
 	}
-	for _, kind := range []string{nodeArgument, serviceArgument} {
-		for _, name := range wanted[kind] {
-			if known := namesFor(cmd, kind, have); !slices.Contains(known, name) {
-				err := fmt.Errorf("there is no %s %q, the cluster has %s", strings.ToLower(kind), name, listOrNone(known))
-				return console.WrongUsage(withSuggestion(cmd, []string{name}, err))
-			}
+	for _, t := range typed {
+		if known := names.of(t.kinds); !slices.Contains(known, t.name) {
+			err := fmt.Errorf("there is no %s %q, the cluster has %s", t.kinds[0], t.name, cmp.Or(strings.Join(known, ", "), "none"))
+			return console.WrongUsage(withSuggestion(cmd, t.name, err))
 		}
 	}
 	return nil
 }
 
-func listOrNone(names []string) string {
-	if len(names) == 0 {
-		return "none"
+// namesByKind contains the names in a cluster document.
+type namesByKind map[nameKind][]string
+
+func (n namesByKind) of(kinds []nameKind) []string {
+	var names []string
+	for _, kind := range kinds {
+		names = append(names, n[kind]...)
 	}
-	return strings.Join(names, ", ")
+	return names
 }
 
-// namesTimeout is short because a shell waits for completions. keeponed has the names on its own
-// node.
+// namesTimeout can be short, because keeponed reads the names from its own copy of the cluster document.
 const namesTimeout = time.Second
 
-// fetchNames returns the names in the cluster document, by kind.
-func fetchNames(ctx context.Context, c *console.Console) (map[string][]string, error) {
+func fetchNames(ctx context.Context, c *console.Console) (namesByKind, error) {
 	ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 	defer cancel()
-	var have core.Document
-	if err := c.Daemon.Call(ctx, op.MethodConfig, struct{}{}, nil, &have); err != nil {
+	var document core.Document
+	if err := c.Daemon.Call(ctx, op.MethodConfig, struct{}{}, nil, &document); err != nil {
 		return nil, err
 	}
-	spec, err := config.Parse(have.Text, config.Options{File: "cluster document", Growing: true})
+	spec, err := config.Parse(document.Text, config.Options{File: "cluster document", Growing: true})
 	if err != nil {
 		return nil, err
 	}
-	names := map[string][]string{}
+	names := namesByKind{}
 	for _, node := range spec.Nodes {
-		names[nodeArgument] = append(names[nodeArgument], string(node.Name))
+		names[nodeName] = append(names[nodeName], string(node.Name))
 	}
 	for _, host := range spec.Hosts {
 		names[hostName] = append(names[hostName], string(host.Name))
 	}
 	for _, service := range spec.Services {
-		names[serviceArgument] = append(names[serviceArgument], string(service.Name))
+		names[serviceName] = append(names[serviceName], string(service.Name))
 	}
 	return names, nil
-}
-
-// completeNames returns a completion that offers the names that args do not have yet, if another
-// one is wanted. If keeponed does not answer, it offers none and prints nothing.
-func completeNames(c *console.Console, kind string, wanted func(args []string) bool) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		if !wanted(args) {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		c.Err = io.Discard
-		names, _ := fetchNames(cmd.Context(), c)
-		offered := slices.DeleteFunc(namesFor(cmd, kind, names), func(name string) bool {
-			return !strings.HasPrefix(name, begun) || slices.Contains(args, name)
-		})
-		return offered, cobra.ShellCompDirectiveNoFileComp
-	}
 }

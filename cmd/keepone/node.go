@@ -68,7 +68,7 @@ func nodeAddCommand(c *console.Console) *cobra.Command {
 		}
 		return install.PrintInvitation(cmd.Context(), c, ask, quiet)
 	}
-	cmd.Flags().DurationVar(&valid, "for", 24*time.Hour, "`duration` after which the command or token expires")
+	durationFlag(cmd, &valid, "for", 24*time.Hour, "`duration` after which the command or token expires")
 	cmd.Flags().StringVar(&answersFile, "answers", "", "with USER@HOST: `file` with the answers for `keepone join`")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only the command or token")
 	return cmd

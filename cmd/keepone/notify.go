@@ -31,7 +31,8 @@ func notifyTestCommand(c *console.Console) *cobra.Command {
 		Use: "test [TARGET]", Short: "Send a test message to one target or to all", Args: cobra.MaximumNArgs(1),
 		Long: "This node sends the message. Other messages come from the leader, so every node must reach the targets.\n\n" +
 			"The exit code is 1 if a target did not accept the message.",
-		Example: "keepone notify test\nkeepone notify test phone",
+		Example:           "keepone notify test\nkeepone notify test phone",
+		ValidArgsFunction: completeArguments(c, notifyTargets),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		const timeout = 3 * time.Minute // 16 targets, four at the same time, each at most 30 s

@@ -73,7 +73,7 @@ func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 	flags := cmd.Flags()
 	flags.BoolVar(&f.check, "check", false, "only compare")
 	flags.BoolVar(&f.remove, "remove", false, "remove what the command has installed, and restore the former script")
-	flags.DurationVar(&f.pause, "pause", time.Minute, "`duration` for which the hook waits for a lost host to come back")
+	durationFlag(cmd, &f.pause, "pause", time.Minute, "`duration` for which the hook waits for a lost host to come back")
 	outputFlag(cmd, &f.output)
 	return cmd
 }

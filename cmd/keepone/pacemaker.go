@@ -48,6 +48,8 @@ func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 	flags.BoolVar(&f.remove, "remove", false, "print the pcs commands that remove the setup. Services continue")
 	flags.StringVar(&f.cib, "cib", "", "check this CIB `file` instead of the live one")
 	flags.StringVar(&f.corosync, "corosync", "", "check this `file` instead of corosync.conf")
+	completeFlag(cmd, "style", oneOf(string(setup.StylePromotable), string(setup.StyleOne)))
+	completeFlag(cmd, "format", oneOf("pcs", "xml", "corosync"))
 	return cmd
 }
 

@@ -71,8 +71,9 @@ func rollCommand(c *console.Console) *cobra.Command {
 	cmd.Flags().BoolVar(&ask.DryRun, "dry-run", false, "only show the plan, and the virtual machines that can't migrate")
 	cmd.Flags().StringVar(&unmovable, "unmovable", string(planned.UnmovableRefuse),
 		"`name` of the policy for virtual machines that can't migrate: refuse, stop or wait")
-	cmd.Flags().DurationVar(&ask.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is killed")
-	cmd.Flags().DurationVar(&ask.WaitLimit, "timeout", 30*time.Minute, "`duration` of each other step, such as the reboot")
+	completeFlag(cmd, "unmovable", oneOf("refuse", "stop", "wait"))
+	durationFlag(cmd, &ask.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is killed")
+	durationFlag(cmd, &ask.WaitLimit, "timeout", 30*time.Minute, "`duration` of each other step, such as the reboot")
 	noWaitFlag(cmd, &options.noWait)
 	outputFlag(cmd, &options.output)
 	cmd.AddCommand(rollStatusCommand(c), resumeRollCommand(c), stopRollCommand(c))

@@ -21,7 +21,7 @@ func secretCommand(c *console.Console) *cobra.Command {
 func secretSetCommand(c *console.Console) *cobra.Command {
 	var service, user string
 	cmd := &cobra.Command{
-		Use: "set NODE...", Short: "Change the password of BMCs or of a service's probes", Args: cobra.ArbitraryArgs, Annotations: map[string]string{hostsToo: "yes"},
+		Use: "set NODE...", Short: "Change the password of BMCs or of a service's probes", Args: cobra.ArbitraryArgs, Annotations: map[string]string{acceptsHosts: "yes"},
 		Long: "First change the password on the BMC itself. The command asks for the new password, or reads it from standard input. " +
 			"keepone seals it and uses it at once. Nothing is restarted.\n\n" +
 			"NODE may also be a [[host]] of the cluster document. With --service it changes the password with which the service's probes log in.",

@@ -57,10 +57,13 @@ func serviceStopCommand(c *console.Console) *cobra.Command {
 	})
 	request := cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if shutdown {
-			return cobra.NoArgs(cmd, args)
+		if !shutdown {
+			return cobra.ExactArgs(1)(cmd, args)
 		}
-		return cobra.ExactArgs(1)(cmd, args)
+		if len(args) > 0 {
+			return console.WrongUsage(fmt.Errorf("unexpected argument %q: --shutdown stops every service", args[0]))
+		}
+		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -152,13 +155,15 @@ func serviceRehearseCommand(c *console.Console) *cobra.Command {
 		return nil
 	}
 	cmd.Flags().StringVar(&snapshot, "snapshot", "", "`name` of the volume's snapshot to clone (default: a new one)")
+	completeFlag(cmd, "snapshot", complete(c, snapshotNames))
 	return cmd
 }
 
 // serviceAndCommand accepts one service, then -- and a command.
 func serviceAndCommand(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
-		return fmt.Errorf("name one service, then -- and the command: %s", strings.ReplaceAll(strings.Split(cmd.Example, "\n")[0], "  ", ""))
+		example, _, _ := strings.Cut(cmd.Example, "\n")
+		return console.WrongUsage(fmt.Errorf("name one service, then -- and the command: %s", example))
 	}
 	return nil
 }

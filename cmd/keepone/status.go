@@ -37,7 +37,7 @@ func statusCommand(c *console.Console) *cobra.Command {
 		if watch {
 			return watchStatus(cmd.Context(), c, cmd, output)
 		}
-		return showStatus(cmd.Context(), c, cmd, output)
+		return showStatus(cmd.Context(), c, styleOf(c, cmd), output)
 	}
 	outputFlag(cmd, &output)
 	allFlag(cmd)
@@ -45,18 +45,18 @@ func statusCommand(c *console.Console) *cobra.Command {
 	return cmd
 }
 
-func showStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, output string) error {
+func showStatus(ctx context.Context, c *console.Console, style terminal.Style, output string) error {
 	status, err := fetchStatus(ctx, c)
 	switch {
 	case errors.Is(err, api.ErrNoDaemon) || api.CodeOf(err) == api.CodeUnknown:
-		return showLocalStatus(ctx, c, output, err)
+		return showLocalStatus(ctx, c, style, output, err)
 	case err != nil:
 		return err
 	}
 	if output == "json" {
 		err = c.PrintJSON(status)
 	} else {
-		err = report.StatusText(c.Out, status, styleOf(c, cmd))
+		err = report.StatusText(c.Out, status, style)
 	}
 	if err == nil && !status.Quorum {
 		err = console.ErrNoQuorum
@@ -76,21 +76,22 @@ func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error)
 // watchStatus shows the status every second until ctx ends, which is not an error.
 func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, output string) error {
 	const interval = time.Second
-	screen, style := c.Out, c.Style()
 	for {
+		// The style is that of the real output. The page is buffered, so that the screen does not flicker.
+		style := styleOf(c, cmd)
 		var page bytes.Buffer
 		paged := *c
 		paged.Out = &page
-		if err := showStatus(ctx, &paged, cmd, output); err != nil && ctx.Err() == nil {
+		if err := showStatus(ctx, &paged, style, output); err != nil && ctx.Err() == nil {
 			fmt.Fprintf(terminal.Writer(&page), "keepone: %v\n", err)
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
 		if style.Color {
-			fmt.Fprint(screen, "\x1b[H\x1b[2J") // clear the screen
+			fmt.Fprint(c.Out, "\x1b[H\x1b[2J") // clear the screen
 		}
-		fmt.Fprint(screen, page.String())
+		fmt.Fprint(c.Out, page.String())
 		select {
 		case <-ctx.Done():
 			return nil
@@ -101,7 +102,7 @@ func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, ou
 
 // showLocalStatus shows what this node knows without keeponed: the records of its run directory,
 // the kernel's view of them, and the answer of the guard.
-func showLocalStatus(ctx context.Context, c *console.Console, output string, cause error) error {
+func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Style, output string, cause error) error {
 	node, err := c.NodeSettings()
 	if err != nil {
 		return err
@@ -129,7 +130,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, output string, cau
 	if output == "json" {
 		err = c.PrintJSON(local)
 	} else {
-		err = report.LocalStatusText(c.Out, local, c.Style())
+		err = report.LocalStatusText(c.Out, local, style)
 	}
 	return errors.Join(err, console.ErrNoDaemon)
 }

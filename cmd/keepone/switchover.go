@@ -16,6 +16,7 @@ func switchoverCommand(c *console.Console) *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "switchover SERVICE", Short: "Move a service away from a healthy node", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "to"},
 		Long: "The service stops on its node, releases its volume, and starts on another node. " +
 			"If its node is lost or hangs, use `keepone failover SERVICE`.",
 		Example: "keepone switchover one\nkeepone switchover one --from n1 --to n2",
@@ -38,6 +39,7 @@ func failoverCommand(c *console.Console) *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "failover SERVICE", Short: "Take a service from a node that is lost or hangs", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "to"},
 		Long: "The node is fenced, then the service starts on another node. " +
 			"keepone does this automatically for a node that is lost. Use the command for a node that still answers but does not work.",
 		Example: "keepone failover one",

@@ -30,6 +30,7 @@ func volumeCreateCommand(c *console.Console) *cobra.Command {
 	var size, from, release string
 	cmd := &cobra.Command{
 		Use: "create SERVICE", Short: "Create a service's image, file system and container", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "size"},
 		Long: "Without --from it installs a new Debian container, in which you can install OpenNebula. " +
 			"The service must be in the cluster document. An existing image is refused, unless an earlier attempt did not complete it: then it is created again.\n\n" +
 			"Ctrl-C ends the command. The creation continues, also without keeponed.",
@@ -105,6 +106,7 @@ func volumeGrowCommand(c *console.Console) *cobra.Command {
 	var size string
 	cmd := &cobra.Command{
 		Use: "grow SERVICE", Short: "Make a service's volume larger while it runs", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "size"},
 		Long: "It grows the Ceph image, then the file system. The service continues. If the service is stopped, its file system grows with the next start. " +
 			"A volume can't become smaller.\n\n" +
 			"After an interruption, repeat the command with the new size, without a +: it completes what is left. So does the next start.",
@@ -149,6 +151,7 @@ func volumeSnapshotCommand(c *console.Console) *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
 		Use: "snapshot SERVICE", Short: "Take, list and remove snapshots of a service's volume", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "name"},
 		Long: "The service continues. Its writes wait for at most 200 ms while the snapshot is taken, so that the file system is complete in it. " +
 			"A snapshot is in the same Ceph pool as the volume: it does not replace a backup.",
 		Example: "keepone volume snapshot one --name before-upgrade\nkeepone volume snapshot list one",
@@ -188,6 +191,7 @@ func volumeSnapshotListCommand(c *console.Console) *cobra.Command {
 func volumeSnapshotRemoveCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove SERVICE NAME", Short: "Remove a snapshot that keepone took", Args: cobra.ExactArgs(2), Example: "keepone volume snapshot remove one before-upgrade",
+		ValidArgsFunction: completeArguments(c, clusterNames(serviceName), ownSnapshotNames),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.CallAndFollow(cmd.Context(), volume.MethodTakeSnapshot, volume.SnapshotRequest{Service: core.ServiceName(args[0]), Remove: args[1]}, nil); err != nil {
@@ -203,6 +207,7 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
 		Use: "rollback SERVICE", Short: "Make a service's volume as it was in a snapshot", Args: cobra.ExactArgs(1),
+		Annotations: map[string]string{likelyFlag: "to"},
 		Long: "The service stops. Its present state is kept as a new snapshot, and the volume is rolled back. Then the service starts, also if it was stopped before. " +
 			"If a node is lost meanwhile, the next one completes the rollback.",
 		Example: "keepone volume rollback one --to before-upgrade",
@@ -225,6 +230,7 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 		return nil
 	}
 	cmd.Flags().StringVar(&to, "to", "", "`name` of the snapshot")
+	completeFlag(cmd, "to", complete(c, snapshotNames))
 	return cmd
 }
 

@@ -2,16 +2,12 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"io"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
@@ -28,8 +24,9 @@ func webTokenCommand(c *console.Console) *cobra.Command {
 }
 
 func webTokenAddCommand(c *console.Console) *cobra.Command {
-	ask, role := web.AddToken{}, ""
-	lasts := days(90 * day)
+	const defaultLifetime = 90 * 24 * time.Hour
+	var request web.AddToken
+	var role string
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Create a token for a person or a display", Args: cobra.ExactArgs(1),
 		Long: "With the role view, the token shows the web page. With operate, its owner can also move services, drain nodes, and start maintenance mode and drills. " +
@@ -38,17 +35,22 @@ func webTokenAddCommand(c *console.Console) *cobra.Command {
 		Example: "keepone web token add ann --role operate\nkeepone web token add office-display --for 365d",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ask.Name, ask.Role, ask.For = args[0], web.Role(role), time.Duration(lasts)
+		if request.For < 0 {
+			return console.WrongUsage(errors.New("--for can't be negative"))
+		}
+		request.Name = args[0]
+		request.Role = web.Role(role)
 		var made web.TokenMade
-		if err := c.CallAndFollow(cmd.Context(), web.MethodAddToken, ask, &made); err != nil {
+		if err := c.CallAndFollow(cmd.Context(), web.MethodAddToken, request, &made); err != nil {
 			return err
 		}
 		c.Printf("%s\n", made.Token)
-		c.Notice("%s can log in with this token for %s. It can't be shown again.", ask.Name, lasts.String())
+		c.Notice("%s can log in with this token for %s. It can't be shown again.", request.Name, terminal.ExactDuration(request.For))
 		return nil
 	}
 	cmd.Flags().StringVar(&role, "role", string(web.RoleView), "`name` of the role: view or operate")
-	cmd.Flags().Var(&lasts, "for", "`duration` after which the token expires")
+	completeFlag(cmd, "role", oneOf(string(web.RoleView), string(web.RoleOperate)))
+	durationFlag(cmd, &request.For, "for", defaultLifetime, "`duration` after which the token expires")
 	return cmd
 }
 
@@ -67,6 +69,7 @@ func webTokenRevokeCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "revoke NAME", Short: "Revoke a token", Args: cobra.ExactArgs(1),
 		Long: "Pages that are open with the token end within seconds. Requests that were made with it continue.", Example: "keepone web token revoke ann",
+		ValidArgsFunction: completeArguments(c, tokenNames),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.CallAndFollow(cmd.Context(), web.MethodRevokeToken, web.RevokeToken{Name: args[0]}, nil); err != nil {
@@ -95,43 +98,3 @@ func webCACommand(c *console.Console) *cobra.Command {
 	}
 	return cmd
 }
-
-const day = 24 * time.Hour
-
-// days is the value of an option: a duration that may begin with a number of days, such as 90d or
-// 1d12h.
-type days time.Duration
-
-// Set implements pflag.Value.
-func (d *days) Set(text string) error {
-	const most = 36500
-	count, rest, has := strings.Cut(text, "d")
-	if !has {
-		count, rest = "0", text
-	}
-	n, err := strconv.ParseUint(count, 10, 32)
-	var more time.Duration
-	if err == nil && rest != "" {
-		more, err = time.ParseDuration(rest)
-	}
-	if err != nil || n > most || more < 0 {
-		return errors.New("it must be a duration such as 90d or 12h")
-	}
-	*d = days(time.Duration(n)*day + more)
-	return nil
-}
-
-// String implements pflag.Value.
-func (d *days) String() string {
-	whole, rest := time.Duration(*d)/day, time.Duration(*d)%day
-	switch {
-	case rest == 0:
-		return fmt.Sprintf("%dd", whole)
-	case whole == 0:
-		return config.FormatDuration(rest)
-	}
-	return fmt.Sprintf("%dd%s", whole, config.FormatDuration(rest))
-}
-
-// Type implements pflag.Value.
-func (*days) Type() string { return "duration" }

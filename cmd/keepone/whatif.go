@@ -26,6 +26,7 @@ func whatIfCommand(c *console.Console) *cobra.Command {
 	var bmcDead bool
 	cmd := nightCommand(c, &cobra.Command{
 		Use: "what-if --lose NODE", Short: "Predict what happens if a node or host is lost now",
+		Annotations: map[string]string{likelyFlag: "lose", acceptsHosts: "yes"},
 		Long: "Applies the leader's rules to a copy of the cluster's state. Nothing is changed. " +
 			"It shows each step, the proof, the expected time, and what would prevent the failover. After `keepone opennebula setup` it also shows where the VMs would start.\n\n" +
 			"It predicts two cases: the machine fails and its BMC responds, or its plug is pulled and the BMC has no power either.\n\n" +
@@ -140,7 +141,7 @@ func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
 func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err == nil && !snapshot.Facts.Quorum {
-		err = console.ErrNoQuorum
+		err = fmt.Errorf("%w: this command needs a leader. `keepone status` shows which nodes are unreachable", console.ErrNoQuorum)
 	}
 	return snapshot, err
 }

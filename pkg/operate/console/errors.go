@@ -51,6 +51,10 @@ func (c *Console) PrintError(err error, syntax string) {
 	if errors.As(err, &usageError{}) {
 		err = fmt.Errorf("%w; usage: %s", err, syntax)
 	}
+	var remote *api.Error
+	if errors.As(err, &remote) && remote.Code == api.CodeNoQuorum {
+		err = fmt.Errorf("%w. `keepone status` shows which nodes are unreachable, and what to do", err)
+	}
 	var document invalidDocumentError
 	problems, ok := err.(config.Problems) //nolint:errorlint // a wrapped one is printed with its context
 	if errors.As(err, &document) {

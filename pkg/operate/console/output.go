@@ -48,6 +48,9 @@ func (c *Console) Style() terminal.Style {
 	return style
 }
 
+// PrintsToTerminal reports whether standard output is a terminal, and not a pipe or a file.
+func (c *Console) PrintsToTerminal() bool { return terminalWidth(c.Out) > 0 }
+
 // terminalWidth returns the columns of a terminal, and 0 for anything else.
 func terminalWidth(w io.Writer) int {
 	file, ok := w.(*os.File)
