@@ -1,4 +1,4 @@
-// Command man writes the manual pages of the daemons from Markdown, and those of the agents from
+// Command man generates the manual pages of the daemons from Markdown, and those of the agents from
 // their metadata.
 package main
 
@@ -125,17 +125,17 @@ func agent(page string, text []byte) (string, error) {
 		if p.Option.Mixed != "" {
 			fmt.Fprintf(&b, " (`%s`)", p.Option.Mixed)
 		}
-		words := p.Long
-		if words == "" {
-			words = p.Short + "."
+		description := p.Long
+		if description == "" {
+			description = p.Short + "."
 		}
 		if p.Required == "1" {
-			words += " Required."
+			description += " Required."
 		}
 		if p.Content.Default != "" {
-			words += " Default: " + p.Content.Default + "."
+			description += " Default: " + p.Content.Default + "."
 		}
-		fmt.Fprintf(&b, "\n: %s\n\n", strings.Join(strings.Fields(words), " "))
+		fmt.Fprintf(&b, "\n: %s\n\n", strings.Join(strings.Fields(description), " "))
 	}
 	b.WriteString("# ACTIONS\n\n")
 	for _, a := range m.Actions {
