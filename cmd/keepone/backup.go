@@ -23,29 +23,32 @@ import (
 )
 
 func volumeBackupCommand(c *console.Console) *cobra.Command {
-	var ask volume.BackupRequest
+	var request volume.BackupRequest
 	cmd := &cobra.Command{
-		Use: "backup SERVICE", Short: "Back up a service's volume while the service runs", Args: cobra.ExactArgs(1),
+		Use:   "backup SERVICE",
+		Short: "Back up a service's volume while the service runs",
+		Long: "Writes the changes since the last backup, and verifies them by reading them back. The destination is a directory on " +
+			"this node, such as a mounted share, an image in another Ceph cluster, or a restic repository.\n\n" +
+			"Prepare a new destination once with --init. This ensures that backups never fill the node's own disk because a share " +
+			"is not mounted.\n\n" +
+			"Without --to, the destination and the number of backups to keep come from [service.backup] in the cluster document.\n\n" +
+			"Ctrl-C only stops the output. The backup continues, even if keeponed stops.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
-		Long: "It writes what has changed since the last backup to a directory of this node, such as a mounted share, and reads it back. " +
-			"Another Ceph cluster or a restic repository can have the backups too. " +
-			"Prepare a new place once with --init. Without that a share that is not mounted would fill the node's own disk.\n\n" +
-			"Without --to it uses the place in [service.backup] of the cluster document, and keeps as many backups as that says.\n\n" +
-			"Ctrl-C ends the command. The backup continues, also without keeponed.",
-		Example: "keepone volume backup one --to /mnt/nas/keepone --init\nkeepone volume backup one --to /mnt/nas/keepone\nkeepone volume backup list --to /mnt/nas/keepone",
+		Example:     "keepone volume backup one --to /mnt/nas/keepone --init\nkeepone volume backup one --to /mnt/nas/keepone\nkeepone volume backup list --to /mnt/nas/keepone",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if ask.Place != (core.BackupPlace{}) {
-			if err := completePlace(&ask.Place, "--to"); err != nil {
+		if request.Place != (core.BackupPlace{}) {
+			if err := completePlace(&request.Place, "--to"); err != nil {
 				return console.WrongUsage(err)
 			}
 		}
-		if ask.FullAfter < 0 || ask.Keep < 1 {
+		if request.FullAfter < 0 || request.Keep < 1 {
 			return console.WrongUsage(errors.New("--full-after can't be negative, and --keep must be at least 1"))
 		}
-		ask.Service = core.ServiceName(args[0])
+		request.Service = core.ServiceName(args[0])
 		var done volume.BackupDone
-		if err := c.CallAndFollow(cmd.Context(), volume.MethodBackup, ask, &done); err != nil {
+		if err := c.CallAndFollow(cmd.Context(), volume.MethodBackup, request, &done); err != nil {
 			return err
 		}
 		kind := "the changes since the last backup"
@@ -55,24 +58,24 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 		c.Printf("Done: %s has %s of %s, %s. It was read back.\n", done.File, kind, args[0], terminal.Size(done.Bytes))
 		return nil
 	}
-	placeFlags(cmd, &ask.Place, "to")
-	cmd.Flags().BoolVar(&ask.Prepare, "init", false, "prepare a new directory, image or repository")
-	cmd.Flags().BoolVar(&ask.Full, "full", false, "back up the whole volume")
-	cmd.Flags().IntVar(&ask.FullAfter, "full-after", backup.DefaultPolicy.FullAfter, "`count` of incremental backups between two full ones")
-	cmd.Flags().IntVar(&ask.Keep, "keep", backup.DefaultPolicy.Keep, "`count` of full backups to keep, each with the incremental ones after it")
+	placeFlags(cmd, &request.Place, "to")
+	cmd.Flags().BoolVar(&request.Prepare, "init", false, "prepare a new directory, image or repository")
+	cmd.Flags().BoolVar(&request.Full, "full", false, "make a full backup instead of an incremental one")
+	cmd.Flags().IntVar(&request.FullAfter, "full-after", backup.DefaultPolicy.FullAfter, "`number` of incremental backups between two full ones")
+	cmd.Flags().IntVar(&request.Keep, "keep", backup.DefaultPolicy.Keep, "`number` of full backups to keep, each with its incremental backups")
 	cmd.AddCommand(volumeBackupListCommand(c))
 	return cmd
 }
 
-// placeFlags adds the options that name a place for backups.
+// placeFlags adds the options that specify where backups are stored.
 func placeFlags(cmd *cobra.Command, place *core.BackupPlace, option string) {
-	cmd.Flags().StringVar(&place.To, option, "", "`directory` of this node, or rbd:POOL/IMAGE or restic:REPOSITORY")
+	cmd.Flags().StringVar(&place.To, option, "", "`directory` on this node, or rbd:POOL/IMAGE or restic:REPOSITORY")
 	cmd.Flags().StringVar(&place.PasswordFile, "password-file", "", "`file` with the password of the restic repository")
-	cmd.Flags().StringVar(&place.CephConf, "ceph-conf", "", "configuration `file` of another Ceph cluster that has the image")
-	cmd.Flags().StringVar(&place.CephUser, "ceph-user", "", "`name` of Ceph's user there, without client.")
+	cmd.Flags().StringVar(&place.CephConf, "ceph-conf", "", "configuration `file` of the Ceph cluster that stores the backups, if it is another one")
+	cmd.Flags().StringVar(&place.CephUser, "ceph-user", "", "`name` of the user in that Ceph cluster, without the prefix \"client.\"")
 }
 
-// completePlace replaces relative paths, and checks the place.
+// completePlace makes relative paths absolute, and validates the destination.
 func completePlace(place *core.BackupPlace, option string) error {
 	if place.To == "" {
 		return fmt.Errorf("%s is missing: name a directory, rbd:POOL/IMAGE or restic:REPOSITORY", option)
@@ -102,9 +105,12 @@ func completePlace(place *core.BackupPlace, option string) error {
 func volumeBackupListCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
 	cmd := reportCommand(c, &cobra.Command{
-		Use: "list", Short: "List the backups in a directory or another place", Args: cobra.NoArgs,
+		Use:   "list",
+		Short: "List the backups at a destination",
+		Long: "Reads only the destination, so it works on any machine, even without a cluster. The exit code is 1 if a backup is " +
+			"unusable.",
+		Args:        cobra.NoArgs,
 		Annotations: map[string]string{likelyFlag: "to"},
-		Long:        "It reads only that place, and works on any machine. The exit code is 1 if a backup can't be used.",
 		Example:     "keepone volume backup list --to /mnt/nas/keepone",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if err := completePlace(&from, "--to"); err != nil {
@@ -135,28 +141,32 @@ func volumeRestoreCommand(c *console.Console) *cobra.Command {
 	var from core.BackupPlace
 	var at string
 	cmd := &cobra.Command{
-		Use: "restore SERVICE", Short: "Create a service's volume from a backup", Args: cobra.ExactArgs(1),
+		Use:   "restore SERVICE",
+		Short: "Create a service's volume from a backup",
+		Long: "Creates the service's image from a backup. This also works in a new cluster whose document contains the service. No " +
+			"node starts the service before the restore is complete. The command is refused if the image exists: rename it with " +
+			"`rbd rename` first.\n\n" +
+			"The default for --from is the destination in [service.backup] of the cluster document.\n\n" +
+			"OpenNebula's database returns to the time of the backup. Run `keepone opennebula reconcile` before you start a VM.\n\n" +
+			"Ctrl-C only stops the output. The restore continues, even if keeponed stops.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "from"},
-		Long: "It creates the image, also in a new cluster whose document has the service. An existing image is refused: " +
-			"rename it with `rbd rename` first. No node starts the service before all is restored.\n\n" +
-			"Without --from it uses the place in [service.backup] of the cluster document.\n\n" +
-			"Ctrl-C ends the command. The restore continues, also without keeponed.",
-		Example: "keepone volume restore one --from /mnt/nas/keepone\nkeepone volume restore one --from /mnt/nas/keepone --at '2026-01-31 14:00'",
+		Example:     "keepone volume restore one --from /mnt/nas/keepone\nkeepone volume restore one --from /mnt/nas/keepone --at '2026-01-31 14:00'",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		ask := volume.CreateRequest{Service: core.ServiceName(args[0]), Restore: &from}
+		request := volume.CreateRequest{Service: core.ServiceName(args[0]), Restore: &from}
 		var err error
 		if from != (core.BackupPlace{}) {
 			err = completePlace(&from, "--from")
 		}
 		if err == nil {
-			ask.At, err = parseMoment(at)
+			request.At, err = parseLocalTime(at)
 		}
 		if err != nil {
 			return console.WrongUsage(err)
 		}
-		c.Notice("keepone: %s", turnedBack)
-		if err := c.CallAndFollow(cmd.Context(), volume.MethodCreate, ask, nil); err != nil {
+		c.Notice("keepone: %s", staleStateWarning)
+		if err := c.CallAndFollow(cmd.Context(), volume.MethodCreate, request, nil); err != nil {
 			return err
 		}
 		c.Printf("Done: the volume of %s is restored. keepone starts the service, unless it was stopped.\n", args[0])
@@ -167,9 +177,9 @@ func volumeRestoreCommand(c *console.Console) *cobra.Command {
 	return cmd
 }
 
-// parseMoment returns a local time. A day alone stands for its end. An empty text stands for the
-// zero time.
-func parseMoment(text string) (time.Time, error) {
+// parseLocalTime parses a time in the local zone. A date without a time means the end of that day.
+// It returns the zero time for an empty string.
+func parseLocalTime(text string) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -184,16 +194,16 @@ func parseMoment(text string) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("%q is not a time such as 2026-01-31 or '2026-01-31 14:00'", text)
 }
 
-// storeVariables begin the names of the variables with which restic logs in to a store.
+// storeVariables are the prefixes of the environment variables that hold restic's credentials.
 var storeVariables = []string{"AWS_", "AZURE_", "B2_", "GOOGLE_", "OS_", "RCLONE_", "RESTIC_REST_", "ST_", "SWIFT_"}
 
-// storeKeys returns the variables of the operator's shell that restic needs. keeponed runs restic,
-// and does not have them.
+// storeKeys returns the variables of the operator's shell that restic needs. They are sent along
+// because keeponed runs restic in its own environment.
 func storeKeys(environ []string) string {
 	var lines []string
 	for _, variable := range environ {
-		named := slices.ContainsFunc(storeVariables, func(begin string) bool { return strings.HasPrefix(variable, begin) })
-		if named && !strings.Contains(variable, "\n") {
+		needed := slices.ContainsFunc(storeVariables, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
+		if needed && !strings.Contains(variable, "\n") {
 			lines = append(lines, variable)
 		}
 	}

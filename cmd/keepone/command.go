@@ -24,9 +24,9 @@ func commandGroup(name, short, example string, subs ...*cobra.Command) *cobra.Co
 	return cmd
 }
 
-// result is the answer of a command that only reads.
+// result is the output of a read-only command.
 type result struct {
-	value    any // written as JSON, in a format that docs/outputs.md guarantees
+	value    any // written as JSON, in a format that docs/schema.json describes
 	text     func(io.Writer, terminal.Style) error
 	problems bool // the exit code is 1
 }
@@ -56,9 +56,9 @@ func reportCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.
 	return cmd
 }
 
-// nightCommand is reportCommand for a command that operators run at night. Its text fits on a small screen
-// without --all.
-func nightCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.Command, args []string) (result, error)) *cobra.Command {
+// screenCommand is reportCommand for a command that operators run during an incident. On a terminal its
+// text fits on one screen, unless --all is given.
+func screenCommand(c *console.Console, cmd *cobra.Command, find func(cmd *cobra.Command, args []string) (result, error)) *cobra.Command {
 	allFlag(cmd)
 	return reportCommand(c, cmd, find)
 }
@@ -104,17 +104,17 @@ func nodeRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra.Co
 	return cmd
 }
 
-// runRequest commits a request, prints its progress, and prints its answer.
+// runRequest commits a request, and prints its progress and its outcome.
 func runRequest(ctx context.Context, c *console.Console, request op.Request) error {
-	answer, err := c.SendRequest(ctx, request)
-	text := terminal.WithFullStop(cmp.Or(answer.Text, "as requested"))
+	response, err := c.SendRequest(ctx, request)
+	text := terminal.WithFullStop(cmp.Or(response.Text, "as requested"))
 	switch {
 	case err != nil:
 		return err
-	case answer.Same:
+	case response.Same:
 		c.Printf("%s\n", text)
-	case answer.State == core.RequestOpen:
-		c.Printf("Request %d is accepted and still running. `keepone status --watch` shows its progress.\n", answer.Request)
+	case response.State == core.RequestOpen:
+		c.Printf("Request %d is accepted and still running. `keepone status --watch` shows its progress.\n", response.Request)
 	default:
 		c.Printf("Done: %s\n", text)
 	}

@@ -17,18 +17,23 @@ import (
 
 func fenceCommand(c *console.Console) *cobra.Command {
 	cmd := nodeRequestCommand(c, core.RequestFence, &cobra.Command{
-		Use: "fence NODE", Short: "Fence a node: power it off with everything on it", Annotations: map[string]string{acceptsHosts: "yes"},
-		Long: "Its services start on other nodes as soon as a proof shows that the node is off.\n\n" +
-			"NODE may also be a [[host]] of the cluster document, which does not run keepone.",
-		Example: "keepone fence n1\nkeepone fence check",
+		Use:   "fence NODE",
+		Short: "Power a node off, with everything that runs on it",
+		Long: "The node's VMs lose their power too. Its services start on other nodes as soon as the node is proven to be off. Use " +
+			"the command for a node that hangs or misbehaves. To empty a healthy node, use `keepone drain NODE`.\n\n" +
+			"NODE may also be a standalone host: a [[host]] in the cluster document.",
+		Annotations: map[string]string{acceptsHosts: "yes"},
+		Example:     "keepone fence n1\nkeepone fence check",
 	}, "%[1]s will be powered off with everything that runs on it, virtual machines too. "+
-		"Services that keepone runs there start on other nodes. In maintenance mode they start when that ends.")
+		"Services that keepone runs there start on other nodes. In maintenance mode they start when maintenance mode is turned off.")
 	confirm := nodeRequestCommand(c, core.RequestFenceConfirm, &cobra.Command{
-		Use: "confirm NODE", Short: "Confirm that a silent node is off",
-		Long: "Use it if neither the node's BMC nor Ceph can prove that the node does no harm. First go to the machine and pull its power cord. " +
-			"If the node still runs, data may be lost.",
+		Use:   "confirm NODE",
+		Short: "Confirm that an unreachable node is powered off",
+		Long: "Use it when a failover is stuck because neither the node's BMC nor the storage can prove that the node is fenced. " +
+			"keepone then starts the node's services elsewhere.\n\n" +
+			"Go to the machine and pull its power cords first. If the node is still running, data may be lost.",
 		Example: "keepone fence confirm n1",
-	}, "You confirm that you have seen that %[1]s is powered off. If it still runs, data may be lost. The history keeps your name.")
+	}, "You confirm that you have seen that %[1]s is powered off. If it still runs, data may be lost. Your name is recorded in the history.")
 	cmd.AddCommand(confirm, fenceListCommand(c), fenceShowCommand(c), fenceCheckCommand(c))
 	return cmd
 }
@@ -42,8 +47,10 @@ func fetchFences(ctx context.Context, c *console.Console) (report.Fences, error)
 }
 
 func fenceListCommand(c *console.Console) *cobra.Command {
-	return nightCommand(c, &cobra.Command{
-		Use: "list", Short: "List fences, newest last", Example: "keepone fence list",
+	return screenCommand(c, &cobra.Command{
+		Use:     "list",
+		Short:   "List current and recent fences, newest last",
+		Example: "keepone fence list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		list, err := fetchFences(cmd.Context(), c)
 		return result{value: list, text: func(w io.Writer, s terminal.Style) error { return report.FencesText(w, list, s) }}, err
@@ -51,9 +58,12 @@ func fenceListCommand(c *console.Console) *cobra.Command {
 }
 
 func fenceShowCommand(c *console.Console) *cobra.Command {
-	return nightCommand(c, &cobra.Command{
-		Use: "show ID", Short: "Show one fence: its attempts, its proofs, what is missing", Args: cobra.ExactArgs(1),
-		Long:              "`keepone fence list` shows the ID of each fence. Proofs are judged by the present cluster document.",
+	return screenCommand(c, &cobra.Command{
+		Use:   "show ID",
+		Short: "Show the attempts and proofs of a fence, and what is missing",
+		Long: "Use it to find out why a failover is waiting. The proofs are evaluated against the current cluster document. `keepone " +
+			"fence list` lists the IDs.",
+		Args:              cobra.ExactArgs(1),
 		Example:           "keepone fence show 40",
 		ValidArgsFunction: completeArguments(c, fenceIDs),
 	}, func(cmd *cobra.Command, args []string) (result, error) {
@@ -71,10 +81,12 @@ func fenceShowCommand(c *console.Console) *cobra.Command {
 }
 
 func fenceCheckCommand(c *console.Console) *cobra.Command {
-	return nightCommand(c, &cobra.Command{
-		Use: "check", Short: "Check now whether each node and host can be fenced",
-		Long: "Every node tests the other nodes' BMCs (login, privilege, power state, identity) and its own right to cut off storage clients. " +
-			"Nothing is powered off.\n\nThe exit code is 1 if a node, or a [[host]] of the cluster document, can't be fenced.",
+	return screenCommand(c, &cobra.Command{
+		Use:   "check",
+		Short: "Test whether each node and host can be fenced",
+		Long: "Every node tests the other nodes' BMCs (login, privilege, power state, identity), and its own permission to cut off " +
+			"storage clients. Nothing is powered off. Run it after you change a BMC, a password or the Ceph user.\n\n" +
+			"The exit code is 1 if a node or a standalone host can't be fenced.",
 		Example: "keepone fence check",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		var found op.FenceCheck

@@ -31,7 +31,7 @@ func helpText(cmd *cobra.Command) string {
 		fmt.Fprintf(&b, "\nOptions:\n%s", cmd.LocalFlags().FlagUsagesWrapped(helpWidth))
 	}
 	if cmd.HasAvailableInheritedFlags() {
-		fmt.Fprintf(&b, "\nOptions of every command:\n%s", cmd.InheritedFlags().FlagUsagesWrapped(helpWidth))
+		fmt.Fprintf(&b, "\nGlobal options:\n%s", cmd.InheritedFlags().FlagUsagesWrapped(helpWidth))
 	}
 	return b.String()
 }

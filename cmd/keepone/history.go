@@ -30,17 +30,20 @@ func fetchHistory(ctx context.Context, c *console.Console, service string, limit
 func historyCommand(c *console.Console) *cobra.Command {
 	var service string
 	var limit int
-	var all, sum bool
+	var all, summary bool
 	cmd := reportCommand(c, &cobra.Command{
-		Use: "history", Short: "List what keepone did and why, newest last",
+		Use:   "history",
+		Short: "List what keepone did and why, newest last",
+		Long: "Lists failovers, fences, requests of operators and other events. `keepone explain ID` shows one of them in detail.\n\n" +
+			"The default is the newest 40 events. On a terminal the list is shortened to one screen, unless you use -n or --all.",
 		Annotations: map[string]string{likelyFlag: "service"},
 		Example:     "keepone history\nkeepone history --service one -n 100\nkeepone history --summary",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if limit < 0 {
 			return result{}, console.WrongUsage(fmt.Errorf("-n %d: the count can't be negative. --all shows every event", limit))
 		}
-		if sum {
-			return summary(cmd.Context(), c, service)
+		if summary {
+			return availabilitySummary(cmd.Context(), c, service)
 		}
 		if all {
 			limit = 0
@@ -48,15 +51,15 @@ func historyCommand(c *console.Console) *cobra.Command {
 		h, err := fetchHistory(cmd.Context(), c, service, limit)
 		return result{value: h, text: func(w io.Writer, s terminal.Style) error { return report.HistoryText(w, h, s) }}, err
 	})
-	cmd.Flags().StringVar(&service, "service", "", "only events of this `service`")
-	cmd.Flags().IntVarP(&limit, "lines", "n", defaultHistoryEvents, "`count` of the newest events to show. Without it, text has what fits on a screen")
-	cmd.Flags().BoolVar(&all, "all", false, "show every event that is stored")
-	cmd.Flags().BoolVar(&sum, "summary", false, "show the availability of each service over 30 days instead")
+	cmd.Flags().StringVar(&service, "service", "", "only show the events of this `service`")
+	cmd.Flags().IntVarP(&limit, "lines", "n", defaultHistoryEvents, "`number` of events to show")
+	cmd.Flags().BoolVar(&all, "all", false, "show all stored events")
+	cmd.Flags().BoolVar(&summary, "summary", false, "show the availability of each service over 30 days instead")
 	return cmd
 }
 
-// summary returns the answer of `keepone history --summary`.
-func summary(ctx context.Context, c *console.Console, service string) (result, error) {
+// availabilitySummary returns the result of `keepone history --summary`.
+func availabilitySummary(ctx context.Context, c *console.Console, service string) (result, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
 		return result{}, err
@@ -69,9 +72,12 @@ func summary(ctx context.Context, c *console.Console, service string) (result, e
 }
 
 func explainCommand(c *console.Console) *cobra.Command {
-	return nightCommand(c, &cobra.Command{
-		Use: "explain ID", Short: "Show one failover or other event, step by step", Args: cobra.ExactArgs(1),
-		Long:              "`keepone history` shows the ID of each event.",
+	return screenCommand(c, &cobra.Command{
+		Use:   "explain ID",
+		Short: "Show one failover or other event, step by step",
+		Long: "Shows the event with the related events around it. Use it to find out why a failover happened and where its time went. " +
+			"`keepone history` lists the IDs.",
+		Args:              cobra.ExactArgs(1),
 		Example:           "keepone explain 37",
 		ValidArgsFunction: completeArguments(c, eventIDs),
 	}, func(cmd *cobra.Command, args []string) (result, error) {

@@ -1,8 +1,8 @@
-// Command keepone is the command line for operators of a keepone cluster. It asks keeponed on its
-// own node.
+// Command keepone is the command line for operators of a keepone cluster. It sends its requests to keeponed on
+// the same node.
 //
-// Each file has one top-level command, or the few of one topic. A command is a function that takes
-// the console and returns a cobra command, and rootCommand has one line for it.
+// Each file contains one top-level command, or a few related ones. A command is a function that takes
+// the console and returns a cobra command, and rootCommand adds it to the tree.
 package main
 
 import (
@@ -44,17 +44,19 @@ func run(ctx context.Context, c *console.Console, args []string) int {
 
 // The groups of commands in `keepone --help`.
 const (
-	groupLook    = "look"
-	groupOperate = "operate"
-	groupSetUp   = "set-up"
+	groupInspect   = "inspect"
+	groupOperate   = "operate"
+	groupConfigure = "configure"
 )
 
 // rootCommand returns the whole tree of commands. The manual pages and the shell completions are
-// made from it too.
+// generated from it.
 func rootCommand(c *console.Console) *cobra.Command {
 	root := &cobra.Command{
-		Use: "keepone COMMAND", Short: "Keep exactly one OpenNebula front-end running on a cluster",
-		Long: "If something is wrong, run `keepone status`. It shows the cause and what to do. " +
+		Use:   "keepone COMMAND",
+		Short: "Keep exactly one OpenNebula front-end running on a cluster",
+		Long: "keepone runs the front-end as a service: a container on shared storage that moves to another node if its node fails.\n\n" +
+			"If something is wrong, run `keepone status`. It shows the cause and what to do. " +
 			"/usr/share/doc/keepone/troubleshooting.md.gz explains each problem.\n\n" +
 			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 outcome unknown, 5 no quorum or no daemon.",
 		Example:               "keepone status",
@@ -66,10 +68,10 @@ func rootCommand(c *console.Console) *cobra.Command {
 	}
 	root.SetFlagErrorFunc(flagError)
 	flags := root.PersistentFlags()
-	flags.StringVar(&c.NodeFile, "node-file", config.DefaultNodePath, "`file` with this node's settings")
+	flags.StringVar(&c.NodeFile, "node-file", config.DefaultNodePath, "`file` that contains this node's settings")
 	flags.StringVar(&c.RunDir, "run-dir", "", "`directory` of keeponed's socket (default: run_dir of the node file)")
 	flags.BoolVarP(&c.Yes, "yes", "y", false, "do not ask for confirmation")
-	addGroup(root, groupLook, "See what is wrong:",
+	addGroup(root, groupInspect, "Inspect the cluster:",
 		statusCommand(c),
 		historyCommand(c),
 		explainCommand(c),
@@ -92,7 +94,7 @@ func rootCommand(c *console.Console) *cobra.Command {
 		muteCommand(c),
 		unmuteCommand(c),
 	)
-	addGroup(root, groupSetUp, "Set up and maintain the cluster:",
+	addGroup(root, groupConfigure, "Install and configure the cluster:",
 		initCommand(c),
 		joinCommand(c),
 		adoptCommand(c),
@@ -110,8 +112,8 @@ func rootCommand(c *console.Console) *cobra.Command {
 		recoverCommand(c),
 		resetCommand(c),
 	)
-	root.SetHelpCommandGroupID(groupLook)
-	root.SetCompletionCommandGroupID(groupSetUp)
+	root.SetHelpCommandGroupID(groupInspect)
+	root.SetCompletionCommandGroupID(groupConfigure)
 	addNameChecks(c, root)
 	addNameCompletions(c, root)
 	strictArgs(root)

@@ -118,7 +118,7 @@ func TestInterruptLeavesRequestRunning(t *testing.T) {
 	if want := "   1.50 s  told a to stop\n"; out.String() != want {
 		t.Errorf("got %q, want %q", out.String(), want)
 	}
-	want := "keepone: request 7 is still running; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` its end\n"
+	want := "keepone: request 7 is still running; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome\n"
 	if errs.String() != want {
 		t.Errorf("got %q, want %q", errs.String(), want)
 	}

@@ -12,21 +12,30 @@ import (
 )
 
 func maintenanceCommand(c *console.Console) *cobra.Command {
-	var lasts time.Duration
+	var duration time.Duration
 	on := &cobra.Command{
-		Use: "on", Short: "Start maintenance mode, or extend it",
+		Use:   "on",
+		Short: "Turn maintenance mode on, or extend it",
+		Long: "In maintenance mode keepone starts, moves and fences nothing, so a failed front-end stays down. Running services " +
+			"continue, even if their node loses its connection to the cluster. Use it for work on the network or the storage that " +
+			"would otherwise cause a failover.\n\n" +
+			"Maintenance mode expires after the duration of --for, which is required.",
 		Annotations: map[string]string{likelyFlag: "for"},
-		Long:        "Until maintenance mode ends, keepone starts, moves and fences nothing. Running services continue, even if their node loses its connection to the cluster.",
 		Example:     "keepone maintenance on --for 2h",
 	}
 	on.RunE = func(cmd *cobra.Command, _ []string) error {
-		if lasts <= 0 {
-			return console.WrongUsage(errors.New("maintenance mode needs an end: --for 2h"))
+		if duration <= 0 {
+			return console.WrongUsage(errors.New("maintenance mode needs a duration, such as --for 2h"))
 		}
-		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenance, For: lasts})
+		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenance, For: duration})
 	}
-	durationFlag(on, &lasts, "for", 0, "`duration` of maintenance mode, such as 2h or 90m")
-	off := &cobra.Command{Use: "off", Short: "End maintenance mode now", Example: "keepone maintenance off"}
+	durationFlag(on, &duration, "for", 0, "`duration` of maintenance mode, such as 90m, 2h or 1d")
+	off := &cobra.Command{
+		Use:     "off",
+		Short:   "Turn maintenance mode off now",
+		Long:    "keepone resumes failovers and fencing, including those that became due during maintenance mode.",
+		Example: "keepone maintenance off",
+	}
 	off.RunE = func(cmd *cobra.Command, _ []string) error {
 		return runRequest(cmd.Context(), c, op.Request{Kind: core.RequestMaintenanceOff})
 	}
@@ -35,13 +44,15 @@ func maintenanceCommand(c *console.Console) *cobra.Command {
 
 func upgradeCommand(c *console.Console) *cobra.Command {
 	finalize := &cobra.Command{
-		Use: "finalize", Short: "Enable the new version's features on the whole cluster",
-		Long: "Run it once every node runs the new version. Until then the cluster works like the older version, and each node can go back to that.\n\n" +
-			"After it, nodes with an older version are refused. The command is refused while a node runs an older version or does not answer.",
+		Use:   "finalize",
+		Short: "Enable the new version's features on the whole cluster",
+		Long: "Run it once every node runs the new version of keepone. Until then the cluster behaves like the old version, and each " +
+			"node can be downgraded. Afterwards, nodes with an older version are rejected.\n\n" +
+			"The command is refused while a node runs an older version or does not respond.",
 		Example: "keepone upgrade finalize",
 	}
 	finalize.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := c.Confirm(cmd.Context(), "After this, no node can go back to an older version."); err != nil {
+		if err := c.Confirm(cmd.Context(), "After this, no node can be downgraded to an older version."); err != nil {
 			return err
 		}
 		var done op.Finalized
@@ -55,5 +66,5 @@ func upgradeCommand(c *console.Console) *cobra.Command {
 		c.Printf("Done: the cluster uses all features of %s.\n", done.Version)
 		return nil
 	}
-	return commandGroup("upgrade", "Finish an upgrade", "keepone upgrade finalize", finalize)
+	return commandGroup("upgrade", "Finish an upgrade of keepone", "keepone upgrade finalize", finalize)
 }

@@ -26,7 +26,9 @@ func nodeCommand(c *console.Console) *cobra.Command {
 
 func nodeListCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "list", Short: "List the nodes", Example: "keepone node list",
+		Use:     "list",
+		Short:   "List the nodes with their state",
+		Example: "keepone node list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		status, err := fetchStatus(cmd.Context(), c)
 		return result{
@@ -40,16 +42,19 @@ func nodeListCommand(c *console.Console) *cobra.Command {
 }
 
 func nodeAddCommand(c *console.Console) *cobra.Command {
-	var valid time.Duration
+	var lifetime time.Duration
 	var quiet bool
 	var answersFile string
 	cmd := &cobra.Command{
-		Use: "add [NAME | USER@HOST...]", Short: "Add a new node, or print the command with which it joins", Args: cobra.ArbitraryArgs,
-		Long: "Run the printed command on the new node, which must have the same version of keepone. It adds the node to the cluster document. " +
-			"With NAME only a node of that name can join.\n\n" +
-			"With USER@HOST the command does all this over ssh: it installs the package of this node on the other one, and runs `keepone join` there.\n\n" +
-			"If the cluster document has the node already, the output is a token for `keepone join --server`.\n\n" +
-			"Commands and tokens are shown once. They work for one node, until they expire.",
+		Use:   "add [NAME | USER@HOST...]",
+		Short: "Add a node, or print the command that joins it",
+		Long: "Prints a `keepone join` command. Run that on the new node, which must have the same version of keepone. The node is " +
+			"then added to the cluster document. With NAME, only a node of that name can join.\n\n" +
+			"With USER@HOST, keepone does all of this over ssh: it installs this node's package on the new node and runs `keepone " +
+			"join` there.\n\n" +
+			"If the cluster document already contains the node, the output is a token for `keepone join --server`.\n\n" +
+			"A command or token is shown only once. It is valid for one node, until it expires.",
+		Args:    cobra.ArbitraryArgs,
 		Example: "keepone node add\nkeepone node add root@n2 root@n3",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -57,18 +62,18 @@ func nodeAddCommand(c *console.Console) *cobra.Command {
 			return remote.Add(cmd.Context(), c, args, answersFile)
 		}
 		if len(args) > 1 || answersFile != "" {
-			return console.WrongUsage(errors.New("give one name, or nodes for ssh such as root@n2"))
+			return console.WrongUsage(errors.New("specify one name, or ssh targets such as root@n2"))
 		}
-		ask := op.Token{For: valid}
+		request := op.Token{For: lifetime}
 		if len(args) > 0 {
-			ask.Node = core.NodeName(args[0])
-			if err := pki.CheckName(ask.Node); err != nil {
+			request.Node = core.NodeName(args[0])
+			if err := pki.CheckName(request.Node); err != nil {
 				return console.WrongUsage(err)
 			}
 		}
-		return install.PrintInvitation(cmd.Context(), c, ask, quiet)
+		return install.PrintInvitation(cmd.Context(), c, request, quiet)
 	}
-	durationFlag(cmd, &valid, "for", 24*time.Hour, "`duration` after which the command or token expires")
+	durationFlag(cmd, &lifetime, "for", 24*time.Hour, "`duration` after which the command or token expires")
 	cmd.Flags().StringVar(&answersFile, "answers", "", "with USER@HOST: `file` with the answers for `keepone join`")
 	cmd.Flags().BoolVarP(&quiet, "quiet", "q", false, "print only the command or token")
 	return cmd
@@ -76,19 +81,23 @@ func nodeAddCommand(c *console.Console) *cobra.Command {
 
 func nodeRemoveCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "Remove a node from the cluster for good", Args: cobra.ExactArgs(1),
-		Long:    "It is refused while the node holds a service or is being fenced. First run `keepone drain NODE`, or `keepone fence NODE` if it is lost.",
+		Use:   "remove NODE",
+		Short: "Remove a node from the cluster permanently",
+		Long: "The node's certificate becomes invalid, so the node can only return by joining again.\n\n" +
+			"The command is refused while the node runs a service or is being fenced. Run `keepone drain NODE` first, or `keepone " +
+			"fence NODE` if the node is lost.",
+		Args:    cobra.ExactArgs(1),
 		Example: "keepone node remove n4",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.Confirm(cmd.Context(), fmt.Sprintf("%s will be removed from the cluster. Its certificate becomes invalid. "+
-			"To come back, it must join again.", args[0])); err != nil {
+			"It can only return by joining again.", args[0])); err != nil {
 			return err
 		}
 		if err := c.CallAndFollow(cmd.Context(), op.MethodLeave, op.Leave{Node: core.NodeName(args[0])}, nil); err != nil {
 			return err
 		}
-		c.Printf("Done: %s is removed. Remove it from the cluster document too, as soon as that has three other nodes.\n", args[0])
+		c.Printf("Done: %s is removed. Remove it from the cluster document too, once the document lists three other nodes.\n", args[0])
 		return nil
 	}
 	return cmd

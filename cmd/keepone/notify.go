@@ -13,12 +13,15 @@ import (
 )
 
 func notifyCommand(c *console.Console) *cobra.Command {
-	return commandGroup("notify", "List and test the targets of notifications", "keepone notify test", notifyListCommand(c), notifyTestCommand(c))
+	return commandGroup("notify", "List and test notification targets", "keepone notify test", notifyListCommand(c), notifyTestCommand(c))
 }
 
 func notifyListCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "list", Short: "List the targets, with the last success and error of each", Args: cobra.NoArgs, Example: "keepone notify list",
+		Use:     "list",
+		Short:   "List the targets with their last success and last error",
+		Args:    cobra.NoArgs,
+		Example: "keepone notify list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		snapshot, err := c.Snapshot(cmd.Context())
 		list := notify.NewTargets(snapshot)
@@ -28,9 +31,12 @@ func notifyListCommand(c *console.Console) *cobra.Command {
 
 func notifyTestCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "test [TARGET]", Short: "Send a test message to one target or to all", Args: cobra.MaximumNArgs(1),
-		Long: "This node sends the message. Other messages come from the leader, so every node must reach the targets.\n\n" +
+		Use:   "test [TARGET]",
+		Short: "Send a test message to one target or to all",
+		Long: "The test message is sent from this node. Real notifications are sent by the current leader, which can be any node, so " +
+			"repeat the test on every node.\n\n" +
 			"The exit code is 1 if a target did not accept the message.",
+		Args:              cobra.MaximumNArgs(1),
 		Example:           "keepone notify test\nkeepone notify test phone",
 		ValidArgsFunction: completeArguments(c, notifyTargets),
 	}
@@ -38,11 +44,12 @@ func notifyTestCommand(c *console.Console) *cobra.Command {
 		const timeout = 3 * time.Minute // 16 targets, four at the same time, each at most 30 s
 		ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 		defer cancel()
-		ask, tested := notify.TestRequest{}, notify.Tested{}
+		var request notify.TestRequest
+		var tested notify.Tested
 		if len(args) > 0 {
-			ask.Target = args[0]
+			request.Target = args[0]
 		}
-		if err := c.CallAndFollow(ctx, notify.MethodTest, ask, &tested); err != nil {
+		if err := c.CallAndFollow(ctx, notify.MethodTest, request, &tested); err != nil {
 			return err
 		}
 		failed, err := notify.TestedText(c.Out, tested, c.Style())

@@ -16,7 +16,7 @@ import (
 )
 
 func openNebulaCommand(c *console.Console) *cobra.Command {
-	return commandGroup("opennebula", "Restart the VMs of a lost host elsewhere", "keepone opennebula setup one --check",
+	return commandGroup("opennebula", "Configure VM restarts, and repair OpenNebula after a failure", "keepone opennebula setup one --check",
 		openNebulaSetupCommand(c), reconcileCommand(c))
 }
 
@@ -30,19 +30,23 @@ type openNebulaFlags struct {
 func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 	var f openNebulaFlags
 	cmd := &cobra.Command{
-		Use: "setup SERVICE", Short: "Restart the VMs of lost hosts, and install the fast start", Args: cobra.ExactArgs(1),
-		Long: "After this command keepone starts the VMs of a node that is proven off on other hosts, within seconds. It powers off a node with VMs " +
-			"that is silent for guests_after. With restart_by = \"hook\" in the cluster document it leaves both to OpenNebula. If this node has the key of Ceph's " +
-			"administrator, the command lets keepone read the pools of the datastores, where it finds the locks of lost VMs.\n\n" +
-			"When OpenNebula has lost any other KVM host, its host hook asks keepone to fence it, and then restarts the host's VMs elsewhere. " +
-			"The command installs a program, a script and the hook in the front-end's container. A script of yours is kept as a backup. " +
-			"A hook of yours is not changed. Repeat the command after an upgrade of OpenNebula.\n\n" +
-			"The hook runs ft/host_error.rb with -m: it restarts VMs with their disks. VMs on a datastore that is not shared stay down. With -p it waits " +
-			"before the fence, and does nothing if the host comes back.\n\n" +
-			"It also installs drop-ins for the container's systemd, so that OpenNebula answers sooner after a failover: oned starts first, and its " +
-			"drivers load at the same time. They apply from the next start on, and change no file of OpenNebula.\n\n" +
-			"With --check it changes nothing. It compares the installation, and OpenNebula's hosts with the nodes and [[host]] of the cluster document. " +
-			"The exit code is 1 if something is missing.",
+		Use:   "setup SERVICE",
+		Short: "Enable VM restarts, the host hook and the fast start",
+		Long: "Run it once the front-end is running, and again after each upgrade of OpenNebula. It configures three things.\n\n" +
+			"VM restarts: when a node is proven to be off, keepone starts its VMs on other hosts within seconds. keepone powers off " +
+			"a node with VMs that has been silent for guests_after. With restart_by = \"hook\" in the cluster document, both are " +
+			"left to OpenNebula. If this node has Ceph's admin key, the command also permits keepone to read the pools of the " +
+			"datastores, where it finds the locks of lost VMs.\n\n" +
+			"Host hook: when OpenNebula loses any other KVM host, the hook asks keepone to fence the host, and then restarts its " +
+			"VMs elsewhere. The command installs a program, a script and the hook in the front-end's container. Your own script is " +
+			"kept as a backup, and your own hook is not changed. The hook runs ft/host_error.rb with -m, which restarts VMs with " +
+			"their disks, so VMs on a datastore that is not shared stay down. It first waits for the duration of --pause, and does " +
+			"nothing if the host comes back.\n\n" +
+			"Fast start: systemd drop-ins in the container start oned first and load its drivers in parallel, so that OpenNebula " +
+			"responds sooner after a failover. They take effect at the next start, and change none of OpenNebula's files.\n\n" +
+			"With --check nothing is changed. The command verifies the installation, and compares OpenNebula's hosts with the nodes " +
+			"and standalone hosts in the cluster document. The exit code is 1 if something is missing.",
+		Args:    cobra.ExactArgs(1),
 		Example: "keepone opennebula setup one\nkeepone opennebula setup one --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -52,41 +56,41 @@ func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 		paused := cmd.Flags().Changed("pause")
 		switch service := core.ServiceName(args[0]); {
 		case f.check && f.remove:
-			return console.WrongUsage(errors.New("give --check or --remove, not both"))
+			return console.WrongUsage(errors.New("--check and --remove can't be combined"))
 		case paused && (f.check || f.remove):
-			return console.WrongUsage(errors.New("--pause is for an installation"))
+			return console.WrongUsage(errors.New("--pause can't be combined with --check or --remove"))
 		case f.pause < 0 || f.pause > time.Hour || f.pause%time.Minute != 0:
-			return console.WrongUsage(errors.New("--pause must be whole minutes, at most an hour: such as 2m"))
+			return console.WrongUsage(errors.New("--pause must be a whole number of minutes up to an hour, such as 2m"))
 		case f.output != "text" && !f.check:
 			return console.WrongUsage(errors.New("--output needs --check"))
 		case f.check:
 			return openNebulaCheck(cmd.Context(), c, service, f.output)
 		default:
-			ask := opennebula.SetupRequest{Service: service, Remove: f.remove}
+			request := opennebula.SetupRequest{Service: service, Remove: f.remove}
 			if paused {
 				minutes := int(f.pause / time.Minute)
-				ask.Pause = &minutes
+				request.Pause = &minutes
 			}
-			return openNebulaSetup(cmd.Context(), c, ask)
+			return openNebulaSetup(cmd.Context(), c, request)
 		}
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&f.check, "check", false, "only compare")
-	flags.BoolVar(&f.remove, "remove", false, "remove what the command has installed, and restore the former script")
+	flags.BoolVar(&f.check, "check", false, "only check, and change nothing")
+	flags.BoolVar(&f.remove, "remove", false, "remove what the command has installed, and restore the previous script")
 	durationFlag(cmd, &f.pause, "pause", time.Minute, "`duration` for which the hook waits for a lost host to come back")
 	outputFlag(cmd, &f.output)
 	return cmd
 }
 
-func openNebulaSetup(ctx context.Context, c *console.Console, ask opennebula.SetupRequest) error {
+func openNebulaSetup(ctx context.Context, c *console.Console, request opennebula.SetupRequest) error {
 	var done opennebula.SetupDone
-	if err := c.CallAndFollow(ctx, opennebula.MethodSetup, ask, &done); err != nil {
+	if err := c.CallAndFollow(ctx, opennebula.MethodSetup, request, &done); err != nil {
 		return err
 	}
 	for _, text := range done.Did {
 		c.Printf("%s\n", text)
 	}
-	if ask.Remove {
+	if request.Remove {
 		if len(done.Did) == 0 {
 			c.Printf("Nothing of keepone is installed there.\n")
 		}
@@ -96,18 +100,18 @@ func openNebulaSetup(ctx context.Context, c *console.Console, ask opennebula.Set
 	if len(done.Unreadable) > 0 {
 		var err error
 		if allowed, err = cephsetup.AllowReading(ctx, c, done.Unreadable); err != nil {
-			c.Notice("The rights on the pools of the datastores were not added: %v.", err)
+			c.Notice("keepone was not given permission to read the pools of the datastores: %v.", err)
 		}
 	}
 	if allowed {
 		c.Printf("\n")
-		return openNebulaCheck(ctx, c, ask.Service, "text")
+		return openNebulaCheck(ctx, c, request.Service, "text")
 	}
 	if len(done.Did) == 0 {
 		c.Printf("Everything is installed already.\n")
 	}
 	c.Printf("\n")
-	return printOpenNebula(c, opennebula.NewSetupChecks(ask.Service, done))
+	return printOpenNebula(c, opennebula.NewSetupChecks(request.Service, done))
 }
 
 func openNebulaCheck(ctx context.Context, c *console.Console, service core.ServiceName, output string) error {
@@ -137,20 +141,24 @@ func reconcileCommand(c *console.Console) *cobra.Command {
 	var output string
 	var checked []string
 	cmd := &cobra.Command{
-		Use: "reconcile SERVICE", Short: "Repair what a lost host or front-end has left in OpenNebula", Args: cobra.ExactArgs(1),
-		Long: "It lists the VMs of hosts that are proven off, and the deployments that were interrupted, with the command for each. " +
-			"With --apply it runs those that are safe, after a confirmation. Repeat it until nothing is left: some VMs need several commands.\n\n" +
-			"After a rollback or a restore of the volume, OpenNebula starts no VM until every host has been asked which ones it runs. " +
-			"If one can't be asked, compare `virsh list` there with OpenNebula, and confirm it with --checked HOST.\n\n" +
+		Use:   "reconcile SERVICE",
+		Short: "Repair OpenNebula's state after a host or front-end failure",
+		Long: "Lists the VMs of hosts that are proven to be off, and interrupted deployments, each with the command that repairs it. " +
+			"With --apply, the safe commands are run after a confirmation. Repeat this until nothing is left, because some VMs need " +
+			"several commands.\n\n" +
+			"After a rollback or restore of the volume, OpenNebula starts no VM until every host has reported which VMs it runs. If " +
+			"keepone can't query a host, compare `virsh list` on that host with OpenNebula yourself, and confirm it with --checked " +
+			"HOST.\n\n" +
 			"The exit code is 1 if something is left to do.",
+		Args:    cobra.ExactArgs(1),
 		Example: "keepone opennebula reconcile one\nkeepone opennebula reconcile one --apply",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkOutput(output); err != nil {
 			return err
 		}
-		ask := opennebula.Reconcile{Service: core.ServiceName(args[0]), Checked: checked}
-		found, err := reconcile(cmd.Context(), c, ask)
+		request := opennebula.Reconcile{Service: core.ServiceName(args[0]), Checked: checked}
+		found, err := reconcile(cmd.Context(), c, request)
 		if err != nil {
 			return err
 		}
@@ -158,8 +166,8 @@ func reconcileCommand(c *console.Console) *cobra.Command {
 			if err := c.Confirm(cmd.Context(), repairQuestion(commands, fences)); err != nil {
 				return err
 			}
-			ask.Apply = true
-			if found, err = reconcile(cmd.Context(), c, ask); err != nil {
+			request.Apply = true
+			if found, err = reconcile(cmd.Context(), c, request); err != nil {
 				return err
 			}
 		}
@@ -173,25 +181,25 @@ func reconcileCommand(c *console.Console) *cobra.Command {
 		}
 		return err
 	}
-	cmd.Flags().BoolVar(&apply, "apply", false, "run the commands that are safe")
-	cmd.Flags().StringSliceVar(&checked, "checked", nil, "`host` that keepone can't ask, and that runs no VM which OpenNebula has elsewhere")
+	cmd.Flags().BoolVar(&apply, "apply", false, "run the safe repair commands")
+	cmd.Flags().StringSliceVar(&checked, "checked", nil, "`host` that keepone can't query, and that you have verified to run no VM that OpenNebula lists elsewhere")
 	outputFlag(cmd, &output)
 	return cmd
 }
 
-func reconcile(ctx context.Context, c *console.Console, ask opennebula.Reconcile) (opennebula.Repairs, error) {
+func reconcile(ctx context.Context, c *console.Console, request opennebula.Reconcile) (opennebula.Repairs, error) {
 	var found opennebula.Reconciled
-	err := c.CallAndFollow(ctx, opennebula.MethodReconcile, ask, &found)
-	return opennebula.NewRepairs(ask.Service, found), err
+	err := c.CallAndFollow(ctx, opennebula.MethodReconcile, request, &found)
+	return opennebula.NewRepairs(request.Service, found), err
 }
 
-// mostCommands are shown in a question.
-const mostCommands = 10
+// maxShownCommands is the number of commands that the confirmation lists.
+const maxShownCommands = 10
 
-// repairQuestion says what will happen.
+// repairQuestion returns the text of the confirmation for --apply.
 func repairQuestion(commands []string, fences bool) string {
-	shown := commands[:min(len(commands), mostCommands)]
-	text := "These commands will be run, and those that they make possible: " + strings.Join(shown, "; ")
+	shown := commands[:min(len(commands), maxShownCommands)]
+	text := "These commands will be run, and any follow-up commands: " + strings.Join(shown, "; ")
 	if more := len(commands) - len(shown); more > 0 {
 		text += fmt.Sprintf("; and %d more, which the command lists without --apply", more)
 	}

@@ -30,22 +30,24 @@ type pacemakerFlags struct {
 func pacemakerSetupCommand(c *console.Console) *cobra.Command {
 	var f pacemakerFlags
 	cmd := &cobra.Command{
-		Use: "setup", Short: "Print or check the configuration of Pacemaker and corosync",
-		Long: "Prints the configuration that fits the cluster document. It changes nothing.\n\n" +
-			"With --check it compares the live CIB and " + corosyncConf + " with that configuration. " +
-			"Use the same options as for the setup. The exit code is 1 if there are differences.",
+		Use:   "setup",
+		Short: "Print or check the configuration of Pacemaker and corosync",
+		Long: "Prints the Pacemaker configuration that matches the cluster document, by default as pcs commands. Review and run them " +
+			"yourself: the command changes nothing.\n\n" +
+			"With --check it compares the live CIB and " + corosyncConf + " with that configuration. Use the same options as for the " +
+			"setup. The exit code is 1 if there are differences.",
 		Example: "keepone pacemaker setup > setup.sh\nkeepone pacemaker setup --check",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return pacemakerSetup(cmd.Context(), c, f) }
 	flags := cmd.Flags()
 	flags.StringVar(&f.style, "style", string(setup.StylePromotable), "`style` of the resources: promotable (volume, file system and container), or one (a single resource)")
-	flags.StringVar(&f.format, "format", "pcs", "`format` of the output: pcs, xml (a CIB) or corosync (corosync.conf)")
-	flags.StringVar(&f.document, "document", "", "use the cluster document in this `file`, - for standard input (default: the present document)")
+	flags.StringVar(&f.format, "format", "pcs", "output `format`: pcs, xml (a CIB) or corosync (corosync.conf)")
+	flags.StringVar(&f.document, "document", "", "use the cluster document in this `file`, - for standard input (default: the current document)")
 	flags.BoolVar(&f.options.PerNode, "fence-per-node", false, "create one fence device for each node instead of one for all")
 	flags.StringVar(&f.options.PasswordScript, "bmc-password-script", "",
 		"`program` that prints the password of a node's BMC. With it, Pacemaker fences a node directly if keepone can't")
 	flags.BoolVar(&f.check, "check", false, "compare the configuration with that of Pacemaker and corosync")
-	flags.BoolVar(&f.remove, "remove", false, "print the pcs commands that remove the setup. Services continue")
+	flags.BoolVar(&f.remove, "remove", false, "print the pcs commands that remove the setup. Services keep running")
 	flags.StringVar(&f.cib, "cib", "", "check this CIB `file` instead of the live one")
 	flags.StringVar(&f.corosync, "corosync", "", "check this `file` instead of corosync.conf")
 	completeFlag(cmd, "style", oneOf(string(setup.StylePromotable), string(setup.StyleOne)))
@@ -73,24 +75,24 @@ func pacemakerSetup(ctx context.Context, c *console.Console, f pacemakerFlags) e
 	}
 	f.options.Run, f.options.Volumes = node.RunDir, node.VolumesDir
 	f.options.Hosts = crm.Hosts(ctx)
-	made := setup.New(spec, f.options)
+	expected := setup.New(spec, f.options)
 	switch {
 	case f.check:
-		return pacemakerCheck(ctx, c, made, f)
+		return pacemakerCheck(ctx, c, expected, f)
 	case f.remove:
-		c.Printf("%s", made.Removal())
+		c.Printf("%s", expected.Removal())
 	case f.format == "corosync":
-		c.Printf("%s", made.Corosync.Text())
+		c.Printf("%s", expected.Corosync.Text())
 	case f.format == "xml":
-		c.Printf("%s", made.XML())
+		c.Printf("%s", expected.XML())
 	default:
-		c.Printf("%s", made.PCS())
+		c.Printf("%s", expected.PCS())
 	}
 	return nil
 }
 
 // pacemakerCheck prints every difference. If a file is named, it checks only that.
-func pacemakerCheck(ctx context.Context, c *console.Console, made setup.Setup, f pacemakerFlags) error {
+func pacemakerCheck(ctx context.Context, c *console.Console, expected setup.Setup, f pacemakerFlags) error {
 	live := f.cib == "" && f.corosync == ""
 	var found []string
 	if live || f.cib != "" {
@@ -98,10 +100,10 @@ func pacemakerCheck(ctx context.Context, c *console.Console, made setup.Setup, f
 		if err != nil {
 			return err
 		}
-		found = append(found, made.Differs(cib)...)
+		found = append(found, expected.Differs(cib)...)
 	}
 	if live || f.corosync != "" {
-		differences, err := corosyncDifferences(ctx, made.Corosync, f.corosync)
+		differences, err := corosyncDifferences(ctx, expected.Corosync, f.corosync)
 		if err != nil {
 			return err
 		}
@@ -114,11 +116,11 @@ func pacemakerCheck(ctx context.Context, c *console.Console, made setup.Setup, f
 	for _, line := range found {
 		c.Printf("%s\n", line)
 	}
-	c.Printf("\nDifferences: %d. `keepone pacemaker setup` prints the right settings. Change them with pcs.\n", len(found))
+	c.Printf("\nDifferences: %d. `keepone pacemaker setup` prints the expected settings. Change them with pcs.\n", len(found))
 	return console.ErrProblemsFound
 }
 
-// readCIB reads a file, or asks Pacemaker if file is empty.
+// readCIB reads a file, or queries Pacemaker if file is empty.
 func readCIB(ctx context.Context, file string) (setup.CIB, error) {
 	var text []byte
 	var err error

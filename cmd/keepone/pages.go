@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,6 +58,9 @@ func writePages(args []string) error {
 // the value's type.
 var valueOption = regexp.MustCompile(`(\\fB--[a-z-]+\\fP)=("?)([^"\n]*)"?\n\t((?:.*?))\\fB([a-z]+)\\fR(.*)`)
 
+// zeroDefaults are the default values that a page does not mention.
+var zeroDefaults = []string{"", "[]", "0"}
+
 // tidyPages writes options as the help does: --to node instead of --to="", and --no-wait instead of
 // --no-wait[=false].
 func tidyPages(dir string) error {
@@ -73,7 +77,7 @@ func tidyPages(dir string) error {
 		page = valueOption.ReplaceAllStringFunc(page, func(option string) string {
 			part := valueOption.FindStringSubmatch(option)
 			value := ""
-			if part[3] != "" && part[3] != "[]" && part[3] != "0" && part[3] != "0s" {
+			if !slices.Contains(zeroDefaults, part[3]) {
 				value = " (default " + part[3] + ")"
 			}
 			return part[1] + " \\fI" + part[5] + "\\fP\n\t" + part[4] + part[5] + part[6] + value

@@ -17,48 +17,60 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
-// followPlan prints each new line of a plan until it is over. keeponed may be restarted meanwhile.
-func followPlan(ctx context.Context, c *console.Console, what string, look func(op.Snapshot) (line string, over bool)) error {
-	const every, patience = 500 * time.Millisecond, 5 * time.Minute
-	said := ""
-	for heard := clock.Now(ctx); ; {
+// followPlan polls the cluster and prints each new line that describe returns, until the plan is finished. It tolerates
+// errors for a while, because the plan may restart keeponed on this node.
+func followPlan(ctx context.Context, c *console.Console, what string, describe func(op.Snapshot) (line string, finished bool)) error {
+	const interval, responseTimeout = 500 * time.Millisecond, 5 * time.Minute
+	lastLine := ""
+	lastResponse := clock.Now(ctx)
+	for {
 		snapshot, err := c.Snapshot(ctx)
 		if err == nil {
-			line, over := look(snapshot)
-			if heard = clock.Now(ctx); over {
+			lastResponse = clock.Now(ctx)
+			line, finished := describe(snapshot)
+			if finished {
 				return nil
 			}
-			if line != said {
-				c.Printf("%s  %s\n", heard.Format(time.TimeOnly), line)
+			if line != lastLine {
+				c.Printf("%s  %s\n", lastResponse.Format(time.TimeOnly), line)
 			}
-			said = line
+			lastLine = line
 		}
-		if clock.Pause(ctx, every) != nil || clock.Since(ctx, heard) > patience {
-			return &api.Error{Code: api.CodeUnknown, Message: what + " continues without this command: `keepone status` on any node shows how far it is"}
+		if clock.Pause(ctx, interval) != nil || clock.Since(ctx, lastResponse) > responseTimeout {
+			return &api.Error{Code: api.CodeUnknown, Message: what + " continues without this command: `keepone status` on any node shows its progress"}
 		}
 	}
 }
 
 func powerCommand(c *console.Console) *cobra.Command {
 	status := reportCommand(c, &cobra.Command{
-		Use: "status", Short: "Show the batteries, and what keepone does about them", Example: "keepone power status",
+		Use:     "status",
+		Short:   "Show the state of each UPS, and what keepone does about it",
+		Example: "keepone power status",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		snapshot, err := c.Snapshot(cmd.Context())
 		r := planned.NewPowerReport(snapshot)
 		return result{value: r, text: func(w io.Writer, s terminal.Style) error { return planned.PowerText(w, r, s) }}, err
 	})
 	off := &cobra.Command{
-		Use: "off", Short: "Stop the whole cluster in order, and switch all nodes off", Example: "keepone power off",
-		Long: "keepone shuts the virtual machines down, stops the services, sets Ceph's noout, and switches the nodes off. " +
-			"The first node that you switch on again starts the others, and then all that keepone has stopped.",
+		Use:   "off",
+		Short: "Shut the whole cluster down, and power all nodes off",
+		Long: "keepone shuts the VMs down, stops the services, sets Ceph's noout flag, and powers the nodes off. Use it before " +
+			"planned work on the power supply.\n\n" +
+			"To start again, power one node on. That node powers the others on, and keepone then starts everything that it has " +
+			"stopped.",
+		Example: "keepone power off",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return stopCluster(cmd.Context(), c, planned.PowerOff{}, "Every virtual machine and every service will be stopped, and all nodes switched off.")
+			return stopCluster(cmd.Context(), c, planned.PowerOff{}, "Every virtual machine and every service will be stopped, and all nodes will be powered off.")
 		},
 	}
 	on := &cobra.Command{
-		Use: "on", Short: "Start the cluster now, whatever the UPS reports", Example: "keepone power on",
-		Long: "keepone takes back a shutdown that is in progress, and switches the other nodes on, also without a quorum. " +
-			"Outlets of nodes that have shut down are switched off and on. keepone then ignores each UPS until it reports another state.",
+		Use:   "on",
+		Short: "Start the cluster now, whatever the UPS reports",
+		Long: "Cancels a shutdown that is in progress, and powers the other nodes on. It works without a quorum. The outlets of nodes " +
+			"that have shut down are switched off and on again. keepone then ignores each UPS until its state changes.\n\n" +
+			"Use it if the cluster is waiting for the battery to charge and you accept the risk, or if a UPS reports a wrong state.",
+		Example: "keepone power on",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var text string
 			if err := c.CallAndFollow(cmd.Context(), planned.MethodPowerOn, struct{}{}, &text); err != nil {
@@ -68,51 +80,59 @@ func powerCommand(c *console.Console) *cobra.Command {
 			return nil
 		},
 	}
-	return commandGroup("power", "Show the batteries, and stop or start the whole cluster", "keepone power status", status, off, on)
+	return commandGroup("power", "Show UPS status, and shut down or start the whole cluster", "keepone power status", status, off, on)
 }
 
 func drillPowerCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "power", Short: "Rehearse the stop for a low battery", Example: "keepone drill power",
-		Long: "keepone does all that `keepone power off` does, but switches no node off. Then it starts everything again.",
+		Use:   "power",
+		Short: "Test the shutdown for a low battery",
+		Long: "Does everything that `keepone power off` does, but powers no node off, and then starts everything again. All VMs and " +
+			"the front-end are down during the drill.",
+		Example: "keepone drill power",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return stopCluster(cmd.Context(), c, planned.PowerOff{Drill: true}, "Every virtual machine and every service will be stopped, and started again.")
 		},
 	}
 }
 
-func stopCluster(ctx context.Context, c *console.Console, ask planned.PowerOff, what string) error {
+// stopCluster requests an orderly shutdown after a confirmation, and follows it until it is finished.
+func stopCluster(ctx context.Context, c *console.Console, request planned.PowerOff, consequence string) error {
 	snapshot, err := c.Snapshot(ctx)
-	if err == nil {
-		err = confirmDrill(ctx, c, what, snapshot.State.Spec.Cluster)
-	}
-	if err == nil {
-		err = c.CallAndFollow(ctx, planned.MethodPowerOff, ask, &struct{}{})
-	}
 	if err != nil {
 		return err
 	}
-	before := planned.CurrentPower(&snapshot.State).Last
-	end, timedOut := "", false
+	if err := confirmDrill(ctx, c, consequence, snapshot.State.Spec.Cluster); err != nil {
+		return err
+	}
+	if err := c.CallAndFollow(ctx, planned.MethodPowerOff, request, &struct{}{}); err != nil {
+		return err
+	}
+
+	previousOutcome := planned.CurrentPower(&snapshot.State).Last
+	var outcome string
+	var failed bool
 	err = followPlan(ctx, c, "the stop", func(s op.Snapshot) (string, bool) {
 		switch p := planned.CurrentPower(&s.State); {
-		case p.Order == nil && p.Last == before:
-			return "the order is being committed", false
+		case p.Order == nil && p.Last == previousOutcome:
+			return "the request is being committed", false
 		case p.Order == nil:
-			end, timedOut = p.Last, p.LastFailed
+			outcome = p.Last
+			failed = p.LastFailed
 		case p.Order.Step == planned.StepOff:
-			end = strings.Join(append([]string{"everything has stopped, and the nodes switch themselves off"}, p.Order.Notes...), ". ")
-			timedOut = len(p.Order.Notes) > 0
+			outcome = strings.Join(append([]string{"everything has stopped, and the nodes switch themselves off"}, p.Order.Notes...), ". ")
+			failed = len(p.Order.Notes) > 0
 		default:
 			return p.Order.Doing(), false
 		}
 		return "", true
 	})
-	if err == nil && timedOut {
-		return fmt.Errorf("%w: %s", console.ErrFailed, end)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		c.Printf("Done: %s.\n", end)
+	if failed {
+		return fmt.Errorf("%w: %s", console.ErrFailed, outcome)
 	}
-	return err
+	c.Printf("Done: %s.\n", outcome)
+	return nil
 }

@@ -17,12 +17,13 @@ func vmCommand(c *console.Console) *cobra.Command {
 	var service string
 	var unprotected bool
 	list := reportCommand(c, &cobra.Command{
-		Use: "list", Short: "Show whether each VM would restart if its host failed now",
+		Use:   "list",
+		Short: "Show whether each VM would restart if its host failed now",
 		Long: "Lists each VM with the host on which it would restart, or with the reason why it would not. Nothing is changed.\n\n" +
-			"A VM is `protected` if it restarts both when its host's BMC responds and when the host's plug is pulled. " +
-			"With `bmc-only` it stays down after a pulled plug. With `storage-only` it restarts only if keepone can cut its host off from Ceph, " +
-			"because no fence device works. KEEPONE_RESTART = no in its template makes it `excluded`.\n\n" +
-			"The exit code is 1 if OpenNebula can't be read, or if --unprotected lists a VM.",
+			"A `protected` VM restarts both when its host's BMC responds and when the host's plug is pulled. A `bmc-only` VM stays " +
+			"down after a pulled plug. A `storage-only` VM restarts only if keepone can cut its host off from Ceph, because no " +
+			"fence device works. A VM with KEEPONE_RESTART = no in its template is `excluded`.\n\n" +
+			"The exit code is 1 if OpenNebula can't be queried, or if --unprotected lists a VM.",
 		Example: "keepone vm list\nkeepone vm list --unprotected -o json",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service)})
@@ -38,16 +39,17 @@ func vmCommand(c *console.Console) *cobra.Command {
 	})
 	list.Flags().BoolVar(&unprotected, "unprotected", false, "only show running VMs that lack full protection")
 	list.Flags().StringVar(&service, "service", "", "only show the VMs of this `service`")
-	return commandGroup("vm", "Show the protection of virtual machines", "keepone vm list", list)
+	return commandGroup("vm", "Show which VMs are protected against a host failure", "keepone vm list", list)
 }
 
 func hostListCommand(c *console.Console) *cobra.Command {
 	var service string
 	list := reportCommand(c, &cobra.Command{
-		Use: "list", Short: "Show whether the cluster could lose each KVM host",
-		Long: "Lists each KVM host of OpenNebula: how it is monitored, how it would be fenced, how many of its VMs are protected, " +
-			"and whether the other hosts have room for them. Nothing is changed.\n\n" +
-			"The exit code is 1 if OpenNebula can't be read.",
+		Use:   "list",
+		Short: "Show whether the cluster could lose each KVM host",
+		Long: "Lists each of OpenNebula's KVM hosts: how it is monitored, how it would be fenced, how many of its VMs are protected, " +
+			"and whether the other hosts have the capacity for them. Nothing is changed.\n\n" +
+			"The exit code is 1 if OpenNebula can't be queried.",
 		Example: "keepone host list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		reports, err := queryProtection(cmd.Context(), c, opennebula.ProtectionRequest{Service: core.ServiceName(service), OnlyHosts: true})

@@ -20,17 +20,21 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// daemonCommandTimeout is for the replay of a log and one snapshot on a slow disk.
+// daemonCommandTimeout allows for replaying a log and writing one snapshot on a slow disk.
 const daemonCommandTimeout = 2 * time.Minute
 
 func recoverCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "recover", Short: "Continue with this node alone after a majority is destroyed",
-		Long: "Makes this node the only voter of its cluster. Stop keeponed on all remaining nodes first. " +
-			"Run the command on the node that has the newest event: what only the lost nodes knew is lost.\n\n" +
-			"The lost nodes must never start keepone with their old data again: there would be two clusters.\n\n" +
-			"Services, history and cluster document stay. If a lost node ran a service, the node is fenced or confirmed off before the service starts again.\n\n" +
-			"troubleshooting.md describes each step, under \"Quorum lost for good\".",
+		Use:   "recover",
+		Short: "Continue with this node after losing most nodes for good",
+		Long: "Makes this node the only voter of its cluster. Use it only if a majority of the nodes is destroyed, so that the quorum " +
+			"can't return.\n\n" +
+			"Stop keeponed on all remaining nodes first. Run the command on the node with the newest event, because anything that " +
+			"only the lost nodes knew is lost.\n\n" +
+			"The lost nodes must never start keepone with their old data again, or there will be two clusters.\n\n" +
+			"The services, the history and the cluster document are kept. If a lost node ran a service, that node must be fenced or " +
+			"confirmed to be off before the service starts again.\n\n" +
+			"/usr/share/doc/keepone/troubleshooting.md.gz describes each step.",
 		Example: "systemctl stop keeponed\nkeepone recover",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return recoverCluster(cmd.Context(), c) },
 	}
@@ -72,10 +76,10 @@ func recoverCluster(ctx context.Context, c *console.Console) error {
 	return nil
 }
 
-// daemonRuns reports whether keeponed runs. One that does not answer in time counts as running.
+// daemonRuns reports whether keeponed runs. One that does not respond in time counts as running.
 func daemonRuns(ctx context.Context, c *console.Console) bool {
-	var any json.RawMessage
-	return !errors.Is(c.Query(ctx, op.MethodSnapshot, struct{}{}, &any), api.ErrNoDaemon)
+	var ignored json.RawMessage
+	return !errors.Is(c.Query(ctx, op.MethodSnapshot, struct{}{}, &ignored), api.ErrNoDaemon)
 }
 
 // runDaemonCommand runs keeponed's binary on the data of the stopped daemon.
@@ -92,10 +96,11 @@ func runDaemonCommand(ctx context.Context, c *console.Console, command string) e
 
 func resetCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
-		Use: "reset", Short: "Make this node forget its cluster",
-		Long: "Removes this node's identity and its copy of the cluster's log, so that it can join a cluster again. " +
-			"Volumes and the node file stay. The other members still know the node.\n\n" +
-			"It is refused while keeponed, its guard or a part of a service runs on this node.",
+		Use:   "reset",
+		Short: "Delete this node's cluster data, so that it can join again",
+		Long: "Removes this node's identity and its copy of the cluster's log. Volumes and the node file are kept, and the other " +
+			"members still list the node.\n\n" +
+			"The command is refused while keeponed, keepone-guard or any part of a service runs on this node.",
 		Example: "systemctl stop keeponed keepone-guard\nkeepone reset",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return reset(cmd.Context(), c) },
 	}
@@ -111,15 +116,15 @@ func reset(ctx context.Context, c *console.Console) error {
 		return !errors.Is(err, os.ErrNotExist)
 	}
 	if !slices.ContainsFunc([]string{"pki", "raft", config.FirstDocumentFile}, exists) {
-		c.Printf("Done: %s has no data of a cluster.\n", node.DataDir)
+		c.Printf("Done: %s contains no cluster data.\n", node.DataDir)
 		return nil
 	}
 	// A guard that still sends heartbeats would make the cluster refuse the next join.
-	if _, err := askGuard(ctx, node.RunDir); err == nil || daemonRuns(ctx, c) {
+	if _, err := queryGuard(ctx, node.RunDir); err == nil || daemonRuns(ctx, c) {
 		return fmt.Errorf("%w: keepone runs on this node. If it runs a service, first run `keepone drain %s`. Then run "+
 			"`systemctl stop keeponed keepone-guard` and repeat the command", console.ErrRefused, node.Name)
 	}
-	if err := c.Confirm(ctx, fmt.Sprintf("%s will forget its cluster: its identity and its copy of the cluster's log are removed. If no other member has "+
+	if err := c.Confirm(ctx, fmt.Sprintf("%s will leave its cluster: its identity and its copy of the cluster's log are removed. If no other member has "+
 		"the log, the cluster is lost.", node.Name)); err != nil {
 		return err
 	}

@@ -35,45 +35,50 @@ func (o rollOptions) textConsole(c *console.Console) *console.Console {
 }
 
 func rollCommand(c *console.Console) *cobra.Command {
-	var ask planned.StartRoll
+	var request planned.StartRoll
 	var options rollOptions
 	var upgrade bool
 	var unmovable string
 	cmd := &cobra.Command{
-		Use: "roll [--upgrade] [--reboot] [-- COMMAND...]", Short: "Update or reboot the nodes, one after the other", Args: cobra.ArbitraryArgs,
-		Long: "For each node keepone sets Ceph's noout, moves its virtual machines and services away, and upgrades its packages or runs " +
-			"COMMAND as root. It reboots the node with --reboot, if it has a new kernel, or if /run/reboot-required exists. " +
-			"It goes on when the node works as before. The front-end's node comes last.\n\n" +
-			"The roll continues if this command exits or its node reboots. It halts at the first thing that is worse than before.",
+		Use:   "roll [--upgrade] [--reboot] [-- COMMAND...]",
+		Short: "Update or reboot the nodes, one at a time",
+		Long: "For each node, keepone sets Ceph's noout flag, moves the VMs and services away, and upgrades the packages or runs " +
+			"COMMAND as root. It reboots the node if you use --reboot, if there is a new kernel, or if /run/reboot-required exists. " +
+			"The next node follows when this one is healthy again. The node that runs the front-end comes last.\n\n" +
+			"The roll continues if this command exits or its node reboots. It halts as soon as a new problem appears. `keepone roll " +
+			"resume` then continues it, and `keepone roll stop` cancels it.",
+		Args:    cobra.ArbitraryArgs,
 		Example: "keepone roll --upgrade --dry-run\nkeepone roll --upgrade --unmovable stop\nkeepone roll --reboot\nkeepone roll -- systemctl restart chrony",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := checkOutput(options.output); err != nil {
 			return err
 		}
-		ask.Command = args
-		ask.Unmovable = planned.UnmovablePolicy(unmovable)
+		request.Command = args
+		request.Unmovable = planned.UnmovablePolicy(unmovable)
+		lacksDash := len(args) > 0 && cmd.ArgsLenAtDash() != 0
+		hasNothingToDo := len(args) == 0 && !request.Reboot && !upgrade
 		switch {
-		case len(args) > 0 && cmd.ArgsLenAtDash() != 0, len(args) == 0 && !ask.Reboot && !upgrade:
-			return console.WrongUsage(errors.New("give --upgrade, --reboot, or a command after --. " +
-				"For a roll that has begun, use `keepone roll status`, `keepone roll resume` or `keepone roll stop`"))
+		case lacksDash || hasNothingToDo:
+			return console.WrongUsage(errors.New("specify --upgrade, --reboot, or a command after --. " +
+				"For a roll in progress, use `keepone roll status`, `keepone roll resume` or `keepone roll stop`"))
 		case len(args) > 0 && upgrade:
-			return console.WrongUsage(errors.New("give --upgrade or a command, not both"))
-		case !slices.Contains(planned.UnmovablePolicies, ask.Unmovable):
+			return console.WrongUsage(errors.New("specify --upgrade or a command, not both"))
+		case !slices.Contains(planned.UnmovablePolicies, request.Unmovable):
 			return console.WrongUsage(fmt.Errorf("unknown value %q of --unmovable: it must be refuse, stop or wait", unmovable))
 		case upgrade:
-			ask.Command = planned.UpgradeCommand()
+			request.Command = planned.UpgradeCommand()
 		}
-		return startRoll(cmd.Context(), c, ask, options)
+		return startRoll(cmd.Context(), c, request, options)
 	}
 	cmd.Flags().BoolVar(&upgrade, "upgrade", false, "upgrade the packages with apt, and keep changed configuration files")
-	cmd.Flags().BoolVar(&ask.Reboot, "reboot", false, "reboot each node, also if the command does not require it")
-	cmd.Flags().BoolVar(&ask.DryRun, "dry-run", false, "only show the plan, and the virtual machines that can't migrate")
+	cmd.Flags().BoolVar(&request.Reboot, "reboot", false, "reboot each node, even if the update does not require it")
+	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show the plan, and the VMs that can't migrate")
 	cmd.Flags().StringVar(&unmovable, "unmovable", string(planned.UnmovableRefuse),
-		"`name` of the policy for virtual machines that can't migrate: refuse, stop or wait")
+		"`name` of the policy for VMs that can't migrate: refuse, stop or wait")
 	completeFlag(cmd, "unmovable", oneOf("refuse", "stop", "wait"))
-	durationFlag(cmd, &ask.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is killed")
-	durationFlag(cmd, &ask.WaitLimit, "timeout", 30*time.Minute, "`duration` of each other step, such as the reboot")
+	durationFlag(cmd, &request.CommandLimit, "command-timeout", time.Hour, "`duration` after which the command is killed")
+	durationFlag(cmd, &request.WaitLimit, "timeout", 30*time.Minute, "maximum `duration` of each other step, such as the reboot")
 	noWaitFlag(cmd, &options.noWait)
 	outputFlag(cmd, &options.output)
 	cmd.AddCommand(rollStatusCommand(c), resumeRollCommand(c), stopRollCommand(c))
@@ -82,8 +87,11 @@ func rollCommand(c *console.Console) *cobra.Command {
 
 func rollStatusCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "status", Short: "Show how far the roll is, or how the last one has ended", Example: "keepone roll status", Args: cobra.NoArgs,
-		Long: "The exit code is 1 if the roll has halted.",
+		Use:     "status",
+		Short:   "Show the progress of the roll, or the result of the last one",
+		Long:    "The exit code is 1 if the roll has halted.",
+		Example: "keepone roll status",
+		Args:    cobra.NoArgs,
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		snapshot, err := c.Snapshot(cmd.Context())
 		r := planned.CurrentRoll(&snapshot.State)
@@ -96,16 +104,19 @@ func rollStatusCommand(c *console.Console) *cobra.Command {
 }
 
 func resumeRollCommand(c *console.Console) *cobra.Command {
-	var ask planned.ResumeRoll
+	var request planned.ResumeRoll
 	var options rollOptions
 	cmd := &cobra.Command{
-		Use: "resume", Short: "Continue a roll that has halted, or follow one that runs", Example: "keepone roll resume", Args: cobra.NoArgs,
-		Long: "The step that has failed is repeated.",
+		Use:     "resume",
+		Short:   "Continue a halted roll, or follow a running one",
+		Long:    "Run it after you have repaired the cause of the halt. The failed step is repeated.",
+		Example: "keepone roll resume",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return changeRoll(cmd.Context(), c, planned.MethodResumeRoll, ask, options)
+			return changeRoll(cmd.Context(), c, planned.MethodResumeRoll, request, options)
 		},
 	}
-	cmd.Flags().BoolVar(&ask.Accept, "accept", false, "take the problems that the status shows now as normal, and give up on VMs that do not start")
+	cmd.Flags().BoolVar(&request.Accept, "accept", false, "accept the current problems, and stop waiting for VMs that do not start")
 	noWaitFlag(cmd, &options.noWait)
 	outputFlag(cmd, &options.output)
 	return cmd
@@ -114,9 +125,12 @@ func resumeRollCommand(c *console.Console) *cobra.Command {
 func stopRollCommand(c *console.Console) *cobra.Command {
 	var options rollOptions
 	cmd := &cobra.Command{
-		Use: "stop", Short: "End the roll, and undo what it has prepared", Example: "keepone roll stop", Args: cobra.NoArgs,
-		Long: "A command or a reboot that has begun is not interrupted, and that node stays drained. " +
-			"Virtual machines that the roll has shut down are started again.",
+		Use:   "stop",
+		Short: "Cancel the roll, and undo its preparations",
+		Long: "A command or reboot that is in progress is not interrupted, and that node stays drained. VMs that the roll has shut " +
+			"down are started again.",
+		Example: "keepone roll stop",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return changeRoll(cmd.Context(), c, planned.MethodStopRoll, struct{}{}, options)
 		},
@@ -127,19 +141,19 @@ func stopRollCommand(c *console.Console) *cobra.Command {
 }
 
 // startRoll shows the plan, and starts the roll after a confirmation.
-func startRoll(ctx context.Context, c *console.Console, ask planned.StartRoll, options rollOptions) error {
+func startRoll(ctx context.Context, c *console.Console, request planned.StartRoll, options rollOptions) error {
 	text := options.textConsole(c)
-	dry := ask
+	dry := request
 	dry.DryRun = true
 	var plan planned.Roll
 	if err := text.CallAndFollow(ctx, planned.MethodRoll, dry, &plan); err != nil {
 		return err
 	}
-	if plan.Forecast == nil && ask.Unmovable == planned.UnmovableStop {
+	if plan.Forecast == nil && request.Unmovable == planned.UnmovableStop {
 		return fmt.Errorf("%w: keeponed on this node is an older version, which does not know --unmovable. Run `systemctl restart keeponed`", console.ErrRefused)
 	}
 	var err error
-	if ask.DryRun && options.isJSON() {
+	if request.DryRun && options.isJSON() {
 		err = c.PrintJSON(planned.NewRollReport(plan))
 	} else {
 		err = planned.PlanText(text.Out, plan, text.Style())
@@ -149,28 +163,28 @@ func startRoll(ctx context.Context, c *console.Console, ask planned.StartRoll, o
 		return err
 	case plan.Forecast != nil && plan.Forecast.Refusal != "":
 		return fmt.Errorf("%w: %s", console.ErrRefused, plan.Forecast.Refusal)
-	case ask.DryRun:
+	case request.DryRun:
 		return nil
 	}
 	consequence := "Each node leaves the cluster for a while, and each service moves."
-	if ask.Unmovable == planned.UnmovableStop {
+	if request.Unmovable == planned.UnmovableStop {
 		consequence += " Virtual machines that can't migrate are shut down."
 	}
 	text.Printf("\n")
 	if err := c.Confirm(ctx, consequence); err != nil {
 		return err
 	}
-	return changeRoll(ctx, c, planned.MethodRoll, ask, options)
+	return changeRoll(ctx, c, planned.MethodRoll, request, options)
 }
 
-// changeRoll sends a request, and then prints each step of the roll until it ends or halts.
-func changeRoll(ctx context.Context, c *console.Console, method string, ask any, options rollOptions) error {
+// changeRoll sends a request, and then prints each step of the roll until it finishes or halts.
+func changeRoll(ctx context.Context, c *console.Console, method string, request any, options rollOptions) error {
 	if err := checkOutput(options.output); err != nil {
 		return err
 	}
 	text := options.textConsole(c)
 	var r planned.Roll
-	if err := text.CallAndFollow(ctx, method, ask, &r); err != nil {
+	if err := text.CallAndFollow(ctx, method, request, &r); err != nil {
 		return err
 	}
 	if !options.noWait {
@@ -185,9 +199,9 @@ func changeRoll(ctx context.Context, c *console.Console, method string, ask any,
 	}
 	switch {
 	case options.noWait:
-		text.Printf("Accepted. `keepone roll status` shows how far the roll is.\n")
+		text.Printf("Accepted. `keepone roll status` shows the progress.\n")
 	case r.State() == planned.RollHalted:
-		return fmt.Errorf("%w: %s. After the repair: `keepone roll resume`. Or end it: `keepone roll stop`", console.ErrFailed, r.Progress())
+		return fmt.Errorf("%w: %s. After the repair: `keepone roll resume`. To cancel it: `keepone roll stop`", console.ErrFailed, r.Progress())
 	case r.State() == planned.RollStopped && (method != planned.MethodStopRoll || len(r.StoppedVMs) > 0):
 		return fmt.Errorf("%w: %s", console.ErrFailed, r.Ended)
 	default:
@@ -196,23 +210,23 @@ func changeRoll(ctx context.Context, c *console.Console, method string, ask any,
 	return nil
 }
 
-// followRoll prints each step of a roll, and updates r until it has ended or halted.
+// followRoll prints each step of a roll, and updates r until it has finished or halted.
 func followRoll(ctx context.Context, c *console.Console, r *planned.Roll) error {
 	requested := *r
 	isReplaced := false
 	err := followPlan(ctx, c, "the roll", func(s op.Snapshot) (string, bool) {
-		now := planned.CurrentRoll(&s.State)
+		current := planned.CurrentRoll(&s.State)
 		switch {
-		case now.Since < requested.Since: // State is behind
-		case now.ID == requested.ID:
-			*r = now
+		case current.Since < requested.Since: // this node's state lags behind the request
+		case current.ID == requested.ID:
+			*r = current
 		default:
 			isReplaced = true
 		}
 		return r.Progress(), isReplaced || !r.Active() || r.State() == planned.RollHalted
 	})
 	if err == nil && isReplaced {
-		return fmt.Errorf("%w: the roll has ended, and another one has begun. `keepone history` shows both", console.ErrUnknown)
+		return fmt.Errorf("%w: the roll has finished, and another one has started. `keepone history` shows both", console.ErrUnknown)
 	}
 	return err
 }

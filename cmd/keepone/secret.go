@@ -21,11 +21,15 @@ func secretCommand(c *console.Console) *cobra.Command {
 func secretSetCommand(c *console.Console) *cobra.Command {
 	var service, user string
 	cmd := &cobra.Command{
-		Use: "set NODE...", Short: "Change the password of BMCs or of a service's probes", Args: cobra.ArbitraryArgs, Annotations: map[string]string{acceptsHosts: "yes"},
-		Long: "First change the password on the BMC itself. The command asks for the new password, or reads it from standard input. " +
-			"keepone seals it and uses it at once. Nothing is restarted.\n\n" +
-			"NODE may also be a [[host]] of the cluster document. With --service it changes the password with which the service's probes log in.",
-		Example: "keepone secret set n1 n2\nkeepone secret set --service one",
+		Use:   "set NODE...",
+		Short: "Change the password of BMCs or of a service's probes",
+		Long: "Change the password on the BMC itself first. The command prompts for the new password, or reads it from standard " +
+			"input. keepone seals it and uses it immediately. Nothing is restarted.\n\n" +
+			"NODE may also be a standalone host: a [[host]] in the cluster document. With --service the command changes the " +
+			"password that the service's probes use to log in.",
+		Args:        cobra.ArbitraryArgs,
+		Annotations: map[string]string{acceptsHosts: "yes"},
+		Example:     "keepone secret set n1 n2\nkeepone secret set --service one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var owners []config.PasswordOwner
@@ -35,8 +39,9 @@ func secretSetCommand(c *console.Console) *cobra.Command {
 		if service != "" {
 			owners = append(owners, config.PasswordOwner{Service: core.ServiceName(service), User: user})
 		}
-		if len(owners) == 0 || service != "" && len(args) > 0 {
-			return console.WrongUsage(errors.New("give the nodes whose BMCs have this password, or --service SERVICE"))
+		hasBoth := service != "" && len(args) > 0
+		if len(owners) == 0 || hasBoth {
+			return console.WrongUsage(errors.New("specify either the nodes whose BMCs have this password, or --service SERVICE"))
 		}
 		return setPassword(cmd.Context(), c, owners)
 	}
@@ -46,32 +51,32 @@ func secretSetCommand(c *console.Console) *cobra.Command {
 }
 
 func setPassword(ctx context.Context, c *console.Console, owners []config.PasswordOwner) error {
-	var have core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &have); err != nil {
+	var document core.Document
+	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &document); err != nil {
 		return err
 	}
-	replaced := func(password string) (text string, err error) {
-		text = have.Text
-		for _, of := range owners {
-			if text, err = config.SetPassword(text, of, password); err != nil {
+	withPassword := func(password string) (text string, err error) {
+		text = document.Text
+		for _, owner := range owners {
+			if text, err = config.SetPassword(text, owner, password); err != nil {
 				return "", fmt.Errorf("%w: %w", console.ErrRefused, err)
 			}
 		}
 		return text, nil
 	}
-	if _, err := replaced("?"); err != nil { // before the operator types a password
+	if _, err := withPassword("?"); err != nil { // fail before the operator types the password
 		return err
 	}
 	password, err := newPassword(ctx, c, owners)
 	if err != nil {
 		return err
 	}
-	text, err := replaced(password)
+	text, err := withPassword(password)
 	if err != nil {
 		return err
 	}
 	var applied op.Changes
-	request := op.Config{Text: text, File: "cluster document", Expect: have.Version}
+	request := op.Config{Text: text, File: "cluster document", Expect: document.Version}
 	if err := c.CallAndFollow(ctx, op.MethodConfigApply, request, &applied); err != nil {
 		return err
 	}
@@ -83,13 +88,13 @@ func setPassword(ctx context.Context, c *console.Console, owners []config.Passwo
 	return nil
 }
 
-// newPassword asks for a password. At a terminal it asks twice, because the input is not shown.
+// newPassword prompts for a password. On a terminal it prompts twice, because the input is not shown.
 func newPassword(ctx context.Context, c *console.Console, owners []config.PasswordOwner) (string, error) {
-	var whose []string
-	for _, of := range owners {
-		whose = append(whose, of.String())
+	var names []string
+	for _, owner := range owners {
+		names = append(names, owner.String())
 	}
-	password, err := c.ReadSecret(ctx, "New password of "+strings.Join(whose, ", ")+": ")
+	password, err := c.ReadSecret(ctx, "New password of "+strings.Join(names, ", ")+": ")
 	if err != nil {
 		return "", err
 	}

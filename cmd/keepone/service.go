@@ -22,11 +22,18 @@ func serviceCommand(c *console.Console) *cobra.Command {
 	return commandGroup("service", "List, start, stop and restart services", "keepone service list",
 		serviceListCommand(c),
 		serviceRequestCommand(c, core.RequestStart, &cobra.Command{
-			Use: "start SERVICE", Short: "Start a service, or retry a blocked one now", Example: "keepone service start one",
+			Use:   "start SERVICE",
+			Short: "Start a service, or retry a blocked one now",
+			Long: "keepone chooses a node and starts the service there. Use the command after `keepone service stop`, or after you have " +
+				"repaired the cause of failed starts.",
+			Example: "keepone service start one",
 		}),
 		serviceStopCommand(c),
 		serviceRequestCommand(c, core.RequestRestart, &cobra.Command{
-			Use: "restart SERVICE", Short: "Restart a service on its node", Example: "keepone service restart one",
+			Use:     "restart SERVICE",
+			Short:   "Restart a service on its node",
+			Long:    "Shuts the container down and starts it again. The front-end is unavailable in between. VMs keep running.",
+			Example: "keepone service restart one",
 		}),
 		serviceRehearseCommand(c),
 		serviceUpgradeCommand(c),
@@ -35,7 +42,9 @@ func serviceCommand(c *console.Console) *cobra.Command {
 
 func serviceListCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "list", Short: "List the services", Example: "keepone service list",
+		Use:     "list",
+		Short:   "List the services with their state and node",
+		Example: "keepone service list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		status, err := fetchStatus(cmd.Context(), c)
 		return result{
@@ -51,8 +60,12 @@ func serviceListCommand(c *console.Console) *cobra.Command {
 func serviceStopCommand(c *console.Console) *cobra.Command {
 	var local, shutdown bool
 	cmd := serviceRequestCommand(c, core.RequestStop, &cobra.Command{
-		Use: "stop SERVICE", Short: "Stop a service and keep it stopped",
-		Long:    "With --local it stops the service on this node only, even if keeponed, the quorum or Ceph is lost. A cluster with a quorum then starts the service again.",
+		Use:   "stop SERVICE",
+		Short: "Stop a service and keep it stopped",
+		Long: "Shuts the container down. keepone does not start it again before `keepone service start`. The front-end is unavailable " +
+			"until then. VMs keep running.\n\n" +
+			"--local is for emergencies: it stops the service on this node only, and works without keeponed, quorum and Ceph. A " +
+			"cluster with a quorum then starts the service again.",
 		Example: "keepone service stop one\nkeepone service stop one --local",
 	})
 	request := cmd.RunE
@@ -74,8 +87,8 @@ func serviceStopCommand(c *console.Console) *cobra.Command {
 		}
 		return request(cmd, args)
 	}
-	cmd.Flags().BoolVar(&local, "local", false, "stop it on this node, without keeponed and quorum")
-	cmd.Flags().BoolVar(&shutdown, "shutdown", false, "stop every service on this node before it shuts down; keepone-shutdown.service uses this")
+	cmd.Flags().BoolVar(&local, "local", false, "stop the service on this node, without keeponed or a quorum")
+	cmd.Flags().BoolVar(&shutdown, "shutdown", false, "stop all services on this node before it shuts down (used by keepone-shutdown.service)")
 	return cmd
 }
 
@@ -98,8 +111,8 @@ func stopLocal(ctx context.Context, c *console.Console, service core.ServiceName
 	return printStopResult(c, service, result)
 }
 
-// confirmedRun asks for confirmation and returns the record of the run that is here after the
-// answer. The question may stay open for hours, and the service may be started again meanwhile.
+// confirmedRun asks for confirmation and returns the record of the service's current run. It reads
+// the record again after the prompt, which may stay open for hours while the service is restarted.
 func confirmedRun(ctx context.Context, c *console.Console, runDir string, service core.ServiceName) (release.Record, error) {
 	if before, err := release.Load(runDir, service); err != nil {
 		return before, err
@@ -119,7 +132,7 @@ func printStopResult(c *console.Console, service core.ServiceName, result releas
 	case result.Vacated:
 		c.Printf("Done: %s is stopped on this node, and its volume is released.\n", service)
 	case result.Contained:
-		c.Printf("Done: %s is stopped on this node, but its volume is not released. The next node cuts off this one, then starts it.\n", service)
+		c.Printf("Done: %s is stopped on this node, but its volume is not released. The next node will cut this one off from the storage before it starts the service.\n", service)
 	default:
 		return fmt.Errorf("%w: a process of %s may still run on this node", console.ErrFailed, service)
 	}
@@ -129,20 +142,23 @@ func printStopResult(c *console.Console, service core.ServiceName, result releas
 func serviceRehearseCommand(c *console.Console) *cobra.Command {
 	var snapshot string
 	cmd := &cobra.Command{
-		Use: "rehearse SERVICE -- COMMAND...", Short: "Try a command, such as an upgrade, in a clone of a service", Args: serviceAndCommand,
-		Long: "The clone is made from a snapshot of the volume. It runs on a node that does not run the service, and has no network. " +
-			"When it has booted and passes the service's probes, the command runs in it, then it restarts and must pass them again. The clone is removed in any case.\n\n" +
-			"The exit code is 0 if the rehearsal succeeded, and 1 if the command or a probe failed. Ctrl-C ends the rehearsal.",
+		Use:   "rehearse SERVICE -- COMMAND...",
+		Short: "Try a command, such as an upgrade, in a clone of a service",
+		Long: "Clones a snapshot of the volume, and boots the clone without a network on a node that does not run the service. When " +
+			"the clone passes the service's probes, COMMAND runs in it. The clone is then restarted, and must pass the probes " +
+			"again. It is always removed afterwards. The running service is not changed.\n\n" +
+			"The exit code is 0 if the rehearsal succeeded, and 1 if COMMAND or a probe failed. Ctrl-C cancels the rehearsal.",
+		Args:    serviceAndCommand,
 		Example: "keepone service rehearse one -- sh /root/upgrade.sh\nkeepone service rehearse one --snapshot monday -- onedb fsck",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var result volume.Rehearsed
-		ask := volume.RehearseRequest{Service: core.ServiceName(args[0]), Snapshot: snapshot, Command: args[1:]}
-		if err := c.CallAttended(cmd.Context(), volume.MethodRehearse, ask, &result, "keeponed removes the clone"); err != nil {
+		request := volume.RehearseRequest{Service: core.ServiceName(args[0]), Snapshot: snapshot, Command: args[1:]}
+		if err := c.CallAttended(cmd.Context(), volume.MethodRehearse, request, &result, "keeponed removes the clone"); err != nil {
 			return err
 		}
 		if result.Left != "" {
-			c.Notice("keepone: the clone is not completely removed: %s. keeponed on %s tries again", result.Left, result.Node)
+			c.Notice("keepone: the clone could not be removed completely: %s. keeponed on %s will retry", result.Left, result.Node)
 		}
 		if result.Failure != "" {
 			return fmt.Errorf("the rehearsal %w: %s. %s itself was not changed", console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0])
@@ -154,7 +170,7 @@ func serviceRehearseCommand(c *console.Console) *cobra.Command {
 		c.Printf("Done: the command succeeded in a clone of %s on %s, and the clone %s.\n", args[0], result.Node, afterwards)
 		return nil
 	}
-	cmd.Flags().StringVar(&snapshot, "snapshot", "", "`name` of the volume's snapshot to clone (default: a new one)")
+	cmd.Flags().StringVar(&snapshot, "snapshot", "", "`name` of the snapshot to clone (default: a new one)")
 	completeFlag(cmd, "snapshot", complete(c, snapshotNames))
 	return cmd
 }
@@ -171,41 +187,44 @@ func serviceAndCommand(cmd *cobra.Command, args []string) error {
 func serviceUpgradeCommand(c *console.Console) *cobra.Command {
 	var autoRollback bool
 	cmd := &cobra.Command{
-		Use: "upgrade SERVICE -- COMMAND...", Short: "Upgrade the software in a service's container, with a way back", Args: serviceAndCommand,
-		Long: "keepone takes a snapshot of the volume, runs the command in the running container, restarts the service, and waits for its probes. " +
-			"While the command runs, failing probes neither restart nor move the service. The loss of its node still does.\n\n" +
-			"The exit code is 0 if all of that succeeded, and 1 if the command or the restart failed. Ctrl-C ends the command in the container. " +
-			"Try the command with `keepone service rehearse` before.",
+		Use:   "upgrade SERVICE -- COMMAND...",
+		Short: "Upgrade the software in a service, with a snapshot first",
+		Long: "Takes a snapshot of the volume, runs COMMAND in the running container, restarts the service, and waits until its " +
+			"probes pass. Try COMMAND with `keepone service rehearse` first.\n\n" +
+			"While COMMAND runs, failing probes neither restart nor move the service. It still fails over if its node is lost.\n\n" +
+			"The exit code is 0 if all steps succeeded, and 1 if COMMAND or the restart failed. Ctrl-C terminates COMMAND in the " +
+			"container.",
+		Args:    serviceAndCommand,
 		Example: "keepone service upgrade one --auto-rollback -- sh /root/upgrade.sh",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var result volume.Upgraded
-		ask := volume.UpgradeRequest{Service: core.ServiceName(args[0]), Command: args[1:], AutoRollback: autoRollback}
-		after := fmt.Sprintf("the command in the container ends too. Snapshot before-upgrade-... has the state before it: see `keepone volume snapshot list %s`", args[0])
+		request := volume.UpgradeRequest{Service: core.ServiceName(args[0]), Command: args[1:], AutoRollback: autoRollback}
+		interrupted := fmt.Sprintf("the command in the container is terminated too. Snapshot before-upgrade-... contains the previous state: see `keepone volume snapshot list %s`", args[0])
 		if autoRollback {
-			c.Notice("keepone: if the upgrade fails, %s returns to its state before. %s", args[0], turnedBack)
-			after = fmt.Sprintf("the command in the container ends, and %s returns to its state before: `keepone history` shows it", args[0])
+			c.Notice("keepone: if the upgrade fails, %s is rolled back to its current state. %s", args[0], staleStateWarning)
+			interrupted = fmt.Sprintf("the command in the container is terminated, and %s is rolled back: `keepone history` shows the result", args[0])
 		}
-		if err := c.CallAttended(cmd.Context(), volume.MethodUpgrade, ask, &result, after); err != nil {
+		if err := c.CallAttended(cmd.Context(), volume.MethodUpgrade, request, &result, interrupted); err != nil {
 			return err
 		}
 		if result.Saved != "" && result.NotRolledBack == "" {
-			return fmt.Errorf("the upgrade %w: %s. %s runs again as before the upgrade. Snapshot %s has the failed state",
+			return fmt.Errorf("the upgrade %w: %s. %s runs again as before the upgrade. Snapshot %s contains the failed state",
 				console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0], result.Saved)
 		}
 		if result.NotRolledBack != "" {
 			c.Notice("keepone: the automatic rollback failed: %s", result.NotRolledBack)
 		}
 		if result.Failure != "" {
-			return fmt.Errorf("the upgrade %w: %s. Snapshot %s has the state before it: `keepone volume rollback %s --to %[3]s` returns to that",
+			return fmt.Errorf("the upgrade %w: %s. Snapshot %s contains the previous state: `keepone volume rollback %s --to %[3]s` restores it",
 				console.ErrFailed, strings.TrimSuffix(result.Failure, "."), result.Snapshot, args[0])
 		}
 		c.Printf("Done: the command succeeded, and %s answers again.\n"+
-			"Snapshot %s has the state before the upgrade.\n"+
+			"Snapshot %s contains the state before the upgrade.\n"+
 			"To return to it:      keepone volume rollback %[1]s --to %[2]s\n"+
 			"To keep the upgrade:  keepone volume snapshot remove %[1]s %[2]s\n", args[0], result.Snapshot)
 		return nil
 	}
-	cmd.Flags().BoolVar(&autoRollback, "auto-rollback", false, "return to the state before the command if the upgrade fails or is interrupted")
+	cmd.Flags().BoolVar(&autoRollback, "auto-rollback", false, "roll the volume back if the upgrade fails or is interrupted")
 	return cmd
 }

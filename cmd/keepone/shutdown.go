@@ -14,13 +14,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// releaseTimeout bounds the wait until the cluster has recorded the stop: a report of keeponed, one
+// releaseTimeout is how long the cluster may take to record the stop: a report from keeponed, one
 // commit, and an election if the leader shuts down too.
 const releaseTimeout = 10 * time.Second
 
 // stopForShutdown stops every service on a node that shuts down, and waits until the cluster has
 // recorded it. Otherwise the silent holder would count as lost and be fenced. Like every local stop
-// it needs neither daemon nor quorum, and ends within a time limit (I7).
+// it needs neither daemon nor quorum, and finishes within a timeout (I7).
 func stopForShutdown(ctx context.Context, c *console.Console) error {
 	node, damaged := c.NodeSettingsOrDefaults()
 	began := time.Now()
@@ -62,10 +62,10 @@ func stopForShutdown(ctx context.Context, c *console.Console) error {
 	return errors.Join(errs...)
 }
 
-// announceToCluster has the cluster record that this node shuts down. A failure is ignored: the node is then reported
+// announceToCluster tells the cluster that this node is shutting down. A failure is ignored: the node is then reported
 // like one that has lost power.
 func announceToCluster(ctx context.Context, c *console.Console) {
-	ctx, cancel := context.WithTimeout(ctx, announceLimit)
+	ctx, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	_ = c.Daemon.Call(ctx, op.MethodShutdown, struct{}{}, nil, &struct{}{})
 }
@@ -105,20 +105,20 @@ func hasGrant(s core.State, records []release.Record) bool {
 	return false
 }
 
-// The limits of a node's wait for the others, if several shut down at once.
+// How long a node waits for the others if several shut down at once.
 const (
-	// shutdownLimit is for all that keepone-shutdown.service does. It is below the unit's timeout.
-	shutdownLimit = 190 * time.Second
-	// announceLimit is how long the leader may need to learn that this node shuts down.
-	announceLimit = 3 * time.Second
-	// joinLimit is for a holder that may shut down too: the nodes of one UPS begin within seconds.
-	joinLimit = 15 * time.Second
-	// blindLimit is for a cluster without a leader, which records no stop.
-	blindLimit = 30 * time.Second
-	// recently is how long a node that shut down counts after it fell silent.
-	recently = time.Minute
+	// shutdownTimeout covers everything that keepone-shutdown.service does. It is below the unit's timeout.
+	shutdownTimeout = 190 * time.Second
+	// announceTimeout is how long the leader may need to learn that this node shuts down.
+	announceTimeout = 3 * time.Second
+	// lateShutdownTimeout is the wait for a holder that may also shut down: nodes on one UPS do so within seconds.
+	lateShutdownTimeout = 15 * time.Second
+	// noLeaderTimeout is the wait in a cluster without a leader, which can't record stops.
+	noLeaderTimeout = 30 * time.Second
+	// recentShutdown is how long a silent node still counts as shutting down.
+	recentShutdown = time.Minute
 
-	holderPoll = 200 * time.Millisecond
+	pollInterval = 200 * time.Millisecond
 )
 
 // pending is what a node waits for before it shuts down.
@@ -127,57 +127,60 @@ type pending struct {
 	limit  time.Duration
 }
 
-// waitForHolders lets this node run until no service runs on a node that shuts down with it, as
-// after a power failure with a UPS. A holder needs the others: without a quorum its lease ends and
+// waitForHolders keeps this node up until no service runs on a node that shuts down with it, as
+// after a power failure with a UPS. A holder needs the others: without a quorum its lease expires and
 // the service is killed, and without Ceph's monitors and OSDs its data can't be written back. The
 // reboot of one node alone waits for nothing.
 func waitForHolders(ctx context.Context, c *console.Console, self core.NodeName, began time.Time) {
-	ctx, cancel := context.WithDeadline(ctx, began.Add(shutdownLimit))
+	ctx, cancel := context.WithDeadline(ctx, began.Add(shutdownTimeout))
 	defer cancel()
 	var last pending
-	since, told := time.Now(), false
+	since := time.Now()
+	hasWaited := false
 	for {
 		var snapshot op.Snapshot
 		next := pending{}
 		if err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
-			next = pendingHolders(snapshot, self, told)
-		} else if told {
-			next = pending{"keeponed does not answer", announceLimit}
+			next = pendingHolders(snapshot, self, hasWaited)
+		} else if hasWaited {
+			next = pending{"keeponed does not answer", announceTimeout}
 		}
 		if next.reason != last.reason {
-			last, since = next, time.Now()
+			last = next
+			since = time.Now()
 		}
-		left := min(next.limit-time.Since(since), shutdownLimit-time.Since(began))
+		left := min(next.limit-time.Since(since), shutdownTimeout-time.Since(began))
 		if next.reason == "" || left <= 0 || ctx.Err() != nil {
 			return
 		}
-		if next.limit > announceLimit && time.Since(since) < holderPoll {
-			told = true
+		if next.limit > announceTimeout && time.Since(since) < pollInterval {
+			hasWaited = true
 			c.Printf("Waiting for at most %s: %s.\n", left.Round(time.Second), next.reason)
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(holderPoll):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// pendingHolders returns what a node that shuts down waits for. waits is true if it has waited for
-// other nodes already.
-func pendingHolders(s op.Snapshot, self core.NodeName, waits bool) pending {
-	if waits && (s.Facts.FromFollower || !s.Facts.Quorum || !s.Facts.View.Settled) {
-		return pending{"no leader knows which nodes have stopped their services", blindLimit}
+// pendingHolders returns what a node that shuts down waits for. hasWaited is true if it has
+// already waited for other nodes.
+func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
+	hasLeaderView := !s.Facts.FromFollower && s.Facts.Quorum && s.Facts.View.Settled
+	if hasWaited && !hasLeaderView {
+		return pending{"no leader knows which nodes have stopped their services", noLeaderTimeout}
 	}
-	leaves := func(name core.NodeName) bool {
-		return s.Facts.Own[name].ShuttingDown && s.Facts.View.Nodes[name].Silent < recently
+	isShuttingDown := func(name core.NodeName) bool {
+		return s.Facts.Own[name].ShuttingDown && s.Facts.View.Nodes[name].Silent < recentShutdown
 	}
-	if !leaves(self) || !s.Facts.View.Settled {
+	if !isShuttingDown(self) || !s.Facts.View.Settled {
 		// Two nodes that begin at the same time must not both miss the other.
-		return pending{"the leader does not know yet that this node shuts down", announceLimit}
+		return pending{"the leader does not know yet that this node shuts down", announceTimeout}
 	}
 	var others, stopping, running []string
 	for _, name := range s.State.NodeNames() {
-		if name != self && leaves(name) {
+		if name != self && isShuttingDown(name) {
 			others = append(others, string(name))
 		}
 	}
@@ -188,7 +191,7 @@ func pendingHolders(s op.Snapshot, self core.NodeName, waits bool) pending {
 		g := s.State.Services[name].Grant
 		switch {
 		case g == nil || g.Node == self:
-		case leaves(g.Node):
+		case isShuttingDown(g.Node):
 			stopping = append(stopping, fmt.Sprintf("%s on %s", name, g.Node))
 		default:
 			running = append(running, fmt.Sprintf("%s on %s", name, g.Node))
@@ -197,9 +200,9 @@ func pendingHolders(s op.Snapshot, self core.NodeName, waits bool) pending {
 	wait := pending{}
 	switch {
 	case len(stopping) > 0:
-		wait = pending{"other nodes shut down too, and have not stopped " + strings.Join(stopping, ", "), shutdownLimit}
+		wait = pending{"other nodes shut down too, and have not stopped " + strings.Join(stopping, ", "), shutdownTimeout}
 	case len(running) > 0:
-		wait = pending{fmt.Sprintf("%s shuts down too, and the node of %s may follow", strings.Join(others, ", "), strings.Join(running, ", ")), joinLimit}
+		wait = pending{fmt.Sprintf("%s shuts down too, and the node of %s may follow", strings.Join(others, ", "), strings.Join(running, ", ")), lateShutdownTimeout}
 	}
 	return wait
 }

@@ -30,8 +30,8 @@ func TestShutdownUnitTimeout(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if patience <= shutdownLimit {
-		t.Errorf("systemd waits for %s, and this node for the others for %s", patience, shutdownLimit)
+	if patience <= shutdownTimeout {
+		t.Errorf("systemd waits for %s, and this node for the others for %s", patience, shutdownTimeout)
 	}
 	const stopLimit = 2 * time.Minute // as the unit's comment says
 	if need := (release.Options{ShutdownTimeout: stopLimit}).MaxStopTime() + releaseTimeout; patience <= need {
@@ -85,14 +85,14 @@ func TestWaitForHolders(t *testing.T) {
 		says     string
 	}{
 		"reboot of this node alone":                {leaving: silent{"c": 0}, holder: "a"},
-		"not announced yet":                        {leaving: silent{"a": 0}, holder: "a", want: announceLimit, says: "does not know yet"},
-		"all at once":                              {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", want: shutdownLimit, says: "front on a"},
+		"not announced yet":                        {leaving: silent{"a": 0}, holder: "a", want: announceTimeout, says: "does not know yet"},
+		"all at once":                              {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", want: shutdownTimeout, says: "front on a"},
 		"the holder has stopped":                   {leaving: silent{"a": 0, "b": 0, "c": 0}},
 		"this node is the holder":                  {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "c"},
-		"the holder may follow":                    {leaving: silent{"b": 0, "c": 0}, holder: "a", want: joinLimit, says: "b shuts down too"},
-		"another node is off since a moment":       {leaving: silent{"b": 20 * time.Second, "c": 0}, holder: "a", want: joinLimit},
+		"the holder may follow":                    {leaving: silent{"b": 0, "c": 0}, holder: "a", want: lateShutdownTimeout, says: "b shuts down too"},
+		"another node is off since a moment":       {leaving: silent{"b": 20 * time.Second, "c": 0}, holder: "a", want: lateShutdownTimeout},
 		"another node was shut down some time ago": {leaving: silent{"b": time.Hour, "c": 0}, holder: "a"},
-		"the quorum is lost meanwhile":             {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", noQuorum: true, want: blindLimit},
+		"the quorum is lost meanwhile":             {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", noQuorum: true, want: noLeaderTimeout},
 	} {
 		s := op.Snapshot{
 			State: core.State{
@@ -126,7 +126,7 @@ func (hangingDaemon) Call(ctx context.Context, _ string, _ any, _ func(json.RawM
 // TestShutdownWithHangingDaemon: a keeponed that hangs delays a shutdown by seconds, and never
 // beyond the timeout of the unit.
 func TestShutdownWithHangingDaemon(t *testing.T) {
-	for stopTook, most := range map[time.Duration]time.Duration{0: 10 * time.Second, shutdownLimit - time.Second: time.Second} {
+	for stopTook, most := range map[time.Duration]time.Duration{0: 10 * time.Second, shutdownTimeout - time.Second: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()

@@ -25,8 +25,11 @@ func statusCommand(c *console.Console) *cobra.Command {
 	var output string
 	var watch bool
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show what runs where, what is wrong and what to do",
-		Long: "If keeponed does not answer, it shows what this node knows without it.\n\n" +
+		Use:   "status",
+		Short: "Show what runs where, what is wrong, and what to do",
+		Long: "Lists the current problems with the steps that solve them, followed by the services and nodes. Run it first when " +
+			"something seems wrong. It works on any node and changes nothing.\n\n" +
+			"If keeponed does not respond, the command shows what this node can determine without it.\n\n" +
 			"The exit code is 5 if there is no quorum or no daemon.",
 		Example: "keepone status\nkeepone status --all\nkeepone status --watch",
 	}
@@ -41,7 +44,7 @@ func statusCommand(c *console.Console) *cobra.Command {
 	}
 	outputFlag(cmd, &output)
 	allFlag(cmd)
-	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "repeat every second until Ctrl-C")
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "refresh every second until Ctrl-C")
 	return cmd
 }
 
@@ -64,7 +67,7 @@ func showStatus(ctx context.Context, c *console.Console, style terminal.Style, o
 	return err
 }
 
-// fetchStatus returns the status that keeponed has.
+// fetchStatus queries keeponed for the status.
 func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {
@@ -73,7 +76,7 @@ func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error)
 	return report.NewStatus(snapshot, c.Views), nil
 }
 
-// watchStatus shows the status every second until ctx ends, which is not an error.
+// watchStatus shows the status every second until ctx is cancelled, which is not an error.
 func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, output string) error {
 	const interval = time.Second
 	for {
@@ -101,22 +104,25 @@ func watchStatus(ctx context.Context, c *console.Console, cmd *cobra.Command, ou
 }
 
 // showLocalStatus shows what this node knows without keeponed: the records of its run directory,
-// the kernel's view of them, and the answer of the guard.
+// the kernel's view of them, and the response of the guard.
 func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Style, output string, cause error) error {
 	node, err := c.NodeSettings()
 	if err != nil {
 		return err
 	}
 	local := report.LocalStatus{Schema: report.Schema, Node: string(node.Name), Services: []report.LocalService{}}
-	local.Daemon, local.NoCluster = cause.Error(), console.InNoCluster(node)
-	guardStatus, err := askGuard(ctx, node.RunDir)
+	local.Daemon = cause.Error()
+	local.NoCluster = console.InNoCluster(node)
+	guardStatus, err := queryGuard(ctx, node.RunDir)
 	if err != nil {
 		local.Guard = err.Error()
 	} else {
-		local.Guard, local.Leader = "answers", string(guardStatus.Leader)
+		local.Guard = "answers"
+		local.Leader = string(guardStatus.Leader)
 		local.AckAge = guardStatus.AckAge.Seconds()
 		local.Maintenance = guardStatus.Maintenance.Seconds()
-		if local.Watchdog = guardStatus.Watchdog.Reason; guardStatus.Watchdog.Armed {
+		local.Watchdog = guardStatus.Watchdog.Reason
+		if guardStatus.Watchdog.Armed {
 			local.Watchdog = "armed"
 		}
 	}
@@ -135,7 +141,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Sty
 	return errors.Join(err, console.ErrNoDaemon)
 }
 
-func askGuard(ctx context.Context, runDir string) (guard.Status, error) {
+func queryGuard(ctx context.Context, runDir string) (guard.Status, error) {
 	client, err := guard.Dial(runDir)
 	if err != nil {
 		return guard.Status{}, err
@@ -177,9 +183,11 @@ func localState(f release.Facts) string {
 }
 
 func doctorCommand(c *console.Console) *cobra.Command {
-	return nightCommand(c, &cobra.Command{
-		Use: "doctor", Short: "Check everything that a failover needs",
-		Long: "Every node tests its links, BMCs, storage and services' configuration. Nothing is changed.\n\n" +
+	return screenCommand(c, &cobra.Command{
+		Use:   "doctor",
+		Short: "Check everything that a failover needs",
+		Long: "Every node tests its links, the BMCs, the storage and the configuration of the services. Nothing is changed. Run it " +
+			"after the installation and after changes to hardware, network or Ceph.\n\n" +
 			"The exit code is 1 if a check fails.",
 		Example: "keepone doctor",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {

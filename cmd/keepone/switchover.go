@@ -15,11 +15,14 @@ func switchoverCommand(c *console.Console) *cobra.Command {
 	var epoch uint64
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "switchover SERVICE", Short: "Move a service away from a healthy node", Args: cobra.ExactArgs(1),
+		Use:   "switchover SERVICE",
+		Short: "Move a service from a healthy node to another one",
+		Long: "Shuts the service down, releases its volume, and starts the service on another node. The front-end is unavailable " +
+			"until it has started there. VMs keep running, and no node is fenced.\n\n" +
+			"If the service's node is lost or hangs, use `keepone failover SERVICE` instead.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
-		Long: "The service stops on its node, releases its volume, and starts on another node. " +
-			"If its node is lost or hangs, use `keepone failover SERVICE`.",
-		Example: "keepone switchover one\nkeepone switchover one --from n1 --to n2",
+		Example:     "keepone switchover one\nkeepone switchover one --from n1 --to n2",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return runRequest(cmd.Context(), c, op.Request{
@@ -27,9 +30,9 @@ func switchoverCommand(c *console.Console) *cobra.Command {
 			Shown: op.Shown{Holder: core.NodeName(from), Epoch: core.Epoch(epoch)},
 		})
 	}
-	cmd.Flags().StringVar(&to, "to", "", "`node` to move it to (default: the best candidate)")
-	cmd.Flags().StringVar(&from, "from", "", "refuse if the service is not on this `node` any more")
-	cmd.Flags().Uint64Var(&epoch, "epoch", 0, "refuse if the service does not have the epoch with this `number` any more")
+	cmd.Flags().StringVar(&to, "to", "", "`node` to move the service to (default: the best candidate)")
+	cmd.Flags().StringVar(&from, "from", "", "refuse unless the service is still on this `node`")
+	cmd.Flags().Uint64Var(&epoch, "epoch", 0, "refuse unless the service's epoch is still this `number`")
 	noWaitFlag(cmd, &noWait)
 	return cmd
 }
@@ -38,11 +41,14 @@ func failoverCommand(c *console.Console) *cobra.Command {
 	var to string
 	var noWait bool
 	cmd := &cobra.Command{
-		Use: "failover SERVICE", Short: "Take a service from a node that is lost or hangs", Args: cobra.ExactArgs(1),
+		Use:   "failover SERVICE",
+		Short: "Fence the node of a service, and start the service elsewhere",
+		Long: "keepone does this automatically when a node is lost. Use the command for a node that still sends heartbeats but does " +
+			"not work. For a healthy node, use `keepone switchover SERVICE`.\n\n" +
+			"Depending on the fencing policy, the node may be powered off with all of its VMs.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
-		Long: "The node is fenced, then the service starts on another node. " +
-			"keepone does this automatically for a node that is lost. Use the command for a node that still answers but does not work.",
-		Example: "keepone failover one",
+		Example:     "keepone failover one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.Confirm(cmd.Context(), fmt.Sprintf("The node that runs %[1]s will be fenced, and may be powered off for that. "+
@@ -53,7 +59,7 @@ func failoverCommand(c *console.Console) *cobra.Command {
 			Kind: core.RequestFailover, Service: core.ServiceName(args[0]), Node: core.NodeName(to), NoWait: noWait,
 		})
 	}
-	cmd.Flags().StringVar(&to, "to", "", "`node` to start it on (default: the best candidate)")
+	cmd.Flags().StringVar(&to, "to", "", "`node` to start the service on (default: the best candidate)")
 	noWaitFlag(cmd, &noWait)
 	return cmd
 }

@@ -29,12 +29,16 @@ func volumeCommand(c *console.Console) *cobra.Command {
 func volumeCreateCommand(c *console.Console) *cobra.Command {
 	var size, from, release string
 	cmd := &cobra.Command{
-		Use: "create SERVICE", Short: "Create a service's image, file system and container", Args: cobra.ExactArgs(1),
+		Use:   "create SERVICE",
+		Short: "Create a service's image, file system and container",
+		Long: "Add the service to the cluster document first. Without --from, the command installs a new Debian container, in which " +
+			"you can then install OpenNebula.\n\n" +
+			"The command is refused if the image exists, unless an earlier attempt left it incomplete. Such an image is created " +
+			"again.\n\n" +
+			"Ctrl-C only stops the output. The creation continues, even if keeponed stops.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "size"},
-		Long: "Without --from it installs a new Debian container, in which you can install OpenNebula. " +
-			"The service must be in the cluster document. An existing image is refused, unless an earlier attempt did not complete it: then it is created again.\n\n" +
-			"Ctrl-C ends the command. The creation continues, also without keeponed.",
-		Example: "keepone volume create one --size 40G\nkeepone volume create one --size 20G --from /srv/one.tar",
+		Example:     "keepone volume create one --size 40G\nkeepone volume create one --size 20G --from /srv/one.tar",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		bytes, err := config.ParseSize(size)
@@ -44,7 +48,7 @@ func volumeCreateCommand(c *console.Console) *cobra.Command {
 		request := volume.CreateRequest{Service: core.ServiceName(args[0]), Size: bytes}
 		switch {
 		case from != "" && release != "":
-			return console.WrongUsage(errors.New("give --from or --debian, not both"))
+			return console.WrongUsage(errors.New("--from and --debian can't be combined"))
 		case from != "":
 			if request.From, err = filepath.Abs(from); err != nil {
 				return fmt.Errorf("find %s: %w", from, err)
@@ -62,17 +66,17 @@ func volumeCreateCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&size, "size", "", "`size` of the image, such as 20G")
 	cmd.Flags().StringVar(&from, "from", "", "tar `file` or directory on this node with the container's config and rootfs")
-	cmd.Flags().StringVar(&release, "debian", "", "`name` of the release for a new Debian container, such as bookworm (default: that of this node)")
+	cmd.Flags().StringVar(&release, "debian", "", "`name` of the release for a new Debian container, such as bookworm (default: this node's release)")
 	return cmd
 }
 
-// debianRelease checks the release of a new container. Without one it returns that of this node.
+// debianRelease checks the release of a new container. It returns this node's release if none is given.
 func debianRelease(release string) (string, error) {
 	if release == "" {
 		text, _ := os.ReadFile("/etc/os-release")
 		own, ok := debian.Release(string(text))
 		if !ok {
-			return "", errors.New("this node does not run a release of Debian: give --debian RELEASE, or --from with a container that you have")
+			return "", errors.New("this node does not run a release of Debian: use --debian RELEASE, or --from with an existing container")
 		}
 		return own, nil
 	}
@@ -84,12 +88,16 @@ func debianRelease(release string) (string, error) {
 
 func volumeClaimCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "claim SERVICE", Short: "Cut off other clients that use a service's image", Args: cobra.ExactArgs(1),
-		Long:    "Other clients are those that this cluster did not start: an `rbd map` by hand, a backup, another cluster.",
+		Use:   "claim SERVICE",
+		Short: "Cut off foreign clients that use a service's image",
+		Long: "Foreign clients are those that this cluster did not start, such as a manual `rbd map`, a backup tool or another " +
+			"cluster. They lose access to the Ceph pool, and any data that they have not written yet. Use the command if such a " +
+			"client blocks the start of the service and you can't stop it.",
+		Args:    cobra.ExactArgs(1),
 		Example: "keepone volume claim one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := confirmTurnBack(cmd.Context(), c, fmt.Sprintf("Every other client that uses the image of %s will be cut off from its Ceph pool for years. "+
+		if err := confirmStaleState(cmd.Context(), c, fmt.Sprintf("Every other client that uses the image of %s will be cut off from its Ceph pool for years. "+
 			"Data that it has not written yet is lost.", args[0])); err != nil {
 			return err
 		}
@@ -105,21 +113,24 @@ func volumeClaimCommand(c *console.Console) *cobra.Command {
 func volumeGrowCommand(c *console.Console) *cobra.Command {
 	var size string
 	cmd := &cobra.Command{
-		Use: "grow SERVICE", Short: "Make a service's volume larger while it runs", Args: cobra.ExactArgs(1),
+		Use:   "grow SERVICE",
+		Short: "Enlarge a service's volume while the service runs",
+		Long: "Enlarges the Ceph image and then the file system, without interrupting the service. If the service is stopped, the " +
+			"file system grows at its next start. A volume can't shrink.\n\n" +
+			"After an interruption, repeat the command with the absolute size, without a +. The next start of the service also " +
+			"completes it.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "size"},
-		Long: "It grows the Ceph image, then the file system. The service continues. If the service is stopped, its file system grows with the next start. " +
-			"A volume can't become smaller.\n\n" +
-			"After an interruption, repeat the command with the new size, without a +: it completes what is left. So does the next start.",
-		Example: "keepone volume grow one --size 60G\nkeepone volume grow one --size +10G",
+		Example:     "keepone volume grow one --size 60G\nkeepone volume grow one --size +10G",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		more, isMore := strings.CutPrefix(size, "+")
-		bytes, err := config.ParseSize(more)
+		amount, isRelative := strings.CutPrefix(size, "+")
+		bytes, err := config.ParseSize(amount)
 		if err != nil {
 			return console.WrongUsage(err)
 		}
 		var grown volume.Grown
-		request := volume.GrowRequest{Service: core.ServiceName(args[0]), Size: bytes, More: isMore}
+		request := volume.GrowRequest{Service: core.ServiceName(args[0]), Size: bytes, More: isRelative}
 		if err := c.CallAndFollow(cmd.Context(), volume.MethodGrow, request, &grown); err != nil {
 			return err
 		}
@@ -133,7 +144,7 @@ func volumeGrowCommand(c *console.Console) *cobra.Command {
 	return cmd
 }
 
-// grownText returns the last line of the command.
+// grownText returns the last line of the output of `volume grow`.
 func grownText(service string, grown volume.Grown) string {
 	size := terminal.FormatSize(grown.Size)
 	switch {
@@ -150,19 +161,22 @@ func grownText(service string, grown volume.Grown) string {
 func volumeSnapshotCommand(c *console.Console) *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
-		Use: "snapshot SERVICE", Short: "Take, list and remove snapshots of a service's volume", Args: cobra.ExactArgs(1),
+		Use:   "snapshot SERVICE",
+		Short: "Take, list and remove snapshots of a service's volume",
+		Long: "Takes a snapshot while the service runs. Its writes pause for at most 200 ms, so that the file system in the snapshot " +
+			"is consistent. `keepone volume rollback` returns to a snapshot.\n\n" +
+			"A snapshot is stored in the same pool as the volume, so it does not replace a backup.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "name"},
-		Long: "The service continues. Its writes wait for at most 200 ms while the snapshot is taken, so that the file system is complete in it. " +
-			"A snapshot is in the same Ceph pool as the volume: it does not replace a backup.",
-		Example: "keepone volume snapshot one --name before-upgrade\nkeepone volume snapshot list one",
+		Example:     "keepone volume snapshot one --name before-upgrade\nkeepone volume snapshot list one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if name == "" {
 			name = core.TimeInName(time.Now())
 		}
 		var taken volume.Snapshots
-		ask := volume.SnapshotRequest{Service: core.ServiceName(args[0]), Take: name}
-		if err := c.CallAndFollow(cmd.Context(), volume.MethodTakeSnapshot, ask, &taken); err != nil {
+		request := volume.SnapshotRequest{Service: core.ServiceName(args[0]), Take: name}
+		if err := c.CallAndFollow(cmd.Context(), volume.MethodTakeSnapshot, request, &taken); err != nil {
 			return err
 		}
 		waited := "nothing was writing to it"
@@ -172,14 +186,17 @@ func volumeSnapshotCommand(c *console.Console) *cobra.Command {
 		c.Printf("Done: snapshot %s of %s is taken, %s.\n", name, args[0], waited)
 		return nil
 	}
-	cmd.Flags().StringVar(&name, "name", "", "`name` by which you find the snapshot again (default: the time)")
+	cmd.Flags().StringVar(&name, "name", "", "`name` of the snapshot (default: the current time)")
 	cmd.AddCommand(volumeSnapshotListCommand(c), volumeSnapshotRemoveCommand(c))
 	return cmd
 }
 
 func volumeSnapshotListCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "list SERVICE", Short: "List the snapshots of a service's volume", Args: cobra.ExactArgs(1), Example: "keepone volume snapshot list one",
+		Use:     "list SERVICE",
+		Short:   "List the snapshots of a service's volume",
+		Args:    cobra.ExactArgs(1),
+		Example: "keepone volume snapshot list one",
 	}, func(cmd *cobra.Command, args []string) (result, error) {
 		var found volume.Snapshots
 		err := c.Query(cmd.Context(), volume.MethodListSnapshots, volume.SnapshotRequest{Service: core.ServiceName(args[0])}, &found)
@@ -190,7 +207,10 @@ func volumeSnapshotListCommand(c *console.Console) *cobra.Command {
 
 func volumeSnapshotRemoveCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove SERVICE NAME", Short: "Remove a snapshot that keepone took", Args: cobra.ExactArgs(2), Example: "keepone volume snapshot remove one before-upgrade",
+		Use:               "remove SERVICE NAME",
+		Short:             "Remove a snapshot that keepone has taken",
+		Args:              cobra.ExactArgs(2),
+		Example:           "keepone volume snapshot remove one before-upgrade",
 		ValidArgsFunction: completeArguments(c, clusterNames(serviceName), ownSnapshotNames),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -206,17 +226,21 @@ func volumeSnapshotRemoveCommand(c *console.Console) *cobra.Command {
 func volumeRollbackCommand(c *console.Console) *cobra.Command {
 	var to string
 	cmd := &cobra.Command{
-		Use: "rollback SERVICE", Short: "Make a service's volume as it was in a snapshot", Args: cobra.ExactArgs(1),
+		Use:   "rollback SERVICE",
+		Short: "Roll a service's volume back to a snapshot",
+		Long: "Stops the service, saves its current state as a new snapshot, and rolls the volume back. The service is then started, " +
+			"even if it was stopped before. If a node is lost in the meantime, the next node completes the rollback.\n\n" +
+			"VMs keep running, but OpenNebula's database returns to the time of the snapshot. Run `keepone opennebula reconcile` " +
+			"before you start a VM.",
+		Args:        cobra.ExactArgs(1),
 		Annotations: map[string]string{likelyFlag: "to"},
-		Long: "The service stops. Its present state is kept as a new snapshot, and the volume is rolled back. Then the service starts, also if it was stopped before. " +
-			"If a node is lost meanwhile, the next one completes the rollback.",
-		Example: "keepone volume rollback one --to before-upgrade",
+		Example:     "keepone volume rollback one --to before-upgrade",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if to == "" {
-			return console.WrongUsage(errors.New("give --to with the name of a snapshot: `keepone volume snapshot list " + args[0] + "` shows them"))
+			return console.WrongUsage(errors.New("missing --to with the name of a snapshot: `keepone volume snapshot list " + args[0] + "` shows them"))
 		}
-		if err := confirmTurnBack(cmd.Context(), c, fmt.Sprintf("%s will be restarted as it was in snapshot %s. What was changed since then will only be in a new snapshot.", args[0], to)); err != nil {
+		if err := confirmStaleState(cmd.Context(), c, fmt.Sprintf("%s will be rolled back to snapshot %s and restarted. Later changes are kept only in a new snapshot.", args[0], to)); err != nil {
 			return err
 		}
 		var done volume.RolledBack
@@ -234,15 +258,15 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 	return cmd
 }
 
-// turnedBack warns before a volume gets the state of an earlier time.
-const turnedBack = "If it is a front-end of OpenNebula, it then believes that virtual machines run where they ran at that time. " +
-	"Start none before `keepone opennebula reconcile` has compared that with what really runs. " +
+// staleStateWarning is printed before a volume is reset to an earlier state.
+const staleStateWarning = "If the service is an OpenNebula front-end, its database may then be wrong about where virtual machines run. " +
+	"Do not start a VM before `keepone opennebula reconcile` has compared the database with the hosts. " +
 	"If keepone can log in to OpenNebula, and its own upgrade is finalized, it disables the hosts until then."
 
-// confirmTurnBack is confirm with that warning, which is also printed with --yes.
-func confirmTurnBack(ctx context.Context, c *console.Console, what string) error {
+// confirmStaleState asks for confirmation with staleStateWarning, and prints the warning even with --yes.
+func confirmStaleState(ctx context.Context, c *console.Console, what string) error {
 	if c.Yes {
-		c.Notice("keepone: the volume gets another state. %s", turnedBack)
+		c.Notice("keepone: the volume's contents may change. %s", staleStateWarning)
 	}
-	return c.Confirm(ctx, what+" "+turnedBack)
+	return c.Confirm(ctx, what+" "+staleStateWarning)
 }

@@ -13,8 +13,9 @@ import (
 )
 
 func webCommand(c *console.Console) *cobra.Command {
-	cmd := commandGroup("web", "Give people access to the web page", "keepone web token add ann", webTokenCommand(c), webCACommand(c))
-	cmd.Long = "The web page is off until node.toml has `listen` in [web]. /usr/share/doc/keepone/web.md.gz explains it."
+	cmd := commandGroup("web", "Manage access to the web page", "keepone web token add ann", webTokenCommand(c), webCACommand(c))
+	cmd.Long = "The web page is disabled until you set `listen` under [web] in node.toml. /usr/share/doc/keepone/monitoring.md.gz " +
+		"explains how."
 	return cmd
 }
 
@@ -28,10 +29,12 @@ func webTokenAddCommand(c *console.Console) *cobra.Command {
 	var request web.AddToken
 	var role string
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "Create a token for a person or a display", Args: cobra.ExactArgs(1),
-		Long: "With the role view, the token shows the web page. With operate, its owner can also move services, drain nodes, and start maintenance mode and drills. " +
-			"The history shows NAME for what the owner does.\n\n" +
-			"The token is shown once. It is valid on every node.",
+		Use:   "add NAME",
+		Short: "Create a token for a person or a wall display",
+		Long: "A token with the role view can see the web page. With the role operate, its owner can also move services, drain nodes, " +
+			"and start maintenance mode and drills. The history records these actions under NAME.\n\n" +
+			"The token is shown only once. It is valid on every node.",
+		Args:    cobra.ExactArgs(1),
 		Example: "keepone web token add ann --role operate\nkeepone web token add office-display --for 365d",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -56,7 +59,9 @@ func webTokenAddCommand(c *console.Console) *cobra.Command {
 
 func webTokenListCommand(c *console.Console) *cobra.Command {
 	return reportCommand(c, &cobra.Command{
-		Use: "list", Short: "List the tokens, without their secrets", Example: "keepone web token list",
+		Use:     "list",
+		Short:   "List the tokens, without their secrets",
+		Example: "keepone web token list",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		var found web.Tokens
 		err := c.Query(cmd.Context(), web.MethodListTokens, struct{}{}, &found)
@@ -67,8 +72,11 @@ func webTokenListCommand(c *console.Console) *cobra.Command {
 
 func webTokenRevokeCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "revoke NAME", Short: "Revoke a token", Args: cobra.ExactArgs(1),
-		Long: "Pages that are open with the token end within seconds. Requests that were made with it continue.", Example: "keepone web token revoke ann",
+		Use:               "revoke NAME",
+		Short:             "Revoke a token",
+		Long:              "Open pages that use the token lose access within seconds. Requests that were already made with it continue.",
+		Args:              cobra.ExactArgs(1),
+		Example:           "keepone web token revoke ann",
 		ValidArgsFunction: completeArguments(c, tokenNames),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -83,9 +91,11 @@ func webTokenRevokeCommand(c *console.Console) *cobra.Command {
 
 func webCACommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "ca", Short: "Print the certificate that browsers have to trust", Args: cobra.NoArgs,
-		Long: "Browsers warn about the web page until they trust this certificate, unless node.toml names certificate files for the page. " +
-			"It is the same on every node. It can only certify private addresses and names such as n1.lan.",
+		Use:   "ca",
+		Short: "Print the CA certificate that browsers need to trust",
+		Long: "Browsers show a warning for the web page until they trust this certificate, unless node.toml specifies your own " +
+			"certificate files. The CA is the same on every node. It can only certify private addresses, and names such as n1.lan.",
+		Args:    cobra.NoArgs,
 		Example: "keepone web ca > keepone.crt",
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -24,40 +24,43 @@ import (
 func whatIfCommand(c *console.Console) *cobra.Command {
 	var lose, service string
 	var bmcDead bool
-	cmd := nightCommand(c, &cobra.Command{
-		Use: "what-if --lose NODE", Short: "Predict what happens if a node or host is lost now",
+	cmd := screenCommand(c, &cobra.Command{
+		Use:   "what-if --lose NODE",
+		Short: "Predict what happens if a node or host fails now",
+		Long: "Simulates the failure on a copy of the cluster's state, and changes nothing. The output shows each step, how the node " +
+			"would be fenced, the expected duration, and anything that would prevent the failover. After `keepone opennebula setup` " +
+			"it also shows where the VMs would restart.\n\n" +
+			"Two cases are predicted: the machine fails while its BMC still responds, and its plug is pulled so that the BMC has no " +
+			"power either.\n\n" +
+			"The exit code is 1 if a service would stop or stay down in the first case.",
 		Annotations: map[string]string{likelyFlag: "lose", acceptsHosts: "yes"},
-		Long: "Applies the leader's rules to a copy of the cluster's state. Nothing is changed. " +
-			"It shows each step, the proof, the expected time, and what would prevent the failover. After `keepone opennebula setup` it also shows where the VMs would start.\n\n" +
-			"It predicts two cases: the machine fails and its BMC responds, or its plug is pulled and the BMC has no power either.\n\n" +
-			"The exit code is 1 if a service would stay down or go down in the first case.",
-		Example: "keepone what-if --lose n1\nkeepone what-if --lose n1 --bmc-dead",
+		Example:     "keepone what-if --lose n1\nkeepone what-if --lose n1 --bmc-dead",
 	}, func(cmd *cobra.Command, _ []string) (result, error) {
 		if lose == "" {
-			return result{}, console.WrongUsage(errors.New("which node? --lose NODE"))
+			return result{}, console.WrongUsage(errors.New("missing --lose NODE"))
 		}
 		found, state, err := predictLoss(cmd.Context(), c, whatif.Loss{Node: core.NodeName(lose), BMCDead: bmcDead, Service: core.ServiceName(service)})
 		if err != nil {
 			return result{}, err
 		}
 		var cost op.Cost
-		if err := c.Query(cmd.Context(), op.MethodCosts, op.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // else it is not known
+		if err := c.Query(cmd.Context(), op.MethodCosts, op.Costs{Node: core.NodeName(lose)}, &cost); err == nil { // otherwise the cost is unknown
 			found.NotPoweredOff = cost.Reason
 		}
 		guests := forecastGuests(cmd.Context(), c, opennebula.ForecastRequest{Node: core.NodeName(lose), Service: core.ServiceName(service)})
-		why := hostWithoutRestart(state, found, guests)
-		if why != "" {
+		noRestart := hostWithoutRestart(state, found, guests)
+		if noRestart != "" {
 			for i, f := range guests {
-				guests[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: why}
+				guests[i] = opennebula.Forecast{Service: f.Service, Starts: map[string][]int{}, Waits: []opennebula.Wait{}, Unknown: noRestart}
 			}
 		}
 		opennebula.Forecasts.Set(&found.Extra, guests)
 		return result{
 			value: found, problems: slices.ContainsFunc(found.Services, func(s report.WhatIfService) bool { return s.Missing != "" }),
-			text: func(w io.Writer, s terminal.Style) error { return whatIfText(w, found, guests, why, s) },
+			text: func(w io.Writer, s terminal.Style) error { return whatIfText(w, found, guests, noRestart, s) },
 		}, nil
 	})
-	cmd.Flags().StringVar(&lose, "lose", "", "`node` or standalone host that loses its power")
+	cmd.Flags().StringVar(&lose, "lose", "", "`node` or standalone host that fails")
 	cmd.Flags().BoolVar(&bmcDead, "bmc-dead", false, "assume that none of its fence devices responds")
 	cmd.Flags().StringVar(&service, "service", "", "only show this `service`")
 	return cmd
@@ -78,7 +81,7 @@ func whatIfText(w io.Writer, loss report.WhatIf, guests []opennebula.Forecast, n
 	if loss.Unplugged != nil && mayDiffer {
 		err = errors.Join(err, report.UnpluggedText(&rest, loss, style), opennebula.UnpluggedForecastText(&rest, loss, guests, style))
 	}
-	if style.Lines > 0 { // the steps matter least, so they give up their lines
+	if style.Lines > 0 { // the steps matter least, so they are shortened first
 		style.Lines = max(style.Lines-strings.Count(rest.String(), "\n"), style.Lines/2)
 	}
 	if err := errors.Join(err, report.WhatIfText(w, loss, style)); err != nil {
@@ -104,7 +107,7 @@ func hostWithoutRestart(state core.State, loss report.WhatIf, guests []opennebul
 }
 
 // predictLoss returns the prediction, and the State that it was made from.
-func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer report.WhatIf, state core.State, err error) {
+func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (prediction report.WhatIf, state core.State, err error) {
 	survey := cephSurvey(ctx, c)
 	err = retryUntilSettled(ctx, func() error {
 		snapshot, err := leaderSnapshot(ctx, c)
@@ -113,22 +116,22 @@ func predictLoss(ctx context.Context, c *console.Console, q whatif.Loss) (answer
 			if node := snapshot.State.Spec.Node(q.Node); node != nil {
 				q.Ceph = survey.Recovery(*node)
 			}
-			answer, err = report.NewWhatIfWithUnplugged(snapshot, c.Views, q)
+			prediction, err = report.NewWhatIfWithUnplugged(snapshot, c.Views, q)
 		}
 		return err
 	})
-	return answer, state, err
+	return prediction, state, err
 }
 
-// forecastGuests returns nothing if keeponed is too old for the request, or does not answer it.
-func forecastGuests(ctx context.Context, c *console.Console, ask opennebula.ForecastRequest) (all []opennebula.Forecast) {
-	if err := c.Query(ctx, opennebula.MethodForecast, ask, &all); err != nil {
+// forecastGuests returns nothing if keeponed is too old for the request, or does not respond.
+func forecastGuests(ctx context.Context, c *console.Console, request opennebula.ForecastRequest) (all []opennebula.Forecast) {
+	if err := c.Query(ctx, opennebula.MethodForecast, request, &all); err != nil {
 		return nil
 	}
 	return all
 }
 
-// cephSurvey returns the zero value if Ceph does not say whether it runs on the nodes.
+// cephSurvey returns the zero value if Ceph does not report whether it runs on the nodes.
 func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
 	var found op.Ceph
 	if err := c.Query(ctx, op.MethodCeph, struct{}{}, &found); err != nil {
@@ -137,7 +140,8 @@ func cephSurvey(ctx context.Context, c *console.Console) ceph.Survey {
 	return found.Survey
 }
 
-// leaderSnapshot returns what the leader sees. Only the leader sees what its decisions depend on.
+// leaderSnapshot returns the leader's view, or an error without a quorum. A follower lacks the facts on which
+// the leader bases its decisions.
 func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err == nil && !snapshot.Facts.Quorum {
@@ -146,11 +150,11 @@ func leaderSnapshot(ctx context.Context, c *console.Console) (op.Snapshot, error
 	return snapshot, err
 }
 
-// retryUntilSettled repeats ask while a new leader waits for the reports of the nodes.
-func retryUntilSettled(ctx context.Context, ask func() error) error {
+// retryUntilSettled repeats query while a new leader waits for the reports of the nodes.
+func retryUntilSettled(ctx context.Context, query func() error) error {
 	const interval, maxTries = 500 * time.Millisecond, 8 // a new leader has all reports after 2 s
 	for try := 1; ; try++ {
-		err := ask()
+		err := query()
 		if !errors.Is(err, whatif.ErrLeaderTooNew) || try == maxTries {
 			return err
 		}

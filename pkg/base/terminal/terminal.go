@@ -1,5 +1,5 @@
 // Package terminal writes text for operators: tables, colours and wrapped lines. It makes text from
-// outside safe to print. Services, BMCs and other nodes choose what they answer, and some characters
+// outside safe to print. Services, BMCs and other nodes control their responses, and some characters
 // are commands to a terminal.
 package terminal
 
@@ -23,7 +23,7 @@ func Printable(text string) string {
 	}, text)
 }
 
-// Writer returns a writer that passes Printable text to w. Each call must have whole characters.
+// Writer returns a writer that passes Printable text to w. Each write must contain whole characters.
 func Writer(w io.Writer) io.Writer { return writer{w} }
 
 type writer struct{ w io.Writer }
@@ -60,7 +60,7 @@ func (p *Printer) Print(w io.Writer) error {
 	return err
 }
 
-// Paragraph adds the text of another printer after an empty line, unless that has none.
+// Paragraph adds the text of another printer after an empty line, unless that text is empty.
 func (p *Printer) Paragraph(other *Printer) {
 	if text := other.String(); text != "" {
 		p.b.WriteString("\n" + text)
@@ -103,7 +103,7 @@ func (p *Printer) Problem(text, next string) {
 	}
 }
 
-// Table has a row of titles, then the other rows.
+// Table is a header row followed by the data rows.
 type Table [][]string
 
 // minLastColumn is the width from which a table's last column is wrapped.
@@ -128,7 +128,9 @@ func (t Table) widths() (widths []int, start int) {
 func (p *Printer) Table(t Table, optional ...string) {
 	widths, start := t.widths()
 	for _, title := range optional {
-		if at := slices.Index(t[0], title); at >= 0 && p.Style.Lines > 0 && start+min(widths[len(widths)-1], minLastColumn) > p.Style.width() {
+		at := slices.Index(t[0], title)
+		isTooWide := start+min(widths[len(widths)-1], minLastColumn) > p.Style.width()
+		if at >= 0 && p.Style.Lines > 0 && isTooWide {
 			for i := range t {
 				t[i] = slices.Delete(t[i], at, at+1)
 			}

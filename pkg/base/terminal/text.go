@@ -17,7 +17,7 @@ type Style struct {
 	Color bool
 	Width int       // columns; 0: 80
 	Now   time.Time // for "12 min ago"
-	Lines int       // a longer text is cut, with a hint at --all; 0: no limit
+	Lines int       // longer output is cut, with a hint about --all; 0: no limit
 }
 
 // Color is the appearance of a part of a text. The empty one changes nothing.
@@ -87,8 +87,8 @@ func LocalTime(text string) string {
 	return at.Local().Format("2006-01-02 15:04:05 MST")
 }
 
-// Duration returns seconds in a short form: 0.4 s, 12 s, 5 min, 3 h, 2 d. A heartbeat can arrive
-// while a status is collected, and is then in its future.
+// Duration returns seconds in a short form: 0.4 s, 12 s, 5 min, 3 h, 2 d. Negative values count as 0:
+// a heartbeat can arrive while a status is being collected.
 func Duration(s float64) string {
 	d := time.Duration(max(0, s) * float64(time.Second))
 	switch {
@@ -141,7 +141,9 @@ func wrapWords(text string, width int) []string {
 	inCommand := false
 	for _, word := range strings.Fields(text) {
 		last := len(words) - 1
-		if (inCommand || last >= 0 && isUnit(word) && endsInDigit(words[last])) && visibleWidth(words[last])+1+visibleWidth(word) <= width {
+		isUnitOfNumber := last >= 0 && isUnit(word) && endsInDigit(words[last])
+		staysTogether := inCommand || isUnitOfNumber
+		if staysTogether && visibleWidth(words[last])+1+visibleWidth(word) <= width {
 			words[last] += " " + word
 		} else {
 			words = append(words, word)
@@ -176,7 +178,7 @@ func Sentence(text string) string { return WithFullStop(Capitalize(text)) }
 // Dash returns "-" for an empty text, and any other text as it is.
 func Dash(text string) string { return cmp.Or(text, "-") }
 
-// WallTime returns a time as RFC 3339 in UTC, as JSON answers have it. It returns "" for the zero time.
+// WallTime returns a time as RFC 3339 in UTC, as in JSON output. It returns "" for the zero time.
 func WallTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -184,7 +186,7 @@ func WallTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// Size returns a number of bytes for people.
+// Size formats a number of bytes with one decimal, such as 20.0 MiB.
 func Size(n uint64) string {
 	switch {
 	case n >= 1<<30:
@@ -195,7 +197,7 @@ func Size(n uint64) string {
 	return fmt.Sprintf("%d KiB", (n+1023)>>10)
 }
 
-// FormatSize returns a size in bytes for people, such as 1.5 GiB.
+// FormatSize formats the size of a volume, rounded down, such as 60 GiB or 1.5 GiB.
 func FormatSize(size uint64) string {
 	const tenth = 10
 	for _, unit := range []struct {
@@ -210,10 +212,10 @@ func FormatSize(size uint64) string {
 	return strconv.FormatUint(size>>20, 10) + " MiB"
 }
 
-// Screen is the number of lines that a command may print at night: those of a serial console.
+// Screen is the number of lines to which output on a terminal is shortened: the height of a serial console.
 const Screen = 24
 
-// CompareNames orders names as people count: n2 comes before n10.
+// CompareNames compares names in natural order: n2 comes before n10.
 func CompareNames(a, b string) int {
 	for x, y := a, b; x != "" && y != ""; {
 		one, other := leadingPart(x), leadingPart(y)
@@ -240,8 +242,8 @@ func leadingPart(text string) string {
 	return text[:end]
 }
 
-// Names returns names in order, as a part of a sentence: "n2 and n10". word is before the last one. Of a
-// long list it has the first names, and how many more there are.
+// Names returns a sorted list for use in a sentence, such as "n2 and n10". word is the conjunction. A long
+// list is cut: "n1, n2, n3 and 2 more".
 func Names(names []string, word string) string {
 	const most = 4
 	names = slices.SortedFunc(slices.Values(names), CompareNames)

@@ -1,4 +1,4 @@
-// Package console has what every command of keepone uses: the standard streams, confirmations and
+// Package console provides what every keepone command needs: the standard streams, confirmations and
 // secrets, calls of keeponed with their progress, the node file, files with a cluster document, and
 // the errors that decide the exit code. It knows no command and does not parse arguments.
 package console
@@ -34,7 +34,7 @@ type Console struct {
 	RunDir   string // --run-dir; empty: run_dir of the node file
 	Yes      bool   // --yes
 
-	errWidth int // columns of the terminal that shows errors, 0 if it is none
+	errWidth int // columns of the terminal that shows errors, 0 if it is not a terminal
 }
 
 // New returns a console with these standard streams, which calls keeponed on this node.
@@ -64,20 +64,20 @@ func (c *Console) NodeSettings() (config.NodeFile, error) {
 // It reports the damage and uses defaults. The error is for a caller that finds no record in the
 // run directory.
 func (c *Console) NodeSettingsOrDefaults() (config.NodeFile, error) {
-	node, damaged := c.NodeSettings()
-	if damaged == nil {
+	node, readErr := c.NodeSettings()
+	if readErr == nil {
 		return node, nil
 	}
 	if node.RunDir == "" {
 		node.RunDir = release.DefaultRunDir
 	}
 	c.RunDir = node.RunDir // report the damage once
-	c.Notice("keepone: %v; using the records in %s", damaged, node.RunDir)
-	return node, fmt.Errorf("%w: the node file can't be read, and %s has no records. If the run directory is another one, name it with --run-dir",
+	c.Notice("keepone: %v; using the records in %s", readErr, node.RunDir)
+	return node, fmt.Errorf("%w: the node file can't be read, and %s has no records. If the run directory is elsewhere, specify it with --run-dir",
 		ErrFailed, node.RunDir)
 }
 
-// InNoCluster reports whether the node is certainly in no cluster: it has no identity, which init
+// InNoCluster reports whether the node is certainly not a cluster member: it has no identity, which init
 // and join create.
 func InNoCluster(node config.NodeFile) bool {
 	_, err := os.Stat(filepath.Join(node.DataDir, "pki"))

@@ -18,23 +18,23 @@ import (
 // Daemon is keeponed on this node.
 type Daemon interface {
 	// Call sends a request. Each line before the last one goes to onLine. The last one is decoded
-	// into answer.
-	Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), answer any) error
+	// into response.
+	Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), response any) error
 }
 
 // localDaemon calls keeponed through its Unix socket.
 type localDaemon struct{ c *Console }
 
-func (s localDaemon) Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), answer any) error {
-	node, _ := s.c.NodeSettingsOrDefaults() // a running keeponed answers although its node file was damaged since
-	err := api.CallLocal(ctx, api.Socket(node.RunDir), method, request, onLine, answer)
+func (s localDaemon) Call(ctx context.Context, method string, request any, onLine func(json.RawMessage), response any) error {
+	node, _ := s.c.NodeSettingsOrDefaults() // a running keeponed responds even if its node file has since been damaged
+	err := api.CallLocal(ctx, api.Socket(node.RunDir), method, request, onLine, response)
 	if errors.Is(err, api.ErrNoDaemon) && InNoCluster(node) {
 		return noClusterError{}
 	}
 	return err
 }
 
-// noClusterError says that no daemon answers because this node has not joined a cluster.
+// noClusterError reports that no daemon responds because this node has not joined a cluster.
 type noClusterError struct{}
 
 func (noClusterError) Error() string {
@@ -44,11 +44,11 @@ func (noClusterError) Error() string {
 func (noClusterError) Is(target error) bool { return target == api.ErrNoDaemon }
 
 // Query makes a call that only reads.
-func (c *Console) Query(ctx context.Context, method string, request, answer any) error {
+func (c *Console) Query(ctx context.Context, method string, request, response any) error {
 	const timeout = 10 * time.Second // keeponed waits up to 1.5 s for its leader
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return c.Daemon.Call(ctx, method, request, nil, answer)
+	return c.Daemon.Call(ctx, method, request, nil, response)
 }
 
 // Snapshot returns the state of the cluster, and what the leader or this node knows beyond it.
@@ -59,9 +59,9 @@ func (c *Console) Snapshot(ctx context.Context) (op.Snapshot, error) {
 }
 
 // QueryAllNodes makes a call for which every node tests its BMCs and its storage. keeponed has a
-// limit for each check. With a dead BMC it answers after 11 s, and later on a busy cluster. A
-// terminal shows meanwhile which checks have ended.
-func (c *Console) QueryAllNodes(ctx context.Context, method string, answer any) error {
+// timeout for each check. With a dead BMC it responds after 11 s, and later on a busy cluster. A
+// terminal shows the finished checks in the meantime.
+func (c *Console) QueryAllNodes(ctx context.Context, method string, response any) error {
 	const timeout = time.Minute
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -70,21 +70,23 @@ func (c *Console) QueryAllNodes(ctx context.Context, method string, answer any) 
 		if json.Unmarshal(line, &p) == nil && c.errWidth > 0 {
 			fmt.Fprintf(c.Err, "%7.2f s  %s\n", p.After.Seconds(), p.Text)
 		}
-	}, answer)
+	}, response)
 }
 
-// CallAndFollow makes a call that changes something, and prints its progress. Ctrl-C ends the
-// command, not the request.
-func (c *Console) CallAndFollow(ctx context.Context, method string, request, answer any) error {
-	id, begun := uint64(0), false
+// CallAndFollow makes a call that changes something, and prints its progress. Ctrl-C stops the
+// command, but does not cancel the request.
+func (c *Console) CallAndFollow(ctx context.Context, method string, request, response any) error {
+	var id uint64
+	var begun bool
 	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
 		var p op.Progress
 		if json.Unmarshal(line, &p) != nil {
 			return
 		}
-		begun, id = true, max(id, p.Request)
+		begun = true
+		id = max(id, p.Request)
 		c.Printf("%7.2f s  %s\n", p.After.Seconds(), p.Text)
-	}, answer)
+	}, response)
 	if err != nil && ctx.Err() != nil {
 		return interrupted(begun, id)
 	}
@@ -95,31 +97,31 @@ func (c *Console) CallAndFollow(ctx context.Context, method string, request, ans
 	return err
 }
 
-// interrupted returns what Ctrl-C means for a request. id is 0 if the request has none.
+// interrupted returns the error for a request that Ctrl-C has interrupted. id is 0 if the request has no ID.
 func interrupted(begun bool, id uint64) error {
 	switch {
 	case !begun:
-		return fmt.Errorf("%w: the command was interrupted before the cluster answered. `keepone history` shows whether the request was accepted", ErrUnknown)
+		return fmt.Errorf("%w: the command was interrupted before the cluster responded. `keepone history` shows whether the request was accepted", ErrUnknown)
 	case id == 0:
-		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows its end", ErrInProgress)
+		return fmt.Errorf("the request is %w; Ctrl-C does not cancel it. `keepone history` shows the outcome", ErrInProgress)
 	}
-	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` its end", id, ErrInProgress)
+	return fmt.Errorf("request %d is %w; Ctrl-C does not cancel it. `keepone status --watch` shows its progress, `keepone history` the outcome", id, ErrInProgress)
 }
 
-// CallAttended makes a call that ends with this command. It prints the progress, and what a command
-// in a container prints. after says what follows Ctrl-C.
-func (c *Console) CallAttended(ctx context.Context, method string, request, answer any, after string) error {
+// CallAttended makes a call that is cancelled when this command exits. It prints the progress, and what a command
+// in a container prints. after describes the consequence of Ctrl-C.
+func (c *Console) CallAttended(ctx context.Context, method string, request, response any, after string) error {
 	begun, midLine := false, false
 	err := c.Daemon.Call(ctx, method, request, func(line json.RawMessage) {
-		var news struct {
+		var update struct {
 			op.Progress
 			op.Output
 		}
-		if json.Unmarshal(line, &news) != nil {
+		if json.Unmarshal(line, &update) != nil {
 			return
 		}
 		begun = true
-		if text := news.Output.Output; text != "" {
+		if text := update.Output.Output; text != "" {
 			c.Printf("%s", strings.ReplaceAll(strings.ReplaceAll(text, "\r\n", "\n"), "\r", "\n"))
 			midLine = !strings.HasSuffix(text, "\n") && !strings.HasSuffix(text, "\r")
 			return
@@ -128,8 +130,8 @@ func (c *Console) CallAttended(ctx context.Context, method string, request, answ
 			c.Printf("\n")
 			midLine = false
 		}
-		c.Printf("%7.2f s  %s\n", news.After.Seconds(), news.Text)
-	}, answer)
+		c.Printf("%7.2f s  %s\n", update.After.Seconds(), update.Text)
+	}, response)
 	var remote *api.Error
 	switch {
 	case err != nil && ctx.Err() != nil:
@@ -150,7 +152,7 @@ func (c *Console) SendRequest(ctx context.Context, request op.Request) (op.Answe
 	return answer, AnswerError(answer)
 }
 
-// AnswerError returns an error if the answer is that the request was refused or failed.
+// AnswerError returns an error if the request was refused or has failed.
 func AnswerError(answer op.Answer) error {
 	switch answer.State {
 	case core.RequestOpen, core.RequestDone:

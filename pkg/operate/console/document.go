@@ -60,8 +60,8 @@ func (c *Console) ReadDocument(path string) (string, core.Spec, error) {
 	return text, spec, nil
 }
 
-// ReadNewDocument reads and checks a document for this cluster. Problems that the present document
-// has too are printed, and do not prevent another change. A cluster that is being built has two
+// ReadNewDocument reads and checks a document for this cluster. Problems that the current document
+// also has are printed, but do not prevent other changes. A cluster that is being built has two
 // nodes for a while.
 func (c *Console) ReadNewDocument(ctx context.Context, path string) (string, core.Spec, error) {
 	text, err := c.readText(path)
@@ -72,11 +72,11 @@ func (c *Console) ReadNewDocument(ctx context.Context, path string) (string, cor
 	if err == nil {
 		return text, spec, nil
 	}
-	var have core.Document
-	if unanswered := c.Query(ctx, op.MethodConfig, struct{}{}, &have); unanswered != nil {
+	var current core.Document
+	if queryErr := c.Query(ctx, op.MethodConfig, struct{}{}, &current); queryErr != nil {
 		return "", core.Spec{}, AsInvalidDocument(err)
 	}
-	spec, known, err := config.ParseChange(text, have.Text, config.Options{File: path})
+	spec, known, err := config.ParseChange(text, current.Text, config.Options{File: path})
 	if err != nil {
 		return "", core.Spec{}, AsInvalidDocument(err)
 	}
@@ -87,28 +87,31 @@ func (c *Console) ReadNewDocument(ctx context.Context, path string) (string, cor
 	return text, spec, nil
 }
 
-// DocumentOrPresent returns the cluster document of a file, or the present one if file is empty.
+// DocumentOrPresent returns the cluster document of a file, or the current one if file is empty.
 func (c *Console) DocumentOrPresent(ctx context.Context, file string) (core.Spec, error) {
 	if file != "" {
 		_, spec, err := c.ReadNewDocument(ctx, file)
 		return spec, err
 	}
-	var have core.Document
-	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &have); err != nil {
+	var current core.Document
+	if err := c.Query(ctx, op.MethodConfig, struct{}{}, &current); err != nil {
 		return core.Spec{}, err
 	}
-	return config.Parse(have.Text, config.Options{File: "cluster document", Sealed: true, Growing: true})
+	return config.Parse(current.Text, config.Options{File: "cluster document", Sealed: true, Growing: true})
 }
 
 // HasPlainPassword reports whether a document has a password in plain text.
 func HasPlainPassword(text string) bool {
 	found := false
-	_, _ = config.SealPasswords(text, func(string) (string, error) { found = true; return "", nil })
+	_, _ = config.SealPasswords(text, func(string) (string, error) {
+		found = true
+		return "", nil
+	})
 	return found
 }
 
-// SealFile replaces the plain-text passwords in the file that a document came from. The cluster has
-// the document already, so a failure is printed and does not fail the command.
+// SealFile replaces the plain-text passwords in the file that a document came from. The cluster already
+// has the document, so a failure is printed and does not fail the command.
 func (c *Console) SealFile(path, was, sealed string) {
 	if path == "" || path == "-" || !HasPlainPassword(was) {
 		return
@@ -121,18 +124,19 @@ func (c *Console) SealFile(path, was, sealed string) {
 	c.Printf("The passwords in %s are now sealed too.\n", path)
 }
 
-// replaceFile replaces a file in one step and keeps its owner and mode. It refuses a file that no
-// longer has the text was.
+// replaceFile replaces a file in one step and keeps its owner and mode. It fails if the file
+// does not contain the text was any more.
 func replaceFile(path, was, text string) (err error) {
 	if path, err = filepath.EvalSymlinks(path); err != nil {
 		return err
 	}
-	now, err := os.Open(path)
+	file, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	have, err := config.ReadText(path, now)
-	if err = errors.Join(err, now.Close()); err != nil || have != was {
+	content, err := config.ReadText(path, file)
+	err = errors.Join(err, file.Close())
+	if err != nil || content != was {
 		return errors.Join(errors.New("it was changed by another program"), err)
 	}
 	info, err := os.Stat(path)

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
-// The exit codes of every command. docs/outputs.md lists them.
+// The exit codes of every command. docs/commands.md lists them.
 const (
 	ExitDone     = 0
 	ExitFailed   = 1 // tried, and certainly not completed
@@ -31,7 +31,7 @@ var (
 	ErrNoQuorum      = errors.New("no quorum")
 	ErrNoDaemon      = errors.New("keeponed does not answer on this node")
 	ErrNotConfirmed  = errors.New("not confirmed")
-	ErrProblemsFound = errors.New("problems found") // the report has named them
+	ErrProblemsFound = errors.New("problems found") // the output has already listed them
 )
 
 // WrongUsage returns err as a mistake in a command's arguments or options. It is printed with the

@@ -30,7 +30,7 @@ func (c *Console) Confirm(ctx context.Context, what string) error {
 }
 
 // ConfirmByTyping prints what will happen and waits until word is typed at the terminal. Ctrl-C
-// ends the wait.
+// cancels the wait.
 func (c *Console) ConfirmByTyping(ctx context.Context, what, word string) error {
 	c.Notice("%s", what)
 	fmt.Fprintf(c.Err, "Type %s to continue: ", word)
@@ -83,17 +83,17 @@ func (c *Console) ReadSecret(ctx context.Context, prompt string) (string, error)
 	}
 	in, _ := c.In.(*os.File)
 	fd := int(in.Fd())
-	was, err := unix.IoctlGetTermios(fd, unix.TCGETS)
+	original, err := unix.IoctlGetTermios(fd, unix.TCGETS)
 	if err != nil {
 		return "", fmt.Errorf("read terminal settings: %w", err)
 	}
-	quiet := *was
+	quiet := *original
 	quiet.Lflag &^= unix.ECHO
 	if err := unix.IoctlSetTermios(fd, unix.TCSETS, &quiet); err != nil {
 		return "", fmt.Errorf("turn off the terminal's echo: %w", err)
 	}
 	defer func() {
-		_ = unix.IoctlSetTermios(fd, unix.TCSETS, was)
+		_ = unix.IoctlSetTermios(fd, unix.TCSETS, original)
 		fmt.Fprintln(c.Err)
 	}()
 	fmt.Fprint(c.Err, prompt)
@@ -128,7 +128,7 @@ func ReadPipedSecret(from io.Reader) (string, error) {
 	return strings.TrimRight(text, "\r\n"), nil
 }
 
-// waitForInput waits for the next line of a terminal. Ctrl-C ends the wait, so that the caller can
+// waitForInput waits for the next line of a terminal. Ctrl-C cancels the wait, so that the caller can
 // restore the echo.
 func waitForInput(ctx context.Context, fd int) error {
 	const interval = 100 // ms, until Ctrl-C is noticed

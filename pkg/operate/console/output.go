@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
-// Notice writes a line to standard error. A terminal gets it broken between words.
+// Notice writes a line to standard error. On a terminal the line is wrapped.
 func (c *Console) Notice(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if c.errWidth > 0 {
@@ -36,7 +36,7 @@ func (c *Console) PrintJSON(v any) error {
 	e.SetEscapeHTML(false)
 	e.SetIndent("", "  ")
 	if err := e.Encode(v); err != nil {
-		return fmt.Errorf("write answer: %w", err)
+		return fmt.Errorf("write JSON: %w", err)
 	}
 	return nil
 }
