@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// Views has each feature with a part in a status, in the order of its lines and problems.
+// Views lists the features that contribute to a status, in the order of its lines and problems.
 var Views = []report.Feature{
 	opennebula.Status,
 	opennebula.ProtectionStatus,

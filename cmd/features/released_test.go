@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/test/released"
 )
 
-// answers has the answer of each command with -o json.
-var answers = map[string]any{
+// outputs contains the type that each command prints with -o json.
+var outputs = map[string]any{
 	"status": report.Status{}, "history": report.History{}, "doctor": report.DoctorReport{}, "fence list": report.Fences{}, "fence check": report.FenceCheck{},
 	"what-if": report.WhatIf{}, "status without a daemon": report.LocalStatus{},
 	"volume backup list": volume.BackupList{}, "volume snapshot list": volume.SnapshotList{}, "web token list": web.TokenList{},
@@ -28,8 +28,8 @@ var answers = map[string]any{
 // TestReleasedFields keeps the JSON fields of the released versions, with their types.
 func TestReleasedFields(t *testing.T) {
 	var lines []string
-	for command, answer := range answers {
-		lines = append(lines, fieldLines(command, reflect.TypeOf(answer))...)
+	for command, output := range outputs {
+		lines = append(lines, fieldLines(command, reflect.TypeOf(output))...)
 	}
 	for _, f := range Views {
 		for path, members := range map[string][]report.Member{"status.": f.Fields, "status.services[].": f.ServiceFields, "what-if.": f.WhatIfFields} {

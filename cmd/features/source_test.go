@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 const module = "github.com/keepone-ha/keepone/"
@@ -64,11 +62,14 @@ func (s *source) fieldComment(of reflect.Type, name string) (comment string) {
 	return comment
 }
 
-// memberComment returns the comment of the op.Field with this JSON name, without "NAME is". It is
-// declared in the package of its object.
-func (s *source) memberComment(object reflect.Type, name string) (comment string) {
-	if object == nil {
-		s.t.Fatalf("the member %q of a feature is no object", name)
+// memberComment returns the Go name and the comment of the op.Field with this JSON name. The field must be
+// declared in the package of its type.
+func (s *source) memberComment(object reflect.Type, name string) (goName, comment string) {
+	for object.Kind() == reflect.Pointer || object.Kind() == reflect.Slice {
+		object = object.Elem()
+	}
+	if object.Kind() != reflect.Struct {
+		s.t.Fatalf("the member %q of a feature is not an object", name)
 	}
 	each(s, object.PkgPath(), func(decl *ast.GenDecl) {
 		for _, spec := range decl.Specs {
@@ -78,7 +79,8 @@ func (s *source) memberComment(object reflect.Type, name string) (comment string
 					if doc == nil {
 						doc = decl.Doc
 					}
-					comment = strings.TrimPrefix(oneLine(doc.Text()), c.Names[0].Name+" is ")
+					goName = c.Names[0].Name
+					comment = oneLine(doc.Text())
 				}
 			}
 		}
@@ -86,7 +88,7 @@ func (s *source) memberComment(object reflect.Type, name string) (comment string
 	if comment == "" {
 		s.t.Fatalf("%s has no op.Field %q with a comment", object.PkgPath(), name)
 	}
-	return comment
+	return goName, comment
 }
 
 // constants returns the values of all constants of a string type.
@@ -97,20 +99,6 @@ func (s *source) constants(importPath, typeName string) (values []string) {
 		}
 	})
 	return values
-}
-
-// ownMetrics returns the metrics that belong to no feature: the calls describe("name", "help", labels…).
-func (s *source) ownMetrics() (list []report.Metric) {
-	each(s, module+"pkg/operate/metrics", func(call *ast.CallExpr) {
-		if f, is := call.Fun.(*ast.Ident); is && f.Name == "describe" && literal(call.Args[0]) != "" {
-			m := report.Metric{Name: literal(call.Args[0]), Help: literal(call.Args[1])}
-			for _, label := range call.Args[2:] {
-				m.Labels = append(m.Labels, literal(label))
-			}
-			list = append(list, m)
-		}
-	})
-	return list
 }
 
 // literal returns the value of a string literal, and "" for other expressions.

@@ -16,17 +16,17 @@ func TestReleasedMetrics(t *testing.T) {
 	released.Want(t, "testdata/released.txt", metricLines())
 }
 
-// TestOutputsPageHasEveryMetric: the table that cmd/features makes from the source has each metric
+// TestCommandsPageHasEveryMetric: the table that cmd/keepone generates from the source lists each metric
 // of the real collector.
-func TestOutputsPageHasEveryMetric(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/outputs.md")
+func TestCommandsPageHasEveryMetric(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, line := range metricLines() {
 		name, labels, _ := strings.Cut(line, " ")
 		if want := "`" + name + strings.TrimSuffix(labels, "{}") + "`"; !strings.Contains(string(page), want) {
-			t.Errorf("docs/outputs.md does not have %s", want)
+			t.Errorf("docs/commands.md does not list %s", want)
 		}
 	}
 }
