@@ -23,8 +23,8 @@ func argumentsOf(cmd *cobra.Command) []string {
 		name := strings.TrimSuffix(strings.Trim(words[i], "[]"), "...")
 		isFlag := strings.HasPrefix(name, "-")
 		isFlagValue := strings.HasPrefix(words[i-1], "--") && words[i-1] != "--"
-		isSubcommand := words[i] == "COMMAND"
-		if isFlag || isFlagValue || isSubcommand || name == "|" {
+		isSyntax := words[i] == "COMMAND" || words[i] == "|" // a subcommand, or the bar between alternatives
+		if isFlag || isFlagValue || isSyntax {
 			continue
 		}
 		list = append(list, name)
