@@ -86,6 +86,8 @@ type Loss struct {
 	Return ReturnStep `json:",omitempty"`
 	// Obstacle is why nothing can be done about the machine as a whole, and Advice what an operator can do.
 	Obstacle, Advice string `json:",omitempty"`
+	// NeedsConfirmation means that the machine is a node, and that `keepone fence confirm` removes the Obstacle.
+	NeedsConfirmation bool `json:",omitempty"`
 	// Uncut is why the locks of its clients were left in Ceph.
 	Uncut string `json:",omitempty"`
 	Told  Told   `json:",omitzero"`
@@ -191,7 +193,10 @@ func AddName(names []string, name string) []string {
 }
 
 // Text names the virtual machines with their reason.
-func (w Wait) Text() string { return nameVMs(w.Names, len(w.VMs)) + ": " + w.Reason }
+func (w Wait) Text() string { return w.vms() + ": " + w.Reason }
+
+// vms names the VMs of the group.
+func (w Wait) vms() string { return nameVMs(w.Names, len(w.VMs)) }
 
 // nameVMs returns a text such as "VMs db, mail and 3 more".
 func nameVMs(names []string, count int) string {

@@ -101,9 +101,10 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
 		if !named[h.Name] && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
-			list.Add(report.RankAtRisk, report.Problem{
-				Kind: report.KindLost, About: "host " + h.Name, Text: "its guard has sent no heartbeat to the leader for " + terminal.Duration(h.Silent),
-				Next: fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name),
+			list.Report(report.RankAtRisk, report.Finding{
+				Kind: report.KindLost, Subject: report.AboutHost(h.Name),
+				Title: report.Its("guard has sent no heartbeat to the leader").For(h.Silent),
+				Steps: []string{fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name)},
 			})
 		}
 	}
@@ -111,58 +112,84 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 
 // addProblems names every VM of the host that is down, with its reason.
 func (h LostHost) addProblems(now core.Time, list *report.Problems) {
-	about, rank := "host "+h.Name, report.RankServiceDown
+	rank := report.RankServiceDown
 	if h.Down == 0 {
 		rank = report.RankMinor
 	}
-	add := func(text, next string) {
-		list.Add(rank, report.Problem{Kind: "guests", About: about, Text: text, Next: next, Mutable: true})
+	add := func(f report.Finding) {
+		f.Kind, f.Subject = "guests", report.AboutHost(h.Name)
+		f.Mutable = true
+		list.Report(rank, f)
 	}
-	starting := len(h.loss.StartingVMs())
-	isSlow := h.loss.Times.Answered != 0 && now.Sub(h.loss.Times.Answered) > SlowStart
 	if h.Obstacle != "" {
-		text := strings.TrimPrefix(h.Text+": ", ": ") + h.Obstacle
-		if starting > 0 && len(h.loss.Names) > 0 {
-			text += ". This affects " + nameVMs(h.loss.Names, starting)
-		}
-		add(text, h.loss.Advice)
+		add(h.obstacleProblem())
 	}
 	for _, w := range h.Waits {
-		text := w.Text()
-		if w.For == ForProof { // the card of the lost node repeats the text before the colon
-			text = nameVMs(w.Names, len(w.VMs)) + " may be down: " + w.Reason
-		}
-		add(text, w.advice(h))
+		add(h.waitProblem(w))
 	}
-	if h.Obstacle == "" && starting > 0 && (isSlow || !h.Open) {
-		add(h.loss.notStartedYet(), "`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for")
+	isStarting := h.Obstacle == "" && len(h.loss.StartingVMs()) > 0
+	isSlow := h.loss.Times.Answered != 0 && now.Sub(h.loss.Times.Answered) > SlowStart
+	if isStarting && (isSlow || !h.Open) {
+		add(report.Finding{
+			Title: report.Fact("%s", h.loss.notStartedYet()),
+			Steps: []string{"`onevm list` in the front-end shows their states, and /var/log/one/ID.log there what each one waits for"},
+		})
 	}
 	if h.Open && h.loss.Uncut != "" {
-		list.Add(report.RankNotice, report.Problem{
-			Kind: "locks", About: about, Text: "the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken: " + h.loss.Uncut,
-			Next: fmt.Sprintf("`keepone opennebula setup %s` checks the permissions", h.Service),
+		list.Report(report.RankNotice, report.Finding{
+			Kind: "locks", Subject: report.AboutHost(h.Name),
+			Title: report.Fact("the first write of its VMs waited for up to 30 s, because their locks in Ceph were not broken"),
+			Cause: h.loss.Uncut,
+			Steps: []string{fmt.Sprintf("`keepone opennebula setup %s` checks the permissions", h.Service)},
 		})
 	}
 }
 
+// obstacleProblem reports why keepone can do nothing about the whole host.
+func (h LostHost) obstacleProblem() report.Finding {
+	f := report.Finding{
+		Title:             report.Complete("%s", h.Text),
+		Cause:             h.Obstacle,
+		Steps:             []string{h.loss.Advice},
+		NeedsConfirmation: h.loss.NeedsConfirmation,
+	}
+	if h.Text == "" {
+		f.Title = report.Its("recovery is blocked")
+	}
+	if starting := len(h.loss.StartingVMs()); starting > 0 && len(h.loss.Names) > 0 {
+		f.Effect = "This affects " + nameVMs(h.loss.Names, starting)
+	}
+	return f
+}
+
+// waitProblem reports a group of VMs that can't start now.
+func (h LostHost) waitProblem(w Wait) report.Finding {
+	f := report.Finding{Title: report.Fact("%s", w.vms()), Cause: w.Reason, Steps: w.advice(h)}
+	if w.For == ForProof { // the card of the lost node repeats the title
+		f.Title = report.Fact("%s may be down", w.vms())
+		f.NeedsConfirmation = h.isNode
+	}
+	return f
+}
+
 // advice returns what an operator can do about the Wait.
-func (w Wait) advice(h LostHost) string {
+func (w Wait) advice(h LostHost) []string {
 	switch w.For {
 	case ForCapacity:
-		return fmt.Sprintf("make room on another host, or power %s on. keepone then starts them", h.Name)
+		return []string{fmt.Sprintf("make room on another host, or power %s on. keepone then starts them", h.Name)}
 	case ForHost:
-		return fmt.Sprintf("power %s on. keepone then starts them there", h.Name)
+		return []string{fmt.Sprintf("power %s on. keepone then starts them there", h.Name)}
 	case ForProof:
 		byHand := "`onevm resched` for them"
 		if h.isNode {
 			byHand = fmt.Sprintf("`keepone fence confirm %s`", h.Name)
 		}
-		return fmt.Sprintf("power %s on, or make sure that it is off and run %s. A switched PDU as a second fence device would protect such VMs", h.Name, byHand)
+		return []string{fmt.Sprintf("power %s on, or make sure that it is off and run %s. A switched PDU as a second fence device would protect such VMs", h.Name, byHand)}
 	case ForOperator:
 	}
 	// A start by hand can be the very thing that destroys a disk, so this advises none.
-	return fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` has details. "+
-		"If it is to stay off, set KEEPONE_RESTART = no in its template", h.Service, w.VMs[0])
+	return []string{fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` has details. "+
+		"If it is to stay off, set KEEPONE_RESTART = no in its template", h.Service, w.VMs[0])}
 }
 
 func printLosses(p *terminal.Printer, s report.Status) {

@@ -60,7 +60,7 @@ func TestStatusNamesEachVMThatIsDown(t *testing.T) {
 			Loss{Open: true, Pending: []int{7}, Names: []string{"db"}, Obstacle: "n1 is silent", Times: long},
 			"critical: 1 VM of n1 may be down: n1 is silent. This affects VM db",
 		},
-		"only its host is unfit":     {Loss{Down: 1, Open: true, Obstacle: "no libvirt"}, "warning: no libvirt"},
+		"only its host is unfit":     {Loss{Down: 1, Open: true, Obstacle: "no libvirt"}, "warning: its recovery is blocked: no libvirt"},
 		"closed by an older version": {Loss{Down: 1, Pending: []int{7}, Waits: failed, Uncut: "no permission"}, ""},
 	} {
 		if got := problemTexts(statusOfLoss(t, c.loss, time.Hour)); got != c.want {
@@ -132,7 +132,7 @@ func TestStatusRepeatsNoVMAndNamesLocksThatWereLeft(t *testing.T) {
 		want string
 	}{
 		"an obstacle, and no names": {Loss{Open: true, Pending: []int{7}, Obstacle: "silent"}, "critical: 1 VM of n1 may be down: silent"},
-		"an obstacle, and no VM":    {Loss{Down: 1, Open: true, Names: []string{"db"}, Obstacle: "no agent"}, "warning: no agent"},
+		"an obstacle, and no VM":    {Loss{Down: 1, Open: true, Names: []string{"db"}, Obstacle: "no agent"}, "warning: its recovery is blocked: no agent"},
 		"the locks were left":       {Loss{Down: 1, Open: true, Running: map[string][]int{"n2": {7}}, Uncut: "no permission"}, "were not broken: no permission"},
 		"that was in a closed loss": {Loss{Down: 1, Remaining: Remaining{VMs: []int{7}}, Uncut: "no permission"}, "critical: OpenNebula has not started 1 VM yet"},
 	} {

@@ -47,8 +47,11 @@ func (u Unmonitored) addProblem(service string, list *report.Problems) {
 	if u.Monitored == 0 {
 		rank = report.RankServiceDown
 	}
-	list.Add(rank, report.Problem{
-		Kind: report.KindMonitoring, About: "service " + service, Text: fmt.Sprintf("%s: %s. %s", u.Headline(), u.Reason, UnmonitoredMeans),
-		Next: fmt.Sprintf("`keepone opennebula setup %s --check` tests each host. Then: %s", service, MonitoringAdvice(u.Hosts[0])),
+	list.Report(rank, report.Finding{
+		Kind: report.KindMonitoring, Subject: report.AboutService(service),
+		Title:  report.Fact("%s", u.Headline()),
+		Cause:  u.Reason,
+		Effect: UnmonitoredMeans,
+		Steps:  []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host", service), "Then: " + MonitoringAdvice(u.Hosts[0])},
 	})
 }

@@ -37,28 +37,30 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	lossProblems(snapshot, s, list)
 	stoppedProblems(snapshot, list)
 	for _, svc := range s.Services {
-		own, name, about := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra, core.ServiceName(svc.Name), "service "+svc.Name
+		own := snapshot.Facts.Own[core.NodeName(svc.Holder)].Extra
+		name := core.ServiceName(svc.Name)
 		if left := OwnRepairs.Of(own)[name]; left.Count > 0 {
-			list.Add(report.RankAtRisk, report.Problem{
-				Kind: "repair", About: about, Text: "a failure has left something to repair in OpenNebula: " + andMore(left.First, left.Count),
-				Next: "`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe",
+			list.Report(report.RankAtRisk, report.Finding{
+				Kind: "repair", Subject: report.AboutService(name),
+				Title: report.Fact("a failure has left something to repair in OpenNebula"),
+				Cause: andMore(left.First, left.Count),
+				Steps: []string{"`keepone opennebula reconcile " + svc.Name + "` lists the commands. With --apply it runs those that are safe"},
 			})
 		}
 		if failed := OwnDrivers.Of(own)[name]; len(failed) > 0 && svc.State == report.StateRunning {
-			list.Add(report.RankAtRisk, report.Problem{
-				Kind: report.KindDriver, About: about, Text: DriverFault(failed), Next: DriverAdvice,
-			})
+			list.Report(report.RankAtRisk, driverProblem(name, failed))
 		}
 		if svc.State == report.StateRunning {
 			OwnUnmonitored.Of(own)[name].addProblem(svc.Name, list)
 		}
 		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && svc.State == report.StateStarting {
-			list.Add(report.RankServiceDown, failedUnitProblem(svc, units))
+			list.Report(report.RankServiceDown, failedUnitProblem(svc, units))
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
-			list.Add(report.RankNotice, report.Problem{
-				Kind: "restart", About: about, Text: "OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container",
-				Next: "when its users can spare it: `keepone service restart " + svc.Name + "`",
+			list.Report(report.RankNotice, report.Finding{
+				Kind: "restart", Subject: report.AboutService(name),
+				Title: report.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
+				Steps: []string{"when its users can spare it: `keepone service restart " + svc.Name + "`"},
 			})
 		}
 	}
@@ -69,15 +71,24 @@ func DriverFault(failed []string) string {
 	if len(failed) == 0 {
 		return ""
 	}
-	return "a driver of OpenNebula can't start, so what needs it is not carried out: " + andMore(failed[0], len(failed))
+	return driverProblem("", failed).Problem().Text
 }
 
-func failedUnitProblem(svc report.Service, units []string) report.Problem {
-	return report.Problem{
-		Kind: "unit", About: "service " + svc.Name,
-		Text: fmt.Sprintf("it does not start, because %s %s failed in its container. At the start limit keepone stops the container and tries again",
-			terminal.Names(units, "and"), plural(len(units), "has", "have")),
-		Next: fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log have the cause", svc.Holder, units[0]),
+func driverProblem(service core.ServiceName, failed []string) report.Finding {
+	return report.Finding{
+		Kind: report.KindDriver, Subject: report.AboutService(service),
+		Title: report.Fact("a driver of OpenNebula can't start, so what needs it is not carried out"),
+		Cause: andMore(failed[0], len(failed)),
+		Steps: []string{DriverAdvice},
+	}
+}
+
+func failedUnitProblem(svc report.Service, units []string) report.Finding {
+	return report.Finding{
+		Kind: "unit", Subject: report.AboutService(svc.Name),
+		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), plural(len(units), "has", "have")),
+		Effect: "At the start limit keepone stops the container and tries again",
+		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log have the cause", svc.Holder, units[0])},
 	}
 }
 

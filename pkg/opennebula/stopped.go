@@ -122,23 +122,23 @@ func stoppedProblems(snapshot op.Snapshot, list *report.Problems) {
 	state := &snapshot.State
 	for _, service := range state.ServiceNames() {
 		stopped := StoppedOf(state, service)
-		problem := report.Problem{Kind: "stopped-vms", About: "service " + string(service)}
+		f := report.Finding{Kind: "stopped-vms", Subject: report.AboutService(service)}
 		count := len(stopped.All())
 		switch {
 		case count == 0:
 		case stopped.Due == 0:
-			problem.Text = fmt.Sprintf("keepone has shut down %d %s", count, plural(count, "VM", "VMs"))
-			problem.Next = "keepone starts them again when the power is back. `keepone power status` has details"
-			list.Add(report.RankNotice, problem)
+			f.Title = report.Fact("keepone has shut down %d %s", count, plural(count, "VM", "VMs"))
+			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` has details"}
+			list.Report(report.RankNotice, f)
 		case state.Services[service].Stopped:
-			problem.Text = fmt.Sprintf("%d %s that keepone has shut down can't start, because the front-end is stopped", count, plural(count, "VM", "VMs"))
-			problem.Next = fmt.Sprintf("run `keepone service start %s`", service)
-			list.Add(report.RankAtRisk, problem)
+			f.Title = report.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, plural(count, "VM", "VMs"))
+			f.Steps = []string{fmt.Sprintf("run `keepone service start %s`", service)}
+			list.Report(report.RankAtRisk, f)
 		default:
 			for _, wait := range stopped.Waits {
-				problem.Text = "not started again after the shutdown: " + wait.Text()
-				problem.Next = "keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"
-				list.Add(report.RankAtRisk, problem)
+				f.Title, f.Cause = report.Fact("not started again after the shutdown"), wait.Text()
+				f.Steps = []string{"keepone starts such a VM as soon as it can. To leave it off, set KEEPONE_RESTART = no in its template"}
+				list.Report(report.RankAtRisk, f)
 			}
 		}
 	}

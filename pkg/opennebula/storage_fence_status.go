@@ -44,7 +44,7 @@ func describeStorageFences(snapshot op.Snapshot, s *report.Status) {
 func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	for _, h := range CutOffHosts.Of(s.Extra) {
 		name := core.NodeName(h.Name)
-		problem := report.Problem{Kind: "storage-fence", About: "host " + h.Name, Mutable: true}
+		f := report.Finding{Kind: "storage-fence", Subject: report.AboutHost(name), Mutable: true}
 		node, isNode := snapshot.State.Nodes[name]
 		hasJustReturned := isNode && snapshot.Facts.Now.Sub(node.Since) < slowRelease
 		switch {
@@ -53,14 +53,17 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 			for _, address := range StorageFenceOf(&snapshot.State, name).Addresses {
 				commands = append(commands, "`ceph osd blocklist rm "+ceph.AllClientsAt(address)+"`")
 			}
-			problem.Text = "it was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph"
-			problem.Next = "make sure that it is off or has rebooted. Only then run " + strings.Join(commands, " and ")
-			list.Add(report.RankMinor, problem)
+			f.Title = report.It("was removed while it was cut off from Ceph, so no machine with its addresses can use Ceph")
+			f.Steps = []string{"make sure that it is off or has rebooted", "Only then run " + strings.Join(commands, " and ")}
+			list.Report(report.RankMinor, f)
 		case h.Failure != "" && !hasJustReturned:
-			problem.Text = "it stays cut off from Ceph and gets no VMs, because keepone can't release it: " + h.Failure
-			problem.Next = fmt.Sprintf("if an old VM or libvirt hangs there, reboot %s. If a permission is missing, run the script that `keepone ceph setup` prints. "+
-				"keepone then releases it by itself", h.Name)
-			list.Add(report.RankAtRisk, problem)
+			f.Title = report.It("stays cut off from Ceph and gets no VMs, because keepone can't release it")
+			f.Cause = h.Failure
+			f.Steps = []string{
+				"if an old VM or libvirt hangs there, reboot " + h.Name,
+				"If a permission is missing, run the script that `keepone ceph setup` prints. keepone then releases it by itself",
+			}
+			list.Report(report.RankAtRisk, f)
 		}
 	}
 }
@@ -77,10 +80,11 @@ func leftRunningProblems(snapshot op.Snapshot, list *report.Problems) {
 		for _, vm := range fence.LeftRunning {
 			ids = AddName(ids, strconv.Itoa(vm))
 		}
-		list.Add(report.RankMinor, report.Problem{
-			Kind: "storage-fence", About: "host " + name, Mutable: true,
-			Text: nameVMs(ids, len(fence.LeftRunning)) + " may have had I/O errors: the host was cut off from Ceph, and keepone does not restart a VM with a TPM",
-			Next: "check each guest. To restart one, run `onevm poweroff --hard ID` and `onevm resume ID`",
+		list.Report(report.RankMinor, report.Finding{
+			Kind: "storage-fence", Subject: report.AboutHost(name), Mutable: true,
+			Title: report.Fact("%s may have had I/O errors", nameVMs(ids, len(fence.LeftRunning))),
+			Cause: "the host was cut off from Ceph, and keepone does not restart a VM with a TPM",
+			Steps: []string{"check each guest", "To restart one, run `onevm poweroff --hard ID` and `onevm resume ID`"},
 		})
 	}
 }

@@ -56,9 +56,11 @@ func unconfirmedProblems(snapshot op.Snapshot, list *report.Problems) {
 	state := &snapshot.State
 	for _, service := range slices.Sorted(maps.Keys(state.Rows(UnconfirmedVMs.Name))) {
 		for _, group := range UnconfirmedOf(state, core.ServiceName(service)).Groups {
-			list.Add(report.RankAtRisk, report.Problem{
-				Kind: "unconfirmed", About: "service " + service, Text: group.Text(),
-				Next: fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service),
+			list.Report(report.RankAtRisk, report.Finding{
+				Kind: "unconfirmed", Subject: report.AboutService(service),
+				Title: report.Fact("%s", group.vms()),
+				Cause: group.Reason,
+				Steps: []string{fmt.Sprintf("keepone does not start such a VM. `keepone opennebula reconcile %s` says what to check", service)},
 			})
 		}
 	}
@@ -82,10 +84,10 @@ func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 		if !service.TurnedBack.Pending() || !runsAsBefore || !hasEnded {
 			continue
 		}
-		list.Add(report.RankAtRisk, report.Problem{
-			Kind: KindRollbackNotDone, About: "service " + string(name),
-			Text: fmt.Sprintf("a %s was begun and not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
-			Next: fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name),
+		list.Report(report.RankAtRisk, report.Finding{
+			Kind: KindRollbackNotDone, Subject: report.AboutService(name),
+			Title: report.Fact("a %s was begun and not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+			Steps: []string{fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name)},
 		})
 	}
 }

@@ -18,15 +18,19 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 		// The missing quorum follows from this problem. A status that is cut shows the steps of the first one only.
 		others := list[report.RankNoQuorum]
 		list[report.RankNoQuorum] = nil
-		list.Add(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
+		list.Report(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))
 		list.Add(report.RankNoQuorum, others...)
 	} else if power.Order != nil {
-		list.Add(report.RankServiceDown, orderProblem(power.Order))
+		list.Report(report.RankServiceDown, shutdownProblem(power.Order))
 	}
 	for _, u := range status.UPSes {
 		if u.Problem != "" {
-			list.Add(report.RankAtRisk, report.NewProblem("ups", "cluster", fmt.Sprintf("the UPS %s can't be read: %s", u.Name, u.Problem),
-				"check upsd and its driver: `upsc "+u.Name+"`. Until then keepone does not notice a power cut"))
+			list.Report(report.RankAtRisk, report.Finding{
+				Kind: "ups", Subject: report.AboutCluster(),
+				Title: report.Fact("the UPS %s can't be read", u.Name),
+				Cause: u.Problem,
+				Steps: []string{"check upsd and its driver: `upsc " + u.Name + "`. Until then keepone does not notice a power cut"},
+			})
 		}
 	}
 	if status.Step != "" { // the problem of the shutdown says the rest
@@ -34,51 +38,74 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 	}
 	for _, u := range status.UPSes {
 		if u.Ignored && u.Problem == "" {
-			list.Add(report.RankAtRisk, ignoredProblem(u))
+			list.Report(report.RankAtRisk, ignoredProblem(u))
 		}
 	}
 	at := slices.IndexFunc(status.UPSes, func(u UPS) bool { return u.LacksMains() && !u.Ignored })
 	if at >= 0 {
-		list.Add(report.RankAtRisk, onBatteryProblem(status.UPSes[at], status.Asleep))
+		list.Report(report.RankAtRisk, onBatteryProblem(status.UPSes[at], status.Asleep))
 	} else if len(power.Asleep) > 0 {
-		list.Add(report.RankNotice, report.NewProblem(KindPower, "cluster", "nodes have slept to save the battery: "+power.Asleep[0].Doing(), ""))
+		list.Report(report.RankNotice, report.Finding{
+			Kind: KindPower, Subject: report.AboutCluster(),
+			Title: report.Fact("nodes have slept to save the battery"),
+			Cause: power.Asleep[0].Doing(),
+		})
 	}
 }
 
-func ignoredProblem(u UPS) report.Problem {
-	return report.NewProblem("ups", "cluster",
-		fmt.Sprintf("the UPS %s is ignored: it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.Name, u.State),
-		"check the mains, the UPS and its driver: `upsc "+u.Name+"`. If the battery really empties: `keepone power off`")
+func ignoredProblem(u UPS) report.Finding {
+	return report.Finding{
+		Kind: "ups", Subject: report.AboutCluster(),
+		Title: report.Fact("the UPS %s is ignored", u.Name),
+		Cause: fmt.Sprintf("it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.State),
+		Steps: []string{"check the mains, the UPS and its driver: `upsc " + u.Name + "`", "If the battery really empties: `keepone power off`"},
+	}
 }
 
-func onBatteryProblem(u UPS, asleep []string) report.Problem {
-	text := fmt.Sprintf("%s: %s has no mains", core.OnBattery, u.Name)
+func onBatteryProblem(u UPS, asleep []string) report.Finding {
+	f := report.Finding{
+		Kind: KindPower, Subject: report.AboutCluster(),
+		Title: report.Fact(core.OnBattery),
+		Cause: u.Name + " has no mains",
+		Steps: []string{"check the mains. keepone stops the cluster in order when the battery is low. `keepone power status` shows the charge"},
+	}
 	if len(asleep) > 0 {
-		text += ". Asleep: " + terminal.Names(asleep, "and")
+		f.Effect = "Asleep: " + terminal.Names(asleep, "and")
 	}
-	return report.NewProblem(KindPower, "cluster", text,
-		"check the mains. keepone stops the cluster in order when the battery is low. `keepone power status` shows the charge")
+	return f
 }
 
 // localStartProblem explains why a node without a leader has not started the cluster yet.
-func localStartProblem(node core.NodeName, start *Shutdown) report.Problem {
+func localStartProblem(node core.NodeName, start *Shutdown) report.Finding {
+	f := report.Finding{Kind: KindPower, Subject: report.AboutCluster(), Cause: start.Waits}
 	if start.Step == StepCharge {
-		return report.NewProblem(KindPower, "cluster", fmt.Sprintf("the start waits for the battery: %s. %s then switches the other nodes on", start.Waits, node),
-			"to start without waiting: `keepone power on`")
+		f.Title = report.Fact("the start waits for the battery")
+		f.Effect = string(node) + " then switches the other nodes on"
+		f.Steps = []string{"to start without waiting: `keepone power on`"}
+		return f
 	}
-	return report.NewProblem(KindPower, "cluster", fmt.Sprintf("the other nodes are being switched on by %s: %s", node, start.Waits),
-		"wait for their boot. If a node that has only an outlet stays off: `keepone power on`")
+	f.Title = report.Fact("the other nodes are being switched on by %s", node)
+	f.Wait = true
+	f.Steps = []string{"wait for their boot", "If a node that has only an outlet stays off: `keepone power on`"}
+	return f
 }
 
-func orderProblem(o *Shutdown) report.Problem {
-	text, next := "the cluster starts after an orderly stop: ", "wait: `keepone power status` shows each step"
-	switch {
-	case o.Stops() && o.By == "":
-		text = core.BatteryIsLow + ", so the cluster stops: "
-	case o.Stops():
-		text = "the cluster stops, as ordered by " + o.By + ": "
-	case o.Step == StepCharge:
-		next = "wait for the charge. To start without it: `keepone power on`"
+// shutdownProblem reports a shutdown of the cluster, or the start after it.
+func shutdownProblem(s *Shutdown) report.Finding {
+	f := report.Finding{
+		Kind: KindPower, Subject: report.AboutCluster(),
+		Title: report.Fact("the cluster starts after an orderly stop"),
+		Cause: s.Doing(),
+		Wait:  true,
+		Steps: []string{"wait: `keepone power status` shows each step"},
 	}
-	return report.NewProblem(KindPower, "cluster", text+o.Doing(), next)
+	switch {
+	case s.Stops() && s.By == "":
+		f.Title = report.Fact("%s, so the cluster stops", core.BatteryIsLow)
+	case s.Stops():
+		f.Title = report.Fact("the cluster stops, as ordered by %s", s.By)
+	case s.Step == StepCharge:
+		f.Steps = []string{"wait for the charge", "To start without it: `keepone power on`"}
+	}
+	return f
 }

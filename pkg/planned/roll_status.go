@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -29,18 +30,26 @@ func newRollStatus(r Roll) *RollStatus {
 	}
 }
 
-const haltedAdvice = "fix the cause. Then: `keepone roll resume`. To end the roll instead: `keepone roll stop`"
+var haltedSteps = []string{"fix the cause", "Then: `keepone roll resume`", "To end the roll instead: `keepone roll stop`"}
 
 func addRollProblem(r Roll, list *report.Problems) {
-	switch {
-	case !r.Active():
-	case r.State() == RollHalted:
-		list.Add(report.RankAtRisk, report.NewProblem(KindRoll, "cluster", r.Progress()+". On each node: "+r.What(), haltedAdvice))
-	case r.State() == RollStopping:
-		list.Add(report.RankNotice, report.NewProblem(KindRoll, "cluster", r.Progress(), ""))
+	if !r.Active() {
+		return
+	}
+	f := report.Finding{Kind: KindRoll, Subject: report.AboutCluster()}
+	headline, detail := r.progress()
+	f.Title, f.Cause = report.Fact("%s", headline), detail
+	switch r.State() {
+	case RollHalted:
+		f.Effect = "On each node: " + r.What()
+		f.Steps = haltedSteps
+		list.Report(report.RankAtRisk, f)
+	case RollStopping:
+		list.Report(report.RankNotice, f)
 	default:
-		text := fmt.Sprintf("a roll of %s is at %s. On each node: %s", r.By, r.Progress(), r.What())
-		list.Add(report.RankNotice, report.NewProblem(KindRoll, "cluster", text, ""))
+		f.Title = report.Fact("a roll of %s is at %s", r.By, headline)
+		f.Effect = "On each node: " + r.What()
+		list.Report(report.RankNotice, f)
 	}
 }
 
@@ -164,7 +173,7 @@ func RollText(w io.Writer, r Roll, style terminal.Style) error {
 		return p.Print(w)
 	}
 	if r.State() == RollHalted {
-		p.Problem(terminal.Capitalize(r.Progress()), haltedAdvice)
+		p.Problem(terminal.Capitalize(r.Progress()), strings.Join(haltedSteps, ". "))
 	} else {
 		p.Wrap("", "", terminal.Sentence(r.Progress()), 0)
 	}

@@ -84,19 +84,26 @@ func (a Evacuation) Doing() string {
 
 // Progress returns how far the roll is, in one line.
 func (r Roll) Progress() string {
-	switch {
-	case r.Ended != "":
+	if r.Ended != "" {
 		return r.Ended
+	}
+	headline, detail := r.progress()
+	return headline + ": " + detail
+}
+
+// progress returns how far an active roll is, and what it does or waits for.
+func (r Roll) progress() (headline, detail string) {
+	switch {
 	case r.Stopping != "":
-		return "the roll is being stopped: " + r.Doing()
+		return "the roll is being stopped", r.Doing()
 	case r.Halted == "":
-		return fmt.Sprintf("node %d of %d: %s", len(r.Done)+1, r.NodeCount(), r.Doing())
+		return fmt.Sprintf("node %d of %d", len(r.Done)+1, r.NodeCount()), r.Doing()
 	}
-	text := fmt.Sprintf("%s at %s: %s", core.RollHalted, r.Node, r.Halted)
+	detail = r.Halted
 	if len(r.StoppedVMs) > 0 {
-		text += fmt.Sprintf(". It starts %s again after a resume or a stop", VMsText(r.StoppedIDs()))
+		detail += fmt.Sprintf(". It starts %s again after a resume or a stop", VMsText(r.StoppedIDs()))
 	}
-	return text
+	return fmt.Sprintf("%s at %s", core.RollHalted, r.Node), detail
 }
 
 // NodeCount returns the number of nodes of a roll that is not complete.

@@ -49,6 +49,15 @@ type UPSFinding struct {
 	Severity core.Severity `json:"severity"`
 	Text     string        `json:"text"`
 	Next     string        `json:"next"` // what to do
+
+	parts *report.Finding
+}
+
+// newUPSFinding returns a finding about a UPS, or about none if ups is empty.
+func newUPSFinding(kind UPSFindingKind, ups string, severity core.Severity, parts report.Finding) UPSFinding {
+	parts.Kind, parts.Subject = string(kind), report.AboutCluster()
+	problem := parts.Problem()
+	return UPSFinding{Kind: kind, UPS: ups, Severity: severity, Text: problem.Text, Next: problem.Next, parts: &parts}
 }
 
 // UPSFindings returns the findings for the checks of the nodes, the warnings first.
@@ -67,11 +76,11 @@ func UPSFindings(spec core.Spec, checks map[core.NodeName]*UPSCheck) []UPSFindin
 		}
 	}
 	if len(withUpsmon) > 0 {
-		all = append(all, UPSFinding{
-			Kind: UPSUpsmonOnNode, Severity: core.SeverityWarning,
-			Text: "a upsmon runs on " + terminal.Names(withUpsmon, "and") + ". At a low battery it shuts its node down in the middle of the orderly stop",
-			Next: "disable it there: `systemctl mask --now nut-monitor`",
-		})
+		all = append(all, newUPSFinding(UPSUpsmonOnNode, "", core.SeverityWarning, report.Finding{
+			Title:  report.Fact("a upsmon runs on %s", terminal.Names(withUpsmon, "and")),
+			Effect: "At a low battery it shuts its node down in the middle of the orderly stop",
+			Steps:  []string{"disable it there: `systemctl mask --now nut-monitor`"},
+		}))
 	}
 	slices.SortStableFunc(all, func(a, b UPSFinding) int {
 		return slices.Index(core.Severities, b.Severity) - slices.Index(core.Severities, a.Severity)
@@ -105,12 +114,12 @@ func newAssessment(spec core.Spec, ups core.UPSSpec, checks map[core.NodeName]*U
 	return a
 }
 
-func (a *assessment) warn(kind UPSFindingKind, text, next string) {
-	a.found = append(a.found, UPSFinding{Kind: kind, UPS: a.name, Severity: core.SeverityWarning, Text: text, Next: next})
+func (a *assessment) warn(kind UPSFindingKind, parts report.Finding) {
+	a.found = append(a.found, newUPSFinding(kind, a.name, core.SeverityWarning, parts))
 }
 
-func (a *assessment) note(kind UPSFindingKind, text, next string) {
-	a.found = append(a.found, UPSFinding{Kind: kind, UPS: a.name, Severity: core.SeverityInfo, Text: text, Next: next})
+func (a *assessment) note(kind UPSFindingKind, parts report.Finding) {
+	a.found = append(a.found, newUPSFinding(kind, a.name, core.SeverityInfo, parts))
 }
 
 // where returns the nodes whose facts match, and the facts of the first one.
@@ -130,15 +139,24 @@ func (a *assessment) findings() []UPSFinding {
 	readers, facts := a.where(func(f UPSFacts) bool { return f.Problem == "" })
 	failing, failure := a.where(func(f UPSFacts) bool { return f.Problem != "" })
 	if len(failing) > 0 && len(readers) == 0 {
-		a.warn(UPSUnreadable, fmt.Sprintf("no node can read the UPS %s: %s", a.name, failure.Problem), "check upsd and its driver: `upsc "+a.name+"`")
+		a.warn(UPSUnreadable, report.Finding{
+			Title: report.Fact("no node can read the UPS %s", a.name),
+			Cause: failure.Problem,
+			Steps: []string{"check upsd and its driver: `upsc " + a.name + "`"},
+		})
 	}
 	if len(readers) == 0 {
 		return a.found
 	}
 	if len(failing) > 0 {
-		a.warn(UPSUnreachable,
-			fmt.Sprintf("%s can't read the UPS %s. As the leader such a node would miss an outage: %s", terminal.Names(failing, "and"), a.name, failure.Problem),
-			"check the route, the firewall, and LISTEN in upsd.conf. To test it on that node: `upsc "+a.name+"`")
+		a.warn(UPSUnreachable, report.Finding{
+			Title:  report.Fact("%s can't read the UPS %s", terminal.Names(failing, "and"), a.name),
+			Effect: "As the leader such a node would miss an outage: " + failure.Problem,
+			Steps: []string{
+				"check the route, the firewall, and LISTEN in upsd.conf",
+				"To test it on that node: `upsc " + a.name + "`",
+			},
+		})
 	}
 	a.checkFlags(facts)
 	a.checkCharge()
@@ -151,15 +169,25 @@ func (a *assessment) findings() []UPSFinding {
 
 func (a *assessment) checkFlags(f UPSFacts) {
 	if f.OutletsOff {
-		a.warn(UPSOutletsOff, "the outlets of the UPS "+a.name+" are off. It protects no node",
-			"switch the UPS on, and check that it is the one that feeds the nodes")
+		a.warn(UPSOutletsOff, report.Finding{
+			Title:  report.Fact("the outlets of the UPS %s are off", a.name),
+			Effect: "It protects no node",
+			Steps:  []string{"switch the UPS on, and check that it is the one that feeds the nodes"},
+		})
 	}
 	if f.ForcedShutdown && f.OnMains {
-		a.warn(UPSForcedShutdown, "the UPS "+a.name+" has mains, but still has the flag FSD of a forced shutdown. Each upsmon that connects shuts its machine down",
-			"restart upsd on its machine, which clears the flag: `systemctl restart nut-server`")
+		a.warn(UPSForcedShutdown, report.Finding{
+			Title:  report.Fact("the UPS %s has mains, but still has the flag FSD of a forced shutdown", a.name),
+			Effect: "Each upsmon that connects shuts its machine down",
+			Steps:  []string{"restart upsd on its machine, which clears the flag: `systemctl restart nut-server`"},
+		})
 	}
 	if f.ReplaceBattery {
-		a.warn(UPSReplaceBattery, "the UPS "+a.name+" needs a new battery. It may not last for an orderly stop", "replace the battery")
+		a.warn(UPSReplaceBattery, report.Finding{
+			Title:  report.Fact("the UPS %s needs a new battery", a.name),
+			Effect: "It may not last for an orderly stop",
+			Steps:  []string{"replace the battery"},
+		})
 	}
 }
 
@@ -179,14 +207,23 @@ func (a *assessment) checkCharge() {
 		if f.Charge < a.power.LowBelow {
 			effect = stops
 		}
-		a.warn(UPSWeak, fmt.Sprintf("the UPS %s stays at %d%% although it has mains. %s", a.name, f.Charge, effect),
-			"check the battery. If the UPS reports a wrong charge, set low_below and start_above in [power] to 0, and set low_after")
+		a.warn(UPSWeak, report.Finding{
+			Title:  report.Fact("the UPS %s stays at %d%% although it has mains", a.name, f.Charge),
+			Effect: effect,
+			Steps:  []string{"check the battery. If the UPS reports a wrong charge, set low_below and start_above in [power] to 0, and set low_after"},
+		})
 	case WeakRuntime:
-		a.warn(UPSWeak, fmt.Sprintf("the UPS %s has mains, but less runtime than low_runtime. %s", a.name, stops),
-			"check the battery and the load, or lower low_runtime in [power]")
+		a.warn(UPSWeak, report.Finding{
+			Title:  report.Fact("the UPS %s has mains, but less runtime than low_runtime", a.name),
+			Effect: stops,
+			Steps:  []string{"check the battery and the load, or lower low_runtime in [power]"},
+		})
 	case WeakFlag:
-		a.warn(UPSWeak, fmt.Sprintf("the UPS %s reports a low battery although it has mains. %s", a.name, stops),
-			"check the battery. If the UPS is wrong, set ignorelb for its driver in ups.conf")
+		a.warn(UPSWeak, report.Finding{
+			Title:  report.Fact("the UPS %s reports a low battery although it has mains", a.name),
+			Effect: stops,
+			Steps:  []string{"check the battery. If the UPS is wrong, set ignorelb for its driver in ups.conf"},
+		})
 	case NotWeak:
 	}
 }
@@ -195,11 +232,23 @@ func (a *assessment) checkThresholds(f UPSFacts) {
 	const advice = "set low_after in [power] to the time on battery after which the cluster must stop"
 	switch {
 	case a.power.LowRuntime > 0 && f.Runtime < 0 && a.power.LowAfter == 0:
-		a.warn(UPSNoThreshold, "the UPS "+a.name+" reports no runtime. low_runtime has no effect for it", advice)
+		a.warn(UPSNoThreshold, report.Finding{
+			Title:  report.Fact("the UPS %s reports no runtime", a.name),
+			Effect: "low_runtime has no effect for it",
+			Steps:  []string{advice},
+		})
 	case a.power.LowRuntime > 0 && f.Runtime < 0:
-		a.note(UPSNoThreshold, "the UPS "+a.name+" reports no runtime. low_runtime has no effect for it", "remove low_runtime from [power], unless another UPS needs it")
+		a.note(UPSNoThreshold, report.Finding{
+			Title:  report.Fact("the UPS %s reports no runtime", a.name),
+			Effect: "low_runtime has no effect for it",
+			Steps:  []string{"remove low_runtime from [power], unless another UPS needs it"},
+		})
 	case f.Charge < 0 && a.power.LowAfter == 0 && a.power.LowRuntime == 0:
-		a.warn(UPSNoThreshold, "the UPS "+a.name+" reports no charge. The orderly stop would begin only at the UPS's own low mark, which may be too late", advice)
+		a.warn(UPSNoThreshold, report.Finding{
+			Title:  report.Fact("the UPS %s reports no charge", a.name),
+			Effect: "The orderly stop would begin only at the UPS's own low mark, which may be too late",
+			Steps:  []string{advice},
+		})
 	}
 }
 
@@ -213,11 +262,20 @@ func (a *assessment) checkLogin() bool {
 	case len(nodes) == 0:
 		return true
 	case f.LoginRefused:
-		a.warn(UPSLogin,
-			fmt.Sprintf("the UPS %s refuses the user %s. With a wrong password the last node can't run shutdown.return. Refused: %s", a.name, a.ups.User, terminal.Names(nodes, "and")),
-			"compare the user and its password with upsd.users, where it needs the lines \"upsmon secondary\" and \"instcmds = shutdown.return\". Then: `keepone doctor`")
+		a.warn(UPSLogin, report.Finding{
+			Title:  report.Fact("the UPS %s refuses the user %s", a.name, a.ups.User),
+			Effect: "With a wrong password the last node can't run shutdown.return. Refused: " + terminal.Names(nodes, "and"),
+			Steps: []string{
+				`compare the user and its password with upsd.users, where it needs the lines "upsmon secondary" and "instcmds = shutdown.return"`,
+				"Then: `keepone doctor`",
+			},
+		})
 	default:
-		a.warn(UPSLogin, fmt.Sprintf("%s can't log in at the UPS %s: %s", terminal.Names(nodes, "and"), a.name, f.LoginProblem), "fix the cause. Then: `keepone doctor`")
+		a.warn(UPSLogin, report.Finding{
+			Title: report.Fact("%s can't log in at the UPS %s", terminal.Names(nodes, "and"), a.name),
+			Cause: f.LoginProblem,
+			Steps: []string{"fix the cause", "Then: `keepone doctor`"},
+		})
 	}
 	return false
 }
@@ -226,25 +284,40 @@ func (a *assessment) checkCutAndReturn(f UPSFacts) {
 	const staysOff = "If the mains return after an orderly stop and before the battery is empty, no node boots"
 	switch {
 	case !f.CanCutAndReturn:
-		a.note(UPSNoCommand, fmt.Sprintf("the UPS %s has no command shutdown.return. %s", a.name, staysOff),
-			"try another driver of Network UPS Tools. Otherwise switch one node on by hand after such an outage: it starts the others")
+		a.note(UPSNoCommand, report.Finding{
+			Title:  report.Fact("the UPS %s has no command shutdown.return", a.name),
+			Effect: staysOff,
+			Steps:  []string{"try another driver of Network UPS Tools. Otherwise switch one node on by hand after such an outage: it starts the others"},
+		})
 		return
 	case a.ups.User == "":
-		a.note(UPSNoUser, fmt.Sprintf("the UPS %s has no user, so keepone can't run shutdown.return. %s", a.name, staysOff),
-			"add a user with the lines \"upsmon secondary\" and \"instcmds = shutdown.return\" to upsd.users, and its name and password to [[power.ups]]")
+		a.note(UPSNoUser, report.Finding{
+			Title:  report.Fact("the UPS %s has no user, so keepone can't run shutdown.return", a.name),
+			Effect: staysOff,
+			Steps:  []string{`add a user with the lines "upsmon secondary" and "instcmds = shutdown.return" to upsd.users, and its name and password to [[power.ups]]`},
+		})
 		return
 	}
 	needed := int(minShutdownDelay.Seconds())
 	if f.ShutdownDelay < 0 {
-		a.note(UPSDelay, "the UPS "+a.name+" does not report ups.delay.shutdown. It may cut its outlets while the last node shuts down",
-			fmt.Sprintf("check in the manual of its driver that the delay is at least %d s", needed))
+		a.note(UPSDelay, report.Finding{
+			Title:  report.Fact("the UPS %s does not report ups.delay.shutdown", a.name),
+			Effect: "It may cut its outlets while the last node shuts down",
+			Steps:  []string{fmt.Sprintf("check in the manual of its driver that the delay is at least %d s", needed)},
+		})
 	} else if f.ShutdownDelay < needed {
-		a.warn(UPSDelay, fmt.Sprintf("the UPS %s cuts its outlets %d s after shutdown.return. The last node may need %d s to shut down", a.name, f.ShutdownDelay, needed),
-			"raise ups.delay.shutdown. With most drivers that is offdelay in ups.conf, and ondelay must be greater")
+		a.warn(UPSDelay, report.Finding{
+			Title:  report.Fact("the UPS %s cuts its outlets %d s after shutdown.return", a.name, f.ShutdownDelay),
+			Effect: fmt.Sprintf("The last node may need %d s to shut down", needed),
+			Steps:  []string{"raise ups.delay.shutdown. With most drivers that is offdelay in ups.conf, and ondelay must be greater"},
+		})
 	}
 	if nodes, _ := a.where(func(f UPSFacts) bool { return f.IsLocal }); len(nodes) > 0 {
-		a.note(UPSOnNode, fmt.Sprintf("the upsd of the UPS %s runs on %s. Once that node is off, the last node can't run shutdown.return", a.name, nodes[0]),
-			"run upsd on a machine that is not a node, such as the router")
+		a.note(UPSOnNode, report.Finding{
+			Title:  report.Fact("the upsd of the UPS %s runs on %s", a.name, nodes[0]),
+			Effect: "Once that node is off, the last node can't run shutdown.return",
+			Steps:  []string{"run upsd on a machine that is not a node, such as the router"},
+		})
 	}
 }
 
@@ -262,14 +335,21 @@ func (a *assessment) checkClients(f UPSFacts, logsIn bool) {
 		return
 	}
 	slices.Sort(foreign)
-	text := fmt.Sprintf("a upsmon is logged in at the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
+	title := report.Fact("a upsmon is logged in at the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
 	const raise = "set HOSTSYNC in the primary's upsmon.conf to more than the time of `keepone drill power`"
 	if logsIn {
-		a.note(UPSUpsmon, text+". At a low battery a primary upsmon waits for the nodes only for HOSTSYNC, 15 s by default, and then cuts the power", raise)
+		a.note(UPSUpsmon, report.Finding{
+			Title:  title,
+			Effect: "At a low battery a primary upsmon waits for the nodes only for HOSTSYNC, 15 s by default, and then cuts the power",
+			Steps:  []string{raise},
+		})
 		return
 	}
-	a.warn(UPSUpsmon, text+". At a low battery a primary upsmon cuts the power without waiting for the nodes, because they can't log in",
-		"give keepone a user with \"upsmon secondary\" in upsd.users, and "+raise)
+	a.warn(UPSUpsmon, report.Finding{
+		Title:  title,
+		Effect: "At a low battery a primary upsmon cuts the power without waiting for the nodes, because they can't log in",
+		Steps:  []string{`give keepone a user with "upsmon secondary" in upsd.users, and ` + raise},
+	})
 }
 
 // currentUPSFindings returns the findings from the reports of the nodes. It leaves out a UPS that no node can read,
@@ -294,7 +374,7 @@ func addUPSFindings(snapshot op.Snapshot, list *report.Problems) {
 		if f.Severity == core.SeverityWarning {
 			rank = report.RankMinor
 		}
-		list.Add(rank, report.NewProblem(string(f.Kind), "cluster", f.Text, f.Next))
+		list.Report(rank, *f.parts)
 	}
 }
 

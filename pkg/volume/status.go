@@ -60,9 +60,9 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 
 func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 	for _, svc := range s.Services {
-		list.Add(report.RankMinor, backupProblems(svc)...)
-		list.Add(report.RankMinor, spaceProblems(svc)...)
-		list.Add(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
+		list.Report(report.RankMinor, backupProblems(svc)...)
+		list.Report(report.RankMinor, spaceProblems(svc)...)
+		list.Report(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
 	}
 }
 
@@ -129,33 +129,43 @@ func (v Space) isLarger() bool {
 }
 
 // spaceProblems warns before a volume is full.
-func spaceProblems(s report.Service) []report.Problem {
+func spaceProblems(s report.Service) []report.Finding {
 	v := SpaceOf.Of(s.Extra)
 	if v == nil {
 		return nil
 	}
-	var list []report.Problem
-	about := "service " + s.Name
+	var list []report.Finding
 	if v.isLarger() {
-		list = append(list, report.NewProblem(
-			"grow", about, fmt.Sprintf("its file system has only %s, and its volume %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
-			fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, sizeFlag(v.Size))))
+		list = append(list, report.Finding{
+			Kind: "grow", Subject: report.AboutService(s.Name),
+			Title: report.Its("file system has only %s, and its volume %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, sizeFlag(v.Size))},
+		})
 	}
 	if v.ThinPool >= lun.PoolWarning {
-		list = append(list, report.NewProblem(
-			"thin-pool", about, fmt.Sprintf("the thin pool on its LUN is %.0f%% full, and gets no snapshots. When it is full, the service fails", math.Floor(100*v.ThinPool)),
-			fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, sizeFlag(v.Size))))
+		list = append(list, report.Finding{
+			Kind: "thin-pool", Subject: report.AboutService(s.Name),
+			Title:  report.Fact("the thin pool on its LUN is %.0f%% full, and gets no snapshots", math.Floor(100*v.ThinPool)),
+			Effect: "When it is full, the service fails",
+			Steps: []string{
+				fmt.Sprintf("remove some of `keepone volume snapshot list %s`. Or grow the LUN, then `keepone volume grow %[1]s --size %s`", s.Name, sizeFlag(v.Size)),
+			},
+		})
 	}
 	if v.Usage() >= UsageWarning {
-		list = append(list, report.NewProblem(
-			"space", about, fmt.Sprintf("its volume is %.0f%% full: %s are free. When it is full, the service fails", math.Floor(100*v.Usage()), terminal.FormatSize(v.Free)),
-			fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(1, v.Size>>32))))
+		list = append(list, report.Finding{
+			Kind: "space", Subject: report.AboutService(s.Name),
+			Title:  report.Its("volume is %.0f%% full", math.Floor(100*v.Usage())),
+			Cause:  terminal.FormatSize(v.Free) + " are free",
+			Effect: "When it is full, the service fails",
+			Steps:  []string{fmt.Sprintf("free space in the container, or `keepone volume grow %s --size +%dG`", s.Name, max(1, v.Size>>32))},
+		})
 	}
 	return list
 }
 
 // snapshotProblems warns before the service's image has so many snapshots that no node can map it.
-func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Problem {
+func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Finding {
 	most, spec := 0, snapshot.State.Spec.Service(core.ServiceName(s.Name))
 	for _, v := range snapshot.Facts.View.Nodes {
 		if v.Report != nil {
@@ -165,8 +175,12 @@ func snapshotProblems(snapshot op.Snapshot, s report.Service) []report.Problem {
 	if most == 0 || spec == nil {
 		return nil
 	}
-	return []report.Problem{report.NewProblem("snapshots", "service "+s.Name, ceph.SnapshotWarning(spec.Volume.Name(), most),
-		fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name()))}
+	return []report.Finding{{
+		Kind: "snapshots", Subject: report.AboutService(s.Name),
+		Title: report.Its("volume has too many snapshots"),
+		Cause: ceph.SnapshotWarning(spec.Volume.Name(), most),
+		Steps: []string{fmt.Sprintf("remove those that you don't need: `rbd snap ls %s` lists all", spec.Volume.Name())},
+	}}
 }
 
 // sizeFlag returns a size as the option --size takes it.
@@ -205,20 +219,21 @@ func newestBackup(snapshot op.Snapshot, service core.ServiceName, last backupRes
 }
 
 // backupProblems reports a schedule whose backups are missing.
-func backupProblems(s report.Service) []report.Problem {
+func backupProblems(s report.Service) []report.Finding {
 	b := BackupOf.Of(s.Extra)
 	if b == nil || !b.Late {
 		return nil
 	}
-	text := "it has no backup"
+	f := report.Finding{
+		Kind: report.KindBackup, Subject: report.AboutService(s.Name), Variant: "late",
+		Title: report.It("has no backup"),
+		Steps: []string{"fix the cause, then `keepone volume backup " + s.Name + "`. Without that the schedule tries again within 15 minutes"},
+	}
 	if b.Time != "" {
-		text = "its newest backup is " + terminal.Duration(b.Age) + " old"
+		f.Title = report.Its("newest backup is %s old", terminal.Duration(b.Age))
 	}
 	if b.Failure != "" {
-		text += ". The last attempt failed: " + b.Failure
+		f.Effect = "The last attempt failed: " + b.Failure
 	}
-	return []report.Problem{report.NewProblem(
-		report.KindBackup, "service "+s.Name, text,
-		"fix the cause, then `keepone volume backup "+s.Name+"`. Without that the schedule tries again within 15 minutes",
-	)}
+	return []report.Finding{f}
 }

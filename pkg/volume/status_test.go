@@ -43,7 +43,7 @@ func TestManySnapshots(t *testing.T) {
 	}
 	b.Facts.View.Nodes["b"].Report.Ready["one"] = core.Ready{OK: true, Snapshots: 420}
 	got := snapshotProblems(b, report.Service{Name: "one"})
-	if len(got) != 1 || !strings.Contains(got[0].Text, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Next, "rbd snap ls rbd/one") {
+	if len(got) != 1 || !strings.Contains(got[0].Cause, "rbd/one has 420 snapshots") || !strings.Contains(got[0].Steps[0], "rbd snap ls rbd/one") {
 		t.Errorf("with many: %+v", got)
 	}
 }

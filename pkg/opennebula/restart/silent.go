@@ -71,6 +71,7 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 		isSlow := s.at.Sub(l.machine.Down) >= bootTime
 		if isSlow && len(l.Pending) > 0 && isSwitchedOnAgain(state, l.machine) {
 			l.Obstacle, l.Advice = slowBoot(l.machine)
+			l.NeedsConfirmation = l.machine.IsNode
 		}
 	}
 	return paceWatch
@@ -128,6 +129,7 @@ func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey
 	case !deviceResponds && isPending:
 	case !deviceResponds:
 		l.Obstacle, l.Advice = noProof(state, m)
+		l.NeedsConfirmation = m.IsNode && l.Obstacle != ""
 		r.explainNoStorageFence(l, noStorageFence)
 	case l.mayBeUnderMaintenance():
 		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.Name, l.host.State), fence

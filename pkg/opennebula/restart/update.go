@@ -18,6 +18,7 @@ import (
 // the next pass.
 func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l *loss, p plan) pace {
 	l.Obstacle, l.Advice = "", ""
+	l.NeedsConfirmation = false
 	l.Unreachable = nil
 	next := paceNone
 	if len(l.remaining.VMs) > 0 {

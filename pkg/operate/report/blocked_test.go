@@ -11,7 +11,7 @@ func TestAfterBlocked(t *testing.T) {
 		`no node can take it: n1: pool rbd has no image "one": if there never was one, make it`: "keepone volume create one",
 		"the pool is full": "fix the cause",
 	} {
-		if got := afterBlocked(Service{Name: "one", Reason: reason}); !strings.Contains(got, want) {
+		if got := afterBlocked(Service{Name: "one", Reason: reason}); !strings.Contains(got[0], want) {
 			t.Errorf("%s: %q", reason, got)
 		}
 	}

@@ -2,10 +2,10 @@ package report
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -28,10 +28,15 @@ type Card struct {
 
 	// Details are its problems, unless the card says all that they do.
 	Details []Problem `json:"-"`
+	// ServiceDown means that the title says which services are down.
+	ServiceDown bool `json:"-"`
 
 	problems []Problem
 	causes   []string // the IDs of the cards that are folded into it
 	name     string   // of its node, host, service or resource
+	variant  string   // see Finding.Variant
+	// stepsSayWait means that the first step tells the operator to wait.
+	stepsSayWait bool
 }
 
 // Manual refers to a section of the manual.
@@ -83,7 +88,7 @@ func (s Status) Card(id string) (Card, bool) {
 // CardOf returns the card that says why a service is down.
 func (s Status) CardOf(service core.ServiceName) (Card, bool) {
 	for _, p := range s.Problems {
-		if p.Kind == kindDown && p.About == "service "+string(service) {
+		if p.Kind == kindDown && p.Finding().Subject == AboutService(service) {
 			return s.Card(p.cause)
 		}
 	}
@@ -100,19 +105,14 @@ func (s Status) service(name string) Service {
 	return Service{}
 }
 
-// subject returns the sort of thing that a problem is about, and its name.
-func (p Problem) subject() (sort, name string) {
-	sort, name, _ = strings.Cut(p.About, " ")
-	return sort, name
-}
-
 // cards returns the cards of a status, and writes into each problem which one shows it.
 func (b builder) cards(s Status) []Card {
 	var order []string
 	members := map[string][]*Problem{}
 	for i := range s.Problems {
 		p := &s.Problems[i]
-		if p.cause = b.causeOf(*p, s); members[p.cause] == nil {
+		p.cause = b.causeOf(*p, s)
+		if members[p.cause] == nil {
 			order = append(order, p.cause)
 		}
 		members[p.cause] = append(members[p.cause], p)
@@ -153,13 +153,17 @@ func (c Card) order() int {
 
 // causeOf returns the ID of the card that a problem belongs to.
 func (b builder) causeOf(p Problem, s Status) string {
-	sort, name := p.subject()
+	f := p.Finding()
+	name := f.Subject.Name
 	node := core.NodeName(name)
+	isAboutNode := f.Subject.Kind == SubjectNode
+	// The VMs of a lost node share its card if the same confirmation starts both them and the services.
+	vmsNeedConfirmation := f.Subject.Kind == SubjectHost && f.NeedsConfirmation
 	id := CardID(p.Kind, name)
 	switch {
-	case sort == "node" && b.isLost(node), sort == "host" && strings.Contains(p.Next, confirmCommand(name)) && b.isLost(node):
+	case (isAboutNode || vmsNeedConfirmation) && b.isLost(node):
 		id = CardID(KindLost, name)
-	case sort == "node" && p.Kind == kindFencing && b.facts.BMC[node] != "":
+	case isAboutNode && p.Kind == kindFencing && b.facts.BMC[node] != "":
 		id = CardID(KindBMC, name)
 	case p.Kind == kindDown:
 		id = cmp.Or(b.causeOfHolder(s.service(name)), id)
@@ -171,7 +175,8 @@ func (b builder) causeOf(p Problem, s Status) string {
 		}
 	}
 	kind, _, _ := strings.Cut(id, "/")
-	if !s.Quorum && (kind == KindLost || kind == kindDown || kind == kindFence) {
+	needsQuorum := kind == KindLost || kind == kindDown || kind == kindFence
+	if needsQuorum && !s.Quorum {
 		return KindQuorum
 	}
 	return id
@@ -197,16 +202,23 @@ func (b builder) causeOfHolder(svc Service) string {
 	return ""
 }
 
+// waitsForPowerOff reports whether the limit on power-offs holds back the fence of a service's holder.
 func (b builder) waitsForPowerOff(svc Service) bool {
-	return strings.Contains(b.state.Services[core.ServiceName(svc.Name)].Blocked, core.ErrPowerOffLimit.Error())
+	stored := b.state.Services[core.ServiceName(svc.Name)]
+	if stored.Blocked == "" || stored.Grant == nil {
+		return false
+	}
+	fence := core.Fence{Node: stored.Grant.Node, BootID: stored.Grant.BootID}
+	return errors.Is(b.state.MayPowerOff(fence, b.facts.Now), core.ErrPowerOffLimit)
 }
 
 // causeOfNoCandidate returns the card of the first problem that keeps another node from taking a service, or "".
 func (b builder) causeOfNoCandidate(svc Service, s Status) string {
 	for _, p := range s.Problems {
-		sort, name := p.subject()
+		subject := p.Finding().Subject
+		isOtherNode := subject.Kind == SubjectNode && subject.Name != svc.Holder
 		excludes := slices.Contains([]string{KindLost, KindStorage, kindDaemon, kindFencing}, p.Kind)
-		if sort == "node" && excludes && name != svc.Holder && b.eligible(core.NodeName(name), core.ServiceName(svc.Name)) {
+		if isOtherNode && excludes && b.eligible(core.NodeName(subject.Name), core.ServiceName(svc.Name)) {
 			return b.causeOf(p, s)
 		}
 	}
@@ -248,7 +260,7 @@ func drainedCards(s Status) []Card {
 // foldFrom is how many cards that differ only in their subjects become one.
 const foldFrom = 3
 
-// fold joins cards of the same kind and title, as after the loss of a switch or of Ceph.
+// fold joins cards of the same kind and variant, as after the loss of a switch or of Ceph.
 func fold(cards []Card) []Card {
 	alike := map[string][]Card{}
 	for _, c := range cards {
@@ -264,7 +276,8 @@ func fold(cards []Card) []Card {
 		case c.ID == same[0].ID:
 			all := joinCards(same)
 			if !taken[kind] { // IDs are unique
-				all.ID, taken[kind] = kind, true
+				all.ID = kind
+				taken[kind] = true
 			}
 			folded = append(folded, all)
 		}
@@ -276,16 +289,11 @@ func fold(cards []Card) []Card {
 // one node are never alike. Nor are critical ones that can be muted, because that needs their own IDs.
 func (c Card) likeness() string {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	if c.Severity == core.SeverityCritical && (kind == KindLost || kind == kindFence || c.CanBeMuted()) {
+	needsOwnID := kind == KindLost || kind == kindFence || c.CanBeMuted()
+	if c.Severity == core.SeverityCritical && needsOwnID {
 		return c.ID
 	}
-	title := strings.Map(func(r rune) rune {
-		if unicode.IsDigit(r) {
-			return -1
-		}
-		return r
-	}, strings.Replace(c.Title, c.name, "", 1))
-	return fmt.Sprint(kind, c.Severity, c.Wait, c.Muted != nil, title)
+	return fmt.Sprint(kind, c.Severity, c.Wait, c.Muted != nil, c.variant)
 }
 
 func joinCards(same []Card) Card {

@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,22 +12,22 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
-// wordProblem gives a card the words of the problem that is its cause.
+// wordProblem gives a card the texts of the problem that is its cause.
 func (b builder) wordProblem(c *Card, s Status) {
 	kind, _, _ := strings.Cut(c.ID, "/")
-	p := c.Details[max(0, slices.IndexFunc(c.Details, func(p Problem) bool { return p.Kind == kind }))]
-	text, lastAttempt, _ := strings.Cut(p.Text, ". Last attempt: ")
-	title, rest := cutHeadline(text)
-	c.Title, c.Text, c.Steps = b.withSubject(p, title), b.sentence(rest), b.steps(p.Next)
-	next := strings.ToLower(p.Next)
-	c.Wait = next == "wait" || strings.HasPrefix(next, "wait:") || strings.HasPrefix(next, "wait for ") || strings.HasPrefix(next, "wait a few ")
+	isCause := func(p Problem) bool { return p.Kind == kind }
+	f := c.Details[max(0, slices.IndexFunc(c.Details, isCause))].Finding()
+	c.Title = b.title(f)
+	c.Text = b.sentence(sentences(f.Cause, f.Effect))
+	c.Steps = b.steps(f)
+	c.Wait = f.Wait
+	c.stepsSayWait = f.Wait
+	c.variant = cmp.Or(f.Variant, f.Title.text)
 	if kind == kindFence {
-		c.Wait = strings.HasPrefix(next, "wait") && !b.isStuck(core.NodeName(c.name))
 		if down, _ := heldBy(s, c.name); len(down) > 0 {
-			c.Title, c.Text = downText(down), strings.TrimSpace(c.Title+". "+c.Text)
-		}
-		if !c.Wait && c.Steps[0] == "Wait." {
-			c.Steps = c.Steps[1:]
+			c.Text = strings.TrimSpace(c.Title + ". " + c.Text)
+			c.Title = downText(down)
+			c.ServiceDown = true
 		}
 	}
 	if kind == kindDown {
@@ -35,7 +36,7 @@ func (b builder) wordProblem(c *Card, s Status) {
 	if risk := riskOf(c.Details, s); risk != "" && kind != kindCandidates {
 		c.Text = strings.TrimSpace(c.Text + " " + risk)
 	}
-	if len(c.Details) == 1 && lastAttempt == "" {
+	if len(c.Details) == 1 && f.Evidence == "" {
 		c.Details = nil
 	}
 }
@@ -67,38 +68,18 @@ func riskOf(problems []Problem, s Status) string {
 	return s.Risk()
 }
 
-// cutHeadline splits a text after its first clause.
-func cutHeadline(text string) (title, rest string) {
-	at := len(text)
-	for _, end := range []string{": ", ". "} {
-		if i := strings.Index(text, end); i >= 0 {
-			at = min(at, i)
-		}
+// title returns the title of a finding with the name of its subject.
+func (b builder) title(f Finding) string {
+	switch name := f.Subject.Name; {
+	case name == "":
+		return strings.TrimSuffix(b.sentence(f.Title.clause()), ".")
+	case f.Subject.Kind == SubjectService:
+		return f.Title.withSubject(event.Subject(b.state.Spec, core.ServiceName(name)))
+	case f.Subject.Kind == SubjectResource:
+		return f.Title.withSubject("Resource " + name)
+	default:
+		return f.Title.withSubject(name)
 	}
-	return text[:at], text[min(at+2, len(text)):]
-}
-
-// withSubject makes a sentence of a text such as "its BMC can't be used".
-func (b builder) withSubject(p Problem, text string) string {
-	sort, subject := p.subject()
-	switch sort {
-	case "service":
-		subject = event.Subject(b.state.Spec, core.ServiceName(subject))
-	case "resource":
-		subject = "Resource " + subject
-	}
-	first, rest, _ := strings.Cut(text, " ")
-	switch {
-	case subject == "":
-		return strings.TrimSuffix(b.sentence(text), ".")
-	case first == "it":
-		return subject + " " + rest
-	case first == "its":
-		return subject + "'s " + rest
-	case strings.Contains(text, " VMs of "+subject) || strings.Contains(text, " VM of "+subject):
-		return text
-	}
-	return subject + ": " + text
 }
 
 // sentence returns a text with a full stop, and with a capital unless it begins with a name.
@@ -108,31 +89,23 @@ func (b builder) sentence(text string) string {
 	}
 	first := text[:max(0, strings.IndexAny(text+" ", " :,'"))]
 	isName := b.state.Spec.Machine(core.NodeName(first)) != nil || b.state.Spec.Service(core.ServiceName(first)) != nil
-	if isName || strings.HasPrefix(first, "keepone") || first == "corosync" || strings.ContainsAny(first, "-/.0123456789") {
+	isProgram := strings.HasPrefix(first, "keepone") || first == "corosync"
+	isIdentifier := strings.ContainsAny(first, "-/.0123456789")
+	if isName || isProgram || isIdentifier {
 		return terminal.WithFullStop(text)
 	}
 	return terminal.Sentence(text)
 }
 
-// steps splits advice before each sentence with a command, unless that is only an alternative.
-func (b builder) steps(advice string) []string {
+// steps returns the steps of a finding as sentences.
+func (b builder) steps(f Finding) []string {
 	list := []string{}
-	for sentence := range strings.SplitSeq(advice, ". ") {
-		last := len(list) - 1
-		switch {
-		case sentence == "":
-		case last < 0, strings.Contains(sentence, "`") && strings.Count(list[last], "`")%2 == 0 && beginsStep(sentence):
-			list = append(list, b.sentence(sentence))
-		default:
-			list[last] += " " + terminal.WithFullStop(sentence)
+	for _, step := range f.Steps {
+		if step != "" {
+			list = append(list, b.sentence(step))
 		}
 	}
 	return list
-}
-
-func beginsStep(sentence string) bool {
-	first, _, _ := strings.Cut(sentence, " ")
-	return slices.Contains([]string{"If", "Then:", "Only", "First", "To", "Check"}, first) && !strings.Contains(sentence, "only after")
 }
 
 func printCards(p *terminal.Printer, s Status, l layout) {
@@ -157,14 +130,17 @@ func printCards(p *terminal.Printer, s Status, l layout) {
 }
 
 func printCard(p *terminal.Printer, c Card, short, details bool) {
-	mark, title, text := terminal.Yellow.Paint("!"), terminal.Bold.Paint(c.Title+"."), " "+c.Text
+	mark := terminal.Yellow.Paint("!")
+	title := terminal.Bold.Paint(c.Title + ".")
+	text := " " + c.Text
 	switch {
 	case c.Muted != nil:
-		mark, title, short = "-", c.Title+".", short || !details
-		title += fmt.Sprintf(" Muted by %s until %s.", event.Person(c.Muted.By), shortTime(c.Muted.Until))
+		mark = "-"
+		short = short || !details
+		title = fmt.Sprintf("%s. Muted by %s until %s.", c.Title, event.Person(c.Muted.By), shortTime(c.Muted.Until))
 	case c.Severity == core.SeverityInfo:
 		mark = "-"
-	case c.Wait && !strings.HasPrefix(strings.Join(c.Steps, ""), "Wait"):
+	case c.Wait && !c.stepsSayWait:
 		title += " Wait."
 	case c.Severity == core.SeverityCritical && !c.Wait:
 		mark = terminal.Red.Paint("!")

@@ -22,25 +22,30 @@ func (b builder) certificateEnds(node core.NodeName) string {
 
 // certificateProblems reports a node's certificate that has ended or ends soon. It is never
 // critical: members accept an expired certificate, so that a wrong clock can't separate them.
-func (b builder) certificateProblems(node Node) []Problem {
+func (b builder) certificateProblems(node Node) []Finding {
 	text := b.certificateEndText(b.facts.Own[core.NodeName(node.Name)].Certificate.Node)
 	if text == "" {
 		return nil
 	}
-	return []Problem{NewProblem(
-		"certificate", "node "+node.Name, "its certificate "+text+". The node continues to work after that",
-		"renew it on a quiet day: drain "+node.Name+", then let it join again. The steps are in /usr/share/doc/keepone/administration.md.gz, Certificates",
-	)}
+	return []Finding{{
+		Kind: "certificate", Subject: AboutNode(node.Name), Variant: "node",
+		Title:  Its("certificate %s", text),
+		Effect: "The node continues to work after that",
+		Steps: []string{"renew it on a quiet day: drain " + node.Name + ", then let it join again. " +
+			"The steps are in /usr/share/doc/keepone/administration.md.gz, Certificates"},
+	}}
 }
 
 // caProblems reports that the certificate of the cluster's CA has ended or ends soon.
-func (b builder) caProblems() []Problem {
+func (b builder) caProblems() []Finding {
 	for _, node := range b.state.NodeNames() {
 		if text := b.certificateEndText(b.facts.Own[node].Certificate.CA); text != "" {
-			return []Problem{NewProblem(
-				"certificate", "cluster", "the certificate of its CA "+text+". The members continue to work after that, but no node can join or be replaced",
-				"plan a new cluster: only that has a new CA. The volumes in Ceph can move to it",
-			)}
+			return []Finding{{
+				Kind: "certificate", Subject: AboutCluster(),
+				Title:  Fact("the certificate of its CA %s", text),
+				Effect: "The members continue to work after that, but no node can join or be replaced",
+				Steps:  []string{"plan a new cluster: only that has a new CA. The volumes in Ceph can move to it"},
+			}}
 		}
 	}
 	return nil

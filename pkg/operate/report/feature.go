@@ -101,6 +101,13 @@ func (r *Problems) Add(at Rank, problems ...Problem) {
 	}
 }
 
+// Report adds a problem for each finding.
+func (r *Problems) Report(at Rank, findings ...Finding) {
+	for _, f := range findings {
+		r.Add(at, f.Problem())
+	}
+}
+
 func (at Rank) severity() core.Severity {
 	switch at {
 	case RankNoQuorum, RankServiceDown:

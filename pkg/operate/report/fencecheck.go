@@ -81,7 +81,7 @@ func (b builder) fenceCheckHost(name core.NodeName, silent map[core.NodeName]str
 	}
 	host.CanBeFenced = host.BMC == "ready"
 	host.Identity, host.unverifiedGUID = b.identity(name)
-	host.tellsIdentity, host.devices = b.tellsIdentity(name), b.deviceProblems("host", name)
+	host.tellsIdentity, host.devices = b.tellsIdentity(name), b.deviceProblems(AboutHost(name))
 	host.sameGUID = b.nodesWithGUID(host.unverifiedGUID)
 	for _, by := range b.state.NodeNames() {
 		result := b.fenceCheckResult(by, name, true, silent[by])
@@ -102,7 +102,7 @@ func (b builder) fenceCheckNode(name core.NodeName, silent map[core.NodeName]str
 		}
 	}
 	node.Identity, node.unverifiedGUID = b.identity(name)
-	node.tellsIdentity, node.devices = b.tellsIdentity(name), b.deviceProblems("node", name)
+	node.tellsIdentity, node.devices = b.tellsIdentity(name), b.deviceProblems(AboutNode(name))
 	node.sameGUID = b.nodesWithGUID(node.unverifiedGUID)
 	for _, f := range b.fencing(name) {
 		node.Fencing = append(node.Fencing, f)
@@ -232,7 +232,8 @@ func fenceCheckProblems(c FenceCheck) []string {
 			problems.add(node.Name+":", p.Text+". "+terminal.Capitalize(p.Next))
 		}
 		if node.Identity == identityNotChecked && node.tellsIdentity {
-			problems.add(node.Name+":", identityNotCheckedText+". "+terminal.Capitalize(identityAdvice(node.table, node.unverifiedGUID, node.sameGUID)))
+			p := uncheckedIdentityProblem(Subject{SubjectKind(node.table), node.Name}, node.unverifiedGUID, node.sameGUID)
+			problems.add(node.Name+":", p.Text+". "+terminal.Capitalize(p.Next))
 		}
 		if !node.CanBeFenced && len(node.Fencing) == 0 {
 			problems.add(node.Name, "can't be fenced, because its BMC can't be used: "+node.BMC)

@@ -17,48 +17,65 @@ func (b builder) fenceRank(f core.Fence, s Status) Rank {
 }
 
 // fenceProblem reports an open fence.
-func (b builder) fenceProblem(f core.Fence) Problem {
-	about, attempt := "node "+string(f.Node), fmt.Sprintf("attempt %d", max(f.Attempt, 1))
-	last := ""
-	if f.Note != "" {
-		last = "Last attempt: " + f.Note
+func (b builder) fenceProblem(fence core.Fence) Finding {
+	const repairBMC = "If it does not end, its BMC needs repair: `keepone fence check`"
+	attempt := fmt.Sprintf("(attempt %d)", max(fence.Attempt, 1))
+	f := Finding{Kind: kindFence, Subject: AboutNode(fence.Node), Title: It("is being fenced"), Cause: fence.Reason}
+	if fence.Note != "" {
+		f.Evidence = "Last attempt: " + fence.Note
 	}
-	if service := b.hangingService(f); service != "" {
-		left := ""
-		if r := b.facts.View.Nodes[f.Node].Report; r != nil && r.Leftovers[service] != "" {
-			left = "Still there: " + r.Leftovers[service]
+	view := b.facts.View.Nodes[fence.Node]
+	isOnline := view.Live == core.LiveOnline && view.BootID == fence.BootID
+	noProof := "There is no proof yet that it can't write any more " + attempt + ". Its services start on other nodes only after that"
+	hanging := b.hangingService(fence)
+	switch {
+	case hanging != "":
+		f.Title, f.Cause = Fact("%s does not stop on this node", hanging), ""
+		f.Effect = fmt.Sprintf("The node itself answers, so keepone cuts off only the storage of %s %s", hanging, attempt)
+		if view.Report != nil && view.Report.Leftovers[hanging] != "" {
+			f.Effect += ". Still there: " + view.Report.Leftovers[hanging]
 		}
-		text := fmt.Sprintf("%[1]s does not stop on this node. The node itself answers, so keepone cuts off only the storage of %[1]s (%[2]s)", service, attempt)
-		return NewProblem(kindFence, about, sentences(text, left, last), fmt.Sprintf(
-			"wait. If it does not end, run on %[2]s: `keepone service stop %[1]s --local`. That shows what is left. "+
-				"If that does not help either: `keepone fence %[2]s` powers it off with everything on it", service, f.Node))
+		return b.waitUnlessStuck(f,
+			fmt.Sprintf("If it does not end, run on %s: `keepone service stop %s --local`. That shows what is left", fence.Node, hanging),
+			fmt.Sprintf("If that does not help either: `keepone fence %s` powers it off with everything on it", fence.Node))
+	case b.state.Spec.Host(fence.Node) != nil:
+		f.Subject = AboutHost(fence.Node)
+		f.Cause += " " + attempt
+		return b.waitUnlessStuck(f, repairBMC)
+	case isOnline && !fence.WholeNode && !fence.MayPowerOff:
+		f.Title, f.Cause = Fact("the storage client of a service on this node is not cut off yet %s", attempt), ""
+		f.Variant = "storage-client"
+		f.Effect = "The service waits for that. The node itself answers"
+		f.Steps = []string{"fix the cause, usually Ceph or the rights of keepone's key. The node can stay on"}
+		return f
+	case isOnline:
+		f.Effect = noProof
+		return b.waitUnlessStuck(f, repairBMC)
+	}
+	f.Effect = noProof
+	f.Steps = append([]string{"wait, or fix what the last attempt names"}, confirmAdvice(string(fence.Node))...)
+	f.Wait = !b.isStuck(fence.Node)
+	f.NeedsConfirmation = true
+	return f
+}
 
+// waitUnlessStuck returns the problem of a fence with its steps. Waiting comes first, until the fence has taken too long.
+func (b builder) waitUnlessStuck(f Finding, steps ...string) Finding {
+	f.Wait = !b.isStuck(core.NodeName(f.Subject.Name))
+	if f.Wait {
+		f.Steps = []string{"wait"}
 	}
-	if b.state.Spec.Host(f.Node) != nil {
-		return NewProblem(kindFence, "host "+string(f.Node), sentences("it is being fenced: "+f.Reason+" ("+attempt+")", last), "wait. If it does not end, its BMC needs repair: `keepone fence check`")
-	}
-	v := b.facts.View.Nodes[f.Node]
-	online := v.Live == core.LiveOnline && v.BootID == f.BootID
-	if online && !f.WholeNode && !f.MayPowerOff {
-		text := "the storage client of a service on this node is not cut off yet (" + attempt + "). The service waits for that. The node itself answers"
-		return NewProblem(kindFence, about, sentences(text, last), "fix the cause, usually Ceph or the rights of keepone's key. The node can stay on")
-	}
-	text := "it is being fenced"
-	if f.Reason != "" {
-		text += ": " + f.Reason
-	}
-	text += ". There is no proof yet that it can't write any more (" + attempt + "). Its services start on other nodes only after that"
-	if online {
-		return NewProblem(kindFence, about, sentences(text, last), "wait. If it does not end, its BMC needs repair: `keepone fence check`")
-	}
-	return NewProblem(kindFence, about, sentences(text, last), "wait, or fix what the last attempt names. "+confirmAdvice(string(f.Node)))
+	f.Steps = append(f.Steps, steps...)
+	return f
 }
 
 // hangingService returns the service that a fence is for, if its node answers and only this service
 // does not stop. Otherwise it returns "".
 func (b builder) hangingService(f core.Fence) core.ServiceName {
 	v := b.facts.View.Nodes[f.Node]
-	if f.WholeNode || f.MayPowerOff || len(f.Targets) != 1 || v.Live != core.LiveOnline || v.BootID != f.BootID {
+	isForOneService := !f.WholeNode && !f.MayPowerOff && len(f.Targets) == 1
+	isOnline := v.Live == core.LiveOnline && v.BootID == f.BootID
+	if !isForOneService || !isOnline {
 		return ""
 	}
 	if g := b.state.Services[f.Targets[0].Service].Grant; g == nil || g.Phase != core.PhaseReleasing {

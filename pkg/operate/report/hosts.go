@@ -1,7 +1,6 @@
 package report
 
 import (
-	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -58,25 +57,24 @@ func (b builder) host(spec core.HostSpec) Host {
 }
 
 // problems reports a host without a guard that is off, and a BMC with which the host could not be fenced.
-func (h Host) problems() []Problem {
+func (h Host) problems() []Finding {
 	if h.State != HostOff || h.hasGuard { // the feature that restarts VMs reports a silent guard
 		return h.bmcProblems()
 	}
-	off := NewProblem(KindLost, "host "+h.Name, "its BMC reports off: it has no keepone-guard, so keepone does not restart its virtual machines",
-		"if that is not intended, power it on, or wait for OpenNebula's host hook. `keepone host add root@"+h.HostName+"` installs the guard")
-	return append([]Problem{off}, h.bmcProblems()...)
+	off := Finding{
+		Kind: KindLost, Subject: AboutHost(h.Name),
+		Title: Its("BMC reports off"),
+		Cause: "it has no keepone-guard, so keepone does not restart its virtual machines",
+		Steps: []string{"if that is not intended, power it on, or wait for OpenNebula's host hook. `keepone host add root@" + h.HostName + "` installs the guard"},
+	}
+	return append([]Finding{off}, h.bmcProblems()...)
 }
 
-func (h Host) bmcProblems() []Problem {
+func (h Host) bmcProblems() []Finding {
 	if h.BMC == "ready" || h.BMC == notTried {
 		return nil
 	}
-	next := "repair the BMC or its settings"
-	if strings.Contains(h.BMC, "password") {
-		next = "set the right password: `keepone secret set " + h.Name + "`"
-	}
-	return []Problem{NewProblem(KindBMC, "host "+h.Name, "its BMC can't be used to fence it: "+h.BMC,
-		next+". Until then, OpenNebula can't restart its virtual machines elsewhere if it is lost")}
+	return []Finding{bmcProblem(AboutHost(h.Name), h.BMC, "OpenNebula can't restart its virtual machines elsewhere if it is lost")}
 }
 
 // printHosts writes a table if there are hosts.

@@ -8,10 +8,9 @@ import (
 )
 
 const (
-	identityChecked        = "checked"
-	identityNotChecked     = "not checked"
-	notTried               = "not tried"
-	identityNotCheckedText = "its BMC may belong to another machine, because its identity is not checked. A fence would then power off that machine"
+	identityChecked    = "checked"
+	identityNotChecked = "not checked"
+	notTried           = "not tried"
 )
 
 // identity reports whether another node has verified that the BMC belongs to this node. If none
@@ -80,8 +79,18 @@ func equalGUIDs(a, b string) bool {
 	return plain(a) == plain(b)
 }
 
-// identityAdvice says how to verify a BMC. table is that of the machine in the cluster document. The cluster document can't have a GUID that several
-// nodes share.
+// uncheckedIdentityProblem reports a BMC that may belong to another machine. shared lists the nodes with the same GUID.
+func uncheckedIdentityProblem(machine Subject, guid string, shared []string) Problem {
+	return Finding{
+		Kind: "identity", Subject: machine,
+		Title:  Its("BMC may belong to another machine, because its identity is not checked"),
+		Effect: "A fence would then power off that machine",
+		Steps:  []string{identityAdvice(string(machine.Kind), guid, shared)},
+	}.Problem()
+}
+
+// identityAdvice returns how to verify a BMC. table is that of the machine in the cluster document, which can't contain
+// a GUID that several nodes share.
 func identityAdvice(table, guid string, shared []string) string {
 	const test = "test once, while it runs no service, that `keepone fence` powers off the right machine: "
 	switch {
@@ -96,22 +105,31 @@ func identityAdvice(table, guid string, shared []string) string {
 // tellsIdentity reports whether a machine has a BMC or another device that can tell whose power it cuts.
 func (b builder) tellsIdentity(name core.NodeName) bool {
 	m := b.state.Spec.Machine(name)
-	return m != nil && m.BMC != nil && (len(m.BMC.Devices) == 0 || m.BMC.Address != "" || m.BMC.IdentifiedDevice() >= 0)
+	if m == nil || m.BMC == nil {
+		return false
+	}
+	return len(m.BMC.Devices) == 0 || m.BMC.Address != "" || m.BMC.IdentifiedDevice() >= 0
 }
 
 // deviceProblems reports the fence devices of a node or host that do not work while another one does, and
 // those that can't prove whose power they cut.
-func (b builder) deviceProblems(table string, name core.NodeName) []Problem {
+func (b builder) deviceProblems(machine Subject) []Problem {
+	table, name := string(machine.Kind), core.NodeName(machine.Name)
 	spec := b.state.Spec.Machine(name)
 	if spec == nil || spec.BMC == nil {
 		return nil
 	}
 	list := DeviceFindings(&b.state, b.facts.View, table, name)
-	about := table + " " + string(name)
 	for i, d := range spec.BMC.Devices {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
-			return append(list, NewProblem("identity", about, fmt.Sprintf("its %s can't prove whose power it cuts. A fence may power off another machine", d.Agent),
-				fmt.Sprintf("check once that it switches %s, and all of its power supplies. Then add `tested = true` to its [%s.fence]", name, table)))
+			return append(list, Finding{
+				Kind: "identity", Subject: machine,
+				Title:  Its("%s can't prove whose power it cuts", d.Agent),
+				Effect: "A fence may power off another machine",
+				Steps: []string{
+					fmt.Sprintf("check once that it switches %s, and all of its power supplies. Then add `tested = true` to its [%s.fence]", name, table),
+				},
+			}.Problem())
 		}
 	}
 	return list
@@ -121,7 +139,7 @@ func (b builder) deviceProblems(table string, name core.NodeName) []Problem {
 // fails while another one works, and reasons why a power-off or its proof may fail. table is "node" or "host".
 func DeviceFindings(state *core.State, view core.View, table string, name core.NodeName) []Problem {
 	var degraded, warned []Problem
-	about := table + " " + string(name)
+	machine := Subject{SubjectKind(table), string(name)}
 	for _, by := range state.NodeNames() {
 		r := view.Nodes[by].Report
 		if r == nil || r.BMCs[name] != "" {
@@ -129,11 +147,21 @@ func DeviceFindings(state *core.State, view core.View, table string, name core.N
 		}
 		found := r.BMCIdentities[name]
 		if found.Degraded != "" && degraded == nil {
-			degraded = []Problem{NewProblem(KindBMC, about, fmt.Sprintf("its fence devices do not all work: %s says: %s", by, found.Degraded),
-				"repair that device. Until then keepone uses the others")}
+			degraded = append(degraded, Finding{
+				Kind: KindBMC, Subject: machine,
+				Title: Its("fence devices do not all work"),
+				Cause: fmt.Sprintf("%s says: %s", by, found.Degraded),
+				Steps: []string{"repair that device. Until then keepone uses the others"},
+			}.Problem())
 		}
 		if found.Warning.Text != "" && warned == nil {
-			warned = []Problem{NewProblem(kindDevice, about, found.Warning.Text, found.Warning.Next)}
+			warned = append(warned, Finding{
+				Kind: kindDevice, Subject: machine,
+				Title:   Fact("a fence may fail"),
+				Cause:   found.Warning.Text,
+				Steps:   []string{found.Warning.Next},
+				Variant: found.Warning.Text,
+			}.Problem())
 		}
 	}
 	return append(degraded, warned...)

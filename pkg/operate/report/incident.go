@@ -36,8 +36,10 @@ func (b builder) openFence(node core.NodeName) *core.Fence {
 func (b builder) orderOf(node core.NodeName) core.Request {
 	for _, r := range b.state.Requests {
 		move := b.state.Services[r.Service].Move
-		meant := r.Kind == core.RequestFence && r.Node == node || r.Kind == core.RequestFailover && move != nil && move.Request == r.ID && move.From == node
-		if r.State == core.RequestOpen && meant && event.IsPerson(r.By) {
+		fencesNode := r.Kind == core.RequestFence && r.Node == node
+		leavesNode := move != nil && move.Request == r.ID && move.From == node
+		concernsNode := fencesNode || (r.Kind == core.RequestFailover && leavesNode)
+		if r.State == core.RequestOpen && concernsNode && event.IsPerson(r.By) {
 			return r
 		}
 	}
@@ -53,10 +55,15 @@ func (b builder) isStuck(node core.NodeName) bool {
 	if f := b.openFence(node); f != nil {
 		age, failed = max(age, b.facts.Now.Sub(f.Ordered)), f.Note != ""
 	}
-	for _, svc := range b.state.Services {
-		failed = failed || svc.Grant != nil && svc.Grant.Node == node && svc.Blocked != ""
+	for name, svc := range b.state.Services {
+		if b.holds(node, name) && svc.Blocked != "" {
+			failed = true
+		}
 	}
-	return failed && age >= stuckAfter || age >= slowFence
+	if failed {
+		return age >= stuckAfter
+	}
+	return age >= slowFence
 }
 
 // lossOf returns what is known about a lost node.
@@ -115,30 +122,38 @@ func (b builder) wordLoss(c *Card, s Status) {
 		return
 	case b.state.Nodes[name].State == core.NodeSuspect:
 		c.Title, c.Wait = "Checking whether "+c.name+" has failed", len(running) > 0
+		c.variant = string(core.NodeSuspect)
 		return
 	}
-	c.Title, c.Text = b.lossOf(name).String(), s.Risk()
+	loss := b.lossOf(name)
+	c.Title, c.Text = loss.String(), s.Risk()
+	c.variant = lossVariant(loss)
 	switch {
 	case b.wasShutDown(name):
 		c.Steps = []string{"When your work on " + c.name + " is done, power it on. It joins again by itself."}
 	case b.state.Nodes[name].State == core.NodeFenced:
 		c.Steps = []string{"Repair " + c.name + ", and power it on. It joins again by itself."}
 	default:
-		_, next := b.silentNode(s.Nodes[slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })])
-		c.Steps = b.steps(next)
+		at := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })
+		c.Steps = b.steps(b.silentNode(s.Nodes[at]))
 	}
-	if slices.ContainsFunc(c.Details, func(p Problem) bool { return strings.Contains(p.Next, confirmCommand(c.name)) }) {
+	if slices.ContainsFunc(c.Details, func(p Problem) bool { return p.Finding().NeedsConfirmation }) {
 		c.Text = strings.TrimSpace(b.guestsText(*c) + " keepone can't prove that " + c.name + " is off. " + c.Text)
 		c.Steps = b.confirmSteps(name)
 	}
 }
 
+// lossVariant is equal for nodes that were lost in the same way.
+func lossVariant(loss event.Loss) string {
+	loss.Node = ""
+	return loss.String()
+}
+
 // guestsText returns what features say about the virtual machines of a lost node.
 func (b builder) guestsText(c Card) string {
 	for _, p := range c.Details {
-		if sort, _ := p.subject(); sort == "host" {
-			headline, _ := cutHeadline(p.Text)
-			return b.sentence(headline)
+		if f := p.Finding(); f.Subject.Kind == SubjectHost {
+			return b.sentence(f.Title.clause())
 		}
 	}
 	return ""
@@ -148,12 +163,14 @@ func (b builder) guestsText(c Card) string {
 func (b builder) wordFence(c *Card, s Status) {
 	name, order := core.NodeName(c.name), b.orderOf(core.NodeName(c.name))
 	down, _ := heldBy(s, c.name)
-	c.Title = b.lossOf(name).String()
+	loss := b.lossOf(name)
+	c.Title, c.variant = loss.String(), lossVariant(loss)
 	if order.By != "" {
-		c.Title = orderText(order)
+		c.Title, c.variant = orderText(order), string(order.Kind)+order.By
 	}
 	if len(down) > 0 && (order.By == "" || b.isStuck(name)) {
 		c.Title = downText(down) + ": " + c.Title
+		c.ServiceDown = true
 	}
 	switch {
 	case b.state.Maintenance.On && len(down) > 0:
@@ -215,7 +232,8 @@ func (b builder) wordQuorum(c *Card, s Status) {
 		if !n.Voter && !noneVotes {
 			continue
 		}
-		switch voters++; {
+		voters++
+		switch {
 		case n.Name == s.Seen.By:
 		case !n.Heard:
 			silent, longest = append(silent, n.Name), max(longest, n.Silent)
@@ -233,8 +251,10 @@ func (b builder) wordQuorum(c *Card, s Status) {
 		c.Text = downText(down) + " here, and nothing can be started."
 	}
 	missing := len(silent) + len(noDaemon) - (voters-1)/2
-	if missing <= 0 || len(noDaemon) == 0 && longest < electionTime.Seconds() {
-		c.Title, c.Text, c.Wait = "Checking which nodes can elect a leader", "", true
+	mayBeElection := len(noDaemon) == 0 && longest < electionTime.Seconds()
+	if missing <= 0 || mayBeElection {
+		c.Title, c.Text = "Checking which nodes can elect a leader", ""
+		c.Wait = true
 		if missing <= 0 {
 			c.Steps = []string{"If this lasts for a minute: `journalctl -u keeponed` on the nodes that answer."}
 		}
@@ -244,7 +264,8 @@ func (b builder) wordQuorum(c *Card, s Status) {
 	if len(noDaemon) > 0 {
 		c.Steps = append(c.Steps, "On "+terminal.Names(noDaemon, "and")+": `systemctl start keeponed`.")
 	}
-	if missing -= len(noDaemon); missing > 0 {
+	missing -= len(noDaemon)
+	if missing > 0 {
 		c.Steps = append(c.Steps, powerOnText(silent, missing),
 			"If they are on, look at their status: they may work on without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
 		c.Manual = &Manual{When: "Only if they are destroyed for good", Page: "troubleshooting.md", Section: "Quorum lost for good"}

@@ -14,31 +14,57 @@ const recentlyBooted = 5 * time.Minute
 
 // leftoverProblems reports what an earlier boot or a stop has left on an online node, and why a
 // node that has booted is not a candidate yet.
-func (b builder) leftoverProblems(name core.NodeName) []Problem {
-	about, v := "node "+string(name), b.facts.View.Nodes[name]
-	var list []Problem
+func (b builder) leftoverProblems(name core.NodeName) []Finding {
+	v := b.facts.View.Nodes[name]
+	var list []Finding
 	for _, service := range v.Stuck {
-		list = append(list, NewProblem(
-			"leftovers", about, fmt.Sprintf("%s can't be stopped on this node: a process or a network link does not end. The log of keepone-guard names it", service),
-			fmt.Sprintf("wait: it may end once its storage is cut off. Otherwise only a reboot helps. "+
-				"First move the other services away: `keepone drain %[1]s`. Then: `keepone fence %[1]s`", name)))
+		list = append(list, Finding{
+			Kind: "leftovers", Subject: AboutNode(name),
+			Title: Fact("%s can't be stopped on this node", service),
+			Cause: "a process or a network link does not end. The log of keepone-guard names it",
+			Wait:  true,
+			Steps: []string{
+				"wait: it may end once its storage is cut off. Otherwise only a reboot helps",
+				fmt.Sprintf("First move the other services away: `keepone drain %s`", name),
+				fmt.Sprintf("Then: `keepone fence %s`", name),
+			},
+		})
 	}
 	if v.Report == nil {
 		return list
 	}
 	for _, service := range slices.Sorted(maps.Keys(v.Report.Leftovers)) {
-		if g := b.state.Services[service].Grant; g != nil && g.Node == name || slices.Contains(v.Stuck, service) {
+		if b.holds(name, service) || slices.Contains(v.Stuck, service) {
 			continue // its stop is reported
 		}
-		list = append(list, NewProblem(
-			"leftovers", about, fmt.Sprintf("a part of %s is left on this node: %s. Until it is gone, the node can't take %[1]s", service, v.Report.Leftovers[service]),
-			fmt.Sprintf("wait a few seconds. If it stays, run on %s: `keepone service stop %s --local`. If that fails, reboot %s", name, service, name)))
+		list = append(list, Finding{
+			Kind: "leftovers", Subject: AboutNode(name),
+			Title:  Fact("a part of %s is left on this node", service),
+			Cause:  v.Report.Leftovers[service],
+			Effect: fmt.Sprintf("Until it is gone, the node can't take %s", service),
+			Wait:   true,
+			Steps: []string{
+				"wait a few seconds",
+				fmt.Sprintf("If it stays, run on %s: `keepone service stop %s --local`. If that fails, reboot %[1]s", name, service),
+			},
+		})
 	}
 	if why := b.notEligibleReason(name); why != "" {
-		list = append(list, NewProblem("booted", about, fmt.Sprintf("it has booted, but is not a candidate yet: %s (version %s, its clock is off by %s)",
-			why, v.Report.Version, b.facts.Clocks[name].Abs().Round(10*time.Millisecond)), "wait"))
+		list = append(list, Finding{
+			Kind: "booted", Subject: AboutNode(name),
+			Title: It("has booted, but is not a candidate yet"),
+			Cause: fmt.Sprintf("%s (version %s, its clock is off by %s)", why, v.Report.Version, b.facts.Clocks[name].Abs().Round(10*time.Millisecond)),
+			Wait:  true,
+			Steps: []string{"wait"},
+		})
 	}
 	return list
+}
+
+// holds reports whether a node has the grant for a service.
+func (b builder) holds(node core.NodeName, service core.ServiceName) bool {
+	g := b.state.Services[service].Grant
+	return g != nil && g.Node == node
 }
 
 // notEligibleReason returns why a node that has just booted is not a candidate for a service,
@@ -49,8 +75,7 @@ func (b builder) notEligibleReason(name core.NodeName) string {
 		return ""
 	}
 	for _, spec := range b.state.Spec.Services {
-		g := b.state.Services[spec.Name].Grant
-		if !b.state.Spec.MayHold(name, spec.Name) || len(v.Report.Leftovers[spec.Name]) > 0 || g != nil && g.Node == name {
+		if !b.state.Spec.MayHold(name, spec.Name) || len(v.Report.Leftovers[spec.Name]) > 0 || b.holds(name, spec.Name) {
 			continue
 		}
 		_, vetoes := core.Candidates(b.state, b.facts.View, b.facts.Now, spec.Name, "")

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"fmt"
 	"net/netip"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -12,6 +11,14 @@ import (
 // report its addresses: then uses is nil, and so is the result.
 func LinkMismatches(uses, wants []netip.Addr) []string {
 	var list []string
+	for _, f := range linkMismatches(Subject{}, uses, wants) {
+		list = append(list, f.Problem().Text)
+	}
+	return list
+}
+
+func linkMismatches(node Subject, uses, wants []netip.Addr) []Finding {
+	var list []Finding
 	for i := range wants {
 		if !linkDiffers(uses, wants, i) {
 			continue
@@ -20,7 +27,12 @@ func LinkMismatches(uses, wants []netip.Addr) []string {
 		if i < len(uses) {
 			has = uses[i].String()
 		}
-		list = append(list, fmt.Sprintf("it uses %s on link %d, but the cluster document has %s. The other nodes can't reach it on this link", has, i+1, wants[i]))
+		list = append(list, Finding{
+			Kind: "link", Subject: node, Variant: "address",
+			Title:  It("uses %s on link %d, but the cluster document has %s", has, i+1, wants[i]),
+			Effect: "The other nodes can't reach it on this link",
+			Steps:  []string{LinkMismatchAdvice},
+		})
 	}
 	return list
 }
@@ -30,7 +42,10 @@ const LinkMismatchAdvice = "correct the document: `keepone config apply FILE`. O
 	"`systemctl restart keepone-guard keeponed`"
 
 func linkDiffers(uses, wants []netip.Addr, link int) bool {
-	return uses != nil && link < len(wants) && (link >= len(uses) || uses[link] != wants[link])
+	if uses == nil || link >= len(wants) {
+		return false
+	}
+	return link >= len(uses) || uses[link] != wants[link]
 }
 
 // linkDiffers reports whether a node uses another address on a link than the cluster document has.
@@ -40,14 +55,27 @@ func (b builder) linkDiffers(name core.NodeName, link int) bool {
 	return spec != nil && linkDiffers(b.facts.Own[name].Links, spec.Links, link)
 }
 
-func (b builder) linkAddressProblems(node Node) []Problem {
+func (b builder) linkAddressProblems(node Node) []Finding {
 	spec := b.state.Spec.Node(core.NodeName(node.Name))
 	if spec == nil {
 		return nil
 	}
-	var list []Problem
-	for _, text := range LinkMismatches(b.facts.Own[spec.Name].Links, spec.Links) {
-		list = append(list, NewProblem("link", "node "+node.Name, text, LinkMismatchAdvice))
+	return linkMismatches(AboutNode(node.Name), b.facts.Own[spec.Name].Links, spec.Links)
+}
+
+// silentLinkProblems reports the links that have lost their heartbeats while another link of the node works.
+func (b builder) silentLinkProblems(node Node) []Finding {
+	var list []Finding
+	for i, link := range node.Links {
+		hasFailed := !link.Up && link.Silent >= 0
+		if node.Heard && hasFailed && !b.linkDiffers(core.NodeName(node.Name), i) {
+			list = append(list, Finding{
+				Kind: "link", Subject: AboutNode(node.Name), Variant: "silent",
+				Title:  Fact("no heartbeat on its link %s", link.Address).For(link.Silent),
+				Effect: "Another link still works",
+				Steps:  []string{"check the cable, the switch and the address of this link"},
+			})
+		}
 	}
 	return list
 }

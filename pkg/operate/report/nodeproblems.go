@@ -6,99 +6,144 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
+// nodeProblems adds everything that is wrong with a node.
 func (b builder) nodeProblems(node Node, s Status, list *Problems) {
-	at, about := RankNodeLost, "node "+node.Name
-	if state := core.NodeState(node.State); state == core.NodeOnline || state == core.NodeNew {
+	name, state := core.NodeName(node.Name), core.NodeState(node.State)
+	at := RankNodeLost
+	if state == core.NodeOnline || state == core.NodeNew {
 		at = RankMinor
 	}
-	add := func(kind, text, next string) { list.Add(at, NewProblem(kind, about, text, next)) }
-	switch core.NodeState(node.State) {
+	switch state {
 	case core.NodeNew:
-		add("new", "it has joined, but no heartbeat has arrived from it yet", "start keepone on it: "+startUnits)
+		list.Report(at, Finding{
+			Kind: "new", Subject: AboutNode(name),
+			Title: It("has joined, but no heartbeat has arrived from it yet"),
+			Steps: []string{"start keepone on it: " + startUnits},
+		})
 	case core.NodeSuspect, core.NodeDown:
-		text, next := b.silentNode(node)
-		add(KindLost, text, next)
+		list.Report(at, b.silentNode(node))
 	case core.NodeFenced:
-		next := "repair it, then power it on. It joins again without a command"
-		if b.wasShutDown(core.NodeName(node.Name)) {
-			next = "power it on. It joins again without a command"
-		}
-		add(KindLost, "it is fenced and runs no service. Reason: "+node.Reason, next)
+		list.Report(at, b.fencedNode(node))
 	case core.NodeOnline:
-		list.Add(at, b.onlineProblems(node, s)...)
-		list.Add(at, b.leftoverProblems(core.NodeName(node.Name))...)
-		list.Add(RankAtRisk, b.fencingProblems(node)...)
+		list.Report(at, b.onlineProblems(node, s)...)
+		list.Report(at, b.leftoverProblems(name)...)
+		list.Report(RankAtRisk, b.fencingProblems(node)...)
 		list.Add(at, b.identityProblems(node)...)
-		list.Add(at, b.uplinkProblems(node, s)...)
-		list.Add(at, b.certificateProblems(node)...)
+		list.Report(at, b.uplinkProblems(node, s)...)
+		list.Report(at, b.certificateProblems(node)...)
 	}
-	if why := b.state.NeedsHuman(core.NodeName(node.Name)); why != "" {
-		next := "add a BMC. Or set client_scope = true under [pacemaker] if the node runs only keepone's resources"
-		if core.NodeState(node.State) != core.NodeOnline {
-			next = fmt.Sprintf("make sure that it is off. Only then: `keepone fence confirm %[1]s`, and `stonith_admin --confirm %[1]s`", node.Name)
-		}
-		add(kindFencing, why, next)
+	if b.state.NeedsHuman(name) != "" {
+		list.Report(at, noBMCProblem(node))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != notTried {
-		next := "repair the BMC or its settings"
-		if strings.Contains(node.BMC, "password") {
-			next = "set the right password: `keepone secret set " + node.Name + "`"
-		}
-		add(KindBMC, "its BMC can't be used to fence it: "+node.BMC, next+". Until then, a failover from "+node.Name+" may take longer or need you")
+		list.Report(at, bmcProblem(AboutNode(name), node.BMC, "a failover from "+node.Name+" may take longer or need you"))
 	}
 }
 
-// silentNode returns the problem and the advice for a node without heartbeats.
-func (b builder) silentNode(node Node) (text, next string) {
+// noBMCProblem reports a node that Pacemaker can't fence without an operator.
+func noBMCProblem(node Node) Finding {
+	f := Finding{
+		Kind: kindFencing, Subject: AboutNode(node.Name),
+		Title: It("has no BMC"),
+		Cause: "if it is lost, Pacemaker starts nothing until an operator confirms that it is off",
+		Steps: []string{"add a BMC. Or set client_scope = true under [pacemaker] if the node runs only keepone's resources"},
+	}
+	if core.NodeState(node.State) != core.NodeOnline {
+		f.NeedsConfirmation = true
+		f.Steps = []string{"make sure that it is off", "Only then: " + confirmCommand(node.Name) + ", and `stonith_admin --confirm " + node.Name + "`"}
+	}
+	return f
+}
+
+// bmcProblem reports a BMC that no node can use. risk is what that means until the repair.
+func bmcProblem(machine Subject, reason, risk string) Finding {
+	repair := "repair the BMC or its settings"
+	if strings.Contains(reason, "password") {
+		repair = "set the right password: `keepone secret set " + machine.Name + "`"
+	}
+	return Finding{
+		Kind: KindBMC, Subject: machine,
+		Title: Its("BMC can't be used to fence it"),
+		Cause: reason,
+		Steps: []string{repair + ". Until then, " + risk},
+	}
+}
+
+func (b builder) fencedNode(node Node) Finding {
+	step := "repair it, then power it on. It joins again without a command"
+	if b.wasShutDown(core.NodeName(node.Name)) {
+		step = "power it on. It joins again without a command"
+	}
+	return Finding{
+		Kind: KindLost, Subject: AboutNode(node.Name),
+		Title:  It("is fenced and runs no service"),
+		Effect: "Reason: " + node.Reason,
+		Steps:  []string{step},
+	}
+}
+
+// silentNode reports a node without heartbeats.
+func (b builder) silentNode(node Node) Finding {
 	name := core.NodeName(node.Name)
-	text, next = "no heartbeat for "+terminal.Duration(node.Silent), "check its power, its links and its console"
+	f := Finding{
+		Kind: KindLost, Subject: AboutNode(name),
+		Title: Fact("no heartbeat").For(node.Silent),
+		Steps: []string{"check its power, its links and its console"},
+	}
 	if signs := b.state.SignsOfLife(b.facts.View, name); signs != "" {
-		text += ". Other signs: " + signs
+		f.Effect = "Other signs: " + signs
 	}
 	if b.facts.View.Nodes[name].OnlyReports {
-		text += ". The reports of its keeponed still arrive"
-		next = "let its heartbeats through (UDP port 7481 by default). Check the guard on it: `systemctl status keepone-guard`"
+		f.Effect = sentences(f.Effect, "The reports of its keeponed still arrive")
+		f.Steps = []string{"let its heartbeats through (UDP port 7481 by default)", "Check the guard on it: `systemctl status keepone-guard`"}
 	}
 	if b.onlyStorageCutOff(node) {
-		text += ". Its storage is cut off, but it may still have power, and may answer at the addresses of services that have moved"
-		next += ". If it hangs: `keepone fence " + node.Name + "`"
+		f.Effect = sentences(f.Effect, "Its storage is cut off, but it may still have power, and may answer at the addresses of services that have moved")
+		f.Steps = append(f.Steps, "If it hangs: `keepone fence "+node.Name+"`")
 	}
-	return text, next
+	return f
 }
 
 // fencingProblems reports services for which the node could not be fenced if it were lost.
-func (b builder) fencingProblems(node Node) []Problem {
-	var list []Problem
-	for _, f := range node.Fencing {
-		if f.Possible || !f.Tried {
+func (b builder) fencingProblems(node Node) []Finding {
+	var list []Finding
+	for _, fencing := range node.Fencing {
+		if fencing.Possible || !fencing.Tried {
 			continue
 		}
-		next := fmt.Sprintf("fix the cause. If %[1]s is lost before that, %[2]s starts on another node only after `keepone fence confirm %[1]s`", node.Name, f.Service)
-		if b.state.Spec.PolicyOf(core.ServiceName(f.Service)).FenceableOnly {
-			next = "fix the cause. Until then it is not a candidate for " + f.Service
+		f := Finding{
+			Kind: kindFencing, Subject: AboutNode(node.Name),
+			Title: Fact("keepone could not fence it if it ran %s", fencing.Service),
+			Cause: fencing.Reason,
+			Steps: []string{
+				"fix the cause",
+				fmt.Sprintf("If %s is lost before that, %s starts on another node only after %s", node.Name, fencing.Service, confirmCommand(node.Name)),
+			},
 		}
-		list = append(list, NewProblem(kindFencing, "node "+node.Name, "keepone could not fence it if it ran "+f.Service+": "+f.Reason, next))
+		if b.state.Spec.PolicyOf(core.ServiceName(fencing.Service)).FenceableOnly {
+			f.Steps = []string{"fix the cause. Until then it is not a candidate for " + fencing.Service}
+		}
+		list = append(list, f)
 	}
 	return list
 }
 
-// identityProblems reports a BMC that may belong to another node, and one that only some nodes can
-// use.
+// identityProblems reports a BMC that may belong to another node, and one that only some nodes can use.
 func (b builder) identityProblems(node Node) []Problem {
 	if node.BMC != "ready" {
 		return nil
 	}
-	list := b.deviceProblems("node", core.NodeName(node.Name))
-	if identity, guid := b.identity(core.NodeName(node.Name)); identity == identityNotChecked && b.tellsIdentity(core.NodeName(node.Name)) {
-		list = append(list, NewProblem("identity", "node "+node.Name, identityNotCheckedText, identityAdvice("node", guid, b.nodesWithGUID(guid))))
+	name := core.NodeName(node.Name)
+	list := b.deviceProblems(AboutNode(name))
+	if identity, guid := b.identity(name); identity == identityNotChecked && b.tellsIdentity(name) {
+		list = append(list, uncheckedIdentityProblem(AboutNode(name), guid, b.nodesWithGUID(guid)))
 	}
 	for _, by := range b.state.NodeNames() {
-		if r := b.facts.View.Nodes[by].Report; r != nil && by != core.NodeName(node.Name) && r.BMCs[core.NodeName(node.Name)] != "" {
-			list = append(list, b.partialBMCProblem(core.NodeName(node.Name), by, r.BMCs[core.NodeName(node.Name)]))
+		if r := b.facts.View.Nodes[by].Report; r != nil && by != name && r.BMCs[name] != "" {
+			list = append(list, b.partialBMCProblem(name, by, r.BMCs[name]).Problem())
 		}
 	}
 	return list
@@ -109,13 +154,19 @@ const bmcRound = time.Minute
 
 // partialBMCProblem reports a BMC that one node can't use, and that worked in the newest test of another one.
 // That test may be older than the failure.
-func (b builder) partialBMCProblem(node, by core.NodeName, reason string) Problem {
-	about := "node " + string(node)
+func (b builder) partialBMCProblem(node, by core.NodeName, reason string) Finding {
+	f := Finding{Kind: KindBMC, Subject: AboutNode(node), Cause: reason}
 	if lasts, known := b.facts.Own[by].BMCFailing[node]; known && lasts < bmcRound {
-		return NewProblem(KindBMC, about, fmt.Sprintf("%s can't use its BMC: %s. Not tried yet by the others", by, reason), "`keepone fence check` has all nodes try it now")
+		f.Title = Fact("%s can't use its BMC", by)
+		f.Effect = "Not tried yet by the others"
+		f.Steps = []string{"`keepone fence check` has all nodes try it now"}
+		f.Variant = "first-failure"
+		return f
 	}
-	return NewProblem(KindBMC, about, fmt.Sprintf("%s can't use its BMC, but other nodes can: %s", by, reason),
-		fmt.Sprintf("repair the connection from %s to the BMC. If only %[1]s is left, it can't power off %s", by, node))
+	f.Title = Fact("%s can't use its BMC, but other nodes can", by)
+	f.Steps = []string{fmt.Sprintf("repair the connection from %s to the BMC. If only %[1]s is left, it can't power off %s", by, node)}
+	f.Variant = "partial"
+	return f
 }
 
 // onlyStorageCutOff reports whether the node's storage is cut off, but nothing proves that the node
@@ -131,40 +182,60 @@ func (b builder) onlyStorageCutOff(node Node) bool {
 }
 
 // onlineProblems reports what is wrong with a node that sends heartbeats.
-func (b builder) onlineProblems(node Node, s Status) []Problem {
-	about := "node " + node.Name
-	var list []Problem
-	add := func(kind, text, next string) { list = append(list, NewProblem(kind, about, text, next)) }
-	if s.Seen.FromLeader && node.Heard && !node.Daemon {
-		add(kindDaemon, "keeponed is down, keepone-guard is up. Running services continue, none can be started on this node",
-			"on "+node.Name+": `systemctl status keeponed`, `journalctl -u keeponed`")
+func (b builder) onlineProblems(node Node, s Status) []Finding {
+	var list []Finding
+	isHeardByLeader := s.Seen.FromLeader && node.Heard
+	if isHeardByLeader && !node.Daemon {
+		list = append(list, Finding{
+			Kind: kindDaemon, Subject: AboutNode(node.Name),
+			Title:  Fact("keeponed is down, keepone-guard is up"),
+			Effect: "Running services continue, none can be started on this node",
+			Steps:  []string{"on " + node.Name + ": `systemctl status keeponed`, `journalctl -u keeponed`"},
+		})
 	}
 	list = append(list, b.linkAddressProblems(node)...)
-	for i, link := range node.Links {
-		if node.Heard && !link.Up && link.Silent >= 0 && !b.linkDiffers(core.NodeName(node.Name), i) {
-			add("link", fmt.Sprintf("no heartbeat on its link %s for %s. Another link still works", link.Address, terminal.Duration(link.Silent)),
-				"check the cable, the switch and the address of this link")
-		}
-	}
-	for _, storage := range node.Storage {
-		switch {
-		case storage.Ready || storage.Reason == "":
-		case storage.Reason == b.sharedStorageReason(storage.Service): // a problem of the service
-		case isHolder(s, node.Name, storage.Service):
-			add(KindStorage, fmt.Sprintf("it runs %[1]s, but could not start it again: %[2]s", storage.Service, storage.Reason),
-				"fix the cause. "+storage.Service+" continues, but may not come back after a restart")
-		default:
-			add(KindStorage, fmt.Sprintf("it can't take %s: %s", storage.Service, storage.Reason), "fix the cause. Until then it is not a candidate")
-		}
-	}
+	list = append(list, b.silentLinkProblems(node)...)
+	list = append(list, b.storageProblems(node, s)...)
 	report := b.facts.View.Nodes[core.NodeName(node.Name)].Report
 	switch {
-	case report == nil && s.Seen.FromLeader && node.Heard && node.Daemon:
-		add(kindDaemon, "its keeponed runs, but sends the leader no report, so it can't take a service",
-			"on "+node.Name+": `journalctl -u keeponed`. If it lasts: `systemctl restart keeponed`")
+	case report == nil && isHeardByLeader && node.Daemon:
+		list = append(list, Finding{
+			Kind: kindDaemon, Subject: AboutNode(node.Name),
+			Title: Its("keeponed runs, but sends the leader no report, so it can't take a service"),
+			Steps: []string{"on " + node.Name + ": `journalctl -u keeponed`", "If it lasts: `systemctl restart keeponed`"},
+		})
 	case report != nil && !b.state.UsesDocument(report, b.facts.Now):
-		add(kindDaemon, "it uses another version of the cluster document, so it can't take a service",
-			"wait a few seconds. If it lasts, run on "+node.Name+": `systemctl restart keeponed`")
+		list = append(list, Finding{
+			Kind: kindDaemon, Subject: AboutNode(node.Name),
+			Title: It("uses another version of the cluster document, so it can't take a service"),
+			Wait:  true,
+			Steps: []string{"wait a few seconds", "If it lasts, run on " + node.Name + ": `systemctl restart keeponed`"},
+		})
+	}
+	return list
+}
+
+// storageProblems reports the services whose storage the node can't use.
+func (b builder) storageProblems(node Node, s Status) []Finding {
+	var list []Finding
+	for _, storage := range node.Storage {
+		if storage.Ready || storage.Reason == "" {
+			continue
+		}
+		if storage.Reason == b.sharedStorageReason(storage.Service) { // a problem of the service
+			continue
+		}
+		f := Finding{
+			Kind: KindStorage, Subject: AboutNode(node.Name),
+			Title: It("can't take %s", storage.Service),
+			Cause: storage.Reason,
+			Steps: []string{"fix the cause. Until then it is not a candidate"},
+		}
+		if isHolder(s, node.Name, storage.Service) {
+			f.Title = It("runs %s, but could not start it again", storage.Service)
+			f.Steps = []string{"fix the cause. " + storage.Service + " continues, but may not come back after a restart"}
+		}
+		list = append(list, f)
 	}
 	return list
 }

@@ -1,11 +1,9 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -16,36 +14,20 @@ const startUnits = "`systemctl enable --now keepone-guard keeponed keepone-shutd
 // problems returns everything that is wrong, the worst first.
 func (b builder) problems(s Status) []Problem {
 	var list Problems
-	if !s.Quorum {
-		list.Add(RankNoQuorum, b.quorumProblem(s))
-	}
-	if off := b.state.RecentlyPoweredOff(b.facts.Now); len(off) >= b.state.Spec.PowerOffLimit() {
-		at := RankAtRisk
-		if slices.ContainsFunc(s.Services, Service.isDown) {
-			at = RankServiceDown
-		}
-		list.Add(at, NewProblem(
-			kindPowerOffs, "cluster", fmt.Sprintf("power-off limit reached (%s in the last hour): automatic power-off is suspended", strings.Join(off, ", ")),
-			"find out what these nodes have in common: network, storage or power. `keepone fence NODE` still works"))
-	}
-	if len(b.state.Spec.Nodes) == 2 {
-		list.Add(RankAtRisk, NewProblem(
-			"two-nodes", "cluster", "a cluster of two nodes can't lose one safely: the other one can't know whether the node or the cable has failed",
-			"add a third node, which may be small: `keepone node add`"))
-	}
+	b.clusterProblems(s, &list)
 	for _, svc := range s.Services {
 		at := RankAtRisk
 		if svc.isDown() || svc.State == StateStarting || b.sharedStorageReason(svc.Name) != "" {
 			at = RankServiceDown
 		}
-		list.Add(at, b.serviceProblems(svc)...)
-		list.Add(RankMinor, svc.cacheProblems()...)
+		list.Report(at, b.serviceProblems(svc)...)
+		list.Report(RankMinor, svc.cacheProblems()...)
 		b.probeProblems(svc, &list)
 		b.networkProblems(svc, s.Nodes, &list)
 	}
 	for _, f := range b.state.Fences {
 		if f.Open() {
-			list.Add(b.fenceRank(f, s), b.fenceProblem(f))
+			list.Report(b.fenceRank(f, s), b.fenceProblem(f))
 		}
 	}
 	for _, f := range s.features {
@@ -57,20 +39,49 @@ func (b builder) problems(s Status) []Problem {
 		b.nodeProblems(node, s, &list)
 	}
 	for _, host := range s.Hosts {
-		list.Add(RankAtRisk, host.problems()...)
-		list.Add(RankMinor, b.deviceProblems("host", core.NodeName(host.Name))...)
+		list.Report(RankAtRisk, host.problems()...)
+		list.Add(RankMinor, b.deviceProblems(AboutHost(host.Name))...)
 	}
-	list.Add(RankMinor, b.caProblems()...)
+	list.Report(RankMinor, b.caProblems()...)
 	if core.FinalizeDue(b.state, b.facts.View) {
-		list.Add(RankNotice, NewProblem(
-			"upgrade", "cluster", "every node runs the new version, but its new features are not enabled yet",
-			"if no node has to go back to the older version: `keepone upgrade finalize`"))
+		list.Report(RankNotice, Finding{
+			Kind: "upgrade", Subject: AboutCluster(),
+			Title: Fact("every node runs the new version, but its new features are not enabled yet"),
+			Steps: []string{"if no node has to go back to the older version: `keepone upgrade finalize`"},
+		})
 	}
 	return slices.Concat(list[:]...)
 }
 
-func (b builder) quorumProblem(s Status) Problem {
-	var silent, noDaemon, next []string
+// clusterProblems adds what limits the failover of all services.
+func (b builder) clusterProblems(s Status, list *Problems) {
+	if !s.Quorum {
+		list.Report(RankNoQuorum, b.quorumProblem(s))
+	}
+	if off := b.state.RecentlyPoweredOff(b.facts.Now); len(off) >= b.state.Spec.PowerOffLimit() {
+		at := RankAtRisk
+		if slices.ContainsFunc(s.Services, Service.isDown) {
+			at = RankServiceDown
+		}
+		list.Report(at, Finding{
+			Kind: kindPowerOffs, Subject: AboutCluster(),
+			Title: Fact("power-off limit reached (%s in the last hour)", strings.Join(off, ", ")),
+			Cause: "automatic power-off is suspended",
+			Steps: []string{"find out what these nodes have in common: network, storage or power. `keepone fence NODE` still works"},
+		})
+	}
+	if len(b.state.Spec.Nodes) == 2 {
+		list.Report(RankAtRisk, Finding{
+			Kind: "two-nodes", Subject: AboutCluster(),
+			Title: Fact("a cluster of two nodes can't lose one safely"),
+			Cause: "the other one can't know whether the node or the cable has failed",
+			Steps: []string{"add a third node, which may be small: `keepone node add`"},
+		})
+	}
+}
+
+func (b builder) quorumProblem(s Status) Finding {
+	var silent, noDaemon []string
 	for _, node := range s.Nodes {
 		switch {
 		case node.Name == s.Seen.By:
@@ -80,68 +91,116 @@ func (b builder) quorumProblem(s Status) Problem {
 			noDaemon = append(noDaemon, node.Name)
 		}
 	}
+	f := Finding{
+		Kind: KindQuorum, Subject: AboutCluster(),
+		Title:  Fact("no quorum"),
+		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and running services stop when their leases end",
+	}
 	if len(noDaemon) > 0 {
-		next = append(next, "Start keeponed on "+strings.Join(noDaemon, ", ")+": `systemctl start keeponed`")
+		f.Steps = append(f.Steps, "Start keeponed on "+strings.Join(noDaemon, ", ")+": `systemctl start keeponed`")
 	}
 	if len(silent) > 0 {
-		next = append(next, "No heartbeat comes from "+strings.Join(silent, ", ")+". Power on enough of them, or repair their links. "+
+		f.Steps = append(f.Steps,
+			"No heartbeat comes from "+strings.Join(silent, ", ")+". Power on enough of them, or repair their links",
 			"Only if a majority of the nodes is destroyed for good: `keepone recover`")
 	}
-	if len(next) == 0 {
-		next = append(next, "wait a few seconds for an election, then run `keepone status` again")
+	if len(f.Steps) == 0 {
+		f.Wait = true
+		f.Steps = []string{"wait a few seconds for an election, then run `keepone status` again"}
 	}
-	return NewProblem(
-		KindQuorum, "cluster", "no quorum. No leader reaches a majority of the nodes. Nothing can be started or moved, and running services stop when their leases end",
-		sentences(next...))
+	return f
 }
 
-func (b builder) serviceProblems(svc Service) []Problem {
-	about := "service " + svc.Name
-	if b.state.Maintenance.On && svc.isDown() {
-		text := "it is down, and does not start during maintenance mode"
-		if svc.Reason != "" {
-			text += ". Reason: " + svc.Reason
+// serviceProblems reports why a service is down, or why it would stay down after the loss of its holder.
+func (b builder) serviceProblems(svc Service) []Finding {
+	if svc.State != StateRunning {
+		f, isProblem := b.downProblem(svc)
+		if !isProblem {
+			return nil
 		}
-		return []Problem{NewProblem(kindDown, about, text, "when your work allows it: `keepone maintenance off`. The service then starts")}
+		f.Kind, f.Subject = kindDown, AboutService(svc.Name)
+		return []Finding{f}
 	}
-	var list []Problem
-	add := func(text, next string) { list = append(list, NewProblem(kindDown, about, text, next)) }
+	if len(svc.Next) > 0 || b.facts.FromFollower { // only the leader knows the candidates
+		return nil
+	}
+	if shared := b.sharedStorageReason(svc.Name); shared != "" {
+		return []Finding{{
+			Kind: KindStorage, Subject: AboutService(svc.Name),
+			Title: Fact("no node can use its storage"),
+			Cause: shared,
+			Steps: []string{"fix the cause. Until then " + svc.Name + " may hang, and can't start again on any node"},
+		}}
+	}
+	return []Finding{b.noCandidateProblem(svc)}
+}
+
+// downProblem returns why a service does not run. It returns false if that is normal, or if another problem explains it.
+func (b builder) downProblem(svc Service) (Finding, bool) {
+	if b.state.Maintenance.On && svc.isDown() {
+		f := Finding{
+			Title: It("is down, and does not start during maintenance mode"),
+			Steps: []string{"when your work allows it: `keepone maintenance off`. The service then starts"},
+		}
+		if svc.Reason != "" {
+			f.Effect = "Reason: " + svc.Reason
+		}
+		return f, true
+	}
 	switch svc.State {
 	case StateBlocked:
-		add("it can't be started: "+svc.Reason, afterBlocked(svc))
+		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: afterBlocked(svc)}, true
 	case StateFailed, StateWaiting, StateStarting:
-		if svc.Reason == stoppedWithoutLeader {
-			add("it "+stoppedWithoutLeader, "run `keepone status` on another node. If that has a quorum, the service starts there. "+
-				"Otherwise it starts as soon as there is a quorum")
-		} else if svc.Reason != "" {
-			add("it is not running: it "+svc.Reason, "wait: keepone tries again. `keepone history` shows every attempt")
+		if svc.detail == detailLeaseExpired {
+			return Finding{
+				Title: It(stoppedWithoutLeader),
+				Steps: []string{"run `keepone status` on another node. If that has a quorum, the service starts there. " +
+					"Otherwise it starts as soon as there is a quorum"},
+			}, true
 		}
+		return Finding{
+			Title: It("is not running"),
+			Cause: "it " + svc.Reason,
+			Wait:  true,
+			Steps: []string{"wait: keepone tries again. `keepone history` shows every attempt"},
+		}, svc.Reason != ""
 	case StatePromoted:
-		if svc.Reason != containerNotRunning {
-			add("its volume is mapped on "+svc.Holder+", but its container "+svc.Reason,
-				"fix the cause. `crm_mon -1` shows whether Pacemaker tries again. `pcs resource cleanup` makes it try at once")
-		}
+		return Finding{
+			Title: Its("volume is mapped on %s, but its container does not run", svc.Holder),
+			Cause: svc.Reason,
+			Steps: []string{"fix the cause. `crm_mon -1` shows whether Pacemaker tries again. `pcs resource cleanup` makes it try at once"},
+		}, svc.detail == detailContainerFailed
 	case StateFencing, StateLost:
-		// The reason why the fence has not begun.
-		if why := b.state.Services[core.ServiceName(svc.Name)].Blocked; why != "" {
-			add("it is down: node "+svc.Holder+" ran it, is lost, and can't be fenced yet: "+why, "wait, or fix the cause. "+confirmAdvice(svc.Holder))
-			break
-		}
-		if b.facts.View.Nodes[core.NodeName(svc.Holder)].Live != core.LiveOnline { // otherwise the node's problem has everything
-			add("it is down: node "+svc.Holder+" ran it, is lost, and is not fenced yet", b.afterFence(svc))
-		}
+		return b.lostHolderProblem(svc)
 	case StateContained:
-		add("it was stopped on "+svc.Holder+", but its volume was not released", "wait: keepone cuts off the storage client, then starts the service")
+		return Finding{
+			Title: It("was stopped on %s, but its volume was not released", svc.Holder),
+			Wait:  true,
+			Steps: []string{"wait: keepone cuts off the storage client, then starts the service"},
+		}, true
 	}
-	switch shared := b.sharedStorageReason(svc.Name); {
-	case svc.State != StateRunning || len(svc.Next) > 0 || b.facts.FromFollower: // only the leader knows the candidates
-	case shared != "":
-		list = append(list, NewProblem(
-			KindStorage, about, "no node can use its storage: "+shared, "fix the cause. Until then "+svc.Name+" may hang, and can't start again on any node"))
+	return Finding{}, false
+}
+
+// lostHolderProblem reports a service that waits for the fence of its holder. It returns false if the holder is online,
+// because the problem of the fence then says everything.
+func (b builder) lostHolderProblem(svc Service) (Finding, bool) {
+	f := Finding{Title: It("is down")}
+	if obstacle := b.state.Services[core.ServiceName(svc.Name)].Blocked; obstacle != "" {
+		f.Cause = "node " + svc.Holder + " ran it, is lost, and can't be fenced yet: " + obstacle
+		f.Steps = append([]string{"wait, or fix the cause"}, confirmAdvice(svc.Holder)...)
+		return f, true
+	}
+	f.Cause = "node " + svc.Holder + " ran it, is lost, and is not fenced yet"
+	switch {
+	case b.facts.FromFollower:
+		f.Wait, f.Steps = true, []string{"wait for the fence"}
+	case len(svc.Next) == 0:
+		f.Steps = []string{"no other node can take it now. Fix the problems of the other nodes"}
 	default:
-		list = append(list, b.noCandidateProblem(svc))
+		f.Wait, f.Steps = true, []string{"wait for the fence. The service then starts on " + svc.Next[0]}
 	}
-	return list
+	return f, b.facts.View.Nodes[core.NodeName(svc.Holder)].Live != core.LiveOnline
 }
 
 // sharedStorageReason returns why the nodes can't use the storage of a service, if all of them
@@ -154,10 +213,12 @@ func (b builder) sharedStorageReason(service string) string {
 			continue
 		}
 		ready := report.Ready[core.ServiceName(service)]
-		if ready.OK || ready.Reason == "" || nodes > 0 && ready.Reason != shared {
+		differs := nodes > 0 && ready.Reason != shared
+		if ready.OK || ready.Reason == "" || differs {
 			return ""
 		}
-		shared, nodes = ready.Reason, nodes+1
+		shared = ready.Reason
+		nodes++
 	}
 	if nodes < 2 {
 		return ""
@@ -165,35 +226,27 @@ func (b builder) sharedStorageReason(service string) string {
 	return shared
 }
 
-// confirmAdvice is for a lost node whose fence can't be proven.
-func confirmAdvice(node string) string {
-	return fmt.Sprintf("If that is not possible, go to %s and pull its power cord. Only then: `keepone fence confirm %[1]s`", node)
-}
-
-// afterFence says what happens once the service's holder is fenced.
-func (b builder) afterFence(svc Service) string {
-	switch {
-	case b.facts.FromFollower:
-		return "wait for the fence"
-	case len(svc.Next) == 0:
-		return "no other node can take it now. Fix the problems of the other nodes"
-	}
-	return "wait for the fence. The service then starts on " + svc.Next[0]
+// confirmAdvice returns the steps for a lost node whose fence can't be proven.
+func confirmAdvice(node string) []string {
+	return []string{"If that is not possible, go to " + node + " and pull its power cord", "Only then: " + confirmCommand(node)}
 }
 
 // cacheProblems reports a volume that is used without its cache.
-func (s Service) cacheProblems() []Problem {
+func (s Service) cacheProblems() []Finding {
 	if s.Cache == nil || s.Cache.State != CacheDegraded {
 		return nil
 	}
-	return []Problem{NewProblem(
-		"cache", "service "+s.Name, "its volume is used without its cache: "+s.Cache.Reason+". Reads are slower",
-		"replace the cache's disk in "+s.Holder+". To use the new one: `keepone switchover "+s.Name+"`",
-	)}
+	return []Finding{{
+		Kind: "cache", Subject: AboutService(s.Name),
+		Title:  Its("volume is used without its cache"),
+		Cause:  s.Cache.Reason,
+		Effect: "Reads are slower",
+		Steps:  []string{"replace the cache's disk in " + s.Holder, "To use the new one: `keepone switchover " + s.Name + "`"},
+	}}
 }
 
 // noCandidateProblem says why no other node could take a running service.
-func (b builder) noCandidateProblem(svc Service) Problem {
+func (b builder) noCandidateProblem(svc Service) Finding {
 	var drained []string
 	others := 0
 	for _, node := range b.state.Spec.Nodes {
@@ -205,35 +258,38 @@ func (b builder) noCandidateProblem(svc Service) Problem {
 			others++
 		}
 	}
-	text, next := "no other node can take it now", "fix the problems of the other nodes"
+	f := Finding{
+		Kind: kindCandidates, Subject: AboutService(svc.Name),
+		Title:  Fact("no other node can take it now"),
+		Effect: "If " + svc.Holder + " fails, " + svc.Name + " stays down",
+		Steps:  []string{"fix the problems of the other nodes"},
+	}
 	switch {
 	case len(drained) > 0:
-		text += ": " + strings.Join(drained, ", ") + " is drained"
-		if next = "`keepone undrain " + drained[0] + "`"; others > 0 {
-			next += ". Or fix the problems of the other nodes"
+		f.Cause = strings.Join(drained, ", ") + " is drained"
+		f.Steps[0] = "`keepone undrain " + drained[0] + "`"
+		if others > 0 {
+			f.Steps[0] += ". Or fix the problems of the other nodes"
 		}
 	case others == 0:
-		text += ": the cluster has no other node for it"
-		next = "add a node"
+		f.Cause = "the cluster has no other node for it"
+		f.Steps[0] = "add a node"
 	}
-	return NewProblem(kindCandidates, "service "+svc.Name, text+". If "+svc.Holder+" fails, "+svc.Name+" stays down", next)
-}
-
-// sentences joins the parts that are not empty.
-func sentences(parts ...string) string {
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ". ")
+	return f
 }
 
 // noImage is in the reason that nodes report for a service whose RBD image does not exist.
 const noImage = "has no image"
 
 // afterBlocked returns what to do about a service that no node can start.
-func afterBlocked(svc Service) string {
+func afterBlocked(svc Service) []string {
 	if strings.Contains(svc.Reason, noImage) {
-		return fmt.Sprintf("create the front-end with `keepone volume create %[1]s --size 40G`, or move a running one into the cluster with `keepone adopt`. "+
-			"If %[1]s has run here before, do neither: look for its image with `rbd trash ls`", svc.Name)
+		return []string{
+			"create the front-end with `keepone volume create " + svc.Name + " --size 40G`, or move a running one into the cluster with `keepone adopt`",
+			"If " + svc.Name + " has run here before, do neither: look for its image with `rbd trash ls`",
+		}
 	}
-	return "fix the cause. The service then starts without a command"
+	return []string{"fix the cause. The service then starts without a command"}
 }
 
 // probeProblems adds the failing probes of a running service, also those that only warn.
@@ -242,30 +298,33 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 		return
 	}
 	for _, p := range b.facts.Failing[core.NodeName(svc.Holder)][core.ServiceName(svc.Name)] {
-		at, text := RankServiceDown, fmt.Sprintf("its probe %s has failed for %s: %s", p.Probe, terminal.Duration(p.For.Seconds()), p.Reason)
+		f := Finding{Kind: "probe", Subject: AboutService(svc.Name), Cause: p.Reason}
+		f.Title = Its("probe %s has failed", p.Probe).For(p.For.Seconds())
 		if p.Cause == core.ProbeLogin {
-			text = fmt.Sprintf("its probe %s can't log in: %s", p.Probe, p.Reason)
+			f.Title = Its("probe %s can't log in", p.Probe)
 		}
+		f.Steps, f.Wait = b.probeAdvice(svc, p)
+		at := RankServiceDown
 		if p.WarnOnly || p.Cause == core.ProbeLogin {
 			at = RankMinor
 		}
-		list.Add(at, NewProblem("probe", "service "+svc.Name, text, b.probeAdvice(svc, p)))
+		list.Report(at, f)
 	}
 }
 
-// probeAdvice says what follows from a failing probe, and what to do.
-func (b builder) probeAdvice(svc Service, p core.FailedProbe) string {
+// probeAdvice returns what to do about a failing probe, and whether that is to wait.
+func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, wait bool) {
 	switch {
 	case p.Cause == core.ProbeLogin:
-		return fmt.Sprintf("set the right password: `keepone secret set --service %s`. The service is not restarted for this", svc.Name)
+		return []string{"set the right password: `keepone secret set --service " + svc.Name + "`. The service is not restarted for this"}, false
 	case p.WarnOnly:
-		return "repair it in the container. The service is not restarted for this probe"
+		return []string{"repair it in the container. The service is not restarted for this probe"}, false
 	case b.state.Maintenance.On:
-		return "repair it in the container. In maintenance mode keepone restarts nothing. To end that: `keepone maintenance off`"
+		return []string{"repair it in the container. In maintenance mode keepone restarts nothing", "To end that: `keepone maintenance off`"}, false
 	case p.WaitsForUnit != "":
-		return fmt.Sprintf("wait: the container is stopping or starting %s", p.WaitsForUnit)
+		return []string{"wait: the container is stopping or starting " + p.WaitsForUnit}, true
 	case b.state.Spec.Manager == core.ManagerPacemaker:
-		return "wait: if it lasts, Pacemaker's monitor restarts the service"
+		return []string{"wait: if it lasts, Pacemaker's monitor restarts the service"}, true
 	}
-	return "wait: if it lasts, keepone restarts the service"
+	return []string{"wait: if it lasts, keepone restarts the service"}, true
 }

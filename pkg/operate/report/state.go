@@ -12,59 +12,93 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
+// serviceCondition is the present state of a service.
+type serviceCondition struct {
+	state  string
+	reason string
+	detail stateDetail
+}
+
+// stateDetail distinguishes the causes of one state that need different advice.
+type stateDetail int
+
+const (
+	detailNone stateDetail = iota
+	// detailLeaseExpired: the guard of this node has stopped the service.
+	detailLeaseExpired
+	// detailContainerFailed: the volume is mapped for Pacemaker, and the container has failed under this grant.
+	detailContainerFailed
+)
+
+// leaseExpired returns the condition of a service that the guard has stopped.
+func leaseExpired() serviceCondition {
+	return serviceCondition{state: StateWaiting, reason: stoppedWithoutLeader, detail: detailLeaseExpired}
+}
+
 // serviceState returns the present state of a service, and the reason.
-func (b builder) serviceState(svc core.Service) (state, reason string) {
+func (b builder) serviceState(svc core.Service) serviceCondition {
 	g := svc.Grant
 	switch {
 	case g == nil && svc.Stopped:
-		return StateStopped, "stopped by an operator"
+		return serviceCondition{state: StateStopped, reason: "stopped by an operator"}
 	case g == nil && svc.Blocked != "":
-		return StateBlocked, svc.Blocked
+		return serviceCondition{state: StateBlocked, reason: svc.Blocked}
 	case g == nil:
-		return StateWaiting, b.lastFailure(svc)
+		return serviceCondition{state: StateWaiting, reason: b.lastFailure(svc)}
 	}
 	for _, f := range b.state.Fences {
-		if f.Open() && f.Node == g.Node && f.BootID == g.BootID && affects(f, svc.Name) {
-			return StateFencing, strings.TrimSuffix("its node is being fenced: "+f.Reason+"; "+svc.Blocked, "; ")
+		isOfHolder := f.Node == g.Node && f.BootID == g.BootID
+		if f.Open() && isOfHolder && affects(f, svc.Name) {
+			reason := "its node is being fenced: " + f.Reason
+			if svc.Blocked != "" {
+				reason += "; " + svc.Blocked
+			}
+			return serviceCondition{state: StateFencing, reason: reason}
 		}
 	}
-	if svc.Blocked != "" {
-		return StateFencing, svc.Blocked // the fence can't begin yet
+	if svc.Blocked != "" { // the fence can't begin yet
+		return serviceCondition{state: StateFencing, reason: svc.Blocked}
 	}
 	if node := b.state.Nodes[g.Node]; node.State == core.NodeDown || node.State == core.NodeFenced {
-		return StateLost, string(g.Node) + " is " + string(node.State)
+		return serviceCondition{state: StateLost, reason: string(g.Node) + " is " + string(node.State)}
 	}
 	if _, stopped := b.stoppedByGuard(svc); stopped {
-		return StateWaiting, stoppedWithoutLeader
+		return leaseExpired()
 	}
 	if b.facts.FromFollower && g.Node == b.facts.Self {
-		if state, reason := localState(b.facts.Activity[svc.Name]); state != "" {
-			return state, reason
+		if local, known := localState(b.facts.Activity[svc.Name]); known {
+			return local
 		}
 	}
+	return b.stateOfGrant(svc)
+}
+
+// stateOfGrant returns the state of a service whose holder is not lost.
+func (b builder) stateOfGrant(svc core.Service) serviceCondition {
+	g := svc.Grant
 	switch g.Phase {
 	case core.PhaseStarting:
-		return StateStarting, b.lastFailure(svc)
+		return serviceCondition{state: StateStarting, reason: b.lastFailure(svc)}
 	case core.PhasePromoted:
 		if n := len(svc.Failures); n > 0 && svc.Failures[n-1].At >= g.Times.Granted {
-			return StatePromoted, b.lastFailure(svc) // of this grant
+			return serviceCondition{state: StatePromoted, reason: b.lastFailure(svc), detail: detailContainerFailed}
 		}
-		return StatePromoted, containerNotRunning
+		return serviceCondition{state: StatePromoted, reason: containerNotRunning}
 	case core.PhaseFailed:
-		return StateFailed, b.lastFailure(svc)
+		return serviceCondition{state: StateFailed, reason: b.lastFailure(svc)}
 	case core.PhaseReleasing:
-		return StateStopping, g.ReleaseReason
+		return serviceCondition{state: StateStopping, reason: g.ReleaseReason}
 	case core.PhaseContained:
-		return StateContained, g.ReleaseReason
+		return serviceCondition{state: StateContained, reason: g.ReleaseReason}
 	case core.PhaseRunning:
 	}
-	if silent := b.facts.View.Nodes[g.Node].Silent; b.facts.View.Nodes[g.Node].Live == core.LiveSuspect {
-		return StateRunning, fmt.Sprintf("as of %s ago: no heartbeat from %s since then", terminal.Duration(silent.Seconds()), g.Node)
+	running := serviceCondition{state: StateRunning}
+	if holder := b.facts.View.Nodes[g.Node]; holder.Live == core.LiveSuspect {
+		running.reason = fmt.Sprintf("as of %s ago: no heartbeat from %s since then", terminal.Duration(holder.Silent.Seconds()), g.Node)
+	} else if lost := b.facts.View.UplinkOf(g.Node, svc.Name).Problem; lost != "" {
+		running.reason = "its network is lost: " + lost
 	}
-	if lost := b.facts.View.UplinkOf(g.Node, svc.Name).Problem; lost != "" {
-		return StateRunning, "its network is lost: " + lost
-	}
-	return StateRunning, ""
+	return running
 }
 
 // affects reports whether a fence is for this service. Other services on the node may continue.
@@ -90,18 +124,18 @@ func (b builder) stoppedByGuard(svc core.Service) (since string, stopped bool) {
 	return b.facts.At.Add(here.Lease).UTC().Format(time.RFC3339), here.Stopped && g.Epoch == here.Epoch && g.Run == here.Attempt
 }
 
-// localState returns the state that the agent of this node reports. Without a leader the newest
-// committed grant may be old. It returns "" if the grant says more.
-func localState(does string) (state, reason string) {
+// localState returns the state that the agent of this node reports, because without a leader the newest committed
+// grant may be old. It returns false if the grant says more.
+func localState(does string) (serviceCondition, bool) {
 	switch {
 	case strings.HasPrefix(does, "running"):
-		return StateRunning, ""
+		return serviceCondition{state: StateRunning}, true
 	case does == "stopping":
-		return StateStopping, ""
+		return serviceCondition{state: StateStopping}, true
 	case does == "stopped" || strings.HasPrefix(does, "contained"):
-		return StateWaiting, stoppedWithoutLeader
+		return leaseExpired(), true
 	}
-	return "", ""
+	return serviceCondition{}, false
 }
 
 // isDown reports whether a service should run, but does not.

@@ -128,6 +128,7 @@ type Service struct {
 	Subject   string `json:"-"` // its name in a sentence
 	DownSince string `json:"-"` // when it last answered, if it should run and does not
 
+	detail       stateDetail
 	holderSilent bool   // no heartbeat from its holder
 	software     string // see core.Spec.Software
 }
@@ -193,12 +194,8 @@ type Problem struct {
 	// Mutable: an operator may mute it even if it is critical, because it can last for as long as the operator wants.
 	Mutable bool `json:"-"`
 
-	cause string // see builder.causeOf
-}
-
-// NewProblem returns a problem. Its rank gives it a severity.
-func NewProblem(kind, about, text, next string) Problem {
-	return Problem{Kind: kind, About: about, Text: text, Next: next}
+	finding *Finding // see Problem.Finding
+	cause   string   // see builder.causeOf
 }
 
 // NewStatus returns the status for the answer of a daemon.
@@ -333,7 +330,8 @@ func (b builder) eligible(node core.NodeName, service core.ServiceName) bool {
 
 func (b builder) service(svc core.Service) Service {
 	out := Service{Name: string(svc.Name), Epoch: uint64(svc.Epoch), Next: []string{}, Addresses: []string{}}
-	out.State, out.Reason = b.serviceState(svc)
+	now := b.serviceState(svc)
+	out.State, out.Reason, out.detail = now.state, now.reason, now.detail
 	if svc.Grant != nil {
 		out.Holder, out.Since = string(svc.Grant.Node), b.clock.text(svc.Grant.Since)
 		out.Cache = b.cache(svc.Grant.Node, svc.Name)

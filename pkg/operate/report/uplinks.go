@@ -36,36 +36,42 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	if svc.State != StateRunning {
 		return
 	}
-	about, holder, name := "service "+svc.Name, core.NodeName(svc.Holder), core.ServiceName(svc.Name)
+	holder, name := core.NodeName(svc.Holder), core.ServiceName(svc.Name)
+	f := Finding{
+		Kind: KindNetwork, Subject: AboutService(name),
+		Steps: []string{checkPort, "To move the service: `keepone switchover " + svc.Name + "`"},
+	}
 	lost := b.facts.View.UplinkOf(holder, name)
 	switch {
 	case lost.Problem != "":
-		list.Add(RankServiceDown, NewProblem(
-			KindNetwork, about, fmt.Sprintf("its network is lost on %s for %s: %s", holder, terminal.Duration(lost.For.Seconds()), lost.Problem), b.networkAdvice(svc, nodes)))
+		f.Title = Its("network is lost on %s", holder).For(lost.For.Seconds())
+		f.Cause = lost.Problem
+		f.Steps = b.networkAdvice(svc, nodes)
 	case b.facts.View.MissesGateway(holder, name):
-		list.Add(RankServiceDown, NewProblem(
-			KindNetwork, about, fmt.Sprintf("its gateway has never answered %s, but answers other nodes", holder),
-			fmt.Sprintf("%s. To move the service: `keepone switchover %s`", checkPort, name)))
+		f.Title = Its("gateway has never answered %s, but answers other nodes", holder)
 	case core.Unreached(b.state, b.facts.View, b.facts.Now, name):
-		list.Add(RankServiceDown, NewProblem(
-			KindNetwork, about, fmt.Sprintf("no other node reaches its address %s, although %s has its network", strings.Join(svc.Addresses, ", "), holder),
-			fmt.Sprintf("%s. To move the service: `keepone switchover %s`", checkPort, name)))
+		f.Title = Fact("no other node reaches its address %s, although %s has its network", strings.Join(svc.Addresses, ", "), holder)
+	default:
+		return
 	}
+	list.Report(RankServiceDown, f)
 }
 
-// networkAdvice says whether the service will move, and what to do.
-func (b builder) networkAdvice(svc Service, nodes []Node) string {
+// networkAdvice returns what to do about a lost network, and says whether the service will move.
+func (b builder) networkAdvice(svc Service, nodes []Node) []string {
 	to, in := core.NetworkMove(b.state, b.facts.View, b.facts.Now, core.ServiceName(svc.Name))
-	move := fmt.Sprintf("To move it now: `keepone switchover %s`", svc.Name)
 	switch {
 	case to == "" && allLost(nodes, svc.Name):
-		return "repair the router or the switch. No node has the connection, so the service is neither moved nor restarted"
+		return []string{"repair the router or the switch. No node has the connection, so the service is neither moved nor restarted"}
 	case to == "":
-		return "repair the connection of " + svc.Holder + ". No other node that could take the service has it"
+		return []string{"repair the connection of " + svc.Holder + ". No other node that could take the service has it"}
 	case b.state.Maintenance.On:
-		return fmt.Sprintf("repair the connection. %s has it, but nothing moves in maintenance mode", to)
+		return []string{fmt.Sprintf("repair the connection. %s has it, but nothing moves in maintenance mode", to)}
 	}
-	return fmt.Sprintf("repair the connection of %s. Otherwise the service moves to %s in %s. %s", svc.Holder, to, terminal.Duration(in.Seconds()), move)
+	return []string{
+		fmt.Sprintf("repair the connection of %s. Otherwise the service moves to %s in %s", svc.Holder, to, terminal.Duration(in.Seconds())),
+		fmt.Sprintf("To move it now: `keepone switchover %s`", svc.Name),
+	}
 }
 
 // allLost reports whether each node that reports a connection to the service's network has lost it.
@@ -76,20 +82,24 @@ func allLost(nodes []Node, service string) bool {
 }
 
 // uplinkProblems reports services that clients could not reach on the node, if they can elsewhere.
-func (b builder) uplinkProblems(node Node, s Status) []Problem {
-	var list []Problem
-	add := func(text, check, service string) {
-		next := check + ". Until then " + service + " starts there only if no other node can take it"
-		list = append(list, NewProblem(KindNetwork, "node "+node.Name, text, next))
-	}
+func (b builder) uplinkProblems(node Node, s Status) []Finding {
+	var list []Finding
 	for _, u := range node.Uplinks {
+		f := Finding{Kind: KindNetwork, Subject: AboutNode(node.Name)}
+		untilThen := ". Until then " + u.Service + " starts there only if no other node can take it"
 		switch {
 		case isHolder(s, node.Name, u.Service): // a problem of the service
+			continue
 		case !u.Connected && !allLost(s.Nodes, u.Service):
-			add("it has lost the network of "+u.Service+": "+u.Reason, "check the cable, the switch and the bridge", u.Service)
+			f.Title, f.Cause = It("has lost the network of %s", u.Service), u.Reason
+			f.Steps = []string{"check the cable, the switch and the bridge" + untilThen}
 		case u.Connected && b.facts.View.MissesGateway(core.NodeName(node.Name), core.ServiceName(u.Service)):
-			add("the gateway of "+u.Service+" has never answered it, but answers other nodes", checkPort, u.Service)
+			f.Title = Fact("the gateway of %s has never answered it, but answers other nodes", u.Service)
+			f.Steps = []string{checkPort + untilThen}
+		default:
+			continue
 		}
+		list = append(list, f)
 	}
 	return list
 }

@@ -3,7 +3,6 @@ package page
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -116,14 +115,15 @@ func (v View) toDo() (urgency, string) {
 	count := map[core.Severity]int{}
 	for _, c := range v.Status.Cards {
 		if c.Muted == nil {
-			shown, count[c.Severity] = append(shown, c), count[c.Severity]+1
+			shown = append(shown, c)
+			count[c.Severity]++
 		}
 	}
 	waits := slices.IndexFunc(shown, func(c report.Card) bool { return c.Wait && c.Severity != core.SeverityInfo })
 	switch {
 	case count[core.SeverityCritical] > 0 && !shown[0].Wait:
 		return urgencyNow, "You have to act."
-	case waits >= 0 && !strings.Contains(shown[waits].Title, " down") && len(shown[waits].Steps) == 0:
+	case waits >= 0 && !shown[waits].ServiceDown && len(shown[waits].Steps) == 0:
 		return urgencyWait, shown[waits].Title + ". Wait."
 	case !v.Status.Seen.FromLeader:
 		return urgencyWait, "Wait a minute: the nodes elect a leader. Or open the page of another node."

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -122,7 +121,7 @@ func (o observation) compare(before planned.Baseline, phase nodePhase) step.Resu
 	problems := o.problems()
 	for _, key := range slices.Sorted(maps.Keys(problems)) {
 		if !slices.Contains(before.Problems, key) {
-			text := problems[key].About + ": " + ages.ReplaceAllString(problems[key].Text, "")
+			text := problems[key].About + ": " + problems[key].StableText() // with a duration, each poll would commit a new reason
 			return step.Unless(core.Truncate(text, daemon.MaxReason))
 		}
 	}
@@ -155,9 +154,6 @@ func (o observation) allReport() step.Result {
 	}
 	return step.Done()
 }
-
-// ages matches ages in a text. With them each poll would commit a new reason.
-var ages = regexp.MustCompile(` for [0-9.]+ (s|min|h|d)\b`)
 
 // brokenPart names a part of a node that worked before and does not work now, or returns "".
 func brokenPart(was, is planned.Health) string {

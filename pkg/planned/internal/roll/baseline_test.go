@@ -28,7 +28,9 @@ func wellObserved() observation {
 func TestWhatIsWorseThanBefore(t *testing.T) {
 	problem := func(kind string, severity core.Severity) func(*observation) {
 		return func(o *observation) {
-			o.status.Problems = append(o.status.Problems, report.Problem{About: "c", Kind: kind, Severity: severity, Text: "silent for 12 s on a link"})
+			p := report.Finding{Kind: kind, Subject: report.AboutNode("c"), Title: report.Fact("a link is silent").For(12)}.Problem()
+			p.Severity = severity
+			o.status.Problems = append(o.status.Problems, p)
 		}
 	}
 	for _, c := range []struct {
@@ -48,7 +50,7 @@ func TestWhatIsWorseThanBefore(t *testing.T) {
 		{func(o *observation) {
 			o.status.Services[1] = report.Service{Name: "stopped", State: report.StateRunning}
 		}, ""},
-		{problem("link", core.SeverityWarning), "c: silent on a link"},
+		{problem("link", core.SeverityWarning), "node c: a link is silent"},
 		{problem("link", core.SeverityInfo), ""},
 		{problem(planned.KindRoll, core.SeverityWarning), ""},
 		{problem("ups-login", core.SeverityWarning), ""},
