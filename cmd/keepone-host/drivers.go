@@ -24,7 +24,7 @@ func runForDrivers(ctx context.Context, records driver.Records, args []string, i
 	if len(args) == 1 && args[0] == "drivers" {
 		return printFailed(ctx, records, out)
 	}
-	if len(args) < 3 || args[0] != "start-driver" && args[0] != "watch-driver" {
+	if len(args) < 3 || (args[0] != "start-driver" && args[0] != "watch-driver") {
 		return errOtherCommand
 	}
 	pid, err := strconv.Atoi(args[1])

@@ -97,7 +97,8 @@ func parse(args []string, in io.Reader) (hostsocket.Request, error) {
 		return request, fmt.Errorf("%w: no command", errUsage)
 	}
 	request.Action = hostsocket.Action(args[0])
-	switch args = args[1:]; {
+	args = args[1:]
+	switch {
 	case request.Action == hostsocket.List && len(args) == 0:
 		return request, nil
 	case request.Action == hostsocket.Fence && len(args) == 0:

@@ -98,7 +98,8 @@ func (w *cephWatch) list(ctx context.Context) error {
 			users[login] = append(users[login], c)
 		}
 	}
-	w.listed, w.listedAt, w.users = listed, time.Now(), users
+	w.listed, w.users = listed, users
+	w.listedAt = time.Now()
 	return nil
 }
 

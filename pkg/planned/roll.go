@@ -146,7 +146,8 @@ func (r Roll) Active() bool { return r.ID != "" && r.Ended == "" }
 
 // IsBusy reports whether a boot of a node has begun the roll's command or its reboot, and has reported no result.
 func (r Roll) IsBusy(node core.NodeName, boot core.BootID) bool {
-	return r.Node == node && r.Boot == boot && r.Begun && r.Result == nil
+	isThatBoot := r.Node == node && r.Boot == boot
+	return isThatBoot && r.Begun && r.Result == nil
 }
 
 // StoppedIDs returns the IDs in StoppedVMs, sorted.

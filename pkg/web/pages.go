@@ -48,7 +48,8 @@ func (s *Server) announce(ctx context.Context, address string) {
 		var done bool
 		err := s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 			row, _ := pageTable.Get(state, string(s.Node))
-			switch done = row.Value == address; {
+			done = row.Value == address
+			switch {
 			case done || !state.HasTables():
 				return nil, nil
 			case address == "":
@@ -56,7 +57,7 @@ func (s *Server) announce(ctx context.Context, address string) {
 			}
 			return pageTable.Put(state, string(s.Node), address)
 		})
-		if err == nil && done || clock.Pause(ctx, announceEvery) != nil {
+		if (err == nil && done) || clock.Pause(ctx, announceEvery) != nil {
 			return
 		}
 	}

@@ -32,7 +32,7 @@ func (f *FrontEnd) Check(ctx context.Context, m Machines) ([]op.Check, error) {
 	if err != nil {
 		return nil, err
 	}
-	have, err := f.look(ctx)
+	have, err := f.readFiles(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -102,8 +102,8 @@ func (f *FrontEnd) checkHook(hooks []oned.Hook) op.Check {
 	return check
 }
 
-// askLimit bounds a request of the container's program, which waits for a keeponed that restarts.
-const askLimit = 10 * time.Second
+// askTimeout bounds a request of the container's program, which waits for a keeponed that restarts.
+const askTimeout = 10 * time.Second
 
 // checkSocket lets the container's program ask keepone, as OpenNebula's user does.
 func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
@@ -117,12 +117,12 @@ func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
 		check.OK, check.Text = true, socket+" is there"
 		return check
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	code, output, err := f.Files.Exec(ctx, have.hooksDir.User, []string{program, "list"}, nil)
 	switch {
 	case ctx.Err() != nil:
-		check.Text = fmt.Sprintf("`%s list` in the container got no answer from keepone for %s", program, askLimit)
+		check.Text = fmt.Sprintf("`%s list` in the container got no answer from keepone for %s", program, askTimeout)
 	case err != nil:
 		check.Text = fmt.Sprintf("`%s list` does not run in the container: %v", program, err)
 	case code != 0:

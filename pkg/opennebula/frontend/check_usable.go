@@ -24,8 +24,8 @@ const workCheckUsable = "opennebula-check-usable"
 const (
 	// loginsAtOnce is how many logins are tested at the same time. Each takes up to libvirt.Limit.
 	loginsAtOnce = 32
-	// usableLimit bounds the whole check. `keepone doctor` waits for it.
-	usableLimit = libvirt.Limit + 5*time.Second
+	// usableTimeout bounds the whole check. `keepone doctor` waits for it.
+	usableTimeout = libvirt.Limit + 5*time.Second
 	// maxLoginError limits the text of ssh or virsh in a check.
 	maxLoginError = 200
 )
@@ -40,7 +40,7 @@ type usableHosts struct {
 
 // checkUsable returns a check of the monitoring and a check of the login for each host of a front-end on this node.
 func (s *Server) checkUsable(ctx context.Context, service core.ServiceName) (usableHosts, error) {
-	ctx, cancel := clock.WithTimeout(ctx, usableLimit)
+	ctx, cancel := clock.WithTimeout(ctx, usableTimeout)
 	defer cancel()
 	var result usableHosts
 	hosts, err := s.readMonitoring(ctx, service)
@@ -141,7 +141,7 @@ func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.Ser
 
 // doctor returns the lines of `keepone doctor` about the hosts of each front-end that runs and has been set up.
 func (s *Server) doctor(ctx context.Context) []op.Check {
-	ctx, cancel := clock.WithTimeout(ctx, usableLimit+2*time.Second)
+	ctx, cancel := clock.WithTimeout(ctx, usableTimeout+2*time.Second)
 	defer cancel()
 	state, holders := s.Cluster.State(), s.runningFrontEnds()
 	var all []op.Check

@@ -62,7 +62,7 @@ func TestLoginsThatHang(t *testing.T) {
 		}
 		began := time.Now()
 		checks := must(m.checkUsable(t.Context(), "one")).Checks
-		if last := checks[len(checks)-1]; last.OK || !strings.HasPrefix(last.Text, "not tested") || time.Since(began) > usableLimit {
+		if last := checks[len(checks)-1]; last.OK || !strings.HasPrefix(last.Text, "not tested") || time.Since(began) > usableTimeout {
 			t.Errorf("%+v after %s", last, time.Since(began))
 		}
 	})

@@ -72,9 +72,9 @@ func TestFailedHoldIsLoggedOnce(t *testing.T) {
 			log := captureLog(s)
 			watchSteps(s, cloud).fail("client")
 			inBackground(t, s.holdHosts)
-			time.Sleep(holdLimit)
+			time.Sleep(holdTimeout)
 			early := log.warnings()
-			time.Sleep(3 * holdLimit)
+			time.Sleep(3 * holdTimeout)
 			if early != 0 || log.warnings() != want {
 				t.Errorf("%v: %d warnings at first, and then %d", phase, early, log.warnings())
 			}
@@ -106,7 +106,7 @@ func TestWhoConcludesTheComparison(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := heldCloud(t)
 			c.change(s, cluster)
-			must(repairOf(s).look(t.Context()))
+			must(repairOf(s).inspect(t.Context()))
 			if orders := cloud.taken(); isCompared(cluster) != c.compared || (orders != nil) != c.compared {
 				t.Errorf("compared: %t; did %q", isCompared(cluster), orders)
 			}
@@ -145,7 +145,7 @@ func TestOrdersOfAConclusion(t *testing.T) {
 			s, _, cloud := heldCloud(t)
 			cloud.host(1).held, cloud.host(2).held = "", ""
 			c.change(cloud.vms[1], cloud.host(3))
-			_, err := repairOf(s).look(t.Context())
+			_, err := repairOf(s).inspect(t.Context())
 			expect(t, cloud.taken(), err, c.want...)
 		})
 	}
@@ -156,9 +156,9 @@ func TestConcludedComparisonIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := heldCloud(t)
 		cloud.add(3, oned.LCMRunning)
-		must(repairOf(s).look(t.Context()))
+		must(repairOf(s).inspect(t.Context()))
 		steps := watchSteps(s, cloud)
-		must(repairOf(s).look(t.Context()))
+		must(repairOf(s).inspect(t.Context()))
 		if !isCompared(cluster) || steps.take("core.SetRow")+steps.take("core.Compared") > 0 {
 			t.Error("the comparison is pending, or was stored again")
 		}
@@ -181,7 +181,7 @@ func TestSlowerReadingDoesNotReplaceTheUnconfirmedVMs(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := repairOf(s).look(t.Context())
+		_, err := repairOf(s).inspect(t.Context())
 		state := cluster.State()
 		if list := opennebula.UnconfirmedOf(&state, "one"); err != nil || !list.IsEmpty() {
 			t.Errorf("%+v, %v", list, err)
@@ -214,7 +214,7 @@ func TestWhenTheHostsAreAsked(t *testing.T) {
 			if !c.asked {
 				r.checked = []string{"n3"} // an operator's confirmation is not needed, and is no error
 			}
-			if _, err := r.look(t.Context()); err != nil || (len(r.compared.Places) > 0) != c.asked {
+			if _, err := r.inspect(t.Context()); err != nil || (len(r.compared.Places) > 0) != c.asked {
 				t.Errorf("places %+v, %v", r.compared.Places, err)
 			}
 		})
@@ -243,7 +243,7 @@ func TestMachineThatCannotBeAsked(t *testing.T) {
 			cloud.add(1, oned.LCMUnknown)
 			c.change(s, cluster, cloud)
 			r := repairOf(s)
-			must(r.look(t.Context()))
+			must(r.inspect(t.Context()))
 			got := placeOf(r, c.place)
 			if !strings.Contains(got.Failure, c.failure) || (got.Failure == "") != (c.failure == "") {
 				t.Errorf("%+v", got)
@@ -263,7 +263,7 @@ func TestResponseOfAHostOutranksTheOperator(t *testing.T) {
 		vms.fails = "n2"
 		r := repairOf(s)
 		r.checked = []string{"n2", "n3"}
-		must(r.look(t.Context()))
+		must(r.inspect(t.Context()))
 		if !placeOf(r, "n2").Checked || placeOf(r, "n3").Checked {
 			t.Errorf("%+v", r.compared.Places)
 		}

@@ -26,7 +26,7 @@ const (
 // that can't start. It returns none for a container without keepone's setup, where oned itself
 // ends if a driver fails. An error means that it is not known.
 func FailedDrivers(ctx context.Context, exec container.Exec) ([]string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, driver.SettleLimit+askLimit)
+	ctx, cancel := clock.WithTimeout(ctx, driver.SettleLimit+askTimeout)
 	defer cancel()
 	code, output, err := exec(ctx, []string{"/bin/sh", "-c", `[ ! -x "$0" ] || exec "$0" drivers`, program})
 	if err != nil || code != driver.ExitFailed {
@@ -34,7 +34,8 @@ func FailedDrivers(ctx context.Context, exec container.Exec) ([]string, error) {
 	}
 	var failed []string
 	for line := range strings.Lines(output) {
-		if line = strings.TrimSpace(line); line != "" && len(failed) < maxDrivers {
+		line = strings.TrimSpace(line)
+		if line != "" && len(failed) < maxDrivers {
 			failed = append(failed, core.Truncate(line, maxDriverText))
 		}
 	}
@@ -63,8 +64,8 @@ func (w *DriverWatch) Failed() map[core.ServiceName][]string {
 	return maps.Clone(w.failed)
 }
 
-// look is when the drivers of one run are looked at next.
-type look struct {
+// nextPoll is when the drivers of one run are looked at next.
+type nextPoll struct {
 	epoch core.Epoch
 	run   int
 	due   time.Time
@@ -73,22 +74,23 @@ type look struct {
 // Run looks at the drivers of each front-end that this boot runs: after its start, and then at
 // intervals. It returns when ctx ends.
 func (w *DriverWatch) Run(ctx context.Context, boot core.BootID, watch func() (core.State, <-chan struct{}), exec func(core.ServiceName) container.Exec) {
-	looks := map[core.ServiceName]look{}
+	polls := map[core.ServiceName]nextPoll{}
 	for ctx.Err() == nil {
 		state, changed := watch()
 		wait := clock.Ever
 		for _, name := range state.ServiceNames() {
-			spec, g := state.Spec.Service(name), state.Services[name].Grant
-			if spec == nil || !spec.IsFrontEnd() || g == nil || g.BootID != boot || g.Phase != core.PhaseRunning {
-				delete(looks, name)
+			g := state.Services[name].Grant
+			if !holdsFrontEnd(state, name, boot) || g.Phase != core.PhaseRunning {
+				delete(polls, name)
 				w.set(name, nil)
 				continue
 			}
-			next, known := looks[name]
-			if !known || next.epoch != g.Epoch || next.run != g.Run || !clock.Now(ctx).Before(next.due) {
-				pause := w.look(ctx, name, exec(name))
-				next = look{g.Epoch, g.Run, clock.Now(ctx).Add(pause)}
-				looks[name] = next
+			next, known := polls[name]
+			isSameRun := known && next.epoch == g.Epoch && next.run == g.Run
+			if !isSameRun || !clock.Now(ctx).Before(next.due) {
+				pause := w.poll(ctx, name, exec(name))
+				next = nextPoll{g.Epoch, g.Run, clock.Now(ctx).Add(pause)}
+				polls[name] = next
 			}
 			if left := max(0, -clock.Since(ctx, next.due)); wait == clock.Ever || left < wait {
 				wait = left
@@ -98,8 +100,8 @@ func (w *DriverWatch) Run(ctx context.Context, boot core.BootID, watch func() (c
 	}
 }
 
-// look returns the pause until the next one. After an error the last result stays.
-func (w *DriverWatch) look(ctx context.Context, name core.ServiceName, exec container.Exec) time.Duration {
+// poll returns the pause until the next one. After an error the last result stays.
+func (w *DriverWatch) poll(ctx context.Context, name core.ServiceName, exec container.Exec) time.Duration {
 	failed, err := FailedDrivers(ctx, exec)
 	if err == nil {
 		w.set(name, failed)
@@ -139,7 +141,9 @@ const workDrivers = "opennebula-drivers"
 func (s *Server) FaultsOf(ctx context.Context, c requests.Caller, service core.ServiceName) (failed []string, known bool) {
 	state := s.Cluster.State()
 	holder, err := s.HolderOf(service)
-	if spec := state.Spec.Service(service); err != nil || holder == "" || spec == nil || !spec.IsFrontEnd() {
+	spec := state.Spec.Service(service)
+	isFrontEnd := spec != nil && spec.IsFrontEnd()
+	if err != nil || holder == "" || !isFrontEnd {
 		return nil, false
 	}
 	failed, err = requests.Ask[[]string](ctx, s.Server, c, holder, workDrivers, service, func(string) {})

@@ -55,7 +55,7 @@ func TestVMsThatNeedANode(t *testing.T) {
 			if c.counted {
 				cloud.host(3).counting = []int{1}
 			}
-			guests := must(newEvacuation(s).look(t.Context()))
+			guests := must(newEvacuation(s).listGuests(t.Context()))
 			if (len(guests) == 1) != c.needs || (c.needs && guests[0].moving != c.moving) {
 				t.Errorf("%+v", guests)
 			}
@@ -207,8 +207,8 @@ func TestOutageDuringAnEvacuation(t *testing.T) {
 		outage time.Duration
 		fails  string
 	}{
-		"a short one": {outage: reachLimit / 2},
-		"a long one":  {2 * reachLimit, errBroken.Error()},
+		"a short one": {outage: reachTimeout / 2},
+		"a long one":  {2 * reachTimeout, errBroken.Error()},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			s, _, cloud := newCloud(t, "")
@@ -218,7 +218,7 @@ func TestOutageDuringAnEvacuation(t *testing.T) {
 			time.AfterFunc(c.outage+time.Second, func() { steps.fail() })
 			began := time.Now()
 			_, err := evacuate(t.Context(), s, time.Hour)
-			if !errorContains(err, c.fails) || time.Since(began) < min(c.outage, reachLimit) {
+			if !errorContains(err, c.fails) || time.Since(began) < min(c.outage, reachTimeout) {
 				t.Errorf("%v after %s", err, time.Since(began))
 			}
 		})
@@ -320,7 +320,7 @@ func TestWhyAVMIsStuck(t *testing.T) {
 			c.vm.id, c.vm.state, c.vm.host = 1, oned.StateActive, 3
 			cloud.vms = []*onedVM{&c.vm}
 			e, steps := newEvacuation(s), watchSteps(s, cloud)
-			guests := must(e.look(t.Context()))
+			guests := must(e.listGuests(t.Context()))
 			steps.fail(c.failing)
 			e.noteOldMessage(t.Context(), 1)
 			steps.fail(c.thenFail)
@@ -340,7 +340,7 @@ func TestRemovedMessageDoesNotHideAStuckVM(t *testing.T) {
 		e.noteOldMessage(t.Context(), vm.id)
 		cloud.change(func() { vm.failure = "" })
 		time.Sleep(stuckGuests + time.Second)
-		if got := e.whyStuck(t.Context(), must(e.look(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
+		if got := e.whyStuck(t.Context(), must(e.listGuests(t.Context()))[0]); !strings.Contains(got, "scheduler has not moved it") {
 			t.Errorf("%q", got)
 		}
 	})

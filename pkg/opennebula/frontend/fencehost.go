@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// hostFenceLimit bounds a front-end's request to fence a host. The leader answers each request
+	// hostFenceTimeout bounds a front-end's request to fence a host. The leader answers each request
 	// earlier, unless there is no leader.
-	hostFenceLimit = 5 * time.Minute
-	hostFenceAgain = time.Second // between two attempts to commit it
+	hostFenceTimeout = 5 * time.Minute
+	hostFenceAgain   = time.Second // between two attempts to commit it
 	// stateLag is how long the State of this node may lack a request that was committed.
 	stateLag = 10 * time.Second
 	// answerValid is how long an answer is repeated without another request. It limits what a front-end
@@ -68,7 +68,15 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 // proven off as a whole, or why it is not. Only the holder of the service may ask. The fence continues
 // if the caller hangs up.
 func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
-	ctx, cancel := clock.WithTimeout(ctx, hostFenceLimit)
+	advice := func(machine core.NodeName) string { return ". " + s.afterFailedFence(service, machine) }
+	return s.fenceHost(ctx, service, host, say, advice)
+}
+
+// fenceHost is FenceHost for a caller with its own advice, which is appended to the reason of a failure.
+func (s *Server) fenceHost(
+	ctx context.Context, service core.ServiceName, host string, say func(string), advice func(core.NodeName) string,
+) (op.Answer, error) {
+	ctx, cancel := clock.WithTimeout(ctx, hostFenceTimeout)
 	defer cancel()
 	machine, err := s.machineOf(service, host)
 	if err != nil {
@@ -92,7 +100,7 @@ func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host s
 				err = fmt.Errorf("%s is not fenced yet. `keepone status` shows its fence: %w", machine, err)
 			}
 			if answer.State == core.RequestFailed {
-				answer.Text = fmt.Sprintf("%s is not fenced: %s. %s", machine, strings.TrimSuffix(answer.Text, "."), s.afterFailedFence(service, machine))
+				answer.Text = fmt.Sprintf("%s is not fenced: %s%s", machine, strings.TrimSuffix(answer.Text, "."), advice(machine))
 			}
 			return answer, err
 		}
@@ -147,7 +155,8 @@ func (s *Server) requestHostFence(ctx context.Context, service core.ServiceName,
 	if first {
 		s.Go(func(daemon context.Context) { // the others wait for it, so it must not end with the first caller
 			defer close(f.ended)
-			if f.err = s.checkLost(daemon, service, machine); f.err != nil {
+			f.err = s.checkLost(daemon, service, machine)
+			if f.err != nil {
 				f.well = true
 			} else {
 				f.err = s.Commit(daemon, core.AddRequest{
@@ -171,7 +180,8 @@ func (s *Server) joinHostFence(ctx context.Context, machine core.NodeName) (f *h
 	s.hostFences.mu.Lock()
 	defer s.hostFences.mu.Unlock()
 	now := clock.Now(ctx)
-	if f = s.hostFences.all[machine]; f != nil && !f.isOver(s.Cluster, machine, now) {
+	f = s.hostFences.all[machine]
+	if f != nil && !f.isOver(s.Cluster, machine, now) {
 		return f, false
 	}
 	f = &hostFence{at: now, ended: make(chan struct{})}
@@ -250,7 +260,8 @@ func (s *Server) hostState(ctx context.Context, state core.State, view core.View
 	m := power.Read(ctx, &state, view, machine, s.IsOff, s.Cluster.Now)
 	switch {
 	case m.State == power.Off:
-		out.State, out.Fenced, out.Text = string(core.NodeFenced), true, proof.Reading
+		out.State, out.Fenced = string(core.NodeFenced), true
+		out.Text = proof.Reading
 		return out
 	case m.BMC.Failure != "":
 		out.Text = "it was fenced, and its BMC does not confirm now that it is off: it reports " + m.BMC.Failure

@@ -270,7 +270,7 @@ func TestFenceHostWithoutLeader(t *testing.T) {
 		l.Silent["c"], l.NoLeader = true, true
 		s := l.front("b", true, nil)
 		began := time.Now()
-		if answer, err := s.FenceHost(t.Context(), "one", "c", requeststest.Silently); err == nil || time.Since(began) > hostFenceLimit+10*time.Second {
+		if answer, err := s.FenceHost(t.Context(), "one", "c", requeststest.Silently); err == nil || time.Since(began) > hostFenceTimeout+10*time.Second {
 			t.Errorf("%+v after %s", answer, time.Since(began))
 		}
 		time.AfterFunc(10*time.Second, func() { l.Lock(); defer l.Unlock(); l.NoLeader = false })

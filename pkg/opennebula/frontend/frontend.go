@@ -60,7 +60,7 @@ func (f files) lastBackup(ok func(oned.File) bool) int {
 	return last
 }
 
-func (f *FrontEnd) look(ctx context.Context) (files, error) {
+func (f *FrontEnd) readFiles(ctx context.Context) (files, error) {
 	paths := []string{program, hookScript, script, hooksDir, socket}
 	for n := range maxBackups {
 		paths = append(paths, backupPath(n))
@@ -89,7 +89,7 @@ func (f *FrontEnd) Setup(ctx context.Context, pause *int) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	have, err := f.look(ctx)
+	have, err := f.readFiles(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func (f *FrontEnd) Remove(ctx context.Context) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	have, err := f.look(ctx)
+	have, err := f.readFiles(ctx)
 	if err != nil {
 		return nil, err
 	}

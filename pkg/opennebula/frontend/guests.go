@@ -25,16 +25,16 @@ const (
 )
 
 const (
-	// guestsLimit bounds what a drain without --guests, or an undrain, waits for OpenNebula.
-	guestsLimit = 4 * time.Second
+	// guestsTimeout bounds what a drain without --guests, or an undrain, waits for OpenNebula.
+	guestsTimeout = 4 * time.Second
 	// guestsEvery is between two looks at the VMs that have to leave a node.
 	guestsEvery = 2 * time.Second
 	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
 	// of OpenNebula 7: for so long its scheduler moves no VM if one migration has failed.
 	stuckGuests = 7 * time.Minute
-	// reachLimit is how long the front-end may be away while VMs are migrated, for example because it
+	// reachTimeout is how long the front-end may be away while VMs are migrated, for example because it
 	// fails over.
-	reachLimit = 2 * time.Minute
+	reachTimeout = 2 * time.Minute
 )
 
 // runningFrontEnds returns the OpenNebula front-ends that run and that keepone can log in to, with
@@ -86,7 +86,7 @@ func (s *Server) remark(ctx context.Context, c requests.Caller, ask op.Request) 
 // short time, and returns the answer as a text. A drain does not depend on it.
 func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.NodeName) func() string {
 	frontEnds := s.runningFrontEnds()
-	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
 	var mu sync.Mutex
 	var asked clock.Group
 	sum, silent := 0, false
@@ -155,7 +155,12 @@ func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order gues
 		} else {
 			moved, err = requests.AskAttended[opennebula.GuestsMoved](ctx, s.Server, c, holder, workMoveGuests, order, send)
 		}
-		if err == nil || ctx.Err() != nil || s.runningFrontEnds()[order.Service] == holder && holder != "" || clock.Since(ctx, began) > order.For {
+		if err == nil || ctx.Err() != nil {
+			return moved, err
+		}
+		// Only a failover of the front-end is a reason to try again.
+		hasSameHolder := holder != "" && s.runningFrontEnds()[order.Service] == holder
+		if hasSameHolder || clock.Since(ctx, began) > order.For {
 			return moved, err
 		}
 		if err := clock.Pause(ctx, guestsEvery); err != nil {
@@ -182,14 +187,14 @@ func (s *Server) hostOf(ctx context.Context, client *oned.Client, service core.S
 }
 
 func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (guestCount, error) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
 	defer cancel()
 	client, err := s.frontEnd(order.Service)
 	if err != nil {
 		return guestCount{}, err
 	}
 	e := evacuation{server: s, client: client, service: order.Service, node: order.Node}
-	guests, err := e.look(ctx)
+	guests, err := e.listGuests(ctx)
 	return guestCount{len(guests)}, err
 }
 
@@ -216,7 +221,7 @@ func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder,
 	key := evacuationKey{order.Service, order.Node}
 	s.undrains.cancel(key)
 	e := evacuation{server: s, client: client, service: order.Service, node: order.Node, except: order.Except}
-	guests, err := e.look(ctx)
+	guests, err := e.listGuests(ctx)
 	switch {
 	case err != nil:
 		return opennebula.GuestsMoved{}, err
@@ -252,9 +257,9 @@ type guest struct {
 	moving bool // OpenNebula is migrating it
 }
 
-// look returns the VMs that need the node: those that run there, and those whose migration from it has
+// listGuests returns the VMs that need the node: those that run there, and those whose migration from it has
 // not ended.
-func (e *evacuation) look(ctx context.Context) ([]guest, error) {
+func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
 	host, known, err := e.server.hostOf(ctx, e.client, e.service, e.node)
 	if err != nil || !known {
 		return nil, err
@@ -309,10 +314,10 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 			return opennebula.GuestsMoved{}, fmt.Errorf("OpenNebula continues to migrate the virtual machines: %w", context.Cause(ctx))
 		}
 		looked := clock.Now(ctx)
-		next, err := e.look(ctx)
+		next, err := e.listGuests(ctx)
 		took = clock.Since(ctx, looked)
 		if err != nil {
-			if clock.Since(ctx, reached) > reachLimit {
+			if clock.Since(ctx, reached) > reachTimeout {
 				return opennebula.GuestsMoved{}, err
 			}
 			continue

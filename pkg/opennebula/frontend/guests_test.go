@@ -66,7 +66,7 @@ func TestDrainCountsGuests(t *testing.T) {
 		}
 		cloud.mute = true
 		text, took := cluster.request(t, s, core.RequestDrain)
-		if !strings.Contains(text, "has not reported how many") || took > guestsLimit+time.Second {
+		if !strings.Contains(text, "has not reported how many") || took > guestsTimeout+time.Second {
 			t.Errorf("OpenNebula does not answer: %q after %s", text, took)
 		}
 	})

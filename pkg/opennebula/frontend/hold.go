@@ -18,8 +18,8 @@ const (
 	// holdEvery is between two attempts to disable OpenNebula's hosts. Its scheduler starts nothing in the first 10
 	// seconds: SCHED_INTERVAL of OpenNebula 6 and SCHED_MAX_WND_TIME of OpenNebula 7 are at least that by default.
 	holdEvery = 500 * time.Millisecond
-	// holdLimit bounds one attempt.
-	holdLimit = 30 * time.Second
+	// holdTimeout bounds one attempt.
+	holdTimeout = 30 * time.Second
 )
 
 // holdHosts disables the hosts of each front-end whose volume was turned back, as soon as it answers. It may not
@@ -42,7 +42,7 @@ func (s *Server) holdHosts(ctx context.Context) {
 				s.Log.Info("OpenNebula's hosts are disabled until keepone knows which virtual machines run where", "service", string(spec.Name))
 			case !failing:
 				failures[spec.Name] = clock.Now(ctx)
-			case !since.IsZero() && service.Grant.Phase == core.PhaseRunning && clock.Since(ctx, since) > holdLimit:
+			case !since.IsZero() && service.Grant.Phase == core.PhaseRunning && clock.Since(ctx, since) > holdTimeout:
 				failures[spec.Name] = time.Time{}
 				s.Log.Warn("can't disable OpenNebula's hosts: it may start virtual machines a second time", "service", string(spec.Name), "err", err)
 			}
@@ -69,7 +69,7 @@ func (r *repairs) setHeld(service core.ServiceName, epoch core.Epoch) {
 // holdHostsOf returns an error until it has disabled every host. An enabled host with the mark of this turn
 // of the volume was enabled by an operator. The volume itself may have the marks of an earlier one.
 func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
-	ctx, cancel := clock.WithTimeout(ctx, holdLimit)
+	ctx, cancel := clock.WithTimeout(ctx, holdTimeout)
 	defer cancel()
 	client, err := s.frontEnd(service.Name)
 	if err != nil {

@@ -170,7 +170,7 @@ func TestHoldDuringComparison(t *testing.T) {
 			return call(ctx, node, method, req, resp)
 		}
 		var looks sync.WaitGroup
-		looks.Go(func() { _, _ = must(s.newRepair("one", "root", requeststest.Silently)).look(t.Context()) })
+		looks.Go(func() { _, _ = must(s.newRepair("one", "root", requeststest.Silently)).inspect(t.Context()) })
 		keep(t, s, time.Minute)
 		looks.Wait()
 		if cloud.hosts[1].state != oned.HostMonitored || cloud.hosts[2].state != oned.HostMonitored || cluster.State().Services["one"].TurnedBack.Pending() {
@@ -230,7 +230,7 @@ func TestMovedWhileAsking(t *testing.T) {
 			cloud.mu.Unlock()
 			return call(ctx, node, method, req, resp)
 		}
-		found, err := must(s.newRepair("one", "root", requeststest.Silently)).look(t.Context())
+		found, err := must(s.newRepair("one", "root", requeststest.Silently)).inspect(t.Context())
 		if err != nil || len(found) != 1 || found[0].Needs != opennebula.NeedsWait {
 			t.Errorf("found %+v, %v", found, err)
 		}
@@ -285,7 +285,7 @@ func TestTimesOfOpenNebulaAreComparedWithTheClockOfItsNode(t *testing.T) {
 		s, _, _, _ := rolledBackCloud(t)
 		changeFacts(s, func(f *op.Facts) { f.At = f.At.Add(-50 * time.Hour) })
 		r := must(s.newRepair("one", "", nil))
-		must(r.look(t.Context()))
+		must(r.inspect(t.Context()))
 		if skew := time.Since(r.facts.Wall); skew > time.Minute {
 			t.Errorf("the comparison uses a clock that is %s behind", skew)
 		}

@@ -68,8 +68,8 @@ func minutesText(n int) string {
 
 // runsHostError reports whether a hook runs host_error.rb for a host in error.
 func runsHostError(h oned.Hook) bool {
-	return strings.EqualFold(h.Type, "state") && strings.EqualFold(h.Resource, "HOST") && strings.EqualFold(h.State, "ERROR") &&
-		path.Base(h.Command) == path.Base(hookScript)
+	isForHostError := strings.EqualFold(h.Type, "state") && strings.EqualFold(h.Resource, "HOST") && strings.EqualFold(h.State, "ERROR")
+	return isForHostError && path.Base(h.Command) == path.Base(hookScript)
 }
 
 // hookFaults returns why a hook that runs host_error.rb does not fence hosts and restart their VMs

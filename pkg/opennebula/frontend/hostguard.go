@@ -24,10 +24,10 @@ import (
 const workHostView = "host-view"
 
 const (
-	// firstHeartbeatLimit is how long a new guard has to reach every node that is online.
-	firstHeartbeatLimit = 10 * time.Second
-	// viewLimit bounds the question to the other nodes.
-	viewLimit = 2 * time.Second
+	// firstHeartbeatTimeout is how long a new guard has to reach every node that is online.
+	firstHeartbeatTimeout = 10 * time.Second
+	// viewTimeout bounds the question to the other nodes.
+	viewTimeout = 2 * time.Second
 )
 
 // hostGuard carries out a step of `keepone host add` or `keepone host remove`.
@@ -151,7 +151,7 @@ func (s *Server) addGuard(ctx context.Context, host core.NodeName) error {
 				}
 				return opennebula.Guards.Put(s, string(host), opennebula.Guard{Boot: boot})
 			})
-		case clock.Since(ctx, began) >= firstHeartbeatLimit || clock.Pause(ctx, hostFenceAgain/2) != nil:
+		case clock.Since(ctx, began) >= firstHeartbeatTimeout || clock.Pause(ctx, hostFenceAgain/2) != nil:
 			return fmt.Errorf("the heartbeats of %s do not reach %s. The host needs a route to a link of each node, and UDP port %d must be open there",
 				host, strings.Join(deaf, ", "), s.HeartbeatPort)
 		}
@@ -164,7 +164,7 @@ func (s *Server) hostViewHere(_ context.Context, _ string, host core.NodeName, _
 
 // hostViews returns what each node that answers hears of a host.
 func (s *Server) hostViews(ctx context.Context, host core.NodeName) map[core.NodeName]core.HostView {
-	ctx, cancel := clock.WithTimeout(ctx, viewLimit)
+	ctx, cancel := clock.WithTimeout(ctx, viewTimeout)
 	defer cancel()
 	state := s.Cluster.State()
 	views := map[core.NodeName]core.HostView{s.Node: s.OwnView(state).Hosts[host]}
@@ -204,7 +204,7 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 		switch {
 		case view.Live == core.LiveOnline:
 			return api.Refuse("%s is not fenced, because it runs: %s receives its heartbeats", host.Name, node)
-		case hasListened && view.Silent+viewLimit < after:
+		case hasListened && view.Silent+viewTimeout < after:
 			return api.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
 		}
 	}
@@ -225,7 +225,7 @@ func (s *Server) checkReportedOff(ctx context.Context, host core.HostSpec, login
 	if hearer != "" {
 		return api.Refuse(wrongDevice, host.Name, string(hearer)+" receives its heartbeats")
 	}
-	wait := offLoginLimit
+	wait := offLoginTimeout
 	if host.BMC.GUID != "" && len(host.BMC.Devices) == 0 { // the BMC has proven whose it is, as that of a node does
 		wait = 0
 	}
@@ -237,7 +237,7 @@ func (s *Server) checkReportedOff(ctx context.Context, host core.HostSpec, login
 
 // hearerOf returns a node that receives the heartbeats of a host, or "".
 func (s *Server) hearerOf(ctx context.Context, host core.NodeName) core.NodeName {
-	ctx, cancel := clock.WithTimeout(ctx, offLoginLimit)
+	ctx, cancel := clock.WithTimeout(ctx, offLoginTimeout)
 	defer cancel()
 	views := s.hostViews(ctx, host)
 	for _, node := range slices.Sorted(maps.Keys(views)) {

@@ -133,7 +133,7 @@ func TestGuardIsAddedWhenAllNodesHearIt(t *testing.T) {
 			if !errorContains(err, c.fails) || (storedGuards(s)["kvm1"] == "k1") != (c.fails == "") {
 				t.Errorf("%v; guards %v", err, storedGuards(s))
 			}
-			if took := time.Since(began); err != nil && (took < firstHeartbeatLimit || took > 2*firstHeartbeatLimit) {
+			if took := time.Since(began); err != nil && (took < firstHeartbeatTimeout || took > 2*firstHeartbeatTimeout) {
 				t.Errorf("it has waited for %s", took)
 			}
 		})

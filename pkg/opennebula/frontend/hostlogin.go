@@ -16,10 +16,10 @@ import (
 // and its VMs run, and only keepone is stopped on it.
 
 const (
-	// loginLimit is the timeout of that login.
-	loginLimit = 3 * time.Second
-	// offLoginLimit replaces it if the machine's device reports off. The VMs of a machine that is off wait for it.
-	offLoginLimit = time.Second
+	// loginTimeout is the timeout of that login.
+	loginTimeout = 3 * time.Second
+	// offLoginTimeout replaces it if the machine's device reports off. The VMs of a machine that is off wait for it.
+	offLoginTimeout = time.Second
 	// earlyLoginValid is how long after its start a login counts for a request to fence the machine.
 	earlyLoginValid = restart.LoginAhead + 2*time.Second
 	// oversleptAfter is the delay of a timer that shows a pause of this node.
@@ -53,7 +53,7 @@ func (s *Server) beginLoginWith(service core.ServiceName, machine core.NodeName,
 		hostName := s.nameInOpenNebula(ctx, service, machine)
 		attempt.began = clock.Now(ctx)
 		close(attempt.started)
-		ctx, cancel := clock.WithTimeout(ctx, loginLimit)
+		ctx, cancel := clock.WithTimeout(ctx, loginTimeout)
 		defer cancel()
 		err := login(ctx, hostName)
 		attempt.succeeded = err == nil || errors.Is(err, libvirt.ErrNone)
@@ -113,7 +113,7 @@ func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, 
 
 // checkFails waits for the login, and returns an error unless it was tried and has failed.
 func (a *loginAttempt) checkFails(ctx context.Context, machine core.NodeName, advice string) error {
-	if a.succeedsWithin(ctx, loginLimit) {
+	if a.succeedsWithin(ctx, loginTimeout) {
 		return api.Refuse("%s is not fenced, because it runs: the front-end can log in there. %s", machine, advice)
 	}
 	if err := a.whyNotTried(); err != nil { // this node may have been paused, so that every machine seems silent
@@ -130,7 +130,7 @@ func (a *loginAttempt) wasOverslept(waitBegan, waitEnded time.Time) bool {
 	default:
 		return false
 	}
-	due := a.began.Add(loginLimit)
+	due := a.began.Add(loginTimeout)
 	if due.Before(waitBegan) {
 		due = waitBegan
 	}
@@ -167,7 +167,7 @@ func (s *Server) nameInOpenNebula(ctx context.Context, service core.ServiceName,
 	if spec := state.Spec.Machine(machine); spec != nil && spec.HostName != "" {
 		return spec.HostName
 	}
-	ctx, cancel := clock.WithTimeout(ctx, loginLimit)
+	ctx, cancel := clock.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 	client, err := s.frontEnd(service)
 	if err != nil {

@@ -74,15 +74,15 @@ func TestGuardedHostThatRunsIsNotFenced(t *testing.T) {
 		says        string        // empty: the check passes
 		takes       time.Duration // if it passes
 	}{
-		"it hangs":                        {own: long, others: long, login: sshFailed, takes: loginLimit},
-		"a node has only just started":    {own: long, others: core.HostView{Silent: time.Second}, login: sshFailed, takes: loginLimit},
+		"it hangs":                        {own: long, others: long, login: sshFailed, takes: loginTimeout},
+		"a node has only just started":    {own: long, others: core.HostView{Silent: time.Second}, login: sshFailed, takes: loginTimeout},
 		"this node has only just started": {own: core.HostView{Silent: time.Second}, others: long, login: sshFailed, says: "for only 1s"},
 		"the login works":                 {own: long, others: long, says: "can log in there. Only its guard"},
 		"ssh is killed":                   {own: long, others: long, login: killedExit, says: "can't try to log in there"},
 		"it has no libvirt":               {own: long, others: long, login: libvirt.NotFound, says: "can log in there"},
 		"another node hears it":           {own: long, others: heard, login: sshFailed, says: "a receives its heartbeats"},
 		"another node has heard it":       {own: long, others: short, login: sshFailed, says: "for only 3s"},
-		"off":                             {off: true, own: short, others: short, login: sshFailed, takes: offLoginLimit},
+		"off":                             {off: true, own: short, others: short, login: sshFailed, takes: offLoginTimeout},
 		"off by its own BMC":              {off: true, guid: "guid", own: short, others: short, login: sshFailed},
 		"off, and the login works":        {off: true, own: short, others: short, says: "can log in there. Its BMC or fence device reports off"},
 		"off, and another node hears it":  {off: true, guid: "guid", own: short, others: heard, login: sshFailed, says: "a receives its heartbeats. Its BMC"},
@@ -241,7 +241,7 @@ func TestNodeThatIsProvenOffNeedsNoLogin(t *testing.T) {
 }
 
 func TestEarlyLoginCountsOnlyWhileItIsRecent(t *testing.T) {
-	for wait, refused := range map[time.Duration]bool{loginLimit: false, earlyLoginValid: true} {
+	for wait, refused := range map[time.Duration]bool{loginTimeout: false, earlyLoginValid: true} {
 		synctest.Test(t, func(t *testing.T) {
 			s, _, _ := newCloud(t, "")
 			var exit atomic.Int64

@@ -19,8 +19,8 @@ const (
 	hostWatch = 40 * time.Second
 	// hostSilence is how old its newest data must be by then. A host without running VMs has new data every 2 minutes.
 	hostSilence = 130 * time.Second
-	// doubtLimit bounds how long a fence waits for a front-end that has lost its network, or does not answer.
-	doubtLimit = 2 * time.Minute
+	// doubtTimeout bounds how long a fence waits for a front-end that has lost its network, or does not answer.
+	doubtTimeout = 2 * time.Minute
 	// vmsAsked VMs of a lost host are asked for. One is enough if its data arrives.
 	vmsAsked = 5
 )
@@ -65,7 +65,7 @@ func (r *repair) listen(ctx context.Context, machine core.NodeName) (f reconcile
 	return f, err
 }
 
-// checkNetwork returns an error if the front-end has lost its network, and not got it back within doubtLimit. Other nodes
+// checkNetwork returns an error if the front-end has lost its network, and not got it back within doubtTimeout. Other nodes
 // may be silent for the same reason.
 func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, machine core.NodeName) error {
 	for began := clock.Now(ctx); ; {
@@ -77,7 +77,7 @@ func (s *Server) checkNetwork(ctx context.Context, service core.ServiceName, mac
 		if lost == "" {
 			return nil
 		}
-		if clock.Since(ctx, began) >= doubtLimit || clock.Pause(ctx, hostFenceAgain) != nil {
+		if clock.Since(ctx, began) >= doubtTimeout || clock.Pause(ctx, hostFenceAgain) != nil {
 			return api.Refuse("%s is not fenced, because the front-end may have lost its network on %s: %s", machine, s.Node, lost)
 		}
 	}
@@ -110,17 +110,18 @@ func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machin
 	if err != nil {
 		return err
 	}
-	ctx, cancel := clock.WithTimeout(ctx, doubtLimit+hostSilence)
+	ctx, cancel := clock.WithTimeout(ctx, doubtTimeout+hostSilence)
 	defer cancel()
 	var first, watched time.Time // newest data at the start of the watch, and that start
 	for began := clock.Now(ctx); ; {
 		f, err := r.listen(ctx, machine)
-		doubt, heard, watch := f.Doubt(machine), f.HeardFrom(machine), min(hostWatch, f.Settle)
+		doubt, heard := f.Doubt(machine), f.HeardFrom(machine)
+		watch := min(hostWatch, f.Settle)
 		if err != nil {
 			doubt, watch = err.Error(), hostWatch
 		}
 		switch {
-		case doubt != "" && (api.IsRefused(err) || clock.Since(ctx, began) >= doubtLimit):
+		case doubt != "" && (api.IsRefused(err) || clock.Since(ctx, began) >= doubtTimeout):
 			return api.Refuse("%s is not fenced: %s", machine, doubt)
 		case doubt != "":
 			watched = time.Time{}

@@ -199,7 +199,7 @@ func TestFailedRequestForAFence(t *testing.T) {
 		waits  bool
 	}{
 		"the host runs":      {login: 0, takes: 300 * time.Millisecond, says: "because it runs"},
-		"the leader refuses": {login: sshFailed, commit: errBroken, takes: loginLimit + hostFenceAgain, says: errBroken.Error()},
+		"the leader refuses": {login: sshFailed, commit: errBroken, takes: loginTimeout + hostFenceAgain, says: errBroken.Error()},
 		"there is no leader": {login: sshFailed, commit: api.ErrNoLeader, takes: patience, says: "n1 is not fenced: ", waits: true},
 	} {
 		inBubble(t, name, func(t *testing.T) {
@@ -221,7 +221,7 @@ func TestCallerStopsWaitingForAFence(t *testing.T) {
 		says  string
 	}{
 		"during the login": {time.Second, "c is not fenced: commit request"},
-		"during the fence": {2 * loginLimit, "c is not fenced yet. `keepone status` shows its fence"},
+		"during the fence": {2 * loginTimeout, "c is not fenced yet. `keepone status` shows its fence"},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			l := newLed(t, core.Level) // its leader decides nothing

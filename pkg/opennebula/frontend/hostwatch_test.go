@@ -41,9 +41,9 @@ func TestWatchBeforeAFence(t *testing.T) {
 			},
 			takes: 30*time.Second + hostWatch,
 		},
-		"the password is wrong":  {change: func(_ *Server, _ *clouded, o *fakeOned) { o.refuse = 256 }, takes: doubtLimit, fails: "login refused"},
+		"the password is wrong":  {change: func(_ *Server, _ *clouded, o *fakeOned) { o.refuse = 256 }, takes: doubtTimeout, fails: "login refused"},
 		"the user sees no hosts": {change: func(_ *Server, _ *clouded, o *fakeOned) { o.group = 1 }, fails: "oneuser addgroup"},
-		"there is no leader":     {change: func(s *Server, _ *clouded, _ *fakeOned) { loseQuorum(s) }, takes: doubtLimit, fails: "there is no leader"},
+		"there is no leader":     {change: func(s *Server, _ *clouded, _ *fakeOned) { loseQuorum(s) }, takes: doubtTimeout, fails: "there is no leader"},
 	} {
 		inBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newLostHost(t)
@@ -141,7 +141,7 @@ func TestCheckOfANode(t *testing.T) {
 }
 
 func TestWaitForTheNetworkEnds(t *testing.T) {
-	for patience, want := range map[time.Duration]time.Duration{time.Hour: doubtLimit, time.Second / 2: time.Second / 2} {
+	for patience, want := range map[time.Duration]time.Duration{time.Hour: doubtTimeout, time.Second / 2: time.Second / 2} {
 		synctest.Test(t, func(t *testing.T) {
 			s, cluster, _ := newCloud(t, "")
 			cluster.setLost("no carrier")

@@ -37,13 +37,13 @@ for process in /proc/[0-9]*; do
 done
 echo "$found"`
 
-// loginsLimit bounds endLogins. A shared connection that hangs does not respond to the request to exit.
-const loginsLimit = 30 * time.Second
+// loginsTimeout bounds endLogins. A shared connection that hangs does not respond to the request to exit.
+const loginsTimeout = 30 * time.Second
 
 // endLogins closes the SSH connections of a front-end to a host. It returns how many of its processes were working with
 // the host, or -1 if that is unknown.
 func (s *Server) endLogins(ctx context.Context, service core.ServiceName, host string) (int, error) {
-	ctx, cancel := clock.WithTimeout(ctx, loginsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, loginsTimeout)
 	defer cancel()
 	code, out, err := s.FrontEnds.Run(ctx, service, oned.User{}, []string{"/bin/sh", "-c", endLogins, "sh", host}, nil)
 	if err == nil && code != 0 {

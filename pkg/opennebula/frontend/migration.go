@@ -94,7 +94,7 @@ func (s *Server) predictMigration(ctx context.Context, c requests.Caller, node c
 }
 
 func (s *Server) predictMigrationHere(ctx context.Context, _ string, order guestOrder, _ func(string)) (opennebula.Migration, error) {
-	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	ctx, cancel := clock.WithTimeout(ctx, forecastTimeout)
 	defer cancel()
 	reader, err := s.Cloud(order.Service)
 	if err != nil {

@@ -19,9 +19,9 @@ import (
 // This file finds the hosts that OpenNebula should monitor and does not.
 
 const (
-	// monitoringEvery is between two readings of OpenNebula's hosts, and monitoringLimit bounds one.
-	monitoringEvery = 30 * time.Second
-	monitoringLimit = 20 * time.Second
+	// monitoringEvery is between two readings of OpenNebula's hosts, and monitoringTimeout bounds one.
+	monitoringEvery   = 30 * time.Second
+	monitoringTimeout = 20 * time.Second
 	// unmonitoredAfter is how long a host must be without monitoring before that is a problem. OpenNebula needs some
 	// seconds for a host that was just added or enabled.
 	unmonitoredAfter = time.Minute
@@ -230,7 +230,7 @@ func (s *Server) watchMonitoring(ctx context.Context) {
 
 // updateMonitoring makes one reading. After an error the last result stays: the probes report an oned that does not respond.
 func (s *Server) updateMonitoring(ctx context.Context, service core.ServiceName) {
-	reading, cancel := clock.WithTimeout(ctx, monitoringLimit)
+	reading, cancel := clock.WithTimeout(ctx, monitoringTimeout)
 	defer cancel()
 	hosts, err := s.readMonitoring(reading, service)
 	if err != nil {

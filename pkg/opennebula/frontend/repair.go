@@ -33,8 +33,8 @@ const (
 	ordersPerPass = 25
 	// maxDetails bounds the VMs of one pass. Those that run are not counted.
 	maxDetails = 2000
-	// passLimit bounds one pass without its fences.
-	passLimit = 2 * time.Minute
+	// passTimeout bounds one pass without its fences.
+	passTimeout = 2 * time.Minute
 )
 
 // reconcile finds what OpenNebula has to repair, and repairs it on request. The front-end's holder does
@@ -57,7 +57,7 @@ func (s *Server) reconcileHere(ctx context.Context, by string, ask opennebula.Re
 	}
 	r.checked = ask.Checked
 	if !ask.Apply {
-		found, err := r.look(ctx)
+		found, err := r.inspect(ctx)
 		return opennebula.Reconciled{Findings: plain(found)}, err
 	}
 	return r.apply(ctx)
@@ -95,9 +95,9 @@ func (s *Server) newRepair(service core.ServiceName, by string, say func(string)
 	return &repair{server: s, service: service, client: client, by: by, say: say}, nil
 }
 
-// look reads the state of keepone and of OpenNebula, and returns what is to repair.
-func (r *repair) look(ctx context.Context) ([]reconcile.Finding, error) {
-	ctx, cancel := clock.WithTimeout(ctx, passLimit)
+// inspect reads the state of keepone and of OpenNebula, and returns what is to repair.
+func (r *repair) inspect(ctx context.Context) ([]reconcile.Finding, error) {
+	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 	defer cancel()
 	facts, err := r.leaderFacts(ctx)
 	if err != nil {
@@ -215,12 +215,13 @@ func (r *repair) apply(ctx context.Context) (opennebula.Reconciled, error) {
 	var done []opennebula.Finding
 	tried := map[string]bool{}
 	for pass := range maxPasses {
-		found, err := r.look(ctx)
+		found, err := r.inspect(ctx)
 		if err != nil {
 			return opennebula.Reconciled{Findings: done}, err
 		}
 		todo := slices.DeleteFunc(slices.Clone(found), func(f reconcile.Finding) bool {
-			return f.Order == "" || tried[f.Command] || (f.Order == reconcile.OrderFence && pass > 0)
+			isLateFence := f.Order == reconcile.OrderFence && pass > 0
+			return f.Order == "" || tried[f.Command] || isLateFence
 		})
 		if len(todo) == 0 || pass == maxPasses-1 {
 			rest := slices.DeleteFunc(plain(found), func(f opennebula.Finding) bool { return tried[f.Command] })

@@ -137,7 +137,7 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	if _, err := r.executor().RestoreLocks(ctx); err != nil {
 		s.Log.Warn("can't lock a VM again that keepone has unlocked", "service", string(spec.Name), "err", err)
 	}
-	found, err := r.look(ctx)
+	found, err := r.inspect(ctx)
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
 	}
@@ -149,7 +149,9 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	settled := r.facts.Now.Sub(lastFailure(r.facts.State, spec.Name)) >= r.facts.Settle
 	settled = settled || (r.compared.TurnedBack.Pending() && !r.compared.Agrees()) // OpenNebula does not correct that
 	for _, f := range found {
-		if f.Needs == opennebula.NeedsWait || f.InStatus || !settled || (auto && f.Done) {
+		isHandled := f.Needs == opennebula.NeedsWait || f.InStatus
+		isRepaired := auto && f.Done
+		if isHandled || isRepaired || !settled {
 			continue
 		}
 		left.Count++
@@ -162,7 +164,7 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 
 // runDue runs the safe commands that were not run a short time ago.
 func (r *repair) runDue(ctx context.Context, found []reconcile.Finding) {
-	ctx, cancel := clock.WithTimeout(ctx, passLimit)
+	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 	defer cancel()
 	var due []*reconcile.Finding
 	var orders []reconcile.Finding
@@ -203,6 +205,7 @@ func (r *repair) isRecent(f reconcile.Finding) bool {
 	}
 	return slices.ContainsFunc(r.facts.State.Requests, func(request core.Request) bool {
 		asked := request.Kind == core.RequestHostFence || request.Kind == core.RequestFence
-		return asked && request.Node == f.Node && (request.State == core.RequestOpen || r.facts.Now.Sub(request.At) < repeatAfter)
+		isCurrent := request.State == core.RequestOpen || r.facts.Now.Sub(request.At) < repeatAfter
+		return asked && request.Node == f.Node && isCurrent
 	})
 }

@@ -188,7 +188,7 @@ func TestFenceDoesNotDelayOtherRepairs(t *testing.T) {
 		if _, err := reconcileNow(t, s); err != nil || time.Since(began) > 0 {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
-		time.Sleep(2 * loginLimit)
+		time.Sleep(2 * loginTimeout)
 		if len(cluster.State().Requests) != 1 {
 			t.Errorf("requests %+v", cluster.State().Requests)
 		}
@@ -200,7 +200,7 @@ func TestStoppedDaemonSendsNoFurtherCommand(t *testing.T) {
 		s, _, cloud := newFencedCloud(t, core.ReconcileAuto)
 		cloud.add(1, oned.LCMUnknown)
 		r, log := repairOf(s), captureLog(s)
-		found := must(r.look(t.Context()))
+		found := must(r.inspect(t.Context()))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		r.runDue(ctx, found)

@@ -204,7 +204,7 @@ func TestWhenALostHostIsEnabled(t *testing.T) {
 		inBubble(t, name, func(t *testing.T) {
 			s, cluster, cloud := newFencedCloud(t, "")
 			vm, r := cloud.add(1, oned.LCMRunning), repairOf(s)
-			found := must(r.look(t.Context()))
+			found := must(r.inspect(t.Context()))
 			cloud.change(func() { c.change(cluster, vm) })
 			watchSteps(s, cloud).fail(c.failing)
 			err := r.run(t.Context(), found[0])

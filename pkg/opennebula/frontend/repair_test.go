@@ -112,7 +112,7 @@ func TestReconcileChanged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		found, err := r.look(t.Context())
+		found, err := r.inspect(t.Context())
 		if err != nil || len(found) != 1 {
 			t.Fatalf("%+v, %v", found, err)
 		}
@@ -128,10 +128,10 @@ func TestReconcileChanged(t *testing.T) {
 			t.Fatalf("the host has booted: run = %v", err)
 		}
 		cluster.Change(func(state *core.State) { setNode(state, r.facts.State.Nodes["n1"]) })
-		if vm.lcm = 3; len(must(r.look(t.Context()))) != 1 {
+		if vm.lcm = 3; len(must(r.inspect(t.Context()))) != 1 {
 			t.Error("a VM that OpenNebula counts as running on a lost host is not found")
 		}
-		found = must(r.look(t.Context()))
+		found = must(r.inspect(t.Context()))
 		vm.lcm = 16 // OpenNebula has noticed
 		if err := r.run(t.Context(), found[0]); !errors.Is(err, onecloud.ErrChanged) || cloud.taken() != nil {
 			t.Errorf("OpenNebula has corrected it: run = %v", err)

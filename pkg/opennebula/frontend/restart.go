@@ -26,8 +26,8 @@ const (
 	workForecast = "opennebula-forecast" // of a holder
 )
 
-// forecastLimit bounds a forecast, which reads each VM of the node.
-const forecastLimit = 15 * time.Second
+// forecastTimeout bounds a forecast, which reads each VM of the node.
+const forecastTimeout = 15 * time.Second
 
 // KeepRestarting runs a restart.Restarter for each run of a front-end on this node, until ctx ends.
 func (s *Server) KeepRestarting(ctx context.Context) {
@@ -76,7 +76,8 @@ func (s *Server) KeepRestarting(ctx context.Context) {
 func (s *Server) runKey(state *core.State, service core.ServiceName) string {
 	setup, on := opennebula.Restarts(state, service)
 	g := state.Services[service].Grant
-	if !restart.IsNeeded(state, service) || g == nil || g.Node != s.Node || g.Phase != core.PhaseRunning {
+	runsHere := g != nil && g.Node == s.Node && g.Phase == core.PhaseRunning
+	if !restart.IsNeeded(state, service) || !runsHere {
 		return ""
 	}
 	spec := state.Spec.Service(service)
@@ -144,10 +145,10 @@ func (p restartParts) Domains(ctx context.Context, node core.NodeName, host stri
 }
 
 func (p restartParts) Fence(ctx context.Context, host string) error {
-	answer, err := p.server.FenceHost(ctx, p.service, host, func(string) {})
+	noAdvice := func(core.NodeName) string { return "" } // the Restarter has its own
+	answer, err := p.server.fenceHost(ctx, p.service, host, func(string) {}, noAdvice)
 	if err == nil && answer.State != core.RequestDone {
-		cause, _, _ := strings.Cut(answer.Text, ". "+vmsStay) // the Restarter has its own advice
-		err = errors.New(cause)
+		err = errors.New(answer.Text)
 	}
 	return err
 }
@@ -158,12 +159,13 @@ func (s *Server) domainsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 
 // forecast asks the holder of each front-end whose virtual machines keepone restarts.
 func (s *Server) forecast(ctx context.Context, c requests.Caller, ask opennebula.ForecastRequest, _ func(any) error) ([]opennebula.Forecast, error) {
-	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	ctx, cancel := clock.WithTimeout(ctx, forecastTimeout)
 	defer cancel()
 	var all []opennebula.Forecast
 	state, holders := s.Cluster.State(), s.runningFrontEnds()
 	for _, name := range state.ServiceNames() {
-		if _, on := opennebula.Restarts(&state, name); !on || ask.Service != "" && ask.Service != name {
+		isRequested := ask.Service == "" || ask.Service == name
+		if _, on := opennebula.Restarts(&state, name); !on || !isRequested {
 			continue
 		}
 		one, err := opennebula.Forecast{}, fmt.Errorf("%s does not run", name)
@@ -179,7 +181,7 @@ func (s *Server) forecast(ctx context.Context, c requests.Caller, ask opennebula
 }
 
 func (s *Server) forecastHere(ctx context.Context, _ string, ask opennebula.ForecastRequest, _ func(string)) (opennebula.Forecast, error) {
-	ctx, cancel := clock.WithTimeout(ctx, forecastLimit)
+	ctx, cancel := clock.WithTimeout(ctx, forecastTimeout)
 	defer cancel()
 	r, err := s.newRestarter(ask.Service)
 	if err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// poolsLimit bounds the check of the rights on the datastores' pools.
-const poolsLimit = 15 * time.Second
+// poolsTimeout bounds the check of the rights on the datastores' pools.
+const poolsTimeout = 15 * time.Second
 
 // readMonitorConf prints the lines of monitord.conf that can have its port. A container returns little output.
 var readMonitorConf = []string{"/bin/sh", "-c", `while read -r line; do case $line in "#"*|"") ;; *NETWORK*|*PORT*|*"]"*) echo "$line";; esac; done <"$0"`, oned.MonitorConf}
@@ -70,7 +70,8 @@ func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, servi
 		did = append(did, "Noted the pools of OpenNebula's datastores and the port of its monitoring.")
 	}
 	usesFence := func(s opennebula.Setup) bool { return s.StorageFence && len(s.Pools) > 0 }
-	if usesFence(setup) && !usesFence(old) && service != nil && !service.Guests.NoStorageFence {
+	isAllowed := service != nil && !service.Guests.NoStorageFence
+	if isAllowed && usesFence(setup) && !usesFence(old) {
 		did = append(did, enabledStorageFence)
 	}
 	return strings.Join(did, "\n")
@@ -126,7 +127,8 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	default:
 		check.Text = fmt.Sprintf("keepone restarts the VMs of a lost host, and powers off a host with VMs that is silent for %s", config.FormatDuration(guests.After))
 	}
-	if done.Checks = append(done.Checks, check); !on {
+	done.Checks = append(done.Checks, check)
+	if !on {
 		return done, nil
 	}
 	pools, err := f.API.CephPools(ctx)
@@ -144,7 +146,7 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 
 // checkPools checks that keepone can find the locks of the VMs' disks. refused: its user lacks a right.
 func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, setup opennebula.Setup) (check op.Check, refused bool) {
-	ctx, cancel := clock.WithTimeout(ctx, poolsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
 	const slow = ". The first write of a restarted VM then waits for 30 s"
 	var failure *worker.Failure

@@ -23,9 +23,9 @@ const (
 	workFrontEndCheck = "opennebula-check"
 )
 
-// frontEndLimit bounds a setup: some ten commands in the container, and calls of oned that may take
+// frontEndTimeout bounds a setup: some ten commands in the container, and calls of oned that may take
 // seconds.
-const frontEndLimit = 2 * time.Minute
+const frontEndTimeout = 2 * time.Minute
 
 // frontEnd returns a client for the OpenNebula that runs in a service on this node.
 func (s *Server) frontEnd(service core.ServiceName) (*oned.Client, error) {
@@ -92,7 +92,7 @@ func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebul
 		return opennebula.SetupDone{}, api.Refuse("%s is setting up a front-end already: repeat the command when that has ended", s.Node)
 	}
 	defer s.settingUp.Unlock()
-	ctx, cancel := clock.WithTimeout(ctx, frontEndLimit)
+	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)
 	defer cancel()
 	f, err := s.openFrontEnd(ask.Service)
 	if err != nil {
@@ -117,7 +117,7 @@ func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebul
 }
 
 func (s *Server) checkFrontEndHere(ctx context.Context, _ string, ask opennebula.CheckRequest, _ func(string)) (opennebula.SetupDone, error) {
-	ctx, cancel := clock.WithTimeout(ctx, frontEndLimit)
+	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)
 	defer cancel()
 	f, err := s.openFrontEnd(ask.Service)
 	if err != nil {

@@ -115,7 +115,8 @@ func hasHostSocket(runDir string, name core.ServiceName) bool {
 // holdsFrontEnd reports whether the boot has the grant of the service, and the service is a front-end.
 func holdsFrontEnd(state core.State, name core.ServiceName, boot core.BootID) bool {
 	spec, g := state.Spec.Service(name), state.Services[name].Grant
-	return spec != nil && spec.IsFrontEnd() && g != nil && g.BootID == boot
+	isHeld := g != nil && g.BootID == boot
+	return isHeld && spec != nil && spec.IsFrontEnd()
 }
 
 // isInContainer reports whether a process belongs to the container of the service.

@@ -24,7 +24,7 @@ type startFiles struct {
 	different []faststart.File // or missing
 }
 
-func (f *FrontEnd) lookAtStart(ctx context.Context) (startFiles, error) {
+func (f *FrontEnd) readStartFiles(ctx context.Context) (startFiles, error) {
 	all, paths := faststart.All(), []string{systemdDir}
 	for _, file := range all {
 		paths = append(paths, file.Path)
@@ -47,7 +47,7 @@ func (f *FrontEnd) lookAtStart(ctx context.Context) (startFiles, error) {
 
 // putStart installs the files for a fast start. The program must be there already.
 func (f *FrontEnd) putStart(ctx context.Context) (string, error) {
-	have, err := f.lookAtStart(ctx)
+	have, err := f.readStartFiles(ctx)
 	if err != nil || !have.systemd || len(have.different) == 0 {
 		return "", err
 	}
@@ -63,7 +63,7 @@ func (f *FrontEnd) putStart(ctx context.Context) (string, error) {
 }
 
 func (f *FrontEnd) removeStart(ctx context.Context) (string, error) {
-	have, err := f.lookAtStart(ctx)
+	have, err := f.readStartFiles(ctx)
 	if err != nil || len(have.present) == 0 {
 		return "", err
 	}
@@ -100,7 +100,7 @@ func (f *FrontEnd) exec(ctx context.Context, argv []string) (int, string, error)
 // checkStart compares the files for a fast start, and looks at the drivers. A setup by another
 // version of keepone is not wrong without these files.
 func (f *FrontEnd) checkStart(ctx context.Context, program oned.File) ([]op.Check, error) {
-	have, err := f.lookAtStart(ctx)
+	have, err := f.readStartFiles(ctx)
 	if err != nil {
 		return nil, err
 	}

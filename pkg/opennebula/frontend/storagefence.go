@@ -75,7 +75,7 @@ func (w witness) Probe(ctx context.Context, machine core.NodeName) opennebula.Fe
 	var reacher core.NodeName
 	joinDevices := clock.Go(ctx, func(ctx context.Context) { reacher = w.nodeThatReachesDevice(ctx, machine) })
 	began := clock.Now(ctx)
-	hasLoggedIn := login.succeedsWithin(ctx, loginLimit)
+	hasLoggedIn := login.succeedsWithin(ctx, loginTimeout)
 	wasPaused := login.wasOverslept(began, clock.Now(ctx))
 	joinDevices()
 	switch err := errors.Join(login.whyNotTried(), ctx.Err()); {

@@ -36,7 +36,7 @@ func (s *Server) checkStorageFence(ctx context.Context, service core.ServiceName
 		}
 		return line(true, text), false
 	}
-	ctx, cancel := clock.WithTimeout(ctx, poolsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
 	err := s.Fences.Ceph.CheckPermissions(ctx, setup.Pools)
 	if failure, is := errors.AsType[*worker.Failure](err); is && failure.Code == worker.CodeNoCap {

@@ -18,8 +18,8 @@ import (
 
 const workSwitchGuests = "opennebula-switch-guests"
 
-// switchLimit bounds one round. The next one gives the orders that it has not reached.
-const switchLimit = 10 * time.Second
+// switchTimeout bounds one round. The next one gives the orders that it has not reached.
+const switchTimeout = 10 * time.Second
 
 func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
 	holder := s.runningFrontEnds()[ask.Service]
@@ -31,7 +31,7 @@ func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask openne
 
 // switchGuestsHere gives one round of orders, and returns the VMs that are not as wanted yet.
 func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.SwitchGuests, _ func(string)) ([]int, error) {
-	ctx, cancel := clock.WithTimeout(ctx, switchLimit)
+	ctx, cancel := clock.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	client, err := s.frontEnd(ask.Service)
 	if err != nil {

@@ -159,7 +159,8 @@ func (r *stopRound) decideUnread(h *stopHost) {
 func (r *stopRound) isLossHandled(h *stopHost) bool {
 	_, restarts := opennebula.Restarts(&r.state, h.cloud.service)
 	_, hasGuard := opennebula.Guards.Get(&r.state, string(h.machine))
-	return restarts && h.HasLibvirt && (hasGuard || r.state.Spec.Node(h.machine) != nil)
+	sendsHeartbeats := hasGuard || r.state.Spec.Node(h.machine) != nil
+	return restarts && h.HasLibvirt && sendsHeartbeats
 }
 
 // decideWithoutLibvirt is for a host with another hypervisor, such as LXC.

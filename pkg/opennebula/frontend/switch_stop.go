@@ -332,7 +332,7 @@ func (s *Server) sendStops(ctx context.Context, r *stopRound) {
 		}
 		order.Service, order.Basis = c.service, r.ask.Basis
 		sending.Go(ctx, func(ctx context.Context) {
-			if _, err := askNode[struct{}](ctx, s, c.holder, switchLimit, workPowerOffGuests, order); err != nil {
+			if _, err := askNode[struct{}](ctx, s, c.holder, switchTimeout, workPowerOffGuests, order); err != nil {
 				s.Log.Warn("OpenNebula has not shut down some virtual machines", "service", string(c.service), "err", err)
 				for _, record := range c.asked {
 					r.markUnsent(record)

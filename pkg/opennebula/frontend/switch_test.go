@@ -66,12 +66,12 @@ func TestRefusedStartDoesNotStopTheOthers(t *testing.T) {
 		if err != nil || fmt.Sprint(open) != "[1]" || log.warnings() != 2 {
 			t.Errorf("open %v, %v; %d warnings", open, err, log.warnings())
 		}
-		cloud.change(func() { cloud.takes = switchLimit * 2 / 3 })
+		cloud.change(func() { cloud.takes = switchTimeout * 2 / 3 })
 		stop := opennebula.SwitchGuests{Service: "one", Action: opennebula.ShutDown, VMs: []int{2}}
 		if _, err := s.switchGuests(t.Context(), root, stop, nil); err != nil || log.warnings() != 2 {
 			t.Errorf("the end of a round is logged as a failure: %v", err)
 		}
-		time.Sleep(switchLimit) // oned still works on the call
+		time.Sleep(switchTimeout) // oned still works on the call
 	})
 }
 

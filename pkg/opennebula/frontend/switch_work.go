@@ -92,7 +92,7 @@ type powerOffOrder struct {
 }
 
 func (s *Server) powerOffGuestsHere(ctx context.Context, _ string, order powerOffOrder, _ func(string)) (struct{}, error) {
-	ctx, cancel := clock.WithTimeout(ctx, switchLimit)
+	ctx, cancel := clock.WithTimeout(ctx, switchTimeout)
 	defer cancel()
 	client, err := s.frontEnd(order.Service)
 	if err != nil {

@@ -23,8 +23,8 @@ const (
 	// loginWait is how long a node that has booted may need to start sshd and libvirt, and loginEvery is between two tests.
 	loginWait  = 2 * time.Minute
 	loginEvery = 2 * time.Second
-	// enableLimit bounds the holder's work. It continues when the undrain has returned, after guestsLimit.
-	enableLimit = loginWait + time.Minute
+	// enableTimeout bounds the holder's work. It continues when the undrain has returned, after guestsTimeout.
+	enableTimeout = loginWait + time.Minute
 	// offlinePause lets OpenNebula finish stopping a host's monitoring agent, which would otherwise stop the new one.
 	offlinePause = time.Second
 )
@@ -32,7 +32,7 @@ const (
 // enableHost has every front-end enable a node that a drain has disabled. It returns a text for the operator, and whether
 // nothing is left to do.
 func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.NodeName) (text string, done bool) {
-	ctx, cancel := clock.WithTimeout(ctx, guestsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
 	defer cancel()
 	var texts []string
 	done = true
@@ -67,7 +67,7 @@ func (s *Server) returnHost(ctx context.Context, c requests.Caller, node core.No
 
 // enableHostHere removes the drain's mark last, so that a repeated undrain completes an interrupted one.
 func (s *Server) enableHostHere(ctx context.Context, _ string, order guestOrder, say func(string)) (string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, enableLimit)
+	ctx, cancel := clock.WithTimeout(ctx, enableTimeout)
 	defer cancel()
 	key := evacuationKey{order.Service, order.Node}
 	if !s.undrains.begin(key, cancel) {
@@ -165,7 +165,8 @@ func stayHere(ctx context.Context, client *oned.Client, host int) error {
 		return err
 	}
 	for _, vm := range vms {
-		if vm.HostID == host && vm.State == oned.StateActive && vm.LCM == oned.LCMRunning && vm.Resched {
+		isRunning := vm.State == oned.StateActive && vm.LCM == oned.LCMRunning
+		if vm.HostID == host && isRunning && vm.Resched {
 			if err := client.Act(ctx, vm.ID, "unresched"); err != nil {
 				return err
 			}

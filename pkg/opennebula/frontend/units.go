@@ -30,7 +30,7 @@ const (
 // failedUnits returns those of neededUnits that have failed in a container. A unit that systemd is going to restart is
 // not in that state. It returns none for a container with another init.
 func failedUnits(ctx context.Context, exec container.Exec) ([]string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, askLimit)
+	ctx, cancel := clock.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	code, output, err := exec(ctx, listFailedUnits)
 	if err != nil || code != 0 {

@@ -34,8 +34,8 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 }
 
 const (
-	// placeLimit bounds the query to one machine. A node needs up to libvirt.Limit.
-	placeLimit = libvirt.Limit + requests.CallLimit
+	// placeTimeout bounds the query to one machine. A node needs up to libvirt.Limit.
+	placeTimeout = libvirt.Limit + requests.CallLimit
 	// placesAtOnce is how many machines are asked at the same time.
 	placesAtOnce = 32
 )
@@ -124,7 +124,7 @@ func (r *repair) places(ctx context.Context, f reconcile.Facts) []reconcile.Plac
 }
 
 func (r *repair) fillPlace(ctx context.Context, f reconcile.Facts, place *reconcile.Place) {
-	ctx, cancel := clock.WithTimeout(ctx, placeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	var err error
 	place.VMs, err = r.askPlace(ctx, f, *place)

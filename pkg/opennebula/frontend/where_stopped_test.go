@@ -36,7 +36,7 @@ func TestComparisonConfirmsStoppedVMsThatStillRun(t *testing.T) {
 				}
 				return nil
 			})
-			must(repairOf(s).look(t.Context()))
+			must(repairOf(s).inspect(t.Context()))
 			state := cluster.State()
 			row := opennebula.StoppedOf(&state, "one")
 			if got := row.DoubtfulAfter(state.Services["one"].TurnedBack.At); !slices.Equal(got, c.doubtful) {

@@ -88,7 +88,7 @@ func TestLoginsDoNotEnd(t *testing.T) {
 			<-ctx.Done()
 			return -1, "", ctx.Err()
 		}
-		ctx, end := context.WithTimeout(t.Context(), 2*loginsLimit)
+		ctx, end := context.WithTimeout(t.Context(), 2*loginsTimeout)
 		defer end()
 		found, err := s.reconcile(ctx, root, opennebula.Reconcile{Service: "one", Apply: true}, requeststest.Ignore)
 		if orders := cloud.taken(); err != nil || len(found.Findings) != 1 || found.Findings[0].Failure == "" || orders != nil {

@@ -53,7 +53,7 @@ func (f Facts) othersAnswer(host int) bool {
 		}
 	}
 	// One that keepone does not know may be the front-end's node by another name.
-	return unknown > 1 || unknown == 1 && ownNode
+	return unknown > 1 || (unknown == 1 && ownNode)
 }
 
 // Doubt returns why a host that does not run keepone should not be fenced although OpenNebula has lost it,
@@ -103,7 +103,8 @@ func (f Facts) Lost() []core.NodeName {
 func (f Facts) HearsOf(machine core.NodeName) (hostID int, vms []int) {
 	h, known := f.hostOf(machine)
 	for _, vm := range f.VMs {
-		if known && vm.HostID == h.ID && runs(vm) && (vm.LCM == oned.LCMRunning || vm.LCM == oned.LCMUnknown) {
+		isRunningOrUnknown := runs(vm) && (vm.LCM == oned.LCMRunning || vm.LCM == oned.LCMUnknown)
+		if known && vm.HostID == h.ID && isRunningOrUnknown {
 			vms = append(vms, vm.ID)
 		}
 	}

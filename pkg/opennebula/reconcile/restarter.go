@@ -43,7 +43,8 @@ func (f Facts) withoutStartsOfLeft(machine core.NodeName, loss opennebula.Loss, 
 		return found
 	}
 	return slices.DeleteFunc(found, func(one Finding) bool {
-		return one.Node == machine && slices.Contains(loss.Left, one.VM) && (one.Order == OrderResched || one.Order == OrderResume)
+		startsVM := one.Order == OrderResched || one.Order == OrderResume
+		return startsVM && one.Node == machine && slices.Contains(loss.Left, one.VM)
 	})
 }
 

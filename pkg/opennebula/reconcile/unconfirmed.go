@@ -19,7 +19,8 @@ func (f Comparison) NeedConfirmation(earlier opennebula.Unconfirmed) []int {
 	for _, vm := range f.VMs {
 		mayHaveRun := vm.State == oned.StateActive || (vm.State == oned.StatePoweroff && vm.Action == oned.ActionMonitor)
 		isListed := slices.Contains(earlier.VMs, vm.ID)
-		if isListed || (mayHaveRun && earlier.Has(vm.ID) && f.IsFromBefore(vm)) {
+		isDoubtful := mayHaveRun && earlier.Has(vm.ID) && f.IsFromBefore(vm)
+		if isListed || isDoubtful {
 			vms = append(vms, vm.ID)
 		}
 	}

@@ -219,11 +219,13 @@ func (f Comparison) misplaced() []Finding {
 			case vm.HostID == place.HostID && isOn(vm), f.migratesFrom(vm, place):
 				continue
 			default:
-				one.Name, one.State, one.Host = vm.Name, oned.StateName(vm.State, vm.LCM), cmp.Or(vm.Host, place.Name)
+				one.Name, one.Host = vm.Name, cmp.Or(vm.Host, place.Name)
+				one.State = oned.StateName(vm.State, vm.LCM)
 				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then use `onevm resume %d`", place.Name, vm.ID)
 			}
 			if slices.ContainsFunc(f.Later, func(is oned.VM) bool {
-				return is.ID == runs.ID && (!has || is.HostID != vm.HostID || is.State != vm.State)
+				hasChanged := !has || is.HostID != vm.HostID || is.State != vm.State
+				return is.ID == runs.ID && hasChanged
 			}) {
 				one = one.blocked(opennebula.NeedsWait, "OpenNebula has just started or moved it", "")
 			}

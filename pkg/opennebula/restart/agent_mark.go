@@ -57,7 +57,7 @@ func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h
 
 // finishAgentRestarts handles the marked hosts that no loss looks after. They remain after a rollback, and after the
 // removal of a node.
-func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, s *survey, losses []*loss) error {
+func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
 	for _, h := range s.hosts {
 		isInProgress := slices.ContainsFunc(losses, func(l *loss) bool {
 			return l.isProven() && l.host == h && l.Return == opennebula.ReturnAgentDue

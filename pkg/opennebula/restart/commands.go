@@ -31,7 +31,7 @@ func (r *Restarter) executor() cloud.Executor {
 }
 
 // carryOut sends OpenNebula the commands of a plan.
-func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, losses []*loss, p plan) error {
+func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventory, losses []*loss, p plan) error {
 	if !r.unchanged(state, s) {
 		return errOutdated
 	}
@@ -61,9 +61,9 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *survey, 
 	return errors.Join(failures...)
 }
 
-// unchanged reports whether the survey's facts about the machines still hold (I3). No machine has been heard again,
+// unchanged reports whether the inventory's facts about the machines still hold (I3). No machine has been heard again,
 // has booted or was lost since state, and none that is off can have booted unheard.
-func (r *Restarter) unchanged(state *core.State, s *survey) bool {
+func (r *Restarter) unchanged(state *core.State, s *inventory) bool {
 	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && !r.powerReader().StillOff(h.machine) }) {
 		return false
 	}
@@ -78,7 +78,7 @@ func (r *Restarter) unchanged(state *core.State, s *survey) bool {
 
 // reportLost has OpenNebula set the VMs of a host to UNKNOWN, if one of them has that command. On a host that is up, the
 // other VMs keep their state.
-func (r *Restarter) reportLost(ctx context.Context, s *survey, h *host, p plan) error {
+func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p plan) error {
 	var others []int
 	isDue := false
 	for _, vm := range s.VMs {
@@ -110,8 +110,8 @@ func (v *vmRecord) isTooSoon(command vmstate.Command, now time.Time) bool {
 	return isRetry(command) && v.tries > 0 && age < retryAfter
 }
 
-// send sends one command, unless the VM or a machine has changed since the survey.
-func (r *Restarter) send(ctx context.Context, state *core.State, s *survey, vm int, decided decision) error {
+// send sends one command, unless the VM or a machine has changed since the inventory.
+func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, vm int, decided decision) error {
 	record, d := r.trackVM(s, vm), s.Details[vm]
 	if record.isTooSoon(decided.command, clock.Now(ctx)) {
 		return nil

@@ -16,13 +16,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// cutLimit bounds the cut-off of the lost clients. It is longer than Ceph needs after the loss of a monitor. After
+// cutTimeout bounds the cut-off of the lost clients. It is longer than Ceph needs after the loss of a monitor. After
 // that the VMs start anyway, and wait for their locks.
-const cutLimit = 20 * time.Second
+const cutTimeout = 20 * time.Second
 
 // cutOff puts the lost clients of the VMs that are about to start on Ceph's blocklist. Otherwise their first write
 // would wait for half a minute. If a BMC was wrong, it also keeps the old copy from writing.
-func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *survey, losses []*loss, p plan) {
+func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *inventory, losses []*loss, p plan) {
 	for _, l := range losses {
 		if l.host == nil {
 			continue
@@ -51,7 +51,7 @@ func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *survey, lo
 	}
 }
 
-func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *survey, lost *host, vms []int) error {
+func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *inventory, lost *host, vms []int) error {
 	var images []string
 	for _, vm := range vms {
 		images = append(images, s.Details[vm].Needs.Images...)
@@ -59,7 +59,7 @@ func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *sur
 	if len(images) == 0 || lost.machine.IsCutOff() { // a storage fence includes the lock owners
 		return nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, cutLimit)
+	ctx, cancel := clock.WithTimeout(ctx, cutTimeout)
 	defer cancel()
 	owners, failed := r.Locks.Owners(ctx, images)
 	var addresses []string
@@ -85,7 +85,7 @@ func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *sur
 	return errors.Join(failed, r.Locks.Blocklist(ctx, slices.Compact(addresses)))
 }
 
-// mayHaveStarted reports whether a VM may have been started since the survey, so that the clients of its disks may be
+// mayHaveStarted reports whether a VM may have been started since the inventory, so that the clients of its disks may be
 // those of the new copy. On a host that is back, OpenNebula can start it without a new placement.
 func mayHaveStarted(surveyed, now oned.Details, lost *host) bool {
 	if len(now.Placements) != len(surveyed.Placements) {
@@ -95,7 +95,7 @@ func mayHaveStarted(surveyed, now oned.Details, lost *host) bool {
 }
 
 // isOfOtherNode reports whether a client of Ceph, IP:PORT/NONCE, has the address of another node that is not off.
-func isOfOtherNode(state *core.State, s *survey, lost *host, client string) bool {
+func isOfOtherNode(state *core.State, s *inventory, lost *host, client string) bool {
 	address, _, _ := strings.Cut(client, "/")
 	at, err := netip.ParseAddrPort(address)
 	return err == nil && slices.ContainsFunc(state.Spec.Nodes, func(n core.NodeSpec) bool {
@@ -110,7 +110,7 @@ func (r *Restarter) noteCut(ctx context.Context, l *loss, failure error) {
 	if failure != nil {
 		r.Log.Warn("the first write of restarted VMs may wait for 30 s", "service", string(r.Service), "host", l.host.Name, "err", failure)
 	}
-	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	key := opennebula.LossKey(r.Service, l.machine.Name)
 	_, _ = table.Commit(ctx, r.Cluster, func(s *core.State) (core.Command, error) { // only texts for operators depend on it

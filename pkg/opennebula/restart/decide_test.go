@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// situation changes the survey of one VM, and the VM's record.
-type situation func(*survey, *vmRecord)
+// situation changes the inventory of one VM, and the VM's record.
+type situation func(*inventory, *vmRecord)
 
 // decisionCase is a VM in a state, with a placement on each of the hosts. A part of the reason is enough in want.
 type decisionCase struct {
@@ -46,32 +46,32 @@ func given(situations ...situation) []situation { return situations }
 func on(hosts ...int) []int { return hosts }
 
 func withDetails(change func(*oned.Details)) situation {
-	return func(s *survey, _ *vmRecord) { s.change(0, change) }
+	return func(s *inventory, _ *vmRecord) { s.change(0, change) }
 }
 
 func withPower(host int, state power.State) situation {
-	return func(s *survey, _ *vmRecord) {
+	return func(s *inventory, _ *vmRecord) {
 		s.hosts[host].machine.State = state
 		s.hosts[host].response = response{}
 	}
 }
 
 func runningOn(host int) situation {
-	return func(s *survey, _ *vmRecord) { s.hosts[host].domains[0] = false }
+	return func(s *inventory, _ *vmRecord) { s.hosts[host].domains[0] = false }
 }
 
 func oldResponseOf(host int) situation {
-	return func(s *survey, _ *vmRecord) { s.hosts[host].askedAt = s.now.Add(-time.Second) }
+	return func(s *inventory, _ *vmRecord) { s.hosts[host].askedAt = s.now.Add(-time.Second) }
 }
 
 // bootOf has a host boot some time after the VM got its state.
 func bootOf(host int, after time.Duration) situation {
-	return func(s *survey, _ *vmRecord) { s.hosts[host].machine.Down = s.at.Add(after) }
+	return func(s *inventory, _ *vmRecord) { s.hosts[host].machine.Down = s.at.Add(after) }
 }
 
 // later lets time pass. The hosts that respond are queried again.
 func later(d time.Duration) situation {
-	return func(s *survey, _ *vmRecord) {
+	return func(s *inventory, _ *vmRecord) {
 		s.now, s.at = s.now.Add(d), s.at.Add(d)
 		for _, h := range s.hosts {
 			h.askedAt = s.now
@@ -79,7 +79,7 @@ func later(d time.Duration) situation {
 	}
 }
 
-func notQueried(s *survey, _ *vmRecord) {
+func notQueried(s *inventory, _ *vmRecord) {
 	s.asked = false
 	for _, h := range s.hosts {
 		h.response = response{}
@@ -87,7 +87,7 @@ func notQueried(s *survey, _ *vmRecord) {
 }
 
 func rolledBack(after time.Duration) situation {
-	return func(s *survey, _ *vmRecord) { s.turned = s.now.Add(after) }
+	return func(s *inventory, _ *vmRecord) { s.turned = s.now.Add(after) }
 }
 
 var (
@@ -96,8 +96,8 @@ var (
 	neverRan     = withDetails(func(d *oned.Details) { d.Placements[len(d.Placements)-1].Run = time.Time{} })
 	failedMove   = withDetails(func(d *oned.Details) { d.Placements[1] = oned.Placement{HostID: d.Placements[1].HostID} })
 	abandoned    = withDetails(func(d *oned.Details) { d.Placements[0].Action = oned.ActionMigrate })
-	cannotUnlock = func(s *survey, _ *vmRecord) { s.canUnlock = false }
-	unconfirmed  = func(s *survey, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
+	cannotUnlock = func(s *inventory, _ *vmRecord) { s.canUnlock = false }
+	unconfirmed  = func(s *inventory, _ *vmRecord) { s.unconfirmed.VMs = []int{0} }
 )
 
 func TestWishOfTheUserKeepsAVMOff(t *testing.T) {
@@ -123,7 +123,7 @@ func TestOnlyAFirstDeploymentFromBeforeARollbackIsDoubted(t *testing.T) {
 
 func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 	refused := func(age time.Duration) situation {
-		return func(s *survey, r *vmRecord) { r.refusedCommand = refusal{at: s.now.Add(-age), text: "quota"} }
+		return func(s *inventory, r *vmRecord) { r.refusedCommand = refusal{at: s.now.Add(-age), text: "quota"} }
 	}
 	checkDecisions(t, map[string]decisionCase{
 		"a locked VM runs again":   {"RUNNING", on(n2), given(locked, cannotUnlock, runningOn(n2)), decision{outcome: runsAgain}},
@@ -170,12 +170,12 @@ func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
 	waits, retry := decision{}, decision{command: vmstate.Retry}
 	hangs, moves := decision{moves: true, hangs: true}, decision{moves: true, hangs: true, command: vmstate.Succeed}
 	quiet := func(from, until time.Duration) situation {
-		return func(s *survey, _ *vmRecord) {
+		return func(s *inventory, _ *vmRecord) {
 			s.hosts[n1].quiet = quietPeriod{since: s.now.Add(from), until: s.now.Add(until)}
 		}
 	}
-	commanded := func(s *survey, r *vmRecord) { r.commandAt = s.now.Add(2 * time.Second) }
-	loginsEnded := func(s *survey, _ *vmRecord) { s.hosts[n2].loginsEndedAt = s.now }
+	commanded := func(s *inventory, r *vmRecord) { r.commandAt = s.now.Add(2 * time.Second) }
+	loginsEnded := func(s *inventory, _ *vmRecord) { s.hosts[n2].loginsEndedAt = s.now }
 	rebooted, connected := bootOf(n2, time.Second), later(connectTime+2*time.Second)
 	checkDecisions(t, map[string]decisionCase{
 		"no boot takes that long":         {"BOOT", on(n2), given(later(vmstate.LongestBoot + 1)), retry},
@@ -189,7 +189,7 @@ func TestStartIsRepeatedOnlyOnceItsDriverHasStopped(t *testing.T) {
 		"its dead host got a later proof": {"BOOT", on(n1), given(bootOf(n1, time.Second), connected), hangs},
 		"its dead host is quiet":          {"BOOT", on(n1), given(quiet(0, quietTime)), moves},
 		"only for a moment":               {"BOOT", on(n1), given(quiet(time.Minute, time.Minute+time.Second)), hangs},
-		"the drivers are busy":            {"BOOT", on(n1), given(quiet(0, quietTime), func(s *survey, _ *vmRecord) { s.driversAreBusy = true }), hangs},
+		"the drivers are busy":            {"BOOT", on(n1), given(quiet(0, quietTime), func(s *inventory, _ *vmRecord) { s.driversAreBusy = true }), hangs},
 		"every driver has timed out":      {"BOOT", on(n1), given(later(driverTime + 1)), moves},
 	})
 }
@@ -206,8 +206,8 @@ func TestMigrationToAHostThatIsUpIsFinishedFromWhatBothRun(t *testing.T) {
 }
 
 func TestAcceptedMigrationGetsTimeToBegin(t *testing.T) {
-	newFrontEnd := func(s *survey, _ *vmRecord) { s.started = s.now.Add(time.Second) }
-	ownStart := func(_ *survey, r *vmRecord) { r.started = true }
+	newFrontEnd := func(s *inventory, _ *vmRecord) { s.started = s.now.Add(time.Second) }
+	ownStart := func(_ *inventory, r *vmRecord) { r.started = true }
 	checkDecisions(t, map[string]decisionCase{
 		"this Restarter has sent it": {"UNKNOWN", on(n2), given(neverRan, newFrontEnd, ownStart), decision{}},
 		"the VM is in another state": {"POWEROFF", on(n2), given(neverRan), decision{command: vmstate.Resume}},

@@ -76,8 +76,8 @@ func (r *Restarter) ForecastAll(ctx context.Context, state *core.State, view cor
 	return forecast, nil
 }
 
-// readForForecast returns a survey in which each usable host has responded that it runs no VM of another host.
-func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view core.View) (*survey, error) {
+// readForForecast returns an inventory in which each usable host has responded that it runs no VM of another host.
+func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view core.View) (*inventory, error) {
 	s, err := r.read(ctx, state, r.powerReader().Machines(ctx, state, view))
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (r *Restarter) readForForecast(ctx context.Context, state *core.State, view
 
 // assumeMigrationsSucceed treats a VM that is being migrated as running on its target, because the forecast is shown
 // for longer than a migration takes.
-func (s *survey) assumeMigrationsSucceed() {
+func (s *inventory) assumeMigrationsSucceed() {
 	for vm, details := range s.Details {
 		if vmstate.Of(details).Phase == vmstate.Migrating {
 			details.LCM = oned.LCMRunning
@@ -118,7 +118,7 @@ func (l simulatedLoss) outcomeOf(vm int) protection.Outcome {
 
 // simulateLoss runs the policy and the placement of a real restart for the active VMs of a host: once for a host that
 // is proven off, and once for a storage fence. The second case moves fewer VMs, so their targets may differ.
-func (s *survey) simulateLoss(lost *host, results requirementResults) (poweredOff, cutOff simulatedLoss) {
+func (s *inventory) simulateLoss(lost *host, results requirementResults) (poweredOff, cutOff simulatedLoss) {
 	before := *lost
 	defer func() { *lost = before }()
 	// A new value, because an earlier storage fence of the machine must not limit the simulated proof.
@@ -166,7 +166,7 @@ func (c vmCase) kindOfWait(d decision) opennebula.ReasonKind {
 }
 
 // placeSimulated chooses the targets, and classifies the VMs that get none.
-func (s *survey) placeSimulated(l simulatedLoss, lost *host, records map[int]*vmRecord, results requirementResults) {
+func (s *inventory) placeSimulated(l simulatedLoss, lost *host, records map[int]*vmRecord, results requirementResults) {
 	for vm, rank := range s.placeWith(results, l.plan, records, len(l.plan)) {
 		switch {
 		case rank == rankRequirements:
@@ -185,7 +185,7 @@ func (s *survey) placeSimulated(l simulatedLoss, lost *host, records map[int]*vm
 }
 
 // hasUnmonitoredPeer reports whether an enabled host could take VMs of the lost one if OpenNebula monitored it.
-func (s *survey) hasUnmonitoredPeer(lost *host) bool {
+func (s *inventory) hasUnmonitoredPeer(lost *host) bool {
 	for _, h := range s.hosts {
 		isUnmonitored := h.State.Failed() || h.State == oned.HostInit
 		mayBeUp := h.machine.Name == "" || h.isUp()
@@ -197,7 +197,7 @@ func (s *survey) hasUnmonitoredPeer(lost *host) bool {
 }
 
 // startsAndWaits returns the VMs of a plan by their targets, and those that wait. Neither result is nil.
-func (s *survey) startsAndWaits(p plan) (map[string][]int, []opennebula.Wait) {
+func (s *inventory) startsAndWaits(p plan) (map[string][]int, []opennebula.Wait) {
 	starts := map[string][]int{}
 	vms := s.inOrder(p)
 	for _, vm := range vms {

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
-// lossOfN1 returns the open loss of n1, which went down a second after the VMs of the survey were started.
-func (s *survey) lossOfN1() *loss {
+// lossOfN1 returns the open loss of n1, which went down a second after the VMs of the inventory were started.
+func (s *inventory) lossOfN1() *loss {
 	h := s.hosts[n1]
 	h.machine.Down = s.at.Add(time.Second)
 	return &loss{Loss: opennebula.Loss{Open: true, Down: h.machine.Down, Times: opennebula.LossTimes{Proven: h.machine.Down}}, machine: h.machine, host: h}
@@ -61,7 +61,7 @@ func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 	for name, c := range map[string]struct {
 		state               power.State
-		started             time.Duration // after the survey's time
+		started             time.Duration // after the inventory's time
 		staysOff, isPending bool
 	}{
 		"nobody has started it":                  {power.Up, 0, true, false},
@@ -135,14 +135,14 @@ func TestOnlyAProvenLossOfThePresentVolumeGetsVMs(t *testing.T) {
 
 func TestTimerOfAVMRestartsWithEachChange(t *testing.T) {
 	for name, c := range map[string]struct {
-		change          func(*survey)
+		change          func(*inventory)
 		restarts, fresh bool // its timer; its attempts
 	}{
-		"nothing":         {func(*survey) {}, false, false},
-		"another state":   {func(s *survey) { s.change(0, func(d *oned.Details) { d.LCM = oned.LCMRunning }) }, true, false},
-		"another host":    {func(s *survey) { s.Details[0].Placements[0].HostID = n3 }, true, false},
-		"a new placement": {func(s *survey) { s.Details[0].Placements[0].Start = s.now }, true, false},
-		"another loss":    {func(s *survey) { s.hosts[n2].machine.Down = core.Time(time.Hour) }, false, true},
+		"nothing":         {func(*inventory) {}, false, false},
+		"another state":   {func(s *inventory) { s.change(0, func(d *oned.Details) { d.LCM = oned.LCMRunning }) }, true, false},
+		"another host":    {func(s *inventory) { s.Details[0].Placements[0].HostID = n3 }, true, false},
+		"a new placement": {func(s *inventory) { s.Details[0].Placements[0].Start = s.now }, true, false},
+		"another loss":    {func(s *inventory) { s.hosts[n2].machine.Down = core.Time(time.Hour) }, false, true},
 	} {
 		s, r := newSurvey(), Restarter{memory: newMemory()}
 		vm := s.add("BOOT", n2)

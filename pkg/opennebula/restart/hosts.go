@@ -44,7 +44,7 @@ func (r *Restarter) disable(ctx context.Context, losses []*loss) error {
 }
 
 // sweep enables hosts that are marked as lost without an open loss. An earlier state of the volume may have such marks.
-func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, losses []*loss) error {
+func (r *Restarter) sweep(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
 	if err := r.finishAgentRestarts(ctx, state, s, losses); err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func (r *Restarter) sweep(ctx context.Context, state *core.State, s *survey, los
 }
 
 // mayLackAgent reports whether a host has booted since OpenNebula last had data from its monitoring agent.
-func (s *survey) mayLackAgent(h *host) bool {
+func (s *inventory) mayLackAgent(h *host) bool {
 	return h.machine.Down != 0 && !h.Heard.After(s.wall(h.machine.Down))
 }
 
@@ -134,7 +134,7 @@ type agentStart struct {
 // OpenNebula's monitoring agent stops with its host, and OpenNebula may not start it again for many minutes. Without
 // the agent the host shows as "on", and OpenNebula notices nothing that happens to its VMs. Setting the host offline and
 // then enabling it starts the agent, and the host is "on" only after the agent's first report.
-func (r *Restarter) returnHost(ctx context.Context, state *core.State, s *survey, l *loss) pace {
+func (r *Restarter) returnHost(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
 	var err error
 	step := l.Return
 	switch step {
@@ -165,7 +165,7 @@ func isKeptOutOfUse(state *core.State, h *host) bool {
 
 // checkHost waits until the host is fit for use. The next step is stored before it is made, so that a host that is
 // offline after an interruption is not taken for one that an operator has set offline.
-func (r *Restarter) checkHost(ctx context.Context, state *core.State, s *survey, l *loss) error {
+func (r *Restarter) checkHost(ctx context.Context, state *core.State, s *inventory, l *loss) error {
 	h := l.host
 	l.Obstacle, l.Advice = s.whyUnfit(h)
 	if l.Obstacle != "" {
@@ -207,7 +207,7 @@ func (r *Restarter) finishReturn(ctx context.Context, l *loss) error {
 }
 
 // startAgent sets the host offline, and enables it in a later pass.
-func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *survey, l *loss) error {
+func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *inventory, l *loss) error {
 	h, attempt := l.host, r.agentStartOf(s, l)
 	s.reportMissingAgent(l, attempt)
 	switch {
@@ -236,7 +236,7 @@ func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *survey
 }
 
 // awaitAgent waits for the host's first report, and has the agent started again if none arrives.
-func (r *Restarter) awaitAgent(s *survey, l *loss) {
+func (r *Restarter) awaitAgent(s *inventory, l *loss) {
 	if l.host.State == oned.HostDisabled && l.host.Lost { // a rollback has undone the last step, and perhaps interrupted it
 		l.Return = ""
 		return
@@ -254,7 +254,7 @@ func (r *Restarter) awaitAgent(s *survey, l *loss) {
 }
 
 // agentStartOf returns the attempt for the host's present boot. A new Restarter counts from its first pass.
-func (r *Restarter) agentStartOf(s *survey, l *loss) *agentStart {
+func (r *Restarter) agentStartOf(s *inventory, l *loss) *agentStart {
 	attempt := r.agents[l.host.ID]
 	if attempt == nil || attempt.down != l.Down {
 		attempt = &agentStart{down: l.Down, first: s.now, next: s.now.Add(agentTime)}
@@ -264,12 +264,15 @@ func (r *Restarter) agentStartOf(s *survey, l *loss) *agentStart {
 }
 
 // isAboutToReturn reports whether a host is out of use only for the few seconds in which its agent starts.
-func (r *Restarter) isAboutToReturn(s *survey, l *loss) bool {
+func (r *Restarter) isAboutToReturn(s *inventory, l *loss) bool {
 	isStartingAgent := l.Return == opennebula.ReturnAgentDue || l.Return == opennebula.ReturnEnabled
-	return l.isProven() && l.host.isUp() && isStartingAgent && s.now.Sub(r.agentStartOf(s, l).first) < agentTime
+	if !l.isProven() || !l.host.isUp() {
+		return false
+	}
+	return isStartingAgent && s.now.Sub(r.agentStartOf(s, l).first) < agentTime
 }
 
-func (s *survey) reportMissingAgent(l *loss, attempt *agentStart) {
+func (s *inventory) reportMissingAgent(l *loss, attempt *agentStart) {
 	if s.now.Sub(attempt.first) < agentTime {
 		return
 	}
@@ -278,7 +281,7 @@ func (s *survey) reportMissingAgent(l *loss, attempt *agentStart) {
 }
 
 // whyUnfit returns why a host that is back can't be used yet, and what to do.
-func (s *survey) whyUnfit(h *host) (obstacle, advice string) {
+func (s *inventory) whyUnfit(h *host) (obstacle, advice string) {
 	if h.domains == nil {
 		return fmt.Sprintf("libvirt on %s does not respond: %s", h.Name, h.failure), "Start it there: `systemctl start libvirtd`"
 	}

@@ -129,7 +129,7 @@ func (q *queries) await(ctx context.Context, began time.Time, patience time.Dura
 }
 
 // responseOf returns the last response of a host, unless it is too old or from before the host's boot.
-func (s *survey) responseOf(h *host, q *queries) response {
+func (s *inventory) responseOf(h *host, q *queries) response {
 	isFromEarlierBoot := h.machine.Down != 0 && q.last.askedAt.Before(s.wall(h.machine.Down))
 	if q.last.askedAt.IsZero() || isFromEarlierBoot || s.now.Sub(q.last.askedAt) > responseValid {
 		return response{failure: fmt.Sprintf("no response within %s", queryWait)}
@@ -138,14 +138,14 @@ func (s *survey) responseOf(h *host, q *queries) response {
 }
 
 // isDue reports whether a host has to be asked again.
-func (s *survey) isDue(h *host, q *queries, maxAge time.Duration) bool {
+func (s *inventory) isDue(h *host, q *queries, maxAge time.Duration) bool {
 	return s.now.Sub(s.responseOf(h, q).askedAt) >= maxAge
 }
 
 // ask finds out which VMs run on the hosts that are up. The hosts in needed are asked in any case, so that their
 // response is newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to
 // keepone and not to the front-end, such as one whose sshd has not started yet.
-func (r *Restarter) ask(ctx context.Context, s *survey, needed map[int]bool, testLogins bool) {
+func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, testLogins bool) {
 	began := clock.Now(ctx)
 	direct := make([]*queries, len(s.hosts))
 	logins := make([]*queries, len(s.hosts))
@@ -180,7 +180,7 @@ func (r *Restarter) ask(ctx context.Context, s *survey, needed map[int]bool, tes
 }
 
 // hasLoggedIn reports whether the front-end has logged in to a host since its boot. If not, it starts another test.
-func (r *Restarter) hasLoggedIn(ctx context.Context, s *survey, h *host) bool {
+func (r *Restarter) hasLoggedIn(ctx context.Context, s *inventory, h *host) bool {
 	if !h.machine.IsNode {
 		return h.domains != nil
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
-// survey reads the world as a pass does.
-func (w *world) survey(r *Restarter) *survey {
+// inventory reads the world as a pass does.
+func (w *world) inventory(r *Restarter) *inventory {
 	w.t.Helper()
 	state, _ := w.Watch()
 	s, err := r.read(w.t.Context(), &state, r.powerReader().Machines(w.t.Context(), &state, w.OwnView(state)))
@@ -23,9 +23,9 @@ func (w *world) survey(r *Restarter) *survey {
 	return s
 }
 
-// ask returns a new survey with the responses of the hosts, and how long the pass has waited for them.
-func (w *world) ask(r *Restarter, needed map[int]bool, testLogins bool) (*survey, time.Duration) {
-	s := w.survey(r)
+// ask returns a new inventory with the responses of the hosts, and how long the pass has waited for them.
+func (w *world) ask(r *Restarter, needed map[int]bool, testLogins bool) (*inventory, time.Duration) {
+	s := w.inventory(r)
 	r.ask(w.t.Context(), s, needed, testLogins)
 	synctest.Wait()
 	return s, time.Since(s.now)

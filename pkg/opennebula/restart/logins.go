@@ -36,12 +36,12 @@ func (l loginRecord) quietPeriodOf(h *host) quietPeriod {
 }
 
 // isWatchingLogins reports whether the connections to a host still have to be closed.
-func (r *Restarter) isWatchingLogins(s *survey, h *host) bool {
+func (r *Restarter) isWatchingLogins(s *inventory, h *host) bool {
 	return h.machine.Physical().State != power.Up && s.now.Before(r.logins[h.ID].until)
 }
 
 // hasHangingDriver reports whether a driver may be waiting for the host.
-func (s *survey) hasHangingDriver(h *host, p plan) bool {
+func (s *inventory) hasHangingDriver(h *host, p plan) bool {
 	for vm, decided := range p {
 		d := s.Details[vm]
 		if decided.hangs && (d.Last().HostID == h.ID || vmstate.Previous(d).HostID == h.ID) {
@@ -52,7 +52,7 @@ func (s *survey) hasHangingDriver(h *host, p plan) bool {
 }
 
 // endLogins closes the front-end's connections to a host that is off, if a driver may be waiting there.
-func (r *Restarter) endLogins(ctx context.Context, s *survey, h *host, p plan) error {
+func (r *Restarter) endLogins(ctx context.Context, s *inventory, h *host, p plan) error {
 	record := r.logins[h.ID]
 	if h.isOff() && s.hasHangingDriver(h, p) {
 		record.until = s.now.Add(driverTime)

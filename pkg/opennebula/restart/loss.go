@@ -222,8 +222,8 @@ func (l *loss) news(now core.Time) (opennebula.Told, bool) {
 	return is, is.Down == waiting || is.Obstacle || now.Sub(l.Times.Answered) > opennebula.SlowStart
 }
 
-// storeLimit bounds the commit of a row.
-const storeLimit = 5 * time.Second
+// storeTimeout bounds the commit of a row.
+const storeTimeout = 5 * time.Second
 
 // store commits the row if it has changed. The commit is refused if another holder has changed the row since state.
 func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error {
@@ -250,7 +250,7 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 		c.Reason = l.row().Reason(name)
 		c.Phases = l.Times.Phases()
 	}
-	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if _, err := r.Cluster.Propose(ctx, c); err != nil {
 		return fmt.Errorf("store the loss of %s: %w", name, err)

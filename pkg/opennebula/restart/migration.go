@@ -16,11 +16,11 @@ import (
 // PredictMigration returns which VMs of a front-end could not be migrated away from a node now. It places them as a restart
 // does. A wrong prediction may shut a VM down, so in doubt a VM counts as movable.
 func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, service core.ServiceName, node core.NodeName) (opennebula.Migration, error) {
-	inventory, err := cloud.Read(ctx, reader)
+	pools, err := cloud.Read(ctx, reader)
 	if err != nil {
 		return opennebula.Migration{}, err
 	}
-	s := &survey{Inventory: inventory}
+	s := &inventory{Inventory: pools}
 	source := &host{Offer: oned.Offer{Host: oned.Host{ID: math.MinInt}}} // no VM is on it
 	for _, offer := range s.Hosts {
 		h := &host{Offer: offer}
@@ -46,7 +46,8 @@ func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 		if isHere || isInTransit {
 			migration.Listed = append(migration.Listed, vm.ID)
 		}
-		if isHere && !isInTransit && (state.IsMeantToRun() || state.Failed) {
+		needsHost := state.IsMeantToRun() || state.Failed
+		if isHere && !isInTransit && needsHost {
 			leaving = append(leaving, vm.ID)
 			names[vm.ID] = core.Truncate(vm.Name, maxReason/2)
 		}
@@ -81,7 +82,7 @@ func PredictMigration(ctx context.Context, reader Reader, spec *core.Spec, servi
 }
 
 // placeMigrations returns the reason for each of the VMs that can't leave its host.
-func (s *survey) placeMigrations(vms []int, source *host) map[int]string {
+func (s *inventory) placeMigrations(vms []int, source *host) map[int]string {
 	reasons := map[int]string{}
 	moves := plan{}
 	records := map[int]*vmRecord{}
@@ -104,7 +105,7 @@ func (s *survey) placeMigrations(vms []int, source *host) map[int]string {
 }
 
 // isUndecidable reports whether keepone can't evaluate a requirement for some host. OpenNebula's scheduler may be able to.
-func (s *survey) isUndecidable(requirement string) bool {
+func (s *inventory) isUndecidable(requirement string) bool {
 	return slices.ContainsFunc(s.hosts, func(h *host) bool {
 		_, err := h.Meets(requirement)
 		return err != nil

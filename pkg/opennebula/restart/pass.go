@@ -52,7 +52,8 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 		losses, next = r.losses(&state, machines)
 	}
 	needsFence := r.anyNeedsStorageFence(&state, machines)
-	if len(losses) == 0 && !needsFence && r.swept && !opennebula.StoppedOf(&state, r.Service).IsDue() {
+	hasWork := len(losses) > 0 || needsFence || opennebula.StoppedOf(&state, r.Service).IsDue()
+	if r.swept && !hasWork {
 		clear(r.vms)
 		return next, nil
 	}
@@ -103,7 +104,7 @@ func (r *Restarter) forgetVMs(p plan) {
 }
 
 // decide returns the decisions about the VMs of all losses. It asks the hosts only if something depends on them.
-func (r *Restarter) decide(ctx context.Context, state *core.State, s *survey, losses []*loss) (plan, error) {
+func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory, losses []*loss) (plan, error) {
 	isConcerned := func(vm oned.VM) bool {
 		isDue := s.stopped.Due != 0 && s.stopped.has(vm.ID)
 		return isDue || slices.ContainsFunc(losses, func(l *loss) bool { return l.concerns(vm) })
@@ -166,7 +167,7 @@ func (l *loss) concerns(vm oned.VM) bool {
 }
 
 // planFor adds the VMs that were hit to their losses, and returns what to do with each.
-func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
+func (r *Restarter) planFor(state *core.State, s *inventory, losses []*loss) plan {
 	p := plan{}
 	for _, l := range losses {
 		var left []int
@@ -188,7 +189,7 @@ func (r *Restarter) planFor(state *core.State, s *survey, losses []*loss) plan {
 }
 
 // addHitVMs adds the VMs that the loss has hit to Pending. It returns those of them that are known to stay off instead.
-func (l *loss) addHitVMs(s *survey) (left []int) {
+func (l *loss) addHitVMs(s *inventory) (left []int) {
 	l.Left = slices.DeleteFunc(slices.Clone(l.Left), func(vm int) bool {
 		d, isRead := s.Details[vm]
 		return isRead && l.wasStartedSince(s, d)
@@ -213,7 +214,7 @@ func (l *loss) addHitVMs(s *survey) (left []int) {
 
 // wasStartedSince reports whether somebody has started a VM since the loss, so that it is meant to run again.
 // OpenNebula also accepts a start on a host that is off.
-func (l *loss) wasStartedSince(s *survey, d oned.Details) bool {
+func (l *loss) wasStartedSince(s *inventory, d oned.Details) bool {
 	since := l.Down
 	if !l.host.isOff() {
 		since = l.Times.Proven // in maintenance mode a boot can go unnoticed, and so can the starts after it

@@ -16,7 +16,7 @@ import (
 type plan map[int]decision
 
 // inOrder returns the VMs of the plan, those with the highest priority first.
-func (s *survey) inOrder(p plan) []int {
+func (s *inventory) inOrder(p plan) []int {
 	return slices.SortedFunc(maps.Keys(p), func(a, b int) int {
 		return cmp.Or(cmp.Compare(s.Details[b].Needs.Priority, s.Details[a].Needs.Priority), cmp.Compare(a, b))
 	})
@@ -24,7 +24,7 @@ func (s *survey) inOrder(p plan) []int {
 
 // placer chooses hosts as OpenNebula's scheduler would, because a migration does not check the scheduler's rules.
 type placer struct {
-	*survey
+	*inventory
 	plan    plan
 	records map[int]*vmRecord
 	offers  map[int]*oned.Offer // of the hosts that can take VMs, with the VMs that this pass has given them
@@ -35,7 +35,7 @@ type placer struct {
 }
 
 // requirementResults caches whether hosts meet requirements, because most VMs have the same ones. It is valid for one
-// survey.
+// inventory.
 type requirementResults map[requirementKey]requirementResult
 
 type requirementKey struct {
@@ -66,13 +66,13 @@ func (results requirementResults) meets(offer *oned.Offer, requirement string) (
 
 // place gives a host to each VM of the plan that needs one. A VM that can't start yet keeps its room from VMs with a
 // lower priority. place also takes the command from the VMs that would be more than atOnce starts on their host.
-func (s *survey) place(p plan, records map[int]*vmRecord, atOnce int) {
+func (s *inventory) place(p plan, records map[int]*vmRecord, atOnce int) {
 	s.placeWith(requirementResults{}, p, records, atOnce)
 }
 
 // placeWith is place with a cache that several plans share. It returns the rank of the highest objection for each VM
 // that has found no host.
-func (s *survey) placeWith(results requirementResults, p plan, records map[int]*vmRecord, atOnce int) map[int]int {
+func (s *inventory) placeWith(results requirementResults, p plan, records map[int]*vmRecord, atOnce int) map[int]int {
 	placing := newPlacer(s, p, records, results)
 	starting := map[int]int{}
 	for vm, d := range p {
@@ -105,15 +105,16 @@ func (s *survey) placeWith(results requirementResults, p plan, records map[int]*
 	return placing.ranks
 }
 
-func newPlacer(s *survey, p plan, records map[int]*vmRecord, results requirementResults) placer {
+func newPlacer(s *inventory, p plan, records map[int]*vmRecord, results requirementResults) placer {
 	placing := placer{
-		survey: s, plan: p, records: records, results: results,
+		inventory: s, plan: p, records: records, results: results,
 		offers: map[int]*oned.Offer{}, where: make(map[int]int, len(s.VMs)), given: map[int]int{}, ranks: map[int]int{},
 	}
 	isOff := map[int]bool{}
 	for _, h := range s.hosts {
 		// A host is usable only if OpenNebula monitors it.
-		if h.isUp() && h.State == oned.HostMonitored && (!s.asked || h.domains != nil) {
+		libvirtResponds := !s.asked || h.domains != nil
+		if h.isUp() && h.State == oned.HostMonitored && libvirtResponds {
 			offer := h.Offer
 			offer.VMs = slices.Clone(offer.VMs)
 			placing.offers[h.ID] = &offer

@@ -68,7 +68,7 @@ const (
 
 // isHit reports whether a VM has stopped with the loss of its host, or was being migrated from there. heard is the
 // host's last heartbeat.
-func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool {
+func (s *inventory) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool {
 	phase := vmstate.Of(d).Phase
 	placement := d.Last()
 	down := s.wall(lost.machine.Down)
@@ -93,7 +93,7 @@ func (s *survey) isHit(vm int, d oned.Details, lost *host, heard core.Time) bool
 
 // vmCase is a VM that was hit, with everything that is known about it.
 type vmCase struct {
-	*survey
+	*inventory
 	id      int
 	details oned.Details
 	state   vmstate.State
@@ -101,9 +101,9 @@ type vmCase struct {
 	own     *host // on which OpenNebula lists it
 }
 
-func (s *survey) caseOf(vm int, record vmRecord) vmCase {
+func (s *inventory) caseOf(vm int, record vmRecord) vmCase {
 	d := s.Details[vm]
-	return vmCase{survey: s, id: vm, details: d, state: vmstate.Of(d), record: record, own: s.hostFor(vm, d.Last().HostID)}
+	return vmCase{inventory: s, id: vm, details: d, state: vmstate.Of(d), record: record, own: s.hostFor(vm, d.Last().HostID)}
 }
 
 // decide returns what to do with a VM that was hit by the loss of a host.
@@ -145,8 +145,9 @@ func (c vmCase) isLeftOff() bool {
 // withoutRefusedCommand replaces a command that OpenNebula would refuse, or has just refused, by the reason.
 func (c vmCase) withoutRefusedCommand(d decision) decision {
 	var instead decision
+	staysLocked := c.details.Lock != oned.Unlocked && !c.canUnlock
 	switch refused := c.record.refusedCommand; {
-	case c.details.Lock != oned.Unlocked && !c.canUnlock && (d.moves || d.command.NeedsUnlock()):
+	case staysLocked && (d.moves || d.command.NeedsUnlock()):
 		instead = waitFor(opennebula.ForOperator, "it is locked: run `onevm unlock %d`", c.id)
 	case d.command.NeedsUnlock() && refused.isRecent(c.now):
 		instead = waitFor(opennebula.ForOperator, "%s", refused.text)
@@ -404,7 +405,8 @@ func (c vmCase) isAboutToMoveHere() bool {
 	last := c.details.Last()
 	acceptedByThisRun := c.record.started || !last.Start.Before(c.started)
 	isRecent := c.now.Sub(c.record.since) < moveLag
-	return c.state.Phase == vmstate.Unknown && last.Run.IsZero() && acceptedByThisRun && isRecent
+	hasNotStarted := c.state.Phase == vmstate.Unknown && last.Run.IsZero()
+	return hasNotStarted && acceptedByThisRun && isRecent
 }
 
 // finishMigration is for a VM that was being migrated to a host that is up.

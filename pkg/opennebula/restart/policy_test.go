@@ -22,8 +22,8 @@ import (
 var began = time.Unix(1_800_000_000, 0) // of the front-end
 
 // newSurvey has the hosts 0, which is off, and 1 and 2, which run nothing and have room for two VMs each.
-func newSurvey() *survey {
-	s := &survey{now: began.Add(time.Hour), started: began, asked: true, canUnlock: true}
+func newSurvey() *inventory {
+	s := &inventory{now: began.Add(time.Hour), started: began, asked: true, canUnlock: true}
 	s.Details = map[int]oned.Details{}
 	s.Storage.Shared = map[int]bool{0: true}
 	for id, name := range []string{"n1", "n2", "n3"} {
@@ -38,7 +38,7 @@ func newSurvey() *survey {
 }
 
 // add adds a VM in a state, with a placement on each of the hosts. Its last operation has a driver.
-func (s *survey) add(state string, hosts ...int) int {
+func (s *inventory) add(state string, hosts ...int) int {
 	d := oned.Details{State: oned.StatePoweroff, Needs: oned.Needs{Size: oned.Size{Memory: 1}}}
 	for lcm := range 100 {
 		if oned.StateName(oned.StateActive, lcm) == state {
@@ -53,13 +53,13 @@ func (s *survey) add(state string, hosts ...int) int {
 	return id
 }
 
-func (s *survey) change(vm int, do func(*oned.Details)) {
+func (s *inventory) change(vm int, do func(*oned.Details)) {
 	d := s.Details[vm]
 	do(&d)
 	s.Details[vm] = d
 }
 
-func (s *survey) planned(atOnce int) plan {
+func (s *inventory) planned(atOnce int) plan {
 	p, memory := plan{}, map[int]*vmRecord{}
 	for vm := range s.Details {
 		memory[vm] = &vmRecord{since: s.now}
@@ -102,17 +102,17 @@ func TestOnlyANewVMIsRecreated(t *testing.T) {
 }
 
 func TestNoStartOfAVMThatMayRun(t *testing.T) {
-	for name, change := range map[string]func(*survey){
-		"its host is silent":      func(s *survey) { s.hosts[0].machine.State = power.Silent },
-		"its host may boot":       func(s *survey) { s.hosts[0].machine.State = power.Unknown },
-		"another host runs it":    func(s *survey) { s.hosts[2].domains[0] = false },
-		"libvirt is silent":       func(s *survey) { s.hosts[0].machine.State = power.Up },
-		"its disks are local":     func(s *survey) { s.Storage.Shared = nil },
-		"one disk is local":       func(s *survey) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
-		"it has a TPM":            func(s *survey) { s.change(0, func(d *oned.Details) { d.TPM = "tpm-crb" }) },
-		"its host gives it a TPM": func(s *survey) { s.hosts[0].TPM = "tpm-crb" },
-		"it is unconfirmed":       func(s *survey) { s.unconfirmed.VMs = []int{0} },
-		"the hosts were not asked since a rollback": func(s *survey) {
+	for name, change := range map[string]func(*inventory){
+		"its host is silent":      func(s *inventory) { s.hosts[0].machine.State = power.Silent },
+		"its host may boot":       func(s *inventory) { s.hosts[0].machine.State = power.Unknown },
+		"another host runs it":    func(s *inventory) { s.hosts[2].domains[0] = false },
+		"libvirt is silent":       func(s *inventory) { s.hosts[0].machine.State = power.Up },
+		"its disks are local":     func(s *inventory) { s.Storage.Shared = nil },
+		"one disk is local":       func(s *inventory) { s.change(0, func(d *oned.Details) { d.Needs.Drivers = []string{"ceph", "ssh"} }) },
+		"it has a TPM":            func(s *inventory) { s.change(0, func(d *oned.Details) { d.TPM = "tpm-crb" }) },
+		"its host gives it a TPM": func(s *inventory) { s.hosts[0].TPM = "tpm-crb" },
+		"it is unconfirmed":       func(s *inventory) { s.unconfirmed.VMs = []int{0} },
+		"the hosts were not asked since a rollback": func(s *inventory) {
 			s.turned = s.now.Add(time.Second)
 			s.unconfirmed.AndAbove = true
 		},
@@ -297,16 +297,16 @@ func TestApartFromAVMThatIsOff(t *testing.T) {
 }
 
 func TestWhyNoHostFits(t *testing.T) {
-	both := func(change func(*host)) func(*survey) {
-		return func(s *survey) {
+	both := func(change func(*host)) func(*inventory) {
+		return func(s *inventory) {
 			change(s.hosts[1])
 			change(s.hosts[2])
 		}
 	}
-	needs := func(change func(*oned.Needs)) func(*survey) {
-		return func(s *survey) { s.change(0, func(d *oned.Details) { change(&d.Needs) }) }
+	needs := func(change func(*oned.Needs)) func(*inventory) {
+		return func(s *inventory) { s.change(0, func(d *oned.Details) { change(&d.Needs) }) }
 	}
-	for want, changes := range map[string][]func(*survey){
+	for want, changes := range map[string][]func(*inventory){
 		"host: no other host of its cluster is in use and responds": {
 			both(func(h *host) { h.State = oned.HostInit }),
 			both(func(h *host) { h.State = oned.HostError }),
@@ -316,9 +316,9 @@ func TestWhyNoHostFits(t *testing.T) {
 			both(func(h *host) { h.Driver = "qemu" }),
 		},
 		"host: no other host meets its requirement RACK = 1":    {needs(func(n *oned.Needs) { n.Requirements = []string{"RACK = 1"} })},
-		"host: its VM group allows no other host":               {func(s *survey) { s.rules = map[int]oned.Rules{0: {Only: []int{0}}} }},
+		"host: its VM group allows no other host":               {func(s *inventory) { s.rules = map[int]oned.Rules{0: {Only: []int{0}}} }},
 		"capacity: no host that it may use has enough free CPU": {needs(func(n *oned.Needs) { n.CPU = 1 })},
-		"capacity: no host that it may use has enough free memory": {func(s *survey) {
+		"capacity: no host that it may use has enough free memory": {func(s *inventory) {
 			s.hosts[1].Free.Memory = 0
 			s.rules = map[int]oned.Rules{0: {Never: []int{2}}}
 		}},
@@ -381,27 +381,27 @@ func TestDecisionsThatDependOnTime(t *testing.T) {
 	for name, c := range map[string]struct {
 		state  string
 		host   int
-		change func(*survey, *vmRecord)
+		change func(*inventory, *vmRecord)
 		want   vmstate.Command
 	}{
-		"a boot without a time has lost its driver": {"BOOT_UNKNOWN", 1, func(s *survey, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, vmstate.Retry},
-		"it is keepone's own boot":                  {"BOOT_UNKNOWN", 1, func(s *survey, r *vmRecord) { r.since, r.started = s.now.Add(-time.Minute), true }, ""},
-		"its driver may hang on the dead host":      {"BOOT_UNKNOWN", 0, func(s *survey, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, ""},
-		"a boot on a live host may take minutes":    {"BOOT", 1, func(s *survey, r *vmRecord) { r.since = s.now.Add(-driverTime - time.Second) }, ""},
-		"the boot has no time yet":                  {"BOOT", 1, func(s *survey, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
-		"the boot has succeeded unreported":         {"BOOT_FAILURE", 1, func(s *survey, _ *vmRecord) { s.hosts[1].domains[0] = false }, vmstate.Succeed},
-		"the host was quiet before the start": {"BOOT", 0, func(s *survey, _ *vmRecord) {
+		"a boot without a time has lost its driver": {"BOOT_UNKNOWN", 1, func(s *inventory, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, vmstate.Retry},
+		"it is keepone's own boot":                  {"BOOT_UNKNOWN", 1, func(s *inventory, r *vmRecord) { r.since, r.started = s.now.Add(-time.Minute), true }, ""},
+		"its driver may hang on the dead host":      {"BOOT_UNKNOWN", 0, func(s *inventory, r *vmRecord) { r.since = s.now.Add(-time.Minute) }, ""},
+		"a boot on a live host may take minutes":    {"BOOT", 1, func(s *inventory, r *vmRecord) { r.since = s.now.Add(-driverTime - time.Second) }, ""},
+		"the boot has no time yet":                  {"BOOT", 1, func(s *inventory, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
+		"the boot has succeeded unreported":         {"BOOT_FAILURE", 1, func(s *inventory, _ *vmRecord) { s.hosts[1].domains[0] = false }, vmstate.Succeed},
+		"the host was quiet before the start": {"BOOT", 0, func(s *inventory, _ *vmRecord) {
 			s.hosts[0].quiet = quietPeriod{since: s.now.Add(-time.Minute), until: s.now}
 		}, ""},
-		"the response is older than the state":   {"UNKNOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
-		"the response is older than the command": {"UNKNOWN", 1, func(s *survey, r *vmRecord) { r.commandAt = s.now.Add(1) }, ""},
-		"a shutdown with an old response":        {"SHUTDOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
-		"a shutdown that goes on":                {"SHUTDOWN", 1, func(s *survey, _ *vmRecord) { s.hosts[1].domains[0] = false }, ""},
-		"a migration was just accepted":          {"UNKNOWN", 1, func(s *survey, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
-		"it was accepted long ago": {"UNKNOWN", 1, func(s *survey, r *vmRecord) {
+		"the response is older than the state":   {"UNKNOWN", 1, func(s *inventory, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
+		"the response is older than the command": {"UNKNOWN", 1, func(s *inventory, r *vmRecord) { r.commandAt = s.now.Add(1) }, ""},
+		"a shutdown with an old response":        {"SHUTDOWN", 1, func(s *inventory, _ *vmRecord) { s.hosts[1].askedAt = s.now.Add(-1) }, ""},
+		"a shutdown that goes on":                {"SHUTDOWN", 1, func(s *inventory, _ *vmRecord) { s.hosts[1].domains[0] = false }, ""},
+		"a migration was just accepted":          {"UNKNOWN", 1, func(s *inventory, _ *vmRecord) { s.Details[0].Placements[0].Run = time.Time{} }, ""},
+		"it was accepted long ago": {"UNKNOWN", 1, func(s *inventory, r *vmRecord) {
 			s.Details[0].Placements[0].Run, r.since = time.Time{}, s.now.Add(-moveLag)
 		}, vmstate.Resume},
-		"it was accepted by an earlier front-end": {"UNKNOWN", 1, func(s *survey, _ *vmRecord) {
+		"it was accepted by an earlier front-end": {"UNKNOWN", 1, func(s *inventory, _ *vmRecord) {
 			s.Details[0].Placements[0].Run, s.started = time.Time{}, s.now.Add(1)
 		}, vmstate.Resume},
 	} {
@@ -416,13 +416,13 @@ func TestDecisionsThatDependOnTime(t *testing.T) {
 
 func TestMigrationFromAHostThatMayRunTheVM(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*survey)
+		change func(*inventory)
 		want   vmstate.Command
 	}{
-		"the source does not respond":   {func(s *survey) { s.hosts[2].domains = nil }, ""},
-		"the source runs it":            {func(s *survey) { s.hosts[2].domains[0] = false }, ""},
-		"both run it":                   {func(s *survey) { s.hosts[1].domains[0], s.hosts[2].domains[0] = false, false }, ""},
-		"the target has rebooted since": {func(s *survey) { s.hosts[2].domains[0], s.hosts[1].machine.Down = false, s.at.Add(1) }, vmstate.Fail},
+		"the source does not respond":   {func(s *inventory) { s.hosts[2].domains = nil }, ""},
+		"the source runs it":            {func(s *inventory) { s.hosts[2].domains[0] = false }, ""},
+		"both run it":                   {func(s *inventory) { s.hosts[1].domains[0], s.hosts[2].domains[0] = false, false }, ""},
+		"the target has rebooted since": {func(s *inventory) { s.hosts[2].domains[0], s.hosts[1].machine.Down = false, s.at.Add(1) }, vmstate.Fail},
 	} {
 		s := newSurvey()
 		vm := s.add("MIGRATE", 2, 1)

@@ -42,7 +42,7 @@ const refusalValid = time.Minute
 func (r refusal) isRecent(now time.Time) bool { return r.text != "" && now.Sub(r.at) < refusalValid }
 
 // trackVM returns the VM's record, and resets its timer when the state or the placement changes.
-func (r *Restarter) trackVM(s *survey, vm int) *vmRecord {
+func (r *Restarter) trackVM(s *inventory, vm int) *vmRecord {
 	record := r.vms[vm]
 	if record == nil {
 		record = &vmRecord{refusedHosts: map[int]refusal{}}

@@ -5,7 +5,7 @@
 //	restart.go      the loop, and what it works with
 //	pass.go         one pass: read, decide, store, send
 //	loss.go         finds the lost machines, and stores their rows
-//	survey.go       what a pass knows about OpenNebula
+//	inventory.go       what a pass knows about OpenNebula
 //	hypervisors.go  asks the hosts which VMs they run
 //	policy.go       decides about one VM, from the table in package vmstate; does no I/O
 //	place.go        chooses the hosts; does no I/O
@@ -165,8 +165,8 @@ const (
 	watchPause   = time.Second            // something outside has to change first
 	restingPause = 10 * time.Second       // that has lasted for watchFor
 	watchFor     = 2 * time.Minute
-	// passLimit bounds one pass.
-	passLimit = 2 * time.Minute
+	// passTimeout bounds one pass.
+	passTimeout = 2 * time.Minute
 )
 
 // pace is how soon the next pass is needed.
@@ -240,7 +240,7 @@ func (r *Restarter) holds(s *core.State) bool {
 // timedPass makes a pass, and returns when the next one is due. Zero: none is.
 func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
 	began := clock.Now(ctx)
-	bounded, cancel := clock.WithTimeout(ctx, passLimit)
+	bounded, cancel := clock.WithTimeout(ctx, passTimeout)
 	next, err := r.pass(bounded)
 	cancel()
 	r.logFailure(ctx, err)

@@ -15,9 +15,9 @@ import (
 
 // These tests are about single steps in the return of a host. hosts_test.go has whole returns.
 
-// bootedN1 returns a survey, and the loss of n1, which booted two minutes ago and runs no VM.
-func (w *world) bootedN1(r *Restarter, step opennebula.ReturnStep) (*survey, *loss) {
-	s := w.survey(r)
+// bootedN1 returns an inventory, and the loss of n1, which booted two minutes ago and runs no VM.
+func (w *world) bootedN1(r *Restarter, step opennebula.ReturnStep) (*inventory, *loss) {
+	s := w.inventory(r)
 	h := s.hosts[n1]
 	h.domains = libvirt.Domains{}
 	return s, &loss{Loss: opennebula.Loss{Open: true, Down: s.at.Add(-2 * time.Minute), Return: step}, machine: h.machine, host: h}
@@ -176,16 +176,16 @@ func TestOnlyASecondCopyKeepsALostHostOutOfUse(t *testing.T) {
 
 func TestHostIsAboutToReturnOnlyWhileItsAgentStarts(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*survey, *loss)
+		change func(*inventory, *loss)
 		want   bool
 	}{
-		"its agent is due":      {func(*survey, *loss) {}, true},
-		"it was enabled":        {func(_ *survey, l *loss) { l.Return = opennebula.ReturnEnabled }, true},
-		"it is not fit for use": {func(_ *survey, l *loss) { l.Return = "" }, false},
-		"it is silent again":    {func(_ *survey, l *loss) { l.host.machine.State = power.Silent }, false},
-		"it was deleted":        {func(_ *survey, l *loss) { l.host = nil }, false},
-		"its agent is overdue":  {func(s *survey, _ *loss) { s.now = s.now.Add(agentTime) }, false},
-		"it has booted again": {func(s *survey, l *loss) {
+		"its agent is due":      {func(*inventory, *loss) {}, true},
+		"it was enabled":        {func(_ *inventory, l *loss) { l.Return = opennebula.ReturnEnabled }, true},
+		"it is not fit for use": {func(_ *inventory, l *loss) { l.Return = "" }, false},
+		"it is silent again":    {func(_ *inventory, l *loss) { l.host.machine.State = power.Silent }, false},
+		"it was deleted":        {func(_ *inventory, l *loss) { l.host = nil }, false},
+		"its agent is overdue":  {func(s *inventory, _ *loss) { s.now = s.now.Add(agentTime) }, false},
+		"it has booted again": {func(s *inventory, l *loss) {
 			s.now = s.now.Add(agentTime)
 			l.Down++
 		}, true},

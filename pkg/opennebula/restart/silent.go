@@ -59,7 +59,7 @@ type fenceTry struct {
 }
 
 // updateSilent is for a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
-func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *survey, l *loss) pace {
+func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
 	l.Pending = s.activeOn(l.host)
 	switch l.machine.State {
 	case power.Up, power.Off: // it is heard again, or its proof is older than the setup or the state of the volume
@@ -79,7 +79,7 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *surv
 
 // updateSilentAgain is for a machine that is silent before its last loss is closed. VMs may have started there since that
 // loss, and the status has to name them if no fence follows.
-func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *survey, l *loss) {
+func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	r.fenceIfDue(ctx, state, s, l)
 	if l.Obstacle == "" {
 		return
@@ -93,7 +93,7 @@ func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s 
 
 // activeOn returns the VMs that OpenNebula counts as running on a host, and those that are being migrated away from it.
 // The host may be nil.
-func (s *survey) activeOn(h *host) (vms []int) {
+func (s *inventory) activeOn(h *host) (vms []int) {
 	if h == nil {
 		return nil
 	}
@@ -109,14 +109,14 @@ func (s *survey) activeOn(h *host) (vms []int) {
 
 // isLeaving reports whether a VM is being migrated away from a host. OpenNebula lists such a VM on the target, although
 // it runs on the source until the very end.
-func (s *survey) isLeaving(vm int, source *host) bool {
+func (s *inventory) isLeaving(vm int, source *host) bool {
 	d, isRead := s.Details[vm]
 	return isRead && vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == source.ID
 }
 
 // fenceIfDue asks for the fence of a silent machine, or enters why it does not. core and the front-end's checks may
 // still refuse it. A host whose BMC reports off is fenced at once: that only commits the proof.
-func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *survey, l *loss) {
+func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
 	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
 	noStorageFence, isPending := r.storageObstacle(state, m.Name)
@@ -157,7 +157,7 @@ func (l *loss) mayBeUnderMaintenance() bool {
 
 // noProof returns why a machine whose BMC does not answer can't be proven off, and what to do.
 func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
-	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read %s", m.Name, core.Truncate(strings.TrimPrefix(m.BMC.Failure, "nothing "), maxReason))
+	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read, and reports %s", m.Name, core.Truncate(m.BMC.Failure, maxReason))
 	switch spec := state.Spec.Machine(m.Name); {
 	case spec == nil || spec.BMC == nil:
 		obstacle = fmt.Sprintf("%s is silent and may still run them: it has no BMC in the cluster document", m.Name)
@@ -198,7 +198,7 @@ func slowBoot(m power.Machine) (obstacle, advice string) {
 }
 
 // mostHostsHang reports whether several hosts with a guard are silent without being off, and more than are heard.
-func (s *survey) mostHostsHang() bool {
+func (s *inventory) mostHostsHang() bool {
 	silent, up := 0, 0
 	for _, h := range s.hosts {
 		switch {

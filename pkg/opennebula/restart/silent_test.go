@@ -68,7 +68,7 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 		"it is not a host":         {"on", func(w *world) { w.hosts[n1].Driver = "lxc" }, "", "no VM of n1 waits*"},
 		"the leader proves it off": {"off", func(*world) {}, "", waits},
 		"its BMC is still queried": {core.PowerPending, func(*world) {}, "", waits},
-		"its BMC does not respond": {"nothing (dead)", func(*world) {}, "", "1 VM of n1 may be down. *its BMC can't be read (dead). *`keepone fence confirm n1`"},
+		"its BMC does not respond": {"nothing (dead)", func(*world) {}, "", "1 VM of n1 may be down. *its BMC can't be read, and reports nothing (dead). *`keepone fence confirm n1`"},
 		"it has no BMC":            {"", func(w *world) { w.state.Spec.Nodes[n1].BMC = nil }, "", "*it has no BMC in the cluster document*"},
 		"the request is refused":   {"on", func(w *world) { w.refuses["fence"] = "Ceph would stop." }, "refused: fence n1", "*Ceph would stop. If it hangs: `keepone fence n1`"},
 		"standalone hosts hang too": {"on", func(w *world) {
@@ -181,7 +181,7 @@ func TestNetworkIsSuspectedOnlyIfMostStandaloneHostsHang(t *testing.T) {
 		"only nodes are heard":      {[]power.Machine{hangs, hangs, node, node}, true},
 		"the other one is a node":   {[]power.Machine{hangs, deadNode}, false},
 	} {
-		s := &survey{}
+		s := &inventory{}
 		for _, m := range c.machines {
 			s.hosts = append(s.hosts, &host{machine: m})
 		}

@@ -38,7 +38,7 @@ func IsNeeded(s *core.State, service core.ServiceName) bool {
 	return restarts || opennebula.StoppedOf(s, service).IsDue()
 }
 
-func (r *Restarter) readStopped(state *core.State, s *survey) stoppedSet {
+func (r *Restarter) readStopped(state *core.State, s *inventory) stoppedSet {
 	set := stoppedSet{Stopped: opennebula.StoppedOf(state, r.Service)}
 	set.turn = state.Services[r.Service].TurnedBack.At
 	set.isTurnedBack = set.Turn != set.turn
@@ -58,7 +58,7 @@ func (set stoppedSet) has(vm int) bool {
 }
 
 // dueOn returns the stopped VMs of a host that are to run again now.
-func (s *survey) dueOn(h *host) []int {
+func (s *inventory) dueOn(h *host) []int {
 	var vms []int
 	for _, vm := range s.VMs {
 		if s.stopped.Due != 0 && s.stopped.has(vm.ID) && vm.HostID == h.ID {
@@ -69,7 +69,7 @@ func (s *survey) dueOn(h *host) []int {
 }
 
 // planStopped adds the decisions about the stopped VMs to a plan. They replace those of a loss.
-func (r *Restarter) planStopped(s *survey, p plan) {
+func (r *Restarter) planStopped(s *inventory, p plan) {
 	for _, vm := range s.stopped.VMs {
 		_, exists := s.Details[vm]
 		_, isOfLoss := p[vm]
@@ -102,7 +102,8 @@ func (c vmCase) hasNoProcess() bool {
 
 // isConfirmedRunning reports whether the VM's host runs it as OpenNebula's present database says.
 func (c vmCase) isConfirmedRunning() bool {
-	return c.state.Phase == vmstate.Running && c.hasCurrentResponse(c.own) && c.own.domains.Has(c.id) && !c.isUnconfirmed()
+	isListedByHost := c.hasCurrentResponse(c.own) && c.own.domains.Has(c.id)
+	return c.state.Phase == vmstate.Running && isListedByHost && !c.isUnconfirmed()
 }
 
 // decideStopped returns what to do with a stopped VM that is due.
@@ -229,7 +230,7 @@ func (c vmCase) startWithoutLibvirt() decision {
 
 // storeStopped removes the VMs that need nothing more from the row, and enters why the others wait. It returns how soon the
 // next pass is needed.
-func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *survey, p plan) (pace, error) {
+func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *inventory, p plan) (pace, error) {
 	if !opennebula.StoppedOf(state, r.Service).IsDue() {
 		return paceNone, nil
 	}
@@ -254,7 +255,7 @@ func (r *Restarter) storeStopped(ctx context.Context, state *core.State, s *surv
 	if err != nil || command.Value == state.Rows(opennebula.StoppedVMs.Name)[key].Value {
 		return next, err
 	}
-	ctx, cancel := clock.WithTimeout(ctx, storeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	if _, err := r.Cluster.Propose(ctx, command); err != nil {
 		return next, fmt.Errorf("store the VMs that keepone has shut down: %w", err)

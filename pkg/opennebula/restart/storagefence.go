@@ -105,7 +105,7 @@ func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Mac
 }
 
 // requestStorageFences begins the fences that are due, and extends those that lack a VM. They run in the background.
-func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State, s *survey, p plan) error {
+func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State, s *inventory, p plan) error {
 	for _, h := range s.hosts {
 		isNeeded := r.needsStorageFence(state, h.machine) || (r.StorageFencer != nil && h.machine.IsCutOff())
 		if !isNeeded || !h.HasLibvirt() || !r.storageAttemptOf(h.machine.Name).isDue(s.now) {
@@ -128,7 +128,7 @@ func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State,
 }
 
 // vmsToFence returns the VMs that may have a process on a host, without those that its fence has dealt with.
-func (r *Restarter) vmsToFence(ctx context.Context, s *survey, h *host, p plan) ([]storagefence.VM, error) {
+func (r *Restarter) vmsToFence(ctx context.Context, s *inventory, h *host, p plan) ([]storagefence.VM, error) {
 	isUnread := func(vm oned.VM) bool {
 		_, isRead := s.Details[vm.ID]
 		mayBeThere := vm.HostID == h.ID || vmstate.OfListed(vm).Phase == vmstate.Migrating
@@ -163,7 +163,7 @@ func mayRunOn(d oned.Details, h *host) bool {
 	return d.Last().HostID == h.ID
 }
 
-func (s *survey) fenceVM(vm int, h *host) storagefence.VM {
+func (s *inventory) fenceVM(vm int, h *host) storagefence.VM {
 	d := s.Details[vm]
 	return storagefence.VM{
 		ID: vm, Images: d.Needs.WritableImages(),
@@ -203,7 +203,7 @@ func (r *Restarter) storageObstacle(state *core.State, machine core.NodeName) (o
 }
 
 // fenceCutOffHost tries to get a proof for the VMs that a storage fence does not cover, once the host's BMC responds again.
-func (r *Restarter) fenceCutOffHost(ctx context.Context, s *survey, l *loss) {
+func (r *Restarter) fenceCutOffHost(ctx context.Context, s *inventory, l *loss) {
 	m, attempt := l.machine, r.storageAttemptOf(l.machine.Name)
 	if obstacle := attempt.lastObstacle(); obstacle.Exists() && len(l.Pending) > 0 {
 		l.Obstacle = fmt.Sprintf("keepone can't confirm that %s is cut off from Ceph: %s", m.Name, obstacle.Text())
@@ -216,14 +216,15 @@ func (r *Restarter) fenceCutOffHost(ctx context.Context, s *survey, l *loss) {
 	}
 	hangs := m.BMC.On && s.now.Sub(attempt.bmcOnSince) >= pluggedInTime && !l.mayBeUnderMaintenance()
 	needsProof := slices.ContainsFunc(l.Waits, func(w opennebula.Wait) bool { return w.For == opennebula.ForProof })
-	if needsProof && (hangs || (m.BMC.Off && !m.IsNode)) { // the leader commits the proof of a node that is off
+	isHostOff := m.BMC.Off && !m.IsNode // the leader commits the proof of a node that is off
+	if needsProof && (hangs || isHostOff) {
 		l.Obstacle = r.requestFence(ctx, l)
 	}
 }
 
 // verifyStorageFences takes the command from each VM that is about to start, and whose old host may not be on the blocklist
 // any more (I3). An operator may have cleared the blocklist while the VM was waiting.
-func (r *Restarter) verifyStorageFences(ctx context.Context, s *survey, p plan) {
+func (r *Restarter) verifyStorageFences(ctx context.Context, s *inventory, p plan) {
 	for _, h := range s.hosts {
 		if !h.machine.IsCutOff() {
 			continue
@@ -272,7 +273,7 @@ func hasFailedToResume(d oned.Details) bool {
 
 // hostFor returns a host as it counts for one VM. A host that is cut off from Ceph is only silent for a VM that the fence
 // does not cover (I3).
-func (s *survey) hostFor(vm, id int) *host {
+func (s *inventory) hostFor(vm, id int) *host {
 	h := s.host(id)
 	if !h.machine.IsCutOff() || (h.machine.Fence.Covers(vm) && vmstate.WritesOnlyToCeph(s.Details[vm], h.Offer)) {
 		return h
@@ -283,12 +284,12 @@ func (s *survey) hostFor(vm, id int) *host {
 	return &silent
 }
 
-// host hides survey.host from the policy, which must not take a storage fence for a proof of the whole machine.
+// host hides inventory.host from the policy, which must not take a storage fence for a proof of the whole machine.
 func (c vmCase) host(id int) *host { return c.hostFor(c.id, id) }
 
 // waitForOwnHost is for a VM whose host is neither up, nor off for this VM.
 func (c vmCase) waitForOwnHost() decision {
-	machine := c.survey.host(c.own.ID).machine
+	machine := c.inventory.host(c.own.ID).machine
 	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage)
 	switch {
 	case machine.IsBeingReleased():

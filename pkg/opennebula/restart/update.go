@@ -16,7 +16,7 @@ import (
 
 // update enters the decisions into a loss, and closes it once its host is back in use. It returns how soon the loss needs
 // the next pass.
-func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l *loss, p plan) pace {
+func (r *Restarter) update(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) pace {
 	l.Obstacle, l.Advice = "", ""
 	l.NeedsConfirmation = false
 	l.Unreachable = nil
@@ -39,7 +39,7 @@ func (r *Restarter) update(ctx context.Context, state *core.State, s *survey, l 
 }
 
 // updateRemaining is for the VMs that were still down when their loss was closed.
-func (r *Restarter) updateRemaining(s *survey, l *loss, p plan) pace {
+func (r *Restarter) updateRemaining(s *inventory, l *loss, p plan) pace {
 	down, isBusy := r.sortOut(s, l, p, l.remaining.VMs)
 	if len(down) == 0 {
 		l.remaining = opennebula.Remaining{}
@@ -54,12 +54,12 @@ func (r *Restarter) updateRemaining(s *survey, l *loss, p plan) pace {
 }
 
 // hostsNamedLike returns the hosts that fit the name of the lost machine, if there are several.
-func (s *survey) hostsNamedLike(l *loss) []*host {
+func (s *inventory) hostsNamedLike(l *loss) []*host {
 	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return h.sharesNameOf != l.machine.Name })
 }
 
 // updateWithoutHost is for a machine that is not, or not clearly, one host of OpenNebula.
-func updateWithoutHost(s *survey, l *loss) pace {
+func updateWithoutHost(s *inventory, l *loss) pace {
 	var candidates []string
 	var vms []int
 	for _, h := range s.hostsNamedLike(l) {
@@ -81,7 +81,7 @@ func updateWithoutHost(s *survey, l *loss) pace {
 }
 
 // updateProven is for a loss whose host was proven off, or has booted.
-func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *survey, l *loss, p plan) pace {
+func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) pace {
 	down, isBusy := r.sortOut(s, l, p, l.Pending)
 	l.Pending = down
 	l.Waits = s.waitsOf(p, down)
@@ -122,7 +122,7 @@ func (d decision) isBusy() bool { return d.outcome == inProgress || d.command !=
 
 // sortOut moves the VMs that run again to Running, and those that stay off to Left. It returns the others, and whether
 // one of the VMs is about to change.
-func (r *Restarter) sortOut(s *survey, l *loss, p plan, vms []int) (down []int, isBusy bool) {
+func (r *Restarter) sortOut(s *inventory, l *loss, p plan, vms []int) (down []int, isBusy bool) {
 	running := map[string][]int{}
 	for name, earlier := range l.Running {
 		for _, vm := range earlier {
@@ -160,7 +160,7 @@ func (r *Restarter) sortOut(s *survey, l *loss, p plan, vms []int) (down []int, 
 }
 
 // waitsOf groups the VMs that wait by their reason.
-func (s *survey) waitsOf(p plan, vms []int) []opennebula.Wait {
+func (s *inventory) waitsOf(p plan, vms []int) []opennebula.Wait {
 	var groups []opennebula.Wait
 	for _, vm := range s.VMs {
 		decided := p[vm.ID]
@@ -172,7 +172,7 @@ func (s *survey) waitsOf(p plan, vms []int) []opennebula.Wait {
 }
 
 // namesOfStarting returns the names of the first VMs that are down, and that no Wait names.
-func (s *survey) namesOfStarting(row opennebula.Loss) []string {
+func (s *inventory) namesOfStarting(row opennebula.Loss) []string {
 	starting := row.StartingVMs()
 	var names []string
 	for _, vm := range s.VMs {

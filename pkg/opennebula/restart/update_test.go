@@ -14,21 +14,21 @@ import (
 
 // n1 was lost with VM 0. If the loss is closed too early, or needs no further pass, nobody starts that VM.
 func TestWhenALossIsClosedAndWhenItNeedsAnotherPass(t *testing.T) {
-	type change func(*Restarter, *survey, *loss)
+	type change func(*Restarter, *inventory, *loss)
 	inState := func(state power.State) change {
-		return func(_ *Restarter, _ *survey, l *loss) { l.machine.State, l.host.machine.State = state, state }
+		return func(_ *Restarter, _ *inventory, l *loss) { l.machine.State, l.host.machine.State = state, state }
 	}
 	var (
 		up         = inState(power.Up)
-		returned   = func(_ *Restarter, _ *survey, l *loss) { l.Return = opennebula.ReturnDone }
-		closed     = func(_ *Restarter, _ *survey, l *loss) { l.close() }
-		left       = func(_ *Restarter, _ *survey, l *loss) { l.Pending, l.Left = nil, []int{0} }
-		empty      = func(_ *Restarter, _ *survey, l *loss) { l.Pending = nil }
-		unproven   = func(_ *Restarter, _ *survey, l *loss) { l.Down, l.machine.State = 0, power.Unknown }
-		notAHost   = func(_ *Restarter, _ *survey, l *loss) { l.host = nil }
-		removed    = func(_ *Restarter, _ *survey, l *loss) { l.isRemoved = true }
-		ambiguous  = func(_ *Restarter, s *survey, _ *loss) { s.hosts[n1].sharesNameOf = "n1" }
-		hasLogins  = func(r *Restarter, s *survey, _ *loss) { r.logins[n1] = loginRecord{until: s.now.Add(time.Minute)} }
+		returned   = func(_ *Restarter, _ *inventory, l *loss) { l.Return = opennebula.ReturnDone }
+		closed     = func(_ *Restarter, _ *inventory, l *loss) { l.close() }
+		left       = func(_ *Restarter, _ *inventory, l *loss) { l.Pending, l.Left = nil, []int{0} }
+		empty      = func(_ *Restarter, _ *inventory, l *loss) { l.Pending = nil }
+		unproven   = func(_ *Restarter, _ *inventory, l *loss) { l.Down, l.machine.State = 0, power.Unknown }
+		notAHost   = func(_ *Restarter, _ *inventory, l *loss) { l.host = nil }
+		removed    = func(_ *Restarter, _ *inventory, l *loss) { l.isRemoved = true }
+		ambiguous  = func(_ *Restarter, s *inventory, _ *loss) { s.hosts[n1].sharesNameOf = "n1" }
+		hasLogins  = func(r *Restarter, s *inventory, _ *loss) { r.logins[n1] = loginRecord{until: s.now.Add(time.Minute)} }
 		waits      = plan{0: waitFor(opennebula.ForHost, "why")}
 		runs       = plan{0: {outcome: runsAgain}}
 		starts     = plan{0: {}}

@@ -88,7 +88,8 @@ func (f Follower) waitForTakeover(ctx context.Context, plan whatif.DrillPlan) er
 // waitForNode powers the node on if it is off, and waits until it can take its services again.
 func (f Follower) waitForNode(ctx context.Context) error {
 	const stablePolls = 4 // a report may be a second old
-	off, poweredOn, ready := false, false, 0
+	var off, poweredOn bool
+	ready := 0
 	reported := "" // the newest reason that was reported
 	f.sayf("waiting until %s can take services again, at most %.0f minutes", f.Node, bootTimeout.Minutes())
 	err := f.waitFor(ctx, bootTimeout, "the return of "+string(f.Node), func(ctx context.Context, snapshot op.Snapshot) bool {
@@ -98,7 +99,8 @@ func (f Follower) waitForNode(ctx context.Context) error {
 			f.sayf("%s is not ready: %s", f.Node, reason)
 		}
 		if snapshot.State.Nodes[f.Node].State != core.NodeOnline {
-			if off, ready = true, 0; !poweredOn && f.Cluster.PowerOn(ctx, f.Node) { // the next poll repeats a failed try
+			off, ready = true, 0
+			if !poweredOn && f.Cluster.PowerOn(ctx, f.Node) { // the next poll repeats a failed try
 				poweredOn = true
 				f.sayf("%s is powered on and boots", f.Node)
 			}
@@ -108,7 +110,8 @@ func (f Follower) waitForNode(ctx context.Context) error {
 			off = false
 			f.sayf("%s is online", f.Node)
 		}
-		if ready++; reason != "" {
+		ready++
+		if reason != "" {
 			ready = 0
 		}
 		return ready >= stablePolls
@@ -127,7 +130,8 @@ func (f Follower) notReadyReason(snapshot op.Snapshot) string {
 	for _, svc := range snapshot.State.Spec.Services {
 		g := snapshot.State.Services[svc.Name].Grant
 		_, vetoes := core.Candidates(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, svc.Name, "")
-		if why := vetoes[f.Node]; why != "" && snapshot.State.Spec.MayHold(f.Node, svc.Name) && (g == nil || g.Node != f.Node) {
+		isHolder := g != nil && g.Node == f.Node
+		if why := vetoes[f.Node]; why != "" && snapshot.State.Spec.MayHold(f.Node, svc.Name) && !isHolder {
 			return fmt.Sprintf("it can't take %s: %s", svc.Name, why)
 		}
 	}

@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	scrapeLimit = 5 * time.Second // Prometheus waits for 10 s by default
-	closeLimit  = 2 * time.Second // for scrapes in progress when the daemon stops
-	maxScrapes  = 4               // at the same time
-	maxHeader   = 16 << 10
+	scrapeTimeout = 5 * time.Second // Prometheus waits for 10 s by default
+	closeTimeout  = 2 * time.Second // for scrapes in progress when the daemon stops
+	maxScrapes    = 4               // at the same time
+	maxHeader     = 16 << 10
 
 	// Prometheus needs one connection, or two. One address must not be able to take them all.
 	maxConnections     = 64
@@ -59,7 +59,7 @@ func New(o Options) (*Server, error) {
 	return &Server{
 		address: o.Address, counters: counters, log: o.Log,
 		http: &http.Server{
-			Handler: mux, ReadTimeout: scrapeLimit, WriteTimeout: 2 * scrapeLimit, IdleTimeout: 2 * time.Minute, // two scrapes
+			Handler: mux, ReadTimeout: scrapeTimeout, WriteTimeout: 2 * scrapeTimeout, IdleTimeout: 2 * time.Minute, // two scrapes
 			MaxHeaderBytes: maxHeader,
 		},
 	}, nil
@@ -71,7 +71,7 @@ func handler(status func() op.Snapshot, features []report.Feature, counters *cou
 	if err := registry.Register(&collector{status: status, features: features, counters: counters}); err != nil {
 		return nil, err
 	}
-	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes, Timeout: scrapeLimit}), nil
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout}), nil
 }
 
 // Run serves until ctx ends, and then waits a moment for scrapes in progress.
@@ -79,7 +79,7 @@ func (s *Server) Run(ctx context.Context) {
 	joinCounters := clock.Go(ctx, s.counters.run)
 	joinServer := clock.Go(ctx, s.serve)
 	<-ctx.Done()
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	if s.http.Shutdown(closing) != nil {
 		_ = s.http.Close()

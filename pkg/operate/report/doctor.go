@@ -48,7 +48,9 @@ func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
 	} else {
 		p.Line("%s", terminal.Red.Paint(fmt.Sprintf("%d of %d checks failed.", r.Bad, len(r.Checks))))
 	}
-	bad, notes, good := terminal.Printer{Style: style}, terminal.Printer{Style: style}, terminal.Printer{Style: style}
+	bad := terminal.Printer{Style: style}
+	notes := terminal.Printer{Style: style}
+	good := terminal.Printer{Style: style}
 	for _, g := range r.groups() {
 		switch {
 		case g.Note:
@@ -76,7 +78,8 @@ func (r DoctorReport) groups() []checkGroup {
 	var list []checkGroup
 	for _, check := range r.Checks {
 		i := slices.IndexFunc(list, func(g checkGroup) bool {
-			return g.Name == check.Name && g.OK == check.OK && g.Text == check.Text && check.Node != "" && g.Node != ""
+			hasSameResult := g.Name == check.Name && g.OK == check.OK && g.Text == check.Text
+			return hasSameResult && check.Node != "" && g.Node != ""
 		})
 		if i < 0 {
 			i = len(list)

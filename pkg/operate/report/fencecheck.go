@@ -129,7 +129,8 @@ func (b builder) fenceCheckResult(by, name core.NodeName, hasBMC bool, problem s
 		return out
 	}
 	if found, tried := r.BMCs[name]; tried && hasBMC {
-		if out.BMC = found; found == "" {
+		out.BMC = found
+		if found == "" {
 			out.BMC = "ready"
 		}
 	}
@@ -149,7 +150,8 @@ func (b builder) fenceCheckResult(by, name core.NodeName, hasBMC bool, problem s
 // does not need that.
 func (b builder) hasNoStorageProof(service core.ServiceName, ready core.Ready) bool {
 	spec := b.state.Spec.Service(service)
-	return spec != nil && spec.Volume.LUN != "" && ready.OK && !ready.CanCutOff
+	isOnLUN := spec != nil && spec.Volume.LUN != ""
+	return isOnLUN && ready.OK && !ready.CanCutOff
 }
 
 // FenceCheckText writes a FenceCheck as text.

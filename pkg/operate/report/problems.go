@@ -167,7 +167,7 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	case StatePromoted:
 		return Finding{
 			Title: Its("volume is mapped on %s, but its container does not run", svc.Holder),
-			Cause: svc.Reason,
+			Cause: "it " + svc.Reason,
 			Steps: []string{"fix the cause. `crm_mon -1` shows whether Pacemaker tries again. `pcs resource cleanup` makes it try at once"},
 		}, svc.detail == detailContainerFailed
 	case StateFencing, StateLost:

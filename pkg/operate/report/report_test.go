@@ -377,7 +377,9 @@ func TestServiceStates(t *testing.T) {
 		if got := status.Services[0].State; got != c.want {
 			t.Errorf("%s: state %s, want %s", c.name, got, c.want)
 		}
-		found := slices.ContainsFunc(status.Problems, func(p Problem) bool { return strings.Contains(p.Text, "its container failed on a: volume full") })
+		found := slices.ContainsFunc(status.Problems, func(p Problem) bool {
+			return strings.Contains(p.Text, "its container does not run: it failed on a: volume full")
+		})
 		if found != (c.name == "promoted, failed") {
 			t.Errorf("%s: problems %+v", c.name, status.Problems)
 		}

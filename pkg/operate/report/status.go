@@ -331,7 +331,8 @@ func (b builder) eligible(node core.NodeName, service core.ServiceName) bool {
 func (b builder) service(svc core.Service) Service {
 	out := Service{Name: string(svc.Name), Epoch: uint64(svc.Epoch), Next: []string{}, Addresses: []string{}}
 	now := b.serviceState(svc)
-	out.State, out.Reason, out.detail = now.state, now.reason, now.detail
+	out.State, out.Reason = now.state, now.reason
+	out.detail = now.detail
 	if svc.Grant != nil {
 		out.Holder, out.Since = string(svc.Grant.Node), b.clock.text(svc.Grant.Since)
 		out.Cache = b.cache(svc.Grant.Node, svc.Name)
@@ -341,7 +342,8 @@ func (b builder) service(svc core.Service) Service {
 	if since, stopped := b.stoppedByGuard(svc); stopped {
 		out.Since, out.DownSince = since, since
 	} else if since, down := b.downSince(svc, out.State); down {
-		if out.DownSince = b.clock.text(since); out.isDown() {
+		out.DownSince = b.clock.text(since)
+		if out.isDown() {
 			out.Since = out.DownSince
 		}
 	}

@@ -50,7 +50,8 @@ func StatusText(w io.Writer, s Status, style terminal.Style) error {
 	}
 	var p *terminal.Printer
 	for _, l := range layouts(len(s.Cards)) {
-		if p = printStatus(s, style, l); p.Fits() {
+		p = printStatus(s, style, l)
+		if p.Fits() {
 			break
 		}
 	}
@@ -84,7 +85,7 @@ func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
 		}
 	}
 	hasDetails := slices.ContainsFunc(s.Cards, func(c Card) bool { return len(c.Details) > 0 })
-	if l.step > stepNoDetails || l.step == stepNoDetails && hasDetails {
+	if l.step > stepNoDetails || (l.step == stepNoDetails && hasDetails) {
 		p.Line("\n%s", terminal.Dim.Paint("`keepone status --all` shows the details."))
 	}
 	return p

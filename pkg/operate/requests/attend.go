@@ -18,8 +18,8 @@ import (
 // Work on another node normally continues without its caller. Attended work, such as a command that
 // an operator runs, ends with the caller. It can also send a command's output.
 
-// attention is what a job knows of its caller.
-type attention struct {
+// callerState is what a job knows of its caller.
+type callerState struct {
 	last time.Time // when the caller asked last
 	left bool      // the caller has said that it goes
 	seen int       // number of texts that the caller has
@@ -32,13 +32,13 @@ type jobKey struct{}
 var errCallerGone = errors.New("the command that asked for it was interrupted")
 
 const (
-	attendEvery = 100 * time.Millisecond
+	callerPollInterval = 100 * time.Millisecond
 	// mostUnseen texts wait for the caller. A command that prints more waits too.
 	mostUnseen = 64
 	// outputMark begins a text that is a command's output.
 	outputMark = "\x00"
-	// leaveLimit bounds the call that ends the work.
-	leaveLimit = 3 * time.Second
+	// leaveTimeout bounds the call that ends the work.
+	leaveTimeout = 3 * time.Second
 )
 
 // asked notes that the caller is there. The texts that it has are not kept.
@@ -73,7 +73,7 @@ func Attend(ctx context.Context) (attended context.Context, end func()) {
 		return attended, func() { cancel(nil) }
 	}
 	join := clock.Go(attended, func(ctx context.Context) {
-		for clock.Pause(ctx, attendEvery) == nil {
+		for clock.Pause(ctx, callerPollInterval) == nil {
 			if j.callerGone(clock.Now(ctx)) {
 				cancel(errCallerGone)
 			}
@@ -96,7 +96,7 @@ func Output(ctx context.Context, say func(string)) io.Writer { return &output{ct
 func (o *output) Write(p []byte) (int, error) {
 	if j, _ := o.ctx.Value(jobKey{}).(*job); j != nil {
 		for j.unseen() > mostUnseen {
-			if err := clock.Pause(o.ctx, attendEvery/10); err != nil {
+			if err := clock.Pause(o.ctx, callerPollInterval/10); err != nil {
 				return 0, err
 			}
 		}
@@ -136,7 +136,7 @@ func AskAttended[Out any](ctx context.Context, s *Server, c Caller, node core.No
 		progress.Say(text)
 	})
 	if ctx.Err() != nil {
-		leaving, cancel := clock.WithTimeout(context.WithoutCancel(ctx), leaveLimit)
+		leaving, cancel := clock.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 		defer cancel()
 		ask.Start, ask.Left = false, true
 		_, _ = s.callHolder(leaving, node, ask) // if it is lost, the work ends after holderSilence

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// commitLimit bounds the commit of one command.
-const commitLimit = 10 * time.Second
+// commitTimeout bounds the commit of one command.
+const commitTimeout = 10 * time.Second
 
 // EventLimit bounds the commit of a record that tells how some work has ended.
 const EventLimit = 3 * time.Second
@@ -20,14 +20,14 @@ const EventLimit = 3 * time.Second
 // Commit commits a command. Its error tells the operator whether the command was refused, or may
 // have been done.
 func (s *Server) Commit(ctx context.Context, c core.Command) error {
-	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
+	ctx, cancel := clock.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	return commitError(s.Cluster.Propose(ctx, c))
 }
 
 // CommitChange is Commit for a change of a table.
 func (s *Server) CommitChange(ctx context.Context, change table.Change) error {
-	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
+	ctx, cancel := clock.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	return commitError(table.Commit(ctx, s.Cluster, change))
 }
@@ -57,7 +57,7 @@ func (s *Server) AddEvent(ctx context.Context, c core.AddEvent) {
 // State may lack services, tokens and the level of the cluster. Without a leader the wait ends soon
 // after the start of the daemon.
 func (s *Server) AwaitCurrent(ctx context.Context) {
-	if left := leaderLimit + stateLimit - clock.Since(ctx, s.Started); left > 0 && !s.IsCurrent() {
+	if left := leaderTimeout + stateTimeout - clock.Since(ctx, s.Started); left > 0 && !s.IsCurrent() {
 		_, _ = clock.Wait(ctx, left, s.Current) // the request itself reports that ctx has ended
 	}
 }

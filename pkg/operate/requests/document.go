@@ -32,7 +32,8 @@ func (s *Server) checkDocument(ctx context.Context, _ Caller, ask op.Config, _ f
 	if err != nil {
 		return op.Changes{}, err
 	}
-	if d.changes.Refused = d.problems; d.problems == "" && len(d.changes.Lines) > 0 {
+	d.changes.Refused = d.problems
+	if d.problems == "" && len(d.changes.Lines) > 0 {
 		state := s.Cluster.State()
 		err := core.CheckWithView(state, d.command, func() core.View { return core.View{} })
 		if err == nil {

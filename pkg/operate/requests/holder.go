@@ -82,7 +82,7 @@ type job struct {
 	ended  time.Time
 	result json.RawMessage
 	err    *api.Error
-	caller attention
+	caller callerState
 }
 
 // jobs has the work of this node by token.
@@ -123,7 +123,9 @@ func followHolder[Out any](ctx context.Context, s *Server, holder core.NodeName,
 			}
 			continue
 		}
-		heard, ask.Start, ask.Seen = clock.Now(ctx), false, ask.Seen+len(answer.Said)
+		heard = clock.Now(ctx)
+		ask.Start = false
+		ask.Seen += len(answer.Said)
 		for _, text := range answer.Said {
 			say(text)
 		}

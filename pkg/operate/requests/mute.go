@@ -81,14 +81,16 @@ func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
 		if !slices.Contains(muted, id) && len(muted) > 0 {
 			return nil, fmt.Errorf("%q is not muted, but %s", core.Truncate(id, 80), terminal.Names(muted, "and"))
 		}
-		if answer.Same = len(muted) == 0; answer.Same {
+		answer.Same = len(muted) == 0
+		if answer.Same {
 			return nil, nil
 		}
 		remove := report.MuteTable.Remove(state, id)
 		remove.EventKind, remove.Reason = core.EventConfig, fmt.Sprintf("%s unmuted by %s", id, by)
 		return remove, nil
 	})
-	if answer.Text = id + " is shown again"; answer.Same {
+	answer.Text = id + " is shown again"
+	if answer.Same {
 		answer.Text = "No problem is muted: nothing to do"
 	}
 	return answer, err

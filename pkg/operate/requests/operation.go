@@ -13,8 +13,8 @@ import (
 const (
 	// renewEvery is how often a running operation is renewed: several times within core.OperationLease.
 	renewEvery = 30 * time.Second
-	// briefLimit is how long an operation waits for one that ends soon.
-	briefLimit = 40 * time.Second
+	// briefTimeout is how long an operation waits for one that ends soon.
+	briefTimeout = 40 * time.Second
 )
 
 // Operation is a long operation of this node on a service. State has it, so that no node begins
@@ -34,7 +34,7 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 		if !excluded {
 			break
 		}
-		if !endsSoon(o, kind) || clock.Since(ctx, began) >= briefLimit {
+		if !endsSoon(o, kind) || clock.Since(ctx, began) >= briefTimeout {
 			return Operation{}, api.Refuse("%v", core.ExcludedBy(o, kind))
 		}
 		if err := clock.Pause(ctx, FollowEvery/4); err != nil {
@@ -65,7 +65,8 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 // endsSoon reports whether another operation is worth waiting for: a snapshot, or the earlier part of an
 // adoption.
 func endsSoon(running core.Operation, next core.OperationKind) bool {
-	return running.Kind == core.OperationSnapshot || running.Kind == core.OperationAdoption && next == core.OperationAdoption
+	bothAdopt := running.Kind == core.OperationAdoption && next == core.OperationAdoption
+	return running.Kind == core.OperationSnapshot || bothAdopt
 }
 
 // renew keeps the operation until ctx ends.

@@ -65,7 +65,8 @@ func (s *Server) DoWithin(ctx context.Context, c Caller, ask op.Request, within 
 			answer.Text += ". " + text
 		}
 	}
-	if held := HeldBy(before, ask.Node); err == nil && ask.Kind == core.RequestDrain && answer.State == core.RequestDone && !ask.NoWait && len(held) > 0 {
+	isDrained := err == nil && ask.Kind == core.RequestDrain && answer.State == core.RequestDone
+	if held := HeldBy(before, ask.Node); isDrained && !ask.NoWait && len(held) > 0 {
 		answer, err = r.awaitMoved(ctx, answer, held)
 	}
 	if ask.Kind == core.RequestDrain && err == nil && answer.State == core.RequestDone {
@@ -138,7 +139,9 @@ func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
 		}
 	case core.RequestSwitchover:
 		service := state.Services[ask.Service]
-		if g := service.Grant; g != nil && g.Node == ask.Node && g.Phase == core.PhaseRunning && service.Move == nil {
+		g := service.Grant
+		runsOnTarget := g != nil && g.Node == ask.Node && g.Phase == core.PhaseRunning
+		if runsOnTarget && service.Move == nil {
 			text = fmt.Sprintf("%s is on %s", ask.Service, ask.Node)
 		}
 	case core.RequestFailover, core.RequestDrain, core.RequestMaintenance, core.RequestFence, core.RequestFenceConfirm, core.RequestStart,

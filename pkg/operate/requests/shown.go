@@ -52,15 +52,19 @@ func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
 	if svc.Grant != nil {
 		holder = svc.Grant.Node
 	}
-	if !known || (shown.Holder == "" || shown.Holder == holder) && (shown.Epoch == 0 || shown.Epoch == svc.Epoch && svc.Grant != nil) {
+	sameHolder := shown.Holder == "" || shown.Holder == holder
+	sameEpoch := shown.Epoch == 0 || (shown.Epoch == svc.Epoch && svc.Grant != nil)
+	if !known || (sameHolder && sameEpoch) {
 		return ""
 	}
 	grant := core.Event{}
 	for _, e := range slices.Backward(s.History) {
 		kind, by, asked := event.Requested(e)
-		moves := e.Service == name && kind != core.RequestHostFence || kind == core.RequestDrain && e.Node == grant.From && e.Node != ""
+		drainsOldHolder := kind == core.RequestDrain && e.Node == grant.From && e.Node != ""
+		moves := drainsOldHolder || (e.Service == name && kind != core.RequestHostFence)
+		isGrant := e.Service == name && e.Kind == core.EventGrant
 		switch {
-		case e.Service == name && e.Kind == core.EventGrant && grant.ID == 0 && svc.Grant != nil:
+		case isGrant && grant.ID == 0 && svc.Grant != nil:
 			grant = e
 		case e.Service == name && event.Answers(e) && grant.ID != 0:
 			return fmt.Sprintf("keepone moved %s to %s at %s", name, holder, clockOf(grant))

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// leaderLimit is how long a daemon that just started may not know its leader. Raft calls a
+	// leaderTimeout is how long a daemon that just started may not know its leader. Raft calls a
 	// member that was away only after some seconds.
-	leaderLimit = 5 * time.Second
-	// stateLimit is the time that a node which has just booted needs to read its log. Other members
+	leaderTimeout = 5 * time.Second
+	// stateTimeout is the time that a node which has just booted needs to read its log. Other members
 	// are milliseconds behind.
-	stateLimit = 3 * time.Second
+	stateTimeout = 3 * time.Second
 )
 
 // snapshot returns State and what the leader sees, without secrets.
@@ -29,9 +29,9 @@ func (s *Server) snapshot(ctx context.Context, _ Caller, _ json.RawMessage, _ fu
 	return op.Snapshot{State: WithoutSecrets(state), Facts: facts}, nil
 }
 
-// awaitLeader waits until a leader is known, until leaderLimit after the start of this daemon.
+// awaitLeader waits until a leader is known, until leaderTimeout after the start of this daemon.
 func (s *Server) awaitLeader(ctx context.Context) {
-	for s.Cluster.Leader() == "" && clock.Since(ctx, s.Started) < leaderLimit {
+	for s.Cluster.Leader() == "" && clock.Since(ctx, s.Started) < leaderTimeout {
 		if clock.Pause(ctx, 50*time.Millisecond) != nil {
 			return
 		}
@@ -39,9 +39,9 @@ func (s *Server) awaitLeader(ctx context.Context) {
 }
 
 // AwaitState waits until State is as new as the facts. A node that has just booted hears the leader
-// before it has the leader's State. After stateLimit it returns the State that there is.
+// before it has the leader's State. After stateTimeout it returns the State that there is.
 func (s *Server) AwaitState(ctx context.Context, facts core.Time) core.State {
-	ctx, cancel := clock.WithTimeout(ctx, stateLimit)
+	ctx, cancel := clock.WithTimeout(ctx, stateTimeout)
 	defer cancel()
 	for {
 		state, changed := s.Cluster.Watch()

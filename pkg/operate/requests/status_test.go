@@ -48,17 +48,17 @@ func TestAwaitState(t *testing.T) {
 		if got := s.AwaitState(t.Context(), core.Time(500*time.Millisecond)); got.Now != core.Time(500*time.Millisecond) {
 			t.Errorf("it has the State of %v", got.Now)
 		}
-		if got := s.AwaitState(t.Context(), core.Time(time.Hour)); got.Now == 0 || time.Since(began) > 2*stateLimit {
+		if got := s.AwaitState(t.Context(), core.Time(time.Hour)); got.Now == 0 || time.Since(began) > 2*stateTimeout {
 			t.Errorf("it has the State of %v after %v", got.Now, time.Since(began))
 		}
 	})
 }
 
 // TestAwaitLeader: a daemon that has just started waits for a leader, and for no longer than
-// leaderLimit after its start.
+// leaderTimeout after its start.
 func TestAwaitLeader(t *testing.T) {
 	for _, c := range []struct{ elected, waits time.Duration }{
-		{0, 0}, {time.Second, time.Second}, {time.Hour, leaderLimit},
+		{0, 0}, {time.Second, time.Second}, {time.Hour, leaderTimeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()

@@ -47,7 +47,8 @@ func (e *EndedLeases) keep(runDir string, r release.Record, written, now time.Ti
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	stopped, reason, err := release.HasTombstone(runDir, r.Service, r.Epoch, r.Run)
-	if err != nil || !stopped || reason != release.LeaseEnded || e.ends[r.Service].epoch == r.Epoch {
+	hasExpired := err == nil && stopped && reason == release.LeaseEnded
+	if !hasExpired || e.ends[r.Service].epoch == r.Epoch {
 		return
 	}
 	if e.ends == nil {
@@ -71,13 +72,13 @@ func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
 	return all
 }
 
-// guardLimit bounds the call to this node's guard.
-const guardLimit = time.Second
+// guardTimeout bounds the call to this node's guard.
+const guardTimeout = time.Second
 
 // Guarded returns the services that this node's guard knows. It returns nil if the guard does not
 // answer.
 func Guarded(ctx context.Context, runDir string) map[core.ServiceName]op.Guarded {
-	ctx, cancel := context.WithTimeout(ctx, guardLimit)
+	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
 	client, err := guard.Dial(runDir)
 	if err != nil {

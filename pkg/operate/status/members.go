@@ -56,7 +56,9 @@ func (m *Members) LeaseEnds(now boottime.Time, cluster core.Time) []core.LeaseEn
 func (m *Members) add(f *op.Facts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f.Own, f.Clocks, f.Failing = map[core.NodeName]op.Own{}, map[core.NodeName]time.Duration{}, op.FailedProbes{}
+	f.Own = map[core.NodeName]op.Own{}
+	f.Clocks = map[core.NodeName]time.Duration{}
+	f.Failing = op.FailedProbes{}
 	for name, r := range m.newest {
 		f.Own[name] = r.Own
 		if r.ClockAhead != nil {

@@ -85,7 +85,8 @@ func PlanDrill(s core.State, v core.View, now core.Time, d Drill) (DrillPlan, er
 // service's holder lost, cutting off its storage may be enough.
 func (d Drill) needsPowerOff(s core.State) bool {
 	p := s.Spec.PolicyOf(d.Service)
-	return d.Service == "" || s.Spec.Manager == core.ManagerPacemaker || p.Require == core.RequireAll || !slices.Contains(p.Proofs, core.ProofStorage)
+	storageIsEnough := p.Require != core.RequireAll && slices.Contains(p.Proofs, core.ProofStorage)
+	return d.Service == "" || s.Spec.Manager == core.ManagerPacemaker || !storageIsEnough
 }
 
 // unhealthyReason returns what is in progress or not healthy in the cluster, or "".
@@ -104,7 +105,9 @@ func unhealthyReason(s core.State, v core.View, now core.Time) string {
 		}
 	}
 	for _, name := range s.NodeNames() {
-		if n := v.Nodes[name]; s.Nodes[name].State != core.NodeOnline || n.Live != core.LiveOnline || !n.Daemon || n.Report == nil {
+		n := v.Nodes[name]
+		isOnline := s.Nodes[name].State == core.NodeOnline && n.Live == core.LiveOnline
+		if !isOnline || !n.Daemon || n.Report == nil {
 			return fmt.Sprintf("%s is not healthy, so that two nodes would be missing: see `keepone status`", name)
 		}
 	}

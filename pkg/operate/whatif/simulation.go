@@ -94,7 +94,9 @@ func (w *simulation) updateView() {
 	silent := w.now.Sub(w.started)
 	n.Silent, n.BootID = silent, w.state.Nodes[w.loss.Node].BootID
 	if silent >= t.Suspect {
-		n.Live, n.Daemon, n.Maintenance, n.Report = core.LiveSuspect, false, false, nil
+		n.Live = core.LiveSuspect
+		n.Daemon, n.Maintenance = false, false
+		n.Report = nil
 	}
 	if silent >= t.Down {
 		n.Live = core.LiveDown
@@ -204,7 +206,8 @@ func (w *simulation) runStarts() {
 		if w.waitsForCeph(name) {
 			continue
 		}
-		p, age, wait := w.pastStarts[name], w.now.Sub(g.Since), w.cephWait(name, g.Since)
+		p := w.pastStarts[name]
+		age, wait := w.now.Sub(g.Since), w.cephWait(name, g.Since)
 		if len(g.Clients) == 0 {
 			w.commit(g.Node, core.CommitClient{Service: name, Epoch: g.Epoch, BootID: g.BootID, Address: "what-if"})
 		}

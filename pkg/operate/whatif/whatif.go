@@ -94,16 +94,20 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 	a := Prediction{BMC: w.bmcProblem, Leader: w.view.Self}
 	if w.view.Self == loss.Node || w.view.Self == "" {
 		w.view.Self = ""
-		if a.Leader = w.nextLeader(); a.Leader != "" {
+		a.Leader = w.nextLeader()
+		if a.Leader != "" {
 			// Raft's election timeout is random between one and two of them
 			a.Election = 2 * s.Spec.Timing.RaftElection
 		}
 	}
-	if a.Halted = w.haltReason(); a.Halted == "" {
+	a.Halted = w.haltReason()
+	if a.Halted == "" {
 		w.elect(a.Leader, a.Election)
 		w.run()
 	}
-	a.NodeState, a.Simulated, a.Steps = w.state.Nodes[loss.Node].State, w.now.Sub(w.started), w.steps(s)
+	a.NodeState = w.state.Nodes[loss.Node].State
+	a.Simulated = w.now.Sub(w.started)
+	a.Steps = w.steps(s)
 	for _, name := range services(s) {
 		if loss.Service == "" || loss.Service == name {
 			a.Services = append(a.Services, w.outcome(s, v, name, a))
@@ -172,9 +176,13 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 		o.Holder, o.Running = g.Node, g.Phase == core.PhaseRunning
 	}
 	for _, step := range a.Steps {
-		if e := step.Event; e.Service == name && e.Kind == core.EventFailover && e.Phases != nil {
+		e := step.Event
+		isGrant := e.Service == name && e.Kind == core.EventGrant
+		provesLoss := e.Node == w.loss.Node && e.Proof != ""
+		waitsForPacemaker := managed && o.Held // Pacemaker orders the grant, so the simulation ends with the proof
+		if e.Service == name && e.Kind == core.EventFailover && e.Phases != nil {
 			o.Proof, o.Phases = e.Proof, *e.Phases
-		} else if e.Service == name && e.Kind == core.EventGrant || managed && o.Held && e.Node == w.loss.Node && e.Proof != "" {
+		} else if isGrant || (waitsForPacemaker && provesLoss) {
 			o.Proof = e.Proof
 		}
 	}
@@ -191,7 +199,8 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 		o.Missing = w.waitsFor(svc, a.Halted, o)
 	}
 	if reason := w.endReason(a.Halted); !o.Held && o.Running && reason != "" {
-		o.Holder, o.Running, o.Missing = "", false, reason
+		o.Holder, o.Running = "", false
+		o.Missing = reason
 	}
 	return o
 }
@@ -328,11 +337,14 @@ type startTimes struct {
 func medianStartTimes(history []core.Event, name core.ServiceName) startTimes {
 	var storage, start, probe []time.Duration
 	for _, e := range history {
-		// that start has an event of its own
-		if e.Service != name || e.Phases == nil || e.Phases.Storage == 0 || e.Kind == core.EventOutage || e.Kind == core.EventGuests {
+		hasPhases := e.Phases != nil && e.Phases.Storage != 0
+		repeatsStart := e.Kind == core.EventOutage || e.Kind == core.EventGuests // that start has an event of its own
+		if e.Service != name || !hasPhases || repeatsStart {
 			continue
 		}
-		storage, start, probe = append(storage, e.Phases.Storage), append(start, e.Phases.Start), append(probe, e.Phases.Probe)
+		storage = append(storage, e.Phases.Storage)
+		start = append(start, e.Phases.Start)
+		probe = append(probe, e.Phases.Probe)
 	}
 	return startTimes{Storage: median(storage), Start: median(start), Probe: median(probe), count: len(storage)}
 }

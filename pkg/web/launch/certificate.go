@@ -18,8 +18,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// readLimit is for files on a disk that may hang.
-const readLimit = 5 * time.Second
+// readTimeout is for files on a disk that may hang.
+const readTimeout = 5 * time.Second
 
 // Keys makes a certificate of the cluster's CA.
 type Keys interface {
@@ -76,8 +76,11 @@ func (c *certificates) read(ctx context.Context) (certificate, error) {
 			instead = "browsers get one of the cluster's CA"
 		}
 		problem = fmt.Sprintf("can't use the configured certificate, so %s: %v. keeponed tries again each minute", instead, err)
-	} else if c.files = next; time.Now().After(next.ends) {
-		problem = fmt.Sprintf("the configured certificate has expired on %s: renew %s", next.ends.Format(time.DateOnly), c.web.Certificate)
+	} else {
+		c.files = next
+		if time.Now().After(next.ends) {
+			problem = fmt.Sprintf("the configured certificate has expired on %s: renew %s", next.ends.Format(time.DateOnly), c.web.Certificate)
+		}
 	}
 	c.mu.Lock()
 	c.problem = problem
@@ -88,7 +91,7 @@ func (c *certificates) read(ctx context.Context) (certificate, error) {
 	return c.ofCA()
 }
 
-// readFiles returns after readLimit even if the disk hangs. A second read begins only after the first one
+// readFiles returns after readTimeout even if the disk hangs. A second read begins only after the first one
 // has ended.
 func (c *certificates) readFiles(ctx context.Context) (certificate, error) {
 	if c.pending == nil {
@@ -109,7 +112,7 @@ func (c *certificates) readFiles(ctx context.Context) (certificate, error) {
 			answer <- result{certificate: certificate{chain, key, pair.Leaf.NotAfter}}
 		}()
 	}
-	timer := time.NewTimer(readLimit)
+	timer := time.NewTimer(readTimeout)
 	defer timer.Stop()
 	select {
 	case r := <-c.pending:

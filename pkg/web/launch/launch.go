@@ -28,9 +28,9 @@ const (
 	firstPause   = time.Second // before a restart
 	longestPause = time.Minute
 	healthyAfter = time.Minute // a process that ran for longer is restarted after firstPause
-	startLimit   = 10 * time.Second
+	startTimeout = 10 * time.Second
 	certifyEvery = time.Minute
-	endLimit     = 2 * time.Second
+	stopTimeout  = 2 * time.Second
 	// memoryLimit is where Go's garbage collector tries to keep the program. It needs a tenth of it.
 	memoryLimit = "128MiB"
 )
@@ -145,7 +145,8 @@ func (l *Launcher) renew(ctx context.Context, p *process, has certificate) error
 	reported := ""
 	for {
 		if problem := l.certificates.problemNow(); problem != reported {
-			if reported = problem; problem != "" {
+			reported = problem
+			if problem != "" {
 				l.o.Log.Warn("web page: " + problem)
 			}
 		}
@@ -179,7 +180,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 	cmd := exec.Command(l.o.Program)
 	cmd.ExtraFiles = []*os.File{listener}
 	cmd.Stderr = l.o.Stderr
-	cmd.WaitDelay = endLimit
+	cmd.WaitDelay = stopTimeout
 	cmd.Dir = "/"
 	cmd.Env = []string{"GOMEMLIMIT=" + memoryLimit, "GOMAXPROCS=1"}
 	for _, name := range []string{"TZ", "JOURNAL_STREAM"} {
@@ -195,7 +196,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 	if err != nil {
 		return nil, fmt.Errorf("start keepone-web: %w", err)
 	}
-	limited, cancel := context.WithTimeout(ctx, startLimit)
+	limited, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	if err := drive.Start(limited, cmd); err != nil {
 		return nil, fmt.Errorf("start keepone-web: %w", err)
@@ -203,7 +204,8 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 	p := &process{cmd: cmd, stdin: stdin, ended: make(chan struct{})}
 	go func() { // returns when the program ends
 		defer close(p.ended)
-		if p.err = cmd.Wait(); p.err == nil {
+		p.err = cmd.Wait()
+		if p.err == nil {
 			p.err = errors.New("without an error")
 		}
 	}()
@@ -225,7 +227,7 @@ func (p *process) end() {
 	_ = p.cmd.Process.Kill()
 	select {
 	case <-p.ended:
-	case <-time.After(2 * endLimit):
+	case <-time.After(2 * stopTimeout):
 	}
 }
 

@@ -63,7 +63,8 @@ func (v View) Own() string {
 	text := "No leader answers. This is only what " + by + " knows. States with ? may have changed."
 	silent := -1.0
 	for _, n := range v.Status.Nodes {
-		if n.Name != by && n.State != "new" && (silent < 0 || n.Silent < silent) {
+		isPeer := n.Name != by && n.State != "new"
+		if isPeer && (silent < 0 || n.Silent < silent) {
 			silent = n.Silent
 		}
 	}

@@ -71,7 +71,9 @@ func (v View) ServiceOffers(s report.Service) []offer {
 	if movable {
 		list = append(list, offer{Switchover, s.Name, "", "Move to another node", s.Name})
 	}
-	if movable && v.calm() && v.Drills[s.Name] && pacemaker.StatusOf.Of(v.Status.Extra) == nil { // under Pacemaker only the command line can do it
+	underPacemaker := pacemaker.StatusOf.Of(v.Status.Extra) != nil // only the command line can do a drill then
+	mayDrill := v.calm() && v.Drills[s.Name] && !underPacemaker
+	if movable && mayDrill {
 		list = append(list, offer{DrillFailover, s.Name, "", "Rehearse a failover", s.Name})
 	}
 	if b := volume.BackupOf.Of(s.Extra); b != nil && b.Time != "" {

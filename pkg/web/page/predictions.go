@@ -14,7 +14,8 @@ func (v View) Predictions() *rows {
 	var list []row
 	for _, w := range v.WhatIf {
 		r := row{Key: "what-if " + w.Lose, Name: w.Lose, Urgency: urgencyNone, State: "covered"}
-		if r.predict(w); r.Urgency != urgencyNone {
+		r.predict(w)
+		if r.Urgency != urgencyNone {
 			r.State = "not covered"
 		}
 		r.Text = "fails: " + r.Text
@@ -28,8 +29,9 @@ func (r *row) predict(w report.WhatIf) {
 	var moves, stay []report.WhatIfService
 	add := func(name, text string, bad bool) { r.Fields = append(r.Fields, field{name, text, bad}) }
 	for _, s := range w.Services {
+		hasNoTarget := s.Affected && s.To == "" && len(s.Next) == 0
 		switch {
-		case s.Missing != "" || s.Affected && s.To == "" && len(s.Next) == 0:
+		case s.Missing != "" || hasNoTarget:
 			stay = append(stay, s)
 			down := "stays down: "
 			if !s.Affected {

@@ -67,13 +67,15 @@ func (v View) Hosts() *rows {
 		r.Fields = []field{{"In OpenNebula", h.HostName, false}, {"BMC", h.BMC, h.BMC != "ready" && h.BMC != "not tried"}}
 		switch {
 		case h.Fenced:
-			r.Urgency, r.State, r.Text = urgencyNow, "fenced", "for "+v.ago(h.Since)
+			r.Urgency, r.State = urgencyNow, "fenced"
+			r.Text = "for " + v.ago(h.Since)
 		case h.State == report.HostOff, h.State == report.HostSilent:
 			r.Urgency, r.State = urgencySoon, h.State
 		case v.Status.HasProblem("host " + h.Name):
 			r.Urgency, r.State = urgencySoon, "problem"
 		case h.State == report.HostNotWatched:
-			r.State, r.Plain, notWatched = h.State, true, true
+			r.State, r.Plain = h.State, true
+			notWatched = true
 			r.Fields = append(r.Fields, field{"Guard", "none, so keepone does not restart its VMs", false})
 		}
 		list = append(list, r)

@@ -25,22 +25,24 @@ import (
 )
 
 const (
-	maxActions  = 16               // in progress
-	actionLimit = 30 * time.Minute // a drill may wait 20 minutes for the node
-	answerWait  = 2 * time.Second  // an action that ends within it is answered with its result
-	noticeLife  = 10 * time.Minute
-	refusalLife = 20 * time.Second // to read it, whatever changes
-	maxForm     = 16 << 10
+	maxActions    = 16               // in progress
+	actionTimeout = 30 * time.Minute // a drill may wait 20 minutes for the node
+	answerWait    = 2 * time.Second  // an action that ends within it is answered with its result
+	noticeLife    = 10 * time.Minute
+	refusalLife   = 20 * time.Second // to read it, whatever changes
+	maxForm       = 16 << 10
 )
 
 // errNoSuch is returned for an action on something that the cluster does not have.
 var errNoSuch = errors.New("there is no such service or node: reload the page")
 
 // describe completes an action with what it will do. It returns an error if the action would be refused.
-func (s *Server) describe(ctx context.Context, who visitor, seen look, a *page.Action) error {
+func (s *Server) describe(ctx context.Context, who visitor, seen clusterView, a *page.Action) error {
 	spec, state := seen.snapshot.State.Spec, seen.snapshot.State
 	service, node := core.ServiceName(a.Service), core.NodeName(a.Node)
-	if a.Service != "" && spec.Service(service) == nil || a.Node != "" && spec.Node(node) == nil {
+	unknownService := a.Service != "" && spec.Service(service) == nil
+	unknownNode := a.Node != "" && spec.Node(node) == nil
+	if unknownService || unknownNode {
 		return errNoSuch
 	}
 	if needsNode := a.Kind == page.Drain || a.Kind == page.Undrain; needsNode && a.Node == "" {
@@ -57,7 +59,8 @@ func (s *Server) describe(ctx context.Context, who visitor, seen look, a *page.A
 	switch a.Kind {
 	case page.Mute, page.Unmute:
 		card, has := seen.view.Status.Card(a.ID)
-		if a.Text = "It is shown in full again, and notifications report it."; a.Kind == page.Mute {
+		a.Text = "It is shown in full again, and notifications report it."
+		if a.Kind == page.Mute {
 			if !has {
 				return errors.New("this problem has ended")
 			}
@@ -126,13 +129,13 @@ func actionOf(r *http.Request) (a page.Action, known bool) {
 
 // confirm shows what an action will do.
 func (s *Server) confirm(w http.ResponseWriter, r *http.Request) {
-	s.withAction(w, r, func(who visitor, seen look, a page.Action) {
+	s.withAction(w, r, func(who visitor, seen clusterView, a page.Action) {
 		s.write(w, http.StatusOK, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
 	})
 }
 
 // withAction calls f with an action that the visitor may start now. Otherwise it shows the reason.
-func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visitor, look, page.Action)) {
+func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visitor, clusterView, page.Action)) {
 	who, err := s.visitorOf(r)
 	if err != nil {
 		s.refuseVisitor(w, r, err)
@@ -143,7 +146,7 @@ func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visit
 		http.NotFound(w, r)
 		return
 	}
-	seen, err := s.watcher.look(r.Context(), who.token)
+	seen, err := s.watcher.poll(r.Context(), who.token)
 	if err == nil && who.Role != web.RoleOperate {
 		err = fmt.Errorf("%s may only view: this needs a token with the role operate", who.Name)
 	}
@@ -160,7 +163,7 @@ func (s *Server) withAction(w http.ResponseWriter, r *http.Request, f func(visit
 
 // do starts an action that was confirmed, and shows the page with its result or progress.
 func (s *Server) do(w http.ResponseWriter, r *http.Request) {
-	s.withAction(w, r, func(who visitor, seen look, a page.Action) {
+	s.withAction(w, r, func(who visitor, seen clusterView, a page.Action) {
 		lasts, problem := time.Duration(0), ""
 		if a.Kind == page.MaintenanceOn || a.Kind == page.Mute {
 			var err error
@@ -173,13 +176,14 @@ func (s *Server) do(w http.ResponseWriter, r *http.Request) {
 		} else if typed == "" {
 			problem = "Nothing was done, because it was not confirmed."
 		}
-		if a.Problem = problem; problem != "" {
+		a.Problem = problem
+		if problem != "" {
 			s.write(w, http.StatusUnprocessableEntity, func(w io.Writer) error { return page.Confirm(w, s.viewFor(who, seen), a) })
 			return
 		}
 		done, free := s.actions.start(who.token, notice{text: "In progress: " + titleOf(a)}, func(say func(string)) notice {
 			result := s.carryOut(who.token, a, lasts, func(text string) { say("In progress: " + titleOf(a) + ": " + sentence(text)) })
-			after, _ := s.watcher.lookAfter(s.ctx, who.token, time.Now()) // without it the result ends with the next look
+			after, _ := s.watcher.pollAfter(s.ctx, who.token, time.Now()) // without it the result ends with the next look
 			result.outline = after.outline()
 			return result
 		})
@@ -202,7 +206,7 @@ func titleOf(a page.Action) string {
 
 // carryOut sends an action to keeponed, and returns its result.
 func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say func(string)) notice {
-	ctx, cancel := context.WithTimeout(s.ctx, actionLimit)
+	ctx, cancel := context.WithTimeout(s.ctx, actionTimeout)
 	defer cancel()
 	onLine := func(line json.RawMessage) {
 		var p op.Progress
@@ -253,7 +257,8 @@ func failure(err error) notice {
 
 // sentence ends a text with a full stop.
 func sentence(text string) string {
-	if text = strings.TrimSpace(text); text == "" || strings.HasSuffix(text, ".") {
+	text = strings.TrimSpace(text)
+	if text == "" || strings.HasSuffix(text, ".") {
 		return text
 	}
 	return text + "."

@@ -42,14 +42,18 @@ func changes(old, lines []string) []any {
 			start = next
 		}
 		if !known {
-			parts, lines, next = append(parts, lines[0]), lines[1:], next+1
+			parts = append(parts, lines[0])
+			lines = lines[1:]
+			next++
 			continue
 		}
 		n := 1
 		for n < len(lines) && start+n < len(old) && old[start+n] == lines[n] {
 			n++
 		}
-		parts, lines, next = append(parts, [2]int{start, n}), lines[n:], start+n
+		parts = append(parts, [2]int{start, n})
+		lines = lines[n:]
+		next = start + n
 	}
 	return parts
 }

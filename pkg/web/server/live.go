@@ -18,7 +18,7 @@ const (
 	maxStreams     = 48 // open pages
 	maxStreamsFrom = 24 // of one address: people behind a router share one
 	updateEvery    = time.Second
-	eventLimit     = 10 * time.Second // for one event to a slow network
+	eventTimeout   = 10 * time.Second // for one event to a slow network
 )
 
 // reload makes an open page load itself again: it has another version than the page. A page whose token
@@ -101,7 +101,7 @@ func (l *streams) run(ctx context.Context) {
 
 // update sends the pages of one token what has changed. It ends them if the token is no longer valid.
 func (l *streams) update(ctx context.Context, token string) {
-	limited, cancel := context.WithTimeout(ctx, userLimit)
+	limited, cancel := context.WithTimeout(ctx, userTimeout)
 	defer cancel()
 	var user web.User
 	err := l.server.daemon.Call(limited, token, web.MethodUser, struct{}{}, nil, &user)
@@ -109,9 +109,9 @@ func (l *streams) update(ctx context.Context, token string) {
 		l.send(token, reload)
 		return
 	}
-	var seen look
+	var seen clusterView
 	if err == nil {
-		seen, err = l.server.watcher.look(ctx, token)
+		seen, err = l.server.watcher.poll(ctx, token)
 	}
 	var b bytes.Buffer
 	if err == nil {
@@ -153,7 +153,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	var has shownState
 	send := func(state string) error {
-		if err := control.SetWriteDeadline(time.Now().Add(eventLimit)); err != nil {
+		if err := control.SetWriteDeadline(time.Now().Add(eventTimeout)); err != nil {
 			return err
 		}
 		if _, err := w.Write(has.next(state)); err != nil {

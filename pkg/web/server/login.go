@@ -22,9 +22,9 @@ const (
 	cookieName = "__Host-keepone"
 	cookieLife = 30 * 24 * time.Hour // a token may expire earlier
 	maxToken   = 200                 // bytes
-	// userLimit is for the check of a token. After its start keeponed waits up to 8 s for the newest
+	// userTimeout is for the check of a token. After its start keeponed waits up to 8 s for the newest
 	// tokens.
-	userLimit = 10 * time.Second
+	userTimeout = 10 * time.Second
 )
 
 // guests limits failed logins. A token has 130 random bits, so that the limits only save work.
@@ -57,10 +57,12 @@ func (g *guests) wait(from netip.Prefix, token string, now time.Time) time.Durat
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if since := now.Sub(g.began); since >= guestPeriod || since < 0 {
-		g.began, g.all, g.failed = now, 0, map[netip.Prefix]int{}
+		g.began, g.all = now, 0
+		g.failed = map[netip.Prefix]int{}
 	}
-	_, was := g.known[sha256.Sum256([]byte(token))]
-	if was || g.all < maxFailed && g.failed[from] < maxFailedFrom {
+	_, isKnown := g.known[sha256.Sum256([]byte(token))]
+	hasAttemptsLeft := g.all < maxFailed && g.failed[from] < maxFailedFrom
+	if isKnown || hasAttemptsLeft {
 		return 0
 	}
 	return g.began.Add(guestPeriod).Sub(now)
@@ -101,7 +103,8 @@ func addressOf(r *http.Request) netip.Prefix {
 		return netip.Prefix{}
 	}
 	bits := 64
-	if address = address.Unmap(); address.Is4() {
+	address = address.Unmap()
+	if address.Is4() {
 		bits = 32
 	}
 	network, _ := address.WithZone("").Prefix(bits) // the number of bits is valid
@@ -125,7 +128,7 @@ func (s *Server) check(ctx context.Context, from netip.Prefix, token string) (we
 		s.guests.refused(from, token)
 		return web.User{}, notLoggedInError("This is not a token.")
 	}
-	ctx, cancel := context.WithTimeout(ctx, userLimit)
+	ctx, cancel := context.WithTimeout(ctx, userTimeout)
 	defer cancel()
 	var user web.User
 	err := s.daemon.Call(ctx, token, web.MethodUser, struct{}{}, nil, &user)

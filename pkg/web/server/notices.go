@@ -14,10 +14,14 @@ type notice struct {
 }
 
 // isOver reports whether a result is too old, or would stand beside a newer state.
-func (n notice) isOver(seen look) bool {
+func (n notice) isOver(seen clusterView) bool {
+	if n.ended.IsZero() {
+		return false
+	}
 	age := time.Since(n.ended)
 	changed := seen.at.After(n.ended) && seen.outline() != n.outline
-	return !n.ended.IsZero() && (age > noticeLife || changed && (!n.refused || age > refusalLife))
+	isRecentRefusal := n.refused && age <= refusalLife
+	return age > noticeLife || (changed && !isRecentRefusal)
 }
 
 // actions has the newest action of each visitor, by token.
@@ -28,7 +32,7 @@ type actions struct {
 	wait    sync.WaitGroup
 }
 
-func (a *actions) of(token string, seen look) notice {
+func (a *actions) of(token string, seen clusterView) notice {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for token, n := range a.newest {

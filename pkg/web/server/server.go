@@ -29,10 +29,10 @@ const (
 	maxRequestsFrom    = 16 // of one address: its slow requests leave places for the others
 	maxStreamsPerConn  = 32 // of HTTP/2
 	maxHeader          = 16 << 10
-	readLimit          = 10 * time.Second
-	writeLimit         = 30 * time.Second // includes the wait for keeponed
-	idleLimit          = 2 * time.Minute
-	closeLimit         = time.Second
+	readTimeout        = 10 * time.Second
+	writeTimeout       = 30 * time.Second // includes the wait for keeponed
+	idleTimeout        = 2 * time.Minute
+	closeTimeout       = time.Second
 )
 
 // contentPolicy lets pages load only what this server has, and run no script of a name or reason. They
@@ -73,7 +73,7 @@ func New(o Options) *Server {
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.streams = streams{server: s, slots: slots{most: maxStreams, mostFrom: maxStreamsFrom}, open: map[string]map[*stream]bool{}}
 	s.http = &http.Server{
-		Handler: s.handler(), ReadTimeout: readLimit, WriteTimeout: writeLimit, IdleTimeout: idleLimit, MaxHeaderBytes: maxHeader,
+		Handler: s.handler(), ReadTimeout: readTimeout, WriteTimeout: writeTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeader,
 		HTTP2:     &http.HTTP2Config{MaxConcurrentStreams: maxStreamsPerConn},
 		TLSConfig: &tls.Config{MinVersion: tls.VersionTLS12, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return o.Certificate(), nil }},
 		ErrorLog:  slog.NewLogLogger(o.Log.Handler(), slog.LevelDebug), // any host can cause these lines
@@ -143,7 +143,7 @@ func (s *Server) document(w http.ResponseWriter, r *http.Request) {
 		s.refuseVisitor(w, r, err)
 		return
 	}
-	seen, err := s.watcher.look(r.Context(), who.token)
+	seen, err := s.watcher.poll(r.Context(), who.token)
 	if err != nil {
 		s.refuseVisitor(w, r, err)
 		return
@@ -152,7 +152,7 @@ func (s *Server) document(w http.ResponseWriter, r *http.Request) {
 }
 
 // viewFor returns what a visitor sees.
-func (s *Server) viewFor(who visitor, seen look) page.View {
+func (s *Server) viewFor(who visitor, seen clusterView) page.View {
 	v, n := seen.view, s.actions.of(who.token, seen)
 	v.User, v.Now = page.User{Name: who.Name, Role: who.Role, Pass: who.Pass}, time.Now()
 	v.Notice, v.Refused = n.text, n.refused
@@ -177,7 +177,7 @@ func (s *Server) write(w http.ResponseWriter, status int, render func(io.Writer)
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() {
 		s.stop()
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeLimit)
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 		if s.http.Shutdown(closing) != nil {
 			_ = s.http.Close()

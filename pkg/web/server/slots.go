@@ -33,7 +33,8 @@ func (s *slots) free(from netip.Prefix) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.all--
-	if s.taken[from]--; s.taken[from] == 0 {
+	s.taken[from]--
+	if s.taken[from] == 0 {
 		delete(s.taken, from)
 	}
 }

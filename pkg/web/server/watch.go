@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	lookLimit     = 10 * time.Second // keeponed waits up to 1.5 s for its leader
+	pollTimeout   = 10 * time.Second // keeponed waits up to 1.5 s for its leader
 	freshFor      = 900 * time.Millisecond
 	predictEvery  = 5 * time.Second
 	surveyEvery   = time.Minute
-	surveyLimit   = 15 * time.Second
+	surveyTimeout = 15 * time.Second
 	surveyPending = time.Second // wait for the first survey, without which predictions are not complete
 	shownEvents   = 500
 )
 
-// look is what keeponed answered.
-type look struct {
+// clusterView is keeponed's response to one poll.
+type clusterView struct {
 	at       time.Time
 	snapshot op.Snapshot
 	view     page.View // without a user
@@ -43,7 +43,7 @@ type watcher struct {
 	turn   chan struct{} // 1: held by the visitor that asks keeponed
 
 	mu        sync.Mutex
-	latest    look
+	latest    clusterView
 	predicted time.Time
 	ceph      ceph.Survey
 	surveyed  time.Time // begin of the newest survey
@@ -55,18 +55,18 @@ func newWatcher(daemon Daemon, views []report.Feature, node core.NodeName, log *
 	return &watcher{daemon: daemon, views: views, node: node, log: log, turn: make(chan struct{}, 1)}
 }
 
-// look returns what keeponed sees, at most freshFor old. It asks with the visitor's token.
-func (w *watcher) look(ctx context.Context, token string) (look, error) {
-	return w.lookAfter(ctx, token, time.Now().Add(-freshFor))
+// poll returns what keeponed sees, at most freshFor old. It asks with the visitor's token.
+func (w *watcher) poll(ctx context.Context, token string) (clusterView, error) {
+	return w.pollAfter(ctx, token, time.Now().Add(-freshFor))
 }
 
-// lookAfter returns what keeponed has seen at a time or later.
-func (w *watcher) lookAfter(ctx context.Context, token string, at time.Time) (look, error) {
+// pollAfter returns what keeponed has seen at a time or later.
+func (w *watcher) pollAfter(ctx context.Context, token string, at time.Time) (clusterView, error) {
 	select {
 	case w.turn <- struct{}{}:
 		defer func() { <-w.turn }()
 	case <-ctx.Done():
-		return look{}, context.Cause(ctx)
+		return clusterView{}, context.Cause(ctx)
 	}
 	w.mu.Lock()
 	latest := w.latest
@@ -74,11 +74,11 @@ func (w *watcher) lookAfter(ctx context.Context, token string, at time.Time) (lo
 	if latest.at.After(at) {
 		return latest, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookLimit)
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	next := look{at: time.Now()}
+	next := clusterView{at: time.Now()}
 	if err := w.daemon.Call(ctx, token, op.MethodSnapshot, struct{}{}, nil, &next.snapshot); err != nil {
-		return look{}, err
+		return clusterView{}, err
 	}
 	next.view = page.View{
 		Node: string(w.node), Status: report.NewStatus(next.snapshot, w.views), History: report.NewHistory(next.snapshot.State.History, "", shownEvents),
@@ -92,7 +92,7 @@ func (w *watcher) lookAfter(ctx context.Context, token string, at time.Time) (lo
 }
 
 // predict returns what would happen if each node were lost now, and which drills are possible. Only a leader sees what that needs.
-func (w *watcher) predict(ctx context.Context, token string, last look, now op.Snapshot) ([]report.WhatIf, map[string]bool) {
+func (w *watcher) predict(ctx context.Context, token string, last clusterView, now op.Snapshot) ([]report.WhatIf, map[string]bool) {
 	if !now.Facts.Quorum || now.Facts.FromFollower {
 		return nil, nil
 	}
@@ -135,7 +135,7 @@ func (w *watcher) drills(now op.Snapshot, survey ceph.Survey) map[string]bool {
 }
 
 // outline returns a text that changes when a service, a node or maintenance mode does.
-func (l look) outline() string {
+func (l clusterView) outline() string {
 	var b strings.Builder
 	for _, s := range l.view.Status.Services {
 		fmt.Fprintln(&b, s.Name, s.Holder, s.Epoch, s.State)
@@ -169,13 +169,13 @@ func sameHolders(a, b core.State) bool {
 func (w *watcher) survey(ctx context.Context, token string) ceph.Survey {
 	w.mu.Lock()
 	first := w.surveyed.IsZero()
-	if first || time.Since(w.surveyed) > surveyEvery && ended(w.surveying) {
+	if first || (time.Since(w.surveyed) > surveyEvery && ended(w.surveying)) {
 		done := make(chan struct{})
 		w.surveyed, w.surveying = time.Now(), done
 		asking := context.WithoutCancel(ctx)
 		w.surveys.Go(func() {
 			defer close(done)
-			ctx, cancel := context.WithTimeout(asking, surveyLimit)
+			ctx, cancel := context.WithTimeout(asking, surveyTimeout)
 			defer cancel()
 			var found op.Ceph
 			if err := w.daemon.Call(ctx, token, op.MethodCeph, struct{}{}, nil, &found); err != nil {

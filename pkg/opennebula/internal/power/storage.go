@@ -21,11 +21,13 @@ func (m Machine) withStorageFence(fence opennebula.StorageFence) Machine {
 	switch {
 	case fence.IsProven() && (m.State == Silent || isStuck):
 		m.State = Off
-		m.Down, m.Proof, m.Heard = max(m.Down, fence.Proven), core.ProofStorage, fence.Heard
+		m.Down = max(m.Down, fence.Proven)
+		m.Proof, m.Heard = core.ProofStorage, fence.Heard
 	case fence.IsActive() && m.State == Up: // it may have old copies, and a new VM there could not open its disks
 		m.State = Unknown
 	case m.State == Up && fence.Released > m.Down: // the release has destroyed VMs, as a boot does
-		m.Down, m.Proof, m.Heard = fence.Released, core.ProofStorage, fence.Heard
+		m.Down = fence.Released
+		m.Proof, m.Heard = core.ProofStorage, fence.Heard
 	}
 	return m
 }

@@ -130,7 +130,8 @@ func (k *Keeper) takeDue(tasks []task, now time.Time) (due []task) {
 			s = &schedule{about: t.about}
 		}
 		kept[t.taskKey] = s
-		if s.isRunning || now.Before(s.next) || (t.kind == checkTask && checks >= checksAtOnce) {
+		hasNoSlot := t.kind == checkTask && checks >= checksAtOnce
+		if s.isRunning || now.Before(s.next) || hasNoSlot {
 			continue
 		}
 		if t.kind == checkTask {
@@ -237,7 +238,8 @@ func (k *Keeper) fenceTasks(state *core.State, service core.ServiceName) (all []
 		machine := core.NodeName(key)
 		r := readRecord(k.Cluster, machine)
 		isOrphan := state.Spec.Service(r.Service) == nil && service == checkedService(state)
-		if (r.Service != service && !isOrphan) || machine == k.Node || state.Spec.Machine(machine) == nil {
+		isResponsible := r.Service == service || isOrphan
+		if !isResponsible || machine == k.Node || state.Spec.Machine(machine) == nil {
 			continue
 		}
 		add := func(kind taskKind, run func(context.Context) error) {

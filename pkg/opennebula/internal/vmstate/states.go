@@ -10,6 +10,7 @@
 package vmstate
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -61,7 +62,7 @@ const (
 
 // Starts reports whether the command creates a process for the VM.
 func (c Command) Starts() bool {
-	return c == Migrate || c == Reschedule || c == Resume || c == Retry
+	return slices.Contains([]Command{Migrate, Reschedule, Resume, Retry}, c)
 }
 
 // NeedsUnlock reports whether a lock of the VM can refuse the command. Reports go to monitord, which ignores locks.

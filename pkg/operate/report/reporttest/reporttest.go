@@ -27,7 +27,8 @@ func At(s float64) core.Time { return core.Time(s * float64(time.Second)) }
 
 // Event returns e with an ID, at a cluster time in seconds.
 func Event(id uint64, s float64, e core.Event) core.Event {
-	e.ID, e.At, e.Wall = id, At(s), StartTime.Add(time.Duration(s*float64(time.Second)))
+	e.ID, e.At = id, At(s)
+	e.Wall = StartTime.Add(time.Duration(s * float64(time.Second)))
 	return e
 }
 
@@ -81,7 +82,8 @@ func Lost() op.Snapshot {
 	snapshot := Healthy()
 	s := &snapshot.State
 	a := s.Nodes["a"]
-	a.State, a.Since, a.Reason = core.NodeDown, At(893), "silent for 3.1s on every link"
+	a.State, a.Since = core.NodeDown, At(893)
+	a.Reason = "silent for 3.1s on every link"
 	s.Nodes["a"] = a
 	s.Fences = []core.Fence{{
 		ID: 40, Node: "a", BootID: "boot/a", Attempt: 2, State: core.FenceFailed, Reason: "silent for 3.1s",

@@ -25,7 +25,8 @@ func FrontEnds(state *core.State) (names []core.ServiceName) {
 func NotRunning(state *core.State) string {
 	at := slices.IndexFunc(state.Spec.Services, func(spec core.ServiceSpec) bool {
 		svc := state.Services[spec.Name]
-		return !svc.Stopped && svc.Epoch > 0 && (svc.Grant == nil || svc.Grant.Phase != core.PhaseRunning)
+		isRunning := svc.Grant != nil && svc.Grant.Phase == core.PhaseRunning
+		return !svc.Stopped && svc.Epoch > 0 && !isRunning
 	})
 	if at < 0 {
 		return ""

@@ -19,8 +19,8 @@ import (
 // opennebula.StoppedVMs and shuts them down, and the holder of the front-end starts them once that row is due.
 
 const (
-	defaultGuestsLimit = 2 * time.Minute  // without [power]
-	hardOffTimeout     = 20 * time.Second // for the VMs that have not shut down
+	defaultGuestsTimeout = 2 * time.Minute  // without [power]
+	hardOffTimeout       = 20 * time.Second // for the VMs that have not shut down
 	// waitingGuestsTime is how long the start waits for VMs that can't start, such as those of a host that still boots.
 	// They are started after the end of the step too.
 	waitingGuestsTime = 30 * time.Second
@@ -29,7 +29,7 @@ const (
 // guestsLimit returns how long the VMs may take to shut down before they are powered off.
 func guestsLimit(state *core.State) time.Duration {
 	if state.Spec.Power == nil {
-		return defaultGuestsLimit
+		return defaultGuestsTimeout
 	}
 	return state.Spec.Power.GuestsLimit
 }

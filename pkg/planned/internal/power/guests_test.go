@@ -186,7 +186,7 @@ func TestStartGuestsMakesThemDueOnce(t *testing.T) {
 		t.Error(err)
 	}
 	rows := g.state().Rows(opennebula.StoppedVMs.Name)
-	if row := g.stopped(); row.Due != guestsNow || row.Until != guestsNow.Add(defaultGuestsLimit) || len(rows) != 1 {
+	if row := g.stopped(); row.Due != guestsNow || row.Until != guestsNow.Add(defaultGuestsTimeout) || len(rows) != 1 {
 		t.Errorf("the rows are %+v", rows)
 	}
 	g.putStopped(opennebula.Stopped{})

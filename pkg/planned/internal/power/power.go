@@ -76,7 +76,8 @@ func (s *Controller) Loops() []func(context.Context) {
 // hasWork reports whether the leader has something to do. The row may outlast [power].
 func hasWork(state *core.State) bool {
 	p := planned.CurrentPower(state)
-	return state.Spec.Power != nil || p.Order != nil || len(p.Asleep) > 0 || len(p.UPSes) > 0
+	isInOutage := p.Order != nil || len(p.Asleep) > 0 || len(p.UPSes) > 0
+	return state.Spec.Power != nil || isInOutage
 }
 
 // hasLeader reports whether this node's State follows that of a leader.

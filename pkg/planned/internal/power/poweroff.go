@@ -148,7 +148,8 @@ func (n *node) cutAndReturn(ctx context.Context, readings []reading) bool {
 	succeeded := true
 	for _, r := range readings {
 		isNeeded := r.spec.Feeds(n.Node) || r.responds() // a silent UPS of other nodes may have mains, and a node that has stayed on
-		if r.spec.User == "" || r.keepsFeeding() || r.state == planned.Off || !isNeeded {
+		needsNoCommand := r.keepsFeeding() || r.state == planned.Off || !isNeeded
+		if r.spec.User == "" || needsNoCommand {
 			continue
 		}
 		limited, cancel := clock.WithTimeout(ctx, readTimeout)

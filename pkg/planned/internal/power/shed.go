@@ -88,7 +88,10 @@ func (s *Controller) nextSleeper(ctx context.Context, p poll, low []core.NodeNam
 		}
 	}
 	isBusy := slices.ContainsFunc(p.row.Asleep, func(a planned.Evacuation) bool { return a.Step != planned.StepAsleep })
-	if p.state.Spec.Power == nil || isBusy || p.state.Maintenance.On || isAwakeNodeLost(p) {
+	if p.state.Spec.Power == nil || p.state.Maintenance.On {
+		return ""
+	}
+	if isBusy || isAwakeNodeLost(p) {
 		return ""
 	}
 	for _, name := range p.state.Spec.Power.Shed {
@@ -108,7 +111,8 @@ func maySleep(p poll, name core.NodeName) bool {
 	roll := planned.CurrentRoll(p.state)
 	isRolled := roll.Active() && roll.Node == name
 	hasSlept := isAsleep(*p.row, name) || slices.Contains(p.row.Awake, name)
-	return !isRolled && !hasSlept && daemon.IsOnline(p.state, p.view, name) && len(requests.HeldBy(*p.state, name)) == 0
+	isIdle := daemon.IsOnline(p.state, p.view, name) && len(requests.HeldBy(*p.state, name)) == 0
+	return isIdle && !isRolled && !hasSlept
 }
 
 // canBeWoken reports whether each node could switch a node on again. Any of them may lead when the mains return, or be the

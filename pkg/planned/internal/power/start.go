@@ -180,7 +180,8 @@ func holderToFence(p poll) core.NodeName {
 		isMissing := node.NeverHeard && node.Silent >= missingHolderTimeout
 		isBlocked := slices.ContainsFunc(f.Targets, func(t core.Target) bool { return p.state.Services[t.Service].Blocked != "" })
 		isRequested := slices.ContainsFunc(p.state.Requests, func(r core.Request) bool { return r.Kind == core.RequestFence && r.BootID == f.BootID })
-		if f.Open() && !f.MayPowerOff && isMissing && isBlocked && !isRequested {
+		waitsForPowerOff := f.Open() && !f.MayPowerOff && isBlocked
+		if waitsForPowerOff && isMissing && !isRequested {
 			return f.Node
 		}
 	}

@@ -36,10 +36,12 @@ func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, 
 		} else {
 			p.UPSes = with(p.UPSes, r.name(), is)
 		}
+		hadMains, hasMains := was.State == planned.Mains, is.State == planned.Mains
+		reportsMains := hasMains && r.state == planned.Mains
 		switch {
-		case was.State == planned.Mains && is.State != planned.Mains:
+		case hadMains && !hasMains:
 			return fmt.Sprintf("%s: %s has lost its mains", core.OnBattery, r.name())
-		case was.State != planned.Mains && is.State == planned.Mains && r.state == planned.Mains && p.Order == nil:
+		case !hadMains && reportsMains && p.Order == nil:
 			return fmt.Sprintf("%s: %s was on battery for %s", core.PowerIsBack, r.name(), terminal.Duration(now.Sub(was.Since).Seconds()))
 		}
 	}
@@ -95,7 +97,8 @@ func recordIgnored(p *planned.Power, r reading) {
 	}
 	drains := !ignored.ByOperator && r.values.Charge >= 0 && r.values.Charge <= ignored.Charge-realDrop
 	isHarmless := r.state == planned.Mains || r.state == planned.Off
-	if isHarmless || r.state != ignored.State || drains || requestsShutdown(*p, r) {
+	hasChanged := r.state != ignored.State || drains
+	if isHarmless || hasChanged || requestsShutdown(*p, r) {
 		delete(p.Ignored, r.name())
 	}
 }
@@ -136,7 +139,8 @@ func nextSource(p planned.Power, spec *core.PowerSpec, r reading, now core.Time)
 	}
 	staysLow := source.Reported != 0 && now.Sub(source.Reported) >= spec.EffectiveLowDelay()
 	lastsTooLong := spec.LowAfter != 0 && now.Sub(source.Since) >= spec.LowAfter
-	if isForced || staysLow || lastsTooLong || r.silent > deadAfter {
+	isLow := isForced || staysLow || lastsTooLong
+	if isLow || r.silent > deadAfter {
 		source.State = planned.Low
 		source.Low = now
 	}

@@ -50,7 +50,8 @@ func (u upgrade) isAttended(state *core.State) bool {
 // isRolledBack reports whether a rollback has succeeded since the upgrade.
 func (u upgrade) isRolledBack(state *core.State) bool {
 	return slices.ContainsFunc(state.Requests, func(r core.Request) bool {
-		return r.Kind == core.RequestRollback && r.Service == u.service && r.At > u.changed && r.State == core.RequestDone
+		isRollback := r.Kind == core.RequestRollback && r.Service == u.service
+		return isRollback && r.At > u.changed && r.State == core.RequestDone
 	})
 }
 

@@ -134,7 +134,8 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 			continue
 		}
 		boot, hasShutDown := record.shutDownBoot(name)
-		if hasShutDown && (hasWatched || isForced) && n.isSilent(state, name) {
+		isDue := hasWatched || isForced
+		if hasShutDown && isDue && n.isSilent(state, name) {
 			n.cycle(ctx, name, boot, record.Nodes)
 		} else {
 			n.switchOn(ctx, name, record.Nodes)

@@ -41,7 +41,9 @@ func (c *Controller) takeTurn(ctx context.Context, state *core.State) {
 func (p *poll) isMyTurn() bool {
 	r := p.roll
 	isNodesStep := r.Step == planned.StepCommand || r.Step == planned.StepReboot
-	return isNodesStep && r.Node == p.Node && r.Boot == p.Boot && r.Result == nil && r.Halted == ""
+	isThisBoot := r.Node == p.Node && r.Boot == p.Boot
+	isPending := r.Result == nil && r.Halted == ""
+	return isNodesStep && isThisBoot && isPending
 }
 
 // carryOut starts the command or requests the reboot. It returns nil while there is no result.

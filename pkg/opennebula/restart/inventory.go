@@ -18,8 +18,8 @@ import (
 // maxReason limits a message of another program in a reason.
 const maxReason = 160
 
-// survey is what one pass knows about OpenNebula and its hosts.
-type survey struct {
+// inventory is what one pass knows about OpenNebula and its hosts.
+type inventory struct {
 	cloud.Inventory
 	now     time.Time // by the clock of this node, which is also OpenNebula's
 	at      core.Time // the same moment
@@ -66,10 +66,10 @@ func (h *host) isOff() bool { return h.machine.State == power.Off }
 func (h *host) lacks(vm int) bool { return h.domains != nil && !h.domains.Has(vm) }
 
 // wall returns the wall clock at a cluster time.
-func (s *survey) wall(t core.Time) time.Time { return s.now.Add(-s.at.Sub(t)) }
+func (s *inventory) wall(t core.Time) time.Time { return s.now.Add(-s.at.Sub(t)) }
 
 // host returns the host with an ID, or a placeholder if OpenNebula has none.
-func (s *survey) host(id int) *host {
+func (s *inventory) host(id int) *host {
 	if at := slices.IndexFunc(s.hosts, func(h *host) bool { return h.ID == id }); at >= 0 {
 		return s.hosts[at]
 	}
@@ -77,7 +77,7 @@ func (s *survey) host(id int) *host {
 }
 
 // hostOf returns the host that is the machine, or nil. Hosts without libvirt are left to the host hook.
-func (s *survey) hostOf(name core.NodeName) *host {
+func (s *inventory) hostOf(name core.NodeName) *host {
 	if at := slices.IndexFunc(s.hosts, func(h *host) bool { return h.machine.Name == name && h.HasLibvirt() }); at >= 0 {
 		return s.hosts[at]
 	}
@@ -85,8 +85,8 @@ func (s *survey) hostOf(name core.NodeName) *host {
 }
 
 // read returns OpenNebula's hosts and the short form of its VMs.
-func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine) (*survey, error) {
-	s := &survey{
+func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine) (*inventory, error) {
+	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
 	}
@@ -136,7 +136,7 @@ const busyDrivers = 8
 
 // countOperations returns how many VMs occupy a thread of a driver. It leaves out those on dead hosts, whose
 // connections keepone closes, and keepone's own starts, which are queued after the operations that the loss has hit.
-func (r *Restarter) countOperations(s *survey) int {
+func (r *Restarter) countOperations(s *inventory) int {
 	count := 0
 	for _, vm := range s.VMs {
 		record := r.vms[vm.ID]
@@ -149,7 +149,7 @@ func (r *Restarter) countOperations(s *survey) int {
 }
 
 // readDetails reads the VMs for which wanted returns true, and what their placement depends on.
-func (r *Restarter) readDetails(ctx context.Context, s *survey, wanted func(oned.VM) bool) error {
+func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(oned.VM) bool) error {
 	var vms []int
 	for _, vm := range s.VMs {
 		if wanted(vm) {
