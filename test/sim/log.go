@@ -15,6 +15,8 @@ type Event struct {
 	At   time.Duration
 	Kind string
 	Text string
+
+	typed string // of an event of the history: its fields other than the reason
 }
 
 // logged is the precision of times in the log. A model that is slightly faster seldom changes them.
@@ -53,7 +55,7 @@ func (w *World) note(kind, format string, args ...any) {
 	}
 	text := fmt.Sprintf(format, args...)
 	if !w.journal.closed {
-		w.journal.events = append(w.journal.events, Event{w.now, kind, text})
+		w.journal.events = append(w.journal.events, Event{At: w.now, Kind: kind, Text: text})
 	}
 	w.say("%s %s", kind, text)
 }
@@ -61,6 +63,11 @@ func (w *World) note(kind, format string, args ...any) {
 // noteHistory notes the new events of the history.
 func (w *World) noteHistory(e core.Event) {
 	w.note(string(e.Kind), "%s", describe(e))
+	if !w.journal.closed {
+		withoutReason := e
+		withoutReason.Reason = ""
+		w.journal.events[len(w.journal.events)-1].typed = "(" + describe(withoutReason) + ")"
+	}
 	if p := e.Phases; p != nil {
 		for _, d := range []time.Duration{p.Detect, p.Decide, p.Fence, p.Stop, p.Storage, p.Start, p.Probe} {
 			if d < 0 {

@@ -36,8 +36,12 @@ func run(args []string, out io.Writer) error {
 	var file string
 	flags.StringVar(&file, "scenario", "", "replay this scenario with all events, instead of seeds")
 	flags.StringVar(&file, "story", "", "the same")
+	behaviour := flags.Bool("behaviour", false, "print what happens in the scenarios that are named as arguments, without keepone's sentences")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	if *behaviour {
+		return printBehaviour(flags.Args(), out)
 	}
 	if file != "" {
 		return replay(file, out)
@@ -54,15 +58,37 @@ func run(args []string, out io.Writer) error {
 	return nil
 }
 
-// replay plays one scenario.
-func replay(path string, out io.Writer) error {
+func readScenario(path string) (sim.Scenario, error) {
 	text, err := os.ReadFile(filepath.Clean(path))
 	if err != nil {
-		return err
+		return sim.Scenario{}, err
 	}
 	scenario, err := sim.ReadScenario(text)
 	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
+		return sim.Scenario{}, fmt.Errorf("%s: %w", path, err)
+	}
+	return scenario, nil
+}
+
+// printBehaviour begins each line with the name of its scenario.
+func printBehaviour(paths []string, out io.Writer) error {
+	for _, path := range paths {
+		scenario, err := readScenario(path)
+		if err != nil {
+			return err
+		}
+		for _, line := range sim.Behaviour(scenario.Plan) {
+			fmt.Fprintln(out, filepath.Base(path), line)
+		}
+	}
+	return nil
+}
+
+// replay plays one scenario.
+func replay(path string, out io.Writer) error {
+	scenario, err := readScenario(path)
+	if err != nil {
+		return err
 	}
 	o, wrong := scenario.Judge(true)
 	for _, line := range o.Lines {
