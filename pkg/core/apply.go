@@ -98,7 +98,9 @@ func (n *nextState) newID() uint64 {
 
 // addEvent appends an event to the history.
 func (n *nextState) addEvent(e Event) {
-	e.ID, e.At, e.Wall = n.newID(), n.Now, n.entry.Wall
+	e.ID = n.newID()
+	e.At = n.Now
+	e.Wall = n.entry.Wall
 	n.History = append(n.History[:len(n.History):len(n.History)], e)
 }
 
@@ -135,14 +137,14 @@ func (n *nextState) putRequest(r Request) {
 	n.Requests = append(n.Requests, r)
 }
 
-// trim removes old entries, so that State stays bounded. It keeps every open fence and request, and
-// every proof about a boot that still has a grant or lost clients (I3).
+// trim removes old events, fences and requests, so that State stays bounded. It keeps every open request, and the
+// fences that needsFence and newestFences select.
 func (n *nextState) trim() {
 	n.trimHistory()
 	if len(n.Fences) > maxFences {
 		newest := n.newestFences()
 		n.Fences = dropOldest(n.Fences, len(n.Fences)-maxFences-len(newest), func(f Fence) bool {
-			return !f.Open() && !newest[f.ID] && !n.hasGrant(f.BootID) && !n.hasLostClients(f.BootID)
+			return !newest[f.ID] && !n.needsFence(f)
 		})
 	}
 	if len(n.Requests) > maxRequests {
@@ -152,9 +154,15 @@ func (n *nextState) trim() {
 	}
 }
 
-// newestFences returns the newest fence of each machine of the cluster, and the newest one with a proof for the whole
-// machine. A machine may stay off for months. Until then OpenNebula's VMs start elsewhere only with that proof. Below
-// level 14 there are none.
+// needsFence reports whether the fence is open, or its proofs may still be needed.
+func (s *State) needsFence(f Fence) bool {
+	// I3: only these proofs can end a grant of the boot, or show that its lost clients are gone.
+	return f.Open() || s.hasGrant(f.BootID) || s.hasLostClients(f.BootID)
+}
+
+// newestFences returns the IDs of each machine's newest fence, and of its newest fence with a proof of node scope.
+// A machine may stay off for months, and OpenNebula's VMs start elsewhere only with that proof. Below level 14 the
+// result is empty.
 func (n *nextState) newestFences() map[uint64]bool {
 	newest := map[uint64]bool{}
 	if n.Level < level14 {
@@ -162,27 +170,30 @@ func (n *nextState) newestFences() map[uint64]bool {
 	}
 	fenced, proven := map[NodeName]bool{}, map[NodeName]bool{}
 	for _, f := range slices.Backward(n.Fences) {
-		if _, member := n.Nodes[f.Node]; !member && n.Spec.Host(f.Node) == nil {
+		if !n.hasMachine(f.Node) {
 			continue
 		}
-		proves := slices.ContainsFunc(f.Proofs, func(p Proof) bool { return p.Kind.Scope() == ScopeNode })
-		if !fenced[f.Node] || proves && !proven[f.Node] {
+		if !fenced[f.Node] {
+			fenced[f.Node] = true
 			newest[f.ID] = true
 		}
-		fenced[f.Node], proven[f.Node] = true, proven[f.Node] || proves
+		if f.hasNodeProof() && !proven[f.Node] {
+			proven[f.Node] = true
+			newest[f.ID] = true
+		}
 	}
 	return newest
 }
 
-// dropOldest returns all without the first count entries for which may returns true.
-func dropOldest[T any](all []T, count int, may func(T) bool) []T {
+// dropOldest returns a copy of all without the first count entries for which mayDrop returns true.
+func dropOldest[T any](all []T, count int, mayDrop func(T) bool) []T {
 	kept := make([]T, 0, len(all))
-	for _, one := range all {
-		if count > 0 && may(one) {
+	for _, entry := range all {
+		if count > 0 && mayDrop(entry) {
 			count--
 			continue
 		}
-		kept = append(kept, one)
+		kept = append(kept, entry)
 	}
 	return kept
 }

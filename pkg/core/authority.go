@@ -5,8 +5,8 @@ import (
 	"reflect"
 )
 
-// Authority returns an error if the node by may not propose the command. Only the leader proposes
-// decisions. A node reports only about itself.
+// Authority returns an error if the node named by may not propose the command. Only the leader proposes
+// decisions, and a node reports only about itself.
 func Authority(s State, by NodeName, leader NodeName, c Command) error {
 	if _, member := s.Nodes[by]; !member && len(s.Nodes) > 0 {
 		// the connection may be older than the removal of the node
@@ -16,7 +16,10 @@ func Authority(s State, by NodeName, leader NodeName, c Command) error {
 	if p, ok := c.(AddProof); ok && p.Proof.Kind == ProofHuman {
 		return fmt.Errorf("an operator confirms it by a request: %w", ErrRefused)
 	}
-	if row, ok := c.(SetRow); ok && !row.needsLeader(&s) || forAnyMember(c) {
+	if row, ok := c.(SetRow); ok && !row.needsLeader(&s) {
+		return nil
+	}
+	if forAnyMember(c) {
 		return nil
 	}
 	node, report := s.reporter(c, by, leader)
@@ -35,15 +38,15 @@ func forAnyMember(c Command) bool {
 	case AddRequest, Configure, Leave, IssueToken, AddWebToken, RevokeWebToken, Finalize: // an operator may use any node
 	case RaiseEpoch: // an operator may claim a volume on any node; Apply refuses it while the service has a grant
 	case NoteBackup, TurnBack: // any node may make a backup, or restore one
-	case Join: // any member may pass it on: Apply checks the token and removes it
+	case Join: // any member may forward a join, because Apply checks the token and removes it
 	default:
 		return false
 	}
 	return true
 }
 
-// reporter returns whether the command is a report, and the node that may make it. That is by if the
-// grant or fence does not exist, because Apply refuses the command then.
+// reporter returns the node that may propose the command, and whether the command is a report. It returns by if
+// the grant, fence or operation does not exist, because Apply refuses the command in that case.
 func (s *State) reporter(c Command, by, leader NodeName) (node NodeName, report bool) {
 	switch c := c.(type) {
 	case CommitClient:
@@ -72,9 +75,9 @@ func (s *State) reporter(c Command, by, leader NodeName) (node NodeName, report 
 	case BeginOperation:
 		return c.Node, true
 	case RenewOperation:
-		return s.operatorOr(c.Token, by), true
+		return s.operationNodeOr(c.Token, by), true
 	case EndOperation:
-		return s.operatorOr(c.Token, by), true
+		return s.operationNodeOr(c.Token, by), true
 	case AddEvent:
 		return c.Node, c.EventKind == EventVolume || c.EventKind == EventRepair
 	}
@@ -99,8 +102,8 @@ func (s *State) executorOr(id uint64, other NodeName) NodeName {
 	return other
 }
 
-// operatorOr returns the node that carries out the operation, or other if there is no such operation.
-func (s *State) operatorOr(token string, other NodeName) NodeName {
+// operationNodeOr returns the node that carries out the operation, or other if there is no such operation.
+func (s *State) operationNodeOr(token string, other NodeName) NodeName {
 	for _, o := range s.Operations {
 		if o.Token == token {
 			return o.Node

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// BackupPlace is where backups of volumes are kept. In State its secrets are sealed.
+// BackupPlace is the destination of a volume's backups. Its secrets are encrypted in State.
 type BackupPlace struct {
 	To           string // a directory, rbd:POOL/IMAGE or restic:REPOSITORY; its address may have a password
 	PasswordFile string `json:",omitempty"` // of the restic repository
@@ -29,8 +29,8 @@ func (p BackupPlace) IsDirectory() bool { return strings.HasPrefix(p.To, "/") }
 // String returns the place without a password.
 func (p BackupPlace) String() string { return HidePasswords(p.To) }
 
-// AddressPassword returns where the first address in text has its password, such as
-// https://USER:PASSWORD@HOST. Both are 0 if there is none.
+// AddressPassword returns the byte offsets of the first password in a URL in text, as in
+// https://USER:PASSWORD@HOST. Both offsets are 0 if there is none.
 func AddressPassword(text string) (from, to int) {
 	for at := 0; ; {
 		next := strings.Index(text[at:], "://")
@@ -48,10 +48,10 @@ func AddressPassword(text string) (from, to int) {
 	}
 }
 
-// HiddenPassword stands for a password in an address.
+// HiddenPassword replaces the password in a URL.
 const HiddenPassword = "***"
 
-// HidePasswords returns a text without the passwords in its addresses.
+// HidePasswords returns text with the password of each URL replaced by HiddenPassword.
 func HidePasswords(text string) string {
 	hidden := ""
 	for {
@@ -63,12 +63,12 @@ func HidePasswords(text string) string {
 	}
 }
 
-// Check returns an error if p names no place.
+// Check returns an error if the destination is malformed, or has settings that do not apply to its kind.
 func (p BackupPlace) Check() error {
 	image, isImage := p.Image()
 	repository, isRestic := p.Repository()
 	switch {
-	case isImage && (strings.Count(image, "/") == 0 || strings.ContainsAny(image, "@ ") || strings.Contains("/"+image+"/", "//")):
+	case isImage && !isImagePath(image):
 		return fmt.Errorf("%q must be rbd:POOL/IMAGE", p)
 	case isRestic && (repository == "" || !strings.HasPrefix(p.PasswordFile, "/")):
 		return errors.New("a restic repository needs the full path of its password file")
@@ -82,6 +82,12 @@ func (p BackupPlace) Check() error {
 	return nil
 }
 
+// isImagePath reports whether image names a pool and an image, without a snapshot, a space or an empty component.
+func isImagePath(image string) bool {
+	hasEmptyComponent := strings.Contains("/"+image+"/", "//")
+	return strings.Contains(image, "/") && !strings.ContainsAny(image, "@ ") && !hasEmptyComponent
+}
+
 // BackupSpec is the schedule of a service's backups.
 type BackupSpec struct {
 	Place     BackupPlace
@@ -91,7 +97,7 @@ type BackupSpec struct {
 	Keep      int           // number of full backups that are kept, with the incremental ones after each
 }
 
-// Due reports whether a backup is due at a time if the newest one is of last.
+// Due reports whether a scheduled backup is due now, given the time of the last backup.
 func (b BackupSpec) Due(last, now time.Time) bool {
 	if b.Every <= 0 {
 		return false
@@ -120,7 +126,8 @@ const sealedPrefix = "sealed:"
 func (s *Spec) sealsPlaces() bool {
 	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool {
 		from, _ := AddressPassword(svc.Backup.Place.To)
-		return svc.Backup.Place.Environment != "" || from > 0 && strings.HasPrefix(svc.Backup.Place.To[from:], sealedPrefix)
+		hasSealedPassword := from > 0 && strings.HasPrefix(svc.Backup.Place.To[from:], sealedPrefix)
+		return svc.Backup.Place.Environment != "" || hasSealedPassword
 	})
 }
 

@@ -151,7 +151,7 @@ func TestProofOfEachMachineIsKept(t *testing.T) {
 	}
 	prove("c", "c1")
 	for _, host := range spec.Hosts {
-		prove(host.Name, BootID(hostBoot+string(host.Name)+":1"))
+		prove(host.Name, BootID(hostBootPrefix+string(host.Name)+":1"))
 	}
 	for range 2 * maxFences { // others, which end without a proof
 		s = apply(t, s, OrderFence{Node: "a", BootID: "a1"})

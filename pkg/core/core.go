@@ -47,12 +47,12 @@ func (o Outcome) String() string {
 // ClockOffset compares the wall clocks of two machines. Ceph's monitors need equal clocks, and
 // State.AgeOf needs clocks that agree within a few seconds.
 type ClockOffset struct {
-	Ahead     time.Duration // of the one that measures
-	Precision time.Duration // Ahead is at most this wrong; 0: it is not known
+	Ahead     time.Duration // how far the local clock is ahead of the remote one
+	Precision time.Duration // maximum error of Ahead; 0: unknown
 }
 
-// CompareClocks returns how far a clock is ahead of the one in an answer. The question was sent at asked,
-// and the answer arrived at answered. The other machine read its clock between the two.
+// CompareClocks returns how far the local clock is ahead of the remote time there, which a response contained. The
+// request was sent at asked and the response arrived at answered, so the remote clock was read between the two.
 func CompareClocks(asked, answered, there time.Time) ClockOffset {
 	half := answered.Sub(asked) / 2
 	return ClockOffset{Ahead: asked.Add(half).Sub(there), Precision: half + time.Microsecond}

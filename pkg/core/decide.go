@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// How long the leader waits for an agent that does not answer.
+// Timeouts of the leader for an agent that does not respond.
 const (
-	// after StopLimit. A clean release takes less, and an agent whose release hangs reports that
-	// earlier. This is for an agent that reports nothing.
+	// releaseMargin is added to StopLimit. It only matters for an agent that reports nothing: a clean release
+	// takes less time, and an agent whose release hangs reports that earlier.
 	releaseMargin = 20 * time.Second
-	startMargin   = 10 * time.Second // after StartLimit
-	// by then systemd has restarted a dead daemon, and the daemon has looked at its services
+	// startMargin is added to StartLimit.
+	startMargin = 10 * time.Second
+	// daemonRestartTime is enough for systemd to restart a dead daemon, and for the daemon to check its services.
 	daemonRestartTime = 10 * time.Second
 )
 
@@ -61,7 +62,7 @@ type decider struct {
 	commands []Command
 }
 
-// propose adds a command if State accepts it and every member knows it.
+// propose adds a command and returns true if every member knows the command and Apply accepts it.
 func (d *decider) propose(c Command) bool {
 	if LevelOf(c) > d.s.Level {
 		return false
@@ -85,18 +86,34 @@ func (d *decider) updateNodes() {
 		case v.Live == LiveOnline && node.State != NodeOnline:
 			d.propose(SetNodeState{Node: name, BootID: v.BootID, State: NodeOnline, Reason: "heard"})
 		case v.Live == LiveSuspect && node.State == NodeOnline:
-			d.propose(SetNodeState{Node: name, BootID: node.BootID, State: NodeSuspect, LastHeartbeat: d.lastHeartbeat(name), Reason: d.suspicion(v)})
-		case v.Live == LiveDown && node.BootID != "" && node.State != NodeDown && node.State != NodeFenced:
-			d.propose(SetNodeState{Node: name, BootID: node.BootID, State: NodeDown, LastHeartbeat: d.lastHeartbeat(name), Reason: fmt.Sprintf("silent for %.1f s on every link", v.Silent.Seconds())})
+			d.propose(SetNodeState{
+				Node: name, BootID: node.BootID, State: NodeSuspect,
+				LastHeartbeat: d.lastHeartbeat(name), Reason: d.suspectReason(v),
+			})
+		case v.Live == LiveDown && node.canBecomeDown():
+			d.propose(SetNodeState{
+				Node: name, BootID: node.BootID, State: NodeDown,
+				LastHeartbeat: d.lastHeartbeat(name), Reason: silenceReason(v),
+			})
 		}
 		d.updateWatchdog(name)
 		d.addOffProof(name)
 	}
 }
 
-// suspicion returns why a node is suspect. A silence below the limit is enough if its BMC reports off.
-func (d *decider) suspicion(v NodeView) string {
-	reason := fmt.Sprintf("silent for %.1f s on every link", v.Silent.Seconds())
+// canBecomeDown reports whether the node has ever booted, and is not down or fenced already.
+func (n Node) canBecomeDown() bool {
+	return n.BootID != "" && n.State != NodeDown && n.State != NodeFenced
+}
+
+// silenceReason describes how long a node has sent no heartbeats.
+func silenceReason(v NodeView) string {
+	return fmt.Sprintf("silent for %.1f s on every link", v.Silent.Seconds())
+}
+
+// suspectReason returns why a node is suspect. A silence shorter than Timing.Suspect is enough if its BMC reports off.
+func (d *decider) suspectReason(v NodeView) string {
+	reason := silenceReason(v)
 	if v.Silent < d.s.Spec.Timing.Suspect {
 		reason += ", and its BMC reports off"
 	}
@@ -106,8 +123,8 @@ func (d *decider) suspicion(v NodeView) string {
 // updateBoot commits the new boot of a node after its daemon has reported, or after the daemon had
 // enough time to report.
 func (d *decider) updateBoot(node Node, v NodeView) {
-	spoken := v.Report != nil && v.Report.BootID == v.BootID
-	if spoken || (node.BootID != "" && d.now.Sub(node.Since) > d.s.Spec.Timing.Down) {
+	timedOut := node.BootID != "" && d.now.Sub(node.Since) > d.s.Spec.Timing.Down
+	if v.hasReportOfBoot() || timedOut {
 		d.propose(Boot{Node: node.Name, BootID: v.BootID})
 	}
 }
@@ -120,7 +137,7 @@ func (d *decider) addOffProof(name NodeName) {
 		return
 	}
 	switch {
-	case d.s.AtRest():
+	case d.s.AtRest(): // the node was shut down on purpose
 	case node.State == NodeFenced:
 		d.replaceRefutedProof(name, *v.OffProof)
 	case v.OffProof.BootID == node.BootID:
@@ -155,7 +172,7 @@ func (d *decider) holderLastHeartbeat(g Grant) Time {
 	return d.lastHeartbeat(g.Node)
 }
 
-// updateMaintenance ends maintenance mode in time, and records which nodes it was offered to.
+// updateMaintenance ends maintenance mode when it expires, and records which nodes it was offered to.
 func (d *decider) updateMaintenance() {
 	if d.s.Maintenance.On && d.now >= d.s.Maintenance.End {
 		d.propose(EndMaintenance{})
@@ -165,11 +182,11 @@ func (d *decider) updateMaintenance() {
 		if v.Live != LiveOnline {
 			continue
 		}
-		accepted, has := d.s.Maintenance.Accepted[name]
+		accepted, wasOffered := d.s.Maintenance.Accepted[name]
 		switch {
 		case d.s.Maintenance.On && accepted != v.BootID:
 			d.propose(AcceptMaintenance{Node: name, BootID: v.BootID})
-		case !d.s.Maintenance.On && has && !v.Maintenance && !v.MaintenanceSent:
+		case !d.s.Maintenance.On && wasOffered && v.enforcesLeases():
 			d.propose(AcceptMaintenance{Node: name, BootID: v.BootID, Ended: true})
 		}
 	}
@@ -200,8 +217,8 @@ func (d *decider) setBlocked(name ServiceName, reason string) {
 	if reason != "" && !d.v.Settled {
 		return
 	}
-	// compare the text as it is stored
-	if reason = Truncate(reason, MaxText); d.s.Services[name].Blocked != reason {
+	reason = Truncate(reason, MaxText) // compare the text as it is stored
+	if d.s.Services[name].Blocked != reason {
 		d.propose(BlockService{Service: name, Reason: reason})
 	}
 }
@@ -210,10 +227,14 @@ func (d *decider) setBlocked(name ServiceName, reason string) {
 // (I3).
 func (d *decider) proveRebooted(name NodeName, boot BootID) {
 	node, v := d.s.Nodes[name], d.v.Nodes[name]
-	if node.BootID == boot || boot == "" || v.Live != LiveOnline || v.BootID != node.BootID {
+	if node.BootID == boot || boot == "" {
 		return
 	}
-	if v.Report == nil || v.Report.BootID != v.BootID || len(v.Report.Holds) > 0 {
+	if !v.isOnlineWith(node.BootID) {
+		return
+	}
+	// I3: a new boot ID alone is no proof. The daemon of the new boot must report that no service has left a trace.
+	if !v.hasReportOfBoot() || len(v.Report.Holds) > 0 {
 		return
 	}
 	for _, p := range d.s.proofs(boot) {

@@ -9,7 +9,7 @@ import (
 
 // Timeouts and retries of fence attempts.
 const (
-	firstAttemptLimit   = 15 * time.Second
+	firstAttemptTimeout = 15 * time.Second
 	maxAttemptDoublings = 2           // the third attempt has a minute, and so have all later ones
 	firstRetryDelay     = time.Second // doubles with each attempt
 	maxRetryDelay       = 30 * time.Second
@@ -29,8 +29,7 @@ func (d *decider) orderFence(svc Service, reason string, requested bool) {
 	switch {
 	case d.s.openFence(g.BootID) != nil: // updateFences adds this grant to the open fence
 		return
-	case noLease && !(requested && d.canPowerOff(g.Node, g.BootID) && d.s.acceptsBMCAlone(svc)):
-		// I5: until then only power-off makes the holder harmless
+	case noLease && !d.mayFenceLeaseless(svc, requested):
 		d.setBlocked(svc.Name, d.s.leaselessReason(svc))
 		return
 	case requested && len(d.moveDestinations(svc)) == 0:
@@ -48,10 +47,20 @@ func (d *decider) orderFence(svc Service, reason string, requested bool) {
 	if contained || !d.holderLost(svc) {
 		targets = []Target{{Service: svc.Name, Epoch: g.Epoch}} // its other services are healthy
 	}
-	powerOff := noLease || d.needsPowerOff(targets) && (requested || d.automaticPowerOffVeto(g.Node) == "")
+	mayPowerOff := noLease
+	if !noLease && d.needsPowerOff(targets) {
+		mayPowerOff = requested || d.automaticPowerOffVeto(g.Node) == ""
+	}
 	d.propose(OrderFence{
-		Node: g.Node, BootID: g.BootID, Targets: d.markLeasesOver(targets), Executor: d.v.Self, Reason: reason,
-		LastHeartbeat: d.holderLastHeartbeat(g), MayPowerOff: powerOff && d.canPowerOff(g.Node, g.BootID), WholeNode: noLease, RecordsPowerOff: d.recordsPowerOff(),
+		Node:            g.Node,
+		BootID:          g.BootID,
+		Targets:         d.markLeasesOver(targets),
+		Executor:        d.v.Self,
+		Reason:          reason,
+		LastHeartbeat:   d.holderLastHeartbeat(g),
+		MayPowerOff:     mayPowerOff && d.canPowerOff(g.Node, g.BootID),
+		WholeNode:       noLease,
+		RecordsPowerOff: d.recordsPowerOff(),
 	})
 }
 
@@ -61,24 +70,34 @@ func (s *State) acceptsBMCAlone(svc Service) bool {
 	return s.Spec.PolicyOf(svc.Name).Accepts([]Proof{{Kind: ProofBMCOff, BootID: g.BootID}}, g.BootID, svc.Name, g.Epoch)
 }
 
+// mayFenceLeaseless reports whether a holder that may run without a lease can be fenced now.
+//
+// I5: such a holder does not stop by itself, so only a power-off makes it harmless. An operator must have requested
+// the failover, and the fencing policy must trust the BMC.
+func (d *decider) mayFenceLeaseless(svc Service, requested bool) bool {
+	g := svc.Grant
+	return requested && d.canPowerOff(g.Node, g.BootID) && d.s.acceptsBMCAlone(svc)
+}
+
 // leaselessReason returns why the service is blocked while its holder may run without a lease, and
 // what an operator can do.
 func (s *State) leaselessReason(svc Service) string {
 	why := fmt.Sprintf("%s does not know that maintenance mode has ended, and may still run the service: ", svc.Grant.Node)
 	if !s.acceptsBMCAlone(svc) {
-		return why + fmt.Sprintf("make sure that it is off, then run `keepone fence confirm %s`; the fencing policy does not accept bmc-off alone", svc.Grant.Node)
+		return why + fmt.Sprintf("make sure that it is off, then run `keepone fence confirm %s`; "+
+			"the fencing policy does not accept bmc-off alone", svc.Grant.Node)
 	}
 	return why + fmt.Sprintf("run `keepone fence %[1]s` to power it off, or `keepone fence confirm %[1]s` if it is off", svc.Grant.Node)
 }
 
-// holderLost reports whether the holder as a whole is lost: it has been silent for longer than the
-// down limit, has booted again, or an operator declared it lost.
+// holderLost reports whether the holder as a whole is lost: it has been silent for longer than
+// Timing.Down, has rebooted, or an operator declared it lost.
 //
 // A node that is online also runs other things, virtual machines above all. It is not powered off
 // because one container does not stop. Cutting off that container's storage ends its hanging I/O.
 func (d *decider) holderLost(svc Service) bool {
 	v := d.v.Nodes[svc.Grant.Node]
-	return v.Live == LiveDown || (v.Live == LiveOnline && v.BootID != svc.Grant.BootID) || (svc.movePending() && svc.Move.FenceHolder)
+	return v.Live == LiveDown || v.isOnlineWithAnother(svc.Grant.BootID) || svc.failoverPending()
 }
 
 // leaseOver reports whether the grant can't have a valid lease any more. That is also true if the
@@ -98,11 +117,11 @@ func (d *decider) leaseOver(t Target) bool {
 
 // markLeasesOver returns the targets with LeaseOver set where it is true.
 func (d *decider) markLeasesOver(targets []Target) []Target {
-	settled := slices.Clone(targets)
-	for i, t := range settled {
-		settled[i].LeaseOver = t.LeaseOver || d.leaseOver(t)
+	marked := slices.Clone(targets)
+	for i, t := range marked {
+		marked[i].LeaseOver = t.LeaseOver || d.leaseOver(t)
 	}
-	return settled
+	return marked
 }
 
 // confirmLeaseEnds commits the end of leases that an open fence waits for.
@@ -123,7 +142,12 @@ func (d *decider) confirmLeaseEnds(f Fence) {
 func (d *decider) commitContained(f Fence) {
 	v := d.v.Nodes[f.Node]
 	for _, t := range f.Targets {
-		if g := d.s.grantOf(t); g != nil && g.BootID == v.BootID && v.Live == LiveOnline && d.leaseOver(t) && d.containedWithoutDaemon(d.s.Services[t.Service]) {
+		g := d.s.grantOf(t)
+		if g == nil || !v.isOnlineWith(g.BootID) {
+			continue
+		}
+		// I4: while the lease is valid, a restarted daemon could start the service again.
+		if d.leaseOver(t) && d.containedWithoutDaemon(d.s.Services[t.Service]) {
 			d.propose(Contained{Service: t.Service, Epoch: t.Epoch, BootID: g.BootID, Reason: "its guard reports that nothing of it runs"})
 		}
 	}
@@ -135,11 +159,11 @@ func (d *decider) updateFences() {
 		if !f.Open() {
 			continue
 		}
-		if f.BootID.ofHost() {
+		if f.BootID.isStandaloneHost() {
 			d.updateHostFence(f)
 			continue
 		}
-		if f.WholeNode && d.endByReboot(f) {
+		if f.WholeNode && d.closedByReboot(f) {
 			continue
 		}
 		if reason := d.obsoleteReason(f); reason != "" {
@@ -159,14 +183,15 @@ func (d *decider) updateFences() {
 	}
 }
 
-// attemptIsDue reports whether the present attempt has failed, or its executor is lost or too late.
+// attemptIsDue reports whether the next attempt should start: the current one has failed or timed out, or its
+// executor is lost.
 func (d *decider) attemptIsDue(f Fence) bool {
 	executor := d.v.Nodes[f.Executor]
-	lost := f.Executor != d.v.Self && (executor.Live != LiveOnline || !executor.Daemon)
-	// A power-off that took long to begin extends an attempt by two thirds. After that its answer is lost.
-	late := f.State == FenceRequested && d.now.Sub(f.AttemptStarted) > 2*d.s.SlowAttemptLimit(f)
-	again := f.State == FenceFailed && d.now.Sub(f.AttemptStarted) > retryDelay(f.Attempt)
-	return lost || late || again
+	executorLost := f.Executor != d.v.Self && (executor.Live != LiveOnline || !executor.Daemon)
+	// A power-off that took long to begin extends an attempt by two thirds. After twice the timeout, its result is lost.
+	timedOut := f.State == FenceRequested && d.now.Sub(f.AttemptStarted) > 2*d.s.SlowAttemptLimit(f)
+	retryIsDue := f.State == FenceFailed && d.now.Sub(f.AttemptStarted) > retryDelay(f.Attempt)
+	return executorLost || timedOut || retryIsDue
 }
 
 // powerOffDecisionChanged reports whether the current attempt should be replaced, because power-off
@@ -174,11 +199,22 @@ func (d *decider) attemptIsDue(f Fence) bool {
 // again, or its services are stopped.
 func (d *decider) powerOffDecisionChanged(f Fence) bool {
 	if f.MayPowerOff {
-		heard := d.v.Nodes[f.Node].Live == LiveOnline && !slices.ContainsFunc(f.Targets, d.needsMoreThanCutOff)
-		wanted := slices.ContainsFunc(f.Targets, func(t Target) bool { return !d.s.Services[t.Service].Stopped })
-		return !f.WholeNode && (heard || (d.mayBootSlowly(f.Node) || !wanted) && !d.s.wantedByOperator(f))
+		return d.shouldCancelPowerOff(f)
 	}
 	return (f.WholeNode || d.needsPowerOff(d.attemptTargets(f))) && d.attemptPowersOff(f)
+}
+
+// shouldCancelPowerOff reports whether the reason for which the current attempt may power off its node is gone.
+// A power-off also stops the node's VMs, so it must not outlive its reason.
+func (d *decider) shouldCancelPowerOff(f Fence) bool {
+	if f.WholeNode {
+		return false // I3: only a proof of node scope confirms this fence
+	}
+	if d.v.Nodes[f.Node].Live == LiveOnline && !slices.ContainsFunc(f.Targets, d.needsMoreThanCutOff) {
+		return true
+	}
+	allStopped := !slices.ContainsFunc(f.Targets, func(t Target) bool { return !d.s.Services[t.Service].Stopped })
+	return (d.mayBootSlowly(f.Node) || allStopped) && !d.s.wantedByOperator(f)
 }
 
 // explainFence commits, for each target, why the fence can't succeed without an operator.
@@ -194,17 +230,17 @@ func (d *decider) explainFence(f Fence) {
 				why = d.s.leaselessReason(svc)
 			}
 		case !f.WholeNode && !d.s.wantedByOperator(f) && d.needsPowerOff([]Target{t}):
-			if why = cmp.Or(d.automaticPowerOffVeto(f.Node), d.powerOffVeto(f.Node, f.BootID)); why != "" {
-				why = fmt.Sprintf("%s is not powered off: %s", f.Node, why)
+			if veto := cmp.Or(d.automaticPowerOffVeto(f.Node), d.powerOffVeto(f.Node, f.BootID)); veto != "" {
+				why = fmt.Sprintf("%s is not powered off: %s", f.Node, veto)
 			}
 		}
 		d.setBlocked(t.Service, why)
 	}
 }
 
-// endByReboot ends the fence of a whole node that has rebooted and holds nothing. Power-off is not
-// needed any more.
-func (d *decider) endByReboot(f Fence) bool {
+// closedByReboot reports whether the fence is closed after a check for a rebooted proof. A node that has rebooted and
+// holds nothing needs no power-off.
+func (d *decider) closedByReboot(f Fence) bool {
 	d.proveRebooted(f.Node, f.BootID)
 	return d.s.openFence(f.BootID) == nil
 }
@@ -213,7 +249,7 @@ func (d *decider) endByReboot(f Fence) bool {
 // what it holds. The daemon starts after the guard.
 func (d *decider) awaitsFirstReport(name NodeName) bool {
 	v := d.v.Nodes[name]
-	return v.Live == LiveOnline && (v.Report == nil || v.Report.BootID != v.BootID) && d.now.Sub(d.s.Nodes[name].Since) < daemonRestartTime
+	return v.Live == LiveOnline && !v.hasReportOfBoot() && d.now.Sub(d.s.Nodes[name].Since) < daemonRestartTime
 }
 
 // hasNewTargets reports whether the node has fallen silent with grants that the fence does not cut
@@ -227,28 +263,46 @@ func (d *decider) hasNewTargets(f Fence) bool {
 // obsoleteReason returns why the fence is not needed any more, or "".
 func (d *decider) obsoleteReason(f Fence) string {
 	if f.WholeNode {
-		v := d.v.Nodes[f.Node]
-		if end := d.hostFenceEnd(f); end != "" {
-			return end
-		}
-		switch {
-		case d.s.Nodes[f.Node].BootID != f.BootID && !d.awaitsFirstReport(f.Node):
-			return "the node has rebooted"
-		case v.Live == LiveOnline && v.BootID == f.BootID && d.v.Settled && !d.keepsQuorum(f.Node) && !d.s.powerOffStarted(f):
-			return fmt.Sprintf("%s is not powered off: %s", f.Node, reasonNoQuorum)
-		case f.State == FenceFailed && f.Attempt >= maxNodeFenceAttempts && v.Live == LiveOnline && v.BootID == f.BootID:
-			return fmt.Sprintf("given up after %d attempts, because the node is online: %s", f.Attempt, f.Note)
-		}
-		return ""
+		return d.obsoleteNodeFenceReason(f)
 	}
 	if !d.hasOpenTarget(f) {
 		return "no service needs it any more"
 	}
 	v := d.v.Nodes[f.Node]
-	if f.State == FenceFailed && v.Live == LiveOnline && v.Daemon && v.BootID == f.BootID && !d.hasStuckTarget(f) {
+	hasRecovered := v.isOnlineWith(f.BootID) && v.Daemon
+	if f.State == FenceFailed && hasRecovered && !d.hasStuckTarget(f) {
 		return "the node is online again"
 	}
 	return ""
+}
+
+// obsoleteNodeFenceReason is obsoleteReason for the fence of a whole node.
+func (d *decider) obsoleteNodeFenceReason(f Fence) string {
+	if reason := d.hostFenceCancelReason(f); reason != "" {
+		return reason
+	}
+	isOnline := d.v.Nodes[f.Node].isOnlineWith(f.BootID)
+	switch {
+	case d.s.Nodes[f.Node].BootID != f.BootID && !d.awaitsFirstReport(f.Node):
+		return "the node has rebooted"
+	case isOnline && d.mustSpareVoter(f):
+		return fmt.Sprintf("%s is not powered off: %s", f.Node, reasonNoQuorum)
+	case isOnline && f.attemptsExhausted():
+		return fmt.Sprintf("given up after %d attempts, because the node is online: %s", f.Attempt, f.Note)
+	}
+	return ""
+}
+
+// mustSpareVoter reports whether Raft needs the fence's node for its quorum, and the power-off can still be
+// cancelled. Without a quorum every lease expires, and all services stop (I5). A new leader can't tell yet, because
+// a voter that has not reported may be up.
+func (d *decider) mustSpareVoter(f Fence) bool {
+	return d.v.Settled && !d.keepsQuorum(f.Node) && !d.s.powerOffStarted(f)
+}
+
+// attemptsExhausted reports whether the fence has failed so often that its request is reported as failed.
+func (f Fence) attemptsExhausted() bool {
+	return f.State == FenceFailed && f.Attempt >= maxNodeFenceAttempts
 }
 
 // hasOpenTarget reports whether a grant of the fence's targets has not ended.
@@ -263,7 +317,10 @@ func (d *decider) hasOpenTarget(f Fence) bool {
 func (d *decider) hasStuckTarget(f Fence) bool {
 	return slices.ContainsFunc(f.Targets, func(t Target) bool {
 		svc, g := d.s.Services[t.Service], d.s.grantOf(t)
-		return g != nil && (g.Phase == PhaseContained || g.Phase == PhaseReleasing || svc.movePending() && svc.Move.FenceHolder || d.containedWithoutDaemon(svc))
+		if g == nil {
+			return false
+		}
+		return g.isEnding() || svc.failoverPending() || d.containedWithoutDaemon(svc)
 	})
 }
 
@@ -275,7 +332,11 @@ func (d *decider) startAttempt(f Fence) {
 		return
 	}
 	d.propose(AssignFence{
-		Fence: f.ID, Attempt: f.Attempt, Executor: executors[f.Attempt%len(executors)], Targets: d.markLeasesOver(d.attemptTargets(f)), MayPowerOff: d.attemptPowersOff(f),
+		Fence:           f.ID,
+		Attempt:         f.Attempt,
+		Executor:        executors[f.Attempt%len(executors)],
+		Targets:         d.markLeasesOver(d.attemptTargets(f)),
+		MayPowerOff:     d.attemptPowersOff(f),
 		RecordsPowerOff: d.recordsPowerOff(),
 	})
 }
@@ -283,7 +344,12 @@ func (d *decider) startAttempt(f Fence) {
 // attemptTargets returns the grants that the next attempt has to cut off. If the node is silent,
 // these are all grants of its boot.
 func (d *decider) attemptTargets(f Fence) []Target {
-	if v := d.v.Nodes[f.Node]; v.Live == LiveDown || (v.Live != LiveOnline && !f.WholeNode && !d.hasStuckTarget(f)) {
+	live := d.v.Nodes[f.Node].Live
+	if live == LiveDown {
+		return d.s.grantsOf(f.BootID)
+	}
+	// The node is suspect, or this leader is new. If only silence explains the fence, that silence still lasts.
+	if live != LiveOnline && !f.WholeNode && !d.hasStuckTarget(f) {
 		return d.s.grantsOf(f.BootID)
 	}
 	return f.Targets
@@ -298,7 +364,7 @@ func (d *decider) executors(f Fence) []NodeName {
 	}
 	for _, name := range d.s.NodeNames() {
 		v := d.v.Nodes[name]
-		if name != d.v.Self && name != f.Node && v.Live == LiveOnline && v.Daemon && v.Report != nil {
+		if name != d.v.Self && name != f.Node && v.canExecuteFence() {
 			found = append(found, name)
 		}
 	}
@@ -315,24 +381,25 @@ func (d *decider) mayStillRun(t Target) bool {
 	return g != nil && g.Phase != PhaseContained
 }
 
-// AttemptLimit returns how long the current attempt of a fence may take. If it cuts off clients of Ceph,
-// the time doubles with each of the first attempts: a slow Ceph would otherwise never do it in time. An
-// attempt that depends on the BMC alone keeps the first limit, because another node may reach the BMC. From the second
-// attempt on, fence devices get the time that their own timeouts allow.
+// AttemptLimit returns the timeout of the fence's current attempt.
+//
+// If the attempt cuts off Ceph clients, the timeout doubles with each of the first attempts, because a slow Ceph would
+// otherwise never finish in time. An attempt that depends on the BMC alone keeps the first timeout, because another
+// node may reach the BMC. From the second attempt on, fence devices get the time that their own timeouts allow.
 func (s State) AttemptLimit(f Fence) time.Duration {
-	limit := firstAttemptLimit
+	timeout := firstAttemptTimeout
 	cutsOff := func(t Target) bool { return !f.MayPowerOff || s.Spec.PolicyOf(t.Service).Uses(ProofStorage) }
 	if !f.WholeNode && slices.ContainsFunc(f.Targets, cutsOff) {
-		limit <<= min(f.Attempt-1, maxAttemptDoublings)
+		timeout <<= min(f.Attempt-1, maxAttemptDoublings)
 	}
 	if f.Attempt > 1 && (f.WholeNode || f.MayPowerOff) {
-		limit = max(limit, s.Spec.slowDeviceAttempt(f.Node))
+		timeout = max(timeout, s.Spec.slowDeviceAttempt(f.Node))
 	}
-	return limit
+	return timeout
 }
 
-// SlowAttemptLimit returns how long the current attempt may take if the BMC responds, but slowly. The first attempt is
-// not extended, because it may be only this node's way to the BMC that is slow.
+// SlowAttemptLimit returns the timeout of the current attempt if the BMC responds, but slowly. The first attempt is
+// not extended, because only this node's route to the BMC may be slow.
 func (s State) SlowAttemptLimit(f Fence) time.Duration {
 	if f.Attempt > 1 && (f.WholeNode || f.MayPowerOff) {
 		return max(s.AttemptLimit(f), slowBMCAttempt)
@@ -340,10 +407,12 @@ func (s State) SlowAttemptLimit(f Fence) time.Duration {
 	return s.AttemptLimit(f)
 }
 
+// retryDelay returns the minimum time between the start of a failed attempt and the start of the next one.
 func retryDelay(attempt int) time.Duration {
 	wait := firstRetryDelay
 	for range attempt - 1 {
-		if wait *= 2; wait >= maxRetryDelay {
+		wait *= 2
+		if wait >= maxRetryDelay {
 			return maxRetryDelay
 		}
 	}
@@ -356,12 +425,15 @@ func (d *decider) orderNodeFence(r Request) {
 	node := d.s.Nodes[r.Node]
 	targets := d.markLeasesOver(d.s.grantsOf(node.BootID))
 	open := d.s.openFence(node.BootID)
-	throttled, veto := "", d.powerOffVeto(r.Node, node.BootID)
+	veto := d.powerOffVeto(r.Node, node.BootID)
+	throttled := ""
 	if r.isAutomatic() {
 		throttled = d.powerOffThrottled(r.Node)
 	}
-	if veto == reasonNoBMC && r.byManager() && d.s.clientScope() && d.v.Nodes[r.Node].Live != LiveOnline {
-		throttled, veto = veto, "" // its storage clients are cut off, which may be enough
+	if !d.s.Spec.hasBMC(r.Node) && d.cutOffMayAnswer(r) {
+		// The fence is ordered without permission to power off.
+		throttled = veto
+		veto = ""
 	}
 	switch {
 	case r.Node == d.v.Self:
@@ -375,13 +447,34 @@ func (d *decider) orderNodeFence(r Request) {
 		d.propose(AnswerRequest{Request: r.ID, State: RequestRefused, Answer: fmt.Sprintf("%s is not powered off: %s", r.Node, throttled)})
 	case open != nil:
 		d.propose(AssignFence{
-			Fence: open.ID, Attempt: open.Attempt, Executor: d.v.Self, MayPowerOff: throttled == "", Targets: targets, WholeNode: true, Request: r.ID,
+			Fence:           open.ID,
+			Attempt:         open.Attempt,
+			Executor:        d.v.Self,
+			MayPowerOff:     throttled == "",
+			Targets:         targets,
+			WholeNode:       true,
+			Request:         r.ID,
 			RecordsPowerOff: d.recordsPowerOff(),
 		})
 	default:
 		d.propose(OrderFence{
-			Node: r.Node, BootID: node.BootID, Targets: targets, Executor: d.v.Self,
-			MayPowerOff: throttled == "", WholeNode: true, LastHeartbeat: d.lastHeartbeat(r.Node), Reason: "request of " + r.By, Request: r.ID, RecordsPowerOff: d.recordsPowerOff(),
+			Node:            r.Node,
+			BootID:          node.BootID,
+			Targets:         targets,
+			Executor:        d.v.Self,
+			MayPowerOff:     throttled == "",
+			WholeNode:       true,
+			LastHeartbeat:   d.lastHeartbeat(r.Node),
+			Reason:          "request of " + r.By,
+			Request:         r.ID,
+			RecordsPowerOff: d.recordsPowerOff(),
 		})
 	}
+}
+
+// cutOffMayAnswer reports whether cutting off the node's storage clients may be enough for a fence request.
+//
+// I3: only Pacemaker accepts that, only if it runs nothing but keepone's resources, and only for a silent node.
+func (d *decider) cutOffMayAnswer(r Request) bool {
+	return r.byManager() && d.s.acceptsClientScope() && d.v.Nodes[r.Node].Live != LiveOnline
 }

@@ -383,13 +383,13 @@ func TestRequestedFenceIsOrdered(t *testing.T) {
 func TestSlowDevicesGetTimeOnlyForAPowerOff(t *testing.T) {
 	slow := editSpec(func(s *Spec) { s.Node("b").BMC.Devices = []FenceDevice{{Limit: time.Minute}} })
 	checkValues(t, func(x *situation) time.Duration { return x.s.AttemptLimit(x.fence()) }, variants[time.Duration]{
-		"the first attempt":            expect(firstAttemptLimit, mayPowerOff, inAttempt(1)),
-		"only storage":                 expect(2 * firstAttemptLimit),
-		"storage, with a power-off":    expect(2*firstAttemptLimit, mayPowerOff, lacksBMC("b")),
-		"storage, whatever the policy": expect(2*firstAttemptLimit, bmcOnly),
+		"the first attempt":            expect(firstAttemptTimeout, mayPowerOff, inAttempt(1)),
+		"only storage":                 expect(2 * firstAttemptTimeout),
+		"storage, with a power-off":    expect(2*firstAttemptTimeout, mayPowerOff, lacksBMC("b")),
+		"storage, whatever the policy": expect(2*firstAttemptTimeout, bmcOnly),
 		"a power-off":                  expect(5*time.Minute, mayPowerOff),
 		"the whole node":               expect(5*time.Minute, forWholeNode),
-		"no BMC":                       expect(firstAttemptLimit, forWholeNode, lacksBMC("b")),
-		"not in the document":          expect(firstAttemptLimit, forWholeNode, editSpec(func(s *Spec) { s.Nodes = nil })),
+		"no BMC":                       expect(firstAttemptTimeout, forWholeNode, lacksBMC("b")),
+		"not in the document":          expect(firstAttemptTimeout, forWholeNode, editSpec(func(s *Spec) { s.Nodes = nil })),
 	}, commit(fenceB), slow, inAttempt(2))
 }

@@ -19,7 +19,7 @@ func (d *decider) superviseGrant(svc Service) {
 	case d.s.isFenceTarget(g.BootID, target): // updateFences continues the fence
 	case g.Phase == PhaseContained:
 		d.orderFence(svc, "contained, but not vacated", false)
-	case svc.movePending() && svc.Move.FenceHolder:
+	case svc.failoverPending():
 		d.orderFence(svc, "failover requested", true)
 	case v.Live == LiveDown:
 		reason := fmt.Sprintf("holder silent for %.1f s", v.Silent.Seconds())
@@ -27,7 +27,7 @@ func (d *decider) superviseGrant(svc Service) {
 			reason += "; " + signs
 		}
 		d.orderFence(svc, reason, false)
-	case v.Live == LiveOnline && v.BootID != g.BootID:
+	case v.isOnlineWithAnother(g.BootID):
 		// the new boot's daemon does not report that the node holds nothing
 		if d.leaseOver(target) {
 			d.orderFence(svc, "the holder has rebooted, and its daemon does not report", false)
@@ -58,7 +58,7 @@ func (d *decider) directHolder(svc Service) {
 	switch {
 	case d.s.managed():
 		d.followManager(svc)
-	case g.Phase == PhaseReleasing:
+	case g.Phase == PhaseReleasing: // wait for the holder
 	case svc.Stopped:
 		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseStart, Reason: "stopped by an operator"})
 	case svc.movePending() && d.s.RollsBack(svc.Name):
@@ -73,14 +73,16 @@ func (d *decider) directHolder(svc Service) {
 	case g.Phase == PhaseFailed:
 		d.restartOrRelocate(svc)
 	case g.Phase == PhaseStarting && age > spec.startTimeout(g.Run)+d.s.rollbackTime(svc.Name):
-		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "the start did not finish in time", AvoidNode: true})
+		d.propose(Release{
+			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
+			Reason: "the start did not finish in time",
+		})
 	default:
 		d.leaveLostNetwork(svc)
 	}
 }
 
-// startTimeout returns how long a run may take until it answers. A restart includes the stop of the
-// run before.
+// startTimeout returns how long a run may take to pass its probes. A restart includes stopping the previous run.
 func (svc *ServiceSpec) startTimeout(run int) time.Duration {
 	if run > 1 {
 		return svc.StopLimit + svc.StartLimit + startMargin
@@ -94,9 +96,14 @@ func (svc *ServiceSpec) startTimeout(run int) time.Duration {
 func (d *decider) containedWithoutDaemon(svc Service) bool {
 	g := svc.Grant
 	v := d.v.Nodes[g.Node]
-	// otherwise nothing was mounted, and the guard may not know the service
-	begun := g.Phase != PhaseStarting || len(g.Clients) > 0
-	return !d.s.managed() && !d.s.Maintenance.On && v.DaemonSilent > daemonRestartTime && (!begun || slices.Contains(v.Contained, svc.Name))
+	if d.s.managed() || d.s.Maintenance.On {
+		return false
+	}
+	// I6: a client is committed before the volume is mounted. Until then nothing runs, and the guard may not know
+	// the service.
+	mayHaveMounted := g.Phase != PhaseStarting || len(g.Clients) > 0
+	nothingRuns := !mayHaveMounted || slices.Contains(v.Contained, svc.Name)
+	return v.DaemonSilent > daemonRestartTime && nothingRuns
 }
 
 // switchOver orders the holder to release the service if another node can take it. Otherwise the
@@ -107,16 +114,18 @@ func (d *decider) switchOver(svc Service) {
 		return
 	}
 	d.propose(Release{
-		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, Reason: fmt.Sprintf("switchover to %s", found[0]), To: d.nextHolder(found),
+		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
+		Reason: fmt.Sprintf("switchover to %s", found[0]),
 	})
 }
 
-// moveDestinations returns the nodes that a requested move may end on, best first. If there is
+// moveDestinations returns the possible destinations of a requested move, best first. If there is
 // none, it refuses the request with the reason.
 func (d *decider) moveDestinations(svc Service) []NodeName {
 	found, why := d.candidates(svc, svc.Grant.Node)
 	if to := svc.Move.To; to != "" {
-		found, why = keepOnly(found, to), fmt.Sprintf("%s: %s", to, d.unfitReason(svc, to))
+		found = keepOnly(found, to)
+		why = fmt.Sprintf("%s: %s", to, d.ineligibleReason(svc, to))
 	}
 	if d.v.UplinkOf(svc.Grant.Node, svc.Name).Problem == "" { // clients reach it, and must do so after the move
 		found = slices.DeleteFunc(found, func(name NodeName) bool {
@@ -133,13 +142,16 @@ func (d *decider) moveDestinations(svc Service) []NodeName {
 	return found
 }
 
-// drainHolder orders a holder on standby to release the service if another node can take it.
+// drainHolder orders a holder on standby to release the service. It returns false if no other node can take it.
 func (d *decider) drainHolder(svc Service) bool {
 	found, _ := d.candidates(svc, svc.Grant.Node)
-	return len(found) > 0 &&
-		d.propose(Release{
-			Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, Reason: fmt.Sprintf("%s is drained", svc.Grant.Node), To: d.nextHolder(found),
-		})
+	if len(found) == 0 {
+		return false
+	}
+	return d.propose(Release{
+		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseSwitchover, To: d.nextHolder(found),
+		Reason: fmt.Sprintf("%s is drained", svc.Grant.Node),
+	})
 }
 
 // restartOrRelocate restarts a failed run in place. It moves the service if it failed too often on
@@ -154,7 +166,8 @@ func (d *decider) restartOrRelocate(svc Service) {
 	if !g.Answered && g.Cause == CauseSwitchover {
 		if fresh := d.unfailedCandidates(svc); len(fresh) > 0 {
 			d.propose(Release{
-				Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true, Reason: fmt.Sprintf("the start on %s failed", g.Node),
+				Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, AvoidNode: true,
+				Reason: fmt.Sprintf("the start on %s failed", g.Node),
 			})
 			return
 		}

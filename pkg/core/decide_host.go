@@ -6,17 +6,20 @@ import (
 	"slices"
 )
 
-// answerHostFence returns the state of a front-end's request to fence a node or host. OpenNebula asks
-// as soon as its monitoring fails. So a node that keepone hears is not fenced: its virtual machines
-// run. See hostFenceEnd for the fence of a refused request.
+// answerHostFence returns the state of a front-end's request to fence a node or host. OpenNebula sends the request
+// as soon as its monitoring fails, so a node whose heartbeats arrive is not fenced: its VMs are running.
+// hostFenceCancelReason closes the fence of a refused request.
 func (d *decider) answerHostFence(r Request) (RequestState, string) {
-	if r.BootID.ofHost() {
-		return d.answerOutsideHost(r)
+	if r.BootID.isStandaloneHost() {
+		return d.answerStandaloneHost(r)
 	}
 	f, ordered := d.fenceFor(r)
 	proof, off := d.s.lastNodeProof(r.BootID)
-	switch sign := d.s.signOfRunning(d.v, r.Node); {
-	case sign != "" && !(ordered && d.s.isGoingDown(f, d.now)):
+	sign := d.s.evidenceOfRunning(d.v, r.Node)
+	// Heartbeats may still arrive for a moment after the power-off was ordered.
+	goingDown := ordered && d.s.isGoingDown(f, d.now)
+	switch {
+	case sign != "" && !goingDown:
 		return refuseHostFence(r, sign+", so the node runs. Only OpenNebula's monitoring of it has failed: `onehost show` has the error")
 	case ordered && d.s.powerOffStarted(f): // too late to stop it
 	case d.s.Maintenance.On:
@@ -27,8 +30,8 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		return RequestOpen, fmt.Sprintf("waits until %s is down or is heard again", r.Node)
 	case off && proof.At <= r.At && d.s.refutationOf(d.v, r.Node, proof, d.now) == RefutedByPower:
 		// I3: it may run virtual machines again, and its boot is not known
-		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. If it stays silent, start keepone-guard there. "+
-			"If it is off: `keepone fence confirm %s`", r.Node))
+		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. "+
+			"If it stays silent, start keepone-guard there. If it is off: `keepone fence confirm %s`", r.Node))
 	}
 	return d.answerFence(r)
 }
@@ -37,16 +40,16 @@ func refuseHostFence(r Request, why string) (RequestState, string) {
 	return RequestRefused, fmt.Sprintf("%s is not fenced: %s", r.Node, why)
 }
 
-// hostFenceEnd returns why a fence ends that is for the whole node only because a front-end requested
-// it, or "". A service that needs the node fenced gets a fence of its own after that.
-func (d *decider) hostFenceEnd(f Fence) string {
+// hostFenceCancelReason returns why a fence that only a front-end requested should be cancelled, or "". If a service
+// still needs the node fenced, it gets a fence of its own afterwards.
+func (d *decider) hostFenceCancelReason(f Fence) string {
 	if !d.s.isOnlyForFrontEnd(f) {
 		return ""
 	}
 	if _, open := d.s.OpenHostFence(f.Node); !open {
 		return "the front-end's request has ended"
 	}
-	if d.s.signOfRunning(d.v, f.Node) != "" && !d.s.isGoingDown(f, d.now) {
+	if d.s.evidenceOfRunning(d.v, f.Node) != "" && !d.s.isGoingDown(f, d.now) {
 		return "the node is heard"
 	}
 	return ""
@@ -55,25 +58,25 @@ func (d *decider) hostFenceEnd(f Fence) string {
 // hostIsHeard is why a host whose guard sends heartbeats is not fenced for a front-end.
 const hostIsHeard = "keepone receives its heartbeats, so the host runs"
 
-// answerOutsideHost answers a request for a host that does not run keeponed. Only its BMC can tell
-// that it is off.
-func (d *decider) answerOutsideHost(r Request) (RequestState, string) {
+// answerStandaloneHost returns the state of a request to fence a standalone host. Only its BMC can prove
+// that such a host is off.
+func (d *decider) answerStandaloneHost(r Request) (RequestState, string) {
 	at := slices.IndexFunc(d.s.Fences, func(f Fence) bool { return f.BootID == r.BootID })
 	if at < 0 {
-		return d.orderOutsideHost(r)
+		return d.orderStandaloneFence(r)
 	}
 	switch f := d.s.Fences[at]; {
-	case f.Open() && d.s.Maintenance.On && !d.s.powerOffStarted(f) && !d.s.wantedByOperator(f):
-		return d.withdrawOutsideHost(r, f, "maintenance mode has begun")
-	case f.Open() && d.s.isOnlyForFrontEnd(f) && d.s.IsHeard(d.v, r.Node) && !d.s.isGoingDown(f, d.now):
-		return d.withdrawOutsideHost(r, f, hostIsHeard)
+	case f.Open() && d.cancelledByMaintenance(f):
+		return d.cancelStandaloneFence(r, f, "maintenance mode has begun")
+	case f.Open() && d.cancelledByHeartbeat(f, r.Node):
+		return d.cancelStandaloneFence(r, f, hostIsHeard)
 	case f.State == FenceConfirmed:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, f.Proofs[len(f.Proofs)-1].Reading)
 	case f.State == FenceObsolete:
 		return RequestFailed, f.Note
 	case f.State == FenceFailed && !f.MayPowerOff && d.hostThrottled(f) != "":
-		return d.withdrawOutsideHost(r, f, d.hostThrottled(f))
-	case f.State == FenceFailed && f.Attempt >= maxNodeFenceAttempts:
+		return d.cancelStandaloneFence(r, f, d.hostThrottled(f))
+	case f.attemptsExhausted():
 		d.propose(CloseFence{Fence: f.ID, Reason: fmt.Sprintf("given up after %d attempts: %s", f.Attempt, f.Note)})
 		return RequestFailed, f.Note
 	default:
@@ -81,15 +84,27 @@ func (d *decider) answerOutsideHost(r Request) (RequestState, string) {
 	}
 }
 
-// withdrawOutsideHost refuses a request, and closes its fence.
-func (d *decider) withdrawOutsideHost(r Request, f Fence, why string) (RequestState, string) {
+// cancelledByMaintenance reports whether maintenance mode cancels the fence of a standalone host. It does unless the
+// power-off has started, or an operator requested the fence.
+func (d *decider) cancelledByMaintenance(f Fence) bool {
+	return d.s.Maintenance.On && !d.s.powerOffStarted(f) && !d.s.wantedByOperator(f)
+}
+
+// cancelledByHeartbeat reports whether a host that only a front-end wants fenced turns out to be running. A power-off
+// would stop its VMs. Heartbeats just after a power-off was ordered do not count.
+func (d *decider) cancelledByHeartbeat(f Fence, host NodeName) bool {
+	return d.s.isOnlyForFrontEnd(f) && d.s.IsHeard(d.v, host) && !d.s.isGoingDown(f, d.now)
+}
+
+// cancelStandaloneFence refuses a request, and closes its fence.
+func (d *decider) cancelStandaloneFence(r Request, f Fence, why string) (RequestState, string) {
 	d.propose(CloseFence{Fence: f.ID, Reason: why})
 	return refuseHostFence(r, why)
 }
 
-// orderOutsideHost orders the fence. If the host must not be powered off now, its BMC is only read: it may
-// be off already.
-func (d *decider) orderOutsideHost(r Request) (RequestState, string) {
+// orderStandaloneFence orders the fence of a standalone host, and returns the state of the request. If the host must not
+// be powered off now, the fence only reads its BMC, because the host may be off already.
+func (d *decider) orderStandaloneFence(r Request) (RequestState, string) {
 	f := Fence{Node: r.Node, BootID: r.BootID, WholeNode: true}
 	switch err := d.s.MayPowerOff(f, d.now); {
 	case d.s.Spec.Host(r.Node) == nil:
@@ -110,8 +125,7 @@ func (d *decider) orderOutsideHost(r Request) (RequestState, string) {
 	return RequestOpen, ""
 }
 
-// hostThrottled returns why a host that does not run keepone must not be powered off now for a front-end,
-// or "".
+// hostThrottled returns why a standalone host must not be powered off for a front-end now, or "".
 func (d *decider) hostThrottled(f Fence) string {
 	if d.s.wantedByOperator(f) {
 		return ""
@@ -125,18 +139,24 @@ func (d *decider) hostThrottled(f Fence) string {
 	return ""
 }
 
-// updateHostFence starts the next attempt to fence a host that does not run keepone. The answer to
-// its request ends the fence.
+// updateHostFence starts the next attempt to fence a standalone host when it is due. answerStandaloneHost closes
+// the fence.
 func (d *decider) updateHostFence(f Fence) {
 	if d.s.Spec.Host(f.Node) == nil {
 		d.propose(CloseFence{Fence: f.ID, Reason: "the host was removed from the cluster document"})
 		return
 	}
-	if !d.attemptIsDue(f) || f.State == FenceFailed && f.Attempt >= maxNodeFenceAttempts {
+	if !d.attemptIsDue(f) || f.attemptsExhausted() {
 		return
 	}
 	executors := d.executors(f)
 	d.propose(AssignFence{
-		Fence: f.ID, Attempt: f.Attempt, Executor: executors[f.Attempt%len(executors)], MayPowerOff: d.hostThrottled(f) == "", WholeNode: true, Request: f.Request, RecordsPowerOff: true,
+		Fence:           f.ID,
+		Attempt:         f.Attempt,
+		Executor:        executors[f.Attempt%len(executors)],
+		MayPowerOff:     d.hostThrottled(f) == "",
+		WholeNode:       true,
+		Request:         f.Request,
+		RecordsPowerOff: true,
 	})
 }

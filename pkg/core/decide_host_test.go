@@ -18,7 +18,7 @@ func hostRemoved(x *situation) { x.s.Spec.Hosts = nil }
 
 func hostLimitReached(x *situation) {
 	x.s.Spec.PowerOffsPerHour = 1
-	x.s.PowerOffs = append(x.s.PowerOffs, PowerOff{Node: "kvm8", BootID: hostBoot + "kvm8:1", At: x.s.Now})
+	x.s.PowerOffs = append(x.s.PowerOffs, PowerOff{Node: "kvm8", BootID: hostBootPrefix + "kvm8:1", At: x.s.Now})
 }
 
 func TestAnswerToAFrontEndAboutANode(t *testing.T) {
@@ -121,7 +121,7 @@ func TestFenceForAFrontEndEnds(t *testing.T) {
 	operator := func(name NodeName) step { return commit(AddRequest{RequestKind: RequestFence, Node: name}) }
 	lastRefused := func(x *situation) { x.s.Requests[len(x.s.Requests)-1].State = RequestRefused }
 	forLast := func(x *situation) { editFence(func(f *Fence) { f.Request = newestRequest(x.s).ID })(x) }
-	checkTexts(t, func(x *situation) string { return x.decider().hostFenceEnd(x.fence()) }, variants[string]{
+	checkTexts(t, func(x *situation) string { return x.decider().hostFenceCancelReason(x.fence()) }, variants[string]{
 		"silent":                           expect(""),
 		"heard":                            expect("the node is heard", heard),
 		"heard while it goes down":         expect("", heard, powerOffBegun),

@@ -24,11 +24,11 @@ func (d *decider) attemptPowersOff(f Fence) bool {
 	if !d.canPowerOff(f.Node, f.BootID) {
 		return false
 	}
-	person := d.s.wantedByOperator(f)
+	requested := d.s.wantedByOperator(f)
 	if f.WholeNode {
-		return person || d.powerOffThrottled(f.Node) == ""
+		return requested || d.powerOffThrottled(f.Node) == ""
 	}
-	return (person || d.automaticPowerOffVeto(f.Node) == "") && d.powerOffHelps(f)
+	return (requested || d.automaticPowerOffVeto(f.Node) == "") && d.powerOffHelps(f)
 }
 
 // powerOffHelps reports whether a power-off is justified. Cutting off storage clients must have
@@ -59,8 +59,12 @@ func (d *decider) needsPowerOff(targets []Target) bool {
 // It always is for a service that is contained, was stopped by an operator, or has a holder that is
 // online: a power-off would not bring such a service back.
 func (d *decider) needsMoreThanCutOff(t Target) bool {
+	g := d.s.grantOf(t)
+	if g == nil {
+		return false
+	}
 	svc := d.s.Services[t.Service]
-	return svc.Grant != nil && svc.Grant.Epoch == t.Epoch && svc.Grant.Phase != PhaseContained && !svc.Stopped && d.holderLost(svc)
+	return g.Phase != PhaseContained && !svc.Stopped && d.holderLost(svc)
 }
 
 // automaticPowerOffVeto returns why an automatic power-off must not be ordered, or "".
@@ -83,9 +87,9 @@ func (d *decider) powerOffThrottled(target NodeName) string {
 	return ""
 }
 
-// mayBootSlowly reports whether a node or a host with a guard that was never heard may only be slow: every other
-// member that is online has booted, or got back its network, only recently. A node's storage clients may
-// still be cut off, and a bmc-off proof still counts.
+// mayBootSlowly reports whether a node, or a host with a guard, may be slow rather than lost. That is the case if it
+// was never heard, and every other online member has booted or regained its network only recently. The node's
+// storage clients may still be cut off, and a bmc-off proof still counts.
 func (d *decider) mayBootSlowly(target NodeName) bool {
 	neverHeard := d.v.Nodes[target].NeverHeard || (d.s.HasGuard(target) && d.v.Hosts[target].NeverHeard)
 	if !neverHeard {
@@ -93,7 +97,11 @@ func (d *decider) mayBootSlowly(target NodeName) bool {
 	}
 	return !slices.ContainsFunc(d.s.NodeNames(), func(name NodeName) bool {
 		v := d.v.Nodes[name]
-		return name != target && v.Live == LiveOnline && v.Report != nil && (v.Report.Uptime == 0 || v.Report.Uptime >= slowBootTime)
+		if name == target || v.Live != LiveOnline || v.Report == nil {
+			return false
+		}
+		// An older version reports no uptime, and counts as up for long.
+		return v.Report.Uptime == 0 || v.Report.Uptime >= slowBootTime
 	})
 }
 
@@ -106,16 +114,36 @@ func (d *decider) canPowerOff(target NodeName, boot BootID) bool {
 // still run that boot, the boot must not be proven off, and Raft must keep its quorum without the
 // node.
 func (d *decider) powerOffVeto(target NodeName, boot BootID) string {
-	v := d.v.Nodes[target]
-	switch spec := d.s.Spec.Node(target); {
-	case spec == nil || spec.BMC == nil:
+	switch {
+	case !d.s.Spec.hasBMC(target):
 		return reasonNoBMC
-	case d.s.Nodes[target].BootID != boot || (v.Live == LiveOnline && v.BootID != boot) || d.s.provenOff(boot) && !d.heardAfterProof(target, boot):
+	case d.bootIsOver(target, boot):
 		return "it is rebooting now"
 	case !d.keepsQuorum(target):
 		return reasonNoQuorum
 	}
 	return ""
+}
+
+// hasBMC reports whether the cluster document gives the node a BMC or a fence device.
+func (s *Spec) hasBMC(name NodeName) bool {
+	node := s.Node(name)
+	return node != nil && node.BMC != nil
+}
+
+// bootIsOver reports whether the node has rebooted, or the boot is proven off. A power-off would then hit the next
+// boot, which may hold services again.
+func (d *decider) bootIsOver(name NodeName, boot BootID) bool {
+	if d.hasRebooted(name, boot) {
+		return true
+	}
+	// I3: a heartbeat after the proof shows that the BMC was wrong, and that the boot still runs.
+	return d.s.provenOff(boot) && !d.heardAfterProof(name, boot)
+}
+
+// hasRebooted reports whether State or the node's heartbeats show another boot than the given one.
+func (d *decider) hasRebooted(name NodeName, boot BootID) bool {
+	return d.s.Nodes[name].BootID != boot || d.v.Nodes[name].isOnlineWithAnother(boot)
 }
 
 // keepsQuorum reports whether Raft has a quorum without the node. The node keeps its vote.
@@ -130,21 +158,29 @@ func (d *decider) votersGoingDown(target NodeName) (gone []NodeName) {
 	own := d.s.openFence(d.s.Nodes[target].BootID)
 	for _, name := range d.s.NodeNames() {
 		node := d.s.Nodes[name]
-		f := d.s.openFence(node.BootID)
-		// a node that is heard after that time is up, whatever was proven
-		off := node.State == NodeFenced && d.now.Sub(node.Since) < d.s.Spec.Timing.Down
-		if off || f != nil && f.MayPowerOff && (own == nil || !own.MayPowerOff || f.ID < own.ID) {
+		// A node that is still heard after Timing.Down is up, whatever was proven.
+		justFenced := node.State == NodeFenced && d.now.Sub(node.Since) < d.s.Spec.Timing.Down
+		if justFenced || powersOffBefore(d.s.openFence(node.BootID), own) {
 			gone = append(gone, name)
 		}
 	}
 	return gone
 }
 
+// powersOffBefore reports whether the fence f may power off its node before the fence other does. Either may be nil.
+// If both may power off, the older one goes first, so that two fences do not block each other.
+func powersOffBefore(f, other *Fence) bool {
+	if f == nil || !f.MayPowerOff {
+		return false
+	}
+	return other == nil || !other.MayPowerOff || f.ID < other.ID
+}
+
 // recordsPowerOff reports whether every member knows the command StartPowerOff.
 func (d *decider) recordsPowerOff() bool { return d.s.Level >= LevelOf(StartPowerOff{}) }
 
-// QuorumRisk returns what it would cost to reboot the node or switch it off now, because other voters
-// are away. It returns "" if the cluster would keep its quorum, or if no other voter is away.
+// QuorumRisk returns a warning if rebooting or powering off the node now would cost the quorum, because other voters
+// are unavailable. It returns "" if the cluster would keep its quorum, or if all other voters are available.
 func QuorumRisk(s State, v View, now Time, node NodeName) string {
 	d := &decider{s: s, v: v, now: max(now, s.Now)}
 	if !v.Settled || !slices.Contains(v.Voters, node) || d.keepsQuorum(node) {
@@ -164,6 +200,7 @@ func QuorumRisk(s State, v View, now Time, node NodeName) string {
 	if len(away) > 1 {
 		verb = "are"
 	}
-	return fmt.Sprintf("%s %s away. If %s is rebooted or switched off before that has changed, the cluster has no quorum, and every service stops",
+	return fmt.Sprintf("%s %s away. If %s is rebooted or switched off before that has changed, "+
+		"the cluster has no quorum, and every service stops",
 		strings.Join(away, ", "), verb, node)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// moveMargin is added to the limits of stop and start before a move is reported as failed.
+// moveMargin is added to the stop and start timeouts before a move is reported as failed.
 const moveMargin = 30 * time.Second
 
 // fenceOrderTimeout is how long a requested fence may wait until it is ordered. It may have to wait
@@ -45,8 +45,8 @@ func (d *decider) answer(r Request) (RequestState, string) {
 	case RequestDrain:
 		return d.answerDrain(r)
 	case RequestFence:
-		if r.BootID.ofHost() {
-			return d.answerOutsideHost(r)
+		if r.BootID.isStandaloneHost() {
+			return d.answerStandaloneHost(r)
 		}
 		return d.answerFence(r)
 	case RequestHostFence:
@@ -58,8 +58,8 @@ func (d *decider) answer(r Request) (RequestState, string) {
 	return RequestOpen, ""
 }
 
-// answerStop limits the wait for a holder that may be lost. The release or fence continues after
-// that.
+// answerStop returns the state of a stop request while the service has a grant. The request times out if the holder
+// is lost, but the release or fence continues.
 func (d *decider) answerStop(r Request) (RequestState, string) {
 	svc, spec := d.s.Services[r.Service], d.s.Spec.Service(r.Service)
 	switch {
@@ -73,6 +73,7 @@ func (d *decider) answerStop(r Request) (RequestState, string) {
 	return RequestOpen, ""
 }
 
+// answerMove returns the state of a switchover or failover request.
 func (d *decider) answerMove(r Request) (RequestState, string) {
 	svc := d.s.Services[r.Service]
 	spec := d.s.Spec.Service(r.Service)
@@ -83,28 +84,25 @@ func (d *decider) answerMove(r Request) (RequestState, string) {
 		return RequestFailed, "superseded"
 	}
 	g := svc.Grant
-	if d.isAnswering(g) && g.Since > r.At {
+	if d.isServing(g) && g.Since > r.At {
 		on := fmt.Sprintf("%s answers on %s", r.Service, g.Node)
 		if g.Node == svc.Move.From || (svc.Move.To != "" && g.Node != svc.Move.To) {
 			return RequestFailed, on + ", not on the requested node" + d.lastFailure(svc)
 		}
 		return RequestDone, on
 	}
-	if d.waited(r) > spec.StopLimit+releaseMargin+spec.StartLimit+moveMargin {
+	if d.waitTime(r) > spec.StopLimit+releaseMargin+spec.StartLimit+moveMargin {
 		return RequestFailed, "not finished in time; see `keepone status`" + d.lastFailure(svc)
 	}
 	return RequestOpen, ""
 }
 
-// isAnswering reports whether the service has passed its probes and its holder is online.
-func (d *decider) isAnswering(g *Grant) bool {
-	if g == nil || g.Phase != PhaseRunning {
-		return false
-	}
-	v := d.v.Nodes[g.Node]
-	return v.Live == LiveOnline && v.BootID == g.BootID
+// isServing reports whether the service has passed its probes and its holder is online.
+func (d *decider) isServing(g *Grant) bool {
+	return g != nil && g.Phase == PhaseRunning && d.v.Nodes[g.Node].isOnlineWith(g.BootID)
 }
 
+// lastFailure returns the service's newest failure as a suffix for a message, or "".
 func (d *decider) lastFailure(svc Service) string {
 	if len(svc.Failures) == 0 {
 		return ""
@@ -113,6 +111,7 @@ func (d *decider) lastFailure(svc Service) string {
 	return fmt.Sprintf(" (%s: %s)", last.Node, last.Reason)
 }
 
+// answerStart returns the state of a start or restart request.
 func (d *decider) answerStart(r Request) (RequestState, string) {
 	svc := d.s.Services[r.Service]
 	g := svc.Grant
@@ -121,17 +120,18 @@ func (d *decider) answerStart(r Request) (RequestState, string) {
 		return RequestFailed, "stopped meanwhile"
 	case d.s.managed():
 		return RequestDone, fmt.Sprintf("the cluster manager may start %s again", r.Service)
-	case d.isAnswering(g) && (g.Since > r.At || r.Kind == RequestStart):
+	case d.isServing(g) && (g.Since > r.At || r.Kind == RequestStart):
 		return RequestDone, fmt.Sprintf("%s answers on %s", r.Service, g.Node)
 	case g == nil && svc.Blocked != "":
 		return RequestOpen, "waits: " + svc.Blocked
 	}
-	if spec := d.s.Spec.Service(r.Service); spec == nil || d.waited(r) > spec.StopLimit+spec.StartLimit+moveMargin {
+	if spec := d.s.Spec.Service(r.Service); spec == nil || d.waitTime(r) > spec.StopLimit+spec.StartLimit+moveMargin {
 		return RequestFailed, "does not answer in time; keepone keeps trying" + d.lastFailure(svc)
 	}
 	return RequestOpen, ""
 }
 
+// answerDrain returns the state of a drain request, and the services that it waits for.
 func (d *decider) answerDrain(r Request) (RequestState, string) {
 	var left []string
 	for _, name := range d.s.ServiceNames() {
@@ -166,27 +166,36 @@ func (d *decider) answerFence(r Request) (RequestState, string) {
 	if state, answer := d.answerFromProofs(r); state != RequestOpen {
 		return state, answer
 	}
-	f, ok := d.fenceFor(r)
+	f, ordered := d.fenceFor(r)
+	failed := ordered && f.State == FenceFailed
+	// An attempt from before the request does not answer it, because the cause of the failure may be gone.
+	triedSinceRequest := ordered && f.AttemptStarted >= r.At
 	switch {
-	case ok && f.State == FenceObsolete:
+	case ordered && f.State == FenceObsolete:
 		return RequestFailed, f.Note
-	case ok && f.State == FenceFailed && f.Attempt >= maxNodeFenceAttempts && f.AttemptStarted >= r.At:
+	case triedSinceRequest && f.attemptsExhausted():
 		return RequestFailed, f.Note
-	case ok && f.State == FenceFailed && f.AttemptStarted >= r.At && r.isAutomatic() && d.powerOffThrottled(r.Node) != "":
+	case triedSinceRequest && failed && d.isThrottled(r):
 		// Pacemaker and OpenNebula have their own timeouts
 		return RequestFailed, fmt.Sprintf("%s is not powered off: %s; %s", r.Node, d.powerOffThrottled(r.Node), f.Note)
-	case d.now.Sub(r.At) > fenceOrderTimeout && (!ok || f.AttemptStarted < r.At):
-		return RequestFailed, fmt.Sprintf("not ordered within %s: %s is the leader, and no other voter can lead", fenceOrderTimeout, d.v.Self)
-	case ok && f.State == FenceFailed && f.AttemptStarted < r.At:
-		d.startAttempt(f) // a retry is immediate for a new request, because the cause may be gone
-	case !ok && d.s.Nodes[r.Node].BootID == r.BootID:
+	case !triedSinceRequest && d.now.Sub(r.At) > fenceOrderTimeout:
+		return RequestFailed, fmt.Sprintf("not ordered within %s: %s is the leader, and no other voter can lead",
+			fenceOrderTimeout, d.v.Self)
+	case !triedSinceRequest && failed:
+		d.startAttempt(f) // a new request skips the retry delay
+	case !ordered && d.s.Nodes[r.Node].BootID == r.BootID:
 		// never fences a later boot than the requested one
 		d.orderNodeFence(r)
 	}
 	return RequestOpen, f.Note
 }
 
-// answerFromProofs answers a request for a fence by the proofs about the boot.
+// isThrottled reports whether a program made the fence request, and an automatic power-off is not allowed now.
+func (d *decider) isThrottled(r Request) bool {
+	return r.isAutomatic() && d.powerOffThrottled(r.Node) != ""
+}
+
+// answerFromProofs returns the state of a fence request as far as the proofs about the boot decide it.
 func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	node, v := d.s.Nodes[r.Node], d.v.Nodes[r.Node]
 	p, off := d.s.lastNodeProof(r.BootID)
@@ -198,7 +207,7 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	case d.heardAfterProof(r.Node, r.BootID):
 		// I3: otherwise Pacemaker would start elsewhere what still runs there
 		return RequestOpen, ""
-	case (off || node.State == NodeFenced) && v.Live == LiveOnline && v.BootID != r.BootID:
+	case (off || node.State == NodeFenced) && v.isOnlineWithAnother(r.BootID):
 		// I3: the proof is older than the request, and the node has booted again since.
 		return RequestFailed, fmt.Sprintf("%s has just rebooted: request it again", r.Node)
 	case off || (node.State == NodeFenced && node.BootID == r.BootID):
@@ -214,13 +223,17 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 // powered off twice.
 func (d *decider) fenceFor(r Request) (Fence, bool) {
 	for _, f := range slices.Backward(d.s.Fences) {
-		if f.WholeNode && f.BootID == r.BootID && (f.Request == r.ID || f.Open() || f.Closed > r.At) {
+		if !f.WholeNode || f.BootID != r.BootID {
+			continue
+		}
+		if f.Request == r.ID || f.Open() || f.Closed > r.At {
 			return f, true
 		}
 	}
 	return Fence{}, false
 }
 
+// answerMaintenance returns RequestDone once every holder that is not down has accepted maintenance mode.
 func (d *decider) answerMaintenance() (RequestState, string) {
 	if !d.s.Maintenance.On {
 		return RequestFailed, "ended meanwhile"
@@ -237,7 +250,7 @@ func (d *decider) answerMaintenance() (RequestState, string) {
 			done = "maintenance mode is on: every holder that is online has accepted it"
 			continue
 		}
-		if !v.Maintenance || v.Live != LiveOnline || v.BootID != g.BootID {
+		if !v.Maintenance || !v.isOnlineWith(g.BootID) {
 			waits = append(waits, string(g.Node))
 		}
 	}

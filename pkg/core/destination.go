@@ -68,7 +68,7 @@ func (d *decider) failedSince(svc Service, name NodeName, since Time) bool {
 }
 
 // VolumeHasSpaceAgain is the reason of a failed run whose volume was full and has space again.
-// State stores it, so that the text must not change.
+// State stores this string and Decide compares it, so it must not change.
 const VolumeHasSpaceAgain = "its volume was full, and has room again"
 
 // volumeHasSpaceAgain reports whether the last failure was a full volume that has space again. The

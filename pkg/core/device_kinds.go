@@ -16,8 +16,8 @@ var (
 	machineAgentFamilies = []string{"amt", "drac", "ibm", "ilo", "ipmi", "vmware", "zvm"}
 )
 
-// IsOutlet reports whether the device switches only the machine's supply, and so reports on after the machine has shut
-// down. An unknown agent counts as an outlet, because such agents are usually written for smart plugs.
+// IsOutlet reports whether the device only switches the machine's power supply. Such a device still reports on after the
+// machine has shut down. An unknown agent counts as an outlet, because such agents are usually written for smart plugs.
 func (d FenceDevice) IsOutlet() bool {
 	name := strings.TrimPrefix(d.Agent, "fence_")
 	isFamily := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
@@ -35,7 +35,7 @@ var suspendAgents = []string{
 	"fence_vmware", "fence_vmware_rest", "fence_vmware_soap", "fence_vmware_vcloud",
 }
 
-// OffMayBeSuspended reports whether a machine that the device reports as off may continue later with all that it ran.
+// OffMayBeSuspended reports whether a machine that the device reports as off may be suspended, and resume later.
 func (d FenceDevice) OffMayBeSuspended() bool {
 	return slices.Contains(suspendAgents, d.Agent) && !d.NeverSuspended
 }

@@ -19,7 +19,8 @@ type AgentOptions map[string]string
 func (o AgentOptions) Lookup(names ...string) (value string, found bool) {
 	for _, name := range slices.Sorted(maps.Keys(o)) {
 		if slices.Contains(names, OptionName(name)) {
-			value, found = strings.TrimRight(o[name], " \t"), true
+			value = strings.TrimRight(o[name], " \t")
+			found = true
 		}
 	}
 	if len(value) >= 2 && strings.HasPrefix(value, `"`) && strings.HasSuffix(value, `"`) {
@@ -60,7 +61,7 @@ func (o AgentOptions) Plug() string {
 	return o.Get("plug", "port")
 }
 
-// Seconds returns the value of an option that is a time, or otherwise.
+// Seconds returns an option that is a number of seconds. It returns otherwise if the option is missing or malformed.
 func (o AgentOptions) Seconds(name string, otherwise time.Duration) time.Duration {
 	var seconds uint32
 	if _, err := fmt.Sscanf(o.Get(name), "%d", &seconds); err != nil {
@@ -69,8 +70,8 @@ func (o AgentOptions) Seconds(name string, otherwise time.Duration) time.Duratio
 	return time.Duration(seconds) * time.Second
 }
 
-// PowerWait returns how long an agent sleeps during an order. It sleeps after each plug, for power_wait or else for
-// byDefault.
+// PowerWait returns how long an agent sleeps during a power command. It sleeps after each plug, for power_wait or else
+// for byDefault.
 func (o AgentOptions) PowerWait(byDefault time.Duration) time.Duration {
 	separator := o.Get("plug_separator")
 	if separator == "" {
@@ -80,8 +81,8 @@ func (o AgentOptions) PowerWait(byDefault time.Duration) time.Duration {
 	return time.Duration(plugs) * o.Seconds("power_wait", byDefault)
 }
 
-// HarmfulOption is an option that a reading does not test, and that defeats a power-off or its proof. A new cluster
-// document with such an option is refused. A stored one works as well as it can, and the status warns.
+// HarmfulOption is an option that defeats a power-off or its proof, although status queries work. A new cluster
+// document with such an option is refused. A stored document is used as far as possible, and the status shows a warning.
 type HarmfulOption struct {
 	Name    string // as in the cluster document
 	Effect  string // completes "the option ..."

@@ -2,7 +2,8 @@ package core
 
 import "time"
 
-// ipmiCallTimeout is how long one call of a slow BMC may take with its login. The driver gives a silent BMC up earlier.
+// ipmiCallTimeout is the timeout of one call to a slow BMC, including the login. The driver gives up earlier on a BMC
+// that does not respond at all.
 const ipmiCallTimeout = 20 * time.Second
 
 // slowBMCAttempt is the longest attempt to power off with a BMC that responds slowly.
@@ -29,8 +30,8 @@ func (b BMCSpec) devicesTimeout() time.Duration {
 	return sum
 }
 
-// ReadTimeout returns how long a reading of a machine's power may take. A proof needs three calls: the identity, and
-// the power twice. Each device ends its own calls earlier if it does not respond.
+// ReadTimeout returns the timeout for reading a machine's power state. A proof needs three calls: one for the identity,
+// and two for the power state. A device that does not respond runs into its own, shorter timeout first.
 func (s *Spec) ReadTimeout(name NodeName) time.Duration {
 	const calls = 3
 	var bmc BMCSpec
@@ -40,8 +41,8 @@ func (s *Spec) ReadTimeout(name NodeName) time.Duration {
 	return calls*bmc.CallTimeout() + s.Timing.OffReadings
 }
 
-// slowDeviceAttempt returns how long an attempt needs if the machine's fence devices use all of their timeouts: two
-// calls for the reading and two for the order, and time to commit. The readings of off extend the attempt.
+// slowDeviceAttempt returns how long an attempt takes if the machine's fence devices use up their timeouts: two calls to
+// read the state, two to power off, and time to commit. The readings that confirm the power-off extend the attempt.
 func (s *Spec) slowDeviceAttempt(name NodeName) time.Duration {
 	const calls = 5
 	machine := s.Machine(name)

@@ -22,7 +22,7 @@ func TestTimeoutsFollowTheDevices(t *testing.T) {
 		}
 		first := state.AttemptLimit(Fence{Node: "kvm7", WholeNode: true, Attempt: 1})
 		second := state.AttemptLimit(Fence{Node: "kvm7", WholeNode: true, Attempt: 2})
-		if first != firstAttemptLimit || second != c.attempt {
+		if first != firstAttemptTimeout || second != c.attempt {
 			t.Errorf("%s: the attempts have %s and %s, want %s for the second", name, first, second, c.attempt)
 		}
 	}
@@ -44,10 +44,10 @@ func TestLaterPowerOffsAllowForASlowBMC(t *testing.T) {
 		fence Fence
 		want  time.Duration
 	}{
-		"the first attempt": {Fence{Attempt: 1, WholeNode: true}, firstAttemptLimit},
+		"the first attempt": {Fence{Attempt: 1, WholeNode: true}, firstAttemptTimeout},
 		"a whole node":      {Fence{Attempt: 2, WholeNode: true}, time.Minute},
 		"a power-off":       {Fence{Attempt: 2, MayPowerOff: true}, time.Minute},
-		"no power-off":      {Fence{Attempt: 2}, firstAttemptLimit},
+		"no power-off":      {Fence{Attempt: 2}, firstAttemptTimeout},
 	} {
 		if got := state.SlowAttemptLimit(c.fence); got != c.want {
 			t.Errorf("%s has %s, want %s", name, got, c.want)

@@ -19,7 +19,8 @@ func (Configure) Kind() string { return "Configure" }
 
 func (c Configure) apply(n *nextState) error {
 	if c.Expect != n.Document.Version {
-		return fmt.Errorf("the cluster document has changed from version %d to %d: read it again: %w", c.Expect, n.Document.Version, ErrStale)
+		return fmt.Errorf("the cluster document has changed from version %d to %d: read it again: %w",
+			c.Expect, n.Document.Version, ErrStale)
 	}
 	if err := n.checkRemovedServices(c.Spec); err != nil {
 		return err
@@ -34,14 +35,16 @@ func (c Configure) apply(n *nextState) error {
 		return err
 	}
 	for _, svc := range c.Spec.Services {
-		// a removed service was stopped before
-		if back, had := n.Services[svc.Name]; had && n.Spec.Service(svc.Name) == nil {
-			n.Services[svc.Name] = Service{Name: svc.Name, Epoch: back.Epoch}
+		// A service that is added again keeps only its epoch (I2). It was stopped before its removal.
+		if removed, known := n.Services[svc.Name]; known && n.Spec.Service(svc.Name) == nil {
+			n.Services[svc.Name] = Service{Name: svc.Name, Epoch: removed.Epoch}
 		}
 	}
 	n.Spec, n.Document = c.Spec, c.Document
 	n.Document.Version = c.Expect + 1
-	n.Maintenance.ManagerSuspended = n.Maintenance.ManagerSuspended || n.Maintenance.On && n.managed()
+	if n.Maintenance.On && n.managed() {
+		n.Maintenance.ManagerSuspended = true
+	}
 	for _, svc := range c.Spec.Services {
 		if _, ok := n.Services[svc.Name]; !ok {
 			n.Services[svc.Name] = Service{Name: svc.Name}
@@ -88,7 +91,8 @@ func (n *nextState) checkRemovedServices(spec Spec) error {
 		if len(svc.LostClients) > 0 {
 			// I6: another service could get the volume, and its holder would not cut off the lost
 			// clients.
-			return fmt.Errorf("service %q was lost with %s and has not run since: start and stop it before you remove it: %w", name, svc.LostClients[0].Node, ErrRefused)
+			return fmt.Errorf("service %q was lost with %s and has not run since: start and stop it before you remove it: %w",
+				name, svc.LostClients[0].Node, ErrRefused)
 		}
 	}
 	return nil
@@ -97,15 +101,16 @@ func (n *nextState) checkRemovedServices(spec Spec) error {
 // checkNodeChanges returns an error if the document removes a node or changes its links while a
 // grant or lost client of it remains. Fencing finds storage clients by those addresses (I6).
 func (n *nextState) checkNodeChanges(spec Spec) error {
-	for _, was := range n.Spec.Nodes {
-		if is := spec.Node(was.Name); is != nil && slices.Equal(is.Links, was.Links) {
+	for _, old := range n.Spec.Nodes {
+		if next := spec.Node(old.Name); next != nil && slices.Equal(next.Links, old.Links) {
 			continue
 		}
 		for _, name := range n.ServiceNames() {
 			svc := n.Services[name]
-			uncut := slices.ContainsFunc(svc.LostClients, func(c Client) bool { return c.Node == was.Name })
-			if uncut || (svc.Grant != nil && svc.Grant.Node == was.Name) {
-				return fmt.Errorf("node %q holds or has lost service %q: move the service first, then change the node's links or remove the node: %w", was.Name, name, ErrRefused)
+			hasLostClient := slices.ContainsFunc(svc.LostClients, func(c Client) bool { return c.Node == old.Name })
+			if hasLostClient || svc.isHeldBy(old.Name) {
+				return fmt.Errorf("node %q holds or has lost service %q: move the service first, "+
+					"then change the node's links or remove the node: %w", old.Name, name, ErrRefused)
 			}
 		}
 	}
@@ -115,16 +120,21 @@ func (n *nextState) checkNodeChanges(spec Spec) error {
 // checkVolumeChanges returns an error if the document gives a service another image while it has a
 // grant or lost clients. Fencing would cut off the wrong image (I6).
 func (n *nextState) checkVolumeChanges(spec Spec) error {
-	for _, now := range spec.Services {
-		was := n.Spec.Service(now.Name)
-		svc, ok := n.Services[now.Name]
-		if !ok || was == nil || (svc.Grant == nil && len(svc.LostClients) == 0) {
+	for _, next := range spec.Services {
+		old := n.Spec.Service(next.Name)
+		svc, known := n.Services[next.Name]
+		if !known || old == nil {
 			continue
 		}
-		a, b := was.Volume, now.Volume
-		if a.Pool != b.Pool || a.Namespace != b.Namespace || a.Image != b.Image || a.LUN != b.LUN {
-			return fmt.Errorf("service %q: its volume can be changed only while it is stopped and vacated: %w", now.Name, ErrRefused)
+		mayHaveWriters := svc.Grant != nil || len(svc.LostClients) > 0
+		if mayHaveWriters && old.Volume.location() != next.Volume.location() {
+			return fmt.Errorf("service %q: its volume can be changed only while it is stopped and vacated: %w", next.Name, ErrRefused)
 		}
 	}
 	return nil
+}
+
+// location returns only the fields that identify the volume's image or LUN.
+func (v VolumeSpec) location() VolumeSpec {
+	return VolumeSpec{Pool: v.Pool, Namespace: v.Namespace, Image: v.Image, LUN: v.LUN}
 }

@@ -10,15 +10,14 @@ import (
 // FenceForecast says whether a node could be fenced for a service if it were lost now.
 type FenceForecast struct {
 	OK    bool
-	Known bool // another node has tried it; before that, OK false means little
-	// proofs that are not possible, and why; also set if OK, for proofs that the policy does not
-	// need
+	Known bool // false until another node has checked; until then, a false OK means little
+	// Problem lists the proofs that are not possible, and why. If OK is true, the policy does not need them.
 	Problem string
 }
 
-// Fenceable returns whether the node could be fenced for the service if it were lost now. It uses
-// what the other nodes last found about the node's BMC and about their own right to cut off
-// clients. Reports of the node itself do not count, because it would be gone. The forecast is for
+// Fenceable predicts whether the node could be fenced for the service if it were lost now. It uses
+// the other nodes' last checks of the node's BMC and of their own permission to cut off
+// clients. The node's own reports do not count, because it would be gone. The forecast is for
 // operators and for placement. No proof and no fence depends on it.
 func Fenceable(s State, v View, node NodeName, service ServiceName) FenceForecast {
 	policy := s.Spec.PolicyOf(service)
@@ -39,7 +38,10 @@ func Fenceable(s State, v View, node NodeName, service ServiceName) FenceForecas
 // is the case if the node has no BMC and cutting off its storage clients is not accepted.
 func (s *State) NeedsHuman(name NodeName) string {
 	spec := s.Spec.Node(name)
-	if !s.managed() || spec == nil || spec.BMC != nil || s.clientScope() && s.Level >= levelNoBMC {
+	if !s.managed() || spec == nil || spec.BMC != nil {
+		return ""
+	}
+	if s.acceptsClientScope() && s.Level >= levelNoBMC {
 		return ""
 	}
 	return "it has no BMC: if it is lost, Pacemaker starts nothing until an operator confirms that it is off"
@@ -50,8 +52,7 @@ func (s *State) NeedsHuman(name NodeName) string {
 func (s *State) proofProblem(v View, node NodeName, service ServiceName, kind ProofKind) (why string, tried bool) {
 	switch kind {
 	case ProofBMCOff:
-		spec := s.Spec.Node(node)
-		if spec == nil || spec.BMC == nil {
+		if !s.Spec.hasBMC(node) {
 			return reasonNoBMC, true
 		}
 		return s.BMCProblem(v, node)
@@ -86,20 +87,21 @@ func (s *State) BMCProblem(v View, node NodeName) (problem string, tried bool) {
 	})
 }
 
-// firstProblem asks every other node that could carry out a fence of this one. It returns "" if one
-// of them reports no problem, and otherwise the first problem.
-func (s *State) firstProblem(v View, node NodeName, ask func(*Report) (string, bool)) (problem string, tried bool) {
+// firstProblem returns "" if any other node that could carry out a fence of this one reports no problem, and
+// otherwise the first problem. check returns the problem in a report, and whether its node has checked.
+func (s *State) firstProblem(v View, node NodeName, check func(*Report) (string, bool)) (problem string, tried bool) {
 	for _, name := range s.NodeNames() {
 		by := v.Nodes[name]
-		if name == node || by.Live != LiveOnline || !by.Daemon || by.Report == nil {
+		if name == node || !by.canExecuteFence() {
 			continue
 		}
-		switch found, ok := ask(by.Report); {
+		switch found, ok := check(by.Report); {
 		case !ok:
 		case found == "":
 			return "", true
 		case !tried:
-			problem, tried = fmt.Sprintf("%s says: %s", name, found), true
+			problem = fmt.Sprintf("%s says: %s", name, found)
+			tried = true
 		}
 	}
 	if !tried {

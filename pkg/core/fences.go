@@ -24,7 +24,7 @@ type OrderFence struct {
 func (OrderFence) Kind() string { return "OrderFence" }
 
 func (c OrderFence) apply(n *nextState) error {
-	if _, ok := n.Nodes[c.Node]; !ok && n.Spec.Host(c.Node) == nil {
+	if !n.hasMachine(c.Node) {
 		return fmt.Errorf("node %q: %w", c.Node, ErrUnknown)
 	}
 	if c.BootID == "" {
@@ -39,9 +39,21 @@ func (c OrderFence) apply(n *nextState) error {
 		ordered = n.Now
 	}
 	f := Fence{
-		ID: n.newID(), Node: c.Node, BootID: c.BootID, Targets: c.Targets, Executor: c.Executor, Attempt: 1,
-		Reason: c.Reason, LastHeartbeat: c.LastHeartbeat, Ordered: ordered, AttemptStarted: n.Now, MayPowerOff: c.MayPowerOff, WholeNode: c.WholeNode,
-		State: FenceRequested, Request: c.Request, RecordsPowerOff: c.RecordsPowerOff,
+		ID:              n.newID(),
+		Node:            c.Node,
+		BootID:          c.BootID,
+		Targets:         c.Targets,
+		Executor:        c.Executor,
+		Attempt:         1,
+		Reason:          c.Reason,
+		LastHeartbeat:   c.LastHeartbeat,
+		Ordered:         ordered,
+		AttemptStarted:  n.Now,
+		MayPowerOff:     c.MayPowerOff,
+		WholeNode:       c.WholeNode,
+		State:           FenceRequested,
+		Request:         c.Request,
+		RecordsPowerOff: c.RecordsPowerOff,
 	}
 	f.Targets = n.recordLeaseEnds(f, f.Targets)
 	n.putFence(f)
@@ -52,7 +64,7 @@ func (c OrderFence) apply(n *nextState) error {
 // AssignFence starts the next attempt of an open fence.
 type AssignFence struct {
 	Fence       uint64
-	Attempt     int // the attempt before
+	Attempt     int // number of the previous attempt
 	Executor    NodeName
 	MayPowerOff bool
 	Targets     []Target
@@ -74,7 +86,12 @@ func (c AssignFence) apply(n *nextState) error {
 		return fmt.Errorf("fence %d is %s in attempt %d: %w", f.ID, f.State, f.Attempt, ErrStale)
 	}
 	f.Attempt++
-	f.State, f.Executor, f.MayPowerOff, f.Targets, f.AttemptStarted, f.RecordsPowerOff = FenceRequested, c.Executor, c.MayPowerOff, n.recordLeaseEnds(f, c.Targets), n.Now, c.RecordsPowerOff
+	f.Targets = n.recordLeaseEnds(f, c.Targets)
+	f.State = FenceRequested
+	f.Executor = c.Executor
+	f.MayPowerOff = c.MayPowerOff
+	f.AttemptStarted = n.Now
+	f.RecordsPowerOff = c.RecordsPowerOff
 	if c.WholeNode && !f.WholeNode {
 		f.WholeNode, f.Request = true, c.Request
 		n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "the fence is now for the whole node"})
@@ -136,7 +153,7 @@ func (c AddProof) apply(n *nextState) error {
 		return fmt.Errorf("node %q still runs that boot: %w", f.Node, ErrUnproven) // I3
 	}
 	if slices.ContainsFunc(f.Proofs, func(q Proof) bool { return q.Kind == p.Kind && q.covers(p.BootID, p.Service, p.Epoch) }) {
-		return nil // repeated, because the first answer was lost
+		return nil // a retry after a lost response
 	}
 	f.Proofs = append(f.Proofs, p)
 	if f.Open() && n.isSatisfied(f) {
@@ -149,7 +166,10 @@ func (c AddProof) apply(n *nextState) error {
 	})
 	if p.Kind.Scope() == ScopeNode {
 		if node, member := n.Nodes[f.Node]; !member || node.BootID == p.BootID { // otherwise it has booted since
-			n.noteMachine(f.Node, func(m *Machine) { m.Proof, m.Heard = p, max(f.LastHeartbeat, node.LastHeartbeat) })
+			n.updateMachine(f.Node, func(m *Machine) {
+				m.Proof = p
+				m.Heard = max(f.LastHeartbeat, node.LastHeartbeat)
+			})
 		}
 		n.markFenced(f.Node, p)
 	}
@@ -161,19 +181,10 @@ func (c AddProof) apply(n *nextState) error {
 func (n *nextState) fenceForProof(c AddProof) (Fence, error) {
 	if c.Fence != 0 {
 		f, err := n.fence(c.Fence)
-		if err == nil && (f.BootID != c.Proof.BootID || f.BootID == "") {
-			err = fmt.Errorf("fence %d is of another boot: %w", f.ID, ErrStale)
+		if err != nil {
+			return f, err
 		}
-		if err == nil && f.State == FenceObsolete {
-			err = fmt.Errorf("fence %d is not needed any more: %w", f.ID, ErrStale)
-		}
-		if err == nil && c.Proof.Kind == ProofStorage && !f.leaseOverFor(c.Proof) {
-			err = fmt.Errorf("fence %d: the lease of %q at epoch %d may still be valid: %w", f.ID, c.Proof.Service, c.Proof.Epoch, ErrUnproven)
-		}
-		if err == nil && c.Proof.Kind == ProofWatchdog {
-			err = n.checkWatchdogProof(f, c.Proof)
-		}
-		return f, err
+		return f, n.checkProof(f, c.Proof)
 	}
 	if _, ok := n.Nodes[c.Node]; !ok {
 		return Fence{}, fmt.Errorf("node %q: %w", c.Node, ErrUnknown)
@@ -194,6 +205,26 @@ func (n *nextState) fenceForProof(c AddProof) (Fence, error) {
 	}, nil
 }
 
+// checkProof returns an error if the proof does not count for the fence (I3).
+func (n *nextState) checkProof(f Fence, p Proof) error {
+	switch {
+	case f.BootID != p.BootID || f.BootID == "":
+		return fmt.Errorf("fence %d is of another boot: %w", f.ID, ErrStale)
+	case f.State == FenceObsolete:
+		return fmt.Errorf("fence %d is not needed any more: %w", f.ID, ErrStale)
+	case p.Kind == ProofStorage && !f.leaseOverFor(p):
+		return fmt.Errorf("fence %d: the lease of %q at epoch %d may still be valid: %w", f.ID, p.Service, p.Epoch, ErrUnproven)
+	case p.Kind == ProofWatchdog:
+		return n.checkWatchdogProof(f, p)
+	}
+	return nil
+}
+
+// hasNodeProof reports whether the fence has a proof of node scope.
+func (f Fence) hasNodeProof() bool {
+	return slices.ContainsFunc(f.Proofs, func(p Proof) bool { return p.Kind.Scope() == ScopeNode })
+}
+
 // leaseOverFor reports whether the lease of the grant that the storage proof is about has ended
 // (I3, I5).
 func (f Fence) leaseOverFor(p Proof) bool {
@@ -204,7 +235,7 @@ func (f Fence) leaseOverFor(p Proof) bool {
 
 // isSatisfied reports whether the fence has the proofs that it was ordered for.
 func (n *nextState) isSatisfied(f Fence) bool {
-	if slices.ContainsFunc(f.Proofs, func(p Proof) bool { return p.Kind.Scope() == ScopeNode }) && !n.lacksProof(f) {
+	if f.hasNodeProof() && !n.lacksProof(f) {
 		return true
 	}
 	return !f.WholeNode && len(f.Targets) > 0 && !n.lacksProof(f)
@@ -292,7 +323,9 @@ func (c CloseFence) apply(n *nextState) error {
 	case !f.Open():
 		return ErrStale
 	}
-	f.State, f.Closed, f.Note = FenceObsolete, n.Now, c.Reason
+	f.State = FenceObsolete
+	f.Closed = n.Now
+	f.Note = c.Reason
 	n.putFence(f)
 	n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "fence closed: " + c.Reason})
 	return nil

@@ -125,7 +125,8 @@ func (c Started) apply(n *nextState) error {
 		return err
 	}
 	g := svc.Grant
-	if g.Run != c.Run || g.Phase != PhaseStarting && !n.MayResume(*g) {
+	awaitsStart := g.Phase == PhaseStarting || n.MayResume(*g)
+	if g.Run != c.Run || !awaitsStart {
 		return fmt.Errorf("run %d is %s: %w", g.Run, g.Phase, ErrStale)
 	}
 	g.Phase, g.Since = PhaseRunning, n.Now
@@ -137,7 +138,7 @@ func (c Started) apply(n *nextState) error {
 		Phases: &Phases{Storage: c.Storage, Start: c.Start, Probe: c.Probe},
 	}
 	if !g.Answered {
-		event = n.firstAnswerEvent(svc, event)
+		event = n.firstStartedEvent(svc, event)
 	}
 	g.Answered = true
 	n.putService(svc)
@@ -145,19 +146,20 @@ func (c Started) apply(n *nextState) error {
 	return nil
 }
 
-// MayResume reports whether a run that was reported as failed counts as running once it answers. It
-// may answer before the leader has replaced it, during maintenance mode or a back-off. A service
-// that answers is not restarted.
+// MayResume reports whether a failed run counts as running again once it passes its probes. A run may recover
+// before the leader replaces it, during maintenance mode or a back-off. A healthy service is not restarted.
 func (s *State) MayResume(g Grant) bool {
 	return s.Level >= level8 && g.Phase == PhaseFailed && !g.Staged
 }
 
-// firstAnswerEvent returns the event for the first answer under a grant. After a failover or
-// switchover it covers all phases.
-func (n *nextState) firstAnswerEvent(svc Service, e Event) Event {
+// firstStartedEvent returns the event for the first time that the service passes its probes under a grant. After a
+// failover or switchover, the event has the durations of all phases.
+func (n *nextState) firstStartedEvent(svc Service, e Event) Event {
 	g := svc.Grant
 	t := g.Times
-	e.From, e.To, e.Proof = svc.LastGrant.Node, g.Node, svc.LastGrant.Proof
+	e.From = svc.LastGrant.Node
+	e.To = g.Node
+	e.Proof = svc.LastGrant.Proof
 	switch g.Cause {
 	case CauseFailover:
 		e.Kind = EventFailover
@@ -193,7 +195,7 @@ func durationBetween(a, b Time) time.Duration {
 	return b.Sub(a)
 }
 
-// RunFailed reports that a run of the service has ended or never answered, while its holder is up.
+// RunFailed reports that a run of the service has exited or failed its probes, while its holder is up.
 type RunFailed struct {
 	Service ServiceName
 	Epoch   Epoch
@@ -253,7 +255,8 @@ func (r RestartSpec) backoff(failures int) time.Duration {
 	}
 	wait := r.Backoff
 	for range failures - 2 {
-		if wait *= 2; wait >= r.MaxBackoff {
+		wait *= 2
+		if wait >= r.MaxBackoff {
 			return r.MaxBackoff
 		}
 	}
@@ -264,7 +267,7 @@ func (r RestartSpec) backoff(failures int) time.Duration {
 type Restart struct {
 	Service ServiceName
 	Epoch   Epoch
-	Run     int // the run before
+	Run     int // number of the previous run
 	Reason  string
 }
 
@@ -309,8 +312,7 @@ func (c BlockService) apply(n *nextState) error {
 	return nil
 }
 
-// maxEpoch is more than one grant per millisecond reaches in a century, and far below the maximum
-// of Epoch.
+// maxEpoch is far below the overflow of Epoch, and above what one grant per millisecond reaches in a century.
 const maxEpoch Epoch = 1 << 48
 
 // RaiseEpoch raises the epoch of a service to the one in its image, after a restore. It also raises
@@ -351,6 +353,11 @@ func (s *State) grantOf(t Target) *Grant {
 		return g
 	}
 	return nil
+}
+
+// isHeldBy reports whether the node has the service's grant, in any of its boots.
+func (svc Service) isHeldBy(node NodeName) bool {
+	return svc.Grant != nil && svc.Grant.Node == node
 }
 
 // Leases returns the grants of the boot whose leases the leader may renew.

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// HostSpec is a KVM host that does not run keepone, one [[host]] of the cluster document. keepone can
-// power it off for a front-end.
+// HostSpec is a standalone host, one [[host]] of the cluster document: a KVM host that is not a member of the
+// cluster. keepone can power it off for a front-end.
 type HostSpec struct {
 	Name     NodeName
 	HostName string   `json:",omitempty"` // in OpenNebula, if it is not Name
@@ -20,7 +20,7 @@ type HostSpec struct {
 // TableHostGuards has a row for each host on which keepone-guard is installed, by its name.
 const TableHostGuards TableName = "host-guards"
 
-// Host returns the host that does not run keepone, or nil.
+// Host returns the standalone host with this name, or nil.
 func (s *Spec) Host(name NodeName) *HostSpec {
 	for i := range s.Hosts {
 		if s.Hosts[i].Name == name {
@@ -30,8 +30,13 @@ func (s *Spec) Host(name NodeName) *HostSpec {
 	return nil
 }
 
-// Machines returns all machines that may have a BMC: the nodes, and then the hosts that do not run
-// keepone, which have no links.
+// hasMachine reports whether the name is that of a member or of a standalone host.
+func (s *State) hasMachine(name NodeName) bool {
+	_, member := s.Nodes[name]
+	return member || s.Spec.Host(name) != nil
+}
+
+// Machines returns all machines that may have a BMC: the nodes, followed by the standalone hosts, which have no links.
 func (s *Spec) Machines() []NodeSpec {
 	all := slices.Clone(s.Nodes)
 	for _, host := range s.Hosts {
@@ -54,7 +59,7 @@ func (s *Spec) Machine(name NodeName) *NodeSpec {
 // its domain, or an address on a link.
 func (s *Spec) MachineOf(hostName string) (NodeName, bool) {
 	machines := s.Machines()
-	for _, m := range machines { // a name that was written down wins
+	for _, m := range machines { // a configured host name takes precedence
 		if m.HostName != "" && strings.EqualFold(m.HostName, hostName) {
 			return m.Name, true
 		}
@@ -62,7 +67,9 @@ func (s *Spec) MachineOf(hostName string) (NodeName, bool) {
 	address, _ := netip.ParseAddr(hostName)
 	name := NodeFromHostName(hostName)
 	for _, m := range machines {
-		if m.HostName == "" && m.Name == name || address.IsValid() && slices.Contains(m.Links, address.Unmap()) {
+		matchesName := m.HostName == "" && m.Name == name
+		matchesLink := address.IsValid() && slices.Contains(m.Links, address.Unmap())
+		if matchesName || matchesLink {
 			return m.Name, true
 		}
 	}
@@ -79,8 +86,7 @@ func (s *Spec) usesHosts() bool {
 // after each failover by itself.
 const ReconcileAuto = "auto"
 
-// GuestsSpec says how the virtual machines of a front-end's lost host start again. A zero field means
-// the default.
+// GuestsSpec configures how the VMs of a front-end's lost host are restarted. A zero field means the default.
 type GuestsSpec struct {
 	ByHook        bool          `json:",omitempty"` // keepone leaves that to OpenNebula's host hook
 	After         time.Duration `json:",omitempty"` // silence after which a host with virtual machines is powered off
@@ -118,7 +124,7 @@ func (s ServiceSpec) IsFrontEnd() bool {
 	return slices.ContainsFunc(s.Probes, func(p ProbeSpec) bool { return p.Kind == "opennebula" || p.Kind == "raftstatus" })
 }
 
-// Software returns a name for what starts in the service's container. Its start is Phases.Probe.
+// Software returns a name for the software in the service's container, for messages. Phases.Probe is its start time.
 func (s *Spec) Software(service ServiceName) string {
 	if spec := s.Service(service); spec != nil && spec.IsFrontEnd() {
 		return "OpenNebula"
@@ -126,33 +132,35 @@ func (s *Spec) Software(service ServiceName) string {
 	return "the service"
 }
 
-// hostBoot begins the BootID in a fence of a host that does not run keepone. Its boots are not known,
-// so each order stands for one.
-const hostBoot = "host:"
+// hostBootPrefix is the prefix of the BootID in a fence of a standalone host. The host's real boots are unknown,
+// so each fence gets a BootID of its own.
+const hostBootPrefix = "host:"
 
 // hostBootOf returns the BootID for a request to fence such a host. Requests that are open at the same
 // time share it, so that the host is powered off once.
 func (n *nextState) hostBootOf(r Request) BootID {
 	for _, f := range n.Fences {
-		if f.Node == r.Node && f.BootID.ofHost() && f.Open() {
+		if f.Node == r.Node && f.BootID.isStandaloneHost() && f.Open() {
 			return f.BootID
 		}
 	}
 	for _, open := range n.Requests {
-		if open.Node == r.Node && open.BootID.ofHost() && open.State == RequestOpen && len(n.proofs(open.BootID)) == 0 {
+		isForSameHost := open.Node == r.Node && open.BootID.isStandaloneHost()
+		// I3: a proof from before this request does not show that the host is off now.
+		if isForSameHost && open.State == RequestOpen && len(n.proofs(open.BootID)) == 0 {
 			return open.BootID
 		}
 	}
-	return BootID(fmt.Sprintf("%s%s:%d", hostBoot, r.Node, r.ID))
+	return BootID(fmt.Sprintf("%s%s:%d", hostBootPrefix, r.Node, r.ID))
 }
 
-// ofHost reports whether it stands for a host that does not run keepone.
-func (b BootID) ofHost() bool { return strings.HasPrefix(string(b), hostBoot) }
+// isStandaloneHost reports whether the BootID belongs to a fence of a standalone host.
+func (b BootID) isStandaloneHost() bool { return strings.HasPrefix(string(b), hostBootPrefix) }
 
-// fencesHost reports whether the request is to fence a host that does not run keepone. Pacemaker fences
-// only members.
+// fencesHost reports whether the request is to fence a standalone host. Pacemaker fences only members.
 func (s *State) fencesHost(r Request) bool {
-	return (r.Kind == RequestFence && !r.byManager() || r.Kind == RequestHostFence) && s.Spec.Host(r.Node) != nil
+	byOperator := r.Kind == RequestFence && !r.byManager()
+	return (byOperator || r.Kind == RequestHostFence) && s.Spec.Host(r.Node) != nil
 }
 
 // OpenHostFence returns the open request of a front-end to fence this node or host.
@@ -170,15 +178,20 @@ func (s *State) OpenHostFence(name NodeName) (Request, bool) {
 func (s *State) FencedNode(v View, name NodeName) (Proof, bool) {
 	node := s.Nodes[name]
 	proof, proven := s.lastNodeProof(node.BootID)
-	return proof, proven && node.State == NodeFenced && s.signOfRunning(v, name) == "" && s.Refutation(v, name) == NotRefuted
+	if !proven || node.State != NodeFenced {
+		return proof, false
+	}
+	// I3: callers restart the node's VMs on this proof, so any later evidence that the node runs overrides it.
+	return proof, !s.IsHeard(v, name) && s.Refutation(v, name) == NotRefuted
 }
 
-// IsHeard reports whether a member hears the node, or the leader the guard of the host.
-func (s *State) IsHeard(v View, name NodeName) bool { return s.signOfRunning(v, name) != "" }
+// IsHeard reports whether any member receives heartbeats or reports from the node. For a standalone host, it reports
+// whether the leader receives the heartbeats of its guard.
+func (s *State) IsHeard(v View, name NodeName) bool { return s.evidenceOfRunning(v, name) != "" }
 
-// signOfRunning returns how a member hears the node or host, or "" if none does. A node without a working
-// guard sends no heartbeats, but its daemon sends reports.
-func (s *State) signOfRunning(v View, name NodeName) string {
+// evidenceOfRunning returns the evidence that the node or host is running, or "" if there is none. A node without a working
+// guard sends no heartbeats, but its daemon still sends reports.
+func (s *State) evidenceOfRunning(v View, name NodeName) string {
 	switch {
 	case v.Nodes[name].Live == LiveOnline, v.Hosts[name].Live == LiveOnline, len(s.heardBy(v, name)) > 0:
 		return "keepone receives its heartbeats"
@@ -193,12 +206,22 @@ func (s *State) signOfRunning(v View, name NodeName) string {
 func (s *State) isOnlyForFrontEnd(f Fence) bool {
 	requested := false
 	for _, r := range s.Requests {
-		if r.Kind == RequestFence && r.BootID == f.BootID && (r.ID == f.Request || r.State == RequestOpen) {
+		if r.demands(f) {
 			return false
 		}
-		requested = requested || r.Kind == RequestHostFence && r.ID == f.Request
+		if r.Kind == RequestHostFence && r.ID == f.Request {
+			requested = true
+		}
 	}
 	return requested && f.WholeNode
+}
+
+// demands reports whether r is a request of an operator or of Pacemaker that caused the fence, or waits for it.
+func (r Request) demands(f Fence) bool {
+	if r.Kind != RequestFence || r.BootID != f.BootID {
+		return false
+	}
+	return r.ID == f.Request || r.State == RequestOpen
 }
 
 // checkStillSilent returns an error if a node would be powered off only for a front-end, and is heard.
@@ -208,18 +231,18 @@ func (s *State) checkStillSilent(c StartPowerOff, v View) error {
 		if f.ID != c.Fence || !s.isOnlyForFrontEnd(f) || s.isGoingDown(f, s.Now) {
 			continue
 		}
-		if sign := s.signOfRunning(v, f.Node); sign != "" {
+		if sign := s.evidenceOfRunning(v, f.Node); sign != "" {
 			return fmt.Errorf("%s, so %s runs: %w", sign, f.Node, ErrRefused)
 		}
-		if !v.Settled && !f.BootID.ofHost() {
+		if !v.Settled && !f.BootID.isStandaloneHost() {
 			return fmt.Errorf("the leader is new and has not heard from every node yet: %w", ErrRefused)
 		}
 	}
 	return nil
 }
 
-// FencedHost returns the proof that ended the newest fence of a host that does not run keepone. It returns false if
-// a refutation is stored. The host may have been switched on since without one: only its BMC can tell.
+// FencedHost returns the proof that confirmed the newest fence of a standalone host. It returns false if a refutation
+// is stored. The host may have been powered on since without a stored refutation: only its BMC can tell.
 func (s *State) FencedHost(name NodeName) (Proof, bool) {
 	if _, member := s.Nodes[name]; member {
 		return Proof{}, false
@@ -255,7 +278,8 @@ func (s *State) HasGuard(name NodeName) bool {
 	return has
 }
 
-// beginHostFence checks a front-end's request to fence a node or host. The leader decides about it.
+// beginHostFence returns an error if a front-end's request to fence a node or host is not acceptable. The leader
+// decides later whether to carry it out.
 func (n *nextState) beginHostFence(r Request) error {
 	svc, err := n.service(r.Service)
 	switch {

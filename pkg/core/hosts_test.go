@@ -232,7 +232,7 @@ func TestPowerOffLimitCountsForFrontEnds(t *testing.T) {
 		for _, name := range []NodeName{"x", "y", "z"} {
 			boot := BootID(name)
 			if ask == hostFenceKVM7 {
-				boot = hostBoot + boot
+				boot = hostBootPrefix + boot
 			}
 			s.PowerOffs = append(s.PowerOffs, PowerOff{Node: name, BootID: boot, At: s.Now.Add(-time.Minute)})
 		}
@@ -297,7 +297,7 @@ func TestOperatorFencesHost(t *testing.T) {
 	} {
 		s := hostState(t, commands...)
 		for _, other := range []NodeName{"x", "y", "z"} {
-			s.PowerOffs = append(s.PowerOffs, PowerOff{Node: other, BootID: hostBoot + BootID(other), At: s.Now.Add(-time.Minute)})
+			s.PowerOffs = append(s.PowerOffs, PowerOff{Node: other, BootID: hostBootPrefix + BootID(other), At: s.Now.Add(-time.Minute)})
 		}
 		v := online(s, "a")
 		s = decideAndApply(t, s, v)
@@ -375,7 +375,7 @@ func TestThrottledHost(t *testing.T) {
 	s := hostState(t, hostFenceKVM7)
 	v := online(s, "a")
 	for _, other := range []NodeName{"x", "y", "z"} {
-		s.PowerOffs = append(s.PowerOffs, PowerOff{Node: other, BootID: hostBoot + BootID(other), At: s.Now.Add(-time.Minute)})
+		s.PowerOffs = append(s.PowerOffs, PowerOff{Node: other, BootID: hostBootPrefix + BootID(other), At: s.Now.Add(-time.Minute)})
 	}
 	s = decideAndApply(t, s, v)
 	f := s.Fences[0]

@@ -22,15 +22,20 @@ func (n *nextState) setLostClientsAside(c Command) (putBack func(), err error) {
 	}
 	aside := map[ServiceName][]Client{}
 	for _, name := range n.ServiceNames() {
-		svc, was, is := n.Services[name], n.Spec.Service(name), configure.Spec.Service(name)
-		if svc.Grant != nil || len(svc.LostClients) == 0 || was != nil && is != nil && was.Volume.Name() == is.Volume.Name() {
+		svc := n.Services[name]
+		if svc.Grant != nil || len(svc.LostClients) == 0 {
+			continue
+		}
+		if keepsVolume(n.Spec.Service(name), configure.Spec.Service(name)) {
 			continue
 		}
 		if i := slices.IndexFunc(svc.LostClients, func(c Client) bool { return !n.provenOff(c.BootID) }); i >= 0 {
-			return nil, fmt.Errorf("service %q was lost with %s, which may still write to its volume: before you change the volume or remove the service, %s: %w",
+			return nil, fmt.Errorf("service %q was lost with %s, which may still write to its volume: "+
+				"before you change the volume or remove the service, %s: %w",
 				name, svc.LostClients[i].Node, n.howToProveOff(svc.LostClients[i]), ErrRefused)
 		}
-		aside[name], svc.LostClients = svc.LostClients, nil
+		aside[name] = svc.LostClients
+		svc.LostClients = nil
 		n.putService(svc)
 	}
 	return func() {
@@ -41,6 +46,11 @@ func (n *nextState) setLostClientsAside(c Command) (putBack func(), err error) {
 			}
 		}
 	}, nil
+}
+
+// keepsVolume reports whether a service is in both versions of the cluster document, with the same volume.
+func keepsVolume(old, next *ServiceSpec) bool {
+	return old != nil && next != nil && old.Volume.Name() == next.Volume.Name()
 }
 
 // howToProveOff returns what an operator can do to prove that the lost client is gone.
@@ -55,8 +65,11 @@ func (s *State) howToProveOff(c Client) string {
 // without it. Its clients are then gone. A new machine under the node's name proves nothing. While
 // the service has a grant, superviseGrant handles this (I3).
 func (d *decider) proveLostClientsOff(svc Service) {
+	if d.s.Level < level8 || svc.Grant != nil {
+		return
+	}
 	for _, c := range svc.LostClients {
-		if d.s.Level >= level8 && svc.Grant == nil && !d.s.provenOff(c.BootID) && !d.s.joinedSince(c.Node, svc.Name, c.Epoch) {
+		if !d.s.provenOff(c.BootID) && !d.s.joinedSince(c.Node, svc.Name, c.Epoch) {
 			d.proveRebooted(c.Node, c.BootID)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// MaxMaintenance limits one period of maintenance mode, so that a forgotten one ends.
+// MaxMaintenance limits one period of maintenance mode, so that it expires if an operator forgets it.
 const MaxMaintenance = 7 * 24 * time.Hour
 
 func (n *nextState) beginMaintenance(r Request) error {
@@ -27,7 +27,7 @@ func (n *nextState) beginMaintenance(r Request) error {
 		Reason: r.By, Accepted: last.Accepted, ManagerSuspended: last.ManagerSuspended || n.managed(),
 	}
 	if len(last.Accepted) > 0 {
-		// I5: a holder that does not know of the end uses the older one
+		// I5: a holder that missed the end of the previous period still uses that period's deadline.
 		n.Maintenance.LeaselessUntil = max(n.Maintenance.LeaselessUntil, last.LeaselessUntil)
 	}
 	n.addEvent(Event{Kind: EventMaintenance, Request: r.ID, Reason: fmt.Sprintf("on for %s, by %s", r.For, r.By)})
@@ -65,9 +65,9 @@ func (c EndMaintenance) apply(n *nextState) error {
 	return nil
 }
 
-// AcceptMaintenance records that maintenance mode is offered to a node. Only after that may an
-// acknowledgement tell its guard, which from then on may not enforce leases, whatever the leader
-// hears of it (I5). Ended: the guard knows that maintenance mode has ended.
+// AcceptMaintenance records that maintenance mode is offered to a node. Only after this command may an
+// acknowledgement tell the node's guard about it. From then on the leader must assume that the guard does not enforce
+// leases, whatever its heartbeats say (I5). With Ended, it records that the guard knows that maintenance mode has ended.
 type AcceptMaintenance struct {
 	Node   NodeName
 	BootID BootID
@@ -78,11 +78,13 @@ type AcceptMaintenance struct {
 func (AcceptMaintenance) Kind() string { return "AcceptMaintenance" }
 
 func (c AcceptMaintenance) apply(n *nextState) error {
-	was, had := n.Maintenance.Accepted[c.Node]
+	offeredTo, wasOffered := n.Maintenance.Accepted[c.Node]
 	switch {
 	case n.Nodes[c.Node].BootID != c.BootID || c.BootID == "":
 		return fmt.Errorf("node %q has rebooted: %w", c.Node, ErrStale)
-	case c.Ended && !had, !c.Ended && had && was == c.BootID:
+	case c.Ended && !wasOffered:
+		return ErrStale
+	case !c.Ended && wasOffered && offeredTo == c.BootID:
 		return ErrStale
 	case c.Ended == n.Maintenance.On:
 		return fmt.Errorf("maintenance is on: %t: %w", n.Maintenance.On, ErrStale)

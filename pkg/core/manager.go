@@ -40,15 +40,21 @@ func (c Promoted) apply(n *nextState) error {
 	case g.Phase != PhaseStarting && g.Phase != PhaseRunning && g.Phase != PhaseFailed:
 		return fmt.Errorf("the grant is %s: %w", g.Phase, ErrStale)
 	}
-	event := Event{Kind: EventPromoted, Service: c.Service, Node: g.Node, Epoch: c.Epoch, Reason: "the container has stopped; the volume stays mapped"}
+	event := Event{
+		Kind: EventPromoted, Service: c.Service, Node: g.Node, Epoch: c.Epoch,
+		Reason: "the container has stopped; the volume stays mapped",
+	}
 	switch {
 	case g.Phase == PhaseStarting && g.Stage == StagePromoted:
-		event.Reason, event.Phases = fmt.Sprintf("volume mapped on %s", g.Node), &Phases{Storage: c.Storage}
+		event.Reason = fmt.Sprintf("volume mapped on %s", g.Node)
+		event.Phases = &Phases{Storage: c.Storage}
 		g.Times.Promoted = n.Now
 	case g.Phase == PhaseStarting:
 		event.Reason = "the start of the container was cancelled; the volume stays mapped"
 	}
-	g.Stage, g.Phase, g.Since = StagePromoted, PhasePromoted, n.Now
+	g.Stage = StagePromoted
+	g.Phase = PhasePromoted
+	g.Since = n.Now
 	svc.Rollback = svc.Rollback.completed()
 	n.putService(svc)
 	n.addEvent(event)
@@ -59,7 +65,7 @@ func (c Promoted) apply(n *nextState) error {
 type StartContainer struct {
 	Service ServiceName
 	Epoch   Epoch
-	Run     int // the run before
+	Run     int // number of the previous run
 }
 
 // Kind implements Command.
@@ -71,16 +77,23 @@ func (c StartContainer) apply(n *nextState) error {
 		return err
 	}
 	g := svc.Grant
-	if g.Run != c.Run || !g.Staged || (g.Phase != PhasePromoted && g.Phase != PhaseFailed) {
+	if g.Run != c.Run || !g.awaitsContainerStart() {
 		return fmt.Errorf("run %d is %s: %w", g.Run, g.Phase, ErrStale)
 	}
 	g.Run++
-	g.Stage, g.Phase, g.Since = StageRunning, PhaseStarting, n.Now
+	g.Stage = StageRunning
+	g.Phase = PhaseStarting
+	g.Since = n.Now
 	if !g.Answered {
 		g.Times.ContainerOrdered = n.Now
 	}
 	n.putService(svc)
 	return nil
+}
+
+// awaitsContainerStart reports whether the cluster manager starts the container separately, and it does not run now.
+func (g *Grant) awaitsContainerStart() bool {
+	return g.Staged && (g.Phase == PhasePromoted || g.Phase == PhaseFailed)
 }
 
 // Eligibility says whether a node may run a service.
@@ -115,7 +128,7 @@ func (d *decider) eligibilities(svc Service) map[NodeName]Eligibility {
 	withheld := d.withheldReason(svc)
 	for _, node := range d.s.Spec.Nodes {
 		able[node.Name] = Eligibility{
-			Reason:   cmp.Or(withheld, d.unfitReason(svc, node.Name)),
+			Reason:   cmp.Or(withheld, d.ineligibleReason(svc, node.Name)),
 			Excluded: node.Witness || !d.s.Spec.MayHold(node.Name, svc.Name),
 		}
 	}
@@ -168,21 +181,21 @@ func (s *State) HolderEligibility(name ServiceName) Eligibility {
 		return Eligibility{Reason: "no node has its grant"}
 	case s.isFenceTarget(g.BootID, Target{Service: name, Epoch: g.Epoch}):
 		return Eligibility{Reason: "being fenced"}
-	case g.Phase == PhaseReleasing || g.Phase == PhaseContained:
+	case g.isEnding():
 		return Eligibility{Reason: "its grant is " + string(g.Phase)}
 	case s.Nodes[g.Node].Standby:
 		// it may keep the service until another node can take it
 		return Eligibility{OK: true, Score: scoreLeast}
-	case g.comingUp():
+	case g.isStartingUp():
 		return Eligibility{OK: true, Score: scoreBest}
 	}
 	return Eligibility{OK: true, Score: scoreHolder}
 }
 
-// comingUp reports whether the service has not answered yet under the grant. Its score does not
-// change until then. Pacemaker aborts its transition at each change of an attribute and calculates
-// a new one, also in the middle of a takeover.
-func (g *Grant) comingUp() bool {
+// isStartingUp reports whether the service has not passed its probes yet under the grant. The holder's score does not
+// change until then, because Pacemaker aborts its transition whenever an attribute changes, even in the middle of
+// a takeover.
+func (g *Grant) isStartingUp() bool {
 	return !g.Answered && (g.Phase == PhaseStarting || g.Phase == PhasePromoted)
 }
 
@@ -211,7 +224,7 @@ func (d *decider) placeForManager(svc Service) {
 		}
 		d.raiseEpoch(svc)
 		svc = d.s.Services[svc.Name]
-		reason := d.unfitReason(svc, node)
+		reason := d.ineligibleReason(svc, node)
 		if svc.Stopped {
 			reason = stoppedByOperator(svc.Name)
 		}
@@ -224,9 +237,8 @@ func (d *decider) placeForManager(svc Service) {
 	d.setBlocked(svc.Name, joinReasons(why))
 }
 
-// followManager orders the holder to start what the cluster manager claims there. If the manager
-// starts the service on another node, it ends the grant where the holder can't report that it has
-// stopped.
+// followManager orders the holder to start what the cluster manager claims there. If the manager starts the service
+// on another node and the holder can't report that it has stopped, followManager ends the grant.
 func (d *decider) followManager(svc Service) {
 	g := *svc.Grant
 	stage, claimed := d.claim(g.Node, svc.Name)
@@ -239,7 +251,7 @@ func (d *decider) followManager(svc Service) {
 		if g.Phase != PhaseReleasing {
 			d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off"})
 		}
-	case claimed && stage == StageRunning && g.Staged && (g.Phase == PhasePromoted || g.Phase == PhaseFailed):
+	case claimed && stage == StageRunning && g.awaitsContainerStart():
 		d.propose(StartContainer{Service: svc.Name, Epoch: g.Epoch, Run: g.Run})
 	case d.stoppedByManager(svc):
 		d.orderFence(svc, "started on another node, and the old holder's daemon does not report that it has stopped", false)
@@ -260,8 +272,11 @@ func (d *decider) followManager(svc Service) {
 // again.
 func (d *decider) forgottenByManager(svc Service) bool {
 	g := svc.Grant
-	down := g.Phase == PhasePromoted || g.Phase == PhaseFailed
-	return down && d.now.Sub(g.Since) > demoteDelay && d.v.Nodes[g.Node].Report != nil && d.claimedElsewhere(svc)
+	containerIsDown := g.Phase == PhasePromoted || g.Phase == PhaseFailed
+	if !containerIsDown || d.now.Sub(g.Since) <= demoteDelay {
+		return false
+	}
+	return d.v.Nodes[g.Node].Report != nil && d.claimedElsewhere(svc)
 }
 
 // stoppedByManager reports whether the cluster manager starts the service on another node while the
@@ -269,12 +284,14 @@ func (d *decider) forgottenByManager(svc Service) bool {
 // after it has stopped it on the holder, or had the node fenced.
 func (d *decider) stoppedByManager(svc Service) bool {
 	v := d.v.Nodes[svc.Grant.Node]
-	return d.s.managed() && v.Live == LiveOnline && v.BootID == svc.Grant.BootID && !v.Daemon && d.claimedElsewhere(svc)
+	onlyDaemonIsDown := v.isOnlineWith(svc.Grant.BootID) && !v.Daemon
+	return d.s.managed() && onlyDaemonIsDown && d.claimedElsewhere(svc)
 }
 
+// claimedElsewhere reports whether the cluster manager starts the service on an eligible node other than the holder.
 func (d *decider) claimedElsewhere(svc Service) bool {
 	for _, node := range d.s.NodeNames() {
-		if _, ok := d.claim(node, svc.Name); ok && node != svc.Grant.Node && d.unfitReason(svc, node) == "" {
+		if _, ok := d.claim(node, svc.Name); ok && node != svc.Grant.Node && d.ineligibleReason(svc, node) == "" {
 			return true
 		}
 	}

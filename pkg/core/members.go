@@ -24,9 +24,13 @@ func (c Init) apply(n *nextState) error {
 		return fmt.Errorf("the cluster exists already: %w", ErrRefused)
 	}
 	if c.Spec.UsesWatchdogProof() {
-		return fmt.Errorf("a fencing policy uses watchdogs, and none is armed yet: leave it out, and add it after `keepone status` shows them: %w", ErrRefused)
+		return fmt.Errorf("a fencing policy uses watchdogs, and none is armed yet: "+
+			"leave it out, and add it after `keepone status` shows them: %w", ErrRefused)
 	}
-	n.Cluster, n.Document, n.Spec, n.Level = c.Cluster, c.Document, c.Spec, c.Level
+	n.Cluster = c.Cluster
+	n.Spec = c.Spec
+	n.Level = c.Level
+	n.Document = c.Document
 	n.Document.Version = 1
 	n.Nodes, n.Services = map[NodeName]Node{}, map[ServiceName]Service{}
 	for _, svc := range c.Spec.Services {
@@ -76,7 +80,7 @@ type Join struct {
 	PublicKey   []byte // see PublicKeys
 	TokenID     string
 	TokenHash   string
-	// of its version, but not above the cluster's level: an older member would halt at it
+	// Level is that of the node's version, but at most the cluster's, because an older member would halt at a higher one.
 	Level int `json:",omitempty"`
 	// Configure adds the node to the cluster document in the same step. nil: it is there already.
 	Configure *Configure `json:",omitempty"`
@@ -87,7 +91,7 @@ func (Join) Kind() string { return "Join" }
 
 func (c Join) apply(n *nextState) error {
 	if c.Configure != nil {
-		if err := c.describe(n); err != nil {
+		if err := c.addToDocument(n); err != nil {
 			return err
 		}
 	}
@@ -121,8 +125,8 @@ func (c Join) apply(n *nextState) error {
 	return nil
 }
 
-// describe adds the node to the cluster document.
-func (c Join) describe(n *nextState) error {
+// addToDocument adds the node to the cluster document.
+func (c Join) addToDocument(n *nextState) error {
 	if token := n.Tokens[c.TokenID]; !token.Invites {
 		return fmt.Errorf("the token does not let node %q change the cluster document: %w", c.Node, ErrRefused)
 	}
@@ -132,8 +136,8 @@ func (c Join) describe(n *nextState) error {
 	return c.Configure.apply(n)
 }
 
-// useToken makes the token invalid for every other node. An invitation stays until it expires: its
-// node may not have received the answer.
+// useToken makes the token invalid for every other node. An invitation is kept until it expires, because its
+// node may not have received the response.
 func (n *nextState) useToken(c Join) {
 	n.Tokens = maps.Clone(n.Tokens)
 	token := n.Tokens[c.TokenID]
@@ -145,7 +149,7 @@ func (n *nextState) useToken(c Join) {
 	n.Tokens[c.TokenID] = token
 }
 
-// used reports whether the token has admitted its node for good.
+// used reports whether an invitation can't be used again: the node that it admitted has been online or was replaced.
 func (t Token) used(s *State) bool {
 	node := s.Nodes[t.Node]
 	return t.Joined != "" && (node.Incarnation != t.Joined || node.State != NodeNew)
@@ -158,11 +162,13 @@ func (s *State) checkToken(c Join) error {
 	case ok && t.used(s):
 		return fmt.Errorf("the token was used already, by node %q; `keepone node add` makes a new one: %w", t.Node, ErrRefused)
 	case !ok:
-		return fmt.Errorf("the token was used already, has expired, or is of another cluster; `keepone node add %s` makes a new one: %w", c.Node, ErrRefused)
+		return fmt.Errorf("the token was used already, has expired, or is of another cluster; "+
+			"`keepone node add %s` makes a new one: %w", c.Node, ErrRefused)
 	case t.Expires <= s.Now:
 		return fmt.Errorf("the token has expired; `keepone node add %s` makes a new one: %w", c.Node, ErrRefused)
 	case t.Node == "" && s.Nodes[c.Node].Name != "":
-		return fmt.Errorf("node %[1]q is a member: if this machine replaces it, use what `keepone node add %[1]s` prints: %[2]w", c.Node, ErrRefused)
+		return fmt.Errorf("node %[1]q is a member: if this machine replaces it, use what `keepone node add %[1]s` prints: %[2]w",
+			c.Node, ErrRefused)
 	case t.Node != "" && t.Node != c.Node:
 		return fmt.Errorf("the token is for node %q, not %q: %w", t.Node, c.Node, ErrRefused)
 	case t.Hash != c.TokenHash:
@@ -195,8 +201,8 @@ func (c Leave) apply(n *nextState) error {
 	}
 	for _, name := range n.ServiceNames() {
 		svc := n.Services[name]
-		if svc.Grant != nil && svc.Grant.Node == c.Node {
-			return fmt.Errorf("node %q holds %q: first %s: %w", c.Node, name, n.howToEmpty(c.Node), ErrRefused)
+		if svc.isHeldBy(c.Node) {
+			return fmt.Errorf("node %q holds %q: first %s: %w", c.Node, name, n.howToVacate(c.Node), ErrRefused)
 		}
 	}
 	if err := n.checkNoOpenFence(c.Node); err != nil {
@@ -211,15 +217,16 @@ func (c Leave) apply(n *nextState) error {
 func (s *State) checkNoOpenFence(node NodeName) error {
 	for _, f := range s.Fences {
 		if f.Open() && f.Node == node {
-			return fmt.Errorf("node %[2]q is being fenced: wait until that has ended, or run `keepone fence confirm %[2]s` if it is certainly off; "+
+			return fmt.Errorf("node %[2]q is being fenced: wait until that has ended, "+
+				"or run `keepone fence confirm %[2]s` if it is certainly off; "+
 				"`keepone fence show %[1]d` shows what it waits for: %[3]w", f.ID, node, ErrRefused)
 		}
 	}
 	return nil
 }
 
-// howToEmpty returns the command that makes the node release its services.
-func (s *State) howToEmpty(node NodeName) string {
+// howToVacate returns the command that makes the node release its services.
+func (s *State) howToVacate(node NodeName) string {
 	if state := s.Nodes[node].State; state == NodeDown || state == NodeFenced {
 		return fmt.Sprintf("run `keepone fence %[1]s`, or `keepone fence confirm %[1]s` if it is certainly off", node)
 	}

@@ -37,16 +37,18 @@ func (c SetNodeState) apply(n *nextState) error {
 	case c.State == NodeOnline:
 		node.LastHeartbeat = 0
 	case was == NodeOnline || node.LastHeartbeat == 0:
-		// a new silence; that of an earlier boot is over
+		// The node has just fallen silent. A time that was recorded for an earlier boot is replaced.
 		node.LastHeartbeat = c.LastHeartbeat
 	}
-	node.State, node.Since, node.Reason = c.State, n.Now, c.Reason
+	node.State = c.State
+	node.Since = n.Now
+	node.Reason = c.Reason
 	n.Nodes[c.Node] = node
 	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: fmt.Sprintf("%s → %s: %s", was, c.State, c.Reason)})
 	return nil
 }
 
-// ReasonBooted is Node.Reason after a boot. State stores it, so that the text must not change.
+// ReasonBooted is Node.Reason after a boot. State stores this string, so it must not change.
 const ReasonBooted = "booted"
 
 // Boot records that a node runs another boot. The grants of the old boot remain until it is proven
@@ -68,7 +70,7 @@ func (c Boot) apply(n *nextState) error {
 		return ErrStale
 	}
 	for _, f := range n.Fences {
-		if f.BootID == c.BootID && slices.ContainsFunc(f.Proofs, func(p Proof) bool { return p.Kind.Scope() == ScopeNode }) {
+		if f.BootID == c.BootID && f.hasNodeProof() {
 			return fmt.Errorf("this boot of %q is proven off: %w", c.Node, ErrRefused)
 		}
 	}
@@ -86,9 +88,16 @@ func (c Boot) apply(n *nextState) error {
 		// the last boot was online until it ended; an earlier silence is already in the history
 		node.LastHeartbeat = 0
 	}
-	node.BootID, node.State, node.Since, node.Reason, node.Watchdog = c.BootID, NodeOnline, n.Now, ReasonBooted, 0
+	node.BootID = c.BootID
+	node.State = NodeOnline
+	node.Since = n.Now
+	node.Reason = ReasonBooted
+	node.Watchdog = 0
 	n.Nodes[c.Node] = node
-	n.noteMachine(c.Node, func(m *Machine) { m.Booted, m.Heard = n.Now, heard })
+	n.updateMachine(c.Node, func(m *Machine) {
+		m.Booted = n.Now
+		m.Heard = heard
+	})
 	n.addEvent(Event{Kind: EventNode, Node: c.Node, Reason: "online: booted"})
 	return nil
 }
@@ -107,8 +116,8 @@ func NodeFromHostName(host string) NodeName {
 	return NodeName(strings.ToLower(name))
 }
 
-// Machine is what State keeps of a node, or of a host that does not run keepone. The history and the
-// closed fences are limited, and a host may need this for longer.
+// Machine records the last boot and the last proof of a node or standalone host. The history and the closed fences
+// are trimmed, and a host may need these facts for longer.
 type Machine struct {
 	Booted Time  `json:",omitempty"` // when keepone saw its last boot begin
 	Proof  Proof `json:",omitzero"`  // the newest one for the whole machine
@@ -120,9 +129,8 @@ type Machine struct {
 // before runs there any more. Zero: not known.
 func (m Machine) LastDown() Time { return max(m.Booted, m.Proof.At) }
 
-// noteMachine changes what State keeps of a machine. It drops those that are not in the cluster any
-// more.
-func (n *nextState) noteMachine(name NodeName, change func(*Machine)) {
+// updateMachine changes the record of a machine, and removes the records of machines that have left the cluster.
+func (n *nextState) updateMachine(name NodeName, change func(*Machine)) {
 	if n.Level < level14 {
 		return
 	}
@@ -131,8 +139,7 @@ func (n *nextState) noteMachine(name NodeName, change func(*Machine)) {
 		all = map[NodeName]Machine{}
 	}
 	maps.DeleteFunc(all, func(name NodeName, _ Machine) bool {
-		_, member := n.Nodes[name]
-		return !member && n.Spec.Host(name) == nil
+		return !n.hasMachine(name)
 	})
 	m := all[name]
 	change(&m)

@@ -24,7 +24,8 @@ func (s *State) OffNodes() []OffNode {
 			continue
 		}
 		proof, ok := s.lastNodeProof(node.BootID)
-		if ok && proof.BootID == node.BootID && (proof.Kind == ProofBMCOff || proof.Kind == ProofHuman) {
+		showsPowerOff := proof.Kind == ProofBMCOff || proof.Kind == ProofHuman
+		if ok && proof.BootID == node.BootID && showsPowerOff {
 			off = append(off, OffNode{Name: name, BootID: node.BootID, Since: proof.At, Addresses: s.addressesOf(name)})
 		}
 	}
@@ -42,8 +43,8 @@ func (s *State) DownNodes() []OffNode {
 	return down
 }
 
-// addressesOf returns the addresses of a node's links, and of its storage clients that State still
-// has. Ceph may have a network of its own.
+// addressesOf returns the addresses of a node's links, and of the storage clients that State records for the node.
+// The two differ if Ceph has a network of its own.
 func (s *State) addressesOf(name NodeName) []netip.Addr {
 	var all []netip.Addr
 	if node := s.Spec.Node(name); node != nil {

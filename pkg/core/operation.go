@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// OperationKind is work on a service that takes time, and that another operation could spoil.
+// OperationKind is a kind of long-running work on a service, with which other operations may conflict.
 type OperationKind string
 
 // The kinds of operation.
 const (
 	OperationRollback  OperationKind = "rollback"  // of the volume, from its request until the service has started
-	OperationUpgrade   OperationKind = "upgrade"   // an operator's command in the container, with the restart after it
+	OperationUpgrade   OperationKind = "upgrade"   // an operator's command in the container, and the restart after it
 	OperationSnapshot  OperationKind = "snapshot"  // until it is taken
 	OperationBackup    OperationKind = "backup"    // it reads a snapshot of its own
 	OperationGrow      OperationKind = "grow"      // of the volume and its file system
@@ -24,8 +24,8 @@ const (
 	OperationDrain     OperationKind = "drain"     // of the node that runs the service
 )
 
-// excluded has the operations that may not begin on a service while another one runs. docs/volumes.md
-// has the same table with the reasons. A stop, a start, and a failover that an operator declares, may
+// excluded lists, for each running operation, the operations that may not begin on the same service. docs/volumes.md
+// contains the same table with the reasons. A stop, a start, and a failover that an operator requests may
 // begin at any time.
 var excluded = map[OperationKind][]OperationKind{
 	OperationRollback: {
@@ -33,17 +33,20 @@ var excluded = map[OperationKind][]OperationKind{
 		OperationAdoption, OperationMove,
 	},
 	OperationUpgrade: {
-		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationRehearsal, OperationRestore, OperationAdoption, OperationMove,
+		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationRehearsal, OperationRestore,
+		OperationAdoption, OperationMove,
 	},
 	OperationSnapshot:  {OperationRollback, OperationRestore, OperationAdoption},
 	OperationBackup:    {OperationRestore, OperationAdoption},
 	OperationGrow:      {OperationRollback, OperationGrow, OperationRestore, OperationAdoption},
 	OperationRehearsal: {OperationRestore, OperationAdoption},
 	OperationRestore: {
-		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore, OperationAdoption,
+		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
+		OperationAdoption,
 	},
 	OperationAdoption: {
-		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore, OperationAdoption,
+		OperationRollback, OperationUpgrade, OperationSnapshot, OperationBackup, OperationGrow, OperationRehearsal, OperationRestore,
+		OperationAdoption,
 	},
 	OperationMove:  {OperationRollback, OperationUpgrade, OperationRestore, OperationAdoption},
 	OperationDrain: {OperationRollback},
@@ -62,7 +65,7 @@ func (k OperationKind) MayBegin(running OperationKind) bool {
 	return !slices.Contains(excluded[running], k)
 }
 
-// progress says that an operation runs. The name of the service comes before it.
+// progress returns the words that follow the service's name in a message about a running operation.
 func (k OperationKind) progress() string {
 	return map[OperationKind]string{
 		OperationRollback:  "is being rolled back",
@@ -78,7 +81,7 @@ func (k OperationKind) progress() string {
 	}[k]
 }
 
-// TimeInName returns a time as the end of a snapshot's name. It has milliseconds, so that an operation
+// TimeInName formats a time as the suffix of a snapshot's name. It includes milliseconds, so that an operation
 // can be repeated within a second.
 func TimeInName(t time.Time) string { return t.UTC().Format("20060102-150405.000") }
 
@@ -110,15 +113,15 @@ func (o Operation) String() string {
 // no request waits for.
 func (o Operation) suspended() bool { return o.Kind == OperationRollback && o.Node == "" && o.By == "" }
 
-// runs reports whether the operation may still run. Its node has neither rebooted nor been silent for
-// too long.
+// runs reports whether the operation may still be running: its node has not rebooted, is not fenced, and has
+// renewed the operation within OperationLease.
 func (s *State) runs(o Operation) bool {
 	node := s.Nodes[o.Node]
 	return node.BootID == o.BootID && node.State != NodeFenced && s.Now.Sub(o.Renewed) < OperationLease
 }
 
-// RunningOperations returns what runs on a service. Rollbacks, moves and drains are found by the
-// service's own state too, because they continue without the node that requested them.
+// RunningOperations returns the operations that are running on a service. Rollbacks, moves and drains are also derived
+// from the service's own state, because they continue without the node that requested them.
 func (s *State) RunningOperations(service ServiceName) []Operation {
 	var all []Operation
 	for _, o := range s.Operations {
@@ -163,7 +166,7 @@ func (s *State) openMove(svc Service) (Request, bool) {
 	return s.Requests[i], true
 }
 
-// Excluding returns a running operation because of which another one may not begin on the service.
+// Excluding returns a running operation that prevents one of the given kind from beginning on the service, or false.
 // within is the token of the operation that the new one is a part of.
 func (s *State) Excluding(service ServiceName, kind OperationKind, within string) (Operation, bool) {
 	own := s.ancestors(within)
@@ -185,7 +188,9 @@ func (s *State) Excluding(service ServiceName, kind OperationKind, within string
 
 // includesUpgrade reports whether one of the tokens is that of an upgrade.
 func (s *State) includesUpgrade(tokens []string) bool {
-	return slices.ContainsFunc(s.Operations, func(o Operation) bool { return o.Kind == OperationUpgrade && slices.Contains(tokens, o.Token) })
+	return slices.ContainsFunc(s.Operations, func(o Operation) bool {
+		return o.Kind == OperationUpgrade && slices.Contains(tokens, o.Token)
+	})
 }
 
 // yieldsToUpgrade reports whether the rollback of a failed upgrade may begin during an operation that excludes other
@@ -233,10 +238,12 @@ func (s *State) checkExcluded(service ServiceName, kind OperationKind, within st
 // ExcludedBy returns the reason for which an operation may not begin.
 func ExcludedBy(running Operation, kind OperationKind) error {
 	if running.Kind == OperationDrain {
-		return fmt.Errorf("%s runs on %s, which is drained. A %s could leave it without a node: `keepone undrain %[2]s` first", running.Service, running.Node, kind)
+		return fmt.Errorf("%s runs on %s, which is drained. A %s could leave it without a node: `keepone undrain %[2]s` first",
+			running.Service, running.Node, kind)
 	}
 	if running.suspended() {
-		return fmt.Errorf("the volume of %s is only partly rolled back: `keepone service start %[1]s` completes that first", running.Service)
+		return fmt.Errorf("the volume of %s is only partly rolled back: `keepone service start %[1]s` completes that first",
+			running.Service)
 	}
 	return fmt.Errorf("%s: the %s has to wait until that has ended", running, kind)
 }
@@ -255,16 +262,19 @@ func (n *nextState) checkOperations(c AddRequest) error {
 		if strings.HasSuffix(c.By, DrillSuffix) {
 			return n.checkExcluded(c.Service, OperationMove, c.Operation)
 		}
-	case RequestDrain, RequestUndrain, RequestMaintenance, RequestMaintenanceOff, RequestFence, RequestFenceConfirm, RequestStart, RequestStop, RequestHostFence:
+	case RequestDrain, RequestUndrain, RequestMaintenance, RequestMaintenanceOff, RequestStart, RequestStop,
+		RequestFence, RequestFenceConfirm, RequestHostFence:
 	}
 	return nil
 }
 
-// checkRollback returns an error if the volume may not be rolled back now. A rollback that is a part of
-// an operation follows from its failure. It does not start a service that an operator has stopped.
+// checkRollback returns an error if the volume may not be rolled back now. A rollback within another operation is the
+// automatic response to that operation's failure, and must not start a service that an operator has stopped.
 func (s *State) checkRollback(service ServiceName, operation string) error {
 	own := s.ancestors(operation)
-	automatic := slices.ContainsFunc(s.Operations, func(o Operation) bool { return o.Kind != OperationRollback && slices.Contains(own, o.Token) })
+	automatic := slices.ContainsFunc(s.Operations, func(o Operation) bool {
+		return o.Kind != OperationRollback && slices.Contains(own, o.Token)
+	})
 	if automatic && s.Services[service].Stopped {
 		return fmt.Errorf("an operator has stopped %s meanwhile: %w", service, ErrRefused)
 	}
@@ -318,7 +328,7 @@ func (c BeginOperation) apply(n *nextState) error {
 	case c.Token == "" || !slices.Contains(OperationKinds(), c.OperationKind):
 		return fmt.Errorf("operation %q: %w", c.OperationKind, ErrUnknown)
 	case slices.ContainsFunc(n.Operations, func(o Operation) bool { return o.Token == c.Token }):
-		return nil // repeated after an answer was lost
+		return nil // a retry after a lost response
 	}
 	err := n.checkExcluded(c.Service, c.OperationKind, c.Within)
 	if c.OperationKind == OperationRollback {
@@ -350,7 +360,8 @@ func (c EndOperation) apply(n *nextState) error {
 	if len(left) == len(n.Operations) {
 		return ErrStale
 	}
-	if n.Operations = left; len(left) == 0 {
+	n.Operations = left
+	if len(left) == 0 {
 		n.Operations = nil
 	}
 	return nil

@@ -62,7 +62,10 @@ func (svc Service) FailoverRequested() bool {
 
 // allows reports whether the requested move may end on the node.
 func (m *Move) allows(name NodeName) bool {
-	return m == nil || name == m.To || m.To == "" && name != m.From
+	if m == nil || name == m.To {
+		return true
+	}
+	return m.To == "" && name != m.From
 }
 
 // raiseEpoch raises the epoch to the highest one that a node has seen in the image (I2).
@@ -91,7 +94,7 @@ func (d *decider) candidates(svc Service, without NodeName) (found []NodeName, w
 		if node.Witness || node.Name == without {
 			continue
 		}
-		if reason := d.unfitReason(svc, node.Name); reason != "" {
+		if reason := d.ineligibleReason(svc, node.Name); reason != "" {
 			whys[reason] = append(whys[reason], string(node.Name))
 			continue
 		}
@@ -119,13 +122,13 @@ func joinReasons(whys map[string][]string) string {
 	return strings.Join(list, "; ")
 }
 
-// unfitReason returns why the node can't take the service now, or "".
-func (d *decider) unfitReason(svc Service, name NodeName) string {
+// ineligibleReason returns why the node can't take the service now, or "".
+func (d *decider) ineligibleReason(svc Service, name NodeName) string {
 	node, member := d.s.Nodes[name]
 	v := d.v.Nodes[name]
-	ready, asked := Ready{}, false
+	ready, checked := Ready{}, false
 	if v.Report != nil {
-		ready, asked = v.Report.Ready[svc.Name]
+		ready, checked = v.Report.Ready[svc.Name]
 	}
 	switch {
 	case !d.s.Spec.MayHold(name, svc.Name):
@@ -134,7 +137,7 @@ func (d *decider) unfitReason(svc Service, name NodeName) string {
 		return "has not joined"
 	case node.State == NodeFenced:
 		return "fenced; it has to reboot first"
-	case v.Live != LiveOnline || node.State != NodeOnline && node.State != NodeNew:
+	case v.Live != LiveOnline || !node.State.isOnlineOrNew():
 		return "not heard" + stateSuffix(node.State)
 	case node.State != NodeOnline || v.BootID != node.BootID:
 		return "it has rebooted and not reported yet"
@@ -144,14 +147,14 @@ func (d *decider) unfitReason(svc Service, name NodeName) string {
 		return "its daemon does not answer"
 	case d.s.openFence(node.BootID) != nil:
 		return "being fenced"
-	case asked && !ready.OK:
+	case checked && !ready.OK:
 		return ready.Reason
 	case v.Report.DocumentDigest != "" && !d.s.UsesDocument(v.Report, d.now):
 		// empty: an older version does not report it
 		return "it still uses an older cluster document"
 	case v.Report.holds(svc.Name):
 		return "an earlier activation is not cleaned up" + prefixed(": ", v.Report.Leftovers[svc.Name])
-	case !asked:
+	case !checked:
 		return "it has not checked the image yet"
 	}
 	if d.s.Spec.PolicyOf(svc.Name).FenceableOnly {
@@ -164,17 +167,21 @@ func (d *decider) unfitReason(svc Service, name NodeName) string {
 }
 
 // prefixed returns text after the prefix, or "" if text is empty.
-func prefixed(mark, words string) string {
-	if words == "" {
+func prefixed(prefix, text string) string {
+	if text == "" {
 		return ""
 	}
-	return mark + words
+	return prefix + text
 }
 
-// rank returns the place of each candidate; the lowest is the best. Nodes on which clients could not
-// reach the service come last. Of the others, nodes on which it has not failed come first, then those
-// whose failure is older. After that it prefers the order in the document, the last holder, a node that
-// is not the leader, and the node with fewest grants.
+// rank returns a sort key for each candidate; the lowest is the best. It prefers, in this order:
+//
+//  1. a node on which clients can reach the service
+//  2. a node on which the service has not failed, or else the one with the oldest failure
+//  3. the order of the service's preferred nodes
+//  4. the last holder
+//  5. a node that is not the leader
+//  6. the node with the fewest grants
 func (d *decider) rank(svc Service, names []NodeName) map[NodeName][6]int {
 	grants := map[NodeName]int{}
 	for _, other := range d.s.Services {
@@ -212,11 +219,14 @@ func (d *decider) preference(svc Service, name NodeName) int {
 
 // stateSuffix returns the state of a node that is not heard, for a message.
 func stateSuffix(state NodeState) string {
-	if state == NodeOnline || state == NodeNew {
+	if state.isOnlineOrNew() {
 		return ""
 	}
 	return ", " + string(state)
 }
+
+// isOnlineOrNew reports whether the node is neither suspect, down nor fenced.
+func (s NodeState) isOnlineOrNew() bool { return s == NodeOnline || s == NodeNew }
 
 func boolToInt(b bool) int {
 	if b {
@@ -247,7 +257,10 @@ func PreferredLeader(s State, v View) NodeName {
 	var other NodeName
 	for _, name := range v.Voters {
 		n := v.Nodes[name]
-		if name == v.Self || s.maySoonBeFenced(name) || n.Live != LiveOnline || !n.Daemon || !s.HearsAll(v, name) {
+		if name == v.Self || s.maySoonBeFenced(name) {
+			continue
+		}
+		if n.Live != LiveOnline || !n.Daemon || !s.HearsAll(v, name) {
 			continue
 		}
 		if !s.isBusy(name) {
@@ -264,7 +277,7 @@ func PreferredLeader(s State, v View) NodeName {
 // isBusy reports whether the node has a grant or may soon be fenced.
 func (s *State) isBusy(name NodeName) bool {
 	for _, svc := range s.Services {
-		if svc.Grant != nil && svc.Grant.Node == name {
+		if svc.isHeldBy(name) {
 			return true
 		}
 	}
@@ -275,13 +288,18 @@ func (s *State) isBusy(name NodeName) bool {
 // lost, or it is releasing a service.
 func (s *State) maySoonBeFenced(name NodeName) bool {
 	for _, svc := range s.Services {
-		if svc.movePending() && svc.Move.FenceHolder && svc.Grant.Node == name {
+		if svc.failoverPending() && svc.Grant.Node == name {
 			return true
 		}
 		if g := svc.Grant; g != nil && g.Node == name && g.Phase == PhaseReleasing {
 			return true // if the release hangs, the node is fenced
 		}
 	}
+	return s.hasOpenFenceRequest(name)
+}
+
+// hasOpenFenceRequest reports whether an operator or Pacemaker waits for a fence of the node.
+func (s *State) hasOpenFenceRequest(name NodeName) bool {
 	return slices.ContainsFunc(s.Requests, func(r Request) bool {
 		return r.State == RequestOpen && r.Kind == RequestFence && r.Node == name
 	})
@@ -295,7 +313,7 @@ func Candidates(s State, v View, now Time, service ServiceName, without NodeName
 	found, _ = d.candidates(svc, without)
 	vetoes = map[NodeName]string{}
 	for _, node := range s.Spec.Nodes {
-		if why := d.unfitReason(svc, node.Name); why != "" && !node.Witness && node.Name != without {
+		if why := d.ineligibleReason(svc, node.Name); why != "" && !node.Witness && node.Name != without {
 			vetoes[node.Name] = why
 		}
 	}

@@ -66,7 +66,7 @@ func TestUnfitReason(t *testing.T) {
 			c.change(&s, &node)
 			v.Nodes["c"] = node
 			d := &decider{s: s, v: v, now: s.Now}
-			got := d.unfitReason(s.Services["one"], "c")
+			got := d.ineligibleReason(s.Services["one"], "c")
 			if rest, found := strings.CutPrefix(got, c.want); !found || rest != "" && !strings.HasSuffix(c.want, ": ") {
 				t.Errorf("%q, want %q", got, c.want)
 			}

@@ -17,7 +17,7 @@ const (
 	maxPowerOffs     = 64
 )
 
-// FenceAgent is how Request.By starts in requests of Pacemaker: the name of the fence agent.
+// FenceAgent is the name of keepone's fence agent. Request.By has this prefix in requests of Pacemaker.
 const FenceAgent = "fence_keepone"
 
 // Errors for a power-off that is not allowed now.
@@ -54,7 +54,7 @@ func (c StartPowerOff) apply(n *nextState) error {
 	case f.State != FenceRequested || f.Attempt != c.Attempt || !f.MayPowerOff:
 		return fmt.Errorf("fence %d is %s in attempt %d: %w", f.ID, f.State, f.Attempt, ErrStale)
 	case slices.ContainsFunc(n.PowerOffs, func(s PowerOff) bool { return s.Fence == f.ID && s.Attempt == f.Attempt }):
-		return nil // repeated, because the first answer was lost
+		return nil // a retry after a lost response
 	}
 	if n.suspendedByMaintenance(f) {
 		return fmt.Errorf("fence %d continues after maintenance mode: %w", f.ID, ErrMaintenance)
@@ -105,8 +105,10 @@ func (s *State) MayPowerOff(f Fence, now Time) error {
 			return fmt.Errorf("%s: %w", earlier.Node, ErrOtherPowerOff)
 		}
 	}
-	if others := s.poweredOffExcept(f.BootID, f.BootID.ofHost(), now); len(others) >= s.Spec.PowerOffLimit() && !s.wantedByOperator(f) {
-		return fmt.Errorf("%w (%s in the last hour): automatic power-off is suspended; `keepone fence %s` powers the node off anyway", ErrPowerOffLimit, strings.Join(others, ", "), f.Node)
+	others := s.poweredOffExcept(f.BootID, f.BootID.isStandaloneHost(), now)
+	if len(others) >= s.Spec.PowerOffLimit() && !s.wantedByOperator(f) {
+		return fmt.Errorf("%w (%s in the last hour): automatic power-off is suspended; `keepone fence %s` powers the node off anyway",
+			ErrPowerOffLimit, strings.Join(others, ", "), f.Node)
 	}
 	return nil
 }
@@ -128,14 +130,14 @@ func (s *State) isGoingDown(f Fence, now Time) bool {
 // each boot.
 func (s *State) RecentlyPoweredOff(now Time) []string { return s.poweredOffExcept("", false, now) }
 
-// poweredOffExcept returns the nodes, or the hosts that do not run keepone, that were powered off within the last
-// hour. They are counted apart: after the loss of some hosts, a lost holder can still be powered off. Below
-// level 14 they count together.
+// poweredOffExcept returns the nodes, or else the standalone hosts, that were powered off within the last hour, except
+// the given boot. The two are counted separately, so that a lost holder can still be powered off after the loss of
+// several hosts. Below level 14 they count together.
 func (s *State) poweredOffExcept(boot BootID, hosts bool, now Time) []string {
 	var machines []string
 	seen := map[BootID]bool{boot: true}
 	for _, earlier := range s.PowerOffs {
-		counts := s.Level < level14 || earlier.BootID.ofHost() == hosts
+		counts := s.Level < level14 || earlier.BootID.isStandaloneHost() == hosts
 		if counts && !seen[earlier.BootID] && now.Sub(earlier.At) < powerOffWindow {
 			seen[earlier.BootID] = true
 			machines = append(machines, string(earlier.Node))
@@ -147,22 +149,25 @@ func (s *State) poweredOffExcept(boot BootID, hosts bool, now Time) []string {
 // wantedByOperator reports whether an operator requested the fence of the node, or declared it
 // lost.
 func (s *State) wantedByOperator(f Fence) bool {
-	return slices.ContainsFunc(s.Requests, func(r Request) bool {
-		return r.Kind == RequestFence && r.BootID == f.BootID && (r.ID == f.Request || r.State == RequestOpen) && !r.byManager()
-	}) || slices.ContainsFunc(f.Targets, func(t Target) bool {
+	for _, r := range s.Requests {
+		if r.demands(f) && !r.byManager() {
+			return true
+		}
+	}
+	return slices.ContainsFunc(f.Targets, func(t Target) bool {
 		svc := s.Services[t.Service]
-		return svc.movePending() && svc.Move.FenceHolder && svc.Grant.Epoch == t.Epoch
+		return svc.failoverPending() && svc.Grant.Epoch == t.Epoch
 	})
 }
 
 // byManager reports whether the request came from Pacemaker, not from an operator.
 func (r Request) byManager() bool { return strings.HasPrefix(r.By, FenceAgent) }
 
-// isAutomatic reports whether a program requested it. Then the power-off limit counts.
+// isAutomatic reports whether a program made the request. The power-off limit applies to such requests.
 func (r Request) isAutomatic() bool { return r.byManager() || r.Kind == RequestHostFence }
 
-// PowerOffLimit returns how many nodes may be powered off within an hour without a request of an
-// operator, and how many hosts that do not run keepone.
+// PowerOffLimit returns how many nodes may be powered off within an hour without an operator's request.
+// The same limit applies separately to standalone hosts.
 func (s *Spec) PowerOffLimit() int {
 	if s.PowerOffsPerHour > 0 {
 		return s.PowerOffsPerHour

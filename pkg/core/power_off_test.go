@@ -175,7 +175,7 @@ func TestHostsAreCountedApart(t *testing.T) {
 		s.Level, s.Spec.Fencing = level, policies["bmc-only"]
 		for _, name := range []NodeName{"kvm1", "kvm2", "kvm3"} {
 			s.Spec.Hosts = append(s.Spec.Hosts, HostSpec{Name: name, BMC: &BMCSpec{Address: string(name)}})
-			s.PowerOffs = append(s.PowerOffs, PowerOff{Node: name, BootID: BootID(hostBoot + string(name) + ":1"), At: s.Now.Add(-time.Minute)})
+			s.PowerOffs = append(s.PowerOffs, PowerOff{Node: name, BootID: BootID(hostBootPrefix + string(name) + ":1"), At: s.Now.Add(-time.Minute)})
 		}
 		v := online(s, "a")
 		v.Nodes["b"] = NodeView{Live: LiveDown, BootID: "b1", Silent: 10 * time.Second}
@@ -184,7 +184,7 @@ func TestHostsAreCountedApart(t *testing.T) {
 		if ordered := decided[OrderFence](s, v); len(ordered) != 1 || ordered[0].MayPowerOff != want {
 			t.Errorf("level %d: %+v", level, ordered)
 		}
-		if err := s.MayPowerOff(Fence{Node: "kvm4", BootID: hostBoot + "kvm4:2"}, s.Now); !errors.Is(err, ErrPowerOffLimit) {
+		if err := s.MayPowerOff(Fence{Node: "kvm4", BootID: hostBootPrefix + "kvm4:2"}, s.Now); !errors.Is(err, ErrPowerOffLimit) {
 			t.Errorf("level %d, a fourth host: %v", level, err)
 		}
 		if err := s.MayPowerOff(Fence{Node: "b", BootID: "b1"}, s.Now); errors.Is(err, ErrPowerOffLimit) == want {

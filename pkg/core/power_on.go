@@ -13,7 +13,7 @@ const (
 	powerOnInterval = time.Minute
 )
 
-// PowerOnAttempt is the last order to switch on a node again that a fence powered off.
+// PowerOnAttempt is the last order to power on a node that a fence powered off.
 type PowerOnAttempt struct {
 	By      NodeName // node that carries it out
 	Attempt int
@@ -96,9 +96,13 @@ func (d *decider) powerOnNodes() {
 // powered off twice within an hour. powerOnVeto checks the same by requests and power-offs, which
 // State forgets after some time.
 func (d *decider) shouldStayOff(f Fence) bool {
-	return f.WholeNode && f.Request != 0 || slices.ContainsFunc(d.s.Fences, func(old Fence) bool {
-		off := old.PowerOn != nil || old.WholeNode && old.State == FenceConfirmed
-		return old.Node == f.Node && old.ID < f.ID && off && f.Ordered.Sub(old.Closed) < powerOffWindow
+	if f.WholeNode && f.Request != 0 {
+		return true
+	}
+	return slices.ContainsFunc(d.s.Fences, func(old Fence) bool {
+		isEarlier := old.Node == f.Node && old.ID < f.ID
+		wasOff := old.PowerOn != nil || (old.WholeNode && old.State == FenceConfirmed)
+		return isEarlier && wasOff && f.Ordered.Sub(old.Closed) < powerOffWindow
 	})
 }
 
@@ -106,5 +110,9 @@ func (d *decider) shouldStayOff(f Fence) bool {
 // daemon that starts ignores an old order, because somebody may have switched the node off since.
 func (s *State) ShouldPowerOn(by NodeName, f Fence, now Time) bool {
 	node := s.Nodes[f.Node]
-	return f.PowerOn != nil && f.PowerOn.By == by && now.Sub(f.PowerOn.At) < powerOnInterval && node.BootID == f.BootID && node.State == NodeFenced
+	if f.PowerOn == nil || f.PowerOn.By != by {
+		return false
+	}
+	isStillFenced := node.BootID == f.BootID && node.State == NodeFenced
+	return isStillFenced && now.Sub(f.PowerOn.At) < powerOnInterval
 }

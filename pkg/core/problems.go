@@ -43,6 +43,9 @@ type problemKey struct {
 	network bool        // the connection, not the storage
 }
 
+// isStorageOnNode reports whether the key is that of a service's storage on one node.
+func (k problemKey) isStorageOnNode() bool { return k.service != "" && k.node != "" && !k.network }
+
 // The reasons of events about a holder's connection to the service's network. State stores them, so
 // the texts must not change. The first one is followed by the cause.
 const (
@@ -50,7 +53,7 @@ const (
 	networkBack = "its network is back there"
 )
 
-// problemHistory is what the history has about one problem.
+// problemHistory summarises the events about one problem.
 type problemHistory struct {
 	open   bool // the newest event is the problem, not its end
 	last   Time
@@ -64,26 +67,27 @@ func NewProblems(s State, v View, now Time) []AddEvent {
 	if !v.Settled {
 		return nil
 	}
-	is := findings{problems: map[problemKey]string{}, resolved: map[problemKey]string{}}
-	is.bmcs(s, v)
+	current := findings{problems: map[problemKey]string{}, resolved: map[problemKey]string{}}
+	current.checkBMCs(s, v)
 	for _, name := range s.ServiceNames() {
 		if g := s.Services[name].Grant; g != nil && (g.Phase == PhaseRunning || g.Phase == PhasePromoted) {
-			is.storage(s, v, name, now)
-			is.network(s, v, name)
+			current.checkStorage(s, v, name, now)
+			current.checkNetwork(s, v, name)
 		}
 	}
-	was := s.problemHistories(now)
+	histories := s.problemHistories(now)
 	var list []AddEvent
-	for at, reason := range is.problems {
-		_, everywhere := is.problems[problemKey{service: at.service}]
-		covered := at.service != "" && at.node != "" && !at.network && everywhere
-		if !was[at].open && !covered && was[at].mayReport(now) {
-			list = append(list, AddEvent{EventKind: EventProblem, Service: at.service, Node: at.node, Reason: reason})
+	for key, reason := range current.problems {
+		// A storage problem on all nodes gets one event, not one for each node.
+		_, everywhere := current.problems[problemKey{service: key.service}]
+		covered := key.isStorageOnNode() && everywhere
+		if !histories[key].open && !covered && histories[key].mayReport(now) {
+			list = append(list, AddEvent{EventKind: EventProblem, Service: key.service, Node: key.node, Reason: reason})
 		}
 	}
-	for at, reason := range is.resolved {
-		if was[at].open && was[at].mayReport(now) {
-			list = append(list, AddEvent{EventKind: EventResolved, Service: at.service, Node: at.node, Reason: reason})
+	for key, reason := range current.resolved {
+		if histories[key].open && histories[key].mayReport(now) {
+			list = append(list, AddEvent{EventKind: EventResolved, Service: key.service, Node: key.node, Reason: reason})
 		}
 	}
 	slices.SortFunc(list, func(a, b AddEvent) int {
@@ -97,35 +101,37 @@ func (t problemHistory) mayReport(now Time) bool {
 	if t.events == 0 {
 		return true
 	}
-	const most = 16 // doublings, which is days
-	return now.Sub(t.last) >= minEventGap<<min(t.events-1, most)
+	const maxDoublings = 16 // the gap is then several days
+	return now.Sub(t.last) >= minEventGap<<min(t.events-1, maxDoublings)
 }
 
-// problemHistories returns what the history has about each problem.
+// problemHistories returns a summary of the events about each problem.
 func (s *State) problemHistories(now Time) map[problemKey]problemHistory {
-	was := map[problemKey]problemHistory{}
+	histories := map[problemKey]problemHistory{}
 	for _, e := range s.History {
 		if e.Kind != EventProblem && e.Kind != EventResolved {
 			continue
 		}
-		at := problemKey{e.Service, e.Node, e.IsNetworkProblem()}
-		t := was[at]
-		t.open, t.last = e.Kind == EventProblem, e.At
+		key := problemKey{e.Service, e.Node, e.IsNetworkProblem()}
+		history := histories[key]
+		history.open = e.Kind == EventProblem
+		history.last = e.At
 		if now.Sub(e.At) < eventGapWindow {
-			t.events++
+			history.events++
 		}
-		was[at] = t
+		histories[key] = history
 	}
-	return was
+	return histories
 }
 
-// findings are the current problems and non-problems, as text. What no node can judge now is in
+// findings are the results of the current checks, as reasons for events. A check that no node could make is in
 // neither map.
 type findings struct{ problems, resolved map[problemKey]string }
 
-func (f findings) bmcs(s State, v View) {
+// checkBMCs records for each machine with a BMC whether another node can use that BMC.
+func (f findings) checkBMCs(s State, v View) {
 	for _, node := range s.Spec.Machines() {
-		if _, member := s.Nodes[node.Name]; !member && s.Spec.Host(node.Name) == nil || node.BMC == nil {
+		if !s.hasMachine(node.Name) || node.BMC == nil {
 			continue
 		}
 		at := problemKey{node: node.Name}
@@ -138,11 +144,11 @@ func (f findings) bmcs(s State, v View) {
 	}
 }
 
-// storage checks the service's storage on every node that could run it. If all of them report a
-// problem, it adds one problem for all.
-func (f findings) storage(s State, v View, service ServiceName, now Time) {
+// checkStorage records the state of the service's storage on every node that could run it. If all of them report a
+// problem, it also records one problem for the whole service.
+func (f findings) checkStorage(s State, v View, service ServiceName, now Time) {
 	var reasons []string
-	speak := 0
+	reporting := 0
 	for _, name := range s.NodeNames() {
 		node := v.Nodes[name]
 		if !s.Spec.MayHold(name, service) || node.Live != LiveOnline || node.Report == nil {
@@ -152,7 +158,7 @@ func (f findings) storage(s State, v View, service ServiceName, now Time) {
 		if !tried || (!ready.OK && s.mayAwaitRelease(name, now)) {
 			continue
 		}
-		speak++
+		reporting++
 		if at := (problemKey{service: service, node: name}); ready.OK {
 			f.resolved[at] = "could take it again"
 		} else {
@@ -161,9 +167,9 @@ func (f findings) storage(s State, v View, service ServiceName, now Time) {
 		}
 	}
 	switch all := (problemKey{service: service}); {
-	case speak > len(reasons):
+	case reporting > len(reasons):
 		f.resolved[all] = "it could be taken over again"
-	case speak > 1:
+	case reporting > 1:
 		slices.Sort(reasons)
 		f.problems[all] = "no node could take it now: " + strings.Join(slices.Compact(reasons), "; ")
 	}
@@ -172,7 +178,7 @@ func (f findings) storage(s State, v View, service ServiceName, now Time) {
 // TableStorageFences has a row for each machine that has had a storage fence, by its name.
 const TableStorageFences TableName = "storage-fences"
 
-// releaseTime is more than a node that is back needs to remove its storage fence.
+// releaseTime is longer than a node needs to remove its storage fence after it has returned.
 const releaseTime = 30 * time.Second
 
 // mayAwaitRelease reports whether Ceph may refuse a node only because it has just returned from a storage fence.
@@ -181,9 +187,9 @@ func (s *State) mayAwaitRelease(name NodeName, now Time) bool {
 	return wasFenced && now.Sub(s.Nodes[name].Since) < releaseTime
 }
 
-// network checks the holder's connection to the service's network. The history has the end of such a
-// problem also if the service has moved meanwhile.
-func (f findings) network(s State, v View, service ServiceName) {
+// checkNetwork records whether the holder is connected to the service's network. It checks the other nodes too, so that
+// the end of a problem is recorded even if the service has moved meanwhile.
+func (f findings) checkNetwork(s State, v View, service ServiceName) {
 	for _, name := range s.NodeNames() {
 		at := problemKey{service: service, node: name, network: true}
 		switch u := v.UplinkOf(name, service); {

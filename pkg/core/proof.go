@@ -154,16 +154,19 @@ type ProofStatus struct {
 // operators. It uses the current policy and grant, as Apply does for an open fence.
 func (s *State) ProofStatus(boot BootID, t Target) ProofStatus {
 	policy, proofs := s.Spec.PolicyOf(t.Service), s.proofs(boot)
-	v := ProofStatus{Accepted: policy.Accepts(proofs, boot, t.Service, t.Epoch), AcceptedBy: policy.counted(proofs, boot, t.Service, t.Epoch)}
+	status := ProofStatus{
+		Accepted:   policy.Accepts(proofs, boot, t.Service, t.Epoch),
+		AcceptedBy: policy.counted(proofs, boot, t.Service, t.Epoch),
+		Ended:      s.grantOf(t) == nil,
+	}
 	svc := s.Services[t.Service]
-	v.Ended = s.grantOf(t) == nil
-	if !v.Ended && svc.Grant.BootID == boot {
-		v.Accepted = s.isHarmless(svc, proofs)
+	if !status.Ended && svc.Grant.BootID == boot {
+		status.Accepted = s.isHarmless(svc, proofs)
 	}
 	for _, kind := range policy.kinds() {
 		if !slices.ContainsFunc(proofs, func(p Proof) bool { return p.Kind == kind && p.covers(boot, t.Service, t.Epoch) }) {
-			v.Missing = append(v.Missing, kind)
+			status.Missing = append(status.Missing, kind)
 		}
 	}
-	return v
+	return status
 }

@@ -2,6 +2,7 @@ package core
 
 import "slices"
 
+// hasGrant reports whether the boot has the grant of any service.
 func (s *State) hasGrant(boot BootID) bool {
 	for _, svc := range s.Services {
 		if svc.Grant != nil && svc.Grant.BootID == boot {
@@ -60,7 +61,7 @@ func (s *State) isHarmless(svc Service, proofs []Proof) bool {
 		return true
 	}
 	return g.Phase == PhaseContained && slices.ContainsFunc(proofs, func(p Proof) bool {
-		counts := p.Kind == ProofStorage || p.Kind == ProofBMCOff && s.Level < levelContainedProof
+		counts := p.Kind == ProofStorage || (p.Kind == ProofBMCOff && s.Level < levelContainedProof)
 		return counts && p.covers(g.BootID, svc.Name, g.Epoch)
 	})
 }
@@ -104,7 +105,9 @@ func (s *State) ClientProofs(boot BootID) (proofs []Proof, all bool) {
 		}
 	}
 	node := s.Nodes[newest.Node]
-	if !newest.Open() && (node.BootID != boot || node.State == NodeOnline || newest.Closed <= node.LastHeartbeat) {
+	// I3: Pacemaker starts resources elsewhere on these proofs, and the node may have started others after the fence.
+	mayHaveRunSince := node.BootID != boot || node.State == NodeOnline || newest.Closed <= node.LastHeartbeat
+	if !newest.Open() && mayHaveRunSince {
 		return nil, false
 	}
 	if len(newest.Targets) == 0 {

@@ -61,7 +61,7 @@ func TestOnlyARunningServiceLeavesALostNetwork(t *testing.T) {
 }
 
 func TestPacemakerIsKeptFromNodesWithoutTheNetwork(t *testing.T) {
-	comingUp := editGrant(func(g *Grant) { g.Phase, g.Answered = PhaseStarting, false })
+	isStartingUp := editGrant(func(g *Grant) { g.Phase, g.Answered = PhaseStarting, false })
 	checkValues(t, func(x *situation) string {
 		var unconnected []NodeName
 		able := Eligibilities(x.s, x.v, x.s.Now)["one"]
@@ -73,7 +73,7 @@ func TestPacemakerIsKeptFromNodesWithoutTheNetwork(t *testing.T) {
 		return joinNames(unconnected)
 	}, variants[string]{
 		"the holder and another node":   expect("a, b"),
-		"not while the holder starts":   expect("a", comingUp),
+		"not while the holder starts":   expect("a", isStartingUp),
 		"a drained node has its reason": expect("b", commit(AddRequest{RequestKind: RequestDrain, Node: "a"})),
 	}, underPacemaker, uplinkIs("a", cut), uplinkIs("b", cut), uplinkIs("c", connected))
 }

@@ -30,7 +30,7 @@ const (
 func (r Refutation) rowValue() string { return `"` + string(r) + `"` }
 
 const (
-	// heartbeatDelay is how long a heartbeat may arrive after its machine has lost power.
+	// heartbeatDelay is how long after a machine has lost power its last heartbeat may still arrive.
 	heartbeatDelay = 500 * time.Millisecond
 	// reportDelay is how old a member's report can be when the leader uses it.
 	reportDelay = 5 * time.Second
@@ -62,7 +62,7 @@ func (s *State) LastProof(name NodeName) (Proof, bool) {
 		return proof, proven && node.State == NodeFenced
 	}
 	for _, f := range slices.Backward(s.Fences) {
-		if f.Node == name && f.BootID.ofHost() {
+		if f.Node == name && f.BootID.isStandaloneHost() {
 			proof, _ := s.lastNodeProof(f.BootID)
 			return proof, f.State == FenceConfirmed
 		}
@@ -101,6 +101,7 @@ func (s *State) refutationOf(v View, name NodeName, proof Proof, now Time) Refut
 	return NotRefuted
 }
 
+// storedRefutation returns the committed evidence against a proof, or NotRefuted.
 func (s *State) storedRefutation(name NodeName, proof Proof) Refutation {
 	row, has := s.Tables[TableRefutedProofs][string(name)]
 	switch {
@@ -138,10 +139,8 @@ func (v View) lastHeartbeat(name NodeName) (time.Duration, bool) {
 // heardAfterProof reports whether the node's present boot was heard after it was proven off. Then its BMC was
 // wrong (I3).
 func (d *decider) heardAfterProof(name NodeName, boot BootID) bool {
-	v := d.v.Nodes[name]
-	hasRebooted := d.s.Nodes[name].BootID != boot || (v.Live == LiveOnline && v.BootID != boot)
 	proof, proven := d.s.lastNodeProof(boot)
-	return proven && !hasRebooted && d.s.refutationOf(d.v, name, proof, d.now) == RefutedByHeartbeat
+	return proven && !d.hasRebooted(name, boot) && d.s.refutationOf(d.v, name, proof, d.now) == RefutedByHeartbeat
 }
 
 // updateRefutations stores new evidence against proofs, and removes the rows of machines that have left the cluster.
@@ -156,12 +155,13 @@ func (d *decider) updateRefutations() {
 	}
 	rows := d.s.Tables[TableRefutedProofs]
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
-		if _, member := d.s.Nodes[NodeName(key)]; !member && d.s.Spec.Host(NodeName(key)) == nil {
+		if !d.s.hasMachine(NodeName(key)) {
 			d.propose(SetRow{Table: TableRefutedProofs, Key: key, Expect: rows[key].Version, Remove: true})
 		}
 	}
 }
 
+// storeRefutation commits the evidence against a machine's last proof if it differs from what is stored.
 func (d *decider) storeRefutation(name NodeName) {
 	proof, proven := d.s.LastProof(name)
 	if !proven {
@@ -174,9 +174,10 @@ func (d *decider) storeRefutation(name NodeName) {
 	key := string(name)
 	c := SetRow{Table: TableRefutedProofs, Key: key, Expect: d.s.Tables[TableRefutedProofs][key].Version, Value: evidence.rowValue()}
 	// A machine that is switched on again and boots needs no event.
-	if v := d.v.Nodes[name]; evidence == RefutedByHeartbeat && v.Live == LiveOnline && v.BootID == proof.BootID {
+	if evidence == RefutedByHeartbeat && d.v.Nodes[name].isOnlineWith(proof.BootID) {
 		c.EventKind, c.Node = EventFence, name
-		c.Reason = fmt.Sprintf("the proof %s was wrong, because the node still sends heartbeats. Check its BMC, then reboot the node", proof.Kind)
+		c.Reason = fmt.Sprintf("the proof %s was wrong, because the node still sends heartbeats. Check its BMC, then reboot the node",
+			proof.Kind)
 	}
 	d.propose(c)
 }

@@ -27,10 +27,12 @@ func (c Release) apply(n *nextState) error {
 		return err
 	}
 	g := svc.Grant
-	if g.Phase == PhaseReleasing || g.Phase == PhaseContained {
+	if g.isEnding() {
 		return fmt.Errorf("the grant is %s already: %w", g.Phase, ErrStale)
 	}
-	g.Phase, g.Since, g.ReleaseReason = PhaseReleasing, n.Now, c.Reason
+	g.Phase = PhaseReleasing
+	g.Since = n.Now
+	g.ReleaseReason = c.Reason
 	if c.Cause == CauseStart || !svc.transferPending() {
 		svc.LastGrant = LastGrant{Node: g.Node, Cause: c.Cause, Times: Times{ReleaseOrdered: n.Now}}
 	}
@@ -48,15 +50,26 @@ func (svc Service) movePending() bool {
 	return svc.Move != nil && svc.Grant != nil && svc.Grant.Epoch == svc.Move.Epoch
 }
 
-// transferPending reports whether the service has not answered since it was moved or lost. The next
-// grant then keeps the cause and times of the transfer, so that its event covers all of it.
+// failoverPending reports whether an operator has declared the holder of the current grant lost.
+func (svc Service) failoverPending() bool {
+	return svc.movePending() && svc.Move.FenceHolder
+}
+
+// isEnding reports whether the holder was ordered to release the service, or has contained it.
+func (g *Grant) isEnding() bool {
+	return g.Phase == PhaseReleasing || g.Phase == PhaseContained
+}
+
+// transferPending reports whether the service has not passed its probes since it was moved or lost. The next
+// grant then keeps the cause and times of the transfer, so that its event covers the whole transfer.
 func (svc Service) transferPending() bool {
 	return !svc.Grant.Answered && svc.Grant.Cause != CauseStart
 }
 
 // avoidNode returns the service with the node avoided until the given time.
 func (svc Service) avoidNode(node NodeName, until Time) Service {
-	if svc.AvoidUntil = maps.Clone(svc.AvoidUntil); svc.AvoidUntil == nil {
+	svc.AvoidUntil = maps.Clone(svc.AvoidUntil)
+	if svc.AvoidUntil == nil {
 		svc.AvoidUntil = map[NodeName]Time{}
 	}
 	svc.AvoidUntil[node] = until

@@ -2,7 +2,6 @@ package core
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -18,11 +17,12 @@ func (s *State) checkReplacement(node NodeName) error {
 	if err := s.checkNoOpenFence(node); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(s.Requests, func(r Request) bool { return r.State == RequestOpen && r.Kind == RequestFence && r.Node == node }) {
+	if s.hasOpenFenceRequest(node) {
 		return fmt.Errorf("a fence of node %q was requested: wait until it has ended: %w", node, ErrRefused)
 	}
 	if name := s.possiblyRunning(node); name != "" {
-		return fmt.Errorf("the old machine of node %q may still run service %q: first %s: %w", node, name, s.howToEmpty(node), ErrRefused)
+		return fmt.Errorf("the old machine of node %q may still run service %q: first %s: %w",
+			node, name, s.howToVacate(node), ErrRefused)
 	}
 	return nil
 }
@@ -32,7 +32,7 @@ func (s *State) checkReplacement(node NodeName) error {
 func (s *State) possiblyRunning(node NodeName) ServiceName {
 	for _, name := range s.ServiceNames() {
 		svc := s.Services[name]
-		if _, gone := s.FencedOff(svc); svc.Grant != nil && svc.Grant.Node == node && !gone {
+		if _, gone := s.FencedOff(svc); svc.isHeldBy(node) && !gone {
 			return name
 		}
 	}
@@ -43,23 +43,33 @@ func (s *State) possiblyRunning(node NodeName) ServiceName {
 // machine, which would report off for the wrong one. A wrong address may be corrected. The GUID
 // identifies the machine.
 func (s *State) checkBMCChanges(spec Spec) error {
-	for _, was := range s.Spec.Nodes {
-		is := spec.Node(was.Name)
-		if is == nil || was.BMC == nil || is.BMC == nil || was.BMC.GUID == "" || strings.EqualFold(was.BMC.GUID, is.BMC.GUID) || s.Nodes[was.Name].State == NodeOnline {
+	for _, old := range s.Spec.Nodes {
+		next := spec.Node(old.Name)
+		if next == nil || !isAnotherBMC(old.BMC, next.BMC) || s.Nodes[old.Name].State == NodeOnline {
 			continue
 		}
-		if name := s.possiblyRunning(was.Name); name != "" {
-			return fmt.Errorf("node %q is not heard and may still run service %q, and the BMC of another machine can't show whether it is off: "+
-				"before you change the GUID, %s: %w", was.Name, name, s.howToEmpty(was.Name), ErrRefused)
+		if name := s.possiblyRunning(old.Name); name != "" {
+			return fmt.Errorf("node %q is not heard and may still run service %q, "+
+				"and the BMC of another machine can't show whether it is off: before you change the GUID, %s: %w",
+				old.Name, name, s.howToVacate(old.Name), ErrRefused)
 		}
 	}
 	return nil
 }
 
+// isAnotherBMC reports whether the old BMC was pinned to a GUID, and the next one is not pinned to the same.
+// I3: off from another machine's BMC would count as a proof for the old machine.
+func isAnotherBMC(old, next *BMCSpec) bool {
+	if old == nil || next == nil || old.GUID == "" {
+		return false
+	}
+	return !strings.EqualFold(old.GUID, next.GUID)
+}
+
 // checkNotHeard returns an error if an operator confirms that a node is off while the leader hears
 // it. State may have it as fenced, because its BMC reported off.
 func (s *State) checkNotHeard(node NodeName, v View) error {
-	if is := v.Nodes[node]; is.Live == LiveOnline && is.BootID == s.Nodes[node].BootID && s.Nodes[node].State != NodeOnline {
+	if v.Nodes[node].isOnlineWith(s.Nodes[node].BootID) && s.Nodes[node].State != NodeOnline {
 		return fmt.Errorf("node %q is online, not off: %w", node, ErrRefused)
 	}
 	return nil

@@ -46,7 +46,10 @@ func (c AddRequest) apply(n *nextState) error {
 	if err := n.checkOperations(c); err != nil {
 		return err
 	}
-	n.addEvent(Event{Kind: EventRequest, Service: c.Service, Node: c.Node, Request: r.ID, Reason: fmt.Sprintf("%s requested by %s", c.RequestKind, c.By)})
+	n.addEvent(Event{
+		Kind: EventRequest, Service: c.Service, Node: c.Node, Request: r.ID,
+		Reason: fmt.Sprintf("%s requested by %s", c.RequestKind, c.By),
+	})
 	answer, err := n.beginRequest(r)
 	if err != nil {
 		return err
@@ -66,7 +69,8 @@ func (n *nextState) supersede(r Request) {
 		return
 	}
 	for _, old := range n.Requests {
-		if old.State == RequestOpen && old.Kind == r.Kind && old.Service == r.Service && old.Node == r.Node {
+		isSame := old.Kind == r.Kind && old.Service == r.Service && old.Node == r.Node
+		if old.State == RequestOpen && isSame {
 			n.putRequest(n.closeRequest(old, RequestFailed, fmt.Sprintf("replaced by request %d for the same", r.ID)))
 		}
 	}
@@ -83,7 +87,8 @@ func (n *nextState) checkNames(r Request) error {
 		if _, ok := n.Nodes[r.Node]; !ok {
 			// Pacemaker waits for the fence, and starts nothing meanwhile
 			if r.Kind == RequestFence && n.managed() {
-				return fmt.Errorf("node %q: %w: only members can be fenced; once it is off for sure, `stonith_admin --confirm %s`", r.Node, ErrUnknown, r.Node)
+				return fmt.Errorf("node %q: %w: only members can be fenced; once it is off for sure, `stonith_admin --confirm %s`",
+					r.Node, ErrUnknown, r.Node)
 			}
 			return fmt.Errorf("node %q: %w; `keepone node list` shows them", r.Node, ErrUnknown)
 		}
@@ -128,6 +133,7 @@ func (n *nextState) beginRequest(r Request) (answer string, err error) {
 	return "", fmt.Errorf("request %q: %w", r.Kind, ErrUnknown)
 }
 
+// beginMove records a requested switchover or failover, or returns why the service can't be moved.
 func (n *nextState) beginMove(r Request) error {
 	svc, err := n.service(r.Service)
 	switch {
@@ -138,7 +144,8 @@ func (n *nextState) beginMove(r Request) error {
 	case n.Maintenance.On:
 		return fmt.Errorf("service %q is not moved: %w", r.Service, ErrMaintenance)
 	case svc.Move != nil && svc.Grant != nil:
-		return fmt.Errorf("request %d is moving it already; if %[2]s hangs, run `keepone fence %[2]s`: %[3]w", svc.Move.Request, svc.Grant.Node, ErrRefused)
+		return fmt.Errorf("request %d is moving it already; if %[2]s hangs, run `keepone fence %[2]s`: %[3]w",
+			svc.Move.Request, svc.Grant.Node, ErrRefused)
 	case svc.Move != nil:
 		return fmt.Errorf("request %d is moving it already: %w", svc.Move.Request, ErrRefused)
 	case svc.Stopped:
@@ -158,9 +165,11 @@ func (n *nextState) beginMove(r Request) error {
 // refuseForManager returns the error for an action that the cluster manager has to order. It would
 // undo the action if keepone did it.
 func (n *nextState) refuseForManager(r Request) error {
-	return fmt.Errorf("manager = %q: the cluster manager moves and restarts service %q, use it for the %s: %w", n.Spec.Manager, r.Service, r.Kind, ErrRefused)
+	return fmt.Errorf("manager = %q: the cluster manager moves and restarts service %q, use it for the %s: %w",
+		n.Spec.Manager, r.Service, r.Kind, ErrRefused)
 }
 
+// beginService applies a request to start, stop or restart a service.
 func (n *nextState) beginService(r Request) error {
 	svc, err := n.service(r.Service)
 	if err != nil {
@@ -175,7 +184,7 @@ func (n *nextState) beginService(r Request) error {
 			// the end of the grant before the stop has nothing to do with the next one
 			svc.LastGrant = LastGrant{Node: svc.LastGrant.Node, Cause: CauseStart}
 		}
-		svc.Stopped, svc.NotBefore, svc.AvoidUntil, svc.Failures = false, 0, nil, nil
+		svc.enable()
 	case RequestStop:
 		svc.Stopped, svc.Move = true, nil
 	default:
@@ -188,10 +197,21 @@ func (n *nextState) beginService(r Request) error {
 		}
 		g.Run++
 		g.Phase, g.Since = PhaseStarting, n.Now
-		n.addEvent(Event{Kind: EventRestart, Service: r.Service, Node: g.Node, Epoch: g.Epoch, Request: r.ID, Reason: "restart in place, as requested"})
+		n.addEvent(Event{
+			Kind: EventRestart, Service: r.Service, Node: g.Node, Epoch: g.Epoch, Request: r.ID,
+			Reason: "restart in place, as requested",
+		})
 	}
 	n.putService(svc)
 	return nil
+}
+
+// enable lets the service start at once and on any node: it clears an operator's stop, the back-off and the failures.
+func (svc *Service) enable() {
+	svc.Stopped = false
+	svc.NotBefore = 0
+	svc.AvoidUntil = nil
+	svc.Failures = nil
 }
 
 func (n *nextState) setStandby(r Request, standby bool) error {
@@ -199,7 +219,7 @@ func (n *nextState) setStandby(r Request, standby bool) error {
 	if !ok {
 		return fmt.Errorf("node %q: %w", r.Node, ErrUnknown)
 	}
-	if node.Standby == standby && !standby {
+	if !standby && !node.Standby {
 		return fmt.Errorf("node %q is not drained: %w", r.Node, ErrRefused)
 	}
 	node.Standby = standby
@@ -207,6 +227,7 @@ func (n *nextState) setStandby(r Request, standby bool) error {
 	return nil
 }
 
+// beginFence returns an error if the node of a fence request can't be fenced at all.
 func (n *nextState) beginFence(r Request) error {
 	node := n.Nodes[r.Node]
 	switch {
@@ -214,17 +235,18 @@ func (n *nextState) beginFence(r Request) error {
 	case node.BootID == "":
 		return fmt.Errorf("node %q was never online, so that there is nothing to fence: %w", r.Node, ErrRefused)
 	case n.provenOff(node.BootID): // perhaps confirmed by an operator
-	case n.Level >= levelNoBMC && r.byManager() && n.clientScope():
+	case n.Level >= levelNoBMC && r.byManager() && n.acceptsClientScope():
 		// cutting off its storage clients may be enough
-	case n.Spec.Node(r.Node) == nil || n.Spec.Node(r.Node).BMC == nil:
-		return fmt.Errorf("node %q has no BMC in the cluster document; power it off and run `keepone fence confirm %s`: %w", r.Node, r.Node, ErrRefused)
+	case !n.Spec.hasBMC(r.Node):
+		return fmt.Errorf("node %q has no BMC in the cluster document; power it off and run `keepone fence confirm %s`: %w",
+			r.Node, r.Node, ErrRefused)
 	}
 	return nil
 }
 
-// clientScope reports whether Pacemaker accepts a node as fenced if only its storage clients are
+// acceptsClientScope reports whether Pacemaker accepts a node as fenced if only its storage clients are
 // cut off.
-func (s *State) clientScope() bool {
+func (s *State) acceptsClientScope() bool {
 	return s.managed() && s.Spec.ClientScope && s.Spec.ServiceRefusingClientScope() == ""
 }
 
@@ -235,7 +257,7 @@ func (n *nextState) confirmFence(r Request) (string, error) {
 	node := n.Nodes[r.Node]
 	boots := map[BootID]bool{}
 	for _, svc := range n.Services {
-		if svc.Grant != nil && svc.Grant.Node == r.Node {
+		if svc.isHeldBy(r.Node) {
 			boots[svc.Grant.BootID] = true
 		}
 	}
@@ -290,7 +312,9 @@ func (c AnswerRequest) apply(n *nextState) error {
 
 // closeRequest closes a request and ends the move that it had started.
 func (n *nextState) closeRequest(r Request, state RequestState, answer string) Request {
-	r.State, r.Answer, r.Closed = state, answer, n.Now
+	r.State = state
+	r.Answer = answer
+	r.Closed = n.Now
 	if svc, err := n.service(r.Service); err == nil && svc.Move != nil && svc.Move.Request == r.ID {
 		svc.Move = nil
 		n.putService(svc)

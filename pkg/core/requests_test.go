@@ -166,8 +166,8 @@ func TestRequestThatNeedsNoLeaderIsDoneAtOnce(t *testing.T) {
 func TestStartGetsTimeForARollback(t *testing.T) {
 	checkValues(t, func(x *situation) time.Duration { return x.s.rollbackTime("one") }, variants[time.Duration]{
 		"no rollback":      expect[time.Duration](0),
-		"a rollback":       expect(rollbackLimit, commit(rollback, vacate, grantToC)),
-		"before its grant": expect(rollbackLimit, commit(rollback, vacate)),
+		"a rollback":       expect(rollbackTimeout, commit(rollback, vacate, grantToC)),
+		"before its grant": expect(rollbackTimeout, commit(rollback, vacate)),
 	}, atLevel(level13))
 }
 

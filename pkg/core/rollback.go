@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// rollbackLimit is added to the limit of a service's start below level 14, where the holder does not
+// rollbackTimeout is added to the start timeout of a service below level 14, where the holder does not
 // report the progress of a rollback.
-const rollbackLimit = 15 * time.Minute
+const rollbackTimeout = 15 * time.Minute
 
 // Rollback is the newest rollback of a service's volume, as its holders reported it.
 type Rollback struct {
@@ -15,8 +15,7 @@ type Rollback struct {
 	Percent int  // of the volume; 100: it is complete
 }
 
-// Unfinished reports whether the volume has parts of two states. The next start completes the
-// rollback first.
+// Unfinished reports whether the volume is only partly rolled back. The next start completes the rollback first.
 func (r Rollback) Unfinished() bool { return r.At > 0 && r.Percent < rolledBack }
 
 const rolledBack = 100
@@ -30,8 +29,7 @@ func (r Rollback) completed() Rollback {
 	return r
 }
 
-// NoteRollback records that the holder's rollback of the volume makes progress. Its start has the
-// whole start limit again from then on.
+// NoteRollback records the progress of the holder's rollback of the volume. It restarts the start timeout.
 type NoteRollback struct {
 	Service ServiceName
 	Epoch   Epoch
@@ -58,9 +56,8 @@ func (c NoteRollback) apply(n *nextState) error {
 	return nil
 }
 
-// beginRollback makes the service stop and start again. The next holder rolls its volume back, as
-// an order in the image says. Below a cluster manager, that program has to stop and start the
-// service.
+// beginRollback makes the service stop and start again. The next holder finds the rollback order in the image, and
+// rolls the volume back. Under a cluster manager, the manager has to stop and start the service.
 func (n *nextState) beginRollback(r Request) error {
 	svc, err := n.service(r.Service)
 	// checkOperations lets only the rollback of an upgrade get here during a failover.
@@ -73,7 +70,7 @@ func (n *nextState) beginRollback(r Request) error {
 	case svc.Move != nil && !replacesFailover:
 		return fmt.Errorf("request %d is moving it: wait until it has ended: %w", svc.Move.Request, ErrRefused)
 	}
-	svc.Stopped, svc.NotBefore, svc.AvoidUntil, svc.Failures = false, 0, nil, nil
+	svc.enable()
 	svc.Move = &Move{Epoch: svc.Epoch, Request: r.ID}
 	n.putService(svc)
 	return nil
@@ -111,44 +108,47 @@ func (s *State) rollbackTime(service ServiceName) time.Duration {
 // unreportedRollback returns the time for a rollback whose progress the holder can't report.
 func (s *State) unreportedRollback() time.Duration {
 	if s.Level < level14 {
-		return rollbackLimit
+		return rollbackTimeout
 	}
 	return 0
 }
 
-// waited returns how long a request to start or move a service has waited since the last progress of
+// waitTime returns how long a request to start or move a service has waited since the last progress of
 // a rollback.
-func (d *decider) waited(r Request) time.Duration {
+func (d *decider) waitTime(r Request) time.Duration {
 	return d.now.Sub(max(r.At, d.s.Services[r.Service].Rollback.At))
 }
 
-// managedStartLimit is Pacemaker's usual time for a start of keepone's agents.
-const managedStartLimit = 3 * time.Minute
+// managedStartTimeout is Pacemaker's usual start timeout for keepone's agents.
+const managedStartTimeout = 3 * time.Minute
 
-// ManagedStartLimit returns how long a start may take below a cluster manager. It may first wait for a
+// ManagedStartLimit returns the timeout of a start under a cluster manager. The start may first wait for a
 // leader, and for the old holder's fence. The time of a rollback that makes progress does not count.
 func (svc *ServiceSpec) ManagedStartLimit() time.Duration {
 	if svc == nil { // the document has just changed
-		return managedStartLimit
+		return managedStartTimeout
 	}
-	return max(managedStartLimit, svc.StartLimit+20*time.Second)
+	return max(managedStartTimeout, svc.StartLimit+20*time.Second)
 }
 
 // releaseForRollback orders the holder to release the service, which it gets again.
 func (d *decider) releaseForRollback(svc Service) {
-	d.propose(Release{Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseStart, Reason: "its volume is rolled back", To: svc.Grant.Node})
+	d.propose(Release{
+		Service: svc.Name, Epoch: svc.Grant.Epoch, Cause: CauseStart, To: svc.Grant.Node,
+		Reason: "its volume is rolled back",
+	})
 }
 
-// answerRollback answers the request when the service answers under a later grant.
+// answerRollback returns RequestDone once the service passes its probes under a later grant.
 func (d *decider) answerRollback(r Request) (RequestState, string) {
 	svc := d.s.Services[r.Service]
 	spec := d.s.Spec.Service(r.Service)
 	switch g := svc.Grant; {
 	case svc.Move == nil || svc.Move.Request != r.ID || spec == nil:
 		return RequestFailed, "superseded"
-	case d.isAnswering(g) && g.Epoch > svc.Move.Epoch:
+	case d.isServing(g) && g.Epoch > svc.Move.Epoch:
 		return RequestDone, fmt.Sprintf("%s answers on %s", r.Service, g.Node)
-	case d.waited(r) > spec.StopLimit+releaseMargin+spec.StartLimit+d.s.unreportedRollback()+moveMargin:
+	case d.waitTime(r) > spec.StopLimit+releaseMargin+spec.StartLimit+d.s.unreportedRollback()+moveMargin:
 		return RequestFailed, "not finished in time; see `keepone status`" + d.lastFailure(svc)
 	case g == nil && svc.Blocked != "":
 		return RequestOpen, "waits: " + svc.Blocked

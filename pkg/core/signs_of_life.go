@@ -49,7 +49,11 @@ func (s *State) heardBy(v View, name NodeName) []NodeName {
 	var by []NodeName
 	for _, other := range s.NodeNames() {
 		n := v.Nodes[other]
-		if other != name && (n.Live == LiveOnline || n.OnlyReports) && n.Report != nil && slices.Contains(n.Report.HeartbeatsFrom, name) {
+		isUp := n.Live == LiveOnline || n.OnlyReports
+		if other == name || !isUp || n.Report == nil {
+			continue
+		}
+		if slices.Contains(n.Report.HeartbeatsFrom, name) {
 			by = append(by, other)
 		}
 	}
@@ -71,8 +75,9 @@ func (s *State) BetterConnectedLeader(v View) NodeName {
 	}
 	for _, name := range s.NodeNames() {
 		n := v.Nodes[name]
-		silent := (n.Live == LiveSuspect || n.Live == LiveDown) && s.holdsGrant(name)
-		if name == v.Self || !silent && !n.OnlyReports {
+		isSilentHolder := (n.Live == LiveSuspect || n.Live == LiveDown) && s.holdsGrant(name)
+		missesHeartbeats := isSilentHolder || n.OnlyReports
+		if name == v.Self || !missesHeartbeats {
 			continue
 		}
 		better := s.heardBy(v, name)
@@ -81,8 +86,9 @@ func (s *State) BetterConnectedLeader(v View) NodeName {
 		}
 		for _, by := range better {
 			r := v.Nodes[by].Report
-			// strictly more, so that leadership does not rotate
-			if r != nil && len(r.HeartbeatsFrom) > heard && s.HearsAll(v, by) && s.couldLead(v, by) {
+			// The voter must hear strictly more nodes, so that leadership does not rotate.
+			hearsMore := r != nil && len(r.HeartbeatsFrom) > heard
+			if hearsMore && s.HearsAll(v, by) && s.couldLead(v, by) {
 				return by
 			}
 		}
@@ -93,7 +99,10 @@ func (s *State) BetterConnectedLeader(v View) NodeName {
 // couldLead reports whether the node could lead instead of this one.
 func (s *State) couldLead(v View, name NodeName) bool {
 	n := v.Nodes[name]
-	return name != v.Self && slices.Contains(v.Voters, name) && !s.maySoonBeFenced(name) && (n.Daemon || n.OnlyReports && s.silentToLeaderOnly(v, name))
+	if name == v.Self || !slices.Contains(v.Voters, name) || s.maySoonBeFenced(name) {
+		return false
+	}
+	return n.Daemon || (n.OnlyReports && s.silentToLeaderOnly(v, name))
 }
 
 // silentToLeaderOnly reports whether only the leader misses the node's heartbeats. Otherwise the
@@ -102,8 +111,11 @@ func (s *State) couldLead(v View, name NodeName) bool {
 func (s *State) silentToLeaderOnly(v View, name NodeName) bool {
 	others := false
 	for _, other := range s.NodeNames() {
+		if other == name || other == v.Self {
+			continue
+		}
 		r := v.Nodes[other].Report
-		if other == name || other == v.Self || r == nil || len(r.HeartbeatsFrom) == 0 {
+		if r == nil || len(r.HeartbeatsFrom) == 0 {
 			continue
 		}
 		if !slices.Contains(r.HeartbeatsFrom, name) {

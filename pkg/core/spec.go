@@ -32,7 +32,7 @@ type Spec struct {
 	Power        *PowerSpec `json:",omitempty"` // nil: keepone reads no UPS
 }
 
-// PowerSpec says what the cluster does on batteries. No decision of this package depends on it.
+// PowerSpec configures what the cluster does on battery power. No decision of this package depends on it.
 type PowerSpec struct {
 	UPSes       []UPSSpec
 	Shed        []NodeName // may be switched off on battery, in this order
@@ -64,10 +64,13 @@ func (p *PowerSpec) EffectiveLowDelay() time.Duration {
 
 // usesThresholds reports whether a setting of level 16 is used. p may be nil.
 func (p *PowerSpec) usesThresholds() bool {
-	return p != nil && (p.LowAfter != 0 || p.LowRuntime != 0 || p.LowDelay != 0)
+	if p == nil {
+		return false
+	}
+	return p.LowAfter != 0 || p.LowRuntime != 0 || p.LowDelay != 0
 }
 
-// UPSSpec is a UPS that a server of Network UPS Tools knows.
+// UPSSpec describes a UPS that a Network UPS Tools server monitors.
 type UPSSpec struct {
 	Name     string
 	Address  string     // host:port of upsd
@@ -98,7 +101,7 @@ const (
 // node where it is lower or not defined.
 func ElectionAttribute(service ServiceName) string { return "keepone-" + string(service) }
 
-// Timing has the intervals and limits of failure detection and leases. pkg/cluster/config validates them.
+// Timing contains the intervals and timeouts of failure detection and leases. pkg/cluster/config validates them.
 type Timing struct {
 	Heartbeat time.Duration // between two heartbeats of a guard on each link
 	// silence after which a node is suspect, and the leader looks for signs of life
@@ -121,8 +124,8 @@ func (t Timing) AckInterval() time.Duration { return t.Lease / 6 }
 // on every link. Nothing else follows from such a short silence.
 func (t Timing) Late() time.Duration { return min(2*t.Heartbeat+t.Heartbeat/4, t.Suspect) }
 
-// OfHosts returns the timing for the guards of hosts that do not run keeponed. They keep no lease, and
-// there may be a hundred of them, so they send less often.
+// OfHosts returns the timing for the guards of standalone hosts. They send heartbeats less often, because they keep no
+// lease and there may be a hundred of them.
 func (t Timing) OfHosts() Timing {
 	t.Heartbeat = max(t.Heartbeat, 500*time.Millisecond)
 	t.Suspect = max(t.Suspect, 3*t.Heartbeat)
@@ -142,7 +145,7 @@ type NodeSpec struct {
 	WakeOnLAN string `json:",omitempty"`
 }
 
-// BMCSpec describes how to reach a node's BMC. Only the key of a node opens the sealed password.
+// BMCSpec describes how to reach a node's BMC. Only a member's key decrypts the sealed password.
 type BMCSpec struct {
 	Address     string // host or host:port
 	User        string
@@ -179,7 +182,9 @@ func (b BMCSpec) IdentifiedDevice() int {
 
 // WithoutSecrets returns a copy without password, key and options.
 func (b BMCSpec) WithoutSecrets() *BMCSpec {
-	b.Password, b.Key, b.Devices = "", "", slices.Clone(b.Devices)
+	b.Password = ""
+	b.Key = ""
+	b.Devices = slices.Clone(b.Devices)
 	for i := range b.Devices {
 		b.Devices[i].Options = nil
 	}
@@ -256,7 +261,7 @@ func (s *Spec) usesLUNs() bool {
 	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN != "" })
 }
 
-// UsesCeph is false if there are services, and all of them are on LUNs. keepone then asks Ceph nothing.
+// UsesCeph reports whether keepone queries Ceph. It returns false if there are services, and all of them are on LUNs.
 func (s *Spec) UsesCeph() bool {
 	return len(s.Services) == 0 || slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN == "" })
 }
@@ -296,7 +301,7 @@ type NetworkSpec struct {
 	Gateway   netip.Addr
 }
 
-// ProbeSpec describes a check whether the service answers.
+// ProbeSpec describes a health check of a service.
 type ProbeSpec struct {
 	Kind     string // tcp, http, opennebula, raftstatus, exec
 	Port     int
@@ -314,8 +319,8 @@ type ProbeSpec struct {
 // ActionWarn is the action of a probe whose failure is only reported.
 const ActionWarn = "warn"
 
-// DefaultProbeFailures is the number of failures if the document names none. With this number a
-// service that does not answer at all gets more time, see pkg/node/agent.
+// DefaultProbeFailures is the default of ProbeSpec.Failures. With this value, a service that does not respond at
+// all gets more time, see pkg/node/agent.
 const DefaultProbeFailures = 3
 
 // WarnOnly reports whether a failure of the probe is only reported and does not restart the
@@ -427,7 +432,8 @@ func (s *Spec) MayHold(node NodeName, name ServiceName) bool {
 func (s *Spec) ServiceRefusingClientScope() ServiceName {
 	for _, svc := range s.Services {
 		policy := s.PolicyOf(svc.Name)
-		if !slices.Contains(policy.Proofs, ProofStorage) || policy.Require != RequireAny && len(policy.Proofs) != 1 {
+		oneProofIsEnough := policy.Require == RequireAny || len(policy.Proofs) == 1
+		if !slices.Contains(policy.Proofs, ProofStorage) || !oneProofIsEnough {
 			return svc.Name
 		}
 	}

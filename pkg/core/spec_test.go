@@ -114,7 +114,7 @@ func TestMayHold(t *testing.T) {
 // Pacemaker may take a storage proof for a fence only if every service does.
 func TestClientScopeNeedsStorageToBeEnough(t *testing.T) {
 	storageOnly := editSpec(func(s *Spec) { s.Fencing = Policy{Require: RequireAll, Proofs: []ProofKind{ProofStorage}} })
-	checkValues(t, func(x *situation) bool { return x.s.clientScope() }, variants[bool]{
+	checkValues(t, func(x *situation) bool { return x.s.acceptsClientScope() }, variants[bool]{
 		"any of BMC and storage": expect(true),
 		"all of only storage":    expect(true, storageOnly),
 		"all of both":            expect(false, withPolicy("both")),
@@ -140,7 +140,7 @@ func TestNeedsHuman(t *testing.T) {
 func TestManagedStartLimit(t *testing.T) {
 	var removed *ServiceSpec
 	slow := &ServiceSpec{StartLimit: time.Hour}
-	if removed.ManagedStartLimit() != managedStartLimit || slow.ManagedStartLimit() <= slow.StartLimit {
+	if removed.ManagedStartLimit() != managedStartTimeout || slow.ManagedStartLimit() <= slow.StartLimit {
 		t.Errorf("a removed service has %s, a slow one %s", removed.ManagedStartLimit(), slow.ManagedStartLimit())
 	}
 }

@@ -23,7 +23,7 @@ type State struct {
 	// only below level 15, see before_tables.go
 	Deliveries map[string]Delivery `json:",omitempty"`
 	WebTokens  map[string]WebToken `json:",omitempty"`
-	// of the nodes, and of the hosts that do not run keepone
+	// of the nodes and the standalone hosts
 	Machines   map[NodeName]Machine `json:",omitempty"`
 	Operations []Operation          `json:",omitempty"` // long ones on services, oldest first
 	NextID     uint64               // last ID of a fence, request or event
@@ -85,7 +85,7 @@ type Service struct {
 	Stopped    bool  // by an operator
 	Epoch      Epoch // of its newest grant
 	Grant      *Grant
-	LastHolder NodeName  // of the newest grant under which it answered
+	LastHolder NodeName  // of the newest grant under which it passed its probes
 	Failures   []Failure // within the restart window, oldest first
 	NotBefore  Time      // back-off: no grant or restart before this time
 	// storage clients of lost grants; the next holder cuts them off first
@@ -100,7 +100,7 @@ type Service struct {
 	TurnedBack TurnedBack `json:",omitzero"`
 }
 
-// Grant is the committed right of one boot of a node to run the service at one epoch (I1).
+// Grant is the committed permission for one boot of a node to run the service at one epoch (I1).
 type Grant struct {
 	Node     NodeName
 	BootID   BootID
@@ -163,7 +163,7 @@ type Times struct {
 	Vacated        Time
 	Granted        Time
 	Promoted       Time // its volume was mapped, and the container was not wanted yet
-	// the last order to start its container before its first answer
+	// the last order to start its container before it first passed its probes
 	ContainerOrdered Time
 }
 
@@ -327,7 +327,7 @@ const (
 	RequestStart        RequestKind = "start"   // Service
 	RequestStop         RequestKind = "stop"    // Service
 	RequestRestart      RequestKind = "restart" // Service
-	// Service, whose front-end asks, and Node, which may also be a host that does not run keepone
+	// Service, whose front-end makes the request, and Node, which may also be a standalone host
 	RequestHostFence RequestKind = "host-fence"
 	// Service, whose image has an order to roll back
 	RequestRollback RequestKind = "rollback"

@@ -24,11 +24,11 @@ type Row struct {
 	Secret  bool      `json:",omitempty"` // see WithoutSecretRows
 	// Service is the service that the row belongs to. The row is removed with that service.
 	Service ServiceName `json:",omitempty"`
-	Cursor  *Cursor     `json:",omitempty"` // nil: the row does not hold the history back
+	Cursor  *Cursor     `json:",omitempty"` // nil: the row keeps no events from being trimmed
 }
 
-// Cursor is a position in the history. The events after it are kept, up to maxUnread in all. If one
-// of them is removed nevertheless, Apply moves the cursor past it.
+// Cursor is a reader's position in the history. The events after it are kept, up to maxUnread in all. If one
+// of them has to be removed anyway, Apply moves the cursor past it.
 type Cursor struct {
 	Event  uint64 // newest event that is not needed any more
 	Missed int    `json:",omitempty"` // events that were removed before the cursor had passed them
@@ -42,11 +42,11 @@ const (
 	maxKey        = 256      // bytes
 	maxValue      = 32 << 10 // has room for two texts of MaxText, even if each byte is escaped
 	maxTableBytes = 1 << 20  // of all keys and values in all tables
-	// maxUnread replaces maxEvents while a cursor holds the history back.
+	// maxUnread replaces maxEvents while a cursor has not passed the oldest events.
 	maxUnread = 1536
 )
 
-// isName reports whether a text may name a table or a kind of event.
+// isName reports whether a string is a valid name for a table or a kind of event.
 func isName(text string) bool {
 	return text != "" && len(text) <= maxName && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
@@ -127,11 +127,12 @@ func (c SetRow) apply(n *nextState) error {
 	case c.Remove:
 		n.removeRow(c.Table, c.Key)
 	default:
-		if err := c.checkRoom(n.Tables); err != nil {
+		if err := c.checkCapacity(n.Tables); err != nil {
 			return err
 		}
 		n.putRow(c.Table, c.Key, Row{
-			Value: c.Value, Version: n.TablesVersion + 1, At: n.Now, Wall: n.entry.Wall, Secret: c.Secret, Service: c.Service, Cursor: c.Cursor,
+			Value: c.Value, Version: n.TablesVersion + 1, At: n.Now, Wall: n.entry.Wall,
+			Secret: c.Secret, Service: c.Service, Cursor: c.Cursor,
 		})
 	}
 	if c.EventKind != "" {
@@ -143,22 +144,27 @@ func (c SetRow) apply(n *nextState) error {
 func (c SetRow) checkLengths() error {
 	switch {
 	case !isName(string(c.Table)):
-		return fmt.Errorf("%q is no name for a table: use up to %d lower-case letters, digits and dashes: %w", Truncate(string(c.Table), maxKey), maxName, ErrRefused)
+		return fmt.Errorf("%q is no name for a table: use up to %d lower-case letters, digits and dashes: %w",
+			Truncate(string(c.Table), maxKey), maxName, ErrRefused)
 	case c.Key == "" || len(c.Key) > maxKey:
 		return fmt.Errorf("a key of table %s has %d bytes: it must have 1 to %d: %w", c.Table, len(c.Key), maxKey, ErrRefused)
 	case len(c.Value) > maxValue:
 		return fmt.Errorf("row %q of table %s has %d bytes: at most %d are allowed: %w", c.Key, c.Table, len(c.Value), maxValue, ErrRefused)
 	case len(c.Node) > maxKey || len(c.Proof) > maxName:
 		return fmt.Errorf("the event for table %s has a node or a proof that is too long: %w", c.Table, ErrRefused)
-	case c.EventKind != "" && (!isName(string(c.EventKind)) || c.Reason == "" || Truncate(c.Reason, MaxText) != c.Reason):
+	case c.EventKind != "" && !c.hasValidEvent():
 		return fmt.Errorf("the event for table %s needs a short kind, and a reason of 1 to %d bytes: %w", c.Table, MaxText, ErrRefused)
 	}
 	return nil
 }
 
-// checkRoom returns an error if the tables have no room for the row. There is always room for a row
-// that does not grow.
-func (c SetRow) checkRoom(tables map[TableName]map[string]Row) error {
+// hasValidEvent reports whether the event has a valid kind, and a reason that is neither empty nor too long.
+func (c SetRow) hasValidEvent() bool {
+	return isName(string(c.EventKind)) && c.Reason != "" && Truncate(c.Reason, MaxText) == c.Reason
+}
+
+// checkCapacity returns an error if the row would exceed a limit of the tables. A row that does not grow is always accepted.
+func (c SetRow) checkCapacity(tables map[TableName]map[string]Row) error {
 	rows, hasTable := tables[c.Table]
 	old, had := rows[c.Key]
 	growth := len(c.Value) - len(old.Value)
@@ -177,14 +183,14 @@ func (c SetRow) checkRoom(tables map[TableName]map[string]Row) error {
 	case !had && len(rows) >= maxRows:
 		return fmt.Errorf("table %s has %d rows already: remove those that are not needed: %w", c.Table, len(rows), ErrRefused)
 	case growth > 0 && used+growth > maxTableBytes:
-		return fmt.Errorf("there is no room for row %q of table %s: all tables together may have %d bytes: %w", c.Key, c.Table, maxTableBytes, ErrRefused)
+		return fmt.Errorf("there is no room for row %q of table %s: all tables together may have %d bytes: %w",
+			c.Key, c.Table, maxTableBytes, ErrRefused)
 	}
 	return nil
 }
 
-// needsLeader reports whether only the leader may propose the command. The leader alone follows the
-// history, and its other kinds of event tell of decisions. Apply does not use this, so a feature can
-// add a kind without a new level.
+// needsLeader reports whether only the leader may propose the command. Only the leader moves cursors, and adds the
+// kinds of event that record its decisions. Apply does not use this, so a feature can add a kind without a new level.
 func (c SetRow) needsLeader(s *State) bool {
 	return c.Cursor != nil || s.Tables[c.Table][c.Key].Cursor != nil ||
 		!slices.Contains(memberEvents, c.EventKind)
@@ -218,12 +224,13 @@ func (n *nextState) changeTable(table TableName) map[string]Row {
 	tables, rows := map[TableName]map[string]Row{}, map[string]Row{}
 	maps.Copy(tables, n.Tables)
 	maps.Copy(rows, n.Tables[table])
-	n.Tables, tables[table] = tables, rows
+	tables[table] = rows
+	n.Tables = tables
 	return rows
 }
 
-// matchTablesToDocument removes the rows of what the cluster document does not have any more, and
-// creates those that it lists. A new cursor gets the events from now on.
+// matchTablesToDocument removes the rows of anything that was removed from the cluster document, and creates the rows
+// that the document lists. A new cursor starts at the end of the history.
 func (n *nextState) matchTablesToDocument() {
 	if !n.HasTables() {
 		n.matchDeliveriesToDocument()
@@ -233,7 +240,9 @@ func (n *nextState) matchTablesToDocument() {
 	for table, rows := range n.Tables {
 		keys, isListed := listed[table]
 		for key, row := range rows {
-			if _, stays := keys[key]; isListed && !stays || row.Service != "" && n.Spec.Service(row.Service) == nil {
+			_, stays := keys[key]
+			serviceIsRemoved := row.Service != "" && n.Spec.Service(row.Service) == nil
+			if (isListed && !stays) || serviceIsRemoved {
 				n.removeRow(table, key)
 			}
 		}
@@ -295,6 +304,7 @@ func (n *nextState) moveCursorsPast(removed []Event) {
 	}
 }
 
+// past returns the cursor moved past the removed events, with each one that it had not reached counted as missed.
 func (c Cursor) past(removed []Event) Cursor {
 	for _, e := range removed {
 		if e.ID > c.Event {

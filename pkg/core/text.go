@@ -6,8 +6,8 @@ import "strings"
 // 512 events. With texts of this length they take less than 8 MiB, even if each byte is escaped.
 const MaxText = 2 << 10
 
-// Truncate returns the text, cut between two characters to at most so many bytes, with "…" at the
-// end.
+// Truncate returns text unchanged if it has at most the given number of bytes. Otherwise it cuts text at a character
+// boundary within that length, and appends "…".
 func Truncate(text string, most int) string {
 	if len(text) <= most {
 		return text

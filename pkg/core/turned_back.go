@@ -5,22 +5,22 @@ import (
 	"slices"
 )
 
-// TurnedBack says that a service's volume has got the state of an earlier time, or one that this
-// cluster does not know. What a front-end of OpenNebula manages has not gone back: a virtual machine
-// may run on another host than its database says. Starting it there would destroy its disk.
+// TurnedBack records that a service's volume was reverted to an earlier state, or to one that this cluster does not
+// know. The VMs that an OpenNebula front-end manages were not reverted with it: a VM may run on another host than the
+// database says. Starting that VM a second time would destroy its disk.
 type TurnedBack struct {
 	Cause TurnCause `json:",omitempty"` // empty: never
 	At    Time      `json:",omitempty"`
-	// Epoch is that of the last grant before. Later grants use the other state.
+	// Epoch is that of the last grant before the volume was reverted. Later grants use the reverted volume.
 	Epoch Epoch `json:",omitempty"`
-	// Compared: what really runs has been compared with what the front-end believes.
+	// Compared is true once the running VMs have been compared with the front-end's database.
 	Compared bool `json:",omitempty"`
 }
 
-// TurnCause is what has given a volume another state.
+// TurnCause is the operation that reverted a volume.
 type TurnCause string
 
-// The causes. State stores them, so that the texts must not change.
+// The causes. State stores these strings, so they must not change.
 const (
 	TurnRollback TurnCause = "rollback"
 	TurnRestore  TurnCause = "restore"
@@ -30,14 +30,14 @@ const (
 // Pending reports whether the comparison is still to be made.
 func (t TurnedBack) Pending() bool { return t.Cause != "" && !t.Compared }
 
-// IsTurnedBack reports whether the service runs with another state of its volume, and what it manages was not
-// compared with that yet. A front-end that was started before that knows what it manages.
+// IsTurnedBack reports whether the service runs on a reverted volume whose database was not compared with the running
+// VMs yet. A front-end that was started before the revert still has the correct database.
 func (s Service) IsTurnedBack() bool {
 	return s.TurnedBack.Pending() && s.Grant != nil && s.Grant.Epoch > s.TurnedBack.Epoch
 }
 
-// errNotCompared refuses a front-end's request to fence a host. After the fence, OpenNebula starts all
-// virtual machines elsewhere that it believes to run on that host (I3).
+// errNotCompared returns the refusal of a front-end's request to fence a host. After the fence, OpenNebula would
+// restart every VM that its outdated database places on that host, including VMs that run elsewhere (I3).
 func errNotCompared(service ServiceName) error {
 	return fmt.Errorf("the volume of %s has got another state, so OpenNebula may not know which virtual machines run where. "+
 		"`keepone opennebula reconcile %[1]s` shows what has to be compared first: %w", service, ErrRefused)
@@ -48,17 +48,21 @@ func (s ServiceSpec) hasLogin() bool {
 	return slices.ContainsFunc(s.Probes, func(p ProbeSpec) bool { return p.Kind == "opennebula" && p.User != "" && p.Password != "" })
 }
 
-// turnBack marks the service of a front-end, if keepone can ask it. Other services manage nothing outside of
-// their volume.
+// turnBack marks a front-end's volume as reverted, if keepone can log in to compare its database. Other services
+// manage nothing outside their volume.
 func (n *nextState) turnBack(name ServiceName, cause TurnCause) {
 	spec := n.Spec.Service(name)
-	if svc, ok := n.Services[name]; ok && n.Level >= level14 && spec != nil && spec.hasLogin() {
+	svc, known := n.Services[name]
+	if !known || spec == nil {
+		return
+	}
+	if n.Level >= level14 && spec.hasLogin() {
 		svc.TurnedBack = TurnedBack{Cause: cause, At: n.Now, Epoch: svc.Epoch}
 		n.putService(svc)
 	}
 }
 
-// TurnBack records that a volume gets another state, before that begins.
+// TurnBack records that a volume is about to be reverted.
 type TurnBack struct {
 	Service ServiceName
 	Cause   TurnCause
@@ -78,8 +82,8 @@ func (c TurnBack) apply(n *nextState) error {
 	return nil
 }
 
-// Compared records that the front-end's holder has compared what really runs with what the front-end
-// believes, and that nothing runs where the front-end does not expect it.
+// Compared records that the holder has compared the running VMs with the front-end's database, and that no VM runs
+// where the front-end does not expect it.
 type Compared struct {
 	Service ServiceName
 	Epoch   Epoch // of the grant under which the front-end was asked

@@ -10,7 +10,7 @@ import (
 // moves. It is longer than the reboot of a switch, which takes one to three minutes.
 const DefaultMoveAfter = 4 * time.Minute
 
-// unreachedAfter is how long the service's address may be silent for every other node before that is
+// unreachedAfter is how long the service's address may be unreachable from every other node before that is
 // a problem. A service that has just moved is announced within that time.
 const unreachedAfter = 15 * time.Second
 
@@ -19,14 +19,14 @@ const unreachedAfter = 15 * time.Second
 type Uplink struct {
 	Problem string        `json:",omitempty"` // why clients can't reach the service here; empty: none is known
 	For     time.Duration // how long there has been a problem, or none
-	// Gateway: the service's gateway has answered this node since its daemon started
+	// Gateway is true if the service's gateway has responded to this node since its daemon started.
 	Gateway bool `json:",omitempty"`
-	// Unreached is how long the service's address has not answered this node, which reached it
-	// before. 0: it answers, it never has, or this node is the holder.
+	// Unreached is how long the service's address has been unreachable from this node, which reached it
+	// before. 0: it is reachable, it never was, or this node is the holder.
 	Unreached time.Duration `json:",omitempty"`
 }
 
-// Same reports whether two reports of a connection differ at most in how long it has been so.
+// Same reports whether two reports of a connection differ at most in their durations.
 func (u Uplink) Same(o Uplink) bool {
 	return u.Problem == o.Problem && u.Gateway == o.Gateway && (u.Unreached == 0) == (o.Unreached == 0)
 }
@@ -39,8 +39,8 @@ func (v View) UplinkOf(node NodeName, service ServiceName) Uplink {
 	return Uplink{}
 }
 
-// MissesGateway reports whether the service's gateway has never answered the node, but answers others.
-// The node's bridge may be connected to another network.
+// MissesGateway reports whether the service's gateway has never responded to the node, but responds to others.
+// The node's bridge may be connected to the wrong network.
 func (v View) MissesGateway(node NodeName, service ServiceName) bool {
 	if u := v.UplinkOf(node, service); u.For == 0 || u.Gateway {
 		return false
@@ -86,15 +86,23 @@ func (d *decider) connectedNodes(svc Service, from NodeName) []NodeName {
 	}
 	found, _ := d.candidates(svc, from)
 	return slices.DeleteFunc(found, func(name NodeName) bool {
-		has := d.v.UplinkOf(name, svc.Name)
-		return svc.AvoidUntil[name] > d.now || has.For == 0 || has.Problem != "" || lost.Gateway && !has.Gateway
+		failedThere := svc.AvoidUntil[name] > d.now
+		return failedThere || !d.v.UplinkOf(name, svc.Name).canReplace(lost)
 	})
 }
 
-// moveDue returns in what time a service that has lost its network on one node moves to the other.
-// Both the loss and the other node's connection must have lasted for the service's limit: after a
-// reboot of a switch, the ports come back one by one.
-func (d *decider) moveDue(svc Service, from, to NodeName) time.Duration {
+// canReplace reports whether the connection is known to work, and reaches the gateway if the lost connection did.
+func (u Uplink) canReplace(lost Uplink) bool {
+	if u.For == 0 || u.Problem != "" {
+		return false
+	}
+	return u.Gateway || !lost.Gateway
+}
+
+// timeUntilMove returns the time until a service that has lost its network on one node moves to the other. Both the
+// loss and the other node's connection must have lasted for MoveLimit, because the ports of a rebooted switch
+// come back one by one.
+func (d *decider) timeUntilMove(svc Service, from, to NodeName) time.Duration {
 	shorter := min(d.v.UplinkOf(from, svc.Name).For, d.v.UplinkOf(to, svc.Name).For)
 	return max(0, d.s.Spec.Service(svc.Name).MoveLimit()-shorter)
 }
@@ -105,7 +113,7 @@ func (d *decider) betterConnected(svc Service, from NodeName) []NodeName {
 	if !d.v.Settled || d.s.Maintenance.On {
 		return nil
 	}
-	return slices.DeleteFunc(d.connectedNodes(svc, from), func(name NodeName) bool { return d.moveDue(svc, from, name) > 0 })
+	return slices.DeleteFunc(d.connectedNodes(svc, from), func(name NodeName) bool { return d.timeUntilMove(svc, from, name) > 0 })
 }
 
 // leaveLostNetwork orders the holder to release the service if clients can't reach it there, and
@@ -116,7 +124,10 @@ func (d *decider) leaveLostNetwork(svc Service) {
 		return
 	}
 	if found := d.betterConnected(svc, g.Node); len(found) > 0 {
-		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found), Reason: d.networkReason(svc, g.Node, found[0])})
+		d.propose(Release{
+			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found),
+			Reason: d.networkReason(svc, g.Node, found[0]),
+		})
 	}
 }
 
@@ -124,13 +135,14 @@ func (d *decider) networkReason(svc Service, from, to NodeName) string {
 	return fmt.Sprintf("its network is lost on %s: %s. %s has the connection", from, d.v.UplinkOf(from, svc.Name).Problem, to)
 }
 
-// excludeUnconnected makes nodes ineligible for the cluster manager on which clients can't reach the
-// service, if they could elsewhere. The manager may have its own order of eligible nodes. A holder is
-// excluded once the service has answered, and until nothing of it is left there: the manager stops
-// container and volume one after the other.
+// excludeUnconnected makes a node ineligible for the cluster manager if clients can't reach the service there, but
+// could elsewhere. A lower score is not enough, because the manager may have its own order of eligible nodes. A holder
+// is excluded from when the service has passed its probes until it is vacated, because the manager stops the
+// container and the volume one after the other.
 func (d *decider) excludeUnconnected(svc Service, able map[NodeName]Eligibility) {
-	for name, is := range able {
-		if g := svc.Grant; !is.OK || g != nil && g.Node == name && g.comingUp() {
+	for name, eligibility := range able {
+		isStartingThere := svc.isHeldBy(name) && svc.Grant.isStartingUp()
+		if !eligibility.OK || isStartingThere {
 			continue
 		}
 		if found := d.betterConnected(svc, name); len(found) > 0 {
@@ -148,7 +160,7 @@ func NetworkMove(s State, v View, now Time, service ServiceName) (to NodeName, i
 	}
 	d := &decider{s: s, v: v, now: max(now, s.Now)}
 	for _, name := range d.connectedNodes(svc, svc.Grant.Node) {
-		if due := d.moveDue(svc, svc.Grant.Node, name); to == "" || due < in {
+		if due := d.timeUntilMove(svc, svc.Grant.Node, name); to == "" || due < in {
 			to, in = name, due
 		}
 	}
@@ -165,8 +177,9 @@ func Unreached(s State, v View, now Time, service ServiceName) bool {
 	unreached := false
 	for _, name := range s.NodeNames() {
 		u := v.UplinkOf(name, service)
+		isConnected := u != (Uplink{}) && u.Problem == ""
 		switch {
-		case name == g.Node || v.Nodes[name].Live != LiveOnline || u == (Uplink{}) || u.Problem != "":
+		case name == g.Node || v.Nodes[name].Live != LiveOnline || !isConnected: // this node can't tell
 		case u.Unreached < unreachedAfter:
 			return false
 		default:
@@ -176,8 +189,8 @@ func Unreached(s State, v View, now Time, service ServiceName) bool {
 	return unreached
 }
 
-// MaybeCutOff returns why the holder of a running service may have lost the service's network, or "". What
-// the service does not reach may then be well.
+// MaybeCutOff returns why the holder of a running service may have lost the service's network, or "". In that case,
+// hosts that the service can't reach may be healthy.
 func MaybeCutOff(s State, v View, now Time, service ServiceName) string {
 	spec, g := s.Spec.Service(service), s.Services[service].Grant
 	if spec == nil || g == nil || spec.Network.Bridge == "" {

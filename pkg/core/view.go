@@ -9,7 +9,7 @@ import (
 type View struct {
 	Self   NodeName
 	Nodes  map[NodeName]NodeView
-	Hosts  map[NodeName]HostView `json:",omitempty"` // that do not run keeponed
+	Hosts  map[NodeName]HostView `json:",omitempty"` // standalone hosts
 	Voters []NodeName            // Raft's voters, sorted
 	// Settled: this leader has led for long enough to have a report from each node that is up.
 	// Before that a missing report means nothing, and no service or request is blocked or refused
@@ -23,14 +23,14 @@ type View struct {
 	CorosyncQuorate *bool
 }
 
-// CanVote reports whether the node can vote now. Its daemon votes, not its guard. Reports use the
-// same connections as Raft, heartbeats do not. The guard continues without its daemon.
+// CanVote reports whether the node can vote in Raft now. Heartbeats alone do not show that: the guard sends them,
+// and keeps running without the daemon that votes. Reports do, because they use the same connections as Raft.
 func (v View) CanVote(name NodeName) bool {
 	n := v.Nodes[name]
 	return n.Live == LiveOnline && (name == v.Self || n.Report != nil)
 }
 
-// votes returns the number of voters without the named ones, and how many of them are up.
+// votes returns how many voters can vote now and how many there are, not counting the named ones.
 func (v View) votes(without ...NodeName) (live, all int) {
 	for _, name := range v.Voters {
 		if slices.Contains(without, name) {
@@ -64,8 +64,7 @@ type NodeView struct {
 	MaintenanceSent bool
 	// timeout of its armed watchdog, in its last heartbeat; 0: none that counts as proof
 	Watchdog time.Duration
-	// services that it can't contain, in its newest heartbeat: a process or a network link does not
-	// end
+	// services that it can't contain, in its newest heartbeat: a process or a network link can't be removed
 	Stuck []ServiceName
 	// services of which nothing has run there for longer than a stop takes, in its newest heartbeat
 	Contained   []ServiceName
@@ -75,8 +74,33 @@ type NodeView struct {
 	Report   *Report // the newest report of its daemon; nil: none or too old
 }
 
-// HostView is what a node observes of a host that does not run keeponed. A host without a guard is
-// always silent.
+// isOnlineWith reports whether the node is online and its heartbeats come from this boot.
+func (v NodeView) isOnlineWith(boot BootID) bool {
+	return v.Live == LiveOnline && v.BootID == boot
+}
+
+// isOnlineWithAnother reports whether the node is online and its heartbeats come from a different boot.
+func (v NodeView) isOnlineWithAnother(boot BootID) bool {
+	return v.Live == LiveOnline && v.BootID != boot
+}
+
+// hasReportOfBoot reports whether the newest report comes from the same boot as the newest heartbeat.
+func (v NodeView) hasReportOfBoot() bool {
+	return v.Report != nil && v.Report.BootID == v.BootID
+}
+
+// canExecuteFence reports whether the node is online, and its daemon is healthy and sends reports.
+func (v NodeView) canExecuteFence() bool {
+	return v.Live == LiveOnline && v.Daemon && v.Report != nil
+}
+
+// enforcesLeases reports whether the node's guard has left maintenance mode, and can't enter it again by accident.
+func (v NodeView) enforcesLeases() bool {
+	// I5: an acknowledgement that is still in flight could tell the guard to run without a lease.
+	return !v.Maintenance && !v.MaintenanceSent
+}
+
+// HostView is what a node observes of a standalone host. A host without a guard is always silent.
 type HostView struct {
 	Live   Liveness
 	Silent time.Duration // since its last heartbeat, or since this node began to listen
@@ -107,8 +131,8 @@ type Report struct {
 	// Leftovers describes, as text, what is left of services that the node should not run.
 	Leftovers map[ServiceName]string `json:",omitempty"`
 	Ready     map[ServiceName]Ready
-	// Claims has the services that a cluster manager is starting there now, and how far. A claim
-	// ends when the manager's agent ends.
+	// Claims lists the services that a cluster manager is starting there now, and the stage it wants. A claim
+	// is withdrawn when the manager's agent exits.
 	Claims  map[ServiceName]Stage
 	Version string
 	// version of its guard, which an upgrade restarts separately; empty: not known yet
@@ -120,8 +144,8 @@ type Report struct {
 	// HeartbeatsFrom are the members whose heartbeats reach this node, with itself. Empty: an older
 	// version does not report it.
 	HeartbeatsFrom []NodeName `json:",omitempty"`
-	// BMCs has, for each other node, what this node last found wrong with its BMC. An empty text
-	// means no problem, a missing entry that it has not tried.
+	// BMCs contains the last problem that this node found with the BMC of each other node. An empty string
+	// means no problem, and a missing entry that the BMC was not checked yet.
 	BMCs map[NodeName]string `json:",omitempty"`
 	// BMCIdentities has the identity of each BMC that it could use while the BMC's node was up.
 	BMCIdentities map[NodeName]Identity `json:",omitempty"`
@@ -176,7 +200,7 @@ type Ready struct {
 }
 
 // MayCutOff reports whether the node could get a storage proof for the service. An older version
-// reports only OK, which needs the same right.
+// reports only OK, which needs the same permission in Ceph.
 func (r Ready) MayCutOff() bool { return r.CanCutOff || r.OK }
 
 // holds reports whether the report has any trace of the service on the node.

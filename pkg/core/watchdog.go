@@ -47,13 +47,16 @@ func (c SetWatchdog) apply(n *nextState) error {
 // heartbeat without the committed watchdog has to wait. It would start a lease that ends without
 // the watchdog that a proof relies on (I5).
 func (n Node) MayRenewLease(watchdog time.Duration) bool {
-	return n.Watchdog == 0 || watchdog > 0 && watchdog <= n.Watchdog
+	if n.Watchdog == 0 {
+		return true
+	}
+	return watchdog > 0 && watchdog <= n.Watchdog
 }
 
 // updateWatchdog commits the watchdog timeout that a node reports.
 func (d *decider) updateWatchdog(name NodeName) {
 	node, v := d.s.Nodes[name], d.v.Nodes[name]
-	if v.Live == LiveOnline && v.BootID == node.BootID && v.Watchdog != node.Watchdog {
+	if v.isOnlineWith(node.BootID) && v.Watchdog != node.Watchdog {
 		d.propose(SetWatchdog{Node: name, BootID: v.BootID, Watchdog: v.Watchdog})
 	}
 }
@@ -94,14 +97,15 @@ func (n *nextState) checkWatchdogProof(f Fence, p Proof) error {
 	node := n.Nodes[f.Node]
 	i := slices.IndexFunc(f.Targets, func(t Target) bool { return t.Service == p.Service && t.Epoch == p.Epoch })
 	why := ""
-	switch _, free := n.Maintenance.Accepted[f.Node]; {
+	_, mayBeLeaseless := n.Maintenance.Accepted[f.Node]
+	switch {
 	case i < 0:
 		why = "the grant is no target of the fence"
 	case node.BootID != f.BootID || node.Watchdog == 0:
 		why = "no watchdog was armed"
 	case node.State != NodeDown:
 		why = "the node is online and reports what runs there"
-	case free: // I5: it may run without a lease and without a guard
+	case mayBeLeaseless: // I5: it may run without a lease and without a guard
 		why = "it may not know that maintenance mode has ended"
 	case f.Targets[i].LeaseOverSince == 0 || n.Now.Sub(f.Targets[i].LeaseOverSince) < n.watchdogProofDelay(node):
 		why = "it may still run"
@@ -117,10 +121,13 @@ func (d *decider) addWatchdogProofs(f Fence) {
 	for _, t := range f.Targets {
 		p := Proof{
 			Kind: ProofWatchdog, BootID: f.BootID, Service: t.Service, Epoch: t.Epoch, By: string(d.v.Self),
-			Reading: fmt.Sprintf("its watchdog of %s was armed, and its lease ended more than %.1f s ago", node.Watchdog, d.s.watchdogProofDelay(node).Seconds()),
+			Reading: fmt.Sprintf("its watchdog of %s was armed, and its lease ended more than %.1f s ago",
+				node.Watchdog, d.s.watchdogProofDelay(node).Seconds()),
 		}
-		told := slices.ContainsFunc(d.s.proofs(f.BootID), func(q Proof) bool { return q.Kind == p.Kind && q.covers(p.BootID, p.Service, p.Epoch) })
-		if !told && slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofWatchdog) {
+		committed := slices.ContainsFunc(d.s.proofs(f.BootID), func(q Proof) bool {
+			return q.Kind == p.Kind && q.covers(p.BootID, p.Service, p.Epoch)
+		})
+		if !committed && slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofWatchdog) {
 			d.propose(AddProof{Fence: f.ID, Proof: p})
 		}
 	}
@@ -140,15 +147,16 @@ func (n *nextState) checkWatchdogPolicies(spec Spec) error {
 		return s.MayHold(node, service) && slices.Contains(s.PolicyOf(service).Proofs, ProofWatchdog)
 	}
 	for _, svc := range spec.Services {
-		var bare []string
+		var unarmed []string
 		for _, name := range n.NodeNames() {
 			if n.Nodes[name].Watchdog == 0 && counts(&spec, name, svc.Name) && !counts(&n.Spec, name, svc.Name) {
-				bare = append(bare, string(name))
+				unarmed = append(unarmed, string(name))
 			}
 		}
-		if len(bare) > 0 {
+		if len(unarmed) > 0 {
 			return fmt.Errorf("the fencing policy of service %q needs watchdogs, and none is armed on %s: add one to each node's file "+
-				"([watchdog], see /usr/share/doc/keepone/administration.md.gz), and apply this again once `keepone status` shows them: %w", svc.Name, strings.Join(bare, ", "), ErrRefused)
+				"([watchdog], see /usr/share/doc/keepone/administration.md.gz), "+
+				"and apply this again once `keepone status` shows them: %w", svc.Name, strings.Join(unarmed, ", "), ErrRefused)
 		}
 	}
 	return nil
