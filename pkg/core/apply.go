@@ -17,6 +17,16 @@ var (
 	ErrRefused     = errors.New("refused")
 )
 
+// ApplyError is the refusal of a command, by Apply or by the leader's checks in CheckWithView.
+type ApplyError struct {
+	Kind string // of the command
+	Err  error  // the reason for operators; it wraps ErrStale, ErrRefused or another error of this package
+}
+
+func (e *ApplyError) Error() string { return fmt.Sprintf("apply %s: %v", e.Kind, e.Err) }
+
+func (e *ApplyError) Unwrap() error { return e.Err }
+
 // Limits of what State keeps.
 const (
 	maxEvents   = 512
@@ -32,10 +42,10 @@ type nextState struct {
 }
 
 // Apply returns the State after the entry. If the command is refused, Apply returns s unchanged and
-// the reason. It is deterministic: every member gets the same State from the same entries.
+// an *ApplyError. It is deterministic: every member gets the same State from the same entries.
 func Apply(s State, e Entry) (State, error) {
 	if e.Command == nil {
-		return s, fmt.Errorf("apply entry: no command: %w", ErrUnknown)
+		return s, &ApplyError{Kind: "entry", Err: fmt.Errorf("no command: %w", ErrUnknown)}
 	}
 	n := &nextState{State: s, entry: e}
 	n.Nodes = maps.Clone(s.Nodes)
@@ -47,7 +57,7 @@ func Apply(s State, e Entry) (State, error) {
 		err = e.apply(n)
 	}
 	if err != nil {
-		return s, fmt.Errorf("apply %s: %w", e.Kind(), err)
+		return s, &ApplyError{Kind: e.Kind(), Err: err}
 	}
 	putBack()
 	n.trim()

@@ -7,16 +7,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Refusal returns the reason for which State refused a command, without the words about how the
-// answer came.
+// Refusal returns the message for operators about a refused command. If err wraps a *core.ApplyError, that is
+// only core's reason, without the command's name and the route that the refusal took.
 func Refusal(err error) string {
-	text := err.Error()
-	if _, rest, ok := strings.Cut(text, "apply "); ok {
-		if _, reason, ok := strings.Cut(rest, ": "); ok {
-			text = reason
-		}
+	if refused, ok := errors.AsType[*core.ApplyError](err); ok {
+		err = refused.Err
 	}
-	return strings.TrimSuffix(text, ": "+core.ErrRefused.Error())
+	// core.ErrRefused classifies an error, and its text adds nothing to the reason.
+	return strings.TrimSuffix(err.Error(), ": "+core.ErrRefused.Error())
 }
 
 // IsRefused reports whether an error means that nothing was done.

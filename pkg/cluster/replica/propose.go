@@ -32,8 +32,8 @@ const (
 //
 // Done: the command is applied, usually here too.
 //
-// Refused: it had no effect. The error wraps ErrRefused, on the leader also core's reason, or
-// ErrNoLeader.
+// Refused: it had no effect. The error wraps ErrNoLeader or ErrRefused. If core refused the command, it also wraps a
+// *core.ApplyError. For a forwarded command, errors.Is finds only the errors of core that refusalCauses lists.
 //
 // Unknown: it may still be applied. The error wraps ErrUnknown.
 func (r *Replica) Propose(ctx context.Context, c core.Command) (core.Outcome, error) {
@@ -155,12 +155,14 @@ type proposal struct {
 	Command json.RawMessage `json:"command"`
 }
 
-// proposalAnswer is the leader's answer. If it is lost, the transport returns an error.
+// proposalAnswer is the leader's response. If it is lost, the transport returns an error.
 type proposalAnswer struct {
 	Outcome   core.Outcome `json:"outcome"`
 	Index     uint64       `json:"index,omitempty"`
 	NotLeader bool         `json:"notLeader,omitempty"`
-	Reason    string       `json:"reason,omitempty"`
+	Reason    string       `json:"reason,omitempty"` // the text of the leader's error
+	// Refusal is set if Outcome is Refused and NotLeader is false. Older versions never send it.
+	Refusal *refusal `json:"refusal,omitempty"`
 }
 
 // forward proposes the command through the leader.
@@ -184,7 +186,7 @@ func (r *Replica) forward(ctx context.Context, leader core.NodeName, c core.Comm
 		r.await(ctx, answer.Index)
 		return core.Done, answer.Index, nil
 	case answer.Outcome == core.Refused:
-		return core.Refused, 0, fmt.Errorf("%w by %s: %s", ErrRefused, leader, answer.Reason)
+		return core.Refused, 0, refusedBy(leader, c, answer)
 	default:
 		return core.Unknown, 0, fmt.Errorf("propose %s: %w: %s", c.Kind(), ErrUnknown, answer.Reason)
 	}
@@ -214,15 +216,15 @@ func (r *Replica) await(ctx context.Context, index uint64) {
 func (r *Replica) HandlePropose(ctx context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
 	var p proposal
 	if err := format1.Unmarshal(body, &p); err != nil {
-		return proposalAnswer{Outcome: core.Refused, Reason: err.Error()}, nil
+		return refusedAnswer(err), nil
 	}
 	c, err := wire.DecodeCommand(p.Command)
 	if err != nil {
-		return proposalAnswer{Outcome: core.Refused, Reason: err.Error()}, nil
+		return refusedAnswer(err), nil
 	}
 	if r.opts.Authorize != nil {
 		if err := r.opts.Authorize(peer, c); err != nil {
-			return proposalAnswer{Outcome: core.Refused, Reason: err.Error()}, nil
+			return refusedAnswer(err), nil
 		}
 	}
 	if !r.Leads() {
@@ -231,6 +233,9 @@ func (r *Replica) HandlePropose(ctx context.Context, peer core.NodeName, body js
 	// an older version does not truncate its texts
 	outcome, index, err := r.commit(ctx, peer, core.TruncateTexts(c))
 	answer := proposalAnswer{Outcome: outcome, Index: index, NotLeader: errors.Is(err, ErrNotLeader)}
+	if outcome == core.Refused && !answer.NotLeader {
+		return refusedAnswer(err), nil
+	}
 	if err != nil {
 		answer.Reason = err.Error()
 	}

@@ -6,8 +6,8 @@ package table
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -64,7 +64,10 @@ func (t Table[T]) Put(s *core.State, key string, value T) (core.SetRow, error) {
 		return core.SetRow{}, fmt.Errorf("encode row %q of table %s: %w", key, t.Name, err)
 	}
 	old := s.Rows(t.Name)[key]
-	return core.SetRow{Table: t.Name, Key: key, Expect: old.Version, Value: string(text), Secret: t.Secret, Service: old.Service, Cursor: old.Cursor}, nil
+	return core.SetRow{
+		Table: t.Name, Key: key, Expect: old.Version,
+		Value: string(text), Secret: t.Secret, Service: old.Service, Cursor: old.Cursor,
+	}, nil
 }
 
 // Remove returns the command that removes a row, unless it has changed since s.
@@ -76,6 +79,7 @@ func (t Table[T]) Remove(s *core.State, key string) core.SetRow {
 // Cluster is the replicated State, and the way to change it.
 type Cluster interface {
 	Watch() (core.State, <-chan struct{}) // the channel is closed when there is a newer State
+	// Propose commits a command. If another command came first, the error wraps core.ErrStale.
 	Propose(context.Context, core.Command) (core.Outcome, error)
 }
 
@@ -102,16 +106,11 @@ func Commit(ctx context.Context, cluster Cluster, change Change) (core.Outcome, 
 			return core.Done, nil
 		}
 		outcome, err := cluster.Propose(ctx, command)
-		if outcome != core.Refused || !isStale(err) || attempt == maxAttempts {
+		if outcome != core.Refused || !errors.Is(err, core.ErrStale) || attempt == maxAttempts {
 			return outcome, err
 		}
 		if _, ended := clock.Wait(ctx, catchUpLimit, changed); ended != nil {
 			return outcome, err
 		}
 	}
-}
-
-// isStale compares texts, because a follower gets only the text of the leader's refusal.
-func isStale(err error) bool {
-	return err != nil && strings.HasSuffix(err.Error(), core.ErrStale.Error())
 }

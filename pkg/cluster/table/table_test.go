@@ -3,6 +3,7 @@ package table
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 
@@ -30,7 +31,7 @@ func (f *follower) Propose(_ context.Context, c core.Command) (core.Outcome, err
 	case f.lost:
 		return core.Unknown, errors.New("the leader was lost")
 	case err != nil:
-		return core.Refused, errors.New("refused by n1: " + err.Error())
+		return core.Refused, fmt.Errorf("refused by n1: %w", err)
 	}
 	return core.Done, nil
 }
