@@ -1,9 +1,9 @@
 // Package api connects processes: nodes with each other over mutual TLS (Raft, node protocol and
 // join on one port), operators and agents with the daemon over a Unix socket. It transports
-// requests and answers without knowing their meaning. It does not use net/http, because an agent's
+// requests and responses without interpreting them. It does not use net/http, because an agent's
 // request may take only milliseconds.
 //
-// The other end may run an older version. So requests and answers are encoded by format1.Marshal,
+// The other end may run an older version. Requests and responses are therefore encoded by format1.Marshal,
 // and a handler decodes its body by format1.Unmarshal, never by encoding/json.
 package api
 
@@ -39,7 +39,7 @@ const (
 	CodeTimeout  Code = "timeout"   // waited for long enough, and a retry would wait again
 )
 
-// Error is an error in an answer.
+// Error is an error in a response.
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`

@@ -21,11 +21,10 @@ var (
 	ErrNoAccess = errors.New("only root may use keeponed's socket, and members of group keepone to look: try sudo, or join the group")
 )
 
-// CallLocal sends a request to the daemon behind the socket at path. It passes every line but the
-// last to onEvent, and decodes the last one into resp. Both may be nil. Only ctx bounds the wait for
-// the answer. When ctx ends, the operation continues. Errors are
-// ErrNoDaemon, ErrNoAccess, or an *Error with the handler's code, which is CodeUnknown if the
-// daemon ended before the last line.
+// CallLocal sends a request to the daemon behind the socket at path. It passes every line of the response but the
+// last to onEvent, and decodes the last one into resp. Both may be nil. The only timeout is that of ctx, and the
+// operation continues in the daemon when ctx is done. Errors are ErrNoDaemon, ErrNoAccess, or an *Error with the
+// handler's code. The code is CodeUnknown if the daemon exited before the last line.
 func CallLocal(ctx context.Context, path, method string, req any, onEvent func(json.RawMessage), resp any) error {
 	body, err := format1.Marshal(req)
 	if err != nil {
@@ -73,8 +72,8 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 	}
 }
 
-// dialLocal never waits: the kernel connects at once, or refuses, also if the daemon's queue is full. A
-// time limit would only end for a caller that gets no processor, and a running daemon would count as dead.
+// dialLocal connects to the socket without a timeout. The kernel connects or refuses at once, even if the daemon's queue
+// is full. A timeout could only expire in a caller that is starved of CPU, and a running daemon would count as dead.
 func dialLocal(ctx context.Context, path string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "unix", path)
 }
@@ -83,7 +82,9 @@ func dialError(path string, err error) error {
 	if errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("open %s: %w", path, ErrNoAccess)
 	}
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || os.IsTimeout(err) || errors.Is(err, unix.EAGAIN) {
+	notListening := errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED)
+	notAccepting := os.IsTimeout(err) || errors.Is(err, unix.EAGAIN)
+	if notListening || notAccepting {
 		return fmt.Errorf("%w (%w)", ErrNoDaemon, err)
 	}
 	return fmt.Errorf("open %s: %w", path, err)
@@ -93,5 +94,8 @@ func lostLocal(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	return &Error{Code: CodeUnknown, Message: fmt.Sprintf("no answer from keeponed (%v); the request may still be in progress: see keepone status", err)}
+	return &Error{
+		Code:    CodeUnknown,
+		Message: fmt.Sprintf("no answer from keeponed (%v); the request may still be in progress: see keepone status", err),
+	}
 }

@@ -21,7 +21,7 @@ const (
 	// ms. 150 ms is enough for a slow one, and lets Raft change the link within its election
 	// timeout of 400 ms.
 	stagger = 150 * time.Millisecond
-	// dialTimeout bounds one dial over all links.
+	// dialTimeout applies to one dial over all links.
 	dialTimeout = 3 * time.Second
 	// userTimeout is how long sent data may stay unacknowledged before the connection counts as
 	// dead. It must be shorter than Raft's leader lease of 400 ms, so that the failure of a link
@@ -233,7 +233,7 @@ func dialTCP(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return quietly(conn), nil
+	return withRawSyscalls(conn), nil
 }
 
 // keepAlive detects a peer that disappeared while nothing was being sent.
@@ -253,7 +253,7 @@ func (c *peerConn) Peer() core.NodeName { return c.peer.Name }
 
 func (c *peerConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.judge(err)
+	c.noteError(err)
 	if n > 0 && c.admit != nil {
 		if err := c.admit(c.peer); err != nil { // it was removed after it connected
 			c.Conn.Close()
@@ -265,13 +265,18 @@ func (c *peerConn) Read(b []byte) (int, error) {
 
 func (c *peerConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	c.judge(err)
+	c.noteError(err)
 	return n, err
 }
 
-// judge makes the dialer try another link first if the kernel gave this connection up.
-func (c *peerConn) judge(err error) {
-	if err != nil && c.failed != nil && (errors.Is(err, unix.ETIMEDOUT) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETUNREACH)) {
+// noteError makes the dialer try another link first if err shows that the link has failed.
+func (c *peerConn) noteError(err error) {
+	if c.failed != nil && isLinkFailure(err) {
 		c.once.Do(c.failed)
 	}
+}
+
+// isLinkFailure reports whether the kernel has given up a connection because the peer is unreachable.
+func isLinkFailure(err error) bool {
+	return errors.Is(err, unix.ETIMEDOUT) || errors.Is(err, unix.EHOSTUNREACH) || errors.Is(err, unix.ENETUNREACH)
 }

@@ -14,8 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// joinTimeout bounds a join on both sides. It includes a commit, and for an invited node a test of its
-// BMC.
+// joinTimeout applies to a join on both sides. A join includes a commit, and for an invited node a test of its BMC.
 const joinTimeout = 45 * time.Second
 
 // Limits for connections without a certificate.
@@ -104,7 +103,8 @@ func ServeJoin(mux *Mux, id *pki.Identity, greet Greet, introduce Introduce, red
 
 // receiveJoin reads the request, after a greeting if there is one. It returns nil if the greeting
 // was refused. asks is set if the node wants an Introduction and does not join yet.
-func receiveJoin(ctx context.Context, conn net.Conn, greet Greet, refused func(core.NodeName, error) *Error) (req *pki.JoinRequest, asks bool, err error) {
+func receiveJoin(ctx context.Context, conn net.Conn, greet Greet, refused func(core.NodeName, error) *Error,
+) (req *pki.JoinRequest, asks bool, err error) {
 	conn.SetDeadline(time.Now().Add(joinRequest))
 	var first greeting
 	if err := readFrame(io.LimitReader(conn, maxJoin), &first); err != nil {

@@ -50,7 +50,8 @@ func (l *limitedListener) remove(from string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all--
-	if l.open[from]--; l.open[from] == 0 {
+	l.open[from]--
+	if l.open[from] == 0 {
 		delete(l.open, from)
 	}
 }

@@ -256,7 +256,8 @@ func (s *Local) run(ctx context.Context, conn *net.UnixConn, text []byte, send f
 	if err != nil {
 		return nil, err
 	}
-	if caller.Access = s.access(caller.UID); caller.Access < m.need {
+	caller.Access = s.access(caller.UID)
+	if caller.Access < m.need {
 		return nil, Refuse("%s may not do this: only root may change the cluster; members of group %s may look", caller.Name(), Group)
 	}
 	result, err := m.handle(ctx, caller, req.Body, send)

@@ -17,9 +17,9 @@ import (
 // maxConns limits open connections over all links. 15 members need about ten each.
 const maxConns = 512
 
-// maxKnocks limits connections from one address without a member's certificate, so that one host
+// maxAnonymous limits connections from one address without a member's certificate, so that one host
 // can't use them all.
-const maxKnocks = 32
+const maxAnonymous = 32
 
 // Limits for refusals in the log, which any host that reaches the port can cause.
 const (
@@ -43,7 +43,7 @@ type Mux struct {
 	closed    bool
 	handlers  map[string]func(core.NodeName, net.Conn)
 	conns     map[net.Conn]pki.Peer // its peer; without a name until it has shown a member's certificate
-	knocks    map[string]int        // by address
+	anonymous map[string]int        // by address
 	refusals  map[string]refusals
 	listeners []net.Listener
 	wait      sync.WaitGroup
@@ -53,8 +53,15 @@ type Mux struct {
 // that arrives on it, so that a removed node is not served any longer. nil admits all.
 func NewMux(id *pki.Identity, admit Admit, log *slog.Logger) *Mux {
 	return &Mux{
-		id: id, admit: admit, log: log, conf: id.ServerConfig(), slots: make(chan struct{}, maxConns),
-		handlers: map[string]func(core.NodeName, net.Conn){}, conns: map[net.Conn]pki.Peer{}, knocks: map[string]int{}, refusals: map[string]refusals{},
+		id:        id,
+		admit:     admit,
+		log:       log,
+		conf:      id.ServerConfig(),
+		slots:     make(chan struct{}, maxConns),
+		handlers:  map[string]func(core.NodeName, net.Conn){},
+		conns:     map[net.Conn]pki.Peer{},
+		anonymous: map[string]int{},
+		refusals:  map[string]refusals{},
 	}
 }
 
@@ -92,7 +99,7 @@ func (m *Mux) Serve(l net.Listener) error {
 			continue
 		}
 		pause = time.Millisecond
-		m.start(quietly(raw))
+		m.start(withRawSyscalls(raw))
 	}
 }
 
@@ -130,22 +137,23 @@ func (m *Mux) start(raw net.Conn) {
 		return
 	}
 	from, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
-	if m.knocks[from] >= maxKnocks {
+	if m.anonymous[from] >= maxAnonymous {
 		m.mu.Unlock()
 		m.refused(connectionRefused, raw, errors.New("too many from one address"))
 		raw.Close()
 		<-m.slots
 		return
 	}
-	m.knocks[from]++
+	m.anonymous[from]++
 	m.conns[raw] = pki.Peer{}
 	m.wait.Add(1)
 	m.mu.Unlock()
 	known := sync.OnceFunc(func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.knocks[from]--; m.knocks[from] == 0 {
-			delete(m.knocks, from)
+		m.anonymous[from]--
+		if m.anonymous[from] == 0 {
+			delete(m.anonymous, from)
 		}
 	})
 	go func() {

@@ -16,8 +16,8 @@ type quietConn struct {
 	raw syscall.RawConn
 }
 
-// quietly returns conn itself if it is not a TCP connection.
-func quietly(conn net.Conn) net.Conn {
+// withRawSyscalls returns conn itself if it is not a TCP connection.
+func withRawSyscalls(conn net.Conn) net.Conn {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
 		return conn

@@ -29,7 +29,7 @@ func quietPair(t *testing.T) (a, b net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { a.Close(); b.Close() })
-	return quietly(a), quietly(b)
+	return withRawSyscalls(a), withRawSyscalls(b)
 }
 
 // TestQuietConn: more data than the socket's buffers hold arrives complete, and then io.EOF.

@@ -34,7 +34,7 @@ const (
 	lastPause  = 2 * time.Second
 )
 
-// Machine is what this node can do without a quorum of Ceph's monitors.
+// Machine contains the operations that work without a quorum of Ceph's monitors.
 type Machine interface {
 	// LeaveMonitors closes this node's connections with Ceph's monitors at the addresses.
 	LeaveMonitors(off []netip.Addr) error
@@ -65,17 +65,17 @@ type Notifier struct {
 	MoreAddresses func(*core.State, core.NodeName) []netip.Addr
 }
 
-// Run works until ctx ends. State must have all that was committed before. Nodes that are off by then
-// were reported by an earlier daemon or by the other nodes, and may be booting.
+// Run notifies Ceph of lost nodes until ctx is done. State must be up to date when it starts. It ignores nodes that are
+// off by then, because an earlier daemon or the other nodes have reported them, and they may be booting.
 func (n Notifier) Run(ctx context.Context) {
-	told := map[core.NodeName]core.BootID{}
+	notifiedOff := map[core.NodeName]core.BootID{}
 	before, _ := n.Watch()
 	for _, off := range before.OffNodes() {
-		told[off.Name] = off.BootID
+		notifiedOff[off.Name] = off.BootID
 	}
-	toldDown := map[core.NodeName]core.Time{}
+	notifiedDown := map[core.NodeName]core.Time{}
 	for _, down := range before.DownNodes() {
-		toldDown[down.Name] = down.Since
+		notifiedDown[down.Name] = down.Since
 	}
 	machine, handlesSilence := n.Machine.(SilentMachine)
 	var group clock.Group
@@ -83,20 +83,21 @@ func (n Notifier) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		state, changed := n.Watch()
 		for _, off := range state.OffNodes() {
-			if told[off.Name] == off.BootID {
+			if notifiedOff[off.Name] == off.BootID {
 				continue
 			}
-			told[off.Name] = off.BootID
+			notifiedOff[off.Name] = off.BootID
 			if n.Now().Sub(off.Since) < window {
-				group.Go(ctx, func(ctx context.Context) { n.tell(ctx, n.withAllAddresses(&state, off)) })
+				group.Go(ctx, func(ctx context.Context) { n.notifyOff(ctx, n.withAllAddresses(&state, off)) })
 			}
 		}
 		for _, down := range state.DownNodes() {
-			since, wasTold := toldDown[down.Name]
-			toldDown[down.Name] = down.Since
-			isNew := !wasTold || since != down.Since
-			if handlesSilence && isNew && !state.Maintenance.On && n.Now().Sub(down.Since) < window {
-				group.Go(ctx, func(ctx context.Context) { n.tellSilent(ctx, machine, n.withAllAddresses(&state, down)) })
+			since, wasNotified := notifiedDown[down.Name]
+			notifiedDown[down.Name] = down.Since
+			isNew := !wasNotified || since != down.Since
+			isRecent := isNew && n.Now().Sub(down.Since) < window
+			if handlesSilence && isRecent && !state.Maintenance.On {
+				group.Go(ctx, func(ctx context.Context) { n.notifySilent(ctx, machine, n.withAllAddresses(&state, down)) })
 			}
 		}
 		_, _ = clock.Wait(ctx, clock.Ever, changed)
@@ -110,7 +111,7 @@ func (n Notifier) withAllAddresses(state *core.State, node core.OffNode) core.Of
 	return node
 }
 
-func (n Notifier) tell(ctx context.Context, off core.OffNode) {
+func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	ctx, cancel := clock.WithTimeout(ctx, window-n.Now().Sub(off.Since))
 	defer cancel()
 	log := n.Log.With("node", string(off.Name))
@@ -149,7 +150,8 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 			return true
 		case failure != nil && failure.Code == worker.CodeNoCap && marks:
 			allowed = false
-			log.Warn("Ceph's key of keepone may not mark OSDs down: Ceph needs about 30 s to notice that the node is off; see keepone ceph setup", "err", err)
+			log.Warn("Ceph's key of keepone may not mark OSDs down: "+
+				"Ceph needs about 30 s to notice that the node is off; see keepone ceph setup", "err", err)
 		case err != nil:
 			log.Debug("ask Ceph for the OSDs of a node that is off: trying again", "err", err)
 		}

@@ -31,8 +31,8 @@ type SilentOSDs interface {
 	MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string, error)
 }
 
-// tellSilent stops early if the node is heard again or proven off.
-func (n Notifier) tellSilent(ctx context.Context, machine SilentMachine, down core.OffNode) {
+// notifySilent stops early if the node is heard again or proven off.
+func (n Notifier) notifySilent(ctx context.Context, machine SilentMachine, down core.OffNode) {
 	ctx, cancel := clock.WithTimeout(ctx, window-n.Now().Sub(down.Since))
 	defer cancel()
 	log := n.Log.With("node", string(down.Name))
@@ -64,7 +64,9 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 		if err == nil && len(up) == 0 {
 			return true
 		}
-		if err == nil && mayMark && n.Leads() && n.stillDown(down) {
+		// Check the node again: the query may have taken long, and the OSDs of a node that is back must stay up.
+		leaderMayMark := mayMark && n.Leads()
+		if err == nil && leaderMayMark && n.stillDown(down) {
 			mayMark = false
 			marked, err := marker.MarkSilentDown(ctx, down.Addresses)
 			failure, _ := errors.AsType[*worker.Failure](err)
@@ -73,7 +75,8 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 				log.Info("marked the OSDs of a silent node down", "osds", marked)
 				return true
 			case failure != nil && failure.Code == worker.CodeNoCap:
-				log.Warn("keepone's Ceph user may not mark OSDs down, so Ceph needs about 30 s to notice a lost node: see keepone ceph setup", "err", err)
+				log.Warn("keepone's Ceph user may not mark OSDs down, "+
+					"so Ceph needs about 30 s to notice a lost node: see keepone ceph setup", "err", err)
 			case err != nil:
 				log.Info("can't mark the OSDs of a silent node down", "err", err)
 			}

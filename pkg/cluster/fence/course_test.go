@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	courseBegan = time.Unix(1000, 0)
+	attemptBegan = time.Unix(1000, 0)
 
 	eitherProof = core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofBMCOff, core.ProofStorage}}
 	bothProofs  = core.Policy{Require: core.RequireAll, Proofs: eitherProof.Proofs}
@@ -42,9 +42,9 @@ func TestStorageIsTriedIfItIsUsedAndAvailable(t *testing.T) {
 		"not used":    {onlyBMC, true, false},
 		"unavailable": {eitherProof, false, false},
 	} {
-		course := NewCourse(orderWith(c.policy), false, c.available, courseBegan)
-		if course.TriesStorage(0) != c.tries || course.TriesPower() || course.Live() != c.tries {
-			t.Errorf("%s: %s", name, course.Note())
+		state := NewAttemptState(orderWith(c.policy), false, c.available, attemptBegan)
+		if state.TriesStorage(0) != c.tries || state.TriesPower() || state.Live() != c.tries {
+			t.Errorf("%s: %s", name, state.Note())
 		}
 	}
 }
@@ -56,26 +56,26 @@ func TestPowerOffIsTheLastResort(t *testing.T) {
 		due     time.Duration
 	}{
 		"storage has its time":               {orderWith(eitherProof), nil, DefaultPatience},
-		"a retry gives it no more":           {orderWith(eitherProof), []Event{{level: 1, stage: trying}}, DefaultPatience},
-		"its time counts from the lease end": {orderWith(eitherProof), []Event{{level: 1, stage: waiting}, {level: 1, stage: trying}}, time.Second + DefaultPatience},
-		"storage waits for the lease":        {orderWith(eitherProof), []Event{{level: 1, stage: waiting}}, never},
-		"storage has refused":                {orderWith(eitherProof), []Event{{level: 1, stage: ended}}, time.Second},
+		"a retry gives it no more":           {orderWith(eitherProof), []Event{{method: 1, stage: trying}}, DefaultPatience},
+		"its time counts from the lease end": {orderWith(eitherProof), []Event{{method: 1, stage: waiting}, {method: 1, stage: trying}}, time.Second + DefaultPatience},
+		"storage waits for the lease":        {orderWith(eitherProof), []Event{{method: 1, stage: waiting}}, never},
+		"storage has refused":                {orderWith(eitherProof), []Event{{method: 1, stage: ended}}, time.Second},
 		"both proofs are needed":             {orderWith(bothProofs), nil, time.Second},
 		"the watchdog would take longer":     {orderWith(watchdogToo), nil, time.Second},
-		"the policy does not accept it":      {orderWith(onlyStorage), []Event{{level: 1, stage: ended}}, never},
-		"one is proven, the other one waits": {orderWith(eitherProof, eitherProof), []Event{{level: 1, stage: ended, proof: storageProof(1)}, {level: 2, stage: waiting}}, never},
+		"the policy does not accept it":      {orderWith(onlyStorage), []Event{{method: 1, stage: ended}}, never},
+		"one is proven, the other one waits": {orderWith(eitherProof, eitherProof), []Event{{method: 1, stage: ended, proof: storageProof(1)}, {method: 2, stage: waiting}}, never},
 		"no target":                          {orderWith(), nil, time.Second},
 	} {
 		c.order.MayPowerOff = true
-		course := NewCourse(c.order, true, true, courseBegan)
-		now := courseBegan.Add(time.Second)
+		state := NewAttemptState(c.order, true, true, attemptBegan)
+		now := attemptBegan.Add(time.Second)
 		for _, e := range c.reports {
-			course.Take(e, now)
+			state.Take(e, now)
 		}
-		if c.due > time.Second && course.Permit(courseBegan.Add(c.due-time.Millisecond)) {
+		if c.due > time.Second && state.Permit(attemptBegan.Add(c.due-time.Millisecond)) {
 			t.Errorf("%s: permitted before %s", name, c.due)
 		}
-		if due := courseBegan.Add(c.due); c.due != never && (!course.Permit(due) || course.Permit(due)) {
+		if due := attemptBegan.Add(c.due); c.due != never && (!state.Permit(due) || state.Permit(due)) {
 			t.Errorf("%s: not permitted exactly once after %s", name, c.due)
 		}
 	}
@@ -83,7 +83,7 @@ func TestPowerOffIsTheLastResort(t *testing.T) {
 
 // An attempt that may only read the BMC ends early after storage has refused, so that the next one asks storage again.
 func TestAttemptStopsWatchingTheBMC(t *testing.T) {
-	refuses := func(level int) Event { return Event{level: level, stage: ended} }
+	refuses := func(method int) Event { return Event{method: method, stage: ended} }
 	both := []Event{refuses(1), refuses(2)}
 	for name, c := range map[string]struct {
 		reports     []Event
@@ -91,23 +91,23 @@ func TestAttemptStopsWatchingTheBMC(t *testing.T) {
 		mayPowerOff bool
 		watches     bool
 	}{
-		"storage has refused":      {both, watchLimit + 1, false, false},
-		"only just":                {both, watchLimit, false, true},
+		"storage has refused":      {both, watchTimeout + 1, false, false},
+		"only just":                {both, watchTimeout, false, true},
 		"it may power off":         {both, time.Minute, true, true},
 		"one target is still open": {both[:1], time.Minute, false, true},
 		"storage has worked": {[]Event{
-			{level: 1, stage: trying}, {level: 1, stage: ended, proof: storageProof(1)}, {level: 2, stage: ended, proof: storageProof(2)},
+			{method: 1, stage: trying}, {method: 1, stage: ended, proof: storageProof(1)}, {method: 2, stage: ended, proof: storageProof(2)},
 		}, time.Minute, false, true},
 	} {
 		order := orderWith(bothProofs, bothProofs)
 		order.MayPowerOff = c.mayPowerOff
-		course := NewCourse(order, true, true, courseBegan)
+		state := NewAttemptState(order, true, true, attemptBegan)
 		for _, e := range c.reports {
-			course.Take(e, courseBegan)
+			state.Take(e, attemptBegan)
 		}
-		course.Take(Event{level: bmcLevel, stage: trying}, courseBegan.Add(c.after))
-		if course.TriesPower() != c.watches {
-			t.Errorf("%s: it watches: %t", name, course.TriesPower())
+		state.Take(Event{method: bmcMethod, stage: trying}, attemptBegan.Add(c.after))
+		if state.TriesPower() != c.watches {
+			t.Errorf("%s: it watches: %t", name, state.TriesPower())
 		}
 	}
 }
@@ -122,9 +122,9 @@ func TestLateOrderExtendsTheAttempt(t *testing.T) {
 		"a late order":   {true, 20 * time.Second, 40 * time.Second},
 		"a late reading": {false, 20 * time.Second, limit},
 	} {
-		course := NewCourse(Order{Limit: limit}, true, false, courseBegan)
-		course.Take(Event{level: bmcLevel, stage: trying, taken: c.taken}, courseBegan.Add(c.after))
-		if got := course.End().Sub(courseBegan); got != c.end {
+		state := NewAttemptState(Order{Limit: limit}, true, false, attemptBegan)
+		state.Take(Event{method: bmcMethod, stage: trying, taken: c.taken}, attemptBegan.Add(c.after))
+		if got := state.End().Sub(attemptBegan); got != c.end {
 			t.Errorf("%s: ends after %s, want %s", name, got, c.end)
 		}
 	}
@@ -140,8 +140,8 @@ func TestWholeNodeNeedsAProofOfItsBoot(t *testing.T) {
 		"another boot": {core.Proof{Kind: core.ProofBMCOff, BootID: "b0"}, false},
 		"only storage": {*storageProof(1), false},
 	} {
-		course := NewCourse(Order{BootID: "b1", Proofs: []core.Proof{c.proof}}, true, true, courseBegan)
-		if course.Confirmed() != c.want {
+		state := NewAttemptState(Order{BootID: "b1", Proofs: []core.Proof{c.proof}}, true, true, attemptBegan)
+		if state.Confirmed() != c.want {
 			t.Errorf("%s: want %t", name, c.want)
 		}
 	}
@@ -172,13 +172,13 @@ func TestAttemptSaysWhyItEnded(t *testing.T) {
 func TestStorageDoesNotConfirmAWholeNode(t *testing.T) {
 	order := orderWith(eitherProof)
 	order.WholeNode = true
-	course := NewCourse(order, false, true, courseBegan)
-	course.Take(Event{level: 1, stage: waiting}, courseBegan)
-	if !course.Live() {
+	state := NewAttemptState(order, false, true, attemptBegan)
+	state.Take(Event{method: 1, stage: waiting}, attemptBegan)
+	if !state.Live() {
 		t.Error("the attempt ends before the lease")
 	}
-	course.Take(Event{level: 1, stage: ended, proof: storageProof(1)}, courseBegan)
-	if course.Confirmed() {
+	state.Take(Event{method: 1, stage: ended, proof: storageProof(1)}, attemptBegan)
+	if state.Confirmed() {
 		t.Error("a storage proof is enough")
 	}
 }

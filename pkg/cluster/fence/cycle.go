@@ -36,11 +36,11 @@ var ErrStillRunning = errors.New("the node sends heartbeats, so its outlets stay
 // and they are on, it switches them off for DrainTime and on again. cycled reports that they got the order to switch
 // off, also with an error. Once that order is given, the outlets are switched on again even if ctx ends.
 func (r *Reader) PowerOnAfterShutdown(ctx context.Context, node core.NodeName) (cycled bool, err error) {
-	k, err := r.kept(node)
+	entry, err := r.entry(node)
 	if err != nil {
 		return false, err
 	}
-	if devices, ok := k.handle.(*chain); ok {
+	if devices, ok := entry.handle.(*chain); ok {
 		cycled, err = devices.cycleIfNeeded(ctx, func(at ipmi.Reading) error { return r.mayCut(node, at) })
 	}
 	if cycled {
@@ -51,12 +51,12 @@ func (r *Reader) PowerOnAfterShutdown(ctx context.Context, node core.NodeName) (
 
 // mayCut returns an error if the outlets that gave a reading must stay on.
 func (r *Reader) mayCut(node core.NodeName, reading ipmi.Reading) error {
-	k, err := r.kept(node)
+	entry, err := r.entry(node)
 	switch {
 	case err != nil:
 		return err
-	case k.met.odd != nil: // I3: the outlets may feed another machine
-		return fmt.Errorf("its outlets stay on: %w", k.met.odd)
+	case entry.check.distrust != nil: // I3: the outlets may feed another machine
+		return fmt.Errorf("its outlets stay on: %w", entry.check.distrust)
 	case r.facts == nil:
 		return nil
 	}
@@ -75,10 +75,10 @@ func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) err
 		return false, err
 	}
 	defer release()
-	var outlets *step
+	var outlets *deviceLevel
 	var outletsOn ipmi.Reading
 	var failures []error
-	for _, s := range c.steps {
+	for _, s := range c.levels {
 		if !s.outlets {
 			continue
 		}
@@ -108,7 +108,7 @@ func (c *chain) cycleIfNeeded(ctx context.Context, mayCut func(ipmi.Reading) err
 // machineResponds reports whether a BMC or a similar device responds. It also tries those that have just failed, and
 // those whose identity is in doubt, because any report that the machine is on forbids a cut.
 func (c *chain) machineResponds(ctx context.Context) bool {
-	for _, s := range c.steps {
+	for _, s := range c.levels {
 		if s.outlets {
 			continue
 		}
@@ -124,7 +124,7 @@ func (c *chain) machineResponds(ctx context.Context) bool {
 
 // cycle switches a level off and on. The end of ctx shortens only the drain: an order that was interrupted could take
 // effect after the order to switch on.
-func (c *chain) cycle(ctx context.Context, s *step) error {
+func (c *chain) cycle(ctx context.Context, s *deviceLevel) error {
 	orders, cancel := clock.WithTimeout(clock.WithoutCancel(ctx), cycleTimeout)
 	defer cancel()
 	err := c.switchAll(orders, s, false)
@@ -138,7 +138,7 @@ func (c *chain) cycle(ctx context.Context, s *step) error {
 }
 
 // restore switches a level on until all of its outlets report on.
-func (c *chain) restore(ctx context.Context, s *step) error {
+func (c *chain) restore(ctx context.Context, s *deviceLevel) error {
 	err := c.switchAll(ctx, s, true)
 	for attempt := 1; err != nil && attempt < restoreAttempts; attempt++ {
 		_ = clock.Pause(ctx, resend) // the next call reports the end of ctx
@@ -152,7 +152,7 @@ func (c *chain) restore(ctx context.Context, s *step) error {
 
 // switchAll gives an order to all outlets of a level. The reading that follows decides, because an order can take
 // effect although its agent has failed.
-func (c *chain) switchAll(ctx context.Context, s *step, on bool) error {
+func (c *chain) switchAll(ctx context.Context, s *deviceLevel, on bool) error {
 	orderErr := s.each(ctx, func(ctx context.Context, d Device) error { return d.Switch(ctx, on) })
 	_, off, err := c.read(ctx, s, false)
 	if err != nil {

@@ -87,7 +87,7 @@ func newSleeper(hasBMC bool) *sleeper {
 func TestPowerOnOfANodeThatHasShutDown(t *testing.T) {
 	distrust := func(s *sleeper) {
 		k := s.reader.handles["n"]
-		k.met.odd = ErrIdentity
+		k.check.distrust = ErrIdentity
 		s.reader.handles["n"] = k
 	}
 	for name, c := range map[string]struct {
@@ -169,7 +169,7 @@ func TestLevelsOfOutlets(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []bool{false, false, true} {
-		if got := handle.(*chain).steps[i].outlets; got != want {
+		if got := handle.(*chain).levels[i].outlets; got != want {
 			t.Errorf("level %d consists of outlets: %t", i+1, got)
 		}
 	}

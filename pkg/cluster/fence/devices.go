@@ -17,12 +17,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// Open returns the handle of everything that cuts a machine's power, without talking to it. unseal opens a
+// Open returns a handle for a machine's BMC and fence devices, without contacting them. unseal decrypts a
 // sealed secret.
 func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error) {
 	c := newChain(spec.GUID, boottime.Now)
 	if spec.Address != "" {
-		cfg := ipmi.Config{Address: spec.Address, User: spec.User, CipherSuite: spec.CipherSuite, Password: func() (string, error) { return unseal(spec.Password) }}
+		cfg := ipmi.Config{
+			Address: spec.Address, User: spec.User, CipherSuite: spec.CipherSuite,
+			Password: func() (string, error) { return unseal(spec.Password) },
+		}
 		if spec.Key != "" {
 			cfg.Key = func() (string, error) { return unseal(spec.Key) }
 		}
@@ -33,7 +36,8 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 		if len(spec.Devices) == 0 {
 			return bmc, nil
 		}
-		c.steps, c.close = []*step{{devices: []Device{ofBMC{bmc}}, identity: bmc.Identity}}, bmc.Close
+		c.levels = []*deviceLevel{{devices: []Device{bmcDevice{bmc}}, identity: bmc.Identity}}
+		c.close = bmc.Close
 	}
 	option := func(value string) (string, error) {
 		if !strings.HasPrefix(value, "sealed:") {
@@ -43,9 +47,9 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 	}
 	for i, d := range spec.Devices { // they are sorted by level
 		if i == 0 || d.Level != spec.Devices[i-1].Level {
-			c.steps = append(c.steps, &step{outlets: true})
+			c.levels = append(c.levels, &deviceLevel{outlets: true})
 		}
-		agent, last := fenceagent.New(d, option), c.steps[len(c.steps)-1]
+		agent, last := fenceagent.New(d, option), c.levels[len(c.levels)-1]
 		last.devices = append(last.devices, agent)
 		last.outlets = last.outlets && d.IsOutlet()
 		if i == spec.IdentifiedDevice() {
@@ -55,7 +59,7 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 	return c, nil
 }
 
-// Level has the devices that must all be off for a machine to be off.
+// Level is a fencing level: the devices that must all be off for a machine to be off.
 type Level struct {
 	Devices  []Device
 	Identity func(context.Context) (string, error) // nil: they can't report the system GUID
@@ -67,7 +71,7 @@ type Level struct {
 func OpenLevels(guid string, now func() boottime.Time, levels ...Level) Handle {
 	c := newChain(guid, now)
 	for _, level := range levels {
-		c.steps = append(c.steps, &step{devices: level.Devices, identity: level.Identity, outlets: level.Outlets})
+		c.levels = append(c.levels, &deviceLevel{devices: level.Devices, identity: level.Identity, outlets: level.Outlets})
 	}
 	return c
 }
@@ -79,24 +83,24 @@ type Device interface {
 	Switch(ctx context.Context, on bool) error
 }
 
-type ofBMC struct{ *ipmi.BMC }
+type bmcDevice struct{ *ipmi.BMC }
 
-func (ofBMC) String() string { return "BMC" }
+func (bmcDevice) String() string { return "BMC" }
 
-func (b ofBMC) IsOn(ctx context.Context) (bool, error) {
+func (b bmcDevice) IsOn(ctx context.Context) (bool, error) {
 	reading, err := b.Power(ctx)
 	return reading.State != ipmi.Off, err
 }
 
-func (b ofBMC) Switch(ctx context.Context, on bool) error {
+func (b bmcDevice) Switch(ctx context.Context, on bool) error {
 	if on {
 		return b.On(ctx)
 	}
 	return b.Off(ctx)
 }
 
-// step has the devices of one level. The machine is off if all of them are.
-type step struct {
+// deviceLevel is the state of one fencing level. The machine is off if all devices of the level are.
+type deviceLevel struct {
 	devices  []Device
 	identity func(context.Context) (string, error) // nil: they can't tell it
 	outlets  bool                                  // all of them switch only the machine's supply
@@ -108,23 +112,23 @@ type step struct {
 }
 
 const (
-	// restAfterFailure keeps a dead device from using up the time of each reading of a fence.
-	restAfterFailure = 30 * time.Second
+	// skipAfterFailure is how long a level is skipped after a failure, so that a dead device does not delay each reading.
+	skipAfterFailure = 30 * time.Second
 	// escalateAfter is how long a level may report on after its order, before the next one is used.
 	escalateAfter = 5 * time.Second
-	// orderLife is longer than the attempts of one fence are apart.
-	orderLife = time.Minute
-	// powerOnShows is how long outlets that came on count as evidence that their machine is on. It covers two regular
+	// powerOffLifetime is how long power-off commands count as parts of the same fence. It is longer than the gap between attempts.
+	powerOffLifetime = time.Minute
+	// powerOnEvidenceTime is how long outlets that came on count as evidence that their machine is on. It covers two regular
 	// checks, which record the evidence. Later the machine may have failed with its outlets on.
-	powerOnShows = 2 * time.Minute
+	powerOnEvidenceTime = 2 * time.Minute
 )
 
-// chain is a Handle for several levels. The first one that answers decides: an outlet is still on when the
-// BMC has switched the machine off, and a BMC does not answer when its outlet is off.
+// chain is a Handle for several levels. The first level that responds decides, because an outlet is still on when the
+// BMC has switched the machine off, and a BMC does not respond when its outlet is off.
 type chain struct {
 	turn   chan struct{} // has one token, so one call runs at a time. Its holder owns the fields
 	now    func() boottime.Time
-	steps  []*step
+	levels []*deviceLevel
 	guid   string // of the cluster document, or else the newest one that was read
 	pinned bool   // it is of the cluster document
 	close  func() error
@@ -136,6 +140,7 @@ func newChain(guid string, now func() boottime.Time) *chain {
 	return c
 }
 
+// take waits for exclusive use of the devices, and returns the function that releases them.
 func (c *chain) take(ctx context.Context) (release func(), err error) {
 	if _, _, err := clock.Receive(ctx, c.turn); err != nil {
 		return nil, fmt.Errorf("another call of the fence devices has not ended: %w", err)
@@ -144,16 +149,17 @@ func (c *chain) take(ctx context.Context) (release func(), err error) {
 }
 
 // usable returns the levels in order, without those that have just failed. If all have, it returns all.
-func (c *chain) usable(now time.Time) []*step {
-	proven := slices.DeleteFunc(slices.Clone(c.steps), func(s *step) bool { return s.unproven })
-	if rested := slices.DeleteFunc(slices.Clone(proven), func(s *step) bool { return now.Sub(s.failed) < restAfterFailure }); len(rested) > 0 {
+func (c *chain) usable(now time.Time) []*deviceLevel {
+	proven := slices.DeleteFunc(slices.Clone(c.levels), func(s *deviceLevel) bool { return s.unproven })
+	rested := slices.DeleteFunc(slices.Clone(proven), func(s *deviceLevel) bool { return now.Sub(s.failed) < skipAfterFailure })
+	if len(rested) > 0 {
 		return rested
 	}
 	return proven
 }
 
 // each calls all devices of a level at the same time.
-func (s *step) each(ctx context.Context, call func(context.Context, Device) error) error {
+func (s *deviceLevel) each(ctx context.Context, call func(context.Context, Device) error) error {
 	errs := make([]error, len(s.devices))
 	var calls clock.Group
 	for i, d := range s.devices {
@@ -168,7 +174,8 @@ func (s *step) each(ctx context.Context, call func(context.Context, Device) erro
 	return err
 }
 
-// oneLine joins errors as text: that one device refuses for good must not end the attempts with the others.
+// oneLine joins the messages of errors without wrapping them. A permanent error of one device must not stop the attempts
+// with the other devices.
 func oneLine(errs []error) error {
 	var texts []string
 	for _, err := range errs {
@@ -183,7 +190,7 @@ func oneLine(errs []error) error {
 }
 
 // read returns the state of a level, and the names of its devices that are off.
-func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (reading ipmi.Reading, off []string, err error) {
+func (s *deviceLevel) read(ctx context.Context, at boottime.Time, checked bool) (reading ipmi.Reading, off []string, err error) {
 	var mu sync.Mutex
 	reading = ipmi.Reading{State: ipmi.On, At: at}
 	err = s.each(ctx, func(ctx context.Context, d Device) error {
@@ -208,13 +215,13 @@ func (s *step) read(ctx context.Context, at boottime.Time, checked bool) (readin
 
 // read returns the state of a level. A later level of outlets that reports on shows that the machine was switched on only
 // if it has just been off: outlets stay on when the BMC switches the machine off.
-func (c *chain) read(ctx context.Context, s *step, checked bool) (reading ipmi.Reading, off []string, err error) {
+func (c *chain) read(ctx context.Context, s *deviceLevel, checked bool) (reading ipmi.Reading, off []string, err error) {
 	reading, off, err = s.read(ctx, c.now(), checked)
 	if err != nil {
 		return reading, off, err
 	}
-	at := slices.Index(c.steps, s)
-	for _, later := range c.steps[at+1:] {
+	at := slices.Index(c.levels, s)
+	for _, later := range c.levels[at+1:] {
 		later.wasOff = false
 	}
 	switch {
@@ -222,7 +229,7 @@ func (c *chain) read(ctx context.Context, s *step, checked bool) (reading ipmi.R
 		s.wasOff, s.cameOn = true, time.Time{}
 	case s.cameOn.IsZero():
 		s.cameOn = clock.Now(ctx)
-	case clock.Since(ctx, s.cameOn) > powerOnShows:
+	case clock.Since(ctx, s.cameOn) > powerOnEvidenceTime:
 		s.wasOff = false
 	}
 	reading.SupplyOnly = reading.State == ipmi.On && at > 0 && s.outlets && !s.wasOff
@@ -257,17 +264,17 @@ func (c *chain) Off(ctx context.Context) error {
 	}
 	defer release()
 	var errs []error
-	steps := c.usable(clock.Now(ctx))
-	for i, s := range steps {
+	levels := c.usable(clock.Now(ctx))
+	for i, s := range levels {
 		age := clock.Since(ctx, s.ordered)
-		if age >= escalateAfter && age < orderLife && i < len(steps)-1 {
+		if age >= escalateAfter && age < powerOffLifetime && i < len(levels)-1 {
 			continue
 		}
 		if err := s.each(ctx, func(ctx context.Context, d Device) error { return d.Switch(ctx, false) }); err != nil {
 			errs = append(errs, err)
 			continue
 		}
-		if age >= orderLife {
+		if age >= powerOffLifetime {
 			s.ordered = clock.Now(ctx)
 		}
 		return nil
@@ -283,36 +290,36 @@ func (c *chain) On(ctx context.Context) error {
 	}
 	defer release()
 	var errs []error
-	steps := c.usable(clock.Now(ctx))
-	for _, s := range slices.Backward(steps) {
+	levels := c.usable(clock.Now(ctx))
+	for _, s := range slices.Backward(levels) {
 		s.ordered = time.Time{}
 		if err := s.each(ctx, func(ctx context.Context, d Device) error { return d.Switch(ctx, true) }); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	if len(errs) < len(steps) {
+	if len(errs) < len(levels) {
 		return nil
 	}
 	return cmp.Or(oneLine(errs), errNoLevel)
 }
 
-// Identity implements BMC. If the device that tells it does not answer, that device is not used, and the
-// others go on: they can't tell theirs in any case.
+// Identity implements BMC. If the level that reports the identity does not respond, that level is not used. The other
+// levels still are, because they can't report an identity in any case.
 func (c *chain) Identity(ctx context.Context) (string, error) {
 	release, err := c.take(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer release()
-	at := slices.IndexFunc(c.steps, func(s *step) bool { return s.identity != nil })
+	at := slices.IndexFunc(c.levels, func(s *deviceLevel) bool { return s.identity != nil })
 	if at < 0 {
 		return "", ipmi.ErrGUID
 	}
-	alone := len(c.steps) == 1 || c.guid == ""
-	if s := c.steps[at]; !alone && s.unproven && clock.Since(ctx, s.failed) < restAfterFailure {
+	alone := len(c.levels) == 1 || c.guid == ""
+	if s := c.levels[at]; !alone && s.unproven && clock.Since(ctx, s.failed) < skipAfterFailure {
 		return c.guid, nil
 	}
-	guid, err := c.identify(ctx, c.steps[at])
+	guid, err := c.identify(ctx, c.levels[at])
 	if err != nil && !alone {
 		return c.guid, nil
 	}
@@ -320,7 +327,7 @@ func (c *chain) Identity(ctx context.Context) (string, error) {
 }
 
 // identify reads the identity of a level, and decides whether the level may be used.
-func (c *chain) identify(ctx context.Context, s *step) (string, error) {
+func (c *chain) identify(ctx context.Context, s *deviceLevel) (string, error) {
 	guid, err := s.identity(ctx)
 	if errors.Is(err, ipmi.ErrGUID) {
 		guid, err = "", nil
@@ -344,7 +351,7 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 	defer release()
 	report := ipmi.Report{GUID: c.guid}
 	var faults []error
-	for _, s := range c.steps {
+	for _, s := range c.levels {
 		if s.identity != nil {
 			guid, err := c.identify(ctx, s)
 			if err != nil {

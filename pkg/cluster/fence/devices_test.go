@@ -48,7 +48,7 @@ func server(reports string) (c *chain, bmc, left, right *outlet) {
 	left = &outlet{name: "left", feeds: bmc}
 	identity := func(ctx context.Context) (string, error) { _, err := bmc.IsOn(ctx); return reports, err }
 	c = newChain(rightGUID, boottime.Now)
-	c.steps = []*step{{devices: []Device{bmc}, identity: identity}, {devices: []Device{left, right}, outlets: true}}
+	c.levels = []*deviceLevel{{devices: []Device{bmc}, identity: identity}, {devices: []Device{left, right}, outlets: true}}
 	return c, bmc, left, right
 }
 
@@ -114,11 +114,11 @@ func TestLevelWithoutIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		devices, bmc, _, _ := server(rightGUID)
 		bmc.off = true
-		devices.steps[0].identity = func(context.Context) (string, error) { return "", errors.New("no answer") }
+		devices.levels[0].identity = func(context.Context) (string, error) { return "", errors.New("no answer") }
 		if _, err := identify(t.Context(), devices, rightGUID); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(restAfterFailure) // until then it is left out as a device that has failed
+		time.Sleep(skipAfterFailure) // until then it is left out as a device that has failed
 		if reading, err := devices.Power(t.Context()); err != nil || reading.State != ipmi.On {
 			t.Errorf("%+v, %v: want on", reading, err)
 		}
@@ -152,7 +152,7 @@ func TestOutletsDoNotRefuteTheBMC(t *testing.T) {
 			{name: "the BMC is back", off: true, seenOn: true},
 			{name: "it misses another response", bmcDead: true, seenOn: true, err: ErrSupplyOnly},
 		} {
-			time.Sleep(restAfterFailure)
+			time.Sleep(skipAfterFailure)
 			bmc.dead, left.off, right.off = step.bmcDead, step.outletsOff, step.outletsOff
 			if err := reader.Ready(t.Context(), "n", unheard{}); err != nil {
 				t.Fatal(err)

@@ -25,7 +25,7 @@ func TestOrderWithoutEffectGoesToTheNextLevel(t *testing.T) {
 			{"the BMC still has time", escalateAfter - 1, 2, 0},
 			{"its time is over", 1, 2, 1},
 			{"the last level gets all further orders", escalateAfter, 2, 2},
-			{"another fence begins with the BMC", orderLife, 3, 2},
+			{"another fence begins with the BMC", powerOffLifetime, 3, 2},
 			{"and escalates too", escalateAfter, 3, 3},
 		} {
 			time.Sleep(step.after)
@@ -42,15 +42,15 @@ func TestFailedLevelRests(t *testing.T) {
 		cancelled bool
 		want      ipmi.State // off: the BMC is read again
 	}{
-		"it has just failed":     {restAfterFailure - 1, false, ipmi.On},
-		"it has rested":          {restAfterFailure, false, ipmi.Off},
+		"it has just failed":     {skipAfterFailure - 1, false, ipmi.On},
+		"it has rested":          {skipAfterFailure, false, ipmi.Off},
 		"its call was cancelled": {0, true, ipmi.Off},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			devices, bmc, _, _ := server(rightGUID)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			_ = devices.steps[0].each(ctx, func(context.Context, Device) error {
+			_ = devices.levels[0].each(ctx, func(context.Context, Device) error {
 				if c.cancelled {
 					cancel()
 				}
@@ -127,7 +127,7 @@ func TestIdentityOfADeadLevel(t *testing.T) {
 				levels = append(levels, Level{Devices: []Device{&outlet{}}})
 			}
 			devices := OpenLevels(c.guid, bubbleNow, levels...)
-			for _, wait := range []time.Duration{0, 0, restAfterFailure} {
+			for _, wait := range []time.Duration{0, 0, skipAfterFailure} {
 				time.Sleep(wait)
 				if _, err := devices.Identity(t.Context()); (err != nil) != c.fails {
 					t.Errorf("%s: %v", name, err)
@@ -150,7 +150,7 @@ func TestBMCOfAnotherMachineIsNeverUsed(t *testing.T) {
 		if guid, err := devices.Identity(t.Context()); guid != wrongGUID || err != nil {
 			t.Errorf("its identity is %q, %v", guid, err)
 		}
-		devices.steps[0].failed = time.Time{}
+		devices.levels[0].failed = time.Time{}
 	}
 	if err := devices.Off(t.Context()); err != nil || bmc.orders > 0 {
 		t.Errorf("%d orders to the BMC, error %v", bmc.orders, err)
@@ -179,7 +179,7 @@ func TestCheckKeepsTheFirstLevelThatWorks(t *testing.T) {
 		t.Errorf("an outlet that is off hides a dead one: %+v", report)
 	}
 	left.dead, right.off = false, false
-	devices.steps[0].identity = func(context.Context) (string, error) { return "", ipmi.ErrUnreachable }
+	devices.levels[0].identity = func(context.Context) (string, error) { return "", ipmi.ErrUnreachable }
 	bmc.off = true
 	if report, _ := devices.Check(t.Context()); report.Power.State != ipmi.On || report.GUID != rightGUID || report.Degraded == "" {
 		t.Errorf("a BMC without an identity is believed: %+v", report)

@@ -11,10 +11,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// ProposeLimit bounds the commit of a proof, and of a power-off before it is ordered.
-const ProposeLimit = 3 * time.Second
+// ProposeTimeout is the timeout for committing a proof, or a power-off before it is ordered.
+const ProposeTimeout = 3 * time.Second
 
-// ErrCosts refuses a power-off without which Ceph would lose data or its quorum.
+// ErrCosts is returned instead of a power-off that would make Ceph lose data or its quorum.
 var ErrCosts = errors.New("powering it off would cost more than the node")
 
 // Replica is the replicated state as the executor's node knows it.
@@ -24,18 +24,18 @@ type Replica interface {
 	Watch() (core.State, <-chan struct{})
 	// Now returns the cluster time.
 	Now() core.Time
-	// Propose has c committed. After Unknown it may be committed later.
+	// Propose commits c. After the outcome Unknown, c may still be committed later.
 	Propose(ctx context.Context, c core.Command) (core.Outcome, error)
 }
 
-// BMCs has the BMCs of the cluster document; *Reader is one.
+// BMCs provides the BMCs of the cluster document. *Reader implements it.
 type BMCs interface {
 	Update(nodes []core.NodeSpec)
 	// BMC returns a node's BMC, and the GUID that it must report. Empty: any.
 	BMC(node core.NodeName) (BMC, string, error)
 }
 
-// ExecutorConfig has what an executor works with.
+// ExecutorConfig contains the dependencies of an Executor.
 type ExecutorConfig struct {
 	Self    core.NodeName
 	Replica Replica
@@ -73,7 +73,7 @@ func (x *Executor) Run(ctx context.Context) {
 			if order.State == core.FenceRequested && order.Executor == x.cfg.Self && x.begin(order) {
 				x.attempts.Go(ctx, func(ctx context.Context) { x.attempt(ctx, order) })
 			}
-			if state.ShouldPowerOn(x.cfg.Self, order, x.cfg.Replica.Now()) && x.switchedOn[order.ID] < order.PowerOn.Attempt && x.cfg.PowerOn(order.Node) {
+			if x.isNewPowerOn(state, order) && x.cfg.PowerOn(order.Node) {
 				x.switchedOn[order.ID] = order.PowerOn.Attempt
 			}
 		}
@@ -81,7 +81,12 @@ func (x *Executor) Run(ctx context.Context) {
 	}
 }
 
-// begin reports whether this attempt is new here.
+// isNewPowerOn reports whether this node has to power on the fence's node, and has not sent that command yet.
+func (x *Executor) isNewPowerOn(state core.State, order core.Fence) bool {
+	return state.ShouldPowerOn(x.cfg.Self, order, x.cfg.Replica.Now()) && x.switchedOn[order.ID] < order.PowerOn.Attempt
+}
+
+// begin records the attempt as started. It returns false if this node has started it before.
 func (x *Executor) begin(order core.Fence) bool {
 	if x.begun[order.ID] >= order.Attempt {
 		return false
@@ -117,7 +122,8 @@ func (x *Executor) attempt(ctx context.Context, order core.Fence) {
 			costs:  func(ctx context.Context) string { return x.cfg.Costs(ctx, order.Node) },
 			commit: func(ctx context.Context) error { return x.commitPowerOff(ctx, order) },
 		}
-		parts.BMC, guid = Booked(bmc, check.pass), expected
+		parts.BMC = WithPowerOffCheck(bmc, check.pass)
+		guid = expected
 	}
 	result := Attempt(ctx, Order{
 		Node: order.Node, BootID: order.BootID, By: string(x.cfg.Self), Targets: targets,
@@ -146,8 +152,8 @@ func (x *Executor) reportEnd(ctx context.Context, end core.EndAttempt, timeout t
 	}
 }
 
-// follow ends an attempt when its order was closed or replaced: no power-off may come after that
-// (I3). It closes over once the leases of all targets have ended.
+// follow cancels an attempt when its fence is closed or reassigned, because no power-off may come after that
+// (I3). It closes over once the leases of all targets have expired.
 func (x *Executor) follow(ctx context.Context, cancel func(), order core.Fence, over chan struct{}) {
 	for ctx.Err() == nil {
 		state, changed := x.cfg.Replica.Watch()
@@ -162,12 +168,13 @@ func (x *Executor) follow(ctx context.Context, cancel func(), order core.Fence, 
 	}
 }
 
-// commitPowerOff commits that the node is powered off now. Unless that is certain, it must not be.
+// commitPowerOff commits StartPowerOff. It returns an error unless the commit is certain, and the node must then not
+// be powered off.
 func (x *Executor) commitPowerOff(ctx context.Context, order core.Fence) error {
 	if !order.RecordsPowerOff {
 		return nil // a member's version does not know the command
 	}
-	ctx, cancel := clock.WithTimeout(ctx, ProposeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
 	outcome, err := x.cfg.Replica.Propose(ctx, core.StartPowerOff{Fence: order.ID, Attempt: order.Attempt})
 	if outcome == core.Done {
@@ -175,14 +182,14 @@ func (x *Executor) commitPowerOff(ctx context.Context, order core.Fence) error {
 	}
 	state := x.cfg.Replica.State()
 	if refused := state.MayPowerOff(order, x.cfg.Replica.Now()); refused != nil {
-		return refused // a refusal by another node has no error that can be compared
+		return refused // a forwarded refusal does not wrap these errors
 	}
 	return fmt.Errorf("commit power-off: %s: %w", outcome, err)
 }
 
 // propose reports whether the command is known to be committed.
 func (x *Executor) propose(ctx context.Context, c core.Command) bool {
-	ctx, cancel := clock.WithTimeout(ctx, ProposeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, ProposeTimeout)
 	defer cancel()
 	outcome, err := x.cfg.Replica.Propose(ctx, c)
 	if outcome != core.Done {
@@ -191,15 +198,15 @@ func (x *Executor) propose(ctx context.Context, c core.Command) bool {
 	return outcome == core.Done
 }
 
-// powerOffCheck is made before each order of power-off. Ceph is asked only until the first order
-// was committed: after that the node is going down.
+// powerOffCheck runs before each power-off command. It queries Ceph only until the first power-off
+// was committed, because the node is going down after that.
 type powerOffCheck struct {
 	costs     func(context.Context) string // what Ceph would lose; empty: nothing, or not known
 	commit    func(context.Context) error
 	committed bool
 }
 
-// pass returns why power-off must not be ordered.
+// pass returns an error if the node must not be powered off.
 func (c *powerOffCheck) pass(ctx context.Context) error {
 	if !c.committed {
 		if loss := c.costs(ctx); loss != "" {

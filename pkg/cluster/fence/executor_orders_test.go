@@ -148,7 +148,7 @@ func TestRefusedPowerOff(t *testing.T) {
 	c, order := newCluster(t)
 	x := c.executor()
 	x.cfg.Replica = remoteLeader{c}
-	if err := x.commitPowerOff(t.Context(), order); err == nil || hopeless(err) {
+	if err := x.commitPowerOff(t.Context(), order); err == nil || isPermanent(err) {
 		t.Errorf("below the limit the attempt has to try again: %v", err)
 	}
 	c.state.Spec.PowerOffsPerHour, c.state.PowerOffs = 1, []core.PowerOff{{Node: "n3", BootID: "n3/1"}}

@@ -1,6 +1,7 @@
-// Package fence makes one attempt to fence one boot of a node. It runs the levels in parallel, as
-// described in docs/safety.md, and reports each proof at once. The daemon and the fence agent both
-// use it. It does not decide which node to fence, and a timeout or silence is never a proof (I3).
+// Package fence makes one attempt to fence one boot of a node. It runs the fence methods in parallel, as
+// described in docs/safety.md, and reports each proof at once. The methods are a power-off through the BMC, and a
+// storage cut-off for each target. The daemon and the fence agent both use this package. It does not decide which
+// node to fence, and a timeout or silence is never a proof (I3).
 package fence
 
 import (
@@ -12,17 +13,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// BMC has the functions of a node's BMC that a fence needs. *ipmi.BMC implements it. Each call ends
-// with its context.
+// BMC contains the functions of a node's BMC that a fence needs. *ipmi.BMC implements it. Each call returns
+// when its context is done.
 type BMC interface {
 	Power(ctx context.Context) (ipmi.Reading, error)
-	Off(ctx context.Context) error // only an order: a later reading of Power shows the result
+	Off(ctx context.Context) error // only sends the command: a later call of Power shows the result
 	Identity(ctx context.Context) (string, error)
 }
 
-// Storage cuts off the clients of a lost holder from a volume. An *worker.Failure with another code
-// than unknown means that it certainly failed. After any other error the result is unknown. Each
-// call ends with its context and may be repeated. Calls for several services may run in parallel.
+// Storage cuts off the clients of a lost holder from a volume. A *worker.Failure with a code other than
+// unknown means that the cut-off certainly failed. After any other error the result is unknown. Each call returns
+// when its context is done, and may be repeated. Calls for several services may run in parallel.
 type Storage interface {
 	CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error)
 }
@@ -43,47 +44,46 @@ type Order struct {
 	Node        core.NodeName
 	BootID      core.BootID
 	By          string       // the node that carries it out
-	Targets     []Target     // none: the attempt is after a proof of node scope
-	MayPowerOff bool         // power-off may be ordered, as the last thing tried
-	WholeNode   bool         // a proof of node scope is needed besides: power-off is tried first, storage after the lease's end
-	GUID        string       // system GUID that the BMC must report, empty: not checked
-	Proofs      []core.Proof // had by earlier attempts
+	Targets     []Target     // empty: the attempt needs a proof of node scope
+	MayPowerOff bool         // a power-off is allowed, as the last resort
+	WholeNode   bool         // a proof of node scope is needed too: power-off comes first, storage after the lease has expired
+	GUID        string       // system GUID that the BMC must report; empty: not checked
+	Proofs      []core.Proof // from earlier attempts
 
-	// LeaseEnded is closed once the leader calls the node's lease ended. Until then nothing that Storage did
-	// proves anything. Nil means never.
+	// LeaseEnded is closed once the leader considers the node's lease expired. Until then a cut-off
+	// proves nothing. A nil channel is never closed.
 	LeaseEnded <-chan struct{}
 
 	Gap      time.Duration // between the two readings of off that make a proof: core.Timing.OffReadings
-	Patience time.Duration // how long storage is given before power-off is ordered. 0: DefaultPatience
-	Limit    time.Duration // bound of the attempt. 0: DefaultLimit
+	Patience time.Duration // how long to wait for storage before a power-off; 0: DefaultPatience
+	Limit    time.Duration // timeout of the attempt; 0: DefaultTimeout
 	// SlowLimit is how far Limit may grow if the BMC responds slowly. 0: Limit does not grow.
 	SlowLimit time.Duration
 }
 
-// DefaultPatience is far longer than a successful cut-off takes (tens of milliseconds, 0.6 s with
-// Ceph's default paxos settings), and shorter than the 3 s in which operators expect a fence.
-// DefaultLimit allows for a hard power-off, which takes up to 5 s on some servers, and for one
-// repetition of the order.
 const (
+	// DefaultPatience is far longer than a successful cut-off takes (tens of milliseconds, 0.6 s with
+	// Ceph's default paxos settings), and shorter than the 3 s in which operators expect a fence.
 	DefaultPatience = 1500 * time.Millisecond
-	DefaultLimit    = 15 * time.Second
-	// offShows: after the first accepted power-off order an attempt continues for this many thirds
-	// of its time limit. With DefaultLimit that is enough for a hard power-off and two readings of
-	// a BMC that needs 2 s for each. The attempt ends before twice its limit, when the leader orders
-	// the next one.
-	offShows = 2
+	// DefaultTimeout allows for a hard power-off, which takes up to 5 s on some servers, and for one
+	// repetition of the command.
+	DefaultTimeout = 15 * time.Second
+	// powerOffThirds is how many thirds of its timeout an attempt continues after the BMC has accepted the first
+	// power-off. With DefaultTimeout that is enough for a hard power-off and two readings of a BMC that needs 2 s
+	// for each. The attempt still finishes before twice its timeout, when the leader orders the next one.
+	powerOffThirds = 2
 )
 
-// Parts has what an attempt works with.
+// Parts contains the dependencies of an attempt.
 type Parts struct {
-	BMC     BMC              // nil: the node has none
-	Storage Storage          // nil: not to be had
-	Proved  func(core.Proof) // called with each proof as soon as it is had, one at a time, before Attempt returns
+	BMC     BMC              // nil if the node has no BMC
+	Storage Storage          // nil if storage fencing is unavailable
+	Proved  func(core.Proof) // called with each proof at once, one call at a time, before Attempt returns
 	Now     func() core.Time // cluster time, for Proof.At
 }
 
-// Result is how an attempt ended.
+// Result is the outcome of an attempt.
 type Result struct {
 	Confirmed bool   // the proofs satisfy each target's policy
-	Note      string // result of each level, for people
+	Note      string // result of each method, for operators
 }

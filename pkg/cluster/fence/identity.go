@@ -11,77 +11,83 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// Nodes has facts about nodes that their BMCs can't report.
+// Nodes provides facts about nodes that their BMCs can't report.
 type Nodes interface {
-	// Heard is when the node's or host's last heartbeat arrived; zero: never.
+	// Heard returns when the node's or host's last heartbeat arrived, or zero if none did.
 	Heard(node core.NodeName) boottime.Time
 	// Machines returns the system UUIDs that nodes have read from their own firmware, with the
 	// current one of node.
 	Machines(ctx context.Context, node core.NodeName) map[core.NodeName]string
 }
 
-// acquaintance is what was learned about a node's BMC while the node was running.
-type acquaintance struct {
+// identityCheck is the result of comparing a BMC with the machine that it is configured for.
+type identityCheck struct {
 	core.Identity
-	made    bool
-	alive   bool          // the BMC was compared with the machine while its heartbeats arrived
-	odd     error         // why its readings are not trusted; nil: they are
-	seenOn  boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
-	seenOff boottime.Time // the same for off, only of a host
+	hasIdentity  bool          // Identity is set
+	comparedLive bool          // the BMC was compared with the machine while its heartbeats arrived
+	distrust     error         // why its readings are not trusted; nil if they are
+	seenOn       boottime.Time // when the BMC of a machine without heartbeats last reported on; zero: never
+	seenOff      boottime.Time // the same for off, only for a standalone host
 }
 
 const (
-	// A heartbeat that was sent before the BMC was read arrives within transit. A running node
-	// sends more of them before goesOn is over.
+	// transit is the time within which a heartbeat arrives that was sent before the BMC was read.
 	transit = 500 * time.Millisecond
-	goesOn  = time.Second
+	// nextHeartbeatWithin is the time within which a running node sends another heartbeat.
+	nextHeartbeatWithin = time.Second
 )
 
-// meet compares a BMC's report with the node's state, if the node is running. Otherwise it learns
-// only that the machine is on.
-func meet(ctx context.Context, node core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
-	if nodes.Heard(node) < report.Power.At.Add(-goesOn) {
+// checkIdentity returns the entry's identity check, updated by a report of the BMC. It can verify the identity of a node's BMC
+// only while the node is running. Otherwise it records only the power state.
+func checkIdentity(ctx context.Context, node core.NodeName, entry bmcEntry, report ipmi.Report, nodes Nodes) identityCheck {
+	if nodes.Heard(node) < report.Power.At.Add(-nextHeartbeatWithin) {
 		if showsOn(report.Power) {
-			k.met.seenOn = report.Power.At
+			entry.check.seenOn = report.Power.At
 		}
-		if k.host && report.Power.State == ipmi.Off {
-			k.met.seenOff = report.Power.At
+		if entry.host && report.Power.State == ipmi.Off {
+			entry.check.seenOff = report.Power.At
 		}
-		if k.host && !k.met.alive { // I3: a host's silence does not clear a doubt
-			return meetHost(ctx, node, k, report, nodes)
+		if entry.host && !entry.check.comparedLive { // I3: a host's silence does not clear a doubt
+			return checkHostIdentity(ctx, node, entry, report, nodes)
 		}
-		return k.met
+		return entry.check
 	}
 	if report.Power.State == ipmi.Off {
 		if heardAfter(ctx, nodes, node) {
-			k.met.alive = true
-			k.met.odd = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
-		} else if k.host && !k.met.alive {
-			return meetHost(ctx, node, k, report, nodes)
+			entry.check.comparedLive = true
+			entry.check.distrust = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
+		} else if entry.host && !entry.check.comparedLive {
+			return checkHostIdentity(ctx, node, entry, report, nodes)
 		}
-		return k.met
+		return entry.check
 	}
 	owner := ownerOf(report.GUID, nodes.Machines(ctx, node))
-	met := acquaintance{made: true, alive: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != "" || owner == node}}
+	verified := entry.spec.GUID != "" || owner == node
+	check := identityCheck{hasIdentity: true, comparedLive: true, Identity: core.Identity{GUID: report.GUID, Verified: verified}}
 	if owner != "" && owner != node {
-		met.Verified = false
-		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+		check.Verified = false
+		check.distrust = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
 	}
-	return met
+	return check
 }
 
 // showsOn reports whether a reading is evidence that the machine itself is on.
 func showsOn(reading ipmi.Reading) bool { return reading.State == ipmi.On && !reading.SupplyOnly }
 
-// meetHost is meet for a host without heartbeats. The host itself can't tell its system UUID, but
+// checkHostIdentity is checkIdentity for a standalone host without heartbeats. Such a host can't report its system UUID, but
 // the BMC must not be that of a node.
-func meetHost(ctx context.Context, host core.NodeName, k kept, report ipmi.Report, nodes Nodes) acquaintance {
-	met := acquaintance{made: true, Identity: core.Identity{GUID: report.GUID, Verified: k.spec.GUID != ""}, seenOn: k.met.seenOn, seenOff: k.met.seenOff}
-	if owner := ownerOf(report.GUID, nodes.Machines(ctx, host)); owner != "" {
-		met.Verified = false
-		met.odd = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+func checkHostIdentity(ctx context.Context, host core.NodeName, entry bmcEntry, report ipmi.Report, nodes Nodes) identityCheck {
+	check := identityCheck{
+		hasIdentity: true,
+		Identity:    core.Identity{GUID: report.GUID, Verified: entry.spec.GUID != ""},
+		seenOn:      entry.check.seenOn,
+		seenOff:     entry.check.seenOff,
 	}
-	return met
+	if owner := ownerOf(report.GUID, nodes.Machines(ctx, host)); owner != "" {
+		check.Verified = false
+		check.distrust = fmt.Errorf("%w: its GUID is the system UUID of %s", ErrIdentity, owner)
+	}
+	return check
 }
 
 // heardAfter reports whether the node's heartbeats continue after its BMC has responded. The beginning of the reading does
@@ -92,7 +98,7 @@ func heardAfter(ctx context.Context, nodes Nodes, node core.NodeName) bool {
 	}
 	const step = 100 * time.Millisecond
 	last := nodes.Heard(node)
-	for range goesOn / step {
+	for range nextHeartbeatWithin / step {
 		if clock.Pause(ctx, step) != nil {
 			return false
 		}
@@ -119,42 +125,42 @@ func ownerOf(guid string, machines map[core.NodeName]string) core.NodeName {
 	return owner
 }
 
-// remember keeps what was learned, unless the BMC's settings have changed.
-func (r *Reader) remember(node core.NodeName, k kept, met acquaintance) {
+// remember stores the result of an identity check, unless the BMC's settings have changed meanwhile.
+func (r *Reader) remember(node core.NodeName, entry bmcEntry, check identityCheck) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now, ok := r.handles[node]; ok && now.handle == k.handle {
-		if now.met.seenOn != k.met.seenOn { // another call has seen the machine on meanwhile
-			met.seenOn = max(met.seenOn, now.met.seenOn)
+	if now, ok := r.handles[node]; ok && now.handle == entry.handle {
+		if now.check.seenOn != entry.check.seenOn { // another call has seen the machine on meanwhile
+			check.seenOn = max(check.seenOn, now.check.seenOn)
 		}
-		now.met = met
+		now.check = check
 		r.handles[node] = now
 	}
 }
 
-// noteReading remembers a reading of on for a machine that sends no heartbeats. The leader learns of it from
-// SeenOn, and ends the machine's proof (I3).
+// noteReading records a reading of on for a machine that sends no heartbeats. SeenOn passes it to the leader, which
+// then refutes the machine's proof (I3).
 func (r *Reader) noteReading(node core.NodeName, reading ipmi.Reading) {
-	isHeard := r.facts != nil && r.facts.Heard(node) >= reading.At.Add(-goesOn)
+	isHeard := r.facts != nil && r.facts.Heard(node) >= reading.At.Add(-nextHeartbeatWithin)
 	if !showsOn(reading) || isHeard {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if k, ok := r.handles[node]; ok {
-		k.met.seenOn = max(k.met.seenOn, reading.At)
-		r.handles[node] = k
+	if entry, ok := r.handles[node]; ok {
+		entry.check.seenOn = max(entry.check.seenOn, reading.At)
+		r.handles[node] = entry
 	}
 }
 
-// noted is a handle whose readings its Reader remembers.
-type noted struct {
+// recordingBMC is a handle that records its readings in a Reader.
+type recordingBMC struct {
 	Handle
 	reader *Reader
 	node   core.NodeName
 }
 
-func (n noted) Power(ctx context.Context) (ipmi.Reading, error) {
+func (n recordingBMC) Power(ctx context.Context) (ipmi.Reading, error) {
 	reading, err := n.Handle.Power(ctx)
 	if err == nil {
 		n.reader.noteReading(n.node, reading)
@@ -168,9 +174,9 @@ func (r *Reader) Identities() map[core.NodeName]core.Identity {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[core.NodeName]core.Identity{}
-	for name, k := range r.handles {
-		if k.met.made {
-			all[name] = k.met.Identity
+	for name, entry := range r.handles {
+		if entry.check.hasIdentity {
+			all[name] = entry.check.Identity
 		}
 	}
 	return all
@@ -181,15 +187,15 @@ func (r *Reader) SeenOn() map[core.NodeName]boottime.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[core.NodeName]boottime.Time{}
-	for name, k := range r.handles {
-		if k.met.seenOn != 0 {
-			all[name] = k.met.seenOn
+	for name, entry := range r.handles {
+		if entry.check.seenOn != 0 {
+			all[name] = entry.check.seenOn
 		}
 	}
 	return all
 }
 
-// SeenOnAt is SeenOn in cluster time. now is the cluster time at bootNow. The times are rather too early than too late,
+// SeenOnAt is SeenOn in cluster time. now is the cluster time at bootNow. The times err on the early side,
 // because a reading from before a proof must not refute the proof.
 func (r *Reader) SeenOnAt(now core.Time, bootNow boottime.Time) map[core.NodeName]core.Time {
 	all := map[core.NodeName]core.Time{}
@@ -204,59 +210,59 @@ func (r *Reader) SeenOffAt(now core.Time, bootNow boottime.Time) map[core.NodeNa
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := map[core.NodeName]core.Time{}
-	for name, k := range r.handles {
-		if k.met.seenOff != 0 && k.met.odd == nil {
-			all[name] = now.Add(-core.WithDrift(bootNow.Sub(k.met.seenOff)))
+	for name, entry := range r.handles {
+		if entry.check.seenOff != 0 && entry.check.distrust == nil {
+			all[name] = now.Add(-core.WithDrift(bootNow.Sub(entry.check.seenOff)))
 		}
 	}
 	return all
 }
 
-// unmet is the BMC of a host without keepone that has not been checked yet. Each call checks it first: it may
-// be the BMC of a node (I3).
-type unmet struct {
+// uncheckedBMC is the BMC of a standalone host that has not been checked yet. Each call checks its identity first, because it
+// may be the BMC of a node (I3).
+type uncheckedBMC struct {
 	reader *Reader
 	host   core.NodeName
 }
 
-func (u unmet) meet(ctx context.Context) (BMC, error) {
+func (u uncheckedBMC) checkIdentity(ctx context.Context) (BMC, error) {
 	if err := u.reader.Ready(ctx, u.host, u.reader.facts); err != nil {
 		return nil, err
 	}
-	k, err := u.reader.kept(u.host)
-	return k.handle, err
+	entry, err := u.reader.entry(u.host)
+	return entry.handle, err
 }
 
-func (u unmet) Power(ctx context.Context) (ipmi.Reading, error) {
-	bmc, err := u.meet(ctx)
+func (u uncheckedBMC) Power(ctx context.Context) (ipmi.Reading, error) {
+	bmc, err := u.checkIdentity(ctx)
 	if err != nil {
 		return ipmi.Reading{}, err
 	}
 	return bmc.Power(ctx)
 }
 
-func (u unmet) Off(ctx context.Context) error {
-	bmc, err := u.meet(ctx)
+func (u uncheckedBMC) Off(ctx context.Context) error {
+	bmc, err := u.checkIdentity(ctx)
 	if err != nil {
 		return err
 	}
 	return bmc.Off(ctx)
 }
 
-func (u unmet) Identity(ctx context.Context) (string, error) {
-	bmc, err := u.meet(ctx)
+func (u uncheckedBMC) Identity(ctx context.Context) (string, error) {
+	bmc, err := u.checkIdentity(ctx)
 	if err != nil {
 		return "", err
 	}
 	return bmc.Identity(ctx)
 }
 
-// doubted is a BMC whose readings are not trusted, because it may belong to another machine (I3).
-type doubted struct{ why error }
+// distrustedBMC is a BMC whose readings are not trusted, because it may belong to another machine (I3).
+type distrustedBMC struct{ why error }
 
-func (d doubted) Power(context.Context) (ipmi.Reading, error) { return ipmi.Reading{}, d.why }
-func (d doubted) Off(context.Context) error                   { return d.why }
-func (d doubted) Identity(context.Context) (string, error)    { return "", d.why }
+func (d distrustedBMC) Power(context.Context) (ipmi.Reading, error) { return ipmi.Reading{}, d.why }
+func (d distrustedBMC) Off(context.Context) error                   { return d.why }
+func (d distrustedBMC) Identity(context.Context) (string, error)    { return "", d.why }
 
 // CheckNew tests the BMC of a node that wants to join and therefore runs. It returns the BMC's GUID
 // if that identifies the node, and "" if it does not. machines has the system UUIDs of all nodes,

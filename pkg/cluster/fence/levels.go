@@ -14,42 +14,43 @@ import (
 )
 
 const (
-	// readPause is between two readings of a BMC that reports on: a hard power-off shows within a
-	// second.
+	// readPause is the time between two readings of a BMC that reports on. A hard power-off shows within a second.
 	readPause = 100 * time.Millisecond
-	// resend is when an order of power-off that shows no effect is given again: longer than most servers
-	// need, short against the attempt's bound. Ordering off twice is harmless; a power cycle never is.
+	// resend is the time after which a power command without effect is sent again. It is longer than most servers
+	// need, and well within the attempt's timeout. A repeated power-off is harmless, unlike a repeated power cycle.
 	resend = 2 * time.Second
-	// A cut-off that stayed unknown is tried again after firstRetry, doubling up to lastRetry.
+	// A cut-off with an unknown result is retried after firstRetry. The delay doubles up to lastRetry.
 	firstRetry = 100 * time.Millisecond
 	lastRetry  = time.Second
 )
 
-// Ground is the attempt, as its levels see it.
-type Ground interface {
-	// Tell reports the state of a level.
+// Coordinator lets a fence method report progress and wait for permission.
+type Coordinator interface {
+	// Tell reports the state of a method.
 	Tell(ctx context.Context, e Event)
-	// Permitted reports whether power-off may be ordered; AwaitPermit waits for that, or until most has passed.
+	// Permitted reports whether a power-off may be ordered.
 	Permitted() bool
-	AwaitPermit(ctx context.Context, most time.Duration)
-	// LeaseEnded reports whether the leader calls the leases of all targets over; AwaitLease waits for that, and
-	// reports whether it came before the attempt's end.
+	// AwaitPermit waits until a power-off may be ordered, or until the timeout expires.
+	AwaitPermit(ctx context.Context, timeout time.Duration)
+	// LeaseEnded reports whether the leader considers the leases of all targets expired.
 	LeaseEnded() bool
+	// AwaitLease waits until those leases have expired. It returns false if the attempt is cancelled first.
 	AwaitLease(ctx context.Context) bool
 }
 
-// Power is the BMC's level: it reads until off is proven, and orders power-off once that is permitted.
-func Power(ctx context.Context, order Order, bmc BMC, g Ground) {
+// Power is the fence method of the BMC. It reads the power state until off is proven, and orders a power-off once
+// that is permitted.
+func Power(ctx context.Context, order Order, bmc BMC, co Coordinator) {
 	var last time.Time // when off was ordered last
 	orders, count := "", 0
 	for ctx.Err() == nil {
 		proof, err := ReadOff(ctx, bmc, order.GUID, order.Gap)
 		if err == nil {
-			g.Tell(ctx, Event{level: bmcLevel, stage: ended, note: proof.Reading + orders, proof: &proof})
+			co.Tell(ctx, Event{method: bmcMethod, stage: ended, note: proof.Reading + orders, proof: &proof})
 			return
 		}
 		taken := false
-		due := g.Permitted() && !hopeless(err) && clock.Now(ctx).Sub(last) >= resend
+		due := co.Permitted() && !isPermanent(err) && clock.Now(ctx).Sub(last) >= resend
 		if due {
 			err = orderOff(ctx, bmc, order.GUID, err)
 			last = clock.Now(ctx)
@@ -59,23 +60,23 @@ func Power(ctx context.Context, order Order, bmc BMC, g Ground) {
 				orders = ", power-off ordered " + times(count)
 			}
 		}
-		if hopeless(err) {
-			g.Tell(ctx, Event{level: bmcLevel, stage: ended, note: err.Error() + orders})
+		if isPermanent(err) {
+			co.Tell(ctx, Event{method: bmcMethod, stage: ended, note: err.Error() + orders})
 			return
 		}
-		g.Tell(ctx, Event{level: bmcLevel, stage: trying, note: err.Error() + orders, taken: taken})
+		co.Tell(ctx, Event{method: bmcMethod, stage: trying, note: err.Error() + orders, taken: taken})
 		switch {
-		case due: // look at once
+		case due: // read the result at once
 		case count > 0:
 			_ = clock.Pause(ctx, readPause)
 		default:
-			g.AwaitPermit(ctx, readPause)
+			co.AwaitPermit(ctx, readPause)
 		}
 	}
 }
 
-// orderOff orders power-off of a machine whose identity is certain, and returns the BMC's answer
-// for the report. Only a later reading shows the result.
+// orderOff verifies the BMC's identity and sends the power-off command. It returns the error of either step, or else
+// that of the last reading, because only a later reading shows the result.
 func orderOff(ctx context.Context, bmc BMC, guid string, reading error) error {
 	if _, err := identify(ctx, bmc, guid); err != nil {
 		return err
@@ -86,10 +87,11 @@ func orderOff(ctx context.Context, bmc BMC, guid string, reading error) error {
 	return reading
 }
 
-// hopeless reports whether the BMC would return the same error again within this attempt.
-func hopeless(err error) bool {
+// isPermanent reports whether the BMC would return the same error again within this attempt.
+func isPermanent(err error) bool {
 	for _, known := range []error{
-		core.ErrPowerOffLimit, ErrIdentity, ErrMayBeSuspended, ipmi.ErrPassword, ipmi.ErrPrivilege, ipmi.ErrCipher, ipmi.ErrGUID, ipmi.ErrConfig, ipmi.ErrClosed,
+		core.ErrPowerOffLimit, ErrIdentity, ErrMayBeSuspended,
+		ipmi.ErrPassword, ipmi.ErrPrivilege, ipmi.ErrCipher, ipmi.ErrGUID, ipmi.ErrConfig, ipmi.ErrClosed,
 	} {
 		if errors.Is(err, known) {
 			return true
@@ -98,38 +100,38 @@ func hopeless(err error) bool {
 	return false
 }
 
-// CutOff is the storage level for target i. Only a cut-off that began after the lease's end is a
-// proof (I3): a holder with a live lease may open the image again, from an address that an earlier
+// CutOff is the storage fence method for target i. Only a cut-off that began after the lease has expired is a
+// proof (I3): a holder with a valid lease may open the image again, from an address that an earlier
 // cut-off did not know.
-func CutOff(ctx context.Context, order Order, i int, storage Storage, g Ground) {
-	target, place := order.Targets[i], i+1
+func CutOff(ctx context.Context, order Order, i int, storage Storage, co Coordinator) {
+	target, index := order.Targets[i], i+1
 	wait := firstRetry
 	// I8: a running service keeps its storage. With WholeNode it keeps it too, because power-off may fail.
-	if (order.WholeNode || !target.Stopped) && !untilLeaseEnded(ctx, g, place, "the lease has not ended") {
+	if (order.WholeNode || !target.Stopped) && !untilLeaseEnded(ctx, co, index, "the lease has not ended") {
 		return
 	}
 	for ctx.Err() == nil {
-		leaseOver := g.LeaseEnded()
+		leaseOver := co.LeaseEnded()
 		did, err := storage.CutOff(ctx, target.CutOff)
 		if err == nil && len(did.Watchers) > 0 {
 			err = fmt.Errorf("watchers of the old holder are left: %s", strings.Join(did.Watchers, ", "))
 		}
 		switch {
 		case err != nil && refused(err):
-			g.Tell(ctx, Event{level: place, stage: ended, note: err.Error()})
+			co.Tell(ctx, Event{method: index, stage: ended, note: err.Error()})
 			return
 		case err != nil:
-			g.Tell(ctx, Event{level: place, stage: trying, note: err.Error()})
+			co.Tell(ctx, Event{method: index, stage: trying, note: err.Error()})
 			_ = clock.Pause(ctx, wait)
 			wait = min(2*wait, lastRetry)
 		case !leaseOver:
-			untilLeaseEnded(ctx, g, place, said(did)+", the lease has not ended")
+			untilLeaseEnded(ctx, co, index, describeCutOff(did)+", the lease has not ended")
 		default:
-			reading := said(did) + ", no watcher of the old holder is left, its lease has ended"
+			reading := describeCutOff(did) + ", no watcher of the old holder is left, its lease has ended"
 			if did.Reserved != "" {
-				reading = said(did) + ", the old holder's lease has ended"
+				reading = describeCutOff(did) + ", the old holder's lease has ended"
 			}
-			g.Tell(ctx, Event{level: place, stage: ended, note: reading, proof: &core.Proof{
+			co.Tell(ctx, Event{method: index, stage: ended, note: reading, proof: &core.Proof{
 				Kind: core.ProofStorage, Service: target.Service, Epoch: target.Epoch, Reading: reading,
 			}})
 			return
@@ -137,15 +139,15 @@ func CutOff(ctx context.Context, order Order, i int, storage Storage, g Ground) 
 	}
 }
 
-// untilLeaseEnded waits for the lease's end and reports whether it came before the attempt's.
-func untilLeaseEnded(ctx context.Context, g Ground, place int, note string) bool {
-	if !g.LeaseEnded() {
-		g.Tell(ctx, Event{level: place, stage: waiting, note: note})
+// untilLeaseEnded waits until the lease has expired. It returns false if the attempt is cancelled first.
+func untilLeaseEnded(ctx context.Context, co Coordinator, index int, note string) bool {
+	if !co.LeaseEnded() {
+		co.Tell(ctx, Event{method: index, stage: waiting, note: note})
 	}
-	if !g.AwaitLease(ctx) {
+	if !co.AwaitLease(ctx) {
 		return false
 	}
-	g.Tell(ctx, Event{level: place, stage: trying, note: note + ", then did"})
+	co.Tell(ctx, Event{method: index, stage: trying, note: note + ", then did"})
 	return true
 }
 
@@ -158,7 +160,8 @@ func refused(err error) bool {
 	return failure.Code != worker.CodeUnknown && failure.Code != worker.CodeCephAway
 }
 
-func said(did worker.CutOffDid) string {
+// describeCutOff returns what a cut-off did, for operators.
+func describeCutOff(did worker.CutOffDid) string {
 	if len(did.Preempted) > 0 {
 		return fmt.Sprintf("preempted %s, only the key %s is left on each path", strings.Join(did.Preempted, " "), did.Reserved)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// recorder is a Ground whose permission and lease do not change. It keeps what a level reports.
+// recorder is a Coordinator whose permission and lease do not change. It records what a method reports.
 type recorder struct {
 	permitted, leaseEnded bool
 	events                []Event

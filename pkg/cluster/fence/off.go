@@ -11,33 +11,33 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// Why two readings were no proof.
+// Errors for readings that are not a proof.
 var (
 	ErrOn             = errors.New("power is on")
 	ErrUnsure         = errors.New("power readings contradict each other")
-	ErrMayBeSuspended = errors.New("its device reports off, which can also mean suspended. If the machine is off, run `keepone fence confirm`")
-	ErrNotPoweredOff  = errors.New("not powered off")
-	ErrIdentity       = errors.New("the BMC at this address is not this node's: check for swapped BMC addresses")
+	ErrMayBeSuspended = errors.New("its device reports off, which can also mean suspended. " +
+		"If the machine is off, run `keepone fence confirm`")
+	ErrNotPoweredOff = errors.New("not powered off")
+	ErrIdentity      = errors.New("the BMC at this address is not this node's: check for swapped BMC addresses")
 )
 
-// Booked has each order of power-off asked for first, within its context: one that ask refuses is never given.
-func Booked(bmc BMC, ask func(context.Context) error) BMC { return booked{bmc, ask} }
+// WithPowerOffCheck returns a BMC that calls check before each power-off, and does not send the command if check returns an error.
+func WithPowerOffCheck(bmc BMC, check func(context.Context) error) BMC { return checkedBMC{bmc, check} }
 
-type booked struct {
+type checkedBMC struct {
 	BMC
-	ask func(context.Context) error
+	check func(context.Context) error
 }
 
-func (b booked) Off(ctx context.Context) error {
-	if err := b.ask(ctx); err != nil {
+func (b checkedBMC) Off(ctx context.Context) error {
+	if err := b.check(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotPoweredOff, err)
 	}
 	return b.BMC.Off(ctx)
 }
 
-// ReadOff reads the BMC's identity, then its power twice with a gap between the readings. It
-// returns a bmc-off proof if both are off, with Kind and Reading set. It orders nothing, and ends
-// with ctx.
+// ReadOff returns a bmc-off proof, with Kind and Reading set, if the BMC has the right identity and reports off twice,
+// at least gap apart. It sends no power command, and returns when ctx is done.
 func ReadOff(ctx context.Context, bmc BMC, guid string, gap time.Duration) (core.Proof, error) {
 	identity, err := identify(ctx, bmc, guid)
 	if err != nil {
@@ -63,7 +63,7 @@ func ReadOff(ctx context.Context, bmc BMC, guid string, gap time.Duration) (core
 	if err := isOff(second); err != nil {
 		return core.Proof{}, err
 	}
-	// I3: one answer that is handed out twice is one reading.
+	// I3: the same response delivered twice counts as one reading.
 	apart := second.At.Sub(first.At)
 	if apart < gap || apart <= 0 {
 		return core.Proof{}, fmt.Errorf("%w: the second is only %s after the first", ErrUnsure, apart)

@@ -137,7 +137,7 @@ func TestBooked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m, asked := on(), 0
-				bmc := fence.Booked(&m, func(context.Context) error {
+				bmc := fence.WithPowerOffCheck(&m, func(context.Context) error {
 					asked++
 					return c.says[min(asked, len(c.says))-1]
 				})

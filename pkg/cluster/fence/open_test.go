@@ -33,7 +33,7 @@ func TestOpenSortsDevicesIntoLevels(t *testing.T) {
 		}
 		var sizes []int
 		if levels, isChain := handle.(*chain); isChain {
-			for i, s := range levels.steps {
+			for i, s := range levels.levels {
 				sizes = append(sizes, len(s.devices))
 				if (s.identity != nil) != (i == c.identified) {
 					t.Errorf("%s: level %d reports an identity: %t", name, i, s.identity != nil)
@@ -86,11 +86,11 @@ func TestIdentityOfLevels(t *testing.T) {
 	if guid, err := devices.Identity(t.Context()); guid != wrongGUID || err != nil || devices.guid != wrongGUID {
 		t.Errorf("without a GUID in the cluster document: %q, %v, remembered %q", guid, err, devices.guid)
 	}
-	devices.steps[0].identity = func(context.Context) (string, error) { return "", ipmi.ErrGUID }
+	devices.levels[0].identity = func(context.Context) (string, error) { return "", ipmi.ErrGUID }
 	if guid, err := devices.Identity(t.Context()); guid != "" || err != nil {
 		t.Errorf("a BMC without a GUID: %q, %v", guid, err)
 	}
-	devices.steps[0].identity = nil
+	devices.levels[0].identity = nil
 	if _, err := devices.Identity(t.Context()); !errors.Is(err, ipmi.ErrGUID) {
 		t.Errorf("only outlets: %v", err)
 	}

@@ -13,9 +13,10 @@ func Targets(state core.State, order core.Fence) []Target {
 	var all []Target
 	node := state.Spec.Node(order.Node)
 	for _, t := range order.Targets {
-		svc, ok := state.Services[t.Service]
+		svc := state.Services[t.Service]
 		spec := state.Spec.Service(t.Service)
-		if !ok || spec == nil || svc.Grant == nil || svc.Grant.Epoch != t.Epoch {
+		hasEnded := svc.Grant == nil || svc.Grant.Epoch != t.Epoch
+		if spec == nil || hasEnded {
 			continue
 		}
 		cut := worker.CutOff{Volume: spec.Volume, Epoch: t.Epoch + 1, Addresses: slices.Clone(svc.Grant.Clients)}
@@ -48,22 +49,29 @@ func hasStopped(state core.State, order core.Fence, g core.Grant) bool {
 // that.
 func policyOf(state core.State, order core.Fence, g core.Grant, name core.ServiceName) core.Policy {
 	policy := state.Spec.PolicyOf(name)
-	enough := policy.Require != core.RequireAll && slices.Contains(policy.Proofs, core.ProofStorage)
-	if g.Phase == core.PhaseContained || !order.MayPowerOff && !order.WholeNode && !enough {
+	cutOffIsEnough := policy.Require != core.RequireAll && slices.Contains(policy.Proofs, core.ProofStorage)
+	mayOnlyCutOff := !order.MayPowerOff && !order.WholeNode
+	// I3: this only selects what the attempt tries. core still ends the grant by the service's own policy.
+	if g.Phase == core.PhaseContained || (mayOnlyCutOff && !cutOffIsEnough) {
 		return core.Policy{Require: core.RequireAny, Proofs: []core.ProofKind{core.ProofStorage}}
 	}
 	return policy
 }
 
-// Stands reports whether the order is still the one that its attempt started with. A power-off must
-// never come after the end of its order.
+// Stands reports whether the committed fence still authorises the attempt that started with order. A power-off must
+// never come after its fence was closed or reassigned.
 func Stands(state core.State, order core.Fence) bool {
-	now, ok := find(state, order.ID)
-	return ok && now.Open() && now.Attempt == order.Attempt && (now.MayPowerOff || !order.MayPowerOff)
+	current, ok := find(state, order.ID)
+	if !ok || !current.Open() || current.Attempt != order.Attempt {
+		return false
+	}
+	// Boot withdraws the permission without a new attempt, because a power-off would hit the node's next boot.
+	powerOffWithdrawn := order.MayPowerOff && !current.MayPowerOff
+	return !powerOffWithdrawn
 }
 
-// Ended returns the command that reports the end of an attempt; false if its fence is closed. A
-// confirmed attempt may have had fewer targets than the policy requires.
+// Ended returns the command that reports the end of an attempt, and false if the attempt has closed its fence. A
+// confirmed attempt may leave the fence open, because it may have had fewer targets than the policy requires.
 func Ended(state core.State, order core.Fence, r Result) (core.EndAttempt, bool) {
 	c := core.EndAttempt{Fence: order.ID, Attempt: order.Attempt, Note: r.Note}
 	if r.Confirmed {

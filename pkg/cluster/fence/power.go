@@ -44,7 +44,7 @@ func PowerOn(ctx context.Context, bmc interface {
 		switch {
 		case err == nil && state == ipmi.On:
 			return nil
-		case err != nil && hopeless(err):
+		case err != nil && isPermanent(err):
 			return err
 		case err == nil && clock.Since(ctx, last) >= resend:
 			last = clock.Now(ctx)

@@ -15,17 +15,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 )
 
-// CallLimit bounds one call of a Reader. A slow BMC that works needs 2 s for each of some eight answers, with the login. One
-// that is silent is given up long before, after ipmi.DefaultLimit.
-const CallLimit = 20 * time.Second
+// CallTimeout is the timeout of one call of a Reader. A slow but working BMC needs 2 s for each of about eight responses,
+// including the login. A BMC that does not respond at all fails much earlier, after ipmi.DefaultLimit.
+const CallTimeout = 20 * time.Second
 
-// ErrNoBMC is a node that has none in the cluster document.
+// ErrNoBMC is returned for a node without a BMC in the cluster document.
 var ErrNoBMC = errors.New("node has no BMC in the cluster document")
 
-// ErrSupplyOnly is a reading that does not tell whether the machine is on. The machine can still be fenced.
+// ErrSupplyOnly is returned for a reading that does not show whether the machine is on. The machine can still be fenced.
 var ErrSupplyOnly = errors.New("the BMC does not respond, and the outlets are on")
 
-// Handle is a BMC that is kept; *ipmi.BMC is one. It serialises its calls.
+// Handle is a long-lived connection to a BMC, which serialises its calls. *ipmi.BMC implements it.
 type Handle interface {
 	BMC
 	Starter
@@ -33,9 +33,9 @@ type Handle interface {
 	Close() error
 }
 
-// Starter orders power on, which only follows a fence.
+// Starter powers a machine on.
 type Starter interface {
-	On(ctx context.Context) error // only an order: a later reading of Power shows the result
+	On(ctx context.Context) error // only sends the command: a later call of Power shows the result
 }
 
 // Reader keeps one handle of each node's BMC for all users, so that a BMC has at most one session
@@ -45,34 +45,35 @@ type Reader struct {
 	facts Nodes
 
 	mu      sync.Mutex
-	handles map[core.NodeName]kept
+	handles map[core.NodeName]bmcEntry
 
 	closing sync.WaitGroup
 }
 
-type kept struct {
+// bmcEntry is what a Reader stores about one machine's BMC.
+type bmcEntry struct {
 	spec   core.BMCSpec
-	host   bool // of a machine that does not run keepone, and so has no links
+	host   bool // the machine is a standalone host, which has no links
 	handle Handle
 	err    error // why there is no handle
-	met    acquaintance
+	check  identityCheck
 }
 
-// Know sets the facts by which the BMC of a host without keepone is checked before its first use. It is
+// Know sets the facts against which the BMC of a standalone host is checked before its first use. It must be
 // called before the Reader is used.
 func (r *Reader) Know(nodes Nodes) { r.facts = nodes }
 
 // NewReader returns a Reader that knows no BMC yet. open makes a handle without talking to the BMC.
 func NewReader(open func(core.NodeName, core.BMCSpec) (Handle, error)) *Reader {
-	return &Reader{open: open, handles: map[core.NodeName]kept{}}
+	return &Reader{open: open, handles: map[core.NodeName]bmcEntry{}}
 }
 
-// Update takes over the nodes of a cluster document. Handles whose settings did not change are kept, the
-// others closed.
+// Update replaces the Reader's machines with those of a cluster document. It keeps the handles whose settings did not
+// change, and closes the others.
 func (r *Reader) Update(nodes []core.NodeSpec) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	next := map[core.NodeName]kept{}
+	next := map[core.NodeName]bmcEntry{}
 	for _, node := range nodes {
 		if node.BMC == nil {
 			continue
@@ -82,7 +83,7 @@ func (r *Reader) Update(nodes []core.NodeSpec) {
 			continue
 		}
 		handle, err := r.open(node.Name, *node.BMC)
-		next[node.Name] = kept{spec: *node.BMC, host: len(node.Links) == 0, handle: handle, err: err}
+		next[node.Name] = bmcEntry{spec: *node.BMC, host: len(node.Links) == 0, handle: handle, err: err}
 	}
 	for name, old := range r.handles {
 		if old.err == nil && next[name].handle != old.handle {
@@ -98,37 +99,38 @@ func (r *Reader) Close() {
 	r.closing.Wait()
 }
 
-// BMC returns a node's BMC and the GUID that it must report, empty if any will do: the cluster document's, else the one
-// that it had while the node lived.
+// BMC returns a node's BMC and the GUID that it must report. That is the GUID in the cluster document, or else the one
+// that the BMC reported while the node was running. An empty GUID is not checked.
 func (r *Reader) BMC(node core.NodeName) (BMC, string, error) {
-	k, err := r.kept(node)
+	entry, err := r.entry(node)
 	switch {
 	case err != nil:
 		return nil, "", err
-	case k.met.odd != nil:
-		return doubted{k.met.odd}, "", nil
-	case k.host && !k.met.made:
-		return unmet{r, node}, k.spec.GUID, nil
-	case k.spec.GUID == "":
-		return k.handle, k.met.GUID, nil
+	case entry.check.distrust != nil:
+		return distrustedBMC{entry.check.distrust}, "", nil
+	case entry.host && !entry.check.hasIdentity:
+		return uncheckedBMC{r, node}, entry.spec.GUID, nil
+	case entry.spec.GUID == "":
+		return entry.handle, entry.check.GUID, nil
 	}
-	return k.handle, k.spec.GUID, nil
+	return entry.handle, entry.spec.GUID, nil
 }
 
-func (r *Reader) kept(node core.NodeName) (kept, error) {
+// entry returns what is stored about a node's BMC, or an error if the node has none or it could not be opened.
+func (r *Reader) entry(node core.NodeName) (bmcEntry, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	k, ok := r.handles[node]
+	entry, ok := r.handles[node]
 	switch {
 	case !ok:
-		return kept{}, fmt.Errorf("find BMC of %s: %w", node, ErrNoBMC)
-	case k.err != nil:
-		return kept{}, fmt.Errorf("open BMC of %s: %w", node, k.err)
+		return bmcEntry{}, fmt.Errorf("find BMC of %s: %w", node, ErrNoBMC)
+	case entry.err != nil:
+		return bmcEntry{}, fmt.Errorf("open BMC of %s: %w", node, entry.err)
 	}
-	return k, nil
+	return entry, nil
 }
 
-// ReadOff is ReadOff of the node's BMC.
+// ReadOff calls the function ReadOff with the node's BMC.
 func (r *Reader) ReadOff(ctx context.Context, node core.NodeName, gap time.Duration) (core.Proof, error) {
 	bmc, guid, err := r.BMC(node)
 	if err != nil {
@@ -137,7 +139,7 @@ func (r *Reader) ReadOff(ctx context.Context, node core.NodeName, gap time.Durat
 	return ReadOff(ctx, bmc, guid, gap)
 }
 
-// Power reads a node's power from the BMC that is certainly its own.
+// Power returns a node's power state, after it has verified the BMC's identity.
 func (r *Reader) Power(ctx context.Context, node core.NodeName) (ipmi.State, error) {
 	reading, err := r.read(ctx, node)
 	return reading.State, err
@@ -165,48 +167,48 @@ func (r *Reader) read(ctx context.Context, node core.NodeName) (ipmi.Reading, er
 	return reading, err
 }
 
-// PowerOn is PowerOn of the node's BMC.
+// PowerOn calls the function PowerOn with the node's BMC.
 func (r *Reader) PowerOn(ctx context.Context, node core.NodeName) error {
-	k, err := r.kept(node)
+	entry, err := r.entry(node)
 	if err != nil {
 		return err
 	}
-	err = PowerOn(ctx, noted{k.handle, r, node}, k.spec.GUID)
-	if devices, ok := k.handle.(*chain); ok && len(devices.steps) > 1 && errors.Is(err, ErrIdentity) {
+	err = PowerOn(ctx, recordingBMC{entry.handle, r, node}, entry.spec.GUID)
+	if devices, ok := entry.handle.(*chain); ok && len(devices.levels) > 1 && errors.Is(err, ErrIdentity) {
 		// The level with the wrong identity is left out now. The others still get their order.
-		return errors.Join(err, PowerOn(ctx, noted{k.handle, r, node}, ""))
+		return errors.Join(err, PowerOn(ctx, recordingBMC{entry.handle, r, node}, ""))
 	}
 	return err
 }
 
-// Ready tests everything that a fence needs from the node's BMC, except for the order. The error
-// says what is wrong and what to do.
+// Ready returns an error if the node's BMC could not be used for a fence. It tests everything except the power-off
+// itself. The error says what is wrong and what to do.
 func (r *Reader) Ready(ctx context.Context, node core.NodeName, nodes Nodes) error {
-	k, err := r.kept(node)
+	entry, err := r.entry(node)
 	if err != nil {
 		return err
 	}
-	report, err := k.handle.Check(ctx)
+	report, err := entry.handle.Check(ctx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("check BMC of %s: %w", node, err)
-	case k.spec.GUID != "" && report.GUID == "":
+	case entry.spec.GUID != "" && report.GUID == "":
 		return fmt.Errorf("check BMC of %s: %w", node, ipmi.ErrGUID)
-	case k.spec.GUID != "" && !ipmi.SameGUID(report.GUID, k.spec.GUID):
-		return fmt.Errorf("check BMC of %s: %w: its GUID is %s, not %s", node, ErrIdentity, report.GUID, k.spec.GUID)
+	case entry.spec.GUID != "" && !ipmi.SameGUID(report.GUID, entry.spec.GUID):
+		return fmt.Errorf("check BMC of %s: %w: its GUID is %s, not %s", node, ErrIdentity, report.GUID, entry.spec.GUID)
 	}
-	met := meet(ctx, node, k, report, nodes)
-	met.Degraded, met.Warning = report.Degraded, warningOf(k.handle)
-	r.remember(node, k, met)
-	if met.odd != nil {
-		return fmt.Errorf("check BMC of %s: %w", node, met.odd)
+	check := checkIdentity(ctx, node, entry, report, nodes)
+	check.Degraded, check.Warning = report.Degraded, warningOf(entry.handle)
+	r.remember(node, entry, check)
+	if check.distrust != nil {
+		return fmt.Errorf("check BMC of %s: %w", node, check.distrust)
 	}
 	return nil
 }
 
-// Watch calls Ready of every node but self that has a BMC again and again until ctx ends, one after the other, and
-// reports each answer. A round begins every `every` on average, jittered so that the nodes of a cluster don't
-// ask a BMC all at once. every is above zero.
+// Watch checks the BMC of every machine except self with Ready, one after the other, and reports each result. It
+// repeats that until ctx is done. The pause between two rounds averages every, which must be positive. It is jittered
+// so that the nodes of a cluster don't all query a BMC at once.
 func (r *Reader) Watch(ctx context.Context, self core.NodeName, every time.Duration, nodes Nodes, report func(core.NodeName, error)) {
 	for {
 		if err := clock.Pause(ctx, every/2+rand.N(every)); err != nil {
@@ -214,7 +216,7 @@ func (r *Reader) Watch(ctx context.Context, self core.NodeName, every time.Durat
 		}
 		for _, node := range r.nodes() {
 			if node == self {
-				continue // many a host does not reach its own BMC, and none has to
+				continue // many hosts can't reach their own BMC, and none has to
 			}
 			err := r.Ready(ctx, node, nodes)
 			if ctx.Err() != nil {

@@ -23,12 +23,12 @@ type Settings struct {
 	Nodes   []core.NodeSpec
 }
 
-// SettingsOf takes them from State. Equal States give equal settings.
+// SettingsOf returns the settings in a State. Equal States give equal settings.
 func SettingsOf(state core.State) Settings {
 	return Settings{Version: state.Document.Version, Timing: state.Spec.Timing, Nodes: state.Spec.Nodes}
 }
 
-// Encode gives the text of the file.
+// Encode returns the content of the settings file.
 func (s Settings) Encode() ([]byte, error) { return json.Marshal(s) }
 
 // Node returns a node of the document, or nil.
@@ -57,7 +57,8 @@ func LoadSettings(dataDir string) (Settings, error) {
 		return s, fmt.Errorf("load fencing settings: %w", err)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return s, fmt.Errorf("load fencing settings: %s can be read by other users (%s): remove it, keeponed writes it again when it starts", path, info.Mode())
+		return s, fmt.Errorf("load fencing settings: %s can be read by other users (%s): "+
+			"remove it, keeponed writes it again when it starts", path, info.Mode())
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxSettings))
 	if err != nil {

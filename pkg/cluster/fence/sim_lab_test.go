@@ -268,7 +268,7 @@ func TestSimLateIsReady(t *testing.T) {
 	s := startSim(t, ourGUID).late(t, 2*time.Second)
 	reader := fence.NewReader(func(core.NodeName, core.BMCSpec) (fence.Handle, error) { return s.open(t, "secret", 0), nil })
 	reader.Update([]core.NodeSpec{{Name: "n1", BMC: &core.BMCSpec{GUID: ourGUID}}})
-	ctx, cancel := context.WithTimeout(t.Context(), fence.CallLimit)
+	ctx, cancel := context.WithTimeout(t.Context(), fence.CallTimeout)
 	defer cancel()
 	if err := reader.Ready(ctx, "n1", silentNodes{}); err != nil {
 		t.Error(err)

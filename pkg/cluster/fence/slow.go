@@ -9,14 +9,14 @@ import (
 )
 
 // callsPerAttempt is how many calls of the BMC must fit into an attempt: two for the reading, two for the order, and a
-// margin. The readings that follow the order have their own time, see offShows.
+// margin. The readings that follow the order have their own time, see powerOffThirds.
 const callsPerAttempt = 6
 
 // timedBMC reports slow responses to the attempt. A call that fails is not reported, so a BMC that is unreachable does
 // not delay the attempt of the next node.
 type timedBMC struct {
 	bmc     BMC
-	attempt Ground
+	attempt Coordinator
 }
 
 func (t timedBMC) Power(ctx context.Context) (ipmi.Reading, error) {
@@ -40,7 +40,7 @@ func (t timedBMC) Off(ctx context.Context) error {
 
 func (t timedBMC) report(ctx context.Context, began time.Time, err error) {
 	took := clock.Since(ctx, began)
-	if err == nil && took > DefaultLimit/callsPerAttempt {
+	if err == nil && took > DefaultTimeout/callsPerAttempt {
 		t.attempt.Tell(ctx, Event{slowCall: took})
 	}
 }

@@ -19,7 +19,7 @@ type agentDevice interface {
 }
 
 // agents returns the devices of a level that are driven by fence agents.
-func (s *step) agents() []agentDevice {
+func (s *deviceLevel) agents() []agentDevice {
 	var agents []agentDevice
 	for _, d := range s.devices {
 		if agent, ok := d.(agentDevice); ok {
@@ -29,7 +29,7 @@ func (s *step) agents() []agentDevice {
 	return agents
 }
 
-func (s *step) prepare(ctx context.Context) {
+func (s *deviceLevel) prepare(ctx context.Context) {
 	for _, agent := range s.agents() {
 		agent.Prepare(ctx)
 	}
@@ -42,7 +42,7 @@ func warningOf(handle Handle) core.DeviceWarning {
 		return core.DeviceWarning{}
 	}
 	var texts, advice []string
-	for _, s := range devices.steps {
+	for _, s := range devices.levels {
 		for _, agent := range s.agents() {
 			for _, warning := range agent.Warnings() {
 				if !slices.Contains(texts, warning.Text) { // two outlets often have the same options

@@ -71,11 +71,11 @@ func TestWhatALaterLevelShows(t *testing.T) {
 			{name: "off", off: true, outlets: true},
 			{name: "on", after: time.Hour, outlets: true},
 			{name: "at the next check", after: time.Minute, outlets: true},
-			{name: "later", after: powerOnShows, outlets: true, want: ErrSupplyOnly},
+			{name: "later", after: powerOnEvidenceTime, outlets: true, want: ErrSupplyOnly},
 			{name: "a hypervisor"},
 		} {
 			time.Sleep(step.after)
-			left.off, right.off, devices.steps[1].outlets = step.off, step.off, step.outlets
+			left.off, right.off, devices.levels[1].outlets = step.off, step.off, step.outlets
 			if _, err := reader.IsOff(t.Context(), "n"); !errors.Is(err, step.want) {
 				t.Errorf("%s: %v, want %v", step.name, err, step.want)
 			}

@@ -12,14 +12,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
 
-// quorumLimit bounds one check of the quorum. It is below a lease: what arrives meanwhile can still
-// be acknowledged in time.
-const quorumLimit = time.Second
+// quorumTimeout is the timeout of one quorum check. It is shorter than a lease, so that heartbeats that arrive meanwhile
+// can still be acknowledged in time.
+const quorumTimeout = time.Second
 
-// acks has the heartbeats that wait for an acknowledgement.
+// acks queues the heartbeats that wait for an acknowledgement.
 type acks struct {
-	arrived chan struct{} // 1: a heartbeat waits
-	urgent  chan struct{} // 1: one waits that must not be delayed
+	arrived chan struct{} // capacity 1; signals that a heartbeat waits
+	urgent  chan struct{} // capacity 1; signals that a waiting heartbeat must not be delayed
 
 	mu      sync.Mutex
 	newest  map[core.NodeName]guard.Arrival
@@ -28,10 +28,15 @@ type acks struct {
 }
 
 func newAcks() acks {
-	return acks{arrived: make(chan struct{}, 1), urgent: make(chan struct{}, 1), newest: map[core.NodeName]guard.Arrival{}, taken: map[core.NodeName]boottime.Time{}}
+	return acks{
+		arrived: make(chan struct{}, 1),
+		urgent:  make(chan struct{}, 1),
+		newest:  map[core.NodeName]guard.Arrival{},
+		taken:   map[core.NodeName]boottime.Time{},
+	}
 }
 
-// Heard takes a verified heartbeat. It does not wait.
+// Heard records a verified heartbeat, and queues it for an acknowledgement if this node leads. It does not block.
 func (l *Leader) Heard(a guard.Arrival) {
 	spec := l.cfg.Replica.State().Spec
 	if spec.Host(a.Heartbeat.Node) != nil {
@@ -58,13 +63,13 @@ func (k *acks) keep(a guard.Arrival) bool {
 	return true
 }
 
-// add puts a heartbeat in the place of an earlier one of its node.
+// add queues a heartbeat, and replaces an earlier one of the same node.
 func (k *acks) add(a guard.Arrival, urgent bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	nudge(k.arrived)
+	signal(k.arrived)
 	if urgent {
-		nudge(k.urgent)
+		signal(k.urgent)
 	}
 	for i := range k.waiting {
 		if k.waiting[i].Heartbeat.Node == a.Heartbeat.Node {
@@ -99,7 +104,7 @@ func (k *acks) take() []guard.Arrival {
 	return all
 }
 
-// again acknowledges a node's newest heartbeat once more, so that a new grant has its lease now and
+// again queues a node's newest heartbeat once more, so that a new grant gets its lease now and
 // not after the next heartbeat.
 func (k *acks) again(name core.NodeName) {
 	k.mu.Lock()
@@ -110,9 +115,8 @@ func (k *acks) again(name core.NodeName) {
 	}
 }
 
-// acknowledge answers heartbeats for as long as ctx lives. I5: the quorum is verified after a
-// heartbeat has arrived and before it is acknowledged. All that arrived since the last time share
-// one check.
+// acknowledge responds to heartbeats until ctx is done. I5: the quorum is verified after a
+// heartbeat has arrived and before it is acknowledged. All heartbeats since the last check share one check.
 func (l *Leader) acknowledge(ctx context.Context) {
 	var last time.Time // of a verified quorum
 	for {
@@ -137,7 +141,7 @@ func (l *Leader) acknowledge(ctx context.Context) {
 }
 
 func (l *Leader) verifyQuorum(ctx context.Context) error {
-	ctx, cancel := clock.WithTimeout(ctx, quorumLimit)
+	ctx, cancel := clock.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	return l.cfg.Raft.VerifyQuorum(ctx)
 }
@@ -162,9 +166,9 @@ func (l *Leader) nextBurst(ctx context.Context, last time.Time) ([]guard.Arrival
 	}
 }
 
-// Acknowledge returns the answer to a heartbeat, with the grants of the boot that sent it. False:
-// there must be none. The lease ledger has the acknowledgement before it is sent (I5). If a fence
-// was ordered meanwhile, it is not sent: the fence counts on the lease as it was (I3).
+// Acknowledge returns the response to a heartbeat, with the grants of the boot that sent it. It returns false if
+// no response may be sent. The acknowledgement is recorded with the leases before it is sent (I5). It is not sent if a
+// fence was ordered meanwhile, because the fence relies on the lease as it was (I3).
 func (l *Leader) Acknowledge(a guard.Arrival) (guard.Ack, bool) {
 	ack, ok := observe.Ack(l.cfg.Replica.State(), a.Heartbeat, l.cfg.Raft.Term(), l.cfg.Replica.Now())
 	if !ok || !l.cfg.Observer.NoteAck(a.Heartbeat.Node, ack, a.At) || !observe.AckStands(l.cfg.Replica.State(), ack) {

@@ -23,15 +23,15 @@ type lateReading struct {
 	pause time.Duration // from the reading until next
 }
 
-// askAboutLateNodes reads the power of nodes whose heartbeats are late. If such a node is off, it is
+// queryLateNodes reads the power of nodes whose heartbeats are late. If such a node is off, it is
 // suspect at once. Otherwise nothing follows from the reading.
-func (l *Leader) askAboutLateNodes(ctx context.Context, state core.State) {
+func (l *Leader) queryLateNodes(ctx context.Context, state core.State) {
 	now := l.cfg.BootTime()
 	late := l.cfg.Observer.Late(state, now)
 	for _, name := range state.NodeNames() {
 		boot, is := late[name]
-		if is && state.Nodes[name].State != core.NodeFenced && l.asking.mayReadLate(name, now) {
-			l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPowerEarly(ctx, state, name, boot) })
+		if is && state.Nodes[name].State != core.NodeFenced && l.queries.mayReadLate(name, now) {
+			l.queries.begin(ctx, query{node: name}, func(ctx context.Context) { l.readPowerEarly(ctx, state, name, boot) })
 		}
 	}
 }
@@ -40,7 +40,7 @@ func (l *Leader) askAboutLateNodes(ctx context.Context, state core.State) {
 // not failed: it gets its own timeout then.
 func (l *Leader) readPowerEarly(ctx context.Context, state core.State, name core.NodeName, boot core.BootID) {
 	began := l.cfg.BootTime()
-	bounded, cancel := clock.WithTimeout(ctx, observe.ReadLimit)
+	bounded, cancel := clock.WithTimeout(ctx, observe.ReadTimeout)
 	defer cancel()
 	power := describePower(l.readOff(bounded, state, name, boot))
 	if bounded.Err() != nil {
@@ -51,7 +51,7 @@ func (l *Leader) readPowerEarly(ctx context.Context, state core.State, name core
 }
 
 // mayReadLate returns whether the BMC of a late node may be read now, and counts that as a reading.
-func (q *questions) mayReadLate(name core.NodeName, now boottime.Time) bool {
+func (q *queries) mayReadLate(name core.NodeName, now boottime.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	last := q.late[name]

@@ -67,7 +67,7 @@ func newLateCluster(t *testing.T, bmc *bmcOfB) *lateCluster {
 	c.leader = c.fake.leader()
 	began := time.Now()
 	cfg := &c.leader.cfg
-	cfg.BMCs, cfg.Wake, cfg.Observer = bmc, c.wake, observe.New("a", arrived, func() { nudge(c.wake) })
+	cfg.BMCs, cfg.Wake, cfg.Observer = bmc, c.wake, observe.New("a", arrived, func() { signal(c.wake) })
 	cfg.BootTime = func() boottime.Time { return arrived.Add(time.Since(began)) }
 	cfg.Log = slog.New(slog.NewTextHandler(c.log, nil))
 	return c
@@ -99,7 +99,7 @@ func (c *lateCluster) lead() (end func()) {
 	return func() {
 		cancel()
 		<-done
-		c.leader.asking.join()
+		c.leader.queries.join()
 	}
 }
 
@@ -160,7 +160,7 @@ func TestOffWhileLateMovesTheService(t *testing.T) {
 // TestPauseOfLateReadings: the pause between two readings doubles up to a minute, and starts again
 // after a calm time.
 func TestPauseOfLateReadings(t *testing.T) {
-	var q questions
+	var q queries
 	now, last := arrived, arrived
 	var pauses []time.Duration
 	for len(pauses) < 9 {

@@ -1,6 +1,6 @@
-// Package leader has the duties of the node that leads the Raft group. In each term it acknowledges
-// heartbeats, reads the power of silent nodes, commits what core.Decide returns, adds problems to
-// the history, and makes Raft's members follow the cluster's. It waits through pkg/base/clock only: the
+// Package leader contains the loops of the node that leads the Raft group. In each term it acknowledges
+// heartbeats, reads the BMCs of silent nodes, commits what core.Decide returns, adds problems to
+// the history, and keeps Raft's members in line with the cluster's. It waits only through pkg/base/clock, because the
 // simulator runs this code in virtual time.
 package leader
 
@@ -23,7 +23,7 @@ type Replica interface {
 	State() core.State
 	// Now returns the cluster time.
 	Now() core.Time
-	// Propose has c committed. After Unknown it may be committed later.
+	// Propose commits c. After the outcome Unknown, c may still be committed later.
 	Propose(ctx context.Context, c core.Command) (core.Outcome, error)
 }
 
@@ -55,7 +55,7 @@ type BMCs interface {
 	ReadOff(ctx context.Context, node core.NodeName, gap time.Duration) (core.Proof, error)
 }
 
-// Config has what a leader works with.
+// Config contains the dependencies of a Leader.
 type Config struct {
 	Self     core.NodeName
 	Replica  Replica
@@ -86,17 +86,17 @@ type Leader struct {
 	cfg     Config
 	leading atomic.Uint64 // term in which this node leads and has passed the barrier; 0: none
 	acks    acks
-	asking  questions
+	queries queries
 }
 
 // New returns a Leader. Run starts it.
 func New(cfg Config) *Leader {
-	return &Leader{cfg: cfg, acks: newAcks(), asking: questions{busy: map[question]func(){}}}
+	return &Leader{cfg: cfg, acks: newAcks(), queries: queries{busy: map[query]func(){}}}
 }
 
 // Run works until ctx ends.
 func (l *Leader) Run(ctx context.Context) {
-	defer l.asking.join()
+	defer l.queries.join()
 	defer clock.Go(ctx, l.acknowledge)()
 	_ = l.cfg.Raft.RunWhileLeading(ctx, l.lead)
 }
@@ -115,7 +115,7 @@ func (l *Leader) Voters() []core.NodeName {
 	return names
 }
 
-// Permits returns why c must not be committed by what the leader sees now.
+// Permits returns an error if the leader's current view forbids committing c.
 func (l *Leader) Permits(c core.Command) error {
 	state := l.cfg.Replica.State()
 	return core.CheckWithView(state, c, func() core.View { return l.view(state) })
@@ -125,7 +125,8 @@ func (l *Leader) view(state core.State) core.View {
 	return l.cfg.Observer.View(state, l.cfg.BootTime(), l.Voters())
 }
 
-func nudge(c chan struct{}) {
+// signal signals a channel of capacity 1 without blocking.
+func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -11,12 +11,12 @@ import (
 )
 
 const (
-	membersEvery = time.Second
-	membersNext  = 20 * time.Millisecond // after a change: a growing cluster must not have two voters for long
-	membersLimit = 5 * time.Second
-	// voteKept is how long a member that does not answer keeps its vote: longer than a reboot takes
+	membersEvery   = time.Second
+	membersNext    = 20 * time.Millisecond // after a change: a growing cluster must not have two voters for long
+	membersTimeout = 5 * time.Second
+	// voteGracePeriod is how long a member that does not respond keeps its vote. It is longer than a reboot takes
 	// to begin, and than any restart of the daemon.
-	voteKept = 30 * time.Second
+	voteGracePeriod = 30 * time.Second
 )
 
 // keepMembers makes Raft's configuration follow the members of the cluster, one change at a time.
@@ -38,7 +38,7 @@ func (l *Leader) keepMembers(ctx context.Context) {
 // changeMembers makes the next change: it adds a node that joined, removes one that left, or moves
 // a vote.
 func (l *Leader) changeMembers(ctx context.Context) (changed bool, err error) {
-	ctx, cancel := clock.WithTimeout(ctx, membersLimit)
+	ctx, cancel := clock.WithTimeout(ctx, membersTimeout)
 	defer cancel()
 	state, members := l.cfg.Replica.State(), l.cfg.Members.Members()
 	incarnations := map[core.NodeName]string{}
@@ -59,7 +59,8 @@ func (l *Leader) changeMembers(ctx context.Context) (changed bool, err error) {
 		}
 	}
 	view := l.view(state)
-	change := replica.PlanVoters(members, l.cfg.Self, func(name core.NodeName) replica.VoterStatus { return standing(state, view, name) })
+	statusOf := func(name core.NodeName) replica.VoterStatus { return voterStatus(state, view, name) }
+	change := replica.PlanVoters(members, l.cfg.Self, statusOf)
 	if change == nil {
 		return false, nil
 	}
@@ -70,14 +71,14 @@ func (l *Leader) changeMembers(ctx context.Context) (changed bool, err error) {
 	return true, l.cfg.Members.Demote(ctx, change.Name)
 }
 
-// standing returns what the leader knows of a member as a voter. A guard without its daemon gets no
-// vote: after `keepone recover`, two votes with one daemon have no quorum. A daemon that restarts
+// voterStatus returns what the leader knows of a member as a voter. A node whose guard runs without its daemon gets no
+// vote, because after `keepone recover` two votes with one daemon have no quorum. A daemon that restarts
 // and a node that reboots keep their vote.
-func standing(state core.State, view core.View, name core.NodeName) replica.VoterStatus {
+func voterStatus(state core.State, view core.View, name core.NodeName) replica.VoterStatus {
 	spec, node := state.Spec.Node(name), view.Nodes[name]
 	return replica.VoterStatus{
 		Available: view.CanVote(name),
-		Lost:      !view.CanVote(name) && max(node.Silent, node.DaemonSilent) >= voteKept,
+		Lost:      !view.CanVote(name) && max(node.Silent, node.DaemonSilent) >= voteGracePeriod,
 		Witness:   spec != nil && spec.Witness,
 	}
 }

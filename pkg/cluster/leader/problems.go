@@ -10,24 +10,24 @@ import (
 
 const (
 	problemsEvery = time.Second
-	// problemLasts is how long a problem, or its end, must last before the history gets it. Nodes
-	// look at the same Ceph at different times: they are less than that apart.
-	problemLasts = 5 * time.Second
+	// minProblemAge is how long a problem, or its end, must last before it is added to the history. Nodes
+	// check the same Ceph at different times, which are less than this far apart.
+	minProblemAge = 5 * time.Second
 )
 
-// problems are those that the history does not have yet.
+// problems tracks the problems that are not in the history yet.
 type problems struct {
-	looked time.Time
-	since  map[core.AddEvent]time.Time // the keys have no reason: it may change meanwhile
+	lastCheck time.Time
+	since     map[core.AddEvent]time.Time // the keys have no reason: it may change meanwhile
 }
 
 // record adds problems that last, and outages that are over, to the history.
 func (t *term) record(ctx context.Context, state core.State, view core.View) {
 	now := clock.Now(ctx)
-	if now.Sub(t.problems.looked) < problemsEvery {
+	if now.Sub(t.problems.lastCheck) < problemsEvery {
 		return
 	}
-	t.problems.looked = now
+	t.problems.lastCheck = now
 	if t.cfg.LeaseEnds != nil {
 		for _, c := range core.Outages(state, t.cfg.LeaseEnds()) {
 			t.addToHistory(ctx, c, "service", string(c.Service), "reason", c.Reason)
@@ -50,7 +50,8 @@ func (p *problems) lasting(present []core.AddEvent, now time.Time) []core.AddEve
 		if !known {
 			began = now
 		}
-		if p.since[key] = began; now.Sub(began) >= problemLasts {
+		p.since[key] = began
+		if now.Sub(began) >= minProblemAge {
 			lasting = append(lasting, c)
 		}
 	}

@@ -14,26 +14,26 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// signsEvery is how often Ceph and corosync are asked about a silent node.
+// signsEvery is how often Ceph and corosync are queried about a silent node.
 const signsEvery = 2 * time.Second
 
-// question is what is asked about a silent node. Ceph may take long to answer, and the BMC must not
-// wait for it.
-type question struct {
+// query identifies a query about a silent node. The BMC and the other signs of life are separate queries, because
+// Ceph may take long to respond and must not delay the reading of the BMC.
+type query struct {
 	node  core.NodeName
-	signs bool // else its power
+	signs bool // false: the power state
 }
 
-// questions are those without an answer. There is at most one of a kind for each node. One of an
+// queries tracks the running queries. There is at most one of each kind for each node. A query of an
 // earlier term counts too, and the next term does not wait for it.
-type questions struct {
+type queries struct {
 	mu   sync.Mutex
-	busy map[question]func() // waits until it has ended
+	busy map[query]func() // waits until it has ended
 	late map[core.NodeName]lateReading
 }
 
-// begin runs ask unless the question is being asked.
-func (q *questions) begin(ctx context.Context, what question, ask func(context.Context)) {
+// begin starts the query in the background, unless it is running already.
+func (q *queries) begin(ctx context.Context, what query, ask func(context.Context)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if _, busy := q.busy[what]; busy {
@@ -47,8 +47,8 @@ func (q *questions) begin(ctx context.Context, what question, ask func(context.C
 	})
 }
 
-// join waits until no question is being asked.
-func (q *questions) join() {
+// join waits until all running queries have returned.
+func (q *queries) join() {
 	q.mu.Lock()
 	waits := slices.Collect(maps.Values(q.busy))
 	q.mu.Unlock()
@@ -57,10 +57,10 @@ func (q *questions) join() {
 	}
 }
 
-// askAboutSuspects reads the power of silent and late nodes, and looks for other signs of silent
-// ones. It orders nothing.
-func (l *Leader) askAboutSuspects(ctx context.Context, state core.State) {
-	l.askAboutLateNodes(ctx, state)
+// querySuspects starts reading the BMCs of silent and late nodes, and querying other signs of life of silent
+// ones. It sends no power command.
+func (l *Leader) querySuspects(ctx context.Context, state core.State) {
+	l.queryLateNodes(ctx, state)
 	suspects := l.cfg.Observer.Suspects(state, l.cfg.BootTime())
 	for _, name := range state.NodeNames() { // not in the order of the map: equal seeds give equal runs
 		boot, suspect := suspects[name]
@@ -69,10 +69,10 @@ func (l *Leader) askAboutSuspects(ctx context.Context, state core.State) {
 			continue
 		}
 		if !l.usesFenceDevices(state, name) {
-			l.asking.begin(ctx, question{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
+			l.queries.begin(ctx, query{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
 		}
 		if l.cfg.Signs != nil && !fenced {
-			l.asking.begin(ctx, question{node: name, signs: true}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
+			l.queries.begin(ctx, query{node: name, signs: true}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
 		}
 	}
 }
@@ -85,7 +85,8 @@ func (l *Leader) usesFenceDevices(state core.State, name core.NodeName) bool {
 		return false
 	}
 	return slices.ContainsFunc(state.Fences, func(f core.Fence) bool {
-		return f.Node == name && f.State == core.FenceRequested && f.MayPowerOff && f.Executor == l.cfg.Self
+		isRunningHere := f.State == core.FenceRequested && f.Executor == l.cfg.Self
+		return f.Node == name && f.MayPowerOff && isRunningHere
 	})
 }
 
@@ -96,7 +97,7 @@ func (l *Leader) readSigns(ctx context.Context, state core.State, name core.Node
 	_ = clock.Pause(ctx, signsEvery)
 }
 
-// readPower asks the BMC of a silent node, and waits as long as its devices may take.
+// readPower reads the BMC of a silent node, with the full timeout of its devices.
 func (l *Leader) readPower(ctx context.Context, state core.State, name core.NodeName, boot core.BootID) {
 	began := l.cfg.BootTime()
 	bounded, cancel := clock.WithTimeout(ctx, state.Spec.ReadTimeout(name))
@@ -119,12 +120,14 @@ func (l *Leader) readOff(ctx context.Context, state core.State, name core.NodeNa
 		l.cfg.Log.Debug("read power of a silent node", "node", string(name), "err", err)
 		return err
 	}
-	proof.BootID, proof.By, proof.At = boot, string(l.cfg.Self), l.cfg.Replica.Now()
+	proof.BootID = boot
+	proof.By = string(l.cfg.Self)
+	proof.At = l.cfg.Replica.Now()
 	l.cfg.Observer.ReadOff(name, began, proof)
 	return nil
 }
 
-// describePower returns what a BMC answered, for operators.
+// describePower returns the result of a reading, for operators.
 func describePower(err error) string {
 	switch {
 	case err == nil:

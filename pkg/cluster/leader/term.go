@@ -18,10 +18,10 @@ type term struct {
 	timing    core.Timing // has the longest lease of the term
 	problems  problems
 	successor successor
-	suspended bool // automatic power-off is, as the log says
+	suspended bool // the log already says that automatic power-off is suspended
 }
 
-// lead looks at the cluster and decides, again and again until the leadership ends.
+// lead runs the decision loop of one term, until the leadership ends.
 func (l *Leader) lead(ctx context.Context, leadership replica.Leadership) {
 	state := l.cfg.Replica.State()
 	l.cfg.Log.Info("leading", "term", leadership.Term)
@@ -32,7 +32,7 @@ func (l *Leader) lead(ctx context.Context, leadership replica.Leadership) {
 	defer clock.Go(ctx, l.keepMembers)()
 	t := &term{Leader: l, number: leadership.Term, timing: state.Spec.Timing, problems: problems{since: map[core.AddEvent]time.Time{}}}
 	for ctx.Err() == nil {
-		wait := t.turn(ctx)
+		wait := t.poll(ctx)
 		_, _ = clock.Wait(ctx, boottime.Together(l.cfg.BootTime(), wait), l.cfg.Wake)
 	}
 }
@@ -58,14 +58,14 @@ func (l *Leader) begin(ctx context.Context, leadership replica.Leadership, state
 	}
 }
 
-// turn looks once and does what is due. It returns how long the leader may wait if nothing happens.
-func (t *term) turn(ctx context.Context) time.Duration {
+// poll runs one iteration of the decision loop. It returns how long the leader may sleep if nothing wakes it.
+func (t *term) poll(ctx context.Context) time.Duration {
 	state := t.cfg.Replica.State()
 	if longer := observe.LongerLease(t.timing, state.Spec.Timing); longer != t.timing {
 		t.timing = longer
 		t.cfg.Observer.ChangeTiming(t.number, t.cfg.BootTime(), longer)
 	}
-	t.askAboutSuspects(ctx, state)
+	t.querySuspects(ctx, state)
 	view := t.view(state)
 	if t.cfg.CorosyncQuorate != nil {
 		view.CorosyncQuorate = t.cfg.CorosyncQuorate()
@@ -82,8 +82,8 @@ func (t *term) turn(ctx context.Context) time.Duration {
 	return observe.NextLook(state, view)
 }
 
-// decide commits what core decided, in its order. The next turn sees what was refused or is
-// unknown.
+// decide commits the commands of core.Decide in order. It stops at the first one that is refused or has an unknown
+// outcome, and the next iteration decides again.
 func (t *term) decide(ctx context.Context, state core.State, view core.View) {
 	if state.Cluster == "" {
 		return
@@ -102,7 +102,7 @@ func (t *term) decide(ctx context.Context, state core.State, view core.View) {
 }
 
 func (l *Leader) propose(ctx context.Context, c core.Command) (core.Outcome, error) {
-	ctx, cancel := clock.WithTimeout(ctx, observe.DecideLimit)
+	ctx, cancel := clock.WithTimeout(ctx, observe.DecideTimeout)
 	defer cancel()
 	return l.cfg.Replica.Propose(ctx, c)
 }
@@ -112,7 +112,8 @@ func (t *term) logPowerOffLimit(state core.State) {
 	nodes := state.RecentlyPoweredOff(t.cfg.Replica.Now())
 	reached := len(nodes) >= state.Spec.PowerOffLimit()
 	if reached && !t.suspended {
-		t.cfg.Log.Error("power-off limit reached: automatic power-off is suspended; find out why these nodes were powered off within an hour", "nodes", nodes)
+		t.cfg.Log.Error("power-off limit reached: automatic power-off is suspended; "+
+			"find out why these nodes were powered off within an hour", "nodes", nodes)
 	}
 	t.suspended = reached
 }

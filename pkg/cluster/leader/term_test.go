@@ -22,7 +22,7 @@ func TestTermEndsAtOnce(t *testing.T) {
 		l := f.leader()
 		l.cfg.Observer = observe.New("a", 0, func() {})
 		hangs := make(chan struct{})
-		l.asking.begin(t.Context(), question{node: "b"}, func(context.Context) { <-hangs })
+		l.queries.begin(t.Context(), query{node: "b"}, func(context.Context) { <-hangs })
 		acks := func() bool {
 			return l.cfg.Observer.NoteAck("b", guard.Ack{Term: firstTerm, Grants: []guard.GrantID{{Service: "one", Epoch: 1}}}, arrived)
 		}
@@ -54,7 +54,7 @@ func TestTermEndsAtOnce(t *testing.T) {
 		}
 		end()
 		close(hangs)
-		l.asking.join()
+		l.queries.join()
 	})
 }
 
@@ -122,7 +122,7 @@ func TestStanding(t *testing.T) {
 	for name, want := range map[core.NodeName]replica.VoterStatus{
 		"healthy": {Available: true}, "restarted": {}, "guard-only": {Lost: true}, "rebooting": {}, "lost": {Lost: true},
 	} {
-		if got := standing(core.State{}, view, name); got != want {
+		if got := voterStatus(core.State{}, view, name); got != want {
 			t.Errorf("%s: %+v, want %+v", name, got, want)
 		}
 	}

@@ -35,10 +35,11 @@ func (s *successor) due(state core.State, view core.View, now time.Time) core.No
 }
 
 func (l *Leader) transfer(ctx context.Context, to core.NodeName) {
-	ctx, cancel := clock.WithTimeout(ctx, observe.DecideLimit)
+	ctx, cancel := clock.WithTimeout(ctx, observe.DecideTimeout)
 	defer cancel()
 	l.cfg.Log.Info("transferring leadership", "to", string(to))
-	if err := l.cfg.Raft.TransferLeadership(ctx, to); err != nil && l.cfg.Raft.Leads() { // else it was, and ended ctx
+	// A successful transfer cancels ctx, so an error counts only if this node still leads.
+	if err := l.cfg.Raft.TransferLeadership(ctx, to); err != nil && l.cfg.Raft.Leads() {
 		l.cfg.Log.Info("leadership was not transferred", "err", err)
 	}
 }

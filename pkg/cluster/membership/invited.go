@@ -12,8 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// bmcLimit bounds the test of a new node's BMC. A slow BMC needs 2 s for each of some eight answers.
-const bmcLimit = 20 * time.Second
+// bmcTimeout is the timeout for testing a new node's BMC. A slow BMC needs 2 s for each of about eight responses.
+const bmcTimeout = 20 * time.Second
 
 // Introduce tells an invited node about the cluster.
 func (m *Members) Introduce(_ context.Context, req pki.JoinRequest, secretHash string) (*pki.Introduction, error) {
@@ -30,7 +30,8 @@ func (m *Members) Introduce(_ context.Context, req pki.JoinRequest, secretHash s
 		return nil, api.Refuse("the keepone of the new node is older than the cluster's: install the version of the other nodes there")
 	}
 	return &pki.Introduction{
-		Name: token.Node, Spec: withoutSecrets(state.Spec), Members: state.NodeNames(), Ports: m.cfg.Ports, Ceph: m.cfg.Ceph, Wall: time.Now(),
+		Name: token.Node, Spec: withoutSecrets(state.Spec), Members: state.NodeNames(),
+		Ports: m.cfg.Ports, Ceph: m.cfg.Ceph, Wall: time.Now(),
 	}, nil
 }
 
@@ -98,7 +99,7 @@ func (m *Members) describe(join core.Join, node core.NodeSpec) (core.Join, error
 
 // checkedBMC returns the settings with which this node can use the BMC of a new one.
 func (m *Members) checkedBMC(ctx context.Context, node core.NodeSpec, machine string) (*core.BMCSpec, error) {
-	ctx, cancel := context.WithTimeout(ctx, bmcLimit)
+	ctx, cancel := context.WithTimeout(ctx, bmcTimeout)
 	defer cancel()
 	bmc, err := m.cfg.CheckBMC(ctx, node, machine)
 	if err != nil {

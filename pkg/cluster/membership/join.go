@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// tokenLimit is how long this node waits for a token that another member has just made.
-const tokenLimit = 2 * time.Second
+// tokenTimeout is how long this node waits for a token that another member has just made.
+const tokenTimeout = 2 * time.Second
 
 // ProvesTokens returns whether every member can prove to a new node that it knows the node's token.
 // All can from level 8 on.
@@ -34,7 +34,7 @@ func (m *Members) PublicKeys() []byte {
 // Greet refuses a new node that the cluster would not accept, before its token is used. It tries
 // the command on a copy of State.
 func (m *Members) Greet(ctx context.Context, req pki.JoinRequest) (hash string, links []netip.Addr, err error) {
-	ctx, cancel := context.WithTimeout(ctx, tokenLimit)
+	ctx, cancel := context.WithTimeout(ctx, tokenTimeout)
 	defer cancel()
 	r := m.replica.Load()
 	for {

@@ -23,10 +23,10 @@ import (
 
 var errNoMember = errors.New("it is not a member of this cluster")
 
-// callLimit bounds a call to another member.
-const callLimit = time.Second
+// callTimeout is the timeout of a call to another member.
+const callTimeout = time.Second
 
-// Config has what membership works with.
+// Config contains the dependencies of Members.
 type Config struct {
 	Self     core.NodeName
 	DataDir  string
@@ -89,7 +89,7 @@ func (m *Members) current() bool {
 	}
 }
 
-// Admit returns why a peer with a certificate of the cluster is refused: it is not a member.
+// Admit returns an error if a peer with a certificate of the cluster is not a member.
 func (m *Members) Admit(peer pki.Peer) error {
 	r := m.replica.Load()
 	if r == nil {
@@ -106,16 +106,18 @@ func (m *Members) Admit(peer pki.Peer) error {
 	return admit(*roster, r.Leader(), peer)
 }
 
-// admit compares keys. Before an upgrade to level 8 is finalised State has none, and names are
-// compared. A node that was away may not know a member that joined meanwhile. If that member leads,
-// it must be admitted: it sends the entry that names it. So without keys the elected leader is
-// admitted, and without a leader every certificate of the cluster.
+// admit returns an error unless the roster accepts the peer. Until an upgrade to level 8 is finalised, State has no
+// keys, and admit compares names instead.
 func admit(r pki.Roster, leader core.NodeName, peer pki.Peer) error {
 	if r.Whole() {
 		return r.Accepts(peer)
 	}
-	_, member := r.Members[peer.Name]
-	if member || len(r.Members) == 0 || leader == "" || leader == peer.Name {
+	if _, member := r.Members[peer.Name]; member || len(r.Members) == 0 {
+		return nil
+	}
+	// A node that was away may not know a member that joined meanwhile. If that member leads, it must be admitted,
+	// because it sends the entry that names it. Without a known leader, any certificate of the cluster may be the leader's.
+	if leader == "" || leader == peer.Name {
 		return nil
 	}
 	return errNoMember
@@ -159,7 +161,7 @@ func (m *Members) MissingKeys(ctx context.Context) (map[core.NodeName][]byte, er
 // askKey returns the key of a member's certificate. It must be confirmed by the member's heartbeat
 // key, which State has since the member joined.
 func (m *Members) askKey(ctx context.Context, node core.Node) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var proof pki.KeyProof
 	if err := m.cfg.Call(ctx, node.Name, MethodKey, struct{}{}, &proof); err != nil {

@@ -29,7 +29,7 @@ type returningBoot struct {
 // silence a host that runs.
 const heartbeatsToReturn = 3
 
-// HeardHost takes a verified heartbeat of a host that does not run keeponed. It gets no acknowledgement,
+// HeardHost records a verified heartbeat of a standalone host. The heartbeat gets no acknowledgement,
 // because such a host has no lease. A heartbeat of an earlier boot is late or replayed, and is ignored.
 func (o *Observer) HeardHost(a guard.Arrival) {
 	o.mu.Lock()
@@ -95,7 +95,8 @@ func (o *Observer) hostViews(spec core.Spec, now boottime.Time) map[core.NodeNam
 		silent := now.Sub(max(r.heard, o.since))
 		heard := r.heard != 0 && r.heard >= o.since
 		all[host.Name] = core.HostView{
-			Live: livenessOf(heard, silent, timing), Silent: silent, BootID: r.boot, NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now),
+			Live: livenessOf(heard, silent, timing), Silent: silent, BootID: r.boot,
+			NeverHeard: !heard, LastHeard: heartbeatAge(r.heard, now),
 		}
 	}
 	return all

@@ -88,10 +88,10 @@ func TestOverdueWakes(t *testing.T) {
 			t.Fatalf("at %d ms: %d calls, want %d", at/ms, *news, want)
 		}
 	}
-	if got := untilLimit(timing, 260*time.Millisecond); got != 190*time.Millisecond {
+	if got := untilLateOrSuspect(timing, 260*time.Millisecond); got != 190*time.Millisecond {
 		t.Errorf("looks after %s, want when it is late", got)
 	}
-	if got := untilLimit(timing, 500*time.Millisecond); got != 500*time.Millisecond {
+	if got := untilLateOrSuspect(timing, 500*time.Millisecond); got != 500*time.Millisecond {
 		t.Errorf("looks after %s, want when it is suspect", got)
 	}
 }

@@ -37,8 +37,8 @@ type Observer struct {
 // nodeRecord has what was seen of one node.
 type nodeRecord struct {
 	heard              boottime.Time // newest heartbeat, over any link
-	wasDown            bool          // it was down before this node heard no heartbeat at all
-	overdue            bool          // its next heartbeat is, and changed was called for it
+	wasDown            bool          // it was already down when this node stopped hearing all others
+	overdue            bool          // its next heartbeat is overdue, and changed was called for that
 	heardByPredecessor boottime.Time // the last leader heard it until then
 	daemonHeard        boottime.Time // newest heartbeat that called its daemon healthy
 	maintenanceSent    boottime.Time // arrival of the last heartbeat that was acknowledged with maintenance mode
@@ -55,7 +55,14 @@ type nodeRecord struct {
 // New returns an observer that listens since now. It calls changed when a fact may change a
 // decision.
 func New(self core.NodeName, now boottime.Time, changed func()) *Observer {
-	return &Observer{self: self, since: now, anyHeard: now, nodes: map[core.NodeName]*nodeRecord{}, hosts: map[core.NodeName]hostRecord{}, changed: changed}
+	return &Observer{
+		self:     self,
+		since:    now,
+		anyHeard: now,
+		nodes:    map[core.NodeName]*nodeRecord{},
+		hosts:    map[core.NodeName]hostRecord{},
+		changed:  changed,
+	}
 }
 
 func (o *Observer) record(name core.NodeName) *nodeRecord {
@@ -67,7 +74,7 @@ func (o *Observer) record(name core.NodeName) *nodeRecord {
 	return s
 }
 
-// Heard takes a verified heartbeat. It voids an earlier reading that the node is off. A heartbeat
+// Heard records a verified heartbeat. It voids an earlier reading that the node is off. A heartbeat
 // of an earlier boot is late or replayed, and is ignored.
 func (o *Observer) Heard(a guard.Arrival, t core.Timing) {
 	o.mu.Lock()
@@ -78,7 +85,7 @@ func (o *Observer) Heard(a guard.Arrival, t core.Timing) {
 	}
 	o.noteSilence(a, t)
 	s.wasDown, s.overdue = false, false
-	news := s.last.BootID != a.Heartbeat.BootID || s.last.Flags != a.Heartbeat.Flags ||
+	mayChangeDecision := s.last.BootID != a.Heartbeat.BootID || s.last.Flags != a.Heartbeat.Flags ||
 		s.last.Watchdog != a.Heartbeat.Watchdog || a.At.Sub(s.heard) > time.Second
 	if s.last.BootID != a.Heartbeat.BootID || s.last.Seq < a.Heartbeat.Seq { // the other link may be slower
 		s.last = a.Heartbeat
@@ -87,10 +94,13 @@ func (o *Observer) Heard(a guard.Arrival, t core.Timing) {
 	if a.Heartbeat.Flags&guard.DaemonHealthy != 0 {
 		s.daemonHeard = max(s.daemonHeard, a.At)
 	}
-	s.heard, s.links[a.Link], s.offProof, s.signs = max(s.heard, a.At), max(s.links[a.Link], a.At), nil, core.SignsOfLife{}
-	news = o.noteOverdue(a.At, t) || news
+	s.heard = max(s.heard, a.At)
+	s.links[a.Link] = max(s.links[a.Link], a.At)
+	s.offProof = nil // I3: the node runs, whatever its BMC reported
+	s.signs = core.SignsOfLife{}
+	mayChangeDecision = o.noteOverdue(a.At, t) || mayChangeDecision
 	o.mu.Unlock()
-	if news {
+	if mayChangeDecision {
 		o.changed()
 	}
 }
@@ -114,25 +124,26 @@ func (s *nodeRecord) noteContained(a guard.Arrival) {
 	}
 }
 
-// noteSilence is called with each heartbeat. If no node at all was heard before it for the suspect
-// limit, the cause was this node, a switch, or power that all nodes share. So that time does not
-// count as silence of a node that is heard a little later. A node that was down before it stays
-// down.
+// noteSilence restarts the count of silence if no other node at all was heard for Timing.Suspect before this heartbeat.
+// The cause was then this node, a switch, or a power supply that all nodes share, so that time must not count against
+// a node that is heard a little later. A node that was already down stays down.
 func (o *Observer) noteSilence(a guard.Arrival, t core.Timing) {
 	if a.Heartbeat.Node == o.self {
 		return
 	}
 	if a.At.Sub(o.anyHeard) > t.Suspect {
 		for _, s := range o.nodes {
-			s.wasDown = s.wasDown || s.heard != 0 && o.anyHeard.Sub(max(s.heard, o.since)) >= t.Down
+			if s.heard != 0 && o.anyHeard.Sub(max(s.heard, o.since)) >= t.Down {
+				s.wasDown = true
+			}
 		}
 		o.since, o.unheardUntil = a.At, a.At
 	}
 	o.anyHeard = max(o.anyHeard, a.At)
 }
 
-// noteOverdue is called with each heartbeat of any node. It returns true if the heartbeat of another
-// node is missing since the last call. So the leader notices a late node in time without a timer.
+// noteOverdue reports whether some node's heartbeat has become overdue since the last call. It is called with each
+// heartbeat of any node, so the leader notices a late node in time without a timer.
 func (o *Observer) noteOverdue(now boottime.Time, t core.Timing) bool {
 	found := false
 	for _, s := range o.nodes {
@@ -166,7 +177,7 @@ func (s *nodeRecord) accepts(boot core.BootID) bool {
 	return true
 }
 
-// ReadOff takes a proof that a node is off, read from its BMC since began. It does not count if the
+// ReadOff records a proof that a node is off, read from its BMC since began. It does not count if the
 // node was heard after began. The reading proves the end of every boot that is known by then, so the
 // proof may be of an earlier boot than the newest one that was heard.
 func (o *Observer) ReadOff(name core.NodeName, began boottime.Time, p core.Proof) {
@@ -182,7 +193,7 @@ func (o *Observer) ReadOff(name core.NodeName, began boottime.Time, p core.Proof
 	}
 }
 
-// ReadOn takes a reading that a node is on. It voids an earlier reading that the node is off.
+// ReadOn records a reading that a node is on, which voids an earlier reading that the node is off.
 func (o *Observer) ReadOn(name core.NodeName) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -214,15 +225,15 @@ func (o *Observer) Hears(state core.State, now boottime.Time) []core.NodeName {
 	return heard
 }
 
-// Reported takes a node's report about itself.
+// Reported records a node's report about itself.
 func (o *Observer) Reported(name core.NodeName, now boottime.Time, r core.Report) {
 	o.mu.Lock()
 	s := o.record(name)
 	// A new leader grants nothing before it has heard what each node has.
-	news := s.report == nil || s.reported < o.termBegan || now.Sub(s.reported) >= reportValid || !sameReport(*s.report, r)
+	mayChangeDecision := s.report == nil || s.reported < o.termBegan || now.Sub(s.reported) >= reportValid || !sameReport(*s.report, r)
 	s.report, s.reported = &r, now
 	o.mu.Unlock()
-	if news {
+	if mayChangeDecision {
 		o.changed()
 	}
 }
@@ -241,7 +252,9 @@ func sameReport(a, b core.Report) bool {
 func (o *Observer) BeginTerm(term uint64, barrier boottime.Time, t core.Timing) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.leases, o.term, o.termBegan = guard.NewLeaderLeases(barrier, t.Lease, t.LeaseMargin), term, barrier
+	o.leases = guard.NewLeaderLeases(barrier, t.Lease, t.LeaseMargin)
+	o.term = term
+	o.termBegan = barrier
 }
 
 // ChangeTiming counts leases by another timing from now on, if this node still leads in the term.
@@ -254,8 +267,8 @@ func (o *Observer) ChangeTiming(term uint64, now boottime.Time, t core.Timing) {
 	}
 }
 
-// TrustPredecessor assumes that the last leader heard each node that State calls online until the
-// barrier, less the suspect limit. This node may not hear such a node. Then there is time to move
+// TrustPredecessor assumes that the previous leader heard each node that is online in State until Timing.Suspect
+// before the barrier. If this node does not hear such a node, there is then time to move
 // leadership to one that does, before the node counts as down.
 func (o *Observer) TrustPredecessor(state core.State, barrier boottime.Time) {
 	o.mu.Lock()
@@ -320,8 +333,8 @@ func (o *Observer) Beat(name core.NodeName) (guard.Heartbeat, boottime.Time, boo
 	return s.last, s.heard, true
 }
 
-// Ack returns the leader's answer to a heartbeat, with the grants of the boot that sent it. False:
-// it must not be answered.
+// Ack returns the leader's response to a heartbeat, with the grants of the boot that sent it. It returns false if
+// the heartbeat must not be acknowledged.
 func Ack(state core.State, h guard.Heartbeat, term uint64, now core.Time) (guard.Ack, bool) {
 	node, ok := state.Nodes[h.Node]
 	if !ok || node.BootID != h.BootID {

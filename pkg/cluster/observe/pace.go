@@ -6,11 +6,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Intervals and limits of the daemon's loops.
+// Intervals and timeouts of the daemon's loops.
 const (
 	ReportEvery   = 800 * time.Millisecond // a member reports to the leader, and also at once when something changed
-	DecideLimit   = 3 * time.Second        // to commit one decision
-	ReadLimit     = 2 * time.Second        // to read the BMC of a node that is only late
+	DecideTimeout = 3 * time.Second        // to commit one decision
+	ReadTimeout   = 2 * time.Second        // to read the BMC of a node that is only late
 	ReadInterval  = 200 * time.Millisecond // between two readings of a silent node's BMC
 	TransferAfter = 2 * time.Second        // another node must be the better leader for that long
 	// TransferSoonAfter replaces TransferAfter if a holder is silent to the leader only. Reports of
@@ -19,18 +19,18 @@ const (
 )
 
 const (
-	lookSoon = 50 * time.Millisecond // nothing wakes the leader when a node falls silent or a time comes
-	lookIdle = 500 * time.Millisecond
+	pollBusy = 50 * time.Millisecond // nothing wakes the leader when a node falls silent or a time comes
+	pollIdle = 500 * time.Millisecond
 	// while a node's daemon does not report: its service may have to move
-	lookDaemon = 200 * time.Millisecond
+	pollSilentDaemon = 200 * time.Millisecond
 )
 
 // overdueAfter returns the silence after which a node's next heartbeat is overdue.
 func overdueAfter(t core.Timing) time.Duration { return t.Heartbeat + t.Heartbeat/4 }
 
-// untilLimit returns how long the leader may wait for a node that is online: until it is suspect,
+// untilLateOrSuspect returns how long the leader may wait for a node that is online: until it is suspect,
 // or late if a heartbeat is overdue already. An overdue heartbeat wakes the leader, see noteOverdue.
-func untilLimit(t core.Timing, silent time.Duration) time.Duration {
+func untilLateOrSuspect(t core.Timing, silent time.Duration) time.Duration {
 	if silent > overdueAfter(t) && silent < t.Late() {
 		return t.Late() - silent
 	}
@@ -40,26 +40,26 @@ func untilLimit(t core.Timing, silent time.Duration) time.Duration {
 // NextLook returns how long the leader may wait if nothing wakes it. That is short while anything
 // is under way, and never longer than until the next node can become late or suspect.
 func NextLook(state core.State, view core.View) time.Duration {
-	wait := lookIdle
+	wait := pollIdle
 	for name, node := range view.Nodes {
 		switch node.Live {
 		case core.LiveOnline:
-			wait = min(wait, untilLimit(state.Spec.Timing, node.Silent))
+			wait = min(wait, untilLateOrSuspect(state.Spec.Timing, node.Silent))
 			if node.DaemonSilent > 0 {
-				wait = min(wait, lookDaemon)
+				wait = min(wait, pollSilentDaemon)
 			}
 		case core.LiveDown:
 			if is := state.Nodes[name].State; is != core.NodeDown && is != core.NodeFenced {
-				return lookSoon
+				return pollBusy
 			}
 		case core.LiveSuspect, core.LiveUnknown:
-			return lookSoon
+			return pollBusy
 		}
 	}
 	if !state.Idle() {
-		return lookSoon
+		return pollBusy
 	}
-	return max(wait, lookSoon)
+	return max(wait, pollBusy)
 }
 
 // Idle returns whether nothing is under way and every node is heard.
@@ -72,7 +72,7 @@ func Idle(state core.State, view core.View) bool {
 	return state.Idle()
 }
 
-// LongerLease returns was with the longer lease of both timings. Within a term the lease never gets
+// LongerLease returns was with the longer lease and margin of the two timings. Within a term the lease never gets
 // shorter (I5).
 func LongerLease(was, now core.Timing) core.Timing {
 	was.Lease, was.LeaseMargin = max(was.Lease, now.Lease), max(was.LeaseMargin, now.LeaseMargin)

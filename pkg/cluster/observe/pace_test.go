@@ -18,20 +18,20 @@ func TestNextLook(t *testing.T) {
 		fence   core.FenceState
 		want    time.Duration
 	}{
-		{"at rest", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, running, "", lookIdle},
+		{"at rest", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, running, "", pollIdle},
 		{"nearly suspect", core.NodeView{Live: core.LiveOnline, Silent: 900 * time.Millisecond}, core.NodeOnline, running, "", 100 * time.Millisecond},
-		{"about to be suspect", core.NodeView{Live: core.LiveOnline, Silent: 999 * time.Millisecond}, core.NodeOnline, running, "", lookSoon},
-		{"without a daemon", core.NodeView{Live: core.LiveOnline, DaemonSilent: time.Second}, core.NodeOnline, running, "", lookDaemon},
-		{"suspect", core.NodeView{Live: core.LiveSuspect}, core.NodeSuspect, running, "", lookSoon},
-		{"not heard yet", core.NodeView{}, core.NodeOnline, running, "", lookSoon},
-		{"down, not yet committed", core.NodeView{Live: core.LiveDown}, core.NodeSuspect, running, "", lookSoon},
-		{"down for long", core.NodeView{Live: core.LiveDown}, core.NodeDown, running, "", lookIdle},
-		{"fenced", core.NodeView{Live: core.LiveDown}, core.NodeFenced, running, "", lookIdle},
-		{"starting", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{Grant: &core.Grant{Phase: core.PhaseStarting}}, "", lookSoon},
-		{"without a grant", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{}, "", lookSoon},
-		{"stopped", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{Stopped: true}, "", lookIdle},
-		{"fence to be tried again", core.NodeView{Live: core.LiveDown}, core.NodeDown, running, core.FenceFailed, lookSoon},
-		{"fence confirmed", core.NodeView{Live: core.LiveDown}, core.NodeFenced, running, core.FenceConfirmed, lookIdle},
+		{"about to be suspect", core.NodeView{Live: core.LiveOnline, Silent: 999 * time.Millisecond}, core.NodeOnline, running, "", pollBusy},
+		{"without a daemon", core.NodeView{Live: core.LiveOnline, DaemonSilent: time.Second}, core.NodeOnline, running, "", pollSilentDaemon},
+		{"suspect", core.NodeView{Live: core.LiveSuspect}, core.NodeSuspect, running, "", pollBusy},
+		{"not heard yet", core.NodeView{}, core.NodeOnline, running, "", pollBusy},
+		{"down, not yet committed", core.NodeView{Live: core.LiveDown}, core.NodeSuspect, running, "", pollBusy},
+		{"down for long", core.NodeView{Live: core.LiveDown}, core.NodeDown, running, "", pollIdle},
+		{"fenced", core.NodeView{Live: core.LiveDown}, core.NodeFenced, running, "", pollIdle},
+		{"starting", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{Grant: &core.Grant{Phase: core.PhaseStarting}}, "", pollBusy},
+		{"without a grant", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{}, "", pollBusy},
+		{"stopped", core.NodeView{Live: core.LiveOnline}, core.NodeOnline, core.Service{Stopped: true}, "", pollIdle},
+		{"fence to be tried again", core.NodeView{Live: core.LiveDown}, core.NodeDown, running, core.FenceFailed, pollBusy},
+		{"fence confirmed", core.NodeView{Live: core.LiveDown}, core.NodeFenced, running, core.FenceConfirmed, pollIdle},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			tt.service.Name = "one"
@@ -47,7 +47,7 @@ func TestNextLook(t *testing.T) {
 			if got != tt.want {
 				t.Errorf("got %s, want %s", got, tt.want)
 			}
-			if quiet := Idle(state, core.View{Nodes: map[core.NodeName]core.NodeView{"b": tt.view}}); quiet && (got == lookSoon && tt.view.Silent == 0 || tt.view.Live != core.LiveOnline) {
+			if quiet := Idle(state, core.View{Nodes: map[core.NodeName]core.NodeView{"b": tt.view}}); quiet && (got == pollBusy && tt.view.Silent == 0 || tt.view.Live != core.LiveOnline) {
 				t.Error("called quiet")
 			}
 		})

@@ -8,8 +8,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// reportLimit bounds the sending of one report.
-const reportLimit = time.Second
+// reportTimeout is the timeout for sending one report.
+const reportTimeout = time.Second
 
 // Reporter sends reports about this node to the leader: one every ReportEvery, and one at once when
 // something has changed. The successor of a leader gets one with its first commit: it grants nothing to a
@@ -29,7 +29,7 @@ func (r Reporter) Run(ctx context.Context) {
 		_, changed := r.Watch()
 		leader := r.Leader()
 		if leader != "" {
-			call, cancel := clock.WithTimeout(ctx, reportLimit)
+			call, cancel := clock.WithTimeout(ctx, reportTimeout)
 			r.Send(call, leader)
 			cancel()
 		}
@@ -47,8 +47,11 @@ func (r Reporter) wait(ctx context.Context, leader core.NodeName, changed <-chan
 			return
 		}
 		var state core.State
-		// Under Pacemaker, a commit may change which services it may run here.
-		if state, changed = r.Watch(); state.Spec.Manager == core.ManagerPacemaker || leader != "" && r.Leader() != leader {
+		state, changed = r.Watch()
+		if state.Spec.Manager == core.ManagerPacemaker {
+			return // a commit may change which services Pacemaker may run here
+		}
+		if leader != "" && r.Leader() != leader {
 			return
 		}
 	}

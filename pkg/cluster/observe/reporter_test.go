@@ -39,14 +39,14 @@ func TestReporter(t *testing.T) {
 				t.Errorf("%s: %d sent without a leader in %d rounds", manager, sent.Load(), rounds.Load())
 			}
 			leader.Store(core.NodeName("a"))
-			now <- struct{}{}                                                      // the first report
-			time.Sleep(reportLimit + ReportEvery + reportLimit + time.Millisecond) // the second
-			changed <- struct{}{}                                                  // the third, but only under Pacemaker
+			now <- struct{}{}                                                          // the first report
+			time.Sleep(reportTimeout + ReportEvery + reportTimeout + time.Millisecond) // the second
+			changed <- struct{}{}                                                      // the third, but only under Pacemaker
 			synctest.Wait()
 			if commits := map[core.Manager]int32{core.ManagerKeepone: 2, core.ManagerPacemaker: 3}[manager]; sent.Load() != commits {
 				t.Errorf("%s: %d sent after a commit, want %d", manager, sent.Load(), commits)
 			}
-			time.Sleep(reportLimit + ReportEvery)
+			time.Sleep(reportTimeout + ReportEvery)
 			synctest.Wait()
 			if sent.Load() != want {
 				t.Errorf("%s: %d sent, want %d", manager, sent.Load(), want)

@@ -16,9 +16,9 @@ const (
 	// settleAfter is when a new leader has all reports that it will get. Each daemon sends one
 	// within ReportEvery, and may lose one to the change of leaders.
 	settleAfter = 2 * time.Second
-	// stopLimit is how long a stop may take after its container has ended. Until then it writes
+	// stopTimeout is how long a stop may take after its container has ended. Until then it writes
 	// back, unmounts and unmaps, and its storage client must not be cut off.
-	stopLimit = 35 * time.Second
+	stopTimeout = 35 * time.Second
 )
 
 // View returns what the leader sees now.
@@ -73,7 +73,7 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 		if held.State == guard.ServiceStuck {
 			v.Stuck = append(v.Stuck, held.Service)
 		}
-		if since, contained := s.containedSince[held.Service]; contained && now.Sub(since) > stopLimit {
+		if since, contained := s.containedSince[held.Service]; contained && now.Sub(since) > stopTimeout {
 			v.Contained = append(v.Contained, held.Service)
 		}
 	}
@@ -85,14 +85,17 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 		r := *s.report
 		r.Ready = maps.Clone(r.Ready)
 		v.Report = &r
-		v.OnlyReports = v.Live != core.LiveOnline && s.reported.Sub(max(s.heard, o.since)) > t.Suspect/2 // early enough for its lease: see core.BetterConnectedLeader
+		// Half of Timing.Suspect leaves time to save the node's lease: see core.BetterConnectedLeader.
+		reportsOutlastHeartbeats := s.reported.Sub(max(s.heard, o.since)) > t.Suspect/2
+		v.OnlyReports = v.Live != core.LiveOnline && reportsOutlastHeartbeats
 	}
 	return v
 }
 
 // liveness returns the state of a node, for how long it has been silent, and whether it was heard.
 func (o *Observer) liveness(s *nodeRecord, now boottime.Time, t core.Timing) (live core.Liveness, silent time.Duration, heard bool) {
-	silent, heard = now.Sub(max(s.heard, o.since, s.heardByPredecessor)), s.heard != 0 && s.heard >= o.since
+	silent = now.Sub(max(s.heard, o.since, s.heardByPredecessor))
+	heard = s.heard != 0 && s.heard >= o.since
 	if s.wasDown {
 		silent, heard = now.Sub(s.heard), true
 	}
@@ -119,9 +122,9 @@ func livenessOf(heard bool, silent time.Duration, t core.Timing) core.Liveness {
 	return core.LiveOnline
 }
 
-// Late returns the online nodes whose heartbeats are late, with their boot, if a reading of off would
-// prove something: this node has identified the BMC while the node was up. A BMC that answers for
-// another machine could otherwise end a healthy node's grant at the first lost packets.
+// Late returns the online nodes whose heartbeats are late, with their boot. It includes only nodes whose BMC this node
+// has identified while the node was up. The BMC of another machine could otherwise end a healthy node's grant after
+// the first lost packets.
 func (o *Observer) Late(state core.State, now boottime.Time) map[core.NodeName]core.BootID {
 	o.mu.Lock()
 	defer o.mu.Unlock()

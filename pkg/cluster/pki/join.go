@@ -48,10 +48,18 @@ func (t Token) Proven() bool { return strings.HasSuffix(t.Secret, proven) }
 // ParseToken reads the result of String.
 func ParseToken(text string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(text), ".")
-	if len(parts) != 4 || parts[0] != tokenPrefix || len(parts[1]) != 10 || len(parts[2]) < 26 || len(parts[3]) != 32 {
+	if !isToken(parts) {
 		return Token{}, fmt.Errorf("read token: not one that keepone made, or not copied whole: %w", ErrToken)
 	}
 	return Token{ID: parts[1], Secret: parts[2], Fingerprint: parts[3]}, nil
+}
+
+// isToken reports whether parts are the prefix, ID, secret and fingerprint of a token, each with a valid length.
+func isToken(parts []string) bool {
+	if len(parts) != 4 || parts[0] != tokenPrefix {
+		return false
+	}
+	return len(parts[1]) == 10 && len(parts[2]) >= 26 && len(parts[3]) == 32
 }
 
 func (t Token) String() string {

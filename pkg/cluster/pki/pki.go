@@ -134,7 +134,8 @@ func (id *Identity) Warning(now time.Time) string {
 	ends := func(cert *x509.Certificate) bool { return now.After(cert.NotAfter.Add(-warnBefore)) }
 	switch node := id.cert.Leaf; {
 	case ends(id.ca):
-		return fmt.Sprintf("the certificate of the cluster's CA expires on %s: its members continue to work, but no node can join after that, "+
+		return fmt.Sprintf("the certificate of the cluster's CA expires on %s: "+
+			"its members continue to work, but no node can join after that, "+
 			"and only a new cluster has a new one", id.ca.NotAfter.Format(time.DateOnly))
 	case ends(node):
 		return fmt.Sprintf("this node's certificate expires on %s: it continues to work; a node gets a new one when it joins again: "+
@@ -143,7 +144,7 @@ func (id *Identity) Warning(now time.Time) string {
 	return ""
 }
 
-// Ends returns when the certificates of the node and of the cluster's CA end.
+// Ends returns when the certificates of the node and of the cluster's CA expire.
 func (id *Identity) Ends() (node, ca time.Time) { return id.cert.Leaf.NotAfter, id.ca.NotAfter }
 
 // Public returns the node's X25519 public key, for core.Node.PublicKey.

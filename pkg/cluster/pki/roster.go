@@ -37,8 +37,7 @@ var (
 	errOtherKey = errors.New("its certificate is not that of the member: the node has joined again since, or another one uses its name")
 )
 
-// Whole reports whether the roster has the key of every member. Otherwise it can't judge an unknown
-// peer.
+// Whole reports whether the roster contains the key of every member. Only then can it reject an unknown peer.
 func (r Roster) Whole() bool {
 	for _, key := range r.Members {
 		if len(key) == 0 {
@@ -63,15 +62,18 @@ func (r Roster) Accepts(p Peer) error {
 	return errNoMember
 }
 
-// vouched follows the vouchers from p to a member in the roster. The member that admitted p was a
-// member at that time. Either this node knows it, or it joined while this node was away and has a
-// voucher too. A voucher older than Seen belongs to a member that was removed since or has joined
-// again; otherwise the roster would have its key.
+// vouched reports whether a chain of vouchers leads from p to a member in the roster. The member that admitted p was a
+// member at that time. Either this node knows it, or it joined while this node was away and has a voucher too.
 func (r Roster) vouched(p Peer) bool {
 	name, key := p.Name, p.Key
 	for i, voucher := range p.vouchers {
 		of, err := nameOf(voucher)
-		if err != nil || of != name || !bytes.Equal(keyOf(voucher), key) || voucher.SerialNumber.Cmp(new(big.Int).SetUint64(r.Seen)) <= 0 {
+		if err != nil || of != name || !bytes.Equal(keyOf(voucher), key) {
+			return false
+		}
+		// The roster would have the key of a member that joined this early, so the member was removed or replaced since.
+		predatesRoster := voucher.SerialNumber.Cmp(new(big.Int).SetUint64(r.Seen)) <= 0
+		if predatesRoster {
 			return false
 		}
 		by := core.NodeName(voucher.Issuer.CommonName)
@@ -96,7 +98,10 @@ func keyOf(c *x509.Certificate) []byte {
 }
 
 func signed(c *x509.Certificate, by []byte) bool {
-	return len(by) == ed25519.PublicKeySize && c.SignatureAlgorithm == x509.PureEd25519 && ed25519.Verify(by, c.RawTBSCertificate, c.Signature)
+	if len(by) != ed25519.PublicKeySize || c.SignatureAlgorithm != x509.PureEd25519 {
+		return false
+	}
+	return ed25519.Verify(by, c.RawTBSCertificate, c.Signature)
 }
 
 // maxVouchers limits a member's vouchers: one for each member in the chain that admitted it.

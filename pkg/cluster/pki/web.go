@@ -34,7 +34,8 @@ const (
 // stolen. Public addresses need a certificate of a public CA.
 var (
 	webNetworks = []string{
-		"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "127.0.0.0/8", "fc00::/7", "fe80::/10", "::1/128",
+		"10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16", "127.0.0.0/8",
+		"fc00::/7", "fe80::/10", "::1/128",
 	}
 	webDomains = []string{"lan", "local", "internal", "home.arpa"}
 )
@@ -123,7 +124,8 @@ func (id *Identity) webCA() (*x509.Certificate, *ecdsa.PrivateKey, error) {
 		KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 		PermittedDNSDomainsCritical: true, PermittedDNSDomains: webDomains, PermittedIPRanges: networks,
 	}
-	der, err := x509.CreateCertificate(nil, tmpl, tmpl, key.Public(), key) // without a source of randomness the signature is always the same
+	// Without a source of randomness the signature is always the same.
+	der, err := x509.CreateCertificate(nil, tmpl, tmpl, key.Public(), key)
 	if err != nil {
 		return nil, nil, err
 	}

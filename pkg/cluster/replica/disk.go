@@ -99,7 +99,8 @@ func (g *guardedDisk) runTimed(what string, f func() error) error {
 	yield := time.AfterFunc(patience+g.electionTimeout(), func() {
 		if g.hasOtherVoters() && !g.yielded.Swap(true) {
 			g.signalYielded() // before the log message, which may go to the same disk
-			g.log.Warn(fmt.Sprintf("the disk under %s has not finished a write for %s: this node can't lead until it does", g.dir, patience+g.electionTimeout()))
+			g.log.Warn(fmt.Sprintf("the disk under %s has not finished a write for %s: this node can't lead until it does",
+				g.dir, patience+g.electionTimeout()))
 		}
 	})
 	lost := g.failAfterTimeout(what)
@@ -306,6 +307,7 @@ func openError(path string, err error) error {
 // damagedError returns the error for a damaged log on a disk that works, with the way to replace
 // it.
 func damagedError(what string, err error) error {
-	return fmt.Errorf("%s: %w: %w; if the disk is healthy, the log is damaged: run `systemctl stop keeponed keepone-guard` and `keepone reset`,"+
+	return fmt.Errorf("%s: %w: %w; if the disk is healthy, the log is damaged: "+
+		"run `systemctl stop keeponed keepone-guard` and `keepone reset`,"+
 		"then join again (keepone node add, keepone join)", what, ErrDisk, err)
 }

@@ -74,6 +74,14 @@ type Options struct {
 	disk func(dir string) (raft.LogStore, raft.StableStore, raft.SnapshotStore, func() error, error)
 }
 
+// isComplete reports whether the options that have no default are set.
+func (o Options) isComplete() bool {
+	if o.Self == "" || o.Incarnation == "" {
+		return false
+	}
+	return o.Stream != nil && o.Logger != nil && o.ElectionTimeout > 0
+}
+
 // Replica is this node's member of the Raft group. Its methods may be called concurrently, also
 // after Stop.
 type Replica struct {
@@ -108,7 +116,7 @@ type Replica struct {
 // New opens the log in DataDir and starts Raft. A node without a log is passive until Bootstrap
 // makes it the first member of a cluster, or the leader of a cluster adds it. Stop ends it.
 func New(opts Options) (*Replica, error) {
-	if opts.Self == "" || opts.Incarnation == "" || opts.Stream == nil || opts.Logger == nil || opts.ElectionTimeout <= 0 {
+	if !opts.isComplete() {
 		return nil, errors.New("start replica: an option is missing")
 	}
 	if opts.Clock == nil {
@@ -129,7 +137,8 @@ func New(opts Options) (*Replica, error) {
 	r.fsm.failed = r.failed
 	r.disk = &guardedDisk{
 		dir: opts.DataDir, log: opts.Logger.With("node", string(opts.Self)), fail: r.fail, failed: r.failed,
-		hangTimeout: r.quorumTimeout, electionTimeout: r.electionTimeout, hasOtherVoters: r.othersVote, yieldedChanged: make(chan struct{}, 1),
+		hangTimeout: r.quorumTimeout, electionTimeout: r.electionTimeout, hasOtherVoters: r.othersVote,
+		yieldedChanged: make(chan struct{}, 1),
 	}
 	logs, stable, snaps, closeDisk, err := opts.disk(filepath.Join(opts.DataDir, "raft"))
 	if err != nil {

@@ -89,8 +89,8 @@ type Change func(s *core.State) (core.Command, error)
 
 const (
 	maxAttempts = 8
-	// catchUpLimit races the leader's message with the entry that made a command stale.
-	catchUpLimit = time.Second
+	// catchUpTimeout races the leader's message with the entry that made a command stale.
+	catchUpTimeout = time.Second
 )
 
 // Commit makes a change. If another command came first, it makes the change again to the newer State.
@@ -109,7 +109,7 @@ func Commit(ctx context.Context, cluster Cluster, change Change) (core.Outcome, 
 		if outcome != core.Refused || !errors.Is(err, core.ErrStale) || attempt == maxAttempts {
 			return outcome, err
 		}
-		if _, ended := clock.Wait(ctx, catchUpLimit, changed); ended != nil {
+		if _, ended := clock.Wait(ctx, catchUpTimeout, changed); ended != nil {
 			return outcome, err
 		}
 	}

@@ -199,7 +199,8 @@ func dereference(c core.Command) core.Command {
 // decodeStrict decodes exactly one JSON object into v. Unknown fields and data after the object are
 // errors.
 func decodeStrict(b []byte, v any) error {
-	if b = bytes.TrimLeft(b, " \t\r\n"); len(b) == 0 || b[0] != '{' {
+	b = bytes.TrimLeft(b, " \t\r\n")
+	if len(b) == 0 || b[0] != '{' {
 		return fmt.Errorf("no JSON object: %w", ErrMalformed) // null would leave v unchanged
 	}
 	d := json.NewDecoder(bytes.NewReader(b))

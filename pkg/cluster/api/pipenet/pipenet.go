@@ -41,7 +41,8 @@ func (n *Net) Listen(addr netip.AddrPort) net.Listener {
 // Dial connects from one of a host's addresses. Over a cut link it waits for ctx.
 func (n *Net) Dial(ctx context.Context, from netip.Addr, to netip.AddrPort) (net.Conn, error) {
 	n.mu.Lock()
-	l, there, back := n.listeners[to], pair{from, to.Addr()}, pair{to.Addr(), from}
+	l := n.listeners[to]
+	there, back := pair{from, to.Addr()}, pair{to.Addr(), from}
 	cut := n.cut[there] || n.cut[back]
 	n.mu.Unlock()
 	if cut {
