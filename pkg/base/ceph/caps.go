@@ -47,7 +47,7 @@ func Volumes(spec core.Spec) []Use {
 	return uses
 }
 
-// Right is a cap of keepone's user for Ceph's monitors.
+// Right is a capability of keepone's Ceph user on the monitors.
 type Right struct {
 	Cap     string
 	Reason  string            // what keepone needs it for
@@ -57,9 +57,17 @@ type Right struct {
 // Rights are all caps for the monitors.
 var Rights = []Right{
 	{"profile rbd", "use images, and put a lost node's client on the blocklist", nil},
-	{`allow command "osd blocklist" with blocklistop=rm`, "release a host from its storage fence, and replace a blocklist entry that would expire too soon", func(a Access) bool { return !a.FixesBlocklist }},
+	{
+		`allow command "osd blocklist" with blocklistop=rm`,
+		"release a host from its storage fence, and replace a blocklist entry that would expire too soon",
+		func(a Access) bool { return !a.FixesBlocklist },
+	},
 	{`allow command "osd down"`, "mark the OSDs of a lost node down", func(a Access) bool { return !a.MarksDown }},
-	{`allow command "osd set-group" with flags=noout`, "keep the data on the OSDs of a node that a roll or a low battery switches off", nil},
+	{
+		`allow command "osd set-group" with flags=noout`,
+		"keep the data on the OSDs of a node that a roll or a low battery switches off",
+		nil,
+	},
 	{`allow command "osd unset-group" with flags=noout`, "end that", nil},
 }
 
@@ -88,7 +96,9 @@ func distinct(uses []Use) []Use {
 	var kept []Use
 	for i, u := range sorted {
 		includes := func(v Use) bool {
-			return v.Pool == u.Pool && (v.Namespace == "" || v.Namespace == u.Namespace) && (!v.ReadOnly || u.ReadOnly)
+			coversNamespace := v.Namespace == "" || v.Namespace == u.Namespace
+			coversAccess := !v.ReadOnly || u.ReadOnly
+			return v.Pool == u.Pool && coversNamespace && coversAccess
 		}
 		equal := func(v Use) bool { return v == u }
 		if !slices.ContainsFunc(sorted, func(v Use) bool { return v != u && includes(v) }) && !slices.ContainsFunc(sorted[:i], equal) {

@@ -12,7 +12,8 @@ func MonitorAddresses(conf string) []netip.Addr {
 	var all []netip.Addr
 	for line := range strings.Lines(conf) {
 		key, value, ok := strings.Cut(line, "=")
-		if key = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.TrimSpace(key)); !ok || key != "mon_host" {
+		key = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.TrimSpace(key))
+		if !ok || key != "mon_host" {
 			continue
 		}
 		value, _, _ = strings.Cut(value, "#")

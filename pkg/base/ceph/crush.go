@@ -67,7 +67,9 @@ func (t crushTree) osdsBelow(node crushNode, class, bucket string) map[string]in
 		if n.Type == bucket {
 			in = n.Name
 		}
-		if n.Type == "osd" && n.usable() && (class == "" || n.Class == class) && in != "" {
+		isUsableOSD := n.Type == "osd" && n.usable()
+		matchesClass := class == "" || n.Class == class
+		if isUsableOSD && matchesClass && in != "" {
 			found[in]++
 		}
 		for _, id := range n.Children {

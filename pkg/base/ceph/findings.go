@@ -130,7 +130,8 @@ func (s Survey) speed(nodes []core.NodeSpec, user string) (f Finding, ok bool) {
 	}
 	f = Finding{What: "Ceph recovery", Fine: fmt.Sprintf("takes about %s once a node is proven to be off", round(helped))}
 	if refused {
-		f.Problem = fmt.Sprintf("takes about %s after the loss of a node, instead of %s: client.%s may not mark its OSDs down; `keepone ceph setup` prints the caps",
+		f.Problem = fmt.Sprintf("takes about %s after the loss of a node, instead of %s: "+
+			"client.%s may not mark its OSDs down; `keepone ceph setup` prints the caps",
 			round(alone), round(helped), user)
 	}
 	return f, alone > 0

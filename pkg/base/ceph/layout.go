@@ -1,6 +1,6 @@
-// Package ceph has what keepone expects of a Ceph cluster: the caps of keepone's user, settings for a
-// fast recovery, and a layout in which Ceph answers again after the loss of any node. It only works
-// on answers that others get from Ceph.
+// Package ceph describes what keepone expects of a Ceph cluster: the capabilities of keepone's user, settings for a
+// fast recovery, and a layout in which Ceph responds again after the loss of any node. It only evaluates
+// responses that other packages get from Ceph.
 package ceph
 
 import (
@@ -67,8 +67,11 @@ func (d daemons) running() daemons {
 func (l Layout) on(node core.NodeSpec) daemons {
 	is := func(host string, at []netip.Addr) bool {
 		short := core.NodeFromHostName(host)
-		return short == node.Name || short != "" && short == core.NodeFromHostName(node.HostName) ||
-			slices.ContainsFunc(at, func(a netip.Addr) bool { return slices.Contains(node.Links, a) })
+		matchesHostName := short != "" && short == core.NodeFromHostName(node.HostName)
+		if short == node.Name || matchesHostName {
+			return true
+		}
+		return slices.ContainsFunc(at, func(a netip.Addr) bool { return slices.Contains(node.Links, a) })
 	}
 	var found daemons
 	for _, m := range l.Monitors {

@@ -56,7 +56,8 @@ func Parse(answers map[string][]byte) (Layout, error) {
 		l.Pools = append(l.Pools, Pool{Name: p.Name, Size: p.Size, MinSize: p.MinSize, Copies: copies, OnHost: onHost})
 	}
 	for _, s := range database {
-		if s.Mask == "" && (s.Section == "global" || s.Section == "mon" || s.Section == "osd") {
+		appliesToDaemons := s.Section == "global" || s.Section == "mon" || s.Section == "osd"
+		if s.Mask == "" && appliesToDaemons {
 			l.Settings[s.Name] = s.Value // global comes first, and the others take precedence
 		}
 	}

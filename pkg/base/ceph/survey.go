@@ -40,7 +40,8 @@ func (s Survey) SlowSettings(nodes []core.NodeSpec) []string {
 	var list []string
 	for _, setting := range s.Recommended(nodes) {
 		if value := s.Layout.value(setting.Name); value > setting.Value {
-			list = append(list, fmt.Sprintf("%s is %s, and %s is recommended", setting.Name, setting.Text(value), setting.Text(setting.Value)))
+			list = append(list, fmt.Sprintf("%s is %s, and %s is recommended",
+				setting.Name, setting.Text(value), setting.Text(setting.Value)))
 		}
 	}
 	return list

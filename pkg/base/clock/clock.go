@@ -17,11 +17,11 @@ type Clock interface {
 	Await(ctx context.Context, d time.Duration, until func() bool) error
 	// Within returns a copy of ctx that ends after d, or when the function is called.
 	Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
-	// Go runs f beside its caller, with a context for it. Join waits until f has returned.
+	// Go runs f concurrently, with a context for it. join waits until f has returned.
 	Go(ctx context.Context, f func(context.Context)) (join func())
 }
 
-// Ever is a wait without a limit.
+// Ever is the duration of a wait without a timeout.
 const Ever = time.Duration(math.MaxInt64)
 
 type key struct{}
@@ -88,8 +88,7 @@ func WithoutCancel(ctx context.Context) context.Context {
 	return context.WithoutCancel(ctx)
 }
 
-// Go runs f beside its caller. f must wait by the context that it gets. Join waits until f has
-// returned.
+// Go runs f concurrently. f must do all its waiting with the context that it gets. join waits until f has returned.
 func Go(ctx context.Context, f func(context.Context)) (join func()) {
 	if c, ok := carried(ctx); ok {
 		return c.Go(ctx, f)

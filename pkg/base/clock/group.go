@@ -13,7 +13,7 @@ type Group struct {
 	joins map[int]func()
 }
 
-// Go runs f beside its caller. It may be called while another goroutine waits.
+// Go runs f concurrently. It may be called while another goroutine is in Wait.
 func (g *Group) Go(ctx context.Context, f func(context.Context)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

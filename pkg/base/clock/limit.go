@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// Limit is a time limit that work extends while it makes progress.
+// Limit is a deadline that work extends while it makes progress.
 type Limit struct {
 	Cancel context.CancelFunc // ends the context at once
 	join   func()
@@ -15,7 +15,7 @@ type Limit struct {
 	until time.Time
 }
 
-// WithLimit returns a copy of ctx that ends after d, if the limit is not extended. End must be called.
+// WithLimit returns a copy of ctx that is cancelled after d, unless the deadline is extended. The caller must call End.
 func WithLimit(ctx context.Context, d time.Duration) (context.Context, *Limit) {
 	ctx, cancel := WithCancel(ctx)
 	l := &Limit{Cancel: cancel, until: Now(ctx).Add(d)}
@@ -43,7 +43,7 @@ func (l *Limit) Extend(ctx context.Context, d time.Duration) {
 	}
 }
 
-// End ends the context.
+// End cancels the context, and waits for the goroutine that watches the deadline.
 func (l *Limit) End() {
 	l.Cancel()
 	l.join()

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// None is what Wait returns when time has passed without news.
+// None is the index that Wait returns if no channel was ready.
 const None = -1
 
 // Wait receives from the first of up to three channels that is ready, and returns the index of that
 // channel. It returns None once d has passed, and the error of ctx if that ended first. A nil
 // channel is never ready.
-func Wait(ctx context.Context, d time.Duration, news ...<-chan struct{}) (int, error) {
+func Wait(ctx context.Context, d time.Duration, channels ...<-chan struct{}) (int, error) {
 	var on [3]<-chan struct{}
-	if copy(on[:], news) < len(news) {
+	if copy(on[:], channels) < len(channels) {
 		panic("clock: more channels than Wait can take")
 	}
 	if c, ok := carried(ctx); ok {
@@ -48,9 +48,9 @@ func Wait(ctx context.Context, d time.Duration, news ...<-chan struct{}) (int, e
 
 // ready receives without waiting.
 func ready(on [3]<-chan struct{}) int {
-	for i, news := range on {
+	for i, c := range on {
 		select {
-		case <-news:
+		case <-c:
 			return i
 		default:
 		}

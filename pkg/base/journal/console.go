@@ -59,12 +59,14 @@ func (c *Consoles) ReportDropped() {
 		return
 	}
 	for service, n := range c.dropped {
-		c.write(service, fmt.Sprintf("%d console lines were dropped: more than %d came within %s", n, consoleLines, consoleInterval), journal.PriWarning)
+		notice := fmt.Sprintf("%d console lines were dropped: more than %d came within %s", n, consoleLines, consoleInterval)
+		c.write(service, notice, journal.PriWarning)
 	}
 	clear(c.dropped)
 	c.began, c.lines = time.Now(), 0
 }
 
 func (c *Consoles) write(service, line string, priority journal.Priority) {
-	_ = c.send(line, priority, map[string]string{"SYSLOG_IDENTIFIER": service, field("service"): service}) // there is no other place for an error
+	// There is nowhere else to report an error.
+	_ = c.send(line, priority, map[string]string{"SYSLOG_IDENTIFIER": service, field("service"): service})
 }

@@ -31,12 +31,17 @@ func New(name string, stderr io.Writer, level slog.Leveler) slog.Handler {
 	if !StderrIsJournal() {
 		return slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level})
 	}
-	return handler{level: level, send: (&boundedSender{send: journal.Send}).Send, stderr: stderr, fields: map[string]string{"SYSLOG_IDENTIFIER": name}}
+	return handler{
+		level:  level,
+		send:   (&boundedSender{send: journal.Send}).Send,
+		stderr: stderr,
+		fields: map[string]string{"SYSLOG_IDENTIFIER": name},
+	}
 }
 
-// sendLimit is how long a program waits for a journal that hangs. All programs share its socket,
+// sendTimeout is how long a program waits for a journal that hangs. All programs share its socket,
 // which is soon full then.
-const sendLimit = time.Second
+const sendTimeout = time.Second
 
 var errHangs = errors.New("the journal hangs")
 
@@ -58,7 +63,7 @@ func (p *boundedSender) Send(message string, priority journal.Priority, fields m
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- p.send(message, priority, fields) }() // returns when the journal answers
-	timer := time.NewTimer(sendLimit)
+	timer := time.NewTimer(sendTimeout)
 	defer timer.Stop()
 	select {
 	case err := <-ended:

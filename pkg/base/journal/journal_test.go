@@ -75,7 +75,7 @@ func TestHangingJournal(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		}
-		if took := time.Since(began); took != sendLimit {
+		if took := time.Since(began); took != sendTimeout {
 			t.Errorf("took %s", took)
 		}
 		close(hang)

@@ -63,7 +63,8 @@ func (l *Lossy) ReportDropped() {
 	}
 	fields := l.identity()
 	fields[field("dropped")] = strconv.FormatInt(n, 10)
-	if l.trySend(fmt.Sprintf("log messages were dropped, since the journal did not accept them dropped=%d", n), journal.PriWarning, fields) != nil {
+	notice := fmt.Sprintf("log messages were dropped, since the journal did not accept them dropped=%d", n)
+	if l.trySend(notice, journal.PriWarning, fields) != nil {
 		l.dropped.Add(n)
 	}
 }

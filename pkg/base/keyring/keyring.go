@@ -1,6 +1,5 @@
 // Package keyring finds errors in the files from which Ceph's library reads its configuration and
-// key. The library itself ends the process at some characters, and reports a key that it does not
-// find as a key that was refused.
+// key. The library itself aborts the process at some characters, and reports a missing key as a rejected one.
 package keyring
 
 import (
@@ -35,8 +34,8 @@ func Check(conf, keyring, user string) error {
 	return nil
 }
 
-// Explain returns problem Ceph finds no key for the user in the keyring, nil if it finds one. Call
-// it after a connection has failed: a cluster may need no key.
+// Explain returns an error that says why Ceph finds no key for the user in the keyring, or nil if it finds one. Call
+// it only after a connection has failed, because a cluster may need no key.
 func Explain(keyring, user string) error {
 	data, err := os.ReadFile(keyring)
 	if err != nil {
@@ -95,13 +94,15 @@ func nonASCII(text string) (line int, character string) {
 	return 0, ""
 }
 
-// keyProblem returns problem text has no key of the entity, with the line if there is one. It
-// returns nothing if there is a key.
+// keyProblem returns why text has no key of the entity, with the line number if there is one. It
+// returns "" if there is a key.
 func keyProblem(text, entity string) string {
 	if strings.TrimSpace(text) == "" {
 		return " is empty"
 	}
-	section, others, found, key := "", []string(nil), 0, ""
+	var section, key string
+	var others []string // sections of other entities
+	found := 0          // line of the entity's section
 	rows := strings.Split(text, "\n")
 	for i, row := range rows {
 		row = withoutComment(row)
@@ -111,13 +112,15 @@ func keyProblem(text, entity string) string {
 		name, value, _ := strings.Cut(row, "=")
 		switch {
 		case strings.HasPrefix(row, "["):
-			if section, _, _ = strings.Cut(row[1:], "]"); section == entity {
+			section, _, _ = strings.Cut(row[1:], "]")
+			if section == entity {
 				found = i + 1
 			} else {
 				others = append(others, section)
 			}
 		case section == entity && strings.TrimSpace(name) == "key":
-			if key = strings.Trim(strings.TrimSpace(value), `"'`); !isKey(key) {
+			key = strings.Trim(strings.TrimSpace(value), `"'`)
+			if !isKey(key) {
 				return fmt.Sprintf(":%d: the key of %s is damaged or incomplete", i+1, entity)
 			}
 		}
@@ -142,7 +145,7 @@ func withoutComment(row string) string {
 	return strings.TrimRight(row, " \t\r")
 }
 
-// lineProblem returns problem Ceph refuses a line, and with it the whole file.
+// lineProblem returns why Ceph rejects a line, and with it the whole file, or "".
 func lineProblem(row string) string {
 	name, _, _ := strings.Cut(row, "=")
 	name = strings.TrimSpace(name)

@@ -1,5 +1,5 @@
 // Package monhost remembers the addresses of Ceph's monitors, and adds them to Ceph's setting mon_host.
-// Many a ceph.conf names one monitor only. A client that starts after the loss of that monitor would
+// A ceph.conf often names only one monitor. A client that starts after the loss of that monitor would
 // find none, although the others have a quorum.
 package monhost
 
@@ -21,9 +21,9 @@ import (
 // File is the name of the file with the Known monitors in the node's data directory.
 const File = "monitors.json"
 
-// resolveLimit is for host names in mon_host. Ceph's library has no limit for them, and the name
+// resolveTimeout is the timeout for resolving the host names in mon_host. Ceph's library has none, and the name
 // server may be lost together with a monitor.
-const resolveLimit = time.Second
+const resolveTimeout = time.Second
 
 // Known are the monitors that Ceph has reported.
 type Known struct {
@@ -103,7 +103,8 @@ func (k Known) Problem(ctx context.Context, setting, conf string) string {
 	for _, monitor := range k.Monitors {
 		all = append(all, Hosts(monitor)[:1]...)
 	}
-	return fmt.Sprintf("%s names %d of Ceph's %d monitors: %sprograms that start can't use Ceph. keepone knows the others. For the other programs set mon_host = %s there",
+	return fmt.Sprintf("%s names %d of Ceph's %d monitors: %sprograms that start can't use Ceph. "+
+		"keepone knows the others. For the other programs set mon_host = %s there",
 		conf, found, len(k.Monitors), when, strings.Join(all, ","))
 }
 
@@ -124,7 +125,7 @@ func (k Known) lacks(ctx context.Context, setting string) (lacks []string, found
 
 // resolve returns the addresses of all hosts. It leaves out those without an answer.
 func resolve(ctx context.Context, hosts []string) []string {
-	ctx, cancel := context.WithTimeout(ctx, resolveLimit)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	found := make([][]string, len(hosts))
 	var lookups sync.WaitGroup
@@ -176,7 +177,8 @@ func Setting(conf string) string {
 	var values []string
 	for line := range strings.Lines(conf) {
 		key, value, ok := strings.Cut(line, "=")
-		if key = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.TrimSpace(key)); !ok || key != "mon_host" {
+		key = strings.NewReplacer(" ", "_", "-", "_").Replace(strings.TrimSpace(key))
+		if !ok || key != "mon_host" {
 			continue
 		}
 		value, _, _ = strings.Cut(value, "#")

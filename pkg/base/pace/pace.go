@@ -1,5 +1,5 @@
-// Package pace sets time limits by the speed of this node. A fixed limit that suits a fast node keeps a
-// slow one from ever completing a step: each attempt would end at the same point.
+// Package pace adapts timeouts to the speed of this node. A fixed timeout that suits a fast node would keep a
+// slow one from ever completing a step, because each attempt would be cancelled at the same point.
 package pace
 
 import (
@@ -13,8 +13,8 @@ import (
 // margin is how many times as long as the last one a step may take.
 const margin = 4
 
-// Pace sets the time limit of one kind of step. The limit is the usual one, or longer if the last step
-// took long. It doubles after each step that ran out of time, up to a maximum.
+// Pace sets the timeout of one kind of step. The timeout is the usual one, or longer if the last step
+// took long. It doubles after each step that timed out, up to a maximum.
 type Pace struct {
 	usual, most time.Duration
 
@@ -25,7 +25,7 @@ type Pace struct {
 // New returns a Pace that starts with the usual limit.
 func New(usual, most time.Duration) *Pace { return &Pace{usual: usual, most: most, limit: usual} }
 
-// Limit returns the time limit of the next step.
+// Limit returns the timeout of the next step.
 func (p *Pace) Limit() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,7 +44,7 @@ func (p *Pace) set(limit time.Duration) {
 	p.limit = min(max(limit, p.usual), p.most)
 }
 
-// Run runs a step within the limit, and learns from it. It waits by the clock of ctx.
+// Run runs a step with the current timeout, and adapts the timeout to the result. It uses the clock of ctx.
 func (p *Pace) Run(ctx context.Context, step func(ctx context.Context, limit time.Duration) error) error {
 	limit, began := p.Limit(), clock.Now(ctx)
 	within, cancel := clock.WithTimeout(ctx, limit)

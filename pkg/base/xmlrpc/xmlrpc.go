@@ -105,7 +105,7 @@ func (a Answer) Int() (int, error) {
 // message, and a refused call is a *Refusal.
 func Parse(body []byte) (Answer, error) {
 	var response methodResponse
-	if err := xml.Unmarshal(legible(body), &response); err != nil {
+	if err := xml.Unmarshal(replaceInvalidXML(body), &response); err != nil {
 		return Answer{}, fmt.Errorf("answer is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
 	}
 	if response.Fault != nil {
@@ -128,11 +128,17 @@ func Parse(body []byte) (Answer, error) {
 	return Answer{answer[1]}, nil
 }
 
-// legible replaces what XML does not permit. OpenNebula stores the output of drivers as it is, and one
+// replaceInvalidXML replaces what XML does not permit. OpenNebula stores the output of drivers as it is, and one
 // such character in the error message of one VM would make the whole pool unreadable.
-func legible(body []byte) []byte {
+func replaceInvalidXML(body []byte) []byte {
 	isControl := func(r rune) bool {
-		return r < ' ' && r != '\t' && r != '\n' && r != '\r' || r == '\uFFFE' || r == '\uFFFF'
+		switch r {
+		case '\t', '\n', '\r':
+			return false
+		case '\uFFFE', '\uFFFF':
+			return true
+		}
+		return r < ' '
 	}
 	if utf8.Valid(body) && !bytes.ContainsFunc(body, isControl) {
 		return body
