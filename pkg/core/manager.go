@@ -264,7 +264,7 @@ func (d *decider) followManager(svc Service) {
 }
 
 // forgottenByManager reports whether the cluster manager starts the service on another node while
-// the holder has the volume mapped, no container, and a daemon that answers.
+// the holder has the volume mapped, no container, and a daemon that responds.
 //
 // The manager stops a holder that it knows of first. It loses track of one whose resources are
 // refreshed while its node leaves the cluster: Pacemaker 2.1.5 lets the node leave without waiting

@@ -45,7 +45,7 @@ func (d *decider) grantTo(svc Service, to NodeName, stage Stage) {
 }
 
 // nextCause returns the cause of the next grant: that of the last grant's end. A holder that is
-// fenced at an operator's request vacates the service by itself when its lease ends. The next grant
+// fenced at an operator's request vacates the service by itself when its lease expires. The next grant
 // completes the failover then.
 func nextCause(svc Service) Cause {
 	if svc.FailoverRequested() {

@@ -117,7 +117,7 @@ func (p Policy) kinds() []ProofKind {
 	return p.Proofs
 }
 
-// counted returns the kind of the newest proof that the policy asks for, otherwise that of the
+// counted returns the kind of the newest proof that the policy lists, otherwise that of the
 // newest proof. It is shown to operators as the proof that ended the grant.
 func (p Policy) counted(proofs []Proof, boot BootID, service ServiceName, epoch Epoch) ProofKind {
 	var asked, other ProofKind

@@ -54,7 +54,7 @@ func (s *State) FencedOff(svc Service) (ProofKind, bool) {
 // writes that the holder's kernel has not sent yet could still do harm, and the storage proof shows
 // that they can't reach the image. A bmc-off proof shows that only if the BMC is right, so it
 // counts only if the policy accepts it. Waiting for the storage proof costs nothing: while Ceph
-// does not answer, no other node could start the service.
+// does not respond, no other node could start the service.
 func (s *State) isHarmless(svc Service, proofs []Proof) bool {
 	g := svc.Grant
 	if s.Spec.PolicyOf(svc.Name).Accepts(proofs, g.BootID, svc.Name, g.Epoch) {

@@ -62,7 +62,7 @@ func (c AddRequest) apply(n *nextState) error {
 	return nil
 }
 
-// supersede closes older open requests for the same thing that have no time limit. State keeps all
+// supersede closes older open requests for the same thing that have no timeout. State keeps all
 // open requests, and a client that repeats one every minute would fill it.
 func (n *nextState) supersede(r Request) {
 	if r.Kind != RequestDrain && r.Kind != RequestStart && r.Kind != RequestMaintenance {

@@ -77,7 +77,7 @@ func (n *nextState) beginRollback(r Request) error {
 }
 
 // RollsBack reports whether an operator has requested a rollback of the service's volume, and the
-// service has not answered since. Without such a request, a holder ignores an order in the image
+// service has not passed its probes since. Without such a request, a holder ignores an order in the image
 // that was never begun.
 func (s *State) RollsBack(service ServiceName) bool {
 	move := s.Services[service].Move

@@ -9,7 +9,7 @@ import (
 // SignsOfLife are other observations of a node that fell silent. They are shown to operators and
 // prove nothing.
 type SignsOfLife struct {
-	Power    string        // answer of its BMC: on, off, or an error; empty: not read yet
+	Power    string        // response of its BMC: on, off, or an error; empty: not read yet
 	Watches  []ServiceName // services whose image still has a watcher on the node
 	Corosync bool          // corosync counts the node as a member
 }

@@ -26,7 +26,7 @@ type Spec struct {
 	// PowerOn: switch on a node again that keepone powered off without a request.
 	PowerOn bool         `json:",omitempty"`
 	Notify  []NotifySpec `json:",omitempty"`
-	Hosts   []HostSpec   `json:",omitempty"` // that do not run keepone
+	Hosts   []HostSpec   `json:",omitempty"` // standalone hosts
 	// HeartbeatURL is called every minute while the cluster is healthy. Sealed; empty: none.
 	HeartbeatURL string     `json:",omitempty"`
 	Power        *PowerSpec `json:",omitempty"` // nil: keepone reads no UPS
@@ -206,8 +206,8 @@ type ServiceSpec struct {
 	Prefer     []NodeName // preferred nodes, best first
 	Policy     *Policy    // nil: the default policy
 	Restart    RestartSpec
-	StartLimit time.Duration // time limit of one activation
-	StopLimit  time.Duration // time limit of a clean stop; then its processes are killed
+	StartLimit time.Duration // timeout of one activation
+	StopLimit  time.Duration // timeout of a clean stop; then its processes are killed
 	// MoveAfter is how long the holder may be without the service's network before the service moves.
 	// 0: DefaultMoveAfter.
 	MoveAfter time.Duration `json:",omitempty"`
@@ -354,10 +354,10 @@ type ProbeCause string
 // The causes. docs/probes.md has the time after which each one restarts the service.
 const (
 	ProbeRefused ProbeCause = "refused" // connection refused
-	ProbeTimeout ProbeCause = "timeout" // no answer in time; the service may be healthy
-	// the answer reports a problem, or is that of another program
+	ProbeTimeout ProbeCause = "timeout" // no response in time; the service may be healthy
+	// the response reports a problem, or is that of another program
 	ProbeWrongAnswer ProbeCause = "wrong answer"
-	// the service answered and refused the login: it is healthy, the document's password is wrong
+	// the service responded and refused the login: it is healthy, the document's password is wrong
 	ProbeLogin ProbeCause = "login"
 )
 

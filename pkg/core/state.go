@@ -38,7 +38,7 @@ type Token struct {
 	Node    NodeName // empty: an invitation that no node has used yet
 	Expires Time
 	// Invites is a token for a node that the cluster document may not have yet. The node may join
-	// again with it until it is online, in case the answer did not reach it.
+	// again with it until it is online, in case the response did not reach it.
 	Invites bool   `json:",omitempty"`
 	Joined  string `json:",omitempty"` // incarnation of the node that an invitation has admitted
 }
@@ -126,7 +126,7 @@ const (
 	PhaseStarting Phase = "starting"
 	// its volume is mapped and its container does not run, as the cluster manager wants it
 	PhasePromoted  Phase = "promoted"
-	PhaseRunning   Phase = "running"   // answered its probes
+	PhaseRunning   Phase = "running"   // passed its probes
 	PhaseFailed    Phase = "failed"    // the run failed; the leader decides about the next one
 	PhaseReleasing Phase = "releasing" // ordered to stop and vacate
 	// stopped, but not vacated: its storage clients have to be cut off (I3)

@@ -86,7 +86,7 @@ func (c TurnBack) apply(n *nextState) error {
 // where the front-end does not expect it.
 type Compared struct {
 	Service ServiceName
-	Epoch   Epoch // of the grant under which the front-end was asked
+	Epoch   Epoch // of the grant under which the front-end was queried
 }
 
 // Kind implements Command.

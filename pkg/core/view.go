@@ -190,7 +190,7 @@ type Ready struct {
 	OK         bool
 	Reason     string // why not, and what to do
 	ImageEpoch Epoch  // epoch in the image (I2)
-	// CanCutOff: its key has cut off a client before, and Ceph answers. It could get a storage
+	// CanCutOff: its key has cut off a client before, and Ceph responds. It could get a storage
 	// proof, whatever OK says.
 	CanCutOff bool `json:",omitempty"`
 	// FixesBlocklist: it could extend an entry in Ceph's blocklist that an operator made too short.

@@ -44,7 +44,7 @@ func (c SetWatchdog) apply(n *nextState) error {
 }
 
 // MayRenewLease reports whether a heartbeat with this watchdog timeout may be acknowledged. A
-// heartbeat without the committed watchdog has to wait. It would start a lease that ends without
+// heartbeat without the committed watchdog has to wait. It would start a lease that expires without
 // the watchdog that a proof relies on (I5).
 func (n Node) MayRenewLease(watchdog time.Duration) bool {
 	if n.Watchdog == 0 {

@@ -34,7 +34,7 @@ func (h Health) Unwell() string {
 	return ""
 }
 
-// ParseHealth reads the answers to `status` and `osd dump`.
+// ParseHealth reads the responses to `status` and `osd dump`.
 func ParseHealth(status, dump []byte, layout Layout, nodes []core.NodeSpec) (Health, error) {
 	var s struct {
 		MgrMap struct{ Available bool }

@@ -10,10 +10,10 @@ import (
 // Question is a command to Ceph's monitors that only reads.
 type Question struct {
 	Command  string
-	Optional bool // Parse does without the answer, if the key may not ask
+	Optional bool // Parse works without the response if the key lacks the permission
 }
 
-// Questions are the commands whose answers Parse uses, in JSON. mon 'profile rbd' allows them.
+// Questions are the commands whose responses Parse uses, in JSON. mon 'profile rbd' allows them.
 var Questions = []Question{{askQuorum, false}, {askHosts, true}, {askMap, false}, {askTree, false}, {askRules, false}, {askSettings, true}}
 
 const (
@@ -25,7 +25,7 @@ const (
 	askSettings = "config dump"
 )
 
-// Parse returns the layout from the answers to Questions, by command.
+// Parse returns the layout from the responses to Questions, by command.
 func Parse(answers map[string][]byte) (Layout, error) {
 	var (
 		quorum   quorumStatus

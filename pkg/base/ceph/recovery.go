@@ -27,7 +27,7 @@ const (
 // and OSDs: its loss does not interrupt Ceph.
 type Recovery struct {
 	Lost []string // the node's monitors and OSDs, such as mon.n1 and osd.0
-	// Alone is the time after the loss until Ceph answers all requests again, if keepone does not help.
+	// Alone is the time after the loss until Ceph responds to all requests again, if keepone does not help.
 	Alone time.Duration
 	// Helped is the time after keepone has proven that the node is off. 0: keepone can't help.
 	Helped time.Duration
@@ -35,7 +35,7 @@ type Recovery struct {
 	Unproven time.Duration
 	// ReadLease is the time after the loss for which Ceph waits in that case, because the node's OSDs may still serve reads.
 	ReadLease time.Duration
-	// Never is why Ceph does not answer until the node returns; empty: it does.
+	// Never is why Ceph does not respond until the node returns; empty: it does.
 	Never string
 }
 
@@ -92,7 +92,7 @@ func (l Layout) reporters(lost daemons) int {
 	return len(seen)
 }
 
-// blockedWithout returns why Ceph would not answer, or keep data read-only, without some daemons.
+// blockedWithout returns why Ceph would not respond, or keep data read-only, without some daemons.
 func (s Survey) blockedWithout(lost daemons) string {
 	if !s.Layout.quorumWithout(lost) {
 		return "its monitors would have no quorum"

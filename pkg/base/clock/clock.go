@@ -15,7 +15,7 @@ type Clock interface {
 	// Await returns nil once d has passed or until returns true, and the error of ctx if that ended
 	// first. It calls until, which may be nil, whenever something has happened.
 	Await(ctx context.Context, d time.Duration, until func() bool) error
-	// Within returns a copy of ctx that ends after d, or when the function is called.
+	// Within returns a copy of ctx that is cancelled after d, or when the function is called.
 	Within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc)
 	// Go runs f concurrently, with a context for it. join waits until f has returned.
 	Go(ctx context.Context, f func(context.Context)) (join func())

@@ -8,7 +8,7 @@ import (
 
 // Limit is a deadline that work extends while it makes progress.
 type Limit struct {
-	Cancel context.CancelFunc // ends the context at once
+	Cancel context.CancelFunc // cancels the context at once
 	join   func()
 
 	mu    sync.Mutex

@@ -46,7 +46,7 @@ const sendTimeout = time.Second
 var errHangs = errors.New("the journal hangs")
 
 // boundedSender drops a message that the journal does not accept in time, and all others until the
-// journal has answered.
+// journal has responded.
 type boundedSender struct {
 	send    sender
 	pending atomic.Pointer[chan error] // receives the result of the message that hangs; nil: none hangs
@@ -62,7 +62,7 @@ func (p *boundedSender) Send(message string, priority journal.Priority, fields m
 		}
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- p.send(message, priority, fields) }() // returns when the journal answers
+	go func() { ended <- p.send(message, priority, fields) }() // returns when the journal responds
 	timer := time.NewTimer(sendTimeout)
 	defer timer.Stop()
 	select {

@@ -73,7 +73,7 @@ func (k Known) Extend(ctx context.Context, setting string) string {
 		entries = slices.Clone(hosts)
 	}
 	for _, monitor := range k.Monitors {
-		// Ceph's library ends the process if an address is there twice.
+		// Ceph's library aborts the process if an address is there twice.
 		at := Hosts(monitor)
 		if !slices.ContainsFunc(at, func(host string) bool { return slices.Contains(hosts, host) }) {
 			entries, hosts = append(entries, monitor), append(hosts, at...)
@@ -123,7 +123,7 @@ func (k Known) lacks(ctx context.Context, setting string) (lacks []string, found
 	return lacks, found
 }
 
-// resolve returns the addresses of all hosts. It leaves out those without an answer.
+// resolve returns the addresses of all hosts. It leaves out those without a response.
 func resolve(ctx context.Context, hosts []string) []string {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

@@ -1,4 +1,4 @@
-// Package xmlrpc encodes calls of OpenNebula's XML-RPC API and parses the answers. It sends nothing.
+// Package xmlrpc encodes calls of OpenNebula's XML-RPC API and parses the responses. It sends nothing.
 package xmlrpc
 
 import (
@@ -45,7 +45,7 @@ func Encode(method string, arguments ...Argument) []byte {
 	return b.Bytes()
 }
 
-// value is an XML-RPC value of a type that OpenNebula uses in answers.
+// value is an XML-RPC value of a type that OpenNebula uses in responses.
 type value struct {
 	Text    string   `xml:",chardata"`
 	String  *string  `xml:"string"`
@@ -151,7 +151,7 @@ func replaceInvalidXML(body []byte) []byte {
 	}, body)
 }
 
-// Refusal is returned for a call that oned answered with success = false.
+// Refusal is returned for a call that oned rejected with success = false.
 type Refusal struct {
 	Code int // one of OpenNebula's error codes; 0: none was sent
 	Text string
@@ -187,7 +187,7 @@ func faultText(fault value) string {
 	return Excerpt(strings.TrimSpace(code + " " + text))
 }
 
-// SyntaxError returns the error of the XML parser, which may quote the whole answer, as a short line.
+// SyntaxError returns the error of the XML parser, which may quote the whole response, as a short line.
 func SyntaxError(err error) string {
 	var syntax *xml.SyntaxError
 	if errors.As(err, &syntax) {
@@ -196,10 +196,10 @@ func SyntaxError(err error) string {
 	return Excerpt(err.Error())
 }
 
-// maxExcerpt is reported of an answer.
+// maxExcerpt limits how much of a response is reported.
 const maxExcerpt = 160
 
-// Excerpt returns the beginning of a service's answer, short enough for a log line.
+// Excerpt returns the beginning of a service's response, short enough for a log line.
 func Excerpt(s string) string { return Line(s, maxExcerpt) }
 
 // Line returns the beginning of a text as one line.

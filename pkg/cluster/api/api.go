@@ -96,7 +96,7 @@ type frame struct {
 	Method  string          `json:"method,omitempty"`  // of a request
 	Timeout time.Duration   `json:"timeout,omitempty"` // time until the caller's deadline; 0: none
 	Body    json.RawMessage `json:"body,omitempty"`
-	Error   *Error          `json:"error,omitempty"` // of an answer
+	Error   *Error          `json:"error,omitempty"` // of a response
 }
 
 func writeFrame(w io.Writer, v any) error {

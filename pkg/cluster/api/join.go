@@ -44,14 +44,14 @@ type greeting struct {
 	Asks            bool `json:",omitempty"` // for an Introduction, and does not join yet
 }
 
-// greeted is the answer to a greeting.
+// greeted is the response to a greeting.
 type greeted struct {
 	Proof []byte // see pki.ProveCluster
 	Links []netip.Addr
 	Error *Error
 }
 
-// ServeJoin serves joins on mux. greet proves that this is the token's cluster, introduce answers an
+// ServeJoin serves joins on mux. greet proves that this is the token's cluster, introduce responds to an
 // invited node that asks first, redeem commits the use of the token, and pki issues the certificate.
 func ServeJoin(mux *Mux, id *pki.Identity, greet Greet, introduce Introduce, redeem pki.Redeem) {
 	mux.Handle(pki.ProtoJoin, func(_ core.NodeName, conn net.Conn) {
@@ -158,8 +158,8 @@ func greetCluster(conn *tls.Conn, addr netip.AddrPort, n *pki.Newcomer, asks boo
 	return n.Links(answer.Links)
 }
 
-// dialCluster connects to the first of addrs that answers, and lets it prove that it is a member. The
-// connection ends with ctx.
+// dialCluster connects to the first of addrs that responds, and lets it prove that it is a member. The
+// connection is closed when ctx is done.
 func dialCluster(ctx context.Context, n *pki.Newcomer, asks bool, addrs []netip.AddrPort, dial DialFunc) (net.Conn, netip.AddrPort, error) {
 	if len(addrs) == 0 {
 		return nil, netip.AddrPort{}, errors.New("no address of a member given")
@@ -192,7 +192,7 @@ func dialCluster(ctx context.Context, n *pki.Newcomer, asks bool, addrs []netip.
 	return conn, addr, nil
 }
 
-// introduced is the answer to a node that asks for an Introduction.
+// introduced is the response to a node that asks for an Introduction.
 type introduced struct {
 	Introduction *pki.Introduction
 	Error        *Error
@@ -225,7 +225,7 @@ func AskCluster(ctx context.Context, token pki.Token, name core.NodeName, addrs 
 	return *reply.Introduction, nil
 }
 
-// Join asks a member, the first of addrs that answers, to admit the new node. After the answer the
+// Join asks a member, the first of addrs that responds, to admit the new node. After the response the
 // node is a member, and Newcomer.Finish saves its identity. After CodeUnknown the token may be used
 // up.
 func Join(ctx context.Context, n *pki.Newcomer, addrs []netip.AddrPort, dial DialFunc) (pki.JoinAnswer, error) {

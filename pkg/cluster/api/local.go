@@ -60,7 +60,7 @@ func (c Caller) Name() string {
 }
 
 // LocalHandler serves one method. It may send lines while it works, and returns the last one. ctx
-// ends when the caller disconnects or the daemon stops, so an operation that must survive Ctrl-C
+// is cancelled when the caller disconnects or the daemon stops, so an operation that must survive Ctrl-C
 // must not depend on it.
 type LocalHandler func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error)
 
@@ -80,7 +80,7 @@ type localMethod struct {
 	handle LocalHandler
 }
 
-// line is one line of an answer. The last one has Result or Error.
+// line is one line of a response. The last one has Result or Error.
 type line struct {
 	Event  json.RawMessage `json:"event,omitempty"`
 	Result json.RawMessage `json:"result,omitempty"`
@@ -195,7 +195,7 @@ func (s *Local) accept(l net.Listener) {
 	}
 }
 
-// serve reads one request and answers it.
+// serve reads one request and writes the response.
 func (s *Local) serve(conn *net.UnixConn) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
@@ -285,7 +285,7 @@ func callerOf(conn *net.UnixConn) (Caller, error) {
 	return Caller{PID: int(cred.Pid), UID: cred.Uid, GID: cred.Gid}, nil
 }
 
-// Close stops listening, ends the handlers' contexts and waits for them.
+// Close stops listening, cancels the handlers' contexts and waits for them.
 func (s *Local) Close() error {
 	s.cancel()
 	s.mu.Lock()

@@ -16,11 +16,11 @@ import (
 )
 
 // Handler serves one method of the node protocol. peer is the name in the connection's certificate,
-// never from the message. ctx ends with the caller's deadline, the connection or the node. The
+// never from the message. ctx is done at the caller's deadline, or when the connection or node closes. The
 // result is encoded as JSON, and an *Error keeps its code.
 type Handler func(ctx context.Context, peer core.NodeName, body json.RawMessage) (any, error)
 
-// Node speaks the node protocol: concurrent requests and answers over one connection per peer and
+// Node speaks the node protocol: concurrent requests and responses over one connection per peer and
 // direction.
 type Node struct {
 	self   core.NodeName
@@ -31,7 +31,7 @@ type Node struct {
 	closed   bool
 	handlers map[string]Handler
 	peers    map[core.NodeName]*peer
-	ctx      context.Context // ends with Close; the handlers' context
+	ctx      context.Context // cancelled by Close; the handlers' context
 	cancel   context.CancelFunc
 	wait     sync.WaitGroup
 }
@@ -55,10 +55,10 @@ func (n *Node) Handle(method string, h Handler) {
 	n.handlers[method] = h
 }
 
-// Call sends a request to node and decodes its answer into resp, which may be nil. Only ctx bounds
+// Call sends a request to node and decodes its response into resp, which may be nil. Only ctx limits
 // it, so ctx should have a deadline, which the handler gets too. Errors are an *UnreachableError if
 // the request was certainly not sent, an *Error with the handler's code, or an *Error with
-// CodeUnknown if no answer came. A call to self does not use the network.
+// CodeUnknown if no response came. A call to self does not use the network.
 func (n *Node) Call(ctx context.Context, node core.NodeName, method string, req, resp any) error {
 	body, err := format1.Marshal(req)
 	if err != nil {
@@ -101,7 +101,7 @@ func (n *Node) peer(node core.NodeName) *peer {
 	return p
 }
 
-// serve answers a peer's requests until the connection ends.
+// serve handles a peer's requests until the connection is closed.
 func (n *Node) serve(from core.NodeName, conn net.Conn) {
 	ctx, cancel := context.WithCancel(n.ctx)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
@@ -140,7 +140,7 @@ func (n *Node) serve(from core.NodeName, conn net.Conn) {
 	}
 }
 
-// answer runs the handler and returns the frame with the answer.
+// answer runs the handler and returns the frame with the response.
 func (n *Node) answer(ctx context.Context, from core.NodeName, req frame) frame {
 	n.mu.Lock()
 	h := n.handlers[req.Method]
@@ -169,7 +169,7 @@ func (n *Node) answer(ctx context.Context, from core.NodeName, req frame) frame 
 // including Raft's.
 func (n *Node) CloseRemoved() { n.dialer.CloseRemoved() }
 
-// Close ends every connection and waits for the handlers. Waiting calls return CodeUnknown.
+// Close closes every connection and waits for the handlers. Waiting calls return CodeUnknown.
 func (n *Node) Close() error {
 	n.mu.Lock()
 	n.closed = true

@@ -18,7 +18,7 @@ import (
 type peer struct {
 	owner *Node
 	node  core.NodeName
-	turn  chan struct{} // held while dialing: one dial at a time; waiting for it ends with the context
+	turn  chan struct{} // held while dialing: one dial at a time; a context can cancel the wait
 
 	mu   sync.Mutex
 	conn *client
@@ -103,7 +103,7 @@ type client struct {
 
 var errConnEnded = errors.New("the connection ended before the answer")
 
-// roundtrip sends one request and waits for its answer, the connection's end, or ctx.
+// roundtrip sends one request and waits for its response, the connection's end, or ctx.
 func (c *client) roundtrip(ctx context.Context, method string, body json.RawMessage) (frame, error) {
 	if err := ctx.Err(); err != nil {
 		return frame{}, &UnreachableError{Node: c.node, Err: err}
@@ -160,7 +160,7 @@ func (c *client) lost(err error) *Error {
 	return &Error{Code: CodeUnknown, Message: fmt.Sprintf("no answer from node %s: %v", c.node, err)}
 }
 
-// read passes answers to the waiting calls until the connection ends.
+// read passes responses to the waiting calls until the connection is closed.
 func (c *client) read() {
 	r := bufio.NewReader(c.conn)
 	for {

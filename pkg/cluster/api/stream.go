@@ -49,7 +49,7 @@ func (s *Stream) Accept() (net.Conn, error) {
 	}
 }
 
-// Close ends Accept and every accepted connection.
+// Close unblocks Accept, and closes every accepted connection.
 func (s *Stream) Close() error {
 	s.once.Do(func() { close(s.done) })
 	return nil

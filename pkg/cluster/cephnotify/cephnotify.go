@@ -1,5 +1,5 @@
 // Package cephnotify tells Ceph that a node is lost. Where Ceph's monitors and
-// OSDs run on the same nodes, Ceph otherwise finds out by its own timeouts, and answers no client for
+// OSDs run on the same nodes, Ceph otherwise finds out by its own timeouts, and responds to no client for
 // half a minute.
 //
 // Each node closes its connections with the lost node's daemons, so that no client waits for them.
@@ -29,7 +29,7 @@ const (
 	// may be back with its OSDs.
 	window = 30 * time.Second
 	// firstPause is between the first two requests about the lost OSDs. It doubles up to lastPause: each
-	// node asks, and Ceph may need half a minute.
+	// node sends them, and Ceph may need half a minute.
 	firstPause = 200 * time.Millisecond
 	lastPause  = 2 * time.Second
 )
@@ -126,7 +126,7 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	if !n.awaitDown(ctx, off, log) {
 		return
 	}
-	// Clients ask for the new map of the OSDs when a connection ends. Earlier there was none.
+	// Clients ask for the new map of the OSDs when a connection is closed. Earlier there was none.
 	if err := n.Machine.LeaveOSDs(off.Addresses); err != nil {
 		log.Info("close connections with OSDs of a node that is off: their clients need up to 15 s to use others", "err", err)
 	}

@@ -34,7 +34,7 @@ var ErrStillRunning = errors.New("the node sends heartbeats, so its outlets stay
 
 // PowerOnAfterShutdown is PowerOn for a machine that is known to have shut down. If only outlets can start the machine,
 // and they are on, it switches them off for DrainTime and on again. cycled reports that they got the order to switch
-// off, also with an error. Once that order is given, the outlets are switched on again even if ctx ends.
+// off, also with an error. Once that order is given, the outlets are switched on again even if ctx is done.
 func (r *Reader) PowerOnAfterShutdown(ctx context.Context, node core.NodeName) (cycled bool, err error) {
 	entry, err := r.entry(node)
 	if err != nil {

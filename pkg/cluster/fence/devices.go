@@ -102,12 +102,12 @@ func (b bmcDevice) Switch(ctx context.Context, on bool) error {
 // deviceLevel is the state of one fencing level. The machine is off if all devices of the level are.
 type deviceLevel struct {
 	devices  []Device
-	identity func(context.Context) (string, error) // nil: they can't tell it
+	identity func(context.Context) (string, error) // nil: the devices can't report the system GUID
 	outlets  bool                                  // all of them switch only the machine's supply
 	unproven bool                                  // its newest identity was missing or another one, so it is not used (I3)
 	wasOff   bool                                  // it has reported off since an earlier level last responded
 	cameOn   time.Time                             // when it first reported on after that; zero: it has not
-	failed   time.Time                             // when it last did not answer
+	failed   time.Time                             // when it last did not respond
 	ordered  time.Time                             // when it took the first order of the present power-off
 }
 

@@ -63,7 +63,7 @@ func NewExecutor(cfg ExecutorConfig) *Executor {
 	return &Executor{cfg: cfg, begun: map[uint64]int{}, switchedOn: map[uint64]int{}}
 }
 
-// Run follows the committed orders until ctx ends.
+// Run follows the committed orders until ctx is done.
 func (x *Executor) Run(ctx context.Context) {
 	defer x.attempts.Wait()
 	for ctx.Err() == nil {

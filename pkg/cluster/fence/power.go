@@ -31,7 +31,7 @@ func readOnce(ctx context.Context, bmc BMC, guid string) (ipmi.Reading, error) {
 	return reading, nil
 }
 
-// PowerOn orders power on until the BMC reports it, or ctx ends. It does nothing if the machine is
+// PowerOn orders power on until the BMC reports it, or ctx is done. It does nothing if the machine is
 // on.
 func PowerOn(ctx context.Context, bmc interface {
 	BMC

@@ -15,7 +15,7 @@ import (
 // it.
 const SettingsFile = "fence-cache.json"
 
-// Settings is the part of the cluster document that a fence needs when no daemon answers. Its
+// Settings is the part of the cluster document that a fence needs when no daemon responds. Its
 // passwords are sealed with the nodes' key.
 type Settings struct {
 	Version uint64 // of the document

@@ -27,10 +27,10 @@ type Replica interface {
 	Propose(ctx context.Context, c core.Command) (core.Outcome, error)
 }
 
-// Raft tells who leads.
+// Raft reports who leads.
 type Raft interface {
 	// RunWhileLeading calls f in each term in which this node leads, after the barrier of the term:
-	// all that was committed before is in State then. The context of f ends with the leadership.
+	// all that was committed before is in State then. The context of f is cancelled when the leadership ends.
 	RunWhileLeading(ctx context.Context, f func(context.Context, replica.Leadership)) error
 	// Leads reports whether this node leads, as far as it knows.
 	Leads() bool
@@ -94,7 +94,7 @@ func New(cfg Config) *Leader {
 	return &Leader{cfg: cfg, acks: newAcks(), queries: queries{busy: map[query]func(){}}}
 }
 
-// Run works until ctx ends.
+// Run works until ctx is done.
 func (l *Leader) Run(ctx context.Context) {
 	defer l.queries.join()
 	defer clock.Go(ctx, l.acknowledge)()

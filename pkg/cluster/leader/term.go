@@ -37,7 +37,7 @@ func (l *Leader) lead(ctx context.Context, leadership replica.Leadership) {
 	}
 }
 
-// begin starts the term's lease ledger. The ledger ends as soon as ctx does: the current turn may
+// begin starts the term's lease ledger. The ledger ends as soon as ctx does: the current poll may
 // take seconds more, and this node may lead again before it returns (I5). end returns once the
 // ledger has ended.
 func (l *Leader) begin(ctx context.Context, leadership replica.Leadership, state core.State) (end func()) {

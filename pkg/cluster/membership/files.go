@@ -111,7 +111,7 @@ func CheckLevel(dataDir string) error {
 	return nil
 }
 
-// Keep saves the cluster's level and the members' keys whenever they change, until ctx ends.
+// Keep saves the cluster's level and the members' keys whenever they change, until ctx is done.
 func (m *Members) Keep(ctx context.Context) {
 	const retry = 5 * time.Second
 	level, saved := 0, m.saved

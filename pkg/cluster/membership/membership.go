@@ -135,13 +135,13 @@ func Roster(s core.State) pki.Roster {
 // MethodKey is the method of the node protocol by which a member proves the key of its certificate.
 const MethodKey = "certificate-key"
 
-// ServeKey answers MethodKey.
+// ServeKey serves MethodKey.
 func (m *Members) ServeKey(_ context.Context, peer core.NodeName, _ json.RawMessage) (any, error) {
 	return m.cfg.Identity.ProveKey(m.state().Nodes[peer].PublicKey)
 }
 
 // MissingKeys asks members for the keys that State does not have. `keepone upgrade finalize` needs
-// all of them: a member that does not answer prevents it.
+// all of them: a member that does not respond prevents it.
 func (m *Members) MissingKeys(ctx context.Context) (map[core.NodeName][]byte, error) {
 	state, keys := m.state(), map[core.NodeName][]byte{}
 	for _, name := range state.NodeNames() {

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
 
-// maxEarlierBoots bounds the memory of a node's earlier boots. The oldest is forgotten first.
+// maxEarlierBoots limits how many earlier boots of a node are remembered. The oldest is forgotten first.
 const maxEarlierBoots = 32
 
 // Observer collects facts. It may be used by many goroutines. Time is always an argument.
@@ -322,7 +322,7 @@ func (o *Observer) Links(name core.NodeName, now boottime.Time) map[int]time.Dur
 	return silent
 }
 
-// Beat returns the newest heartbeat of a node and when it arrived. False: the node was never heard.
+// Beat returns the newest heartbeat of a node and when it arrived. It returns false if none has arrived.
 func (o *Observer) Beat(name core.NodeName) (guard.Heartbeat, boottime.Time, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -355,7 +355,7 @@ func Ack(state core.State, h guard.Heartbeat, term uint64, now core.Time) (guard
 
 // AckStands returns whether State, read after NoteAck, still renews the leases that the
 // acknowledgement renews. I3: otherwise a fence was ordered meanwhile, and counts on the lease as
-// it was. The next heartbeat is answered without that lease.
+// it was. The next heartbeat is acknowledged without that lease.
 func AckStands(state core.State, ack guard.Ack) bool {
 	return slices.EqualFunc(state.Leases(ack.BootID), ack.Grants, func(t core.Target, r guard.GrantID) bool {
 		return t.Service == r.Service && t.Epoch == r.Epoch

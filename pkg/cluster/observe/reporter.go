@@ -22,7 +22,7 @@ type Reporter struct {
 	Now    <-chan struct{}                                 // a value: something has changed on this node
 }
 
-// Run reports until ctx ends. It waits by the clock of ctx.
+// Run reports until ctx is done. It waits by the clock of ctx.
 func (r Reporter) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		r.Each()

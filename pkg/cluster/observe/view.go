@@ -101,7 +101,7 @@ func (o *Observer) liveness(s *nodeRecord, now boottime.Time, t core.Timing) (li
 	}
 	live = livenessOf(heard, silent, t)
 	// I3: no heartbeat has arrived since the reading of off began. It proves the same as it does
-	// after the suspect limit.
+	// after Timing.Suspect.
 	if live == core.LiveOnline && s.offProof != nil && silent >= t.Late() {
 		live = core.LiveSuspect
 	}
@@ -109,7 +109,7 @@ func (o *Observer) liveness(s *nodeRecord, now boottime.Time, t core.Timing) (li
 }
 
 // livenessOf returns the state of a node that has been silent for that long. A node that was never
-// heard is unknown until the down limit, and down after that.
+// heard is unknown until Timing.Down, and down after that.
 func livenessOf(heard bool, silent time.Duration, t core.Timing) core.Liveness {
 	switch {
 	case silent >= t.Down:
@@ -148,7 +148,7 @@ func (o *Observer) Late(state core.State, now boottime.Time) map[core.NodeName]c
 	return found
 }
 
-// Suspects returns the nodes that have been silent for the suspect limit, with their committed boot. A node
+// Suspects returns the nodes that have been silent for Timing.Suspect, with their committed boot. A node
 // that loses its power just after a boot has a newer one, which is never committed.
 func (o *Observer) Suspects(state core.State, now boottime.Time) map[core.NodeName]core.BootID {
 	o.mu.Lock()

@@ -94,7 +94,7 @@ type JoinRequest struct {
 	// For an invited node:
 	Node      *core.NodeSpec `json:",omitempty"` // its section, if the cluster document does not have it
 	Machine   string         `json:",omitempty"` // system UUID of its firmware
-	WantsCeph bool           `json:",omitempty"` // the answer has the files of the Ceph client
+	WantsCeph bool           `json:",omitempty"` // the response has the files of the Ceph client
 }
 
 // Welcome is what the cluster sends to a node that has become a member.
@@ -227,7 +227,7 @@ func (n *Newcomer) ClientConfig() *tls.Config {
 	}
 }
 
-// Finish checks the answer and writes the identity to dataDir/pki.
+// Finish checks the response and writes the identity to dataDir/pki.
 func (n *Newcomer) Finish(dataDir string, a JoinAnswer) (*Identity, error) {
 	if len(a.CAKey) != ed25519.SeedSize || len(a.SealKey) != sealKeySize {
 		return nil, fmt.Errorf("finish join: %w", errNoAnswer)

@@ -142,7 +142,7 @@ func LoadRoster(dataDir string) (Roster, error) {
 	return r, nil
 }
 
-// SaveRoster saves the roster for the next start, when State is unknown until a leader answers.
+// SaveRoster saves the roster for the next start, when State is unknown until a leader responds.
 // After a crash the file is the old or the new one.
 func SaveRoster(dataDir string, r Roster) error {
 	text, err := json.Marshal(r)

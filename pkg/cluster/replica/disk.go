@@ -23,8 +23,8 @@ import (
 // Raft group until keeponed is restarted. After a failed fsync it is unknown what is on disk, so
 // that nothing may be retried before the log was opened again.
 //
-// Raft panics if it can't store its term. guardedDisk ends that goroutine instead. The deferred
-// answers of Raft are then negative, and the daemon can report a clear error. After any other
+// Raft panics if it can't store its term. guardedDisk terminates that goroutine instead. The deferred
+// responses of Raft are then negative, and the daemon can report a clear error. After any other
 // failed write, Raft acknowledges nothing.
 //
 // It also detects a write that hangs. Raft's main loop waits for the write, but a leader's
@@ -158,7 +158,7 @@ type guardedLogs struct {
 	guard *guardedDisk
 }
 
-// GetLog ends the calling goroutine if the log can't be read, where Raft would panic. An entry that
+// GetLog terminates the calling goroutine if the log can't be read, where Raft would panic. An entry that
 // does not exist is a normal error.
 func (s *guardedLogs) GetLog(index uint64, l *raft.Log) error {
 	err := recoverPanic(func() error { return s.LogStore.GetLog(index, l) })
@@ -208,7 +208,7 @@ func (s *guardedStable) SetUint64(key []byte, value uint64) error {
 	return s.endOnError(s.guard.write("write term", func() error { return s.StableStore.SetUint64(key, value) }))
 }
 
-// endOnError ends the calling goroutine after an error. No vote and no term counts that is not on
+// endOnError terminates the calling goroutine after an error. No vote and no term counts that is not on
 // disk.
 func (s *guardedStable) endOnError(err error) error {
 	if err != nil {
@@ -237,7 +237,7 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	return &guardedSink{sink, s.guard}, nil
 }
 
-// Open ends the start if the newest snapshot can't be read. Raft would use an older one. Its log
+// Open aborts the start if the newest snapshot can't be read. Raft would use an older one. Its log
 // could then begin after the snapshot, or the node would vote without entries that it had
 // acknowledged.
 func (s *guardedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {

@@ -38,7 +38,7 @@ func (r *Replica) shortestTimeout() time.Duration {
 }
 
 // SetIdle sets whether the cluster is idle. A leader sends fewer heartbeats while it is. During a
-// failover it must not lose its leadership because one busy member answers late.
+// failover it must not lose its leadership because one busy member responds late.
 func (r *Replica) SetIdle(idle bool) {
 	if r.idle.Swap(idle) == idle {
 		return

@@ -130,8 +130,8 @@ func (r *Replica) electionTimeout() time.Duration {
 }
 
 // RunWhileLeading calls f each time that this node becomes the leader, after everything that was
-// committed before is applied here. The context of f ends with the leadership. f must then return
-// soon, because the next call waits for it. RunWhileLeading returns the cause of ctx when ctx ends,
+// committed before is applied here. The context of f is cancelled when the leadership ends. f must then return
+// soon, because the next call waits for it. RunWhileLeading returns the cause of ctx when ctx is done,
 // or ErrStopped when the replica stops.
 func (r *Replica) RunWhileLeading(ctx context.Context, f func(context.Context, Leadership)) error {
 	for {
@@ -189,8 +189,8 @@ func (r *Replica) awaitTerm(ctx context.Context) error {
 	return nil
 }
 
-// waitFor starts a request to Raft and waits for its result, or until ctx ends. It does not ask a
-// Raft that has stopped, because that leaves some requests without an answer.
+// waitFor starts a request to Raft and waits for its result, or until ctx is done. It does not ask a
+// Raft that has stopped, because that leaves some requests without a response.
 func (r *Replica) waitFor(ctx context.Context, question func() raft.Future) error {
 	select {
 	case <-r.failed:

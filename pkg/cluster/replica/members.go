@@ -112,8 +112,8 @@ type VoterChange struct {
 // VoterStatus is what the leader knows about a member as a voter. The member's daemon votes, not
 // its guard.
 type VoterStatus struct {
-	Available bool // its daemon answers now, so that it may get a vote
-	Lost      bool // its daemon has not answered for so long that another member may get its vote
+	Available bool // its daemon responds now, so that it may get a vote
+	Lost      bool // its daemon has not responded for so long that another member may get its vote
 	Witness   bool // preferred as voter, because it runs no services
 }
 

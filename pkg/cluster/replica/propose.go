@@ -125,7 +125,7 @@ func (r *Replica) commit(ctx context.Context, by core.NodeName, c core.Command) 
 	return core.Done, future.Index(), nil
 }
 
-// notifyCommitted makes notifyFollowers work, also for a follower that was not reached and answers
+// notifyCommitted makes notifyFollowers work, also for a follower that was not reached and responds
 // again. Raft itself would send what it missed after CommitTimeout.
 func (r *Replica) notifyCommitted() {
 	select {

@@ -64,8 +64,8 @@ func (r *Replica) verifyRounds() {
 	}
 }
 
-// verifyOnce checks until a majority has answered a heartbeat that was sent after the round began.
-// Raft's VerifyLeader sends heartbeats at once, but it also counts answers to earlier ones. It is
+// verifyOnce checks until a majority has responded to a heartbeat that was sent after the round began.
+// Raft's VerifyLeader sends heartbeats at once, but it also counts responses to earlier ones. It is
 // then called again.
 func (r *Replica) verifyOnce() error { return r.verifySince(r.trans.clock.Add(1)) }
 

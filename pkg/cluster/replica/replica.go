@@ -114,7 +114,7 @@ type Replica struct {
 }
 
 // New opens the log in DataDir and starts Raft. A node without a log is passive until Bootstrap
-// makes it the first member of a cluster, or the leader of a cluster adds it. Stop ends it.
+// makes it the first member of a cluster, or the leader of a cluster adds it. Stop shuts it down.
 func New(opts Options) (*Replica, error) {
 	if !opts.isComplete() {
 		return nil, errors.New("start replica: an option is missing")
@@ -168,7 +168,7 @@ const cachedLogs = 64
 func (r *Replica) startRaft(logs raft.LogStore, stable raft.StableStore, snaps raft.SnapshotStore, notify chan<- bool) error {
 	started := make(chan error, 1)
 	go func() {
-		err := ErrDisk // returned if guardedDisk ends the goroutine
+		err := ErrDisk // returned if guardedDisk terminates the goroutine
 		defer func() {
 			// Raft panics if the log lacks the entries after the snapshot
 			if p := recover(); p != nil {

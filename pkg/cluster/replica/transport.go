@@ -36,11 +36,11 @@ func incarnationOf(id raft.ServerID) string {
 // contact records when a peer last accepted this node as leader.
 type contact struct {
 	term  uint64
-	asked uint64 // value of transport.clock when the answered request was sent
+	asked uint64 // value of transport.clock when that request was sent
 }
 
 // transport is Raft's network transport. It also records which peers accept this node as leader,
-// and since when. Raft's VerifyLeader counts answers to heartbeats that were sent before it was
+// and since when. Raft's VerifyLeader counts responses to heartbeats that were sent before it was
 // called.
 type transport struct {
 	*raft.NetworkTransport
@@ -49,7 +49,7 @@ type transport struct {
 	mu       sync.Mutex
 	contacts map[raft.ServerID]contact
 	missed   map[raft.ServerID]bool // peers that the last message did not reach
-	resumed  func()                 // called when such a peer answers again
+	resumed  func()                 // called when such a peer responds again
 }
 
 // rpcTimeout limits one request of Raft. It is long enough for a slow fsync on the peer, and short
@@ -64,7 +64,7 @@ func newTransport(opts Options, id raft.ServerID, disk *guardedDisk, logger hclo
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: s, ServerAddressProvider: s, Logger: logger, MaxPool: 3, Timeout: rpcTimeout,
 			MsgpackUseNewTimeFormat: true,
-			// No pipeline: it bypasses AppendEntries. After a negative answer of a follower, a
+			// No pipeline: it bypasses AppendEntries. After a negative response of a follower, a
 			// pipeline of hashicorp/raft may also wait for itself without end. The follower then
 			// gets heartbeats and no entries.
 			MaxRPCsInFlight: 1,
@@ -113,7 +113,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	return err
 }
 
-// agreed reports whether the peer accepted this node as leader of the term, in an answer to a
+// agreed reports whether the peer accepted this node as leader of the term, in a response to a
 // request that was sent after since, a value of clock.
 func (t *transport) agreed(id raft.ServerID, term uint64, since uint64) bool {
 	t.mu.Lock()
@@ -123,7 +123,7 @@ func (t *transport) agreed(id raft.ServerID, term uint64, since uint64) bool {
 }
 
 // stream provides Raft's connections. Each connection begins with a line "<to> <from>" that has
-// both Raft IDs. A node that came back with an empty disk must not answer for its earlier
+// both Raft IDs. A node that came back with an empty disk must not respond for its earlier
 // incarnation, whose votes and log are lost.
 type stream struct {
 	Stream

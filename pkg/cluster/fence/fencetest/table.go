@@ -18,7 +18,7 @@ type Machine struct {
 	On       func() bool   // by the machine itself
 	SetPower func(on bool) // by hand
 	Stuck    func()        // from now on it takes orders and does nothing
-	Dead     func()        // from now on the BMC answers nothing
+	Dead     func()        // from now on the BMC does not respond
 }
 
 // Run holds the machines that fresh makes to the table.
@@ -68,7 +68,7 @@ func stuck(t *testing.T, m Machine) {
 	m.wantPower(t, ipmi.On)
 }
 
-// dead: neither silence nor an answer that was cut short may look like a machine without power.
+// dead: neither silence nor a response that was cut short may look like a machine without power.
 func dead(t *testing.T, m Machine) {
 	m.wantPower(t, ipmi.On) // there may be a session already
 	m.Dead()
