@@ -1,56 +1,108 @@
-// Package event words the events of the history, for the command line, the progress of requests,
-// the web page and notifications. The reason of an event is stored, and programs read it. The words
-// around it are made here, and may change.
+// Package event decodes the events of the history and describes them, for the command line, the progress of
+// requests, the web page and notifications.
+//
+// The reason of an event is a stored format. Decode turns it into a Record with typed facts, and programs
+// decide by these facts. The sentences for people are made from a Record, and may be reworded.
 package event
 
 import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Line returns an event as one line that is understood without the others, with epoch and proof.
+// Line returns an event as one self-contained line, with its epoch and proof.
 func Line(e core.Event) string { return Text(e, string(e.Service)) + details(e) }
 
-// Text returns what happened and why. service is how the text calls the event's service.
-func Text(e core.Event, service string) string {
-	switch e.Kind {
+// Text returns what happened and why. service is how the text refers to the event's service.
+func Text(e core.Event, service string) string { return Decode(e).Text(service) }
+
+// Text returns what happened and why. service is how the text refers to the event's service.
+func (r Record) Text(service string) string {
+	switch r.Kind {
 	case core.EventFailover, core.EventSwitchover, core.EventOutage:
-		return Headline(e, service) + ": " + why(e)
+		return r.headline(service) + ": " + r.why()
 	case core.EventGrant:
-		return fmt.Sprintf("%s is granted to %s: %s%s", service, e.To, e.Reason, lastHolder(e))
+		return fmt.Sprintf("%s is granted to %s: %s%s", service, r.To, r.Reason, lastHolder(r.Event))
 	case core.EventStarted:
-		return fmt.Sprintf("%s answers on %s%s%s", service, cmp.Or(e.To, e.Node), took(e, " after "), lastHolder(e))
+		return fmt.Sprintf("%s answers on %s%s%s", service, cmp.Or(r.To, r.Node), took(r.Event, " after "), lastHolder(r.Event))
 	case core.EventFailed:
-		return fmt.Sprintf("%s failed on %s: %s", service, e.Node, e.Reason)
+		return fmt.Sprintf("%s failed on %s: %s", service, r.Node, r.Reason)
 	case core.EventRelease:
-		return fmt.Sprintf("%s is being stopped on %s: %s", service, e.Node, e.Reason)
+		return fmt.Sprintf("%s is being stopped on %s: %s", service, r.Node, r.Reason)
 	case core.EventVacated:
-		return fmt.Sprintf("%s has vacated %s: its volume is released", service, e.Node)
+		return fmt.Sprintf("%s has vacated %s: its volume is released", service, r.Node)
 	case core.EventContained:
-		return fmt.Sprintf("%s has ended on %s, but its volume is not released: %s", service, e.Node, e.Reason)
+		return fmt.Sprintf("%s has ended on %s, but its volume is not released: %s", service, r.Node, r.Reason)
 	case core.EventBlocked:
-		return fmt.Sprintf("%s can't be started: %s", service, e.Reason)
-	case core.EventNode:
-		return nodeText(e)
-	case core.EventFence:
-		return fenceText(e, service)
+		return fmt.Sprintf("%s can't be started: %s", service, r.Reason)
 	case core.EventGuests, core.EventBlackout, core.EventRoll, core.EventPower, core.EventStorageFence:
-		return e.Reason
-	case core.EventMaintenance:
-		return "maintenance mode is " + shortTimes.Replace(e.Reason)
-	case core.EventMember:
-		return fmt.Sprintf("%s %s", e.Node, strings.Replace(e.Reason, "removed", "was removed", 1))
+		return r.Reason
 	}
-	return about(e, service) + e.Reason + took(e, " in ")
+	switch r.What {
+	case NodeBooted:
+		return Booted(r.Node)
+	case NodeHeard:
+		return fmt.Sprintf("%s is online: its heartbeats arrive", r.Node)
+	case NodeChanged:
+		return fmt.Sprintf("%s is %s: %s", r.Node, r.State, r.Detail)
+	case NodeFenced:
+		return fmt.Sprintf("%s is fenced, proof %s", r.Node, r.Detail)
+	case MemberJoined:
+		return fmt.Sprintf("%s joined", r.Node)
+	case MemberRemoved:
+		return fmt.Sprintf("%s was removed", r.Node)
+	case ProofAdded:
+		return fmt.Sprintf("proof %s for %s%s", r.Proof, about(r.Event, service), r.Detail)
+	case FenceRequested:
+		return fmt.Sprintf("fence of %s requested: %s", r.Node, r.Detail)
+	case FenceFailed:
+		return fmt.Sprintf("fence of %s failed in attempt %d: %s", r.Node, r.Attempt, r.Detail)
+	case FenceClosed:
+		return fmt.Sprintf("fence of %s closed: %s", r.Node, r.Detail)
+	case MaintenanceOn:
+		return fmt.Sprintf("maintenance mode is on for %s, by %s", shortDuration(r.Duration), r.By)
+	case MaintenanceOff:
+		return "maintenance mode is off"
+	}
+	return about(r.Event, service) + r.Reason + took(r.Event, " in ")
 }
 
-// shortTimes writes durations in reasons as people do: 1h, not 1h0m0s.
-var shortTimes = strings.NewReplacer("h0m0s,", "h,", "m0s,", "m,")
+// shortDuration formats a duration without trailing zero units: 1h, not 1h0m0s.
+func shortDuration(d time.Duration) string {
+	switch {
+	case d == 0 || d%time.Minute != 0:
+		return d.String()
+	case d%time.Hour == 0:
+		return fmt.Sprintf("%dh", d/time.Hour)
+	}
+	return strings.TrimSuffix(d.String(), "0s")
+}
 
-// about names the service and the node before a reason that is complete in itself.
+// Subject returns a service as the subject of a sentence. The only service of a cluster is called the front-end.
+func Subject(spec core.Spec, service core.ServiceName) string {
+	if isOnlyService(spec, service) {
+		return "Front-end"
+	}
+	return "Service " + string(service)
+}
+
+// Object returns a service as the object of a sentence.
+func Object(spec core.Spec, service core.ServiceName) string {
+	if isOnlyService(spec, service) {
+		return "the front-end"
+	}
+	return "service " + string(service)
+}
+
+func isOnlyService(spec core.Spec, service core.ServiceName) bool {
+	return len(spec.Services) == 1 && spec.Services[0].Name == service
+}
+
+// about returns the service and the node as a prefix for a reason.
 func about(e core.Event, service string) string {
 	switch {
 	case e.Service != "" && e.Node != "":
@@ -70,7 +122,7 @@ func lastHolder(e core.Event) string {
 	return "; it was on " + string(e.From)
 }
 
-// details returns the epoch and the proof. The text about a node or a fence has its proof already.
+// details returns the epoch and the proof. The text about a node or a fence already names the proof.
 func details(e core.Event) string {
 	var facts []string
 	if e.Epoch != 0 && e.Kind != core.EventConfig {
@@ -85,36 +137,10 @@ func details(e core.Event) string {
 	return " (" + strings.Join(facts, ", ") + ")"
 }
 
-func nodeText(e core.Event) string {
-	state := e.NodeState()
-	_, reason, _ := strings.Cut(e.Reason, ": ")
-	switch {
-	case state == "":
-		return about(e, "") + e.Reason
-	case state == core.NodeFenced:
-		return fmt.Sprintf("%s is fenced, proof %s", e.Node, reason)
-	case state == core.NodeOnline && reason == core.ReasonBooted:
-		return Booted(e.Node)
-	case state == core.NodeOnline && reason == "heard":
-		reason = "its heartbeats arrive"
-	}
-	return fmt.Sprintf("%s is %s: %s", e.Node, state, reason)
-}
-
-// Booted says that a node has a new boot.
+// Booted returns the sentence that a node has booted.
 func Booted(node core.NodeName) string { return string(node) + " has booted" }
 
-func fenceText(e core.Event, service string) string {
-	if reading, is := strings.CutPrefix(e.Reason, string(e.Proof)+": "); is {
-		return fmt.Sprintf("proof %s for %s%s", e.Proof, about(e, service), reading)
-	}
-	if step, is := strings.CutPrefix(e.Reason, "fence "); is {
-		return fmt.Sprintf("fence of %s %s", e.Node, step)
-	}
-	return about(e, service) + e.Reason
-}
-
-// Tone says whether a kind of event is good or bad news. It gives a line its colour.
+// Tone says whether a kind of event is good or bad news. It selects the colour of a line.
 type Tone int
 
 // The tones.

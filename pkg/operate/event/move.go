@@ -4,30 +4,30 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Headline returns a failover, a switchover, an outage or a restart of virtual machines without its
-// reason, and "" for other events.
-func Headline(e core.Event, service string) string {
-	switch e.Kind {
+// Headline describes a failover, a switchover, an outage or a restart of virtual machines, without the
+// reason. It returns "" for other events.
+func Headline(e core.Event, service string) string { return Decode(e).headline(service) }
+
+func (r Record) headline(service string) string {
+	switch r.Kind {
 	case core.EventFailover:
-		return fmt.Sprintf("%s failed over from %s to %s%s", service, e.From, e.To, took(e, " in "))
+		return fmt.Sprintf("%s failed over from %s to %s%s", service, r.From, r.To, took(r.Event, " in "))
 	case core.EventSwitchover:
-		return Moved(service, e.From, e.To) + took(e, " in ")
+		return Moved(service, r.From, r.To) + took(r.Event, " in ")
 	case core.EventOutage:
-		return WithoutQuorum(service, took(e, ""))
+		return WithoutQuorum(service, took(r.Event, ""))
 	case core.EventGuests:
-		headline, _, _ := strings.Cut(e.Reason, ". ")
-		return headline
+		return r.Summary
 	}
 	return ""
 }
 
-// Moved says that a service has a new holder, or the same one again.
+// Moved returns the sentence that a service has moved, or was restarted on the same node.
 func Moved(service string, from, to core.NodeName) string {
 	if from == "" || from == to {
 		return fmt.Sprintf("%s was restarted on %s", service, to)
@@ -35,28 +35,37 @@ func Moved(service string, from, to core.NodeName) string {
 	return fmt.Sprintf("%s moved from %s to %s", service, from, to)
 }
 
-// WithoutQuorum says how long a service was down in an outage.
+// WithoutQuorum returns the sentence that a service was down for lack of a quorum.
 func WithoutQuorum(service, lasted string) string {
 	return fmt.Sprintf("%s was down for %s because the cluster had no quorum", service, lasted)
 }
 
-// Why returns the rest of the Line of an event that has a Headline.
-func Why(e core.Event) string { return why(e) + details(e) }
+// Why returns the part of an event's Line that follows its Headline.
+func Why(e core.Event) string { return Decode(e).why() + details(e) }
 
-func why(e core.Event) string {
-	reason := e.Reason
-	if e.Kind == core.EventGuests {
-		_, rest, _ := strings.Cut(reason, ". ")
-		return strings.TrimSuffix(fmt.Sprintf("%s was lost. %s", e.Node, rest), ". ")
+func (r Record) why() string {
+	answers := fmt.Sprintf("%s answers on %s", r.Service, cmp.Or(r.To, r.Node))
+	switch r.What {
+	case FailoverAfterFence:
+		return fmt.Sprintf("%s was fenced; %s", r.From, answers)
+	case FailoverAfterReboot:
+		return fmt.Sprintf("%s has rebooted; %s", r.From, answers)
+	case FailoverAfterLease:
+		return fmt.Sprintf("%s stopped it when its lease ended; %s", r.From, answers)
+	case SwitchedOver:
+		return fmt.Sprintf("%s; %s", r.Cause, answers)
+	case QuorumRestored:
+		return fmt.Sprintf("%s; %s", r.Detail, answers)
+	case VMsStillDown:
+		return fmt.Sprintf("%s was lost. %s", r.Node, r.Detail)
 	}
-	if strings.HasPrefix(reason, "users waited ") { // the headline has the time
-		_, reason, _ = strings.Cut(reason, ": ")
+	if r.Kind == core.EventGuests {
+		return fmt.Sprintf("%s was lost", r.Node)
 	}
-	answers := fmt.Sprintf("; %s answers on ", e.Service)
-	return strings.NewReplacer("; answers on ", answers, ": answers on ", answers).Replace(reason)
+	return r.Reason
 }
 
-// took returns the time of all phases after a preposition, or "" if the event has none.
+// took returns the preposition and the total time of the phases, or "" if the event has no phases.
 func took(e core.Event, preposition string) string {
 	if e.Phases == nil || e.Phases.Total() <= 0 {
 		return ""

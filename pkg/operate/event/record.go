@@ -1,0 +1,179 @@
+package event
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Record is an event together with the facts that are encoded in its reason. Decode returns it.
+//
+// Reason, Summary, Detail and By are texts for people. They may be displayed, or compared with each other
+// as a whole, but must not be searched for words.
+type Record struct {
+	core.Event
+	What What
+
+	State        core.NodeState    // the new state of the node, for a core.EventNode
+	Cause        core.Cause        // of a grant or a switchover
+	RequestKind  core.RequestKind  // for RequestMade and RequestAnswered
+	RequestState core.RequestState // for RequestAnswered
+	Attempt      int               // of a fence, for FenceFailed
+	Drill        bool              // the request was made as a drill
+	By           string            // who made the request, such as "root on n1"
+	ByPerson     bool              // By is not Pacemaker's fence agent
+	// Duration is how long a node had been silent, how long maintenance mode lasts, or how long users
+	// waited for a quorum.
+	Duration time.Duration
+
+	Summary string // the reason without Detail; the whole reason if that can't be divided
+	Detail  string // free text, such as an error of another program
+
+	command string // see RanCommand
+}
+
+// What identifies what happened, more precisely than core.EventKind.
+type What string
+
+// Values for any kind of event.
+const (
+	// Unknown means that this version does not understand the reason. Only Summary is set.
+	Unknown What = ""
+	// FreeText means that the kind of the event says what happened. The whole reason is in Detail.
+	FreeText What = "free-text"
+)
+
+// Values for events about nodes and fences.
+const (
+	NodeBooted  What = "node-booted"
+	NodeHeard   What = "node-heard" // its heartbeats arrive again, without a reboot
+	NodeChanged What = "node-changed"
+	NodeFenced  What = "node-fenced"
+
+	MemberJoined  What = "member-joined"
+	MemberRemoved What = "member-removed"
+
+	FenceRequested  What = "fence-requested"
+	FenceExtended   What = "fence-extended" // to the whole node
+	FenceFailed     What = "fence-failed"   // one attempt
+	FenceClosed     What = "fence-closed"   // without a proof
+	PowerOffOrdered What = "power-off-ordered"
+	PowerOnOrdered  What = "power-on-ordered"
+	ProofAdded      What = "proof-added"
+	ProofRefuted    What = "proof-refuted"
+)
+
+// Values for events about the run of a service.
+const (
+	Granted    What = "granted"
+	LeaseEnded What = "lease-ended" // the guard has stopped the service
+
+	ReleasedByOperator  What = "released-by-operator" // for a stop, a switchover or a rollback
+	ReleasedForDrain    What = "released-for-drain"
+	ReleasedForManager  What = "released-for-manager" // Pacemaker starts the service elsewhere
+	ReleasedForFailure  What = "released-for-failure"
+	ReleasedForNetwork  What = "released-for-network"
+	SwitchedOver        What = "switched-over"
+	FailoverAfterFence  What = "failover-after-fence"
+	FailoverAfterReboot What = "failover-after-reboot"
+	FailoverAfterLease  What = "failover-after-lease" // the last holder had stopped the service by itself
+	QuorumRestored      What = "quorum-restored"
+)
+
+// Values for requests and maintenance mode.
+const (
+	RequestMade     What = "request-made"
+	RequestAnswered What = "request-answered"
+	MaintenanceOn   What = "maintenance-on"
+	MaintenanceOff  What = "maintenance-off"
+)
+
+// Values for problems that would affect the next failover, and for jobs on a volume.
+const (
+	BMCUnusable     What = "bmc-unusable"
+	BMCUsable       What = "bmc-usable"
+	StorageUnusable What = "storage-unusable" // on Node, or on every node if Node is empty
+	StorageUsable   What = "storage-usable"
+	NetworkLost     What = "network-lost"
+	NetworkRestored What = "network-restored"
+
+	BackupFailed       What = "backup-failed"
+	BackupWorks        What = "backup-works"
+	RestoreDrillPassed What = "restore-drill-passed"
+	RestoreDrillFailed What = "restore-drill-failed" // also if it could not be carried out
+)
+
+// Values for events about OpenNebula.
+const (
+	RepairOrdered What = "repair-ordered" // see RanCommand
+	VMsStillDown  What = "vms-still-down" // Detail says why
+	VMsRunAgain   What = "vms-run-again"  // no VM of the lost host waits for a restart
+	VMsUntouched  What = "vms-untouched"  // the host responds again, and its VMs were never stopped
+)
+
+// Values for the events of a roll.
+const (
+	RollBegun       What = "roll-begun"
+	RollNodeDone    What = "roll-node-done"
+	RollStopsVMs    What = "roll-stops-vms"
+	RollSkipsVMs    What = "roll-skips-vms" // it does not start the VMs that it has shut down
+	RollHalted      What = "roll-halted"
+	RollResumed     What = "roll-resumed"
+	RollStopOrdered What = "roll-stop-ordered"
+	RollStopped     What = "roll-stopped"
+	RollComplete    What = "roll-complete"
+)
+
+// Values for events about the power supply.
+const (
+	OnBattery        What = "on-battery"
+	BatteryLow       What = "battery-low" // the cluster shuts down
+	PowerRestored    What = "power-restored"
+	NodeSleeps       What = "node-sleeps"
+	NodeAwake        What = "node-awake"
+	NodeNotAwake     What = "node-not-awake" // it has not come back after its sleep
+	ShutdownOrdered  What = "shutdown-ordered"
+	StartOrdered     What = "start-ordered"
+	ShutdownFinished What = "shutdown-finished" // the cluster has started again, at least in part
+)
+
+// IsRestoreDrillResult reports whether the event is the result of a restore drill.
+func (r Record) IsRestoreDrillResult() bool {
+	return r.What == RestoreDrillPassed || r.What == RestoreDrillFailed
+}
+
+// IsAboutNetwork reports whether the event begins or ends a problem with a node's connection to the service's
+// network.
+func (r Record) IsAboutNetwork() bool { return r.What == NetworkLost || r.What == NetworkRestored }
+
+// OrdersPowerOff reports whether the event is keepone's order to a BMC to switch a node off.
+func OrdersPowerOff(e core.Event) bool {
+	return e.Kind == core.EventFence && Decode(e).What == PowerOffOrdered
+}
+
+// Requested returns the kind of a request and who made it, for the first event of a request. ok is false for
+// other events.
+func Requested(e core.Event) (kind core.RequestKind, by string, ok bool) {
+	if e.Kind != core.EventRequest {
+		return "", "", false
+	}
+	r := Decode(e)
+	if r.What != RequestMade {
+		return "", "", false
+	}
+	return r.RequestKind, r.By, true
+}
+
+// Answers reports whether a service responds after the event.
+func Answers(e core.Event) bool {
+	return e.Kind == core.EventStarted || e.Kind == core.EventFailover || e.Kind == core.EventSwitchover
+}
+
+// Interrupts reports whether a service does not respond after the event.
+func Interrupts(e core.Event) bool {
+	switch e.Kind {
+	case core.EventGrant, core.EventFailed, core.EventRestart, core.EventRelease, core.EventVacated, core.EventContained, core.EventBlocked:
+		return true
+	}
+	return false
+}
