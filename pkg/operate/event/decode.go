@@ -347,8 +347,11 @@ func Person(by string) string {
 	return strings.TrimSuffix(name, " (web page)")
 }
 
-// IsPerson reports whether a person made a request, and not Pacemaker's fence agent.
-func IsPerson(by string) bool { return by != "" && by != core.FenceAgent }
+// IsPerson reports whether a person made a request. Pacemaker's requests are by "fence_keepone (root on n2)".
+func IsPerson(by string) bool {
+	program, _, _ := strings.Cut(by, " (")
+	return by != "" && program != core.FenceAgent
+}
 
 // IsDrill reports whether a request was made as a drill.
 func IsDrill(by string) bool { return strings.HasSuffix(by, core.DrillSuffix) }

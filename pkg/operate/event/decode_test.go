@@ -61,11 +61,12 @@ var examples = map[core.EventKind]map[string]Record{
 	},
 	core.EventOutage: {"users waited 1m27s: no leader; answers on n2": {What: QuorumRestored, Duration: 87 * time.Second, Detail: "no leader"}},
 	core.EventRequest: {
-		"stop requested by root on n1":                 {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},
-		"stop asked by root on n1":                     {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},
-		"failover requested by root on n1, as a drill": {What: RequestMade, RequestKind: core.RequestFailover, By: "root on n1", ByPerson: true, Drill: true},
-		"fence requested by fence_keepone":             {What: RequestMade, RequestKind: core.RequestFence, By: "fence_keepone"},
-		"drain refused: no other node":                 {What: RequestAnswered, RequestKind: core.RequestDrain, RequestState: core.RequestRefused, Detail: "no other node"},
+		"stop requested by root on n1":                  {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},
+		"stop asked by root on n1":                      {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},
+		"failover requested by root on n1, as a drill":  {What: RequestMade, RequestKind: core.RequestFailover, By: "root on n1", ByPerson: true, Drill: true},
+		"fence requested by fence_keepone":              {What: RequestMade, RequestKind: core.RequestFence, By: "fence_keepone"},
+		"fence requested by fence_keepone (root on n2)": {What: RequestMade, RequestKind: core.RequestFence, By: "fence_keepone (root on n2)"},
+		"drain refused: no other node":                  {What: RequestAnswered, RequestKind: core.RequestDrain, RequestState: core.RequestRefused, Detail: "no other node"},
 	},
 	core.EventMaintenance: {
 		"on for 1h0m0s, by root on n1": {What: MaintenanceOn, Duration: time.Hour, By: "root on n1", ByPerson: true},
