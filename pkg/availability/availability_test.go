@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 )
@@ -45,10 +46,10 @@ func TestAvailability(t *testing.T) {
 		want  result
 	}{
 		"a failover counts from the last heartbeat": {[]step{{103, core.EventGrant, "failover", 0}, {105, core.EventFailover, "", 5 * s}}, result{1, 5, 0}},
-		"a switchover":   {[]step{{100, core.EventRelease, "", 0}, {101, core.EventGrant, "switchover", 0}, {102, core.EventSwitchover, "", 2 * s}}, result{0, 0, 2}},
+		"a switchover":   {[]step{{100, core.EventRelease, "switchover to b", 0}, {101, core.EventGrant, "switchover", 0}, {102, core.EventSwitchover, "", 2 * s}}, result{0, 0, 2}},
 		"a drill":        {[]step{{99, core.EventRequest, "failover requested by anna" + core.DrillSuffix, 0}, {103, core.EventGrant, "failover", 0}, {105, core.EventFailover, "", 5 * s}}, result{0, 0, 5}},
 		"restarts":       {[]step{{100, core.EventFailed, "", 0}, {101, core.EventRestart, "", 0}, {110, core.EventFailed, "", 0}, {130, core.EventStarted, "", s}}, result{1, 30, 0}},
-		"a start fails":  {[]step{{100, core.EventRelease, "", 0}, {500, core.EventFailed, "", 0}, {520, core.EventStarted, "", s}}, result{1, 20, 400}},
+		"a start fails":  {[]step{{100, core.EventRelease, "switchover to b", 0}, {500, core.EventFailed, "", 0}, {520, core.EventStarted, "", s}}, result{1, 20, 400}},
 		"it is down now": {[]step{{900, core.EventFailed, "", 0}}, result{1, 100, 0}},
 		"no quorum":      {[]step{{185, core.EventFailed, "", 0}, {187, core.EventStarted, "", s}, {187, core.EventOutage, "", 87 * s}}, result{1, 87, 0}},
 		"a blackout":     {[]step{{399, core.EventGrant, "failover", 0}, {400, core.EventBlackout, "", 300 * s}, {410, core.EventFailover, "", 11 * s}}, result{1, 310, 0}},
@@ -57,14 +58,14 @@ func TestAvailability(t *testing.T) {
 		},
 	} {
 		state := core.State{History: history(c.steps...)}
-		a := ledgerOf(&state, "front").availability(report.Service{}, reporttest.StartTime.Add(1000*s))
+		a := ledgerOf(&state, event.DecodeAll(state.History), "front").availability(report.Service{}, reporttest.StartTime.Add(1000*s))
 		if got := (result{a.Outages, a.Down, a.Planned}); got != c.want || a.Percent != 100-c.want.down/10 {
 			t.Errorf("%s: %+v, want %+v", name, a, c.want)
 		}
 	}
 }
 
-// apply has the keeper commit what is due.
+// apply has the recorder commit what is due.
 func apply(t *testing.T, s *core.State, v core.View, now time.Time) (commands int) {
 	t.Helper()
 	for ; commands < 10; commands++ {
@@ -102,7 +103,7 @@ func TestOutagesOutlastTheHistory(t *testing.T) {
 		s.History, s.NextID = append(s.History[max(0, len(s.History)-500):], e), e.ID
 		apply(t, &s, v, e.Wall)
 	}
-	l := ledgerOf(&s, "front")
+	l := ledgerOf(&s, event.DecodeAll(s.History), "front")
 	a := l.availability(report.Service{}, reporttest.StartTime.Add(40*24*time.Hour))
 	if a.Outages < 720 || a.Outages > 730 || a.Down != float64(a.Outages)*10 {
 		t.Errorf("%+v, want about 720 outages of 10 s", a)
@@ -126,6 +127,30 @@ func TestBlackout(t *testing.T) {
 		apply(t, &s, v, reporttest.StartTime.Add(2*time.Hour))
 		if last := s.History[len(s.History)-1]; (last.Kind == core.EventBlackout) != want || want && last.Phases.Total() != 2*time.Hour {
 			t.Errorf("%q booted: %+v", booted, last)
+		}
+	}
+}
+
+// TestOpenGapOutlastsTheHistory drops the event that began a gap, after the ledger was stored.
+func TestOpenGapOutlastsTheHistory(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, last   step
+		down, planned float64
+	}{
+		"failure": {step{100, core.EventFailed, "", 0}, step{700, core.EventStarted, "", 0}, 600, 0},
+		"move":    {step{100, core.EventRelease, "switchover to b", 0}, step{700, core.EventSwitchover, "", 0}, 0, 600},
+		"network": {step{100, core.EventProblem, "its network is lost there: no carrier", 0}, step{700, core.EventResolved, "its network is back there", 0}, 600, 0},
+	} {
+		events := history(c.first, c.last)
+		s := core.State{Level: core.Level}
+		put, err := ledgerTable.Put(&s, "front", ledgerOf(&s, event.DecodeAll(events[:2]), "front"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
+		a := ledgerOf(&s, event.DecodeAll(events[2:]), "front").availability(report.Service{}, reporttest.StartTime.Add(1000*time.Second))
+		if a.Down != c.down || a.Planned != c.planned {
+			t.Errorf("%s: %+v", name, a)
 		}
 	}
 }

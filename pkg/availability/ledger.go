@@ -1,141 +1,153 @@
 package availability
 
 import (
+	"cmp"
 	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/table"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 const (
 	window = 30 * 24 * time.Hour
-	// maxGaps keeps the rows of 32 services within the room that tables have.
+	// maxGaps keeps the rows of 32 services within the size limit of tables.
 	maxGaps = 128
 )
 
-// ledgerTable has a row for each service that has answered.
+// ledgerTable has a row for each service that has responded at least once.
 var ledgerTable = table.Table[ledger]{Name: "availability"}
 
-// ledger is what the history has said about one service, up to an event. Times are Unix milliseconds.
+// ledger is the record of one service's downtime, up to an event. It is stored. Times are Unix milliseconds.
 type ledger struct {
 	Event uint64
-	First int64 `json:",omitempty"` // its first answer. Nothing before that counts
+	First int64 `json:",omitempty"` // the first response of the service; nothing before that counts
 	Gaps  []gap `json:",omitempty"`
-	Open  *gap  `json:",omitempty"` // it has not answered since
-	Drill bool  `json:",omitempty"` // a failover was requested as a drill
-	// Unplugged: the service runs during Open, and has only lost its network.
+	Open  *gap  `json:",omitempty"` // the gap that has not ended
+	Drill bool  `json:",omitempty"` // a drill is in progress
+	// Unplugged is set if the service runs during Open, and has only lost its network.
 	Unplugged bool `json:",omitempty"`
 }
 
-// gap is a time in which a service did not answer.
+// gap is a time in which a service did not respond.
 type gap struct {
 	From, To int64
 	Planned  bool `json:",omitempty"`
-	Joined   int  `json:",omitempty"` // number of older ones whose time it includes
+	Joined   int  `json:",omitempty"` // number of older gaps that were merged into this one
 }
 
-// ledgerOf returns the ledger of a service with all events of the history.
-func ledgerOf(s *core.State, service core.ServiceName) ledger {
+func (g gap) length() time.Duration { return time.Duration(g.To-g.From) * time.Millisecond }
+
+// ledgerOf returns the stored ledger of a service, brought up to date. records is the decoded history of s.
+func ledgerOf(s *core.State, records []event.Record, service core.ServiceName) ledger {
 	row, _ := ledgerTable.Get(s, string(service))
 	l := row.Value
-	for _, e := range s.History {
-		if e.ID > l.Event && concerns(e, service) {
-			l.add(e)
+	counted := l.Event // periods that ended up to this event are in Gaps already, or do not count
+	for _, r := range records {
+		if r.ID <= l.Event || !concerns(r.Event, service) {
+			continue
+		}
+		l.Event = r.ID
+		if l.First == 0 && event.Answers(r.Event) {
+			l.First = r.Wall.UnixMilli()
+			counted = r.ID
+		}
+	}
+	if l.First == 0 {
+		return l
+	}
+
+	history := outage.Derive(s, records, l.earlier(service)...)
+	l.Open = nil
+	l.Unplugged = false
+	l.Drill = history.InDrill(service)
+	for _, p := range history.Periods(service) {
+		switch {
+		case p.EndEvent == 0:
+			l.setOpen(p)
+		case p.EndEvent > counted:
+			l.Gaps = append(l.Gaps, gap{From: p.From.UnixMilli(), To: p.To.UnixMilli(), Planned: p.Planned})
 		}
 	}
 	return l
 }
 
+// concerns reports whether an event may change the ledger of a service.
 func concerns(e core.Event, service core.ServiceName) bool {
-	return e.Service == service && e.Kind != core.EventGuests || e.Kind == core.EventBlackout || e.Kind == core.EventPower && e.Phases != nil
+	switch e.Kind {
+	case core.EventGuests:
+		return false
+	case core.EventBlackout:
+		return true
+	case core.EventPower:
+		return e.Phases != nil
+	}
+	return e.Service == service
 }
 
-func (l *ledger) add(e core.Event) {
-	l.Event = e.ID
-	at, began := e.Wall.UnixMilli(), e.Wall.UnixMilli()
-	if e.Phases != nil {
-		began -= e.Phases.Total().Milliseconds()
+// earlier returns the open gap, whose first event may have left the history.
+func (l ledger) earlier(service core.ServiceName) []outage.Earlier {
+	if l.Open == nil {
+		return nil
 	}
-	kind, _, asked := event.Requested(e)
-	switch {
-	case l.First == 0:
-		if event.Answers(e) {
-			l.First = at
-		}
-	case asked:
-		l.Drill = l.Drill || e.IsDrill() && kind == core.RequestFailover
-	case event.Answers(e):
-		l.answer(e, began, at)
-	case e.Kind == core.EventOutage, e.Kind == core.EventPower, e.Kind == core.EventBlackout && (l.Open == nil || !l.Open.Planned):
-		l.Gaps = append(l.Gaps, gap{From: began, To: at})
-	case e.IsNetworkProblem() && e.Kind == core.EventResolved:
-		if l.Open != nil && l.Unplugged {
-			l.Gaps, l.Open, l.Unplugged = append(l.Gaps, gap{From: l.Open.From, To: at}), nil, false
-		}
-	case e.IsNetworkProblem() && l.Open == nil:
-		l.Open, l.Unplugged = &gap{From: at}, true
-	case event.Interrupts(e):
-		l.interrupt(e, at)
-	}
+	return []outage.Earlier{{Service: service, Since: time.UnixMilli(l.Open.From), Planned: l.Open.Planned, Drill: l.Drill, NoNetwork: l.Unplugged}}
 }
 
-// interrupt begins a gap. A planned one becomes an outage with the first failure.
-func (l *ledger) interrupt(e core.Event, at int64) {
-	failed := e.Kind == core.EventFailed || e.Kind == core.EventContained || e.Kind == core.EventBlocked ||
-		e.Kind == core.EventGrant && e.Reason == string(core.CauseFailover) || strings.Contains(e.Reason, "network is lost")
-	failed, l.Unplugged = failed && !l.Drill, false
-	switch {
-	case l.Open == nil:
-		l.Open = &gap{From: at, Planned: !failed}
-	case l.Open.Planned && failed:
-		l.Gaps, l.Open = append(l.Gaps, gap{From: l.Open.From, To: at, Planned: true}), &gap{From: at}
+// setOpen records a period that has not ended. If there are several, the oldest unplanned one is kept.
+func (l *ledger) setOpen(p outage.Period) {
+	if l.Open != nil && (!l.Open.Planned || p.Planned) {
+		return
 	}
+	l.Open = &gap{From: p.From.UnixMilli(), Planned: p.Planned}
+	l.Unplugged = p.Kind == outage.NoNetwork
 }
 
-// answer ends a gap. The phases of a failover reach back to the last heartbeat.
-func (l *ledger) answer(e core.Event, began, at int64) {
-	g := gap{From: began, To: at, Planned: e.Kind != core.EventFailover || l.Drill}
-	if l.Open != nil {
-		g.From, g.Planned = min(began, l.Open.From), g.Planned && l.Open.Planned
-	}
-	l.Gaps, l.Open, l.Drill, l.Unplugged = append(l.Gaps, g), nil, false, false
-}
-
-// trimmed returns the ledger without gaps that have left the window. If too many are left, neighbours
-// of a kind are joined, so that their sum stays.
+// trimmed returns the ledger without the gaps that have left the window. If too many remain, neighbours of the
+// same kind are merged, which preserves their sum.
 func (l ledger) trimmed(now time.Time) ledger {
 	l.Gaps = slices.Concat(union(l.Gaps, false, now), union(l.Gaps, true, now))
 	for len(l.Gaps) > maxGaps {
-		at, least := 0, math.MaxInt
-		for i, g := range l.Gaps[1:] {
-			if joined := l.Gaps[i].Joined + g.Joined; joined < least && g.Planned == l.Gaps[i].Planned {
-				at, least = i, joined
-			}
-		}
-		older, newer := l.Gaps[at], &l.Gaps[at+1]
-		newer.From, newer.Joined = newer.From-(older.To-older.From), newer.Joined+older.Joined+1
-		l.Gaps = slices.Delete(l.Gaps, at, at+1)
+		i := leastMergedPair(l.Gaps)
+		older := l.Gaps[i]
+		newer := &l.Gaps[i+1]
+		newer.From -= older.To - older.From
+		newer.Joined += older.Joined + 1
+		l.Gaps = slices.Delete(l.Gaps, i, i+1)
 	}
 	return l
 }
 
-// union returns the planned gaps or the others, in order, within the window and without overlaps.
+// leastMergedPair returns the index of the first of two neighbours of the same kind that include the fewest older gaps.
+func leastMergedPair(gaps []gap) int {
+	best, fewest := 0, math.MaxInt
+	for i := range len(gaps) - 1 {
+		joined := gaps[i].Joined + gaps[i+1].Joined
+		if joined < fewest && gaps[i].Planned == gaps[i+1].Planned {
+			best, fewest = i, joined
+		}
+	}
+	return best
+}
+
+// union returns either the planned or the unplanned gaps within the window, in order and without overlaps.
 func union(gaps []gap, planned bool, now time.Time) []gap {
 	var all []gap
 	oldest := now.Add(-window).UnixMilli()
-	for _, g := range slices.SortedFunc(slices.Values(gaps), func(a, b gap) int { return int(a.From - b.From) }) {
+	for _, g := range slices.SortedFunc(slices.Values(gaps), func(a, b gap) int { return cmp.Compare(a.From, b.From) }) {
 		g.From = max(g.From, oldest)
-		switch last := len(all) - 1; {
-		case g.Planned != planned || g.To <= g.From:
-		case last >= 0 && g.From <= all[last].To:
-			all[last].To, all[last].Joined = max(all[last].To, g.To), all[last].Joined+g.Joined
-		default:
-			all = append(all, g)
+		if g.Planned != planned || g.To <= g.From {
+			continue
 		}
+		last := len(all) - 1
+		if last < 0 || g.From > all[last].To {
+			all = append(all, g)
+			continue
+		}
+		all[last].To = max(all[last].To, g.To)
+		all[last].Joined += g.Joined
 	}
 	return all
 }

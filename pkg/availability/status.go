@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -30,9 +31,10 @@ type Availability struct {
 var Status = report.Feature{ServiceFields: []report.Member{Of}, Describe: describe}
 
 func describe(snapshot op.Snapshot, s *report.Status) {
+	records := event.DecodeAll(snapshot.State.History)
 	for i := range s.Services {
 		svc := &s.Services[i]
-		if l := ledgerOf(&snapshot.State, core.ServiceName(svc.Name)); l.First != 0 {
+		if l := ledgerOf(&snapshot.State, records, core.ServiceName(svc.Name)); l.First != 0 {
 			Of.Set(&svc.Extra, l.availability(*svc, snapshot.Facts.At))
 		}
 	}
@@ -42,19 +44,21 @@ func (l ledger) availability(svc report.Service, now time.Time) *Availability {
 	gaps := slices.Clone(l.Gaps)
 	if l.Open != nil {
 		gaps = append(gaps, gap{From: l.Open.From, To: now.UnixMilli(), Planned: l.Open.Planned})
-	} else if since, err := time.Parse(time.RFC3339, svc.DownSince); err == nil { // its holder is lost: no event says that yet
+	} else if since, err := time.Parse(time.RFC3339, svc.DownSince); err == nil { // the holder is lost, and the outage is only suspected
 		gaps = append(gaps, gap{From: since.UnixMilli(), To: now.UnixMilli(), Planned: l.Drill})
 	}
 	since := time.UnixMilli(max(l.First, now.Add(-window).UnixMilli()))
 	a := &Availability{Since: terminal.WallTime(since), Percent: 100}
 	var down, planned time.Duration
 	for _, g := range union(gaps, false, now) {
-		down, a.Outages = down+time.Duration(g.To-g.From)*time.Millisecond, a.Outages+1+g.Joined
+		down += g.length()
+		a.Outages += 1 + g.Joined
 	}
 	for _, g := range union(gaps, true, now) {
-		planned += time.Duration(g.To-g.From) * time.Millisecond
+		planned += g.length()
 	}
-	a.Down, a.Planned = report.Seconds(down), report.Seconds(planned)
+	a.Down = report.Seconds(down)
+	a.Planned = report.Seconds(planned)
 	if all := now.Sub(since); all > 0 {
 		a.Percent = math.Floor(max(0, 1-float64(down)/float64(all))*100_000) / 1000 // never rounded up to 100
 	}
