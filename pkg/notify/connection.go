@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// ErrRedirect is returned for an answer that names another address.
+// ErrRedirect is returned for a response that redirects to another address.
 var ErrRedirect = errors.New("the server answered with a redirect: write the final address")
 
 // ConnectionFailure describes an error without the address.

@@ -17,17 +17,17 @@ var deliveryTable = table.Table[Delivery]{Name: core.TableDeliveries}
 
 // Delivery is how far the history was sent to one target. Event and Missed are the cursor of its row.
 type Delivery struct {
-	Event  uint64 `json:"-"` // newest event that the target has got, or does not want
-	Missed int    `json:"-"` // events that left the history before the target had got them
-	// Sent is the wall clock of the newest message that the target has got. For heartbeat_url it is that
+	Event  uint64 `json:"-"` // newest event that the target has received, or does not want
+	Missed int    `json:"-"` // events that left the history before the target had received them
+	// Sent is the wall clock of the newest message that the target has received. For heartbeat_url it is that
 	// of the first call that worked, or of the last one before a failure.
 	Sent time.Time `json:",omitzero"`
-	// Quota is when as many messages may be sent at once again as after a long silence.
+	// Quota is the time at which the target's allowance of messages is full again.
 	Quota core.Time `json:",omitempty"`
 	// InfoQuota is the same for messages of severity info.
 	InfoQuota core.Time `json:",omitempty"`
-	// Why the newest attempt failed, and the wall clock of the first of those that failed. Empty:
-	// the newest one succeeded.
+	// Failure is why the newest attempt failed, or is empty if it succeeded. Failing is the wall clock of
+	// the first failure in a row.
 	Failure string    `json:",omitempty"`
 	Failing time.Time `json:",omitzero"`
 }
@@ -49,26 +49,26 @@ func Deliveries(s *core.State) map[string]Delivery {
 const (
 	MessagesPerHour = 20
 	messagesAtOnce  = 8               // after a long silence
-	messageEvery    = 5 * time.Minute // after those
+	quotaInterval   = 5 * time.Minute // after those
 	// keptForCritical of messagesAtOnce are kept for messages about critical events.
 	keptForCritical = 2
 
-	infosAtOnce = 6 // and then one in each messageEvery
+	infosAtOnce = 6 // and then one in each quotaInterval
 )
 
 // NextMessage returns the earliest time at which the target may get another message.
 func (d Delivery) NextMessage(severity core.Severity) core.Time {
 	if severity == core.SeverityInfo {
-		return d.InfoQuota.Add(-(infosAtOnce - 1) * messageEvery)
+		return d.InfoQuota.Add(-(infosAtOnce - 1) * quotaInterval)
 	}
 	atOnce := messagesAtOnce - keptForCritical
 	if severity == core.SeverityCritical {
 		atOnce = messagesAtOnce
 	}
-	return d.Quota.Add(-time.Duration(atOnce-1) * messageEvery)
+	return d.Quota.Add(-time.Duration(atOnce-1) * quotaInterval)
 }
 
-// attempt is a message that a target has got, or one that failed.
+// attempt is a message that a target has received, or one that failed.
 type attempt struct {
 	target string
 	// event is the newest event of the message. The target gets no event up to this one again. A
@@ -85,7 +85,7 @@ var errOutdated = errors.New("the attempt is outdated")
 
 // record commits an attempt.
 func (n *Notifier) record(ctx context.Context, a attempt) error {
-	ctx, cancel := clock.WithTimeout(ctx, commitLimit)
+	ctx, cancel := clock.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	_, err := table.Commit(ctx, n.Cluster, func(s *core.State) (core.Command, error) {
 		return a.command(s, n.Cluster.Now(), clock.Now(ctx).UTC())
@@ -100,7 +100,7 @@ func (a attempt) command(s *core.State, now core.Time, wall time.Time) (core.Com
 	case !known:
 		return nil, fmt.Errorf("the cluster document has no target %q: %w", a.target, errOutdated)
 	case a.failure == "" && a.event < d.Event:
-		return nil, fmt.Errorf("target %q has got event %d already: %w", a.target, d.Event, errOutdated)
+		return nil, fmt.Errorf("target %q has received event %d already: %w", a.target, d.Event, errOutdated)
 	case !s.HasTables(): // older members know only this command
 		return core.NoteDelivery{Target: a.target, Event: a.event, Skipped: a.skipped, Failure: a.failure}, nil
 	}
@@ -128,19 +128,19 @@ func (d Delivery) after(a attempt, now core.Time, wall time.Time) Delivery {
 	case a.target == core.HeartbeatTarget:
 		d = Delivery{Sent: wall}
 	case a.info:
-		d = Delivery{Event: a.event, Sent: wall, Quota: d.Quota, InfoQuota: max(d.InfoQuota, now).Add(messageEvery)}
+		d = Delivery{Event: a.event, Sent: wall, Quota: d.Quota, InfoQuota: max(d.InfoQuota, now).Add(quotaInterval)}
 	default:
-		d = Delivery{Event: a.event, Sent: wall, Quota: max(d.Quota, now).Add(messageEvery), InfoQuota: d.InfoQuota}
+		d = Delivery{Event: a.event, Sent: wall, Quota: max(d.Quota, now).Add(quotaInterval), InfoQuota: d.InfoQuota}
 	}
 	return d
 }
 
-// After returns the delivery after the target has got a message.
+// After returns the delivery after the target has received a message.
 func (d Delivery) After(m Message, now core.Time, wall time.Time) Delivery {
 	return d.after(sent("", m), now, wall)
 }
 
-// sent returns the attempt in which a target has got a message.
+// sent returns the attempt in which a target has received a message.
 func sent(target string, m Message) attempt {
 	return attempt{target: target, event: m.Event, info: m.Severity == core.SeverityInfo}
 }

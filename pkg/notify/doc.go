@@ -3,10 +3,19 @@
 // that is committed. If the leader is lost before, the next one sends the message again, so each event
 // is delivered at least once.
 //
-// This package also has the requests and the part of a status. Below it:
+// The way from the history to a target:
+//
+//	collect*.go   which events and outages get a note, from event.Decode and outage.Derive
+//	text_*.go     the severity and the wording of each note
+//	note.go       how similar notes are merged
+//	message.go    one message for all notes, and when it may be sent
+//	notify.go     the leader's loop, with retries
+//	delivery.go   what each target has received, and its quota
+//
+// This package also contains the requests and its part of the status. Below it:
 //
 //	sender    the part in keeponed
-//	notifier  runs keepone-notify, which alone talks to a target
+//	notifier  runs keepone-notify, the only program that connects to a target
 //
 // No decision about a service depends on a message. A change of what is sent, or when, needs a test that
 // prints the messages of a scenario.

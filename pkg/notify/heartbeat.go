@@ -11,29 +11,29 @@ import (
 )
 
 const (
-	heartbeatEvery = time.Minute
-	heartbeatRetry = 15 * time.Second
-	heartbeatLimit = 10 * time.Second
+	heartbeatInterval   = time.Minute
+	heartbeatRetryDelay = 15 * time.Second
+	heartbeatTimeout    = 10 * time.Second
 )
 
-// keepHeartbeats calls heartbeat_url every minute while this node leads and the cluster is healthy.
-// The service behind the URL raises an alarm if the calls end.
+// keepHeartbeats calls heartbeat_url every minute while this node is the leader and the cluster is healthy.
+// The service behind the URL raises an alarm if the calls stop.
 func (n *Notifier) keepHeartbeats(ctx context.Context) {
-	for wait := heartbeatRetry; clock.Pause(ctx, wait) == nil; {
-		wait = heartbeatRetry
+	for wait := heartbeatRetryDelay; clock.Pause(ctx, wait) == nil; {
+		wait = heartbeatRetryDelay
 		state, _ := n.Cluster.Watch()
 		if state.Spec.HeartbeatURL == "" || !n.Cluster.Leads() || !n.Healthy(ctx) {
 			continue
 		}
 		if n.heartbeat(ctx, state) {
-			wait = heartbeatEvery
+			wait = heartbeatInterval
 		}
 	}
 }
 
-// heartbeat calls the URL once. The State gets only changes.
+// heartbeat calls the URL once, and reports whether that succeeded. It commits the result only if that has changed.
 func (n *Notifier) heartbeat(ctx context.Context, state core.State) bool {
-	limited, cancel := clock.WithTimeout(ctx, heartbeatLimit)
+	limited, cancel := clock.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	err := n.Call(limited, state.Spec.HeartbeatURL)
 	if ctx.Err() != nil {
@@ -54,7 +54,7 @@ func (n *Notifier) heartbeat(ctx context.Context, state core.State) bool {
 	return err == nil
 }
 
-// OwnCall is the newest call of heartbeat_url by a node that worked. State has only the first one.
+// OwnCall is the newest call of heartbeat_url by a node that worked. State contains only the first one.
 var OwnCall op.Field[time.Time] = "HeartbeatCall"
 
 func (n *Notifier) calledAt() (at time.Time) {
@@ -69,7 +69,7 @@ func (n *Notifier) AddOwn(own *op.Own) {
 	}
 }
 
-// Healthy reports whether every service that should run does, on a node that answers.
+// Healthy reports whether every service that should run does, on a node that is online.
 func Healthy(s core.State, v core.View) bool {
 	for _, spec := range s.Spec.Services {
 		svc := s.Services[spec.Name]

@@ -12,24 +12,23 @@ import (
 )
 
 const (
-	// lookGap is the shortest time between two looks at State, so that a burst of events costs
-	// little.
-	lookGap = time.Second
-	// idleLook is the time between two looks if nothing happens.
-	idleLook = 10 * time.Second
+	// minPollInterval is the minimum time between two polls of State, so that a burst of events costs little.
+	minPollInterval = time.Second
+	// idlePollInterval is the time between two polls if State does not change.
+	idlePollInterval = 10 * time.Second
 
-	firstRetry = 10 * time.Second // doubles
-	lastRetry  = 15 * time.Minute
-	messageGap = 10 * time.Second // between two messages to one target
-	// sendLimit is longer than Send takes.
-	sendLimit   = 40 * time.Second
-	commitLimit = 10 * time.Second
-	// maxSends is how many messages are sent at the same time. Targets that fail use one less, so
+	minRetryDelay      = 10 * time.Second // doubles with each failure
+	maxRetryDelay      = 15 * time.Minute
+	minMessageInterval = 10 * time.Second // between two messages to one target
+	// sendTimeout is longer than Send takes.
+	sendTimeout   = 40 * time.Second
+	commitTimeout = 10 * time.Second
+	// maxSends is how many messages are sent at the same time. Failing targets leave one slot free, so
 	// that they do not delay the others.
 	maxSends = 4
 
-	// maxSkipped is how many events a target may not want before that is committed. So a quiet
-	// cluster commits nothing.
+	// maxSkipped is how many unwanted events may accumulate before the target's cursor is committed. A quiet
+	// cluster therefore commits nothing.
 	maxSkipped = 128
 )
 
@@ -37,7 +36,7 @@ const (
 type Cluster interface {
 	Watch() (core.State, <-chan struct{}) // the channel is closed when there is a newer State
 	Now() core.Time
-	Leads() bool // this node
+	Leads() bool // whether this node is the leader
 	Propose(ctx context.Context, c core.Command) (core.Outcome, error)
 }
 
@@ -45,34 +44,34 @@ type Cluster interface {
 type Config struct {
 	Cluster Cluster
 	View    func(core.State) core.View // what the leader sees now
-	// Send returns once the target has accepted the message. Its error must have no secrets: it is
+	// Send returns once the target has accepted the message. Its error must not contain secrets, because it is
 	// replicated and shown.
 	Send func(ctx context.Context, target core.NotifySpec, m Message) error
-	// Healthy reports whether a majority answers and every service runs. Call calls the URL of
-	// heartbeat_url. Its error must have no secrets.
+	// Healthy reports whether a majority responds and every service runs. Call calls the URL of
+	// heartbeat_url. Its error must not contain secrets.
 	Healthy func(context.Context) bool
 	Call    func(ctx context.Context, url string) error
 	Log     *slog.Logger
 }
 
-// Notifier sends the messages while this node leads.
+// Notifier sends the messages while this node is the leader.
 type Notifier struct {
 	Config
 	sends clock.Group
-	wake  chan struct{} // 1
+	wake  chan struct{} // buffered, with capacity 1
 	mu    sync.Mutex
 	// by the name of the target, see forget
 	targets map[string]*progress
 	called  time.Time // newest call of heartbeat_url by this node that worked
 }
 
-// progress is what the leader knows of one target. The State has what the next leader needs.
+// progress is what the leader knows about one target. What the next leader needs is in State.
 type progress struct {
 	sending  bool
 	failures int       // in a row
 	next     time.Time // no attempt before
-	accepted uint64    // newest event that the target has got, perhaps not committed
-	looked   uint64    // State.NextID at which it wanted nothing
+	accepted uint64    // newest event that the target has received, perhaps not committed
+	checked  uint64    // State.NextID at which there was nothing to send
 }
 
 // New returns a Notifier. It does nothing before Run.
@@ -80,45 +79,45 @@ func New(c Config) *Notifier {
 	return &Notifier{Config: c, wake: make(chan struct{}, 1), targets: map[string]*progress{}}
 }
 
-// Run sends messages and heartbeats until ctx ends.
+// Run sends messages and heartbeats until ctx is cancelled.
 func (n *Notifier) Run(ctx context.Context) {
 	defer n.sends.Wait()
 	n.sends.Go(ctx, n.keepHeartbeats)
 	for {
 		state, changed := n.Cluster.Watch()
-		wait := idleLook
+		wait := idlePollInterval
 		if n.Cluster.Leads() {
-			wait = n.look(ctx, state)
+			wait = n.poll(ctx, state)
 		} else {
 			n.forget()
 		}
 		if _, err := clock.Wait(ctx, wait, changed, n.wake); err != nil {
 			return
 		}
-		if clock.Pause(ctx, lookGap) != nil {
+		if clock.Pause(ctx, minPollInterval) != nil {
 			return
 		}
 	}
 }
 
-// Retry ends the wait of a target that failed. The next attempt follows at once.
+// Retry cancels the back-off of a failing target, so that the next attempt follows at once.
 func (n *Notifier) Retry(target string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.targets[target]; p != nil && p.failures > 0 {
 		p.next = time.Time{}
-		n.nudge()
+		n.wakeUp()
 	}
 }
 
-func (n *Notifier) nudge() {
+func (n *Notifier) wakeUp() {
 	select {
 	case n.wake <- struct{}{}:
 	default:
 	}
 }
 
-// forget drops the progress of all targets when this node does not lead. The delivery of a message
+// forget drops the progress of all targets when this node is not the leader. The delivery of a message
 // that is being sent is still committed.
 func (n *Notifier) forget() {
 	n.mu.Lock()
@@ -130,12 +129,12 @@ func (n *Notifier) forget() {
 	}
 }
 
-// look starts the deliveries that are due. It returns the time until the next look.
-func (n *Notifier) look(ctx context.Context, state core.State) time.Duration {
+// poll starts the deliveries that are due. It returns the time until the next poll.
+func (n *Notifier) poll(ctx context.Context, state core.State) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	view := sync.OnceValue(func() core.View { return n.View(state) })
-	wait, sending := idleLook, 0
+	wait, sending := idlePollInterval, 0
 	for _, p := range n.targets {
 		if p.sending {
 			sending++
@@ -168,7 +167,7 @@ func (n *Notifier) look(ctx context.Context, state core.State) time.Duration {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			p.sending = false
-			n.nudge()
+			n.wakeUp()
 		})
 	}
 	return wait
@@ -176,8 +175,8 @@ func (n *Notifier) look(ctx context.Context, state core.State) time.Duration {
 
 // due returns the work for a target. Without work it returns the time until there may be some.
 func (n *Notifier) due(ctx context.Context, state core.State, view func() core.View, target core.NotifySpec, d Delivery, p *progress) (time.Duration, func(context.Context)) {
-	if p.sending || p.looked == state.NextID {
-		return idleLook, nil
+	if p.sending || p.checked == state.NextID {
+		return idlePollInterval, nil
 	}
 	left := p.next.Sub(clock.Now(ctx))
 	if left > 0 && (p.failures > 0 || p.accepted > d.Event) {
@@ -201,8 +200,8 @@ func (n *Notifier) due(ctx context.Context, state core.State, view func() core.V
 			n.commit(ctx, p, attempt{target: target.Name, event: state.NextID, skipped: true})
 		}
 	}
-	p.looked = state.NextID
-	return idleLook, nil
+	p.checked = state.NextID
+	return idlePollInterval, nil
 }
 
 func unsentEvents(s core.State, since uint64) int {
@@ -216,38 +215,45 @@ func unsentEvents(s core.State, since uint64) int {
 // deliver sends one message. It is committed only after the target has accepted it. If this node is
 // lost in between, the next leader sends it again.
 func (n *Notifier) deliver(ctx context.Context, target core.NotifySpec, d Delivery, m Message, p *progress) {
-	limited, cancel := clock.WithTimeout(ctx, sendLimit)
+	limited, cancel := clock.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	err := n.Send(limited, target, m)
 	if ctx.Err() != nil && err != nil {
-		return // this daemon ends
+		return // this daemon is stopping
 	}
 	if err == nil {
-		n.locked(func() { p.accepted, p.failures, p.next = m.Event, 0, clock.Now(ctx).Add(messageGap) })
+		n.locked(func() {
+			p.accepted = m.Event
+			p.failures = 0
+			p.next = clock.Now(ctx).Add(minMessageInterval)
+		})
 		n.commit(ctx, p, sent(target.Name, m))
 		return
 	}
 	retry := retryAfter(p.failures)
-	n.locked(func() { p.failures, p.next = p.failures+1, clock.Now(ctx).Add(retry) })
+	n.locked(func() {
+		p.failures++
+		p.next = clock.Now(ctx).Add(retry)
+	})
 	n.Log.Warn("notification failed", "target", target.Name, "retry", retry, "err", err)
 	if d.Failure != err.Error() {
 		n.commit(ctx, p, attempt{target: target.Name, failure: err.Error()})
 	}
 }
 
-// locked changes the progress of a target.
+// locked calls change with the mutex held.
 func (n *Notifier) locked(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
 }
 
-// retryAfter returns the wait after a number of failures and one more.
+// retryAfter returns the delay after a failure, given the number of earlier failures in a row.
 func retryAfter(failures int) time.Duration {
-	return min(firstRetry<<min(failures, 10), lastRetry)
+	return min(minRetryDelay<<min(failures, 10), maxRetryDelay)
 }
 
-// commit records a delivery. What the target has accepted is committed later if that fails now.
+// commit records a delivery. If that fails, what the target has accepted is committed later.
 func (n *Notifier) commit(ctx context.Context, p *progress, a attempt) {
 	err := n.record(ctx, a)
 	switch {
@@ -256,7 +262,7 @@ func (n *Notifier) commit(ctx context.Context, p *progress, a attempt) {
 	case errors.Is(err, errOutdated): // another leader has sent it too, or the target was removed
 		n.locked(func() { p.accepted = 0 })
 	default:
-		n.locked(func() { p.next = clock.Now(ctx).Add(messageGap) })
+		n.locked(func() { p.next = clock.Now(ctx).Add(minMessageInterval) })
 	}
 	n.Log.Warn("delivery of a notification was not recorded", "target", a.target, "err", err)
 }

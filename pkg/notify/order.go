@@ -13,7 +13,7 @@ type Order struct {
 }
 
 // Outcome is what keepone-notify prints. Error is empty if the target accepted the message, or if
-// the URL is valid. It has nothing of the URL.
+// the URL is valid. It contains no part of the URL.
 type Outcome struct {
 	Error string `json:"error"`
 }

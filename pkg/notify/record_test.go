@@ -23,7 +23,7 @@ func (leading) Leads() bool { return true }
 func TestDeliveriesSurviveUpgrade(t *testing.T) {
 	at := func(second int) time.Time { return time.Date(1999, 12, 31, 23, 0, second, 0, time.UTC) }
 	want := map[string]Delivery{
-		"phone":              {Event: 4, Sent: at(7), Quota: core.Time(7*time.Second + messageEvery)},
+		"phone":              {Event: 4, Sent: at(7), Quota: core.Time(7*time.Second + quotaInterval)},
 		"mail":               {Event: 1, Failure: "connection refused", Failing: at(8)},
 		core.HeartbeatTarget: {Sent: at(9)},
 	}

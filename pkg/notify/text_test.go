@@ -161,8 +161,8 @@ func TestTexts(t *testing.T) {
 	}
 }
 
-// night is a cluster whose front-end runs, and that has had these events, one in each second.
-func night(events ...core.Event) core.State {
+// stateWith returns a cluster whose front-end runs, and whose history contains these events, one second apart.
+func stateWith(events ...core.Event) core.State {
 	s := core.State{
 		Level: core.Level, Spec: core.Spec{Cluster: "garage", Services: []core.ServiceSpec{{Name: "one"}}},
 		Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "n2", Phase: core.PhaseRunning}}},
@@ -189,12 +189,12 @@ var (
 
 // TestWorstLineFirst: a lock screen shows only the beginning.
 func TestWorstLineFirst(t *testing.T) {
-	m, _ := nextOf(night(changed, poolFull, deadBMC, changed), notify.Delivery{})
+	m, _ := nextOf(stateWith(changed, poolFull, deadBMC, changed), notify.Delivery{})
 	if m.Title != "garage: Front-end has a storage problem, and 3 more" || !strings.HasPrefix(m.Text, "It may hang") ||
 		strings.Index(m.Text, "BMC of n3") > strings.Index(m.Text, "version 3") {
 		t.Errorf("%s\n%s", m.Title, m.Text)
 	}
-	if m, _ := nextOf(night(poolFull, poolFree), notify.Delivery{}); m.Severity != core.SeverityInfo || m.Events != 1 || m.Ends {
+	if m, _ := nextOf(stateWith(poolFull, poolFree), notify.Delivery{}); m.Severity != core.SeverityInfo || m.Events != 1 || m.Ends {
 		t.Errorf("a problem that is over: %+v", m)
 	}
 }
@@ -202,7 +202,7 @@ func TestWorstLineFirst(t *testing.T) {
 // TestEndIsSentAtOnce: no quota delays the end of a critical problem, and it names that problem.
 func TestEndIsSentAtOnce(t *testing.T) {
 	spent := notify.Delivery{Event: 1, Quota: core.Time(time.Hour), InfoQuota: core.Time(time.Hour)}
-	m, wait := nextOf(night(poolFull, deadBMC, poolFree), spent)
+	m, wait := nextOf(stateWith(poolFull, deadBMC, poolFree), spent)
 	if wait > time.Second || m.Title != "garage: Resolved: Front-end has a storage problem, and 1 more" {
 		t.Errorf("after %s: %+v", wait, m)
 	}
@@ -214,14 +214,14 @@ func TestInfoHasItsOwnQuota(t *testing.T) {
 	for range 10 {
 		d = d.After(notify.Message{Severity: core.SeverityInfo}, 0, time.Time{})
 	}
-	_, info := nextOf(night(changed), d)
-	if _, warning := nextOf(night(deadBMC), d); warning > 5*time.Second || info < 5*time.Minute {
+	_, info := nextOf(stateWith(changed), d)
+	if _, warning := nextOf(stateWith(deadBMC), d); warning > 5*time.Second || info < 5*time.Minute {
 		t.Errorf("a warning waits for %s, and an info for %s", warning, info)
 	}
 }
 
 func TestMutedProblemSendsNothing(t *testing.T) {
-	s := night(deadBMC)
+	s := stateWith(deadBMC)
 	put, err := report.MuteTable.Put(&s, "bmc/n3", report.StoredMute{For: time.Hour})
 	s.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
 	if m, _ := nextOf(s, notify.Delivery{}); err != nil || m.Event != 0 {
@@ -236,13 +236,13 @@ func TestManyHostsAreOneLine(t *testing.T) {
 		events = append(events, deadBMC)
 		events[i].Node = core.NodeName(fmt.Sprint("kvm", i+1))
 	}
-	if m, _ := nextOf(night(events...), notify.Delivery{}); m.Title != "garage: 100 BMCs can't be used" || !strings.Contains(m.Text, "kvm1, kvm2, kvm3 and 97 more") {
+	if m, _ := nextOf(stateWith(events...), notify.Delivery{}); m.Title != "garage: 100 BMCs can't be used" || !strings.Contains(m.Text, "kvm1, kvm2, kvm3 and 97 more") {
 		t.Errorf("%+v", m)
 	}
 }
 
 func TestMessageAboutOrderlyShutdown(t *testing.T) {
-	s := night(core.Event{Kind: core.EventNode, Node: "n3", Proof: core.ProofBMCOff, Reason: "fenced: bmc-off"})
+	s := stateWith(core.Event{Kind: core.EventNode, Node: "n3", Proof: core.ProofBMCOff, Reason: "fenced: bmc-off"})
 	s.Nodes = map[core.NodeName]core.Node{"n3": {Name: "n3", State: core.NodeFenced}}
 	s.Spec.Nodes = []core.NodeSpec{{Name: "n3"}}
 	text := func() string {
@@ -255,5 +255,53 @@ func TestMessageAboutOrderlyShutdown(t *testing.T) {
 	s.Tables = map[core.TableName]map[string]core.Row{report.ShutdownTable.Name: {"n3": {Value: "{}", At: s.History[0].At}}}
 	if got := text(); !strings.Contains(got, "n3 was shut down") || strings.Contains(got, "tomorrow") {
 		t.Errorf("after an announcement: %q", got)
+	}
+}
+
+func TestRestoreDrillFailsDespitePassedInItsError(t *testing.T) {
+	const drill = "restore drill from /mnt/nas, requested by root on n1: "
+	for outcome, want := range map[string]core.Severity{
+		"failed: tcp probe: passed, http probe: no answer": core.SeverityWarning,
+		"passed with the backup of 2026-01-01T03:00:00Z":   core.SeverityInfo,
+	} {
+		m, _ := nextOf(stateWith(core.Event{Kind: core.EventVolume, Service: "one", Reason: drill + outcome}), notify.Delivery{})
+		if m.Severity != want {
+			t.Errorf("%s: %+v", outcome, m)
+		}
+	}
+}
+
+// withLostN3 returns a cluster in which n3 stops responding, followed by these events.
+func withLostN3(events ...core.Event) core.State {
+	lost := core.Event{Kind: core.EventNode, Node: "n3", Reason: "suspect → down: silent for 0.5 s on every link"}
+	s := stateWith(append([]core.Event{lost}, events...)...)
+	s.Nodes = map[core.NodeName]core.Node{"n3": {Name: "n3", State: core.NodeDown}}
+	s.Spec.Nodes = []core.NodeSpec{{Name: "n3"}}
+	return s
+}
+
+func TestTimeIsNotRepeated(t *testing.T) {
+	m, _ := nextOf(withLostN3(poolFull), notify.Delivery{})
+	if !strings.Contains(m.Text, "\nAt 00:00 UTC n3 stopped answering.") {
+		t.Errorf("%s", m.Text)
+	}
+}
+
+func TestFailedFenceIsNotReportedAfterItsProof(t *testing.T) {
+	failed := core.Event{Kind: core.EventFence, Node: "n3", Reason: "fence failed in attempt 1: timeout"}
+	fenced := core.Event{Kind: core.EventNode, Node: "n3", Proof: core.ProofBMCOff, Reason: "fenced: bmc-off by n1: off twice"}
+	if m, _ := nextOf(withLostN3(failed), notify.Delivery{Event: 1}); m.Title != "garage: n3 can't be fenced" {
+		t.Errorf("before the proof: %+v", m)
+	}
+	if m, _ := nextOf(withLostN3(failed, fenced), notify.Delivery{Event: 1}); m.Event != 0 {
+		t.Errorf("after the proof: %+v", m)
+	}
+}
+
+func TestUnknownEventAboutVMsResolvesNothing(t *testing.T) {
+	down := core.Event{Kind: core.EventGuests, Node: "n1", Reason: "1 VM of n1 waits for capacity. db: no host fits"}
+	unknown := core.Event{Kind: core.EventGuests, Node: "n1", Reason: "in the words of a later version"}
+	if m, _ := nextOf(stateWith(down, unknown), notify.Delivery{Event: 1}); m.Ends || m.Title != "garage: Check the VMs of n1" {
+		t.Errorf("%+v", m)
 	}
 }

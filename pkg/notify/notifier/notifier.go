@@ -19,8 +19,8 @@ import (
 
 const (
 	name = "keepone-notify"
-	// limit is longer than the program's own limit.
-	limit = 30 * time.Second
+	// timeout is longer than the program's own timeout.
+	timeout = 30 * time.Second
 )
 
 // ErrMissing is returned if keepone-notify is not installed.
@@ -51,9 +51,9 @@ func (p Program) Check(ctx context.Context, target, url string) error {
 	return p.run(ctx, "check", target, notify.Order{URL: url})
 }
 
-// run starts keepone-notify. No error contains its output, which may have secrets after a crash.
+// run starts keepone-notify. No error contains its output, which may contain secrets after a crash.
 func (p Program) run(ctx context.Context, verb, target string, order notify.Order) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := json.Marshal(order)
 	if err != nil {
@@ -66,7 +66,7 @@ func (p Program) run(ctx context.Context, verb, target string, order notify.Orde
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s is missing: %w", p, ErrMissing)
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("no answer within %s", limit)
+		return fmt.Errorf("no answer within %s", timeout)
 	case errors.As(err, &failed) && failed.Code >= 0:
 		return fmt.Errorf("%s failed with exit code %d", name, failed.Code)
 	case err != nil:

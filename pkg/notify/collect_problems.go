@@ -1,0 +1,104 @@
+package notify
+
+import (
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+)
+
+// problemKey identifies something that goes wrong with one event and is resolved with another.
+type problemKey struct {
+	service core.ServiceName
+	node    core.NodeName
+	kind    core.EventKind
+	network bool
+}
+
+// problem is what the history says about one problemKey.
+type problem struct {
+	first, newest event.Record
+	nodeWasDown   bool // the problem is with the BMC of a node that was down already
+	wasReported   bool // the target knows that VMs are down
+}
+
+func keyOfProblem(r event.Record) problemKey {
+	return problemKey{service: r.Service, node: r.Node, kind: core.EventProblem, network: r.IsAboutNetwork()}
+}
+
+func (c *collector) addProblem(r event.Record) {
+	nodeWasDown := r.Service == "" && c.outages.WasAbsent(r.Node, r.ID)
+	c.problems[keyOfProblem(r)] = problem{newest: r, nodeWasDown: nodeWasDown}
+	c.add(r, func() note { return c.write.problem(r, nodeWasDown) })
+}
+
+// addResolved ends a problem. A target that has not received its beginning gets only the end.
+func (c *collector) addResolved(r event.Record) {
+	key := keyOfProblem(r)
+	p, isOpen := c.problems[key]
+	if !isOpen {
+		return // the move of its service has ended it
+	}
+	delete(c.problems, key)
+	c.withdraw(p.newest.ID)
+	c.add(r, func() note { return c.write.resolved(r, p, c.hasReceived(p.newest)) })
+}
+
+// addRollOrPower remembers a shutdown for a low battery, because the end of that shutdown is sent at once.
+func (c *collector) addRollOrPower(r event.Record) {
+	key := problemKey{kind: r.Kind}
+	shutdown, isOpen := c.problems[key]
+	knowsOfShutdown := isOpen && c.hasReceived(shutdown.newest)
+	switch {
+	case r.What == event.BatteryLow:
+		c.problems[key] = problem{newest: r}
+	case r.Phases != nil:
+		delete(c.problems, key)
+	}
+	c.add(r, func() note { return c.write.rollOrPower(r, knowsOfShutdown) })
+}
+
+// addVMs handles news about the VMs of a lost host. A target gets only the newest numbers.
+func (c *collector) addVMs(r event.Record) {
+	key := problemKey{service: r.Service, node: r.Node, kind: r.Kind}
+	before := c.problems[key]
+	c.withdraw(before.newest.ID)
+	wasReported := before.wasReported || (before.newest.What == event.VMsStillDown && c.hasReceived(before.newest))
+	isOver := r.What == event.VMsRunAgain || r.What == event.VMsUntouched
+	c.problems[key] = problem{newest: r, wasReported: wasReported && !isOver}
+	c.add(r, func() note { return c.write.vms(r, wasReported) })
+}
+
+func (c *collector) addBackup(r event.Record) {
+	key := problemKey{service: r.Service, kind: r.Kind}
+	before := c.problems[key]
+	c.problems[key] = problem{newest: r}
+	c.add(r, func() note { return c.write.backup(r, before.newest) })
+}
+
+// faultEndedBy maps each kind of event that ends a fault inside a running front-end to the kind that begins it.
+var faultEndedBy = map[core.EventKind]core.EventKind{
+	core.EventDriverWorks: core.EventDriverFailed,
+	core.EventMonitored:   core.EventUnmonitored,
+	core.EventProtected:   core.EventUnprotected,
+}
+
+// addFault handles an event that begins or changes a fault. A target gets only the newest description.
+func (c *collector) addFault(r event.Record) {
+	key := problemKey{service: r.Service, kind: r.Kind}
+	p, isOpen := c.problems[key]
+	if !isOpen {
+		p.first = r
+	}
+	c.withdraw(p.newest.ID)
+	p.newest = r
+	c.problems[key] = p
+	c.add(r, func() note { return c.write.fault(r) })
+}
+
+// addEndOfFault ends a fault. A target that has not received the fault gets only its end.
+func (c *collector) addEndOfFault(r event.Record) {
+	key := problemKey{service: r.Service, kind: faultEndedBy[r.Kind]}
+	p := c.problems[key]
+	delete(c.problems, key)
+	c.withdraw(p.newest.ID)
+	c.add(r, func() note { return c.write.endOfFault(r, p.first) })
+}

@@ -1,0 +1,157 @@
+package notify
+
+import (
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// problem reports a problem that would affect the next failover. nodeWasDown is set if the problem is with the BMC
+// of a node whose loss is reported already.
+func (w *writer) problem(r event.Record, nodeWasDown bool) note {
+	var n note
+	switch {
+	case r.Service == "":
+		n = w.bmcProblem(r.Node, nodeWasDown)
+	case r.What == event.NetworkLost:
+		n = w.networkProblem(r)
+	case r.Node == "":
+		n = w.storageProblem(r.Service)
+	default:
+		n = w.storageProblemOfNode(r)
+	}
+	n.service = r.Service
+	n.needsTitle = true
+	n.detail = r.Detail
+	if r.What == event.Unknown {
+		n.detail = r.Reason
+	}
+	return n
+}
+
+func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
+	n := newNote(core.SeverityWarning, fmt.Sprintf("BMC of %s can't be used", node))
+	n.card = report.CardID(report.KindBMC, node)
+	n.what = fmt.Sprintf("If %s hangs now, a failover takes longer or needs you.", node)
+	n.advice = []string{w.running(), "`keepone fence check` tests the BMC again."}
+	if nodeWasDown {
+		n.setSeverity(core.SeverityInfo)
+		n.what = fmt.Sprintf("%s itself is down too.", node)
+		n.advice = nil
+	}
+	n.group = group{groupKey{topic: topicBMC}, string(node), func(count int, names string) (string, string) {
+		return fmt.Sprintf("%d BMCs can't be used", count), fmt.Sprintf("keepone can't power off %s. If one of them hangs now, it may need you.", names)
+	}}
+	return n
+}
+
+func (w *writer) networkProblem(r event.Record) note {
+	n := newNote(core.SeverityCritical, w.name(r.Service)+" has no network")
+	n.what = fmt.Sprintf("Users can't reach it on %s.", r.Node)
+	n.advice = []string{"Check cable, switch and bridge. It moves if another node stays connected."}
+	n.group = group{groupKey{topic: topicNetwork}, string(r.Service), func(count int, names string) (string, string) {
+		return fmt.Sprintf("%d services have no network", count), fmt.Sprintf("Users can't reach %s.", names)
+	}}
+	return n
+}
+
+// storageProblem reports storage that no node can use.
+func (w *writer) storageProblem(service core.ServiceName) note {
+	n := newNote(core.SeverityCritical, w.name(service)+" has a storage problem")
+	n.what = "It may hang, and can't start again on any node."
+	n.advice = []string{"Fix the cause: `ceph status` and `ceph df` show it."}
+	n.group = group{groupKey{topic: topicStorage}, string(service), func(count int, names string) (string, string) {
+		return fmt.Sprintf("%d services have a storage problem", count), names + " may hang, and can't start again on any node."
+	}}
+	return n
+}
+
+func (w *writer) storageProblemOfNode(r event.Record) note {
+	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take %s", r.Node, event.Object(w.Spec, r.Service)))
+	n.card = report.CardID(report.KindStorage, r.Node)
+	n.what = w.running()
+	n.advice = []string{"`keepone doctor` shows what to do."}
+	n.group = group{groupKey{topic: topicStorage, node: r.Node}, string(r.Service), func(count int, names string) (string, string) {
+		return fmt.Sprintf("%s can't take %d services", r.Node, count), fmt.Sprintf("%s can't take %s.", r.Node, names)
+	}}
+	return n
+}
+
+// resolved reports the end of a problem under the title of its beginning. wasReported is set if the target has
+// received that beginning.
+func (w *writer) resolved(r event.Record, p problem, wasReported bool) note {
+	began := p.newest
+	n := w.problem(began, p.nodeWasDown)
+	n.ends = wasReported && n.severity == core.SeverityCritical
+	duration := fmt.Sprintf("The problem lasted %s, from %s.", lasted(r.At.Sub(began.At)), w.clock(began.Wall))
+	n.markAsResolved(duration)
+	if wasReported {
+		n.detail = ""
+	}
+	n.group.key.resolved = true
+	describe := n.group.describe
+	n.group.describe = func(count int, names string) (string, string) {
+		title, _ := describe(count, names)
+		return "Resolved: " + title, fmt.Sprintf("Resolved for %s. %s", names, duration)
+	}
+	return n
+}
+
+// beganAt returns a sentence about the beginning of a problem, or "" if that has left the history.
+func (w *writer) beganAt(began event.Record) string {
+	if began.ID == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" The problem began at %s.", w.clock(began.Wall))
+}
+
+// backup reports that scheduled backups fail, or work again. previous is the last event about them.
+func (w *writer) backup(r, previous event.Record) note {
+	n := newNote(core.SeverityWarning, "Backup failed")
+	n.service = r.Service
+	n.card = report.CardID(report.KindBackup, r.Service)
+	n.what = w.sentence(r)
+	n.advice = []string{
+		w.running(),
+		fmt.Sprintf("keepone tries again every 15 minutes. `keepone volume backup list %s` shows the newest backup.", r.Service),
+	}
+	if r.What == event.BackupWorks {
+		n.markAsResolved(n.what + w.beganAt(previous))
+	}
+	return n
+}
+
+// fault reports a fault inside a running front-end.
+func (w *writer) fault(r event.Record) note {
+	n := faultNote(r.Kind, r.Service)
+	n.what = w.name(r.Service) + ": " + terminal.WithFullStop(r.Reason)
+	return n
+}
+
+func (w *writer) endOfFault(r, began event.Record) note {
+	n := faultNote(faultEndedBy[r.Kind], r.Service)
+	n.markAsResolved(w.sentence(r) + w.beganAt(began))
+	return n
+}
+
+func faultNote(kind core.EventKind, service core.ServiceName) note {
+	n := note{service: service}
+	n.setSeverity(core.SeverityWarning)
+	switch kind {
+	case core.EventUnmonitored:
+		n.title = "OpenNebula does not monitor all hosts"
+		n.card = report.CardID(report.KindMonitoring, service)
+		n.advice = []string{fmt.Sprintf("`keepone opennebula setup %s --check` tests each host.", service)}
+	case core.EventUnprotected: // the status has a line about this, but no card that could be muted
+		n.title = "VMs are not protected"
+		n.advice = []string{"`keepone vm list --unprotected` shows what to do. If a VM may stay off after a failure, set KEEPONE_RESTART = no in its template."}
+	default:
+		n.title = "A driver of OpenNebula can't start"
+		n.card = report.CardID(report.KindDriver, service)
+		n.advice = []string{"`keepone status` shows how to find the cause."}
+	}
+	return n
+}
