@@ -53,14 +53,15 @@ func sendMail(u *url.URL, o notify.Order) error {
 	return client.SendWithSMTPClient(session, m)
 }
 
-// fullHostName returns the name with which this node greets. Servers refuse one without a domain, so a short
-// name gets that of the sender.
+// fullHostName returns the name for the SMTP greeting. Servers refuse a name without a domain, so a short
+// name gets the domain of the sender.
 func fullHostName(c *smtp.Config) string {
 	if c.ClientHost != "" && c.ClientHost != "localhost" && c.ClientHost != "auto" {
 		return c.ClientHost
 	}
 	name, _ := os.Hostname()
-	if name = cmp.Or(name, "keepone"); strings.Contains(name, ".") {
+	name = cmp.Or(name, "keepone")
+	if strings.Contains(name, ".") {
 		return name
 	}
 	return name + "." + c.FromAddress[strings.LastIndex(c.FromAddress, "@")+1:]

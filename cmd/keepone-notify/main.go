@@ -30,10 +30,9 @@ func main() {
 	}
 }
 
-// run carries out one order, and prints the outcome. It returns an error only if it was used in a
-// wrong way.
+// run carries out one order, and prints the outcome. It returns an error only for incorrect usage.
 func run(args []string, in io.Reader, out io.Writer, limit time.Duration) error {
-	if len(args) == 0 || args[0] != "send" && args[0] != "check" {
+	if len(args) == 0 || (args[0] != "send" && args[0] != "check") {
 		return fmt.Errorf("usage: keepone-notify send|check, with an order as JSON on standard input. `keepone notify test` sends a message")
 	}
 	var order notify.Order

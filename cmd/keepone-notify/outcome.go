@@ -24,7 +24,7 @@ type recorder struct {
 	err    error
 }
 
-// maxBody is read of an answer. The library reads all of it.
+// maxBody limits the body of a response, because the library would read all of it.
 const maxBody = 64 << 10
 
 // RoundTrip implements http.RoundTripper. A redirect is an error: the message would be lost on the
@@ -34,7 +34,9 @@ func (r *recorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.calls++
-	r.status, r.body, r.err = 0, nil, err
+	r.status = 0
+	r.body = nil
+	r.err = err
 	if err != nil {
 		return nil, err
 	}

@@ -31,12 +31,13 @@ func readTarget(text string) (t target, problem string) {
 	scheme, _, _ := strings.Cut(text, ":")
 	scheme, inner, _ := strings.Cut(strings.ToLower(scheme), "+")
 	k, known := kinds[scheme]
+	isGenericHTTP := scheme == "generic" && (inner == "https" || inner == "http")
 	switch {
 	case !known:
 		return t, "it must begin with the kind of service: " + beginnings()
 	case err != nil:
 		return t, "it can't be read" + form(k) + ". Write special characters in a user, password or token as %XX: @ is %40, / is %2F, # is %23, % is %25"
-	case inner != "" && (scheme != "generic" || inner != "https" && inner != "http"):
+	case inner != "" && !isGenericHTTP:
 		return t, "it can't be read" + form(k)
 	}
 	t.kind = k
