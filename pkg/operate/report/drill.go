@@ -9,21 +9,23 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
-// PrepareDrill plans a drill on what a daemon saw.
+// PrepareDrill plans a drill from a daemon's snapshot.
 func PrepareDrill(snapshot op.Snapshot, features []Feature, d whatif.Drill) (whatif.DrillPlan, error) {
 	d.ManagerExcludes = excludedNodes(snapshot, features)
 	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)
 }
 
-// DrillText says what a drill will do.
+// DrillText describes what a drill will do.
 func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
-	node, text := plan.Node, fmt.Sprintf("%s will be powered off with everything that runs on it, virtual machines too, and then powered on again.", plan.Node)
+	node := plan.Node
+	text := fmt.Sprintf("%s will be powered off with everything that runs on it, virtual machines too, and then powered on again.", plan.Node)
 	moved := false
 	for _, o := range plan.Prediction.Services {
 		if !o.Held {
 			continue
 		}
-		if moved = true; !plan.PowerOff {
+		moved = true
+		if !plan.PowerOff {
 			text = fmt.Sprintf("%[1]s will be taken from %[2]s as if %[2]s hung: the storage of %[1]s is cut off there. Virtual machines on %[2]s continue. "+
 				"%[2]s is powered off, and on again, only if the cut-off fails.", o.Service, node)
 		}
@@ -46,7 +48,7 @@ func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
 	return text
 }
 
-// expectedDowntime needs no time for detection. Without a power-off it includes the lease, because
+// expectedDowntime returns the downtime of a drill, which needs no detection. Without a power-off it includes the lease, because
 // the proof storage counts only after its end (I3).
 func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.Duration {
 	up := p.Storage + p.Start + p.Probe
@@ -56,7 +58,7 @@ func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.
 	return up + t.Lease + t.LeaseMargin
 }
 
-// DrillTimes says where a service answers now, and how long its failover took.
+// DrillTimes describes where a service responds now, and how long its failover took.
 func DrillTimes(snapshot op.Snapshot, service core.ServiceName) string {
 	events := NewHistory(snapshot.State.History, service, 0).Events
 	for i := len(events) - 1; i >= 0; i-- {

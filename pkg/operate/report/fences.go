@@ -214,8 +214,8 @@ func FencesText(w io.Writer, f Fences, style terminal.Style) error {
 	return printNewest(w, f.Fences, style, printFences)
 }
 
-// printNewest writes a list that has the newest last, without its first elements if the style limits the
-// lines.
+// printNewest writes a list whose newest element is last. It omits the oldest elements if the style limits the
+// number of lines.
 func printNewest[T any](w io.Writer, list []T, style terminal.Style, write func(*terminal.Printer, []T)) error {
 	skipped := 0
 	if style.Lines > 0 {
@@ -226,7 +226,8 @@ func printNewest[T any](w io.Writer, list []T, style terminal.Style, write func(
 		if skipped > 0 {
 			p.Line("%s", terminal.Dim.Paint("--all shows the older ones too."))
 		}
-		if write(&p, list[skipped:]); p.Fits() || skipped >= len(list)-1 {
+		write(&p, list[skipped:])
+		if p.Fits() || skipped >= len(list)-1 {
 			return p.Print(w)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
@@ -77,10 +78,11 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 	h := History{Schema: Schema, Events: []Event{}}
 	drills := openDrills{}
 	for _, e := range events {
-		drill := drills.includes(e)
+		r := event.Decode(e)
+		drill := drills.includes(r)
 		if service == "" || e.Service == service {
 			out := newEvent(e)
-			out.Drill = drill || e.IsRestoreDrill()
+			out.Drill = drill || r.IsRestoreDrillResult()
 			h.Events = append(h.Events, out)
 		}
 	}
@@ -95,9 +97,9 @@ type openDrills map[uint64]core.Event
 
 // includes reports whether an event belongs to a drill: it has the drill's request, or it is about
 // the drill's service during the drill.
-func (d openDrills) includes(e core.Event) bool {
-	if e.IsDrill() {
-		d[e.Request] = e
+func (d openDrills) includes(e event.Record) bool {
+	if e.What == event.RequestMade && e.Drill {
+		d[e.Request] = e.Event
 		return true
 	}
 	if _, ok := d[e.Request]; ok && e.Request != 0 {
@@ -107,7 +109,9 @@ func (d openDrills) includes(e core.Event) bool {
 		return true
 	}
 	for _, asked := range d {
-		if e.Service != "" && e.Service == asked.Service || e.From != "" && e.From == asked.Node {
+		isOfService := e.Service != "" && e.Service == asked.Service
+		movesFromNode := e.From != "" && e.From == asked.Node
+		if isOfService || movesFromNode {
 			return true
 		}
 	}
@@ -183,7 +187,7 @@ func NewExplanation(h History, spec core.Spec, id uint64) (Explanation, error) {
 	return x, nil
 }
 
-// ExplanationText writes an Explanation as text. For a failover or switchover it has how long each phase took.
+// ExplanationText writes an Explanation as text. For a failover or switchover it includes the phases.
 func ExplanationText(w io.Writer, x Explanation, style terminal.Style) error {
 	e, p := x.Event, terminal.Printer{Style: style}
 	p.Wrap("", "", terminal.Bold.Paint(fmt.Sprintf("Event %d, %s", e.ID, e.Stored.Wall.Local().Format("Monday 2006-01-02 15:04:05 MST")))+". "+x.Text+".", 0)
@@ -203,14 +207,16 @@ func ExplanationText(w io.Writer, x Explanation, style terminal.Style) error {
 	return p.Print(w)
 }
 
-// outageOf returns the outage that ended with an event, or nil.
-func (h History) outageOf(e Event) *Event {
-	if e.Phases == nil || e.Service == "" || e.Epoch == 0 || e.Kind == string(core.EventOutage) {
-		return nil
+// outageOf returns the event about the outage without a quorum that ended with a start, or nil.
+func (h History) outageOf(start Event) *Event {
+	records := make([]event.Record, len(h.Events))
+	for i, e := range h.Events {
+		records[i] = event.Decode(e.Stored)
 	}
-	for i := range h.Events {
-		if o := &h.Events[i]; o.Kind == string(core.EventOutage) && o.Service == e.Service && o.Epoch == e.Epoch && o.ID > e.ID {
-			return o
+	for _, o := range outage.Derive(&core.State{}, records).Outages {
+		if o.Kind == outage.NoQuorum && o.Answer == start.ID {
+			i := slices.IndexFunc(h.Events, func(e Event) bool { return e.ID == o.End.ID })
+			return &h.Events[i]
 		}
 	}
 	return nil
@@ -229,43 +235,59 @@ func printPhases(p *terminal.Printer, e Event, software string) {
 	}
 }
 
-// relatedEvents returns the indexes of the events that belong to the one at i. They have the same
-// service, node, fence or request. They lie between the service's last answer and the event, or
-// within one minute.
+// relatedEvents returns the indexes of the events that belong to the one at i. They have the same service, node,
+// fence or request. They occurred during its phases, or within one minute if it has none.
 func relatedEvents(events []Event, i int) []int {
-	e := events[i]
-	first, long := i, time.Minute
-	outage := e.Kind == string(core.EventOutage)
-	if e.Phases != nil {
-		total := time.Duration(e.Phases.Total * float64(time.Second))
-		switch core.EventKind(e.Kind) {
-		case core.EventOutage: // it follows the start that ended it
-			long += total
-		case core.EventFailover, core.EventSwitchover, core.EventGuests:
-			long = total + 2*time.Second
-		}
-	}
-	for first > 0 && e.Stored.At.Sub(events[first-1].Stored.At) <= long {
-		before := events[first-1]
-		ofGuests := e.Kind == string(core.EventGuests) || before.Kind == string(core.EventGuests) // their phases overlap with the service's
-		if before.Service == e.Service && before.Service != "" && before.Phases != nil && e.Phases != nil && !ofGuests && !(outage && before.Epoch == e.Epoch) {
+	e := events[i].Stored
+	first := i
+	for first > 0 {
+		before := events[first-1].Stored
+		if e.At.Sub(before.At) > relatedTime(e) || endsEarlierStart(before, e) {
 			break
 		}
 		first--
 	}
 	last := i
 	if e.Phases == nil {
-		for last < len(events)-1 && events[last+1].Stored.At.Sub(e.Stored.At) <= time.Minute {
+		for last < len(events)-1 && events[last+1].Stored.At.Sub(e.At) <= time.Minute {
 			last++
 		}
 	}
 	var list []int
 	for j := first; j <= last; j++ {
-		if j != i && belongsTo(events[j], e) {
+		if j != i && belongsTo(events[j], events[i]) {
 			list = append(list, j)
 		}
 	}
 	return list
+}
+
+// relatedTime returns how long before an event its related events may have occurred.
+func relatedTime(e core.Event) time.Duration {
+	if e.Phases == nil {
+		return time.Minute
+	}
+	switch e.Kind {
+	case core.EventOutage: // it follows the start that ended it
+		return e.Phases.Total() + time.Minute
+	case core.EventFailover, core.EventSwitchover, core.EventGuests:
+		return e.Phases.Total() + 2*time.Second
+	}
+	return time.Minute
+}
+
+// endsEarlierStart reports whether before completes an earlier start or move of the service of e.
+func endsEarlierStart(before, e core.Event) bool {
+	isSameService := before.Service != "" && before.Service == e.Service
+	switch {
+	case !isSameService || before.Phases == nil || e.Phases == nil:
+		return false
+	case e.Kind == core.EventGuests || before.Kind == core.EventGuests: // their phases overlap with the service's
+		return false
+	case e.Kind == core.EventOutage: // the start that ended the outage belongs to it
+		return before.Epoch != e.Epoch
+	}
+	return true
 }
 
 func belongsTo(other, e Event) bool {
@@ -277,5 +299,5 @@ func belongsTo(other, e Event) bool {
 	case other.Service != "" && e.Service != "":
 		return false
 	}
-	return other.Node != "" && (other.Node == e.Node || other.Node == e.From || other.Node == e.To)
+	return other.Node != "" && slices.Contains([]string{e.Node, e.From, e.To}, other.Node)
 }
