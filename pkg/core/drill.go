@@ -5,23 +5,13 @@ import (
 	"strings"
 )
 
-// DrillSuffix ends Request.By if an operator requested the action as a drill. The action is real,
-// and the history shows that it was a drill. State stores the text, so that it must not change.
+// DrillSuffix is appended to Request.By if an operator requested the action as a drill. The action is real,
+// and the history shows that it was a drill. The text is stored, so it must not change.
 const DrillSuffix = ", as a drill"
 
-// IsDrill reports whether the event is a request for a drill.
-func (e Event) IsDrill() bool {
-	return e.Kind == EventRequest && strings.HasSuffix(e.Reason, DrillSuffix)
-}
-
-// RestoreDrill begins the reason of the event about a restore drill. It touches no service, so that it
-// is not a LastDrill.
+// RestoreDrill is the prefix of the reason of the event about a restore drill. Such a drill interrupts no
+// service, so LastDrill ignores it.
 const RestoreDrill = "restore drill"
-
-// IsRestoreDrill reports whether the event has the result of a restore drill.
-func (e Event) IsRestoreDrill() bool {
-	return e.Kind == EventVolume && strings.HasPrefix(e.Reason, RestoreDrill)
-}
 
 // LastDrill returns the request for the newest drill in the history.
 func (s *State) LastDrill() (Event, bool) {

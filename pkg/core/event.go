@@ -2,11 +2,10 @@ package core
 
 import (
 	"slices"
-	"strings"
 	"time"
 )
 
-// Event is one entry of the replicated history.
+// Event is one entry of the replicated history. Reason is a stored format: pkg/operate/event decodes it.
 type Event struct {
 	ID      uint64
 	At      Time
@@ -31,7 +30,7 @@ type EventKind string
 const (
 	EventNode        EventKind = "node"      // the state of a node changed
 	EventGrant       EventKind = "grant"     // a grant was given
-	EventStarted     EventKind = "started"   // the service answers
+	EventStarted     EventKind = "started"   // the service responds
 	EventPromoted    EventKind = "promoted"  // its volume is mapped, its container does not run
 	EventFailed      EventKind = "failed"    // a run failed
 	EventRestart     EventKind = "restart"   // a restart on the same node was ordered
@@ -46,23 +45,22 @@ const (
 	EventConfig      EventKind = "config"
 	EventMember      EventKind = "member"
 	EventBlocked     EventKind = "blocked" // a service can't be granted, with the reason
-	// a problem that the next failover would have, see NewProblems
+	// a problem that would affect the next failover, see NewProblems
 	EventProblem  EventKind = "problem"
 	EventResolved EventKind = "mended"  // the problem is over
 	EventVolume   EventKind = "volume"  // a volume was created or claimed, or that failed
 	EventUpgrade  EventKind = "upgrade" // an upgrade was finalised
-	EventBackup   EventKind = "backup"  // a backup by schedule failed, or works again after that
-	// a command repairs what the loss of a front-end or a host has left in OpenNebula
+	EventBackup   EventKind = "backup"  // a scheduled backup failed, or works again after that
+	// keepone ran a command to repair OpenNebula after the loss of a front-end or a host
 	EventRepair EventKind = "repair"
 	EventGuests EventKind = "guests" // virtual machines of a lost host run again, or why they do not
 	// most nodes were off at the same time, so that no node knows exactly for how long
 	EventBlackout EventKind = "blackout"
-	EventRoll     EventKind = "roll"  // a roll through the nodes has begun, has done a node, or has ended
-	EventPower    EventKind = "power" // a UPS has changed, or what keepone does about that
+	EventRoll     EventKind = "roll"  // a roll has begun, finished a node, halted or ended
+	EventPower    EventKind = "power" // the state of a UPS has changed, or keepone reacts to that
 )
 
-// The beginnings of reasons that tell how serious an event of a roll or of the power is. State stores them, so
-// they must not change.
+// Prefixes of the reasons of EventRoll and EventPower. They are stored, so they must not change.
 const (
 	RollHalted   = "the roll has halted"
 	OnBattery    = "on battery"
@@ -71,12 +69,6 @@ const (
 	// IsDownAfterSleep follows the name of a node.
 	IsDownAfterSleep = " is down: it has not come back after its sleep on battery"
 )
-
-// LeavesGuestsDown reports whether the event is about virtual machines of a lost host that do not all run
-// again. Its reason then has a second sentence, which says why.
-func (e Event) LeavesGuestsDown() bool {
-	return e.Kind == EventGuests && strings.Contains(e.Reason, ". ")
-}
 
 // Phases are the parts of a failover or switchover and the time that each one took.
 type Phases struct {

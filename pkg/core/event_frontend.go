@@ -3,16 +3,16 @@ package core
 // EventStorageFence records that a KVM host was cut off from Ceph, or may use Ceph again.
 const EventStorageFence EventKind = "storage-fence"
 
-// The kinds of event about faults inside a running front-end, which its probes do not show. Its holder adds them.
+// The kinds of event about faults inside a running front-end that its probes do not detect. The holder adds them.
 const (
 	EventDriverFailed EventKind = "driver-failed" // a driver of OpenNebula can't start
-	EventDriverWorks  EventKind = "driver-works"  // the end of that
+	EventDriverWorks  EventKind = "driver-works"  // all drivers run again
 	EventUnmonitored  EventKind = "unmonitored"   // OpenNebula does not monitor a host that is enabled
-	EventMonitored    EventKind = "monitored"     // the end of that
+	EventMonitored    EventKind = "monitored"     // it monitors all hosts again
 )
 
 // The kinds of event about the protection of VMs. The holder of the front-end adds them from LevelStorageFence on.
 const (
 	EventUnprotected EventKind = "unprotected" // VMs would not restart after the loss of their host
-	EventProtected   EventKind = "protected"   // the end of that
+	EventProtected   EventKind = "protected"   // those VMs are protected again
 )

@@ -1,9 +1,6 @@
 package core
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // NotifySpec is a target of notifications, one [[notify]] of the cluster document.
 type NotifySpec struct {
@@ -13,7 +10,7 @@ type NotifySpec struct {
 	Services []ServiceName `json:",omitempty"` // empty: events of every service
 }
 
-// Wants reports whether the target gets an event of this severity. service may be empty.
+// Wants reports whether the target receives an event of this severity. service may be empty.
 func (t NotifySpec) Wants(severity Severity, service ServiceName) bool {
 	return severity.AtLeast(t.Severity) && (service == "" || len(t.Services) == 0 || slices.Contains(t.Services, service))
 }
@@ -27,7 +24,7 @@ const HeartbeatTarget = "heartbeat_url"
 
 // listedRows returns the tables whose keys the cluster document lists, and for each key whether its
 // row has a cursor. Apply creates these rows in the step that changes the document, so that a new
-// target gets exactly the events from then on.
+// target receives exactly the events from then on.
 func (s *Spec) listedRows() map[TableName]map[string]bool {
 	keys := map[string]bool{}
 	for _, target := range s.Notify {
@@ -38,28 +35,3 @@ func (s *Spec) listedRows() map[TableName]map[string]bool {
 	}
 	return map[TableName]map[string]bool{TableDeliveries: keys}
 }
-
-// NodeState returns the new state of the node that an EventNode is about. It is empty for other
-// events.
-func (e Event) NodeState() NodeState {
-	switch {
-	case e.Kind != EventNode:
-		return ""
-	case strings.HasPrefix(e.Reason, "fenced: "):
-		return NodeFenced
-	case strings.HasPrefix(e.Reason, "online: "):
-		return NodeOnline
-	}
-	_, changed, _ := strings.Cut(e.Reason, " → ")
-	state, _, _ := strings.Cut(changed, ": ")
-	return NodeState(state)
-}
-
-// IsNetworkProblem reports whether an EventProblem or EventResolved is about a node's connection to
-// the service's network.
-func (e Event) IsNetworkProblem() bool {
-	return strings.HasPrefix(e.Reason, networkLost) || e.Reason == networkBack
-}
-
-// IsBackupFailure reports whether an EventBackup is a failure, not the end of one.
-func (e Event) IsBackupFailure() bool { return strings.HasPrefix(e.Reason, BackupFailed) }

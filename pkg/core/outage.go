@@ -3,7 +3,6 @@ package core
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -44,8 +43,9 @@ func (c AddOutage) apply(n *nextState) error {
 	return nil
 }
 
-// Outages returns the outages that have ended and are not in the history yet. Each one starts with
-// one of ends, and lasts until the service answers under its next grant.
+// Outages returns the outages for lack of a quorum that have ended and are not in the history yet. Each
+// one starts with one of ends, and lasts until the service responds under its next grant. These are the
+// only outages that the history can't show by itself, because nothing is committed without a quorum.
 func Outages(s State, ends []LeaseEnd) []AddOutage {
 	if s.Level < level8 {
 		return nil
@@ -70,19 +70,24 @@ func (s *State) answerAfter(end LeaseEnd) (Event, bool) {
 		return back, false
 	}
 	for _, e := range s.History {
-		switch {
-		case e.Service != end.Service || e.At < end.At:
-		case e.Kind == EventRequest && back.ID == 0 && strings.HasPrefix(e.Reason, string(RequestStop)+" "):
+		if e.Service != end.Service || e.At < end.At {
+			continue
+		}
+		if back.ID == 0 && e.isAboutStopRequest() {
 			return back, false
-		case e.Epoch <= end.Epoch || e.Phases == nil:
-		case e.Kind == EventOutage:
+		}
+		if e.Epoch <= end.Epoch || e.Phases == nil {
+			continue
+		}
+		if e.Kind == EventOutage {
 			return back, false
-		case e.Kind != EventPromoted && back.ID == 0:
+		}
+		if e.Kind != EventPromoted && back.ID == 0 {
 			back = e
 		}
 	}
-	told := back.Kind == EventFailover && back.Phases.Total() >= back.At.Sub(end.At) || s.endedByFence(end)
-	return back, back.ID != 0 && !told
+	isCoveredByFailover := back.Kind == EventFailover && back.Phases.Total() >= back.At.Sub(end.At)
+	return back, back.ID != 0 && !isCoveredByFailover && !s.endedByFence(end)
 }
 
 // endedByFence reports whether the lease ended because the holder was being fenced, and not for lack
