@@ -8,7 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// tell adds an event to the history.
+// tell adds an event to the history, and logs it if that fails.
 func (a *App) tell(ctx context.Context, c core.AddEvent) {
 	ctx, cancel := context.WithTimeout(ctx, observe.DecideLimit)
 	defer cancel()
@@ -39,7 +39,7 @@ func (a *App) logHistory(ctx context.Context) {
 	}
 }
 
-// eventAttrs returns the fields that the event has.
+// eventAttrs returns the fields of the event that are set.
 func eventAttrs(e core.Event) []slog.Attr {
 	attrs := []slog.Attr{slog.Uint64("id", e.ID), slog.String("kind", string(e.Kind))}
 	for _, a := range []struct{ key, value string }{

@@ -17,16 +17,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// CountersFile in the data directory keeps the counters over restarts of the daemon.
+// CountersFile in the data directory preserves the counters across restarts of the daemon.
 const CountersFile = "counters.json"
 
-// counters never decrease, also over restarts. Prometheus takes a lower value for a restart at zero,
-// and counts all of it again. The history, which they are made from, is bounded, so counting it again
-// could give less.
+// counters are saved, so that they never decrease. They are counted from the history, which is bounded, so a
+// new count after a restart could be lower. Prometheus would treat that as a reset, and count everything again.
 type counters struct {
 	path    string
 	log     *slog.Logger
-	changed chan struct{} // 1: there is something to save
+	changed chan struct{} // buffered; signals that there is something to save
 
 	mu    sync.Mutex
 	saved savedCounters
@@ -38,7 +37,7 @@ type savedCounters struct {
 	Failovers map[core.ServiceName]uint64
 }
 
-// loadCounters continues with the values in the data directory.
+// loadCounters reads the saved counters from the data directory.
 func loadCounters(dataDir string, log *slog.Logger) *counters {
 	c := &counters{path: filepath.Join(dataDir, CountersFile), log: log, changed: make(chan struct{}, 1)}
 	text, err := os.ReadFile(c.path)
@@ -57,7 +56,7 @@ func (c *counters) failovers(state core.State) map[core.ServiceName]uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if state.Cluster != "" && state.Cluster != c.saved.Cluster {
-		if c.saved.Cluster != "" { // the events of another cluster have numbers from 1 again
+		if c.saved.Cluster != "" { // the event IDs of another cluster start at 1 again
 			c.saved = savedCounters{}
 		}
 		c.saved.Cluster = state.Cluster
@@ -90,8 +89,8 @@ func (c *counters) saveSoon() {
 	}
 }
 
-// run saves the counters after each change until ctx ends, so that a disk that hangs delays no scrape.
-// What is not saved when the daemon ends is counted again from the history.
+// run saves the counters after each change until ctx is cancelled, so that a hanging disk delays no scrape.
+// What is not saved when the daemon exits is counted again from the history.
 func (c *counters) run(ctx context.Context) {
 	for {
 		if _, err := clock.Wait(ctx, clock.Ever, c.changed); err != nil {
