@@ -219,7 +219,7 @@ func (t *tracker) personFencing(node core.NodeName) string {
 // service's holder counts too.
 func (t *tracker) isDrill(service core.ServiceName, withHolder bool) bool {
 	return slices.ContainsFunc(t.requests, func(r request) bool {
-		fencesHolder := r.fences != "" && r.fences == t.holders[service]
-		return r.Drill && (r.Service == service || (withHolder && fencesHolder))
+		fencesHolder := withHolder && r.fences != "" && r.fences == t.holders[service]
+		return r.Drill && (r.Service == service || fencesHolder)
 	})
 }

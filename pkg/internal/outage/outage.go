@@ -66,6 +66,8 @@ type Outage struct {
 	order       event.Cause   // who or what ordered it
 	release     event.Record  // the order to release the service because of a problem
 	firstFault  *event.Record // the first sign that it is not going as planned
+	startFault  *event.Record // the first failure on the next holder
+	isGranted   bool          // the service has its next holder
 	confirmed   bool          // see IsSuspected
 }
 
@@ -147,9 +149,12 @@ func (h History) Absence(node core.NodeName) *Absence {
 // WasAbsent reports whether a node was absent at the time of the event with this ID.
 func (h History) WasAbsent(node core.NodeName, id uint64) bool {
 	return slices.ContainsFunc(h.Absences, func(a *Absence) bool {
-		return a.Loss.Node == node && a.First.ID < id && (a.IsOpen() || id < a.End.ID)
+		return a.Loss.Node == node && isBetween(id, a.First.ID, a.End.ID)
 	})
 }
+
+// isBetween reports whether an event lies between two others. end is 0 if there is no end yet.
+func isBetween(id, first, end uint64) bool { return first < id && (end == 0 || id < end) }
 
 // InDrill reports whether a drill that affects the service is in progress.
 func (h History) InDrill(service core.ServiceName) bool {

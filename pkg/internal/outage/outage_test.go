@@ -157,6 +157,13 @@ func TestRules(t *testing.T) {
 			},
 			want: "planned 30-60, as ordered by root",
 		},
+		"a drill is down from the first failure on the next holder": {
+			events: events{
+				ofRequest("one", "", "failover requested by root, as a drill"), ofService(core.EventFailed, "stopped: its lease has ended"),
+				grant(core.CauseFailover, "n2"), failed, failedOver,
+			},
+			want: "planned 20-40 down 40-50, as ordered by root",
+		},
 		"a refused drill excuses no later failover": {
 			events: events{
 				ofRequest("one", "", "failover requested by root, as a drill"), ofRequest("one", "", "failover refused: no"),

@@ -39,23 +39,27 @@ func (h History) Periods(service core.ServiceName) []Period {
 // isPlannedAt reports whether a planned period was open at the time of the event with this ID.
 func isPlannedAt(periods []Period, id uint64) bool {
 	return slices.ContainsFunc(periods, func(p Period) bool {
-		return p.Planned && p.firstEvent < id && (p.EndEvent == 0 || id < p.EndEvent)
+		return p.Planned && isBetween(id, p.firstEvent, p.EndEvent)
 	})
 }
 
-// periods divides an outage. An interruption is planned until its first fault, and a drill is planned throughout.
+// periods divides an outage. An interruption is planned until its first fault.
 func (o *Outage) periods() []Period {
+	fault := o.firstFault
+	if o.Drill { // the loss of the holder is intended
+		fault = o.startFault
+	}
 	switch {
 	case o.Kind == Stopped:
 		return []Period{o.period(o.First, o.End, true)}
 	case o.Kind != Interruption:
 		return []Period{o.period(o.First, o.End, false)}
-	case o.Drill || o.firstFault == nil:
+	case fault == nil:
 		return []Period{o.period(o.First, o.End, true)}
-	case o.firstFault.ID == o.First.ID:
+	case fault.ID == o.First.ID:
 		return []Period{o.period(o.First, o.End, false)}
 	}
-	return []Period{o.period(o.First, *o.firstFault, true), o.period(*o.firstFault, o.End, false)}
+	return []Period{o.period(o.First, *fault, true), o.period(*fault, o.End, false)}
 }
 
 func (o *Outage) period(first, end event.Record, planned bool) Period {

@@ -45,6 +45,7 @@ func (t *tracker) addInterruption(r event.Record) {
 			o.Loss.OrderedBy = by
 		}
 		t.holders[r.Service] = r.To
+		o.isGranted = true
 		if isFirst && r.Cause == core.CauseStart {
 			o.Started = true
 		}
@@ -57,6 +58,9 @@ func (t *tracker) addInterruption(r event.Record) {
 	case core.EventFailed, core.EventContained:
 		o.Failure = r
 		o.addFault(r)
+		if o.isGranted && o.startFault == nil {
+			o.startFault = &r
+		}
 	case core.EventBlocked:
 		o.Blocked = r
 		o.addFault(r)
