@@ -12,7 +12,8 @@ type NotifySpec struct {
 
 // Wants reports whether the target receives an event of this severity. service may be empty.
 func (t NotifySpec) Wants(severity Severity, service ServiceName) bool {
-	return severity.AtLeast(t.Severity) && (service == "" || len(t.Services) == 0 || slices.Contains(t.Services, service))
+	wantsService := service == "" || len(t.Services) == 0 || slices.Contains(t.Services, service)
+	return wantsService && severity.AtLeast(t.Severity)
 }
 
 // TableDeliveries has a row for each target of notifications, by its name.

@@ -176,9 +176,9 @@ func oneLine(text string) string {
 	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(text, "?"), isSpaceOrControl), " ")
 }
 
+// isSpaceOrControl also matches Unicode's line and paragraph separators.
 func isSpaceOrControl(r rune) bool {
-	const lineSeparator, paragraphSeparator = 0x2028, 0x2029
-	return r == ' ' || unicode.IsControl(r) || r == lineSeparator || r == paragraphSeparator
+	return r == ' ' || unicode.In(r, unicode.Cc, unicode.Zl, unicode.Zp)
 }
 
 // Test returns the message of `keepone notify test`.
