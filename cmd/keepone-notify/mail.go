@@ -19,7 +19,7 @@ import (
 
 var errAddress = errors.New("\"from\" or \"to\" of its url is no mail address")
 
-// sendMail sends a mail with everything that strict servers ask for.
+// sendMail sends a mail with all the headers that strict servers require.
 func sendMail(u *url.URL, o notify.Order) error {
 	var service smtp.Service
 	if err := service.Initialize(u, nil); err != nil {
@@ -46,7 +46,7 @@ func sendMail(u *url.URL, o notify.Order) error {
 	if err != nil {
 		return err
 	}
-	defer func() { // the mail is accepted before that
+	defer func() { // the server has accepted the mail by then
 		_ = client.CloseWithSMTPClient(session)
 		_ = session.Close() // the library leaves the connection open if the server refuses QUIT
 	}()
@@ -91,7 +91,7 @@ func security(c *smtp.Config) []mail.Option {
 	return options
 }
 
-// refusal matches a server's answer in an error of the library, which does not wrap it.
+// refusal matches a server's response in an error of the library, which does not wrap it.
 var refusal = regexp.MustCompile(`: ([45]\d\d) "?(.*?)"?(, affected |$)`)
 
 // mailFailure describes an error of sendMail.

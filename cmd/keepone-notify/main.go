@@ -1,6 +1,6 @@
 // Command keepone-notify sends one message to a target of notifications, or checks the URL of one.
-// Each run is a process of its own, because the library for the targets has no time limits that
-// hold. keeponed starts it. URL and message come through standard input, where no other user can
+// Each run is a separate process, because the timeouts of the library for the targets are not
+// reliable. keeponed starts it. URL and message come through standard input, where no other user can
 // see them.
 package main
 
@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	// sendLimit is less than the time after which keeponed kills this process.
-	sendLimit = 25 * time.Second
-	nice      = 10 // heartbeats and leases go first
+	// sendTimeout is less than the time after which keeponed kills this process.
+	sendTimeout = 25 * time.Second
+	nice        = 10 // heartbeats and leases have priority
 )
 
 func main() {
 	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, nice)
-	if err := run(os.Args[1:], os.Stdin, os.Stdout, sendLimit); err != nil {
+	if err := run(os.Args[1:], os.Stdin, os.Stdout, sendTimeout); err != nil {
 		fmt.Fprintln(os.Stderr, "keepone-notify:", err)
 		os.Exit(2)
 	}
@@ -50,7 +50,7 @@ func run(args []string, in io.Reader, out io.Writer, limit time.Duration) error 
 	answer := notify.Outcome{Error: fmt.Sprintf("no answer within %s", limit)}
 	select {
 	case answer.Error = <-outcome:
-	case <-time.After(limit): // this process ends, and the library with it
+	case <-time.After(limit): // the exit of this process also stops the library
 	}
 	return json.NewEncoder(out).Encode(answer)
 }

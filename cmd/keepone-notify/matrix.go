@@ -19,14 +19,14 @@ var errMatrix = errors.New("the server refused the request")
 // matrixSession calls version 3 of the client-server API.
 type matrixSession struct{ base, token string }
 
-// matrixAnswer has the members of the answers that are needed here.
+// matrixAnswer contains the fields of the responses that are needed here.
 type matrixAnswer struct {
 	Token string `json:"access_token"`
 	Room  string `json:"room_id"`
 	Event string `json:"event_id"`
 }
 
-// sendMatrix sends with PUT and a transaction ID, as the specification says. Only Synapse takes a POST.
+// sendMatrix sends with PUT and a transaction ID, as the specification says. Only Synapse accepts a POST.
 func sendMatrix(u *url.URL, o notify.Order) error {
 	var c matrix.Config
 	if err := c.SetURL(u); err != nil {
@@ -59,7 +59,7 @@ func sendMatrix(u *url.URL, o notify.Order) error {
 	return err
 }
 
-// call ends with the process, if not earlier. The transport keeps the reason of a failure.
+// call sends one request. The process's timeout applies, and the transport records why a request failed.
 func (s matrixSession) call(method, path string, body any) (answer matrixAnswer, err error) {
 	text, err := json.Marshal(body)
 	if err != nil {

@@ -53,7 +53,7 @@ func (r *recorder) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// failure returns why a message was not accepted. err is what the library says.
+// failure returns why a message was not accepted. err is the library's error.
 func (r *recorder) failure(err error, u *url.URL) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,7 +76,7 @@ func (r *recorder) failure(err error, u *url.URL) string {
 	return ""
 }
 
-// serverText returns the reason in a server's answer.
+// serverText returns the reason in a server's response.
 func serverText(body []byte) string {
 	var answer map[string]any
 	if json.Unmarshal(body, &answer) != nil {
@@ -90,7 +90,7 @@ func serverText(body []byte) string {
 	return ""
 }
 
-// harmless returns a server's text, or "" if it may have a part of the URL.
+// harmless returns a server's text, or "" if it may contain a part of the URL.
 func harmless(text string, u *url.URL) string {
 	const part, most = 5, 120
 	password, _ := u.User.Password()

@@ -15,8 +15,8 @@ func send(order notify.Order) (failure string) {
 	if problem != "" {
 		return "its url is wrong: " + problem
 	}
-	// All services use this transport: their own errors have the URL in them, and some report
-	// success without an answer.
+	// All services use this transport: their own errors contain the URL, and some report
+	// success without a response.
 	seen := &recorder{next: http.DefaultTransport}
 	http.DefaultTransport = seen
 	defer func() {
@@ -41,7 +41,7 @@ func (t target) send(order notify.Order) error {
 		return fmt.Errorf("open: %w", err)
 	}
 	if own, ok := service.(interface{ GetHTTPClient() *http.Client }); ok {
-		own.GetHTTPClient().Transport = nil // its own one ignores the proxy of the environment
+		own.GetHTTPClient().Transport = nil // the library's transport ignores the proxy of the environment
 	}
 	params, text := types.Params{}, order.Text
 	if t.params != nil {

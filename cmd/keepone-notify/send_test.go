@@ -83,7 +83,7 @@ func sendTo(t *testing.T, url string) string {
 		t.Fatal(err)
 	}
 	var out bytes.Buffer
-	if err := run([]string{"send"}, bytes.NewReader(text), &out, sendLimit); err != nil {
+	if err := run([]string{"send"}, bytes.NewReader(text), &out, sendTimeout); err != nil {
 		t.Fatal(err)
 	}
 	var got notify.Outcome

@@ -29,13 +29,13 @@ type kind struct {
 	// check parses a URL without a connection.
 	check func(*url.URL) error
 	open  func() types.Service
-	// deliver sends without the library, which only reads the URL then.
+	// deliver sends without the library, which then only parses the URL.
 	deliver func(*url.URL, notify.Order) error
-	// single has options that must have one value, each with its names. The last name is that of the
+	// single lists options that must have one value, each with its names. The last name is that of the
 	// documentation. With several recipients the library reports a failure if one of them refuses a
 	// message, and the others would get each repetition.
 	single [][]string
-	// ignored has options with which names and reasons, which come from outside, would be read as markup,
+	// ignored lists options that would make the target interpret untrusted names and reasons as markup,
 	// a template or a file.
 	ignored  []string
 	password bool // the URL must have one
@@ -116,10 +116,10 @@ var kinds = map[string]kind{
 	},
 }
 
-// slackText replaces characters that would begin a link or call users.
+// slackText replaces characters that would begin a link or mention users.
 var slackText = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 
-// identify returns a text that is equal when a message is repeated to the same target, so that its server can
+// identify returns an ID that is the same when a message is repeated to the same target, so that its server can
 // drop the second one. A test message is never a repetition.
 func identify(u *url.URL, o notify.Order) string {
 	if o.Event == 0 {

@@ -10,17 +10,17 @@ import (
 	"unicode"
 )
 
-// target is a URL that was read.
+// target is a parsed URL.
 type target struct {
 	kind
 	url *url.URL
 }
 
-// readTarget reads the URL of a target. The problem has nothing of the URL, because that is a
+// readTarget parses the URL of a target. The problem it returns quotes no part of the URL, which is a
 // secret.
 func readTarget(text string) (t target, problem string) {
 	defer func() {
-		if recover() != nil { // the library indexes empty values
+		if recover() != nil { // the library panics on empty values
 			problem = "it can't be read" + form(t.kind)
 		}
 	}()
@@ -76,7 +76,7 @@ func copied(text string) string {
 	return ""
 }
 
-// beginnings lists how URLs may begin.
+// beginnings lists the supported URL schemes.
 func beginnings() string {
 	var all []string
 	for _, scheme := range slices.Sorted(maps.Keys(kinds)) {
@@ -120,7 +120,7 @@ func unprintable(text string) bool {
 	return strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r == 0x7f })
 }
 
-// valuesOf returns the values of an option. Names may have capitals, and lists have commas.
+// valuesOf returns the values of an option. Names are case-insensitive, and lists are comma-separated.
 func valuesOf(query url.Values, names []string) []string {
 	var all []string
 	for name, values := range query {
@@ -140,7 +140,7 @@ func genericQuery(query url.Values, inner string) url.Values {
 	return query
 }
 
-// smtpQuery sets a time limit. It drops auth=login, which the library does not know: that method is used
+// smtpQuery sets a timeout. It drops auth=login, which the library does not know: that method is used
 // whenever the server has no PLAIN.
 func smtpQuery(query url.Values) url.Values {
 	maps.DeleteFunc(query, func(name string, values []string) bool {
@@ -152,7 +152,7 @@ func smtpQuery(query url.Values) url.Values {
 	return query
 }
 
-// check returns what is wrong with a URL; empty: nothing.
+// check returns what is wrong with a URL, or "".
 func check(text string) string {
 	_, problem := readTarget(text)
 	return problem

@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// MethodTest sends a test message from the node that is asked.
+// MethodTest sends a test message from the node that receives the request.
 const MethodTest = "notify-test" // TestRequest → Tested
 
 // TestRequest asks for a test message.
@@ -53,8 +53,8 @@ type Target struct {
 	Missed int `json:"missed"`
 }
 
-// notifyPatience is how long a target may fail before the status reports it. Servers restart.
-const notifyPatience = 5 * time.Minute
+// failureGracePeriod is how long a target may fail before the status reports it, because servers restart.
+const failureGracePeriod = 5 * time.Minute
 
 // NewTargets returns the targets of notifications.
 func NewTargets(snapshot op.Snapshot) Targets {
@@ -160,7 +160,7 @@ func targetProblems(snapshot op.Snapshot, _ report.Status, list *report.Problems
 	deliveries := Deliveries(&snapshot.State)
 	for _, t := range NewTargets(snapshot).Targets {
 		since := deliveries[t.Name].Failing
-		if t.Failure == "" || snapshot.Facts.At.Sub(since) < notifyPatience {
+		if t.Failure == "" || snapshot.Facts.At.Sub(since) < failureGracePeriod {
 			continue
 		}
 		about := "notifications to " + t.Name + " fail"

@@ -20,7 +20,7 @@ func TestFailingTarget(t *testing.T) {
 			"phone": {}, "mail": {Failure: "connection refused", Failing: at}, core.HeartbeatTarget: {Failure: "no answer in time", Failing: at},
 		},
 	}
-	for after, want := range map[time.Duration]int{time.Minute: 0, notifyPatience: 2} {
+	for after, want := range map[time.Duration]int{time.Minute: 0, failureGracePeriod: 2} {
 		var found []string
 		for _, p := range report.NewStatus(op.Snapshot{State: state, Facts: op.Facts{Quorum: true, At: at.Add(after)}}, []report.Feature{Status}).Problems {
 			if strings.Contains(p.Text, " fail since ") && p.Severity == core.SeverityWarning && p.Next != "" {

@@ -24,7 +24,7 @@ func (s server) handle() {
 	s.DocumentChecks = append(s.DocumentChecks, s.checkTargets)
 }
 
-// tester reaches the targets of notifications. Its errors have no secrets.
+// tester reaches the targets of notifications. Its errors contain no secrets.
 type tester interface {
 	// Check returns an error if url, in plain text, can't be the URL of a target.
 	Check(ctx context.Context, name, url string) error

@@ -1,5 +1,5 @@
 // Package sender is the part of package notify that runs in keeponed. It sends the messages while this
-// node leads, calls heartbeat_url, and answers `keepone notify test`.
+// node is the leader, calls heartbeat_url, and serves `keepone notify test`.
 package sender
 
 import (
