@@ -8,11 +8,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-func code(err error) worker.Code {
-	var failure *worker.Failure
+func code(err error) fault.Code {
+	var failure *fault.Failure
 	if errors.As(err, &failure) {
 		return failure.Code
 	}
@@ -26,7 +26,7 @@ func TestBounded(t *testing.T) {
 	block, calls := make(chan struct{}), 0
 	for range 3 {
 		err := bounded(ctx, "unmount", func() error { calls++; <-block; return nil })
-		if code(err) != worker.CodeUnknown {
+		if code(err) != fault.CodeUnknown {
 			t.Fatalf("hang: %v", err)
 		}
 	}
@@ -92,7 +92,7 @@ func TestMountedBelow(t *testing.T) {
 
 func TestUnknownFileSystem(t *testing.T) {
 	t.Parallel()
-	if err := Format(t.Context(), "/dev/none", "btrfs"); code(err) != worker.CodeFileSystem {
+	if err := Format(t.Context(), "/dev/none", "btrfs"); code(err) != fault.CodeFileSystem {
 		t.Errorf("make: %v", err)
 	}
 	if err := Check(t.Context(), "/dev/none", "xfs"); err != nil {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // readLimit bounds the read that distinguishes hanging storage from a slow file system. It is
@@ -63,20 +63,20 @@ func detect(block []byte) string {
 // storageProblem returns the error for a device that can't be read. It advises against a repair or
 // a restore, which would write to the device.
 func storageProblem(device string, err error) error {
-	return fail(worker.CodeCephAway, "%s can't be read, and its file system may be intact: check `ceph status`, and do not repair anything: %v", device, err)
+	return fail(fault.CodeCephAway, "%s can't be read, and its file system may be intact: check `ceph status`, and do not repair anything: %v", device, err)
 }
 
 // wrongFileSystem returns the error for a device that does not have the file system of the cluster
 // document.
 func wrongFileSystem(device, fs, found string) error {
 	if found != "" {
-		return fail(worker.CodeFileSystem, "there is %s on %s, but the cluster document says fs = %q: correct the document", found, device, fs)
+		return fail(fault.CodeFileSystem, "there is %s on %s, but the cluster document says fs = %q: correct the document", found, device, fs)
 	}
 	look := "e2fsck -n -b 32768 -B 4096"
 	if fs == "xfs" {
 		look = "xfs_repair -n"
 	}
-	return fail(worker.CodeFileSystem, "%s has no file system: check that it is the right image. Before you restore a backup, map it by hand and "+
+	return fail(fault.CodeFileSystem, "%s has no file system: check that it is the right image. Before you restore a backup, map it by hand and "+
 		"check whether `%s` finds one", device, look)
 }
 
@@ -100,23 +100,23 @@ func checkError(device string, ended bool, err error, block []byte, readErr erro
 	case readErr != nil:
 		return storageProblem(device, readErr)
 	case !ended:
-		return fail(worker.CodeUnknown, "the check of the file system on %s did not end within start_limit: raise start_limit, or stop the "+
+		return fail(fault.CodeUnknown, "the check of the file system on %s did not end within start_limit: raise start_limit, or stop the "+
 			"service, map the image by hand and run e2fsck -p", device)
 	case ran == nil || ran.Code < 0:
-		return fail(worker.CodeFileSystem, "e2fsck can't run on this node, so %s was not checked: %s", device, output)
+		return fail(fault.CodeFileSystem, "e2fsck can't run on this node, so %s was not checked: %s", device, output)
 	case said("Input/output error", "short read", "Error reading block", "Error writing block", "Connection timed out"):
 		return storageProblem(device, errors.New("e2fsck got errors from it"))
 	case said("Get a newer version of e2fsck", "unsupported feature"):
-		return fail(worker.CodeFileSystem, "the file system on %s is newer than this node's e2fsck, and probably not damaged: install a newer e2fsprogs here: %s", device, output)
+		return fail(fault.CodeFileSystem, "the file system on %s is newer than this node's e2fsck, and probably not damaged: install a newer e2fsprogs here: %s", device, output)
 	case said("is mounted", "exclusively by another program", "Device or resource busy"):
-		return fail(worker.CodeFileSystem, "another program on this node uses %s: find it with `lsblk` and `fuser -v %[1]s`: %s", device, output)
+		return fail(fault.CodeFileSystem, "another program on this node uses %s: find it with `lsblk` and `fuser -v %[1]s`: %s", device, output)
 	case detect(block) != "ext4":
 		return wrongFileSystem(device, "ext4", detect(block))
 	case ran.Code&fsckLeft != 0:
-		return fail(worker.CodeFileSystem, "the file system on %s is damaged, and e2fsck -p can't repair it: stop the service, map the "+
+		return fail(fault.CodeFileSystem, "the file system on %s is damaged, and e2fsck -p can't repair it: stop the service, map the "+
 			"image by hand and run e2fsck -f: %s", device, output)
 	}
-	return fail(worker.CodeFileSystem, "e2fsck could not check %s: %s", device, output)
+	return fail(fault.CodeFileSystem, "e2fsck could not check %s: %s", device, output)
 }
 
 // outputOf returns the last lines of a program's output, or its error if there are none. It leaves
@@ -137,9 +137,9 @@ func mountError(device, dir, fs string, err error, block []byte, readErr error) 
 	what := fmt.Sprintf("mount %s at %s as %s: %v", device, dir, fs, err)
 	switch {
 	case errors.Is(err, unix.EBUSY):
-		return fail(worker.CodeFileSystem, "%s: another file system is mounted there, or a program uses the device", what)
+		return fail(fault.CodeFileSystem, "%s: another file system is mounted there, or a program uses the device", what)
 	case errors.Is(err, unix.ENODEV):
-		return fail(worker.CodeFileSystem, "%s: this kernel has no %s", what, fs)
+		return fail(fault.CodeFileSystem, "%s: this kernel has no %s", what, fs)
 	case readErr != nil:
 		return storageProblem(device, fmt.Errorf("%s: %w", what, readErr))
 	case detect(block) != fs:
@@ -149,9 +149,9 @@ func mountError(device, dir, fs string, err error, block []byte, readErr error) 
 		if fs == "xfs" {
 			repair = "xfs_repair"
 		}
-		return fail(worker.CodeFileSystem, "%s: the file system is damaged: stop the service, map the image by hand and run %s", what, repair)
+		return fail(fault.CodeFileSystem, "%s: the file system is damaged: stop the service, map the image by hand and run %s", what, repair)
 	case errors.Is(err, unix.EIO):
-		return fail(worker.CodeCephAway, "%s: a part of the volume can't be read or written: check `ceph status` and `journalctl -k` on this node, and do not repair anything before Ceph works", what)
+		return fail(fault.CodeCephAway, "%s: a part of the volume can't be read or written: check `ceph status` and `journalctl -k` on this node, and do not repair anything before Ceph works", what)
 	}
-	return fail(worker.CodeFileSystem, "%s: see `journalctl -k` on this node; the file system may be newer than this kernel", what)
+	return fail(fault.CodeFileSystem, "%s: see `journalctl -k` on this node; the file system may be newer than this kernel", what)
 }

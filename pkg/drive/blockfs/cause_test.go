@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Output of e2fsck -p 1.47.0, without the other lines.
@@ -41,9 +41,9 @@ var (
 
 // wantCause checks the code and the text of an error. Only if damage is the cause, the text may
 // advise to repair or restore.
-func wantCause(t *testing.T, name string, err error, code worker.Code, want string, damaged bool) {
+func wantCause(t *testing.T, name string, err error, code fault.Code, want string, damaged bool) {
 	t.Helper()
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) || failure.Code != code || !strings.Contains(failure.Message, want) {
 		t.Errorf("%s: %v, want %s with %q", name, err, code, want)
 		return
@@ -63,21 +63,21 @@ func TestCauseOfFailedCheck(t *testing.T) {
 		said    string
 		block   []byte
 		readErr error
-		code    worker.Code
+		code    fault.Code
 		want    string
 		damaged bool
 	}{
-		"damaged":                {4, saidDamaged, blockOf("ext4"), nil, worker.CodeFileSystem, "damaged", true},
-		"corrected and damaged":  {5, saidDamaged, blockOf("ext4"), nil, worker.CodeFileSystem, "damaged", true},
-		"storage fails":          {8, saidShort, nil, errIO, worker.CodeCephAway, "ceph status", false},
-		"storage fails later":    {4, "Error reading block 12 (Input/output error).\n" + saidDamaged, blockOf("ext4"), nil, worker.CodeCephAway, "ceph status", false},
-		"storage fails for good": {4, saidDamaged, nil, errIO, worker.CodeCephAway, "ceph status", false},
-		"newer than e2fsck":      {8, saidNewer, blockOf("ext4"), nil, worker.CodeFileSystem, "newer e2fsprogs", false},
-		"in use":                 {8, saidMounted, blockOf("ext4"), nil, worker.CodeFileSystem, "another program", false},
-		"xfs":                    {8, saidNone, blockOf("xfs"), nil, worker.CodeFileSystem, "there is xfs on", false},
-		"none":                   {8, saidNone, blockOf(""), nil, worker.CodeFileSystem, "has no file system", true},
-		"no e2fsck":              {-1, "", blockOf("ext4"), nil, worker.CodeFileSystem, "can't run on this node", false},
-		"something else":         {8, "e2fsck: out of memory\n", blockOf("ext4"), nil, worker.CodeFileSystem, "out of memory", false},
+		"damaged":                {4, saidDamaged, blockOf("ext4"), nil, fault.CodeFileSystem, "damaged", true},
+		"corrected and damaged":  {5, saidDamaged, blockOf("ext4"), nil, fault.CodeFileSystem, "damaged", true},
+		"storage fails":          {8, saidShort, nil, errIO, fault.CodeCephAway, "ceph status", false},
+		"storage fails later":    {4, "Error reading block 12 (Input/output error).\n" + saidDamaged, blockOf("ext4"), nil, fault.CodeCephAway, "ceph status", false},
+		"storage fails for good": {4, saidDamaged, nil, errIO, fault.CodeCephAway, "ceph status", false},
+		"newer than e2fsck":      {8, saidNewer, blockOf("ext4"), nil, fault.CodeFileSystem, "newer e2fsprogs", false},
+		"in use":                 {8, saidMounted, blockOf("ext4"), nil, fault.CodeFileSystem, "another program", false},
+		"xfs":                    {8, saidNone, blockOf("xfs"), nil, fault.CodeFileSystem, "there is xfs on", false},
+		"none":                   {8, saidNone, blockOf(""), nil, fault.CodeFileSystem, "has no file system", true},
+		"no e2fsck":              {-1, "", blockOf("ext4"), nil, fault.CodeFileSystem, "can't run on this node", false},
+		"something else":         {8, "e2fsck: out of memory\n", blockOf("ext4"), nil, fault.CodeFileSystem, "out of memory", false},
 	} {
 		err := checkError("/dev/x", true, &drive.Error{Program: "e2fsck", Code: test.exit, Output: test.said, Err: errors.New("exit")}, test.block, test.readErr)
 		wantCause(t, name, err, test.code, test.want, test.damaged)
@@ -86,8 +86,8 @@ func TestCauseOfFailedCheck(t *testing.T) {
 		t.Errorf("corrected: %v", err)
 	}
 	late := &drive.Error{Code: -1, Err: context.DeadlineExceeded}
-	wantCause(t, "slow", checkError("/dev/x", false, late, blockOf("ext4"), nil), worker.CodeUnknown, "start_limit", true)
-	wantCause(t, "hangs", checkError("/dev/x", false, late, nil, errIO), worker.CodeCephAway, "ceph status", false)
+	wantCause(t, "slow", checkError("/dev/x", false, late, blockOf("ext4"), nil), fault.CodeUnknown, "start_limit", true)
+	wantCause(t, "hangs", checkError("/dev/x", false, late, nil, errIO), fault.CodeCephAway, "ceph status", false)
 }
 
 // TestCauseOfFailedMount: EINVAL and EIO do not mean damage.
@@ -98,19 +98,19 @@ func TestCauseOfFailedMount(t *testing.T) {
 		fs      string
 		block   []byte
 		readErr error
-		code    worker.Code
+		code    fault.Code
 		want    string
 		damaged bool
 	}{
-		"damaged ext4":      {unix.EUCLEAN, "ext4", blockOf("ext4"), nil, worker.CodeFileSystem, "run e2fsck -f", true},
-		"damaged xfs":       {unix.EBADMSG, "xfs", blockOf("xfs"), nil, worker.CodeFileSystem, "run xfs_repair", true},
-		"storage fails":     {unix.EIO, "ext4", nil, errIO, worker.CodeCephAway, "ceph status", false},
-		"a part of it does": {unix.EIO, "xfs", blockOf("xfs"), nil, worker.CodeCephAway, "ceph status", false},
-		"newer than kernel": {unix.EINVAL, "xfs", blockOf("xfs"), nil, worker.CodeFileSystem, "journalctl -k", false},
-		"another one":       {unix.EINVAL, "xfs", blockOf("ext4"), nil, worker.CodeFileSystem, `fs = "xfs"`, false},
-		"none":              {unix.EINVAL, "xfs", blockOf(""), nil, worker.CodeFileSystem, "has no file system", true},
-		"busy":              {unix.EBUSY, "xfs", blockOf("xfs"), nil, worker.CodeFileSystem, "is mounted there", false},
-		"no module":         {unix.ENODEV, "xfs", blockOf("xfs"), nil, worker.CodeFileSystem, "no xfs", false},
+		"damaged ext4":      {unix.EUCLEAN, "ext4", blockOf("ext4"), nil, fault.CodeFileSystem, "run e2fsck -f", true},
+		"damaged xfs":       {unix.EBADMSG, "xfs", blockOf("xfs"), nil, fault.CodeFileSystem, "run xfs_repair", true},
+		"storage fails":     {unix.EIO, "ext4", nil, errIO, fault.CodeCephAway, "ceph status", false},
+		"a part of it does": {unix.EIO, "xfs", blockOf("xfs"), nil, fault.CodeCephAway, "ceph status", false},
+		"newer than kernel": {unix.EINVAL, "xfs", blockOf("xfs"), nil, fault.CodeFileSystem, "journalctl -k", false},
+		"another one":       {unix.EINVAL, "xfs", blockOf("ext4"), nil, fault.CodeFileSystem, `fs = "xfs"`, false},
+		"none":              {unix.EINVAL, "xfs", blockOf(""), nil, fault.CodeFileSystem, "has no file system", true},
+		"busy":              {unix.EBUSY, "xfs", blockOf("xfs"), nil, fault.CodeFileSystem, "is mounted there", false},
+		"no module":         {unix.ENODEV, "xfs", blockOf("xfs"), nil, fault.CodeFileSystem, "no xfs", false},
 	} {
 		wantCause(t, name, mountError("/dev/x", "/m", test.fs, test.err, test.block, test.readErr), test.code, test.want, test.damaged)
 	}

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // growSlack is the part of a device that a complete file system may leave unused.
@@ -45,7 +45,7 @@ func Grow(ctx context.Context, device, dir, fs string) (grown bool, err error) {
 		grown, err = growExt4(mounted, block, size)
 		return err
 	})
-	var failure *worker.Failure
+	var failure *fault.Failure
 	switch {
 	case err == nil:
 		return grown, nil
@@ -58,9 +58,9 @@ func Grow(ctx context.Context, device, dir, fs string) (grown bool, err error) {
 func growError(fs, dir string, err error) error {
 	what := fmt.Sprintf("the kernel does not grow the file system %s at %s: %v", fs, dir, err)
 	if fs == "ext4" && errors.Is(err, unix.EPERM) {
-		return fail(worker.CodeFileSystem, "%s. It has recorded errors, or keeponed lacks the capability CAP_SYS_RESOURCE: see `journalctl -k`", what)
+		return fail(fault.CodeFileSystem, "%s. It has recorded errors, or keeponed lacks the capability CAP_SYS_RESOURCE: see `journalctl -k`", what)
 	}
-	return fail(worker.CodeFileSystem, "%s: see `journalctl -k`", what)
+	return fail(fault.CodeFileSystem, "%s: see `journalctl -k`", what)
 }
 
 // DeviceSize returns the size of a block device. It does not open the device, which could keep a stop
@@ -82,7 +82,7 @@ func DeviceSize(device string) (uint64, error) {
 func ext4Size(block []byte) (size, blockSize uint64, err error) {
 	const super, has64bit = 1024, 0x80
 	if detect(block) != "ext4" {
-		return 0, 0, fail(worker.CodeFileSystem, "the device has no ext4")
+		return 0, 0, fail(fault.CodeFileSystem, "the device has no ext4")
 	}
 	word := func(at int) uint64 { return uint64(binary.LittleEndian.Uint32(block[super+at:])) }
 	blocks := word(0x4)
@@ -91,7 +91,7 @@ func ext4Size(block []byte) (size, blockSize uint64, err error) {
 	}
 	shift := word(0x18)
 	if shift > 6 { // 64 KiB, the largest that ext4 has
-		return 0, 0, fail(worker.CodeFileSystem, "the superblock of ext4 has a wrong block size")
+		return 0, 0, fail(fault.CodeFileSystem, "the superblock of ext4 has a wrong block size")
 	}
 	blockSize = 1024 << shift
 	return blocks * blockSize, blockSize, nil
@@ -174,7 +174,7 @@ func GrowLoop(ctx context.Context, device, path string, size uint64) error {
 			return err
 		}
 		if sleep(ctx, loopGrowPause) != nil {
-			return fail(worker.CodeUnknown, "%s has %d MiB instead of %d: its file has %d MiB", device, has>>20, size>>20, file.Size>>20)
+			return fail(fault.CodeUnknown, "%s has %d MiB instead of %d: its file has %d MiB", device, has>>20, size>>20, file.Size>>20)
 		}
 	}
 }

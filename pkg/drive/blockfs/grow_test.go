@@ -5,7 +5,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 func TestExt4Size(t *testing.T) {
@@ -24,7 +24,7 @@ func TestExt4Size(t *testing.T) {
 	}
 	set(0x18, 70)
 	for _, wrong := range [][]byte{block, blockOf("xfs"), nil} {
-		if _, _, err := ext4Size(wrong); code(err) != worker.CodeFileSystem {
+		if _, _, err := ext4Size(wrong); code(err) != fault.CodeFileSystem {
 			t.Errorf("%v", err)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 func newFile(t *testing.T, size int64) string {
@@ -214,11 +214,11 @@ func TestBroken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = loop.Release() }()
-	if err := Check(t.Context(), loop.Device, "ext4"); code(err) != worker.CodeFileSystem {
+	if err := Check(t.Context(), loop.Device, "ext4"); code(err) != fault.CodeFileSystem {
 		t.Errorf("check of zeros: %v", err)
 	}
 	for _, fs := range []string{"ext4", "xfs"} {
-		if err := Mount(t.Context(), loop.Device, dir, fs); code(err) != worker.CodeFileSystem {
+		if err := Mount(t.Context(), loop.Device, dir, fs); code(err) != fault.CodeFileSystem {
 			t.Errorf("mount of zeros: %v", err)
 		} else {
 			t.Log(err)
@@ -271,8 +271,8 @@ func TestNewerFileSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = loop.Release() }()
-	wantCause(t, "check", Check(t.Context(), loop.Device, "ext4"), worker.CodeFileSystem, "newer e2fsprogs", false)
-	wantCause(t, "mount", Mount(t.Context(), loop.Device, filepath.Join(t.TempDir(), "mnt"), "ext4"), worker.CodeFileSystem, "journalctl -k", false)
+	wantCause(t, "check", Check(t.Context(), loop.Device, "ext4"), fault.CodeFileSystem, "newer e2fsprogs", false)
+	wantCause(t, "mount", Mount(t.Context(), loop.Device, filepath.Join(t.TempDir(), "mnt"), "ext4"), fault.CodeFileSystem, "journalctl -k", false)
 }
 
 func backed(device, path string) bool {

@@ -15,11 +15,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-func fail(code worker.Code, format string, args ...any) error {
-	return &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func fail(code fault.Code, format string, args ...any) error {
+	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // hanging has the calls that did not return in time, until they do.
@@ -30,7 +30,7 @@ var hanging sync.Map
 // be ended, and keeponed repeats some calls without end.
 func bounded(ctx context.Context, what string, call func() error) error {
 	if _, hangs := hanging.Load(what); hangs {
-		return fail(worker.CodeUnknown, "%s: an earlier call has not returned, so the storage hangs", what)
+		return fail(fault.CodeUnknown, "%s: an earlier call has not returned, so the storage hangs", what)
 	}
 	done := make(chan error, 1)
 	go func() { done <- call() }()
@@ -43,7 +43,7 @@ func bounded(ctx context.Context, what string, call func() error) error {
 			<-done
 			hanging.Delete(what)
 		}()
-		return fail(worker.CodeUnknown, "%s did not end in time: the storage hangs", what)
+		return fail(fault.CodeUnknown, "%s did not end in time: the storage hangs", what)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Mount mounts the device at dir for a container. It creates dir. The mount is private, so that no
@@ -64,7 +64,7 @@ func mount(ctx context.Context, device, dir, fs string, flags uintptr, options s
 		}
 		return unix.Mount("", dir, "", unix.MS_PRIVATE, "")
 	})
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if err == nil || errors.As(err, &failure) {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // SuperblockEnd is the number of bytes at the start of a device that CheckSectorSize reads.
@@ -25,7 +25,7 @@ func CheckSectorSize(device *os.File) error {
 		return fmt.Errorf("read the superblock: %w", err)
 	}
 	if unit := smallestWrite(block); unit != 0 && unit < sector {
-		return fail(worker.CodeFileSystem, "the %s file system writes units of %d bytes, and can't be mounted from a device with sectors of %d bytes: "+
+		return fail(fault.CodeFileSystem, "the %s file system writes units of %d bytes, and can't be mounted from a device with sectors of %d bytes: "+
 			"use a LUN with sectors of 512 bytes", detect(block), unit, sector)
 	}
 	return nil

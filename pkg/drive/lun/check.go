@@ -9,8 +9,9 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Content returns the header, or nil for an empty LUN. It refuses a LUN that something else uses, or has written.
@@ -29,14 +30,14 @@ func (u *Unit) checkOwner(h Header) error {
 	if h.Owner == "" || h.Owner == ownerTag(u.spec.Owner) {
 		return nil
 	}
-	return u.fail(worker.CodeImageStranger, "has the volume of %q, and not that of %q: check that it is the right LUN. "+
+	return u.fail(fault.CodeImageStranger, "has the volume of %q, and not that of %q: check that it is the right LUN. "+
 		"If that service no longer uses it, run `keepone volume claim`", h.Owner, u.spec.Owner)
 }
 
 // ContentOfAnyOwner is Content for a claim.
 func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	if len(u.foreign) > 0 {
-		return nil, u.fail(worker.CodeImageStranger, "is used on this node by %s", u.foreign[0])
+		return nil, u.fail(fault.CodeImageStranger, "is used on this node by %s", u.foreign[0])
 	}
 	h, err := u.Header()
 	if h != nil || err != nil {
@@ -55,7 +56,7 @@ func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	case err != nil:
 		return nil, fmt.Errorf("find out what is on the LUN: %w", err)
 	}
-	return nil, u.fail(worker.CodeImageStranger, "has other data (%s): check that it is the right LUN. If that data may go, erase it with `wipefs --all %s`",
+	return nil, u.fail(fault.CodeImageStranger, "has other data (%s): check that it is the right LUN. If that data may go, erase it with `wipefs --all %s`",
 		strings.Join(strings.Fields(string(out)), ", "), u.spec.LUN)
 }
 
@@ -67,11 +68,11 @@ func (u *Unit) Volume(ctx context.Context) (Header, error) {
 	case err != nil:
 		return Header{}, err
 	case h == nil:
-		return Header{}, u.fail(worker.CodeImageMissing, "is empty. If it had a volume, check its target. Otherwise run `keepone volume create` or `keepone volume restore`")
+		return Header{}, u.fail(fault.CodeImageMissing, "is empty. If it had a volume, check its target. Otherwise run `keepone volume create` or `keepone volume restore`")
 	case h.Making != "":
-		return *h, u.fail(worker.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
+		return *h, u.fail(fault.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
 	case h.WWN != u.id:
-		return *h, u.fail(worker.CodeImageCopy, "is a copy of %s, and may be older. To use it, run `keepone volume claim`", describeID(h.WWN))
+		return *h, u.fail(fault.CodeImageCopy, "is a copy of %s, and may be older. To use it, run `keepone volume claim`", describeID(h.WWN))
 	default:
 		return *h, u.Fits(h.Size)
 	}
@@ -80,19 +81,19 @@ func (u *Unit) Volume(ctx context.Context) (Header, error) {
 // Fits refuses a LUN that is smaller than a volume.
 func (u *Unit) Fits(size uint64) error {
 	if u.size < size {
-		return u.fail(worker.CodeVolumeFull, "has %d MiB, and the volume needs %d MiB: grow it on its target", u.size>>20, (size+1<<20-1)>>20)
+		return u.fail(fault.CodeVolumeFull, "has %d MiB, and the volume needs %d MiB: grow it on its target", u.size>>20, (size+1<<20-1)>>20)
 	}
 	return nil
 }
 
 // Inspect returns the state of the LUN, with why no node can start from it. It also gives this node's devices the
 // size of a volume that has grown, so that a failover does not depend on that.
-func (u *Unit) Inspect(ctx context.Context) (*worker.Image, error) {
+func (u *Unit) Inspect(ctx context.Context) (*storage.Image, error) {
 	h, problem := u.Volume(ctx)
 	if problem == nil {
 		problem = u.followGrowth(ctx, h.Size)
 	}
-	seen := &worker.Image{Size: cmp.Or(h.ThinSize, h.Size), Epoch: h.Epoch}
+	seen := &storage.Image{Size: cmp.Or(h.ThinSize, h.Size), Epoch: h.Epoch}
 	r, err := u.live[0].reservation()
 	if err != nil && !errors.Is(err, takeover.ErrNoReservations) {
 		return nil, err
@@ -115,7 +116,7 @@ func (u *Unit) isOwn(key takeover.Key) bool { return key.Related(u.Key(0)) }
 
 // Check loads the kernel's modules, so that a failover needs no root disk for them. It finds out whether a holder
 // can be cut off.
-func (u *Unit) Check(ctx context.Context) (*worker.Checked, error) {
+func (u *Unit) Check(ctx context.Context) (*storage.Checked, error) {
 	if _, err := drive.Run(ctx, "modprobe", "--all", "sg", "dm-multipath", "dm-round-robin"); err != nil {
 		return nil, fmt.Errorf("a LUN needs the kernel modules sg and dm-multipath: %w", err)
 	}

@@ -11,7 +11,7 @@ import (
 	"unsafe"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 func TestHeaderOfSGIO(t *testing.T) {
@@ -42,7 +42,7 @@ func TestFirstBlock(t *testing.T) {
 func TestLongestFirstBlock(t *testing.T) {
 	u := Unit{spec: core.VolumeSpec{LUN: core.SCSIPrefix + strings.Repeat("1", 250), Owner: strings.Repeat("o", 127)}}
 	u.id = idOf(u.spec)
-	order, err := json.Marshal(worker.Rollback{To: 1 << 43, Name: strings.Repeat("s", 100), Saved: "before-rollback-20260102-030405", Begun: true})
+	order, err := json.Marshal(storage.Rollback{To: 1 << 43, Name: strings.Repeat("s", 100), Saved: "before-rollback-20260102-030405", Begun: true})
 	if err != nil {
 		t.Fatal(err)
 	}

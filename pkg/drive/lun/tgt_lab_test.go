@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const volumeSize = lunSize / 2
@@ -40,13 +40,13 @@ func (n *node) open() *Unit {
 
 func (n *node) storage() takeover.LUN {
 	n.t.Helper()
-	storage, err := n.open().Storage(n.t.Context())
+	lun, err := n.open().Storage(n.t.Context())
 	must(n.t, err)
-	return storage
+	return lun
 }
 
-func (n *node) order(epoch core.Epoch) worker.CutOff {
-	return worker.CutOff{Volume: n.spec, Epoch: epoch}
+func (n *node) order(epoch core.Epoch) storage.CutOff {
+	return storage.CutOff{Volume: n.spec, Epoch: epoch}
 }
 
 func (n *node) makeVolume() {
@@ -84,7 +84,7 @@ func (n *node) wantWrites(want bool) {
 	}
 }
 
-func (n *node) inspect() *worker.Image {
+func (n *node) inspect() *storage.Image {
 	n.t.Helper()
 	seen, err := n.open().Inspect(n.t.Context())
 	must(n.t, err)

@@ -11,8 +11,9 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // A thin volume has a volume group of LVM behind the Area. No node finds that group on the LUN itself, only on a
@@ -44,7 +45,7 @@ type Thin struct {
 func (u *Unit) NewThin(size uint64) (Header, error) {
 	h := Header{Size: u.size &^ (Area - 1), Group: "keepone_" + u.id, ThinSize: size}
 	if need := (size + size/4 + 2*metadataSize(h.Size) + 4*Area) &^ (Area - 1); h.Size < need {
-		return h, u.fail(worker.CodeVolumeFull, "has %d MiB, and a thin volume of %d MiB needs %d MiB with its snapshots: grow it on its target", h.Size>>20, size>>20, need>>20)
+		return h, u.fail(fault.CodeVolumeFull, "has %d MiB, and a thin volume of %d MiB needs %d MiB with its snapshots: grow it on its target", h.Size>>20, size>>20, need>>20)
 	}
 	return h, u.mayBeThin()
 }
@@ -53,7 +54,7 @@ func (u *Unit) NewThin(size uint64) (Header, error) {
 func (u *Unit) mayBeThin() error {
 	_, _, err := u.live[0].lasts()
 	if errors.Is(err, takeover.ErrNoReservations) {
-		return u.fail(worker.CodeImageFeatures, "has no persistent reservations, which `thin = true` needs")
+		return u.fail(fault.CodeImageFeatures, "has no persistent reservations, which `thin = true` needs")
 	}
 	return err
 }
@@ -63,7 +64,7 @@ func (u *Unit) mayBeThin() error {
 func (u *Unit) mayBorrowPool(ctx context.Context) error {
 	aborts, err := u.CanAbort(ctx, unusedKey)
 	if err == nil && !aborts {
-		return u.fail(worker.CodeImageFeatures, "allows changes of its thin pool only while the service runs, because %v: run `keepone service start` first", takeover.ErrNoAbort)
+		return u.fail(fault.CodeImageFeatures, "allows changes of its thin pool only while the service runs, because %v: run `keepone service start` first", takeover.ErrNoAbort)
 	}
 	return err
 }
@@ -75,7 +76,7 @@ func (u *Unit) Thin(h Header, name, device string) Thin { return Thin{u, h, name
 
 func (u *Unit) isThin(h Header) error {
 	if h.Group == "" {
-		return u.fail(worker.CodeSnapshot, "has a volume that was made without `thin = true`, so it has no snapshots: a backup and a restore change that")
+		return u.fail(fault.CodeSnapshot, "has a volume that was made without `thin = true`, so it has no snapshots: a backup and a restore change that")
 	}
 	return nil
 }
@@ -98,12 +99,12 @@ func (u *Unit) use(ctx context.Context, h Header, epoch core.Epoch, mayBorrow fu
 	}
 	if device, _ := u.holder(); device != "" {
 		if u.read(device, "dm/suspended") != "0" { // LVM would hang, with the Lock that its repair needs
-			return Thin{}, u.fail(worker.CodeBusy, "waits for its key on a path: repeat the command")
+			return Thin{}, u.fail(fault.CodeBusy, "waits for its key on a path: repeat the command")
 		}
 		return u.Thin(h, u.read(device, "dm/name"), "/dev/"+device), nil
 	}
 	if epoch == 0 {
-		return Thin{}, u.fail(worker.CodeBusy, "is not in use on this node, because its service starts, stops or has moved: repeat the command")
+		return Thin{}, u.fail(fault.CodeBusy, "is not in use on this node, because its service starts, stops or has moved: repeat the command")
 	}
 	if err := u.mayBeThin(); err != nil {
 		return Thin{}, err
@@ -111,9 +112,9 @@ func (u *Unit) use(ctx context.Context, h Header, epoch core.Epoch, mayBorrow fu
 	if err := mayBorrow(ctx); err != nil {
 		return Thin{}, err
 	}
-	storage, err := u.Storage(ctx)
+	lun, err := u.Storage(ctx)
 	if err == nil {
-		err = storage.Borrow(ctx, worker.CutOff{Volume: u.spec, Epoch: epoch})
+		err = lun.Borrow(ctx, storage.CutOff{Volume: u.spec, Epoch: epoch})
 	}
 	if err == nil {
 		h, err = u.Volume(ctx) // another node may have changed it until now

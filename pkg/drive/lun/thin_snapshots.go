@@ -12,8 +12,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // A snapshot is the logical volume "s" and its ID, which is its time in milliseconds. Its name is in a tag, because
@@ -79,7 +79,7 @@ func (t Thin) Replace(ctx context.Context, was, is string) error {
 		return err
 	}
 	if h.Rollback != was {
-		return t.u.fail(worker.CodeBusy, "got another order to roll back at the same time")
+		return t.u.fail(fault.CodeBusy, "got another order to roll back at the same time")
 	}
 	h.Rollback = is
 	return t.u.SetHeader(h)
@@ -96,7 +96,7 @@ func (t Thin) Keep(ctx context.Context, name string) error {
 
 func (t Thin) keep(ctx context.Context, name string, all []ceph.Snapshot) error {
 	if _, has := ceph.FindSnapshot(all, name); has {
-		return t.u.fail(worker.CodeSnapshot, "has a snapshot %q already", name)
+		return t.u.fail(fault.CodeSnapshot, "has a snapshot %q already", name)
 	}
 	s := ceph.Snapshot{ID: uint64(time.Now().UnixMilli())}
 	if len(all) > 0 {
@@ -135,7 +135,7 @@ func (t Thin) Take(ctx context.Context, name string) (time.Duration, error) {
 		return 0, err
 	}
 	if len(all) >= ceph.MostSnapshots { // the metadata of the group has room for about a thousand
-		return 0, t.u.fail(worker.CodeSnapshot, "has %d snapshots, which is the limit: remove some", len(all))
+		return 0, t.u.fail(fault.CodeSnapshot, "has %d snapshots, which is the limit: remove some", len(all))
 	}
 	if err := t.hasRoom(ctx, 0); err != nil {
 		return 0, err
@@ -161,7 +161,7 @@ func (t Thin) find(ctx context.Context, name string) (ceph.Snapshot, error) {
 	all, err := t.tidied(ctx)
 	s, has := ceph.FindSnapshot(all, name)
 	if err == nil && !has {
-		err = t.u.fail(worker.CodeSnapshot, "has no snapshot %q", name)
+		err = t.u.fail(fault.CodeSnapshot, "has no snapshot %q", name)
 	}
 	return s, err
 }
@@ -221,7 +221,7 @@ func (t Thin) hasRoom(ctx context.Context, more uint64) error {
 	}
 	used, err := PoolUsage(ctx, device)
 	if used += float64(more) / float64(t.header.Size); err == nil && used >= PoolWarning {
-		return t.u.fail(worker.CodeSnapshot, "would have a thin pool that is %.0f%% full: remove snapshots, or grow the LUN and run `keepone volume grow`", 100*used)
+		return t.u.fail(fault.CodeSnapshot, "would have a thin pool that is %.0f%% full: remove snapshots, or grow the LUN and run `keepone volume grow`", 100*used)
 	}
 	return err
 }

@@ -7,16 +7,17 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // checkTarget finds out whether the target can give a storage proof, and changes nothing on it. It fails for a
 // target on which no second node could start.
-func (u *Unit) checkTarget(ctx context.Context) (*worker.Checked, error) {
+func (u *Unit) checkTarget(ctx context.Context) (*storage.Checked, error) {
 	canLast, _, err := u.live[0].lasts()
 	if errors.Is(err, takeover.ErrNoReservations) {
-		return &worker.Checked{NoCutOff: err.Error()}, nil
+		return &storage.Checked{NoCutOff: err.Error()}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func (u *Unit) checkTarget(ctx context.Context) (*worker.Checked, error) {
 	if !aborts {
 		lacks = append(lacks, takeover.ErrNoAbort)
 	}
-	return &worker.Checked{NoCutOff: joinReasons(lacks)}, nil
+	return &storage.Checked{NoCutOff: joinReasons(lacks)}, nil
 }
 
 func joinReasons(reasons []error) string {
@@ -65,14 +66,14 @@ func joinReasons(reasons []error) string {
 }
 
 func (u *Unit) unfit(what string) error {
-	return u.fail(worker.CodeImageFeatures, "is on a target that %s, so no other node could take the volume over. "+
+	return u.fail(fault.CodeImageFeatures, "is on a target that %s, so no other node could take the volume over. "+
 		`Use another target, or disable its persistent reservations and set proofs = ["bmc-off"] in [service.fencing]`, what)
 }
 
 // TryTakeover tests the target before a volume is created, and returns why it can give no storage proof. It fails
 // for a target on which a takeover does not work. This node must have borrowed the LUN, and must borrow it again
 // afterwards, because one of its paths plays the old holder and loses its key.
-func (u *Unit) TryTakeover(ctx context.Context) (*worker.Checked, error) {
+func (u *Unit) TryTakeover(ctx context.Context) (*storage.Checked, error) {
 	checked, err := u.checkTarget(ctx)
 	if err != nil || len(u.live) < 2 {
 		return checked, err

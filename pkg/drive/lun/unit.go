@@ -18,8 +18,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -42,8 +42,8 @@ type Unit struct {
 	block uint32
 }
 
-func (u *Unit) fail(code worker.Code, format string, args ...any) error {
-	return &worker.Failure{Code: code, Message: "LUN " + u.spec.Name() + " " + fmt.Sprintf(format, args...)}
+func (u *Unit) fail(code fault.Code, format string, args ...any) error {
+	return &fault.Failure{Code: code, Message: "LUN " + u.spec.Name() + " " + fmt.Sprintf(format, args...)}
 }
 
 // pathReport is what a path responds when the LUN is opened.
@@ -87,14 +87,14 @@ func Open(ctx context.Context, spec core.VolumeSpec) (*Unit, error) {
 func open(ctx context.Context, spec core.VolumeSpec, sys, run string) (*Unit, error) {
 	u := &Unit{layout: readLayout(sys, spec.LUN), spec: spec, id: idOf(spec), run: run}
 	if len(u.paths) == 0 {
-		return nil, u.fail(worker.CodeImageMissing, "is not on this node: check the login to its target, and `ls /dev/disk/by-id`")
+		return nil, u.fail(fault.CodeImageMissing, "is not on this node: check the login to its target, and `ls /dev/disk/by-id`")
 	}
 	var active, standby []path
 	var problems []string
 	for _, r := range examineAll(ctx, u.paths) {
 		switch {
 		case len(r.names) > 0 && !slices.Contains(r.names, spec.LUN):
-			return nil, u.fail(worker.CodeImageStranger, "was replaced: its path %s now leads to %s. Correct the target, or remove the path with `rescan-scsi-bus.sh -r`",
+			return nil, u.fail(fault.CodeImageStranger, "was replaced: its path %s now leads to %s. Correct the target, or remove the path with `rescan-scsi-bus.sh -r`",
 				r.name, filepath.Base(r.names[0]))
 		case r.standby:
 			standby = append(standby, r.path)
@@ -109,12 +109,12 @@ func open(ctx context.Context, spec core.VolumeSpec, sys, run string) (*Unit, er
 	why := strings.Join(append(problems, "check the target, and the network or fabric to it"), "; ")
 	switch {
 	case len(u.live) == 0:
-		return nil, u.fail(worker.CodeCephAway, "answers on none of its %d paths: %s", len(u.paths), why)
+		return nil, u.fail(fault.CodeCephAway, "answers on none of its %d paths: %s", len(u.paths), why)
 	case len(active) == 0:
-		return nil, u.fail(worker.CodeCephAway, "has no active path on this node, and %d of %d are on standby or not ready: see `multipath -ll`; %s",
+		return nil, u.fail(fault.CodeCephAway, "has no active path on this node, and %d of %d are on standby or not ready: see `multipath -ll`; %s",
 			len(standby), len(u.paths), why)
 	case u.size <= Area || u.block < headerSize || u.block > Area:
-		return nil, u.fail(worker.CodeImageEmpty, "has a size of %d bytes: its target has lost the storage behind it. Repair that, and create nothing on it", u.size)
+		return nil, u.fail(fault.CodeImageEmpty, "has a size of %d bytes: its target has lost the storage behind it. Repair that, and create nothing on it", u.size)
 	}
 	return u, nil
 }
@@ -232,14 +232,14 @@ func (u *Unit) Header() (*Header, error) {
 	block := make([]byte, u.block)
 	err := u.onActivePath(func(p path) error { return p.readFirst(block) })
 	if errors.Is(err, takeover.ErrConflict) {
-		return nil, u.fail(worker.CodeImageStranger, "is reserved by another machine, which lets no other one read it: see `sg_persist -r %s`", u.spec.LUN)
+		return nil, u.fail(fault.CodeImageStranger, "is reserved by another machine, which lets no other one read it: see `sg_persist -r %s`", u.spec.LUN)
 	}
 	if err != nil {
 		return nil, err
 	}
 	h, err := parseHeader(block)
 	if err != nil {
-		return nil, u.fail(worker.CodeImageFeatures, "can't be used: %v", err)
+		return nil, u.fail(fault.CodeImageFeatures, "can't be used: %v", err)
 	}
 	return h, nil
 }

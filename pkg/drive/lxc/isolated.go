@@ -9,7 +9,7 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // isolate removes each way out of the container from its configuration: links, shared namespaces,
@@ -24,7 +24,7 @@ func isolate(c *golxc.Container) (items [][2]string, omitted []string, err error
 	entries := c.ConfigItem("lxc.mount.entry")
 	for _, key := range append(keys, "lxc.mount.entry") {
 		if err := c.ClearConfigItem(key); err != nil {
-			return nil, nil, fail(worker.CodeContainerConfig, "LXC does not remove %s from the container's config: %v", key, err)
+			return nil, nil, fail(fault.CodeContainerConfig, "LXC does not remove %s from the container's config: %v", key, err)
 		}
 	}
 	items = [][2]string{{"lxc.net.0.type", "empty"}, {"lxc.net.0.flags", "up"}}

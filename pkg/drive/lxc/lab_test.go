@@ -21,7 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc/lxctest"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestMain also runs as the short-lived process that starts a container.
@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 		started, err := Start(context.Background(), o)
-		var failure *worker.Failure
+		var failure *fault.Failure
 		if errors.As(err, &failure) {
 			fmt.Println("failure", failure.Code, failure.Message)
 			os.Exit(1)
@@ -107,15 +107,15 @@ func TestStart(t *testing.T) {
 func TestBadConfig(t *testing.T) {
 	for name, test := range map[string]struct {
 		config string
-		code   worker.Code
+		code   fault.Code
 		want   string
 	}{
-		"missing":     {"-", worker.CodeContainerConfig, "no config"},
-		"unknown key": {"lxc.nonsense = 1\n", worker.CodeContainerConfig, "lxc.nonsense"},
-		"idmap":       {"lxc.idmap = u 0 100000 65536\nlxc.idmap = g 0 100000 65536\n", worker.CodeContainerConfig, "lxc.idmap"},
-		"macvlan":     {"lxc.net.1.type = macvlan\nlxc.net.1.link = lo\n", worker.CodeContainerConfig, "lxc.net.1.type = macvlan"},
-		"five links":  {"lxc.net.4.type = veth\n", worker.CodeContainerConfig, "more links"},
-		"no init":     {"lxc.init.cmd = /no/init\nlxc.autodev = 1\nlxc.tty.max = 0\n", worker.CodeContainerStart, "/no/init"},
+		"missing":     {"-", fault.CodeContainerConfig, "no config"},
+		"unknown key": {"lxc.nonsense = 1\n", fault.CodeContainerConfig, "lxc.nonsense"},
+		"idmap":       {"lxc.idmap = u 0 100000 65536\nlxc.idmap = g 0 100000 65536\n", fault.CodeContainerConfig, "lxc.idmap"},
+		"macvlan":     {"lxc.net.1.type = macvlan\nlxc.net.1.link = lo\n", fault.CodeContainerConfig, "lxc.net.1.type = macvlan"},
+		"five links":  {"lxc.net.4.type = veth\n", fault.CodeContainerConfig, "more links"},
+		"no init":     {"lxc.init.cmd = /no/init\nlxc.autodev = 1\nlxc.tty.max = 0\n", fault.CodeContainerStart, "/no/init"},
 	} {
 		dir, run := filepath.Join(t.TempDir(), "svc"), t.TempDir()
 		if err := lxctest.Make(dir); err != nil {

@@ -10,7 +10,8 @@ import (
 	golxc "github.com/lxc/go-lxc"
 	"github.com/vishvananda/netlink"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // linkItems returns the configuration of the container's links. The service's own link replaces
@@ -19,7 +20,7 @@ func linkItems(c *golxc.Container, o Options) ([][2]string, error) {
 	if err := c.ClearConfigItem("lxc.net.0"); err != nil {
 		return nil, fmt.Errorf("clear container's link: %w", err)
 	}
-	hosts := worker.HostLinks(o.Link)
+	hosts := containerspec.HostLinks(o.Link)
 	more, err := moreLinks(func(key string) string { return strings.Join(c.ConfigItem(key), "\n") }, o.name(), hosts)
 	if err != nil {
 		return nil, err
@@ -39,7 +40,7 @@ func moreLinks(get func(key string) string, service string, hosts []string) (set
 	left := len(strings.Fields(get("lxc.net"))) // lxc.net lists the types of the links
 	for i := 1; left > 0; i++ {
 		if i >= len(hosts) {
-			return nil, fail(worker.CodeContainerConfig, "the container's config has more links than lxc.net.0 to lxc.net.%d: remove the others", worker.MaxLinks-1)
+			return nil, fail(fault.CodeContainerConfig, "the container's config has more links than lxc.net.0 to lxc.net.%d: remove the others", containerspec.MaxLinks-1)
 		}
 		key := fmt.Sprintf("lxc.net.%d.", i)
 		kind := get(key + "type")
@@ -51,7 +52,7 @@ func moreLinks(get func(key string) string, service string, hosts []string) (set
 			continue
 		}
 		if kind != "veth" {
-			return nil, fail(worker.CodeContainerConfig, "the container's config has %stype = %s: keepone can't cut off this kind of link. "+
+			return nil, fail(fault.CodeContainerConfig, "the container's config has %stype = %s: keepone can't cut off this kind of link. "+
 				"Use veth, with %[1]slink = BRIDGE", key, kind)
 		}
 		set = append(set, [2]string{key + "veth.pair", hosts[i]})

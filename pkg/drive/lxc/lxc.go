@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
+	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Options of a start. LXC takes the last part of Dir as the container's name and the rest as its
@@ -30,7 +30,7 @@ type Options struct {
 	Link    string // name of the veth pair's host end
 	Cgroup  string // absolute path of this process's cgroup; those of the container are below it
 	Console string // file for the output on the container's console
-	// HostSocket is the directory that the container gets as hostsocket.Inside. Empty: none. An isolated
+	// HostSocket is the directory that the container gets as containerspec.HostSocketDir. Empty: none. An isolated
 	// container does not get it.
 	HostSocket string
 	// Isolated replaces the links, hooks and host directories of the container's config by a
@@ -47,8 +47,8 @@ type Started struct {
 	Omitted []string `json:",omitempty"`
 }
 
-func fail(code worker.Code, format string, args ...any) error {
-	return &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func fail(code fault.Code, format string, args ...any) error {
+	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 func (o Options) name() string { return filepath.Base(o.Dir) }
@@ -63,7 +63,7 @@ func logFile(runDir string) string { return filepath.Join(runDir, "lxc.log") }
 func Start(ctx context.Context, o Options) (Started, error) {
 	for _, name := range []string{"config", "rootfs"} {
 		if _, err := os.Stat(filepath.Join(o.Dir, name)); err != nil {
-			return Started{}, fail(worker.CodeContainerConfig, "the volume has no %s at its top: %v", name, err)
+			return Started{}, fail(fault.CodeContainerConfig, "the volume has no %s at its top: %v", name, err)
 		}
 	}
 	type result struct {
@@ -79,7 +79,7 @@ func Start(ctx context.Context, o Options) (Started, error) {
 	case r := <-done:
 		return r.started, r.err
 	case <-ctx.Done():
-		return Started{}, fail(worker.CodeUnknown, "container %s did not start in time: %s", o.name(), loggedErrors(logFile(o.RunDir)))
+		return Started{}, fail(fault.CodeUnknown, "container %s did not start in time: %s", o.name(), loggedErrors(logFile(o.RunDir)))
 	}
 }
 
@@ -95,14 +95,14 @@ func start(o Options) (Started, error) {
 	}
 	removeEmptyCgroups(o.Cgroup)
 	if err := c.Start(); err != nil {
-		return Started{}, fail(worker.CodeContainerStart, "container %s did not start: %s", o.name(), startErrors(o.RunDir, err))
+		return Started{}, fail(fault.CodeContainerStart, "container %s did not start: %s", o.name(), startErrors(o.RunDir, err))
 	}
 	pid := c.InitPid()
 	if pid <= 0 {
-		return Started{}, fail(worker.CodeContainerStart, "container %s ended as soon as it started: %s", o.name(), loggedErrors(logFile(o.RunDir)))
+		return Started{}, fail(fault.CodeContainerStart, "container %s ended as soon as it started: %s", o.name(), loggedErrors(logFile(o.RunDir)))
 	}
 	if err := setIPv6(pid, o.Network); err != nil {
-		return Started{}, fail(worker.CodeContainerStart, "container %s runs, but its IPv6 address can't be set: %v", o.name(), err)
+		return Started{}, fail(fault.CodeContainerStart, "container %s runs, but its IPv6 address can't be set: %v", o.name(), err)
 	}
 	signal := int(unix.SIGPWR)
 	if items := c.ConfigItem("lxc.signal.halt"); len(items) > 0 {
@@ -118,7 +118,7 @@ func load(o Options) (*golxc.Container, error) {
 	}
 	c, err := golxc.NewContainer(o.name(), filepath.Dir(o.Dir))
 	if err != nil {
-		return nil, fail(worker.CodeContainerConfig, "the container's config is invalid: %s", configError(o, err))
+		return nil, fail(fault.CodeContainerConfig, "the container's config is invalid: %s", configError(o, err))
 	}
 	if err := errors.Join(c.SetLogFile(logFile(o.RunDir)), c.SetLogLevel(golxc.WARN)); err != nil {
 		return nil, errors.Join(fmt.Errorf("set lxc log: %w", err), c.Release())
@@ -147,7 +147,7 @@ func configError(o Options, otherwise error) string {
 // Started.
 func configure(c *golxc.Container, o Options) (omitted []string, err error) {
 	if ids := c.ConfigItem("lxc.idmap"); len(ids) > 0 && ids[0] != "" {
-		return nil, fail(worker.CodeContainerConfig, "the container's config has lxc.idmap, with which it can't run here: LXC would access keepone's "+
+		return nil, fail(fault.CodeContainerConfig, "the container's config has lxc.idmap, with which it can't run here: LXC would access keepone's "+
 			"directories as another user. Remove lxc.idmap, and give the files below rootfs the owners that the container should see")
 	}
 	items := [][2]string{
@@ -170,7 +170,7 @@ func configure(c *golxc.Container, o Options) (omitted []string, err error) {
 	items = append(items, connections...)
 	for _, item := range items {
 		if err := c.SetConfigItem(item[0], item[1]); err != nil {
-			return nil, fail(worker.CodeContainerConfig, "LXC refuses %s = %s: %s", item[0], item[1], startErrors(o.RunDir, err))
+			return nil, fail(fault.CodeContainerConfig, "LXC refuses %s = %s: %s", item[0], item[1], startErrors(o.RunDir, err))
 		}
 	}
 	// Go closes its file descriptors on exec, but the monitor only forks: it would keep the
@@ -185,7 +185,7 @@ func hostSocket(dir string) [][2]string {
 	if dir == "" {
 		return nil
 	}
-	inside := strings.TrimPrefix(hostsocket.Inside, "/")
+	inside := strings.TrimPrefix(containerspec.HostSocketDir, "/")
 	return [][2]string{{"lxc.mount.entry", fmt.Sprintf("%s %s none bind,ro,nosuid,nodev,noexec,create=dir,optional 0 0", dir, inside)}}
 }
 

@@ -94,7 +94,7 @@ type link struct {
 
 type links []link
 
-// ownPort matches the ports to keepone's containers, see worker.HostLinks.
+// ownPort matches the ports to keepone's containers, see containerspec.HostLinks.
 var ownPort = regexp.MustCompile(`^k[o123]-`)
 
 // connection returns how the bridge is connected, or why it is not. A bridge that does not exist has

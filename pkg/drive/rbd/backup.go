@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 const (
@@ -39,7 +39,7 @@ func (c *Conn) LockBackups(volume core.VolumeSpec, place string) (unlock func(),
 		flags := byte(renew)
 		code, err := ioctx.LockExclusive(object, name, "", "backup by keepone", BackupLockFor, &flags)
 		if err == nil && code != 0 {
-			return fail(worker.CodeBusy, "another node is backing image %s up to the same place", volume.Name())
+			return fail(fault.CodeBusy, "another node is backing image %s up to the same place", volume.Name())
 		}
 		return classify(err, fmt.Sprintf("lock backups of image %s", volume.Name()))
 	}

@@ -11,7 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // harmless is the address that Check blocklists to test the right to do so: a documentation address
@@ -32,7 +33,7 @@ var unsafeSettings = []struct {
 }
 
 // Inspect opens the image read-only and returns its state. It changes nothing and leaves no watch.
-func (c *Conn) Inspect(volume core.VolumeSpec) (*worker.Image, error) {
+func (c *Conn) Inspect(volume core.VolumeSpec) (*storage.Image, error) {
 	img, err := c.open(volume, true)
 	if err != nil {
 		return nil, err
@@ -42,10 +43,10 @@ func (c *Conn) Inspect(volume core.VolumeSpec) (*worker.Image, error) {
 }
 
 // Look is Inspect of an image that is open already.
-func (i *Image) Look() (*worker.Image, error) { return i.conn.look(i.img) }
+func (i *Image) Look() (*storage.Image, error) { return i.conn.look(i.img) }
 
-func (c *Conn) look(img *rbd.Image) (*worker.Image, error) {
-	seen := &worker.Image{}
+func (c *Conn) look(img *rbd.Image) (*storage.Image, error) {
+	seen := &storage.Image{}
 	var err error
 	if seen.Size, err = img.GetSize(); err != nil {
 		return nil, classify(err, "read size of image")
@@ -96,30 +97,30 @@ func (c *Conn) look(img *rbd.Image) (*worker.Image, error) {
 }
 
 // Fit refuses an image that can't carry a service, or that carries a later grant (I2).
-func Fit(volume core.VolumeSpec, seen *worker.Image, epoch core.Epoch) error {
+func Fit(volume core.VolumeSpec, seen *storage.Image, epoch core.Epoch) error {
 	name := volume.Name()
 	if seen.Making != "" {
-		return fail(worker.CodeImageUnfinished, "image %s is not whole: a volume job began to make it at %s and has not ended it", name, seen.Making)
+		return fail(fault.CodeImageUnfinished, "image %s is not whole: a volume job began to make it at %s and has not ended it", name, seen.Making)
 	}
 	if seen.Copy {
-		return fail(worker.CodeImageCopy, "%s", worker.CopyReason(name))
+		return fail(fault.CodeImageCopy, "%s", storage.CopyReason(name))
 	}
 	if seen.Size == 0 {
-		return fail(worker.CodeImageEmpty, "image %s has size 0: it was never made whole, or was shrunk", name)
+		return fail(fault.CodeImageEmpty, "image %s has size 0: it was never made whole, or was shrunk", name)
 	}
 	for _, f := range seen.Features {
 		if f == rbd.FeatureNameExclusiveLock {
 			if seen.Epoch > epoch {
-				return fail(worker.CodeEpochAhead, "image %s carries epoch %d, this grant has %d", name, seen.Epoch, epoch)
+				return fail(fault.CodeEpochAhead, "image %s carries epoch %d, this grant has %d", name, seen.Epoch, epoch)
 			}
 			return nil
 		}
 	}
-	return fail(worker.CodeImageFeatures, "image %s lacks exclusive-lock: rbd feature enable %s exclusive-lock", name, name)
+	return fail(fault.CodeImageFeatures, "image %s lacks exclusive-lock: rbd feature enable %s exclusive-lock", name, name)
 }
 
 // Check tests what a start needs from Ceph: the checks of use, and the right to blocklist.
-func (c *Conn) Check(volume core.VolumeSpec) (*worker.Checked, error) {
+func (c *Conn) Check(volume core.VolumeSpec) (*storage.Checked, error) {
 	img, err := c.open(volume, true)
 	if err != nil {
 		return nil, err
@@ -146,7 +147,7 @@ func (i *Image) CheckUse(ctx context.Context) error {
 		return err
 	}
 	if why := found.Waits(); why != "" {
-		return fail(worker.CodeVolumeFull, "%s", why)
+		return fail(fault.CodeVolumeFull, "%s", why)
 	}
 	size, err := i.img.GetSize()
 	if err != nil || size == 0 {
@@ -252,5 +253,5 @@ func judge(name string, fine []string, why string, p place) error {
 			return nil
 		}
 	}
-	return fail(worker.CodeCephConfig, "%s is %q for %s, it must be %q: %s", name, value, p.where, fine[0], why)
+	return fail(fault.CodeCephConfig, "%s is %q for %s, it must be %q: %s", name, value, p.where, fine[0], why)
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // This file finds the clients of the disks of virtual machines. It needs only the permission to read their pools.
@@ -76,7 +76,7 @@ func (c *Conn) readGuestImages(names []string) ([]*guestImage, error) {
 	for _, full := range names {
 		pool, name, _ := strings.Cut(full, "/")
 		ioctx, err := c.ioctx(pool, "")
-		if err != nil && failureCode(err) != worker.CodeImageMissing {
+		if err != nil && failureCode(err) != fault.CodeImageMissing {
 			return nil, err
 		}
 		images = append(images, &guestImage{pool: pool, name: name, ioctx: ioctx})
@@ -142,7 +142,7 @@ func (i *guestImage) ping() error {
 	for _, ack := range acks {
 		at := slices.IndexFunc(i.watchers, func(w rbd.ImageWatcher) bool { return uint64(w.Id) == uint64(ack.NotifierID) })
 		if at < 0 {
-			return fail(worker.CodeUnknown, "a new client has just opened the image %s", i.name)
+			return fail(fault.CodeUnknown, "a new client has just opened the image %s", i.name)
 		}
 		i.Responding = append(i.Responding, i.Watchers[at])
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // cloneFormat is that of clones whose snapshot needs no protection.
@@ -69,7 +69,7 @@ func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name str
 		}
 		select {
 		case <-ctx.Done():
-			return fail(worker.CodeUnknown, "clone %s/%s is still in use: `rbd status %[1]s/%[2]s` shows by which client", parent.Pool, name)
+			return fail(fault.CodeUnknown, "clone %s/%s is still in use: `rbd status %[1]s/%[2]s` shows by which client", parent.Pool, name)
 		case <-time.After(time.Second / 2):
 		}
 	}
@@ -89,7 +89,7 @@ func removeClone(ioctx *rados.IOContext, parent core.VolumeSpec, name string) er
 		return err
 	}
 	if !ours {
-		return fail(worker.CodeImageExists, "image %s/%s is not a clone of %s, so keepone does not touch it: rename or remove it", parent.Pool, name, parent.Name())
+		return fail(fault.CodeImageExists, "image %s/%s is not a clone of %s, so keepone does not touch it: rename or remove it", parent.Pool, name, parent.Name())
 	}
 	if err := rbd.RemoveImage(ioctx, name); err != nil && errno(err) != unix.ENOENT {
 		return classify(err, "remove clone "+name)

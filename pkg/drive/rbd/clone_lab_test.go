@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestClone: a snapshot is cloned beside the image's holder, which keeps its lock. The clone has the
@@ -36,7 +36,7 @@ func TestClone(t *testing.T) {
 	}
 	parent := img.volume
 	name := parent.Image + ".rehearsal"
-	wantCode(t, img.conn.Clone(parent, "friday", name), worker.CodeSnapshot)
+	wantCode(t, img.conn.Clone(parent, "friday", name), fault.CodeSnapshot)
 	if err := img.conn.Clone(parent, "monday", name); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestClone(t *testing.T) {
 	if err := clone.Close(); err != nil {
 		t.Error(err)
 	}
-	wantCode(t, img.conn.RemoveClone(t.Context(), parent, parent.Image), worker.CodeImageExists)
+	wantCode(t, img.conn.RemoveClone(t.Context(), parent, parent.Image), fault.CodeImageExists)
 	for range 2 {
 		if err := img.conn.RemoveClone(t.Context(), parent, name); err != nil {
 			t.Error(err)

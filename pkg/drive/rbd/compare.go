@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // listedPerObject bounds the list of a pool's objects, in relation to the image's size. To list an
@@ -154,7 +154,7 @@ func (c *comparison) compare(first, end uint64) ([]uint64, error) {
 		},
 	})
 	if errno(err) == unix.ENOENT {
-		return nil, fail(worker.CodeSnapshot, "snapshot %s was removed during the rollback", c.from)
+		return nil, fail(fault.CodeSnapshot, "snapshot %s was removed during the rollback", c.from)
 	}
 	slices.Sort(found)
 	return slices.Compact(found), classify(err, "compare the image with snapshot "+c.from)

@@ -23,7 +23,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Conn is one client of the cluster. Its methods are for one goroutine at a time.
@@ -58,7 +59,7 @@ var attentive = map[string]string{
 }
 
 // Control opens a control connection: every call on it ends within about the timeout of ceph, or fails.
-func Control(ceph worker.Ceph) (*Conn, error) {
+func Control(ceph storage.Ceph) (*Conn, error) {
 	return dial(ceph, map[string]string{
 		"client_mount_timeout": timeoutOption(ceph),
 		"rados_osd_op_timeout": timeoutOption(ceph),
@@ -68,7 +69,7 @@ func Control(ceph worker.Ceph) (*Conn, error) {
 
 // Data opens a data connection. Only connecting is bounded, also where Ceph's configuration bounds requests:
 // one write that ends so would cost the volume.
-func Data(ceph worker.Ceph) (*Conn, error) {
+func Data(ceph storage.Ceph) (*Conn, error) {
 	return dial(ceph, map[string]string{
 		"client_mount_timeout": timeoutOption(ceph),
 		"rados_osd_op_timeout": "0",
@@ -77,28 +78,28 @@ func Data(ceph worker.Ceph) (*Conn, error) {
 }
 
 // timeoutOption returns the timeout as Ceph takes it, in whole seconds.
-func timeoutOption(ceph worker.Ceph) string {
-	return strconv.Itoa(int(max(ceph.Timeout, worker.CephTimeout).Round(time.Second) / time.Second))
+func timeoutOption(ceph storage.Ceph) string {
+	return strconv.Itoa(int(max(ceph.Timeout, storage.CephTimeout).Round(time.Second) / time.Second))
 }
 
 // Timeout returns how long one request on a control connection may take.
 func (c *Conn) Timeout() time.Duration { return c.timeout }
 
-func dial(ceph worker.Ceph, options map[string]string) (*Conn, error) {
+func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 	for _, file := range []string{ceph.Conf, ceph.Keyring} {
 		if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) {
-			return nil, fail(worker.CodeCephConfig, "%s is not there: set it in the node file", file)
+			return nil, fail(fault.CodeCephConfig, "%s is not there: set it in the node file", file)
 		}
 	}
 	if err := keyring.Check(ceph.Conf, ceph.Keyring, ceph.User); err != nil {
-		return nil, fail(worker.CodeCephConfig, "%v", err)
+		return nil, fail(fault.CodeCephConfig, "%v", err)
 	}
 	conn, err := rados.NewConnWithUser(ceph.User)
 	if err != nil {
 		return nil, fmt.Errorf("make ceph client: %w", err)
 	}
 	if err := conn.ReadConfigFile(ceph.Conf); err != nil {
-		return nil, fail(worker.CodeCephConfig, "read %s: %v", ceph.Conf, err)
+		return nil, fail(fault.CodeCephConfig, "read %s: %v", ceph.Conf, err)
 	}
 	if ceph.Keyring != "" {
 		options["keyring"] = ceph.Keyring
@@ -107,10 +108,10 @@ func dial(ceph worker.Ceph, options map[string]string) (*Conn, error) {
 	maps.Copy(options, attentive)
 	for name, value := range options {
 		if err := conn.SetConfigOption(name, value); err != nil {
-			return nil, fail(worker.CodeCephConfig, "set Ceph's %s: %v", name, err)
+			return nil, fail(fault.CodeCephConfig, "set Ceph's %s: %v", name, err)
 		}
 	}
-	c := &Conn{conn: conn, user: ceph.User, pools: map[string]*rados.IOContext{}, settings: map[string]string{}, monitors: ceph.Monitors, timeout: max(ceph.Timeout, worker.CephTimeout)}
+	c := &Conn{conn: conn, user: ceph.User, pools: map[string]*rados.IOContext{}, settings: map[string]string{}, monitors: ceph.Monitors, timeout: max(ceph.Timeout, storage.CephTimeout)}
 	if err := c.addMonitors(); err != nil {
 		return nil, err
 	}
@@ -122,14 +123,14 @@ func dial(ceph worker.Ceph, options map[string]string) (*Conn, error) {
 
 // notConnected returns why Ceph refused the connection. Ceph refuses a client without a key in the
 // same way as one whose key may not connect, so the keyring is looked at first.
-func notConnected(err error, ceph worker.Ceph) error {
+func notConnected(err error, ceph storage.Ceph) error {
 	if ceph.Keyring != "" && errno(err) != unix.ETIMEDOUT {
 		if cause := keyring.Explain(ceph.Keyring, ceph.User); cause != nil {
-			return fail(worker.CodeCephConfig, "%v", cause)
+			return fail(fault.CodeCephConfig, "%v", cause)
 		}
 	}
 	if isRefusal(err) {
-		return fail(worker.CodeNoCap, "Ceph refuses to connect client.%s: its key is another one than in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`",
+		return fail(fault.CodeNoCap, "Ceph refuses to connect client.%s: its key is another one than in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`",
 			ceph.User, cmp.Or(ceph.Keyring, "its keyring"))
 	}
 	return classify(err, "connect to Ceph as client."+ceph.User)
@@ -149,7 +150,7 @@ func (c *Conn) ownSettings() error {
 		"rbd_blocklist_expire_seconds": strconv.FormatInt(int64(blocklistFor/time.Second), 10),
 	} {
 		if err := c.conn.SetConfigOption(name, value); err != nil {
-			return fail(worker.CodeCephConfig, "set Ceph's %s: %v", name, err)
+			return fail(fault.CodeCephConfig, "set Ceph's %s: %v", name, err)
 		}
 	}
 	return nil
@@ -198,7 +199,7 @@ func (c *Conn) Barrier(ctx context.Context) error {
 		return classify(err, "wait for the latest osdmap")
 	case <-ctx.Done():
 		c.hung = true
-		return fail(worker.CodeCephAway, "Ceph's mons gave no osdmap within the bound")
+		return fail(fault.CodeCephAway, "Ceph's mons gave no osdmap within the bound")
 	}
 }
 
@@ -213,7 +214,7 @@ func (c *Conn) ioctx(pool, namespace string) (*rados.IOContext, error) {
 	}
 	ioctx, err := c.conn.OpenIOContext(pool)
 	if errors.Is(err, rados.ErrNotFound) {
-		return nil, fail(worker.CodeImageMissing, "Ceph has no pool %q", pool)
+		return nil, fail(fault.CodeImageMissing, "Ceph has no pool %q", pool)
 	}
 	if err != nil {
 		return nil, classify(err, "open pool "+pool)
@@ -235,11 +236,11 @@ func (c *Conn) open(volume core.VolumeSpec, readOnly bool) (*rbd.Image, error) {
 	}
 	img, err := how(ioctx, volume.Image, rbd.NoSnapshot)
 	if errors.Is(err, rbd.ErrNotFound) {
-		return nil, fail(worker.CodeImageMissing, "pool %s has no image %q: if there never was one, make it with keepone volume create SERVICE --size SIZE --from TARBALL; "+
+		return nil, fail(fault.CodeImageMissing, "pool %s has no image %q: if there never was one, make it with keepone volume create SERVICE --size SIZE --from TARBALL; "+
 			"else see `rbd ls %[1]s` and `rbd trash ls %[1]s`", volume.Pool, volume.Image)
 	}
 	if errno(err) == unix.ETIMEDOUT && c.pausedNow() {
-		return nil, fail(worker.CodeCephAway, "%s", worker.Checked{Paused: true}.Waits())
+		return nil, fail(fault.CodeCephAway, "%s", storage.Checked{Paused: true}.Waits())
 	}
 	if isRefusal(err) {
 		return nil, c.refusedImage(volume)

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 const (
@@ -81,10 +81,10 @@ func (i *Image) lockedByHand() error {
 	name := i.volume.Name()
 	_, lockers, err := i.img.ListLockers()
 	if err != nil || len(lockers) == 0 {
-		return fail(worker.CodeImageStranger, "image %s has a lock that was made by hand: see `rbd lock ls %[1]s`, remove it with `rbd lock rm`", name)
+		return fail(fault.CodeImageStranger, "image %s has a lock that was made by hand: see `rbd lock ls %[1]s`, remove it with `rbd lock rm`", name)
 	}
 	l := lockers[0]
-	return fail(worker.CodeImageStranger, "image %s has a lock %q that %s made by hand at %s: see `rbd lock ls %[1]s`; if it is not needed: `rbd lock rm %[1]s '%[2]s' %[3]s`",
+	return fail(fault.CodeImageStranger, "image %s has a lock %q that %s made by hand at %s: see `rbd lock ls %[1]s`; if it is not needed: `rbd lock rm %[1]s '%[2]s' %[3]s`",
 		name, l.Cookie, l.Client, normal(l.Addr))
 }
 
@@ -145,7 +145,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 			return nil
 		}
 		if try > 1 {
-			return fail(worker.CodeUnknown, "Ceph took %v on the blocklist but does not list it", missing)
+			return fail(fault.CodeUnknown, "Ceph took %v on the blocklist but does not list it", missing)
 		}
 		for _, a := range missing {
 			if err := checkDeadline(ctx); err != nil {
@@ -167,7 +167,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 func (c *Conn) blocklistRemove(address string, until time.Time) error {
 	_, err := c.command(map[string]any{"prefix": "osd blocklist", "blocklistop": "rm", "addr": address})
 	if no := errno(err); no == unix.EACCES || no == unix.EPERM {
-		return fail(worker.CodeNoCap, "%s is on Ceph's blocklist only until %s, and Ceph extends no entry: run `ceph osd blocklist rm %s`, then keepone adds it again permanently",
+		return fail(fault.CodeNoCap, "%s is on Ceph's blocklist only until %s, and Ceph extends no entry: run `ceph osd blocklist rm %s`, then keepone adds it again permanently",
 			address, until.UTC().Format(time.RFC3339), address)
 	}
 	return classify(err, "take "+address+" off Ceph's blocklist")

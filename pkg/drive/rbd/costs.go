@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Costs asks Ceph whether it would miss the monitors and OSDs at a machine's addresses. Those that it counts as gone cost nothing
 // more. A monitor that is needed ends the question: the OSDs are for the manager to judge, which not every key may ask.
-func (c *Conn) Costs(of worker.Costs) (*worker.Cost, error) {
+func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 	if len(of.Names) > 0 {
 		layout, err := c.layout()
 		if err != nil {
@@ -32,7 +32,7 @@ func (c *Conn) Costs(of worker.Costs) (*worker.Cost, error) {
 	if len(mons) > 0 {
 		_, err := c.command(map[string]any{"prefix": "mon ok-to-stop", "ids": mons})
 		if errno(err) == unix.EBUSY {
-			return &worker.Cost{Reason: fmt.Sprintf("Ceph would lose the quorum of its monitors without mon.%s there", strings.Join(mons, ", mon."))}, nil
+			return &storage.Cost{Reason: fmt.Sprintf("Ceph would lose the quorum of its monitors without mon.%s there", strings.Join(mons, ", mon."))}, nil
 		}
 		if err != nil {
 			return nil, classify(err, "ask whether monitors may stop")
@@ -41,10 +41,10 @@ func (c *Conn) Costs(of worker.Costs) (*worker.Cost, error) {
 	return c.costsOfOSDs(of.At)
 }
 
-func (c *Conn) costsOfOSDs(at []netip.Addr) (*worker.Cost, error) {
+func (c *Conn) costsOfOSDs(at []netip.Addr) (*storage.Cost, error) {
 	osds, err := c.upOSDsAt(at)
 	if err != nil || len(osds) == 0 {
-		return &worker.Cost{}, err
+		return &storage.Cost{}, err
 	}
 	text, err := json.Marshal(map[string]any{"prefix": "osd ok-to-stop", "ids": osds, "format": "json"})
 	if err != nil {
@@ -52,12 +52,12 @@ func (c *Conn) costsOfOSDs(at []netip.Addr) (*worker.Cost, error) {
 	}
 	out, _, err := c.conn.MgrCommand([][]byte{text})
 	if errno(err) == unix.EBUSY {
-		return &worker.Cost{Reason: fmt.Sprintf("%s would become unavailable without osd.%s there", groups(out), strings.Join(osds, ", osd."))}, nil
+		return &storage.Cost{Reason: fmt.Sprintf("%s would become unavailable without osd.%s there", groups(out), strings.Join(osds, ", osd."))}, nil
 	}
 	if errno(err) == unix.ETIMEDOUT {
 		c.hung = true // librados stopped waiting, but a late answer still writes to the call's memory
 	}
-	return &worker.Cost{}, classify(err, "ask Ceph's manager whether OSDs may stop")
+	return &storage.Cost{}, classify(err, "ask Ceph's manager whether OSDs may stop")
 }
 
 // groups returns the number of placement groups in an answer of the manager.

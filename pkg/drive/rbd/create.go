@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // makingKey is in the image's metadata while a volume job creates it, so that an incomplete image
@@ -35,7 +36,7 @@ func (c *Conn) Create(volume core.VolumeSpec) error {
 	}
 	err = rbd.CreateImage(ioctx, volume.Image, 0, options)
 	if errno(err) == unix.EEXIST {
-		return fail(worker.CodeImageExists, "image %s exists already: if it is the service's volume there is nothing to make; else name another one in the cluster document",
+		return fail(fault.CodeImageExists, "image %s exists already: if it is the service's volume there is nothing to make; else name another one in the cluster document",
 			volume.Name())
 	}
 	return classify(err, "make image "+volume.Name())
@@ -96,7 +97,7 @@ func (i *Image) Complete() error {
 
 // Retire marks the image as that of an undone adoption, so that no node starts it.
 func (i *Image) Retire() error {
-	err := i.img.SetMetadata(adoptionKey, worker.AdoptionUndone)
+	err := i.img.SetMetadata(adoptionKey, storage.AdoptionUndone)
 	if err == nil {
 		err = i.img.SetMetadata(makingKey, time.Now().UTC().Format(time.RFC3339))
 	}

@@ -31,7 +31,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // epochKey is the image's metadata key; `rbd image-meta get IMAGE keepone.epoch` shows it.
@@ -50,7 +50,7 @@ func readEpoch(img *rbd.Image) (core.Epoch, string, error) {
 	}
 	epoch, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, text, fail(worker.CodeEpochAhead, "image metadata %s is %q, which is no epoch", epochKey, text)
+		return 0, text, fail(fault.CodeEpochAhead, "image metadata %s is %q, which is no epoch", epochKey, text)
 	}
 	return core.Epoch(epoch), text, nil
 }
@@ -76,7 +76,7 @@ func raiseEpoch(ctx context.Context, ioctx *rados.IOContext, img *rbd.Image, to 
 			return 0, classify(cephErrno{err}, "write epoch of image")
 		}
 	}
-	return 0, fail(worker.CodeUnknown, "write epoch of image: another client keeps changing it")
+	return 0, fail(fault.CodeUnknown, "write epoch of image: another client keeps changing it")
 }
 
 // cephErrno lets classify read a plain errno.

@@ -6,11 +6,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-func fail(code worker.Code, format string, args ...any) error {
-	return &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func fail(code fault.Code, format string, args ...any) error {
+	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
 // errno returns the positive errno that Ceph gave, or 0.
@@ -44,17 +44,17 @@ func classify(err error, doing string) error {
 		if errors.As(err, new(refusedByMon)) {
 			words = "refused: Ceph must give this key mon 'profile rbd'; `ceph auth caps` replaces all caps, so name the others too"
 		}
-		return fail(worker.CodeNoCap, "%s: %s", doing, words)
+		return fail(fault.CodeNoCap, "%s: %s", doing, words)
 	}
 	switch errno(err) {
 	case unix.ETIMEDOUT:
-		return fail(worker.CodeCephAway, "%s: Ceph gave no answer in time; look at ceph status, and whether its pool is full or at its quota: ceph df", doing)
+		return fail(fault.CodeCephAway, "%s: Ceph gave no answer in time; look at ceph status, and whether its pool is full or at its quota: ceph df", doing)
 	case unix.ESHUTDOWN:
-		return fail(worker.CodeBlocklisted, "%s: this client has been cut off by Ceph's blocklist", doing)
+		return fail(fault.CodeBlocklisted, "%s: this client has been cut off by Ceph's blocklist", doing)
 	case unix.ENOENT:
-		return fail(worker.CodeImageMissing, "%s: not there", doing)
+		return fail(fault.CodeImageMissing, "%s: not there", doing)
 	case unix.ENOSPC, unix.EDQUOT:
-		return fail(worker.CodeVolumeFull, "%s: Ceph's pool is full", doing)
+		return fail(fault.CodeVolumeFull, "%s: Ceph's pool is full", doing)
 	}
 	return fmt.Errorf("%s: %w", doing, err)
 }

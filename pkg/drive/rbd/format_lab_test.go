@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestFirstMetadata reads and raises metadata of the first release. docs/formats.md describes how
@@ -36,5 +36,5 @@ func TestFirstMetadata(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, Fit(v, seen, 8), worker.CodeImageUnfinished)
+	wantCode(t, Fit(v, seen, 8), fault.CodeImageUnfinished)
 }

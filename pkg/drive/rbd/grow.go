@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Grow sets the image's size, also while a holder uses it. It returns the size that the image had. A
@@ -26,7 +26,7 @@ func (i *Image) Grow(ctx context.Context, to uint64) (was uint64, err error) {
 			return 0, classify(err, "read size of image")
 		}
 		if to < was {
-			return was, fail(worker.CodeImageLarger, "image %s has %d MiB already, and a volume can only grow: %d MiB is smaller", h.name, was>>20, to>>20)
+			return was, fail(fault.CodeImageLarger, "image %s has %d MiB already, and a volume can only grow: %d MiB is smaller", h.name, was>>20, to>>20)
 		}
 		if to == was {
 			return was, h.notify()
@@ -43,7 +43,7 @@ func (i *Image) Grow(ctx context.Context, to uint64) (was uint64, err error) {
 			return was, err
 		}
 	}
-	return was, fail(worker.CodeUnknown, "grow image %s: another client keeps changing its size", h.name)
+	return was, fail(fault.CodeUnknown, "grow image %s: another client keeps changing its size", h.name)
 }
 
 // HasRoom returns an error if the pool with the image's data could not take so many bytes more. An
@@ -55,14 +55,14 @@ func (i *Image) HasRoom(more uint64) error {
 		return err
 	}
 	if i.conn.poolStates().full(data.pool) {
-		return fail(worker.CodeVolumeFull, "pool %s is full or at its quota: make room in Ceph first, see `ceph df`", data.pool)
+		return fail(fault.CodeVolumeFull, "pool %s is full or at its quota: make room in Ceph first, see `ceph df`", data.pool)
 	}
 	out, err := i.conn.command(map[string]any{"prefix": "df", "format": "json"})
 	if err != nil {
 		return classify(err, "read free space of pool "+data.pool)
 	}
 	if free, known := poolFree(out, data.pool); known && free < more {
-		return fail(worker.CodeVolumeFull, "pool %s has room for %d MiB, and the volume would need up to %d MiB more: choose a smaller size, or add storage to Ceph",
+		return fail(fault.CodeVolumeFull, "pool %s has room for %d MiB, and the volume would need up to %d MiB more: choose a smaller size, or add storage to Ceph",
 			data.pool, free>>20, more>>20)
 	}
 	return nil

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // plain are the arguments for an image with the features that keepone uses.
@@ -38,7 +38,7 @@ func TestGrowBesideHolder(t *testing.T) {
 		t.Errorf("write to the new part: %v", err)
 	}
 	_, err := img.Grow(t.Context(), 100<<20)
-	wantCode(t, err, worker.CodeImageLarger)
+	wantCode(t, err, fault.CodeImageLarger)
 	if out, err := cluster.Run(t.Context(), "rbd", "info", w.volume.Name()); err != nil || !strings.Contains(string(out), "128 MiB") {
 		t.Errorf("%v %s", err, out)
 	}
@@ -58,7 +58,7 @@ func TestGrowManyAtOnce(t *testing.T) {
 	}
 	for range clients {
 		if err := <-ended; err != nil {
-			wantCode(t, err, worker.CodeImageLarger)
+			wantCode(t, err, fault.CodeImageLarger)
 		}
 	}
 	if seen, err := control(t, "ha").Inspect(w.volume); err != nil || seen.Size != (100+clients-1)<<20 {
@@ -70,7 +70,7 @@ func TestGrowManyAtOnce(t *testing.T) {
 func TestGrowFeatures(t *testing.T) {
 	v := freshImage(t, "--size", "8M", "--image-feature", "layering,exclusive-lock,object-map,fast-diff")
 	_, err := world{v}.Control(t).(*Image).Grow(t.Context(), 16<<20)
-	wantCode(t, err, worker.CodeImageFeatures)
+	wantCode(t, err, fault.CodeImageFeatures)
 	_, command, _ := strings.Cut(err.Error(), "`rbd ")
 	command, _, _ = strings.Cut(command, "`")
 	if out, err := cluster.Run(t.Context(), "rbd", strings.Fields(command)...); err != nil {
@@ -95,7 +95,7 @@ func TestNotifyWithLostClient(t *testing.T) {
 	}
 	defer func() { _ = watcher.Delete() }()
 	began := time.Now()
-	wantCode(t, h.notify(), worker.CodeUnknown)
+	wantCode(t, h.notify(), fault.CodeUnknown)
 	if took := time.Since(began); took > 3*notifyLimit {
 		t.Errorf("it took %s", took)
 	}
@@ -120,7 +120,7 @@ func TestHasRoom(t *testing.T) {
 	for err = nil; err == nil && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		err = img.HasRoom(1 << 50)
 	}
-	wantCode(t, err, worker.CodeVolumeFull)
+	wantCode(t, err, fault.CodeVolumeFull)
 	if err := img.HasRoom(1 << 20); err != nil {
 		t.Error(err)
 	}

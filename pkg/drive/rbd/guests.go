@@ -9,7 +9,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // LockOwners returns the clients that have the exclusive lock of a virtual machine's disk, POOL/IMAGE. It needs
@@ -64,7 +64,7 @@ func (c *Conn) CheckReadable(pool string) error {
 }
 
 func (c *Conn) unreadablePool(pool string) error {
-	return fail(worker.CodeNoCap, "client.%s may not read the pool %s", c.user, pool)
+	return fail(fault.CodeNoCap, "client.%s may not read the pool %s", c.user, pool)
 }
 
 // BlocklistAll puts clients on Ceph's blocklist for years. Ceph then drops their watches, and the next client of

@@ -29,7 +29,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // notifyLimit bounds the wait for the image's watchers. The kernel's client reads the header before
@@ -77,7 +77,7 @@ func changeable(image string, features uint64) error {
 	if len(others) == 0 {
 		return nil
 	}
-	return fail(worker.CodeImageFeatures, "image %s has %s, with which keepone can't change its size or snapshots: stop the service and run `rbd feature disable %[1]s %[3]s`",
+	return fail(fault.CodeImageFeatures, "image %s has %s, with which keepone can't change its size or snapshots: stop the service and run `rbd feature disable %[1]s %[3]s`",
 		image, strings.Join(others, " and "), strings.Join(others, " "))
 }
 
@@ -120,7 +120,7 @@ func (h header) notify() error {
 	// Without data it means that the header has changed, for librbd and the kernel's client.
 	_, late, err := h.ioctx.NotifyWithTimeout(h.object, nil, notifyLimit)
 	if err != nil && len(late) > 0 {
-		return fail(worker.CodeUnknown, "%d client(s) of image %s did not confirm its change within %s: `rbd status %[2]s` lists them", len(late), h.name, notifyLimit)
+		return fail(fault.CodeUnknown, "%d client(s) of image %s did not confirm its change within %s: `rbd status %[2]s` lists them", len(late), h.name, notifyLimit)
 	}
 	return classify(err, "tell the clients of image "+h.name+" about its change")
 }

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // Holder is the new holder's data client. It implements takeover.Holder, and imagefs.Device once it has the lock.
@@ -60,7 +60,7 @@ func (h *Holder) Lock(context.Context) error {
 	err := h.img.LockAcquire(rbd.LockModeExclusive)
 	switch errno(err) {
 	case unix.EROFS, unix.EBUSY:
-		return fail(worker.CodeImageStranger, "image %s is locked by a running client%s", h.volume.Name(), h.owner())
+		return fail(fault.CodeImageStranger, "image %s is locked by a running client%s", h.volume.Name(), h.owner())
 	}
 	return classify(err, "take lock of "+h.volume.Name())
 }

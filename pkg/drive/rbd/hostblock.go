@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // This file puts whole hosts on Ceph's blocklist, and removes them.
@@ -126,7 +126,7 @@ func (c *Conn) probeObjects(pool string) ([]string, error) {
 		return nil, err
 	}
 	if !strings.HasSuffix(placed.Group, fmt.Sprintf(".%x", last)) {
-		return nil, fail(worker.CodeUnknown, "Ceph places the object %s of pool %s in group %s, expected %x", objects[last], pool, placed.Group, last)
+		return nil, fail(fault.CodeUnknown, "Ceph places the object %s of pool %s in group %s, expected %x", objects[last], pool, placed.Group, last)
 	}
 	return objects, nil
 }
@@ -172,7 +172,7 @@ func (c *Conn) CheckMayUnblock() error { return c.removeEntry(neverListed) }
 func (c *Conn) removeEntry(entry string) error {
 	_, err := c.command(map[string]any{"prefix": "osd blocklist", "blocklistop": "rm", "addr": entry})
 	if isRefusal(err) {
-		return fail(worker.CodeNoCap, "client.%s may not remove entries from Ceph's blocklist", c.user)
+		return fail(fault.CodeNoCap, "client.%s may not remove entries from Ceph's blocklist", c.user)
 	}
 	return classify(err, "remove "+entry+" from Ceph's blocklist")
 }

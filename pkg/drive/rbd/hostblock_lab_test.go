@@ -21,7 +21,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // clientAt returns a client on another host, which has a loopback address of its own.
@@ -86,7 +87,7 @@ func TestBlockedHostCannotWrite(t *testing.T) {
 		t.Error("a client without a lock has written")
 	}
 	late := clientAt(t, host[0])
-	wantCode(t, late.CheckReadable(cephtest.Pool), worker.CodeBlocklisted)
+	wantCode(t, late.CheckReadable(cephtest.Pool), fault.CodeBlocklisted)
 	if blocked, err := late.BlockedHosts(host); err != nil || !slices.Equal(blocked, host) {
 		t.Errorf("the host finds the lasting entries %v, %v", blocked, err)
 	}
@@ -154,7 +155,7 @@ func TestBlocklistIsNotChangedAfterTheDeadline(t *testing.T) {
 }
 
 func TestPermissionToUnblock(t *testing.T) {
-	wantCode(t, control(t, "ha").CheckMayUnblock(), worker.CodeNoCap)
+	wantCode(t, control(t, "ha").CheckMayUnblock(), fault.CodeNoCap)
 	if err := control(t, "mender").CheckMayUnblock(); err != nil {
 		t.Error(err)
 	}
@@ -180,7 +181,7 @@ func TestBlockWaitsForEveryPlacementGroup(t *testing.T) {
 	block := ceph.HostBlock{Addresses: []netip.Addr{netip.MustParseAddr("192.0.2.78")}, Images: []string{image.Name()}}
 	tool(t, "ceph", "osd", "pool", "set", pool, "size", "2")
 	tool(t, "ceph", "osd", "pool", "set", pool, "min_size", "2")
-	wantCode(t, c.BlockHost(t.Context(), block), worker.CodeCephAway)
+	wantCode(t, c.BlockHost(t.Context(), block), fault.CodeCephAway)
 	tool(t, "ceph", "osd", "pool", "set", pool, "size", "1", "--yes-i-really-mean-it")
 	if err := c.BlockHost(t.Context(), block); err != nil {
 		t.Error(err)
@@ -189,7 +190,7 @@ func TestBlockWaitsForEveryPlacementGroup(t *testing.T) {
 
 func TestOSDThatRespondsIsNotMarkedDown(t *testing.T) {
 	c, here := control(t, "admin"), []netip.Addr{netip.MustParseAddr("127.0.0.1")}
-	marked, err := c.OSDsUp(worker.OSDs{At: here, MarkSilentDown: true})
+	marked, err := c.OSDsUp(storage.OSDs{At: here, MarkSilentDown: true})
 	if err != nil || len(marked.OSDs) > 0 {
 		t.Fatalf("marked %+v, %v", marked, err)
 	}

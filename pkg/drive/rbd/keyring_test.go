@@ -9,7 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 const goodKeyring = "[client.ha]\n\tkey = AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg==\n"
@@ -17,14 +18,14 @@ const goodKeyring = "[client.ha]\n\tkey = AQCQgSlruA6rCRAArLV1p/pVW4p3GNlvFikJsg
 // TestMarkedKeyring: Ceph's library would end this process at the keyring's byte-order mark.
 func TestMarkedKeyring(t *testing.T) {
 	dir := t.TempDir()
-	ceph := worker.Ceph{Conf: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"), User: "ha"}
+	ceph := storage.Ceph{Conf: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"), User: "ha"}
 	if err := errors.Join(os.WriteFile(ceph.Conf, []byte("[global]\nmon_host = 127.0.0.1:1\n"), 0o600),
 		os.WriteFile(ceph.Keyring, []byte("\ufeff"+goodKeyring), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := Control(ceph)
-	var failure *worker.Failure
-	if !errors.As(err, &failure) || failure.Code != worker.CodeCephConfig || !strings.HasPrefix(failure.Message, ceph.Keyring+":1: it begins with a byte-order mark") {
+	var failure *fault.Failure
+	if !errors.As(err, &failure) || failure.Code != fault.CodeCephConfig || !strings.HasPrefix(failure.Message, ceph.Keyring+":1: it begins with a byte-order mark") {
 		t.Errorf("%v", err)
 	}
 }
@@ -39,21 +40,21 @@ func TestNotConnected(t *testing.T) {
 	for name, c := range map[string]struct {
 		keyring string
 		err     unix.Errno
-		code    worker.Code
+		code    fault.Code
 		says    string
 	}{
-		"empty":                {"", unix.EACCES, worker.CodeCephConfig, "keyring is empty: "},
-		"cut short":            {strings.Replace(goodKeyring, "Jsg==", "", 1), unix.EIO, worker.CodeCephConfig, "keyring:2: the key of client.ha is damaged"},
-		"few caps":             {goodKeyring, unix.EACCES, worker.CodeNoCap, "mon 'profile rbd'"},
-		"empty, and Ceph away": {"", unix.ETIMEDOUT, worker.CodeCephAway, "Ceph gave no answer"},
+		"empty":                {"", unix.EACCES, fault.CodeCephConfig, "keyring is empty: "},
+		"cut short":            {strings.Replace(goodKeyring, "Jsg==", "", 1), unix.EIO, fault.CodeCephConfig, "keyring:2: the key of client.ha is damaged"},
+		"few caps":             {goodKeyring, unix.EACCES, fault.CodeNoCap, "mon 'profile rbd'"},
+		"empty, and Ceph away": {"", unix.ETIMEDOUT, fault.CodeCephAway, "Ceph gave no answer"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ceph := worker.Ceph{Keyring: filepath.Join(t.TempDir(), "keyring"), User: "ha"}
+			ceph := storage.Ceph{Keyring: filepath.Join(t.TempDir(), "keyring"), User: "ha"}
 			if err := os.WriteFile(ceph.Keyring, []byte(c.keyring), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			err := notConnected(refusal(c.err), ceph)
-			var failure *worker.Failure
+			var failure *fault.Failure
 			if !errors.As(err, &failure) || failure.Code != c.code || !strings.Contains(failure.Message, c.says) {
 				t.Errorf("%v", err)
 			}

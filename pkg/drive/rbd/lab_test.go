@@ -20,9 +20,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/takeovertest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 var cluster *cephtest.Cluster
@@ -74,9 +75,9 @@ func control(t *testing.T, user string) *Conn {
 	return c
 }
 
-func wantCode(t *testing.T, err error, want worker.Code) {
+func wantCode(t *testing.T, err error, want fault.Code) {
 	t.Helper()
-	var failure *worker.Failure
+	var failure *fault.Failure
 	if !errors.As(err, &failure) || failure.Code != want {
 		t.Fatalf("error %v, want code %s", err, want)
 	}
@@ -158,7 +159,7 @@ func TestLostWriteIsKnown(t *testing.T) {
 			flushed <- n
 		}()
 		img := w.Control(t)
-		if _, err := takeover.CutOff(t.Context(), img, worker.CutOff{Volume: w.volume, Epoch: 2, Addresses: []string{h.Address()}}); err != nil {
+		if _, err := takeover.CutOff(t.Context(), img, storage.CutOff{Volume: w.volume, Epoch: 2, Addresses: []string{h.Address()}}); err != nil {
 			t.Fatal(err)
 		}
 		n := <-flushed
@@ -196,16 +197,16 @@ func TestBadImages(t *testing.T) {
 	c := control(t, "ha")
 	missing := core.VolumeSpec{Pool: cephtest.Pool, Image: "none"}
 	_, err := c.Inspect(missing)
-	wantCode(t, err, worker.CodeImageMissing)
+	wantCode(t, err, fault.CodeImageMissing)
 	_, err = c.Inspect(core.VolumeSpec{Pool: "nopool", Image: "none"})
-	wantCode(t, err, worker.CodeImageMissing)
+	wantCode(t, err, fault.CodeImageMissing)
 
 	for _, test := range []struct {
 		args []string
-		code worker.Code
+		code fault.Code
 	}{
-		{[]string{"--size", "0"}, worker.CodeImageEmpty},
-		{[]string{"--size", "8M", "--image-feature", "layering"}, worker.CodeImageFeatures},
+		{[]string{"--size", "0"}, fault.CodeImageEmpty},
+		{[]string{"--size", "8M", "--image-feature", "layering"}, fault.CodeImageFeatures},
 	} {
 		v := freshImage(t, test.args...)
 		seen, err := c.Inspect(v)
@@ -223,9 +224,9 @@ func TestLockedByHand(t *testing.T) {
 	if out, err := cluster.Run(t.Context(), "rbd", "lock", "add", v.Name(), "my backup"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
-	order := worker.CutOff{Volume: v, Epoch: 1}
+	order := storage.CutOff{Volume: v, Epoch: 1}
 	_, err := takeover.CutOff(t.Context(), world{v}.Control(t), order)
-	wantCode(t, err, worker.CodeImageStranger)
+	wantCode(t, err, fault.CodeImageStranger)
 	_, command, _ := strings.Cut(err.Error(), "`rbd lock rm ")
 	command, _, _ = strings.Cut(command, "`")
 	args := strings.Split(command, "'") // IMAGE 'ID' CLIENT
@@ -309,9 +310,9 @@ func TestCheck(t *testing.T) {
 		}
 	}
 	_, err = control(t, "weak").Check(v)
-	wantCode(t, err, worker.CodeNoCap)
-	_, err = Control(worker.Ceph{Conf: cluster.Client("ha").Conf, Keyring: "/no/keyring", User: "ha"})
-	wantCode(t, err, worker.CodeCephConfig)
+	wantCode(t, err, fault.CodeNoCap)
+	_, err = Control(storage.Ceph{Conf: cluster.Client("ha").Conf, Keyring: "/no/keyring", User: "ha"})
+	wantCode(t, err, fault.CodeCephConfig)
 
 	for _, test := range []struct {
 		settings map[string]string
@@ -330,7 +331,7 @@ func TestCheck(t *testing.T) {
 		}
 		_, err = control(t, "ha").Check(v)
 		if test.refused {
-			wantCode(t, err, worker.CodeCephConfig)
+			wantCode(t, err, fault.CodeCephConfig)
 		} else if err != nil {
 			t.Errorf("%v: %v", test.settings, err)
 		}
@@ -345,7 +346,7 @@ func TestShortEntry(t *testing.T) {
 		t.Fatalf("%v %s", err, out)
 	}
 	err := control(t, "ha").blocklist(t.Context(), []string{address})
-	wantCode(t, err, worker.CodeNoCap)
+	wantCode(t, err, fault.CodeNoCap)
 	if !strings.Contains(err.Error(), "ceph osd blocklist rm "+address) {
 		t.Errorf("it does not say what to do: %v", err)
 	}
@@ -373,7 +374,7 @@ func TestBounds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		did, err := takeover.CutOff(t.Context(), img, worker.CutOff{Volume: w.volume, Epoch: 2, Addresses: []string{old.Address()}})
+		did, err := takeover.CutOff(t.Context(), img, storage.CutOff{Volume: w.volume, Epoch: 2, Addresses: []string{old.Address()}})
 		if err != nil || len(did.Watchers) != 0 {
 			t.Fatalf("cut off: %+v, %v", did, err)
 		}
@@ -412,11 +413,11 @@ func TestCephAway(t *testing.T) {
 	}()
 	begin := time.Now()
 	_, err := c.Inspect(v)
-	wantCode(t, err, worker.CodeCephAway)
+	wantCode(t, err, fault.CodeCephAway)
 	t.Logf("inspect gave up after %v", time.Since(begin))
 	begin = time.Now()
 	_, err = Control(cluster.Client("ha"))
-	wantCode(t, err, worker.CodeCephAway)
+	wantCode(t, err, fault.CodeCephAway)
 	t.Logf("connect gave up after %v", time.Since(begin))
 }
 
@@ -429,20 +430,20 @@ func median(d []time.Duration) time.Duration {
 func TestCosts(t *testing.T) {
 	here, elsewhere := []netip.Addr{netip.MustParseAddr("127.0.0.1")}, []netip.Addr{netip.MustParseAddr("127.0.0.9")}
 	c := control(t, "ha")
-	if cost, err := c.Costs(worker.Costs{At: here}); err != nil || !strings.Contains(cost.Reason, "without mon.a there") {
+	if cost, err := c.Costs(storage.Costs{At: here}); err != nil || !strings.Contains(cost.Reason, "without mon.a there") {
 		t.Errorf("the only monitor: %+v, %v", cost, err)
 	}
-	if cost, err := c.Costs(worker.Costs{At: elsewhere}); err != nil || cost.Reason != "" {
+	if cost, err := c.Costs(storage.Costs{At: elsewhere}); err != nil || cost.Reason != "" {
 		t.Errorf("nothing is there: %+v, %v", cost, err)
 	}
 	name, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cost, err := c.Costs(worker.Costs{Names: []string{"kvm7", name + ".example.org"}}); err != nil || !strings.Contains(cost.Reason, "without mon.a there") {
+	if cost, err := c.Costs(storage.Costs{Names: []string{"kvm7", name + ".example.org"}}); err != nil || !strings.Contains(cost.Reason, "without mon.a there") {
 		t.Errorf("by its host name: %+v, %v", cost, err)
 	}
-	if cost, err := c.Costs(worker.Costs{Names: []string{"kvm7"}}); err != nil || cost.Reason != "" {
+	if cost, err := c.Costs(storage.Costs{Names: []string{"kvm7"}}); err != nil || cost.Reason != "" {
 		t.Errorf("nothing is on kvm7: %+v, %v", cost, err)
 	}
 }

@@ -8,7 +8,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // absentOSD is an OSD that no cluster of keepone's size has. To mark it down changes nothing.
@@ -16,7 +17,7 @@ const absentOSD = "60000"
 
 // Survey asks where Ceph's daemons and the volumes' data are, and tries what the key may do. It changes
 // nothing.
-func (c *Conn) Survey(of worker.Survey) (*ceph.Survey, error) {
+func (c *Conn) Survey(of storage.Survey) (*ceph.Survey, error) {
 	var found ceph.Survey
 	var err error
 	if found.Layout, err = c.layout(); err != nil {
@@ -70,9 +71,9 @@ func (c *Conn) surveyVolume(volume core.VolumeSpec, found *ceph.Survey) error {
 	found.Uses = append(found.Uses, ceph.Use{Pool: volume.Pool, Namespace: volume.Namespace})
 	img, err := c.open(volume, true)
 	switch code := failureCode(err); {
-	case code == worker.CodeImageMissing:
+	case code == fault.CodeImageMissing:
 		return nil
-	case code == worker.CodeNoCap:
+	case code == fault.CodeNoCap:
 		found.Unopened = append(found.Unopened, volume.Name())
 		found.Access.Refused = append(found.Access.Refused, err.Error())
 		return nil
@@ -87,16 +88,16 @@ func (c *Conn) surveyVolume(volume core.VolumeSpec, found *ceph.Survey) error {
 	for _, part := range parts {
 		found.Uses = append(found.Uses, ceph.Use{Pool: part.pool, Namespace: part.namespace, ReadOnly: !part.written})
 	}
-	if _, err = c.use(volume, img); failureCode(err) == worker.CodeNoCap {
+	if _, err = c.use(volume, img); failureCode(err) == fault.CodeNoCap {
 		found.Access.Refused = append(found.Access.Refused, err.Error())
 	}
 	return nil
 }
 
-func failureCode(err error) worker.Code {
-	var failure *worker.Failure
+func failureCode(err error) fault.Code {
+	var failure *fault.Failure
 	if errors.As(err, &failure) {
 		return failure.Code
 	}
-	return worker.CodeUnknown
+	return fault.CodeUnknown
 }

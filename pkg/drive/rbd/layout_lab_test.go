@@ -17,11 +17,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
 	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // runSetup runs the script of `keepone ceph setup` as admin, with dir in place of /etc/ceph.
-func runSetup(t *testing.T, dir string, uses []ceph.Use) worker.Ceph {
+func runSetup(t *testing.T, dir string, uses []ceph.Use) storage.Ceph {
 	t.Helper()
 	script := cephsetup.Script{User: "keepone", Uses: uses, Settings: ceph.DefaultSettings()}.Text()
 	file := filepath.Join(dir, "setup.sh")
@@ -41,14 +41,14 @@ func runSetup(t *testing.T, dir string, uses []ceph.Use) worker.Ceph {
 	return client
 }
 
-func surveyed(t *testing.T, client worker.Ceph, volumes ...core.VolumeSpec) *ceph.Survey {
+func surveyed(t *testing.T, client storage.Ceph, volumes ...core.VolumeSpec) *ceph.Survey {
 	t.Helper()
 	c, err := Control(client)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	found, err := c.Survey(worker.Survey{Volumes: volumes})
+	found, err := c.Survey(storage.Survey{Volumes: volumes})
 	if err != nil {
 		t.Fatal(err)
 	}

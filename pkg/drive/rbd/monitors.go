@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // addMonitors lets the client look for Ceph at the monitors that Ceph has reported earlier, too.
@@ -23,7 +23,7 @@ func (c *Conn) addMonitors() error {
 		return nil
 	}
 	if err := c.conn.SetConfigOption("mon_host", extended); err != nil {
-		return fail(worker.CodeCephConfig, "set Ceph's mon_host to %s: %v", extended, err)
+		return fail(fault.CodeCephConfig, "set Ceph's mon_host to %s: %v", extended, err)
 	}
 	return nil
 }

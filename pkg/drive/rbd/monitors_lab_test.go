@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestLostMonitor: ceph.conf names only a monitor that is lost. Clients and Ceph's programs find the
@@ -38,7 +38,7 @@ func TestLostMonitor(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Control(client) // known belongs to another mon_host
-	wantCode(t, err, worker.CodeCephAway)
+	wantCode(t, err, fault.CodeCephAway)
 
 	known.Setting = lost
 	if err := known.Save(client.Monitors); err != nil {

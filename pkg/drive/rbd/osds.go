@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // mapEvery is how often a client asks for the newest map of the OSDs while it waits for one of them.
@@ -18,7 +19,7 @@ const mapEvery = 250 * time.Millisecond
 // OSDsUp returns the OSDs at a machine's addresses that are up, and marks them down and dead if the
 // request says so. "Definitely dead" means that they serve no reads either. Without it the remaining
 // OSDs wait for the end of their read leases, which takes 16 s.
-func (c *Conn) OSDsUp(r worker.OSDs) (*worker.Up, error) {
+func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	osds, err := c.osdsAt(r.At)
 	switch {
 	case err != nil:
@@ -26,14 +27,14 @@ func (c *Conn) OSDsUp(r worker.OSDs) (*worker.Up, error) {
 	case r.MarkDown: // one that was marked down without a proof still has its lease
 		err = c.markDown(slices.Concat(osds.up, osds.down), true)
 	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
-		return &worker.Up{}, nil
+		return &storage.Up{}, nil
 	case r.MarkSilentDown:
 		err = c.markDown(osds.up, false)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &worker.Up{OSDs: osds.up}, nil
+	return &storage.Up{OSDs: osds.up}, nil
 }
 
 func (c *Conn) markDown(osds []string, dead bool) error {
@@ -42,7 +43,7 @@ func (c *Conn) markDown(osds []string, dead bool) error {
 	}
 	_, err := c.command(map[string]any{"prefix": "osd down", "ids": osds, "definitely_dead": dead})
 	if isRefusal(err) {
-		return fail(worker.CodeNoCap, "mark osd.%s down: refused: Ceph must give this key mon 'allow command \"osd down\"'", strings.Join(osds, ", osd."))
+		return fail(fault.CodeNoCap, "mark osd.%s down: refused: Ceph must give this key mon 'allow command \"osd down\"'", strings.Join(osds, ", osd."))
 	}
 	return classify(err, "mark OSDs down")
 }
@@ -115,7 +116,7 @@ func (c *Conn) FollowMaps() (stop func()) {
 }
 
 // Health asks whether Ceph has all of its monitors, OSDs and copies.
-func (c *Conn) Health(of worker.Health) (*ceph.Health, error) {
+func (c *Conn) Health(of storage.Health) (*ceph.Health, error) {
 	layout, err := c.layout()
 	if err != nil {
 		return nil, err
@@ -131,7 +132,7 @@ func (c *Conn) Health(of worker.Health) (*ceph.Health, error) {
 }
 
 // SetNoOut sets or removes the flag noout of some OSDs.
-func (c *Conn) SetNoOut(r worker.NoOut) error {
+func (c *Conn) SetNoOut(r storage.NoOut) error {
 	command := map[bool]string{true: "osd set-group", false: "osd unset-group"}[r.Set]
 	var who []string
 	for _, id := range r.OSDs {
@@ -139,7 +140,7 @@ func (c *Conn) SetNoOut(r worker.NoOut) error {
 	}
 	_, err := c.command(map[string]any{"prefix": command, "flags": "noout", "who": who})
 	if isRefusal(err) {
-		return fail(worker.CodeNoCap, "keepone's key may not run `ceph %s noout`: run the script that `keepone ceph setup` prints", command)
+		return fail(fault.CodeNoCap, "keepone's key may not run `ceph %s noout`: run the script that `keepone ceph setup` prints", command)
 	}
 	return classify(err, "change the flag noout")
 }

@@ -13,7 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // maxParents is as many as librbd itself follows.
@@ -29,8 +30,8 @@ type objects struct {
 
 // use checks what a holder needs from Ceph besides the lock: safe settings, and rights to every
 // pool of the image. Readiness checks and starts both use it.
-func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (worker.Checked, error) {
-	var found worker.Checked
+func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, error) {
+	var found storage.Checked
 	if err := c.checkSettings(volume, img); err != nil {
 		return found, err
 	}
@@ -143,7 +144,7 @@ func (c *Conn) tryRights(volume core.VolumeSpec, part objects, full bool) error 
 }
 
 func (c *Conn) refusedPool(volume core.VolumeSpec, pool, right string) error {
-	return fail(worker.CodeNoCap, "Ceph refuses client.%s pool %s, where a part of image %s is: the key needs osd 'profile %s pool=%[2]s' beside what it has; "+
+	return fail(fault.CodeNoCap, "Ceph refuses client.%s pool %s, where a part of image %s is: the key needs osd 'profile %s pool=%[2]s' beside what it has; "+
 		"`ceph auth get client.%[1]s` shows that, and `ceph auth caps` replaces all of it", c.user, pool, volume.Name(), right)
 }
 
@@ -156,7 +157,7 @@ func (c *Conn) refusedImage(volume core.VolumeSpec) error {
 	if err != nil {
 		return c.refusedPool(volume, volume.Pool, "rbd")
 	}
-	return fail(worker.CodeNoCap, "Ceph refuses client.%s the image that %s was cloned from: `rbd info %[2]s` as admin names that parent, and for its pool "+
+	return fail(fault.CodeNoCap, "Ceph refuses client.%s the image that %s was cloned from: `rbd info %[2]s` as admin names that parent, and for its pool "+
 		"the key needs osd 'profile rbd-read-only pool=POOL' beside what it has", c.user, volume.Name())
 }
 

@@ -11,7 +11,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/cephtest"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // tool runs one of Ceph's programs as admin, also in a clean-up.
@@ -33,7 +34,7 @@ func newPool(t *testing.T, name string) {
 }
 
 // narrow is a key for only the image's own pool.
-func narrow(t *testing.T) worker.Ceph {
+func narrow(t *testing.T) storage.Ceph {
 	t.Helper()
 	c := cluster.Client("narrow")
 	c.Keyring = filepath.Join(t.TempDir(), "keyring")
@@ -55,7 +56,7 @@ func TestEveryPool(t *testing.T) {
 	wide, narrow := cluster.Client("ha"), narrow(t)
 	for _, test := range []struct {
 		what    string
-		client  worker.Ceph
+		client  storage.Ceph
 		v       core.VolumeSpec
 		missing string
 	}{
@@ -77,7 +78,7 @@ func TestEveryPool(t *testing.T) {
 			}
 			continue
 		}
-		wantCode(t, err, worker.CodeNoCap)
+		wantCode(t, err, fault.CodeNoCap)
 		if !strings.Contains(err.Error(), test.missing) {
 			t.Errorf("%s: it does not say what is missing: %v", test.what, err)
 		}
@@ -125,7 +126,7 @@ func TestCopyOfAMirror(t *testing.T) {
 			}
 			tool(t, "rbd", "mirror", "image", "demote", v.Name())
 			err := look()
-			wantCode(t, err, worker.CodeImageCopy)
+			wantCode(t, err, fault.CodeImageCopy)
 			_, command, _ := strings.Cut(err.Error(), "`rbd ")
 			command, _, _ = strings.Cut(command, "`")
 			tool(t, append([]string{"rbd"}, strings.Fields(command)...)...)

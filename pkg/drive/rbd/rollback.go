@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // rollbackKey is in the image's metadata while the image has to be rolled back.
@@ -90,7 +90,7 @@ func (r rolled) Replace(_ context.Context, was, is string) error {
 	}
 	err = compareAndSet(h.ioctx, h.object, "metadata_"+rollbackKey, was, is)
 	if errors.Is(err, unix.ECANCELED) {
-		return fail(worker.CodeBusy, "another rollback of image %s was requested at the same time: the next start carries that one out", name)
+		return fail(fault.CodeBusy, "another rollback of image %s was requested at the same time: the next start carries that one out", name)
 	}
 	if err != nil {
 		return classify(cephErrno{err}, "store the order to roll back image "+name)
@@ -240,7 +240,7 @@ func (i *Image) dataForRollback(img *rbd.Image) (*rados.IOContext, error) {
 	slices.Reverse(ids)
 	if len(ids) == 0 {
 		data.Destroy()
-		return nil, fail(worker.CodeSnapshot, "image %s has no snapshots", i.volume.Name())
+		return nil, fail(fault.CodeSnapshot, "image %s has no snapshots", i.volume.Name())
 	}
 	if ret := C.rados_ioctx_selfmanaged_snap_set_write_ctx(C.rados_ioctx_t(data.Pointer()), ids[0], &ids[0], C.int(len(ids))); ret < 0 {
 		data.Destroy()

@@ -16,8 +16,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // TestRollBack: the image gets its old content, and the state before is kept. An interrupted
@@ -61,15 +61,15 @@ func TestRollBack(t *testing.T) {
 	if _, err := h.RollBack(interrupted, func(percent int) { cancel(stop) }); !errors.Is(err, stop) {
 		t.Fatalf("interrupted rollback: %v", err)
 	}
-	wantCode(t, img.OrderRollback("x", "other"), worker.CodeBusy)
+	wantCode(t, img.OrderRollback("x", "other"), fault.CodeBusy)
 	for _, needed := range []string{"x", "saved"} {
-		wantCode(t, img.RemoveSnapshot(needed), worker.CodeSnapshot)
+		wantCode(t, img.RemoveSnapshot(needed), fault.CodeSnapshot)
 	}
 	seen, err := img.Look()
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, img.CheckRollback(seen.Rollback, false), worker.CodeRollback)
+	wantCode(t, img.CheckRollback(seen.Rollback, false), fault.CodeRollback)
 	percent := 0
 	if note, err := h.RollBack(t.Context(), func(p int) { percent = max(percent, p) }); err != nil || note != "" || percent != 100 {
 		t.Fatalf("rollback: %q, %d %%, %v", note, percent, err)
@@ -93,7 +93,7 @@ func TestRollBack(t *testing.T) {
 func TestOldOrder(t *testing.T) {
 	w := world{freshImage(t, ownFeatures...)}
 	img := w.Control(t).(*Image)
-	wantCode(t, img.OrderRollback("none", "saved"), worker.CodeSnapshot)
+	wantCode(t, img.OrderRollback("none", "saved"), fault.CodeSnapshot)
 	if err := img.takeSnapshot("x"); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestOldOrder(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, img.CheckRollback(seen.Rollback, true), worker.CodeRollback)
+	wantCode(t, img.CheckRollback(seen.Rollback, true), fault.CodeRollback)
 	if err := img.CheckRollback(seen.Rollback, false); err != nil {
 		t.Error(err)
 	}
@@ -341,7 +341,7 @@ func TestSnapshotDuringRollback(t *testing.T) {
 
 func wantRefused(t *testing.T, err error) {
 	t.Helper()
-	if failure, _ := errors.AsType[*worker.Failure](err); failure == nil || failure.Code != worker.CodeSnapshot {
+	if failure, _ := errors.AsType[*fault.Failure](err); failure == nil || failure.Code != fault.CodeSnapshot {
 		t.Errorf("a snapshot during the rollback: %v", err)
 	}
 }
@@ -376,7 +376,7 @@ func TestOrderOfAnOlderVersion(t *testing.T) {
 func TestTooManySnapshots(t *testing.T) {
 	_, img := locked(t, small...)
 	_, err := img.prepareSnapshot("none", 0)
-	wantCode(t, err, worker.CodeSnapshot)
+	wantCode(t, err, fault.CodeSnapshot)
 	if _, err := img.prepareSnapshot("first", 1); err != nil {
 		t.Error(err)
 	}

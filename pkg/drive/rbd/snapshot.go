@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // Snapshots returns the image's snapshots, the oldest first.
@@ -54,7 +54,7 @@ func (i *Image) snapshotNamed(name string) (ceph.Snapshot, error) {
 	if s, ok := ceph.FindSnapshot(all, name); ok {
 		return s, nil
 	}
-	return ceph.Snapshot{}, fail(worker.CodeSnapshot, "image %s has no snapshot %q", i.volume.Name(), name)
+	return ceph.Snapshot{}, fail(fault.CodeSnapshot, "image %s has no snapshot %q", i.volume.Name(), name)
 }
 
 // NewSnapshot is a snapshot that Ceph has a number for, and that is not in the image yet. The
@@ -91,10 +91,10 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 		return nil, err
 	}
 	if _, err := i.snapshotNamed(name); err == nil {
-		return nil, fail(worker.CodeSnapshot, "image %s has a snapshot %q already", i.volume.Name(), name)
+		return nil, fail(fault.CodeSnapshot, "image %s has a snapshot %q already", i.volume.Name(), name)
 	}
 	if seen.Snapshots >= most {
-		return nil, fail(worker.CodeSnapshot, "image %s has %d snapshots, and the kernel maps no image with more than %d: remove some first, `rbd snap ls %[1]s` lists them",
+		return nil, fail(fault.CodeSnapshot, "image %s has %d snapshots, and the kernel maps no image with more than %d: remove some first, `rbd snap ls %[1]s` lists them",
 			h.name, seen.Snapshots, ceph.MappableSnapshots)
 	}
 	s := &NewSnapshot{header: h, data: data, name: ceph.OwnPrefix + name, order: omapValue{"metadata_" + rollbackKey, []byte(order)}}
@@ -129,11 +129,11 @@ func (s *NewSnapshot) Add() error {
 	err := s.header.exec("rbd", "snapshot_add", in, &s.order)
 	switch errno(err) {
 	case unix.ECANCELED:
-		return fail(worker.CodeSnapshot, "image %s is being rolled back, and a snapshot would mix two states: repeat this when the service has started", s.header.name)
+		return fail(fault.CodeSnapshot, "image %s is being rolled back, and a snapshot would mix two states: repeat this when the service has started", s.header.name)
 	case unix.EEXIST:
-		return fail(worker.CodeSnapshot, "image %s has a snapshot %q already", s.header.name, strings.TrimPrefix(s.name, ceph.OwnPrefix))
+		return fail(fault.CodeSnapshot, "image %s has a snapshot %q already", s.header.name, strings.TrimPrefix(s.name, ceph.OwnPrefix))
 	case unix.ESTALE:
-		return fail(worker.CodeBusy, "another snapshot of image %s was taken at the same time", s.header.name)
+		return fail(fault.CodeBusy, "another snapshot of image %s was taken at the same time", s.header.name)
 	}
 	if err != nil {
 		return classify(err, "add snapshot to image "+s.header.name)
@@ -151,7 +151,7 @@ func (i *Image) RemoveSnapshot(name string) error {
 		return err
 	}
 	if !s.Own {
-		return fail(worker.CodeSnapshot, "keepone did not create snapshot %q, and does not remove it: `rbd snap rm %s@%[1]s`", s.Name, i.volume.Name())
+		return fail(fault.CodeSnapshot, "keepone did not create snapshot %q, and does not remove it: `rbd snap rm %s@%[1]s`", s.Name, i.volume.Name())
 	}
 	if err := rollback.MayRemove(context.Background(), rolled{image: i}, s); err != nil {
 		return err
@@ -173,7 +173,7 @@ func (h header) dropSnapshot(data *rados.IOContext, id uint64) error {
 	err := h.exec("rbd", "snapshot_remove", binary.LittleEndian.AppendUint64(nil, id), nil)
 	switch errno(err) {
 	case unix.EBUSY:
-		return fail(worker.CodeBusy, "the snapshot is protected or has clones: `rbd children --all %s` lists them", h.name)
+		return fail(fault.CodeBusy, "the snapshot is protected or has clones: `rbd children --all %s` lists them", h.name)
 	case unix.ENOENT:
 		err = nil // it was not added
 	}

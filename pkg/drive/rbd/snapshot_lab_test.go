@@ -10,8 +10,8 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
 // ownFeatures are the arguments for an image with the features that keepone uses.
@@ -51,11 +51,11 @@ func TestSnapshotBesideHolder(t *testing.T) {
 		}
 	}
 	_, err = img.PrepareSnapshot("one")
-	wantCode(t, err, worker.CodeSnapshot)
+	wantCode(t, err, fault.CodeSnapshot)
 	if err := img.RemoveSnapshot("one"); err != nil {
 		t.Error(err)
 	}
-	wantCode(t, img.RemoveSnapshot("one"), worker.CodeSnapshot)
+	wantCode(t, img.RemoveSnapshot("one"), fault.CodeSnapshot)
 	if err := h.Write(0, "last"); err != nil {
 		t.Error(err)
 	}
@@ -89,7 +89,7 @@ func TestForeignSnapshot(t *testing.T) {
 	if err != nil || len(all) != 1 || all[0].Name != "monday" || all[0].Own {
 		t.Fatalf("snapshots: %+v, %v", all, err)
 	}
-	wantCode(t, img.RemoveSnapshot("monday"), worker.CodeSnapshot)
+	wantCode(t, img.RemoveSnapshot("monday"), fault.CodeSnapshot)
 	if out := tool(t, "rbd", "snap", "ls", w.volume.Name()); !strings.Contains(out, "monday") {
 		t.Errorf("it was removed: %s", out)
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // temporaryKey is in the metadata of an image that a drill fills from backups. It has the name of the
@@ -49,8 +49,8 @@ func isTemporary(img *rbd.Image, of core.VolumeSpec) (bool, error) {
 // block the service's writes too.
 func (i *Image) HasRoomFor(restored uint64) error {
 	err := i.HasRoom(restored)
-	var failure *worker.Failure
-	if errors.As(err, &failure) && failure.Code == worker.CodeVolumeFull {
+	var failure *fault.Failure
+	if errors.As(err, &failure) && failure.Code == fault.CodeVolumeFull {
 		return fail(failure.Code, "the pool of image %s has no room for the restored volume of up to %d MiB: add storage to Ceph, see `ceph df`",
 			i.volume.Name(), restored>>20)
 	}

@@ -5,7 +5,7 @@ package rbd
 import (
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestTemporary: a temporary image is removed only for the image that it belongs to. An existing image
@@ -25,12 +25,12 @@ func TestTemporary(t *testing.T) {
 		t.Error(err)
 	}
 	_, err = img.conn.CreateTemporary(volume, name)
-	wantCode(t, err, worker.CodeImageExists)
+	wantCode(t, err, fault.CodeImageExists)
 	_, err = img.conn.CreateTemporary(volume, volume.Image)
-	wantCode(t, err, worker.CodeImageExists)
+	wantCode(t, err, fault.CodeImageExists)
 	other := volume
 	other.Image = "other"
-	wantCode(t, img.conn.RemoveClone(t.Context(), other, name), worker.CodeImageExists)
+	wantCode(t, img.conn.RemoveClone(t.Context(), other, name), fault.CodeImageExists)
 	for range 2 {
 		if err := img.conn.RemoveClone(t.Context(), volume, name); err != nil {
 			t.Error(err)

@@ -8,52 +8,12 @@ import (
 	"fmt"
 	"net/netip"
 	"os/exec"
-	"strconv"
 	"syscall"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
 )
-
-// CephTimeout is for one request to Ceph. Below it monitors re-form their quorum often enough, above it a
-// failover has lost its bound. Only on a cluster that was measured to be slower a request gets more time.
-const CephTimeout = 5 * time.Second
-
-// Ceph has the settings for the connection to the cluster.
-type Ceph struct {
-	Conf    string // ceph.conf
-	Keyring string
-	User    string // without "client."
-	// Monitors is the file with the monitors that Ceph has reported, in addition to those of ceph.conf.
-	Monitors string `json:",omitempty"`
-	// Timeout is for one request on a control connection. It is at least CephTimeout.
-	Timeout time.Duration `json:",omitempty"`
-}
-
-// Volume is a service's RBD image, with its mount point on this node.
-type Volume struct {
-	Ceph   Ceph
-	Spec   core.VolumeSpec
-	Mount  string // mount point in the node's own mount namespace
-	RunDir string // /run/keepone/services/NAME: fuse mount, sockets, records
-}
-
-// LookAt returns where an operator sees why the volume's storage is slow.
-func (v Volume) LookAt() string {
-	if v.Spec.LUN != "" {
-		return "look at `multipath -ll` and the kernel's log"
-	}
-	return "look at ceph status"
-}
-
-// Hangs returns the likely cause of a step that waits for the volume's storage, and what to do.
-func (v Volume) Hangs() string {
-	storage := "Ceph"
-	if v.Spec.LUN != "" {
-		storage = "the LUN's target"
-	}
-	return storage + " hangs, or is very slow; " + v.LookAt()
-}
 
 // Takeover lists what the new holder cuts off before it takes the lock. A grant is committed only
 // after an accepted proof, or after the last holder has vacated (I3).
@@ -141,47 +101,6 @@ type Go struct {
 	Go bool
 }
 
-// Failure is an error from a helper process: what is wrong, where, and what to do.
-type Failure struct {
-	Code    Code
-	Message string
-}
-
-func (f *Failure) Error() string { return f.Message }
-
-// Code identifies the cause of a Failure for programs.
-type Code string
-
-// The codes.
-const (
-	CodeUnknown         Code = "unknown"          // timed out or lost: it may have happened
-	CodeImageMissing    Code = "image-missing"    //
-	CodeImageEmpty      Code = "image-empty"      // size 0
-	CodeImageExists     Code = "image-exists"     // asked to create an existing image
-	CodeImageUnfinished Code = "image-unfinished" // being created, or that was interrupted
-	CodeImageFeatures   Code = "image-features"   // exclusive-lock is not enabled
-	CodeImageLarger     Code = "image-larger"     // the image is larger than the size that was asked for
-	CodeImageCopy       Code = "image-copy"       // the image is a copy and accepts no writes
-	CodeImageStranger   Code = "image-stranger"   // an owner or watcher that is not of this cluster
-	CodeEpochAhead      Code = "epoch-ahead"      // the image has a higher epoch than the grant (I2)
-	CodeBlocklisted     Code = "blocklisted"      // this client has been cut off
-	CodeNoCap           Code = "no-cap"           // the key lacks a right that a takeover needs
-	CodeCephAway        Code = "ceph-away"        // no answer in time
-	CodeCephConfig      Code = "ceph-config"      // a setting of Ceph that makes takeover unsafe
-	CodeLease           Code = "lease"            // no live lease for this epoch
-	CodeTombstone       Code = "tombstone"        // stopped meanwhile
-	CodeBusy            Code = "busy"             // another activation has the lock
-	CodeFileSystem      Code = "filesystem"       // fsck or mount
-	CodeVolumeFull      Code = "volume-full"      //
-	CodeContainerConfig Code = "container-config" // configuration missing or wrong
-	CodeContainerStart  Code = "container-start"  //
-	CodeAddressInUse    Code = "address-in-use"   // another host answers for the service's address
-	CodeRollback        Code = "rollback"         // the image has to be rolled back before it is mapped
-	CodeSnapshot        Code = "snapshot"         // there is no such snapshot, or there is one already, or it must stay
-	CodeBackupTarget    Code = "backup-target"    // of the place for backups; earlier backups are unchanged
-	CodeBackupBad       Code = "backup-bad"       // a backup is missing or damaged
-)
-
 // Activation is a running `helper activate`.
 type Activation struct{ *Process[Progress] }
 
@@ -234,23 +153,11 @@ func (a *Activation) Go() error {
 	return nil
 }
 
-// MaxLinks is the maximum number of a container's links: lxc.net.0, the service's own, and those in
-// its configuration.
-const MaxLinks = 4
+// MaxLinks is the maximum number of network links of a container.
+const MaxLinks = containerspec.MaxLinks
 
-// HostLinks returns the names of the host's ends of a container's links, lxc.net.0 first. They are
-// derived from the first one, so that a record can name all of them before the container's
-// configuration is read. A containment sets each link down (I5). A missing link counts as down.
-func HostLinks(first string) []string {
-	if len(first) < 2 {
-		return nil
-	}
-	links := []string{first}
-	for i := 1; i < MaxLinks; i++ {
-		links = append(links, first[:1]+strconv.Itoa(i)+first[2:]) // same length as the first: ko-one, k1-one
-	}
-	return links
-}
+// HostLinks returns the names of the host's ends of a container's links, given the name of the first.
+func HostLinks(first string) []string { return containerspec.HostLinks(first) }
 
 // StepRollingBack follows StepRollback again and again while the rollback makes progress.
 const StepRollingBack Step = "rolling-back"
@@ -261,18 +168,6 @@ const RollbackStall = 2 * time.Minute
 
 // RollbackReportEvery is between two reports of a rollback's progress.
 const RollbackReportEvery = time.Second
-
-// Rollback is an order in the metadata of an image. The next holder carries it out before it maps
-// the image. Once it has begun, any later holder completes it.
-type Rollback struct {
-	To    uint64 // Ceph's number of the snapshot
-	Name  string // of that snapshot
-	Saved string // name of the snapshot that keeps the state before the rollback
-	Begun bool   `json:",omitempty"` // the image may be incomplete, and Saved exists
-	// Done is how many objects of the image, from the first one on, are as in the snapshot. An older
-	// version ignores it and begins with the first one.
-	Done uint64 `json:",omitempty"`
-}
 
 // RollbackProgress is one line of `keeponed helper rollback`. The first one has the address of its
 // storage client. After that it waits for one Go line.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"os/exec"
@@ -139,15 +138,6 @@ func ReadOrder(in *bufio.Reader, into any) error {
 		return fmt.Errorf("read order: %w", err)
 	}
 	return nil
-}
-
-// AsFailure converts an error to a Failure for the caller. Without a code the outcome is unknown.
-func AsFailure(err error) *Failure {
-	var failure *Failure
-	if errors.As(err, &failure) {
-		return &Failure{Code: failure.Code, Message: err.Error()}
-	}
-	return &Failure{Code: CodeUnknown, Message: err.Error()}
 }
 
 // Helper is the program of one helper process: `keeponed helper NAME`.

@@ -3,12 +3,15 @@
 // and gets lines back.
 package hostsocket
 
-import "path/filepath"
+import (
+	"path/filepath"
+
+	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
+)
 
 const (
-	// Inside is the directory of the socket in the container. systemd there mounts nothing over it,
-	// unlike /run.
-	Inside = "/dev/keepone"
+	// Inside is the directory of the socket in the container.
+	Inside = containerspec.HostSocketDir
 	// SocketFile is the name of the socket in its directory.
 	SocketFile = "keepone.sock"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 const (
@@ -51,7 +51,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 		select {
 		case <-time.After(barrierPause):
 		case <-ctx.Done():
-			return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
+			return &fault.Failure{Code: fault.CodeCephAway, Message: fmt.Sprintf(
 				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, barrierLimit)}
 		}
 	}
@@ -68,7 +68,7 @@ func (k kernel) refresh(ctx context.Context, device string) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return &worker.Failure{Code: worker.CodeCephAway, Message: "the kernel's client can't read the image's header: Ceph gives it no answer"}
+		return &fault.Failure{Code: fault.CodeCephAway, Message: "the kernel's client can't read the image's header: Ceph gives it no answer"}
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // mapped makes a kernel that has an image mapped, and an rbd program that prints its device and writes down how it
@@ -41,7 +41,7 @@ func mapped(t *testing.T, osdmap string) (k kernel, calls string) {
 
 // TestBarrier: a client whose osdmap may lack the blocklist is not used (I6).
 func TestBarrier(t *testing.T) {
-	v := worker.Volume{Spec: core.VolumeSpec{Pool: "rbd", Image: "one"}}
+	v := storage.Volume{Spec: core.VolumeSpec{Pool: "rbd", Image: "one"}}
 	for name, test := range map[string]struct {
 		osdmap string
 		fine   bool

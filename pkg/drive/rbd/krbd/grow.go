@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // growPause is between two readings of the image's header.
@@ -32,7 +32,7 @@ func (k kernel) grown(ctx context.Context, device string, size uint64) error {
 		select {
 		case <-time.After(growPause):
 		case <-ctx.Done():
-			return &worker.Failure{Code: worker.CodeUnknown, Message: fmt.Sprintf(
+			return &fault.Failure{Code: fault.CodeUnknown, Message: fmt.Sprintf(
 				"%s has %d MiB, and its image has %d: repeat the command", device, has>>20, size>>20)}
 		}
 	}

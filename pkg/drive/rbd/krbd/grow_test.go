@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 // TestGrown waits for a mapping that gets its new size late.
@@ -26,7 +26,7 @@ func testGrown(t *testing.T) {
 	set("2048\n")
 	short, cancel := context.WithTimeout(t.Context(), 2*growPause+growPause/2) // between two polls
 	defer cancel()
-	if failure, ok := errors.AsType[*worker.Failure](k.grown(short, "/dev/rbd3", 2<<20)); !ok || failure.Code != worker.CodeUnknown {
+	if failure, ok := errors.AsType[*fault.Failure](k.grown(short, "/dev/rbd3", 2<<20)); !ok || failure.Code != fault.CodeUnknown {
 		t.Errorf("a mapping with its old size: %v", failure)
 	}
 	if text, _ := os.ReadFile(k.of("/dev/rbd3", "refresh")); string(text) != "1" {

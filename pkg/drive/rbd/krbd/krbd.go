@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 const (
@@ -39,7 +40,7 @@ func messenger(defaults string) string {
 }
 
 // argv is the `rbd map` that fits the plan. The key goes from the keyring to the kernel's own, never into argv.
-func argv(v worker.Volume, from Cluster) []string {
+func argv(v storage.Volume, from Cluster) []string {
 	args := []string{"rbd", "--conf", v.Ceph.Conf, "--rbd_default_map_options=", "--id", v.Ceph.User}
 	if v.Ceph.Keyring != "" {
 		args = append(args, "--keyring", v.Ceph.Keyring)
@@ -64,11 +65,11 @@ type Cluster struct {
 }
 
 // Map maps the image exclusively. It returns its block device and its client's address IP:0/NONCE.
-func Map(ctx context.Context, v worker.Volume, from Cluster) (device, address string, err error) {
+func Map(ctx context.Context, v storage.Volume, from Cluster) (device, address string, err error) {
 	return thisKernel.mapImage(ctx, v, from)
 }
 
-func (k kernel) mapImage(ctx context.Context, v worker.Volume, from Cluster) (device, address string, err error) {
+func (k kernel) mapImage(ctx context.Context, v storage.Volume, from Cluster) (device, address string, err error) {
 	out, err := drive.Run(ctx, argv(v, from)...)
 	if err != nil {
 		return "", "", mapFailure(ctx, err)
@@ -90,20 +91,20 @@ func (k kernel) mapImage(ctx context.Context, v worker.Volume, from Cluster) (de
 }
 
 func mapFailure(ctx context.Context, err error) error {
-	code := worker.CodeUnknown
+	code := fault.CodeUnknown
 	var ran *drive.Error
 	hint := ""
 	if ctx.Err() == nil && errors.As(err, &ran) {
 		switch {
 		case strings.Contains(ran.Output, "No such file or directory"):
-			code = worker.CodeImageMissing
+			code = fault.CodeImageMissing
 		case strings.Contains(ran.Output, "Read-only file system"), ran.Code == int(unix.EROFS):
-			code, hint = worker.CodeImageStranger, ": a running client has its lock"
+			code, hint = fault.CodeImageStranger, ": a running client has its lock"
 		case strings.Contains(ran.Output, "modinfo"), strings.Contains(ran.Output, "modprobe"):
-			code, hint = worker.CodeCephConfig, `: this kernel has no rbd; set mapper = "librbd"`
+			code, hint = fault.CodeCephConfig, `: this kernel has no rbd; set mapper = "librbd"`
 		}
 	}
-	return &worker.Failure{Code: code, Message: err.Error() + hint}
+	return &fault.Failure{Code: code, Message: err.Error() + hint}
 }
 
 // clientAddress reads the mapping's own client from sysfs.

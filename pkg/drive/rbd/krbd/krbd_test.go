@@ -9,13 +9,14 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 func TestArgv(t *testing.T) {
 	t.Parallel()
-	v := worker.Volume{
-		Ceph: worker.Ceph{Conf: "/etc/ceph/ceph.conf", Keyring: "/etc/ceph/k", User: "keepone"},
+	v := storage.Volume{
+		Ceph: storage.Ceph{Conf: "/etc/ceph/ceph.conf", Keyring: "/etc/ceph/k", User: "keepone"},
 		Spec: core.VolumeSpec{Pool: "rbd", Namespace: "one", Image: "front"},
 	}
 	for defaults, more := range map[string]string{
@@ -32,7 +33,7 @@ func TestArgv(t *testing.T) {
 // TestMonitors passes only the monitors in quorum to the kernel.
 func TestMonitors(t *testing.T) {
 	t.Parallel()
-	v := worker.Volume{Ceph: worker.Ceph{Conf: "c", User: "keepone"}, Spec: core.VolumeSpec{Pool: "rbd", Image: "one"}}
+	v := storage.Volume{Ceph: storage.Ceph{Conf: "c", User: "keepone"}, Spec: core.VolumeSpec{Pool: "rbd", Image: "one"}}
 	const monitors = "[v2:10.0.0.1:3300,v1:10.0.0.1:6789]"
 	if got := argv(v, Cluster{Monitors: monitors}); !strings.Contains(strings.Join(got, " "), " --mon_host "+monitors+" device map ") {
 		t.Errorf("got %q", got)
@@ -59,14 +60,14 @@ func TestClientAddress(t *testing.T) {
 
 func TestMapFailure(t *testing.T) {
 	t.Parallel()
-	for output, want := range map[string]worker.Code{
-		"rbd: error opening image x: (2) No such file or directory":            worker.CodeImageMissing,
-		"rbd: sysfs write failed\nrbd: map failed: (30) Read-only file system": worker.CodeImageStranger,
-		"modinfo: ERROR: Module rbd not found.":                                worker.CodeCephConfig,
-		"rbd: map failed: (110) Connection timed out":                          worker.CodeUnknown,
+	for output, want := range map[string]fault.Code{
+		"rbd: error opening image x: (2) No such file or directory":            fault.CodeImageMissing,
+		"rbd: sysfs write failed\nrbd: map failed: (30) Read-only file system": fault.CodeImageStranger,
+		"modinfo: ERROR: Module rbd not found.":                                fault.CodeCephConfig,
+		"rbd: map failed: (110) Connection timed out":                          fault.CodeUnknown,
 	} {
 		err := mapFailure(t.Context(), &drive.Error{Program: "rbd", Code: 1, Output: output, Err: errors.New("exit status 1")})
-		var failure *worker.Failure
+		var failure *fault.Failure
 		if !errors.As(err, &failure) || failure.Code != want {
 			t.Errorf("%s: %v", output, err)
 		}

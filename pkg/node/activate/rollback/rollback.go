@@ -12,7 +12,8 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Image is an image and its snapshots.
@@ -33,7 +34,7 @@ type Image interface {
 
 // pending is the order of an image.
 type pending struct {
-	worker.Rollback
+	storage.Rollback
 	text  string // as it is stored; empty: there is none
 	begun bool   // a holder has begun to carry it out
 	all   []ceph.Snapshot
@@ -44,7 +45,7 @@ func look(ctx context.Context, img Image) (p pending, err error) {
 		return p, err
 	}
 	if err := json.Unmarshal([]byte(p.text), &p.Rollback); err != nil {
-		return p, fail(worker.CodeRollback, "the volume's metadata has %q, which is no order to roll back: %v", p.text, err)
+		return p, fail(fault.CodeRollback, "the volume's metadata has %q, which is no order to roll back: %v", p.text, err)
 	}
 	if p.all, err = img.Snapshots(ctx); err != nil {
 		return p, err
@@ -62,7 +63,7 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 		return err
 	}
 	if before.begun {
-		return fail(worker.CodeBusy, "the volume is being rolled back to %s", before.Name)
+		return fail(fault.CodeBusy, "the volume is being rolled back to %s", before.Name)
 	}
 	all, err := img.Snapshots(ctx)
 	if err != nil {
@@ -70,9 +71,9 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 	}
 	target, ok := ceph.FindSnapshot(all, to)
 	if !ok {
-		return fail(worker.CodeSnapshot, "the volume has no snapshot %q", to)
+		return fail(fault.CodeSnapshot, "the volume has no snapshot %q", to)
 	}
-	return replace(ctx, img, before.text, worker.Rollback{To: target.ID, Name: to, Saved: saved})
+	return replace(ctx, img, before.text, storage.Rollback{To: target.ID, Name: to, Saved: saved})
 }
 
 // Check returns a failure with CodeRollback if the image has to be rolled back before it is used. It
@@ -86,7 +87,7 @@ func Check(ctx context.Context, img Image, requested bool) error {
 	case !p.begun && !requested:
 		return nil
 	}
-	return fail(worker.CodeRollback, "the volume has to be rolled back to %s first", p.Name)
+	return fail(fault.CodeRollback, "the volume has to be rolled back to %s first", p.Name)
 }
 
 // MayKeep returns the order of an image that may get a snapshot now. A snapshot of an image that is
@@ -94,7 +95,7 @@ func Check(ctx context.Context, img Image, requested bool) error {
 func MayKeep(ctx context.Context, img Image) (order string, err error) {
 	p, err := look(ctx, img)
 	if err == nil && p.begun {
-		err = fail(worker.CodeSnapshot, "the volume is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", p.Name)
+		err = fail(fault.CodeSnapshot, "the volume is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", p.Name)
 	}
 	return p.text, err
 }
@@ -103,7 +104,7 @@ func MayKeep(ctx context.Context, img Image) (order string, err error) {
 func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
 	p, err := look(ctx, img)
 	if err == nil && p.begun && (s.ID == p.To || s.Name == p.Saved) {
-		err = fail(worker.CodeSnapshot, "the volume is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
+		err = fail(fault.CodeSnapshot, "the volume is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
 	}
 	return err
 }
@@ -129,7 +130,7 @@ func Carry(ctx context.Context, img Image) (note string, err error) {
 		}
 	}
 	if at < 0 {
-		return "", fail(worker.CodeRollback, "the volume is only partly rolled back, and snapshots %s and %s have been removed: restore it from a backup", p.Name, p.Saved)
+		return "", fail(fault.CodeRollback, "the volume is only partly rolled back, and snapshots %s and %s have been removed: restore it from a backup", p.Name, p.Saved)
 	}
 	to := p.all[at]
 	if to.ID != p.To { // what was done for the other snapshot has to be undone
@@ -153,7 +154,7 @@ func Carry(ctx context.Context, img Image) (note string, err error) {
 	return note, img.Replace(ctx, p.text, "")
 }
 
-func replace(ctx context.Context, img Image, was string, order worker.Rollback) error {
+func replace(ctx context.Context, img Image, was string, order storage.Rollback) error {
 	text, err := encode(order)
 	if err != nil {
 		return err
@@ -161,7 +162,7 @@ func replace(ctx context.Context, img Image, was string, order worker.Rollback) 
 	return img.Replace(ctx, was, text)
 }
 
-func encode(order worker.Rollback) (string, error) {
+func encode(order storage.Rollback) (string, error) {
 	text, err := json.Marshal(order)
 	if err != nil {
 		return "", fmt.Errorf("encode order to roll back: %w", err)
@@ -169,6 +170,6 @@ func encode(order worker.Rollback) (string, error) {
 	return string(text), nil
 }
 
-func fail(code worker.Code, format string, args ...any) *worker.Failure {
-	return &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
+func fail(code fault.Code, format string, args ...any) *fault.Failure {
+	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }

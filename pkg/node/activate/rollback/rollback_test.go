@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
 var errCut = errors.New("the power was cut")
@@ -35,7 +35,7 @@ func (i *image) Order(context.Context) (string, error) { return i.order, nil }
 
 func (i *image) Replace(_ context.Context, was, is string) error {
 	if i.order != was {
-		return fail(worker.CodeBusy, "changed")
+		return fail(fault.CodeBusy, "changed")
 	}
 	if err := i.effect(); err != nil {
 		return err

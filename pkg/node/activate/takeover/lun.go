@@ -7,7 +7,8 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Under a reservation of the type "write exclusive, registrants only" every node with a key can write. So:
@@ -67,18 +68,18 @@ type LUN struct {
 }
 
 // CutOff implements Storage. This node keeps the reservation until the next holder takes it.
-func (l LUN) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+func (l LUN) CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error) {
 	own := NewKey(order.Volume.Owner, l.Node, order.Epoch, false)
 	if err := l.expectProof(ctx, own); err != nil {
-		return worker.CutOffDid{}, err
+		return storage.CutOffDid{}, err
 	}
 	if err := l.register(ctx, own, always); err != nil {
-		return worker.CutOffDid{}, err
+		return storage.CutOffDid{}, err
 	}
 	// I6: after a plain PREEMPT, a write of the old holder could still reach the disk. The test is repeated with the
 	// key, and the success of preemptOthers shows that the key was registered during the test.
 	if err := l.requireAbort(ctx, own); err != nil {
-		return worker.CutOffDid{}, err
+		return storage.CutOffDid{}, err
 	}
 	did, lasting, err := l.preemptOthers(ctx, own)
 	if err == nil && !lasting { // I6: after a power cut of the target the old holder could write again
@@ -115,18 +116,18 @@ func (l LUN) requireAbort(ctx context.Context, own Key) error {
 }
 
 func noProof(reason error) error {
-	return &worker.Failure{Code: worker.CodeNoCap, Message: reason.Error() + ", so only the BMC can prove that the holder is gone"}
+	return &fault.Failure{Code: fault.CodeNoCap, Message: reason.Error() + ", so only the BMC can prove that the holder is gone"}
 }
 
 // Take implements Storage. On a target without reservations only the epoch is checked: the fencing policy then
 // has proven that the last holder is off.
-func (l LUN) Take(ctx context.Context, order worker.CutOff, ready func(context.Context) error) error {
+func (l LUN) Take(ctx context.Context, order storage.CutOff, ready func(context.Context) error) error {
 	return l.take(ctx, NewKey(order.Volume.Owner, l.Node, order.Epoch, true), ready)
 }
 
 // Borrow is Take for a job on the volume of a stopped service. The holder of the same epoch, or another job, may
 // take the LUN away.
-func (l LUN) Borrow(ctx context.Context, order worker.CutOff) error {
+func (l LUN) Borrow(ctx context.Context, order storage.CutOff) error {
 	seen, err := l.Unit.Reservations(ctx)
 	if err != nil && !errors.Is(err, ErrNoReservations) {
 		return err
@@ -177,8 +178,8 @@ func (l LUN) Rejoin(ctx context.Context, own Key) error {
 
 // isRefusal reports whether the LUN has a later epoch, or the key of a stranger.
 func isRefusal(err error) bool {
-	failure, ok := errors.AsType[*worker.Failure](err)
-	return ok && (failure.Code == worker.CodeEpochAhead || failure.Code == worker.CodeImageStranger)
+	failure, ok := errors.AsType[*fault.Failure](err)
+	return ok && (failure.Code == fault.CodeEpochAhead || failure.Code == fault.CodeImageStranger)
 }
 
 // standing is the state of the LUN with regard to one key.
@@ -264,7 +265,7 @@ func (l LUN) register(ctx context.Context, own Key, ready func(context.Context) 
 }
 
 // preemptOthers removes all keys but the registered key own, takes the reservation, and writes the epoch.
-func (l LUN) preemptOthers(ctx context.Context, own Key) (did worker.CutOffDid, lasting bool, err error) {
+func (l LUN) preemptOthers(ctx context.Context, own Key) (did storage.CutOffDid, lasting bool, err error) {
 	for range maxRounds {
 		seen, others, err := l.look(ctx, own) // I2: again, because another node may have been faster
 		switch {
@@ -299,7 +300,7 @@ func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Ke
 	for _, key := range others {
 		switch {
 		case !key.Related(own) && !l.Claim:
-			return nil, nil, &worker.Failure{Code: worker.CodeImageStranger, Message: Stranger(key)}
+			return nil, nil, &fault.Failure{Code: fault.CodeImageStranger, Message: Stranger(key)}
 		case key.Related(own) && !key.yields(own):
 			return nil, nil, heldByLaterGrant(own, key)
 		}
@@ -332,8 +333,8 @@ func heldByLaterGrant(own, key Key) error {
 	if key.Epoch() > own.Epoch() {
 		return aheadOf(own.Epoch(), key.Epoch())
 	}
-	return &worker.Failure{
-		Code: worker.CodeEpochAhead,
+	return &fault.Failure{
+		Code: fault.CodeEpochAhead,
 		Message: fmt.Sprintf("the LUN has the key %s of a later holder, with epoch %d; a cluster that was recovered "+
 			"or restored continues above it when the last holder is proven off", key, key.Epoch()),
 	}

@@ -3,16 +3,16 @@ package takeover
 import (
 	"context"
 
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Storage is a volume as one node sees it. takeovertest.RunStorage has what each kind must do.
 type Storage interface {
 	// CutOff returns when no holder below order.Epoch can change what the next one reads or writes (I6).
-	CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error)
+	CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error)
 	// Take does the same, and then lets this node write. It refuses a volume that has a higher epoch (I2). ready
 	// checks lease and tombstone right before the change.
-	Take(ctx context.Context, order worker.CutOff, ready func(context.Context) error) error
+	Take(ctx context.Context, order storage.CutOff, ready func(context.Context) error) error
 }
 
 // RBD is an image of Ceph. Holder is only needed for Take.
@@ -22,12 +22,12 @@ type RBD struct {
 }
 
 // CutOff implements Storage.
-func (r RBD) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDid, error) {
+func (r RBD) CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error) {
 	return CutOff(ctx, r.Image, order)
 }
 
 // Take implements Storage.
-func (r RBD) Take(ctx context.Context, order worker.CutOff, ready func(context.Context) error) error {
+func (r RBD) Take(ctx context.Context, order storage.CutOff, ready func(context.Context) error) error {
 	if err := Clear(ctx, r.Image, order); err != nil {
 		return err
 	}

@@ -10,7 +10,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/fault"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Image is an image on a control connection, which never writes the image's data.
@@ -60,8 +61,8 @@ const (
 // the epoch; blocklist the owners and break their locks until none is left; wait for the barrier;
 // check again. If the answer has watchers, clients of the old holder are still connected, and there
 // is no proof. After a Failure with CodeImageStranger or CodeEpochAhead no client was cut off.
-func CutOff(ctx context.Context, img Image, order worker.CutOff) (worker.CutOffDid, error) {
-	var did worker.CutOffDid
+func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOffDid, error) {
+	var did storage.CutOffDid
 	// I2: first the epoch. A client that takes the lock after our last check reads it and releases
 	// the lock.
 	carried, err := img.RaiseEpoch(ctx, order.Epoch)
@@ -102,7 +103,7 @@ func CutOff(ctx context.Context, img Image, order worker.CutOff) (worker.CutOffD
 // Clear is CutOff for the new holder, before it takes the lock. It waits until none of the old
 // holder's clients watches the image. Otherwise every candidate would fail in turn because of the
 // same watch.
-func Clear(ctx context.Context, img Image, order worker.CutOff) error {
+func Clear(ctx context.Context, img Image, order storage.CutOff) error {
 	for watch := ""; ; {
 		did, err := CutOff(ctx, img, order)
 		if err == nil && len(did.Watchers) == 0 {
@@ -113,7 +114,7 @@ func Clear(ctx context.Context, img Image, order worker.CutOff) error {
 		}
 		switch {
 		case err != nil && ctx.Err() != nil && watch != "":
-			return &worker.Failure{Code: worker.CodeUnknown, Message: "clients of the last holder still watch the image: " + watch}
+			return &fault.Failure{Code: fault.CodeUnknown, Message: "clients of the last holder still watch the image: " + watch}
 		case err != nil:
 			return err
 		}
@@ -122,7 +123,7 @@ func Clear(ctx context.Context, img Image, order worker.CutOff) error {
 
 // cutRound blocklists the clients that are not blocklisted yet, and then breaks their locks.
 // Breaking a lock alone does not stop writes (I6).
-func cutRound(ctx context.Context, img Image, committed, owners []string, done map[string]bool, did *worker.CutOffDid) error {
+func cutRound(ctx context.Context, img Image, committed, owners []string, done map[string]bool, did *storage.CutOffDid) error {
 	var fresh []string
 	for _, list := range [][]string{committed, owners, did.Watchers} {
 		for _, address := range list {
@@ -177,16 +178,16 @@ func Acquire(ctx context.Context, h Holder, epoch core.Epoch, ready func(context
 }
 
 func aheadOf(ours, carried core.Epoch) error {
-	return &worker.Failure{
-		Code: worker.CodeEpochAhead,
+	return &fault.Failure{
+		Code: fault.CodeEpochAhead,
 		Message: fmt.Sprintf("the image carries epoch %d, this order has %d: a later grant has it; a cluster that was recovered "+
 			"or restored continues above it when the last holder is proven off", carried, ours),
 	}
 }
 
 func strange(volume core.VolumeSpec, owner string) error {
-	return &worker.Failure{
-		Code: worker.CodeImageStranger,
+	return &fault.Failure{
+		Code: fault.CodeImageStranger,
 		Message: fmt.Sprintf("image %s/%s is locked by %s, which is no client of the last holder: nothing was touched; find out "+
 			"what runs there, and if it may be cut off run keepone volume claim", volume.Pool, volume.Image, owner),
 	}
@@ -196,8 +197,8 @@ func leftOver(owners []string) error {
 	if len(owners) == 0 {
 		return nil // the answer names the remaining watchers
 	}
-	return &worker.Failure{
-		Code:    worker.CodeUnknown,
+	return &fault.Failure{
+		Code:    fault.CodeUnknown,
 		Message: fmt.Sprintf("the image is locked again by %v after each cut", owners),
 	}
 }

@@ -1,0 +1,51 @@
+package storage
+
+import (
+	"net/netip"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Health asks whether Ceph is whole, and which OSDs are on some nodes.
+type Health struct {
+	Nodes []core.NodeSpec // without their BMCs
+}
+
+// NoOut sets or removes the flag with which an OSD keeps its data while it is down.
+type NoOut struct {
+	OSDs []string
+	Set  bool
+}
+
+// Costs asks what Ceph would lose with a machine's monitors and OSDs.
+type Costs struct {
+	At []netip.Addr // the machine's addresses
+	// Names are the machine's host names if its addresses are not known. Ceph knows the hosts of its
+	// daemons.
+	Names []string `json:",omitempty"`
+}
+
+// Cost is the result of Costs.
+type Cost struct {
+	Reason string // empty: Ceph would keep working
+}
+
+// OSDs asks which OSDs at a machine's addresses are up for Ceph.
+type OSDs struct {
+	At []netip.Addr // the machine's addresses
+	// MarkDown marks them down and dead, so that Ceph does not wait for them. It must be proven that
+	// the machine is off.
+	MarkDown bool
+	// MarkSilentDown marks them down, but not dead, unless one of them responds. The result has only those that were marked.
+	MarkSilentDown bool `json:",omitempty"`
+}
+
+// Up is the result of OSDs.
+type Up struct {
+	OSDs []string // those that were up
+}
+
+// Survey asks where Ceph's daemons and the volumes' data are, and what the key may do.
+type Survey struct {
+	Volumes []core.VolumeSpec
+}

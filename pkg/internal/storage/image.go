@@ -1,0 +1,65 @@
+package storage
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+)
+
+// Image is the result of Inspect.
+type Image struct {
+	Size     uint64
+	Features []string
+	Epoch    core.Epoch // in the image's metadata; 0: never written
+	Owners   []string   // IP:0/NONCE of the owners of the exclusive lock
+	Watchers []string   // IP:0/NONCE of watchers other than this connection
+	By       string     // IP:0/NONCE of this client: this node as Ceph sees it
+	// Making is when a volume job started to create the image; empty: it is complete, or was
+	// created by hand.
+	Making string `json:",omitempty"`
+	// Adoption identifies the adoption that fills an incomplete image, once it has a file system.
+	Adoption string `json:",omitempty"`
+	// Rollback is the text of an order to roll the image back; empty: there is none.
+	Rollback string `json:",omitempty"`
+	// Snapshots is how many snapshots the image has, with those of other programs.
+	Snapshots int `json:",omitempty"`
+	// Copy: rbd-mirror writes to the image, or an operator demoted it. Ceph refuses all other
+	// writes.
+	Copy bool `json:",omitempty"`
+	// Problem is why no node can start from a LUN.
+	Problem string `json:",omitempty"`
+}
+
+// CopyReason says why an image that is a copy can't be used, and what to do.
+func CopyReason(name string) string {
+	return fmt.Sprintf("image %s is a mirror's copy, which takes no writes: once no other cluster uses the image, "+
+		"`rbd mirror image promote %[1]s`", name)
+}
+
+// AdoptionUndone is Image.Adoption of a volume whose adoption was undone.
+const AdoptionUndone = "undone"
+
+// Checked is the result of Check.
+type Checked struct {
+	// FixesBlocklist: the key may replace a blocklist entry that ends too soon by a permanent one.
+	FixesBlocklist bool
+	// Full lists the image's pools that are full or at their quota.
+	Full []string `json:",omitempty"`
+	// Paused: an operator ran `ceph osd pause`.
+	Paused bool `json:",omitempty"`
+	// NoCutOff is why the target of a LUN can give no storage proof.
+	NoCutOff string `json:",omitempty"`
+}
+
+// Waits returns why Ceph would delay a holder's writes without limit; empty: it would not.
+func (c Checked) Waits() string {
+	switch {
+	case c.Paused:
+		return "Ceph is paused and lets each request wait: end that with `ceph osd unpause`"
+	case len(c.Full) > 0:
+		return fmt.Sprintf("pool %s is full or at its quota, and Ceph delays all writes: free space or raise the quota; see `ceph df`",
+			strings.Join(c.Full, ", "))
+	}
+	return ""
+}
