@@ -10,7 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // Tended remembers for each LUN on which paths the holder's key was found.

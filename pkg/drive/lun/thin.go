@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // A thin volume has a volume group of LVM behind the Area. No node finds that group on the LUN itself, only on a

@@ -9,7 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // checkTarget finds out whether the target can give a storage proof, and changes nothing on it. It fails for a

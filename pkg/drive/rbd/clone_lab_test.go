@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // TestClone: a snapshot is cloned beside the image's holder, which keeps its lock. The clone has the

@@ -20,7 +20,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
+	"github.com/keepone-ha/keepone/pkg/internal/rollback"
 )
 
 // rollbackKey is in the image's metadata while the image has to be rolled back.

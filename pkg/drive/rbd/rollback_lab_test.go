@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
 // TestRollBack: the image gets its old content, and the state before is kept. An interrupted

@@ -18,7 +18,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
-	"github.com/keepone-ha/keepone/pkg/node/activate/rollback"
+	"github.com/keepone-ha/keepone/pkg/internal/rollback"
 )
 
 // Snapshots returns the image's snapshots, the oldest first.

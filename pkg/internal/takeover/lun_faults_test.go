@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
+	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover/fakelun"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
