@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
+	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
 )
 
 // limit bounds the installation of about 100 packages over a slow line.
@@ -95,7 +95,7 @@ func (c Container) configure(dir, root string) error {
 	for _, unit := range masked {
 		errs = append(errs, replaceByLink(filepath.Join(root, "etc/systemd/system", unit), "/dev/null"))
 	}
-	for _, file := range faststart.Boot() {
+	for _, file := range bootfiles.All() {
 		path := filepath.Join(root, file.Path)
 		errs = append(errs, os.MkdirAll(filepath.Dir(path), 0o755), write(path, string(file.Text)))
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/keepone-ha/keepone/pkg/opennebula/faststart"
+	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
 )
 
 func TestRelease(t *testing.T) {
@@ -42,7 +42,7 @@ func TestConfigure(t *testing.T) {
 	if err := (Container{HostName: "one"}).configure(dir, dir+"/rootfs"); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range faststart.Boot() {
+	for _, file := range bootfiles.All() {
 		if text, err := os.ReadFile(dir + "/rootfs" + file.Path); err != nil || !slices.Equal(text, file.Text) {
 			t.Errorf("%s: %q, %v", file.Path, text, err)
 		}

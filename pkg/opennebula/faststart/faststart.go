@@ -6,6 +6,8 @@ package faststart
 import (
 	"embed"
 	"path"
+
+	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
 )
 
 //go:embed files
@@ -21,10 +23,11 @@ const units = "/etc/systemd/system/"
 
 // Boot returns the files with which systemd starts oned and its database first.
 func Boot() []File {
-	return []File{
-		file(units+"opennebula.service.d/keepone-boot.conf", "oned.conf"),
-		file(units+"mariadb.service.d/keepone-boot.conf", "mariadb.conf"),
+	var files []File
+	for _, f := range bootfiles.All() {
+		files = append(files, File(f))
 	}
+	return files
 }
 
 // Drivers returns the files with which OpenNebula's drivers load at the same time. They need
