@@ -43,13 +43,21 @@ var features = map[string][]string{
 	"install":      {"volume", "notify/notifier", "opennebula/faststart"},
 }
 
-// upwards has the few imports that point to a higher folder.
-var upwards = map[string][]string{
-	"drive":        {"node/worker"},                                      // orders and failures of helper processes
-	"drive/rbd":    {"node/activate/takeover", "node/activate/rollback"}, // the interfaces that it implements
-	"drive/lun":    {"node/activate/takeover", "node/activate/rollback"},
-	"drive/lxc":    {"opennebula/hostsocket"}, // a path in the container
-	"drive/debian": {"opennebula/faststart"},  // files for a new container
+// internal maps each package of pkg/internal to the folders that may import it.
+var internal = map[string][]string{
+	"bootfiles":     {"drive/debian", "opennebula/faststart"},
+	"containerspec": {"drive", "node", "opennebula"},
+	"fault":         {"internal", "drive", "node"},
+	"rollback":      {"drive", "node"},
+	"shell":         append(foldersAboveCore(), "internal"),
+	"ssh":           {"install"},
+	"storage":       {"internal", "drive", "node"},
+	"takeover":      {"drive", "node"},
+}
+
+// foldersAboveCore returns all layers but core, and all features.
+func foldersAboveCore() []string {
+	return slices.AppendSeq(slices.Clone(layers[1:]), maps.Keys(features))
 }
 
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import.
@@ -64,9 +72,19 @@ var only = map[string][]string{
 
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
+	return goList(t, "CGO_ENABLED=0", args...)
+}
+
+func listWithCgo(t *testing.T, args ...string) []pkg {
+	t.Helper()
+	return goList(t, "CGO_ENABLED=1", args...)
+}
+
+func goList(t *testing.T, env string, args ...string) []pkg {
+	t.Helper()
 	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Imports,Deps,CgoFiles"}, args...)...)
 	cmd.Dir = "../.."
-	cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
+	cmd.Env = append(cmd.Environ(), env)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -100,18 +118,32 @@ func allowed(name string) ([]string, bool) {
 	if list, strict := only[name]; strict {
 		return list, true
 	}
-	folder, _, _ := strings.Cut(name, "/")
-	if others, is := features[folder]; is {
-		return slices.Concat(layers, []string{folder}, others), true
-	}
-	at := slices.Index(layers, folder)
-	list := slices.Clone(layers[:at+1])
-	for from, to := range upwards {
-		if below(name, from) {
-			list = append(list, to...)
+	folders, known := lowerFolders(name)
+	for _, shared := range slices.Sorted(maps.Keys(internal)) {
+		if below(name, internal[shared]...) {
+			folders = append(folders, "internal/"+shared)
 		}
 	}
-	return list, at >= 0
+	return folders, known
+}
+
+// lowerFolders returns the folders that a package may import because of its place in the layers.
+func lowerFolders(name string) ([]string, bool) {
+	folder, rest, _ := strings.Cut(name, "/")
+	if others, isFeature := features[folder]; isFeature {
+		return slices.Concat(layers, []string{folder}, others), true
+	}
+	if folder == "internal" {
+		shared, _, _ := strings.Cut(rest, "/")
+		_, known := internal[shared]
+		// These packages are below the drivers, except for ssh, which runs a program with package drive.
+		if shared == "ssh" {
+			return []string{"core", "base", "drive", "internal/ssh"}, known
+		}
+		return []string{"core", "base", "internal/" + shared}, known
+	}
+	at := slices.Index(layers, folder)
+	return slices.Clone(layers[:at+1]), at >= 0
 }
 
 func TestImportsPointDown(t *testing.T) {
@@ -119,7 +151,7 @@ func TestImportsPointDown(t *testing.T) {
 		name := strings.TrimPrefix(p.ImportPath, module+"pkg/")
 		may, known := allowed(name)
 		if !known {
-			t.Errorf("pkg/%s is in a new folder: add it to the features or the layers of this test", name)
+			t.Errorf("pkg/%s is in a new folder: add it to the features, the layers or the internal packages of this test", name)
 			continue
 		}
 		for _, i := range p.Imports {
@@ -172,6 +204,22 @@ func TestDriversNeverImportEachOther(t *testing.T) {
 			inside, ok := strings.CutPrefix(i, module+"pkg/drive/")
 			if ok && !strings.HasPrefix("pkg/drive/"+inside, own) {
 				t.Errorf("driver %s imports driver %s", name, inside)
+			}
+		}
+	}
+}
+
+// TestDriversLinkNothingAboveThem also covers indirect imports, and the drivers that need cgo or the tag lab.
+func TestDriversLinkNothingAboveThem(t *testing.T) {
+	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/drive/...") {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		if name == "pkg/drive/rbd/cephtest" { // only tests link it
+			continue
+		}
+		for _, dependency := range p.Deps {
+			inside, ok := strings.CutPrefix(dependency, module)
+			if ok && !below(inside, "pkg/core", "pkg/base", "pkg/internal", "pkg/drive") {
+				t.Errorf("%s links %s", name, inside)
 			}
 		}
 	}
