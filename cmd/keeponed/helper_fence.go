@@ -56,7 +56,7 @@ func doFenceJob(ctx context.Context, job frontend.FenceJob) (done frontend.Fence
 func checkFencePermissions(conn *rbd.Conn, pools []string) error {
 	for _, pool := range pools {
 		err := conn.CheckReadable(pool)
-		if err != nil && worker.AsFailure(err).Code != worker.CodeImageMissing { // that pool is in another Ceph cluster
+		if err != nil && !worker.HasCode(err, worker.CodeImageMissing) { // that pool is in another Ceph cluster
 			return err
 		}
 	}

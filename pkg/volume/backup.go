@@ -150,8 +150,8 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
 		b.tidy(ctx)
 	}
-	var failure *worker.Failure
-	if errors.As(err, &failure) && !b.taken && (failure.Code == worker.CodeBusy || failure.Code == worker.CodeBackupTarget) {
+	failure := worker.WithCode(err, worker.CodeBusy, worker.CodeBackupTarget)
+	if failure != nil && !b.taken {
 		b.busy = failure.Code == worker.CodeBusy
 		return BackupDone{}, api.Refuse("%s", failure.Message)
 	}

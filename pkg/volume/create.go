@@ -226,8 +226,7 @@ func (s *Server) beginVolumeJob(ctx context.Context, c requests.Caller, ask Crea
 
 // restoreError returns the error of a restore as a refusal if nothing was done.
 func restoreError(err error) error {
-	var failure *worker.Failure
-	if errors.As(err, &failure) && (failure.Code == worker.CodeImageExists || failure.Code == worker.CodeBackupTarget) {
+	if failure := worker.WithCode(err, worker.CodeImageExists, worker.CodeBackupTarget); failure != nil {
 		return api.Refuse("%s", failure.Message)
 	}
 	return err

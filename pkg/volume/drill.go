@@ -121,12 +121,9 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, ask DrillRe
 
 // drillError returns the error as a refusal if nothing was restored.
 func (s *Server) drillError(err, left error) error {
-	var failure *worker.Failure
-	if left == nil && errors.As(err, &failure) {
-		switch failure.Code {
-		case worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists:
-			return api.Refuse("on %s: %s", s.Node, failure.Message)
-		}
+	failure := worker.WithCode(err, worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists)
+	if failure != nil && left == nil {
+		return api.Refuse("on %s: %s", s.Node, failure.Message)
 	}
 	return errors.Join(err, leftOf(err, left))
 }

@@ -117,15 +117,7 @@ func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say f
 
 // refusesGrowth reports whether nothing was changed, because the request can't be carried out.
 func refusesGrowth(err error) bool {
-	failure, ok := errors.AsType[*worker.Failure](err)
-	if !ok {
-		return false
-	}
-	switch failure.Code {
-	case worker.CodeImageLarger, worker.CodeImageFeatures, worker.CodeImageUnfinished, worker.CodeVolumeFull:
-		return true
-	}
-	return false
+	return worker.HasCode(err, worker.CodeImageLarger, worker.CodeImageFeatures, worker.CodeImageUnfinished, worker.CodeVolumeFull)
 }
 
 // growthText returns the line for the history.

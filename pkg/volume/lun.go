@@ -2,7 +2,6 @@ package volume
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -95,7 +94,7 @@ type routedResult struct {
 
 func (s *Server) changeHere(ctx context.Context, _ string, order routedJob, say func(string)) (routedResult, error) {
 	did, err := s.runSnapshotJob(ctx, order.Service, order.Job, say)
-	if failure, is := errors.AsType[*worker.Failure](err); is && (failure.Code == worker.CodeBusy || failure.Code == worker.CodeEpochAhead) {
+	if failure := worker.WithCode(err, worker.CodeBusy, worker.CodeEpochAhead); failure != nil {
 		return routedResult{NotHere: failure.Message}, nil
 	}
 	return routedResult{Snapshots: did}, err

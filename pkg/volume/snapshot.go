@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
@@ -227,11 +226,10 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 // something may have been done.
 func snapshotError(err error) error {
 	refusals := []worker.Code{worker.CodeSnapshot, worker.CodeImageMissing, worker.CodeImageFeatures, worker.CodeNoCap, worker.CodeCephConfig}
-	var failure *worker.Failure
 	switch {
 	case errors.Is(err, worker.ErrControl):
 		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone volume snapshot list` shows whether it was done"}
-	case errors.As(err, &failure) && slices.Contains(refusals, failure.Code):
+	case worker.HasCode(err, refusals...):
 		return &api.Error{Code: api.CodeRefused, Message: err.Error()}
 	}
 	return err

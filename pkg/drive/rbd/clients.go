@@ -76,7 +76,7 @@ func (c *Conn) readGuestImages(names []string) ([]*guestImage, error) {
 	for _, full := range names {
 		pool, name, _ := strings.Cut(full, "/")
 		ioctx, err := c.ioctx(pool, "")
-		if err != nil && failureCode(err) != fault.CodeImageMissing {
+		if err != nil && !fault.HasCode(err, fault.CodeImageMissing) {
 			return nil, err
 		}
 		images = append(images, &guestImage{pool: pool, name: name, ioctx: ioctx})

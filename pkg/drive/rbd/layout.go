@@ -1,7 +1,6 @@
 package rbd
 
 import (
-	"errors"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -70,10 +69,10 @@ func (c *Conn) mayMarkDown() (bool, error) {
 func (c *Conn) surveyVolume(volume core.VolumeSpec, found *ceph.Survey) error {
 	found.Uses = append(found.Uses, ceph.Use{Pool: volume.Pool, Namespace: volume.Namespace})
 	img, err := c.open(volume, true)
-	switch code := failureCode(err); {
-	case code == fault.CodeImageMissing:
+	switch {
+	case fault.HasCode(err, fault.CodeImageMissing):
 		return nil
-	case code == fault.CodeNoCap:
+	case fault.HasCode(err, fault.CodeNoCap):
 		found.Unopened = append(found.Unopened, volume.Name())
 		found.Access.Refused = append(found.Access.Refused, err.Error())
 		return nil
@@ -88,16 +87,8 @@ func (c *Conn) surveyVolume(volume core.VolumeSpec, found *ceph.Survey) error {
 	for _, part := range parts {
 		found.Uses = append(found.Uses, ceph.Use{Pool: part.pool, Namespace: part.namespace, ReadOnly: !part.written})
 	}
-	if _, err = c.use(volume, img); failureCode(err) == fault.CodeNoCap {
+	if _, err = c.use(volume, img); fault.HasCode(err, fault.CodeNoCap) {
 		found.Access.Refused = append(found.Access.Refused, err.Error())
 	}
 	return nil
-}
-
-func failureCode(err error) fault.Code {
-	var failure *fault.Failure
-	if errors.As(err, &failure) {
-		return failure.Code
-	}
-	return fault.CodeUnknown
 }

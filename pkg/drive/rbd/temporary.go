@@ -49,9 +49,8 @@ func isTemporary(img *rbd.Image, of core.VolumeSpec) (bool, error) {
 // block the service's writes too.
 func (i *Image) HasRoomFor(restored uint64) error {
 	err := i.HasRoom(restored)
-	var failure *fault.Failure
-	if errors.As(err, &failure) && failure.Code == fault.CodeVolumeFull {
-		return fail(failure.Code, "the pool of image %s has no room for the restored volume of up to %d MiB: add storage to Ceph, see `ceph df`",
+	if fault.HasCode(err, fault.CodeVolumeFull) {
+		return fail(fault.CodeVolumeFull, "the pool of image %s has no room for the restored volume of up to %d MiB: add storage to Ceph, see `ceph df`",
 			i.volume.Name(), restored>>20)
 	}
 	return err

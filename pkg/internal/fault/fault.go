@@ -2,7 +2,10 @@
 // Packages above the drivers use it through the aliases in node/worker.
 package fault
 
-import "errors"
+import (
+	"errors"
+	"slices"
+)
 
 // Failure is an error from a helper process: what is wrong, where, and what to do.
 type Failure struct {
@@ -45,7 +48,8 @@ const (
 	CodeBackupBad       Code = "backup-bad"       // a backup is missing or damaged
 )
 
-// AsFailure converts an error to a Failure for the caller. Without a code the outcome is unknown.
+// AsFailure returns a Failure with the whole message of err. Its code is that of the Failure that err
+// wraps, or CodeUnknown if there is none.
 func AsFailure(err error) *Failure {
 	var failure *Failure
 	if errors.As(err, &failure) {
@@ -53,3 +57,16 @@ func AsFailure(err error) *Failure {
 	}
 	return &Failure{Code: CodeUnknown, Message: err.Error()}
 }
+
+// WithCode returns the Failure that err is or wraps if it has one of the codes, and nil otherwise. An error
+// that wraps no Failure has no code, not even CodeUnknown.
+func WithCode(err error, codes ...Code) *Failure {
+	failure, ok := errors.AsType[*Failure](err)
+	if !ok || !slices.Contains(codes, failure.Code) {
+		return nil
+	}
+	return failure
+}
+
+// HasCode reports whether WithCode finds a Failure.
+func HasCode(err error, codes ...Code) bool { return WithCode(err, codes...) != nil }

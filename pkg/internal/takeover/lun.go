@@ -178,8 +178,7 @@ func (l LUN) Rejoin(ctx context.Context, own Key) error {
 
 // isRefusal reports whether the LUN has a later epoch, or the key of a stranger.
 func isRefusal(err error) bool {
-	failure, ok := errors.AsType[*fault.Failure](err)
-	return ok && (failure.Code == fault.CodeEpochAhead || failure.Code == fault.CodeImageStranger)
+	return fault.HasCode(err, fault.CodeEpochAhead, fault.CodeImageStranger)
 }
 
 // standing is the state of the LUN with regard to one key.

@@ -1,8 +1,6 @@
 package activate
 
 import (
-	"errors"
-
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -31,17 +29,12 @@ func TrackKernelLock(plan worker.Plan, mapImage func() (worker.Mapped, error), i
 
 // isLockReleased reports whether a mapping that has failed with mapErr has certainly left no lock.
 func isLockReleased(mapErr error, inspect func() (*worker.Image, error)) bool {
-	if hasCode(mapErr, worker.CodeImageStranger) {
+	if worker.HasCode(mapErr, worker.CodeImageStranger) {
 		return true // another client has kept the lock
 	}
 	seen, err := inspect()
 	if err != nil {
-		return hasCode(err, worker.CodeImageMissing)
+		return worker.HasCode(err, worker.CodeImageMissing)
 	}
 	return len(seen.Owners) == 0
-}
-
-func hasCode(err error, code worker.Code) bool {
-	failure, ok := errors.AsType[*worker.Failure](err)
-	return ok && failure.Code == code
 }

@@ -18,7 +18,7 @@ import (
 func (r *run) mapRolledBack(ctx context.Context) (worker.Mapped, error) {
 	if !r.plan.Rollback {
 		mapped, err := r.Mapper.Map(ctx, r.plan)
-		if failure, _ := errors.AsType[*worker.Failure](err); failure == nil || failure.Code != worker.CodeRollback {
+		if !worker.HasCode(err, worker.CodeRollback) {
 			return mapped, err
 		}
 	}

@@ -182,8 +182,8 @@ func (r *run) mapPatiently(ctx context.Context) (worker.Mapped, error) {
 	began := clock.Now(ctx)
 	for {
 		mapped, err := r.mapRolledBack(ctx)
-		failure, _ := errors.AsType[*worker.Failure](err)
-		if failure == nil || failure.Code != worker.CodeCephAway || clock.Since(ctx, began) >= r.plan.CephPatience {
+		failure := worker.WithCode(err, worker.CodeCephAway)
+		if failure == nil || clock.Since(ctx, began) >= r.plan.CephPatience {
 			return mapped, err
 		}
 		timeout := &r.plan.Volume.Ceph.Timeout
@@ -266,8 +266,8 @@ func (r *run) container(ctx context.Context) error {
 	r.grow(ctx)
 	init, signal, err := r.Container.Start(ctx, r.plan)
 	if err != nil {
-		var failure *worker.Failure
-		if errors.As(err, &failure) && failure.Code == worker.CodeContainerStart && r.Disk.Full(ctx, r.plan.Volume.Mount) {
+		failure := worker.WithCode(err, worker.CodeContainerStart)
+		if failure != nil && r.Disk.Full(ctx, r.plan.Volume.Mount) {
 			return fail(worker.CodeVolumeFull, "the volume is full: `keepone volume grow %s --size +10G`, or free space; %s", r.plan.Service, failure.Message)
 		}
 		return err

@@ -40,3 +40,9 @@ const (
 
 // AsFailure converts an error to a Failure. The code is CodeUnknown unless err wraps a Failure.
 func AsFailure(err error) *Failure { return fault.AsFailure(err) }
+
+// HasCode reports whether err is or wraps a Failure with one of the codes.
+func HasCode(err error, codes ...Code) bool { return fault.HasCode(err, codes...) }
+
+// WithCode returns the Failure that err is or wraps if it has one of the codes, and nil otherwise.
+func WithCode(err error, codes ...Code) *Failure { return fault.WithCode(err, codes...) }

@@ -88,8 +88,7 @@ func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step
 // of the adoption's earlier clients, which a power cut may have ended.
 func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adoption string) (bool, error) {
 	seen, err := control.Inspect(spec)
-	var failure *worker.Failure
-	if errors.As(err, &failure) && failure.Code == worker.CodeImageMissing {
+	if worker.HasCode(err, worker.CodeImageMissing) {
 		return false, nil
 	}
 	if err != nil || seen.Adoption != adoption || seen.Epoch > 0 {

@@ -141,7 +141,7 @@ func (r clone) onThin(ctx context.Context, do func(lun.Thin) error) error {
 // dropThinClone leaves the clone to the next holder if the service has left this node.
 func (r clone) dropThinClone(ctx context.Context) error {
 	err := r.onThin(ctx, func(thin lun.Thin) error { return thin.DropClone(ctx) })
-	if failure, is := errors.AsType[*worker.Failure](err); is && (failure.Code == worker.CodeBusy || failure.Code == worker.CodeSnapshot) {
+	if worker.HasCode(err, worker.CodeBusy, worker.CodeSnapshot) {
 		return nil
 	}
 	return err

@@ -28,11 +28,12 @@ func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, st
 		return err
 	}
 	defer control.Close()
-	var failure *worker.Failure
-	if err := makeImage(ctx, control, v.Spec, step); errors.As(err, &failure) && failure.Code == worker.CodeImageExists {
-		return &worker.Failure{Code: failure.Code, Message: fmt.Sprintf(
+	err = makeImage(ctx, control, v.Spec, step)
+	if worker.HasCode(err, worker.CodeImageExists) {
+		return &worker.Failure{Code: worker.CodeImageExists, Message: fmt.Sprintf(
 			"image %s exists already. To replace it, first run `rbd --id %[2]s rename %[1]s %[1]s-old`", v.Spec.Name(), v.Ceph.User)}
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 	last := chain[len(chain)-1]

@@ -166,8 +166,7 @@ func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, 
 // makeImage creates the image with size 0. It first removes one that an interrupted job left.
 func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, step func(string, ...any)) error {
 	taken := control.Create(spec)
-	var failure *worker.Failure
-	if !errors.As(taken, &failure) || failure.Code != worker.CodeImageExists {
+	if !worker.HasCode(taken, worker.CodeImageExists) {
 		return taken
 	}
 	waited := false

@@ -36,8 +36,7 @@ func cutOffBy(t *testing.T, m Member, order worker.CutOff) error {
 }
 
 func isAhead(err error) bool {
-	failure, is := errors.AsType[*worker.Failure](err)
-	return is && failure.Code == worker.CodeEpochAhead
+	return worker.HasCode(err, worker.CodeEpochAhead)
 }
 
 // RunStorage is the table for every kind of storage. fresh returns a function that adds a node to a new volume. In
