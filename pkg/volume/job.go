@@ -1,8 +1,8 @@
 package volume
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -84,37 +84,30 @@ type JobProgress struct {
 	Snapshots *Snapshots `json:",omitempty"`
 }
 
-// RunJob runs a volume job and reports each line. It returns the job's Failure. It returns
-// worker.ErrControl if the helper ended without a result or ctx ended first: the outcome is unknown
-// then. A job that has started has its own time limit and continues without ctx and this process,
-// because an interruption would leave an incomplete image.
+// RunJob runs a volume job, passes each line to each, and returns the job's Failure. It returns
+// worker.ErrControl if the outcome is unknown, because the helper exited without a result or ctx was done
+// first. The job has its own timeout and outlives both ctx and this process, because an interruption
+// would leave an incomplete image.
 func RunJob(ctx context.Context, h worker.Helpers, job Job, each func(JobProgress)) error {
-	helper, err := worker.Spawn[JobProgress](ctx, h, "volume")
+	helper, err := worker.StartJob[JobProgress](ctx, h, "volume", job)
 	if err != nil {
 		return fmt.Errorf("start volume helper: %w", err)
 	}
 	defer helper.Leave()
-	_ = helper.Send(job) // an error means that it has ended, which its news show
-	if job.Fill == nil { // for that job the end of the input is the order to unmount
+	if job.Fill == nil { // a FillJob unmounts the volume at the end of its input
 		helper.CloseInput()
 	}
-	for done := false; ; {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the volume job, which continues: %w: %w", worker.ErrControl, ctx.Err())
-		case p, more := <-helper.News():
-			switch {
-			case !more && err == nil && !done:
-				return fmt.Errorf("make volume: %w", worker.ErrControl)
-			case !more:
-				return err
-			case p.Failure != nil:
-				err = p.Failure
-			}
-			done = done || p.Done
-			each(p)
-		}
+	err = helper.Wait(ctx, func(p JobProgress) worker.Outcome {
+		each(p)
+		return worker.Outcome{Done: p.Done, Failure: p.Failure}
+	})
+	switch {
+	case errors.Is(err, worker.ErrInterrupted):
+		return fmt.Errorf("wait for the volume job, which continues: %w: %w", worker.ErrControl, ctx.Err())
+	case errors.Is(err, worker.ErrControl):
+		return fmt.Errorf("make volume: %w", err)
 	}
+	return err
 }
 
 // BackupJob is the order for `keeponed helper backup`: back a volume up. It is a line of
@@ -153,45 +146,38 @@ type BackupGo struct {
 	Taken time.Time
 }
 
-// RunBackup runs a backup and reports each line. It returns the job's Failure. After worker.ErrControl
-// the outcome is unknown. If each returns an error for a line with Take, the backup ends without a
-// result, and RunBackup returns that error. A backup whose snapshot was taken continues without ctx and
-// this process.
+// RunBackup runs a backup, passes each line to each, and returns the job's Failure. It returns
+// worker.ErrControl if the outcome is unknown. If each fails for a line with Take, the backup is canceled
+// and RunBackup returns that error. Once the snapshot is taken, the backup outlives both ctx and this process.
 func RunBackup(ctx context.Context, h worker.Helpers, job BackupJob, each func(BackupNews) error) error {
-	helper, err := worker.Spawn[BackupNews](ctx, h, "backup")
+	helper, err := worker.StartJob[BackupNews](ctx, h, "backup", job)
 	if err != nil {
 		return fmt.Errorf("start backup helper: %w", err)
 	}
 	defer helper.Leave()
-	if err := helper.Send(job); err != nil {
-		return fmt.Errorf("start backup helper: %w", err)
-	}
-	var notTaken error
-	for done := false; ; {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait for the backup, which continues: %w: %w", worker.ErrControl, ctx.Err())
-		case news, more := <-helper.News():
-			switch {
-			case !more && notTaken == nil && err == nil && !done:
-				return fmt.Errorf("back up: %w", worker.ErrControl)
-			case !more:
-				return cmp.Or(notTaken, err)
-			case notTaken != nil:
-				continue
-			case news.Failure != nil:
-				err = news.Failure
-			}
-			done = done || news.Done != nil || job.TidyOnly
-			said := each(news)
-			if news.Take == "" {
-				continue
-			}
-			if notTaken = said; notTaken != nil {
-				helper.CloseInput() // it ends
-				continue
-			}
-			_ = helper.Send(BackupGo{Taken: time.Now()}) // an error means that it has ended
+	var snapshotErr error
+	err = helper.Wait(ctx, func(news BackupNews) worker.Outcome {
+		if snapshotErr != nil { // the helper only reports that its input was closed
+			return worker.Outcome{}
 		}
+		err := each(news)
+		switch {
+		case news.Take == "":
+		case err != nil:
+			snapshotErr = err
+			helper.CloseInput()
+		default:
+			_ = helper.Send(BackupGo{Taken: time.Now()}) // Wait notices if the helper has exited
+		}
+		return worker.Outcome{Done: news.Done != nil || job.TidyOnly, Failure: news.Failure}
+	})
+	switch {
+	case errors.Is(err, worker.ErrInterrupted):
+		return fmt.Errorf("wait for the backup, which continues: %w: %w", worker.ErrControl, ctx.Err())
+	case snapshotErr != nil:
+		return snapshotErr
+	case errors.Is(err, worker.ErrControl):
+		return fmt.Errorf("back up: %w", err)
 	}
+	return err
 }

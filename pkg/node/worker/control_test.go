@@ -25,6 +25,8 @@ func TestMain(m *testing.M) {
 		switch os.Args[2] {
 		case "blocklist":
 			fakeControl()
+		case "script":
+			runScript()
 		case "activate":
 			var plan Plan
 			if json.NewDecoder(os.Stdin).Decode(&plan) == nil {

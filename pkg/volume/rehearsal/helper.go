@@ -2,6 +2,7 @@ package rehearsal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -51,76 +52,64 @@ type Restored struct {
 
 // process is a running `helper rehearse`. It implements Clone.
 type process struct {
-	helper *worker.Process[News]
-	say    func(string)
+	job worker.Job[News]
+	say func(string)
 }
 
-// StartHelper starts the helper. The caller must call End.
+// StartHelper starts the helper process of a rehearsal. The caller must call End.
 func StartHelper(ctx context.Context, h worker.Helpers, job Job, say func(string)) (Clone, error) {
-	helper, err := worker.Spawn[News](ctx, h, "rehearse")
+	started, err := worker.StartJob[News](ctx, h, "rehearse", job)
 	if err != nil {
 		return nil, fmt.Errorf("start rehearsal: %w", err)
 	}
-	_ = helper.Send(job) // an error means that it has ended, which Started and End report
-	return &process{helper, say}, nil
+	return &process{job: started, say: say}, nil
 }
 
-// rehearseEnd bounds the helper's clean-up. Ceph lists a dead client of the clone for half a
-// minute.
-const rehearseEnd = 2 * time.Minute
+// cleanupTimeout is how long the helper may take to remove the clone. It includes the half minute for
+// which Ceph still lists a dead client of the clone.
+const cleanupTimeout = 2 * time.Minute
 
 // Started waits until the container has started.
-func (r *process) Started(ctx context.Context) (CloneRun, error) {
-	for {
-		select {
-		case <-ctx.Done():
-			return CloneRun{}, fmt.Errorf("wait for the clone: %w", context.Cause(ctx))
-		case n, more := <-r.helper.News():
-			switch {
-			case !more:
-				return CloneRun{}, fmt.Errorf("start clone: %w", worker.ErrControl)
-			case n.Failure != nil:
-				return CloneRun{}, n.Failure
-			case n.Clone != nil:
-				return *n.Clone, nil
-			case n.Step != "":
-				r.say(n.Step)
-			}
+func (p *process) Started(ctx context.Context) (CloneRun, error) {
+	last, err := p.job.Next(ctx, func(n News) worker.Outcome {
+		if n.Step != "" {
+			p.say(n.Step)
 		}
+		return worker.Outcome{Done: n.Clone != nil, Failure: n.Failure}
+	})
+	switch {
+	case errors.Is(err, worker.ErrInterrupted):
+		return CloneRun{}, fmt.Errorf("wait for the clone: %w", context.Cause(ctx))
+	case errors.Is(err, worker.ErrControl):
+		return CloneRun{}, fmt.Errorf("start clone: %w", err)
+	case err != nil:
+		return CloneRun{}, err
 	}
+	return *last.Clone, nil
 }
 
-// Restart restarts the container.
-func (r *process) Restart(ctx context.Context) (CloneRun, error) {
-	if err := r.helper.Send("restart"); err != nil {
+// Restart restarts the container, and waits until it has started.
+func (p *process) Restart(ctx context.Context) (CloneRun, error) {
+	if err := p.job.Send("restart"); err != nil {
 		return CloneRun{}, fmt.Errorf("restart clone: %w", err)
 	}
-	return r.Started(ctx)
+	return p.Started(ctx)
 }
 
-// End removes the clone. It returns nil if nothing is left.
-func (r *process) End() error {
-	r.helper.CloseInput()
-	limit := time.NewTimer(rehearseEnd)
-	defer limit.Stop()
-	var failed error
-	for done := false; ; {
-		select {
-		case <-limit.C:
-			r.helper.Kill()
-			return fmt.Errorf("remove clone: %w", worker.ErrControl)
-		case n, more := <-r.helper.News():
-			switch {
-			case !more && !done && failed == nil:
-				return fmt.Errorf("remove clone: %w", worker.ErrControl)
-			case !more:
-				return failed
-			case n.Failure != nil:
-				failed = n.Failure
-			}
-			if n.Done {
-				done, failed = true, nil
-			}
-		}
+// End removes the clone, and returns nil if nothing is left of it. A helper that hangs is killed.
+func (p *process) End() error {
+	p.job.CloseInput()
+	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	defer cancel()
+	err := p.job.Wait(ctx, func(n News) worker.Outcome {
+		return worker.Outcome{Done: n.Done, Failure: n.Failure}
+	})
+	switch {
+	case errors.Is(err, worker.ErrInterrupted):
+		p.job.Kill()
+		return fmt.Errorf("remove clone: %w", worker.ErrControl)
+	case errors.Is(err, worker.ErrControl):
+		return fmt.Errorf("remove clone: %w", err)
 	}
+	return err
 }
