@@ -16,6 +16,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/lxc/go-lxc v0.0.0-20240606200241-27b3d116511f
 	github.com/mdlayher/packet v1.2.0
+	github.com/moby/sys/mountinfo v0.8.0
 	github.com/nicholas-fedor/shoutrrr v0.8.17
 	github.com/pelletier/go-toml/v2 v2.4.3
 	github.com/prometheus/client_golang v1.25.0

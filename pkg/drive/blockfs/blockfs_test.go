@@ -3,9 +3,11 @@ package blockfs
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
@@ -58,11 +60,20 @@ func TestContainerOptions(t *testing.T) {
 	}
 }
 
-const mountinfo = `25 1 254:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw
+const mountTable = `25 1 254:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw
 30 25 0:25 / /run rw shared:5 - tmpfs tmpfs rw
 41 25 254:2 / /var/lib/keepone rw,relatime - ext4 /dev/vdb rw
 42 41 254:3 / /var/lib/keepone/with\040space rw,relatime master:7 shared:9 - ext4 /dev/vdc rw
 `
+
+func parseMounts(t *testing.T, text string) []*mountinfo.Info {
+	t.Helper()
+	mounts, err := mountinfo.GetMountsFromReader(strings.NewReader(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return mounts
+}
 
 func TestSharedAt(t *testing.T) {
 	t.Parallel()
@@ -70,12 +81,15 @@ func TestSharedAt(t *testing.T) {
 		"/srv": true, "/run/x": true, "/running": true, "/var/lib/keepone/volumes": false,
 		"/var/lib/keepone": false, "/var/lib/keepone/with space/x": true, "/var/lib/keeponex": true,
 	} {
-		if got := sharedAt(mountinfo, path); got != want {
+		if got := sharedAt(parseMounts(t, mountTable), path); got != want {
 			t.Errorf("%s: shared %v, want %v", path, got, want)
 		}
 	}
-	if sharedAt("", "/x") || sharedAt("25 1 254:1 / / rw\n", "/x") {
+	if sharedAt(nil, "/x") || sharedAt(parseMounts(t, "25 1 254:1 / / rw - ext4 /dev/vda1 rw\n"), "/x") {
 		t.Error("shared by no mount at all")
+	}
+	if sharedAt(parseMounts(t, mountTable+"43 30 0:26 / /run rw - tmpfs tmpfs rw\n"), "/run/x") {
+		t.Error("shared by a mount that a private one hides")
 	}
 }
 
@@ -84,7 +98,7 @@ func TestMountedBelow(t *testing.T) {
 	for path, want := range map[string]bool{
 		"/var/lib/keepone": true, "/var/lib": true, "/var/lib/keepone/with space": false, "/run": false, "/ru": false,
 	} {
-		if got := mountedBelow(mountinfo, path); got != want {
+		if got := mountedBelow(parseMounts(t, mountTable), path); got != want {
 			t.Errorf("%s: %v, want %v", path, got, want)
 		}
 	}

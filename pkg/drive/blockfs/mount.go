@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
@@ -87,11 +89,11 @@ func privateParent(dir string) error {
 // would mount them twice. A mount that propagates does no harm, since pkg/node/release removes its
 // copies.
 func MakePrivate(parent string) (bound bool, err error) {
-	text, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := readMounts()
 	if err != nil {
 		return false, fmt.Errorf("read mounts: %w", err)
 	}
-	if !sharedAt(string(text), parent) || mountedBelow(string(text), parent) {
+	if !sharedAt(mounts, parent) || mountedBelow(mounts, parent) {
 		return false, nil
 	}
 	if err := unix.Mount(parent, parent, "", unix.MS_BIND, ""); err != nil {
@@ -103,40 +105,41 @@ func MakePrivate(parent string) (bound bool, err error) {
 	return true, nil
 }
 
-// sharedAt reports whether the mount that path lies on propagates to others. Later lines hide
-// earlier ones.
-func sharedAt(mountinfo, path string) bool {
-	best, shared := -1, false
-	for _, line := range strings.Split(mountinfo, "\n") {
-		fields := strings.Fields(line)
-		if len(fields) < 7 {
-			continue
-		}
-		at := unescape(fields[4])
-		if !covers(at, path) || len(at) < best {
-			continue
-		}
-		best, shared = len(at), false
-		for _, f := range fields[6:] {
-			if f == "-" {
-				break
-			}
-			shared = shared || strings.HasPrefix(f, "shared:")
-		}
+// readMounts returns the mounts of this process, in the kernel's order.
+func readMounts() ([]*mountinfo.Info, error) {
+	file, err := os.Open("/proc/self/mountinfo")
+	if err != nil {
+		return nil, err
 	}
-	return shared
+	defer func() { _ = file.Close() }()
+	return mountinfo.GetMountsFromReader(file, nil)
 }
 
-func mountedBelow(mountinfo, parent string) bool {
-	for _, line := range strings.Split(mountinfo, "\n") {
-		if fields := strings.Fields(line); len(fields) >= 7 && strings.HasPrefix(unescape(fields[4]), parent+"/") {
-			return true
+// sharedAt reports whether the mount that contains path propagates to other mounts. Of two mounts at the
+// same mount point, the later one hides the earlier one.
+func sharedAt(mounts []*mountinfo.Info, path string) bool {
+	var closest *mountinfo.Info
+	for _, m := range mounts {
+		if !covers(m.Mountpoint, path) {
+			continue
+		}
+		if closest == nil || len(m.Mountpoint) >= len(closest.Mountpoint) {
+			closest = m
 		}
 	}
-	return false
+	if closest == nil {
+		return false
+	}
+	return slices.ContainsFunc(strings.Fields(closest.Optional), func(field string) bool {
+		return strings.HasPrefix(field, "shared:")
+	})
 }
 
-func unescape(at string) string { return strings.ReplaceAll(at, `\040`, " ") }
+func mountedBelow(mounts []*mountinfo.Info, parent string) bool {
+	return slices.ContainsFunc(mounts, func(m *mountinfo.Info) bool {
+		return strings.HasPrefix(m.Mountpoint, parent+"/")
+	})
+}
 
 func covers(at, path string) bool {
 	return at == "/" || path == at || strings.HasPrefix(path, at+"/")
