@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
@@ -51,15 +52,8 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		_, _ = in.ReadByte()
 		cancel()
 	}()
-	if plan.Volume.Spec.LUN != "" {
-		answer, err := mapLUN(limited, plan)
-		if err != nil {
-			answer.Failure = worker.AsFailure(err)
-		}
-		return say(stdout, answer)
-	}
-	if plan.Volume.Spec.Mapper == "krbd" {
-		answer, err := mapKernel(limited, plan)
+	if mapDevice := kernelMapper(plan.Volume.Spec); mapDevice != nil {
+		answer, err := mapDevice(limited, plan)
 		if err != nil {
 			answer.Failure = worker.AsFailure(err)
 		}
@@ -78,6 +72,18 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	<-ctx.Done()
 	return m.end()
+}
+
+// kernelMapper returns the function that maps a volume whose device needs no process. It returns nil for
+// librbd, where this process serves the device.
+func kernelMapper(spec core.VolumeSpec) func(context.Context, worker.Plan) (worker.Mapped, error) {
+	switch {
+	case spec.LUN != "":
+		return mapLUN
+	case spec.Mapper == "krbd":
+		return mapKernel
+	}
+	return nil
 }
 
 func say(stdout io.Writer, answer worker.Mapped) error {

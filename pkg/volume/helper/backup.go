@@ -14,9 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/restic"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -63,17 +61,11 @@ func (h *backupHelper) step(format string, args ...any) {
 // run makes one backup. The directory is locked meanwhile, for other nodes too.
 func (h *backupHelper) run(ctx context.Context) error {
 	job := h.job
-	var control *rbd.Conn // nil for a LUN
-	var err error
-	if job.Volume.LUN == "" {
-		if control, err = rbd.Control(job.Ceph); err != nil {
-			return err
-		}
-		defer control.Close()
-		if err := checkImage(control, job.Volume); err != nil {
-			return err
-		}
+	source, err := backendFor(job.Volume).openBackupSource(job)
+	if err != nil {
+		return err
 	}
+	defer source.close()
 	client := cephClient(job.Ceph)
 	var dir backup.Store
 	if job.Prepare {
@@ -84,7 +76,7 @@ func (h *backupHelper) run(ctx context.Context) error {
 	if err != nil {
 		return h.explain(err)
 	}
-	release, err := h.lock(ctx, control, dir.Ident())
+	release, err := source.lock(ctx, dir.Ident())
 	if err != nil {
 		return err
 	}
@@ -98,12 +90,7 @@ func (h *backupHelper) run(ctx context.Context) error {
 	if err != nil {
 		return h.explain(err)
 	}
-	var snapshots []string
-	if control != nil {
-		snapshots, err = client.Snapshots(ctx, job.Volume.Name())
-	} else if job.Volume.Thin {
-		snapshots, err = h.thinSnapshots(ctx)
-	}
+	snapshots, err := source.snapshots(ctx)
 	if err != nil {
 		return err
 	}
@@ -116,7 +103,7 @@ func (h *backupHelper) run(ctx context.Context) error {
 		h.say(volume.BackupNews{Remove: plan.Unused})
 		return nil
 	}
-	done, err := h.write(ctx, dir, plan, client)
+	done, err := h.write(ctx, dir, plan, source)
 	if err != nil {
 		return err
 	}
@@ -132,50 +119,16 @@ func (h *backupHelper) run(ctx context.Context) error {
 	return nil
 }
 
-// lock keeps other backups of the volume away from this place. Before it tidies up, it waits for the
-// lock of the killed process.
-func (h *backupHelper) lock(ctx context.Context, control *rbd.Conn, place string) (func(), error) {
-	if control == nil {
-		return func() {}, nil // the cluster runs one backup of a service at a time
-	}
-	for began := time.Now(); ; {
-		release, err := control.LockBackups(h.job.Volume, place)
-		var failure *worker.Failure
-		if !h.job.TidyOnly || !errors.As(err, &failure) || failure.Code != worker.CodeBusy || time.Since(began) > 2*rbd.BackupLockFor {
-			return release, err
-		}
-		select {
-		case <-ctx.Done():
-			return nil, err
-		case <-time.After(time.Second):
-		}
-	}
-}
-
-// checkImage refuses an image that is not complete: its backup would replace good ones.
-func checkImage(control *rbd.Conn, volume core.VolumeSpec) error {
-	seen, err := control.Inspect(volume)
-	if err == nil && (seen.Making != "" || seen.Size == 0) {
-		err = &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf("image %s is incomplete: there is nothing to back up", volume.Name())}
-	}
-	return err
-}
-
 // cephClient returns the client for Ceph's programs.
 func cephClient(c worker.Ceph) cephcli.Client {
 	return cephcli.Client{Conf: c.Conf, Keyring: c.Keyring, User: c.User, MonitorsFile: c.Monitors}
 }
 
 // write has the daemon take the snapshot, and writes the backup.
-func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.Plan, client cephcli.Client) (backup.Backup, error) {
+func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.Plan, source backupSource) (backup.Backup, error) {
 	job := h.job
-	export := func(ctx context.Context, w io.Writer) error {
-		return client.ExportDiff(ctx, job.Volume.Name(), plan.Base, plan.Snapshot, w)
-	}
-	if job.Volume.Thin {
-		export = func(ctx context.Context, w io.Writer) error { return h.exportThin(ctx, plan, w) }
-	} else if job.Volume.LUN != "" {
-		plan.Why, export = "it has no snapshots", func(ctx context.Context, w io.Writer) error { return h.exportLUN(ctx, plan.Snapshot, w) }
+	if !job.Volume.HasSnapshots() {
+		plan.Why = "it has no snapshots"
 	}
 	if plan.Base == "" {
 		h.step("back up the whole volume: %s", plan.Why)
@@ -198,7 +151,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 	written, err := dir.Write(ctx, backup.Backup{
 		Service: job.Service, Number: plan.Number, Time: answer.Taken, Snapshot: plan.Snapshot, Base: plan.Base, Image: job.Volume.Name(),
 	}, func(ctx context.Context, w io.Writer) error {
-		err := export(ctx, w)
+		err := source.export(ctx, plan, w)
 		if err != nil && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

@@ -24,17 +24,16 @@ const (
 )
 
 // fillUntil mounts the image of an adoption until in ends, which is when its caller has gone.
-func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, say func(volume.JobProgress)) error {
+func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, report jobReporter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() { // ends with the caller
 		_, _ = io.Copy(io.Discard, in)
 		cancel()
 	}()
-	step := func(format string, args ...any) { say(volume.JobProgress{Step: fmt.Sprintf(format, args...)}) }
 	return runWithin(ctx, v, writeBackLimit, func(ctx context.Context, v worker.Volume) error {
-		return fillVolume(ctx, v, order, step, func(mount string) error {
-			say(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
+		return fillVolume(ctx, v, order, report.step, func(mount string) error {
+			report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
 			<-ctx.Done()
 			return nil
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -21,6 +22,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
+// lunBackend is the backend for LUNs.
+type lunBackend struct{}
+
 // lunJob is a volume.Job on a LUN. It has the LUN's lock of this node.
 type lunJob struct {
 	volume.Job
@@ -28,10 +32,11 @@ type lunJob struct {
 	step func(string, ...any)
 }
 
-func runOnLUN(ctx context.Context, job volume.Job, last *volume.JobProgress, step func(string, ...any)) error {
-	return withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
+func (lunBackend) runJob(ctx context.Context, job volume.Job, _ io.Reader, report jobReporter) (last volume.JobProgress, err error) {
+	err = withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
 		u.NodeNumber = job.NodeNumber
-		switch j := (lunJob{job, u, step}); {
+		j := lunJob{Job: job, unit: u, step: report.step}
+		switch {
 		case job.Create != nil:
 			err = j.create(ctx)
 		case job.Restore != nil:
@@ -47,6 +52,7 @@ func runOnLUN(ctx context.Context, job volume.Job, last *volume.JobProgress, ste
 		}
 		return err
 	})
+	return last, err
 }
 
 // borrow gives this node the reservation while the service is stopped.

@@ -13,13 +13,37 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/volume"
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
-// exportLUN writes the whole volume of a stopped service. Each start changes the header before it writes, so
+// plainSource is the backupSource for a LUN without a thin pool, and thus without snapshots.
+type plainSource struct{ lunSource }
+
+// thinSource is the backupSource for a thin volume on a LUN.
+type thinSource struct{ lunSource }
+
+// lunSource is the part that both have in common.
+type lunSource struct{ job volume.BackupJob }
+
+func (lunBackend) openBackupSource(job volume.BackupJob) (backupSource, error) {
+	if job.Volume.Thin {
+		return thinSource{lunSource{job}}, nil
+	}
+	return plainSource{lunSource{job}}, nil
+}
+
+// lock does nothing, because the cluster runs only one backup of a service at a time.
+func (lunSource) lock(context.Context, string) (func(), error) { return func() {}, nil }
+
+func (lunSource) close() {}
+
+func (plainSource) snapshots(context.Context) ([]string, error) { return nil, nil }
+
+// export writes the whole volume of a stopped service. Each start changes the header before it writes, so
 // an unchanged one shows that the copy is of one moment (I8).
-func (h *backupHelper) exportLUN(ctx context.Context, name string, w io.Writer) error {
-	u, err := lun.Open(ctx, h.job.Volume)
+func (s plainSource) export(ctx context.Context, plan backup.Plan, w io.Writer) error {
+	u, err := lun.Open(ctx, s.job.Volume)
 	if err != nil {
 		return err
 	}
@@ -30,7 +54,7 @@ func (h *backupHelper) exportLUN(ctx context.Context, name string, w io.Writer) 
 		return err
 	case before.Group != "":
 		return errors.New("the LUN has a thin volume: set `thin = true` in [service.volume]")
-	case before.Started >= h.job.Epoch:
+	case before.Started >= s.job.Epoch:
 		return started
 	}
 	device, err := u.Base(ctx, before)
@@ -42,7 +66,7 @@ func (h *backupHelper) exportLUN(ctx context.Context, name string, w io.Writer) 
 		return err
 	}
 	defer func() { _ = f.Close() }()
-	return export(ctx, w, backup.Devices{To: name, Image: io.NewSectionReader(f, lun.Area, int64(before.Size-lun.Area)), Unchanged: func() error {
+	return exportDevices(ctx, w, backup.Devices{To: plan.Snapshot, Image: io.NewSectionReader(f, lun.Area, int64(before.Size-lun.Area)), Unchanged: func() error {
 		after, err := u.Volume(ctx)
 		if err == nil && after != before {
 			return started
@@ -60,32 +84,31 @@ func openDirect(device string) (*os.File, error) {
 	return f, nil
 }
 
-func export(ctx context.Context, w io.Writer, e backup.Devices) (err error) {
+func exportDevices(ctx context.Context, w io.Writer, e backup.Devices) (err error) {
 	if e.Buffer, err = unix.Mmap(-1, 0, 2*lun.Area, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE); err != nil { // aligned
 		return fmt.Errorf("read the LUN: %w", err)
 	}
 	return errors.Join(e.Write(ctx, w), unix.Munmap(e.Buffer))
 }
 
-// thinSnapshots returns the names of the snapshots, as backups have them.
-func (h *backupHelper) thinSnapshots(ctx context.Context) (names []string, err error) {
-	err = withLUN(ctx, h.job.Volume, func(u *lun.Unit) error {
+func (s thinSource) snapshots(ctx context.Context) (names []string, err error) {
+	err = withLUN(ctx, s.job.Volume, func(u *lun.Unit) error {
 		header, err := u.Volume(ctx)
 		if err != nil {
 			return err
 		}
 		all, err := u.Snapshots(ctx, header)
-		for _, s := range all {
-			names = append(names, ceph.OwnPrefix+s.Name)
+		for _, snapshot := range all {
+			names = append(names, ceph.OwnPrefix+snapshot.Name)
 		}
 		return err
 	})
 	return names, err
 }
 
-// exportThin writes what a snapshot has changed since its base. It reads without the LUN's lock, so that no start
+// export writes what a snapshot has changed since its base. It reads without the LUN's lock, so that no start
 // waits for it. What it has read counts only if no other node has used the pool meanwhile (I8).
-func (h *backupHelper) exportThin(ctx context.Context, plan backup.Plan, w io.Writer) error {
+func (s thinSource) export(ctx context.Context, plan backup.Plan, w io.Writer) error {
 	var undo []func()
 	defer func() {
 		for i := range undo {
@@ -104,14 +127,14 @@ func (h *backupHelper) exportThin(ctx context.Context, plan backup.Plan, w io.Wr
 		undo = append(undo, func() { _ = f.Close() })
 		return io.NewSectionReader(f, 0, int64(size)), errors.Join(err, opened)
 	}
-	if err := withLUN(ctx, h.job.Volume, func(u *lun.Unit) error {
-		u.NodeNumber = h.job.NodeNumber
-		thin, err := useThin(ctx, u, h.job.Epoch)
+	if err := withLUN(ctx, s.job.Volume, func(u *lun.Unit) error {
+		u.NodeNumber = s.job.NodeNumber
+		thin, err := useThin(ctx, u, s.job.Epoch)
 		if err != nil {
 			return err
 		}
 		undo = append(undo, func() { // what stays is removed by the next job or start
-			_ = withLUN(context.WithoutCancel(ctx), h.job.Volume, func(*lun.Unit) error { return thin.End(ctx) })
+			_ = withLUN(context.WithoutCancel(ctx), s.job.Volume, func(*lun.Unit) error { return thin.End(ctx) })
 		})
 		if e.Image, err = open(thin, plan.Snapshot); err == nil && plan.Base != "" {
 			e.Base, err = open(thin, plan.Base)
@@ -123,7 +146,7 @@ func (h *backupHelper) exportThin(ctx context.Context, plan backup.Plan, w io.Wr
 	}); err != nil {
 		return err
 	}
-	err := export(ctx, w, e)
+	err := exportDevices(ctx, w, e)
 	if errors.Is(err, backup.ErrUnread) {
 		err = fmt.Errorf("%w. If the service has stopped or moved meanwhile, repeat the backup", err)
 	}

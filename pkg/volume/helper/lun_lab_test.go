@@ -91,7 +91,7 @@ func TestRestoreToLargeSectors(t *testing.T) {
 			}
 			from := oneBackup{file: &bytes.Buffer{}}
 			devices := backup.Devices{To: "a", Image: io.NewSectionReader(image, 0, imageSize), Unchanged: func() error { return nil }}
-			if err := errors.Join(export(t.Context(), from.file, devices), image.Close()); err != nil {
+			if err := errors.Join(exportDevices(t.Context(), from.file, devices), image.Close()); err != nil {
 				t.Fatal(err)
 			}
 

@@ -138,8 +138,8 @@ func (r clone) onThin(ctx context.Context, do func(lun.Thin) error) error {
 	})
 }
 
-// dropThinClone leaves the clone to the next holder if the service has left this node.
-func (r clone) dropThinClone(ctx context.Context) error {
+// removeClone leaves the clone to the next holder if the service has left this node.
+func (lunBackend) removeClone(ctx context.Context, r clone) error {
 	err := r.onThin(ctx, func(thin lun.Thin) error { return thin.DropClone(ctx) })
 	if worker.HasCode(err, worker.CodeBusy, worker.CodeSnapshot) {
 		return nil
@@ -147,8 +147,8 @@ func (r clone) dropThinClone(ctx context.Context) error {
 	return err
 }
 
-// runOnThin is run for a thin volume, beside the service.
-func (r clone) runOnThin(ctx context.Context, v worker.Volume) (err error) {
+// runClone uses the thin pool of the service, which runs on this node.
+func (lunBackend) runClone(ctx context.Context, r clone, v worker.Volume) (err error) {
 	var device string
 	if r.Drill != nil {
 		device, r.restored, err = r.restoreIntoThin(ctx)

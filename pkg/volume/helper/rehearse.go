@@ -17,9 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
-	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -126,15 +124,7 @@ func (r clone) clean() error {
 	}
 	_ = os.RemoveAll(r.log())
 	_ = os.Remove(r.Volume.RunDir) // a directory that stays does no harm
-	if r.Volume.Spec.LUN != "" {
-		return r.dropThinClone(ctx)
-	}
-	control, err := rbd.Control(r.Volume.Ceph)
-	if err != nil {
-		return err
-	}
-	defer control.Close()
-	return control.RemoveClone(ctx, r.Volume.Spec, r.Clone)
+	return backendFor(r.Volume.Spec).removeClone(ctx, r)
 }
 
 func (r clone) kill(ctx context.Context) error {
@@ -151,37 +141,7 @@ func (r clone) kill(ctx context.Context) error {
 
 // run clones the snapshot or restores the backup, and keeps the container running until ctx ends.
 func (r clone) run(ctx context.Context, v worker.Volume) error {
-	if v.Spec.LUN != "" {
-		return r.runOnThin(ctx, v)
-	}
-	control, err := rbd.Control(v.Ceph)
-	if err != nil {
-		return err
-	}
-	defer control.Close()
-	v.Spec.Image, v.Spec.Mapper, v.Spec.Cache = r.Clone, "librbd", core.CacheSpec{}
-	if r.Drill != nil {
-		r.restored, err = r.restoreNewest(ctx, control, v)
-	} else {
-		r.step("clone snapshot %s", r.Snapshot)
-		err = control.Clone(r.Volume.Spec, r.Snapshot, r.Clone)
-	}
-	if err != nil {
-		return err
-	}
-	data, err := rbd.Data(v.Ceph)
-	if err != nil {
-		return err
-	}
-	holder, err := data.Hold(v.Spec)
-	if err != nil {
-		return err
-	}
-	if err = holder.Lock(ctx); err == nil { // a new image has no other client
-		const isNew = false
-		err = useVolume(ctx, v, holder, isNew, r.step, func(mount string) error { return r.keepRunning(ctx, mount) })
-	}
-	return errors.Join(err, holder.Close())
+	return backendFor(v.Spec).runClone(ctx, r, v)
 }
 
 // keepRunning starts the container, and again after each order to restart it.

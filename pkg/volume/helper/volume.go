@@ -47,6 +47,13 @@ const (
 	endLimit = undoLimit + 15*time.Second
 )
 
+// jobReporter prints the lines of a volume job.
+type jobReporter func(volume.JobProgress)
+
+func (report jobReporter) step(format string, args ...any) {
+	report(volume.JobProgress{Step: fmt.Sprintf(format, args...)})
+}
+
 // runVolume carries out one volume.Job and prints a volume.JobProgress line for each step.
 func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
@@ -61,30 +68,8 @@ func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		defer cancel()
 	}
 	out := json.NewEncoder(stdout)
-	step := func(format string, args ...any) {
-		_ = out.Encode(volume.JobProgress{Step: fmt.Sprintf(format, args...)}) // the job continues without its caller
-	}
-	err, last := errors.New("the volume job asks for nothing"), volume.JobProgress{}
-	switch {
-	case job.Volume.Spec.LUN != "":
-		err = runOnLUN(ctx, job, &last, step)
-	case job.Create != nil:
-		err = runWithin(ctx, job.Volume, min(endLimit, cmp.Or(job.Limit, endLimit)), func(ctx context.Context, v worker.Volume) error {
-			return createVolume(ctx, v, *job.Create, step)
-		})
-	case job.Claim != nil:
-		err = claimVolume(ctx, job.Volume, *job.Claim, step)
-	case job.Fill != nil:
-		err = fillUntil(ctx, in, job.Volume, *job.Fill, func(p volume.JobProgress) { _ = out.Encode(p) })
-	case job.Complete != nil:
-		err = completeVolume(ctx, job.Volume, *job.Complete)
-	case job.Restore != nil:
-		err = restoreVolume(ctx, job.Volume, *job.Restore, step)
-	case job.Snapshot != nil:
-		last.Snapshots, err = snapshotVolume(ctx, job.Volume, *job.Snapshot, step)
-	case job.Grow != nil:
-		last.Grown, err = growVolume(ctx, job.Volume, *job.Grow, step)
-	}
+	report := func(p volume.JobProgress) { _ = out.Encode(p) } // the job continues without its caller
+	last, err := backendFor(job.Volume.Spec).runJob(ctx, job, in, report)
 	last.Done = err == nil
 	if err != nil {
 		last.Failure = worker.AsFailure(err)
