@@ -160,7 +160,9 @@ func runWith(ctx context.Context, argv, environment []string, in io.Reader, out 
 	}
 	program := filepath.Base(argv[0])
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, messages
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = messages
 	cmd.Env = append(append(os.Environ(), "LC_ALL=C"), environment...) // some errors are known only by their English text
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error {

@@ -48,7 +48,17 @@ func ours(id, agent string, named []string) bool {
 
 // gone reports whether the resource does not run after this operation.
 func gone(o Operation) bool {
-	return o.Task == "stop" && o.Code == ocfOK || o.Task == "monitor" && o.Code == ocfNotRunning
+	stopped := o.Task == "stop" && o.Code == ocfOK
+	foundStopped := o.Task == "monitor" && o.Code == ocfNotRunning
+	return stopped || foundStopped
+}
+
+// isNewer reports whether o came after other. An operation that is still running has a negative call number.
+func isNewer(o, other Operation) bool {
+	if other.Call < 0 {
+		return false
+	}
+	return o.Call < 0 || o.Call > other.Call
 }
 
 // newest returns the last operation of each resource. A running operation is the newest.
@@ -60,7 +70,7 @@ func newest(all []Operation) []Operation {
 		if !ok {
 			order = append(order, o.Resource)
 		}
-		if !ok || was.Call >= 0 && (o.Call < 0 || o.Call > was.Call) {
+		if !ok || isNewer(o, was) {
 			last[o.Resource] = o
 		}
 	}

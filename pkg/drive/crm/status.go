@@ -119,7 +119,9 @@ func Parse(text []byte) (Status, error) {
 		Attributes: map[string]map[string]string{}, Ran: map[string][]Operation{},
 	}
 	if x.DC.Present {
-		s.DC, s.Version, s.Quorate = x.DC.Name, x.DC.Version, x.DC.Quorum
+		s.DC = x.DC.Name
+		s.Version = x.DC.Version
+		s.Quorate = x.DC.Quorum
 	}
 	s.Resources = x.Resources.flat(nil, nil)
 	for _, n := range x.Attributes {

@@ -124,7 +124,8 @@ func hasActivePath(status string) bool {
 	fields := strings.Fields(status)
 	for i, field := range fields {
 		major, minor, ok := strings.Cut(field, ":")
-		if ok && isNumber(major) && isNumber(minor) && i+1 < len(fields) && fields[i+1] == "A" {
+		isDevice := ok && isNumber(major) && isNumber(minor)
+		if isDevice && i+1 < len(fields) && fields[i+1] == "A" {
 			return true
 		}
 	}

@@ -69,7 +69,10 @@ func (v lv) tags() []string { return strings.Split(v.Tags, ",") }
 func (v lv) fits(want uint64) bool {
 	size, err1 := strconv.ParseUint(v.Size, 10, 64)
 	extent, err2 := strconv.ParseUint(v.Extent, 10, 64)
-	return err1 == nil && err2 == nil && size >= want && size < want+extent
+	if err1 != nil || err2 != nil {
+		return false
+	}
+	return size >= want && size < want+extent
 }
 
 // parseVolumes parses the JSON report of lvs.

@@ -44,7 +44,8 @@ func (f *Forwards) Drops(ctx context.Context, bridge string, to netip.Addr) (str
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	asRouted := f.filtersBridge(bridge)
-	if time.Since(f.read) >= forwardEvery || asRouted && !f.all {
+	lacksRoutedRules := asRouted && !f.all
+	if time.Since(f.read) >= forwardEvery || lacksRoutedRules {
 		list := []string{"nft", "-j", "list", "ruleset"}
 		if !asRouted { // a host of many containers may have thousands of other rules
 			list = append(list, "bridge")
@@ -147,11 +148,13 @@ func (r ruleset) fates(table, name string, p bridged, level int) fates {
 		default:
 			continue
 		}
-		goesOn := applies == maybe || verdict == "vmap" || verdict == "jump" && then&undecided != 0
+		returnsFromJump := verdict == "jump" && then&undecided != 0
+		goesOn := applies == maybe || verdict == "vmap" || returnsFromJump
 		if verdict == "jump" {
 			then &^= undecided
 		}
-		if found |= then; !goesOn {
+		found |= then
+		if !goesOn {
 			return found
 		}
 	}
@@ -223,5 +226,6 @@ func (p bridged) matches(raw json.RawMessage, inBridge bool) answer {
 // isReference reports whether an operand is a named set, or a number that stands for a name.
 func isReference(raw json.RawMessage) bool {
 	text := strings.TrimSpace(string(raw))
-	return strings.HasPrefix(text, `"@`) || text != "" && text[0] >= '0' && text[0] <= '9'
+	isNumber := text != "" && text[0] >= '0' && text[0] <= '9'
+	return isNumber || strings.HasPrefix(text, `"@`)
 }

@@ -78,7 +78,7 @@ func hasName(raw json.RawMessage, name string) bool {
 		var text string
 		_ = json.Unmarshal(one, &text)
 		start, wild := strings.CutSuffix(text, "*")
-		return text == name || wild && strings.HasPrefix(name, start)
+		return text == name || (wild && strings.HasPrefix(name, start))
 	})
 }
 

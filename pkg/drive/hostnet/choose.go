@@ -111,8 +111,11 @@ func usable(a netip.Addr) bool { return a.IsGlobalUnicast() && !a.IsLinkLocalUni
 func (h Host) LinkNear(others []netip.Addr) (Link, bool) {
 	for _, i := range h.ordered() {
 		for _, own := range i.Addresses {
+			if !i.Up || !usable(own.Addr()) {
+				continue
+			}
 			for _, other := range others {
-				if i.Up && usable(own.Addr()) && own.Contains(other) && own.Addr() != other {
+				if own.Contains(other) && own.Addr() != other {
 					return Link{i.Name, own.Addr()}, true
 				}
 			}
@@ -137,7 +140,10 @@ func (h Host) Bridges() []string {
 // first with an address. It returns nil if there is none that can be a bridge's port.
 func (h Host) Uplink() *Interface {
 	for _, i := range h.ordered() {
-		if _, ok := mainAddress(i); ok && i.Up && h.Outside(i) && slices.Contains([]string{"device", "bond", "vlan", "team"}, i.Kind) && i.Master == 0 {
+		_, hasAddress := mainAddress(i)
+		isConnected := hasAddress && i.Up && h.Outside(i)
+		canBePort := slices.Contains([]string{"device", "bond", "vlan", "team"}, i.Kind) && i.Master == 0
+		if isConnected && canBePort {
 			return &i
 		}
 	}

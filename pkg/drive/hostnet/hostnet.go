@@ -112,7 +112,9 @@ func Neighbours(index int) ([]netip.Addr, error) {
 	var all []netip.Addr
 	for _, n := range list {
 		addr, ok := netip.AddrFromSlice(n.IP)
-		if addr = addr.Unmap(); ok && len(n.HardwareAddr) > 0 && addr.IsGlobalUnicast() && n.State&(netlink.NUD_FAILED|netlink.NUD_NOARP) == 0 {
+		addr = addr.Unmap()
+		isResolved := len(n.HardwareAddr) > 0 && n.State&(netlink.NUD_FAILED|netlink.NUD_NOARP) == 0
+		if ok && isResolved && addr.IsGlobalUnicast() {
 			all = append(all, addr)
 		}
 	}

@@ -156,12 +156,12 @@ func (b *BMC) begin() {
 	b.login = l
 }
 
-// judge returns when the next login may start after this result.
+// judge sets the earliest time of the next login, given the result of the last one.
 func (b *BMC) judge(err error) {
 	switch {
 	case err == nil:
 		b.pause, b.refused = 0, nil
-	case errors.Is(err, ErrPassword) || errors.Is(err, ErrPrivilege) || errors.Is(err, ErrCipher) || errors.Is(err, ErrParameter):
+	case errors.Is(err, ErrPassword), errors.Is(err, ErrPrivilege), errors.Is(err, ErrCipher), errors.Is(err, ErrParameter):
 		b.refused, b.notBefore = err, time.Now().Add(refusedPause)
 	default:
 		b.pause = min(max(2*b.pause, firstPause), lastPause)

@@ -145,7 +145,8 @@ func splitAddress(address string) (host string, port int, err error) {
 		}
 	}
 	port, err = strconv.Atoi(text)
-	if host == "" || err != nil || port < 1 || port > 65535 {
+	isPort := err == nil && port >= 1 && port <= 65535
+	if host == "" || !isPort {
 		return "", 0, fmt.Errorf("open BMC %q: %w: address is host or host:port", address, ErrConfig)
 	}
 	return host, port, nil

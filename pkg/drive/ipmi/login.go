@@ -164,7 +164,9 @@ func (s *session) greet(ctx context.Context, kind byte, message []byte, size int
 		switch {
 		case err != nil:
 			return nil, err
-		case len(payload) < 2 || payload[1] == 0 && len(payload) < size: // some BMCs refuse with only the status
+		case len(payload) < 2:
+			return nil, errShape
+		case payload[1] == 0 && len(payload) < size: // a refusal may be shorter: some BMCs send only the status
 			return nil, errShape
 		case payload[1] == 0 && binary.LittleEndian.Uint32(payload[4:]) != s.ours:
 			return nil, errForeign

@@ -69,7 +69,10 @@ func response(message []byte, function, command, first, last byte) (number byte,
 		return first, nil, errShape
 	}
 	number = message[4] >> 2
-	if message[1]>>2 != function+1 || number < first || number > last || message[5] != command {
+	// I3: a late response to an earlier request must not count as the current power state.
+	isPending := number >= first && number <= last
+	isSameCommand := message[1]>>2 == function+1 && message[5] == command
+	if !isPending || !isSameCommand {
 		return first, nil, errForeign
 	}
 	return number, message[6 : len(message)-1], nil

@@ -55,7 +55,10 @@ func (p *pace) done() {
 	if p.slower == 0 {
 		return
 	}
-	p.slow, p.slower, p.missed, p.step = max(p.slower, p.slow/2), 0, 0, 0
+	p.slow = max(p.slower, p.slow/2)
+	p.slower = 0
+	p.missed = 0
+	p.step = 0
 }
 
 // within returns a context that ends with ErrUnreachable as its cause once no answer has brought a call forward for

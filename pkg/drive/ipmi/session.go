@@ -125,7 +125,9 @@ func (s *session) identity(ctx context.Context) (string, error) {
 		return s.guid, nil
 	}
 	raw, err := s.ask(ctx, identityTries, functionApp, systemGUID)
-	if _, ok := refused(err); ok || err == nil && len(raw) != len(s.system) {
+	_, isRefused := refused(err)
+	isMalformed := err == nil && len(raw) != len(s.system)
+	if isRefused || isMalformed {
 		raw, err = s.system[:], nil
 	}
 	if err != nil {
@@ -163,7 +165,11 @@ func (s *session) ask(ctx context.Context, tries int, function, command byte, da
 		answer, err := s.once(ctx, function, command, data)
 		code, ok := refused(err)
 		tries--
-		if !ok || !errors.Is(code.means(), ErrBusy) || tries <= 0 || s.asked >= maxAsked || sleep(ctx, pause) != nil {
+		isBusy := ok && errors.Is(code.means(), ErrBusy)
+		if !isBusy || tries <= 0 || s.asked >= maxAsked {
+			return answer, err
+		}
+		if sleep(ctx, pause) != nil {
 			return answer, err
 		}
 		pause = min(2*pause, lastPause)
@@ -177,8 +183,10 @@ func (s *session) once(ctx context.Context, function, command byte, data []byte)
 		s.since = time.Now()
 	}
 	answer, err := s.exchange(ctx, stepCommand, func() []byte {
-		if len(s.sent) > 0 && !s.fresh || s.asked >= maxAsked {
-			return nil // a session that rested may be lost: a new login is quicker than a second wait
+		// An idle session may be lost, and a new login is quicker than a second wait.
+		mayBeLost := len(s.sent) > 0 && !s.fresh
+		if mayBeLost || s.asked >= maxAsked {
+			return nil
 		}
 		return s.next(function, command, data)
 	}, func(b []byte) ([]byte, error) {

@@ -61,7 +61,7 @@ func (b *BMC) refusedSuite(ctx context.Context, code status) error {
 func (b *BMC) trySuites(ctx context.Context) []int {
 	var found []int
 	for _, id := range []int{17, 3, 8} {
-		if id == b.cfg.CipherSuite || id == 8 && len(found) > 0 {
+		if id == b.cfg.CipherSuite || (id == 8 && len(found) > 0) {
 			continue
 		}
 		s, err := b.dial(ctx)

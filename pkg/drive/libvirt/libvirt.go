@@ -145,7 +145,8 @@ const namePrefix = "one-"
 func idOf(name string) (int, bool) {
 	number, ours := strings.CutPrefix(name, namePrefix)
 	id, err := strconv.Atoi(number)
-	return id, ours && err == nil && id >= 0 && strconv.Itoa(id) == number
+	isCanonical := err == nil && id >= 0 && strconv.Itoa(id) == number // no sign, no leading zeros
+	return id, ours && isCanonical
 }
 
 // parseNames returns the names of OpenNebula's VMs in the output of `virsh list --name`.

@@ -56,7 +56,10 @@ func (h Host) Writers(ctx context.Context) (Writers, error) {
 // isLibvirtStopped reports whether no daemon of libvirt runs. One that hangs may still have a start to carry out.
 func (h Host) isLibvirtStopped(ctx context.Context) bool {
 	lines, err := h.script(ctx, `ps -e -o comm= | sort -u`)
-	return err == nil && len(lines) > 0 && !slices.Contains(lines, "libvirtd") && !slices.Contains(lines, "virtqemud")
+	if err != nil || len(lines) == 0 { // without a list of processes nothing is proven
+		return false
+	}
+	return !slices.Contains(lines, "libvirtd") && !slices.Contains(lines, "virtqemud")
 }
 
 // process is a line of ps.

@@ -72,7 +72,8 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 		if u.read(u.own[at], "dm/suspended") != "0" {
 			return "", errors.New("the volume waits for a path of its LUN")
 		}
-		steps, base = [][]string{{"reload", name}, {"resume", "--noflush", "--nolockfs", "--noudevrules", name}}, "/dev/"+u.list(u.own[at], "slaves/*")[0]
+		steps = [][]string{{"reload", name}, {"resume", "--noflush", "--nolockfs", "--noudevrules", name}}
+		base = "/dev/" + u.list(u.own[at], "slaves/*")[0]
 	}
 	steps[0] = append(steps[0], "--table", fmt.Sprintf("0 %d linear %s %d", (size-Area)/512, base, Area/512))
 	for _, step := range steps {
@@ -80,7 +81,8 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 			return "", fmt.Errorf("lay a device over %s: %w", base, err)
 		}
 	}
-	if device = u.named(name); device == "" {
+	device = u.named(name)
+	if device == "" {
 		return "", fmt.Errorf("the device %s was removed at once", name)
 	}
 	return "/dev/" + device, nil

@@ -70,6 +70,7 @@ func send(device string, cdb []byte, direction int32, data []byte) error {
 		if sense[0]&0x7f >= 0x72 { // descriptor format
 			key, code = sense[1]&0xf, sense[2:4]
 		}
+		isUnsupported := code[0] == invalidOperation || code[0] == invalidCommandField
 		switch {
 		case errno != 0:
 			return fmt.Errorf("%s: %w", device, errno)
@@ -78,7 +79,7 @@ func send(device string, cdb []byte, direction int32, data []byte) error {
 		case h.status == statusBusy, h.status == statusCheck && key == senseAttention:
 		case h.status == statusCheck && key == senseNotReady:
 			return fmt.Errorf("%s: %w (code %x)", device, errNotReady, code)
-		case h.status == statusCheck && key == senseIllegal && (code[0] == invalidOperation || code[0] == invalidCommandField):
+		case h.status == statusCheck && key == senseIllegal && isUnsupported:
 			return fmt.Errorf("%s: %w (code %x)", device, errUnsupported, code)
 		case h.status == statusCheck && key == senseIllegal:
 			return fmt.Errorf("%s: %w (code %x)", device, errIllegal, code)

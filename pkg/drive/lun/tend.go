@@ -62,7 +62,13 @@ func (t Tended) Tend(ctx context.Context, u *Unit) error {
 // isInOrder reports whether the holder's key is on the same paths as at the last call, and no older key is left.
 func (t Tended) isInOrder(u *Unit, own takeover.Key, r takeover.Reservation) bool {
 	registered := len(slices.DeleteFunc(slices.Clone(r.Keys), func(key takeover.Key) bool { return key != own }))
-	if t[u.spec.LUN] != u.describePaths(own) || r.Holder != own || registered < len(u.live) || slices.ContainsFunc(r.Keys, own.Supersedes) {
+	if t[u.spec.LUN] != u.describePaths(own) { // a path that has come back may lack the key
+		return false
+	}
+	holdsAllPaths := r.Holder == own && registered >= len(u.live)
+	// I6: a node with an older key could still write.
+	hasOlderKey := slices.ContainsFunc(r.Keys, own.Supersedes)
+	if !holdsAllPaths || hasOlderKey {
 		return false
 	}
 	// tgt ties a key to one login, and still lists it after the next login. A target with APTPL is spared the

@@ -220,10 +220,14 @@ func (t Thin) hasRoom(ctx context.Context, more uint64) error {
 		return err
 	}
 	used, err := PoolUsage(ctx, device)
-	if used += float64(more) / float64(t.header.Size); err == nil && used >= PoolWarning {
+	if err != nil {
+		return err
+	}
+	used += float64(more) / float64(t.header.Size)
+	if used >= PoolWarning {
 		return t.u.fail(fault.CodeSnapshot, "would have a thin pool that is %.0f%% full: remove snapshots, or grow the LUN and run `keepone volume grow`", 100*used)
 	}
-	return err
+	return nil
 }
 
 // PoolUsage returns the used share of the thin pool below a device: of its data or of its metadata, whichever is

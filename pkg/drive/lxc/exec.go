@@ -29,7 +29,9 @@ func Exec(volumes, name string, uid, gid int, argv []string) (int, error) {
 	o.ClearEnv = true
 	o.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root"}
 	o.UID, o.GID = uid, gid
-	o.StdinFd, o.StdoutFd, o.StderrFd = os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()
+	o.StdinFd = os.Stdin.Fd()
+	o.StdoutFd = os.Stdout.Fd()
+	o.StderrFd = os.Stderr.Fd()
 	// RunCommandStatus takes exit code 255 for its own failure, and a signal for a success.
 	pid, err := c.RunCommandNoWait(argv, o)
 	if err != nil {

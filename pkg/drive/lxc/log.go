@@ -36,7 +36,8 @@ func parseLog(text string) string {
 		if len(parts) != 3 || !strings.Contains(parts[0], " ERROR ") {
 			continue
 		}
-		if messages = append(messages, strings.TrimSpace(parts[2])); len(messages) == most {
+		messages = append(messages, strings.TrimSpace(parts[2]))
+		if len(messages) == most {
 			break
 		}
 	}

@@ -26,7 +26,10 @@ func Disconnect(from []netip.Addr, match func(port uint16) bool) (int, error) {
 		}
 		for _, s := range sockets {
 			remote, ok := netip.AddrFromSlice(s.ID.Destination)
-			if !ok || !slices.Contains(from, remote.Unmap()) || !match(s.ID.DestinationPort) && !match(s.ID.SourcePort) {
+			if !ok || !slices.Contains(from, remote.Unmap()) {
+				continue
+			}
+			if !match(s.ID.DestinationPort) && !match(s.ID.SourcePort) {
 				continue
 			}
 			switch err := destroy(s); {

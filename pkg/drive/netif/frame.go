@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"net"
 	"net/netip"
+
+	"golang.org/x/sys/unix"
 )
 
 // Protocol numbers.
@@ -157,7 +159,11 @@ func claimant(frame []byte, addr netip.Addr) net.HardwareAddr {
 }
 
 func arpClaimant(p []byte, addr netip.Addr) net.HardwareAddr {
-	if len(p) < arpLen || !addr.Is4() || p[4] != 6 || p[5] != 4 {
+	if len(p) < arpLen || !addr.Is4() {
+		return nil
+	}
+	hardwareLen, protocolLen := p[4], p[5]
+	if hardwareLen != 6 || protocolLen != 4 { // not Ethernet and IPv4
 		return nil
 	}
 	if operation := binary.BigEndian.Uint16(p[6:]); operation != arpRequest && operation != arpReply {
@@ -171,7 +177,12 @@ func arpClaimant(p []byte, addr netip.Addr) net.HardwareAddr {
 
 func advertisementClaimant(frame, p []byte, addr netip.Addr) net.HardwareAddr {
 	const header, fixed = 40, 24
-	if len(p) < header+fixed || addr.Is4() || p[6] != 58 || p[7] != 255 || p[header] != icmpAdvertisement {
+	if len(p) < header+fixed || addr.Is4() {
+		return nil
+	}
+	// A hop limit below 255 means that a router has forwarded the packet.
+	nextHeader, hopLimit := p[6], p[7]
+	if nextHeader != unix.IPPROTO_ICMPV6 || hopLimit != 255 || p[header] != icmpAdvertisement {
 		return nil
 	}
 	message := p[header:]

@@ -71,7 +71,8 @@ func (s session) ask(line string) (string, error) {
 		return "", err
 	}
 	answer, err := s.lines.ReadString('\n')
-	if answer = strings.TrimSpace(answer); strings.HasPrefix(answer, "ERR ") {
+	answer = strings.TrimSpace(answer)
+	if strings.HasPrefix(answer, "ERR ") {
 		return "", refusal(strings.Fields(answer)[1])
 	}
 	return answer, err
@@ -89,13 +90,17 @@ func (s session) get(ups, name string) (string, error) {
 // number returns -1 for a variable that the UPS does not have.
 func (s session) number(ups, name string) (int, error) {
 	text, err := s.get(ups, name)
-	if n, bad := strconv.ParseFloat(text, 64); err == nil && bad == nil && n >= 0 && n < 1e9 {
+	if errors.Is(err, refusal("VAR-NOT-SUPPORTED")) {
+		return -1, nil
+	}
+	if err != nil {
+		return -1, err
+	}
+	n, err := strconv.ParseFloat(text, 64)
+	if err == nil && n >= 0 && n < 1e9 {
 		return int(n), nil
 	}
-	if errors.Is(err, refusal("VAR-NOT-SUPPORTED")) {
-		err = nil
-	}
-	return -1, err
+	return -1, nil
 }
 
 // parseStatus returns the flags of ups.status. During its own calibration a UPS runs on battery, and counts as on mains.

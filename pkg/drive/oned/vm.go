@@ -97,7 +97,9 @@ func parseVMs(payload string) ([]VM, error) {
 		one := VM{ID: v.ID, Name: v.Name, State: v.State, LCM: v.LCM, HostID: -1, Resched: v.Resched == 1, Created: unixTime(v.Created), Lock: v.Lock}
 		if n := len(v.History); n > 0 {
 			last := v.History[n-1]
-			one.Host, one.HostID, one.Action = last.Host, last.ID, Action(last.Action)
+			one.Host = last.Host
+			one.HostID = last.ID
+			one.Action = Action(last.Action)
 		}
 		all = append(all, one)
 	})

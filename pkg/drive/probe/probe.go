@@ -122,7 +122,8 @@ func (b *bounded) Probe(ctx context.Context) Result {
 	if err == nil || result.Anonymous {
 		return result
 	}
-	if result.Cause = causeOf(ctx, err); result.Cause == core.ProbeTimeout {
+	result.Cause = causeOf(ctx, err)
+	if result.Cause == core.ProbeTimeout {
 		result.Reason = fmt.Sprintf("no answer in %s", b.timeout)
 		return result
 	}

@@ -52,7 +52,8 @@ func newComparison(img *rbd.Image, from ceph.Snapshot) (*comparison, error) {
 	// An empty object of a clone hides its parent's data, and Ceph reports no difference to an object
 	// that does not exist.
 	_, err = img.GetParent()
-	if c.all = err == nil; err != nil && !errors.Is(err, rbd.ErrNotFound) {
+	c.all = err == nil
+	if err != nil && !errors.Is(err, rbd.ErrNotFound) {
 		return nil, classify(err, "read parent of image")
 	}
 	// With striping, a part of the image is not one object.

@@ -89,7 +89,10 @@ func (e cephErrno) ErrorCode() int {
 }
 
 func compareAndSet(ioctx *rados.IOContext, object, key, was, to string) error {
-	cObject, cKey, cWas, cTo := C.CString(object), C.CString(key), C.CString(was), C.CString(to)
+	cObject := C.CString(object)
+	cKey := C.CString(key)
+	cWas := C.CString(was)
+	cTo := C.CString(to)
 	defer func() {
 		for _, s := range []*C.char{cObject, cKey, cWas, cTo} {
 			C.free(unsafe.Pointer(s))

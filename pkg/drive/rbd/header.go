@@ -104,7 +104,9 @@ func (h header) exec(class, method string, in []byte, only *omapValue) error {
 	var key, was *C.char
 	var wasLen C.size_t
 	if only != nil {
-		key, was, wasLen = text(only.key), text(string(only.value)), C.size_t(len(only.value))
+		key = text(only.key)
+		was = text(string(only.value))
+		wasLen = C.size_t(len(only.value))
 	}
 	ret := C.keepone_exec(C.rados_ioctx_t(h.ioctx.Pointer()), text(h.object), key, was, wasLen,
 		text(class), text(method), text(string(in)), C.size_t(len(in)))

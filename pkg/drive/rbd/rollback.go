@@ -207,7 +207,8 @@ func rollBackEach(ctx context.Context, data *rados.IOContext, prefix string, obj
 		})
 	}
 	group.Wait()
-	if done = min(next, failed); done == len(objects) {
+	done = min(next, failed)
+	if done == len(objects) {
 		return done, nil
 	}
 	return done, context.Cause(ctx)

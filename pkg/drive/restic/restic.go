@@ -63,7 +63,8 @@ func (r Repository) run(ctx context.Context, in io.Reader, out io.Writer, args .
 			cause = strings.ReplaceAll(cause, secret, "***")
 		}
 	}
-	if failed.Code == noRepository || failed.Code > 0 && missing.MatchString(cause) {
+	reportsMissing := failed.Code > 0 && missing.MatchString(cause)
+	if failed.Code == noRepository || reportsMissing {
 		return fmt.Errorf("%w: %s", ErrNone, cause)
 	}
 	if cause == "" {
@@ -90,7 +91,8 @@ func (r Repository) environment(get func(string) string) []string {
 		}
 	}
 	for _, line := range strings.Split(r.Environment, "\n") {
-		if line = strings.TrimSpace(line); line != "" {
+		line = strings.TrimSpace(line)
+		if line != "" {
 			variables = append(variables, line)
 		}
 	}

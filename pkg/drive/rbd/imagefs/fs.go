@@ -129,7 +129,9 @@ type files struct {
 func (f *files) String() string { return "keepone" }
 
 func (f *files) attr(node uint64, out *fuse.Attr) fuse.Status {
-	out.Ino, out.Nlink, out.Blksize = node, 1, blockSize
+	out.Ino = node
+	out.Nlink = 1
+	out.Blksize = blockSize
 	switch node {
 	case fuse.FUSE_ROOT_ID:
 		out.Mode = unix.S_IFDIR | 0o500

@@ -32,7 +32,8 @@ const (
 func messenger(defaults string) string {
 	mode := ""
 	for _, option := range strings.Split(defaults, ",") {
-		if option = strings.TrimSpace(option); strings.HasPrefix(option, "ms_mode=") {
+		option = strings.TrimSpace(option)
+		if strings.HasPrefix(option, "ms_mode=") {
 			mode = "," + option
 		}
 	}
