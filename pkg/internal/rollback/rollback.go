@@ -51,7 +51,7 @@ func look(ctx context.Context, img Image) (p pending, err error) {
 		return p, err
 	}
 	saved, ok := ceph.FindSnapshot(p.all, p.Saved)
-	p.begun = p.Begun || ok && saved.Own
+	p.begun = p.Begun || (ok && saved.Own)
 	return p, nil
 }
 
@@ -103,10 +103,15 @@ func MayKeep(ctx context.Context, img Image) (order string, err error) {
 // MayRemove returns an error if a rollback that has begun needs the snapshot.
 func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
 	p, err := look(ctx, img)
-	if err == nil && p.begun && (s.ID == p.To || s.Name == p.Saved) {
-		err = fail(fault.CodeSnapshot, "the volume is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
+	if err != nil {
+		return err
 	}
-	return err
+	// I8: a volume that is partly rolled back can only be completed from the target, or undone from the saved state.
+	isNeeded := s.ID == p.To || s.Name == p.Saved
+	if p.begun && isNeeded {
+		return fail(fault.CodeSnapshot, "the volume is being rolled back, and needs snapshot %s: wait until the service has started", s.Name)
+	}
+	return nil
 }
 
 // Carry carries out the order of an image whose lock is held. If it is interrupted at any moment, the
@@ -134,7 +139,9 @@ func Carry(ctx context.Context, img Image) (note string, err error) {
 	}
 	to := p.all[at]
 	if to.ID != p.To { // what was done for the other snapshot has to be undone
-		p.To, p.Name, p.Done = to.ID, to.Name, 0
+		p.To = to.ID
+		p.Name = to.Name
+		p.Done = 0
 	}
 	p.Rollback.Begun = true
 	save := func(done uint64) error {

@@ -24,7 +24,9 @@ const (
 // NewKey returns the key of a holder, or that of a fence. owner is core.VolumeSpec.Owner. Two nodes can have the
 // same 7 bits. That is harmless here, because each holder has its own epoch, and a fence writes no data.
 func NewKey(owner, node string, epoch core.Epoch, holder bool) Key {
-	key := 'K'<<56 | Key(uint16(crc32.ChecksumIEEE([]byte(owner))))<<40 | Key(crc32.ChecksumIEEE([]byte(node))&0x7f)<<32 | Key(uint32(epoch))
+	ownerBits := Key(uint16(crc32.ChecksumIEEE([]byte(owner))))
+	nodeBits := Key(crc32.ChecksumIEEE([]byte(node)) & 0x7f)
+	key := 'K'<<56 | ownerBits<<40 | nodeBits<<nodeShift | Key(uint32(epoch))
 	if holder {
 		key |= holderBit
 	}

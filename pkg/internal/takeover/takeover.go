@@ -104,13 +104,15 @@ func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOf
 // holder's clients watches the image. Otherwise every candidate would fail in turn because of the
 // same watch.
 func Clear(ctx context.Context, img Image, order storage.CutOff) error {
-	for watch := ""; ; {
+	watch := ""
+	for {
 		did, err := CutOff(ctx, img, order)
 		if err == nil && len(did.Watchers) == 0 {
 			return nil
 		}
 		if err == nil {
-			watch, err = fmt.Sprint(did.Watchers), clock.Pause(ctx, watchPause)
+			watch = fmt.Sprint(did.Watchers)
+			err = clock.Pause(ctx, watchPause)
 		}
 		switch {
 		case err != nil && ctx.Err() != nil && watch != "":

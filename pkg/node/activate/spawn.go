@@ -83,7 +83,8 @@ func (s Spawner) talk(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in i
 	answered := make(chan answer, 1)
 	go func() { // ends with the mapper's answer or with the mapper
 		var a answer
-		if a.err = json.NewEncoder(in).Encode(plan); a.err == nil {
+		a.err = json.NewEncoder(in).Encode(plan)
+		if a.err == nil {
 			a.err = json.NewDecoder(bufio.NewReader(out)).Decode(&a.mapped)
 		}
 		answered <- a

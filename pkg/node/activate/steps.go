@@ -45,11 +45,15 @@ func (r *run) follows(before release.Record) error {
 func mayFollow(plan worker.Plan, before release.Record, facts release.Facts) error {
 	// This helper itself is in the run's cgroup.
 	facts.HasProcesses = false
+	awaitsExternalMount := before.Storage.ExternalMount && !facts.Mounted && facts.MapperAlive
+	// A restart in place skips the takeover and the mount. It needs the volume as the last run left it, and
+	// must not start a second container on it.
+	canRestart := !facts.InitAlive && facts.Mounted && facts.MapperAlive
 	switch {
-	case plan.Restart && before.Storage.ExternalMount && !facts.Mounted && facts.MapperAlive:
+	case plan.Restart && awaitsExternalMount:
 		return fail(worker.CodeBusy, "the volume of %s is mapped, but %s is not mounted at %s: mount the volume before the container starts",
 			plan.Service, before.Storage.Device, before.Storage.Mount)
-	case plan.Restart && (facts.InitAlive || !facts.Mounted || !facts.MapperAlive):
+	case plan.Restart && !canRestart:
 		return fail(worker.CodeBusy, "%s can't be restarted in place: container runs %v, mounted %v, mapped %v",
 			plan.Service, facts.InitAlive, facts.Mounted, facts.MapperAlive)
 	case !plan.Restart && !facts.Gone():

@@ -104,7 +104,9 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 // wanted reports whether State still assigns this run to this node, and its claim still waits.
 func (r *runner) wanted(state core.State, grant core.Grant) bool {
 	d, now := dutyOf(state, r.cfg.Self, r.cfg.BootID, r.name)
-	return d == dutyRun && now.Epoch == grant.Epoch && now.Run == grant.Run && r.claimed(state)
+	// I4: a start belongs to one run of one grant, and must not continue under a later one.
+	isSameRun := now.Epoch == grant.Epoch && now.Run == grant.Run
+	return d == dutyRun && isSameRun && r.claimed(state)
 }
 
 // abandonStart takes down an activation that is no longer wanted. It does not count as a failure.
@@ -260,8 +262,9 @@ func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
 // whoStopped returns the failure for a start that was stopped on this node, nil if it was not.
 func whoStopped(here LocalService, plan worker.Plan) *worker.Failure {
 	rec := here.Record
+	isThisStart := rec != nil && rec.Epoch == plan.Epoch && rec.Run == plan.Attempt
 	switch {
-	case rec == nil || rec.Epoch != plan.Epoch || rec.Run != plan.Attempt || !here.Stopped:
+	case !isThisStart || !here.Stopped:
 		return nil
 	case here.StoppedByGuard:
 		return &worker.Failure{Code: worker.CodeLease, Message: "its lease ended during the start, and the guard stopped it"}

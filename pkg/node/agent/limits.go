@@ -92,7 +92,8 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 	if s.stopping {
 		limit *= 2
 	}
-	if r.cfg.BusyUnit == nil || !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= limit {
+	waitedEnough := !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= limit
+	if r.cfg.BusyUnit == nil || waitedEnough {
 		return ""
 	}
 	ctx, cancel := clock.WithTimeout(ctx, initLimit)
@@ -110,7 +111,11 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 // answer later, so there is no need to wait for noAnswerLimit. If the container's init does not start it again, the
 // next failures restart the service.
 func (r *runner) endStopped(spec core.ServiceSpec, s *streak) {
-	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) || r.cfg.Replica.State().Maintenance.On || r.cfg.suspended(r.name) {
+	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) {
+		return
+	}
+	// An operator may have stopped the process on purpose.
+	if r.cfg.Replica.State().Maintenance.On || r.cfg.suspended(r.name) {
 		return
 	}
 	if r.cfg.Replica.State().Spec.Manager == core.ManagerPacemaker { // its monitor decides, and the resource may be unmanaged

@@ -78,9 +78,9 @@ func stepFor(d duty, g core.Grant, here LocalService) Step {
 	rec, facts := here.Record, here.Facts
 	live := rec != nil && !rec.Marks.Vacated
 	ours := live && rec.Epoch == g.Epoch && rec.BootID == g.BootID
-	if live && !ours && rec.Marks.Dirty && facts.Gone() {
-		// The record is of an earlier grant that was cut off. It can't be vacated, and nothing is
-		// left to take down.
+	ofOtherGrant := live && !ours
+	if ofOtherGrant && rec.Marks.Dirty && facts.Gone() {
+		// That grant was cut off. Its record can't be vacated, and nothing is left to take down.
 		live = false
 	}
 	switch {

@@ -53,7 +53,9 @@ func (r *runner) recordProbe(ctx context.Context, err error, unit, over string) 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	was := r.probed.restarting
-	r.probed.restarting, r.probed.done, r.probed.failure = was.afterProbe(err, clock.Now(ctx), problemThreshold), true, over
+	r.probed.restarting = was.afterProbe(err, clock.Now(ctx), problemThreshold)
+	r.probed.done = true
+	r.probed.failure = over
 	if r.probed.restarting != nil {
 		r.probed.restarting.WaitsForUnit = unit
 	}

@@ -46,7 +46,10 @@ func (r *runner) rebooting(ctx context.Context, here LocalService) bool {
 func (r *runner) rebootsTooOften(ctx context.Context, state core.State, grant core.Grant, here release.Record) bool {
 	spec := *state.Spec.Service(r.name)
 	r.recordReboot(ctx, spec, here)
-	if len(r.reboots.recent) <= maxReboots || state.Maintenance.On || r.cfg.suspended(r.name) || grant.Staged || grant.Phase != core.PhaseRunning {
+	if len(r.reboots.recent) <= maxReboots || state.Maintenance.On || r.cfg.suspended(r.name) {
+		return false
+	}
+	if grant.Staged || grant.Phase != core.PhaseRunning {
 		return false
 	}
 	r.report(ctx, core.RunFailed{
@@ -90,7 +93,10 @@ func (r *runner) isShuttingDown(here release.Record) bool {
 	if err != nil || now.Record == nil {
 		return false
 	}
-	return !now.Facts.InitAlive || now.Record.Init != here.Init || r.cfg.ShuttingDown != nil && r.cfg.ShuttingDown(here)
+	if !now.Facts.InitAlive || now.Record.Init != here.Init {
+		return true
+	}
+	return r.cfg.ShuttingDown != nil && r.cfg.ShuttingDown(here)
 }
 
 // mayStillBoot reports whether the service still has time to answer after a reboot.

@@ -62,7 +62,9 @@ type heldStop struct {
 // delay returns how long to wait before the next stop of the record. It is 0 if anything has
 // changed since the last stop.
 func (h heldStop) delay(here LocalService, now time.Time) time.Duration {
-	if !here.Record.Marks.Contained || h.epoch != here.Record.Epoch || h.attempt != here.Record.Run || h.facts != here.Facts {
+	isUnchanged := h.epoch == here.Record.Epoch && h.attempt == here.Record.Run && h.facts == here.Facts
+	// The stop of a service that may still run is never delayed.
+	if !here.Record.Marks.Contained || !isUnchanged {
 		return 0
 	}
 	return h.until.Sub(now)
@@ -172,7 +174,7 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 // stopped at the end of its lease, it reports that first.
 func (r *runner) promoted(ctx context.Context, grant core.Grant, here LocalService) time.Duration {
 	r.setActivity("promoted")
-	running := grant.Phase == core.PhaseRunning || grant.Phase == core.PhaseStarting && grant.Stage == core.StageRunning
+	running := grant.Phase == core.PhaseRunning || (grant.Phase == core.PhaseStarting && grant.Stage == core.StageRunning)
 	if running && here.Record.Run == grant.Run && here.StoppedByGuard {
 		r.report(ctx, core.RunFailed{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Reason: leaseEnded})
 		return retryShort

@@ -40,7 +40,8 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		return retryShort
 	}
 	// These times survive changes of State. Otherwise frequent changes would prevent all probes.
-	probes, looks := clock.Now(ctx).Add(probeInterval(spec.WithProbes(false))), clock.Now(ctx).Add(volumeEvery)
+	probes := clock.Now(ctx).Add(probeInterval(spec.WithProbes(false)))
+	looks := clock.Now(ctx).Add(volumeEvery)
 	failures, found := 0, streak{} // in a row, outside maintenance mode
 	var stopped time.Time          // start of another program's stop
 	for {
@@ -51,7 +52,8 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if why := r.checkedProblem(here); why != "" {
 			return r.abandon(ctx, now, grant, here, why)
 		}
-		if spec = withRunningAddresses(now.Spec.Service(r.name), here); spec == nil { // its probes or a password may have changed
+		spec = withRunningAddresses(now.Spec.Service(r.name), here) // its probes or a password may have changed
+		if spec == nil {
 			return recheckInterval
 		}
 		next := looks
@@ -117,7 +119,8 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		why := r.countFailure(ctx, serving, &found, err)
 		now = r.cfg.Replica.State() // countFailure may take seconds, and maintenance may have begun
 		suspended := now.Maintenance.On || r.cfg.suspended(r.name)
-		if failures++; suspended {
+		failures++
+		if suspended {
 			failures = 0 // no restart while an operator works in the container, nor right afterwards
 		}
 		if suspended || state.Spec.Manager == core.ManagerPacemaker { // Pacemaker's own monitor decides
@@ -139,7 +142,8 @@ func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found 
 	found.add(err, clock.Now(ctx))
 	r.endStopped(spec, found)
 	if found.exceeds(spec, clock.Now(ctx)) {
-		if found.unit = r.busyUnit(ctx, found); found.unit == "" {
+		found.unit = r.busyUnit(ctx, found)
+		if found.unit == "" {
 			over = fmt.Sprintf("%d probes failed in a row: %v", found.total, err)
 		} else {
 			found.reset()
@@ -208,7 +212,8 @@ func (r *runner) superseded(state core.State, grant core.Grant, here release.Rec
 func (r *runner) reportStarted(ctx context.Context, grant core.Grant) {
 	state := r.cfg.Replica.State()
 	_, now := dutyOf(state, r.cfg.Self, r.cfg.BootID, r.name)
-	if (now.Phase == core.PhaseStarting || r.resumes(state, now)) && now.Epoch == grant.Epoch && now.Run == grant.Run {
+	awaitsReport := now.Phase == core.PhaseStarting || r.resumes(state, now)
+	if awaitsReport && now.Epoch == grant.Epoch && now.Run == grant.Run {
 		r.report(ctx, core.Started{Service: r.name, Epoch: now.Epoch, BootID: now.BootID, Run: now.Run})
 	}
 }

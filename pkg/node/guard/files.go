@@ -42,7 +42,9 @@ func stampOf(path string) (fileStamp, error) {
 func (f *runFiles) Conf() (Conf, bool, error) {
 	path := cmp.Or(f.confFile, filepath.Join(f.dir, confName))
 	stamp, err := stampOf(path)
-	if err == nil && stamp == f.conf || errors.Is(err, fs.ErrNotExist) { // the daemon has not written it yet
+	isUnchanged := err == nil && stamp == f.conf
+	isMissing := errors.Is(err, fs.ErrNotExist) // the daemon has not written it yet
+	if isUnchanged || isMissing {
 		return Conf{}, false, nil
 	}
 	text, err := os.ReadFile(path)

@@ -88,7 +88,10 @@ func (l *Leases) Acknowledge(a Ack, now boottime.Time) (changed bool, err error)
 	l.term, l.lease = a.Term, a.Lease
 	for _, id := range a.Grants {
 		until, had := l.until[id]
-		if !had && len(l.until) >= maxGrants || a.Sent < l.renewedBy[id] {
+		isTableFull := !had && len(l.until) >= maxGrants
+		// I5: the acknowledgement of an older heartbeat must not restore a lease that a newer one has shortened.
+		isOutdated := a.Sent < l.renewedBy[id]
+		if isTableFull || isOutdated {
 			continue
 		}
 		renewed := a.Sent.Add(a.Lease)

@@ -14,9 +14,13 @@ import (
 // local, so no packet leaves over another link. The socket works again as soon as the address is
 // back.
 func openSocket(addr netip.AddrPort) (int, error) {
-	domain, freebind, level := unix.AF_INET, unix.IP_FREEBIND, unix.IPPROTO_IP
+	domain := unix.AF_INET
+	freebind := unix.IP_FREEBIND
+	level := unix.IPPROTO_IP
 	if addr.Addr().Is6() {
-		domain, freebind, level = unix.AF_INET6, unix.IPV6_FREEBIND, unix.IPPROTO_IPV6
+		domain = unix.AF_INET6
+		freebind = unix.IPV6_FREEBIND
+		level = unix.IPPROTO_IPV6
 	}
 	fd, err := unix.Socket(domain, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {

@@ -92,7 +92,8 @@ func (p *Prober) Probe(ctx context.Context, svc core.ServiceSpec) error {
 // explain returns what a refused login of OpenNebula means. If its database is down, the service has failed.
 func (p *Prober) explain(ctx context.Context, service core.ServiceName, spec core.ProbeSpec, r probe.Result) probe.Result {
 	isOpenNebula := spec.Kind == probe.KindOpenNebula || spec.Kind == probe.KindRaftStatus
-	if p.exec == nil || !isOpenNebula || r.Cause != core.ProbeLogin && !r.Anonymous {
+	isLoginRefused := r.Cause == core.ProbeLogin || r.Anonymous
+	if p.exec == nil || !isOpenNebula || !isLoginRefused {
 		return r
 	}
 	valid := databaseValid

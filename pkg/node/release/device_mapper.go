@@ -165,7 +165,9 @@ func callDeviceMapper(control int, request uint, uuid string, flags uint32, payl
 	buf := make([]uint64, size/8) // the kernel's structs need this alignment
 	head := (*unix.DmIoctl)(unsafe.Pointer(&buf[0]))
 	head.Version = [3]uint32{unix.DM_VERSION_MAJOR}
-	head.Data_size, head.Data_start, head.Flags = uint32(size), unix.SizeofDmIoctl, flags
+	head.Data_size = uint32(size)
+	head.Data_start = unix.SizeofDmIoctl
+	head.Flags = flags
 	if len(uuid) >= len(head.Uuid) {
 		return nil, unix.EINVAL
 	}

@@ -40,10 +40,15 @@ func (r Record) deviceQuery() deviceQuery {
 // answerable reports whether the query names a device. Otherwise it means nothing that none is
 // found.
 func (q deviceQuery) answerable() bool {
-	if q.kind == KindKRBD {
+	switch q.kind {
+	case KindKRBD:
 		return q.pool != "" && q.image != ""
+	case KindLoop:
+		return q.file != "image" // the bare name is what is left if the record has no FUSE directory
+	case KindLUN:
+		return true
 	}
-	return q.kind == KindLUN || q.kind == KindLoop && q.file != "image"
+	return false
 }
 
 // kernelDevices reads sysfs. Child processes make the calls that may hang.
@@ -137,7 +142,8 @@ func (k kernelDevices) findRBD(want deviceQuery) ([]string, error) {
 		}
 		live := has["current_snap"] == "-" || has["current_snap"] == ""
 		ours := want.address == "" || has["client_addr"] == want.address || has["client_addr"] == ""
-		if has["pool"] == want.pool && has["pool_ns"] == want.namespace && has["name"] == want.image && live && ours {
+		isSameImage := has["pool"] == want.pool && has["pool_ns"] == want.namespace && has["name"] == want.image
+		if isSameImage && live && ours {
 			found = append(found, filepath.Join(k.dev, "rbd"+filepath.Base(dir)))
 		}
 	}

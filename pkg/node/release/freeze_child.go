@@ -210,7 +210,9 @@ func childSpare(args []string) error {
 		case <-next.C:
 		}
 		err := thawVolume(volume)
-		if err == nil || dead && errors.Is(err, unix.EINVAL) {
+		// EINVAL means that the volume is not frozen. That is final only when no process can freeze it.
+		staysThawed := dead && errors.Is(err, unix.EINVAL)
+		if err == nil || staysThawed {
 			if err := os.Remove(args[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}

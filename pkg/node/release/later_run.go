@@ -16,7 +16,10 @@ var errLaterRun = errors.New("a later run of the service is here and is left alo
 
 // isAfter reports whether r is a later run than other.
 func (r Record) isAfter(other Record) bool {
-	return r.Epoch > other.Epoch || r.Epoch == other.Epoch && r.Run > other.Run
+	if r.Epoch != other.Epoch {
+		return r.Epoch > other.Epoch
+	}
+	return r.Run > other.Run
 }
 
 // checkLaterRun returns errLaterRun if a later run than r has a record. A record that can't be read

@@ -126,7 +126,9 @@ func (p Process) Alive() (bool, error) {
 		return false, fmt.Errorf("read process %d: %w", p.PID, err)
 	}
 	// A process is a zombie when its first thread has exited, although others may be running.
-	return stat.start == p.Start && (stat.state != 'Z' || stat.threads > 1) && stat.state != 'X', nil
+	isDead := stat.state == 'X' || (stat.state == 'Z' && stat.threads <= 1)
+	isSameProcess := stat.start == p.Start // the kernel reuses PIDs
+	return isSameProcess && !isDead, nil
 }
 
 // isDying reports whether no thread of the process ever runs again. It is also true for a process

@@ -56,7 +56,9 @@ func isContainerInit(status string) bool {
 // LXC may be about to start the next init. When a container shuts down, the monitor exits within
 // the same 50 ms.
 func (r Record) Rebooting(f Facts) bool {
-	return r.Init.PID != 0 && !r.Marks.ShutdownRequested && !r.Marks.Contained && !f.InitAlive && f.HasProcesses
+	isStopping := r.Marks.ShutdownRequested || r.Marks.Contained
+	initHasExited := r.Init.PID != 0 && !f.InitAlive
+	return !isStopping && initHasExited && f.HasProcesses
 }
 
 // InitShuttingDown reports whether the container's init is systemd at the end of a shutdown or

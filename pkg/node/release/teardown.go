@@ -353,7 +353,9 @@ func (t *teardown) verify(ctx context.Context) {
 		if running {
 			t.result.Contained = false
 		}
-		if len(mounts) > 0 || fuse || len(devices) > 0 || mapping || running {
+		// I7: any of these could still write to the volume, so the service is not vacated.
+		isAttached := len(mounts) > 0 || fuse || len(devices) > 0
+		if isAttached || mapping || running {
 			return fmt.Errorf("still here: %d mounts, FUSE mount %t, devices %v, mapper %t, processes %t",
 				len(mounts), fuse, devices, mapping, running)
 		}

@@ -71,7 +71,8 @@ func lostWrite(runDir string, service core.ServiceName, epoch core.Epoch) (reaso
 	}
 	for _, l := range lines {
 		var m Marks
-		if m.set(l.text); l.epoch == epoch && m.Dirty {
+		m.set(l.text)
+		if l.epoch == epoch && m.Dirty {
 			return m.Reason, nil
 		}
 	}

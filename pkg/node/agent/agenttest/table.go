@@ -38,7 +38,8 @@ func Run(t *testing.T, fresh func(t *testing.T) World) {
 func (w World) wantState(t *testing.T, facts release.Facts, buried bool) release.Record {
 	t.Helper()
 	here, err := w.Inspect(w.Service)
-	if err != nil || here.Record == nil || here.Facts != facts || here.Stopped != buried {
+	isExpected := here.Record != nil && here.Facts == facts && here.Stopped == buried
+	if err != nil || !isExpected {
 		t.Fatalf("here is %+v, %v; want %+v, buried %v", here, err, facts, buried)
 	}
 	return *here.Record
@@ -77,7 +78,8 @@ func stopVacates(t *testing.T, w World) {
 		t.Fatalf("stop: %+v", result)
 	}
 	wantExit(t, exited)
-	if r = w.wantState(t, release.Facts{}, true); !r.Marks.Contained || !r.Marks.Vacated {
+	r = w.wantState(t, release.Facts{}, true)
+	if !r.Marks.Contained || !r.Marks.Vacated {
 		t.Errorf("marks %+v", r.Marks)
 	}
 }
@@ -110,15 +112,21 @@ func neverVacated(t *testing.T, w World) {
 		}
 		wantExit(t, exited)
 		here, err := w.Inspect(w.Service)
-		if err != nil || here.Record == nil || !here.Stopped || here.Record.Marks.Vacated || !here.Record.Marks.Contained || here.Facts.InitAlive || here.Facts.HasProcesses {
+		if err != nil || here.Record == nil {
 			t.Fatalf("here is %+v, %v", here, err)
+		}
+		isOnlyContained := here.Stopped && here.Record.Marks.Contained && !here.Record.Marks.Vacated
+		if !isOnlyContained || here.Facts.InitAlive || here.Facts.HasProcesses {
+			t.Fatalf("here is %+v", here)
 		}
 		r = *here.Record
 	}
 }
 
 func neverRan(t *testing.T, w World) {
-	if here, err := w.Inspect("another"); err != nil || here.Record != nil || here.Facts != (release.Facts{}) || here.Stopped {
+	here, err := w.Inspect("another")
+	hasTraces := here.Record != nil || here.Facts != (release.Facts{}) || here.Stopped
+	if err != nil || hasTraces {
 		t.Errorf("here is %+v, %v", here, err)
 	}
 }

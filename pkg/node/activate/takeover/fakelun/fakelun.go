@@ -71,10 +71,13 @@ func (u Unit) Register(ctx context.Context, key takeover.Key) error {
 			return err
 		}
 		at := nexus{u.Node, path}
-		if u.keys[at] = key; key == 0 {
-			if delete(u.keys, at); u.holder == at {
-				u.holder = nexus{}
-			}
+		if key != 0 {
+			u.keys[at] = key
+			continue
+		}
+		delete(u.keys, at)
+		if u.holder == at {
+			u.holder = nexus{}
 		}
 	}
 	return nil

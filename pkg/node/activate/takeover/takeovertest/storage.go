@@ -44,13 +44,15 @@ func isAhead(err error) bool {
 func RunStorage(t *testing.T, fresh func(t *testing.T) func() Member) {
 	for name, test := range map[string]func(*testing.T, members) bool{
 		"a fence ends the holder's writes": func(t *testing.T, m members) bool {
-			return cutOffBy(t, m.b, after(6, m.a)) == nil && m.c.Take(t.Context(), after(6), ready) == nil && m.c.Write() == nil && m.a.Write() != nil
+			tookOver := cutOffBy(t, m.b, after(6, m.a)) == nil && m.c.Take(t.Context(), after(6), ready) == nil
+			return tookOver && m.c.Write() == nil && m.a.Write() != nil
 		},
 		"a takeover ends them without a fence": func(t *testing.T, m members) bool {
 			return m.b.Take(t.Context(), after(6, m.a), ready) == nil && m.b.Write() == nil && m.a.Write() != nil
 		},
 		"a fence can be repeated by another node": func(t *testing.T, m members) bool {
-			return cutOffBy(t, m.b, after(6, m.a)) == nil && cutOffBy(t, m.c, after(6, m.a)) == nil && m.b.Take(t.Context(), after(6, m.a), ready) == nil && m.b.Write() == nil
+			fencedTwice := cutOffBy(t, m.b, after(6, m.a)) == nil && cutOffBy(t, m.c, after(6, m.a)) == nil
+			return fencedTwice && m.b.Take(t.Context(), after(6, m.a), ready) == nil && m.b.Write() == nil
 		},
 		"a late start is refused after a fence": func(t *testing.T, m members) bool {
 			return cutOffBy(t, m.b, after(7, m.a)) == nil && isAhead(m.c.Take(t.Context(), after(6, m.a), ready))
