@@ -47,10 +47,12 @@ func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped,
 	if err := u.SetHeader(header); err != nil {
 		return err
 	}
-	name, held := lun.DeviceName(release.DeviceMapperName(plan.Service, plan.Epoch)), worker.Mapped{Address: u.Key(plan.Epoch).String()}
+	name := lun.DeviceName(release.DeviceMapperName(plan.Service, plan.Epoch))
+	held := worker.Mapped{Address: u.Key(plan.Epoch).String()}
 	var thin *lun.Thin
 	keep := false
-	if held.Device, err = u.Attach(ctx, name, header.Size); header.Group != "" {
+	held.Device, err = u.Attach(ctx, name, header.Size)
+	if header.Group != "" {
 		thin = new(u.Thin(header, name, held.Device))
 	}
 	if err == nil {

@@ -61,11 +61,11 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	lastToKill()
 	m, answer := mapUser(limited, plan)
-	if err := say(stdout, answer); err != nil || m == nil {
-		if m != nil {
-			return errors.Join(err, m.end())
-		}
-		return err
+	if m == nil {
+		return say(stdout, answer)
+	}
+	if err := say(stdout, answer); err != nil {
+		return errors.Join(err, m.end())
 	}
 	if err := detach(); err != nil {
 		return errors.Join(err, m.end())
@@ -235,18 +235,22 @@ func (m *mapped) end() error {
 		exit.Flushed = unmounted == nil && flushed == nil
 		exit.IOErrors = m.server.Errors()
 		errs = append(errs, unmounted, flushed)
-	}
-	if m.server != nil {
+
 		unlocked := m.holder.Unlock(context.Background())
 		exit.Unlocked = unlocked == nil
 		errs = append(errs, unlocked)
-	}
-	if m.server != nil && !m.server.Changed() {
-		exit.IOErrors = 0 // only reads failed: no write of this client is in progress, so it need not be cut off (I6)
+
+		// I6: if only reads have failed, no write of this client is pending, and it need not be cut off.
+		if !m.server.Changed() {
+			exit.IOErrors = 0
+		}
 	}
 	closed := m.holder.Close()
-	if errs = append(errs, closed); m.server == nil { // nothing was written, and a lock that was just taken was released with the image
-		exit.Flushed, exit.Unlocked = true, closed == nil
+	errs = append(errs, closed)
+	if m.server == nil {
+		// Nothing was written. Closing the image has released the lock, if it was taken.
+		exit.Flushed = true
+		exit.Unlocked = closed == nil
 	}
 	if m.named {
 		errs = append(errs, release.SaveMapperExit(m.plan.Run, m.plan.Service, exit))

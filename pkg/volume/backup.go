@@ -97,7 +97,9 @@ func (s *Server) newBackup(c requests.Caller, ask BackupRequest) (*backupRun, er
 	case ask.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
 		return nil, api.Refuse("the cluster document has no [service.backup] for %s: name a place with --to", ask.Service)
 	case ask.Place == (core.BackupPlace{}):
-		ask.Place, ask.FullAfter, ask.Keep = spec.Backup.Place, spec.Backup.FullAfter, spec.Backup.Keep
+		ask.Place = spec.Backup.Place
+		ask.FullAfter = spec.Backup.FullAfter
+		ask.Keep = spec.Backup.Keep
 	case ask.FullAfter < 0 || ask.Keep < 1:
 		return nil, api.Refuse("at least one full backup has to be kept")
 	}

@@ -118,8 +118,13 @@ func backupNodes(state core.State, view core.View, spec core.ServiceSpec) []core
 		holder = g.Node
 	}
 	var nodes []core.NodeName
+	needsHolder := holder != "" && spec.Volume.Thin // only one node at a time can use a thin pool
 	for _, name := range state.NodeNames() {
-		if node := state.Spec.Node(name); node != nil && !node.Witness && name != holder && (holder == "" || !spec.Volume.Thin) && view.Nodes[name].Live == core.LiveOnline {
+		if needsHolder || name == holder {
+			continue
+		}
+		node := state.Spec.Node(name)
+		if node != nil && !node.Witness && view.Nodes[name].Live == core.LiveOnline {
 			nodes = append(nodes, name)
 		}
 	}

@@ -123,6 +123,8 @@ func (s *Server) volumeJob(ask CreateRequest) (Job, error) {
 	state := s.Cluster.State()
 	spec := state.Spec.Service(ask.Service)
 	service := state.Services[ask.Service]
+	isCreate := !ask.Claim && ask.Adoption == "" && ask.Restore == nil
+	hasSource := ask.From != "" || ask.Debian != ""
 	switch g := service.Grant; {
 	case spec == nil:
 		return Job{}, requests.NoService(ask.Service)
@@ -134,7 +136,7 @@ func (s *Server) volumeJob(ask CreateRequest) (Job, error) {
 		return Job{}, api.Refuse("keepone can't adopt a front-end into a LUN: use `keepone volume create --from`")
 	case ask.Adoption != "" && !service.Stopped:
 		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", ask.Service)
-	case !ask.Claim && ask.Adoption == "" && ask.Restore == nil && (ask.From == "" && ask.Debian == "" || ask.Size == 0):
+	case isCreate && (!hasSource || ask.Size == 0):
 		return Job{}, api.Refuse("a volume needs --size, and --from or --debian")
 	case ask.Restore != nil && cmp.Or(ask.Restore.To, spec.Backup.Place.To) == "":
 		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", ask.Service)

@@ -101,7 +101,8 @@ func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say f
 			grown = *p.Grown
 		}
 	})
-	if grown.Was != grown.Size || err != nil && !refusesGrowth(err) {
+	failedMidway := err != nil && !refusesGrowth(err)
+	if grown.Was != grown.Size || failedMidway {
 		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: growthText(grown, by, err)})
 	}
 	switch {

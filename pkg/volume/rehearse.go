@@ -145,11 +145,15 @@ func (s *Server) endWhenHeld(ctx context.Context, service core.ServiceName, end 
 	for {
 		state, changed := s.Cluster.Watch()
 		g, spec := state.Services[service].Grant, state.Spec.Service(service)
-		switch here, beside := g != nil && g.Node == s.Node, spec != nil && spec.Volume.Thin; {
-		case beside && (!here || g.Phase != core.PhaseStarting && g.Phase != core.PhaseRunning):
+		isHeldHere := g != nil && g.Node == s.Node
+		isActiveHere := isHeldHere && (g.Phase == core.PhaseStarting || g.Phase == core.PhaseRunning)
+		// The clone of a thin volume is in the service's pool, which only the holder may use.
+		needsHolder := spec != nil && spec.Volume.Thin
+		switch {
+		case needsHolder && !isActiveHere:
 			end(fmt.Errorf("the rehearsal ended because %s leaves %s: repeat the command", service, s.Node))
 			return
-		case here && !beside:
+		case isHeldHere && !needsHolder:
 			end(fmt.Errorf("the rehearsal ended because %s itself moved to %s: repeat the command", service, s.Node))
 			return
 		}

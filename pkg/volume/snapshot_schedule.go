@@ -126,7 +126,8 @@ func (k *snapshotKeeper) Run(ctx context.Context) {
 		state := k.State()
 		for _, spec := range state.Spec.Services {
 			g := state.Services[spec.Name].Grant
-			if spec.Volume.Snapshots == (core.SnapshotSpec{}) || g == nil || g.Node != k.Self || g.Phase != core.PhaseRunning {
+			runsHere := g != nil && g.Node == k.Self && g.Phase == core.PhaseRunning
+			if spec.Volume.Snapshots == (core.SnapshotSpec{}) || !runsHere {
 				continue
 			}
 			next := k.next[spec.Name]

@@ -146,7 +146,8 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	outcome := upgradeOutcome{}
-	switch result.Exit = exit; {
+	result.Exit = exit
+	switch {
 	case err != nil:
 		outcome = upgradeOutcome{failure: err.Error(), spoilt: true}
 	case exit != 0:
@@ -287,8 +288,12 @@ func failsToStart(svc core.Service, ran serviceRun, since core.Time) bool {
 			failures++
 		}
 	}
-	g := svc.Grant // without one the cause may be that no node can take it
-	return g != nil && (failures > 1 || failures > 0 && g.Epoch == ran.epoch && g.Run > ran.run+1)
+	g := svc.Grant
+	if g == nil { // the cause may be that no node can take the service
+		return false
+	}
+	restartFailed := failures > 0 && g.Epoch == ran.epoch && g.Run > ran.run+1
+	return failures > 1 || restartFailed
 }
 
 // awaitLaterRun waits until the service answers in a later run than ran. It gives up when an operator
@@ -303,12 +308,15 @@ func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ra
 		state, changed := s.Cluster.Watch()
 		svc := state.Services[service]
 		g := svc.Grant
-		later := g != nil && (g.Epoch > ran.epoch || g.Epoch == ran.epoch && g.Run > ran.run)
+		later := g != nil && (g.Epoch > ran.epoch || (g.Epoch == ran.epoch && g.Run > ran.run))
 		if later && g.Phase == core.PhaseRunning {
 			return state, true
 		}
-		same := g != nil && !later && g.Phase == core.PhaseRunning && state.Nodes[g.Node].State == core.NodeOnline
-		if same || svc.Stopped || failsToStart(svc, ran, since) || clock.Since(ctx, began) >= limit {
+		runsOnline := g != nil && g.Phase == core.PhaseRunning && state.Nodes[g.Node].State == core.NodeOnline
+		if runsOnline { // the same run continues, so no later one follows
+			return state, false
+		}
+		if svc.Stopped || failsToStart(svc, ran, since) || clock.Since(ctx, began) >= limit {
 			return state, false
 		}
 		if _, err := clock.Wait(ctx, requests.FollowEvery, changed); err != nil {

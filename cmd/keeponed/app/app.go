@@ -120,7 +120,8 @@ func New(o Options) (*App, error) {
 		bmcs:    fence.NewReader(openBMC(id.Unseal)),
 		current: make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
 	}
-	if a.turn = o.Turn; a.turn == nil {
+	a.turn = o.Turn
+	if a.turn == nil {
 		a.turn = func() {}
 	}
 	a.members, err = membership.Load(membership.Config{
@@ -136,7 +137,8 @@ func New(o Options) (*App, error) {
 		return nil, fmt.Errorf("start keeponed: %w", err)
 	}
 	id.Proves = a.members.ProvesTokens
-	if a.programs = o.Programs; a.programs == "" {
+	a.programs = o.Programs
+	if a.programs == "" {
 		own, _ := os.Executable() // it never fails on Linux
 		a.programs = filepath.Dir(own)
 	}
@@ -193,7 +195,9 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.onStop(func() { _ = a.replica.Stop() })
 	a.members.UseReplica(a.replica)
 	a.leader = a.newLeader()
-	a.local, a.requests, a.power = api.NewLocal(a.log), a.newRequests(ctx), power.New(a.replica.State, a.bmcs, a.log)
+	a.local = api.NewLocal(a.log)
+	a.requests = a.newRequests(ctx)
+	a.power = power.New(a.replica.State, a.bmcs, a.log)
 	a.power.WakeWith(netif.Wake)
 	a.peers.Handle(requests.MethodHolder, a.requests.ServeHolder)
 	a.offers = a.register()

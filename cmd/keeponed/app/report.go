@@ -100,7 +100,9 @@ func (a *App) holds(state core.State) (holds []core.Target, words map[core.Servi
 	left := release.Leftovers(release.Paths{RunDir: a.file.RunDir, CgroupRoot: a.file.CgroupRoot, Volumes: a.file.VolumesDir})
 	seen := map[core.ServiceName]bool{}
 	add := func(name core.ServiceName, l release.Leftover) {
-		if g := state.Services[name].Grant; g == nil || g.BootID != a.instance || g.Phase == core.PhaseReleasing || g.Phase == core.PhaseContained {
+		g := state.Services[name].Grant
+		isGrantedHere := g != nil && g.BootID == a.instance
+		if !isGrantedHere || g.Phase == core.PhaseReleasing || g.Phase == core.PhaseContained {
 			words = leftWords(words, name, l)
 		}
 		if !seen[name] {

@@ -44,7 +44,8 @@ func (s *shared[K, T]) do(ctx context.Context, key K, f func(context.Context) T)
 func (s *shared[K, T]) join(ctx context.Context, key K, f func(context.Context) T) (run *sharedRun[T], joined bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if run = s.runs[key]; run != nil {
+	run = s.runs[key]
+	if run != nil {
 		if run.asking == 0 {
 			return run, false
 		}

@@ -248,10 +248,17 @@ func (s *Server) answer(ctx context.Context, r Request, say func(string)) Answer
 // isHostName reports whether the text can be the name of a host in OpenNebula: a host name or an
 // address.
 func isHostName(text string) bool {
-	strange := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.:", r))
+	if text == "" || text[0] == '-' || len(text) > maxHost {
+		return false
 	}
-	return text != "" && text[0] != '-' && len(text) <= maxHost && !strings.ContainsFunc(text, strange)
+	for _, r := range text {
+		isLetter := (r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z')
+		isDigit := r >= '0' && r <= '9'
+		if !isLetter && !isDigit && !strings.ContainsRune("-_.:", r) {
+			return false
+		}
+	}
+	return true
 }
 
 // write sends a line. An error means that the client has gone, which its reader notices too.

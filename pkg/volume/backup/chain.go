@@ -48,10 +48,11 @@ func (l List) Sort() {
 func ParseManifest(text []byte) (Backup, error) {
 	var b Backup
 	err := json.Unmarshal(text, &b)
+	isComplete := b.Format >= 1 && b.Number >= 1 && b.File != ""
 	switch {
 	case err == nil && b.Format > Format:
 		return b, fmt.Errorf("a backup has format %d, and this version knows format %d", b.Format, Format)
-	case err != nil || b.Format < 1 || b.Number < 1 || b.File == "":
+	case err != nil || !isComplete:
 		return Backup{}, fmt.Errorf("manifest of a backup: %w", ErrDamaged)
 	}
 	return b, nil
@@ -176,7 +177,8 @@ func (l List) Expired(policy Policy) []Backup {
 		if !b.Full() || b.Problem != "" {
 			continue
 		}
-		if kept++; kept == max(policy.Keep, 1) {
+		kept++
+		if kept == max(policy.Keep, 1) {
 			old := slices.Clone(l[:i])
 			slices.Reverse(old)
 			return old

@@ -77,7 +77,8 @@ func Compare(written, found io.Reader, each func(position uint64)) error {
 		each(want.end())
 		for want.length > 0 {
 			for more && have.end() <= want.at {
-				if have, err, more = next(); err != nil {
+				have, err, more = next()
+				if err != nil {
 					return err
 				}
 			}
@@ -93,7 +94,8 @@ func Compare(written, found io.Reader, each func(position uint64)) error {
 				var there piece
 				part, want = want.cut(n)
 				there, have = have.cut(n)
-				if part.isZero() && there.isZero() || bytes.Equal(part.data, there.data) {
+				bothZero := part.isZero() && there.isZero()
+				if bothZero || bytes.Equal(part.data, there.data) {
 					continue
 				}
 				return fmt.Errorf("%w: the image differs at %d", ErrDamaged, part.at)
@@ -105,7 +107,8 @@ func Compare(written, found io.Reader, each func(position uint64)) error {
 	}
 	for more {
 		var err error
-		if _, err, more = next(); err != nil {
+		_, err, more = next()
+		if err != nil {
 			return err
 		}
 	}

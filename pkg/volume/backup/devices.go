@@ -64,7 +64,8 @@ func readPart(from *io.SectionReader, part []byte, at int64) error {
 	if from != nil {
 		has = int(min(int64(len(part)), max(from.Size()-at, 0)))
 	}
-	if clear(part[has:]); has == 0 {
+	clear(part[has:])
+	if has == 0 {
 		return nil
 	}
 	if n, err := from.ReadAt(part[:has], at); n < has {

@@ -240,8 +240,10 @@ func (d Directory) removePartial(ctx context.Context, service core.ServiceName) 
 		return err
 	}
 	for _, e := range entries {
-		counts := slices.ContainsFunc(list, func(b Backup) bool { return b.File == e.Name() || b.File == "" })
-		if strings.HasSuffix(e.Name(), partialEnd) || strings.HasSuffix(e.Name(), diffEnd) && !counts {
+		// A damaged manifest names no file, so any file may be its backup.
+		mayBeListed := slices.ContainsFunc(list, func(b Backup) bool { return b.File == e.Name() || b.File == "" })
+		isOrphan := strings.HasSuffix(e.Name(), diffEnd) && !mayBeListed
+		if strings.HasSuffix(e.Name(), partialEnd) || isOrphan {
 			if err := removeFile(filepath.Join(d.folder(service), e.Name())); err != nil {
 				return err
 			}

@@ -75,7 +75,9 @@ func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func
 	case diff.From != b.Base || diff.To != b.Snapshot:
 		return fmt.Errorf("`rbd export-diff` exported %q to %q instead of %q to %q", diff.From, diff.To, b.Base, b.Snapshot)
 	}
-	b.ImageSize, b.Size, b.SHA256 = diff.Size, count.n, hex.EncodeToString(count.sum.Sum(nil))
+	b.ImageSize = diff.Size
+	b.Size = count.n
+	b.SHA256 = hex.EncodeToString(count.sum.Sum(nil))
 	return nil
 }
 

@@ -77,7 +77,8 @@ func (j lunJob) tryTakeover(ctx context.Context) error {
 
 // fill makes a new volume for a file system of the size. Until write has succeeded it is marked as incomplete.
 func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
-	h, fits := lun.Header{Size: lun.Area + size}, j.unit.Fits(lun.Area+size)
+	h := lun.Header{Size: lun.Area + size}
+	fits := j.unit.Fits(h.Size)
 	if j.Volume.Spec.Thin {
 		h, fits = j.unit.NewThin(size)
 	}
@@ -202,11 +203,14 @@ func (d *deviceImage) Zero(off, length int64) error {
 		}
 		return nil
 	}
-	for zeros := make([]byte, min(length, lun.Area)); length > 0; {
+	zeros := make([]byte, min(length, lun.Area))
+	for length > 0 {
 		n, err := d.File.WriteAt(zeros[:min(length, lun.Area)], off)
-		if off, length = off+int64(n), length-int64(n); err != nil {
+		if err != nil {
 			return err
 		}
+		off += int64(n)
+		length -= int64(n)
 	}
 	return nil
 }
@@ -278,17 +282,22 @@ func (j lunJob) grow(ctx context.Context) (*volume.Grown, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = j.unit.Fits(grown.Size); err == nil && order.Run == "" {
-		err = j.borrow(ctx)
+	if err := j.unit.Fits(grown.Size); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		h, err = j.unit.Volume(ctx) // with the epoch of now. The write fails if a later one has come
+	if order.Run == "" {
+		if err := j.borrow(ctx); err != nil {
+			return nil, err
+		}
 	}
-	if h.Size = max(h.Size, grown.Size); err == nil {
-		j.step("grow the volume from %d to %d MiB", grown.Was>>20, grown.Size>>20)
-		err = j.setSize(ctx, h)
-	}
+	// The header is read again for its current epoch. Writing it fails if a later epoch has come since.
+	h, err = j.unit.Volume(ctx)
 	if err != nil {
+		return nil, err
+	}
+	h.Size = max(h.Size, grown.Size)
+	j.step("grow the volume from %d to %d MiB", grown.Was>>20, grown.Size>>20)
+	if err := j.setSize(ctx, h); err != nil {
 		return nil, err
 	}
 	if order.Run == "" {

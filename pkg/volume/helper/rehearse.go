@@ -65,7 +65,8 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		defer unlock()
 		err = r.clean()
 	}
-	if err == nil && (r.Snapshot != "" || r.Drill != nil) && ctx.Err() == nil {
+	onlyCleansUp := r.Snapshot == "" && r.Drill == nil
+	if err == nil && !onlyCleansUp && ctx.Err() == nil {
 		if err := runWithin(ctx, r.Volume, endLimit, r.run); err != nil {
 			r.tell(rehearsal.News{Failure: worker.AsFailure(err)})
 		}
@@ -280,9 +281,9 @@ func runRehearseStart(ctx context.Context, stdin io.Reader, stdout io.Writer) er
 	}
 	ctx, cancel := context.WithTimeout(ctx, order.Limit)
 	defer cancel()
-	var answer isolatedStarted
 	started, err := lxc.Start(ctx, order.Options)
-	if answer.Started = started; err != nil {
+	answer := isolatedStarted{Started: started}
+	if err != nil {
 		answer.Failure = worker.AsFailure(err)
 	}
 	return json.NewEncoder(stdout).Encode(answer)

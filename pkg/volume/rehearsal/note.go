@@ -92,7 +92,8 @@ func (r *Runner) CleanUp(ctx context.Context, pause func(context.Context) error)
 			}
 			err := r.cleanUp(ctx, service)
 			r.end(service)
-			if left = left || err != nil; err != nil {
+			if err != nil {
+				left = true
 				r.Log.Warn("can't remove what a rehearsal left; trying again", "service", name, "err", err)
 				continue
 			}

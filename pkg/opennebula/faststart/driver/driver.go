@@ -94,14 +94,18 @@ func (d Driver) Watch(ctx context.Context) error {
 	}
 	defer func() { _ = unix.Close(pidfd) }()
 	ended := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}} //nolint:gosec // a descriptor is small
-	began, every, before := time.Now(), lookEvery, len(request)
+	began := time.Now()
+	every := lookEvery
+	before := len(request)
 	for ctx.Err() == nil {
 		n, err := d.unread()
 		if err != nil {
 			return err
 		}
-		hasRead, wait := n < before, every // oned's requests only add to the input
-		if before = n; hasRead {
+		hasRead := n < before // oned's requests only add to the input
+		before = n
+		wait := every
+		if hasRead {
 			wait = d.Limits.Survive
 		}
 		switch err := poll(ended, wait); {

@@ -102,7 +102,8 @@ func (r Records) Failed(ctx context.Context) ([]string, error) {
 				failed = append(failed, fmt.Sprintf("%q hangs in its start", name))
 			}
 		}
-		if slices.Sort(failed); !loading {
+		slices.Sort(failed)
+		if !loading {
 			return failed, nil
 		}
 		if err := pause(ctx, 5*lookEvery); err != nil {
