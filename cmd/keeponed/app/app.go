@@ -297,7 +297,7 @@ func (a *App) newAgent() *agent.Agent {
 		Node:         Node(a.file.RunDir, func() { nudge(a.reportNow) }),
 		Net:          Network(func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,
-		BusyUnit:     a.prober.BusyUnit,
+		PendingUnit:  a.prober.PendingUnit,
 		Claims:       a.offers.Manager.Claims,
 		Leased:       a.guard.leased,
 		StartFailed:  func() { nudge(a.checks.startFailed) },

@@ -25,13 +25,15 @@ const (
 	noteRollbackEvery  = 5 * time.Second        // well within the shortest limit of a start
 )
 
-// activityBooting lasts from the start of the container until the first probe passes.
-const activityBooting = "starting; its container runs"
+// errVolumeHasSpace interrupts a start on a volume that was full, so that the container restarts in place.
+var errVolumeHasSpace = &worker.Failure{Code: worker.CodeVolumeFull, Message: core.VolumeHasSpaceAgain}
 
-// Booting returns the services whose container runs, and that have not answered since its start.
+// Booting returns the services whose container runs but has not passed a probe since it started.
 func (a *Agent) Booting() (all []core.ServiceName) {
-	for name, activity := range a.Health() {
-		if activity == activityBooting {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for name, r := range a.runners {
+		if r.isBooting() {
 			all = append(all, name)
 		}
 	}
@@ -68,7 +70,7 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 			}
 		}
 		r.announce(ctx, plan.Epoch, Announcement{Network: spec.Network, Link: plan.Container.Link, Contested: contested})
-		r.setActivity(activityBooting)
+		r.setBooting()
 		// A rollback has extended the limit. The front-end does not need more than usual.
 		answers, ended := clock.WithTimeout(bounded, spec.StartLimit)
 		failure = r.awaitHealthy(answers, spec, plan, &times)
@@ -83,7 +85,7 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 	case failure == nil:
 	case !r.wanted(r.cfg.Replica.State(), grant):
 		return r.abandonStart(ctx, state, grant, failure)
-	case mounted || failure.Message == core.VolumeHasSpaceAgain:
+	case mounted || failure == errVolumeHasSpace:
 		return r.reportFailedRestart(ctx, state, grant, failure)
 	default:
 		return r.stopAfter(ctx, state, grant, failure)
@@ -385,7 +387,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the container ended before it answered"}
 		}
 		if r.volumeHasSpaceAgain(ctx, &volume) {
-			return &worker.Failure{Code: worker.CodeVolumeFull, Message: core.VolumeHasSpaceAgain}
+			return errVolumeHasSpace
 		}
 		// With Pacemaker the volume stays mapped between runs. A container can't start on a volume
 		// whose storage client was cut off.

@@ -38,7 +38,8 @@ type Activation interface {
 	Kill()     // ends the helper; a stop must follow
 }
 
-// RestartInPlace is the reason of a stop that ends the run and keeps the grant.
+// RestartInPlace is the reason of a stop that finishes the run and keeps the grant. It is stored in
+// tombstones, which other versions read, so it must not change.
 const RestartInPlace = "restart in place"
 
 // LocalService describes a service on this node. The zero value means that nothing of it is here.
@@ -102,9 +103,15 @@ type Prober interface {
 	Probe(ctx context.Context, svc core.ServiceSpec) error
 }
 
-// BusyUnit returns a unit that the container's init is stopping or starting now; empty: none, or
-// unknown. It returns when ctx ends.
-type BusyUnit func(ctx context.Context, name core.ServiceName) string
+// Unit is a systemd unit that a container's init is starting or stopping.
+type Unit struct {
+	Name     string
+	Stopping bool
+}
+
+// PendingUnit returns a unit that the container's init is starting or stopping. It returns the zero Unit
+// if there is none, if the units can't be read, or if ctx is done.
+type PendingUnit func(ctx context.Context, name core.ServiceName) Unit
 
 // EndStopped kills the processes that a signal has stopped and that serve a port of the service's probes. It returns
 // the name of one; empty: there was none.
@@ -127,7 +134,7 @@ type Config struct {
 	Node         Node
 	Net          Net
 	Prober       Prober
-	BusyUnit     BusyUnit                                     // nil: units can't be read
+	PendingUnit  PendingUnit                                  // nil: units can't be read
 	Claims       Claims                                       // nil without Pacemaker
 	Leased       func(core.ServiceName, core.Epoch) bool      // whether the guard has a live lease
 	StartFailed  func()                                       // called after a failed start, to check the storage again
@@ -136,6 +143,11 @@ type Config struct {
 	Suspended    func(core.ServiceName) bool                  // whether failing probes have no consequence now; nil: never
 	EndStopped   EndStopped                                   // nil: stopped processes are not looked for
 	Log          *slog.Logger
+
+	// BusyUnit is used if PendingUnit is nil.
+	//
+	// Deprecated: use PendingUnit.
+	BusyUnit BusyUnit
 }
 
 // Paths are the directories and files of services on this node.
@@ -155,6 +167,9 @@ type Agent struct {
 
 // New returns an agent. Run starts it.
 func New(cfg Config) *Agent {
+	if cfg.PendingUnit == nil {
+		cfg.PendingUnit = cfg.BusyUnit.typed()
+	}
 	return &Agent{cfg: cfg, runners: map[core.ServiceName]*runner{}}
 }
 

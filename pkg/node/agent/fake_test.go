@@ -57,7 +57,7 @@ type testNode struct {
 	warning         error         // result of the probes that only warn
 	warned          int           // number of those probes
 	address         netip.Prefix  // last address that was probed
-	unit            string        // being stopped or started by the container's init
+	unit            Unit          // being stopped or started by the container's init
 	unitQueries     int           // number of queries for it
 	hung            bool          // the container's init does not answer
 	password        string        // expected by the service
@@ -145,7 +145,7 @@ func (b *testNode) start(ctx context.Context) <-chan struct{} { return b.work(ct
 func (b *testNode) agent() *Agent {
 	return New(Config{
 		Self: self, BootID: bootID, Paths: Paths{Run: "/run/keepone", Cgroups: "/sys/fs/cgroup/keepone", Volumes: "/v"},
-		Replica: b, Starter: b, Node: b, Net: b, Prober: b, BusyUnit: b.units, Claims: b,
+		Replica: b, Starter: b, Node: b, Net: b, Prober: b, PendingUnit: b.units, Claims: b,
 		Leased:      func(core.ServiceName, core.Epoch) bool { b.mu.Lock(); defer b.mu.Unlock(); return b.leased },
 		StartFailed: func() { b.mu.Lock(); defer b.mu.Unlock(); b.storageChecks++ },
 		Log:         slog.New(slog.DiscardHandler),
@@ -428,14 +428,14 @@ func (b *testNode) Probe(ctx context.Context, spec core.ServiceSpec) error {
 }
 
 // units returns the unit that the container's init is changing.
-func (b *testNode) units(ctx context.Context, _ core.ServiceName) string {
+func (b *testNode) units(ctx context.Context, _ core.ServiceName) Unit {
 	b.mu.Lock()
 	b.unitQueries++
 	unit, deaf := b.unit, b.hung
 	b.mu.Unlock()
 	if deaf {
 		<-ctx.Done()
-		return ""
+		return Unit{}
 	}
 	return unit
 }

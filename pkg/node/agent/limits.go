@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -23,9 +22,6 @@ const (
 	// initLimit bounds one query to that init. It delays the restart of a service that has failed.
 	initLimit = 3 * time.Second
 )
-
-// StoppingUnit ends the text that BusyUnit returns for a unit that is being stopped.
-const StoppingUnit = " (stopping)"
 
 // ProbeError is a failed probe. An error of another type counts as a wrong answer.
 type ProbeError struct {
@@ -93,18 +89,17 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 		limit *= 2
 	}
 	waitedEnough := !s.waitingSince.IsZero() && now.Sub(s.waitingSince) >= limit
-	if r.cfg.BusyUnit == nil || waitedEnough {
+	if r.cfg.PendingUnit == nil || waitedEnough {
 		return ""
 	}
 	ctx, cancel := clock.WithTimeout(ctx, initLimit)
 	defer cancel()
-	unit := r.cfg.BusyUnit(ctx, r.name)
-	if unit != "" && s.waitingSince.IsZero() {
+	unit := r.cfg.PendingUnit(ctx, r.name)
+	if unit.Name != "" && s.waitingSince.IsZero() {
 		s.waitingSince = now
 	}
-	unit, stopping := strings.CutSuffix(unit, StoppingUnit)
-	s.stopping = s.stopping || stopping
-	return unit
+	s.stopping = s.stopping || unit.Stopping
+	return unit.Name
 }
 
 // endStopped kills what a signal has stopped in a service that does not answer. It is certain that this does not

@@ -24,7 +24,7 @@ func TestLimits(t *testing.T) {
 	for name, tt := range map[string]struct {
 		health   error
 		failures int // in the document; 0: the default
-		unit     string
+		unit     Unit
 		deaf     bool          // the container's init does not answer
 		well     time.Duration // when the service answers again; 0: never
 		want     time.Duration // when the run counts as failed, within two probes
@@ -37,10 +37,10 @@ func TestLimits(t *testing.T) {
 		"hangs, with failures set":                {health: because(core.ProbeTimeout), failures: 5, want: 5 * probing},
 		"dead, with failures set":                 {health: because(core.ProbeRefused), failures: 8, want: 8 * probing},
 		"refuses the login":                       {health: because(core.ProbeLogin), want: never},
-		"is restarted in its container":           {health: because(core.ProbeRefused), unit: "opennebula.service", well: 18 * time.Second, want: never},
-		"its unit never finishes starting":        {health: because(core.ProbeRefused), unit: "opennebula.service", want: unitLimit + 3*probing},
-		"its unit needs 90 s to stop, and starts": {health: because(core.ProbeRefused), unit: "opennebula.service" + StoppingUnit, well: 120 * time.Second, want: never},
-		"its unit never finishes stopping":        {health: because(core.ProbeRefused), unit: "opennebula.service" + StoppingUnit, want: 2*unitLimit + 3*probing},
+		"is restarted in its container":           {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, well: 18 * time.Second, want: never},
+		"its unit never finishes starting":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, want: unitLimit + 3*probing},
+		"its unit needs 90 s to stop, and starts": {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, well: 120 * time.Second, want: never},
+		"its unit never finishes stopping":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, want: 2*unitLimit + 3*probing},
 		"dead, in a container that hangs":         {health: because(core.ProbeRefused), deaf: true, want: 3*probing + initLimit},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestLimits(t *testing.T) {
 				failed := time.Duration(never)
 				for now := time.Duration(0); now < 4*time.Minute && failed == never; now += probing / 4 {
 					if tt.well > 0 && now >= tt.well {
-						b.change(func(*LocalService) { b.health, b.unit = nil, "" })
+						b.change(func(*LocalService) { b.health, b.unit = nil, Unit{} })
 					}
 					if len(b.events()) > 0 {
 						failed = now
@@ -97,7 +97,7 @@ func TestUnitsAreReadRarely(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		b := newTestNode(t, in(core.PhaseRunning, 5, 1))
 		b.runs(5, 1)
-		b.unit = "opennebula.service"
+		b.unit = Unit{Name: "opennebula.service"}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := b.start(ctx)
 		time.Sleep(time.Minute)
@@ -165,7 +165,7 @@ func TestMonitorHasTheSameLimits(t *testing.T) {
 		ended := b.work(ctx, a)
 		wants := func(after time.Duration, health error, unit, want string) {
 			t.Helper()
-			b.change(func(*LocalService) { b.health, b.unit = health, unit })
+			b.change(func(*LocalService) { b.health, b.unit = health, Unit{Name: unit} })
 			time.Sleep(after)
 			if why, asked := a.ProbeFailure(one); why != want || !asked {
 				t.Errorf("failed %q, asked %t; want %q", why, asked, want)

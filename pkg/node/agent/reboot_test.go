@@ -161,7 +161,7 @@ func TestRebootWhileProbesFail(t *testing.T) {
 		a := New(Config{
 			Self: self, BootID: bootID, Replica: b, Starter: b, Node: b, Net: b, Prober: b, Claims: b, Log: slog.New(slog.DiscardHandler),
 			Leased: func(core.ServiceName, core.Epoch) bool { return true }, StartFailed: func() {},
-			BusyUnit: func(context.Context, core.ServiceName) string { b.reboot(100*time.Millisecond, 0); return "" },
+			PendingUnit: func(context.Context, core.ServiceName) Unit { b.reboot(100*time.Millisecond, 0); return Unit{} },
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()

@@ -39,6 +39,7 @@ type runner struct {
 
 	mu       sync.Mutex
 	activity string
+	booting  bool // the container runs, and no probe has passed yet
 	probed   probeState
 }
 
@@ -101,6 +102,21 @@ func (r *runner) setActivity(does string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.activity = does
+	r.booting = false
+}
+
+// setBooting sets the activity between the start of the container and the first probe that passes.
+func (r *runner) setBooting() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.activity = "starting; its container runs"
+	r.booting = true
+}
+
+func (r *runner) isBooting() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.booting
 }
 
 // run repeats step until ctx ends, after each change and at intervals.

@@ -149,12 +149,12 @@ var listBusyUnits = []string{
 	"systemctl", "list-units", "--type=service", "--state=activating,deactivating,reloading", "--plain", "--no-legend", "--no-pager",
 }
 
-// BusyUnit implements agent.Units. It returns nothing for a container with another init.
-func (p *Prober) BusyUnit(ctx context.Context, name core.ServiceName) string {
+// PendingUnit implements agent.PendingUnit. It returns the zero Unit if the container's init is not systemd.
+func (p *Prober) PendingUnit(ctx context.Context, name core.ServiceName) agent.Unit {
 	code, output, err := p.exec(ctx, name, listBusyUnits)
 	if err != nil || code != 0 {
 		p.log.Debug("can't list the units of the container's init", "service", string(name), "code", code, "err", err)
-		return ""
+		return agent.Unit{}
 	}
 	return firstUnit(output)
 }
@@ -162,17 +162,13 @@ func (p *Prober) BusyUnit(ctx context.Context, name core.ServiceName) string {
 // maxUnit limits the length of a unit's name in messages.
 const maxUnit = 80
 
-// firstUnit returns the first unit in the output of systemctl, which has one on each line with its
-// states. The text ends with agent.StoppingUnit if it is being stopped.
-func firstUnit(output string) string {
+// firstUnit returns the first service in the output of systemctl, which lists one unit per line with its states.
+func firstUnit(output string) agent.Unit {
 	for line := range strings.Lines(output) {
-		if fields := strings.Fields(line); len(fields) >= 4 && strings.HasSuffix(fields[0], ".service") {
-			unit := core.Truncate(fields[0], maxUnit)
-			if fields[2] == "deactivating" {
-				unit += agent.StoppingUnit
-			}
-			return unit
+		fields := strings.Fields(line)
+		if len(fields) >= 4 && strings.HasSuffix(fields[0], ".service") {
+			return agent.Unit{Name: core.Truncate(fields[0], maxUnit), Stopping: fields[2] == "deactivating"}
 		}
 	}
-	return ""
+	return agent.Unit{}
 }

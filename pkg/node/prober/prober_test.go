@@ -22,15 +22,18 @@ func TestFirstUnit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, row := range map[string]struct{ output, want string }{
-		"crashed, starting and stopping units": {string(text), "crashes.service"},
-		"a stopping unit":                      {"opennebula.service deactivating x\nopennebula.service loaded deactivating stop-post stop OpenNebula\n", "opennebula.service (stopping)"},
-		"none":                                 {"", ""},
-		"no systemd":                           {"System has not been booted with systemd as init system (PID 1). Can't operate.\nFailed to connect to bus: Host is down\n", ""},
-		"a long name":                          {strings.Repeat("x", 300) + ".service loaded activating start x", strings.Repeat("x", maxUnit) + "…"},
+	for name, row := range map[string]struct {
+		output string
+		want   agent.Unit
+	}{
+		"crashed, starting and stopping units": {string(text), agent.Unit{Name: "crashes.service"}},
+		"a stopping unit":                      {"opennebula.service deactivating x\nopennebula.service loaded deactivating stop-post stop OpenNebula\n", agent.Unit{Name: "opennebula.service", Stopping: true}},
+		"none":                                 {"", agent.Unit{}},
+		"no systemd":                           {"System has not been booted with systemd as init system (PID 1). Can't operate.\nFailed to connect to bus: Host is down\n", agent.Unit{}},
+		"a long name":                          {strings.Repeat("x", 300) + ".service loaded activating start x", agent.Unit{Name: strings.Repeat("x", maxUnit) + "…"}},
 	} {
 		if got := firstUnit(row.output); got != row.want {
-			t.Errorf("%s: %q, want %q", name, got, row.want)
+			t.Errorf("%s: %+v, want %+v", name, got, row.want)
 		}
 	}
 }

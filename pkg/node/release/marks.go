@@ -174,7 +174,7 @@ func appendLine(runDir string, service core.ServiceName, name string, epoch core
 	return errors.Join(err, f.Close())
 }
 
-// LeaseEnded is the reason in the guard's tombstones.
+// LeaseEnded is the reason in the guard's tombstones. Other versions read those, so it must not change.
 const LeaseEnded = "lease has ended"
 
 // WriteTombstone stops all runs of a service up to the given epoch and run: a starter that finds
