@@ -63,9 +63,9 @@ func (g guardLease) Lease(ctx context.Context, service core.ServiceName, epoch c
 	return client.Lease(ctx, service, epoch)
 }
 
-// lastToKill asks the kernel to spare this process when memory is short, because a killed mapper is
+// avoidOOMKiller asks the kernel to spare this process when memory is short, because a killed mapper is
 // a lost volume. Without the right to ask it does nothing.
-func lastToKill() {
+func avoidOOMKiller() {
 	const spared = -900 // killed after containers, and before what must run for a fence
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(spared)), 0o600)
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// requestLimit is the time limit of a request without one.
-const requestLimit = 10 * time.Second
+// requestTimeout is the time limit of a request without one.
+const requestTimeout = 10 * time.Second
 
 // errHung ends the helper, so that the daemon starts a new one.
 var errHung = errors.New("a call into Ceph hangs")
@@ -47,7 +47,7 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 		case err != nil:
 			return fmt.Errorf("read request: %w", err)
 		}
-		answer, err := ask(r, requests, answers)
+		answer, err := dispatch(r, requests, answers)
 		if failed := out.Encode(answer); failed != nil {
 			return fmt.Errorf("answer request: %w", failed)
 		}
@@ -57,10 +57,10 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 	}
 }
 
-// ask waits at most for the request's limit.
-func ask(r worker.Request, requests chan<- worker.Request, answers <-chan worker.Response) (worker.Response, error) {
+// dispatch waits at most for the request's limit.
+func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan worker.Response) (worker.Response, error) {
 	if r.Limit <= 0 {
-		r.Limit = requestLimit
+		r.Limit = requestTimeout
 	}
 	timer := time.NewTimer(r.Limit)
 	defer timer.Stop()
@@ -93,15 +93,15 @@ type controller struct {
 func (c *controller) serve(requests <-chan worker.Request, answers chan<- worker.Response) {
 	for r := range requests {
 		answer := worker.Response{ID: r.ID}
-		if err := c.answer(r, &answer); err != nil {
+		if err := c.handle(r, &answer); err != nil {
 			answer.Failure = worker.AsFailure(err)
-			c.forget(answer.Failure.Code)
+			c.dropIfBroken(answer.Failure.Code)
 		}
 		answers <- answer
 	}
 }
 
-// connect opens a connection for a request with the limit. Of a request with requestLimit Ceph's client
+// connect opens a connection for a request with the limit. Of a request with requestTimeout Ceph's client
 // may use 5 s for each of its questions, and on a slow cluster more.
 func (c *controller) connect(limit time.Duration) error {
 	ceph := c.ceph
@@ -121,8 +121,8 @@ func (c *controller) connect(limit time.Duration) error {
 	return nil
 }
 
-// forget drops a connection that can't be used: it was cut off, or a call hangs in it.
-func (c *controller) forget(code worker.Code) {
+// dropIfBroken drops a connection that can't be used: it was cut off, or a call hangs in it.
+func (c *controller) dropIfBroken(code worker.Code) {
 	if c.conn != nil && (code == worker.CodeBlocklisted || c.conn.Hung()) {
 		conn := c.conn
 		c.conn = nil
@@ -130,9 +130,9 @@ func (c *controller) forget(code worker.Code) {
 	}
 }
 
-func (c *controller) answer(r worker.Request, answer *worker.Response) (err error) {
+func (c *controller) handle(r worker.Request, answer *worker.Response) (err error) {
 	if volumeOf(r).LUN != "" {
-		return c.answerForLUN(r, answer)
+		return c.handleLUN(r, answer)
 	}
 	if err := c.connect(r.Limit); err != nil {
 		return err

@@ -107,8 +107,8 @@ func volumeOf(r worker.Request) core.VolumeSpec {
 	return core.VolumeSpec{}
 }
 
-// answerForLUN needs no Ceph.
-func (c *controller) answerForLUN(r worker.Request, answer *worker.Response) error {
+// handleLUN needs no Ceph.
+func (c *controller) handleLUN(r worker.Request, answer *worker.Response) error {
 	ctx, cancel := context.WithTimeout(context.Background(), r.Limit)
 	defer cancel()
 	u, err := lun.Open(ctx, volumeOf(r))

@@ -22,10 +22,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// unmountLimit is how long a mapper that was told to end waits for its file's last user. The caller
+// unmountTimeout is how long a mapper that was told to end waits for its file's last user. The caller
 // has detached the loop device before, but the kernel of a busy node may need seconds to close it. The
 // caller waits for 10 s or more, see release.Options.MapperTimeout.
-const unmountLimit = 8 * time.Second
+const unmountTimeout = 8 * time.Second
 
 // mapped is a volume that this process has mapped.
 type mapped struct {
@@ -59,7 +59,7 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		}
 		return say(stdout, answer)
 	}
-	lastToKill()
+	avoidOOMKiller()
 	m, answer := mapUser(limited, plan)
 	if m == nil {
 		return say(stdout, answer)
@@ -158,7 +158,7 @@ func (m *mapped) acquire(ctx context.Context) error {
 		return err
 	}
 	// If the process dies with the lock, its client is known.
-	if err := m.known(release.Mapper{}); err != nil {
+	if err := m.saveMapper(release.Mapper{}); err != nil {
 		return err
 	}
 	return takeover.Acquire(ctx, m.holder, m.plan.Epoch, func(ctx context.Context) error {
@@ -197,7 +197,7 @@ func prepare(ctx context.Context, control *rbd.Conn, plan worker.Plan, rollsBack
 	})
 }
 
-func (m *mapped) known(is release.Mapper) error {
+func (m *mapped) saveMapper(is release.Mapper) error {
 	is.Address, is.Image = m.holder.Address(), m.plan.Volume.Spec.Name()
 	m.named = true
 	return release.SaveMapper(m.plan.Run, m.plan.Service, is)
@@ -212,7 +212,7 @@ func (m *mapped) serve() (worker.Mapped, error) {
 	if err != nil {
 		return worker.Mapped{}, err
 	}
-	if err := m.known(release.Mapper{Connection: connection}); err != nil {
+	if err := m.saveMapper(release.Mapper{Connection: connection}); err != nil {
 		return worker.Mapped{}, err
 	}
 	return worker.Mapped{
@@ -226,7 +226,7 @@ func (m *mapped) end() error {
 	var exit release.MapperExit
 	var errs []error
 	if m.server != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), unmountLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), unmountTimeout)
 		defer cancel()
 		unmounted := m.server.Unmount(ctx)
 		flushed := m.server.Flush()

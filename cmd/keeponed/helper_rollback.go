@@ -31,7 +31,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	lastToKill()
+	avoidOOMKiller()
 	approved := make(chan struct{})
 	go func() { // ends when the parent ends or closes the pipe
 		defer cancel()

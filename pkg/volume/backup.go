@@ -79,8 +79,8 @@ func (o ownSnapshots) Remove(ctx context.Context, service core.ServiceName, name
 
 // backup backs a volume up from this node. The service keeps running. The backup continues if the
 // caller hangs up.
-func (s *Server) backup(ctx context.Context, c requests.Caller, ask BackupRequest, send func(any) error) (BackupDone, error) {
-	b, err := s.newBackup(c, ask)
+func (s *Server) backup(ctx context.Context, c requests.Caller, request BackupRequest, send func(any) error) (BackupDone, error) {
+	b, err := s.newBackup(c, request)
 	if err != nil {
 		return BackupDone{}, err
 	}
@@ -88,36 +88,36 @@ func (s *Server) backup(ctx context.Context, c requests.Caller, ask BackupReques
 }
 
 // newBackup checks the request.
-func (s *Server) newBackup(c requests.Caller, ask BackupRequest) (*backupRun, error) {
+func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun, error) {
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
+	spec := state.Spec.Service(request.Service)
 	switch {
 	case spec == nil:
-		return nil, requests.NoService(ask.Service)
-	case ask.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
-		return nil, api.Refuse("the cluster document has no [service.backup] for %s: name a place with --to", ask.Service)
-	case ask.Place == (core.BackupPlace{}):
-		ask.Place = spec.Backup.Place
-		ask.FullAfter = spec.Backup.FullAfter
-		ask.Keep = spec.Backup.Keep
-	case ask.FullAfter < 0 || ask.Keep < 1:
+		return nil, requests.NoService(request.Service)
+	case request.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
+		return nil, api.Refuse("the cluster document has no [service.backup] for %s: name a place with --to", request.Service)
+	case request.Place == (core.BackupPlace{}):
+		request.Place = spec.Backup.Place
+		request.FullAfter = spec.Backup.FullAfter
+		request.Keep = spec.Backup.Keep
+	case request.FullAfter < 0 || request.Keep < 1:
 		return nil, api.Refuse("at least one full backup has to be kept")
 	}
-	if err := s.mayBackUpLUN(spec.Volume, state.Services[ask.Service]); err != nil {
+	if err := s.mayBackUpLUN(spec.Volume, state.Services[request.Service]); err != nil {
 		return nil, err
 	}
-	if err := ask.Place.Check(); err != nil {
+	if err := request.Place.Check(); err != nil {
 		return nil, api.Refuse("%v", err)
 	}
-	place, err := s.openPlace(ask.Place)
+	place, err := s.openPlace(request.Place)
 	if err != nil {
 		return nil, err
 	}
 	return &backupRun{
 		server: s, by: c.Name, snapshots: ownSnapshots{s, c},
 		job: BackupJob{
-			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: ask.Service, Place: place, Prepare: ask.Prepare, Full: ask.Full,
-			FullAfter: ask.FullAfter, Keep: ask.Keep, Epoch: borrowedEpoch(state.Services[ask.Service]),
+			Ceph: s.Jobs.Ceph, Volume: spec.Volume, Service: request.Service, Place: place, Prepare: request.Prepare, Full: request.Full,
+			FullAfter: request.FullAfter, Keep: request.Keep, Epoch: borrowedEpoch(state.Services[request.Service]),
 			NodeNumber: s.nodeNumber(&state, spec.Volume),
 		},
 	}, nil
@@ -150,14 +150,14 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	defer backup.End()
 	err = b.server.Jobs.BackUp(ctx, b.job, func(news BackupNews) error { return b.follow(ctx, news) })
 	if errors.Is(err, worker.ErrControl) && ctx.Err() == nil {
-		b.tidy(ctx)
+		b.cleanUp(ctx)
 	}
 	failure := worker.WithCode(err, worker.CodeBusy, worker.CodeBackupTarget)
 	if failure != nil && !b.taken {
 		b.busy = failure.Code == worker.CodeBusy
 		return BackupDone{}, api.Refuse("%s", failure.Message)
 	}
-	b.tell(ctx, err)
+	b.recordResult(ctx, err)
 	if err != nil {
 		return BackupDone{}, err
 	}
@@ -165,8 +165,8 @@ func (b *backupRun) run(ctx context.Context, say func(string)) (BackupDone, erro
 	return *b.done, nil
 }
 
-// tell adds the result to the history. Status has those of the schedule, which would fill the history.
-func (b *backupRun) tell(ctx context.Context, err error) {
+// recordResult adds the result to the history. Status has those of the schedule, which would fill the history.
+func (b *backupRun) recordResult(ctx context.Context, err error) {
 	if b.by == scheduler.Name {
 		return
 	}
@@ -201,8 +201,8 @@ func (b *backupRun) follow(ctx context.Context, news BackupNews) error {
 	return b.snapshots.Take(ctx, b.job.Service, news.Take, b.say)
 }
 
-// tidy removes the snapshot of a backup whose helper was killed.
-func (b *backupRun) tidy(ctx context.Context) {
+// cleanUp removes the snapshot of a backup whose helper was killed.
+func (b *backupRun) cleanUp(ctx context.Context) {
 	job := b.job
 	job.TidyOnly = true
 	if err := b.server.Jobs.BackUp(ctx, job, func(news BackupNews) error { return b.follow(ctx, news) }); err != nil {

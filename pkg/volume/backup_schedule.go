@@ -57,10 +57,10 @@ func (s *Server) KeepBackups(ctx context.Context) {
 // backUpBySchedule tries one node after the other. A refusal means that the node has not begun, for
 // example because the share is not mounted there.
 func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
-	ask := BackupRequest{Service: spec.Name, Place: spec.Backup.Place, FullAfter: spec.Backup.FullAfter, Keep: spec.Backup.Keep}
+	request := BackupRequest{Service: spec.Name, Place: spec.Backup.Place, FullAfter: spec.Backup.FullAfter, Keep: spec.Backup.Keep}
 	var failures nodeFailures
 	for _, node := range backupNodes(s.Cluster.State(), s.Facts(ctx).View, spec) {
-		done, err := requests.Ask[BackupDone](ctx, s.Server, scheduler, node, workBackup, ask, func(string) {})
+		done, err := requests.Ask[BackupDone](ctx, s.Server, scheduler, node, workBackup, request, func(string) {})
 		if err == nil {
 			if done.Busy {
 				return
@@ -135,8 +135,8 @@ func backupNodes(state core.State, view core.View, spec core.ServiceSpec) []core
 }
 
 // backupHere makes a scheduled backup on this node.
-func (s *Server) backupHere(ctx context.Context, _ string, ask BackupRequest, say func(string)) (BackupDone, error) {
-	b, err := s.newBackup(scheduler, ask)
+func (s *Server) backupHere(ctx context.Context, _ string, request BackupRequest, say func(string)) (BackupDone, error) {
+	b, err := s.newBackup(scheduler, request)
 	if err != nil {
 		return BackupDone{}, err
 	}

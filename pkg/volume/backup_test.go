@@ -114,14 +114,14 @@ func (b backedUp) Propose(_ context.Context, c core.Command) (core.Outcome, erro
 
 // TestBackupRequest: bad input is refused before anything is done.
 func TestBackupRequest(t *testing.T) {
-	for text, ask := range map[string]BackupRequest{
+	for text, request := range map[string]BackupRequest{
 		"no service":     {Service: "two", Place: core.BackupPlace{To: "/mnt"}, Keep: 1},
 		"full path":      {Service: "one", Place: core.BackupPlace{To: "mnt"}, Keep: 1},
 		"has to be kept": {Service: "one", Place: core.BackupPlace{To: "/mnt"}},
 	} {
-		_, err := (handled(&Server{Server: &requests.Server{Cluster: backedUp{}}})).newBackup(requests.Caller{}, ask)
+		_, err := (handled(&Server{Server: &requests.Server{Cluster: backedUp{}}})).newBackup(requests.Caller{}, request)
 		if api.CodeOf(err) != api.CodeRefused || !strings.Contains(err.Error(), text) {
-			t.Errorf("%+v: %v", ask, err)
+			t.Errorf("%+v: %v", request, err)
 		}
 	}
 }

@@ -44,62 +44,62 @@ type Mounted struct {
 }
 
 const (
-	// volumeLimit bounds the making of a volume: a front-end of some GiB is unpacked on slow disks.
-	volumeLimit = 30 * time.Minute
-	// completeLimit bounds the wait for the last client of an image that an adoption has filled. Ceph
+	// volumeTimeout bounds the making of a volume: a front-end of some GiB is unpacked on slow disks.
+	volumeTimeout = 30 * time.Minute
+	// completeTimeout bounds the wait for the last client of an image that an adoption has filled. Ceph
 	// lists a dead one for half a minute.
-	completeLimit = 40 * time.Second
+	completeTimeout = 40 * time.Second
 	// smallestXFS is the size below which mkfs.xfs refuses a device.
 	smallestXFS = 300 << 20
 )
 
 // changeVolume is volume for all callers. A restored or claimed volume may have an old state, which State says before
 // the first byte changes.
-func (s *Server) changeVolume(ctx context.Context, c requests.Caller, ask CreateRequest, send func(any) error) (struct{}, error) {
-	turn := core.TurnBack{Service: ask.Service, Cause: core.TurnRestore}
-	if ask.Claim {
+func (s *Server) changeVolume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
+	turn := core.TurnBack{Service: request.Service, Cause: core.TurnRestore}
+	if request.Claim {
 		turn.Cause = core.TurnClaim
 	}
-	if (ask.Claim || ask.Restore != nil) && s.Cluster.State().Level >= core.LevelOf(turn) {
-		if _, err := s.volumeJob(ask); err != nil { // refused
+	if (request.Claim || request.Restore != nil) && s.Cluster.State().Level >= core.LevelOf(turn) {
+		if _, err := s.volumeJob(request); err != nil { // refused
 			return struct{}{}, err
 		}
 		if err := s.Commit(ctx, turn); err != nil {
 			return struct{}{}, err
 		}
 	}
-	return s.volume(ctx, c, ask, send)
+	return s.volume(ctx, c, request, send)
 }
 
 // volume makes the volume of a service, or claims an existing one. The job continues if its caller
 // hangs up, except for the mount of an adoption.
-func (s *Server) volume(ctx context.Context, c requests.Caller, ask CreateRequest, send func(any) error) (struct{}, error) {
-	job, err := s.volumeJob(ask)
+func (s *Server) volume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
+	job, err := s.volumeJob(request)
 	if err != nil {
 		return struct{}{}, err
 	}
 	if job.Claim != nil { // I2: later grants get a higher epoch than the one that the job writes into the image
-		if err := s.Commit(ctx, core.RaiseEpoch{Service: ask.Service, Epoch: job.Claim.Epoch}); err != nil {
+		if err := s.Commit(ctx, core.RaiseEpoch{Service: request.Service, Epoch: job.Claim.Epoch}); err != nil {
 			return struct{}{}, err
 		}
 	}
 	if job.Fill != nil {
-		return struct{}{}, s.fill(ctx, c, ask, job, send)
+		return struct{}{}, s.fill(ctx, c, request, job, send)
 	}
 	return requests.Detach(ctx, s.Server, requests.NewProgress(ctx, send).Say, func(ctx context.Context, say func(string)) (struct{}, error) {
-		return struct{}{}, s.runVolumeJob(ctx, c, ask, job, say)
+		return struct{}{}, s.runVolumeJob(ctx, c, request, job, say)
 	})
 }
 
 // fill mounts the image of an adoption until the caller hangs up.
-func (s *Server) fill(ctx context.Context, c requests.Caller, ask CreateRequest, job Job, send func(any) error) error {
+func (s *Server) fill(ctx context.Context, c requests.Caller, request CreateRequest, job Job, send func(any) error) error {
 	progress, what := requests.NewProgress(ctx, send), "fill its volume by an adoption, requested by "+c.Name
-	filling, err := s.Begin(ctx, c.Name, core.OperationAdoption, ask.Service, "")
+	filling, err := s.Begin(ctx, c.Name, core.OperationAdoption, request.Service, "")
 	if err != nil {
 		return err
 	}
 	defer filling.End()
-	s.Log.Info("volume job started", "service", string(ask.Service), "what", what)
+	s.Log.Info("volume job started", "service", string(request.Service), "what", what)
 	err = s.Jobs.Run(ctx, job, func(p JobProgress) {
 		if p.Mount != "" {
 			_ = send(Mounted{Mount: p.Mount}) // an error means that the caller has hung up, which ends the mount
@@ -108,92 +108,92 @@ func (s *Server) fill(ctx context.Context, c requests.Caller, ask CreateRequest,
 		}
 	})
 	if ctx.Err() != nil {
-		s.Log.Info("volume job ended by its caller", "service", string(ask.Service))
+		s.Log.Info("volume job ended by its caller", "service", string(request.Service))
 		return nil
 	}
 	if err != nil {
-		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: what + ": not done: " + err.Error()})
+		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: what + ": not done: " + err.Error()})
 	}
 	return err
 }
 
 // volumeJob returns the job for a request. It refuses a service that a node holds, because that
 // node may write to the volume.
-func (s *Server) volumeJob(ask CreateRequest) (Job, error) {
+func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
-	service := state.Services[ask.Service]
-	isCreate := !ask.Claim && ask.Adoption == "" && ask.Restore == nil
-	hasSource := ask.From != "" || ask.Debian != ""
+	spec := state.Spec.Service(request.Service)
+	service := state.Services[request.Service]
+	isCreate := !request.Claim && request.Adoption == "" && request.Restore == nil
+	hasSource := request.From != "" || request.Debian != ""
 	switch g := service.Grant; {
 	case spec == nil:
-		return Job{}, requests.NoService(ask.Service)
+		return Job{}, requests.NoService(request.Service)
 	case g != nil && state.Nodes[g.Node].State == core.NodeDown:
-		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", ask.Service, g.Node)
+		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", request.Service, g.Node)
 	case g != nil:
-		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", ask.Service, g.Node, ask.Service)
-	case ask.Adoption != "" && spec.Volume.LUN != "":
+		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", request.Service, g.Node, request.Service)
+	case request.Adoption != "" && spec.Volume.LUN != "":
 		return Job{}, api.Refuse("keepone can't adopt a front-end into a LUN: use `keepone volume create --from`")
-	case ask.Adoption != "" && !service.Stopped:
-		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", ask.Service)
-	case isCreate && (!hasSource || ask.Size == 0):
+	case request.Adoption != "" && !service.Stopped:
+		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", request.Service)
+	case isCreate && (!hasSource || request.Size == 0):
 		return Job{}, api.Refuse("a volume needs --size, and --from or --debian")
-	case ask.Restore != nil && cmp.Or(ask.Restore.To, spec.Backup.Place.To) == "":
-		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", ask.Service)
-	case ask.Size > 0 && ask.Size < smallestXFS && spec.Volume.FS == "xfs":
+	case request.Restore != nil && cmp.Or(request.Restore.To, spec.Backup.Place.To) == "":
+		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", request.Service)
+	case request.Size > 0 && request.Size < smallestXFS && spec.Volume.FS == "xfs":
 		return Job{}, api.Refuse("XFS needs a volume of %d MiB or more", smallestXFS>>20)
 	}
 	job := Job{
 		Volume: worker.Volume{
 			Ceph: s.Jobs.Ceph, Spec: spec.Volume,
-			Mount:  filepath.Join(s.Jobs.Mounts, string(ask.Service)),
-			RunDir: release.Dir(s.Jobs.RunDir, ask.Service),
+			Mount:  filepath.Join(s.Jobs.Mounts, string(request.Service)),
+			RunDir: release.Dir(s.Jobs.RunDir, request.Service),
 		},
-		Limit: volumeLimit, Epoch: service.Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
+		Limit: volumeTimeout, Epoch: service.Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
 	switch {
-	case ask.Claim:
+	case request.Claim:
 		job.Claim = &ClaimJob{Epoch: service.Epoch + 1}
-	case ask.Adoption != "" && ask.Size > 0:
-		job.Fill, job.Limit = &FillJob{Adoption: ask.Adoption, Size: ask.Size}, 0 // the copy of a front-end may take a day
-	case ask.Adoption != "":
-		job.Complete, job.Limit = &CompleteJob{Adoption: ask.Adoption, Undone: ask.Undone}, completeLimit
-	case ask.Restore != nil:
-		from, err := s.openPlace(cmp.Or(*ask.Restore, spec.Backup.Place))
+	case request.Adoption != "" && request.Size > 0:
+		job.Fill, job.Limit = &FillJob{Adoption: request.Adoption, Size: request.Size}, 0 // the copy of a front-end may take a day
+	case request.Adoption != "":
+		job.Complete, job.Limit = &CompleteJob{Adoption: request.Adoption, Undone: request.Undone}, completeTimeout
+	case request.Restore != nil:
+		from, err := s.openPlace(cmp.Or(*request.Restore, spec.Backup.Place))
 		if err != nil {
 			return job, err
 		}
-		job.Restore, job.Limit = &backup.Wanted{From: from, Service: ask.Service, At: ask.At}, 0 // takes as long as the copy
+		job.Restore, job.Limit = &backup.Wanted{From: from, Service: request.Service, At: request.At}, 0 // takes as long as the copy
 	default:
-		job.Create = &CreateJob{Size: ask.Size, From: ask.From}
-		if ask.Debian != "" {
-			job.Create.Debian = &NewDebian{Release: ask.Debian, HostName: string(ask.Service)}
+		job.Create = &CreateJob{Size: request.Size, From: request.From}
+		if request.Debian != "" {
+			job.Create.Debian = &NewDebian{Release: request.Debian, HostName: string(request.Service)}
 		}
 	}
 	return job, nil
 }
 
 // runVolumeJob runs the job, and adds its result to the history: the caller may be gone.
-func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, ask CreateRequest, job Job, say func(string)) error {
-	what := fmt.Sprintf("make its volume of %d MiB from %s", ask.Size>>20, cmp.Or(ask.From, "Debian "+ask.Debian))
-	if ask.Claim {
+func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request CreateRequest, job Job, say func(string)) error {
+	what := fmt.Sprintf("make its volume of %d MiB from %s", request.Size>>20, cmp.Or(request.From, "Debian "+request.Debian))
+	if request.Claim {
 		what = "claim its volume"
-	} else if ask.Adoption != "" {
+	} else if request.Adoption != "" {
 		what = "complete its volume after an adoption"
-		if ask.Undone {
+		if request.Undone {
 			what = "mark its volume as that of an undone adoption"
 		}
 	}
-	if ask.Restore != nil {
+	if request.Restore != nil {
 		what = "restore its volume from " + job.Restore.From.String()
 	}
 	what += ", requested by " + c.Name
-	making, err := s.beginVolumeJob(ctx, c, ask)
+	making, err := s.beginVolumeJob(ctx, c, request)
 	if err != nil {
 		return err
 	}
 	defer making.End()
-	s.Log.Info("volume job started", "service", string(ask.Service), "what", what)
+	s.Log.Info("volume job started", "service", string(request.Service), "what", what)
 	err = s.Jobs.Run(ctx, job, func(p JobProgress) {
 		if p.Step != "" {
 			say(p.Step)
@@ -207,8 +207,8 @@ func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, ask Create
 	case err != nil:
 		outcome = "not done: " + err.Error()
 	}
-	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: what + ": " + outcome})
-	if ask.Restore != nil {
+	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: what + ": " + outcome})
+	if request.Restore != nil {
 		return restoreError(err)
 	}
 	return err
@@ -216,14 +216,14 @@ func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, ask Create
 
 // beginVolumeJob begins the operation of a job. A claim and the undo of an adoption have none: they
 // change no data, and the front-end is down until they are done.
-func (s *Server) beginVolumeJob(ctx context.Context, c requests.Caller, ask CreateRequest) (requests.Operation, error) {
+func (s *Server) beginVolumeJob(ctx context.Context, c requests.Caller, request CreateRequest) (requests.Operation, error) {
 	switch {
-	case ask.Claim, ask.Undone:
+	case request.Claim, request.Undone:
 		return requests.Operation{End: func() {}}, nil
-	case ask.Adoption != "":
-		return s.Begin(ctx, c.Name, core.OperationAdoption, ask.Service, "")
+	case request.Adoption != "":
+		return s.Begin(ctx, c.Name, core.OperationAdoption, request.Service, "")
 	}
-	return s.Begin(ctx, c.Name, core.OperationRestore, ask.Service, "")
+	return s.Begin(ctx, c.Name, core.OperationRestore, request.Service, "")
 }
 
 // restoreError returns the error of a restore as a refusal if nothing was done.

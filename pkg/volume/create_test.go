@@ -19,7 +19,7 @@ func TestVolumeJob(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		service core.Service
-		ask     CreateRequest
+		request CreateRequest
 		want    string // the job, or a part of the refusal
 	}{
 		{"create", free, CreateRequest{Size: 1, From: "/x"}, "create"},
@@ -35,8 +35,8 @@ func TestVolumeJob(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}, {Name: "xfs", Volume: core.VolumeSpec{FS: "xfs"}}}}, Services: map[core.ServiceName]core.Service{"one": c.service}}
-			c.ask.Service = cmp.Or(c.ask.Service, "one")
-			job, err := (handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}})).volumeJob(c.ask)
+			c.request.Service = cmp.Or(c.request.Service, "one")
+			job, err := (handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}})).volumeJob(c.request)
 			got := ""
 			switch {
 			case err != nil:

@@ -45,50 +45,50 @@ const workDrillRestore = "drill-restore"
 type DrillRestore func(ctx, daemon context.Context, service core.ServiceSpec, from core.BackupPlace, say func(string)) (result rehearsal.Drilled, left, err error)
 
 // drillRestore has a node restore and start the newest backup. The drill ends with its caller.
-func (s *Server) drillRestore(ctx context.Context, c requests.Caller, ask DrillRequest, send func(any) error) (RestoreDrilled, error) {
-	if err := s.needsSnapshots(ask.Service, "a restore drill"); err != nil {
+func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request DrillRequest, send func(any) error) (RestoreDrilled, error) {
+	if err := s.needsSnapshots(request.Service, "a restore drill"); err != nil {
 		return RestoreDrilled{}, err
 	}
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
+	spec := state.Spec.Service(request.Service)
 	if spec == nil {
-		return RestoreDrilled{}, requests.NoService(ask.Service)
+		return RestoreDrilled{}, requests.NoService(request.Service)
 	}
-	if ask.From == nil {
-		ask.From = &spec.Backup.Place
+	if request.From == nil {
+		request.From = &spec.Backup.Place
 	}
-	if ask.From.To == "" {
-		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", ask.Service)
+	if request.From.To == "" {
+		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", request.Service)
 	}
-	if err := ask.From.Check(); err != nil {
+	if err := request.From.Check(); err != nil {
 		return RestoreDrilled{}, api.Refuse("%v", err)
 	}
-	node, err := s.rehearsalNode(ctx, ask.Service)
+	node, err := s.rehearsalNode(ctx, request.Service)
 	if err != nil {
 		return RestoreDrilled{}, err
 	}
 	send = requests.TimedFrom(ctx, send)
-	requests.NewProgress(ctx, send).Say(fmt.Sprintf("restore the newest backup from %s on %s", ask.From, node))
-	return requests.AskAttended[RestoreDrilled](ctx, s.Server, c, node, workDrillRestore, ask, send)
+	requests.NewProgress(ctx, send).Say(fmt.Sprintf("restore the newest backup from %s on %s", request.From, node))
+	return requests.AskAttended[RestoreDrilled](ctx, s.Server, c, node, workDrillRestore, request, send)
 }
 
 // drillRestoreHere is the work on the chosen node.
-func (s *Server) drillRestoreHere(daemon context.Context, by string, ask DrillRequest, say func(string)) (RestoreDrilled, error) {
+func (s *Server) drillRestoreHere(daemon context.Context, by string, request DrillRequest, say func(string)) (RestoreDrilled, error) {
 	ctx, end := requests.Attend(daemon)
 	defer end()
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
-	if spec == nil || ask.From == nil {
-		return RestoreDrilled{}, requests.NoService(ask.Service)
+	spec := state.Spec.Service(request.Service)
+	if spec == nil || request.From == nil {
+		return RestoreDrilled{}, requests.NoService(request.Service)
 	}
-	from, err := s.openPlace(*ask.From)
+	from, err := s.openPlace(*request.From)
 	if err != nil {
 		return RestoreDrilled{}, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, ask.Service, cancel) })()
+	defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, request.Service, cancel) })()
 	defer cancel(nil)
-	s.Log.Info("restore drill started", "service", string(ask.Service), "from", from.String(), "by", by)
+	s.Log.Info("restore drill started", "service", string(request.Service), "from", from.String(), "by", by)
 	began := time.Now()
 	result, left, err := s.DrillRestore(ctx, daemon, *spec, from, say)
 	answer := RestoreDrilled{
@@ -99,7 +99,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, ask DrillRe
 		answer.Age = began.Sub(result.Backup)
 	}
 	if errors.Is(err, rehearsal.ErrBusy) {
-		return answer, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, ask.Service)
+		return answer, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, request.Service)
 	}
 	outcome := "passed with the backup of " + result.Backup.UTC().Format(time.RFC3339)
 	switch {
@@ -113,7 +113,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, ask DrillRe
 		outcome += "; the restored volume is not removed: " + answer.Left
 	}
 	s.AddEvent(daemon, core.AddEvent{
-		EventKind: core.EventVolume, Service: ask.Service, Node: s.Node,
+		EventKind: core.EventVolume, Service: request.Service, Node: s.Node,
 		Reason: fmt.Sprintf("%s from %s, requested by %s: %s", core.RestoreDrill, from, by, outcome),
 	})
 	return answer, s.drillError(err, left)

@@ -42,54 +42,54 @@ type GrowJob struct {
 // workGrow is the work of a holder that grows its volume.
 const workGrow = "grow"
 
-// growLimit bounds the growth of a volume. A file system grows within seconds, and LVM takes longer for
+// growTimeout bounds the growth of a volume. A file system grows within seconds, and LVM takes longer for
 // a cache.
-const growLimit = 5 * time.Minute
+const growTimeout = 5 * time.Minute
 
 // growVolume grows a service's volume. Its holder does that, or this node if no node holds the service.
-func (s *Server) growVolume(ctx context.Context, c requests.Caller, ask GrowRequest, send func(any) error) (Grown, error) {
-	if ask.Size == 0 {
+func (s *Server) growVolume(ctx context.Context, c requests.Caller, request GrowRequest, send func(any) error) (Grown, error) {
+	if request.Size == 0 {
 		return Grown{}, api.Refuse("a volume can't have size 0: give --size, such as 60G")
 	}
-	holder, err := s.HolderOf(ask.Service)
+	holder, err := s.HolderOf(request.Service)
 	if err != nil {
 		return Grown{}, err
 	}
 	say := requests.NewProgress(ctx, send).Say
 	if holder != "" {
-		return requests.Ask[Grown](ctx, s.Server, c, holder, workGrow, ask, say)
+		return requests.Ask[Grown](ctx, s.Server, c, holder, workGrow, request, say)
 	}
 	return requests.Detach(ctx, s.Server, say, func(ctx context.Context, say func(string)) (Grown, error) {
-		return s.growHere(ctx, c.Name, ask, say)
+		return s.growHere(ctx, c.Name, request, say)
 	})
 }
 
 // growHere grows the image, and what of the volume this node uses. A repeated call completes one that
 // was interrupted.
-func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say func(string)) (Grown, error) {
+func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, say func(string)) (Grown, error) {
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
+	spec := state.Spec.Service(request.Service)
 	if spec == nil {
-		return Grown{}, requests.NoService(ask.Service)
+		return Grown{}, requests.NoService(request.Service)
 	}
 	if !s.growing.TryLock() {
 		return Grown{}, api.Refuse("%s is growing a volume already: repeat the command when that has ended", s.Node)
 	}
 	defer s.growing.Unlock()
-	growing, err := s.Begin(ctx, by, core.OperationGrow, ask.Service, "")
+	growing, err := s.Begin(ctx, by, core.OperationGrow, request.Service, "")
 	if err != nil {
 		return Grown{}, err
 	}
 	defer growing.End()
 	job := Job{
 		Volume: worker.Volume{Ceph: s.Jobs.Ceph, Spec: spec.Volume},
-		Grow:   &GrowJob{Size: ask.Size, More: ask.More, Run: s.Jobs.RunDir, Service: ask.Service},
-		Limit:  growLimit, Epoch: state.Services[ask.Service].Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
+		Grow:   &GrowJob{Size: request.Size, More: request.More, Run: s.Jobs.RunDir, Service: request.Service},
+		Limit:  growTimeout, Epoch: state.Services[request.Service].Epoch + 1, NodeNumber: s.nodeNumber(&state, spec.Volume),
 	}
-	if g := state.Services[ask.Service].Grant; g == nil || g.Node != s.Node {
+	if g := state.Services[request.Service].Grant; g == nil || g.Node != s.Node {
 		job.Grow.Run = "" // a record here is of an earlier run
 		if g != nil && spec.Volume.LUN != "" {
-			return Grown{}, api.Refuse("%s has moved to %s: repeat the command", ask.Service, g.Node)
+			return Grown{}, api.Refuse("%s has moved to %s: repeat the command", request.Service, g.Node)
 		}
 	}
 	var grown Grown
@@ -103,7 +103,7 @@ func (s *Server) growHere(ctx context.Context, by string, ask GrowRequest, say f
 	})
 	failedMidway := err != nil && !refusesGrowth(err)
 	if grown.Was != grown.Size || failedMidway {
-		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: growthText(grown, by, err)})
+		s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: growthText(grown, by, err)})
 	}
 	switch {
 	case err == nil:

@@ -32,7 +32,7 @@ func TestGrowVolume(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		service core.Service
-		ask     GrowRequest
+		request GrowRequest
 		fails   error
 		want    string // a part of the job, or of the error
 		code    api.Code
@@ -65,12 +65,12 @@ func TestGrowVolume(t *testing.T) {
 				}
 				return c.fails
 			}}
-			c.ask.Service = "one"
-			grown, err := s.growVolume(t.Context(), requests.Caller{Name: "root"}, c.ask, func(any) error { return nil })
+			c.request.Service = "one"
+			grown, err := s.growVolume(t.Context(), requests.Caller{Name: "root"}, c.request, func(any) error { return nil })
 			got := job
 			if err != nil {
 				got = err.Error()
-			} else if grown.Size != c.ask.Size {
+			} else if grown.Size != c.request.Size {
 				t.Errorf("%+v", grown)
 			}
 			if !strings.Contains(got, c.want) || err != nil && api.CodeOf(err) != c.code || (err == nil) != (c.code == "") {

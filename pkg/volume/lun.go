@@ -17,8 +17,8 @@ import (
 const (
 	// workSnapshotJob is the holder's work that changes the snapshots of a LUN.
 	workSnapshotJob = "snapshot-job"
-	// holderPatience is how long such a change waits for a holder that starts or stops.
-	holderPatience = time.Minute
+	// holderTimeout is how long such a change waits for a holder that starts or stops.
+	holderTimeout = time.Minute
 )
 
 var forLUN = requests.Caller{Name: "another node", Access: api.AccessChange}
@@ -81,7 +81,7 @@ func (s *Server) changeOnLUN(ctx context.Context, order routedJob, say func(stri
 		if err != nil || did.NotHere == "" {
 			return did.Snapshots, err
 		}
-		if clock.Since(ctx, began) > holderPatience || clock.Pause(ctx, time.Second) != nil {
+		if clock.Since(ctx, began) > holderTimeout || clock.Pause(ctx, time.Second) != nil {
 			return Snapshots{}, api.Refuse("%s", did.NotHere)
 		}
 	}

@@ -364,7 +364,7 @@ func TestClaimAndUndoDuringBackup(t *testing.T) {
 		}
 		defer backup.End()
 		for name, c := range map[string]struct {
-			ask     CreateRequest
+			request CreateRequest
 			refused bool
 		}{
 			"claim":    {CreateRequest{Claim: true}, false},
@@ -372,8 +372,8 @@ func TestClaimAndUndoDuringBackup(t *testing.T) {
 			"adoption": {CreateRequest{Adoption: "1a"}, true},
 			"create":   {CreateRequest{From: "/root.tar", Size: 1 << 30}, true},
 		} {
-			c.ask.Service = "one"
-			if _, err := s.volume(t.Context(), operator, c.ask, requeststest.Ignore); api.IsRefused(err) != c.refused || err != nil && !c.refused {
+			c.request.Service = "one"
+			if _, err := s.volume(t.Context(), operator, c.request, requeststest.Ignore); api.IsRefused(err) != c.refused || err != nil && !c.refused {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -50,20 +50,20 @@ const workRehearse = "rehearse"
 type Rehearse func(ctx, daemon context.Context, o rehearsal.Order, say func(string), out io.Writer) (result rehearsal.Result, left, err error)
 
 // rehearse has a node run a command in a clone of the service. The rehearsal ends with its caller.
-func (s *Server) rehearse(ctx context.Context, c requests.Caller, ask RehearseRequest, send func(any) error) (Rehearsed, error) {
-	if err := s.needsSnapshots(ask.Service, "a rehearsal"); err != nil {
+func (s *Server) rehearse(ctx context.Context, c requests.Caller, request RehearseRequest, send func(any) error) (Rehearsed, error) {
+	if err := s.needsSnapshots(request.Service, "a rehearsal"); err != nil {
 		return Rehearsed{}, err
 	}
-	if len(ask.Command) == 0 {
+	if len(request.Command) == 0 {
 		return Rehearsed{}, api.Refuse("a rehearsal needs a command")
 	}
-	node, err := s.rehearsalNode(ctx, ask.Service)
+	node, err := s.rehearsalNode(ctx, request.Service)
 	if err != nil {
 		return Rehearsed{}, err
 	}
 	send = requests.TimedFrom(ctx, send)
 	requests.NewProgress(ctx, send).Say(fmt.Sprintf("rehearse on %s", node))
-	return requests.AskAttended[Rehearsed](ctx, s.Server, c, node, workRehearse, ask, send)
+	return requests.AskAttended[Rehearsed](ctx, s.Server, c, node, workRehearse, request, send)
 }
 
 // rehearsalNode returns this node if it may run the service and does not. Otherwise it returns the
@@ -101,29 +101,29 @@ func (s *Server) rehearsalNode(ctx context.Context, service core.ServiceName) (c
 }
 
 // rehearseHere is the work on the chosen node.
-func (s *Server) rehearseHere(daemon context.Context, by string, ask RehearseRequest, say func(string)) (Rehearsed, error) {
+func (s *Server) rehearseHere(daemon context.Context, by string, request RehearseRequest, say func(string)) (Rehearsed, error) {
 	ctx, end := requests.Attend(daemon)
 	defer end()
 	state := s.Cluster.State()
-	spec := state.Spec.Service(ask.Service)
+	spec := state.Spec.Service(request.Service)
 	if spec == nil {
-		return Rehearsed{}, requests.NoService(ask.Service)
+		return Rehearsed{}, requests.NoService(request.Service)
 	}
 	ctx, cancel := clock.WithCancelCause(ctx)
-	defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, ask.Service, cancel) })()
+	defer clock.Go(ctx, func(ctx context.Context) { s.endWhenHeld(ctx, request.Service, cancel) })()
 	defer cancel(nil)
-	rehearsing, err := s.Begin(daemon, by, core.OperationRehearsal, ask.Service, "")
+	rehearsing, err := s.Begin(daemon, by, core.OperationRehearsal, request.Service, "")
 	if err != nil {
 		return Rehearsed{}, err
 	}
 	defer rehearsing.End()
-	s.Log.Info("rehearsal started", "service", string(ask.Service), "by", by)
-	order := rehearsal.Order{Service: *spec, Snapshot: ask.Snapshot, Command: ask.Command}
+	s.Log.Info("rehearsal started", "service", string(request.Service), "by", by)
+	order := rehearsal.Order{Service: *spec, Snapshot: request.Snapshot, Command: request.Command}
 	result, left, err := s.Rehearse(ctx, daemon, order, say, requests.Output(ctx, say))
 	outcome := "passed"
 	switch {
 	case errors.Is(err, rehearsal.ErrBusy):
-		return Rehearsed{}, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, ask.Service)
+		return Rehearsed{}, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, request.Service)
 	case err != nil:
 		outcome = "not done: " + err.Error()
 	case result.Failure != "":
@@ -135,7 +135,7 @@ func (s *Server) rehearseHere(daemon context.Context, by string, ask RehearseReq
 		outcome += "; the clone is not removed: " + answer.Left
 	}
 	s.AddEvent(daemon, core.AddEvent{
-		EventKind: core.EventVolume, Service: ask.Service, Node: s.Node, Reason: fmt.Sprintf("rehearsal in a clone, requested by %s: %s", by, outcome),
+		EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: fmt.Sprintf("rehearsal in a clone, requested by %s: %s", by, outcome),
 	})
 	return answer, errors.Join(err, leftOf(err, left))
 }

@@ -50,8 +50,8 @@ func (s *Server) RollBack(ctx context.Context, c requests.Caller, service core.S
 }
 
 // rollBackWithin is RollBack as a part of another operation, such as an upgrade that has failed.
-func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, ask RollbackRequest, within string, send func(any) error) (RolledBack, error) {
-	service, to := ask.Service, ask.To
+func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request RollbackRequest, within string, send func(any) error) (RolledBack, error) {
+	service, to := request.Service, request.To
 	if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
 		return RolledBack{}, err
 	}
@@ -82,7 +82,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, ask Roll
 	}
 	watched, cancel := clock.WithCancel(ctx)
 	join := clock.Go(watched, func(ctx context.Context) { s.watchRollback(ctx, c, service, requests.NewProgress(ctx, together).Say) })
-	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service, NoWait: ask.NoWait}, rollback.Token, together)
+	answer, err := s.DoWithin(ctx, c, op.Request{Kind: core.RequestRollback, Service: service, NoWait: request.NoWait}, rollback.Token, together)
 	cancel()
 	join()
 	done := RolledBack{Answer: answer, Saved: saved}
@@ -122,9 +122,9 @@ func (s *Server) watchRollback(ctx context.Context, c requests.Caller, service c
 }
 
 // volumeRollback is the operator's request.
-func (s *Server) volumeRollback(ctx context.Context, c requests.Caller, ask RollbackRequest, send func(any) error) (RolledBack, error) {
-	if err := s.needsSnapshots(ask.Service, "a rollback"); err != nil {
+func (s *Server) volumeRollback(ctx context.Context, c requests.Caller, request RollbackRequest, send func(any) error) (RolledBack, error) {
+	if err := s.needsSnapshots(request.Service, "a rollback"); err != nil {
 		return RolledBack{}, err
 	}
-	return s.rollBackWithin(ctx, c, ask, "", send)
+	return s.rollBackWithin(ctx, c, request, "", send)
 }

@@ -55,26 +55,26 @@ type Freeze struct {
 }
 
 const (
-	// snapshotLimit bounds one order for snapshots, with the write-back before each attempt.
-	snapshotLimit = 3 * time.Minute
+	// snapshotTimeout bounds one order for snapshots, with the write-back before each attempt.
+	snapshotTimeout = 3 * time.Minute
 	// workSnapshot is the holder's work that takes a snapshot.
 	workSnapshot = "snapshot"
 )
 
 // volumeSnapshot is the operator's request to take or remove a snapshot.
-func (s *Server) volumeSnapshot(ctx context.Context, c requests.Caller, ask SnapshotRequest, send func(any) error) (Snapshots, error) {
-	if err := s.needsSnapshots(ask.Service, "a snapshot"); err != nil {
+func (s *Server) volumeSnapshot(ctx context.Context, c requests.Caller, request SnapshotRequest, send func(any) error) (Snapshots, error) {
+	if err := s.needsSnapshots(request.Service, "a snapshot"); err != nil {
 		return Snapshots{}, err
 	}
-	if ask.Remove != "" {
-		return Snapshots{}, s.RemoveSnapshot(ctx, c, ask.Service, ask.Remove)
+	if request.Remove != "" {
+		return Snapshots{}, s.RemoveSnapshot(ctx, c, request.Service, request.Remove)
 	}
-	return s.TakeSnapshot(ctx, c, ask.Service, ask.Take, requests.NewProgress(ctx, send).Say)
+	return s.TakeSnapshot(ctx, c, request.Service, request.Take, requests.NewProgress(ctx, send).Say)
 }
 
 // volumeSnapshots lists the snapshots for an operator.
-func (s *Server) volumeSnapshots(ctx context.Context, _ requests.Caller, ask SnapshotRequest, _ func(any) error) (Snapshots, error) {
-	all, err := s.Snapshots(ctx, ask.Service)
+func (s *Server) volumeSnapshots(ctx context.Context, _ requests.Caller, request SnapshotRequest, _ func(any) error) (Snapshots, error) {
+	all, err := s.Snapshots(ctx, request.Service)
 	return Snapshots{All: all}, err
 }
 
@@ -204,11 +204,11 @@ func (s *Server) runSnapshotJob(ctx context.Context, service core.ServiceName, o
 	if spec == nil {
 		return Snapshots{}, requests.NoService(service)
 	}
-	job := Job{Snapshot: &order, Limit: snapshotLimit, Epoch: borrowedEpoch(state.Services[service]), Volume: worker.Volume{
+	job := Job{Snapshot: &order, Limit: snapshotTimeout, Epoch: borrowedEpoch(state.Services[service]), Volume: worker.Volume{
 		Ceph: s.Jobs.Ceph, Spec: spec.Volume, Mount: filepath.Join(s.Jobs.Mounts, string(service)), RunDir: release.Dir(s.Jobs.RunDir, service),
 	}}
 	job.NodeNumber = s.nodeNumber(&state, spec.Volume)
-	ctx, cancel := clock.WithTimeout(ctx, snapshotLimit)
+	ctx, cancel := clock.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	var found Snapshots
 	err := s.Jobs.Run(ctx, job, func(p JobProgress) {

@@ -108,11 +108,11 @@ type snapshotKeeper struct {
 	Volumes scheduledVolumes
 	Log     *slog.Logger
 
-	next map[core.ServiceName]appointment
+	next map[core.ServiceName]nextRun
 }
 
-// appointment is when a service's snapshots have to be looked at again.
-type appointment struct {
+// nextRun is when a service's snapshots have to be looked at again.
+type nextRun struct {
 	at    time.Time
 	epoch core.Epoch        // another holder may have taken some under a later grant
 	keep  core.SnapshotSpec // the document may have changed
@@ -121,7 +121,7 @@ type appointment struct {
 
 // Run keeps the schedule until ctx ends.
 func (k *snapshotKeeper) Run(ctx context.Context) {
-	k.next = map[core.ServiceName]appointment{}
+	k.next = map[core.ServiceName]nextRun{}
 	for {
 		state := k.State()
 		for _, spec := range state.Spec.Services {
@@ -134,12 +134,12 @@ func (k *snapshotKeeper) Run(ctx context.Context) {
 			if next.epoch == g.Epoch && next.keep == spec.Volume.Snapshots && clock.Now(ctx).Before(next.at) {
 				continue
 			}
-			at, err := k.keepOne(ctx, spec)
+			at, err := k.runSchedule(ctx, spec)
 			failed := err != nil && !errors.Is(err, errLater)
 			if failed && !next.fails {
 				k.Volumes.ScheduleFailed(ctx, spec.Name, err)
 			}
-			k.next[spec.Name] = appointment{at, g.Epoch, spec.Volume.Snapshots, failed}
+			k.next[spec.Name] = nextRun{at, g.Epoch, spec.Volume.Snapshots, failed}
 		}
 		if clock.Pause(ctx, checkEvery) != nil {
 			return
@@ -147,8 +147,8 @@ func (k *snapshotKeeper) Run(ctx context.Context) {
 	}
 }
 
-// keepOne takes and removes what is due for a service. It returns when to look again.
-func (k *snapshotKeeper) keepOne(ctx context.Context, spec core.ServiceSpec) (time.Time, error) {
+// runSchedule takes and removes what is due for a service. It returns when to look again.
+func (k *snapshotKeeper) runSchedule(ctx context.Context, spec core.ServiceSpec) (time.Time, error) {
 	now := clock.Now(ctx)
 	existing, err := k.Volumes.Snapshots(ctx, spec.Name)
 	if err == nil {

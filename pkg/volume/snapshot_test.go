@@ -30,21 +30,21 @@ func (c *snapshotCluster) Propose(_ context.Context, command core.Command) (core
 func TestTakeSnapshot(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		name   string
-		holder core.NodeName
-		down   bool
-		ask    string
-		fails  error
-		freeze bool
-		want   string // a part of the error
-		code   api.Code
+		name    string
+		holder  core.NodeName
+		down    bool
+		request string
+		fails   error
+		freeze  bool
+		want    string // a part of the error
+		code    api.Code
 	}{
-		{name: "on the holder", holder: "n1", ask: "x", freeze: true},
-		{name: "stopped", ask: "x"},
-		{name: "bad name", ask: "-x", want: "can't be the name", code: api.CodeRefused},
-		{name: "holder is silent", holder: "n2", down: true, ask: "x", want: "keepone fence n2", code: api.CodeRefused},
-		{name: "exists", ask: "x", fails: &worker.Failure{Code: worker.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
-		{name: "helper died", ask: "x", fails: worker.ErrControl, want: "snapshot list", code: api.CodeUnknown},
+		{name: "on the holder", holder: "n1", request: "x", freeze: true},
+		{name: "stopped", request: "x"},
+		{name: "bad name", request: "-x", want: "can't be the name", code: api.CodeRefused},
+		{name: "holder is silent", holder: "n2", down: true, request: "x", want: "keepone fence n2", code: api.CodeRefused},
+		{name: "exists", request: "x", fails: &worker.Failure{Code: worker.CodeSnapshot, Message: "already"}, want: "already", code: api.CodeRefused},
+		{name: "helper died", request: "x", fails: worker.ErrControl, want: "snapshot list", code: api.CodeUnknown},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -64,7 +64,7 @@ func TestTakeSnapshot(t *testing.T) {
 				return c.fails
 			}
 			s.Call = requeststest.CallItself(s.ServeHolder)
-			taken, err := s.TakeSnapshot(t.Context(), requests.Caller{Name: "root"}, "one", c.ask, func(string) {})
+			taken, err := s.TakeSnapshot(t.Context(), requests.Caller{Name: "root"}, "one", c.request, func(string) {})
 			if c.want != "" {
 				if err == nil || !strings.Contains(err.Error(), c.want) || api.CodeOf(err) != c.code {
 					t.Errorf("error %v, code %s", err, api.CodeOf(err))

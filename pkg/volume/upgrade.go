@@ -45,12 +45,12 @@ type Upgraded struct {
 const (
 	// workCommand is the holder's work that runs an operator's command in the container.
 	workCommand = "command"
-	// commandLimit bounds the time for which failing probes have no consequence.
-	commandLimit = 4 * time.Hour
-	// writeBackLimit bounds the write-back of what a command has written, also on slow disks.
-	writeBackLimit = 10 * time.Minute
-	// lostHolderLimit is how long an upgrade waits for the failover if the holder is lost.
-	lostHolderLimit = 3 * time.Minute
+	// commandTimeout bounds the time for which failing probes have no consequence.
+	commandTimeout = 4 * time.Hour
+	// writeBackTimeout bounds the write-back of what a command has written, also on slow disks.
+	writeBackTimeout = 10 * time.Minute
+	// lostHolderTimeout is how long an upgrade waits for the failover if the holder is lost.
+	lostHolderTimeout = 3 * time.Minute
 )
 
 // RunCommand runs a command in the container of a service that this node holds, and returns its
@@ -70,7 +70,7 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	}
 	ctx, end := requests.Attend(daemon)
 	defer end()
-	ctx, cancel := clock.WithTimeout(ctx, commandLimit)
+	ctx, cancel := clock.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	s.Log.Info("an operator's command runs in the container; probes have no consequence meanwhile", "service", string(order.Service), "by", by)
 	exit, err = s.RunCommand(ctx, order.Service, order.Command, requests.Output(ctx, say))
@@ -79,7 +79,7 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 		return exit, err
 	}
 	// I8: a failover from now on counts as the restart, so the next holder must find all of the upgrade.
-	ctx, stop := clock.WithTimeout(daemon, writeBackLimit)
+	ctx, stop := clock.WithTimeout(daemon, writeBackTimeout)
 	defer stop()
 	if err := s.Jobs.WriteBack(ctx, order.Service); err != nil {
 		return -1, fmt.Errorf("the command succeeded, but its changes may not be in its storage: %w", err)
@@ -89,78 +89,78 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 
 // upgrade runs a command in the container of a running service, between a snapshot and a restart.
 // The command ends with its caller. What follows the command does not.
-func (s *Server) upgrade(ctx context.Context, c requests.Caller, ask UpgradeRequest, send func(any) error) (Upgraded, error) {
-	if err := s.needsSnapshots(ask.Service, "an upgrade with a snapshot"); err != nil {
+func (s *Server) upgrade(ctx context.Context, c requests.Caller, request UpgradeRequest, send func(any) error) (Upgraded, error) {
+	if err := s.needsSnapshots(request.Service, "an upgrade with a snapshot"); err != nil {
 		return Upgraded{}, err
 	}
 	state := s.Cluster.State()
-	g := state.Services[ask.Service].Grant
+	g := state.Services[request.Service].Grant
 	switch {
-	case len(ask.Command) == 0:
+	case len(request.Command) == 0:
 		return Upgraded{}, api.Refuse("an upgrade needs a command")
-	case state.Spec.Service(ask.Service) == nil:
-		return Upgraded{}, requests.NoService(ask.Service)
+	case state.Spec.Service(request.Service) == nil:
+		return Upgraded{}, requests.NoService(request.Service)
 	case g == nil || g.Phase != core.PhaseRunning:
-		return Upgraded{}, api.Refuse("%s must run and answer before its upgrade: `keepone service start %[1]s` first", ask.Service)
+		return Upgraded{}, api.Refuse("%s must run and answer before its upgrade: `keepone service start %[1]s` first", request.Service)
 	case state.Maintenance.On:
-		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", ask.Service)
+		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", request.Service)
 	}
-	if ask.AutoRollback {
+	if request.AutoRollback {
 		if err := s.CheckLevel(core.AddRequest{RequestKind: core.RequestRollback}); err != nil {
 			return Upgraded{}, err
 		}
 	}
 	return requests.DetachSending(ctx, s.Server, send, func(daemon context.Context, send func(any) error) (Upgraded, error) {
-		return s.upgradeOn(ctx, daemon, c, g.Node, ask, send)
+		return s.upgradeOn(ctx, daemon, c, g.Node, request, send)
 	})
 }
 
 // upgradeOn carries out the upgrade. ctx ends with the caller.
-func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holder core.NodeName, ask UpgradeRequest, send func(any) error) (Upgraded, error) {
+func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holder core.NodeName, request UpgradeRequest, send func(any) error) (Upgraded, error) {
 	send = requests.TimedFrom(daemon, send)
 	progress := requests.NewProgress(daemon, send)
-	upgrade, err := s.Begin(daemon, c.Name+" on "+string(s.Node), core.OperationUpgrade, ask.Service, "")
+	upgrade, err := s.Begin(daemon, c.Name+" on "+string(s.Node), core.OperationUpgrade, request.Service, "")
 	if err != nil {
 		return Upgraded{}, err
 	}
 	defer upgrade.End()
 	result := Upgraded{Snapshot: "before-upgrade-" + core.TimeInName(clock.Now(daemon))}
-	failedBefore, known := s.Inspector.FaultsOf(daemon, c, ask.Service)
+	failedBefore, known := s.Inspector.FaultsOf(daemon, c, request.Service)
 	progress.Say("take snapshot " + result.Snapshot)
-	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: ask.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
+	if _, err := s.takeSnapshotWithin(daemon, c, snapshotOrder{Service: request.Service, Name: result.Snapshot, Within: upgrade.Token}, func(string) {}); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
-	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: ask.AutoRollback}
-	if err := s.recordUpgrade(daemon, ask.Service, record); err != nil {
+	record := UnfinishedUpgrade{Operation: upgrade.Token, Snapshot: result.Snapshot, AutoRollback: request.AutoRollback}
+	if err := s.recordUpgrade(daemon, request.Service, record); err != nil {
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	// The snapshot may have waited for a failover. A command that is sent to the lost holder would count as interrupted.
-	if current := s.Cluster.State().Services[ask.Service].Grant; current != nil {
+	if current := s.Cluster.State().Services[request.Service].Grant; current != nil {
 		holder = current.Node
 	}
 	progress.Say(fmt.Sprintf("run the command in the container on %s", holder))
-	ran := s.runOf(ask.Service)
-	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{ask.Service, ask.Command}, send)
+	ran := s.runOf(request.Service)
+	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
 	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
-		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
+		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)
 	}
 	outcome := upgradeOutcome{}
 	result.Exit = exit
 	switch {
 	case err != nil:
-		outcome = upgradeOutcome{failure: err.Error(), spoilt: true}
+		outcome = upgradeOutcome{failure: err.Error(), needsRollback: true}
 	case exit != 0:
-		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), spoilt: true}
+		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), needsRollback: true}
 	default:
 		record.Applied = true
-		s.updateUpgrade(daemon, ask.Service, upgrade.Token, &record)
-		outcome = s.restartUpgraded(daemon, c, ask.Service, ran, upgrade.Token, send)
+		s.updateUpgrade(daemon, request.Service, upgrade.Token, &record)
+		outcome = s.restartUpgraded(daemon, c, request.Service, ran, upgrade.Token, send)
 	}
 	if outcome.failure == "" && known {
-		failed, _ := s.Inspector.FaultsOf(daemon, c, ask.Service)
+		failed, _ := s.Inspector.FaultsOf(daemon, c, request.Service)
 		if why := s.Inspector.Broken(failedBefore, failed); why != "" {
-			outcome = upgradeOutcome{failure: "after the command and a restart, " + why, spoilt: true}
+			outcome = upgradeOutcome{failure: "after the command and a restart, " + why, needsRollback: true}
 		}
 	}
 	result.Failure = outcome.failure
@@ -168,23 +168,23 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	if result.Failure != "" {
 		text = "failed: " + result.Failure
 	}
-	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: ask.Service, Node: holder, Reason: fmt.Sprintf(
+	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: holder, Reason: fmt.Sprintf(
 		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s has the state before it", c.Name, s.Node, text, result.Snapshot)})
 	if result.Failure == "" {
-		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
+		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return result, nil
 	}
-	record.Applied = !outcome.spoilt
+	record.Applied = !outcome.needsRollback
 	record.Reported = true
-	s.updateUpgrade(daemon, ask.Service, upgrade.Token, &record)
-	if outcome.spoilt && ask.AutoRollback {
+	s.updateUpgrade(daemon, request.Service, upgrade.Token, &record)
+	if outcome.needsRollback && request.AutoRollback {
 		progress.Say(fmt.Sprintf("the upgrade failed: %s; roll back", result.Failure))
-		result.Saved, err = s.rollBackUpgrade(daemon, c, ask.Service, result.Snapshot, upgrade.Token, send)
+		result.Saved, err = s.rollBackUpgrade(daemon, c, request.Service, result.Snapshot, upgrade.Token, send)
 		if err != nil {
 			result.NotRolledBack = s.explainNoRollback(err)
 			return result, nil
 		}
-		s.updateUpgrade(daemon, ask.Service, upgrade.Token, nil)
+		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 	}
 	return result, nil
 }
@@ -210,7 +210,7 @@ func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service
 		if err == nil {
 			break
 		}
-		if clock.Since(ctx, began) >= lostHolderLimit {
+		if clock.Since(ctx, began) >= lostHolderTimeout {
 			return "", err
 		}
 		if err := clock.Pause(ctx, requests.FollowEvery); err != nil {
@@ -226,8 +226,8 @@ func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service
 
 // upgradeOutcome is why an upgrade has failed; empty: it has succeeded.
 type upgradeOutcome struct {
-	failure string
-	spoilt  bool // by the command, so that a rollback repairs it
+	failure       string
+	needsRollback bool // by the command, so that a rollback repairs it
 }
 
 // serviceRun identifies one run of a service.
@@ -268,7 +268,7 @@ func (s *Server) restartUpgraded(ctx context.Context, c requests.Caller, service
 	case svc.Grant.Epoch == ran.epoch && svc.Grant.Run == ran.run && svc.Grant.Phase == core.PhaseRunning:
 		return upgradeOutcome{failure: fmt.Sprintf("the command succeeded, but %s was not restarted: %v. `keepone service restart %[1]s` does that", service, err)}
 	}
-	return upgradeOutcome{failure: fmt.Sprintf("after the command and a restart, %s does not answer: %s%s", service, where, lastRunFailure(svc)), spoilt: true}
+	return upgradeOutcome{failure: fmt.Sprintf("after the command and a restart, %s does not answer: %s%s", service, where, lastRunFailure(svc)), needsRollback: true}
 }
 
 func lastRunFailure(svc core.Service) string {
@@ -299,7 +299,7 @@ func failsToStart(svc core.Service, ran serviceRun, since core.Time) bool {
 // awaitLaterRun waits until the service answers in a later run than ran. It gives up when an operator
 // stops the service, when starts after since fail, or when a failover and a start would have ended.
 func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ran serviceRun, since core.Time) (core.State, bool) {
-	limit := lostHolderLimit
+	limit := lostHolderTimeout
 	state := s.Cluster.State()
 	if spec := state.Spec.Service(service); spec != nil {
 		limit += spec.StartLimit

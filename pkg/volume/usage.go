@@ -15,8 +15,8 @@ import (
 
 const (
 	// usageEvery is the pause between two readings of the volumes' usage.
-	usageEvery = 10 * time.Second
-	usageLimit = 2 * time.Second
+	usageEvery   = 10 * time.Second
+	usageTimeout = 2 * time.Second
 )
 
 // usage has the size and the usage of the volumes that are mounted on this node.
@@ -68,7 +68,7 @@ func readUse(ctx context.Context, s release.Storage) (Use, error) {
 	if err != nil {
 		return Use{}, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, usageLimit)
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
 	defer cancel()
 	is, err := blockfs.UsageOf(ctx, s.Mount)
 	use := Use{Size: size, FileSystem: is.Size, Used: is.Used, Free: is.Free}

@@ -144,7 +144,7 @@ func New(o Options) (*App, error) {
 	}
 	a.containers = &container.Containers{Binary: o.Binary, RunDir: o.File.RunDir, VolumesDir: o.File.VolumesDir}
 	a.prober = prober.New(a.containers, id.Unseal, o.Log)
-	a.observer = observe.New(o.File.Name, boottime.Now(), func() { nudge(a.decideNow) })
+	a.observer = observe.New(o.File.Name, boottime.Now(), func() { wake(a.decideNow) })
 	a.guard = newGuardLink(a)
 	a.checks = newChecks(a)
 	return a, nil
@@ -154,8 +154,8 @@ func cephOf(f config.NodeFile) worker.Ceph {
 	return worker.Ceph{Conf: f.Ceph.Conf, Keyring: f.Ceph.Keyring, User: f.Ceph.User, Monitors: filepath.Join(f.DataDir, monhost.File)}
 }
 
-// nudge wakes a loop that waits on c.
-func nudge(c chan struct{}) {
+// wake wakes a loop that waits on c.
+func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -187,7 +187,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 		Self: a.file.Name, Incarnation: a.id.Incarnation, DataDir: a.file.DataDir,
 		Stream: api.NewStream(a.file.Name, mux, dialer), Caller: a.peers,
 		ElectionTimeout: a.electionAtStart(), Logger: a.log, Authorize: a.authority, CheckOnLeader: func(c core.Command) error { return a.leader.Permits(c) },
-		OnApply: func(core.State) { nudge(a.decideNow) },
+		OnApply: func(core.State) { wake(a.decideNow) },
 	})
 	if err != nil {
 		return fmt.Errorf("start keeponed: %w", err)
@@ -208,7 +208,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	if err := a.listen(ctx, mux); err != nil {
 		return err
 	}
-	if err := a.found(ctx); err != nil {
+	if err := a.bootstrap(ctx); err != nil {
 		return err
 	}
 	a.agent = a.newAgent()
@@ -252,9 +252,9 @@ func (a *App) listen(ctx context.Context, mux *api.Mux) error {
 	return nil
 }
 
-// found creates the cluster if `keepone init` left its first document. The document stays until
+// bootstrap creates the cluster if `keepone init` left its first document. The document stays until
 // everything is committed, so the next start continues after an interruption.
-func (a *App) found(ctx context.Context) error {
+func (a *App) bootstrap(ctx context.Context) error {
 	path := filepath.Join(a.file.DataDir, config.FirstDocumentFile)
 	text, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
@@ -294,13 +294,13 @@ func (a *App) newAgent() *agent.Agent {
 		},
 		Replica:      a.replica,
 		Starter:      starter{a.helpers, a.checks.ceph.Timeout},
-		Node:         Node(a.file.RunDir, func() { nudge(a.reportNow) }),
+		Node:         Node(a.file.RunDir, func() { wake(a.reportNow) }),
 		Net:          Network(func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,
 		PendingUnit:  a.prober.PendingUnit,
 		Claims:       a.offers.Manager.Claims,
 		Leased:       a.guard.leased,
-		StartFailed:  func() { nudge(a.checks.startFailed) },
+		StartFailed:  func() { wake(a.checks.startFailed) },
 		VolumeFull:   a.volumeFull,
 		ShuttingDown: release.InitShuttingDown,
 		Suspended:    a.containers.Suspended,

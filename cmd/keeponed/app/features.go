@@ -46,7 +46,7 @@ func (a *App) register() feature.Offers {
 				return a.checks.surveys.do(ctx, a.file.Name, a.checks.checker.Ceph)
 			},
 			AskCeph:   func(ctx context.Context, r worker.Request) (worker.Response, error) { return a.checks.ceph.Ask(ctx, r) },
-			DecideNow: func() { nudge(a.decideNow) }, ReportNow: func() { nudge(a.reportNow) },
+			DecideNow: func() { wake(a.decideNow) }, ReportNow: func() { wake(a.reportNow) },
 		},
 	}
 	for _, register := range registered {
@@ -69,7 +69,7 @@ func (s services) Health() map[core.ServiceName]string             { return s.ap
 func (s services) Probes() map[core.ServiceName][]core.FailedProbe { return s.app.agent.Probes() }
 
 func (s services) GuardAnswers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, guardLimit)
+	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
 	client, err := guard.Dial(s.app.file.RunDir)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	pokeEvery  = 500 * time.Millisecond
-	guardLimit = time.Second
+	pokeEvery    = 500 * time.Millisecond
+	guardTimeout = time.Second
 )
 
 // guardLink connects the daemon with the guards. It configures the guard of this node, and receives
@@ -33,7 +33,7 @@ func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
 
 // run keeps guard.conf up to date, and reports to the guard that this daemon is healthy.
 func (g *guardLink) run(ctx context.Context) {
-	defer clock.Go(ctx, g.poke)()
+	defer clock.Go(ctx, g.reportHealthy)()
 	var version uint64
 	var members int
 	for ctx.Err() == nil {
@@ -128,8 +128,8 @@ func withPort(links []netip.Addr, port uint16) []netip.AddrPort {
 	return all
 }
 
-// poke reports to the guard that this daemon is healthy.
-func (g *guardLink) poke(ctx context.Context) {
+// reportHealthy reports to the guard that this daemon is healthy.
+func (g *guardLink) reportHealthy(ctx context.Context) {
 	var client *guard.Client
 	defer func() {
 		if client != nil {
@@ -143,10 +143,10 @@ func (g *guardLink) poke(ctx context.Context) {
 			client, err = guard.Dial(g.app.file.RunDir)
 		}
 		if err == nil {
-			bounded, cancel := context.WithTimeout(ctx, guardLimit)
+			bounded, cancel := context.WithTimeout(ctx, guardTimeout)
 			err = client.ReportHealthy(bounded)
 			if err == nil && !known {
-				err = g.meet(bounded, client)
+				err = g.checkVersion(bounded, client)
 			}
 			cancel()
 		}
@@ -158,8 +158,8 @@ func (g *guardLink) poke(ctx context.Context) {
 	}
 }
 
-// meet asks the guard for its version.
-func (g *guardLink) meet(ctx context.Context, client *guard.Client) error {
+// checkVersion asks the guard for its version.
+func (g *guardLink) checkVersion(ctx context.Context, client *guard.Client) error {
 	status, err := client.Status(ctx)
 	if err != nil {
 		return err
@@ -167,7 +167,7 @@ func (g *guardLink) meet(ctx context.Context, client *guard.Client) error {
 	g.mu.Lock()
 	g.runs = cmp.Or(status.Version, "an earlier version") // the first versions don't report it
 	g.mu.Unlock()
-	nudge(g.app.reportNow)
+	wake(g.app.reportNow)
 	return nil
 }
 
@@ -179,7 +179,7 @@ func (g *guardLink) version() string {
 
 // leased returns whether the guard has a live lease for the grant.
 func (g *guardLink) leased(service core.ServiceName, epoch core.Epoch) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), guardLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), guardTimeout)
 	defer cancel()
 	client, err := guard.Dial(g.app.file.RunDir)
 	if err != nil {

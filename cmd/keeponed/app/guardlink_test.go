@@ -22,7 +22,7 @@ func TestGuardOfAnotherVersion(t *testing.T) {
 	poked := make(chan struct{})
 	go func() {
 		defer close(poked)
-		g.poke(ctx)
+		g.reportHealthy(ctx)
 	}()
 	for _, version := range []string{"1", "2"} {
 		stop := guardOf(t, dir, version)

@@ -70,8 +70,8 @@ func (a *App) serveTime(context.Context, core.NodeName, json.RawMessage) (any, e
 	return a.replica.Now(), nil
 }
 
-// askLimit bounds one question to the leader.
-const askLimit = time.Second
+// queryTimeout bounds one question to the leader.
+const queryTimeout = time.Second
 
 // catchUp waits until this node has applied all that was committed when it was called. Before that
 // its State may lack a grant that it has, and the agent would stop a service that it should adopt.
@@ -82,14 +82,14 @@ func (a *App) catchUp(ctx context.Context) error {
 	var target uint64
 	for {
 		if leader := a.replica.Leader(); leader != "" && target == 0 {
-			bounded, cancel := context.WithTimeout(ctx, askLimit)
+			bounded, cancel := context.WithTimeout(ctx, queryTimeout)
 			if err := a.peers.Call(bounded, leader, methodApplied, struct{}{}, &target); err != nil {
 				a.log.Debug("ask the leader for its applied index", "err", err)
 			}
 			cancel()
 		}
 		if target > 0 && a.replica.Applied() >= target {
-			a.askTime(ctx)
+			a.syncClusterTime(ctx)
 			return nil
 		}
 		select {
@@ -112,10 +112,10 @@ func (a *App) followLeaderTime(ctx context.Context) {
 	}
 }
 
-// askTime advances the cluster time to the leader's. Older versions don't answer. Then the time is
+// syncClusterTime advances the cluster time to the leader's. Older versions don't answer. Then the time is
 // late until the next entry.
-func (a *App) askTime(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+func (a *App) syncClusterTime(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	term := a.replica.Term()
 	var now core.Time

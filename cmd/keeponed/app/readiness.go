@@ -48,7 +48,7 @@ func newChecks(a *App) *checks {
 		return storageHelper{worker.NewControl(a.helpers, cephOf(a.file)), a}
 	})}
 	state := func() core.State { return a.replica.State() }
-	report := func() { nudge(a.reportNow) }
+	report := func() { wake(a.reportNow) }
 	call := func(ctx context.Context, member core.NodeName, method string, in, out any) error {
 		return a.peers.Call(ctx, member, method, in, out)
 	}
@@ -99,9 +99,9 @@ func (c *checks) loops(a *App) []func(context.Context) {
 	return []func(context.Context){
 		c.bmcs.Watch, c.caches.Watch,
 		func(ctx context.Context) {
-			c.storage.Watch(ctx, c.startFailed, a.replica.State, func() { nudge(a.reportNow) })
+			c.storage.Watch(ctx, c.startFailed, a.replica.State, func() { wake(a.reportNow) })
 		},
-		func(ctx context.Context) { c.uplinks.Watch(ctx, a.replica.State, func() { nudge(a.reportNow) }) },
+		func(ctx context.Context) { c.uplinks.Watch(ctx, a.replica.State, func() { wake(a.reportNow) }) },
 	}
 }
 

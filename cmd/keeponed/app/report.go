@@ -37,8 +37,8 @@ func (a *App) sendReport(ctx context.Context, leader core.NodeName) {
 	}
 }
 
-// dated is a report as it is sent. What it adds to core.Report is for operators.
-type dated struct {
+// sentReport is a report as it is sent. What it adds to core.Report is for operators.
+type sentReport struct {
 	core.Report
 	Wall   time.Time
 	Own    op.Own
@@ -46,7 +46,7 @@ type dated struct {
 }
 
 // report returns the report about this node.
-func (a *App) report() dated {
+func (a *App) report() sentReport {
 	state := a.replica.State()
 	holds, left := a.holds(state)
 	r := core.Report{
@@ -61,7 +61,7 @@ func (a *App) report() dated {
 		Uplinks:        a.checks.uplinks.Report(time.Now()),
 		HeartbeatsFrom: a.observer.Hears(state, boottime.Now()),
 	}
-	return dated{r, time.Now(), a.status.Own(), a.agent.Probes()}
+	return sentReport{r, time.Now(), a.status.Own(), a.agent.Probes()}
 }
 
 // booted returns when the first process of this node started. A node may also be a container or a
@@ -103,7 +103,7 @@ func (a *App) holds(state core.State) (holds []core.Target, words map[core.Servi
 		g := state.Services[name].Grant
 		isGrantedHere := g != nil && g.BootID == a.instance
 		if !isGrantedHere || g.Phase == core.PhaseReleasing || g.Phase == core.PhaseContained {
-			words = leftWords(words, name, l)
+			words = describeLeftover(words, name, l)
 		}
 		if !seen[name] {
 			seen[name] = true
@@ -123,8 +123,8 @@ func (a *App) holds(state core.State) (holds []core.Target, words map[core.Servi
 	return holds, words
 }
 
-// leftWords adds a leftover to the text about its service. The text stays short.
-func leftWords(words map[core.ServiceName]string, name core.ServiceName, l release.Leftover) map[core.ServiceName]string {
+// describeLeftover adds a leftover to the text about its service. The text stays short.
+func describeLeftover(words map[core.ServiceName]string, name core.ServiceName, l release.Leftover) map[core.ServiceName]string {
 	const most = 200
 	if words == nil {
 		words = map[core.ServiceName]string{}
@@ -144,7 +144,7 @@ func leftWords(words map[core.ServiceName]string, name core.ServiceName, l relea
 
 // serveReport takes a member's report. The name is from its certificate.
 func (a *App) serveReport(_ context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
-	var r dated
+	var r sentReport
 	if err := format1.Unmarshal(body, &r); err != nil {
 		return nil, err
 	}

@@ -14,10 +14,10 @@ type shared[K comparable, T any] struct {
 }
 
 type sharedRun[T any] struct {
-	asking int // number of callers that wait; 0: they have all gone, and the run is about to end
-	cancel context.CancelFunc
-	done   chan struct{}
-	answer T // set when done is closed
+	callers int // number of callers that wait; 0: they have all gone, and the run is about to end
+	cancel  context.CancelFunc
+	done    chan struct{}
+	answer  T // set when done is closed
 }
 
 // do returns the result of f, or an error if ctx ends first. The context of f ends when all callers
@@ -46,14 +46,14 @@ func (s *shared[K, T]) join(ctx context.Context, key K, f func(context.Context) 
 	defer s.mu.Unlock()
 	run = s.runs[key]
 	if run != nil {
-		if run.asking == 0 {
+		if run.callers == 0 {
 			return run, false
 		}
-		run.asking++
+		run.callers++
 		return run, true
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	run = &sharedRun[T]{asking: 1, cancel: cancel, done: make(chan struct{})}
+	run = &sharedRun[T]{callers: 1, cancel: cancel, done: make(chan struct{})}
 	if s.runs == nil {
 		s.runs = map[K]*sharedRun[T]{}
 	}
@@ -72,8 +72,8 @@ func (s *shared[K, T]) join(ctx context.Context, key K, f func(context.Context) 
 // leave ends the run if no other caller waits for it.
 func (s *shared[K, T]) leave(run *sharedRun[T]) {
 	s.mu.Lock()
-	run.asking--
-	last := run.asking == 0
+	run.callers--
+	last := run.callers == 0
 	s.mu.Unlock()
 	if last {
 		run.cancel()

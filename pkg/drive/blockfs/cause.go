@@ -18,15 +18,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// readLimit bounds the read that distinguishes hanging storage from a slow file system. It is
+// readTimeout bounds the read that distinguishes hanging storage from a slow file system. It is
 // short, since a start that failed must be undone next.
-const readLimit = 2 * time.Second
+const readTimeout = 2 * time.Second
 
 const headSize = 4096 // bytes that identify a file system
 
 // readHead reads the device's first block without the page cache.
 func readHead(ctx context.Context, device string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readTimeout)
 	defer cancel()
 	buffer := make([]byte, 2*headSize) // O_DIRECT needs an aligned buffer
 	skip := headSize - int(uintptr(unsafe.Pointer(&buffer[0]))%headSize)

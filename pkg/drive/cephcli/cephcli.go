@@ -46,19 +46,19 @@ func (c Client) connection(ctx context.Context) []string {
 }
 
 const (
-	// connectLimit is for the first contact, in seconds. A client tries another monitor after 3 s.
-	connectLimit = "10"
-	// callLimit is for one command. `rbd` has no limit of its own while the OSDs don't answer.
-	callLimit = 30 * time.Second
+	// connectTimeout is for the first contact, in seconds. A client tries another monitor after 3 s.
+	connectTimeout = "10"
+	// callTimeout is for one command. `rbd` has no limit of its own while the OSDs don't answer.
+	callTimeout = 30 * time.Second
 )
 
 // ceph runs `ceph` and returns its standard output.
 func (c Client) ceph(ctx context.Context, args ...string) ([]byte, error) {
-	return c.run(ctx, append([]string{"ceph", "--connect-timeout", connectLimit}, args...)...)
+	return c.run(ctx, append([]string{"ceph", "--connect-timeout", connectTimeout}, args...)...)
 }
 
 func (c Client) run(ctx context.Context, argv ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := keyring.Check(c.Conf, c.Keyring, c.User); err != nil { // else the program aborts
 		return nil, fmt.Errorf("%w: %w", ErrDenied, err)

@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	// callLimit bounds one request. A monitor answers in milliseconds unless its disk hangs.
-	callLimit = 2 * time.Second
-	// answerLimit bounds the memory for an answer. A monitor's status has a few kilobytes.
-	answerLimit = 4 << 20
+	// callTimeout bounds one request. A monitor answers in milliseconds unless its disk hangs.
+	callTimeout = 2 * time.Second
+	// maxResponseSize bounds the memory for an answer. A monitor's status has a few kilobytes.
+	maxResponseSize = 4 << 20
 	// electionTimeout is how long monitors wait for the vote of one that is off. Ceph's default is 5 s.
 	// The others answer within milliseconds.
 	electionTimeout = 1.0
-	// electionLimit is how long the short timeout stays set. If the monitors have no quorum then, they
+	// electionWaitTimeout is how long the short timeout stays set. If the monitors have no quorum then, they
 	// are too slow for it, and continue with their own.
-	electionLimit = 3 * time.Second
-	pollEvery     = 50 * time.Millisecond
+	electionWaitTimeout = 3 * time.Second
+	pollEvery           = 50 * time.Millisecond
 )
 
 // Sockets returns the admin sockets of the monitors on this machine. run is /run/ceph. Ceph in
@@ -58,15 +58,15 @@ func (m Monitor) ReplaceQuorum(ctx context.Context, off []netip.Addr) (bool, err
 		return false, err
 	}
 	defer restore()
-	if err := m.ask(ctx, nil, "quorum enter"); err != nil {
+	if err := m.request(ctx, nil, "quorum enter"); err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, electionLimit)
+	ctx, cancel := context.WithTimeout(ctx, electionWaitTimeout)
 	defer cancel()
 	for {
 		select {
 		case <-ctx.Done():
-			return true, fmt.Errorf("the monitors have no quorum within %v: %w", electionLimit, ctx.Err())
+			return true, fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
 		case <-time.After(pollEvery):
 		}
 		if status, err = m.status(ctx); err == nil && status.settledWithout(off) {
@@ -86,7 +86,7 @@ func (m Monitor) CallElection(ctx context.Context, silent []netip.Addr) error {
 	if !hasQuorum || status.settledWithout(silent) {
 		return nil
 	}
-	return m.ask(ctx, nil, "quorum enter")
+	return m.request(ctx, nil, "quorum enter")
 }
 
 // shortenElection sets a short timeout for elections until restore is called. It is not stored: a
@@ -94,17 +94,17 @@ func (m Monitor) CallElection(ctx context.Context, silent []netip.Addr) error {
 func (m Monitor) shortenElection(ctx context.Context) (restore func(), err error) {
 	const setting = "mon_election_timeout"
 	var is map[string]string
-	if err := m.ask(ctx, &is, "config get", "var", setting); err != nil {
+	if err := m.request(ctx, &is, "config get", "var", setting); err != nil {
 		return nil, err
 	}
 	if seconds, err := strconv.ParseFloat(is[setting], 64); err == nil && seconds <= electionTimeout {
 		return func() {}, nil
 	}
 	value := []string{strconv.FormatFloat(electionTimeout, 'f', -1, 64)}
-	if err := m.ask(ctx, nil, "config set", "var", setting, "val", value); err != nil {
+	if err := m.request(ctx, nil, "config set", "var", setting, "val", value); err != nil {
 		return nil, err
 	}
-	return func() { _ = m.ask(context.WithoutCancel(ctx), nil, "config unset", "var", setting) }, nil
+	return func() { _ = m.request(context.WithoutCancel(ctx), nil, "config unset", "var", setting) }, nil
 }
 
 // status is a part of a monitor's answer to mon_status.
@@ -124,7 +124,7 @@ type status struct {
 
 func (m Monitor) status(ctx context.Context) (status, error) {
 	var s status
-	return s, m.ask(ctx, &s, "mon_status")
+	return s, m.request(ctx, &s, "mon_status")
 }
 
 // votes reports whether the monitor takes part in elections. One that copies its data from the others
@@ -149,8 +149,8 @@ func (s status) settledWithout(off []netip.Addr) bool {
 	return true
 }
 
-// ask sends a command with pairs of arguments, and decodes the answer into result unless that is nil.
-func (m Monitor) ask(ctx context.Context, result any, command string, args ...any) error {
+// request sends a command with pairs of arguments, and decodes the answer into result unless that is nil.
+func (m Monitor) request(ctx context.Context, result any, command string, args ...any) error {
 	order := map[string]any{"prefix": command}
 	for i := 0; i+1 < len(args); i += 2 {
 		order[fmt.Sprint(args[i])] = args[i+1]
@@ -167,7 +167,7 @@ func (m Monitor) ask(ctx context.Context, result any, command string, args ...an
 
 // call sends one request: JSON and a zero byte. The answer is its length in four bytes, and the text.
 func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", m.Socket)
 	if err != nil {
@@ -186,8 +186,8 @@ func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error)
 	if err := binary.Read(conn, binary.BigEndian, &length); err != nil {
 		return nil, err
 	}
-	if length > answerLimit {
-		return nil, fmt.Errorf("the answer has %d bytes, at most %d are expected", length, answerLimit)
+	if length > maxResponseSize {
+		return nil, fmt.Errorf("the answer has %d bytes, at most %d are expected", length, maxResponseSize)
 	}
 	answer := make([]byte, length)
 	_, err = io.ReadFull(conn, answer)

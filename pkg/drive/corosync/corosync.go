@@ -14,16 +14,16 @@ import (
 // ErrNotRunning means that corosync does not answer on this node.
 var ErrNotRunning = errors.New("corosync does not answer on this node: see `systemctl status corosync`, or start it with `systemctl start corosync`")
 
-// askBound bounds a call of a tool. It takes 35 ms on a quiet machine, but hangs if this node's
+// queryTimeout bounds a call of a tool. It takes 35 ms on a quiet machine, but hangs if this node's
 // corosync does.
-const askBound = 5 * time.Second
+const queryTimeout = 5 * time.Second
 
 // notQuorate is the exit code of corosync-quorumtool -s without a quorum (corosync-quorumtool(8)).
 const notQuorate = 2
 
 // ReadQuorum reads quorum and members. It is no error if there is no quorum.
 func ReadQuorum(ctx context.Context) (Quorum, error) {
-	out, err := ask(ctx, "corosync-quorumtool", "-s", "-p")
+	out, err := query(ctx, "corosync-quorumtool", "-s", "-p")
 	if err != nil {
 		return Quorum{}, fmt.Errorf("read corosync's quorum: %w", err)
 	}
@@ -33,16 +33,16 @@ func ReadQuorum(ctx context.Context) (Quorum, error) {
 // ReadTotem reads the timing in use. It may differ from corosync.conf until corosync reads that
 // file again.
 func ReadTotem(ctx context.Context) (Totem, error) {
-	out, err := ask(ctx, "corosync-cmapctl")
+	out, err := query(ctx, "corosync-cmapctl")
 	if err != nil {
 		return Totem{}, fmt.Errorf("read corosync's timing: %w", err)
 	}
 	return ParseTotem(out)
 }
 
-// ask runs a tool and returns its output. The exit code notQuorate is no error.
-func ask(ctx context.Context, argv ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, askBound)
+// query runs a tool and returns its output. The exit code notQuorate is no error.
+func query(ctx context.Context, argv ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out, err := drive.Output(ctx, argv...)
 	var fail *drive.Error

@@ -65,7 +65,7 @@ func renamed[T any](table map[string]T, names map[string]string) map[string]T {
 
 // Hosts returns Pacemaker's names of its nodes. It returns none if Pacemaker does not answer.
 func Hosts(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, attributeBound)
+	ctx, cancel := context.WithTimeout(ctx, attributeTimeout)
 	defer cancel()
 	s, err := ReadStatus(ctx)
 	if err != nil {

@@ -21,17 +21,17 @@ var (
 )
 
 const (
-	// attributeBound bounds a call of this node's pacemaker-attrd. It takes 30 ms and waits for no
+	// attributeTimeout bounds a call of this node's pacemaker-attrd. It takes 30 ms and waits for no
 	// other node.
-	attributeBound = 3 * time.Second
-	// askBound bounds crm_mon or a change of the CIB. They take 50 ms, or seconds during an
+	attributeTimeout = 3 * time.Second
+	// queryTimeout bounds crm_mon or a change of the CIB. They take 50 ms, or seconds during an
 	// election of the DC.
-	askBound = 20 * time.Second
+	queryTimeout = 20 * time.Second
 )
 
 // ReadStatus reads the state of the cluster, with the history of fences.
 func ReadStatus(ctx context.Context) (Status, error) {
-	ctx, cancel := context.WithTimeout(ctx, askBound)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out, err := drive.Output(ctx, "crm_mon", "-1", "--output-as=xml", "--fence-history=2")
 	if err == nil {
@@ -45,7 +45,7 @@ func ReadStatus(ctx context.Context) (Status, error) {
 
 // ReadCIB reads the present CIB, in XML.
 func ReadCIB(ctx context.Context) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, askBound)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out, err := drive.Output(ctx, "cibadmin", "--query")
 	if err != nil {
@@ -56,12 +56,12 @@ func ReadCIB(ctx context.Context) ([]byte, error) {
 
 // SetAttribute sets a transient attribute of this node. It ends when the node leaves the cluster.
 func SetAttribute(ctx context.Context, name, value string) error {
-	return run(ctx, attributeBound, "set node attribute "+name, "attrd_updater", "--name", name, "--update", value)
+	return run(ctx, attributeTimeout, "set node attribute "+name, "attrd_updater", "--name", name, "--update", value)
 }
 
 // DeleteAttribute deletes a transient attribute of this node, if it exists.
 func DeleteAttribute(ctx context.Context, name string) error {
-	return run(ctx, attributeBound, "delete node attribute "+name, "attrd_updater", "--name", name, "--delete")
+	return run(ctx, attributeTimeout, "delete node attribute "+name, "attrd_updater", "--name", name, "--delete")
 }
 
 // Role is a resource, or only the promoted role of a promotable one.
@@ -83,14 +83,14 @@ func (r Role) args() []string {
 func Move(ctx context.Context, r Role, node string, ends time.Duration) error {
 	return forNode(ctx, node, func(host string) error {
 		argv := append([]string{"crm_resource", "--move", "--node", host}, r.args()...)
-		return run(ctx, askBound, fmt.Sprintf("move %s to %s", r.Resource, host), append(argv, lifetime(ends)...)...)
+		return run(ctx, queryTimeout, fmt.Sprintf("move %s to %s", r.Resource, host), append(argv, lifetime(ends)...)...)
 	})
 }
 
 // Clear removes the constraint of Move, if there is one. A ban of another node stays.
 func Clear(ctx context.Context, r Role, node string) error {
 	return forNode(ctx, node, func(host string) error {
-		return run(ctx, askBound, "clear constraints of "+r.Resource, append([]string{"crm_resource", "--clear", "--node", host}, r.args()...)...)
+		return run(ctx, queryTimeout, "clear constraints of "+r.Resource, append([]string{"crm_resource", "--clear", "--node", host}, r.args()...)...)
 	})
 }
 
@@ -107,37 +107,37 @@ func lifetime(d time.Duration) []string {
 func Standby(ctx context.Context, node string, on bool) error {
 	value := map[bool]string{true: "on", false: "off"}[on]
 	return forNode(ctx, node, func(host string) error {
-		return run(ctx, askBound, fmt.Sprintf("set standby of %s %s", host, value),
+		return run(ctx, queryTimeout, fmt.Sprintf("set standby of %s %s", host, value),
 			"crm_attribute", "--node", host, "--name", "standby", "--update", value, "--lifetime", "forever")
 	})
 }
 
-// settleBound bounds Settle. Pacemaker probes every resource on every node, which takes a second on
+// settleTimeout bounds Settle. Pacemaker probes every resource on every node, which takes a second on
 // a quiet machine.
-const settleBound = 20 * time.Second
+const settleTimeout = 20 * time.Second
 
 // Settle waits until Pacemaker has nothing left to do. In maintenance-mode it has then probed every
 // resource. When that mode ends, a resource that was not found counts as stopped, and Pacemaker
 // stops what depends on it. An error means that Pacemaker is still at work, or may never finish.
 func Settle(ctx context.Context) error {
-	return run(ctx, settleBound, "wait for Pacemaker", "crm_resource", "--wait", "--timeout", strconv.Itoa(int(settleBound.Seconds())-1))
+	return run(ctx, settleTimeout, "wait for Pacemaker", "crm_resource", "--wait", "--timeout", strconv.Itoa(int(settleTimeout.Seconds())-1))
 }
 
 // MaintenanceMode sets or ends maintenance-mode, in which Pacemaker starts, stops and moves
 // nothing. Call Settle before it ends.
 func MaintenanceMode(ctx context.Context, on bool) error {
-	return run(ctx, askBound, "set maintenance-mode", "crm_attribute", "--name", "maintenance-mode", "--update", strconv.FormatBool(on))
+	return run(ctx, queryTimeout, "set maintenance-mode", "crm_attribute", "--name", "maintenance-mode", "--update", strconv.FormatBool(on))
 }
 
 // Stop disables a resource until Start.
 func Stop(ctx context.Context, resource string) error {
-	return run(ctx, askBound, "set target-role of "+resource,
+	return run(ctx, queryTimeout, "set target-role of "+resource,
 		"crm_resource", "--resource", resource, "--meta", "--set-parameter", "target-role", "--parameter-value", "Stopped")
 }
 
 // Start enables a resource again. Pacemaker decides where it runs.
 func Start(ctx context.Context, resource string) error {
-	err := run(ctx, askBound, "delete target-role of "+resource,
+	err := run(ctx, queryTimeout, "delete target-role of "+resource,
 		"crm_resource", "--resource", resource, "--meta", "--delete-parameter", "target-role")
 	if errors.Is(err, ErrUnknown) && exists(ctx, resource) {
 		return nil // Pacemaker 3.0 reports an error if there is nothing to delete
@@ -148,7 +148,7 @@ func Start(ctx context.Context, resource string) error {
 // exists reports whether Pacemaker has the resource. Its tools use the same exit code for a missing
 // resource and a missing attribute.
 func exists(ctx context.Context, resource string) bool {
-	return run(ctx, askBound, "find "+resource, "crm_resource", "--resource", resource, "--query-xml") == nil
+	return run(ctx, queryTimeout, "find "+resource, "crm_resource", "--resource", resource, "--query-xml") == nil
 }
 
 // run runs a tool. After a timeout the change may have been made or not.

@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
 )
 
-// limit bounds the installation of about 100 packages over a slow line.
-const limit = 30 * time.Minute
+// installTimeout bounds the installation of about 100 packages over a slow line.
+const installTimeout = 30 * time.Minute
 
 // included are the packages that a front-end needs before those of OpenNebula can be installed.
 var included = []string{
@@ -48,7 +48,7 @@ type Container struct {
 
 // Make installs the container in dir, as config and rootfs. dir must be empty.
 func Make(ctx context.Context, dir string, c Container) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, installTimeout)
 	defer cancel()
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		return errors.New("the program mmdebstrap is missing on this node: run `apt install mmdebstrap`")

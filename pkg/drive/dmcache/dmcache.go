@@ -84,7 +84,7 @@ func (c Cache) activate(ctx context.Context, image string, cached bool) (device 
 	if err != nil {
 		return "", err
 	}
-	ways := imageWays(image)
+	ways := imagePaths(image)
 	if cached {
 		if err := c.create(ctx, CacheName(c.Name), c.cacheTable(sectors, image)); err != nil {
 			return "", err
@@ -139,7 +139,7 @@ func (c Cache) cacheTable(sectors uint64, image string) string {
 // the kernel logs each of them. More tries would slow the node down.
 const imageTries = 60
 
-func imageWays(image string) []string { return slices.Repeat([]string{image}, imageTries) }
+func imagePaths(image string) []string { return slices.Repeat([]string{image}, imageTries) }
 
 // multipathTable returns the table of the multipath device. It sends every request to the first
 // path that has not failed yet. A failed path is never used again: a cache misses later writes, and
@@ -159,7 +159,7 @@ var ErrNotRemoved = errors.New("the cache was not removed")
 // Remove removes the devices over the image. Nothing may use them any more. Devices that do not
 // exist are no error.
 func (c Cache) Remove(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, removeLimit)
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	for _, name := range []string{c.Name, CacheName(c.Name)} {
 		if err := c.remove(ctx, name); err != nil {

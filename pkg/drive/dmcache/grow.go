@@ -13,9 +13,9 @@ import (
 // requests since then (I8).
 var ErrVolumeFailed = errors.New("the volume has failed, and must be activated again")
 
-// suspendLimit bounds the wait for the requests in progress. While the device is suspended, further
+// suspendTimeout bounds the wait for the requests in progress. While the device is suspended, further
 // ones wait.
-const suspendLimit = 10 * time.Second
+const suspendTimeout = 10 * time.Second
 
 // Guard makes another process resume the suspended device, if this one ends before it calls done.
 type Guard func(device string) (done func(), err error)
@@ -36,7 +36,7 @@ func (c Cache) Grow(ctx context.Context, image string, guard Guard) (noCache str
 	if fits(c.Name) && (!cached || fits(CacheName(c.Name))) {
 		return "", nil
 	}
-	if err := c.replace(ctx, multipathTable(sectors, imageWays(image)...), guard); err != nil {
+	if err := c.replace(ctx, multipathTable(sectors, imagePaths(image)...), guard); err != nil {
 		return "", err
 	}
 	if !cached {
@@ -67,7 +67,7 @@ func (c Cache) growCache(ctx context.Context, sectors uint64, image string, guar
 	if err := c.create(ctx, CacheName(c.Name), c.cacheTable(sectors, image)); err != nil {
 		return err
 	}
-	return c.replace(ctx, multipathTable(sectors, append([]string{"/dev/mapper/" + CacheName(c.Name)}, imageWays(image)...)...), guard)
+	return c.replace(ctx, multipathTable(sectors, append([]string{"/dev/mapper/" + CacheName(c.Name)}, imagePaths(image)...)...), guard)
 }
 
 // replace gives the device another table. The paths of a new table have not failed. So the old ones
@@ -87,7 +87,7 @@ func (c Cache) replace(ctx context.Context, table string, guard Guard) (err erro
 		}
 		done()
 	}()
-	limited, cancel := context.WithTimeout(ctx, suspendLimit)
+	limited, cancel := context.WithTimeout(ctx, suspendTimeout)
 	defer cancel()
 	if _, err := c.run(limited, "dmsetup", "suspend", "--nolockfs", c.Name); err != nil {
 		return fmt.Errorf("suspend %s, which waits for Ceph: %w", c.Name, err)

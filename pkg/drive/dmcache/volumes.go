@@ -15,8 +15,8 @@ import (
 
 const (
 	sector = 512
-	// removeLimit is for two removals. Each is repeated while udev still reads the device.
-	removeLimit = 5 * time.Second
+	// removeTimeout is for two removals. Each is repeated while udev still reads the device.
+	removeTimeout = 5 * time.Second
 )
 
 // Logical volumes of a cache.

@@ -168,7 +168,7 @@ func (a *Agent) input(options core.AgentOptions, action string) string {
 	defer a.mu.Unlock()
 	var in strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(options)) {
-		spelling, _ := a.metadata.spelling(name)
+		spelling, _ := a.metadata.optionName(name)
 		fmt.Fprintf(&in, "%s=%s\n", spelling, options[name])
 	}
 	if a.system != "" {
@@ -232,8 +232,8 @@ type parameter struct {
 	} `xml:"content"`
 }
 
-// spelling returns the name under which the agent lists an option, or false if it has no such option.
-func (m metadata) spelling(name string) (string, bool) {
+// optionName returns the name under which the agent lists an option, or false if it has no such option.
+func (m metadata) optionName(name string) (string, bool) {
 	for _, candidate := range []string{name, core.OptionName(name)} {
 		if slices.ContainsFunc(m.Parameters, func(p parameter) bool { return p.Name == candidate }) {
 			return candidate, true
@@ -291,7 +291,7 @@ func (a *Agent) checked(ctx context.Context) (string, error) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(a.spec.Options)) {
-		if _, known := m.spelling(name); !known {
+		if _, known := m.optionName(name); !known {
 			return "", fmt.Errorf("%w: it has no option %s: `man %s` lists them under STDIN PARAMETERS", ErrUnusable, name, a.spec.Agent)
 		}
 	}

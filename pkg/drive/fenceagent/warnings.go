@@ -48,11 +48,11 @@ func (a *Agent) Warnings() []core.DeviceWarning {
 			Next: "make sure that nothing suspends the machine, then add `never_suspended = true` to that fence device",
 		})
 	}
-	return append(list, a.slowness()...)
+	return append(list, a.timeoutWarnings()...)
 }
 
-// slowness returns a warning if a whole power-off would take longer than the device's limit.
-func (a *Agent) slowness() []core.DeviceWarning {
+// timeoutWarnings returns a warning if a whole power-off would take longer than the device's limit.
+func (a *Agent) timeoutWarnings() []core.DeviceWarning {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if len(a.readings) == 0 {

@@ -67,7 +67,7 @@ func newSender(a Access) (*sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find interface: %w", err)
 	}
-	if err := away(func() (err error) { s.namespace, err = netns.New(); return err }); err != nil {
+	if err := onLockedThread(func() (err error) { s.namespace, err = netns.New(); return err }); err != nil {
 		return nil, fmt.Errorf("create network namespace: %w", err)
 	}
 	// Without ARP, frames are sent to the link's own hardware address. Both ends therefore have it.
@@ -236,7 +236,7 @@ func send(to netip.Addr, p port) error {
 
 // inside runs do in the sender's namespace.
 func (s *sender) inside(do func() error) error {
-	return away(func() error {
+	return onLockedThread(func() error {
 		if err := netns.Set(s.namespace); err != nil {
 			return err
 		}
@@ -244,9 +244,9 @@ func (s *sender) inside(do func() error) error {
 	})
 }
 
-// away runs do on a thread that may change its network namespace. A thread that can't return to this
+// onLockedThread runs do on a thread that may change its network namespace. A thread that can't return to this
 // machine's stays locked, and the runtime ends it with the goroutine.
-func away(do func() error) error {
+func onLockedThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()

@@ -15,9 +15,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// callLimit bounds one call of a firewall's program. firewall-cmd is written in Python and takes a
+// callTimeout bounds one call of a firewall's program. firewall-cmd is written in Python and takes a
 // second on a slow machine.
-const callLimit = 20 * time.Second
+const callTimeout = 20 * time.Second
 
 // Run runs a program and returns its output. It is drive.Output, or a fake in tests.
 type Run func(ctx context.Context, argv ...string) ([]byte, error)
@@ -45,7 +45,7 @@ type Host struct {
 }
 
 func (h Host) call(ctx context.Context, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	run := h.Run
 	if run == nil {

@@ -97,11 +97,11 @@ type bridged struct {
 	asRouted bool // the rules for routed packets apply too
 }
 
-// fates is the set of what may happen to such packets in a chain.
-type fates uint8
+// outcomes is the set of what may happen to such packets in a chain.
+type outcomes uint8
 
 const (
-	accepted fates = 1 << iota
+	accepted outcomes = 1 << iota
 	dropped
 	undecided
 )
@@ -113,7 +113,7 @@ func (r ruleset) dropsBridged(p bridged) string {
 		if base.Family != "bridge" && !(routed && p.asRouted) {
 			continue
 		}
-		found := r.fates(base.Family+" "+base.Table+" ", base.Name, p, 0)
+		found := r.outcomes(base.Family+" "+base.Table+" ", base.Name, p, 0)
 		if found&undecided != 0 && base.Policy != "drop" {
 			found |= accepted
 		}
@@ -124,18 +124,18 @@ func (r ruleset) dropsBridged(p bridged) string {
 	return ""
 }
 
-// fates follows all ways through a chain.
-func (r ruleset) fates(table, name string, p bridged, level int) fates {
+// outcomes follows all ways through a chain.
+func (r ruleset) outcomes(table, name string, p bridged, level int) outcomes {
 	if level > deepest {
 		return accepted
 	}
-	var found fates
+	var found outcomes
 	for _, rule := range r.chains[table+name] {
-		applies, verdict, target := p.judge(rule, strings.HasPrefix(table, "bridge "))
+		applies, verdict, target := p.evaluate(rule, strings.HasPrefix(table, "bridge "))
 		if applies == no {
 			continue
 		}
-		var then fates
+		var then outcomes
 		switch verdict {
 		case "accept", "queue", "vmap":
 			then = accepted
@@ -144,7 +144,7 @@ func (r ruleset) fates(table, name string, p bridged, level int) fates {
 		case "return":
 			then = undecided
 		case "jump", "goto":
-			then = r.fates(table, target, p, level+1)
+			then = r.outcomes(table, target, p, level+1)
 		default:
 			continue
 		}
@@ -170,8 +170,8 @@ const (
 	yes
 )
 
-// judge returns whether a rule applies, and what it then does.
-func (p bridged) judge(rule []statement, inBridge bool) (applies answer, verdict, target string) {
+// evaluate returns whether a rule applies, and what it then does.
+func (p bridged) evaluate(rule []statement, inBridge bool) (applies answer, verdict, target string) {
 	applies = yes
 	for _, part := range rule {
 		for kind, value := range part {

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// idleLimit is when an idle session is closed. Most BMCs have only four sessions, for all nodes
+	// idleTimeout is when an idle session is closed. Most BMCs have only four sessions, for all nodes
 	// of the cluster. The BMC's own limit is 60 s (IPMI 2.0 §6.12.15).
-	idleLimit = 5 * time.Second
+	idleTimeout = 5 * time.Second
 	// After a login that failed, or a busy answer, the next question waits, doubling from first to last, so that a
 	// struggling BMC is not flooded. last is small beside the bound of a fence.
 	firstPause = 50 * time.Millisecond
@@ -72,7 +72,7 @@ func call[T any](parent context.Context, b *BMC, verb string, f func(context.Con
 	case <-ctx.Done():
 		return none, b.fail(parent, verb, ErrBusy)
 	}
-	defer b.rest()
+	defer b.closeWhenIdle()
 	answer, err := tries(ctx, b, f)
 	if err != nil {
 		return none, b.fail(parent, verb, err)
@@ -131,7 +131,7 @@ func (b *BMC) ready(ctx context.Context) error {
 		<-l.done
 	}
 	b.login, b.session = nil, l.session
-	b.judge(l.err)
+	b.updateBackoff(l.err)
 	return l.err
 }
 
@@ -156,8 +156,8 @@ func (b *BMC) begin() {
 	b.login = l
 }
 
-// judge sets the earliest time of the next login, given the result of the last one.
-func (b *BMC) judge(err error) {
+// updateBackoff sets the earliest time of the next login, given the result of the last one.
+func (b *BMC) updateBackoff(err error) {
 	switch {
 	case err == nil:
 		b.pause, b.refused = 0, nil
@@ -183,15 +183,15 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// rest closes the session when it has been idle for a while.
-func (b *BMC) rest() {
+// closeWhenIdle closes the session when it has been idle for a while.
+func (b *BMC) closeWhenIdle() {
 	if b.session != nil {
 		b.session.fresh = false
 	}
 	if b.session == nil && b.login == nil {
 		return
 	}
-	b.idle = time.AfterFunc(idleLimit, func() {
+	b.idle = time.AfterFunc(idleTimeout, func() {
 		select {
 		case b.turn <- struct{}{}:
 			b.drop()

@@ -10,7 +10,7 @@ type status byte
 
 func (s status) Error() string { return fmt.Sprintf("status %#02x at login", byte(s)) }
 
-func (s status) means() error {
+func (s status) cause() error {
 	switch s {
 	case 0x01, 0x0B: // no resources for a session, or for one of that role
 		return ErrBusy
@@ -31,7 +31,7 @@ type refusal byte
 
 func (r refusal) Error() string { return fmt.Sprintf("completion code %#02x", byte(r)) }
 
-func (r refusal) means() error {
+func (r refusal) cause() error {
 	switch r {
 	case 0xC0, 0xC3, 0xCE, 0xCF: // busy; it took too long; no response could be given, or not to a repeated question
 		return ErrBusy

@@ -18,7 +18,7 @@ func TestStatuses(t *testing.T) {
 		ErrParameter: {0x12, 0x13},
 	} {
 		for _, code := range codes {
-			if got := code.means(); !errors.Is(got, want) {
+			if got := code.cause(); !errors.Is(got, want) {
 				t.Errorf("%v means %v", code, got)
 			}
 		}

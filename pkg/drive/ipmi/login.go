@@ -43,7 +43,7 @@ func (s *session) login(ctx context.Context, suite suite, user, password string,
 
 	hello := append(append([]byte{0, 0, 0, 0}, sidC...), rM...)
 	hello = append(append(hello, who[0], 0, 0), who[1:]...)
-	answer, err := s.greet(ctx, rakp1, hello, 40+suite.hash().Size())
+	answer, err := s.handshake(ctx, rakp1, hello, 40+suite.hash().Size())
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *session) login(ctx context.Context, suite suite, user, password string,
 	}
 	session := suite.mac(kg, rM, rC, who)
 	proof := append(append([]byte{0, 0, 0, 0}, sidC...), suite.mac(key, rC, sidM, who)...)
-	answer, err = s.greet(ctx, rakp3, proof, 8+suite.code)
+	answer, err = s.handshake(ctx, rakp3, proof, 8+suite.code)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (s *session) propose(ctx context.Context, suite suite) error {
 	for kind, algorithm := range []byte{suite.login, suite.integrity, aesCBC128} {
 		ask = append(ask, byte(kind), 0, 0, 8, algorithm, 0, 0, 0)
 	}
-	answer, err := s.greet(ctx, openSession, ask, 36)
+	answer, err := s.handshake(ctx, openSession, ask, 36)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (s *session) propose(ctx context.Context, suite suite) error {
 
 // raise gives the session the privilege that power off needs: it begins with less (IPMI 2.0 §22.18).
 func (s *session) raise(ctx context.Context) error {
-	_, err := s.ask(ctx, untilSilent, functionApp, setPrivilege, operator)
+	_, err := s.command(ctx, untilSilent, functionApp, setPrivilege, operator)
 	switch code, _ := refused(err); code {
 	case 0x80, 0x81, 0x82: // not available to this user; above the limit of user or channel; can't be lowered
 		return fmt.Errorf("%w (%w)", ErrPrivilege, code)
@@ -150,17 +150,17 @@ func (s *session) raise(ctx context.Context) error {
 // steps are the questions of a login.
 var steps = map[byte]int{openSession: stepOpen, rakp1: stepName, rakp3: stepProof}
 
-// greet sends one message of the login and returns the BMC's answer, of so many bytes. A refusal is an error. Only the
+// handshake sends one message of the login and returns the BMC's answer, of so many bytes. A refusal is an error. Only the
 // first message is repeated: with each other one the BMC moves on, and a second one of the kind spoils the login.
-func (s *session) greet(ctx context.Context, kind byte, message []byte, size int) ([]byte, error) {
+func (s *session) handshake(ctx context.Context, kind byte, message []byte, size int) ([]byte, error) {
 	answer, err := s.exchange(ctx, steps[kind], func() []byte {
 		if len(s.sent) > 0 && kind != openSession {
 			return nil
 		}
 		message[0] = byte(len(s.sent)) // the message's tag, which the answer repeats
-		return enclose(kind, 0, 0, message)
+		return encodeDatagram(kind, 0, 0, message)
 	}, func(b []byte) ([]byte, error) {
-		payload, err := disclose(b, kind+1, 0)
+		payload, err := decodeDatagram(b, kind+1, 0)
 		switch {
 		case err != nil:
 			return nil, err
@@ -183,7 +183,7 @@ func (s *session) greet(ctx context.Context, kind byte, message []byte, size int
 		return nil, err
 	}
 	if code := status(answer[1]); code != 0 {
-		return nil, fmt.Errorf("%w (%w)", code.means(), code)
+		return nil, fmt.Errorf("%w (%w)", code.cause(), code)
 	}
 	return answer[:size], nil
 }

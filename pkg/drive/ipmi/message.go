@@ -18,8 +18,8 @@ const (
 	headSize       = 16   // RMCP's header and the session's (IPMI 2.0 table 13-8)
 )
 
-// enclose adds the headers of a datagram to a payload. Outside a session both numbers are zero.
-func enclose(kind byte, session, sequence uint32, payload []byte) []byte {
+// encodeDatagram adds the headers of a datagram to a payload. Outside a session both numbers are zero.
+func encodeDatagram(kind byte, session, sequence uint32, payload []byte) []byte {
 	b := make([]byte, 0, headSize+len(payload))
 	b = append(b, 0x06, 0, 0xFF, 0x07, formatRMCPPlus, kind)
 	b = binary.LittleEndian.AppendUint32(b, session)
@@ -28,8 +28,8 @@ func enclose(kind byte, session, sequence uint32, payload []byte) []byte {
 	return append(b, payload...)
 }
 
-// disclose returns the payload of a datagram of that kind and session.
-func disclose(datagram []byte, kind byte, session uint32) ([]byte, error) {
+// decodeDatagram returns the payload of a datagram of that kind and session.
+func decodeDatagram(datagram []byte, kind byte, session uint32) ([]byte, error) {
 	if len(datagram) < headSize || datagram[4] != formatRMCPPlus {
 		return nil, errShape
 	}

@@ -40,9 +40,9 @@ func (p *pace) wait() time.Duration {
 	return min(max(p.try, 2*p.slow, 2*p.slower, 2*p.missed), p.limit)
 }
 
-// heard notes an answer. Only a step that no earlier login reached gives the BMC more time: one that always stops at
+// recordResponse notes an answer. Only a step that no earlier login reached gives the BMC more time: one that always stops at
 // the same step is given up like a silent one.
-func (p *pace) heard(step int, took time.Duration) {
+func (p *pace) recordResponse(step int, took time.Duration) {
 	p.slower = max(p.slower, took)
 	if step > p.step {
 		p.step = step

@@ -62,7 +62,7 @@ func (s seal) close(session, sequence uint32, message []byte) []byte {
 	payload := make([]byte, aes.BlockSize+len(plain))
 	_, _ = rand.Read(payload[:aes.BlockSize]) // never fails
 	cipher.NewCBCEncrypter(s.block, payload[:aes.BlockSize]).CryptBlocks(payload[aes.BlockSize:], plain)
-	b := enclose(sealedMessage, session, sequence, payload)
+	b := encodeDatagram(sealedMessage, session, sequence, payload)
 	b = append(b, 0xFF, 0xFF, 2, 0x07) // fills up to a multiple of four: the payload is one, and the session's header
 	return append(b, s.authCode(b)...)
 }
@@ -70,7 +70,7 @@ func (s seal) close(session, sequence uint32, message []byte) []byte {
 // open returns the message of a datagram that the BMC secured for this session. I3: a host that
 // forges the BMC's address or changes its answers must not be able to report off.
 func (s seal) open(datagram []byte, session uint32) ([]byte, error) {
-	payload, err := disclose(datagram, sealedMessage, session)
+	payload, err := decodeDatagram(datagram, sealedMessage, session)
 	if err != nil {
 		return nil, err
 	}

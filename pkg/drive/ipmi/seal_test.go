@@ -55,7 +55,7 @@ func TestPaddedByABlock(t *testing.T) {
 	plain := append(bytes.Clone(message), 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 16)
 	vector := make([]byte, 16)
 	cipher.NewCBCEncrypter(s.block, vector).CryptBlocks(plain, plain)
-	b := append(enclose(sealedMessage, 5, 6, append(vector, plain...)), 0xFF, 0xFF, 2, 7)
+	b := append(encodeDatagram(sealedMessage, 5, 6, append(vector, plain...)), 0xFF, 0xFF, 2, 7)
 	got, err := s.open(append(b, s.authCode(b)...), 5)
 	if err != nil || !bytes.Equal(got, message) {
 		t.Fatalf("% x, %v", got, err)
@@ -90,8 +90,8 @@ func FuzzAnswers(f *testing.F) {
 	}
 	status := append([]byte{0x81, 0x04, 0, 0x20, 4, 1, 0}, 0x20, 0, 0, 0)
 	for way, datagram := range [][]byte{
-		enclose(openSession+1, 0, 0, append([]byte{0, 0, 0, 0, 4, 3, 2, 1}, make([]byte, 28)...)),
-		enclose(rakp1+1, 0, 0, append([]byte{0, 0, 0, 0, 4, 3, 2, 1}, make([]byte, 52)...)),
+		encodeDatagram(openSession+1, 0, 0, append([]byte{0, 0, 0, 0, 4, 3, 2, 1}, make([]byte, 28)...)),
+		encodeDatagram(rakp1+1, 0, 0, append([]byte{0, 0, 0, 0, 4, 3, 2, 1}, make([]byte, 52)...)),
 		s.close(ours, 1, status),
 		status,
 	} {
@@ -102,9 +102,9 @@ func FuzzAnswers(f *testing.F) {
 		session := &session{conn: socket, pace: newPace(time.Millisecond, time.Millisecond), ours: ours, theirs: 1, seal: s}
 		switch way % 4 {
 		case 0:
-			_, _ = session.greet(t.Context(), openSession, make([]byte, 8), 36)
+			_, _ = session.handshake(t.Context(), openSession, make([]byte, 8), 36)
 		case 1:
-			_, _ = session.greet(t.Context(), rakp1, make([]byte, 8), 60)
+			_, _ = session.handshake(t.Context(), rakp1, make([]byte, 8), 60)
 		case 2:
 			session.seal.sign = []byte("another key")
 			if state, err := session.power(t.Context()); err == nil {

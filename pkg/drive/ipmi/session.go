@@ -24,9 +24,9 @@ const (
 	closeSession = 0x3C
 )
 
-// maxAsked is how many questions one session takes: their numbers have six bits, and none is given twice, so that an
+// maxRequests is how many questions one session takes: their numbers have six bits, and none is given twice, so that an
 // answer of long ago never fits a question of now (I3).
-const maxAsked = 63
+const maxRequests = 63
 
 // session is one login. It is used by one call at a time.
 type session struct {
@@ -49,7 +49,7 @@ type session struct {
 // usable reports whether a session that rested can take another call. One that left a question of an earlier call
 // without an answer for long was lost, as by a restart of the BMC.
 func (s *session) usable() bool {
-	return s.asked < maxAsked && (s.since.IsZero() || time.Since(s.since) < s.pace.wait())
+	return s.asked < maxRequests && (s.since.IsZero() || time.Since(s.since) < s.pace.wait())
 }
 
 // open logs in (IPMI 2.0 §13.15). The cipher suite is set, so that nothing is negotiated.
@@ -96,7 +96,7 @@ func (b *BMC) dial(ctx context.Context) (*session, error) {
 
 // power reads the chassis' power (IPMI 2.0 §28.2).
 func (s *session) power(ctx context.Context) (State, error) {
-	status, err := s.ask(ctx, untilSilent, functionChassis, chassisStatus)
+	status, err := s.command(ctx, untilSilent, functionChassis, chassisStatus)
 	switch {
 	case err != nil:
 		return Unknown, err
@@ -114,7 +114,7 @@ func (s *session) control(ctx context.Context, on bool) error {
 	if on {
 		order = 1
 	}
-	_, err := s.ask(ctx, untilSilent, functionChassis, chassisControl, order)
+	_, err := s.command(ctx, untilSilent, functionChassis, chassisControl, order)
 	return err
 }
 
@@ -124,7 +124,7 @@ func (s *session) identity(ctx context.Context) (string, error) {
 	if s.guid != "" {
 		return s.guid, nil
 	}
-	raw, err := s.ask(ctx, identityTries, functionApp, systemGUID)
+	raw, err := s.command(ctx, identityTries, functionApp, systemGUID)
 	_, isRefused := refused(err)
 	isMalformed := err == nil && len(raw) != len(s.system)
 	if isRefused || isMalformed {
@@ -154,19 +154,19 @@ func (s *session) close() {
 const (
 	// identityTries: there are boards that call themselves busy whenever they are asked for their GUID.
 	identityTries = 3
-	untilSilent   = maxAsked
+	untilSilent   = maxRequests
 )
 
-// ask sends a command and returns the data after the completion code. It repeats the command while
+// command sends a command and returns the data after the completion code. It repeats the command while
 // the BMC is busy, a limited number of times.
-func (s *session) ask(ctx context.Context, tries int, function, command byte, data ...byte) ([]byte, error) {
+func (s *session) command(ctx context.Context, tries int, function, command byte, data ...byte) ([]byte, error) {
 	pause := firstPause
 	for {
-		answer, err := s.once(ctx, function, command, data)
+		answer, err := s.commandOnce(ctx, function, command, data)
 		code, ok := refused(err)
 		tries--
-		isBusy := ok && errors.Is(code.means(), ErrBusy)
-		if !isBusy || tries <= 0 || s.asked >= maxAsked {
+		isBusy := ok && errors.Is(code.cause(), ErrBusy)
+		if !isBusy || tries <= 0 || s.asked >= maxRequests {
 			return answer, err
 		}
 		if sleep(ctx, pause) != nil {
@@ -176,8 +176,8 @@ func (s *session) ask(ctx context.Context, tries int, function, command byte, da
 	}
 }
 
-// once asks one question until it is answered, in several datagrams if need be: an answer to any of them counts.
-func (s *session) once(ctx context.Context, function, command byte, data []byte) ([]byte, error) {
+// commandOnce asks one question until it is answered, in several datagrams if need be: an answer to any of them counts.
+func (s *session) commandOnce(ctx context.Context, function, command byte, data []byte) ([]byte, error) {
 	first := s.asked + 1
 	if s.since.IsZero() {
 		s.since = time.Now()
@@ -185,7 +185,7 @@ func (s *session) once(ctx context.Context, function, command byte, data []byte)
 	answer, err := s.exchange(ctx, stepCommand, func() []byte {
 		// An idle session may be lost, and a new login is quicker than a second wait.
 		mayBeLost := len(s.sent) > 0 && !s.fresh
-		if mayBeLost || s.asked >= maxAsked {
+		if mayBeLost || s.asked >= maxRequests {
 			return nil
 		}
 		return s.next(function, command, data)
@@ -204,7 +204,7 @@ func (s *session) once(ctx context.Context, function, command byte, data []byte)
 	}
 	s.since = time.Time{}
 	if code := refusal(answer[0]); code != 0 {
-		return nil, fmt.Errorf("%w (%w)", code.means(), code)
+		return nil, fmt.Errorf("%w (%w)", code.cause(), code)
 	}
 	return answer[1:], nil
 }
@@ -230,9 +230,9 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 		if _, err := s.conn.Write(datagram); err != nil {
 			return nil, fmt.Errorf("%w (%w)", ErrUnreachable, err)
 		}
-		answer, err := s.hear(take, &passed)
+		answer, err := s.receive(take, &passed)
 		if err == nil {
-			s.pace.heard(step, time.Since(s.sent[s.answered]))
+			s.pace.recordResponse(step, time.Since(s.sent[s.answered]))
 			return answer, nil
 		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) { // the host answers that nothing listens there
@@ -245,8 +245,8 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 	return nil, ErrUnreachable
 }
 
-// hear reads until take has an answer, or until the deadline. passed is why the last datagram was none.
-func (s *session) hear(take func([]byte) ([]byte, error), passed *error) ([]byte, error) {
+// receive reads until take has an answer, or until the deadline. passed is why the last datagram was none.
+func (s *session) receive(take func([]byte) ([]byte, error), passed *error) ([]byte, error) {
 	b := make([]byte, 1024) // the longest answer that is asked for has 64
 	for {
 		n, err := s.conn.Read(b)

@@ -44,7 +44,7 @@ func (e *suiteError) Unwrap() error { return ErrCipher }
 // knows neither user nor password yet, and several boards give wrong reasons. Their answers to
 // other suites show the cause.
 func (b *BMC) refusedSuite(ctx context.Context, code status) error {
-	why := code.means()
+	why := code.cause()
 	if errors.Is(why, ErrBusy) {
 		return fmt.Errorf("%w (%w; some boards answer so to a cipher suite that they lack: this is cipher_suite %d)", why, code, b.cfg.CipherSuite)
 	}

@@ -26,9 +26,9 @@ var (
 
 const (
 	device = "/dev/ipmi0"
-	// callLimit bounds one call of ipmitool. A slow BMC needs 5 s for `lan print`, which asks 20
+	// callTimeout bounds one call of ipmitool. A slow BMC needs 5 s for `lan print`, which asks 20
 	// questions.
-	callLimit = 30 * time.Second
+	callTimeout = 30 * time.Second
 	// lastChannel is the last number that a network port may have (IPMI 2.0 §6.3).
 	lastChannel = 11
 )
@@ -39,7 +39,7 @@ type BMC struct {
 }
 
 func (b BMC) tool(ctx context.Context, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	run := b.Run
 	if run == nil {
@@ -55,7 +55,7 @@ func Open(ctx context.Context) (BMC, error) {
 	if _, err := exec.LookPath("ipmitool"); err != nil {
 		return BMC{}, ErrNoTool
 	}
-	ctx, cancel := context.WithTimeout(ctx, callLimit)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	for _, module := range []string{"ipmi_si", "ipmi_devintf"} {
 		if _, err := os.Stat(device); err == nil {

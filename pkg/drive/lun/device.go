@@ -88,13 +88,13 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 	return "/dev/" + device, nil
 }
 
-// removeLimit bounds Remove, which also runs after its caller's time has ended.
-const removeLimit = time.Minute
+// removeTimeout bounds Remove, which also runs after its caller's time has ended.
+const removeTimeout = time.Minute
 
 // Remove removes a device of Attach, with the devices of LVM over it. One of those that a process has open is cut
 // off. The key stays.
 func Remove(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, removeLimit)
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	l := layout{sys: "/sys"}
 	device := l.named(name)

@@ -15,8 +15,8 @@ import (
 // The kernel reads the size and the cache mode of a path only when it scans the path. multipathd's device gets
 // both from its paths when its table is loaded.
 
-// growthPatience is how long the regular check waits for the Lock. A start or a job that has it grows the devices itself.
-const growthPatience = 50 * time.Millisecond
+// growthTimeout is how long the regular check waits for the Lock. A start or a job that has it grows the devices itself.
+const growthTimeout = 50 * time.Millisecond
 
 func (u *Unit) rescan(p path) error {
 	if err := os.WriteFile(filepath.Join(u.sys, "block", p.name, "device/rescan"), []byte("1"), 0); err != nil {
@@ -43,7 +43,7 @@ func (u *Unit) followGrowth(ctx context.Context, size uint64) error {
 	if u.sizeOf(u.baseDevice()) >= size && !slices.ContainsFunc(u.live, u.wasRemoved) {
 		return nil
 	}
-	patient, cancel := context.WithTimeout(ctx, growthPatience)
+	patient, cancel := context.WithTimeout(ctx, growthTimeout)
 	defer cancel()
 	unlock, err := u.Lock(patient)
 	if errors.Is(err, context.DeadlineExceeded) {

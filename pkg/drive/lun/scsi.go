@@ -130,8 +130,8 @@ func (p path) reserveIn(action byte) ([]byte, error) {
 	return data, err
 }
 
-// lasts reports whether the target can keep reservations without power, and whether it does.
-func (p path) lasts() (can, does bool, err error) {
+// persistence reports whether the target can keep reservations without power, and whether it does.
+func (p path) persistence() (can, does bool, err error) {
 	data, err := p.reserveIn(reportCapabilities)
 	if errors.Is(err, takeover.ErrNoReservations) { // SPC-2 has reservations, and not this question
 		_, err = p.reserveIn(readKeys)
@@ -143,7 +143,7 @@ func (p path) lasts() (can, does bool, err error) {
 }
 
 func (p path) reservation() (r takeover.Reservation, err error) {
-	if _, r.Lasting, err = p.lasts(); err != nil {
+	if _, r.Lasting, err = p.persistence(); err != nil {
 		return r, err
 	}
 	keys, err := p.reserveIn(readKeys)

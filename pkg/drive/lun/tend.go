@@ -31,7 +31,7 @@ func (t Tended) Tend(ctx context.Context, u *Unit) error {
 		return err
 	}
 	replaced := r.Holder != 0 && !slices.Contains(r.Keys, own)
-	if !u.isSuspended(device) && (replaced || t.isInOrder(u, own, r)) {
+	if !u.isSuspended(device) && (replaced || t.isFullyRegistered(u, own, r)) {
 		return nil
 	}
 	unlock, err := u.Lock(ctx)
@@ -59,8 +59,8 @@ func (t Tended) Tend(ctx context.Context, u *Unit) error {
 	return nil
 }
 
-// isInOrder reports whether the holder's key is on the same paths as at the last call, and no older key is left.
-func (t Tended) isInOrder(u *Unit, own takeover.Key, r takeover.Reservation) bool {
+// isFullyRegistered reports whether the holder's key is on the same paths as at the last call, and no older key is left.
+func (t Tended) isFullyRegistered(u *Unit, own takeover.Key, r takeover.Reservation) bool {
 	registered := len(slices.DeleteFunc(slices.Clone(r.Keys), func(key takeover.Key) bool { return key != own }))
 	if t[u.spec.LUN] != u.describePaths(own) { // a path that has come back may lack the key
 		return false

@@ -29,8 +29,8 @@ const (
 const (
 	// lvmConfig keeps LVM from the root disk and from dmeventd.
 	lvmConfig = `backup{backup=0 archive=0} activation{monitoring=0}`
-	// lvmLimit ends a command that hangs. Nothing else does: a killed one may leave the volume suspended.
-	lvmLimit = 2 * time.Minute
+	// lvmTimeout ends a command that hangs. Nothing else does: a killed one may leave the volume suspended.
+	lvmTimeout = 2 * time.Minute
 )
 
 // Thin is the volume group of a LUN, on one device of this node. Its methods need the Lock.
@@ -52,7 +52,7 @@ func (u *Unit) NewThin(size uint64) (Header, error) {
 
 // mayBeThin refuses a target without reservations: a job and a start could both write to the pool (I1).
 func (u *Unit) mayBeThin() error {
-	_, _, err := u.live[0].lasts()
+	_, _, err := u.live[0].persistence()
 	if errors.Is(err, takeover.ErrNoReservations) {
 		return u.fail(fault.CodeImageFeatures, "has no persistent reservations, which `thin = true` needs")
 	}
@@ -138,7 +138,7 @@ func (t Thin) lvm(ctx context.Context, program string, args ...string) ([]byte, 
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lvmLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lvmTimeout)
 	defer cancel()
 	out, err := drive.Output(ctx, append([]string{"lvm", program, "--devices", t.device, "--config", lvmConfig}, args...)...)
 	if err != nil {

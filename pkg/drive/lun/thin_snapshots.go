@@ -130,7 +130,7 @@ func (t Thin) Take(ctx context.Context, name string) (time.Duration, error) {
 	if _, err := rollback.MayKeep(ctx, t); err != nil {
 		return 0, err
 	}
-	all, err := t.tidied(ctx)
+	all, err := t.snapshotsAfterCleanup(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -158,7 +158,7 @@ func (t Thin) Remove(ctx context.Context, name string) error {
 }
 
 func (t Thin) find(ctx context.Context, name string) (ceph.Snapshot, error) {
-	all, err := t.tidied(ctx)
+	all, err := t.snapshotsAfterCleanup(ctx)
 	s, has := ceph.FindSnapshot(all, name)
 	if err == nil && !has {
 		err = t.u.fail(fault.CodeSnapshot, "has no snapshot %q", name)
@@ -166,8 +166,8 @@ func (t Thin) find(ctx context.Context, name string) (ceph.Snapshot, error) {
 	return s, err
 }
 
-// tidied returns the snapshots. It removes the clone of a rehearsal that has ended with an earlier holder.
-func (t Thin) tidied(ctx context.Context) ([]ceph.Snapshot, error) {
+// snapshotsAfterCleanup returns the snapshots. It removes the clone of a rehearsal that has ended with an earlier holder.
+func (t Thin) snapshotsAfterCleanup(ctx context.Context) ([]ceph.Snapshot, error) {
 	all, err := t.list(ctx)
 	if all.named(cloneName).Name != "" && t.u.named(t.mapperName(cloneName)) == "" {
 		err = t.DropClone(ctx)

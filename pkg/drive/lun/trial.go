@@ -15,7 +15,7 @@ import (
 // checkTarget finds out whether the target can give a storage proof, and changes nothing on it. It fails for a
 // target on which no second node could start.
 func (u *Unit) checkTarget(ctx context.Context) (*storage.Checked, error) {
-	canLast, _, err := u.live[0].lasts()
+	canLast, _, err := u.live[0].persistence()
 	if errors.Is(err, takeover.ErrNoReservations) {
 		return &storage.Checked{NoCutOff: err.Error()}, nil
 	}

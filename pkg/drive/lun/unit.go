@@ -23,9 +23,9 @@ import (
 )
 
 const (
-	// answerLimit is for the first active path that responds, and stragglerLimit for the others after that.
-	answerLimit    = 4 * time.Second
-	stragglerLimit = time.Second
+	// responseTimeout is for the first active path that responds, and stragglerTimeout for the others after that.
+	responseTimeout  = 4 * time.Second
+	stragglerTimeout = time.Second
 )
 
 // Unit is a LUN on the paths that have responded when it was opened. It implements takeover.Unit.
@@ -126,7 +126,7 @@ func examineAll(ctx context.Context, paths []path) (reports []pathReport) {
 	for _, p := range running {
 		go func() { responses <- p.examine() }() // ends with the kernel's timeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	hasActive := false
 	for range running {
@@ -137,7 +137,7 @@ func examineAll(ctx context.Context, paths []path) (reports []pathReport) {
 		reports = append(reports, r)
 		if r.err == nil && !r.standby && !hasActive {
 			hasActive = true
-			defer time.AfterFunc(stragglerLimit, cancel).Stop()
+			defer time.AfterFunc(stragglerTimeout, cancel).Stop()
 		}
 	}
 	slices.SortFunc(reports, func(a, b pathReport) int { return strings.Compare(a.name, b.name) })
@@ -191,7 +191,7 @@ func (u *Unit) Reservations(context.Context) (all []takeover.Reservation, err er
 // Register implements takeover.Unit. It waits for each path: a key that arrived later could let a holder write
 // that was cut off meanwhile (I6).
 func (u *Unit) Register(_ context.Context, key takeover.Key) error {
-	can, _, err := u.live[0].lasts()
+	can, _, err := u.live[0].persistence()
 	for _, p := range u.live {
 		if err == nil {
 			err = p.reserveOut(registerAndIgnore, 0, key, can)

@@ -31,7 +31,7 @@ func isolate(c *golxc.Container) (items [][2]string, omitted []string, err error
 	for _, entry := range entries {
 		switch {
 		case strings.TrimSpace(entry) == "":
-		case leadsOut(entry):
+		case escapesContainer(entry):
 			omitted = append(omitted, strings.Fields(entry)[0])
 		default:
 			items = append(items, [2]string{"lxc.mount.entry", entry})
@@ -40,9 +40,9 @@ func isolate(c *golxc.Container) (items [][2]string, omitted []string, err error
 	return items, omitted, nil
 }
 
-// leadsOut reports whether the container could change something outside of it through an entry of
+// escapesContainer reports whether the container could change something outside of it through an entry of
 // lxc.mount.entry, or reach a server by a socket. The kernel's own file systems are not meant.
-func leadsOut(entry string) bool {
+func escapesContainer(entry string) bool {
 	fields := strings.Fields(entry)
 	if len(fields) < 4 {
 		return true

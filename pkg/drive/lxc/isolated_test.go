@@ -19,7 +19,7 @@ func TestLeadsOut(t *testing.T) {
 		"/run/mysqld srv none bind,ro 0 0":                                     true,
 		"/sys":                                                                 true,
 	} {
-		if got := leadsOut(entry); got != want {
+		if got := escapesContainer(entry); got != want {
 			t.Errorf("%s: %t", entry, got)
 		}
 	}

@@ -13,7 +13,7 @@ func always() bool { return true }
 func TestAnnounceForAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin, sent := time.Now(), 0
-		announce(t.Context(), calm, always, nil, func() error { sent++; return nil })
+		announce(t.Context(), announcePauses, always, nil, func() error { sent++; return nil })
 		if took := time.Since(begin); sent != 9 || took < time.Minute || took > 70*time.Second {
 			t.Errorf("%d announcements in %s", sent, took)
 		}
@@ -54,7 +54,7 @@ func TestAnnounceOnlyWithLease(t *testing.T) {
 		if before == 0 || after == 0 {
 			t.Errorf("%d announcements before the guard restarted, %d after", before, after)
 		}
-		announce(t.Context(), calm, func() bool { return false }, nil, func() error { t.Error("sent"); return nil })
+		announce(t.Context(), announcePauses, func() bool { return false }, nil, func() error { t.Error("sent"); return nil })
 	})
 }
 
@@ -63,7 +63,7 @@ func TestAnnounceErrorsAndCancel(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		begin, sent, failed := time.Now(), 0, 0
-		announce(ctx, calm, always, func(error) { failed++ }, func() error {
+		announce(ctx, announcePauses, always, func(error) { failed++ }, func() error {
 			if sent++; sent%2 == 1 { // the first one fails too: a bridge may be down for a moment
 				return errors.New("no bridge")
 			}

@@ -76,16 +76,16 @@ type Announcement struct {
 // continues to ask, because the lease is also unknown while the guard restarts. It passes errors to
 // failed and continues. It returns early when ctx ends.
 func Announce(ctx context.Context, a Announcement, good func() bool, failed func(error)) {
-	pauses := calm
+	pauses := announcePauses
 	if a.Contested {
 		pauses = contested
 	}
 	announce(ctx, pauses, good, failed, func() error { return send(a) })
 }
 
-// calm has the pauses between announcements: short ones while a switch may still learn, a minute in
+// announcePauses has the pauses between announcements: short ones while a switch may still learn, a minute in
 // all.
-func calm(yield func(time.Duration) bool) {
+func announcePauses(yield func(time.Duration) bool) {
 	for _, pause := range []time.Duration{
 		100 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second, 4 * time.Second,
 		8 * time.Second, 15 * time.Second, 30 * time.Second,

@@ -26,7 +26,7 @@ const errNoDevice = unix.ENODEV
 // learns that of the container too early. An answer from the container's own hardware address
 // counts as well: another container has it.
 func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.HardwareAddr, error) {
-	return ask(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	return findClaimant(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpProbe(link.HardwareAddr, addr)
 		}
@@ -41,7 +41,7 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 // give up its address. Only a node without an IPv4 address there has no other way. Few hosts detect
 // duplicates of an IPv4 address, and many switches send such requests too.
 func Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
-	mac, err := ask(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	mac, err := findClaimant(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arp(link.HardwareAddr, link.HardwareAddr, ownAddress(link, addr), addr)
 		}
@@ -61,9 +61,9 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// ask sends a request on the bridge up to three times, and returns the hardware address of the first
+// findClaimant sends a request on the bridge up to three times, and returns the hardware address of the first
 // host that answers for addr, or nil.
-func ask(
+func findClaimant(
 	ctx context.Context, bridge string, addr netip.Addr, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
 	link, err := net.InterfaceByName(bridge)

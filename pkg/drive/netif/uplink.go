@@ -34,7 +34,7 @@ type connection struct {
 func (c *Carriers) Problem(bridge string) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if is, ok := c.known[bridge]; ok && is.lasts() {
+	if is, ok := c.known[bridge]; ok && is.isStillUp() {
 		return "", nil
 	}
 	delete(c.known, bridge)
@@ -53,8 +53,8 @@ func (c *Carriers) Problem(bridge string) (string, error) {
 	return problem, nil
 }
 
-// lasts reports whether the bridge is still up and the port still has a carrier.
-func (c connection) lasts() bool {
+// isStillUp reports whether the bridge is still up and the port still has a carrier.
+func (c connection) isStillUp() bool {
 	if time.Since(c.listed) > listEvery {
 		return false
 	}

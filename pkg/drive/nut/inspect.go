@@ -37,7 +37,7 @@ func (i Inspection) CanCutAndReturn() bool { return slices.Contains(i.Commands, 
 // Inspect returns the properties of a UPS. It only reads, and upsd logs none of its requests.
 func Inspect(ctx context.Context, address, ups string) (Inspection, error) {
 	var found Inspection
-	err := talk(ctx, address, func(s session) error {
+	err := withSession(ctx, address, func(s session) error {
 		found.Local = addrOf(s.conn.LocalAddr())
 		found.Remote = addrOf(s.conn.RemoteAddr())
 		status, err := s.get(ups, "ups.status")
@@ -82,7 +82,7 @@ func isUnknownRequest(err error) bool {
 // list returns the last word of each line of LIST KIND UPS.
 func (s session) list(kind, ups string) ([]string, error) {
 	request := "LIST " + kind + " " + ups
-	first, err := s.ask(request)
+	first, err := s.request(request)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (s session) clients(ups string) ([]netip.Addr, error) {
 
 // countClients returns a zero Addr for each client. A server that can't count them has no upsmon that waits for them.
 func (s session) countClients(ups string) ([]netip.Addr, error) {
-	response, err := s.ask("GET NUMLOGINS " + ups)
+	response, err := s.request("GET NUMLOGINS " + ups)
 	if isUnknownRequest(err) {
 		return nil, nil
 	}

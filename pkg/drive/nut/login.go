@@ -18,7 +18,7 @@ type Account struct{ User, Password string }
 
 // CheckLogin logs in at a UPS, and out again. That has no effect on the UPS. upsd logs two lines if it succeeds.
 func CheckLogin(ctx context.Context, address, ups string, account Account) error {
-	return talk(ctx, address, func(s session) error { return s.logIn(ups, account) })
+	return withSession(ctx, address, func(s session) error { return s.logIn(ups, account) })
 }
 
 // StayLoggedIn logs in at a UPS as a secondary upsmon does, so that the primary upsmon waits before it cuts the
@@ -31,7 +31,7 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 	defer disconnect()
 	deadline := time.AfterFunc(timeout, disconnect)
 	defer deadline.Stop()
-	err := talk(connected, address, func(s session) error {
+	err := withSession(connected, address, func(s session) error {
 		if err := s.logIn(ups, account); err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 			}
 			// talk limits the size of all responses together, which a long outage would exceed.
 			s.lines = bufio.NewReader(io.LimitReader(s.conn, 1024))
-			_, err := s.ask("VER")
+			_, err := s.request("VER")
 			var refused refusal
 			if err != nil && !errors.As(err, &refused) {
 				return err
@@ -60,7 +60,7 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 // logIn sends LOGIN. upsd accepts any USERNAME and PASSWORD, and checks them only then.
 func (s session) logIn(ups string, account Account) error {
 	for _, line := range []string{"USERNAME " + account.User, "PASSWORD " + quote(account.Password), "LOGIN " + ups} {
-		response, err := s.ask(line)
+		response, err := s.request(line)
 		if errors.Is(err, refusal("ACCESS-DENIED")) {
 			return ErrLoginRefused
 		}

@@ -44,8 +44,8 @@ type session struct {
 	lines *bufio.Reader
 }
 
-// talk runs f with a connection that ends with ctx.
-func talk(ctx context.Context, address string, f func(session) error) error {
+// withSession runs f with a connection that ends with ctx.
+func withSession(ctx context.Context, address string, f func(session) error) error {
 	const most = 64 << 10
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
 	if err == nil {
@@ -53,7 +53,7 @@ func talk(ctx context.Context, address string, f func(session) error) error {
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 		s := session{conn, bufio.NewReader(io.LimitReader(conn, most))}
 		if err = f(s); err == nil {
-			_, _ = s.ask("LOGOUT") // otherwise upsd logs a lost connection
+			_, _ = s.request("LOGOUT") // otherwise upsd logs a lost connection
 		}
 	}
 	var failed *net.OpError
@@ -66,7 +66,7 @@ func talk(ctx context.Context, address string, f func(session) error) error {
 	return err
 }
 
-func (s session) ask(line string) (string, error) {
+func (s session) request(line string) (string, error) {
 	if _, err := io.WriteString(s.conn, line+"\n"); err != nil {
 		return "", err
 	}
@@ -79,7 +79,7 @@ func (s session) ask(line string) (string, error) {
 }
 
 func (s session) get(ups, name string) (string, error) {
-	answer, err := s.ask("GET VAR " + ups + " " + name)
+	answer, err := s.request("GET VAR " + ups + " " + name)
 	value, is := strings.CutPrefix(answer, "VAR "+ups+" "+name+" ")
 	if err == nil && !is {
 		err = fmt.Errorf("the answer %.40q is not that of upsd", answer)
@@ -123,7 +123,7 @@ func parseStatus(status string) (Reading, error) {
 
 // Read returns the state of a UPS.
 func Read(ctx context.Context, address, ups string) (r Reading, err error) {
-	err = talk(ctx, address, func(s session) error {
+	err = withSession(ctx, address, func(s session) error {
 		status, err := s.get(ups, "ups.status")
 		if err != nil {
 			return err
@@ -143,9 +143,9 @@ func Read(ctx context.Context, address, ups string) (r Reading, err error) {
 // CutAndReturn has the UPS switch its outlets off after its delay, and on again when it has mains.
 func CutAndReturn(ctx context.Context, address, ups, user, password string) error {
 	quoted := quote(password)
-	return talk(ctx, address, func(s session) error {
+	return withSession(ctx, address, func(s session) error {
 		for _, line := range []string{"USERNAME " + user, "PASSWORD " + quoted, "INSTCMD " + ups + " shutdown.return"} {
-			if _, err := s.ask(line); err != nil {
+			if _, err := s.request(line); err != nil {
 				return err
 			}
 		}

@@ -118,7 +118,7 @@ func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	request.Header.Set("Content-Type", "text/xml")
 	response, err := c.http.Do(request)
 	if err != nil {
-		return nil, late(err)
+		return nil, explainTimeout(err)
 	}
 	defer response.Body.Close()
 	if response.StatusCode != http.StatusOK {
@@ -127,15 +127,15 @@ func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read answer: %w", late(err))
+		return nil, fmt.Errorf("read answer: %w", explainTimeout(err))
 	case len(body) > maxAnswer:
 		return nil, ErrTooLarge
 	}
 	return body, nil
 }
 
-// late says what a timeout means. oned may still do what a call has asked for.
-func late(err error) error {
+// explainTimeout says what a timeout means. oned may still do what a call has asked for.
+func explainTimeout(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("oned is too slow, or hangs: %w", err)
 	}

@@ -67,7 +67,7 @@ func (f Files) Look(ctx context.Context, paths ...string) ([]File, error) {
 	if err != nil {
 		return nil, err
 	}
-	found, err := parseLook(output)
+	found, err := parseFiles(output)
 	if err == nil && len(found) != len(paths) {
 		err = fmt.Errorf("%d of %d lines", len(found), len(paths))
 	}
@@ -77,7 +77,7 @@ func (f Files) Look(ctx context.Context, paths ...string) ([]File, error) {
 	return found, nil
 }
 
-func parseLook(output string) ([]File, error) {
+func parseFiles(output string) ([]File, error) {
 	var all []File
 	for line := range strings.Lines(output) {
 		words := strings.Fields(line)

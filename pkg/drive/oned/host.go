@@ -100,10 +100,10 @@ func (c *Client) HostsHeard(ctx context.Context) (map[int]time.Time, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseHeard(answer.Text())
+	return parseLastMonitored(answer.Text())
 }
 
-func parseHeard(payload string) (map[int]time.Time, error) {
+func parseLastMonitored(payload string) (map[int]time.Time, error) {
 	type record struct {
 		ID int   `xml:"ID"`
 		At int64 `xml:"TIMESTAMP"`

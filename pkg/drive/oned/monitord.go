@@ -20,7 +20,7 @@ const MonitorConf = "/etc/one/monitord.conf"
 
 const (
 	defaultMonitorPort = 4124
-	reportLimit        = 5 * time.Second
+	reportTimeout      = 5 * time.Second
 )
 
 // ReportLost has OpenNebula set the VMs of a host from RUNNING to UNKNOWN, except for those in others.
@@ -66,12 +66,12 @@ func stateLine(vm int, deployID, state string) (string, error) {
 // report sends a message twice. With the present time it makes monitord drop older messages of the host
 // that arrive late. With time 0 it passes also if the clock of the host was ahead.
 func (c *Client) report(ctx context.Context, host int, payload string) error {
-	ctx, cancel := context.WithTimeout(ctx, reportLimit)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	for _, at := range []int64{time.Now().Unix(), 0} {
 		conn, err := c.dial(ctx, "tcp", c.monitord)
 		if err == nil {
-			_ = conn.SetDeadline(time.Now().Add(reportLimit)) // without it the write still ends when the container does
+			_ = conn.SetDeadline(time.Now().Add(reportTimeout)) // without it the write still ends when the container does
 			_, err = conn.Write(stateMessage(host, at, payload))
 			_ = conn.Close()
 		}

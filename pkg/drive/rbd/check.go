@@ -39,13 +39,13 @@ func (c *Conn) Inspect(volume core.VolumeSpec) (*storage.Image, error) {
 		return nil, err
 	}
 	defer func() { _ = img.Close() }()
-	return c.look(img)
+	return c.inspectImage(img)
 }
 
 // Look is Inspect of an image that is open already.
-func (i *Image) Look() (*storage.Image, error) { return i.conn.look(i.img) }
+func (i *Image) Look() (*storage.Image, error) { return i.conn.inspectImage(i.img) }
 
-func (c *Conn) look(img *rbd.Image) (*storage.Image, error) {
+func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 	seen := &storage.Image{}
 	var err error
 	if seen.Size, err = img.GetSize(); err != nil {
@@ -90,7 +90,7 @@ func (c *Conn) look(img *rbd.Image) (*storage.Image, error) {
 		return nil, classify(err, "list lockers of image")
 	}
 	for _, l := range lockers {
-		seen.Owners = append(seen.Owners, normal(l.Addr))
+		seen.Owners = append(seen.Owners, normalizeAddress(l.Addr))
 	}
 	seen.Watchers, err = watchers(img, []string{seen.By})
 	return seen, err
@@ -197,7 +197,7 @@ func (c *Conn) checkSettings(volume core.VolumeSpec, img *rbd.Image) error {
 func refuseUnsafe(places []place) error {
 	for _, setting := range unsafeSettings {
 		for _, p := range places {
-			if err := judge(setting.name, setting.fine, setting.why, p); err != nil {
+			if err := checkSetting(setting.name, setting.fine, setting.why, p); err != nil {
 				return err
 			}
 		}
@@ -215,19 +215,19 @@ type place struct {
 // settings take precedence over this client's (I8, see uncached). Pools have them for virtual
 // machines. One of the two settings alone has no effect.
 func cached(places []place) error {
-	if judgeLast("rbd_cache", "false", places) == nil {
+	if checkEffectiveSetting("rbd_cache", "false", places) == nil {
 		return nil
 	}
-	return judgeLast("rbd_cache_max_dirty", "0", places)
+	return checkEffectiveSetting("rbd_cache_max_dirty", "0", places)
 }
 
-// judgeLast is judge of the place that wins.
-func judgeLast(name, fine string, places []place) error {
+// checkEffectiveSetting is judge of the place that wins.
+func checkEffectiveSetting(name, fine string, places []place) error {
 	for _, p := range slices.Backward(places) {
 		if _, err := p.read(name); errors.Is(err, rbd.ErrNotFound) || errno(err) == unix.ENOENT {
 			continue
 		}
-		return judge(name, []string{fine}, "a write that Ceph refuses must not be answered before", p)
+		return checkSetting(name, []string{fine}, "a write that Ceph refuses must not be answered before", p)
 	}
 	return nil
 }
@@ -239,8 +239,8 @@ func (c *Conn) setting(name string) (string, error) {
 	return "", rbd.ErrNotFound
 }
 
-// judge reads one setting in one place. Absent, or unknown to this Ceph, is fine.
-func judge(name string, fine []string, why string, p place) error {
+// checkSetting reads one setting in one place. Absent, or unknown to this Ceph, is fine.
+func checkSetting(name string, fine []string, why string, p place) error {
 	value, err := p.read(name)
 	if errors.Is(err, rbd.ErrNotFound) || errno(err) == unix.ENOENT {
 		return nil

@@ -125,7 +125,7 @@ func (i *guestImage) readClients(img *rbd.Image) error {
 	}
 	i.watchers, err = img.ListWatchers()
 	for _, watcher := range i.watchers {
-		i.Watchers = append(i.Watchers, normal(watcher.Addr))
+		i.Watchers = append(i.Watchers, normalizeAddress(watcher.Addr))
 	}
 	return err
 }

@@ -70,7 +70,7 @@ func (i *Image) Clients(context.Context) (takeover.Clients, error) {
 		return c, classify(err, "list lock owners")
 	}
 	for _, o := range owners {
-		c.Owners = append(c.Owners, normal(o.Owner))
+		c.Owners = append(c.Owners, normalizeAddress(o.Owner))
 	}
 	c.Watchers, err = watchers(i.img, i.self)
 	return c, err
@@ -85,7 +85,7 @@ func (i *Image) lockedByHand() error {
 	}
 	l := lockers[0]
 	return fail(fault.CodeImageStranger, "image %s has a lock %q that %s made by hand at %s: see `rbd lock ls %[1]s`; if it is not needed: `rbd lock rm %[1]s '%[2]s' %[3]s`",
-		name, l.Cookie, l.Client, normal(l.Addr))
+		name, l.Cookie, l.Client, normalizeAddress(l.Addr))
 }
 
 func watchers(img *rbd.Image, self []string) ([]string, error) {
@@ -95,8 +95,8 @@ func watchers(img *rbd.Image, self []string) ([]string, error) {
 	}
 	var others []string
 	for _, w := range listed {
-		if !slices.Contains(self, normal(w.Addr)) {
-			others = append(others, normal(w.Addr))
+		if !slices.Contains(self, normalizeAddress(w.Addr)) {
+			others = append(others, normalizeAddress(w.Addr))
 		}
 	}
 	slices.Sort(others)
@@ -139,7 +139,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 			return err
 		}
 		missing := slices.DeleteFunc(slices.Clone(addresses), func(a string) bool {
-			return time.Until(listed[normal(a)]) > blocklistMin
+			return time.Until(listed[normalizeAddress(a)]) > blocklistMin
 		})
 		if len(missing) == 0 {
 			return nil
@@ -151,7 +151,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 			if err := checkDeadline(ctx); err != nil {
 				return fmt.Errorf("blocklist %s: %w", a, err)
 			}
-			if until, short := listed[normal(a)]; short && try > 0 {
+			if until, short := listed[normalizeAddress(a)]; short && try > 0 {
 				if err := c.blocklistRemove(a, until); err != nil {
 					return err
 				}
@@ -205,12 +205,12 @@ func parseBlocklist(out []byte) (map[string]time.Time, error) {
 		if err != nil {
 			continue // unknown expiry: the entry is renewed
 		}
-		listed[normal(e.Addr)] = until
+		listed[normalizeAddress(e.Addr)] = until
 	}
 	return listed, nil
 }
 
-func normal(address string) string {
+func normalizeAddress(address string) string {
 	if a, ok := takeover.ParseAddress(address); ok {
 		return a.String()
 	}

@@ -96,7 +96,7 @@ func TestNotifyWithLostClient(t *testing.T) {
 	defer func() { _ = watcher.Delete() }()
 	began := time.Now()
 	wantCode(t, h.notify(), fault.CodeUnknown)
-	if took := time.Since(began); took > 3*notifyLimit {
+	if took := time.Since(began); took > 3*notifyTimeout {
 		t.Errorf("it took %s", took)
 	}
 }

@@ -42,7 +42,7 @@ func lockOwners(img *rbd.Image) ([]string, error) {
 	var all []string
 	for _, l := range lockers {
 		if strings.HasPrefix(l.Cookie, "auto ") { // any other lock was made by hand
-			all = append(all, normal(l.Addr))
+			all = append(all, normalizeAddress(l.Addr))
 		}
 	}
 	return all, nil

@@ -32,9 +32,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// notifyLimit bounds the wait for the image's watchers. The kernel's client reads the header before
+// notifyTimeout bounds the wait for the image's watchers. The kernel's client reads the header before
 // it answers.
-const notifyLimit = 10 * time.Second
+const notifyTimeout = 10 * time.Second
 
 // header is the object that has an image's size and snapshots. The image's holder keeps the lock, and
 // the kernel's client changes neither for others. Changes of this object need no lock.
@@ -120,9 +120,9 @@ func (h header) exec(class, method string, in []byte, only *omapValue) error {
 // kernel's client has done so, and librbd does it before its next request.
 func (h header) notify() error {
 	// Without data it means that the header has changed, for librbd and the kernel's client.
-	_, late, err := h.ioctx.NotifyWithTimeout(h.object, nil, notifyLimit)
+	_, late, err := h.ioctx.NotifyWithTimeout(h.object, nil, notifyTimeout)
 	if err != nil && len(late) > 0 {
-		return fail(fault.CodeUnknown, "%d client(s) of image %s did not confirm its change within %s: `rbd status %[2]s` lists them", len(late), h.name, notifyLimit)
+		return fail(fault.CodeUnknown, "%d client(s) of image %s did not confirm its change within %s: `rbd status %[2]s` lists them", len(late), h.name, notifyTimeout)
 	}
 	return classify(err, "tell the clients of image "+h.name+" about its change")
 }

@@ -62,7 +62,7 @@ func (c *Conn) blocklistTogether(ctx context.Context, entries []string) error {
 	if err != nil {
 		return err
 	}
-	missing := slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return !listed[normal(entry)].IsZero() })
+	missing := slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return !listed[normalizeAddress(entry)].IsZero() })
 	if err := c.BlocklistAll(ctx, missing); err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (c *Conn) BlockedHosts(addresses []netip.Addr) ([]netip.Addr, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Clone(addresses), func(ip netip.Addr) bool {
-		return time.Until(listed[normal(ceph.AllClientsAt(ip))]) <= blocklistMin
+		return time.Until(listed[normalizeAddress(ceph.AllClientsAt(ip))]) <= blocklistMin
 	}), nil
 }
 

@@ -50,7 +50,7 @@ func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, err
 		return found, nil // each try would wait for its whole bound
 	}
 	for _, part := range parts {
-		err := c.tryRights(volume, part, slices.Contains(found.Full, part.pool))
+		err := c.tryPermissions(volume, part, slices.Contains(found.Full, part.pool))
 		if errno(err) == unix.ETIMEDOUT {
 			break // an OSD is missing, which says nothing about rights
 		}
@@ -118,9 +118,9 @@ func (c *Conn) openParent(of rbd.ImageSpec) (*rbd.Image, error) {
 	return img, classify(err, fmt.Sprintf("open %s/%s, which the image was cloned from", of.PoolName, of.ImageName))
 }
 
-// tryRights reads, and writes if the holder does, an object that is not there: Ceph looks at the key's
+// tryPermissions reads, and writes if the holder does, an object that is not there: Ceph looks at the key's
 // rights first. Nothing changes. A full pool takes no write, so there reading has to do.
-func (c *Conn) tryRights(volume core.VolumeSpec, part objects, full bool) error {
+func (c *Conn) tryPermissions(volume core.VolumeSpec, part objects, full bool) error {
 	ioctx, err := c.ioctx(part.pool, part.namespace)
 	if err != nil {
 		return err

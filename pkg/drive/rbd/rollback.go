@@ -45,7 +45,7 @@ func (i *Image) OrderRollback(to, saved string) error {
 	if _, err := i.header(); err != nil { // refuses features that keepone can't roll back
 		return err
 	}
-	return rollback.Order(context.Background(), rolled{image: i}, to, saved)
+	return rollback.Order(context.Background(), rollbackImage{image: i}, to, saved)
 }
 
 // CheckRollback returns a failure with CodeRollback if the image has to be rolled back before it is
@@ -55,23 +55,23 @@ func (i *Image) CheckRollback(text string, requested bool) error {
 	if text == "" {
 		return nil
 	}
-	return rollback.Check(context.Background(), rolled{image: i}, requested)
+	return rollback.Check(context.Background(), rollbackImage{image: i}, requested)
 }
 
 // RollBack carries out the order in the image's metadata, as rollback.Carry does. The lock is held.
 // progress is called after each step and each object that differed, by several goroutines.
 func (h *Holder) RollBack(ctx context.Context, progress func(percent int)) (note string, err error) {
-	return rollback.Carry(ctx, rolled{&Image{conn: h.conn, volume: h.volume, img: h.img}, progress})
+	return rollback.Carry(ctx, rollbackImage{&Image{conn: h.conn, volume: h.volume, img: h.img}, progress})
 }
 
-// rolled implements rollback.Image. Only Restore uses its context: a single call of Ceph can't be
+// rollbackImage implements rollback.Image. Only Restore uses its context: a single call of Ceph can't be
 // interrupted.
-type rolled struct {
+type rollbackImage struct {
 	image    *Image
 	progress func(percent int)
 }
 
-func (r rolled) Order(context.Context) (string, error) {
+func (r rollbackImage) Order(context.Context) (string, error) {
 	text, err := r.image.img.GetMetadata(rollbackKey)
 	if errors.Is(err, rbd.ErrNotFound) {
 		return "", nil
@@ -79,7 +79,7 @@ func (r rolled) Order(context.Context) (string, error) {
 	return text, classify(err, "read "+rollbackKey+" of image")
 }
 
-func (r rolled) Replace(_ context.Context, was, is string) error {
+func (r rollbackImage) Replace(_ context.Context, was, is string) error {
 	name := r.image.volume.Name()
 	if is == "" {
 		return classify(r.image.img.RemoveMetadata(rollbackKey), "remove the order to roll back image "+name)
@@ -98,10 +98,12 @@ func (r rolled) Replace(_ context.Context, was, is string) error {
 	return nil
 }
 
-func (r rolled) Snapshots(context.Context) ([]ceph.Snapshot, error) { return r.image.Snapshots() }
+func (r rollbackImage) Snapshots(context.Context) ([]ceph.Snapshot, error) {
+	return r.image.Snapshots()
+}
 
 // Keep uses the reserve of ceph.MostSnapshots: without its snapshot a rollback could not be undone.
-func (r rolled) Keep(_ context.Context, name string) error {
+func (r rollbackImage) Keep(_ context.Context, name string) error {
 	s, err := r.image.prepareSnapshot(name, ceph.MappableSnapshots)
 	if err != nil {
 		return err
@@ -109,7 +111,7 @@ func (r rolled) Keep(_ context.Context, name string) error {
 	return s.Add()
 }
 
-func (r rolled) Restore(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error) error {
+func (r rollbackImage) Restore(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error) error {
 	size, err := r.image.img.GetSize()
 	if err != nil {
 		return classify(err, "read size of image")

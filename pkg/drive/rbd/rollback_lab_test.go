@@ -387,5 +387,5 @@ func TestTooManySnapshots(t *testing.T) {
 
 // takeSnapshot takes a snapshot of an image that no other client writes to.
 func (i *Image) takeSnapshot(name string) error {
-	return rolled{image: i}.Keep(context.Background(), name)
+	return rollbackImage{image: i}.Keep(context.Background(), name)
 }

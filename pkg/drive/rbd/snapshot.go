@@ -86,7 +86,7 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	order, err := rollback.MayKeep(context.Background(), rolled{image: i})
+	order, err := rollback.MayKeep(context.Background(), rollbackImage{image: i})
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (i *Image) RemoveSnapshot(name string) error {
 	if !s.Own {
 		return fail(fault.CodeSnapshot, "keepone did not create snapshot %q, and does not remove it: `rbd snap rm %s@%[1]s`", s.Name, i.volume.Name())
 	}
-	if err := rollback.MayRemove(context.Background(), rolled{image: i}, s); err != nil {
+	if err := rollback.MayRemove(context.Background(), rollbackImage{image: i}, s); err != nil {
 		return err
 	}
 	h, err := i.header()

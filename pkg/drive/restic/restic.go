@@ -126,13 +126,13 @@ func causeOf(output string) string {
 	return cause
 }
 
-// openLimit bounds the first access to a repository. Without it restic tries for 15 minutes to reach a
+// openTimeout bounds the first access to a repository. Without it restic tries for 15 minutes to reach a
 // store that is down.
-const openLimit = 2 * time.Minute
+const openTimeout = 2 * time.Minute
 
 // ID identifies the repository.
 func (r Repository) ID(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, openLimit)
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	var out bytes.Buffer
 	if err := r.run(ctx, nil, &out, "cat", "config"); err != nil {

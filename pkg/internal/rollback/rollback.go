@@ -40,7 +40,7 @@ type pending struct {
 	all   []ceph.Snapshot
 }
 
-func look(ctx context.Context, img Image) (p pending, err error) {
+func readPending(ctx context.Context, img Image) (p pending, err error) {
 	if p.text, err = img.Order(ctx); err != nil || p.text == "" {
 		return p, err
 	}
@@ -58,7 +58,7 @@ func look(ctx context.Context, img Image) (p pending, err error) {
 // Order makes the next holder roll the image back to a snapshot, and keep the state before as another
 // one. It replaces an order that no holder has begun to carry out.
 func Order(ctx context.Context, img Image, to, saved string) error {
-	before, err := look(ctx, img)
+	before, err := readPending(ctx, img)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 // ignores an order that is not requested, and that no holder has begun to carry out. It must not remove
 // that order, because its request may be about to be committed.
 func Check(ctx context.Context, img Image, requested bool) error {
-	p, err := look(ctx, img)
+	p, err := readPending(ctx, img)
 	switch {
 	case err != nil || p.text == "":
 		return err
@@ -93,7 +93,7 @@ func Check(ctx context.Context, img Image, requested bool) error {
 // MayKeep returns the order of an image that may get a snapshot now. A snapshot of an image that is
 // partly rolled back would mix two states.
 func MayKeep(ctx context.Context, img Image) (order string, err error) {
-	p, err := look(ctx, img)
+	p, err := readPending(ctx, img)
 	if err == nil && p.begun {
 		err = fail(fault.CodeSnapshot, "the volume is being rolled back to %s, and a snapshot would mix two states: repeat this when the service has started", p.Name)
 	}
@@ -102,7 +102,7 @@ func MayKeep(ctx context.Context, img Image) (order string, err error) {
 
 // MayRemove returns an error if a rollback that has begun needs the snapshot.
 func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
-	p, err := look(ctx, img)
+	p, err := readPending(ctx, img)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
 // next call continues it. note says what was done instead, if the snapshot has been removed since the
 // order.
 func Carry(ctx context.Context, img Image) (note string, err error) {
-	p, err := look(ctx, img)
+	p, err := readPending(ctx, img)
 	if err != nil || p.text == "" {
 		return "", err
 	}

@@ -154,17 +154,17 @@ func (l LUN) Rejoin(ctx context.Context, own Key) error {
 	if !isRefusal(err) {
 		return err
 	}
-	now, err := l.standing(ctx, own)
+	now, err := l.keyState(ctx, own)
 	if err != nil {
 		return err
 	}
-	if now.holder == own && now.carried <= own.Epoch() { // a node that replaces it has yet to preempt this key
+	if now.holder == own && now.stored <= own.Epoch() { // a node that replaces it has yet to preempt this key
 		return nil
 	}
 	if err := l.Unit.Register(ctx, 0); err != nil {
 		return fmt.Errorf("remove key %s: %w", own, err)
 	}
-	now, err = l.standing(ctx, own)
+	now, err = l.keyState(ctx, own)
 	switch {
 	case err != nil:
 		return err
@@ -181,30 +181,30 @@ func isRefusal(err error) bool {
 	return fault.HasCode(err, fault.CodeEpochAhead, fault.CodeImageStranger)
 }
 
-// standing is the state of the LUN with regard to one key.
-type standing struct {
+// keyState is the state of the LUN with regard to one key.
+type keyState struct {
 	holder     Key
-	carried    core.Epoch // in the first block
+	stored     core.Epoch // in the first block
 	registered bool       // on any path, also one that is down
 	replaced   bool       // the LUN has a later epoch, in its first block or in a key
 }
 
-func (l LUN) standing(ctx context.Context, own Key) (standing, error) {
+func (l LUN) keyState(ctx context.Context, own Key) (keyState, error) {
 	seen, err := l.Unit.Reservations(ctx)
 	if err != nil {
-		return standing{}, err
+		return keyState{}, err
 	}
-	carried, err := l.Unit.Epoch(ctx)
+	stored, err := l.Unit.Epoch(ctx)
 	if err != nil {
-		return standing{}, err
+		return keyState{}, err
 	}
 	keys := keysOf(seen)
 	isLater := func(key Key) bool { return key.Related(own) && key.Epoch() > own.Epoch() }
-	return standing{
+	return keyState{
 		holder:     seen[0].Holder,
-		carried:    carried,
+		stored:     stored,
 		registered: slices.Contains(keys, own),
-		replaced:   carried > own.Epoch() || slices.ContainsFunc(keys, isLater),
+		replaced:   stored > own.Epoch() || slices.ContainsFunc(keys, isLater),
 	}, nil
 }
 
@@ -251,7 +251,7 @@ func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) e
 // register gives each path the key, unless the LUN has a later epoch or the key of a stranger.
 func (l LUN) register(ctx context.Context, own Key, ready func(context.Context) error) error {
 	// I2: the new key replaces the one that this node has, which may be that of a later grant.
-	if _, _, err := l.look(ctx, own); err != nil {
+	if _, _, err := l.otherKeys(ctx, own); err != nil {
 		return err
 	}
 	if err := ready(ctx); err != nil {
@@ -266,7 +266,7 @@ func (l LUN) register(ctx context.Context, own Key, ready func(context.Context) 
 // preemptOthers removes all keys but the registered key own, takes the reservation, and writes the epoch.
 func (l LUN) preemptOthers(ctx context.Context, own Key) (did storage.CutOffDid, lasting bool, err error) {
 	for range maxRounds {
-		seen, others, err := l.look(ctx, own) // I2: again, because another node may have been faster
+		seen, others, err := l.otherKeys(ctx, own) // I2: again, because another node may have been faster
 		switch {
 		case err != nil:
 			return did, false, err
@@ -290,8 +290,8 @@ func (l LUN) preemptOthers(ctx context.Context, own Key) (did storage.CutOffDid,
 		"compare `sg_persist -k` and `sg_persist -r` on its paths")
 }
 
-// look returns the other keys. It fails if one of them must stay.
-func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Key, err error) {
+// otherKeys returns the other keys. It fails if one of them must stay.
+func (l LUN) otherKeys(ctx context.Context, own Key) (seen []Reservation, others []Key, err error) {
 	if seen, err = l.Unit.Reservations(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -304,24 +304,24 @@ func (l LUN) look(ctx context.Context, own Key) (seen []Reservation, others []Ke
 			return nil, nil, heldByLaterGrant(own, key)
 		}
 	}
-	carried, err := l.Unit.Epoch(ctx)
+	stored, err := l.Unit.Epoch(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	if carried > own.Epoch() { // I2: the target may have lost its keys
-		return nil, nil, aheadOf(own.Epoch(), carried)
+	if stored > own.Epoch() { // I2: the target may have lost its keys
+		return nil, nil, epochAheadError(own.Epoch(), stored)
 	}
 	return seen, others, nil
 }
 
 func (l LUN) raise(ctx context.Context, to core.Epoch) error {
-	carried, err := l.Unit.Epoch(ctx)
+	stored, err := l.Unit.Epoch(ctx)
 	switch {
 	case err != nil:
 		return err
-	case carried > to:
-		return aheadOf(to, carried)
-	case carried == to:
+	case stored > to:
+		return epochAheadError(to, stored)
+	case stored == to:
 		return nil
 	}
 	return l.Unit.SetEpoch(ctx, to)
@@ -330,7 +330,7 @@ func (l LUN) raise(ctx context.Context, to core.Epoch) error {
 // heldByLaterGrant returns the failure for a related key that own may not preempt.
 func heldByLaterGrant(own, key Key) error {
 	if key.Epoch() > own.Epoch() {
-		return aheadOf(own.Epoch(), key.Epoch())
+		return epochAheadError(own.Epoch(), key.Epoch())
 	}
 	return &fault.Failure{
 		Code: fault.CodeEpochAhead,

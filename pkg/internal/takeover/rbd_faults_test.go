@@ -26,12 +26,12 @@ var (
 // hooked calls before ahead of each operation of a scripted image, and fails the operation with its error.
 type hooked struct {
 	*scripted
-	before  func(operation string) error
-	carried core.Epoch
+	before func(operation string) error
+	stored core.Epoch
 }
 
 func (h hooked) RaiseEpoch(_ context.Context, to core.Epoch) (core.Epoch, error) {
-	return max(to, h.carried), h.before("epoch")
+	return max(to, h.stored), h.before("epoch")
 }
 
 func (h hooked) Clients(ctx context.Context) (takeover.Clients, error) {
@@ -85,7 +85,7 @@ func TestRBDStopsAtAFailedOperation(t *testing.T) {
 // The caller learns whether the lock may still be held, and the first cause is kept.
 func TestAcquireReportsEachFailure(t *testing.T) {
 	for failing, wantCode := range map[string]worker.Code{"unlock": worker.CodeEpochAhead, "epoch": ""} {
-		h := hooked{carried: 3, before: func(operation string) error {
+		h := hooked{stored: 3, before: func(operation string) error {
 			if operation == failing {
 				return errCephAway
 			}

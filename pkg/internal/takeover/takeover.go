@@ -65,12 +65,12 @@ func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOf
 	var did storage.CutOffDid
 	// I2: first the epoch. A client that takes the lock after our last check reads it and releases
 	// the lock.
-	carried, err := img.RaiseEpoch(ctx, order.Epoch)
+	stored, err := img.RaiseEpoch(ctx, order.Epoch)
 	if err != nil {
 		return did, fmt.Errorf("write epoch into image: %w", err)
 	}
-	if carried > order.Epoch {
-		return did, aheadOf(order.Epoch, carried)
+	if stored > order.Epoch {
+		return did, epochAheadError(order.Epoch, stored)
 	}
 	theirs := newClientSet(order.Addresses, order.From)
 	done := map[string]bool{}
@@ -80,7 +80,7 @@ func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOf
 			return did, fmt.Errorf("list clients of image: %w", err)
 		}
 		if stranger := theirs.foreign(clients.Owners); stranger != "" {
-			return did, strange(order.Volume, stranger)
+			return did, foreignOwnerError(order.Volume, stranger)
 		}
 		did.Watchers = theirs.among(clients.Watchers)
 		if err := cutRound(ctx, img, order.Addresses, clients.Owners, done, &did); err != nil {
@@ -90,7 +90,7 @@ func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOf
 			return did, nil
 		}
 		if round == maxRounds {
-			return did, leftOver(clients.Owners)
+			return did, remainingOwnersError(clients.Owners)
 		}
 		if round > 2 {
 			if err := clock.Pause(ctx, roundPause); err != nil {
@@ -166,9 +166,9 @@ func Acquire(ctx context.Context, h Holder, epoch core.Epoch, ready func(context
 	if err := h.Lock(ctx); err != nil {
 		return fmt.Errorf("take exclusive lock: %w", err)
 	}
-	carried, err := h.RaiseEpoch(ctx, epoch)
-	if err == nil && carried > epoch {
-		err = aheadOf(epoch, carried)
+	stored, err := h.RaiseEpoch(ctx, epoch)
+	if err == nil && stored > epoch {
+		err = epochAheadError(epoch, stored)
 	}
 	if err == nil {
 		return nil
@@ -179,15 +179,15 @@ func Acquire(ctx context.Context, h Holder, epoch core.Epoch, ready func(context
 	return err
 }
 
-func aheadOf(ours, carried core.Epoch) error {
+func epochAheadError(ours, stored core.Epoch) error {
 	return &fault.Failure{
 		Code: fault.CodeEpochAhead,
 		Message: fmt.Sprintf("the image carries epoch %d, this order has %d: a later grant has it; a cluster that was recovered "+
-			"or restored continues above it when the last holder is proven off", carried, ours),
+			"or restored continues above it when the last holder is proven off", stored, ours),
 	}
 }
 
-func strange(volume core.VolumeSpec, owner string) error {
+func foreignOwnerError(volume core.VolumeSpec, owner string) error {
 	return &fault.Failure{
 		Code: fault.CodeImageStranger,
 		Message: fmt.Sprintf("image %s/%s is locked by %s, which is no client of the last holder: nothing was touched; find out "+
@@ -195,7 +195,7 @@ func strange(volume core.VolumeSpec, owner string) error {
 	}
 }
 
-func leftOver(owners []string) error {
+func remainingOwnersError(owners []string) error {
 	if len(owners) == 0 {
 		return nil // the answer names the remaining watchers
 	}

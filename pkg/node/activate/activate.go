@@ -96,13 +96,13 @@ type Parts struct {
 }
 
 const (
-	// lockLimit is how long an activation waits for an earlier one that is ending.
-	lockLimit = 2 * time.Second
-	// undoLimit bounds the clean-up after a failure. Each step gets a part of it.
-	undoLimit = 10 * time.Second
-	// growLimit bounds the growth of a file system before the container starts. The kernel continues
+	// lockTimeout is how long an activation waits for an earlier one that is ending.
+	lockTimeout = 2 * time.Second
+	// undoTimeout bounds the clean-up after a failure. Each step gets a part of it.
+	undoTimeout = 10 * time.Second
+	// growTimeout bounds the growth of a file system before the container starts. The kernel continues
 	// after that.
-	growLimit = 5 * time.Second
+	growTimeout = 5 * time.Second
 	// cephRetryEvery is between two attempts to map an image while Ceph gives no answer. Each one takes
 	// up to 5 s.
 	cephRetryEvery = 100 * time.Millisecond
@@ -140,7 +140,7 @@ func Run(ctx context.Context, plan worker.Plan, parts Parts) error {
 }
 
 func (r *run) locked(ctx context.Context) error {
-	lockCtx, cancel := clock.WithTimeout(ctx, lockLimit)
+	lockCtx, cancel := clock.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	unlock, err := r.Records.Lock(lockCtx, r.plan.Service)
 	if errors.Is(err, release.ErrBusy) {
@@ -224,7 +224,7 @@ func (r *run) took(ctx context.Context) time.Duration {
 // fails, the earlier ones stay: a mounted file system must keep its device, and a device its
 // mapper.
 func (r *run) takeDown(ctx context.Context) error {
-	ctx, cancel := clock.WithTimeout(ctx, undoLimit)
+	ctx, cancel := clock.WithTimeout(ctx, undoTimeout)
 	defer cancel()
 	for i := len(r.undo) - 1; i >= 0; i-- {
 		if err := r.undo[i](ctx); err != nil {

@@ -38,7 +38,7 @@ func (s Spawner) Map(ctx context.Context, plan worker.Plan) (worker.Mapped, erro
 	if err != nil {
 		return worker.Mapped{}, err
 	}
-	return s.talk(ctx, plan, cmd, in, out)
+	return s.exchange(ctx, plan, cmd, in, out)
 }
 
 // start starts a helper that uses the image, in the mapper's cgroup.
@@ -73,9 +73,9 @@ func (s Spawner) start(helper string, plan worker.Plan) (*exec.Cmd, io.WriteClos
 	return cmd, in, out, nil
 }
 
-// talk sends the plan and waits for the one answer. Standard input stays open until then. If this
+// exchange sends the plan and waits for the one answer. Standard input stays open until then. If this
 // process dies earlier, the mapper sees the end of its input and does not take the volume.
-func (s Spawner) talk(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in io.WriteCloser, out io.Reader) (worker.Mapped, error) {
+func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in io.WriteCloser, out io.Reader) (worker.Mapped, error) {
 	type answer struct {
 		mapped worker.Mapped
 		err    error

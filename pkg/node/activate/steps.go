@@ -162,7 +162,7 @@ func (r *run) mapImage(ctx context.Context) error {
 	if err := r.ready(ctx); err != nil {
 		return err
 	}
-	mapped, err := r.mapPatiently(ctx)
+	mapped, err := r.mapWithRetries(ctx)
 	if err != nil {
 		return fmt.Errorf("map volume: %w", err)
 	}
@@ -180,9 +180,9 @@ func (r *run) mapImage(ctx context.Context) error {
 // maxCephTimeout is for one request to Ceph in the last attempts to map an image.
 const maxCephTimeout = 20 * time.Second
 
-// mapPatiently maps the image. If Ceph gives no answer, it tries again for as long as the plan allows, and
+// mapWithRetries maps the image. If Ceph gives no answer, it tries again for as long as the plan allows, and
 // gives Ceph more time for each answer. Nothing is left of an attempt that failed.
-func (r *run) mapPatiently(ctx context.Context) (worker.Mapped, error) {
+func (r *run) mapWithRetries(ctx context.Context) (worker.Mapped, error) {
 	began := clock.Now(ctx)
 	for {
 		mapped, err := r.mapRolledBack(ctx)
@@ -253,7 +253,7 @@ func (r *run) mount(ctx context.Context, device string) error {
 // grow completes the growth of a volume that was stopped or interrupted. The service starts without
 // it too: a status then shows that the file system is smaller than its volume.
 func (r *run) grow(ctx context.Context) {
-	ctx, cancel := clock.WithTimeout(ctx, min(growLimit, r.plan.Limit/cacheShare))
+	ctx, cancel := clock.WithTimeout(ctx, min(growTimeout, r.plan.Limit/cacheShare))
 	defer cancel()
 	_ = r.Disk.Grow(ctx, r.record.Storage.Device, r.record.Storage.Mount, r.plan.Volume.Spec.FS)
 }

@@ -181,7 +181,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 	}
 	last := clock.Now(ctx) // the storage phase includes the wait for the lease
 	ctx, cancel := clock.WithCancel(ctx)
-	duplicate, answered := r.askDuplicate(ctx, spec.Network)
+	duplicate, answered := r.detectDuplicate(ctx, spec.Network)
 	defer func() {
 		cancel()
 		answered()
@@ -203,7 +203,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 			return failed(worker.CodeUnknown, "not up within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
 		case !open:
 			if here, err := r.cfg.Node.Inspect(r.name); err == nil {
-				if failure := whoStopped(here, plan); failure != nil { // a stop on this node kills the helper
+				if failure := stopFailure(here, plan); failure != nil { // a stop on this node kills the helper
 					return times, false, failure
 				}
 			}
@@ -261,8 +261,8 @@ func (r *runner) noteRollback(ctx context.Context, plan worker.Plan) {
 	}
 }
 
-// whoStopped returns the failure for a start that was stopped on this node, nil if it was not.
-func whoStopped(here LocalService, plan worker.Plan) *worker.Failure {
+// stopFailure returns the failure for a start that was stopped on this node, nil if it was not.
+func stopFailure(here LocalService, plan worker.Plan) *worker.Failure {
 	rec := here.Record
 	isThisStart := rec != nil && rec.Epoch == plan.Epoch && rec.Run == plan.Attempt
 	switch {
@@ -378,7 +378,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			continue
 		}
 		if !here.Facts.InitAlive {
-			if failure := whoStopped(here, plan); failure != nil {
+			if failure := stopFailure(here, plan); failure != nil {
 				return failure
 			}
 			if r.rebooting(ctx, here) {

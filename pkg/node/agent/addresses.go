@@ -8,9 +8,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// askDuplicate looks for another host with the service's addresses while the storage is taken over.
+// detectDuplicate looks for another host with the service's addresses while the storage is taken over.
 // The channel delivers one answer.
-func (r *runner) askDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
+func (r *runner) detectDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
 	answer := make(chan AddressOwner, 1)
 	return answer, goBounded(ctx, func(ctx context.Context) {
 		defer close(answer)

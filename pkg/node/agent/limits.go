@@ -12,15 +12,15 @@ import (
 
 // The limits of a service that does not pass its probes. docs/probes.md lists them.
 const (
-	// noAnswerLimit is for a service that accepts connections and does not answer. After the loss
+	// noResponseTimeout is for a service that accepts connections and does not answer. After the loss
 	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A
 	// restarted service would wait on the same volume.
-	noAnswerLimit = 45 * time.Second
-	// unitLimit is for a container whose init is stopping or starting a unit. It is systemd's
+	noResponseTimeout = 45 * time.Second
+	// unitTimeout is for a container whose init is stopping or starting a unit. It is systemd's
 	// default limit for a stop, and for a start. A restart may need both.
-	unitLimit = 90 * time.Second
-	// initLimit bounds one query to that init. It delays the restart of a service that has failed.
-	initLimit = 3 * time.Second
+	unitTimeout = 90 * time.Second
+	// initQueryTimeout bounds one query to that init. It delays the restart of a service that has failed.
+	initQueryTimeout = 3 * time.Second
 )
 
 // ProbeError is a failed probe. An error of another type counts as a wrong answer.
@@ -75,7 +75,7 @@ func (s *streak) reset() { s.counted, s.timeouts = 0, 0 }
 // service that does not answer get more time.
 func (s *streak) exceeds(spec core.ServiceSpec, now time.Time) bool {
 	most := maxFailures(spec)
-	if most == core.DefaultProbeFailures && s.counted-s.timeouts < most && now.Sub(s.first) < noAnswerLimit {
+	if most == core.DefaultProbeFailures && s.counted-s.timeouts < most && now.Sub(s.first) < noResponseTimeout {
 		return false
 	}
 	return s.counted >= most
@@ -84,7 +84,7 @@ func (s *streak) exceeds(spec core.ServiceSpec, now time.Time) bool {
 // busyUnit returns the unit of the container's init for which a restart waits. It is empty if there
 // is none, if it is unknown, or if the restart has waited long enough.
 func (r *runner) busyUnit(ctx context.Context, s *streak) string {
-	now, limit := clock.Now(ctx), unitLimit
+	now, limit := clock.Now(ctx), unitTimeout
 	if s.stopping {
 		limit *= 2
 	}
@@ -92,7 +92,7 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 	if r.cfg.PendingUnit == nil || waitedEnough {
 		return ""
 	}
-	ctx, cancel := clock.WithTimeout(ctx, initLimit)
+	ctx, cancel := clock.WithTimeout(ctx, initQueryTimeout)
 	defer cancel()
 	unit := r.cfg.PendingUnit(ctx, r.name)
 	if unit.Name != "" && s.waitingSince.IsZero() {
@@ -102,10 +102,10 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 	return unit.Name
 }
 
-// endStopped kills what a signal has stopped in a service that does not answer. It is certain that this does not
-// answer later, so there is no need to wait for noAnswerLimit. If the container's init does not start it again, the
+// killSuspended kills what a signal has stopped in a service that does not answer. It is certain that this does not
+// answer later, so there is no need to wait for noResponseTimeout. If the container's init does not start it again, the
 // next failures restart the service.
-func (r *runner) endStopped(spec core.ServiceSpec, s *streak) {
+func (r *runner) killSuspended(spec core.ServiceSpec, s *streak) {
 	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) {
 		return
 	}

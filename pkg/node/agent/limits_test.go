@@ -32,16 +32,16 @@ func TestLimits(t *testing.T) {
 		"dead":                                    {health: because(core.ProbeRefused), want: 3 * probing},
 		"not well":                                {health: because(core.ProbeWrongAnswer), want: 3 * probing},
 		"a cause that is not known":               {health: errAway, want: 3 * probing},
-		"hangs":                                   {health: because(core.ProbeTimeout), want: noAnswerLimit},
+		"hangs":                                   {health: because(core.ProbeTimeout), want: noResponseTimeout},
 		"pauses under load":                       {health: because(core.ProbeTimeout), well: 30 * time.Second, want: never},
 		"hangs, with failures set":                {health: because(core.ProbeTimeout), failures: 5, want: 5 * probing},
 		"dead, with failures set":                 {health: because(core.ProbeRefused), failures: 8, want: 8 * probing},
 		"refuses the login":                       {health: because(core.ProbeLogin), want: never},
 		"is restarted in its container":           {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, well: 18 * time.Second, want: never},
-		"its unit never finishes starting":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, want: unitLimit + 3*probing},
+		"its unit never finishes starting":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service"}, want: unitTimeout + 3*probing},
 		"its unit needs 90 s to stop, and starts": {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, well: 120 * time.Second, want: never},
-		"its unit never finishes stopping":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, want: 2*unitLimit + 3*probing},
-		"dead, in a container that hangs":         {health: because(core.ProbeRefused), deaf: true, want: 3*probing + initLimit},
+		"its unit never finishes stopping":        {health: because(core.ProbeRefused), unit: Unit{Name: "opennebula.service", Stopping: true}, want: 2*unitTimeout + 3*probing},
+		"dead, in a container that hangs":         {health: because(core.ProbeRefused), deaf: true, want: 3*probing + initQueryTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -82,7 +82,7 @@ func TestMaintenanceBeginsAtLimit(t *testing.T) {
 		b.health, b.hung = because(core.ProbeRefused), true
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := b.start(ctx)
-		time.Sleep(3*probing + initLimit/2)
+		time.Sleep(3*probing + initQueryTimeout/2)
 		b.commit(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour, By: "test"})
 		time.Sleep(10 * probing)
 		cancel()
@@ -295,7 +295,7 @@ func TestStoppedProcessIsEnded(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			over := b.work(ctx, a)
-			time.Sleep(noAnswerLimit / 2)
+			time.Sleep(noResponseTimeout / 2)
 			cancel()
 			<-over
 			if killed := ended > 0; killed != (name == "as usual") || ended > 4*probing {

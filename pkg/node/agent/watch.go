@@ -41,7 +41,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 	}
 	// These times survive changes of State. Otherwise frequent changes would prevent all probes.
 	probes := clock.Now(ctx).Add(probeInterval(spec.WithProbes(false)))
-	looks := clock.Now(ctx).Add(volumeEvery)
+	nextVolumeCheck := clock.Now(ctx).Add(volumeEvery)
 	failures, found := 0, streak{} // in a row, outside maintenance mode
 	var stopped time.Time          // start of another program's stop
 	for {
@@ -56,8 +56,8 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if spec == nil {
 			return recheckInterval
 		}
-		next := looks
-		if probes.Before(looks) {
+		next := nextVolumeCheck
+		if probes.Before(nextVolumeCheck) {
 			next = probes
 		}
 		which, err := clock.Wait(ctx, -clock.Since(ctx, next), exited, r.recheck, changed)
@@ -68,12 +68,12 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			return retryShort
 		case which == 2:
 			continue
-		case next.Equal(looks):
+		case next.Equal(nextVolumeCheck):
 			if state.Spec.Manager != core.ManagerPacemaker { // Pacemaker's own monitor checks it
 				r.checkVolume(ctx, here)
 			}
 			r.writeBack(watching, here)
-			looks = nextDue(looks, volumeEvery, clock.Now(ctx))
+			nextVolumeCheck = nextDue(nextVolumeCheck, volumeEvery, clock.Now(ctx))
 			continue
 		}
 		serving := spec.WithProbes(false)
@@ -140,7 +140,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 // not, or not yet.
 func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found *streak, err error) (over string) {
 	found.add(err, clock.Now(ctx))
-	r.endStopped(spec, found)
+	r.killSuspended(spec, found)
 	if found.exceeds(spec, clock.Now(ctx)) {
 		found.unit = r.busyUnit(ctx, found)
 		if found.unit == "" {

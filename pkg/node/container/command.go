@@ -36,7 +36,7 @@ func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out 
 	select {
 	case err = <-ended:
 	case <-ctx.Done():
-		endGroup(cmd.Process.Pid, ended)
+		killGroup(cmd.Process.Pid, ended)
 		return -1, fmt.Errorf("run %s: %w", argv[0], context.Cause(ctx))
 	}
 	var exit *exec.ExitError
@@ -49,9 +49,9 @@ func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out 
 	return 0, nil
 }
 
-// endGroup ends a command with its process group, and returns when it has ended. One that hangs in
+// killGroup ends a command with its process group, and returns when it has ended. One that hangs in
 // the kernel is left.
-func endGroup(pid int, ended <-chan error) {
+func killGroup(pid int, ended <-chan error) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		_ = syscall.Kill(-pid, sig)
 		select {
@@ -69,7 +69,7 @@ const maxOutput = 64 << 10
 // the first 64 KiB of the output.
 func (c *Containers) ExecAs(ctx context.Context, service core.ServiceName, uid, gid int, argv []string, in io.Reader) (int, string, error) {
 	full := c.enter(c.Dir(service), argv, "--streamed", "--uid", strconv.Itoa(uid), "--gid", strconv.Itoa(gid))
-	out := &beginning{limit: maxOutput}
+	out := &prefixBuffer{limit: maxOutput}
 	err := drive.Stream(ctx, in, out, full...)
 	var failed *drive.Error
 	switch {
@@ -81,22 +81,22 @@ func (c *Containers) ExecAs(ctx context.Context, service core.ServiceName, uid, 
 	return -1, "", err
 }
 
-// beginning keeps the first bytes that are written to it. Root in the container decides how much a
+// prefixBuffer keeps the first bytes that are written to it. Root in the container decides how much a
 // command prints.
-type beginning struct {
+type prefixBuffer struct {
 	limit int
 	mu    sync.Mutex
 	kept  []byte
 }
 
-func (b *beginning) Write(p []byte) (int, error) {
+func (b *prefixBuffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.kept = append(b.kept, p[:min(len(p), b.limit-len(b.kept))]...)
 	return len(p), nil
 }
 
-func (b *beginning) text() string {
+func (b *prefixBuffer) text() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return string(b.kept)

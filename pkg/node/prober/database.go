@@ -21,7 +21,7 @@ const (
 	// databaseValid is how long the state of a database is used. Reading it takes two commands in the container.
 	databaseValid     = 5 * time.Second
 	databaseValidLong = time.Minute
-	databaseLimit     = 3 * time.Second // for both
+	databaseTimeout   = 3 * time.Second // for both
 )
 
 // databases tells a wrong password from a database that is down. OpenNebula refuses every login in both cases.
@@ -39,14 +39,14 @@ type databaseState struct {
 // execIn runs a command in the container of a service.
 type execIn func(ctx context.Context, service core.ServiceName, argv []string) (code int, output string, err error)
 
-// look returns the state of the database of an OpenNebula that refuses a login. It is at most as old as valid.
-func (d *databases) look(ctx context.Context, exec execIn, service core.ServiceName, valid time.Duration) databaseState {
+// check returns the state of the database of an OpenNebula that refuses a login. It is at most as old as valid.
+func (d *databases) check(ctx context.Context, exec execIn, service core.ServiceName, valid time.Duration) databaseState {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if is := d.known[service]; !is.at.IsZero() && time.Since(is.at) < valid {
 		return is
 	}
-	ctx, cancel := context.WithTimeout(ctx, databaseLimit)
+	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
 	defer cancel()
 	is := databaseState{}
 	if code, conf, err := exec(ctx, service, oned.ReadConfiguration); err == nil && code == 0 {

@@ -100,7 +100,7 @@ func (p *Prober) explain(ctx context.Context, service core.ServiceName, spec cor
 	if r.Anonymous { // this is so all the time
 		valid = databaseValidLong
 	}
-	switch is := p.databases.look(ctx, p.exec, service, valid); {
+	switch is := p.databases.check(ctx, p.exec, service, valid); {
 	case is.down != "":
 		r.Cause, r.Reason = core.ProbeWrongAnswer, "OpenNebula refuses every login, because its database is down: "+is.down
 	case is.hint != "" && r.Cause != "":

@@ -37,9 +37,9 @@ func (r Record) deviceQuery() deviceQuery {
 	}
 }
 
-// answerable reports whether the query names a device. Otherwise it means nothing that none is
+// namesDevice reports whether the query names a device. Otherwise it means nothing that none is
 // found.
-func (q deviceQuery) answerable() bool {
+func (q deviceQuery) namesDevice() bool {
 	switch q.kind {
 	case KindKRBD:
 		return q.pool != "" && q.image != ""

@@ -27,16 +27,16 @@ const FrozenFile = "frozen"
 const freezeLock = "freeze.lock"
 
 const (
-	// freezeLimit is when the freezer thaws by itself, counted from the order to freeze. The
+	// freezeTimeout is when the freezer thaws by itself, counted from the order to freeze. The
 	// service must never wait for more than 200 ms.
-	freezeLimit = 140 * time.Millisecond
-	// spareLimit is when the second process thaws, in case that the freezer hangs.
-	spareLimit = 170 * time.Millisecond
-	// writeBackLimit bounds the write-back before a freeze.
-	writeBackLimit = 30 * time.Second
-	// thawLimit bounds one attempt to thaw. The kernel may wait for the storage. It is less than
+	freezeTimeout = 140 * time.Millisecond
+	// spareTimeout is when the second process thaws, in case that the freezer hangs.
+	spareTimeout = 170 * time.Millisecond
+	// writeBackTimeout bounds the write-back before a freeze.
+	writeBackTimeout = 30 * time.Second
+	// thawTimeout bounds one attempt to thaw. The kernel may wait for the storage. It is less than
 	// the margins in the time limit of a stop.
-	thawLimit = time.Second
+	thawTimeout = time.Second
 )
 
 // ErrThawed is returned by Freeze if the file system was thawed before its caller was ready.
@@ -115,7 +115,7 @@ func (h *host) thawLeft(ctx context.Context, runDir string, r Record) error {
 	case err != nil:
 		return fmt.Errorf("thaw volume: %w", err)
 	default:
-		ctx, cancel := context.WithTimeout(ctx, thawLimit)
+		ctx, cancel := context.WithTimeout(ctx, thawTimeout)
 		defer cancel()
 		if err := h.mounts.Thaw(ctx, m); err != nil {
 			return fmt.Errorf("thaw volume: %w", err)
@@ -133,7 +133,7 @@ func ThawStale(ctx context.Context, runDir string) error {
 	frozen, err := filepath.Glob(filepath.Join(ServicesDir(runDir), "*", FrozenFile))
 	errs := []error{err}
 	for _, path := range frozen {
-		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > 2*spareLimit {
+		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > 2*spareTimeout {
 			errs = append(errs, ThawLeft(ctx, runDir, core.ServiceName(filepath.Base(filepath.Dir(path)))))
 		}
 	}
@@ -176,7 +176,7 @@ func (f *freezer) frozen(ctx context.Context) error {
 		}
 		answer <- err
 	}()
-	ctx, cancel := context.WithTimeout(ctx, writeBackLimit)
+	ctx, cancel := context.WithTimeout(ctx, writeBackTimeout)
 	defer cancel()
 	select {
 	case err := <-answer:

@@ -62,7 +62,7 @@ func childThaw(args []string) error {
 	return ignoreErrno(thawVolume(fd), unix.EINVAL)
 }
 
-// childFreeze freezes a file system until its standard input ends, and for freezeLimit at most. Its
+// childFreeze freezes a file system until its standard input ends, and for freezeTimeout at most. Its
 // output has a line when the file system is frozen, and one with the time that this took in all.
 func childFreeze(args []string) error {
 	if len(args) != 4 {
@@ -108,13 +108,13 @@ func childFreeze(args []string) error {
 		return errors.Join(err, spare.dismiss())
 	}
 	fmt.Print(frozenLine)
-	late := time.NewTimer(freezeLimit - time.Since(began))
+	late := time.NewTimer(freezeTimeout - time.Since(began))
 	defer late.Stop()
 	lost := ""
 	select {
 	case <-ordered:
 	case <-late.C:
-		lost = fmt.Sprintf(" the snapshot was not ready after %s", freezeLimit)
+		lost = fmt.Sprintf(" the snapshot was not ready after %s", freezeTimeout)
 	}
 	if err := thawVolume(fd); errors.Is(err, unix.EINVAL) {
 		lost = " by another process"
@@ -180,7 +180,7 @@ func (s *spare) dismiss() error {
 }
 
 // childSpare thaws the file system of its file descriptor 3 when the process that froze it has
-// died, or after spareLimit.
+// died, or after spareTimeout.
 func childSpare(args []string) error {
 	const volume = 3
 	if len(args) != 1 {
@@ -198,7 +198,7 @@ func childSpare(args []string) error {
 	}()
 	// The kernel refuses to thaw while it still freezes, so this is repeated until the other
 	// process is gone too.
-	next := time.NewTimer(spareLimit)
+	next := time.NewTimer(spareTimeout)
 	for {
 		dead := false
 		select {

@@ -82,7 +82,7 @@ func TestLabFreeze(t *testing.T) {
 		held   bool
 	}{
 		{"quick", func() {}, true},
-		{"too slow", func() { time.Sleep(2 * freezeLimit) }, false},
+		{"too slow", func() { time.Sleep(2 * freezeTimeout) }, false},
 		{"freezer killed", func() { l.kill(callFreeze, unix.SIGKILL) }, false},
 		{"freezer hangs", func() {
 			l.kill(callFreeze, unix.SIGSTOP)

@@ -305,7 +305,7 @@ func (t *teardown) mountedConnection() uint32 {
 // mount namespace has the file system.
 func (t *teardown) unmap(ctx context.Context) error {
 	t.removeDeviceLink()
-	if !t.deviceQuery().answerable() {
+	if !t.deviceQuery().namesDevice() {
 		return errors.New("the record does not say what was mapped")
 	}
 	// The kernel's client reports a clean end only in its answer to this order. The marks say

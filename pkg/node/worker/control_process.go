@@ -17,13 +17,13 @@ type Control struct {
 
 	mu      sync.Mutex
 	process *controlProcess
-	leaving []*controlProcess // killed helpers that have not ended yet
+	killed  []*controlProcess // killed helpers that have not ended yet
 	nextID  uint64
 }
 
-// maxLeaving limits the number of killed helpers that have not ended. One that hangs in the kernel
+// maxKilled limits the number of killed helpers that have not ended. One that hangs in the kernel
 // never ends, and each timeout would add another one.
-const maxLeaving = 3
+const maxKilled = 3
 
 // ErrControl is returned when the helper ended or did not answer. The outcome of the call is
 // unknown.
@@ -42,7 +42,7 @@ func (c *Control) Do(ctx context.Context, r Request) (Response, error) {
 		return Response{}, err
 	}
 	r.ID = id
-	answer, err := p.ask(ctx, r)
+	answer, err := p.call(ctx, r)
 	if err != nil {
 		c.drop(p)
 		return Response{}, fmt.Errorf("%w: %w", ErrControl, err)
@@ -67,7 +67,7 @@ func (c *Control) end(p *controlProcess) {
 	p.Kill()
 	if c.process == p {
 		c.process = nil
-		c.leaving = append(c.leaving, p)
+		c.killed = append(c.killed, p)
 	}
 }
 
@@ -79,8 +79,8 @@ func (c *Control) started(ctx context.Context) (*controlProcess, uint64, error) 
 	if c.process != nil && !c.process.ended() {
 		return c.process, c.nextID, nil
 	}
-	c.leaving = slices.DeleteFunc(c.leaving, (*controlProcess).ended)
-	if n := len(c.leaving); n >= maxLeaving {
+	c.killed = slices.DeleteFunc(c.killed, (*controlProcess).ended)
+	if n := len(c.killed); n >= maxKilled {
 		return nil, 0, fmt.Errorf("%w: %d earlier ones were killed and hang in the kernel", ErrControl, n)
 	}
 	p, err := startControl(ctx, c.helpers, c.args)
@@ -134,7 +134,7 @@ func (p *controlProcess) deliver() {
 	}
 }
 
-func (p *controlProcess) ask(ctx context.Context, r Request) (Response, error) {
+func (p *controlProcess) call(ctx context.Context, r Request) (Response, error) {
 	answer := make(chan Response, 1)
 	p.mu.Lock()
 	p.waiting[r.ID] = answer

@@ -171,13 +171,13 @@ func TestControlAddsToNothingThatHangs(t *testing.T) {
 		_, err := c.Do(ctx, asks(image))
 		return err
 	}
-	for range maxLeaving {
+	for range maxKilled {
 		if err := ask("stays", 500*time.Millisecond); !errors.Is(err, ErrControl) || strings.Contains(err.Error(), "earlier") {
 			t.Fatal(err)
 		}
 	}
 	if err := ask("fine", time.Minute); !errors.Is(err, ErrControl) || !strings.Contains(err.Error(), "earlier") {
-		t.Errorf("beside %d that hang: %v", maxLeaving, err)
+		t.Errorf("beside %d that hang: %v", maxKilled, err)
 	}
 	for until := time.Now().Add(time.Minute); ask("fine", time.Minute) != nil; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(until) {

@@ -39,8 +39,8 @@ type Helpers struct {
 	Scope func(ctx context.Context, service core.ServiceName, pid int) (string, error)
 }
 
-// startLimit is hundreds of times as long as an exec takes.
-const startLimit = 10 * time.Second
+// startTimeout is hundreds of times as long as an exec takes.
+const startTimeout = 10 * time.Second
 
 // Process is a running helper. It reads lines of JSON, and writes one for each News.
 type Process[News any] struct {
@@ -71,7 +71,7 @@ func spawn[News any](ctx context.Context, h Helpers, cmd *exec.Cmd, garbled func
 		return nil, err
 	}
 	// The start has a limit of its own. If ctx interrupted it, the next start would have to wait for it.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	if err := drive.Start(ctx, cmd, started...); err != nil {
 		return nil, err

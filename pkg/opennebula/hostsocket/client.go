@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// askLimit bounds a request with all its attempts. keeponed answers each one earlier.
-	askLimit = 10 * time.Minute
+	// responseTimeout bounds a request with all its attempts. keeponed answers each one earlier.
+	responseTimeout = 10 * time.Minute
 	// away is how long keeponed may not answer: it restarts for an upgrade.
 	away       = 2 * time.Minute
 	firstRetry = 500 * time.Millisecond // doubles
@@ -30,11 +30,11 @@ func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, 
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return Answer{}, ErrNoSocket
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	heard := time.Now()
 	for pause := firstRetry; ; pause = min(2*pause, maxRetry) {
-		answer, connected, err := ask(ctx, Path(dir), r, say)
+		answer, connected, err := tryRequest(ctx, Path(dir), r, say)
 		if err == nil && !answer.Again {
 			return answer, nil
 		}
@@ -55,8 +55,8 @@ func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, 
 	}
 }
 
-// ask makes one attempt. connected: keeponed has accepted the connection.
-func ask(ctx context.Context, path string, r Request, say func(string)) (a Answer, connected bool, err error) {
+// tryRequest makes one attempt. connected: keeponed has accepted the connection.
+func tryRequest(ctx context.Context, path string, r Request, say func(string)) (a Answer, connected bool, err error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", path)
 	if err != nil {

@@ -87,7 +87,7 @@ func TestBrokenAttemptIsAnError(t *testing.T) {
 		"the last line is incomplete": {"n3", strings.TrimSpace(done), "read answer: EOF"},
 		"the request is not read":     {strings.Repeat("n", 4<<20), done, "write unix"},
 	} {
-		a, _, err := ask(t.Context(), Path(scripted(t, c.response)), Request{Action: Fence, Host: c.host}, silently)
+		a, _, err := tryRequest(t.Context(), Path(scripted(t, c.response)), Request{Action: Fence, Host: c.host}, silently)
 		if a.OK || err == nil || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %+v, %v", name, a, err)
 		}

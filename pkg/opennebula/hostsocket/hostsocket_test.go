@@ -57,9 +57,9 @@ func silently(string) {}
 func TestAsk(t *testing.T) {
 	dir := listen(t, nil)
 	for _, c := range []struct {
-		ask  Request
-		ok   bool
-		says string
+		tryRequest Request
+		ok         bool
+		says       string
 	}{
 		{Request{Action: Fence, Host: "n3"}, true, "n3 is fenced"},
 		{Request{Action: State, Host: "n3"}, true, "n3"},
@@ -72,11 +72,11 @@ func TestAsk(t *testing.T) {
 		{Request{Action: Fence, Host: strings.Repeat("n", maxHost+1)}, false, "no valid host name"},
 	} {
 		var said []string
-		a, err := Ask(t.Context(), dir, c.ask, func(text string) { said = append(said, text) })
+		a, err := Ask(t.Context(), dir, c.tryRequest, func(text string) { said = append(said, text) })
 		if err != nil || a.OK != c.ok || !strings.Contains(a.Text, c.says) {
-			t.Errorf("%+v: %+v, %v", c.ask, a, err)
+			t.Errorf("%+v: %+v, %v", c.tryRequest, a, err)
 		}
-		if c.ask.Action == Fence && c.ok && len(said) != 1 {
+		if c.tryRequest.Action == Fence && c.ok && len(said) != 1 {
 			t.Errorf("progress %q", said)
 		}
 	}

@@ -76,7 +76,7 @@ func TestProofIsFinalWhileTheDaemonStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a, _, err := ask(t.Context(), Path(dir), Request{Action: Fence, Host: "n3"}, func(string) { _ = s.Close() })
+	a, _, err := tryRequest(t.Context(), Path(dir), Request{Action: Fence, Host: "n3"}, func(string) { _ = s.Close() })
 	if err != nil || !a.OK || a.Again {
 		t.Errorf("%+v, %v", a, err)
 	}
@@ -86,7 +86,7 @@ func TestHandlerMayAskForARepetition(t *testing.T) {
 	dir := listen(t, func(o *Options) {
 		o.Handler = fake{func(context.Context, string) Answer { return Answer{Again: true} }}
 	})
-	if a, _, err := ask(t.Context(), Path(dir), Request{Action: Fence, Host: "n3"}, silently); err != nil || !a.Again {
+	if a, _, err := tryRequest(t.Context(), Path(dir), Request{Action: Fence, Host: "n3"}, silently); err != nil || !a.Again {
 		t.Errorf("%+v, %v", a, err)
 	}
 }

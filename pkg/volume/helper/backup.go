@@ -23,10 +23,10 @@ import (
 )
 
 const (
-	// sayEvery is how often a backup reports its progress.
-	sayEvery = 5 * time.Second
-	// stallLimit ends an export that got no data for so long, so that the next backup can begin.
-	stallLimit = 30 * time.Minute
+	// progressInterval is how often a backup reports its progress.
+	progressInterval = 5 * time.Second
+	// stallTimeout ends an export that got no data for so long, so that the next backup can begin.
+	stallTimeout = 30 * time.Minute
 )
 
 // runBackup carries out one BackupJob and prints a BackupNews line for each step.
@@ -145,7 +145,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	stalled := time.AfterFunc(stallLimit, func() { stop(fmt.Errorf("no data came from the volume for %s", stallLimit)) })
+	stalled := time.AfterFunc(stallTimeout, func() { stop(fmt.Errorf("no data came from the volume for %s", stallTimeout)) })
 	defer stalled.Stop()
 	said := time.Now()
 	written, err := dir.Write(ctx, backup.Backup{
@@ -157,8 +157,8 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 		}
 		return err
 	}, func(p backup.Progress) {
-		stalled.Reset(stallLimit)
-		if time.Since(said) < sayEvery {
+		stalled.Reset(stallTimeout)
+		if time.Since(said) < progressInterval {
 			return
 		}
 		said = time.Now()

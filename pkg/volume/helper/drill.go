@@ -31,7 +31,7 @@ func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v worker.Vo
 	if err := errors.Join(img.HasRoomFor(largest(chain)), img.Close()); err != nil {
 		return nil, err
 	}
-	err = fillFromBackups(ctx, v, endingSource{from}, chain, r.step)
+	err = fillFromBackups(ctx, v, cancelableSource{from}, chain, r.step)
 	if errors.Is(err, backup.ErrDamaged) {
 		err = &worker.Failure{Code: worker.CodeBackupBad, Message: err.Error()}
 	}
@@ -66,22 +66,22 @@ func largest(chain []backup.Backup) uint64 {
 	return min(written, chain[len(chain)-1].ImageSize)
 }
 
-// endingSource has files whose reads fail when ctx ends, so that a restore ends with its caller.
-type endingSource struct{ backup.Source }
+// cancelableSource has files whose reads fail when ctx ends, so that a restore ends with its caller.
+type cancelableSource struct{ backup.Source }
 
 // Read implements backup.Source.
-func (s endingSource) Read(ctx context.Context, b backup.Backup) (io.ReadCloser, error) {
+func (s cancelableSource) Read(ctx context.Context, b backup.Backup) (io.ReadCloser, error) {
 	file, err := s.Source.Read(ctx, b)
-	return endingFile{file, ctx}, err
+	return cancelableFile{file, ctx}, err
 }
 
-type endingFile struct {
+type cancelableFile struct {
 	io.ReadCloser
 	ctx context.Context //nolint:containedctx // that of the restore
 }
 
 // Read implements io.Reader.
-func (f endingFile) Read(p []byte) (int, error) {
+func (f cancelableFile) Read(p []byte) (int, error) {
 	if f.ctx.Err() != nil {
 		return 0, context.Cause(f.ctx)
 	}

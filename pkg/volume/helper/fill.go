@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	// writeBackLimit bounds the unmount after an adoption has ended: up to a fifth of the node's
+	// writeBackTimeout bounds the unmount after an adoption has ended: up to a fifth of the node's
 	// memory may be not written yet.
-	writeBackLimit = 10 * time.Minute
-	// leaveLimit is how long the last client of an adoption may take to unmount before it is cut off.
-	leaveLimit = 10 * time.Second
+	writeBackTimeout = 10 * time.Minute
+	// leaveTimeout is how long the last client of an adoption may take to unmount before it is cut off.
+	leaveTimeout = 10 * time.Second
 )
 
 // fillUntil mounts the image of an adoption until in ends, which is when its caller has gone.
@@ -31,7 +31,7 @@ func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.
 		_, _ = io.Copy(io.Discard, in)
 		cancel()
 	}()
-	return runWithin(ctx, v, writeBackLimit, func(ctx context.Context, v worker.Volume) error {
+	return runWithin(ctx, v, writeBackTimeout, func(ctx context.Context, v worker.Volume) error {
 		return fillVolume(ctx, v, order, report.step, func(mount string) error {
 			report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
 			<-ctx.Done()
@@ -98,7 +98,7 @@ func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adopt
 		return false, err
 	}
 	defer func() { _ = img.Close() }()
-	for end := time.Now().Add(leaveLimit); ; {
+	for end := time.Now().Add(leaveTimeout); ; {
 		others, err := img.Strangers(ctx)
 		if err != nil || len(others) == 0 {
 			return true, err

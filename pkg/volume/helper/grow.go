@@ -27,11 +27,11 @@ import (
 )
 
 const (
-	// mappingLimit bounds the wait until a mapping has its image's size. The image's clients have been
+	// mappingTimeout bounds the wait until a mapping has its image's size. The image's clients have been
 	// told about it then.
-	mappingLimit = 20 * time.Second
-	// resumeLimit bounds the attempts to resume a device whose process has died.
-	resumeLimit = time.Minute
+	mappingTimeout = 20 * time.Second
+	// resumeTimeout bounds the attempts to resume a device whose process has died.
+	resumeTimeout = time.Minute
 )
 
 // growVolume grows the image, then each layer over it that this node uses. Each step finds out by
@@ -100,7 +100,7 @@ func growImage(ctx context.Context, v worker.Volume, order volume.GrowJob, step 
 func growDevice(
 	ctx context.Context, run string, here release.Record, cache core.CacheSpec, size uint64, step func(string, ...any),
 ) (noCache string, err error) {
-	limited, cancel := context.WithTimeout(ctx, mappingLimit)
+	limited, cancel := context.WithTimeout(ctx, mappingTimeout)
 	defer cancel()
 	device := here.Storage.Device
 	if here.Storage.Kind == release.KindLoop {
@@ -164,7 +164,7 @@ func guardDevice(device string) (done func(), err error) {
 	cmd := worker.Command(worker.Self, "resume", device)
 	cmd.Stdin, cmd.Stderr = order, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	ctx, cancel := context.WithTimeout(context.Background(), mappingLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), mappingTimeout)
 	defer cancel()
 	if err := drive.Start(ctx, cmd); err != nil {
 		return nil, errors.Join(fmt.Errorf("start its guard: %w", err), hold.Close())
@@ -186,7 +186,7 @@ func runResume(_ context.Context, args []string, stdin io.Reader, _, _ io.Writer
 	if n, _ := stdin.Read(make([]byte, 1)); n > 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), resumeLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), resumeTimeout)
 	defer cancel()
 	for {
 		err := dmcache.Resume(ctx, nil, args[0])

@@ -111,7 +111,7 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 	if err == nil {
 		err = write(device)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	if err = errors.Join(err, lun.Remove(ctx, j.unit.JobDevice())); err != nil {
 		return err
@@ -157,7 +157,7 @@ func mounted(ctx context.Context, device, dir, fs string, use func(mount string)
 	if err == nil {
 		err = use(mount)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 	defer cancel()
 	return errors.Join(err, activate.KernelDisk{}.Unmount(ctx, mount), blockfs.Unmount(ctx, dir)) // the mount has made dir one too
 }

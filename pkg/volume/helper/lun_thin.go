@@ -25,7 +25,7 @@ func withLUN(ctx context.Context, spec core.VolumeSpec, do func(*lun.Unit) error
 	if err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, undoLimit)
+	limited, cancel := context.WithTimeout(ctx, undoTimeout)
 	defer cancel()
 	unlock, err := u.Lock(limited)
 	if err != nil {
@@ -178,7 +178,7 @@ func (r clone) restoreIntoThin(ctx context.Context) (device string, _ *rehearsal
 		return err
 	})
 	if err == nil {
-		err = restoreInto(ctx, device, endingSource{from}, chain, r.step)
+		err = restoreInto(ctx, device, cancelableSource{from}, chain, r.step)
 	}
 	if errors.Is(err, backup.ErrDamaged) {
 		err = &worker.Failure{Code: worker.CodeBackupBad, Message: err.Error()}
@@ -202,7 +202,7 @@ func restoreInto(ctx context.Context, device string, from backup.Source, chain [
 	}
 	said := time.Now()
 	return errors.Join(backup.Restore(ctx, from, chain, &deviceImage{File: f}, func(b backup.Backup, p backup.Progress) {
-		if time.Since(said) >= sayEvery {
+		if time.Since(said) >= progressInterval {
 			said = time.Now()
 			step("%s of %s restored", terminal.Size(p.Bytes), terminal.Size(b.Size))
 		}

@@ -18,7 +18,7 @@ type rbdBackend struct{}
 func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, report jobReporter) (last volume.JobProgress, err error) {
 	switch {
 	case job.Create != nil:
-		grace := min(endLimit, cmp.Or(job.Limit, endLimit))
+		grace := min(shutdownTimeout, cmp.Or(job.Limit, shutdownTimeout))
 		err = runWithin(ctx, job.Volume, grace, func(ctx context.Context, v worker.Volume) error {
 			return createVolume(ctx, v, *job.Create, report.step)
 		})

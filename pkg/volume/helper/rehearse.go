@@ -28,7 +28,7 @@ import (
 type clone struct {
 	rehearsal.Job
 	restart <-chan struct{}
-	tell    func(rehearsal.News)
+	report  func(rehearsal.News)
 
 	restored *rehearsal.Restored // from a backup
 }
@@ -59,7 +59,7 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		}
 	}()
 	out := json.NewEncoder(stdout)
-	r := clone{Job: order, restart: restart, tell: func(n rehearsal.News) { _ = out.Encode(n) }} // without a caller it still cleans up
+	r := clone{Job: order, restart: restart, report: func(n rehearsal.News) { _ = out.Encode(n) }} // without a caller it still cleans up
 	unlock, err := r.lock()
 	if err == nil {
 		defer unlock()
@@ -67,8 +67,8 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	onlyCleansUp := r.Snapshot == "" && r.Drill == nil
 	if err == nil && !onlyCleansUp && ctx.Err() == nil {
-		if err := runWithin(ctx, r.Volume, endLimit, r.run); err != nil {
-			r.tell(rehearsal.News{Failure: worker.AsFailure(err)})
+		if err := runWithin(ctx, r.Volume, shutdownTimeout, r.run); err != nil {
+			r.report(rehearsal.News{Failure: worker.AsFailure(err)})
 		}
 		err = r.clean()
 	}
@@ -91,7 +91,7 @@ func (r clone) lock() (unlock func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock rehearsal: %w", err)
 	}
-	for end := time.Now().Add(stillThere + undoLimit); ; time.Sleep(every) {
+	for end := time.Now().Add(watchTimeout + undoTimeout); ; time.Sleep(every) {
 		err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
 			return func() { _ = file.Close() }, nil
@@ -104,12 +104,12 @@ func (r clone) lock() (unlock func(), err error) {
 }
 
 func (r clone) step(format string, args ...any) {
-	r.tell(rehearsal.News{Step: fmt.Sprintf(format, args...)})
+	r.report(rehearsal.News{Step: fmt.Sprintf(format, args...)})
 }
 
 // clean removes everything of this rehearsal or an earlier one, whose helper may have been killed.
 func (r clone) clean() error {
-	ctx, cancel := context.WithTimeout(context.Background(), stillThere+undoLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), watchTimeout+undoTimeout)
 	defer cancel()
 	if err := r.kill(ctx); err != nil {
 		return err
@@ -120,7 +120,7 @@ func (r clone) clean() error {
 	}
 	for _, entry := range left {
 		if entry.IsDir() {
-			cut(filepath.Join(r.Volume.RunDir, entry.Name()))
+			forceUnmount(filepath.Join(r.Volume.RunDir, entry.Name()))
 		}
 	}
 	_ = os.RemoveAll(r.log())
@@ -148,7 +148,7 @@ func (r clone) run(ctx context.Context, v worker.Volume) error {
 // keepRunning starts the container, and again after each order to restart it.
 func (r clone) keepRunning(ctx context.Context, mount string) error {
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), undoLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), undoTimeout)
 		defer cancel()
 		_ = r.kill(ctx) // clean repeats it, and reports an error
 	}()
@@ -164,7 +164,7 @@ func (r clone) keepRunning(ctx context.Context, mount string) error {
 		if err != nil {
 			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the clone's container ended as soon as it started"}
 		}
-		r.tell(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount, InitPID: started.InitPID, Restored: r.restored}})
+		r.report(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount, InitPID: started.InitPID, Restored: r.restored}})
 		select {
 		case <-ctx.Done():
 			return nil
@@ -181,7 +181,7 @@ func (r clone) shutDown(ctx context.Context, init release.Process, signal int) e
 	graceful, cancel := context.WithTimeout(ctx, r.StopLimit)
 	defer cancel()
 	_ = init.ShutDown(graceful, signal) // after an error it is killed
-	ctx, cancel = context.WithTimeout(ctx, undoLimit)
+	ctx, cancel = context.WithTimeout(ctx, undoTimeout)
 	defer cancel()
 	return r.kill(ctx)
 }
@@ -199,12 +199,12 @@ type isolatedStarted struct {
 	Failure *worker.Failure `json:",omitempty"`
 }
 
-// cloneStartLimit bounds LXC's part of a start. The init's own start is not in it.
-const cloneStartLimit = time.Minute
+// cloneStartTimeout bounds LXC's part of a start. The init's own start is not in it.
+const cloneStartTimeout = time.Minute
 
 // start starts the container in a new cgroup.
 func (r clone) start(ctx context.Context, mount string) (lxc.Started, error) {
-	ctx, cancel := context.WithTimeout(ctx, cloneStartLimit)
+	ctx, cancel := context.WithTimeout(ctx, cloneStartTimeout)
 	defer cancel()
 	if err := os.MkdirAll(r.log(), 0o700); err != nil {
 		return lxc.Started{}, fmt.Errorf("make directory: %w", err)
@@ -233,7 +233,7 @@ func (r clone) start(ctx context.Context, mount string) (lxc.Started, error) {
 	var answer isolatedStarted
 	order := isolatedStart{lxc.Options{
 		Dir: mount, RunDir: r.log(), Cgroup: r.limit(ctx, cmd.Process.Pid), Console: filepath.Join(r.log(), "console.log"), Isolated: true, HostName: r.HostName,
-	}, cloneStartLimit}
+	}, cloneStartTimeout}
 	err = json.NewEncoder(stdin).Encode(order)
 	if err == nil {
 		err = json.NewDecoder(stdout).Decode(&answer)

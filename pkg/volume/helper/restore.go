@@ -90,7 +90,7 @@ func fillFromBackups(ctx context.Context, v worker.Volume, dir backup.Source, ch
 	if err == nil {
 		image, said := &restoredImage{Holder: holder}, time.Now()
 		err = backup.Restore(ctx, dir, chain, image, func(b backup.Backup, p backup.Progress) {
-			if time.Since(said) >= sayEvery {
+			if time.Since(said) >= progressInterval {
 				said = time.Now()
 				i := slices.IndexFunc(chain, func(other backup.Backup) bool { return other.Number == b.Number })
 				step("%s of %s restored, file %d of %d", terminal.Size(p.Bytes), terminal.Size(b.Size), i+1, len(chain))

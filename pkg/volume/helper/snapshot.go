@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// snapshotPatience is how long attempts to take a snapshot within the time limit of a freeze are
+	// snapshotRetryTimeout is how long attempts to take a snapshot within the time limit of a freeze are
 	// repeated. A busy Ceph needs more than that limit now and then.
-	snapshotPatience = time.Minute
+	snapshotRetryTimeout = time.Minute
 	// snapshotPause comes after the first failed attempt. It grows with each one, so that the
 	// service's waiting writes are done.
 	snapshotPause = 500 * time.Millisecond
@@ -62,7 +62,7 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 			return frozen, nil
 		}
 		dropped := snapshot.Drop()
-		for ; dropped != nil && time.Since(began) < snapshotPatience && pause(ctx, snapshotPause); dropped = snapshot.Drop() {
+		for ; dropped != nil && time.Since(began) < snapshotRetryTimeout && pause(ctx, snapshotPause); dropped = snapshot.Drop() {
 			step("remove the incomplete snapshot again: %v", dropped)
 		}
 		if dropped != nil {
@@ -71,7 +71,7 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 		if !errors.Is(err, release.ErrThawed) {
 			return frozen, err
 		}
-		if time.Since(began) >= snapshotPatience {
+		if time.Since(began) >= snapshotRetryTimeout {
 			return frozen, fmt.Errorf("each of %d attempts took Ceph too long: %w", try, err)
 		}
 		step("attempt %d: the service's writes would have had to wait for too long: %v", try, err)

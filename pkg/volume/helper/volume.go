@@ -40,11 +40,11 @@ var Helpers = map[string]worker.Helper{
 }
 
 const (
-	// undoLimit bounds the clean-up after a volume job.
-	undoLimit = 30 * time.Second
-	// endLimit bounds the clean-up, the end of a killed program, and the image's removal. It is not
+	// undoTimeout bounds the clean-up after a volume job.
+	undoTimeout = 30 * time.Second
+	// shutdownTimeout bounds the clean-up, the end of a killed program, and the image's removal. It is not
 	// longer than the job's own limit.
-	endLimit = undoLimit + 15*time.Second
+	shutdownTimeout = undoTimeout + 15*time.Second
 )
 
 // jobReporter prints the lines of a volume job.
@@ -77,8 +77,8 @@ func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	return out.Encode(last)
 }
 
-// stillThere is a little longer than Ceph lists a dead client as a watcher of the image.
-const stillThere = 35 * time.Second
+// watchTimeout is a little longer than Ceph lists a dead client as a watcher of the image.
+const watchTimeout = 35 * time.Second
 
 // runWithin runs a job in a directory of its own, and returns soon after ctx ends: Ceph's library
 // waits without limit for a full pool or a missing OSD. The image is incomplete then, and the next
@@ -108,15 +108,15 @@ func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func
 		return err
 	case <-time.After(end):
 	}
-	cut(dir)
+	forceUnmount(dir)
 	return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
 		"Ceph did not take what was written to image %s: look at ceph status, and whether its pool is full or at its quota: ceph df. The image is incomplete; "+
 			"repeat the same command afterwards", v.Spec.Name())}
 }
 
-// cut releases what a hanging job has mounted. This process serves the image's file and waits for
+// forceUnmount releases what a hanging job has mounted. This process serves the image's file and waits for
 // it, so it can't end before the FUSE connection is aborted.
-func cut(dir string) {
+func forceUnmount(dir string) {
 	const detach = unix.MNT_DETACH | unix.UMOUNT_NOFOLLOW
 	_ = unix.Unmount(filepath.Join(dir, "fuse"), detach|unix.MNT_FORCE)
 	_ = unix.Unmount(filepath.Join(dir, "mnt"), detach)
@@ -155,7 +155,7 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 		return taken
 	}
 	waited := false
-	for end := time.Now().Add(stillThere); ; {
+	for end := time.Now().Add(watchTimeout); ; {
 		seen, err := control.Inspect(spec)
 		if err != nil {
 			return err
@@ -170,7 +170,7 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
 				"image %s is being made by another job since %s, at %s: wait for that one", spec.Name(), seen.Making, strings.Join(seen.Watchers, ", "))}
 		case !waited:
-			step("another job started to create it at %s: checking for up to %s whether that job still runs", seen.Making, stillThere)
+			step("another job started to create it at %s: checking for up to %s whether that job still runs", seen.Making, watchTimeout)
 			waited = true
 		}
 		select {
@@ -225,7 +225,7 @@ func fillImage(ctx context.Context, v worker.Volume, order volume.CreateJob, ste
 func useVolume(ctx context.Context, v worker.Volume, holder *rbd.Holder, isNew bool, step func(string, ...any), use func(mount string) error) (err error) {
 	var undo []func(context.Context) error
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), undoLimit)
+		ctx, cancel := context.WithTimeout(context.Background(), undoTimeout)
 		defer cancel()
 		for i := len(undo) - 1; i >= 0; i-- {
 			err = errors.Join(err, undo[i](ctx))
@@ -245,7 +245,7 @@ func useVolume(ctx context.Context, v worker.Volume, holder *rbd.Holder, isNew b
 	if err != nil {
 		return err
 	}
-	undo = append(undo, func(ctx context.Context) error { return endServer(ctx, server) })
+	undo = append(undo, func(ctx context.Context) error { return closeServer(ctx, server) })
 	loop, err := blockfs.Attach(ctx, server.Path())
 	if err != nil {
 		return err
@@ -280,8 +280,8 @@ func installDebian(ctx context.Context, order volume.NewDebian, mount string, st
 	return debian.Make(ctx, mount, debian.Container{Release: order.Release, HostName: order.HostName, ResolvConf: resolvConf})
 }
 
-// endServer closes the image's file when all its data is in Ceph.
-func endServer(ctx context.Context, server *imagefs.Server) error {
+// closeServer closes the image's file when all its data is in Ceph.
+func closeServer(ctx context.Context, server *imagefs.Server) error {
 	err := errors.Join(server.Unmount(ctx), server.Flush())
 	if server.Errors() > 0 {
 		err = errors.Join(err, fmt.Errorf("%d operations on the image failed", server.Errors()))
@@ -358,8 +358,8 @@ func claimVolume(ctx context.Context, v worker.Volume, order volume.ClaimJob, st
 	if len(did.Watchers) == 0 {
 		return nil
 	}
-	step("wait until Ceph counts %v as gone: %s at most", did.Watchers, stillThere)
-	ctx, cancel := context.WithTimeout(ctx, stillThere)
+	step("wait until Ceph counts %v as gone: %s at most", did.Watchers, watchTimeout)
+	ctx, cancel := context.WithTimeout(ctx, watchTimeout)
 	defer cancel()
 	return takeover.Clear(ctx, img, cutOff)
 }

@@ -44,7 +44,7 @@ func (r *Runner) write(service core.ServiceName, n note) error {
 // forget removes the snapshot and the note. The clone is gone: a snapshot with a clone can't be
 // removed.
 func (r *Runner) forget(ctx context.Context, service core.ServiceName, n note) error {
-	ctx, cancel := context.WithTimeout(ctx, cleanLimit)
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()
 	if n.Snapshot != "" {
 		if err := r.Snapshots.Remove(ctx, service, n.Snapshot); err != nil {

@@ -90,8 +90,8 @@ const (
 	probeEvery   = 500 * time.Millisecond
 	bootEvery    = time.Second
 	longestPause = 20 * time.Second // after a try or look that took long
-	// cleanLimit bounds a clean-up. The helper takes a part of it.
-	cleanLimit = 3 * time.Minute
+	// removeTimeout bounds a clean-up. The helper takes a part of it.
+	removeTimeout = 3 * time.Minute
 )
 
 // Run carries out a rehearsal. An error means that it did not take place. ctx ends the rehearsal,

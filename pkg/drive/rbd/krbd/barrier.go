@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// barrierLimit is that of a client in user space.
-	barrierLimit = 5 * time.Second
-	barrierPause = 20 * time.Millisecond
+	// barrierTimeout is that of a client in user space.
+	barrierTimeout = 5 * time.Second
+	barrierPause   = 20 * time.Millisecond
 )
 
 // kernel is where this machine's kernel shows its mappings.
@@ -38,7 +38,7 @@ func (k kernel) of(device, name string) string {
 // epoch (rbd.Conn.Settle). So the header is read again, and where debugfs shows the client's map it is
 // compared.
 func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, barrierLimit)
+	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
 	for {
 		if err := k.refresh(ctx, device); err != nil {
@@ -52,7 +52,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 		case <-time.After(barrierPause):
 		case <-ctx.Done():
 			return &fault.Failure{Code: fault.CodeCephAway, Message: fmt.Sprintf(
-				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, barrierLimit)}
+				"the kernel's client has Ceph's osdmap %d and needs %d, and got no newer one within %s", has, epoch, barrierTimeout)}
 		}
 	}
 }

@@ -35,12 +35,12 @@ func Run(t *testing.T, fresh func(t *testing.T) World) {
 }
 
 // wantState checks the state of the service and returns its record.
-func (w World) wantState(t *testing.T, facts release.Facts, buried bool) release.Record {
+func (w World) wantState(t *testing.T, facts release.Facts, stopped bool) release.Record {
 	t.Helper()
 	here, err := w.Inspect(w.Service)
-	isExpected := here.Record != nil && here.Facts == facts && here.Stopped == buried
+	isExpected := here.Record != nil && here.Facts == facts && here.Stopped == stopped
 	if err != nil || !isExpected {
-		t.Fatalf("here is %+v, %v; want %+v, buried %v", here, err, facts, buried)
+		t.Fatalf("here is %+v, %v; want %+v, buried %v", here, err, facts, stopped)
 	}
 	return *here.Record
 }

@@ -40,7 +40,7 @@ var DefaultLimits = Limits{Request: time.Second, Load: time.Minute, Survive: tim
 const SettleLimit = 70 * time.Second
 
 const (
-	lookEvery     = 20 * time.Millisecond
+	pollInterval  = 20 * time.Millisecond
 	lookEveryLate = time.Second // after Limits.Load
 )
 
@@ -95,7 +95,7 @@ func (d Driver) Watch(ctx context.Context) error {
 	defer func() { _ = unix.Close(pidfd) }()
 	ended := []unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}} //nolint:gosec // a descriptor is small
 	began := time.Now()
-	every := lookEvery
+	every := pollInterval
 	before := len(request)
 	for ctx.Err() == nil {
 		n, err := d.unread()
@@ -115,7 +115,7 @@ func (d Driver) Watch(ctx context.Context) error {
 			return d.Records.put(d.Name, stateEnded)
 		case hasRead:
 			return d.Records.remove(d.Name)
-		case every == lookEvery && time.Since(began) > d.Limits.Load:
+		case every == pollInterval && time.Since(began) > d.Limits.Load:
 			every = lookEveryLate
 			if err := d.Records.put(d.Name, stateHangs); err != nil {
 				return err

@@ -45,7 +45,7 @@ func TestFailedWatchIsAnError(t *testing.T) {
 func TestSlowDriverHasNotFailed(t *testing.T) {
 	s := start(t, Records(t.TempDir()), works)
 	say(t, s.oned, request)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*lookEvery)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*pollInterval)
 	defer cancel()
 	if err := s.Watch(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
@@ -75,7 +75,7 @@ func TestAnswerThatOnedDoesNotGet(t *testing.T) {
 // TestLateRequestIsAwaited: oned writes INIT after the fork, so the driver may be first.
 func TestLateRequestIsAwaited(t *testing.T) {
 	s := start(t, Records(t.TempDir()), works)
-	time.AfterFunc(lookEvery, func() { _, _ = s.oned.WriteString(request) })
+	time.AfterFunc(pollInterval, func() { _, _ = s.oned.WriteString(request) })
 	if err := s.Answer(t.Context(), &strings.Builder{}, func() error { return nil }); err != nil {
 		t.Error(err)
 	}

@@ -106,7 +106,7 @@ func (r Records) Failed(ctx context.Context) ([]string, error) {
 		if !loading {
 			return failed, nil
 		}
-		if err := pause(ctx, 5*lookEvery); err != nil {
+		if err := pause(ctx, 5*pollInterval); err != nil {
 			return failed, fmt.Errorf("wait for drivers that are loading: %w", err)
 		}
 	}

@@ -54,7 +54,7 @@ type stored struct {
 	manifests map[string]string // of each file's manifest
 }
 
-func (r repository) look(ctx context.Context) (stored, error) {
+func (r repository) inventory(ctx context.Context) (stored, error) {
 	s := stored{data: map[string]string{}, manifests: map[string]string{}}
 	all, err := r.restic.Snapshots(ctx)
 	if err != nil {
@@ -93,7 +93,7 @@ func unquote(tag string) []byte { return []byte(strings.ReplaceAll(tag, ";", ","
 
 // All implements backup.Source.
 func (r repository) All(ctx context.Context) ([]backup.List, error) {
-	s, err := r.look(ctx)
+	s, err := r.inventory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -115,13 +115,13 @@ func (r repository) All(ctx context.Context) ([]backup.List, error) {
 
 // List implements backup.Source.
 func (r repository) List(ctx context.Context, service core.ServiceName) (backup.List, error) {
-	s, err := r.look(ctx)
+	s, err := r.inventory(ctx)
 	return slices.DeleteFunc(s.list, func(b backup.Backup) bool { return b.Service != service }), err
 }
 
 // Read implements backup.Source.
 func (r repository) Read(ctx context.Context, b backup.Backup) (io.ReadCloser, error) {
-	s, err := r.look(ctx)
+	s, err := r.inventory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +137,7 @@ func (r repository) Lock(ctx context.Context, service core.ServiceName) (func(),
 	if err := r.restic.Unlock(ctx); err != nil {
 		return nil, err
 	}
-	s, err := r.look(ctx)
+	s, err := r.inventory(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +175,7 @@ func (r repository) Write(ctx context.Context, b backup.Backup, export backup.Ex
 
 // Remove implements backup.Store.
 func (r repository) Remove(ctx context.Context, backups []backup.Backup) error {
-	s, err := r.look(ctx)
+	s, err := r.inventory(ctx)
 	if err != nil {
 		return err
 	}
