@@ -18,7 +18,7 @@ import (
 
 var errHelper = errors.New("usage: keeponed helper NAME: started by the daemon, not by hand")
 
-// helperSets has the processes that start and fence services, and those of each feature.
+// helperSets lists the helper processes that start and fence services, and those of each feature.
 var helperSets = []map[string]worker.Helper{
 	{
 		"activate":  {Run: worker.WithoutArguments(helperActivate), Inherited: true},
@@ -51,7 +51,7 @@ func runHelper(ctx context.Context, args []string, stdin io.Reader, stdout, stde
 	return errHelper
 }
 
-// guardLease asks this node's guard, which may start later than this process.
+// guardLease queries this node's guard, which may start later than this process.
 type guardLease struct{ runDir string }
 
 func (g guardLease) Lease(ctx context.Context, service core.ServiceName, epoch core.Epoch) (boottime.Time, bool, error) {
@@ -63,8 +63,8 @@ func (g guardLease) Lease(ctx context.Context, service core.ServiceName, epoch c
 	return client.Lease(ctx, service, epoch)
 }
 
-// avoidOOMKiller asks the kernel to spare this process when memory is short, because a killed mapper is
-// a lost volume. Without the right to ask it does nothing.
+// avoidOOMKiller asks the kernel to spare this process when memory is short, because a killed mapper is a lost
+// volume. It does nothing if the process lacks the capability.
 func avoidOOMKiller() {
 	const spared = -900 // killed after containers, and before what must run for a fence
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(spared)), 0o600)

@@ -13,8 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 )
 
-// helperActivate carries out one Plan. It reports a failure to the caller as a line, and not as an
-// error of the process.
+// helperActivate executes one Plan. It reports a failure to the caller as a line, and not as an error of the process.
 func helperActivate(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in := bufio.NewReader(stdin)
 	var plan worker.Plan
@@ -40,7 +39,7 @@ func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Pro
 		return init, 0, err
 	}
 	hosts := release.HostsDir(plan.Run, plan.Service)
-	_ = hostsocket.MakeDir(hosts) // without it the container starts too, and can't ask
+	_ = hostsocket.MakeDir(hosts) // without it the container starts too, but can't request fences
 	started, err := lxc.Start(ctx, lxc.Options{
 		Dir: plan.Volume.Mount, RunDir: plan.Volume.RunDir,
 		Network: plan.Container.Network, Link: plan.Container.Link, Cgroup: plan.Cgroup,

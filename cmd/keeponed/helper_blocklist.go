@@ -16,14 +16,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// requestTimeout is the time limit of a request without one.
+// requestTimeout is the timeout of a request without one.
 const requestTimeout = 10 * time.Second
 
-// errHung ends the helper, so that the daemon starts a new one.
+// errHung makes the helper exit, so that the daemon starts a new one.
 var errHung = errors.New("a call into Ceph hangs")
 
-// helperBlocklist answers each Request line with a Response line within its Limit, until its input
-// ends.
+// helperBlocklist responds to each Request line with a Response line within its Limit, until its input is closed.
 func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
 	var ceph worker.Ceph
 	flags := flag.NewFlagSet("keeponed helper blocklist", flag.ContinueOnError)
@@ -37,7 +36,7 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 	}
 	requests, answers := make(chan worker.Request), make(chan worker.Response, 1)
 	defer close(requests)
-	go (&controller{ceph: ceph, tended: lun.Tended{}}).serve(requests, answers) // ends with requests, or hangs in Ceph until the process ends
+	go (&controller{ceph: ceph, tended: lun.Tended{}}).serve(requests, answers) // returns with requests, or hangs in Ceph until the process exits
 	lines, out := json.NewDecoder(bufio.NewReader(stdin)), json.NewEncoder(stdout)
 	for {
 		var r worker.Request
@@ -57,7 +56,7 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 	}
 }
 
-// dispatch waits at most for the request's limit.
+// dispatch passes a request to the controller and returns its response. It returns errHung after the request's timeout.
 func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan worker.Response) (worker.Response, error) {
 	if r.Limit <= 0 {
 		r.Limit = requestTimeout
@@ -101,8 +100,8 @@ func (c *controller) serve(requests <-chan worker.Request, answers chan<- worker
 	}
 }
 
-// connect opens a connection for a request with the limit. Of a request with requestTimeout Ceph's client
-// may use 5 s for each of its questions, and on a slow cluster more.
+// connect makes sure that a connection is open whose timeout suits a request with the given timeout. With 12 s for
+// the request, Ceph's client gets 5 s for each of its queries. A slow cluster has longer timeouts.
 func (c *controller) connect(limit time.Duration) error {
 	ceph := c.ceph
 	ceph.Timeout = limit * 5 / 12
@@ -126,7 +125,7 @@ func (c *controller) dropIfBroken(code worker.Code) {
 	if c.conn != nil && (code == worker.CodeBlocklisted || c.conn.Hung()) {
 		conn := c.conn
 		c.conn = nil
-		go conn.Close() // may hang; ends with the process at the latest
+		go conn.Close() // may hang; returns with the process at the latest
 	}
 }
 

@@ -58,8 +58,7 @@ func helperExec(_ context.Context, args []string, _ io.Reader, _, stderr io.Writ
 	return nil
 }
 
-// endWithParent ends the command in the container when the daemon ends. The command is in this
-// process's group.
+// endWithParent terminates the command in the container when the daemon exits. The command is in this process's group.
 func endWithParent(daemon int) {
 	const every = time.Second / 2
 	for os.Getppid() == daemon {

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 )
 
-// helperStorageFence carries out one frontend.FenceJob. The daemon kills it if it hangs.
+// helperStorageFence executes one frontend.FenceJob. The daemon kills it if it hangs.
 func helperStorageFence(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	var job frontend.FenceJob
 	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {

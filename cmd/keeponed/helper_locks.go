@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
 )
 
-// helperLocks carries out one frontend.LocksJob. The daemon kills it if it hangs.
+// helperLocks executes one frontend.LocksJob. The daemon kills it if it hangs.
 func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	var job frontend.LocksJob
 	if err := worker.ReadOrder(bufio.NewReader(stdin), &job); err != nil {
@@ -25,8 +25,8 @@ func helperLocks(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	return json.NewEncoder(stdout).Encode(done)
 }
 
-// doLocksJob goes on after an image that it can't read, and returns the first error. The connection ends with
-// the process.
+// doLocksJob continues after an image that it can't read, and returns the first error. The connection closes when
+// the process exits.
 func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]string) (failed error) {
 	conn, err := rbd.Control(job.Ceph)
 	if err != nil {

@@ -80,7 +80,7 @@ func mapLUN(ctx context.Context, plan worker.Plan) (mapped worker.Mapped, err er
 	return mapped, err
 }
 
-// rollBackLUN carries out the order in the LUN's first block. It leaves no device.
+// rollBackLUN executes the order in the LUN's first block. It leaves no device.
 func rollBackLUN(ctx context.Context, plan worker.Plan, approve func(address string) error) error {
 	return holdLUN(ctx, plan, func(held worker.Mapped, thin *lun.Thin) (bool, error) {
 		if err := approve(held.Address); err != nil || thin == nil {

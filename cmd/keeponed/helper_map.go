@@ -22,9 +22,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// unmountTimeout is how long a mapper that was told to end waits for its file's last user. The caller
-// has detached the loop device before, but the kernel of a busy node may need seconds to close it. The
-// caller waits for 10 s or more, see release.Options.MapperTimeout.
+// unmountTimeout is how long a mapper that was told to exit waits for its file's last user. The caller has
+// detached the loop device before, but the kernel of a busy node may need seconds to close it. The caller waits
+// for 10 s or more, see release.Options.MapperTimeout.
 const unmountTimeout = 8 * time.Second
 
 // mapped is a volume that this process has mapped.
@@ -37,8 +37,7 @@ type mapped struct {
 	server    *imagefs.Server
 }
 
-// helperMap maps the volume of a Plan and serves it until it is told to end. It prints one Mapped
-// line.
+// helperMap maps the volume of a Plan and serves it until it is told to exit. It prints one Mapped line.
 func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
@@ -48,7 +47,7 @@ func helperMap(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, plan.Limit)
 	defer cancel()
-	go func() { // ends when the parent ends or closes the pipe
+	go func() { // returns when the parent exits or closes the pipe
 		_, _ = in.ReadByte()
 		cancel()
 	}()
@@ -93,7 +92,7 @@ func say(stdout io.Writer, answer worker.Mapped) error {
 	return nil
 }
 
-// detach closes the parent's pipes: the parent ends, this process stays.
+// detach closes the parent's pipes: the parent exits, this process stays.
 func detach() error {
 	null, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 	if err != nil {
@@ -141,13 +140,13 @@ func (m *mapped) acquire(ctx context.Context) error {
 		data <- dialled{conn, err}
 	}()
 	control, err := rbd.Control(m.plan.Volume.Ceph)
-	own := <-data // connecting has a time limit
+	own := <-data // connecting has a timeout
 	if err == nil {
 		defer control.Close()
 		err = own.err
 	}
 	if err != nil {
-		return err // ends the process too, and with it the other connection
+		return err // the process exits too, and with it the other connection
 	}
 	defer control.FollowMaps()()
 	defer own.conn.FollowMaps()()

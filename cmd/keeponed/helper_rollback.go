@@ -18,10 +18,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// helperRollback rolls back the image of a Plan, as the image's metadata says. It takes the lock
-// like a mapper and leaves the same records, so that a stop knows whether its client has ended. It
-// ends early, between two objects, if its standard input ends. Its caller kills it if it makes no
-// progress.
+// helperRollback rolls back the image of a Plan, as the image's metadata says. It takes the lock like a mapper and
+// leaves the same records, so that a stop knows whether its client has exited. It stops early, between two
+// objects, if its standard input is closed. Its caller kills it if it makes no progress.
 func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	in := bufio.NewReader(stdin)
@@ -33,7 +32,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	defer cancel()
 	avoidOOMKiller()
 	approved := make(chan struct{})
-	go func() { // ends when the parent ends or closes the pipe
+	go func() { // returns when the parent exits or closes the pipe
 		defer cancel()
 		var order worker.Go
 		if worker.ReadOrder(in, &order) == nil && order.Go {
@@ -46,7 +45,7 @@ func helperRollback(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 	say := func(p worker.RollbackProgress) {
 		mu.Lock()
 		defer mu.Unlock()
-		_ = lines.Encode(p) // a missing parent ends ctx
+		_ = lines.Encode(p) // a missing parent cancels ctx
 	}
 	approve := func(address string) error {
 		say(worker.RollbackProgress{Address: address})

@@ -83,7 +83,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	return serve(ctx, file, log, stderr)
 }
 
-// serve runs the daemon until ctx ends or a fatal error occurs.
+// serve runs the daemon until ctx is done or a fatal error occurs.
 func serve(ctx context.Context, file config.NodeFile, log *slog.Logger, stderr io.Writer) error {
 	// The daemon is idle most of the time. With more processors Go would wake a second thread for
 	// each event, which costs as much as the work itself. System calls still run in parallel.

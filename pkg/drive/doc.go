@@ -1,7 +1,7 @@
 // Package drive runs other programs. Below it is one driver for each outside program or device.
 //
 //	blockfs    attaches, checks, mounts and grows the file system of a volume
-//	cephcli    asks and prepares Ceph with Ceph's own programs, before keepone has a key
+//	cephcli    queries and prepares Ceph with Ceph's own programs, before keepone has a key
 //	cephmon    talks to this machine's Ceph monitors through their admin sockets
 //	corosync   reads quorum, members and timing of corosync
 //	crm        reads and changes Pacemaker with its command line tools
@@ -20,16 +20,15 @@
 //	nstest     gives lab tests namespaces of their own; no program links it
 //	nut        reads a UPS from upsd
 //	oned       calls OpenNebula's API
-//	probe      checks whether a service answers
+//	probe      checks whether a service responds
 //	pulse      sends systemd a program's state without waiting for it
 //	rbd        Ceph's images: epoch, lock, clients, snapshots; krbd and imagefs map one
 //	restic     stores files in a restic repository
 //	systemd    puts processes into scopes
 //	watchdog   arms, resets and stops a watchdog
 //
-// A driver decides how an effect is carried out, and whether it is done, has failed or is Unknown.
-// It does not decide whether the effect is wanted, and it must not use another driver. Only rbd and
-// lxc use cgo.
+// A driver decides how an effect is executed, and whether it is done, has failed or is Unknown. It does not decide
+// whether the effect is wanted, and it must not use another driver. Only rbd and lxc use cgo.
 //
 // Guarantees rest on rbd and lun (I2, I6, I8), on dmcache (I8), and on what ipmi and watchdog report (I3).
 // Scenarios run on fakes of the drivers. Change these five only with a test on the real program or

@@ -21,8 +21,8 @@ const (
 	// parsedLimit is for output that is parsed and must be complete: a cluster's status in XML, a
 	// CIB.
 	parsedLimit = 16 << 20
-	// killGrace is how long a killed program may take to end. A program that hangs in the kernel
-	// does not end, and its caller must not hang with it.
+	// killGrace is how long a killed program may take to exit. A program that hangs in the kernel never exits, and
+	// its caller must not hang with it.
 	killGrace = 2 * time.Second
 )
 
@@ -44,8 +44,8 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Run runs a program without a shell and returns the first 64 KiB that it printed on both outputs.
-// It returns soon after ctx ends, also if the program can't be killed. Any error is an *Error.
+// Run runs a program without a shell and returns the first 64 KiB that it printed on both outputs. It returns soon
+// after ctx is done, also if the program can't be killed. Any error is an *Error.
 func Run(ctx context.Context, argv ...string) ([]byte, error) {
 	out := &limitedBuffer{limit: outputLimit}
 	err := run(ctx, argv, out, out)
@@ -86,11 +86,11 @@ var (
 	errStillHangs = fmt.Errorf("%w: an earlier run with the same arguments", errHangs)
 )
 
-// hanging has the command lines of programs that hang. A program that is started again and again,
-// as by a probe, must not leave one more process each time.
+// hanging tracks the command lines of programs that hang. A program that is started again and again, as by a
+// probe, must not leave one more process each time.
 var hanging sync.Map
 
-// markHanging adds a command line to hanging until the program has ended.
+// markHanging adds a command line to hanging until the program has exited.
 func markHanging(line string, ended <-chan error) {
 	hanging.Store(line, true)
 	go func() {
@@ -101,10 +101,9 @@ func markHanging(line string, ended <-chan error) {
 
 func commandLine(cmd *exec.Cmd) string { return strings.Join(cmd.Args, "\x00") }
 
-// Start starts cmd, and returns when ctx ends at the latest. The kernel may wait for the program's
-// file while its disk hangs. If the program starts after ctx has ended, it is killed at once. Until
-// then, no program with the same arguments is started. Each function in then is called once cmd has
-// started or failed.
+// Start starts cmd, and returns when ctx is done at the latest. The kernel may wait for the program's file while
+// its disk hangs. If the program starts after ctx is done, it is killed at once. Until then, no program with the
+// same arguments is started. Each function in then is called once cmd has started or failed.
 func Start(ctx context.Context, cmd *exec.Cmd, then ...func()) error {
 	after := func() {
 		for _, f := range then {
@@ -152,8 +151,8 @@ func run(ctx context.Context, argv []string, out, messages *limitedBuffer) error
 	return runWith(ctx, argv, nil, nil, out, messages)
 }
 
-// runWith returns soon after ctx ends. The program has a process group of its own, so that its children
-// are killed with it, and Ctrl-C of an operator does not reach it.
+// runWith returns soon after ctx is done. The program has a process group of its own, so that its children are
+// killed with it, and Ctrl-C of an operator does not reach it.
 func runWith(ctx context.Context, argv, environment []string, in io.Reader, out io.Writer, messages *limitedBuffer) error {
 	if len(argv) == 0 {
 		return &Error{Program: "nothing", Code: -1, Err: errors.New("no program named")}
@@ -179,7 +178,7 @@ func runWith(ctx context.Context, argv, environment []string, in io.Reader, out 
 		return &Error{Program: program, Code: -1, Err: err}
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // returns when the program ends
+	go func() { ended <- cmd.Wait() }() // returns when the program exits
 	select {
 	case err := <-ended:
 		return asError(ctx, program, messages, err)

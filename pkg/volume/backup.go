@@ -180,8 +180,7 @@ func (b *backupRun) recordResult(ctx context.Context, err error) {
 	})
 }
 
-// follow does what the helper asks for. It returns an error if a snapshot that the backup needs could
-// not be taken.
+// follow executes the helper's requests. It returns an error if a snapshot that the backup needs could not be taken.
 func (b *backupRun) follow(ctx context.Context, news BackupNews) error {
 	if news.Step != "" {
 		b.say(news.Step)

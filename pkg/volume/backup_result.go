@@ -16,7 +16,7 @@ var backupTable = table.Table[backupResult]{Name: "backups"}
 
 // backupResult is the newest backup of a service.
 type backupResult struct {
-	Time    time.Time `json:",omitzero"` // wall clock; zero: there is none
+	Time    time.Time `json:",omitzero"` // wall clock; zero if there is none
 	To      string    `json:",omitempty"`
 	Failure string    `json:",omitempty"` // of a later attempt by the schedule
 }
@@ -60,5 +60,5 @@ func (r backupResult) command(s *core.State, service core.ServiceName) (core.Com
 	return put, err
 }
 
-// publicText returns a text that fits into a row which every caller may read.
+// publicText returns a string that fits into a row and is safe for every caller to read.
 func publicText(text string) string { return core.Truncate(core.HidePasswords(text), core.MaxText) }

@@ -16,7 +16,7 @@ import (
 const (
 	// workBackup is the work of a node that backs a volume up by schedule.
 	workBackup = "backup"
-	// backupCheck is between two looks at the clock.
+	// backupCheck is the interval at which the schedule is checked.
 	backupCheck = 10 * time.Second
 	// backupRetry is how long a failed backup is not repeated.
 	backupRetry = 15 * time.Minute
@@ -25,7 +25,7 @@ const (
 // scheduler is the caller of scheduled backups.
 var scheduler = requests.Caller{Name: "the schedule", Access: api.AccessChange}
 
-// KeepBackups orders the backups that are due while this node leads, until ctx ends.
+// KeepBackups orders the backups that are due while this node leads, until ctx is done.
 func (s *Server) KeepBackups(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -81,7 +81,7 @@ func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
 	s.noteBackup(ctx, spec.Name, backupResult{Failure: text})
 }
 
-// nodeFailures has the nodes with each failure.
+// nodeFailures lists the nodes with each failure.
 type nodeFailures []struct {
 	text  string
 	nodes []string

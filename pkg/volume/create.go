@@ -27,13 +27,13 @@ type CreateRequest struct {
 	Debian  string `json:",omitempty"` // instead of From: release of a new container
 	// Claim takes over an existing image instead.
 	Claim bool
-	// Adoption identifies the adoption of a running front-end. With Size, its image is mounted until
-	// the caller hangs up, and a Mounted line says where. Without Size, the image is complete, or with
-	// Undone never to be started again.
+	// Adoption identifies the adoption of a running front-end. With Size, its image is mounted until the caller
+	// disconnects, and a Mounted line gives the directory. Without Size, the image is complete, or with Undone
+	// never to be started again.
 	Adoption string `json:",omitempty"`
 	Undone   bool   `json:",omitempty"`
-	// Restore has backups from which the volume is created. It is restored as it was at a time, which
-	// is zero for the newest backup.
+	// Restore is the place of the backups from which the volume is created. The volume is restored as it was at
+	// time At, or from the newest backup if At is zero.
 	Restore *core.BackupPlace `json:",omitempty"`
 	At      time.Time         `json:",omitzero"`
 }
@@ -44,17 +44,17 @@ type Mounted struct {
 }
 
 const (
-	// volumeTimeout bounds the making of a volume: a front-end of some GiB is unpacked on slow disks.
+	// volumeTimeout is the timeout for the making of a volume: a front-end of some GiB is unpacked on slow disks.
 	volumeTimeout = 30 * time.Minute
-	// completeTimeout bounds the wait for the last client of an image that an adoption has filled. Ceph
-	// lists a dead one for half a minute.
+	// completeTimeout is the timeout for the wait for the last client of an image that an adoption has filled.
+	// Ceph lists a dead one for half a minute.
 	completeTimeout = 40 * time.Second
 	// smallestXFS is the size below which mkfs.xfs refuses a device.
 	smallestXFS = 300 << 20
 )
 
-// changeVolume is volume for all callers. A restored or claimed volume may have an old state, which State says before
-// the first byte changes.
+// changeVolume is volume for all callers. A restored or claimed volume may have an old state, which is recorded in
+// State before the first byte changes.
 func (s *Server) changeVolume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
 	turn := core.TurnBack{Service: request.Service, Cause: core.TurnRestore}
 	if request.Claim {

@@ -15,25 +15,25 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
-// MethodDrillRestore restores the newest backup for a trial. It ends with its caller.
+// MethodDrillRestore restores the newest backup as a test. It is canceled when its caller disconnects.
 const MethodDrillRestore = "drill-restore" // DrillRequest → Progress lines → RestoreDrilled
 
-// DrillRequest asks for a trial of the newest backup.
+// DrillRequest requests a test restore of the newest backup.
 type DrillRequest struct {
 	Service core.ServiceName
 	From    *core.BackupPlace `json:",omitempty"` // nil: the place in the cluster document
 }
 
-// RestoreDrilled is the result of a restore drill that was carried out.
+// RestoreDrilled is the result of a restore drill that was executed.
 type RestoreDrilled struct {
 	Node    core.NodeName
 	From    string        // the place
-	Backup  time.Time     // when the backup was made; zero: it was not restored
+	Backup  time.Time     // when the backup was made; zero if it was not restored
 	Age     time.Duration // at the beginning of the drill
 	Restore time.Duration // that it took
 	Start   time.Duration // until the service passed its probes
-	Failure string        // empty: the backup works
-	Left    string        // what could not be removed, and why; empty: nothing is left
+	Failure string        // empty if the backup works
+	Left    string        // what could not be removed, and why; empty if nothing is left
 	// NoProbe: all probes of the service only warn, so that none was checked
 	NoProbe bool `json:",omitempty"`
 }
@@ -41,10 +41,10 @@ type RestoreDrilled struct {
 // workDrillRestore is the name of a restore drill among the works of a node.
 const workDrillRestore = "drill-restore"
 
-// DrillRestore carries out a restore drill on this node, see rehearsal.Runner.Drill.
+// DrillRestore executes a restore drill on this node, see rehearsal.Runner.Drill.
 type DrillRestore func(ctx, daemon context.Context, service core.ServiceSpec, from core.BackupPlace, say func(string)) (result rehearsal.Drilled, left, err error)
 
-// drillRestore has a node restore and start the newest backup. The drill ends with its caller.
+// drillRestore makes a node restore and start the newest backup. The drill is canceled when its caller disconnects.
 func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request DrillRequest, send func(any) error) (RestoreDrilled, error) {
 	if err := s.needsSnapshots(request.Service, "a restore drill"); err != nil {
 		return RestoreDrilled{}, err

@@ -15,7 +15,7 @@ import (
 // MethodGrow grows a volume: GrowRequest → op.Progress lines → Grown.
 const MethodGrow = "volume-grow"
 
-// GrowRequest asks for a larger volume.
+// GrowRequest requests a larger volume.
 type GrowRequest struct {
 	Service core.ServiceName
 	Size    uint64 // bytes
@@ -26,7 +26,7 @@ type GrowRequest struct {
 type Grown struct {
 	Was, Size  uint64 // bytes
 	FileSystem bool   // it has grown too. Else it grows when the service starts
-	NoCache    string `json:",omitempty"` // why the volume lost its cache; empty: it did not
+	NoCache    string `json:",omitempty"` // why the volume lost its cache; empty if it did not
 }
 
 // GrowJob grows an image, and the file system on it if it is mounted on this node.
@@ -42,8 +42,8 @@ type GrowJob struct {
 // workGrow is the work of a holder that grows its volume.
 const workGrow = "grow"
 
-// growTimeout bounds the growth of a volume. A file system grows within seconds, and LVM takes longer for
-// a cache.
+// growTimeout is the timeout for the growth of a volume. A file system grows within seconds, and LVM takes longer
+// for a cache.
 const growTimeout = 5 * time.Minute
 
 // growVolume grows a service's volume. Its holder does that, or this node if no node holds the service.
@@ -116,7 +116,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 	return grown, fmt.Errorf("%w. Repeat the command, which completes what is left", err)
 }
 
-// refusesGrowth reports whether nothing was changed, because the request can't be carried out.
+// refusesGrowth reports whether nothing was changed, because the request can't be executed.
 func refusesGrowth(err error) bool {
 	return worker.HasCode(err, worker.CodeImageLarger, worker.CodeImageFeatures, worker.CodeImageUnfinished, worker.CodeVolumeFull)
 }

@@ -22,9 +22,9 @@ type Jobs struct {
 	WriteBack func(context.Context, core.ServiceName) error
 }
 
-// Job is the order for `keeponed helper volume`: create an image with a file system and a
-// container's directory, take over one that another client has locked, let an adoption fill one, or
-// grow one. It is JSON on standard input, and each line of output is a JobProgress.
+// Job is the request for `keeponed helper volume`: create an image with a file system and a container's directory,
+// take over one that another client has locked, let an adoption fill one, or grow one. It is JSON on standard
+// input, and each line of output is a JobProgress.
 type Job struct {
 	Volume   worker.Volume
 	Create   *CreateJob     `json:",omitempty"`
@@ -59,8 +59,8 @@ type ClaimJob struct {
 	Epoch core.Epoch
 }
 
-// FillJob mounts the image of an adoption until standard input ends. It creates the image first,
-// unless the same adoption has already begun to fill it.
+// FillJob mounts the image of an adoption until standard input is closed. It creates the image first, unless the
+// same adoption has already begun to fill it.
 type FillJob struct {
 	Adoption string // identifies the adoption
 	Size     uint64 // bytes
@@ -110,9 +110,8 @@ func RunJob(ctx context.Context, h worker.Helpers, job Job, each func(JobProgres
 	return err
 }
 
-// BackupJob is the order for `keeponed helper backup`: back a volume up. It is a line of
-// JSON on standard input, and each line of output is a BackupNews. A share that does not answer can
-// hang only the helper.
+// BackupJob is the request for `keeponed helper backup`: back a volume up. It is a line of JSON on standard input,
+// and each line of output is a BackupNews. A share that does not respond can hang only the helper.
 type BackupJob struct {
 	Ceph      worker.Ceph
 	Volume    core.VolumeSpec
@@ -124,7 +123,7 @@ type BackupJob struct {
 	Keep      int  // number of full backups that are kept, with the incremental ones after each
 	// TidyOnly makes no backup. It reports what an interrupted one has left.
 	TidyOnly bool       `json:",omitempty"`
-	Epoch    core.Epoch `json:",omitempty"` // at which it may take a LUN; 0: a node holds the service
+	Epoch    core.Epoch `json:",omitempty"` // at which it may take a LUN; 0 if a node holds the service
 	// NodeNumber makes its key on a LUN unique in the cluster.
 	NodeNumber int `json:",omitempty"`
 }
@@ -132,7 +131,7 @@ type BackupJob struct {
 // BackupNews is one line of a backup.
 type BackupNews struct {
 	Step string // for people
-	// Remove has snapshots of the image that no backup needs.
+	// Remove lists the snapshots of the image that no backup needs.
 	Remove []string `json:",omitempty"`
 	// Take is the snapshot that the backup needs. The helper waits for a BackupGo.
 	Take    string          `json:",omitempty"`
@@ -140,8 +139,7 @@ type BackupNews struct {
 	Failure *worker.Failure `json:",omitempty"`
 }
 
-// BackupGo lets the helper continue: the snapshot is taken. Without it, the helper ends when standard
-// input does.
+// BackupGo lets the helper continue: the snapshot is taken. Without it, the helper exits when standard input does.
 type BackupGo struct {
 	Taken time.Time
 }

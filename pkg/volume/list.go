@@ -60,7 +60,7 @@ func SnapshotsText(w io.Writer, s SnapshotList, style terminal.Style) error {
 	return p.Print(w)
 }
 
-// BackupList is the answer of `keepone volume backup list -o json`, the oldest first.
+// BackupList is the output of `keepone volume backup list -o json`, the oldest first.
 type BackupList struct {
 	Schema  int      `json:"schema"`
 	Bad     int      `json:"bad"`     // number of backups that can't be used

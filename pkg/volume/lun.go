@@ -65,7 +65,7 @@ type routedJob struct {
 	Job     SnapshotJob
 }
 
-// changeOnLUN has the holder change the snapshots.
+// changeOnLUN makes the holder change the snapshots.
 func (s *Server) changeOnLUN(ctx context.Context, order routedJob, say func(string)) (Snapshots, error) {
 	for began := clock.Now(ctx); ; {
 		holder, err := s.HolderOf(order.Service)

@@ -22,23 +22,23 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
-// MethodRehearse runs an operator's command in a clone of a service: RehearseRequest → op.Progress and
-// op.Output lines → Rehearsed. It ends with its caller.
+// MethodRehearse runs an operator's command in a clone of a service: RehearseRequest → op.Progress and op.Output
+// lines → Rehearsed. It is canceled when its caller disconnects.
 const MethodRehearse = "rehearse"
 
-// RehearseRequest asks for a run of the command in a clone of the service.
+// RehearseRequest requests a run of the command in a clone of the service.
 type RehearseRequest struct {
 	Service  core.ServiceName
 	Snapshot string // of the service's volume; empty: a new one
 	Command  []string
 }
 
-// Rehearsed is the result of a rehearsal that was carried out.
+// Rehearsed is the result of a rehearsal that was executed.
 type Rehearsed struct {
 	Node    core.NodeName
-	Failure string // why it failed; empty: command and probes succeeded
+	Failure string // why it failed; empty if command and probes succeeded
 	Exit    int    // exit code of the command
-	Left    string // what could not be removed, and why; empty: nothing is left
+	Left    string // what could not be removed, and why; empty if nothing is left
 	// NoProbe: all probes of the service only warn, so that none was checked
 	NoProbe bool `json:",omitempty"`
 }
@@ -46,10 +46,10 @@ type Rehearsed struct {
 // workRehearse is the name of a rehearsal among the works of a node.
 const workRehearse = "rehearse"
 
-// Rehearse carries out a rehearsal on this node, see rehearsal.Runner.
+// Rehearse executes a rehearsal on this node, see rehearsal.Runner.
 type Rehearse func(ctx, daemon context.Context, o rehearsal.Order, say func(string), out io.Writer) (result rehearsal.Result, left, err error)
 
-// rehearse has a node run a command in a clone of the service. The rehearsal ends with its caller.
+// rehearse makes a node run a command in a clone of the service. The rehearsal is canceled when its caller disconnects.
 func (s *Server) rehearse(ctx context.Context, c requests.Caller, request RehearseRequest, send func(any) error) (Rehearsed, error) {
 	if err := s.needsSnapshots(request.Service, "a rehearsal"); err != nil {
 		return Rehearsed{}, err
@@ -140,7 +140,8 @@ func (s *Server) rehearseHere(daemon context.Context, by string, request Rehears
 	return answer, errors.Join(err, leftOf(err, left))
 }
 
-// endWhenHeld ends the rehearsal if the service itself comes to this node. On a LUN it ends if the service leaves.
+// endWhenHeld cancels the rehearsal if the service itself moves to this node. On a LUN it cancels the rehearsal if
+// the service leaves this node.
 func (s *Server) endWhenHeld(ctx context.Context, service core.ServiceName, end context.CancelCauseFunc) {
 	for {
 		state, changed := s.Cluster.Watch()
@@ -163,8 +164,7 @@ func (s *Server) endWhenHeld(ctx context.Context, service core.ServiceName, end 
 	}
 }
 
-// leftOf returns what is left after a rehearsal that did not take place. Otherwise the answer has
-// it.
+// leftOf returns what is left after a rehearsal that did not take place. Otherwise the response has it.
 func leftOf(err, left error) error {
 	if err == nil || left == nil {
 		return nil
@@ -222,7 +222,7 @@ func newRehearsals(d *feature.Daemon) *rehearsal.Runner {
 	return r
 }
 
-// bootOf asks the clone's systemd whether it has started its units. Other inits can't be asked.
+// bootOf queries whether the clone's systemd has started its units. Other init systems can't be queried.
 func bootOf(ctx context.Context, exec container.Exec, initPID int) error {
 	executable, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", initPID))
 	if err != nil {
@@ -238,7 +238,7 @@ func bootOf(ctx context.Context, exec container.Exec, initPID int) error {
 	return parseBoot(out)
 }
 
-// parseBoot reads what `systemctl is-system-running` prints. Before systemd answers, that is an error.
+// parseBoot reads what `systemctl is-system-running` prints. Before systemd responds, that is an error.
 func parseBoot(out string) error {
 	switch state, _, _ := strings.Cut(strings.TrimSpace(out), "\n"); state {
 	case "running", "degraded": // degraded: a unit has failed, as some do without a network

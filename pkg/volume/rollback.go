@@ -37,11 +37,11 @@ const savedPrefix = "before-rollback-"
 
 // RollBack makes a service's volume as it was in a snapshot, from any node:
 //
-//  1. Begin the operation. Another rollback, a snapshot and others are refused until it ends.
+//  1. Begin the operation. Another rollback, a snapshot and others are refused until it finishes.
 //  2. Write the order into the image. No holder carries it out without the request that follows.
 //  3. Commit the request. The service stops, and starts on the same node or on another one.
 //  4. That holder keeps the present state as a snapshot, and rolls the image back before it mounts it.
-//  5. Wait until the service answers, and check that the state was kept.
+//  5. Wait until the service responds, and check that the state was kept.
 //
 // A later holder completes what an earlier one has begun. The rollback continues if the caller
 // hangs up.
@@ -99,14 +99,14 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request 
 	return done, nil
 }
 
-// workRollback is the holder's answer how far it is.
+// workRollback queries the holder for the progress of a rollback.
 const workRollback = "rollback-progress"
 
 func (s *Server) rolledBack(_ context.Context, _ string, service core.ServiceName, _ func(string)) (int, error) {
 	return release.LoadRollback(s.Jobs.RunDir, service), nil
 }
 
-// watchRollback says every second how far the next holder is, until ctx ends.
+// watchRollback reports the next holder's progress every second, until ctx is done.
 func (s *Server) watchRollback(ctx context.Context, c requests.Caller, service core.ServiceName, say func(string)) {
 	for last := 0; clock.Pause(ctx, time.Second) == nil; {
 		g := s.Cluster.State().Services[service].Grant

@@ -55,7 +55,7 @@ type Freeze struct {
 }
 
 const (
-	// snapshotTimeout bounds one order for snapshots, with the write-back before each attempt.
+	// snapshotTimeout is the timeout for one snapshot job, including the write-back before each attempt.
 	snapshotTimeout = 3 * time.Minute
 	// workSnapshot is the holder's work that takes a snapshot.
 	workSnapshot = "snapshot"
@@ -108,7 +108,7 @@ func (s *Server) TakeSnapshot(ctx context.Context, c requests.Caller, service co
 	return s.takeSnapshotWithin(ctx, c, snapshotOrder{Service: service, Name: name}, say)
 }
 
-// takeSnapshotWithin has the holder take a snapshot, which may be a part of another operation.
+// takeSnapshotWithin makes the holder take a snapshot, which may be a part of another operation.
 func (s *Server) takeSnapshotWithin(ctx context.Context, c requests.Caller, order snapshotOrder, say func(string)) (Snapshots, error) {
 	holder, err := s.HolderOf(order.Service)
 	if err != nil {
@@ -248,10 +248,10 @@ func (s *Server) noteSnapshot(ctx context.Context, service core.ServiceName, wha
 	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: service, Node: s.Node, Reason: what + ": " + outcome})
 }
 
-// thawEvery is how often the daemon looks for a file system that nothing else thaws.
+// thawEvery is how often the daemon checks for a file system that nothing else thaws.
 const thawEvery = 500 * time.Millisecond
 
-// thaw thaws the volumes whose freeze for a snapshot was not ended, also by an earlier daemon.
+// thaw thaws the volumes that an interrupted snapshot has left frozen, also under an earlier daemon.
 func (s *Server) thaw(ctx context.Context) {
 	failed := ""
 	for {

@@ -30,7 +30,7 @@ var periods = []period{
 	{"hourly-", func(t time.Time) time.Time { return t.Truncate(time.Hour) }, func(s core.SnapshotSpec) int { return s.Hourly }},
 }
 
-// timeLayout ends the names of the snapshots. It is in UTC, as every node's clock has it.
+// timeLayout is the format of the suffix of a snapshot's name. The time is in UTC, so that all nodes agree.
 const timeLayout = "20060102-1504"
 
 // isScheduled reports whether a name is that of a scheduled snapshot, which the schedule may
@@ -81,7 +81,7 @@ func dueSnapshots(keep core.SnapshotSpec, existing []ceph.Snapshot, now time.Tim
 }
 
 const (
-	// checkEvery is between two looks at the clock.
+	// checkEvery is the interval at which the schedule is checked.
 	checkEvery = 10 * time.Second
 	// retryAfter is how long a failed attempt is not repeated.
 	retryAfter = 5 * time.Minute
@@ -111,7 +111,7 @@ type snapshotKeeper struct {
 	next map[core.ServiceName]nextRun
 }
 
-// nextRun is when a service's snapshots have to be looked at again.
+// nextRun is when a service's snapshots must be checked again.
 type nextRun struct {
 	at    time.Time
 	epoch core.Epoch        // another holder may have taken some under a later grant
@@ -119,7 +119,7 @@ type nextRun struct {
 	fails bool
 }
 
-// Run keeps the schedule until ctx ends.
+// Run keeps the schedule until ctx is done.
 func (k *snapshotKeeper) Run(ctx context.Context) {
 	k.next = map[core.ServiceName]nextRun{}
 	for {
@@ -147,7 +147,7 @@ func (k *snapshotKeeper) Run(ctx context.Context) {
 	}
 }
 
-// runSchedule takes and removes what is due for a service. It returns when to look again.
+// runSchedule takes and removes what is due for a service. It returns the time of the next check.
 func (k *snapshotKeeper) runSchedule(ctx context.Context, spec core.ServiceSpec) (time.Time, error) {
 	now := clock.Now(ctx)
 	existing, err := k.Volumes.Snapshots(ctx, spec.Name)

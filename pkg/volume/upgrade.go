@@ -17,12 +17,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// MethodUpgrade runs an operator's command in a running service: UpgradeRequest → op.Progress and
-// op.Output lines → Upgraded. It ends with its caller.
+// MethodUpgrade runs an operator's command in a running service: UpgradeRequest → op.Progress and op.Output lines
+// → Upgraded. It is canceled when its caller disconnects.
 const MethodUpgrade = "upgrade"
 
-// UpgradeRequest asks for a run of the command in the container of the running service, between a snapshot
-// and a restart.
+// UpgradeRequest requests a run of the command in the container of the running service, between a snapshot and a
+// restart.
 type UpgradeRequest struct {
 	Service core.ServiceName
 	Command []string
@@ -33,10 +33,9 @@ type UpgradeRequest struct {
 // Upgraded is the result of an upgrade whose command was started.
 type Upgraded struct {
 	Snapshot string // has the volume as it was before the command
-	Failure  string // why it failed; empty: the command succeeded, and the service passed its probes
+	Failure  string // why it failed; empty if the command succeeded, and the service passed its probes
 	Exit     int    // exit code of the command
-	// Saved is the snapshot with the failed state after an automatic rollback; empty: there was
-	// none.
+	// Saved is the snapshot with the failed state after an automatic rollback, or "" if there was none.
 	Saved string `json:",omitempty"`
 	// NotRolledBack is why the automatic rollback failed.
 	NotRolledBack string `json:",omitempty"`
@@ -45,16 +44,16 @@ type Upgraded struct {
 const (
 	// workCommand is the holder's work that runs an operator's command in the container.
 	workCommand = "command"
-	// commandTimeout bounds the time for which failing probes have no consequence.
+	// commandTimeout is the timeout for the time for which failing probes have no consequence.
 	commandTimeout = 4 * time.Hour
-	// writeBackTimeout bounds the write-back of what a command has written, also on slow disks.
+	// writeBackTimeout is the timeout for the write-back of what a command has written, also on slow disks.
 	writeBackTimeout = 10 * time.Minute
 	// lostHolderTimeout is how long an upgrade waits for the failover if the holder is lost.
 	lostHolderTimeout = 3 * time.Minute
 )
 
-// RunCommand runs a command in the container of a service that this node holds, and returns its
-// exit code. Until the command ends, failing probes neither restart nor move the service.
+// RunCommand runs a command in the container of a service that this node holds, and returns its exit code. Until
+// the command exits, failing probes neither restart nor move the service.
 type RunCommand func(ctx context.Context, service core.ServiceName, argv []string, out io.Writer) (int, error)
 
 // commandOrder is what the holder gets.
@@ -87,8 +86,8 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	return 0, nil
 }
 
-// upgrade runs a command in the container of a running service, between a snapshot and a restart.
-// The command ends with its caller. What follows the command does not.
+// upgrade runs a command in the container of a running service, between a snapshot and a restart. The command is
+// canceled when the caller disconnects, but the steps after it are not.
 func (s *Server) upgrade(ctx context.Context, c requests.Caller, request UpgradeRequest, send func(any) error) (Upgraded, error) {
 	if err := s.needsSnapshots(request.Service, "an upgrade with a snapshot"); err != nil {
 		return Upgraded{}, err
@@ -115,7 +114,7 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	})
 }
 
-// upgradeOn carries out the upgrade. ctx ends with the caller.
+// upgradeOn executes the upgrade. ctx is canceled when the caller disconnects.
 func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holder core.NodeName, request UpgradeRequest, send func(any) error) (Upgraded, error) {
 	send = requests.TimedFrom(daemon, send)
 	progress := requests.NewProgress(daemon, send)
@@ -224,7 +223,7 @@ func (s *Server) rollBackUpgrade(ctx context.Context, c requests.Caller, service
 	return done.Saved, err
 }
 
-// upgradeOutcome is why an upgrade has failed; empty: it has succeeded.
+// upgradeOutcome describes why an upgrade has failed. The zero value means success.
 type upgradeOutcome struct {
 	failure       string
 	needsRollback bool // by the command, so that a rollback repairs it
@@ -296,8 +295,8 @@ func failsToStart(svc core.Service, ran serviceRun, since core.Time) bool {
 	return failures > 1 || restartFailed
 }
 
-// awaitLaterRun waits until the service answers in a later run than ran. It gives up when an operator
-// stops the service, when starts after since fail, or when a failover and a start would have ended.
+// awaitLaterRun waits until the service responds in a later run than ran. It gives up when an operator stops the
+// service, when starts after since fail, or when a failover and a start would have finished.
 func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ran serviceRun, since core.Time) (core.State, bool) {
 	limit := lostHolderTimeout
 	state := s.Cluster.State()
@@ -325,9 +324,9 @@ func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ra
 	}
 }
 
-// runInService runs an operator's command in a service's container on this node. Until it ends,
-// failing probes neither restart nor move the service. It refuses a command that can't begin: nothing
-// has changed then, and an upgrade is not undone.
+// runInService runs an operator's command in a service's container on this node. Until it exits, failing probes
+// neither restart nor move the service. It refuses a command that can't begin: nothing has changed then, and an
+// upgrade is not undone.
 func runInService(ctx context.Context, containers *container.Containers, service core.ServiceName, argv []string, out io.Writer) (int, error) {
 	resume, ok := containers.Suspend(service)
 	if !ok {

@@ -7,9 +7,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// UnfinishedUpgrades has a row for a service from just before the command of its upgrade until the upgrade has succeeded
-// or is rolled back. With it the start after an orderly stop finishes an upgrade whose node was switched off. Outside of
-// an orderly stop the leader removes a row whose operation has ended.
+// UnfinishedUpgrades has a row for a service from just before the command of its upgrade until the upgrade has
+// succeeded or is rolled back. With it the start after an orderly stop finishes an upgrade whose node was switched
+// off. Outside of an orderly stop the leader removes a row whose operation has finished.
 var UnfinishedUpgrades = table.Table[UnfinishedUpgrade]{Name: "unfinished-upgrades"}
 
 // UnfinishedUpgrade is a row of UnfinishedUpgrades.

@@ -19,7 +19,7 @@ const (
 	usageTimeout = 2 * time.Second
 )
 
-// usage has the size and the usage of the volumes that are mounted on this node.
+// usage tracks the size and the usage of the volumes that are mounted on this node.
 type usage struct {
 	runDir string
 	log    *slog.Logger
@@ -35,7 +35,7 @@ func (v *usage) newest() map[core.ServiceName]Use {
 	return v.use
 }
 
-// watch runs until ctx ends. While a volume's storage hangs, its last reading stays.
+// watch runs until ctx is done. While a volume's storage hangs, its last reading stays.
 func (v *usage) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		use := map[core.ServiceName]Use{}

@@ -13,13 +13,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// Server carries out this feature's requests and work on one node.
+// Server executes this feature's requests and work on one node.
 type Server struct {
 	*requests.Server
 	Jobs       Jobs
 	RunCommand RunCommand
 	Rehearse   Rehearse
-	// DrillRestore carries out a restore drill on this node.
+	// DrillRestore executes a restore drill on this node.
 	DrillRestore DrillRestore
 	Inspector    feature.Inspector
 

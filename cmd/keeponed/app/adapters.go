@@ -49,7 +49,7 @@ func (s starter) Start(ctx context.Context, plan worker.Plan) (agent.Activation,
 // kernel implements agent.Node with pkg/node/release.
 type kernel struct {
 	runDir string
-	// stopped is called after a stop: the last report says that the service is still here.
+	// stopped is called after a stop, because the last report still lists the service on this node.
 	stopped func()
 }
 
@@ -80,8 +80,8 @@ func (k kernel) Stop(ctx context.Context, r release.Record, graceful time.Durati
 	return release.Stop(ctx, k.runDir, r, stopOptions(r, graceful))
 }
 
-// stopOptions gives a slow volume more time, unless the guard has stopped its service: then the lease has
-// ended, and another node may wait for the volume (I5).
+// stopOptions gives a slow volume more time, unless the guard has stopped its service: then the lease has expired,
+// and another node may wait for the volume (I5).
 func stopOptions(r release.Record, graceful time.Duration) release.Options {
 	o := release.Options{ShutdownTimeout: graceful, Reason: "stopped by keeponed"}
 	if !r.Marks.Contained {
@@ -126,8 +126,8 @@ func (k kernel) Exited(ctx context.Context, r release.Record) (<-chan struct{}, 
 	return exited, nil
 }
 
-// watchPidfd returns a channel that is closed when the process has ended. It closes fd, at the latest
-// when ctx ends. Go's poller waits for the process: a thread would cost CPU time.
+// watchPidfd returns a channel that is closed when the process has exited. It closes fd, at the latest when ctx is
+// done. Go's poller waits for the process: a thread would cost CPU time.
 func watchPidfd(ctx context.Context, fd int) (<-chan struct{}, error) {
 	if err := unix.SetNonblock(fd, true); err != nil {
 		_ = unix.Close(fd)
@@ -150,7 +150,7 @@ func watchPidfd(ctx context.Context, fd int) (<-chan struct{}, error) {
 	return exited, nil
 }
 
-// hasEnded returns whether the process of a pidfd has ended.
+// hasEnded reports whether the process of a pidfd has exited.
 func hasEnded(fd uintptr) bool {
 	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
 	return n > 0
@@ -177,8 +177,8 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 			continue
 		}
 		if who.String() == mac.String() {
-			// The kernel of the old holder still answers, although it was fenced. So the addresses
-			// must be announced again and again.
+			// The kernel of the old holder still responds, although it was fenced. So the addresses must be
+			// announced again and again.
 			n.warn("look for another bearer", fmt.Errorf("an old holder's kernel still answers for %s with the service's MAC", prefix.Addr()))
 			found.OldHolder = true
 			continue
@@ -216,18 +216,21 @@ func (k kernel) WriteBack(ctx context.Context, r release.Record) error {
 	return release.WriteBack(ctx, k.runDir, r)
 }
 
-// scopeLimit bounds systemd's part in a start. Normally systemd answers within milliseconds. On a node
-// that boots or is slow it may need longer than any fixed limit, so each further try has twice the time.
-const scopeLimit, maxScopeLimit = 5 * time.Second, 40 * time.Second
+// scopeTimeout is the timeout for systemd's part in a start. systemd normally responds within milliseconds. A
+// booting or slow node may exceed any fixed timeout, so each further attempt gets twice the time.
+const (
+	scopeTimeout    = 5 * time.Second
+	maxScopeTimeout = 40 * time.Second
+)
 
-// scopes returns the function that puts each container into a systemd scope, nil if systemd is not the
-// init or services have another cgroup root. If systemd refuses, the container stays in the service's
-// own cgroup and runs without limits of its own.
+// scopes returns the function that puts each container into a systemd scope. It returns nil if systemd is not the
+// init or services have another cgroup root. If systemd refuses, the container stays in the service's own cgroup
+// and runs without limits of its own.
 func scopes(file config.NodeFile, log *slog.Logger) func(context.Context, core.ServiceName, int) (string, error) {
 	if !systemd.Running() || file.CgroupRoot != release.DefaultCgroupRoot {
 		return nil
 	}
-	limit := pace.New(scopeLimit, maxScopeLimit)
+	limit := pace.New(scopeTimeout, maxScopeTimeout)
 	return func(ctx context.Context, service core.ServiceName, pid int) (string, error) {
 		scope := systemd.Scope{
 			Path: release.Scope(file.CgroupRoot, service), Description: "keepone: container of " + string(service),

@@ -40,13 +40,13 @@ import (
 // defaultElection is the election timeout of a new node until it has the cluster document.
 const defaultElection = 400 * time.Millisecond
 
-// Options has what a daemon is started with.
+// Options contains the settings with which a daemon starts.
 type Options struct {
 	File   config.NodeFile
 	Binary string // path of this daemon's program: helper processes run it too
 	Log    *slog.Logger
 	Stderr io.Writer // of helpers
-	// Programs is the directory with keepone's other programs; empty: that of this one.
+	// Programs is the directory of keepone's other programs. The default is the directory of this program.
 	Programs string
 
 	Turn func() // called by the report loop: a healthy daemon calls it every 2 s at least. Nil: not needed
@@ -332,7 +332,7 @@ func (a *App) work(ctx context.Context) {
 	a.onStop(a.bmcs.Close)
 }
 
-// Fatal returns a channel with the error after which the daemon must end.
+// Fatal returns a channel that delivers the error after which the daemon must exit.
 func (a *App) Fatal() <-chan error { return a.replica.Fatal() }
 
 // Stop stops the daemon. Containers continue: the guard watches them, and the next daemon adopts

@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
-// registered has the features, in the order in which they register. No other file here names one.
+// registered lists the features in the order in which they register. No other file of this package names a feature.
 var registered = []func(*feature.Daemon){
 	frontend.Register,
 	volume.Register,

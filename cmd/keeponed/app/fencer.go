@@ -60,8 +60,8 @@ func newBMC(ctx context.Context, node core.NodeSpec, spec core.BMCSpec, machines
 	return spec, err
 }
 
-// costs returns what Ceph would lose if the node were powered off now. A Ceph that does not answer
-// does not keep a node on.
+// costs returns what Ceph would lose if the node were powered off now. A Ceph that does not respond does not keep
+// a node on.
 func (a *App) costs(ctx context.Context, node core.NodeName) string {
 	state := a.replica.State()
 	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node))
@@ -71,7 +71,7 @@ func (a *App) costs(ctx context.Context, node core.NodeName) string {
 	return why
 }
 
-// saveFencing saves what fence_keepone needs if this daemon is dead and no leader answers.
+// saveFencing saves what fence_keepone needs if this daemon is dead and no leader responds.
 func (a *App) saveFencing(state core.State) error {
 	text, err := fence.SettingsOf(state).Encode()
 	if err == nil {
@@ -83,7 +83,7 @@ func (a *App) saveFencing(state core.State) error {
 	return nil
 }
 
-// newCephNotifier connects what tells Ceph about lost nodes with this daemon.
+// newCephNotifier creates the notifier that informs Ceph about lost nodes.
 func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{}, Connect: a.checks.ceph.LostOSDs, Log: a.log,

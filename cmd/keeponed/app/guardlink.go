@@ -26,7 +26,7 @@ type guardLink struct {
 	receiver *guard.Receiver
 
 	mu   sync.Mutex
-	runs string // version of this node's guard; empty: not known yet
+	runs string // version of this node's guard; empty if not known yet
 }
 
 func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
@@ -158,7 +158,7 @@ func (g *guardLink) reportHealthy(ctx context.Context) {
 	}
 }
 
-// checkVersion asks the guard for its version.
+// checkVersion queries the guard's version.
 func (g *guardLink) checkVersion(ctx context.Context, client *guard.Client) error {
 	status, err := client.Status(ctx)
 	if err != nil {

@@ -46,8 +46,7 @@ func (a *App) closeRemoved(ctx context.Context) {
 	}
 }
 
-// Methods of the node protocol. A leader with a quorum answers how far it has applied, and what the
-// cluster time is.
+// Methods of the node protocol. A leader with a quorum responds with its applied index, and with the cluster time.
 const (
 	methodApplied = "applied"
 	methodTime    = "time"
@@ -70,13 +69,12 @@ func (a *App) serveTime(context.Context, core.NodeName, json.RawMessage) (any, e
 	return a.replica.Now(), nil
 }
 
-// queryTimeout bounds one question to the leader.
+// queryTimeout is the timeout for one query to the leader.
 const queryTimeout = time.Second
 
-// catchUp waits until this node has applied all that was committed when it was called. Before that
-// its State may lack a grant that it has, and the agent would stop a service that it should adopt.
-// The log does not show how long ago its last entry was made, so the leader is asked for the
-// cluster time.
+// catchUp waits until this node has applied all that was committed when it was called. Before that its State may
+// lack a grant that it has, and the agent would stop a service that it should adopt. The log does not show how
+// long ago its last entry was made, so the cluster time is requested from the leader.
 func (a *App) catchUp(ctx context.Context) error {
 	const between = 50 * time.Millisecond
 	var target uint64
@@ -112,8 +110,8 @@ func (a *App) followLeaderTime(ctx context.Context) {
 	}
 }
 
-// syncClusterTime advances the cluster time to the leader's. Older versions don't answer. Then the time is
-// late until the next entry.
+// syncClusterTime advances the cluster time to the leader's. Older versions don't respond. Then the time is late
+// until the next entry.
 func (a *App) syncClusterTime(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -128,9 +126,9 @@ func (a *App) syncClusterTime(ctx context.Context) {
 	}
 }
 
-// warnIdentity logs a warning if this node's log was made with another identity, for instance if
-// one of the two came from a backup. The other members refuse this node then, and it would only see
-// that none answers.
+// warnIdentity logs a warning if this node's log was made with another identity, for instance if one of the two
+// came from a backup. The other members refuse this node then, and without the warning they would only appear
+// unreachable.
 func (a *App) warnIdentity() {
 	for _, m := range a.replica.Members() {
 		if m.Name == a.file.Name && m.Incarnation == a.id.Incarnation {

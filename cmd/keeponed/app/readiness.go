@@ -23,8 +23,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// checks has the parts of pkg/operate/readiness. Operators with read access may ask for checks that cost BMCs
-// or Ceph work, so each of them runs once for all who ask meanwhile.
+// checks holds the parts of pkg/operate/readiness. Operators with read access may request checks that put load on
+// BMCs or Ceph, so concurrent requests share one run of each check.
 type checks struct {
 	ceph        *readiness.Ceph
 	storage     *readiness.Storage
@@ -71,7 +71,7 @@ func newChecks(a *App) *checks {
 	return c
 }
 
-// storageHelper answers the questions about Ceph's daemons itself in a cluster without Ceph.
+// storageHelper responds to queries about Ceph's daemons itself if the cluster has no Ceph.
 type storageHelper struct {
 	*worker.Control
 	app *App
@@ -86,7 +86,7 @@ func (h storageHelper) Do(ctx context.Context, r worker.Request) (worker.Respons
 	return h.Control.Do(ctx, r)
 }
 
-// serve answers other members.
+// serve handles the requests of other members.
 func (c *checks) serve(peers *api.Node) {
 	peers.Handle(readiness.MethodFindings, c.serveFindings)
 	peers.Handle(readiness.MethodMachine, func(context.Context, core.NodeName, json.RawMessage) (any, error) {
@@ -125,7 +125,7 @@ func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessa
 	})
 }
 
-// survey asks Ceph about its layout and this node's key.
+// survey queries Ceph's layout and the permissions of this node's key.
 func (c *checks) survey(ctx context.Context, spec core.Spec, user string) op.Ceph {
 	found, err := c.ceph.Survey(ctx, spec)
 	answer := op.Ceph{User: user, Survey: found}

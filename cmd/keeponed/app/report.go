@@ -87,9 +87,9 @@ func (a *App) ready() map[core.ServiceName]core.Ready {
 	return all
 }
 
-// holds returns the services of which the kernel shows anything here, and a text about what is left
-// of them. A leftover of an unknown service counts for every service: then this node is not a
-// candidate, and the end of an earlier boot is not proven (I3).
+// holds returns the services of which the kernel shows anything here, and a description of what is left of them. A
+// leftover of an unknown service counts for every service: then this node is not a candidate, and the end of an
+// earlier boot is not proven (I3).
 func (a *App) holds(state core.State) (holds []core.Target, words map[core.ServiceName]string) {
 	epochs := map[core.ServiceName]core.Epoch{}
 	if records, err := release.List(a.file.RunDir); err == nil {
@@ -123,7 +123,7 @@ func (a *App) holds(state core.State) (holds []core.Target, words map[core.Servi
 	return holds, words
 }
 
-// describeLeftover adds a leftover to the text about its service. The text stays short.
+// describeLeftover adds a leftover to the description of its service, and keeps that description short.
 func describeLeftover(words map[core.ServiceName]string, name core.ServiceName, l release.Leftover) map[core.ServiceName]string {
 	const most = 200
 	if words == nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/status"
 )
 
-// newRequests returns the server for operators' requests. daemon ends with this daemon.
+// newRequests returns the server for operators' requests. The context daemon is canceled when this daemon stops.
 func (a *App) newRequests(daemon context.Context) *requests.Server {
 	return &requests.Server{
 		Node: a.file.Name, Cluster: a.replica, Keys: a.id, Log: a.log, Port: a.file.Ports.API, Started: a.began, Current: a.current, Token: rand.Text,

@@ -14,14 +14,14 @@ type shared[K comparable, T any] struct {
 }
 
 type sharedRun[T any] struct {
-	callers int // number of callers that wait; 0: they have all gone, and the run is about to end
+	callers int // number of callers that wait; 0 if they have all gone, and the run is about to end
 	cancel  context.CancelFunc
 	done    chan struct{}
 	answer  T // set when done is closed
 }
 
-// do returns the result of f, or an error if ctx ends first. The context of f ends when all callers
-// have gone, and the last of them waits for f. Callers share the result and must not change it.
+// do returns the result of f, or an error if ctx is done first. The context of f is canceled when all callers have
+// gone, and the last of them waits for f. Callers share the result and must not change it.
 func (s *shared[K, T]) do(ctx context.Context, key K, f func(context.Context) T) (answer T, err error) {
 	for {
 		run, joined := s.join(ctx, key, f)
@@ -69,7 +69,7 @@ func (s *shared[K, T]) join(ctx context.Context, key K, f func(context.Context) 
 	return run, true
 }
 
-// leave ends the run if no other caller waits for it.
+// leave cancels the run if no other caller waits for it.
 func (s *shared[K, T]) leave(run *sharedRun[T]) {
 	s.mu.Lock()
 	run.callers--

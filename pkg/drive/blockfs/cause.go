@@ -18,8 +18,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// readTimeout bounds the read that distinguishes hanging storage from a slow file system. It is
-// short, since a start that failed must be undone next.
+// readTimeout is the timeout for the read that distinguishes hanging storage from a slow file system. It is short,
+// since a start that failed must be undone next.
 const readTimeout = 2 * time.Second
 
 const headSize = 4096 // bytes that identify a file system
@@ -80,8 +80,7 @@ func wrongFileSystem(device, fs, found string) error {
 		"check whether `%s` finds one", device, look)
 }
 
-// checkError explains the result of e2fsck. ended is false if the time was over first. block and
-// readErr are from readHead.
+// checkError explains the result of e2fsck. ended is false if e2fsck timed out. block and readErr are from readHead.
 func checkError(device string, ended bool, err error, block []byte, readErr error) error {
 	var ran *drive.Error
 	errors.As(err, &ran)

@@ -112,8 +112,8 @@ func ioctl(f *os.File, request uintptr, argument unsafe.Pointer) error {
 	return nil
 }
 
-// growExt4 asks the kernel for the device's size. The superblock on the device may be older than the
-// mounted one. The kernel then finds nothing to do.
+// growExt4 asks the kernel to grow the file system to the size of the device. The superblock on the device may be
+// older than the mounted one, in which case the kernel finds nothing to do.
 func growExt4(mounted *os.File, block []byte, device uint64) (bool, error) {
 	size, blockSize, err := ext4Size(block)
 	if err != nil || size+growSlack > device {
@@ -147,7 +147,7 @@ func growXFS(mounted *os.File, device uint64) (bool, error) {
 	return true, ioctl(mounted, xfsGrowFSData, unsafe.Pointer(&order))
 }
 
-// loopGrowPause is between two looks at the size of a loop device's file.
+// loopGrowPause is the interval at which the size of a loop device's file is polled.
 const loopGrowPause = 20 * time.Millisecond
 
 // GrowLoop waits until the file of a loop device has the size, and makes the device as large.

@@ -1,6 +1,5 @@
-// Package blockfs attaches, checks and mounts the file system on a volume, and reverses that. Each
-// call that the kernel may keep while the storage hangs has a time limit. After that its outcome is
-// Unknown.
+// Package blockfs attaches, checks and mounts the file system on a volume, and reverses that. Each call that the
+// kernel may keep while the storage hangs has a timeout. After that its outcome is Unknown.
 package blockfs
 
 import (
@@ -22,12 +21,12 @@ func fail(code fault.Code, format string, args ...any) error {
 	return &fault.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// hanging has the calls that did not return in time, until they do.
+// hanging tracks the calls that have timed out, until they return.
 var hanging sync.Map
 
-// bounded makes a call that the kernel may keep. If ctx ends first, the call continues and its
-// outcome is Unknown. Until it returns, no other call for the same thing is made: its thread can't
-// be ended, and keeponed repeats some calls without end.
+// bounded makes a call that may hang in the kernel. If ctx is done first, the call continues and its outcome is
+// Unknown. Until it returns, no other call for the same thing is made: its thread can't be killed, and keeponed
+// repeats some calls indefinitely.
 func bounded(ctx context.Context, what string, call func() error) error {
 	if _, hangs := hanging.Load(what); hangs {
 		return fail(fault.CodeUnknown, "%s: an earlier call has not returned, so the storage hangs", what)

@@ -30,18 +30,16 @@ func MountForUnpacking(ctx context.Context, device, dir, fs string) error {
 	return mount(ctx, device, dir, fs, flags&^unix.MS_DIRSYNC, options)
 }
 
-// containerOptions returns the options that keep data safe which the container was told is on disk
-// (I8).
+// containerOptions returns the mount options that protect data which the container has synced to disk (I8).
 //
 // With MS_DIRSYNC, a call that creates, renames or deletes a file returns after its name is on
 // disk. POSIX requires a sync of the directory for that, which programs leave out. SQLite, for
 // example, commits by deleting its journal, and a journal that is back after a power cut undoes the
 // commit. A remount can't change this flag.
 //
-// ext4 becomes read-only at its first error, so that a volume that was cut off accepts no new
-// writes. XFS shuts down without an option. XFS also refuses a second file system with the same UUID, as a
-// snapshot or a restored copy has it. nouuid allows it, since the image's lock says which one is
-// the volume.
+// ext4 becomes read-only at its first error, so that a volume that was cut off accepts no new writes. XFS shuts
+// down without an option. XFS also refuses a second file system with the same UUID, such as a snapshot or a
+// restored copy. nouuid allows it, since the image's lock determines which one is the volume.
 func containerOptions(fs string) (flags uintptr, options string) {
 	flags = unix.MS_NOATIME | unix.MS_DIRSYNC
 	switch fs {

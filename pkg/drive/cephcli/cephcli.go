@@ -1,5 +1,5 @@
-// Package cephcli asks and prepares Ceph with Ceph's own programs. `keepone init` needs it before
-// there is a daemon with keepone's key.
+// Package cephcli queries and prepares Ceph with Ceph's own programs. `keepone init` needs it before there is a
+// daemon with keepone's key.
 package cephcli
 
 import (
@@ -46,9 +46,9 @@ func (c Client) connection(ctx context.Context) []string {
 }
 
 const (
-	// connectTimeout is for the first contact, in seconds. A client tries another monitor after 3 s.
+	// connectTimeout is the timeout for the first contact, in seconds. A client tries another monitor after 3 s.
 	connectTimeout = "10"
-	// callTimeout is for one command. `rbd` has no limit of its own while the OSDs don't answer.
+	// callTimeout is the timeout for one command. `rbd` has no timeout of its own while the OSDs don't respond.
 	callTimeout = 30 * time.Second
 )
 
@@ -124,7 +124,7 @@ func (c Client) CreatePool(ctx context.Context, name string) error {
 	return nil
 }
 
-// CheckPool returns an error unless the client may use images of a pool, and Ceph answers.
+// CheckPool returns an error unless the client may use images of a pool, and Ceph responds.
 func (c Client) CheckPool(ctx context.Context, name string) error {
 	if _, err := c.run(ctx, "rbd", "ls", "--pool", name); err != nil {
 		return fmt.Errorf("list the images of Ceph's pool %s as client.%s: %w", name, c.User, err)

@@ -13,7 +13,7 @@ import (
 type Pool struct {
 	Name   string
 	Erased bool     // erasure-coded: it can't have the header of an image
-	Uses   []string // applications, such as rbd, cephfs, rgw and mgr; empty: none yet
+	Uses   []string // applications, such as rbd, cephfs, rgw and mgr; empty if none yet
 }
 
 // HasImages reports whether the pool is for RBD images.
@@ -30,7 +30,7 @@ func (p Pool) Problem() string {
 	return ""
 }
 
-// parsePools reads the answer to `ceph osd pool ls detail`.
+// parsePools reads the response to `ceph osd pool ls detail`.
 func parsePools(data []byte) ([]Pool, error) {
 	const erasure = 3 // of pg_pool_t
 	var found []struct {
@@ -48,7 +48,7 @@ func parsePools(data []byte) ([]Pool, error) {
 	return pools, nil
 }
 
-// parseMonitors reads the answer to `ceph mon dump`. It returns one IP address for each monitor.
+// parseMonitors reads the response to `ceph mon dump`. It returns one IP address for each monitor.
 func parseMonitors(data []byte) ([]string, error) {
 	var found struct {
 		Mons []struct {

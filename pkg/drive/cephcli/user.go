@@ -16,8 +16,8 @@ type Caps struct {
 	Mon, OSD, Mgr string
 }
 
-// PutUser creates a user with these caps, and returns the text of its keyring. A user that exists
-// keeps its key and gets the caps that it lacks.
+// PutUser creates a user with these caps, and returns its keyring. A user that exists keeps its key and gets the
+// caps that it lacks.
 func (c Client) PutUser(ctx context.Context, name string, caps Caps) (string, error) {
 	entity := "client." + name
 	have, err := c.user(ctx, entity)
@@ -65,7 +65,7 @@ func addCaps(have, needed string) string {
 	return strings.Join(parts, ", ")
 }
 
-// split returns the single caps of a text. A comma between quotes separates none.
+// split returns the individual caps of a list. A quoted comma is not a separator.
 func split(caps string) []string {
 	quoted := false
 	parts := strings.FieldsFunc(caps, func(r rune) bool {

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// callTimeout bounds one request. A monitor answers in milliseconds unless its disk hangs.
+	// callTimeout is the timeout for one request. A monitor responds in milliseconds unless its disk hangs.
 	callTimeout = 2 * time.Second
-	// maxResponseSize bounds the memory for an answer. A monitor's status has a few kilobytes.
+	// maxResponseSize bounds the memory for a response. A monitor's status has a few kilobytes.
 	maxResponseSize = 4 << 20
-	// electionTimeout is how long monitors wait for the vote of one that is off. Ceph's default is 5 s.
-	// The others answer within milliseconds.
+	// electionTimeout is how long monitors wait for the vote of one that is off. Ceph's default is 5 s. The others
+	// respond within milliseconds.
 	electionTimeout = 1.0
 	// electionWaitTimeout is how long the short timeout stays set. If the monitors have no quorum then, they
 	// are too slow for it, and continue with their own.
@@ -107,7 +107,7 @@ func (m Monitor) shortenElection(ctx context.Context) (restore func(), err error
 	return func() { _ = m.request(context.WithoutCancel(ctx), nil, "config unset", "var", setting) }, nil
 }
 
-// status is a part of a monitor's answer to mon_status.
+// status is a part of a monitor's response to mon_status.
 type status struct {
 	State  string
 	Quorum []int // ranks
@@ -149,7 +149,7 @@ func (s status) settledWithout(off []netip.Addr) bool {
 	return true
 }
 
-// request sends a command with pairs of arguments, and decodes the answer into result unless that is nil.
+// request sends a command with pairs of arguments, and decodes the response into result unless that is nil.
 func (m Monitor) request(ctx context.Context, result any, command string, args ...any) error {
 	order := map[string]any{"prefix": command}
 	for i := 0; i+1 < len(args); i += 2 {
@@ -165,7 +165,7 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 	return nil
 }
 
-// call sends one request: JSON and a zero byte. The answer is its length in four bytes, and the text.
+// call sends one request: JSON and a zero byte. The response is its length in four bytes, followed by the payload.
 func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

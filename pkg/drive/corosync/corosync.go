@@ -1,5 +1,5 @@
-// Package corosync reads quorum, members and timing of corosync with its command line tools. It
-// does not read the state of links, and changes nothing. Each call has a time limit.
+// Package corosync reads quorum, members and timing of corosync with its command line tools. It does not read the
+// state of links, and changes nothing. Each call has a timeout.
 package corosync
 
 import (
@@ -11,17 +11,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// ErrNotRunning means that corosync does not answer on this node.
+// ErrNotRunning means that corosync does not respond on this node.
 var ErrNotRunning = errors.New("corosync does not answer on this node: see `systemctl status corosync`, or start it with `systemctl start corosync`")
 
-// queryTimeout bounds a call of a tool. It takes 35 ms on a quiet machine, but hangs if this node's
+// queryTimeout is the timeout for a call of a tool. It takes 35 ms on a quiet machine, but hangs if this node's
 // corosync does.
 const queryTimeout = 5 * time.Second
 
 // notQuorate is the exit code of corosync-quorumtool -s without a quorum (corosync-quorumtool(8)).
 const notQuorate = 2
 
-// ReadQuorum reads quorum and members. It is no error if there is no quorum.
+// ReadQuorum reads quorum and members. It is not an error if there is no quorum.
 func ReadQuorum(ctx context.Context) (Quorum, error) {
 	out, err := query(ctx, "corosync-quorumtool", "-s", "-p")
 	if err != nil {
@@ -40,7 +40,7 @@ func ReadTotem(ctx context.Context) (Totem, error) {
 	return ParseTotem(out)
 }
 
-// query runs a tool and returns its output. The exit code notQuorate is no error.
+// query runs a tool and returns its output. The exit code notQuorate is not an error.
 func query(ctx context.Context, argv ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()

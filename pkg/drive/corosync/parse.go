@@ -91,7 +91,7 @@ func member(line string) (Member, bool) {
 	return Member{ID: uint32(id), Votes: int(votes), Name: string(core.NodeFromHostName(fields[len(fields)-1])), Local: local}, true
 }
 
-// number returns the number at the start of a text, or 0.
+// number returns the number at the start of a string, or 0.
 func number(text string, bits int) uint64 {
 	digits, _, _ := strings.Cut(text, " ")
 	n, err := strconv.ParseUint(digits, 10, bits)

@@ -63,7 +63,7 @@ func renamed[T any](table map[string]T, names map[string]string) map[string]T {
 	return out
 }
 
-// Hosts returns Pacemaker's names of its nodes. It returns none if Pacemaker does not answer.
+// Hosts returns Pacemaker's names of its nodes. It returns none if Pacemaker does not respond.
 func Hosts(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, attributeTimeout)
 	defer cancel()

@@ -1,5 +1,5 @@
-// Package crm runs Pacemaker's command line tools. It reads the state of the cluster, sets
-// node attributes, and moves, stops and starts resources. Each call has a time limit.
+// Package crm runs Pacemaker's command line tools. It reads the state of the cluster, sets node attributes, and
+// moves, stops and starts resources. Each call has a timeout.
 package crm
 
 import (
@@ -21,10 +21,10 @@ var (
 )
 
 const (
-	// attributeTimeout bounds a call of this node's pacemaker-attrd. It takes 30 ms and waits for no
+	// attributeTimeout is the timeout for a call of this node's pacemaker-attrd. It takes 30 ms and waits for no
 	// other node.
 	attributeTimeout = 3 * time.Second
-	// queryTimeout bounds crm_mon or a change of the CIB. They take 50 ms, or seconds during an
+	// queryTimeout is the timeout for crm_mon or a change of the CIB. They take 50 ms, or seconds during an
 	// election of the DC.
 	queryTimeout = 20 * time.Second
 )
@@ -54,7 +54,7 @@ func ReadCIB(ctx context.Context) ([]byte, error) {
 	return out, nil
 }
 
-// SetAttribute sets a transient attribute of this node. It ends when the node leaves the cluster.
+// SetAttribute sets a transient attribute of this node. Pacemaker removes it when the node leaves the cluster.
 func SetAttribute(ctx context.Context, name, value string) error {
 	return run(ctx, attributeTimeout, "set node attribute "+name, "attrd_updater", "--name", name, "--update", value)
 }
@@ -78,8 +78,8 @@ func (r Role) args() []string {
 	return args
 }
 
-// Move adds a constraint that puts the resource on a node. It ends after the given time, or with
-// Clear if that is 0.
+// Move adds a constraint that puts the resource on a node. The constraint expires after the given time. If that is
+// 0, it stays until Clear.
 func Move(ctx context.Context, r Role, node string, ends time.Duration) error {
 	return forNode(ctx, node, func(host string) error {
 		argv := append([]string{"crm_resource", "--move", "--node", host}, r.args()...)
@@ -102,8 +102,7 @@ func lifetime(d time.Duration) []string {
 	return []string{"--lifetime", "PT" + strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10) + "S"}
 }
 
-// Standby sets or ends the standby of a node. A node on standby runs no resources. The setting
-// survives a reboot.
+// Standby enables or disables standby for a node. A node on standby runs no resources. The setting survives a reboot.
 func Standby(ctx context.Context, node string, on bool) error {
 	value := map[bool]string{true: "on", false: "off"}[on]
 	return forNode(ctx, node, func(host string) error {
@@ -112,19 +111,19 @@ func Standby(ctx context.Context, node string, on bool) error {
 	})
 }
 
-// settleTimeout bounds Settle. Pacemaker probes every resource on every node, which takes a second on
+// settleTimeout is the timeout for Settle. Pacemaker probes every resource on every node, which takes a second on
 // a quiet machine.
 const settleTimeout = 20 * time.Second
 
-// Settle waits until Pacemaker has nothing left to do. In maintenance-mode it has then probed every
-// resource. When that mode ends, a resource that was not found counts as stopped, and Pacemaker
-// stops what depends on it. An error means that Pacemaker is still at work, or may never finish.
+// Settle waits until Pacemaker has nothing left to do. In maintenance-mode it has then probed every resource. When
+// that mode is disabled, a resource that was not found counts as stopped, and Pacemaker stops what depends on it.
+// An error means that Pacemaker is still busy, or may never finish.
 func Settle(ctx context.Context) error {
 	return run(ctx, settleTimeout, "wait for Pacemaker", "crm_resource", "--wait", "--timeout", strconv.Itoa(int(settleTimeout.Seconds())-1))
 }
 
-// MaintenanceMode sets or ends maintenance-mode, in which Pacemaker starts, stops and moves
-// nothing. Call Settle before it ends.
+// MaintenanceMode enables or disables maintenance-mode, in which Pacemaker starts, stops and moves nothing. Call
+// Settle before disabling it.
 func MaintenanceMode(ctx context.Context, on bool) error {
 	return run(ctx, queryTimeout, "set maintenance-mode", "crm_attribute", "--name", "maintenance-mode", "--update", strconv.FormatBool(on))
 }

@@ -46,7 +46,7 @@ type Resource struct {
 	ID             string
 	Agent          string // "ocf:keepone:rbd", "stonith:fence_keepone"
 	Role           string // Started, Stopped, Promoted, Unpromoted, Starting, Stopping, Promoting, Demoting
-	TargetRole     string // empty: none is set
+	TargetRole     string // empty if none is set
 	Orphaned       bool   // runs without being in the CIB
 	Blocked        bool
 	Managed        bool
@@ -95,7 +95,7 @@ type Operation struct {
 	Code     int    // of OCF
 }
 
-// notConnected is the exit code of crm_mon if Pacemaker does not answer (CRM_EX_DISCONNECT).
+// notConnected is the exit code of crm_mon if Pacemaker does not respond (CRM_EX_DISCONNECT).
 const notConnected = 102
 
 // Parse reads `crm_mon -1 --output-as=xml` of Pacemaker 2.1 and 3.0.

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/bootfiles"
 )
 
-// installTimeout bounds the installation of about 100 packages over a slow line.
+// installTimeout is the timeout for the installation of about 100 packages over a slow line.
 const installTimeout = 30 * time.Minute
 
 // included are the packages that a front-end needs before those of OpenNebula can be installed.

@@ -133,10 +133,10 @@ func (c Cache) cacheTable(sectors uint64, image string) string {
 		sectors, c.path(partMeta), c.path(partData), image, block, max(2048, 8*block))
 }
 
-// imageTries is how often a request is sent to the image before the volume fails. With krbd, a
-// request that Ceph does not answer, or that waits for space in a pool, fails after a minute, so
-// the volume waits for an hour. A client that was cut off gets an error at once for each try, and
-// the kernel logs each of them. More tries would slow the node down.
+// imageTries is how often a request is sent to the image before the volume fails. With krbd, a request that Ceph
+// does not respond, or that waits for space in a pool, fails after a minute, so the volume waits for an hour. A
+// client that was cut off gets an error at once for each try, and the kernel logs each of them. More tries would
+// slow the node down.
 const imageTries = 60
 
 func imagePaths(image string) []string { return slices.Repeat([]string{image}, imageTries) }
@@ -156,8 +156,7 @@ func multipathTable(sectors uint64, ways ...string) string {
 // ErrNotRemoved means that a part of the cache is still over the image, which can't be used then.
 var ErrNotRemoved = errors.New("the cache was not removed")
 
-// Remove removes the devices over the image. Nothing may use them any more. Devices that do not
-// exist are no error.
+// Remove removes the devices over the image. Nothing may use them any more. Devices that do not exist are not an error.
 func (c Cache) Remove(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()

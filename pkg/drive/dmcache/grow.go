@@ -13,16 +13,16 @@ import (
 // requests since then (I8).
 var ErrVolumeFailed = errors.New("the volume has failed, and must be activated again")
 
-// suspendTimeout bounds the wait for the requests in progress. While the device is suspended, further
+// suspendTimeout is the timeout for the wait for the requests in progress. While the device is suspended, further
 // ones wait.
 const suspendTimeout = 10 * time.Second
 
-// Guard makes another process resume the suspended device, if this one ends before it calls done.
+// Guard makes another process resume the suspended device, if this one exits before it calls done.
 type Guard func(device string) (done func(), err error)
 
-// Grow makes the devices over the image as large as the image, while they are in use. No request
-// fails. The cache begins empty again, as at each activation (I6). noCache says why the volume is used
-// without its cache; empty: it has one, or none is configured.
+// Grow makes the devices over the image as large as the image, while they are in use. No request fails. The cache
+// begins empty again, as at each activation (I6). noCache is the reason why the volume runs without its configured
+// cache, or "".
 func (c Cache) Grow(ctx context.Context, image string, guard Guard) (noCache string, err error) {
 	sectors, err := c.sectors(ctx, image)
 	if err != nil {
@@ -70,9 +70,8 @@ func (c Cache) growCache(ctx context.Context, sectors uint64, image string, guar
 	return c.replace(ctx, multipathTable(sectors, append([]string{"/dev/mapper/" + CacheName(c.Name)}, imagePaths(image)...)...), guard)
 }
 
-// replace gives the device another table. The paths of a new table have not failed. So the old ones
-// are looked at while the device is suspended, when no request can fail. If all of them have failed,
-// the device keeps them (I8).
+// replace gives the device another table. The paths of a new table have not failed. So the old ones are checked
+// while the device is suspended, when no request can fail. If all of them have failed, the device keeps them (I8).
 func (c Cache) replace(ctx context.Context, table string, guard Guard) (err error) {
 	if _, err := c.run(ctx, "dmsetup", "load", c.Name, "--table", table); err != nil {
 		return fmt.Errorf("load table of %s: %w", c.Name, err)

@@ -10,7 +10,7 @@ import (
 
 // Status of a cache in use, from the kernel.
 type Status struct {
-	Problem                string // why it does not cache, or caches nothing new; empty: it works
+	Problem                string // why it does not cache, or caches nothing new; empty if it works
 	Used, Blocks           uint64
 	BlockSize              uint64 // bytes
 	ReadHits, ReadMisses   uint64 // since the activation

@@ -15,7 +15,7 @@ import (
 
 const (
 	sector = 512
-	// removeTimeout is for two removals. Each is repeated while udev still reads the device.
+	// removeTimeout is the timeout for two removals. Each is repeated while udev still reads the device.
 	removeTimeout = 5 * time.Second
 )
 

@@ -1,5 +1,5 @@
-// Package fenceagent runs one agent of the package fence-agents. Its options go through standard input,
-// where no other user can see them. pkg/cluster/fence decides what an answer proves.
+// Package fenceagent runs one agent of the package fence-agents. Its options go through standard input, where no
+// other user can see them. pkg/cluster/fence decides what a response proves.
 package fenceagent
 
 import (
@@ -32,9 +32,9 @@ type Agent struct {
 	needsLibrary atomic.Bool // only the agent's HTTP library reaches the Redfish service
 
 	mu         sync.Mutex
-	program    string // empty: its metadata is not checked yet
+	program    string // empty if its metadata is not checked yet
 	metadata   metadata
-	system     string          // path of the Redfish system; empty: not known
+	system     string          // path of the Redfish system; empty if not known
 	readings   []time.Duration // how long the newest ones took
 	poweredOff time.Time       // when the agent last switched the machine from on to off; zero if it was on since
 }
@@ -95,14 +95,15 @@ func (a *Agent) Switch(ctx context.Context, on bool) error {
 	return nil
 }
 
-// poweredOffLine is printed only for a machine that was on. For a suspended one the agent gives no order.
+// poweredOffLine is printed only for a machine that was on. For a suspended one the agent sends no command.
 var poweredOffLine = regexp.MustCompile(`(?m)^Success: Powered OFF\s*$`)
 
 // ownOffLasts is how long a power-off explains a reading of off. It covers the readings of an attempt, and is too short
 // for a machine to boot and be suspended.
 const ownOffLasts = time.Minute
 
-// MayBeSuspended reports whether a reading of off can mean that the machine is suspended. Such a reading is no proof (I3).
+// MayBeSuspended reports whether a reading of off can mean that the machine is suspended. Such a reading is not a
+// proof (I3).
 func (a *Agent) MayBeSuspended() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -178,7 +179,7 @@ func (a *Agent) input(options core.AgentOptions, action string) string {
 	return in.String()
 }
 
-// timeoutError describes an action that did not finish. callerExpired is true if the device's limit was not reached.
+// timeoutError describes an action that did not finish. callerExpired is true if the device's timeout was not reached.
 func (a *Agent) timeoutError(action string, callerExpired bool) error {
 	limit := a.spec.Limit.Round(time.Millisecond)
 	switch {
@@ -215,7 +216,7 @@ func reason(output string, secrets []string) string {
 // objectAddress is in the errors of Python's libraries, and differs in each run.
 var objectAddress = regexp.MustCompile(` at 0x[0-9a-f]+`)
 
-// metadata is what an agent says about itself.
+// metadata is an agent's description of itself.
 type metadata struct {
 	Parameters []parameter `xml:"parameters>parameter"`
 	Actions    []named     `xml:"actions>action"`
@@ -242,7 +243,7 @@ func (m metadata) optionName(name string) (string, bool) {
 	return name, false
 }
 
-// defaultPowerWait returns how long the agent sleeps after an order without the option power_wait.
+// defaultPowerWait returns how long the agent sleeps after a command without the option power_wait.
 func (m metadata) defaultPowerWait() time.Duration {
 	defaults := core.AgentOptions{}
 	for _, p := range m.Parameters {
@@ -261,8 +262,8 @@ func (a *Agent) find() (string, error) {
 	return "", fmt.Errorf("%w: it is not installed on this node: `apt-get install fence-agents`", ErrUnusable)
 }
 
-// checked returns the agent's program. I3: an agent without the action reboot blocks a path to a storage,
-// and its "off" says nothing about the machine. An unknown option would be ignored, and may be the outlet.
+// checked returns the agent's program. I3: an agent without the action reboot blocks a path to storage, and its
+// "off" proves nothing about the machine. An unknown option would be ignored, and may be the outlet.
 func (a *Agent) checked(ctx context.Context) (string, error) {
 	a.mu.Lock()
 	program := a.program

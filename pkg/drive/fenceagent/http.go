@@ -116,7 +116,7 @@ func (s service) exchange(ctx context.Context, path string) (response, error) {
 	return r, nil
 }
 
-// withoutAddresses removes the local port from an error, because equal failures must have equal texts.
+// withoutAddresses removes the local port from an error, because equal failures must have equal messages.
 func withoutAddresses(err error) error {
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Source != nil {
 		return failed.Err
@@ -187,7 +187,7 @@ func readResponse(in *bufio.Reader) (response, error) {
 func readChunks(lines *textproto.Reader) (io.Reader, error) {
 	var body bytes.Buffer
 	for {
-		line, _ := lines.ReadLine() // after an error it is no number
+		line, _ := lines.ReadLine() // after an error it is not a number
 		digits, _, _ := strings.Cut(line, ";")
 		size, err := strconv.ParseUint(strings.TrimSpace(digits), 16, 31)
 		if err != nil || size == 0 {

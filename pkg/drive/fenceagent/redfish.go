@@ -16,7 +16,7 @@ import (
 // fence_redfish does not print the UUID of its system, so this file requests it from the service. It finds the service
 // and logs in as the agent does.
 
-// resource has the members of Redfish's resources that are needed here.
+// resource contains the members of Redfish's resources that are needed here.
 type resource struct {
 	UUID    string
 	Systems link
@@ -142,7 +142,7 @@ func (a *Agent) get(ctx context.Context, s service, path string) (resource, erro
 	return found, nil
 }
 
-// isPath reports whether a text can stand in a request, and in an option of the agent.
+// isPath reports whether a string is safe to use in a request and in an option of the agent.
 func isPath(text string) bool {
 	return strings.HasPrefix(text, "/") && !strings.ContainsFunc(text, func(c rune) bool { return c <= ' ' })
 }

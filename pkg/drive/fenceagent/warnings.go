@@ -27,8 +27,8 @@ func (a *Agent) Prepare(ctx context.Context) {
 	}
 }
 
-// Warnings returns the reasons why a power-off or its proof may fail although the device can be read. Their texts contain
-// no measurement, so they stay the same from check to check.
+// Warnings returns the reasons why a power-off or its proof may fail although the device can be read. The messages
+// contain no measurement, so they stay the same from check to check.
 func (a *Agent) Warnings() []core.DeviceWarning {
 	var list []core.DeviceWarning
 	for _, option := range a.spec.HarmfulOptions() {
@@ -51,7 +51,7 @@ func (a *Agent) Warnings() []core.DeviceWarning {
 	return append(list, a.timeoutWarnings()...)
 }
 
-// timeoutWarnings returns a warning if a whole power-off would take longer than the device's limit.
+// timeoutWarnings returns a warning if a whole power-off would take longer than the device's timeout.
 func (a *Agent) timeoutWarnings() []core.DeviceWarning {
 	a.mu.Lock()
 	defer a.mu.Unlock()

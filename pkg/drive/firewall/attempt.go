@@ -49,8 +49,8 @@ func isOpen(ctx context.Context, a Access) (open bool, err error) {
 	return true, nil
 }
 
-// sender is a network namespace whose packets look like those of a neighbour. It gets no answers, and
-// claims no address in the network. The kernel removes it and its link if the process ends.
+// sender is a network namespace whose packets look like those of a neighbour. It receives no responses, and claims
+// no address in the network. The kernel removes it and its link if the process exits.
 type sender struct {
 	namespace netns.NsHandle
 	link      netlink.Link // this machine's end of the veth pair
@@ -245,7 +245,7 @@ func (s *sender) inside(do func() error) error {
 }
 
 // onLockedThread runs do on a thread that may change its network namespace. A thread that can't return to this
-// machine's stays locked, and the runtime ends it with the goroutine.
+// machine's stays locked, and the runtime terminates it with the goroutine.
 func onLockedThread(do func() error) error {
 	done := make(chan error, 1)
 	go func() {

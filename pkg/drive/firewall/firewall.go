@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// callTimeout bounds one call of a firewall's program. firewall-cmd is written in Python and takes a
+// callTimeout is the timeout for one call of a firewall's program. firewall-cmd is written in Python and takes a
 // second on a slow machine.
 const callTimeout = 20 * time.Second
 

@@ -18,9 +18,9 @@ import (
 // forwardEvery is the age at which the rules are read again.
 const forwardEvery = 20 * time.Second
 
-// Forwards finds out whether the firewall drops what crosses a bridge, as the FORWARD policy of Docker does
-// if the kernel module br_netfilter is loaded. The address of a container behind the bridge then still
-// answers to ARP. Its zero value works, also for several goroutines.
+// Forwards finds out whether the firewall drops what crosses a bridge, as the FORWARD policy of Docker does if the
+// kernel module br_netfilter is loaded. The address of a container behind the bridge then still responds to ARP.
+// Its zero value works, also for several goroutines.
 //
 // It reads the rules and sends no packet. A lost packet would not show that all connections are
 // dropped: the rules may allow just the clients and ports that matter. And on a node without the
@@ -161,7 +161,7 @@ func (r ruleset) outcomes(table, name string, p bridged, level int) outcomes {
 	return found | undecided
 }
 
-// answer says whether a condition is met.
+// answer is the result of evaluating a condition.
 type answer uint8
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// ruleset has the kernel's rules, as `nft -j list ruleset` prints them (libnftables-json(5)).
+// ruleset contains the kernel's rules, as `nft -j list ruleset` prints them (libnftables-json(5)).
 type ruleset struct {
 	forwards []chain // the chains through which packets between other machines go
 	chains   map[string][][]statement

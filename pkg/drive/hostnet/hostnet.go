@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Host has the interfaces of a machine.
+// Host lists the interfaces of a machine.
 type Host struct {
 	Interfaces []Interface
 	// Gateways are the default routes, the preferred one first.
@@ -24,7 +24,7 @@ type Host struct {
 type Interface struct {
 	Name, Kind     string // Kind is the kernel's, such as bond or vlan; "device" for a network card
 	Index          int
-	Master, Parent int // index of the bridge or bond above, and of the interface below; 0: none
+	Master, Parent int // index of the bridge or bond above, and of the interface below; 0 if none
 	Up, Loopback   bool
 	MAC            string
 	Addresses      []netip.Prefix // without those that come and go, such as a virtual IP
@@ -103,7 +103,7 @@ func Source(to netip.Addr) (netip.Addr, error) {
 	return netip.Addr{}, fmt.Errorf("find route to %s: it has no source address", to)
 }
 
-// Neighbours returns the machines that have answered on an interface lately.
+// Neighbours returns the machines that have recently responded on an interface.
 func Neighbours(index int) ([]netip.Addr, error) {
 	list, err := netlink.NeighList(index, netlink.FAMILY_ALL)
 	if err != nil {

@@ -8,33 +8,33 @@ import (
 )
 
 const (
-	// idleTimeout is when an idle session is closed. Most BMCs have only four sessions, for all nodes
-	// of the cluster. The BMC's own limit is 60 s (IPMI 2.0 §6.12.15).
+	// idleTimeout is when an idle session is closed. Most BMCs have only four sessions, for all nodes of the
+	// cluster. The BMC's own timeout is 60 s (IPMI 2.0 §6.12.15).
 	idleTimeout = 5 * time.Second
-	// After a login that failed, or a busy answer, the next question waits, doubling from first to last, so that a
-	// struggling BMC is not flooded. last is small beside the bound of a fence.
+	// After a failed login or a busy response, the next request is delayed so that a struggling BMC is not
+	// flooded. The delay doubles from firstPause to lastPause, which is small compared to the timeout of a fence.
 	firstPause = 50 * time.Millisecond
 	lastPause  = 500 * time.Millisecond
 	// A refused login is remembered this long: BMCs lock accounts after a few wrong passwords.
 	refusedPause = 5 * time.Second
 )
 
-// BMC is the handle of one BMC. Calls are serialised: it has one session at most, kept while it is in use.
-// A call ends as soon as its context ends, or once the BMC has been silent for Config.Limit.
+// BMC is the handle of one BMC. Calls are serialised: it has one session at most, kept while it is in use. A call
+// returns as soon as its context is done, or once the BMC has been silent for Config.Limit.
 type BMC struct {
 	cfg  Config
 	host string
 	port int
 
 	turn chan struct{}   // holds one element while a call runs
-	ctx  context.Context // of every call: Close ends it
+	ctx  context.Context // of every call: Close cancels it
 	end  context.CancelFunc
 
 	// The fields below belong to the call that holds turn. During a login, pace and accepted belong
 	// to the login.
 	pace      *pace
 	session   *session
-	login     *login // one that runs, or has ended and was not looked at yet
+	login     *login // one that runs, or has finished and was not collected yet
 	idle      *time.Timer
 	pause     time.Duration
 	notBefore time.Time
@@ -51,7 +51,7 @@ type login struct {
 	err     error
 }
 
-// Close ends the session. Calls that run, and later ones, end with ErrClosed.
+// Close closes the session. Running and later calls fail with ErrClosed.
 func (b *BMC) Close() error {
 	b.end()
 	b.turn <- struct{}{}
@@ -60,7 +60,7 @@ func (b *BMC) Close() error {
 	return nil
 }
 
-// call makes one call: it takes its turn, logs in if needed, and tries until f has an answer or time is up.
+// call makes one call: it takes its turn, logs in if needed, and tries until f has a response or time is up.
 func call[T any](parent context.Context, b *BMC, verb string, f func(context.Context, *session) (T, error)) (T, error) {
 	var none T
 	ctx, cancel := b.pace.within(parent)
@@ -81,8 +81,7 @@ func call[T any](parent context.Context, b *BMC, verb string, f func(context.Con
 	return answer, nil
 }
 
-// tries runs f with the session, and with a new one if the old one does not answer. The caller must
-// hold turn.
+// tries runs f with the session, and with a new one if the old one does not respond. The caller must hold turn.
 func tries[T any](ctx context.Context, b *BMC, f func(context.Context, *session) (T, error)) (T, error) {
 	for {
 		err := b.ready(ctx)
@@ -135,7 +134,7 @@ func (b *BMC) ready(ctx context.Context) error {
 	return l.err
 }
 
-// mayLogin waits until the BMC may be asked for a session again.
+// mayLogin waits until the next login to the BMC is allowed.
 func (b *BMC) mayLogin(ctx context.Context) error {
 	wait := time.Until(b.notBefore)
 	if wait > 0 && b.refused != nil {
@@ -201,7 +200,7 @@ func (b *BMC) closeWhenIdle() {
 	})
 }
 
-// drop ends the session, and a login that runs.
+// drop closes the session, and cancels a login in progress.
 func (b *BMC) drop() {
 	if b.idle != nil {
 		b.idle.Stop()

@@ -26,7 +26,7 @@ func (s status) cause() error {
 	return ErrParameter // 0x12, and codes that are not in the standard
 }
 
-// refusal is the completion code of a command that was not carried out (IPMI 2.0 table 5-2).
+// refusal is the completion code of a command that was not executed (IPMI 2.0 table 5-2).
 type refusal byte
 
 func (r refusal) Error() string { return fmt.Sprintf("completion code %#02x", byte(r)) }
@@ -43,7 +43,7 @@ func (r refusal) cause() error {
 	return ErrRefused
 }
 
-// refused returns the completion code of a command that the BMC did not carry out.
+// refused returns the completion code of a command that the BMC did not execute.
 func refused(err error) (code refusal, ok bool) {
 	ok = errors.As(err, &code)
 	return code, ok
@@ -55,5 +55,5 @@ func refusedLogin(err error) (code status, ok bool) {
 	return code, ok
 }
 
-// retryable reports whether the same question may be answered later, or on a new session.
+// retryable reports whether the same request may succeed later, or on a new session.
 func retryable(err error) bool { return errors.Is(err, ErrUnreachable) || errors.Is(err, ErrBusy) }

@@ -49,7 +49,7 @@ func Password(password string) Secret {
 	return func() (string, error) { return password, nil }
 }
 
-// Config has the settings for the connection to one BMC.
+// Config contains the settings for the connection to one BMC.
 type Config struct {
 	Address     string // host or host:port; the port is 623 if not given
 	User        string // at most 16 bytes (IPMI 2.0 §13.20)
@@ -57,17 +57,17 @@ type Config struct {
 	Key         Secret // K_g (IPMI 2.0 §13.33), see ParseKey. Nil: the BMC has none
 	CipherSuite int    // 3, 8 or 17: those that authenticate and encrypt (IPMI 2.0 table 22-20)
 
-	// Limit is how long the BMC may be silent before a call ends. 0: DefaultLimit. A call that logs in to a slow BMC
-	// takes longer, six times Limit at most.
+	// Limit is how long the BMC may be silent before a call fails. The default is DefaultLimit. A call that logs
+	// in to a slow BMC takes longer, six times Limit at most.
 	Limit time.Duration
-	// Try is the first wait for an answer, before the question is repeated. It grows for a BMC that answers more
-	// slowly. 0: DefaultTry.
+	// Try is the first wait for a response, before the request is repeated. It grows for a BMC that responds more
+	// slowly. The default is DefaultTry.
 	Try time.Duration
 }
 
-// DefaultTry is the time until a datagram is repeated: most BMCs answer within half a second.
-// DefaultLimit is longer than the slowest working BMCs need, which take 2 s for each answer, and
-// short enough that an operator does not think that keepone hangs.
+// DefaultTry is the time until a datagram is repeated: most BMCs respond within half a second. DefaultLimit is
+// longer than the slowest working BMCs need, which take 2 s for each response, and short enough that an operator
+// does not think that keepone hangs.
 const (
 	DefaultTry   = time.Second
 	DefaultLimit = 3 * time.Second
@@ -92,7 +92,7 @@ func (s State) String() string {
 type Reading struct {
 	State State
 	At    boottime.Time // when it was asked for
-	// Device names another device that has answered, and says whether its identity is checked.
+	// Device names the device if one other than the BMC has responded, and states whether its identity is checked.
 	Device string
 	// SupplyOnly qualifies On: the BMC has not responded, and the machine's outlets are on. They are also on while the
 	// machine is off.
@@ -105,7 +105,7 @@ type Reading struct {
 type Report struct {
 	GUID  string // system GUID, empty if the BMC has none
 	Power Reading
-	// Degraded says which of several devices does not work.
+	// Degraded names which of several devices does not work.
 	Degraded string
 }
 
@@ -138,7 +138,7 @@ func New(cfg Config) (*BMC, error) {
 func splitAddress(address string) (host string, port int, err error) {
 	host, text, err := net.SplitHostPort(address)
 	if err != nil {
-		// Without a port the whole text is the host. An IPv6 address may have brackets.
+		// Without a port the whole string is the host. An IPv6 address may have brackets.
 		host, text = address, strconv.Itoa(defaultPort)
 		if len(host) > 2 && host[0] == '[' && host[len(host)-1] == ']' {
 			host = host[1 : len(host)-1]
@@ -161,11 +161,11 @@ func (b *BMC) Power(ctx context.Context) (Reading, error) {
 	})
 }
 
-// Off orders power off, hard (IPMI 2.0 §28.3). That the BMC took the order proves nothing: read Power. After an
-// error the order may have been carried out all the same.
+// Off sends a hard power-off (IPMI 2.0 §28.3). Success proves nothing about the power state: read Power. After an
+// error the command may still have been executed.
 func (b *BMC) Off(ctx context.Context) error { return b.order(ctx, "order power off of", false) }
 
-// On orders power on. That the BMC took the order proves nothing: read Power.
+// On sends a power-on. Success proves nothing about the power state: read Power.
 func (b *BMC) On(ctx context.Context) error { return b.order(ctx, "order power on of", true) }
 
 func (b *BMC) order(ctx context.Context, verb string, on bool) error {
@@ -181,7 +181,7 @@ func (b *BMC) Identity(ctx context.Context) (string, error) {
 	return call(ctx, b, "read GUID of", func(ctx context.Context, s *session) (string, error) { return s.identity(ctx) })
 }
 
-// Check tries all that a fence needs but the order itself: login, the privilege to order power off, the power
+// Check tests all that a fence needs except the power-off itself: login, the privilege to power off, the power
 // state and the system GUID. A BMC without a GUID passes with an empty one.
 func (b *BMC) Check(ctx context.Context) (Report, error) {
 	guid, err := b.Identity(ctx)
@@ -206,7 +206,7 @@ func SameGUID(read, written string) bool {
 	return a == b || smbiosOrder(a) == b || reversed(a) == b
 }
 
-// plainGUID returns 32 lower-case digits, or nothing if s is not a GUID that tells a machine apart.
+// plainGUID returns 32 lower-case digits, or "" if s is not a GUID that identifies one machine.
 func plainGUID(s string) string {
 	s = strings.ToLower(strings.ReplaceAll(strings.TrimSpace(s), "-", ""))
 	if len(s) != 32 || strings.Trim(s, "0123456789abcdef") != "" {

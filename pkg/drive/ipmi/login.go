@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Payload types of a login's questions (IPMI 2.0 table 13-16); each answer's is one higher.
+// Payload types of a login's requests (IPMI 2.0 table 13-16). The type of each response is one higher.
 const (
 	openSession = 0x10
 	rakp1       = 0x12
@@ -20,8 +20,8 @@ const (
 )
 
 const (
-	// operator is the lowest privilege that may order power-off (IPMI 2.0 appendix G). A higher one
-	// would exclude users with minimal rights.
+	// operator is the lowest privilege that may order power-off (IPMI 2.0 appendix G). A higher one would exclude
+	// users with minimal permissions.
 	operator = 0x03
 	// nameOnly makes the BMC find the user by name alone (IPMI 2.0 §13.20).
 	nameOnly = 0x10
@@ -74,7 +74,7 @@ func (s *session) login(ctx context.Context, suite suite, user, password string,
 	return s.raise(ctx)
 }
 
-// ParseKey reads a K_g of up to 20 bytes: a text, or hexadecimal digits after "0x", as ipmitool takes them.
+// ParseKey reads a K_g of up to 20 bytes: a string, or hexadecimal digits after "0x", as ipmitool takes them.
 func ParseKey(text string) ([]byte, error) {
 	key, err := []byte(text), error(nil)
 	if digits, isHex := strings.CutPrefix(text, "0x"); isHex {
@@ -102,8 +102,8 @@ func (c Config) key() ([]byte, error) {
 	return key, nil
 }
 
-// keyOf returns the key of a login that the BMC signed with: the whole password, or as much of it as some BMCs keep. nil:
-// with neither.
+// keyOf returns the key of a login that the BMC signed with: the whole password, or as much of it as some BMCs
+// keep. It returns nil if neither matches.
 func keyOf(password string, signs func(key []byte) bool) []byte {
 	for _, size := range []int{maxPassword, shortPassword} {
 		key := make([]byte, maxPassword)
@@ -115,10 +115,10 @@ func keyOf(password string, signs func(key []byte) bool) []byte {
 	return nil
 }
 
-// propose asks for a session of that cipher suite, with the privilege that power off needs. The standard also allows to
-// ask for the highest one; there are boards that then sign with that, and refuse the login.
+// propose requests a session with that cipher suite, and with the privilege that a power-off needs. The standard
+// also allows requesting the highest privilege, but some boards then sign with that and refuse the login.
 func (s *session) propose(ctx context.Context, suite suite) error {
-	const authentication, integrity, confidentiality = 12, 20, 28 // where the answer has them
+	const authentication, integrity, confidentiality = 12, 20, 28 // where the response has them
 	var id [4]byte
 	_, _ = rand.Read(id[:])
 	s.ours = binary.LittleEndian.Uint32(id[:]) | 1 // zero means none
@@ -147,17 +147,18 @@ func (s *session) raise(ctx context.Context) error {
 	return err
 }
 
-// steps are the questions of a login.
+// steps are the requests of a login.
 var steps = map[byte]int{openSession: stepOpen, rakp1: stepName, rakp3: stepProof}
 
-// handshake sends one message of the login and returns the BMC's answer, of so many bytes. A refusal is an error. Only the
-// first message is repeated: with each other one the BMC moves on, and a second one of the kind spoils the login.
+// handshake sends one message of the login and returns the BMC's response, of so many bytes. A refusal is an
+// error. Only the first message is repeated: with each other one the BMC moves on, and a second one of the kind
+// spoils the login.
 func (s *session) handshake(ctx context.Context, kind byte, message []byte, size int) ([]byte, error) {
 	answer, err := s.exchange(ctx, steps[kind], func() []byte {
 		if len(s.sent) > 0 && kind != openSession {
 			return nil
 		}
-		message[0] = byte(len(s.sent)) // the message's tag, which the answer repeats
+		message[0] = byte(len(s.sent)) // the message's tag, which the response repeats
 		return encodeDatagram(kind, 0, 0, message)
 	}, func(b []byte) ([]byte, error) {
 		payload, err := decodeDatagram(b, kind+1, 0)

@@ -61,8 +61,8 @@ func checksum(b []byte) byte {
 	return sum
 }
 
-// response returns the completion code and data of an answer, and the number of its request. It
-// ignores the checksums: the AuthCode covers everything, and some BMCs send wrong ones.
+// response returns the completion code and data of a response, and the number of its request. It ignores the
+// checksums: the AuthCode covers everything, and some BMCs send wrong ones.
 func response(message []byte, function, command, first, last byte) (number byte, answer []byte, err error) {
 	const least = 8 // with its completion code and last checksum
 	if len(message) < least {

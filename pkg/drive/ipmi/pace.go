@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// longest is how many times Limit a call may take if the BMC answers slowly, but does: a login has four answers, a
+// longest is the maximum duration of a call to a slow BMC, in multiples of Limit. A login takes four responses, a
 // command one, and one more may be lost.
 const longest = 6
 
@@ -19,29 +19,29 @@ const (
 	stepCommand
 )
 
-// pace is how long a BMC may take for an answer. It learns that from the answers.
+// pace estimates how long a BMC may take to respond, from its earlier responses.
 type pace struct {
 	try   time.Duration // the first wait for a BMC that is not known to be slow
-	limit time.Duration // a BMC that is silent for so long does not answer
+	limit time.Duration // a BMC that is silent for so long does not respond
 
-	slow   time.Duration // the slowest answer of earlier calls; each quicker call halves it
+	slow   time.Duration // the slowest response of earlier calls; each quicker call halves it
 	slower time.Duration // the slowest one since
-	missed time.Duration // the longest wait in vain for a BMC that answered the question before
-	step   int           // the furthest step since a command was answered
+	missed time.Duration // the longest wait in vain for a BMC that responded to the previous request
+	step   int           // the furthest step since a command got a response
 
 	born time.Time
-	last atomic.Int64 // when an answer last brought a call forward, since born
+	last atomic.Int64 // when a response last brought a call forward, since born
 }
 
 func newPace(try, limit time.Duration) *pace { return &pace{try: try, limit: limit, born: time.Now()} }
 
-// wait is how long to wait for an answer before the question counts as lost.
+// wait returns how long to wait for a response before the request counts as lost.
 func (p *pace) wait() time.Duration {
 	return min(max(p.try, 2*p.slow, 2*p.slower, 2*p.missed), p.limit)
 }
 
-// recordResponse notes an answer. Only a step that no earlier login reached gives the BMC more time: one that always stops at
-// the same step is given up like a silent one.
+// recordResponse updates the estimate. Only a step that no earlier login has reached gives the BMC more time, so a
+// BMC that always stops at the same step times out like a silent one.
 func (p *pace) recordResponse(step int, took time.Duration) {
 	p.slower = max(p.slower, took)
 	if step > p.step {
@@ -50,7 +50,7 @@ func (p *pace) recordResponse(step int, took time.Duration) {
 	}
 }
 
-// done notes the end of a call that succeeded. One that needed no answer teaches nothing.
+// done notes the end of a call that succeeded. One that needed no response teaches nothing.
 func (p *pace) done() {
 	if p.slower == 0 {
 		return
@@ -61,8 +61,7 @@ func (p *pace) done() {
 	p.step = 0
 }
 
-// within returns a context that ends with ErrUnreachable as its cause once no answer has brought a call forward for
-// limit.
+// within returns a context that is canceled with the cause ErrUnreachable once a call has made no progress for limit.
 func (p *pace) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	began := time.Since(p.born)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -81,5 +80,5 @@ func (p *pace) within(ctx context.Context) (context.Context, context.CancelFunc)
 	return ctx, func() { timer.Stop(); cancel(nil) }
 }
 
-// silent reports whether ctx ended because the BMC was silent, and not because its owner ended it.
+// silent reports whether ctx was canceled because the BMC did not respond, rather than by its owner.
 func silent(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrUnreachable) }

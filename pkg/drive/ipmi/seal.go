@@ -12,12 +12,12 @@ import (
 	"hash"
 )
 
-// suite is a cipher suite with authentication and encryption. Without both, any host on the network
-// could answer as the BMC (I3). All suites encrypt with AES-CBC-128.
+// suite is a cipher suite with authentication and encryption. Without both, any host on the network could
+// impersonate the BMC (I3). All suites encrypt with AES-CBC-128.
 type suite struct {
 	login, integrity byte // algorithm numbers (IPMI 2.0 tables 13-17 and 13-18)
 	hash             func() hash.Hash
-	code             int // bytes of an AuthCode, and of the login's last answer
+	code             int // bytes of an AuthCode, and of the login's last response
 }
 
 const aesCBC128 = 1 // IPMI 2.0 table 13-19
@@ -67,8 +67,8 @@ func (s seal) close(session, sequence uint32, message []byte) []byte {
 	return append(b, s.authCode(b)...)
 }
 
-// open returns the message of a datagram that the BMC secured for this session. I3: a host that
-// forges the BMC's address or changes its answers must not be able to report off.
+// open returns the message of a datagram that the BMC secured for this session. I3: a host that forges the BMC's
+// address or changes its responses must not be able to report off.
 func (s seal) open(datagram []byte, session uint32) ([]byte, error) {
 	payload, err := decodeDatagram(datagram, sealedMessage, session)
 	if err != nil {

@@ -24,8 +24,8 @@ const (
 	closeSession = 0x3C
 )
 
-// maxRequests is how many questions one session takes: their numbers have six bits, and none is given twice, so that an
-// answer of long ago never fits a question of now (I3).
+// maxRequests is the number of requests that one session allows. Sequence numbers have six bits and are never
+// reused, so that an old response can't match a current request (I3).
 const maxRequests = 63
 
 // session is one login. It is used by one call at a time.
@@ -39,15 +39,15 @@ type session struct {
 	asked  byte
 
 	fresh bool      // the BMC has spoken in it during this call
-	since time.Time // since when the BMC owes an answer; zero: it owes none
+	since time.Time // since when the BMC owes a response; zero if it owes none
 	guid  string    // the system GUID, once it was asked for
 
 	sent     []time.Time // when the datagrams of the question in hand were sent
-	answered int         // which of them has the answer
+	answered int         // which of them has the response
 }
 
-// usable reports whether a session that rested can take another call. One that left a question of an earlier call
-// without an answer for long was lost, as by a restart of the BMC.
+// usable reports whether an idle session can take another call. A session in which a request has long been without
+// a response is lost, for example because the BMC has restarted.
 func (s *session) usable() bool {
 	return s.asked < maxRequests && (s.since.IsZero() || time.Since(s.since) < s.pace.wait())
 }
@@ -141,7 +141,7 @@ func (s *session) identity(ctx context.Context) (string, error) {
 	return guid, nil
 }
 
-// close closes the session without waiting for the answer. The BMC closes it itself after a minute.
+// close closes the session without waiting for the response. The BMC closes it itself after a minute.
 func (s *session) close() {
 	if s.theirs != 0 && s.seal.block != nil {
 		id := []byte{byte(s.theirs), byte(s.theirs >> 8), byte(s.theirs >> 16), byte(s.theirs >> 24)}
@@ -152,7 +152,7 @@ func (s *session) close() {
 }
 
 const (
-	// identityTries: there are boards that call themselves busy whenever they are asked for their GUID.
+	// identityTries is limited because some boards report busy whenever their GUID is requested.
 	identityTries = 3
 	untilSilent   = maxRequests
 )
@@ -176,7 +176,8 @@ func (s *session) command(ctx context.Context, tries int, function, command byte
 	}
 }
 
-// commandOnce asks one question until it is answered, in several datagrams if need be: an answer to any of them counts.
+// commandOnce sends one request until the BMC responds, in several datagrams if necessary. A response to any of
+// them counts.
 func (s *session) commandOnce(ctx context.Context, function, command byte, data []byte) ([]byte, error) {
 	first := s.asked + 1
 	if s.since.IsZero() {
@@ -194,7 +195,7 @@ func (s *session) commandOnce(ctx context.Context, function, command byte, data 
 		if err != nil {
 			return nil, err
 		}
-		s.fresh, s.since = true, time.Now() // a late answer to an earlier request shows that the session works
+		s.fresh, s.since = true, time.Now() // a late response to an earlier request shows that the session works
 		number, answer, err := response(message, function, command, first, s.asked)
 		s.answered = int(number - first)
 		return answer, err
@@ -214,9 +215,8 @@ func (s *session) next(function, command byte, data []byte) []byte {
 	return s.seal.close(s.theirs, uint32(s.asked), request(function, command, s.asked, data))
 }
 
-// exchange sends a request and returns take's result for the first datagram without an error. It
-// ignores the others. Without an answer it sends what question returns, until that is nil or ctx
-// ends.
+// exchange sends a request and returns take's result for the first datagram without an error. It ignores the
+// others. Without a response it sends what question returns, until that is nil or ctx is done.
 func (s *session) exchange(ctx context.Context, step int, question func() []byte, take func([]byte) ([]byte, error)) ([]byte, error) {
 	defer context.AfterFunc(ctx, func() { _ = s.conn.SetDeadline(time.Unix(1, 0)) })()
 	s.sent, s.answered = nil, 0
@@ -235,7 +235,7 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 			s.pace.recordResponse(step, time.Since(s.sent[s.answered]))
 			return answer, nil
 		}
-		if !errors.Is(err, os.ErrDeadlineExceeded) { // the host answers that nothing listens there
+		if !errors.Is(err, os.ErrDeadlineExceeded) { // the host reports that nothing listens there
 			return nil, fmt.Errorf("%w (%w)", ErrUnreachable, cmp.Or(passed, err))
 		}
 	}
@@ -245,9 +245,9 @@ func (s *session) exchange(ctx context.Context, step int, question func() []byte
 	return nil, ErrUnreachable
 }
 
-// receive reads until take has an answer, or until the deadline. passed is why the last datagram was none.
+// receive reads until take has a response, or until the deadline. passed is why the last datagram was none.
 func (s *session) receive(take func([]byte) ([]byte, error), passed *error) ([]byte, error) {
-	b := make([]byte, 1024) // the longest answer that is asked for has 64
+	b := make([]byte, 1024) // the longest response that is asked for has 64
 	for {
 		n, err := s.conn.Read(b)
 		if err != nil {

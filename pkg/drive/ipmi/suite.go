@@ -15,8 +15,9 @@ type accepted struct {
 	asked  time.Time
 }
 
-// askSuites is when a BMC is asked again which suites it accepts: each that it agrees to costs it a session for a minute.
-const askSuites = 10 * time.Minute
+// suitesCacheTime is how long the list of a BMC's cipher suites is cached. Each suite that the BMC accepts in the
+// test occupies a session for a minute.
+const suitesCacheTime = 10 * time.Minute
 
 // suiteError is a BMC that refuses the configured cipher suite. It is an ErrCipher.
 type suiteError struct {
@@ -40,15 +41,14 @@ func (e *suiteError) Error() string {
 
 func (e *suiteError) Unwrap() error { return ErrCipher }
 
-// refusedSuite returns the error for a BMC that refused to open a session with that status. It
-// knows neither user nor password yet, and several boards give wrong reasons. Their answers to
-// other suites show the cause.
+// refusedSuite returns the error for a BMC that refused to open a session with that status. It knows neither user
+// nor password yet, and several boards give wrong reasons. Their responses to other suites show the cause.
 func (b *BMC) refusedSuite(ctx context.Context, code status) error {
 	why := code.cause()
 	if errors.Is(why, ErrBusy) {
 		return fmt.Errorf("%w (%w; some boards answer so to a cipher suite that they lack: this is cipher_suite %d)", why, code, b.cfg.CipherSuite)
 	}
-	if b.accepted.asked.IsZero() || time.Since(b.accepted.asked) > askSuites {
+	if b.accepted.asked.IsZero() || time.Since(b.accepted.asked) > suitesCacheTime {
 		b.accepted = accepted{suites: b.trySuites(ctx), asked: time.Now()}
 	}
 	if errors.Is(why, ErrCipher) || len(b.accepted.suites) > 0 {
@@ -57,7 +57,8 @@ func (b *BMC) refusedSuite(ctx context.Context, code status) error {
 	return fmt.Errorf("%w (%w)", why, code)
 }
 
-// trySuites returns the other suites that the BMC opens a session with; 8, which rests on MD5, only if there is no other.
+// trySuites returns the other suites with which the BMC opens a session. It tries suite 8, which relies on MD5,
+// only if there is no other.
 func (b *BMC) trySuites(ctx context.Context) []int {
 	var found []int
 	for _, id := range []int{17, 3, 8} {

@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// Limit bounds the questions to one host. A libvirtd that hangs answers none.
+// Limit is the timeout for the queries to one host, whose libvirtd may hang.
 const Limit = 10 * time.Second
 
 // describedAtOnce VMs are read with one command. Each takes some 10 KiB, and about 1 KiB from a Remote.
@@ -34,8 +34,7 @@ type VM struct {
 	ID   int
 	UUID string `json:",omitempty"`
 	Name string `json:",omitempty"` // in OpenNebula
-	// Created is when OpenNebula created the VM. It tells two VMs with the same number apart. Zero: the
-	// VM does not say it.
+	// Created is when OpenNebula created the VM, which distinguishes two VMs with the same ID. It is zero if unknown.
 	Created time.Time `json:",omitzero"`
 	// Disks is nil if the host does not report any, as an older version of keepone does not.
 	Disks *Disks `json:",omitempty"`
@@ -88,8 +87,8 @@ func VMs(ctx context.Context, run Exec) ([]VM, error) {
 	return all, nil
 }
 
-// Domains has the IDs of the VMs of OpenNebula that have a process on a host. The value is true for one that is
-// paused, as at the target of a migration that has not ended.
+// Domains contains the IDs of the VMs of OpenNebula that have a process on a host. The value is true for one that
+// is paused, as at the target of an unfinished migration.
 type Domains map[int]bool
 
 // Has reports whether the VM has a process on the host.
@@ -106,7 +105,7 @@ func List(ctx context.Context, run Exec) (Domains, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not answered for %s", Limit))
 	defer cancel()
 	// Of several commands, only the last one gives virsh its exit code. The paused ones come first, so that a VM
-	// whose migration ends between the two lists counts as paused.
+	// whose migration finishes between the two lists counts as paused.
 	out, err := virsh(ctx, run, "list --name --state-paused; echo "+pausedEnd+"; list --name")
 	if err != nil {
 		return nil, err
@@ -123,7 +122,7 @@ func List(ctx context.Context, run Exec) (Domains, error) {
 	return found, nil
 }
 
-// virsh asks the libvirt of the whole system, which OpenNebula uses.
+// virsh runs commands against the system instance of libvirt, which OpenNebula uses.
 func virsh(ctx context.Context, run Exec, command ...string) ([]byte, error) {
 	out, err := run(ctx, append([]string{"virsh", "--readonly", "--quiet", "--connect", "qemu:///system"}, command...)...)
 	var failed *drive.Error

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Results has what has become of a request for some VMs, by their IDs.
+// Results contains the outcome of a request for each VM, by ID.
 type Results map[int]Result
 
 // Result is what has become of a request for one VM.
@@ -33,7 +33,7 @@ func ShutDown(ctx context.Context, run Exec, vms []int) (Results, error) {
 	return stop(ctx, run, "shutdown", vms)
 }
 
-// Destroy is ShutDown for a power-off, of which the guests are not told.
+// Destroy is like ShutDown, but powers the VMs off without notifying the guests.
 func Destroy(ctx context.Context, run Exec, vms []int) (Results, error) {
 	return stop(ctx, run, "destroy", vms)
 }

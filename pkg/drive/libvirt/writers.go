@@ -22,7 +22,7 @@ type Writers struct {
 	Deployments []int
 	// Sessions are the processes of OpenNebula's SSH connections. A command may still be on its way to one of them.
 	Sessions []int
-	// UnsentTo has the remote ports of closed TCP connections whose data the kernel is still trying to send.
+	// UnsentTo lists the remote ports of closed TCP connections whose data the kernel is still trying to send.
 	UnsentTo []uint16
 }
 
@@ -53,7 +53,7 @@ func (h Host) Writers(ctx context.Context) (Writers, error) {
 	return found, nil
 }
 
-// isLibvirtStopped reports whether no daemon of libvirt runs. One that hangs may still have a start to carry out.
+// isLibvirtStopped reports whether no daemon of libvirt runs. One that hangs may still have a start to execute.
 func (h Host) isLibvirtStopped(ctx context.Context) bool {
 	lines, err := h.script(ctx, `ps -e -o comm= | sort -u`)
 	if err != nil || len(lines) == 0 { // without a list of processes nothing is proven

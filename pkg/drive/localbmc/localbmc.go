@@ -26,8 +26,8 @@ var (
 
 const (
 	device = "/dev/ipmi0"
-	// callTimeout bounds one call of ipmitool. A slow BMC needs 5 s for `lan print`, which asks 20
-	// questions.
+	// callTimeout is the timeout for one call of ipmitool. A slow BMC needs 5 s for `lan print`, which sends 20
+	// requests.
 	callTimeout = 30 * time.Second
 	// lastChannel is the last number that a network port may have (IPMI 2.0 §6.3).
 	lastChannel = 11
@@ -90,13 +90,13 @@ func (b BMC) Ports(ctx context.Context) ([]Port, error) {
 		}
 		medium, access := parseChannel(info)
 		if err != nil && medium == "" {
-			last = err // most boards answer so for a channel that they don't have
+			last = err // most boards respond so for a channel that they don't have
 			continue
 		}
 		if !strings.Contains(medium, "LAN") {
 			continue
 		}
-		// Some boards refuse one of its questions. What they have answered counts.
+		// Some boards refuse one of the requests. The other responses are still used.
 		text, err := b.tool(ctx, "lan", "print", strconv.Itoa(channel))
 		port, ok := parseLAN(text)
 		if !ok {

@@ -13,7 +13,7 @@ type Port struct {
 	Address  netip.Addr // invalid: the port has none
 	DHCP     bool
 	Disabled bool  // IPMI over LAN is switched off
-	Suites   []int // cipher suites that the BMC supports; empty: not known
+	Suites   []int // cipher suites that the BMC supports; empty if not known
 }
 
 // CipherSuite returns the best suite that keepone and the port both support.

@@ -88,7 +88,7 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 	return "/dev/" + device, nil
 }
 
-// removeTimeout bounds Remove, which also runs after its caller's time has ended.
+// removeTimeout is the timeout for Remove, which also runs after its caller's deadline.
 const removeTimeout = time.Minute
 
 // Remove removes a device of Attach, with the devices of LVM over it. One of those that a process has open is cut

@@ -30,7 +30,7 @@ type Header struct {
 	Started core.Epoch
 	Making  string `json:",omitempty"` // when a job began that has not completed the volume
 
-	// Of a thin volume: its volume group, its size, and an order to roll it back.
+	// A thin volume also has a volume group, a size, and possibly a rollback request.
 	Group    string `json:",omitempty"`
 	ThinSize uint64 `json:",omitempty"`
 	Rollback string `json:",omitempty"`

@@ -29,7 +29,7 @@ const (
 type layout struct {
 	sys       string
 	paths     []path
-	multipath string   // dm-N of multipathd; empty: there is none
+	multipath string   // dm-N of multipathd; empty if there is none
 	own       []string // dm-N of keepone
 	foreign   []string // descriptions of its other users
 }

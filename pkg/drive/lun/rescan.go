@@ -143,9 +143,9 @@ func (l layout) sendsFlushes(device string) bool {
 	return l.read(device, "queue/write_cache") == "write back"
 }
 
-// refreshCacheMode has the kernel read the LUN's cache mode again. This node must be registered. Under a
-// reservation, a target such as tgt refuses that query without a key. The kernel then assumes that there is no cache
-// and sends no flushes, so that a power cut of the target would lose acknowledged writes (I8).
+// refreshCacheMode makes the kernel read the LUN's cache mode again. This node must be registered. Under a
+// reservation, a target such as tgt refuses that query without a key. The kernel then assumes that there is no
+// cache and sends no flushes, so that a power cut of the target would lose acknowledged writes (I8).
 func (u *Unit) refreshCacheMode(ctx context.Context) error {
 	hasCache := false
 	for _, p := range u.live {

@@ -47,11 +47,11 @@ var (
 	errIllegal = errors.New("illegal request")
 	// errUnsupported is errIllegal for the command itself, and not for its parameters.
 	errUnsupported = fmt.Errorf("%w: the target does not support the command", errIllegal)
-	// errNotReady is the response of a path that does not execute the command now, such as one in ALUA's state standby.
+	// errNotReady is the response to a path that does not execute the command now, such as one in ALUA's state standby.
 	errNotReady = errors.New("not ready")
 )
 
-// send sends one command. It repeats one that the target has answered only with a unit attention.
+// send sends one command, and repeats it if the target responds only with a unit attention.
 func send(device string, cdb []byte, direction int32, data []byte) error {
 	fd, err := unix.Open(device, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {

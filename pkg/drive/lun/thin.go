@@ -29,7 +29,7 @@ const (
 const (
 	// lvmConfig keeps LVM from the root disk and from dmeventd.
 	lvmConfig = `backup{backup=0 archive=0} activation{monitoring=0}`
-	// lvmTimeout ends a command that hangs. Nothing else does: a killed one may leave the volume suspended.
+	// lvmTimeout is the only thing that kills an LVM command, because a killed command may leave the volume suspended.
 	lvmTimeout = 2 * time.Minute
 )
 
@@ -87,8 +87,9 @@ func (u *Unit) Use(ctx context.Context, h Header, epoch core.Epoch) (Thin, error
 	return u.use(ctx, h, epoch, u.mayBorrowPool)
 }
 
-// UseForOrder is Use for an order to roll back, which any target with reservations allows. The order only changes
-// the first block. If a start at the same epoch comes first, the result is that of an order to a running service.
+// UseForOrder is Use for a rollback request, which any target with reservations allows. The request only changes
+// the first block. If a start at the same epoch comes first, the result is that of a request for a running
+// service.
 func (u *Unit) UseForOrder(ctx context.Context, h Header, epoch core.Epoch) (Thin, error) {
 	return u.use(ctx, h, epoch, func(context.Context) error { return nil })
 }

@@ -166,7 +166,7 @@ func (t Thin) find(ctx context.Context, name string) (ceph.Snapshot, error) {
 	return s, err
 }
 
-// snapshotsAfterCleanup returns the snapshots. It removes the clone of a rehearsal that has ended with an earlier holder.
+// snapshotsAfterCleanup returns the snapshots. It removes the clone of a rehearsal that was left by an earlier holder.
 func (t Thin) snapshotsAfterCleanup(ctx context.Context) ([]ceph.Snapshot, error) {
 	all, err := t.list(ctx)
 	if all.named(cloneName).Name != "" && t.u.named(t.mapperName(cloneName)) == "" {

@@ -44,7 +44,7 @@ func (u *Unit) checkTarget(ctx context.Context) (*storage.Checked, error) {
 			return nil, u.unfit("has reservations, but no command to preempt them")
 		}
 	}
-	// keepone asks for APTPL with each key. The last registration decides, which may be a stranger's.
+	// keepone requests APTPL with each key. The last registration decides, which may be a stranger's.
 	hasStranger := slices.ContainsFunc(r.Keys, func(key takeover.Key) bool { return !u.isOwn(key) })
 	ignoresAPTPL := len(r.Keys) > 0 && !hasStranger && !r.Lasting
 	var lacks []error

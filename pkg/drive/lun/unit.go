@@ -1,6 +1,6 @@
-// Package lun has a volume on a LUN of iSCSI, Fibre Channel or SAS: its paths, its persistent reservations, its first
-// block, and the device over it. Package takeover has the order of a takeover. Calls can hang in the kernel, so only
-// helper processes make them.
+// Package lun drives a volume on an iSCSI, Fibre Channel or SAS LUN: its paths, its persistent reservations, its
+// first block, and the device over it. Package takeover defines the steps of a takeover. Calls can hang in the
+// kernel, so only helper processes make them.
 package lun
 
 import (
@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	// responseTimeout is for the first active path that responds, and stragglerTimeout for the others after that.
+	// responseTimeout is the timeout for the first active path that responds, and stragglerTimeout for the others
+	// after that.
 	responseTimeout  = 4 * time.Second
 	stragglerTimeout = time.Second
 )
@@ -79,7 +80,7 @@ func (p path) examine() pathReport {
 	return r
 }
 
-// Open asks each path what it leads to now. The kernel only knows what it was at the last scan.
+// Open queries the identity of the LUN on each path, because the kernel only knows the result of its last scan.
 func Open(ctx context.Context, spec core.VolumeSpec) (*Unit, error) {
 	return open(ctx, spec, "/sys", "/run")
 }
@@ -124,7 +125,7 @@ func examineAll(ctx context.Context, paths []path) (reports []pathReport) {
 	running := slices.DeleteFunc(slices.Clone(paths), func(p path) bool { return !p.running })
 	responses := make(chan pathReport, len(running))
 	for _, p := range running {
-		go func() { responses <- p.examine() }() // ends with the kernel's timeout
+		go func() { responses <- p.examine() }() // returns with the kernel's timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()

@@ -12,10 +12,9 @@ import (
 // ErrNotRunning means that the container does not run on this node.
 var ErrNotRunning = errors.New("the container does not run here")
 
-// Exec runs a command in the running container whose volume is mounted at volumes/name, as a user and
-// group of the container, with the standard streams of this process. It returns the exit code, which is
-// 128 and the signal's number for a command that a signal has ended, as in a shell. It has no time limit: the caller
-// limits this process.
+// Exec runs a command in the running container whose volume is mounted at volumes/name, as a user and group of the
+// container, with the standard streams of this process. It returns the exit code, which is 128 plus the signal's
+// number for a command that was killed, as in a shell. It has no timeout: the caller limits this process.
 func Exec(volumes, name string, uid, gid int, argv []string) (int, error) {
 	c, err := golxc.NewContainer(name, volumes)
 	if err != nil {

@@ -14,11 +14,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// setIPv6 gives a container that has just started its IPv6 addresses and gateway. If LXC set them,
-// the kernel would first look for duplicates. The address would not work for a second or more. The
-// container would also hear keepone's announcement of the address, take it for a duplicate, and
-// never use the address. keepone has looked for duplicates before. A hook has already set the
-// addresses, as at each reboot; here an error is noticed.
+// setIPv6 gives a container that has just started its IPv6 addresses and gateway. If LXC set them, the kernel
+// would first detect duplicates. The address would not work for a second or more. The container would also hear
+// keepone's announcement of the address, take it for a duplicate, and never use the address. keepone has checked
+// for duplicates before. A hook has already set the addresses, as at each reboot; here an error is noticed.
 func setIPv6(pid int, n core.NetworkSpec) (err error) {
 	if n.Bridge == "" || !hasIPv6(n) {
 		return nil

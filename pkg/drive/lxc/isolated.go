@@ -41,7 +41,7 @@ func isolate(c *golxc.Container) (items [][2]string, omitted []string, err error
 }
 
 // escapesContainer reports whether the container could change something outside of it through an entry of
-// lxc.mount.entry, or reach a server by a socket. The kernel's own file systems are not meant.
+// lxc.mount.entry, or reach a server by a socket. The kernel's own file systems don't count.
 func escapesContainer(entry string) bool {
 	fields := strings.Fields(entry)
 	if len(fields) < 4 {

@@ -43,7 +43,7 @@ type Options struct {
 type Started struct {
 	InitPID    int // in this process's PID namespace
 	HaltSignal int // signal on which init shuts down
-	// Omitted has the host's directories that an isolated container does not get.
+	// Omitted lists the host's directories that an isolated container does not get.
 	Omitted []string `json:",omitempty"`
 }
 
@@ -58,8 +58,8 @@ const consoleSize = "256KB"
 
 func logFile(runDir string) string { return filepath.Join(runDir, "lxc.log") }
 
-// Start starts the container and returns when its init runs. LXC's monitor continues in a session
-// of its own after this process has ended. If ctx ends first, the outcome is Unknown.
+// Start starts the container and returns when its init runs. LXC's monitor continues in a session of its own after
+// this process has exited. If ctx is done first, the outcome is Unknown.
 func Start(ctx context.Context, o Options) (Started, error) {
 	for _, name := range []string{"config", "rootfs"} {
 		if _, err := os.Stat(filepath.Join(o.Dir, name)); err != nil {
@@ -71,7 +71,7 @@ func Start(ctx context.Context, o Options) (Started, error) {
 		err     error
 	}
 	done := make(chan result, 1)
-	go func() { // ends with the call of LXC, or with this process
+	go func() { // returns with the call of LXC, or with this process
 		started, err := start(o)
 		done <- result{started, err}
 	}()

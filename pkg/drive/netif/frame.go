@@ -32,8 +32,8 @@ func garp(mac net.HardwareAddr, addr netip.Addr) []byte {
 	return arp(mac, mac, addr, addr)
 }
 
-// arpProbe asks which host has addr without claiming it (RFC 5227 §2.1.1). The sender's protocol
-// address is zero, so that no host updates its table.
+// arpProbe queries which host has addr without claiming it (RFC 5227 §2.1.1). The sender's protocol address is
+// zero, so that no host updates its table.
 func arpProbe(mac net.HardwareAddr, addr netip.Addr) []byte {
 	return arp(mac, mac, netip.IPv4Unspecified(), addr)
 }
@@ -61,17 +61,17 @@ func unsolicited(mac net.HardwareAddr, addr netip.Addr) []byte {
 	return icmp6(mac, addr, allNodes, body)
 }
 
-// solicitation asks which host has addr, as duplicate address detection does (RFC 4862 §5.4.2). It
-// has no source address and no source link-layer option, so that no host updates its table.
+// solicitation queries which host has addr, as duplicate address detection does (RFC 4862 §5.4.2). It has no
+// source address and no source link-layer option, so that no host updates its table.
 func solicitation(mac net.HardwareAddr, addr netip.Addr) []byte {
 	body := []byte{icmpSolicitation, 0, 0, 0, 0, 0, 0, 0}
 	body = append(body, addr.AsSlice()...)
 	return icmp6(mac, netip.IPv6Unspecified(), solicitedNode(addr), body)
 }
 
-// neighbourRequest asks which host has addr, as a host does before it sends to addr (RFC 4861
-// §7.2.2). Its source is the link-local address that belongs to mac (RFC 4291 appendix A). The answer
-// goes to mac, which the request contains.
+// neighbourRequest queries which host has addr, as a host does before it sends to addr (RFC 4861 §7.2.2). Its
+// source is the link-local address that belongs to mac (RFC 4291 appendix A). The response goes to mac, which the
+// request contains.
 func neighbourRequest(mac net.HardwareAddr, addr netip.Addr) []byte {
 	source := netip.AddrFrom16([16]byte{
 		0: 0xfe, 1: 0x80, 8: mac[0] ^ 0x02, 9: mac[1], 10: mac[2], 11: 0xff, 12: 0xfe, 13: mac[3], 14: mac[4], 15: mac[5],

@@ -27,8 +27,8 @@ func DialInside(ctx context.Context, namespace *os.File, network, address string
 	return r.conn, r.err
 }
 
-// dialInside must run in a goroutine of its own. If its thread can't return to the node's network
-// namespace, it stays locked, and the runtime ends it with the goroutine.
+// dialInside must run in a goroutine of its own. If its thread can't return to the node's network namespace, it
+// stays locked, and the runtime terminates it with the goroutine.
 func dialInside(ctx context.Context, namespace *os.File, network, address string) (conn net.Conn, err error) {
 	runtime.LockOSThread()
 	home, err := os.Open("/proc/thread-self/ns/net")

@@ -59,22 +59,22 @@ func PinAddress(port string, mac net.HardwareAddr) error {
 	return nil
 }
 
-// Announcement says that the host with this MAC behind the bridge has the addresses.
+// Announcement declares that the host with this MAC behind the bridge has the addresses.
 type Announcement struct {
 	Bridge    string
 	MAC       net.HardwareAddr
 	Addresses []netip.Addr
-	// Contested means that an old holder's kernel still answers for the addresses, with the same
-	// MAC. Each of its frames changes the tables of the switches, so announcements must outnumber
-	// them as long as the service runs here.
+	// Contested means that an old holder's kernel still responds for the addresses, with the same MAC. Each of its
+	// frames changes the tables of the switches, so announcements must outnumber them as long as the service runs
+	// here.
 	Contested bool
 }
 
-// Announce sends an announcement now, and again for a minute with longer and longer pauses, since
-// switches and routers lose frames while they learn. Each time it first asks good whether the lease
-// is live. Without a lease it sends nothing, since another node may have the addresses (I5). It
-// continues to ask, because the lease is also unknown while the guard restarts. It passes errors to
-// failed and continues. It returns early when ctx ends.
+// Announce sends an announcement now, and again for a minute with longer and longer pauses, since switches and
+// routers lose frames while they learn. Each time it first calls good to check that the lease is live. Without a
+// lease it sends nothing, since another node may have the addresses (I5). It keeps checking, because the lease is
+// also unknown while the guard restarts. It passes errors to failed and continues. It returns early when ctx is
+// done.
 func Announce(ctx context.Context, a Announcement, good func() bool, failed func(error)) {
 	pauses := announcePauses
 	if a.Contested {
@@ -83,8 +83,8 @@ func Announce(ctx context.Context, a Announcement, good func() bool, failed func
 	announce(ctx, pauses, good, failed, func() error { return send(a) })
 }
 
-// announcePauses has the pauses between announcements: short ones while a switch may still learn, a minute in
-// all.
+// announcePauses yields the pauses between announcements. They are short while a switch may still be learning, and
+// add up to a minute.
 func announcePauses(yield func(time.Duration) bool) {
 	for _, pause := range []time.Duration{
 		100 * time.Millisecond, 400 * time.Millisecond, time.Second, 2 * time.Second, 4 * time.Second,
@@ -96,8 +96,7 @@ func announcePauses(yield func(time.Duration) bool) {
 	}
 }
 
-// contested has short pauses without end, to correct soon what the kernel of an old holder
-// announces.
+// contested yields short pauses indefinitely, so that the announcements of an old holder's kernel are soon corrected.
 func contested(yield func(time.Duration) bool) {
 	for yield(50 * time.Millisecond) {
 	}

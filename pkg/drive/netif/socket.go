@@ -17,14 +17,13 @@ import (
 // errNoDevice is the kernel's error for a link that has disappeared.
 const errNoDevice = unix.ENODEV
 
-// FindDuplicate asks on the bridge which host has addr, without claiming it. It returns the
-// hardware address of the first one that answers, or nil.
+// FindDuplicate queries on the bridge which host has addr, without claiming it. It returns the hardware address of
+// the first one that responds, or nil.
 //
-// It takes at most about 300 ms. RFC 5227 §2.1 waits longer, but here the old holder was fenced,
-// and only a mistake in the network's configuration is left to find. Call it before the container
-// with addr runs. The request has the bridge's hardware address as its source, so that no switch
-// learns that of the container too early. An answer from the container's own hardware address
-// counts as well: another container has it.
+// It takes at most about 300 ms. RFC 5227 §2.1 waits longer, but here the old holder was fenced, and only a
+// mistake in the network's configuration is left to find. Call it before the container with addr runs. The request
+// has the bridge's hardware address as its source, so that no switch learns that of the container too early. A
+// response from the container's own hardware address counts as well: another container has it.
 func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.HardwareAddr, error) {
 	return findClaimant(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
@@ -34,8 +33,8 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 	})
 }
 
-// Reaches reports whether a host on the bridge's network answers for addr. The node needs no address
-// in that network, and no route to it.
+// Reaches reports whether a host on the bridge's network responds for addr. The node needs no address in that
+// network, and no route to it.
 //
 // The request is not one of duplicate address detection: a router that boots at this moment would
 // give up its address. Only a node without an IPv4 address there has no other way. Few hosts detect
@@ -61,8 +60,8 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// findClaimant sends a request on the bridge up to three times, and returns the hardware address of the first
-// host that answers for addr, or nil.
+// findClaimant sends a request on the bridge up to three times, and returns the hardware address of the first host
+// that responds for addr, or nil.
 func findClaimant(
 	ctx context.Context, bridge string, addr netip.Addr, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
@@ -108,7 +107,7 @@ var onlyAdvertisements = func() []bpf.RawInstruction {
 
 const (
 	probes    = 3
-	probeWait = 100 * time.Millisecond // after each request; a host on the same Ethernet answers within a few ms
+	probeWait = 100 * time.Millisecond // after each request; a host on the same Ethernet responds within a few ms
 )
 
 func probe(ctx context.Context, conn *packet.Conn, frame []byte, addr netip.Addr) (net.HardwareAddr, error) {

@@ -14,12 +14,12 @@ import (
 
 const (
 	etherWakeOnLAN = 0x0842
-	// wakeTimeout ends a write to an interface whose queue is stuck.
+	// wakeTimeout is the timeout for a write to an interface whose queue is stuck.
 	wakeTimeout = time.Second
 )
 
-// Wake broadcasts a Wake-on-LAN packet for the network card mac into the network of each address in links. It returns
-// nil if one packet was sent. Nothing tells whether the machine has received it.
+// Wake broadcasts a Wake-on-LAN packet for the network card mac into the network of each address in links. It
+// returns nil if one packet was sent. The machine does not confirm that it has received it.
 //
 // The packet leaves by the interface that has this node's address in that network, so a bridge floods it, a VLAN tags
 // it, and a bond chooses a port that works. It is a plain Ethernet frame, which needs no IPv4 address and no rule in the

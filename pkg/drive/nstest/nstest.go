@@ -1,7 +1,7 @@
 //go:build lab
 
-// Package nstest runs a package's lab tests as the init of fresh namespaces: whatever they start, mount or set up
-// ends with them, and nothing of it touches the machine.
+// Package nstest runs a package's lab tests as the init of fresh namespaces. Whatever the tests start, mount or
+// configure disappears with them, and does not affect the machine.
 package nstest
 
 import (
@@ -95,8 +95,8 @@ func removeCgroup(group string) {
 	}
 }
 
-// prepare does not come back: it ends in the tests themselves. The cgroup namespace is made only here, where this
-// process is in its cgroup already, and that becomes its root. It is one thread's, so the tests are executed from it.
+// prepare executes the tests and does not return. The cgroup namespace is created here, because this process is
+// now in the cgroup that becomes its root. The namespace belongs to one thread, so that thread executes the tests.
 func prepare() error {
 	runtime.LockOSThread()
 	if err := unix.Unshare(unix.CLONE_NEWCGROUP); err != nil {

@@ -19,7 +19,7 @@ type Inspection struct {
 	Runtime       int      // seconds; -1: not reported
 	ShutdownDelay int      // ups.delay.shutdown in seconds; -1: not reported
 	Commands      []string // the instant commands of the driver
-	// Clients has the address of each client that is logged in. It is the zero Addr if upsd only counts its clients.
+	// Clients lists the address of each client that is logged in. It is the zero Addr if upsd only counts its clients.
 	Clients []netip.Addr
 	// Local and Remote are the two ends of the connection to upsd.
 	Local, Remote netip.Addr

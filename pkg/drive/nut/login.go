@@ -42,7 +42,7 @@ func StayLoggedIn(ctx context.Context, address, ups string, account Account, int
 				return connected.Err()
 			case <-time.After(interval):
 			}
-			// talk limits the size of all responses together, which a long outage would exceed.
+			// withSession limits the size of all responses together, which a long outage would exceed.
 			s.lines = bufio.NewReader(io.LimitReader(s.conn, 1024))
 			_, err := s.request("VER")
 			var refused refusal
@@ -74,7 +74,7 @@ func (s session) logIn(ups string, account Account) error {
 	return nil
 }
 
-// quote returns a text as one word of the protocol. For upsd a plain # is a syntax error, also inside quotes.
+// quote returns a string as one word of the protocol. For upsd a plain # is a syntax error, also inside quotes.
 func quote(text string) string {
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "#", `\#`, "\n", "", "\r", "").Replace(text) + `"`
 }

@@ -28,7 +28,7 @@ type Reading struct {
 	ForcedShutdown bool
 }
 
-// refusal is an answer that begins with ERR.
+// refusal is a response that begins with ERR.
 type refusal string
 
 func (r refusal) Error() string {
@@ -44,7 +44,7 @@ type session struct {
 	lines *bufio.Reader
 }
 
-// withSession runs f with a connection that ends with ctx.
+// withSession runs f with a connection that is closed when ctx is done.
 func withSession(ctx context.Context, address string, f func(session) error) error {
 	const most = 64 << 10
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
@@ -140,7 +140,7 @@ func Read(ctx context.Context, address, ups string) (r Reading, err error) {
 	return r, err
 }
 
-// CutAndReturn has the UPS switch its outlets off after its delay, and on again when it has mains.
+// CutAndReturn makes the UPS switch its outlets off after its delay, and on again when mains power returns.
 func CutAndReturn(ctx context.Context, address, ups, user, password string) error {
 	quoted := quote(password)
 	return withSession(ctx, address, func(s session) error {

@@ -39,11 +39,11 @@ type Options struct {
 const (
 	defaultPort = 2633
 	defaultPath = "/RPC2"
-	// callTimeout bounds one call. oned answers from its database, and pauses for seconds while an
+	// callTimeout is the timeout for one call. oned responds from its database, and pauses for seconds while an
 	// image is uploaded.
 	callTimeout = 20 * time.Second
-	// maxAnswer limits one answer. A host takes up to 40 KiB with its devices, so it is enough for
-	// some 800 hosts. VMs are read in pages.
+	// maxAnswer limits one response. A host takes up to 40 KiB with its devices, so it is enough for some 800
+	// hosts. VMs are read in pages.
 	maxAnswer = 32 << 20
 )
 
@@ -82,10 +82,10 @@ func New(o Options) *Client {
 // ErrLogin means that oned refuses the user, or does not permit the call.
 var ErrLogin = errors.New("login refused")
 
-// ErrNotPermitted is the ErrLogin of a user who lacks a right.
+// ErrNotPermitted is the ErrLogin of a user who lacks a permission.
 var ErrNotPermitted = fmt.Errorf("%w: OpenNebula does not permit it", ErrLogin)
 
-// ErrTooLarge means that an answer is larger than keepone reads.
+// ErrTooLarge means that a response is larger than keepone reads.
 var ErrTooLarge = fmt.Errorf("the answer has more than %d MiB", maxAnswer>>20)
 
 // call calls a method with the session as its first argument.
@@ -134,7 +134,7 @@ func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	return body, nil
 }
 
-// explainTimeout says what a timeout means. oned may still do what a call has asked for.
+// explainTimeout adds to a timeout that oned may still execute the call.
 func explainTimeout(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("oned is too slow, or hangs: %w", err)

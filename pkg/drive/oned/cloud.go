@@ -54,9 +54,9 @@ func (c *Client) CephPools(ctx context.Context) ([]string, error) {
 	return slices.Sorted(maps.Keys(pools)), err
 }
 
-// MonitoringInterval returns how often OpenNebula monitors a host, if its configuration says so, and
-// otherwise 0. OpenNebula's host hook reads the same value. Up to OpenNebula 6.8 only a user whose primary
-// group is oneadmin may read the configuration. For others the interval is 0.
+// MonitoringInterval returns how often OpenNebula monitors a host, or 0 if its configuration has no such value.
+// OpenNebula's host hook reads the same value. Up to OpenNebula 6.8 only a user whose primary group is oneadmin
+// may read the configuration. For others the interval is 0.
 func (c *Client) MonitoringInterval(ctx context.Context) (time.Duration, error) {
 	answer, err := c.call(ctx, "one.system.config")
 	if errors.Is(err, ErrNotPermitted) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Database is where oned.conf says that OpenNebula keeps its state.
+// Database is the database in which OpenNebula keeps its state, according to oned.conf.
 type Database struct {
 	Backend string // such as "sqlite" or "mysql", also for MariaDB
 	Server  string // empty: on the same machine

@@ -10,12 +10,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// Details is what only one.vm.info tells of a VM.
+// Details contains the attributes of a VM that only one.vm.info returns.
 type Details struct {
 	State, LCM int
 	Resched    bool
 	Placements []Placement // oldest first; the last one is the present one
-	Message    string      // why the scheduler or a driver failed with it; empty: no failure is known
+	Message    string      // why the scheduler or a driver failed with it; empty if no failure is known
 	Error      string      // the last failure of a driver, which Message leaves out if the scheduler has left one too
 	// Heard is when OpenNebula last stored monitoring data of it, by its own clock. By default a running VM has
 	// new data every 30 s. Zero: there is none.

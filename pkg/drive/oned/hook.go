@@ -17,7 +17,7 @@ type Hook struct {
 	Arguments      string
 	ArgumentsStdin string // "yes": the arguments come on standard input
 	Remote         string // "yes": it runs on the host
-	Timeout        string // in seconds; empty: none
+	Timeout        string // in seconds; empty if none
 }
 
 // Hooks returns all hooks. Only users in the group oneadmin see them.

@@ -10,7 +10,7 @@ const (
 	LCMUnknown = 16
 )
 
-// lcmNames has the names of the LCM states, as `onevm show` prints them.
+// lcmNames lists the names of the LCM states, as `onevm show` prints them.
 var lcmNames = map[int]string{
 	0: "LCM_INIT", 1: "PROLOG", 2: "BOOT", 3: "RUNNING", 4: "MIGRATE", 5: "SAVE_STOP", 6: "SAVE_SUSPEND", 7: "SAVE_MIGRATE",
 	8: "PROLOG_MIGRATE", 9: "PROLOG_RESUME", 10: "EPILOG_STOP", 11: "EPILOG", 12: "SHUTDOWN", 15: "CLEANUP_RESUBMIT", 16: "UNKNOWN",
@@ -28,7 +28,7 @@ var lcmNames = map[int]string{
 	70: "BACKUP_POWEROFF", 71: "RESTORE",
 }
 
-// stateNames has the names of the other states.
+// stateNames lists the names of the other states.
 var stateNames = map[int]string{
 	0: "INIT", 1: "PENDING", 2: "HOLD", 3: "ACTIVE", 4: "STOPPED", 5: "SUSPENDED", 6: "DONE", 8: "POWEROFF", 9: "UNDEPLOYED", 10: "CLONING", 11: "CLONING_FAILURE",
 }

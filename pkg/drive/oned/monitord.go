@@ -23,8 +23,8 @@ const (
 	reportTimeout      = 5 * time.Second
 )
 
-// ReportLost has OpenNebula set the VMs of a host from RUNNING to UNKNOWN, except for those in others.
-// monitord does not respond, and the state changes some milliseconds later.
+// ReportLost makes OpenNebula set the VMs of a host from RUNNING to UNKNOWN, except for those in others. monitord
+// does not respond, and the state changes some milliseconds later.
 func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
 	var text strings.Builder
 	for _, vm := range others {
@@ -45,8 +45,8 @@ func (c *Client) ReportLost(ctx context.Context, host int, others []int) error {
 	return c.report(ctx, host, text.String())
 }
 
-// ReportRunning has OpenNebula set a VM from POWEROFF to RUNNING. From version 7.2 on it ignores that for 30
-// seconds after the VM has ended. oned stores deployID as the VM's name in libvirt.
+// ReportRunning makes OpenNebula set a VM from POWEROFF to RUNNING. From version 7.2 on it ignores that for 30
+// seconds after the VM has stopped. oned stores deployID as the VM's name in libvirt.
 func (c *Client) ReportRunning(ctx context.Context, host, vm int, deployID string) error {
 	line, err := stateLine(vm, deployID, "RUNNING")
 	if err != nil {
@@ -95,7 +95,7 @@ var (
 	monitorPort = regexp.MustCompile(`(?is)(?:^|\s)NETWORK\s*=\s*\[(?:[^\]]*[\s,])?PORT\s*=\s*"?([0-9]{1,5})`)
 )
 
-// MonitorPort returns the port in the text of monitord.conf, or 0 if it has none.
+// MonitorPort returns the port in the content of monitord.conf, or 0 if it has none.
 func MonitorPort(conf string) int {
 	match := monitorPort.FindStringSubmatch(confComment.ReplaceAllString(conf, ""))
 	if match == nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Needs is what a VM needs of a host, and what its template says about a restart.
+// Needs is what a VM needs of a host, and the restart settings of its template.
 type Needs struct {
 	Size
 	Requirements []string // expressions that a host must meet, see Meets
@@ -18,11 +18,11 @@ type Needs struct {
 	Images []string
 	// SharedImages are its disks on Ceph that other VMs may write too.
 	SharedImages []string
-	// WritesOutsideCeph means that it has a writable disk or file system that is no RBD image.
+	// WritesOutsideCeph means that it has a writable disk or file system that is not an RBD image.
 	WritesOutsideCeph bool
 	// Persistent are its disks that only it writes, and that users can detach and give to another VM.
 	Persistent []PersistentDisk
-	// Drivers has TM_MAD of each of its disks.
+	// Drivers lists the TM_MAD of each disk.
 	Drivers   []string
 	Priority  int  // KEEPONE_PRIORITY. A higher one starts first
 	NoRestart bool // KEEPONE_RESTART = "no"
@@ -61,7 +61,7 @@ type vmTemplate struct {
 	Disks        []vmDisk   `xml:"DISK"`
 }
 
-// userTemplate has the attributes that the owner of a VM can change.
+// userTemplate contains the attributes that the owner of a VM can change.
 type userTemplate struct {
 	Scheduler    string `xml:"SCHED_MESSAGE"`
 	Error        string `xml:"ERROR"`
@@ -89,7 +89,7 @@ const defaultPool = "one"
 func isYes(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "yes") }
 
 func needsOf(vm int, t vmTemplate, u userTemplate) Needs {
-	// A value that is no number counts as 0: oned checks the capacity again.
+	// A value that is not a number counts as 0: oned checks the capacity again.
 	memory, _ := strconv.ParseInt(strings.TrimSpace(t.Memory), 10, 32)
 	cpu, _ := strconv.ParseFloat(strings.TrimSpace(t.CPU), 32)
 	n := Needs{Size: Size{Memory: memory << 10, CPU: int64(math.Round(cpu * 100))}, PCI: len(t.PCI) > 0}

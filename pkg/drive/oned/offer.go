@@ -123,7 +123,7 @@ func offerOf(host element) Offer {
 		Attributes:    map[string][]string{},
 		document:      &host,
 	}
-	// monitord itself stores records without values for a host that is offline. They are no sign of life.
+	// monitord itself stores records without values for a host that is offline. They don't show that the host is alive.
 	if len(host.child("MONITORING", "CAPACITY").Children) > 0 {
 		o.Heard = unixTime(host.number("MONITORING", "TIMESTAMP"))
 	}
@@ -169,8 +169,8 @@ func (c *Client) markHost(ctx context.Context, host int, name string, set bool) 
 	return err
 }
 
-// Migrate starts a VM in state UNKNOWN on another host, which must have the capacity. OpenNebula does not
-// check requirements and groups. If the VM is RUNNING after all, it is first ended where it runs.
+// Migrate starts a VM in state UNKNOWN on another host, which must have the capacity. OpenNebula does not check
+// requirements and groups. If the VM is RUNNING after all, it is first destroyed where it runs.
 func (c *Client) Migrate(ctx context.Context, vm, host int) error {
 	const live, enforce, sameDatastore, poweroffHard = false, true, -1, 2
 	_, err := c.call(ctx, "one.vm.migrate", xmlrpc.Int(vm), xmlrpc.Int(host), xmlrpc.Bool(live), xmlrpc.Bool(enforce), xmlrpc.Int(sameDatastore), xmlrpc.Int(poweroffHard))

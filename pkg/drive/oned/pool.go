@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// maxObjects limits how many objects of one answer are read. oned runs in a container whose root user
-// keepone does not trust, and an answer has room for millions of empty ones.
+// maxObjects limits how many objects of one response are read. oned runs in a container whose root user keepone
+// does not trust, and a response has room for millions of empty ones.
 const maxObjects = 20_000
 
 // parsePool calls add for each object of a pool, such as <HOST> in <HOST_POOL>. It holds one object at

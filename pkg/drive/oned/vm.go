@@ -14,7 +14,7 @@ type VM struct {
 	Name    string
 	State   int    // such as StateActive
 	LCM     int    // state of an active VM, such as LCMRunning
-	Host    string // name of its host, or of its last one; empty: it had none
+	Host    string // name of its host, or of its last one; empty if it had none
 	HostID  int    // -1: it had none
 	Resched bool   // the scheduler is to move it to another host
 	Action  Action // that ended its time on the host
@@ -36,8 +36,8 @@ const (
 const (
 	// vmPage VMs are read with one call. A VM takes 1 to 4 KiB in the short form.
 	vmPage = 500
-	// vmOverlap VMs are read twice. VMs that end between two calls move the next page by their
-	// number, and so many may end without a gap.
+	// vmOverlap is the number of VMs by which two pages overlap. Each VM that is terminated between two calls
+	// shifts the next page by one, so this many may disappear without a gap.
 	vmOverlap = 50
 	// maxPages bounds the time for an oned that never sends a short page.
 	maxPages = 400
@@ -112,7 +112,7 @@ func (c *Client) Act(ctx context.Context, vm int, action string) error {
 	return err
 }
 
-// Recovery says how OpenNebula continues with a VM whose driver has not answered.
+// Recovery selects how OpenNebula continues with a VM whose driver has not responded.
 type Recovery int
 
 // Values of Recover.
@@ -124,7 +124,7 @@ const (
 	RecoverRecreate Recovery = 4
 )
 
-// Recover ends the wait for a driver.
+// Recover makes OpenNebula stop waiting for a driver.
 func (c *Client) Recover(ctx context.Context, vm int, how Recovery) error {
 	_, err := c.call(ctx, "one.vm.recover", xmlrpc.Int(vm), xmlrpc.Int(int(how)))
 	return err

@@ -12,13 +12,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// Limits for what is read of an answer. The expected ones have a few hundred bytes.
+// Limits for what is read of a response. The expected ones have a few hundred bytes.
 const (
 	maxBody   = 64 << 10
 	maxHeader = 64 << 10 // with the status line
 )
 
-// maxReason limits what is reported of a failure: an excerpt of the answer, and the request.
+// maxReason limits what is reported of a failure: an excerpt of the response, and the request.
 const maxReason = 500
 
 func tcpCheck(dial Dialer, address string) check {
@@ -55,8 +55,7 @@ func httpCheck(client *http.Client, address, path string) check {
 	}
 }
 
-// statusError returns the error for an HTTP status that is no success. If the service asks for a
-// login, the error is a *loginError.
+// statusError returns the error for an unsuccessful HTTP status. It is a *loginError if the service requires a login.
 func statusError(asked string, status int) error {
 	text := fmt.Sprintf("%s: HTTP status %d %s", asked, status, http.StatusText(status))
 	if status == http.StatusUnauthorized || status == http.StatusProxyAuthRequired {
@@ -70,13 +69,13 @@ type loginError struct{ text string }
 
 func (e *loginError) Error() string { return e.text }
 
-// login has the credentials of a probe.
+// login contains the credentials of a probe.
 type login struct {
 	user   string // empty: without credentials
 	secret func() (string, error)
 }
 
-// anonymous is the session of a probe without credentials. A refused login shows that oned answers, and not
+// anonymous is the session of a probe without credentials. A refused login shows that oned responds, and not
 // whether its database does.
 const anonymous = "keepone:keepone"
 
@@ -96,8 +95,8 @@ func (l login) session() (session string, unread error) {
 	return l.user + ":" + password, nil
 }
 
-// call calls a method of oned with the session and passes the answer to parse. It returns a
-// *loginError if oned refuses the login.
+// call calls a method of oned with the session and passes the response to parse. It returns a *loginError if oned
+// refuses the login.
 func (l login) call(ctx context.Context, client *http.Client, url, method string, parse func([]byte) error) error {
 	session, unread := l.session()
 	body, err := callXML(ctx, client, url, method, session)
@@ -118,7 +117,7 @@ func (l login) call(ctx context.Context, client *http.Client, url, method string
 	return &loginError{"it answers, but refuses the password in the cluster document for " + l.user}
 }
 
-// versionCheck asks oned for its version. Without a user, a refused login is a success too.
+// versionCheck requests oned's version. If no user is configured, a refused login also counts as a success.
 func versionCheck(client *http.Client, address, path string, as login) check {
 	url := urlOf(address, path, "/RPC2")
 	return func(ctx context.Context) error {
@@ -134,7 +133,7 @@ func versionCheck(client *http.Client, address, path string, as login) check {
 	}
 }
 
-// raftCheck asks oned whether it is the leader of its own Raft group, or runs alone.
+// raftCheck checks that oned is the leader of its own Raft group, or runs alone.
 func raftCheck(client *http.Client, address, path string, as login) check {
 	url := urlOf(address, path, "/RPC2")
 	return func(ctx context.Context) error {
@@ -161,7 +160,7 @@ func execCheck(argv []string, run func(context.Context, []string) (int, string, 
 	}
 }
 
-// callXML calls an XML-RPC method with one string argument and returns the body of the answer.
+// callXML calls an XML-RPC method with one string argument and returns the body of the response.
 func callXML(ctx context.Context, client *http.Client, url, method, argument string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(xmlrpc.Encode(method, xmlrpc.String(argument))))
 	if err != nil {
@@ -178,7 +177,7 @@ func callXML(ctx context.Context, client *http.Client, url, method, argument str
 	return body, nil
 }
 
-// answer sends a request and reads at most maxBody of the answer.
+// answer sends a request and reads at most maxBody of the response.
 func answer(client *http.Client, request *http.Request) (status int, body []byte, err error) {
 	response, err := client.Do(request)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 )
 
-// parseVersion parses the answer of one.system.version.
+// parseVersion parses the response to one.system.version.
 func parseVersion(body []byte) (string, error) {
 	answer, err := xmlrpc.Parse(body)
 	if err != nil {
@@ -22,7 +22,7 @@ func parseVersion(body []byte) (string, error) {
 	return xmlrpc.Excerpt(answer.Text()), nil
 }
 
-// raftState is STATE in the answer of one.zone.raftstatus.
+// raftState is STATE in the response to one.zone.raftstatus.
 type raftState int
 
 // States of oned's own Raft group.
@@ -43,8 +43,7 @@ func (s raftState) String() string {
 // serves reports whether oned accepts changes in this state.
 func (s raftState) serves() bool { return s == raftSolo || s == raftLeader }
 
-// parseRaft parses the answer of one.zone.raftstatus: a string with <RAFT> … <STATE>n</STATE> …
-// </RAFT>.
+// parseRaft parses the response to one.zone.raftstatus: a string with <RAFT> … <STATE>n</STATE> … </RAFT>.
 func parseRaft(body []byte) (raftState, error) {
 	answer, err := xmlrpc.Parse(body)
 	if err != nil {

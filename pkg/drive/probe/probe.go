@@ -1,5 +1,5 @@
-// Package probe checks whether a service answers. It limits the time for an answer and its size.
-// The agent decides how often to ask, and what follows from a failure.
+// Package probe checks whether a service responds, with a timeout and a size limit for the response. The agent
+// decides how often to probe, and what follows from a failure.
 package probe
 
 import (
@@ -20,14 +20,14 @@ import (
 
 // Result of one probe.
 type Result struct {
-	Cause  core.ProbeCause // why it failed; empty: it passed
-	Reason string          // what the service answered, in one line of at most some 500 bytes; empty if it passed
+	Cause  core.ProbeCause // why it failed; empty if it passed
+	Reason string          // what the service responded, in one line of at most some 500 bytes; empty if it passed
 	Took   time.Duration
 	// Anonymous: it passed, because the service refused a login without a password.
 	Anonymous bool
 }
 
-// Probe asks the service once. It returns within the Timeout of its spec, and when ctx ends.
+// Probe checks the service once. It returns within the Timeout of its spec, or when ctx is done.
 type Probe interface {
 	Probe(ctx context.Context) Result
 }
@@ -52,7 +52,7 @@ type Parts struct {
 	// Exec runs a command in the service's container. It returns the exit code and the beginning of
 	// the output, or an error if the command did not run to its end.
 	Exec func(ctx context.Context, argv []string) (code int, output string, err error)
-	// Dial connects to the service. nil: over the network of this process.
+	// Dial connects to the service. If it is nil, the network of this process is used.
 	Dial Dialer
 }
 
@@ -75,7 +75,7 @@ func New(spec core.ProbeSpec, parts Parts) (Probe, error) {
 	return &bounded{check: ask, timeout: timeout}, nil
 }
 
-// check asks the service once, in the way of one kind of probe. causeOf explains its errors.
+// check runs one kind of probe once. causeOf classifies its errors.
 type check func(ctx context.Context) error
 
 func newCheck(spec core.ProbeSpec, parts Parts) (check, error) {
@@ -107,7 +107,7 @@ func newCheck(spec core.ProbeSpec, parts Parts) (check, error) {
 	return nil, fmt.Errorf("%w: kind is one of tcp, http, opennebula, raftstatus, exec", ErrSpec)
 }
 
-// bounded is a probe with a time limit.
+// bounded is a probe with a timeout.
 type bounded struct {
 	check   check
 	timeout time.Duration
@@ -145,15 +145,14 @@ func causeOf(ctx context.Context, err error) core.ProbeCause {
 	return core.ProbeWrongAnswer
 }
 
-// refusedOrClosed reports whether the service accepts no connections, or closed one before the end
-// of its answer.
+// refusedOrClosed reports whether the service accepts no connections, or closed one before the end of its response.
 func refusedOrClosed(err error) bool {
 	return slices.ContainsFunc([]error{
 		syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE, syscall.EHOSTUNREACH, syscall.ENETUNREACH, io.EOF, io.ErrUnexpectedEOF,
 	}, func(sign error) bool { return errors.Is(err, sign) })
 }
 
-// timedOut reports whether time ran out or a context ended, so that the service is not to blame.
+// timedOut reports whether time ran out or a context was canceled, so that the service is not to blame.
 func timedOut(ctx context.Context, err error) bool {
 	if ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return true

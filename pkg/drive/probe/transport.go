@@ -34,7 +34,7 @@ func (t transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	return response, nil
 }
 
-// exchange sends the request and reads the answer's header, of maxHeader at most.
+// exchange sends the request and reads the response's header, of maxHeader at most.
 func exchange(conn net.Conn, request *http.Request) (*http.Response, error) {
 	once := *request
 	once.Close = true
@@ -51,14 +51,14 @@ func exchange(conn net.Conn, request *http.Request) (*http.Response, error) {
 		case err != nil:
 			return nil, fmt.Errorf("read answer: %w", err)
 		}
-		if response.StatusCode >= http.StatusOK { // lower ones announce another answer
+		if response.StatusCode >= http.StatusOK { // lower ones announce another response
 			limited.N = math.MaxInt64 // the caller limits the body
 			return response, nil
 		}
 	}
 }
 
-// body is the body of an answer. Close also closes the connection.
+// body is the body of a response. Close also closes the connection.
 type body struct {
 	io.ReadCloser
 	conn net.Conn

@@ -63,6 +63,6 @@ func (c *Conn) LockBackups(volume core.VolumeSpec, place string) (unlock func(),
 	return func() {
 		close(done)
 		renewing.Wait()
-		_, _ = ioctx.Unlock(object, name, "") // else it ends by itself
+		_, _ = ioctx.Unlock(object, name, "") // otherwise it expires
 	}, nil
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// harmless is the address that Check blocklists to test the right to do so: a documentation address
-// (RFC 5737) without clients.
+// harmless is the address that Check blocklists to test the permission to do so: a documentation address (RFC
+// 5737) without clients.
 const harmless = "192.0.2.1:0/1"
 
 // unsafeSettings lists Ceph's client settings with which a take-over loses data, and the values that are fine.
@@ -28,7 +28,7 @@ var unsafeSettings = []struct {
 	{"rbd_blocklist_on_break_lock", []string{"true"}, "a lock that is broken must cut its owner off"},
 	{"rbd_read_from_replica_policy", []string{"default"}, "a replica may serve what the old holder wrote too late"},
 	{"rados_replica_read_policy", []string{"default"}, "a replica may serve what the old holder wrote too late"},
-	// A flush that ends on the old holder's own disk is gone with it (I8).
+	// A flush that only reaches the old holder's local disk is lost with that node (I8).
 	{"rbd_persistent_cache_mode", []string{"disabled"}, "a flush must reach Ceph, not a local cache"},
 }
 
@@ -84,7 +84,7 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 	if seen.By, err = c.Address(); err != nil {
 		return nil, err
 	}
-	// The list of lockers is as fresh as the handle. A read-only one can't be asked for owners.
+	// The list of lockers is as fresh as the handle. A read-only one can't list owners.
 	_, lockers, err := img.ListLockers()
 	if err != nil {
 		return nil, classify(err, "list lockers of image")
@@ -119,7 +119,7 @@ func Fit(volume core.VolumeSpec, seen *storage.Image, epoch core.Epoch) error {
 	return fail(fault.CodeImageFeatures, "image %s lacks exclusive-lock: rbd feature enable %s exclusive-lock", name, name)
 }
 
-// Check tests what a start needs from Ceph: the checks of use, and the right to blocklist.
+// Check tests what a start needs from Ceph: the checks of use, and the permission to blocklist.
 func (c *Conn) Check(volume core.VolumeSpec) (*storage.Checked, error) {
 	img, err := c.open(volume, true)
 	if err != nil {

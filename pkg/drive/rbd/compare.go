@@ -36,7 +36,7 @@ type comparison struct {
 	object  uint64 // size of an object in bytes
 	objects uint64 // their number
 	prefix  string // of their names
-	present []bool // objects that the image or a snapshot has; nil: not known
+	present []bool // objects that the image or a snapshot has; nil if not known
 	all     bool   // Ceph's comparison does not fit: every present object counts as different
 }
 
@@ -139,9 +139,9 @@ func (c *comparison) nextPresent(first, end uint64) (from, to uint64) {
 	return first, min(last+1, end)
 }
 
-// compare asks Ceph for the objects that differ. Without the feature fast-diff, it asks the OSD of each
-// one. It reports a whole object for any difference: some versions leave out what was truncated if
-// they are asked for the parts.
+// compare queries Ceph for the objects that differ. Without the feature fast-diff, it queries the OSD of each
+// object. It reports the whole object for any difference, because some versions omit truncated ranges from a
+// detailed diff.
 func (c *comparison) compare(first, end uint64) ([]uint64, error) {
 	var found []uint64
 	err := c.img.DiffIterate(rbd.DiffIterateConfig{

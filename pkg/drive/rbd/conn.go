@@ -51,14 +51,14 @@ type Conn struct {
 // setting.
 var uncached = map[string]string{"rbd_cache": "false", "rbd_cache_max_dirty": "0"}
 
-// attentive makes a client look for another monitor soon after its own is lost. By default it notices
-// that after 30 s, and gets no new map of the OSDs until then.
+// attentive makes a client switch to another monitor soon after its own is lost. By default it notices that after
+// 30 s, and gets no new map of the OSDs until then.
 var attentive = map[string]string{
 	"mon_client_ping_interval": "1", "mon_client_ping_timeout": "4", // seconds
-	"mon_client_hunt_parallel": "0", // asks all monitors at once
+	"mon_client_hunt_parallel": "0", // contacts all monitors at once
 }
 
-// Control opens a control connection: every call on it ends within about the timeout of ceph, or fails.
+// Control opens a control connection: every call on it returns or fails within about ceph.Timeout.
 func Control(ceph storage.Ceph) (*Conn, error) {
 	return dial(ceph, map[string]string{
 		"client_mount_timeout": timeoutOption(ceph),
@@ -67,8 +67,8 @@ func Control(ceph storage.Ceph) (*Conn, error) {
 	})
 }
 
-// Data opens a data connection. Only connecting is bounded, also where Ceph's configuration bounds requests:
-// one write that ends so would cost the volume.
+// Data opens a data connection. Only connecting has a timeout, even if Ceph's configuration sets one for requests,
+// because a single write that timed out would fail the volume.
 func Data(ceph storage.Ceph) (*Conn, error) {
 	return dial(ceph, map[string]string{
 		"client_mount_timeout": timeoutOption(ceph),
@@ -121,8 +121,8 @@ func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 	return c, c.ownSettings()
 }
 
-// notConnected returns why Ceph refused the connection. Ceph refuses a client without a key in the
-// same way as one whose key may not connect, so the keyring is looked at first.
+// notConnected returns why Ceph refused the connection. Ceph refuses a client without a key in the same way as one
+// whose key may not connect, so the keyring is checked first.
 func notConnected(err error, ceph storage.Ceph) error {
 	if ceph.Keyring != "" && errno(err) != unix.ETIMEDOUT {
 		if cause := keyring.Explain(ceph.Keyring, ceph.User); cause != nil {
@@ -156,7 +156,7 @@ func (c *Conn) ownSettings() error {
 	return nil
 }
 
-// Close ends the client. A client that hung is left to the end of the process.
+// Close shuts the client down. A client that has hung stays until the process exits.
 func (c *Conn) Close() {
 	if c.hung {
 		return

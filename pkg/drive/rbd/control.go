@@ -20,7 +20,8 @@ import (
 
 const (
 	// blocklistFor is how long a client stays cut off. It must outlast every pause that an old holder can wake
-	// from: a short one was measured to end in corruption. Entries are left to expire, a new mapping has a new address.
+	// from: a short entry led to corruption in tests. Entries are left to expire, because a new mapping has a new
+	// address.
 	blocklistFor = 10 * 365 * 24 * time.Hour
 	// blocklistMin is the shortest remaining time of an entry that is not renewed.
 	blocklistMin = 2 * 365 * 24 * time.Hour
@@ -124,7 +125,7 @@ func (i *Image) Blocklist(ctx context.Context, addresses []string) (uint64, erro
 	if err != nil {
 		return 0, err
 	}
-	// From here on this client's reads make an OSD learn of the blocklist before it answers.
+	// From here on this client's reads make an OSD learn of the blocklist before it responds.
 	return epoch, i.conn.Barrier(ctx)
 }
 
@@ -163,7 +164,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 	}
 }
 
-// blocklistRemove takes an entry off that ends too soon. The caps of 'profile rbd' do not allow it.
+// blocklistRemove removes an entry that expires too soon. The caps of 'profile rbd' do not allow it.
 func (c *Conn) blocklistRemove(address string, until time.Time) error {
 	_, err := c.command(map[string]any{"prefix": "osd blocklist", "blocklistop": "rm", "addr": address})
 	if no := errno(err); no == unix.EACCES || no == unix.EPERM {

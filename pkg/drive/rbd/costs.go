@@ -13,8 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// Costs asks Ceph whether it would miss the monitors and OSDs at a machine's addresses. Those that it counts as gone cost nothing
-// more. A monitor that is needed ends the question: the OSDs are for the manager to judge, which not every key may ask.
+// Costs queries whether Ceph would miss the monitors and OSDs at a machine's addresses. Those that are already
+// down cost nothing more. If a monitor is needed, the OSDs are not checked, because that takes a query to the
+// manager, which not every key permits.
 func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 	if len(of.Names) > 0 {
 		layout, err := c.layout()
@@ -55,12 +56,12 @@ func (c *Conn) costsOfOSDs(at []netip.Addr) (*storage.Cost, error) {
 		return &storage.Cost{Reason: fmt.Sprintf("%s would become unavailable without osd.%s there", groups(out), strings.Join(osds, ", osd."))}, nil
 	}
 	if errno(err) == unix.ETIMEDOUT {
-		c.hung = true // librados stopped waiting, but a late answer still writes to the call's memory
+		c.hung = true // librados stopped waiting, but a late response still writes to the call's memory
 	}
 	return &storage.Cost{}, classify(err, "ask Ceph's manager whether OSDs may stop")
 }
 
-// groups returns the number of placement groups in an answer of the manager.
+// groups returns the number of placement groups in a response of the manager.
 func groups(out []byte) string {
 	var answer struct {
 		Bad int `json:"num_not_ok_pgs"`

@@ -37,7 +37,7 @@ import (
 // epochKey is the image's metadata key; `rbd image-meta get IMAGE keepone.epoch` shows it.
 const epochKey = "keepone.epoch"
 
-// casTries bounds how often two writers of the epoch can disturb each other.
+// casTries limits the retries when two writers of the epoch conflict.
 const casTries = 16
 
 func readEpoch(img *rbd.Image) (core.Epoch, string, error) {

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// Grow sets the image's size, also while a holder uses it. It returns the size that the image had. A
-// repeated call tells the image's clients again. It refuses a smaller size.
+// Grow sets the image's size, also while a holder uses it. It returns the size that the image had. A repeated call
+// notifies the image's clients again. It refuses a smaller size.
 func (i *Image) Grow(ctx context.Context, to uint64) (was uint64, err error) {
 	h, err := i.header()
 	if err != nil {
@@ -68,8 +68,8 @@ func (i *Image) HasRoom(more uint64) error {
 	return nil
 }
 
-// poolFree reads what a pool can still take from the answer to `ceph df`. Ceph reports 0 until its
-// manager has sent statistics.
+// poolFree reads what a pool can still take from the response to `ceph df`. Ceph reports 0 until its manager has
+// sent statistics.
 func poolFree(df []byte, pool string) (free uint64, known bool) {
 	var all struct {
 		Pools []struct {

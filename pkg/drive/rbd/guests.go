@@ -13,7 +13,7 @@ import (
 )
 
 // LockOwners returns the clients that have the exclusive lock of a virtual machine's disk, POOL/IMAGE. It needs
-// only the right to read.
+// only the permission to read.
 func (c *Conn) LockOwners(image string) ([]string, error) {
 	pool, name, _ := strings.Cut(image, "/")
 	ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
@@ -48,7 +48,7 @@ func lockOwners(img *rbd.Image) ([]string, error) {
 	return all, nil
 }
 
-// CheckReadable returns an error if this client may not look at the images of a pool.
+// CheckReadable returns an error if this client may not read the images of a pool.
 func (c *Conn) CheckReadable(pool string) error {
 	ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
 	if err != nil {

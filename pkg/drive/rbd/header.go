@@ -32,8 +32,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// notifyTimeout bounds the wait for the image's watchers. The kernel's client reads the header before
-// it answers.
+// notifyTimeout is the timeout for the wait for the image's watchers. The kernel's client reads the header before
+// it responds.
 const notifyTimeout = 10 * time.Second
 
 // header is the object that has an image's size and snapshots. The image's holder keeps the lock, and

@@ -116,7 +116,7 @@ func (h *Holder) Flush() error { return ioErrno(h.img.Flush()) }
 
 var zeros [512]byte
 
-// zeroAtOnce is the largest request: librbd refuses 2 GiB, and a loop device asks for up to 4.
+// zeroAtOnce is the largest request: librbd refuses 2 GiB, and a loop device requests up to 4 GiB.
 const zeroAtOnce = 1 << 30
 
 // Zero makes a range read as zeros and gives its space back. librbd's own discard may leave parts of it as they

@@ -14,8 +14,7 @@ import (
 // absentOSD is an OSD that no cluster of keepone's size has. To mark it down changes nothing.
 const absentOSD = "60000"
 
-// Survey asks where Ceph's daemons and the volumes' data are, and tries what the key may do. It changes
-// nothing.
+// Survey queries where Ceph's daemons and the volumes' data are, and tests the key's permissions. It changes nothing.
 func (c *Conn) Survey(of storage.Survey) (*ceph.Survey, error) {
 	var found ceph.Survey
 	var err error
@@ -36,7 +35,7 @@ func (c *Conn) Survey(of storage.Survey) (*ceph.Survey, error) {
 	return &found, nil
 }
 
-// layout asks where Ceph's daemons are.
+// layout queries where Ceph's daemons are.
 func (c *Conn) layout() (ceph.Layout, error) {
 	answers := map[string][]byte{}
 	for _, question := range ceph.Questions {
@@ -58,7 +57,7 @@ func (c *Conn) mayMarkDown() (bool, error) {
 	switch errno(err) {
 	case unix.EACCES, unix.EPERM:
 		return false, nil
-	case unix.EINVAL, unix.ENOENT: // Ceph looks at the key's caps first
+	case unix.EINVAL, unix.ENOENT: // Ceph checks the key's caps first
 		return true, nil
 	}
 	return err == nil, classify(err, "mark a missing OSD down")

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// addMonitors lets the client look for Ceph at the monitors that Ceph has reported earlier, too.
+// addMonitors makes the client also try the monitors that Ceph has reported earlier.
 func (c *Conn) addMonitors() error {
 	configured, err := c.conn.GetConfigOption("mon_host")
 	if err != nil || c.monitors == "" {
@@ -59,8 +59,7 @@ func (c *Conn) Monitors() string {
 	return strings.Join(c.known.Monitors, ",")
 }
 
-// parseMonitors reads the answer to quorum_status: the addresses of each monitor, and of those in
-// quorum.
+// parseMonitors reads the response to quorum_status: the addresses of each monitor, and of those in quorum.
 func parseMonitors(out []byte) (all, quorum []string, err error) {
 	var status struct {
 		Quorum []string `json:"quorum_names"`

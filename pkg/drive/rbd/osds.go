@@ -13,12 +13,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// mapEvery is how often a client asks for the newest map of the OSDs while it waits for one of them.
+// mapEvery is how often a client requests the newest map of the OSDs while it waits for one of them.
 const mapEvery = 250 * time.Millisecond
 
-// OSDsUp returns the OSDs at a machine's addresses that are up, and marks them down and dead if the
-// request says so. "Definitely dead" means that they serve no reads either. Without it the remaining
-// OSDs wait for the end of their read leases, which takes 16 s.
+// OSDsUp returns the OSDs at a machine's addresses that are up, and marks them down and dead if the request
+// includes that. "Definitely dead" means that they serve no reads either. Without it the remaining OSDs wait for
+// the end of their read leases, which takes 16 s.
 func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	osds, err := c.osdsAt(r.At)
 	switch {
@@ -48,7 +48,7 @@ func (c *Conn) markDown(osds []string, dead bool) error {
 	return classify(err, "mark OSDs down")
 }
 
-// machineOSDs has the IDs of the OSDs on one machine.
+// machineOSDs contains the IDs of the OSDs on one machine.
 type machineOSDs struct {
 	up, down  []string
 	listening []netip.AddrPort // the addresses of those that are up
@@ -90,8 +90,8 @@ func (c *Conn) upOSDsAt(at []netip.Addr) ([]string, error) {
 	return osds.up, err
 }
 
-// FollowMaps has the client ask for the newest map of the OSDs again and again until stop is called. A
-// client that tries to connect with a lost OSD otherwise asks for another map after 10 s.
+// FollowMaps makes the client poll for the newest OSD map until stop is called. Otherwise a client that tries to
+// connect to a lost OSD requests another map only after 10 s.
 func (c *Conn) FollowMaps() (stop func()) {
 	quit, ended := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -115,7 +115,7 @@ func (c *Conn) FollowMaps() (stop func()) {
 	}
 }
 
-// Health asks whether Ceph has all of its monitors, OSDs and copies.
+// Health queries whether Ceph has all of its monitors, OSDs and copies.
 func (c *Conn) Health(of storage.Health) (*ceph.Health, error) {
 	layout, err := c.layout()
 	if err != nil {

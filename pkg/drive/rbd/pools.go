@@ -28,8 +28,8 @@ type objects struct {
 	written         bool   // a holder writes them; a parent's are only read
 }
 
-// use checks what a holder needs from Ceph besides the lock: safe settings, and rights to every
-// pool of the image. Readiness checks and starts both use it.
+// use checks what a holder needs from Ceph besides the lock: safe settings, and permissions to every pool of the
+// image. Readiness checks and starts both use it.
 func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, error) {
 	var found storage.Checked
 	if err := c.checkSettings(volume, img); err != nil {
@@ -47,12 +47,12 @@ func (c *Conn) use(volume core.VolumeSpec, img *rbd.Image) (storage.Checked, err
 		}
 	}
 	if found.Paused {
-		return found, nil // each try would wait for its whole bound
+		return found, nil // each try would wait for its whole timeout
 	}
 	for _, part := range parts {
 		err := c.tryPermissions(volume, part, slices.Contains(found.Full, part.pool))
 		if errno(err) == unix.ETIMEDOUT {
-			break // an OSD is missing, which says nothing about rights
+			break // an OSD is missing, which says nothing about permissions
 		}
 		if err != nil {
 			return found, err
@@ -118,8 +118,8 @@ func (c *Conn) openParent(of rbd.ImageSpec) (*rbd.Image, error) {
 	return img, classify(err, fmt.Sprintf("open %s/%s, which the image was cloned from", of.PoolName, of.ImageName))
 }
 
-// tryPermissions reads, and writes if the holder does, an object that is not there: Ceph looks at the key's
-// rights first. Nothing changes. A full pool takes no write, so there reading has to do.
+// tryPermissions reads, and writes if the holder does, an object that does not exist, because Ceph checks the
+// key's permissions first. Nothing changes. A full pool accepts no writes, so only reading is tested there.
 func (c *Conn) tryPermissions(volume core.VolumeSpec, part objects, full bool) error {
 	ioctx, err := c.ioctx(part.pool, part.namespace)
 	if err != nil {
@@ -170,7 +170,7 @@ func writeIfThere(ioctx *rados.IOContext, name string) error {
 	return op.Operate(ioctx, name, rados.OperationNoFlag)
 }
 
-// poolStates has the pools in Ceph's osdmap, from `osd dump`.
+// poolStates contains the pools in Ceph's osdmap, from `osd dump`.
 type poolStates struct {
 	Flags string
 	Pools []struct {
@@ -179,7 +179,7 @@ type poolStates struct {
 	}
 }
 
-// poolStates returns nothing if Ceph does not answer: then a start shows the problem.
+// poolStates returns nothing if Ceph does not respond: then a start shows the problem.
 func (c *Conn) poolStates() poolStates {
 	var s poolStates
 	if out, err := c.command(map[string]any{"prefix": "osd dump", "format": "json"}); err == nil {
@@ -193,7 +193,7 @@ func (c *Conn) poolStates() poolStates {
 func (c *Conn) pausedNow() bool {
 	const limit = 500 * time.Millisecond
 	answer := make(chan bool, 1)
-	go func() { answer <- c.poolStates().paused() }() // ends within the bound of a command
+	go func() { answer <- c.poolStates().paused() }() // returns within the timeout of a command
 	select {
 	case paused := <-answer:
 		return paused

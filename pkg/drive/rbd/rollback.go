@@ -39,8 +39,8 @@ const (
 	saveRollbackEvery = time.Second / 2
 )
 
-// OrderRollback makes the next holder roll the image back to a snapshot. It replaces an order that
-// no holder has begun to carry out.
+// OrderRollback makes the next holder roll the image back to a snapshot. It replaces a request that no holder has
+// begun to execute.
 func (i *Image) OrderRollback(to, saved string) error {
 	if _, err := i.header(); err != nil { // refuses features that keepone can't roll back
 		return err
@@ -48,9 +48,9 @@ func (i *Image) OrderRollback(to, saved string) error {
 	return rollback.Order(context.Background(), rollbackImage{image: i}, to, saved)
 }
 
-// CheckRollback returns a failure with CodeRollback if the image has to be rolled back before it is
-// used. It ignores an order that no holder has begun to carry out and that is not requested. text is
-// the order that Look has found: without one, a start asks Ceph nothing more.
+// CheckRollback returns a failure with CodeRollback if the image has to be rolled back before it is used. It
+// ignores a request that no holder has begun to execute and that is not committed in the cluster. text is the
+// stored request that Look has found. Without one, no further query is sent to Ceph.
 func (i *Image) CheckRollback(text string, requested bool) error {
 	if text == "" {
 		return nil
@@ -58,8 +58,8 @@ func (i *Image) CheckRollback(text string, requested bool) error {
 	return rollback.Check(context.Background(), rollbackImage{image: i}, requested)
 }
 
-// RollBack carries out the order in the image's metadata, as rollback.Carry does. The lock is held.
-// progress is called after each step and each object that differed, by several goroutines.
+// RollBack executes the order in the image's metadata, as rollback.Carry does. The lock is held. progress is
+// called after each step and each object that differed, by several goroutines.
 func (h *Holder) RollBack(ctx context.Context, progress func(percent int)) (note string, err error) {
 	return rollback.Carry(ctx, rollbackImage{&Image{conn: h.conn, volume: h.volume, img: h.img}, progress})
 }
@@ -131,7 +131,7 @@ func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, done uint
 	if err := i.conn.conn.SetConfigOption("rbd_concurrent_management_ops", compareAtOnce); err != nil {
 		return classify(err, "choose how many objects are compared at once")
 	}
-	// Opened after the order was marked as begun. It has every snapshot that was accepted before.
+	// Opened after the request was marked as begun. It has every snapshot that was accepted before.
 	fresh, err := i.conn.open(i.volume, true)
 	if err != nil {
 		return err
@@ -177,8 +177,8 @@ func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, done uint
 	return nil
 }
 
-// rollBackEach rolls objects back, and returns how many of them, from the first on, are done. That is
-// all of them if there is no error. It calls each after each one.
+// rollBackEach rolls objects back, and returns how many of them, from the first on, are done. That is all of them
+// if there is not an error. It calls each after each one.
 func rollBackEach(ctx context.Context, data *rados.IOContext, prefix string, objects []uint64, to uint64, each func(uint64)) (done int, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

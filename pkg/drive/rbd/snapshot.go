@@ -63,7 +63,7 @@ type NewSnapshot struct {
 	header header
 	data   *rados.IOContext
 	name   string    // with the prefix
-	order  omapValue // the order to roll the image back, which no holder has begun to carry out
+	order  omapValue // the rollback request, which no holder has begun to execute
 	id     uint64
 }
 

@@ -106,7 +106,8 @@ var missing = regexp.MustCompile(`unable to open config file: .*(does not exist|
 // retried matches what restic prints before it tries again.
 var retried = regexp.MustCompile(` returned error, retrying after [^:]*: `)
 
-// causeOf returns why restic failed. restic hides the password of an address. For each error of a repository it also asks whether there is one.
+// causeOf returns why restic failed. restic hides the password of an address. For each error of a repository its
+// output also asks whether the repository exists.
 func causeOf(output string) string {
 	output, _, _ = strings.Cut(output, "Is there a repository at")
 	cause, before := "", ""
@@ -126,8 +127,8 @@ func causeOf(output string) string {
 	return cause
 }
 
-// openTimeout bounds the first access to a repository. Without it restic tries for 15 minutes to reach a
-// store that is down.
+// openTimeout is the timeout for the first access to a repository. Without it restic tries for 15 minutes to reach
+// a store that is down.
 const openTimeout = 2 * time.Minute
 
 // ID identifies the repository.

@@ -1,6 +1,6 @@
-// Package systemd puts a running process into a scope: a unit of systemd around processes that
-// systemd did not start. A scope has cgroup controllers of its own, and does not end with the
-// process that created it. The package also reports whether a unit is active.
+// Package systemd puts a running process into a scope: a unit of systemd around processes that systemd did not
+// start. A scope has cgroup controllers of its own, and outlives the process that created it. The package also
+// reports whether a unit is active.
 package systemd
 
 import (
@@ -48,8 +48,8 @@ type Scope struct {
 	Path        string // absolute, on cgroup v2
 	Description string
 	StopAfter   []string // units that are stopped before this scope at shutdown
-	Memory      uint64   // limit in bytes; 0: none
-	CPUWeight   uint64   // share of the processors, where others have 100; 0: the same
+	Memory      uint64   // limit in bytes; 0 if none
+	CPUWeight   uint64   // share of the processors, where others have 100; 0 if the same
 }
 
 const (

@@ -74,7 +74,7 @@ type Found struct {
 	Path   string // such as /dev/watchdog0
 	Driver string // as the driver calls itself
 	Active bool   // a program uses it
-	Unfit  string // why keepone can't use it; empty: it can, as far as its name shows
+	Unfit  string // why keepone can't use it; empty if it can, as far as its name shows
 }
 
 // List lists the watchdogs of this machine in order. It opens none of them, because that would start

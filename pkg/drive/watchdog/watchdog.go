@@ -37,12 +37,11 @@ var (
 // deviceName excludes /dev/watchdog, which may belong to a driver without an entry in sysfs.
 var deviceName = regexp.MustCompile(`^/dev/watchdog[0-9]+$`)
 
-// requiredOptions has the features that a driver must have. Without the magic close, any end of the
-// guard would stop the watchdog.
+// requiredOptions lists the features that a driver must have. Without the magic close, any exit of the guard would
+// stop the watchdog.
 const requiredOptions = unix.WDIOF_SETTIMEOUT | unix.WDIOF_KEEPALIVEPING | unix.WDIOF_MAGICCLOSE
 
-// blocking has drivers whose keepalive waits for another component. That would delay heartbeats and
-// deadlines.
+// blocking lists the drivers whose keepalive waits for another component. That would delay heartbeats and deadlines.
 var blocking = map[string]string{"IPMI": "its keepalive waits for the BMC"}
 
 // kernel is the part of Linux that this package uses.
@@ -156,8 +155,7 @@ func (d *Device) arm(timeout time.Duration) error {
 	return d.open.KeepAlive()
 }
 
-// Timeout returns the real timeout, as it was read back. An error says why the cluster can't count
-// on the watchdog.
+// Timeout returns the real timeout, as it was read back. An error explains why the cluster can't count on the watchdog.
 func (d *Device) Timeout() (time.Duration, error) { return d.timeout, d.unsuitable }
 
 // CausedReset reports whether this watchdog caused the last reset, according to its driver.

@@ -20,8 +20,8 @@ type Code string
 
 // The codes.
 const (
-	CodeUnknown         Code = "unknown"          // timed out or lost: it may have happened
-	CodeImageMissing    Code = "image-missing"    //
+	CodeUnknown         Code = "unknown" // timed out or lost: it may have happened
+	CodeImageMissing    Code = "image-missing"
 	CodeImageEmpty      Code = "image-empty"      // size 0
 	CodeImageExists     Code = "image-exists"     // asked to create an existing image
 	CodeImageUnfinished Code = "image-unfinished" // being created, or that was interrupted
@@ -31,21 +31,21 @@ const (
 	CodeImageStranger   Code = "image-stranger"   // an owner or watcher that is not of this cluster
 	CodeEpochAhead      Code = "epoch-ahead"      // the image has a higher epoch than the grant (I2)
 	CodeBlocklisted     Code = "blocklisted"      // this client has been cut off
-	CodeNoCap           Code = "no-cap"           // the key lacks a right that a takeover needs
-	CodeCephAway        Code = "ceph-away"        // no answer in time
+	CodeNoCap           Code = "no-cap"           // the key lacks a permission that a takeover needs
+	CodeCephAway        Code = "ceph-away"        // no response in time
 	CodeCephConfig      Code = "ceph-config"      // a setting of Ceph that makes takeover unsafe
 	CodeLease           Code = "lease"            // no live lease for this epoch
 	CodeTombstone       Code = "tombstone"        // stopped meanwhile
 	CodeBusy            Code = "busy"             // another activation has the lock
 	CodeFileSystem      Code = "filesystem"       // fsck or mount
-	CodeVolumeFull      Code = "volume-full"      //
+	CodeVolumeFull      Code = "volume-full"
 	CodeContainerConfig Code = "container-config" // configuration missing or wrong
-	CodeContainerStart  Code = "container-start"  //
-	CodeAddressInUse    Code = "address-in-use"   // another host answers for the service's address
-	CodeRollback        Code = "rollback"         // the image has to be rolled back before it is mapped
-	CodeSnapshot        Code = "snapshot"         // there is no such snapshot, or there is one already, or it must stay
-	CodeBackupTarget    Code = "backup-target"    // of the place for backups; earlier backups are unchanged
-	CodeBackupBad       Code = "backup-bad"       // a backup is missing or damaged
+	CodeContainerStart  Code = "container-start"
+	CodeAddressInUse    Code = "address-in-use" // another host responds for the service's address
+	CodeRollback        Code = "rollback"       // the image has to be rolled back before it is mapped
+	CodeSnapshot        Code = "snapshot"       // there is no such snapshot, or there is one already, or it must stay
+	CodeBackupTarget    Code = "backup-target"  // of the place for backups; earlier backups are unchanged
+	CodeBackupBad       Code = "backup-bad"     // a backup is missing or damaged
 )
 
 // AsFailure returns a Failure with the whole message of err. Its code is that of the Failure that err

@@ -1,8 +1,8 @@
-// Package rollback has the rules by which a volume is rolled back to a snapshot. Ceph's images, LUNs
-// and the simulator use it.
+// Package rollback defines the rules by which a volume is rolled back to a snapshot. Ceph's images, LUNs and the
+// simulator use it.
 //
-// An order in the image's metadata names the snapshot. The next holder carries it out before it maps the
-// image. Once a holder has begun, the image has parts of two states, and each later holder continues.
+// An order in the image's metadata names the snapshot. The next holder executes it before it maps the image. Once
+// a holder has begun, the image has parts of two states, and each later holder continues.
 package rollback
 
 import (
@@ -18,10 +18,10 @@ import (
 
 // Image is an image and its snapshots.
 type Image interface {
-	// Order returns the order in the image's metadata; empty: there is none.
+	// Order returns the order in the image's metadata, or "" if there is none.
 	Order(ctx context.Context) (string, error)
-	// Replace replaces the order if it is still `was`. Otherwise it fails with CodeBusy. An empty order
-	// is removed.
+	// Replace stores the rollback request is if the stored one still equals was. Otherwise it fails with CodeBusy.
+	// An empty string removes the request.
 	Replace(ctx context.Context, was, is string) error
 	// Snapshots returns the image's snapshots, the oldest first.
 	Snapshots(ctx context.Context) ([]ceph.Snapshot, error)
@@ -35,7 +35,7 @@ type Image interface {
 // pending is the order of an image.
 type pending struct {
 	storage.Rollback
-	text  string // as it is stored; empty: there is none
+	text  string // as it is stored; empty if there is none
 	begun bool   // a holder has begun to carry it out
 	all   []ceph.Snapshot
 }
@@ -55,8 +55,8 @@ func readPending(ctx context.Context, img Image) (p pending, err error) {
 	return p, nil
 }
 
-// Order makes the next holder roll the image back to a snapshot, and keep the state before as another
-// one. It replaces an order that no holder has begun to carry out.
+// Order makes the next holder roll the image back to a snapshot, and keep the state before as another one. It
+// replaces a request that no holder has begun to execute.
 func Order(ctx context.Context, img Image, to, saved string) error {
 	before, err := readPending(ctx, img)
 	if err != nil {
@@ -76,9 +76,9 @@ func Order(ctx context.Context, img Image, to, saved string) error {
 	return replace(ctx, img, before.text, storage.Rollback{To: target.ID, Name: to, Saved: saved})
 }
 
-// Check returns a failure with CodeRollback if the image has to be rolled back before it is used. It
-// ignores an order that is not requested, and that no holder has begun to carry out. It must not remove
-// that order, because its request may be about to be committed.
+// Check returns a failure with CodeRollback if the image must be rolled back before it is used. It ignores a
+// stored request that no holder has begun, unless requested is true. It must not remove that request, because the
+// cluster may be about to commit it.
 func Check(ctx context.Context, img Image, requested bool) error {
 	p, err := readPending(ctx, img)
 	switch {
@@ -114,9 +114,9 @@ func MayRemove(ctx context.Context, img Image, s ceph.Snapshot) error {
 	return nil
 }
 
-// Carry carries out the order of an image whose lock is held. If it is interrupted at any moment, the
-// next call continues it. note says what was done instead, if the snapshot has been removed since the
-// order.
+// Carry executes the rollback request of an image whose lock the caller holds. After an interruption at any point,
+// the next call resumes it. If the snapshot has been removed since the request, note describes what was done
+// instead.
 func Carry(ctx context.Context, img Image) (note string, err error) {
 	p, err := readPending(ctx, img)
 	if err != nil || p.text == "" {

@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Health asks whether Ceph is whole, and which OSDs are on some nodes.
+// Health queries whether Ceph has all its monitors, OSDs and copies, and which OSDs are on the given nodes.
 type Health struct {
 	Nodes []core.NodeSpec // without their BMCs
 }
@@ -17,7 +17,7 @@ type NoOut struct {
 	Set  bool
 }
 
-// Costs asks what Ceph would lose with a machine's monitors and OSDs.
+// Costs queries what Ceph would lose with a machine's monitors and OSDs.
 type Costs struct {
 	At []netip.Addr // the machine's addresses
 	// Names are the machine's host names if its addresses are not known. Ceph knows the hosts of its
@@ -27,10 +27,10 @@ type Costs struct {
 
 // Cost is the result of Costs.
 type Cost struct {
-	Reason string // empty: Ceph would keep working
+	Reason string // empty if Ceph would keep working
 }
 
-// OSDs asks which OSDs at a machine's addresses are up for Ceph.
+// OSDs queries which OSDs at a machine's addresses Ceph considers up.
 type OSDs struct {
 	At []netip.Addr // the machine's addresses
 	// MarkDown marks them down and dead, so that Ceph does not wait for them. It must be proven that
@@ -45,7 +45,7 @@ type Up struct {
 	OSDs []string // those that were up
 }
 
-// Survey asks where Ceph's daemons and the volumes' data are, and what the key may do.
+// Survey queries where Ceph's daemons and the volumes' data are, and the key's permissions.
 type Survey struct {
 	Volumes []core.VolumeSpec
 }

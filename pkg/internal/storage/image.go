@@ -15,12 +15,12 @@ type Image struct {
 	Owners   []string   // IP:0/NONCE of the owners of the exclusive lock
 	Watchers []string   // IP:0/NONCE of watchers other than this connection
 	By       string     // IP:0/NONCE of this client: this node as Ceph sees it
-	// Making is when a volume job started to create the image; empty: it is complete, or was
-	// created by hand.
+	// Making is the time at which a volume job began to create the image. It is empty if the image is complete, or
+	// was created by hand.
 	Making string `json:",omitempty"`
 	// Adoption identifies the adoption that fills an incomplete image, once it has a file system.
 	Adoption string `json:",omitempty"`
-	// Rollback is the text of an order to roll the image back; empty: there is none.
+	// Rollback is the stored rollback request, or "" if there is none.
 	Rollback string `json:",omitempty"`
 	// Snapshots is how many snapshots the image has, with those of other programs.
 	Snapshots int `json:",omitempty"`
@@ -31,7 +31,7 @@ type Image struct {
 	Problem string `json:",omitempty"`
 }
 
-// CopyReason says why an image that is a copy can't be used, and what to do.
+// CopyReason returns the message for an image that is a mirror's read-only copy.
 func CopyReason(name string) string {
 	return fmt.Sprintf("image %s is a mirror's copy, which takes no writes: once no other cluster uses the image, "+
 		"`rbd mirror image promote %[1]s`", name)
@@ -42,7 +42,7 @@ const AdoptionUndone = "undone"
 
 // Checked is the result of Check.
 type Checked struct {
-	// FixesBlocklist: the key may replace a blocklist entry that ends too soon by a permanent one.
+	// FixesBlocklist is true if the key may replace a blocklist entry that expires too soon with a permanent one.
 	FixesBlocklist bool
 	// Full lists the image's pools that are full or at their quota.
 	Full []string `json:",omitempty"`
@@ -52,7 +52,7 @@ type Checked struct {
 	NoCutOff string `json:",omitempty"`
 }
 
-// Waits returns why Ceph would delay a holder's writes without limit; empty: it would not.
+// Waits returns why Ceph would delay a holder's writes indefinitely, or "" if it would not.
 func (c Checked) Waits() string {
 	switch {
 	case c.Paused:

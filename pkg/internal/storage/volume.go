@@ -9,11 +9,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// CephTimeout is for one request to Ceph. Below it monitors re-form their quorum often enough, above it a
-// failover has lost its bound. Only on a cluster that was measured to be slower a request gets more time.
+// CephTimeout is the timeout for one request to Ceph. Monitors often need nearly that long to form a new quorum,
+// and a longer timeout would delay a failover too much. Only a cluster that was measured to be slower gets more
+// time.
 const CephTimeout = 5 * time.Second
 
-// Ceph has the settings for the connection to the cluster.
+// Ceph contains the settings for the connection to the cluster.
 type Ceph struct {
 	Conf    string // ceph.conf
 	Keyring string
@@ -49,8 +50,8 @@ func (v Volume) Hangs() string {
 	return storage + " hangs, or is very slow; " + v.LookAt()
 }
 
-// Rollback is an order in the metadata of an image. The next holder carries it out before it maps
-// the image. Once it has begun, any later holder completes it.
+// Rollback is an order in the metadata of an image. The next holder executes it before it maps the image. Once it
+// has begun, any later holder completes it.
 type Rollback struct {
 	To    uint64 // Ceph's number of the snapshot
 	Name  string // of that snapshot

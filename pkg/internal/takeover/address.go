@@ -38,8 +38,7 @@ func (a Address) String() string {
 	return netip.AddrPortFrom(a.IP, a.Port).String() + "/" + strconv.FormatUint(a.Nonce, 10)
 }
 
-// canonical returns the same text for all spellings of an address. Text that can't be parsed stays
-// as it is.
+// canonical returns the same string for all spellings of an address. It returns an invalid address unchanged.
 func canonical(text string) string {
 	if a, ok := ParseAddress(text); ok {
 		return a.String()

@@ -18,7 +18,7 @@ import (
 //   - The reservation is never released, also not by a stop: a holder that has hung since before may go on at any
 //     time. It passes from key to key.
 
-// Unit is a LUN on the paths of one node that answer.
+// Unit executes reservation commands on those paths of one node that respond.
 type Unit interface {
 	// Reservations returns what each path reports.
 	Reservations(ctx context.Context) ([]Reservation, error)
@@ -43,7 +43,7 @@ type AbortTester interface {
 // Reservation is the state of a LUN.
 type Reservation struct {
 	Keys    []Key // one for each path of each node
-	Holder  Key   // 0: there is no reservation
+	Holder  Key   // 0 if there is no reservation
 	Lasting bool  // the target keeps all that without power (APTPL)
 }
 
@@ -239,7 +239,7 @@ func keysOf(seen []Reservation) []Key {
 	return slices.Compact(keys)
 }
 
-// reserve ends with own as the only key on every path, with the reservation, and with its epoch on the LUN.
+// reserve makes own the only key on every path, takes the reservation, and writes the key's epoch to the LUN.
 func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) error) error {
 	if err := l.register(ctx, own, ready); err != nil {
 		return err
@@ -339,7 +339,7 @@ func heldByLaterGrant(own, key Key) error {
 	}
 }
 
-// Stranger says what to do about a key that is not of the service.
+// Stranger returns the message for a key that does not belong to the service.
 func Stranger(key Key) string {
 	return fmt.Sprintf("the LUN has the key %s, which is not of this service: find out which machine uses it. If that may be cut off, run `keepone volume claim`", key)
 }

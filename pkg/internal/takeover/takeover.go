@@ -25,11 +25,11 @@ type Image interface {
 	// Blocklist blocklists the addresses for years. It returns an osdmap epoch that includes them
 	// all, when this connection has that osdmap.
 	Blocklist(ctx context.Context, addresses []string) (osdmapEpoch uint64, err error)
-	// Break breaks an owner's lock. It is no error if the owner has lost it meanwhile.
+	// Break breaks an owner's lock. It is not an error if the owner has lost it meanwhile.
 	Break(ctx context.Context, owner string) error
 }
 
-// Clients has addresses IP:0/NONCE.
+// Clients lists the lock owners and watchers of an image, as IP:0/NONCE.
 type Clients struct {
 	Owners   []string
 	Watchers []string
@@ -47,8 +47,8 @@ type Holder interface {
 }
 
 const (
-	// maxRounds limits the rounds of CutOff. Each round cuts off the clients that came since the
-	// last one. From the old holder's addresses there can't be new ones without end.
+	// maxRounds limits the rounds of CutOff. Each round cuts off the clients that came since the last one. The old
+	// holder can't keep creating new ones.
 	maxRounds = 40
 	// roundPause is between two checks when only a watch is left that its OSD has not dropped yet.
 	roundPause = 5 * time.Millisecond
@@ -57,10 +57,10 @@ const (
 	watchPause = 500 * time.Millisecond
 )
 
-// CutOff makes sure that no client of the old holder can write (I6). The order is essential: raise
-// the epoch; blocklist the owners and break their locks until none is left; wait for the barrier;
-// check again. If the answer has watchers, clients of the old holder are still connected, and there
-// is no proof. After a Failure with CodeImageStranger or CodeEpochAhead no client was cut off.
+// CutOff makes sure that no client of the old holder can write (I6). The order is essential: raise the epoch;
+// blocklist the owners and break their locks until none is left; wait for the barrier; check again. If the
+// response has watchers, clients of the old holder are still connected, and there is not a proof. After a Failure
+// with CodeImageStranger or CodeEpochAhead no client was cut off.
 func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOffDid, error) {
 	var did storage.CutOffDid
 	// I2: first the epoch. A client that takes the lock after our last check reads it and releases
@@ -197,7 +197,7 @@ func foreignOwnerError(volume core.VolumeSpec, owner string) error {
 
 func remainingOwnersError(owners []string) error {
 	if len(owners) == 0 {
-		return nil // the answer names the remaining watchers
+		return nil // the response names the remaining watchers
 	}
 	return &fault.Failure{
 		Code:    fault.CodeUnknown,

@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// Lease asks the node's guard.
+// Lease queries the node's guard.
 type Lease interface {
 	// Lease returns until when this boot of the node may run service at epoch. ok is false if it
 	// may not now.
@@ -30,9 +30,9 @@ type Mapper interface {
 	// Unmap undoes Map: it flushes, unlocks and removes the device. It returns an error if one of
 	// these is uncertain.
 	Unmap(ctx context.Context, plan worker.Plan, mapped worker.Mapped) error
-	// RollBack rolls the image back, as its metadata says, and leaves it unlocked. It calls approve with
-	// the address of its client before the first write, and progress while it makes any. It has no
-	// other time limit than worker.RollbackStall without progress.
+	// RollBack executes the rollback request in the image's metadata, and leaves the image unlocked. It calls
+	// approve with the address of its client before the first write, and progress whenever it advances. Its only
+	// timeout is worker.RollbackStall without progress.
 	RollBack(ctx context.Context, plan worker.Plan, approve func(address string) error, progress func()) error
 }
 
@@ -71,10 +71,9 @@ type Caller interface {
 	AwaitGo(ctx context.Context) error
 }
 
-// Records has the records of runs on this node, and the kernel's facts about them.
+// Records provides the records of runs on this node, and the kernel's facts about them.
 type Records interface {
-	// Lock waits until no other activation of the service is running. It returns release.ErrBusy if
-	// ctx ends earlier.
+	// Lock waits until no other activation of the service is running. It returns release.ErrBusy if ctx is done earlier.
 	Lock(ctx context.Context, service core.ServiceName) (unlock func(), err error)
 	Load(service core.ServiceName) (release.Record, error) // fs.ErrNotExist: not activated since the node booted
 	Save(r release.Record) error
@@ -85,7 +84,7 @@ type Records interface {
 	Mark(r release.Record, kind release.MarkKind, why string) error
 }
 
-// Parts has what an activation works with.
+// Parts contains the dependencies of an activation.
 type Parts struct {
 	Records   Records
 	Lease     Lease
@@ -96,15 +95,14 @@ type Parts struct {
 }
 
 const (
-	// lockTimeout is how long an activation waits for an earlier one that is ending.
+	// lockTimeout is how long an activation waits for an earlier one that is finishing.
 	lockTimeout = 2 * time.Second
-	// undoTimeout bounds the clean-up after a failure. Each step gets a part of it.
+	// undoTimeout is the timeout for the clean-up after a failure. Each step gets a part of it.
 	undoTimeout = 10 * time.Second
-	// growTimeout bounds the growth of a file system before the container starts. The kernel continues
+	// growTimeout is the timeout for the growth of a file system before the container starts. The kernel continues
 	// after that.
 	growTimeout = 5 * time.Second
-	// cephRetryEvery is between two attempts to map an image while Ceph gives no answer. Each one takes
-	// up to 5 s.
+	// cephRetryEvery is between two attempts to map an image while Ceph gives no response. Each one takes up to 5 s.
 	cephRetryEvery = 100 * time.Millisecond
 )
 
@@ -119,8 +117,8 @@ type run struct {
 	undo   []func(context.Context) error
 }
 
-// Run carries out the plan and reports every step. After a failure it first takes down what it
-// started, then reports and returns the failure.
+// Run executes the plan and reports every step. After a failure it first takes down what it started, then reports
+// and returns the failure.
 func Run(ctx context.Context, plan worker.Plan, parts Parts) error {
 	within, limit := clock.WithLimit(ctx, plan.Limit)
 	defer limit.End()
@@ -220,9 +218,8 @@ func (r *run) took(ctx context.Context) time.Duration {
 	return took
 }
 
-// takeDown undoes the steps in reverse order, also after the activation's ctx has ended. If one
-// fails, the earlier ones stay: a mounted file system must keep its device, and a device its
-// mapper.
+// takeDown undoes the steps in reverse order, also after the activation's ctx is done. If one fails, the earlier
+// ones stay: a mounted file system must keep its device, and a device its mapper.
 func (r *run) takeDown(ctx context.Context) error {
 	ctx, cancel := clock.WithTimeout(ctx, undoTimeout)
 	defer cancel()

@@ -12,9 +12,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// cacheShare is the part of the start limit that a cache may take. After that the volume is used
-// without it, so that a disk that hangs does not prevent the start. An LVM command normally takes a
-// tenth of a second.
+// cacheShare is the part of the start timeout that a cache may take. After that the volume is used without it, so
+// that a disk that hangs does not prevent the start. An LVM command normally takes a tenth of a second.
 const cacheShare = 6
 
 // Cache is the cache over a kernel mapping while it is created. The zero value is for a volume
@@ -43,7 +42,7 @@ func beginCache(ctx context.Context, on dmcache.Cache, limit time.Duration) Cach
 		return c
 	}
 	c.ready = make(chan error, 1)
-	go func() { // ends within the limit, or with this process
+	go func() { // returns within the timeout, or with this process
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		c.ready <- c.Prepare(ctx)
@@ -62,7 +61,7 @@ func (c Cache) Over(ctx context.Context, m worker.Mapped) (worker.Mapped, error)
 		}
 	}
 	if device == "" && !errors.Is(err, dmcache.ErrNotRemoved) {
-		device, err = c.ActivateUncached(ctx, m.Device) // may take the whole start limit: udev reads the image, and Ceph is slow after a power cut
+		device, err = c.ActivateUncached(ctx, m.Device) // may take the whole start timeout: udev reads the image, and Ceph is slow after a power cut
 	}
 	if err != nil {
 		return m, fmt.Errorf("lay device mapper over %s: %w", m.Device, err)

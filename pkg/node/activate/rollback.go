@@ -29,8 +29,8 @@ func (r *run) mapRolledBack(ctx context.Context) (worker.Mapped, error) {
 	return r.Mapper.Map(ctx, r.plan)
 }
 
-// rollBack rolls the image back before it is mapped. A process does that, also for a kernel
-// mapping. The record says so meanwhile, so that a stop waits for its clean end.
+// rollBack rolls the image back before it is mapped. A process does that, also for a kernel mapping. The record
+// names that process meanwhile, so that a stop waits for its clean exit.
 func (r *run) rollBack(ctx context.Context) error {
 	if err := r.ready(ctx); err != nil {
 		return err
@@ -75,7 +75,7 @@ func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(ad
 	moving, stall := clock.WithLimit(ctx, worker.RollbackStall)
 	defer stall.End()
 	ended := make(chan error, 1)
-	go func() { // ends with the helper
+	go func() { // returns with the helper
 		ended <- rollBackWith(plan, in, out, approve, func() {
 			stall.Extend(ctx, worker.RollbackStall)
 			progress()

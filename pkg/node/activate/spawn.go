@@ -22,12 +22,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// endGrace is how long a mapper may take to end after it reported its failure.
+// endGrace is how long a mapper may take to exit after it reported its failure.
 const endGrace = 2 * time.Second
 
-// Spawner is a Mapper in a process, session and cgroup of its own. The helper, the daemon and a
-// containment may end before it; otherwise its device would hang. It is the last thing to be
-// stopped.
+// Spawner is a Mapper in a process, session and cgroup of its own. It must outlive the helper, the daemon and a
+// containment, or its device would hang. It is the last thing to be stopped.
 type Spawner struct {
 	Binary string // its `helper map` is the mapper, which reads the Plan from standard input
 }
@@ -73,15 +72,15 @@ func (s Spawner) start(helper string, plan worker.Plan) (*exec.Cmd, io.WriteClos
 	return cmd, in, out, nil
 }
 
-// exchange sends the plan and waits for the one answer. Standard input stays open until then. If this
-// process dies earlier, the mapper sees the end of its input and does not take the volume.
+// exchange sends the plan and waits for the one response. Standard input stays open until then. If this process
+// dies earlier, the mapper sees the end of its input and does not take the volume.
 func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, in io.WriteCloser, out io.Reader) (worker.Mapped, error) {
 	type answer struct {
 		mapped worker.Mapped
 		err    error
 	}
 	answered := make(chan answer, 1)
-	go func() { // ends with the mapper's answer or with the mapper
+	go func() { // returns with the mapper's response or with the mapper
 		var a answer
 		a.err = json.NewEncoder(in).Encode(plan)
 		if a.err == nil {
@@ -100,7 +99,7 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 	}
 	if a.err == nil && a.mapped.PID > 0 {
 		_ = in.Close()
-		go func() { _ = cmd.Wait() }() // reaps it if it ends before this process
+		go func() { _ = cmd.Wait() }() // reaps it if it exits before this process
 		return a.mapped, nil
 	}
 	_ = in.Close()
@@ -111,13 +110,13 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 		a.err = fail(worker.CodeUnknown, "the mapper ended without a word: see %s", filepath.Join(plan.Volume.RunDir, "mapper.log"))
 	}
 	if a.err != nil {
-		// Nothing uses it yet. A killed mapper leaves its mount; a missing mapper is no error.
+		// Nothing uses it yet. A killed mapper leaves its mount; a missing mapper is not an error.
 		_ = unix.Unmount(release.FuseDir(plan.Run, plan.Service), unix.UMOUNT_NOFOLLOW)
 	}
 	return a.mapped, a.err
 }
 
-// end waits for a mapper that is ending, and kills it if it takes too long or now is set.
+// end waits for a mapper that is exiting, and kills it if it takes too long or now is set.
 func end(cmd *exec.Cmd, now bool) error {
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()

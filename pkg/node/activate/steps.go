@@ -130,7 +130,7 @@ func (r *run) volume(ctx context.Context) error {
 	return r.report(ctx, worker.Progress{Step: worker.StepMounted})
 }
 
-// keep ends an activation at the device: Pacemaker mounts it.
+// keep finishes an activation once the device is mapped, because Pacemaker mounts it.
 func (r *run) keep(ctx context.Context, loop Loop) error {
 	if err := r.ready(ctx); err != nil {
 		return err
@@ -177,11 +177,11 @@ func (r *run) mapImage(ctx context.Context) error {
 	return r.save()
 }
 
-// maxCephTimeout is for one request to Ceph in the last attempts to map an image.
+// maxCephTimeout is the timeout for one request to Ceph in the last attempts to map an image.
 const maxCephTimeout = 20 * time.Second
 
-// mapWithRetries maps the image. If Ceph gives no answer, it tries again for as long as the plan allows, and
-// gives Ceph more time for each answer. Nothing is left of an attempt that failed.
+// mapWithRetries maps the image. If Ceph gives no response, it tries again for as long as the plan allows, and
+// gives Ceph more time for each response. Nothing is left of an attempt that failed.
 func (r *run) mapWithRetries(ctx context.Context) (worker.Mapped, error) {
 	began := clock.Now(ctx)
 	for {
@@ -245,7 +245,7 @@ func (r *run) mount(ctx context.Context, device string) error {
 	if err := r.ready(ctx); err != nil {
 		return err
 	}
-	// Added before the effect, so that a mount that completes after the limit is undone too.
+	// Added before the effect, so that a mount that completes after the timeout is undone too.
 	r.undo = append(r.undo, func(ctx context.Context) error { return r.Disk.Unmount(ctx, v.Mount) })
 	return r.Disk.Mount(ctx, device, v.Mount, v.Spec.FS)
 }

@@ -88,7 +88,7 @@ func (KernelDisk) Grow(ctx context.Context, device, dir, fs string) error {
 	return err
 }
 
-// busyPause is between two attempts to unmount while LXC's monitor of a killed container ends.
+// busyPause is between two attempts to unmount while LXC's monitor of a killed container exits.
 const busyPause = 10 * time.Millisecond
 
 // Unmount implements Disk. It waits until nothing uses the volume.
@@ -121,7 +121,7 @@ func InitOf(pid int) (release.Process, error) {
 	return init, nil
 }
 
-// KillInit kills a container's init, which ends all processes in its PID namespace.
+// KillInit kills a container's init, which kills all processes in its PID namespace.
 func KillInit(ctx context.Context, init release.Process) error {
 	if err := init.Signal(int(unix.SIGKILL)); err != nil {
 		return err
@@ -135,7 +135,7 @@ type Stream struct {
 	lane chan error
 }
 
-// NewStream reads Go lines from in and writes Progress lines to out. Its reader ends with in.
+// NewStream reads Go lines from in and writes Progress lines to out. Its reading goroutine exits when in is closed.
 func NewStream(in io.Reader, out io.Writer) *Stream {
 	s := &Stream{out: json.NewEncoder(out), lane: make(chan error, 1)}
 	go func() {

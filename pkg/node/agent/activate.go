@@ -22,7 +22,7 @@ const (
 	maxProbeTimeout    = time.Minute            // the probe's own timeout ends earlier
 	startProbeInterval = 50 * time.Millisecond  // between probes until the first one passes
 	commitTimeout      = 5 * time.Second        // one attempt to commit a client's address
-	noteRollbackEvery  = 5 * time.Second        // well within the shortest limit of a start
+	noteRollbackEvery  = 5 * time.Second        // well within the shortest timeout of a start
 )
 
 // errVolumeHasSpace interrupts a start on a volume that was full, so that the container restarts in place.
@@ -41,13 +41,13 @@ func (a *Agent) Booting() (all []core.ServiceName) {
 	return all
 }
 
-// phaseTimes has the duration of each phase of an activation.
+// phaseTimes contains the duration of each phase of an activation.
 type phaseTimes struct {
 	storage, start, probe time.Duration
 }
 
-// activate starts the service and waits until it answers. If that fails, it takes down what was
-// started and reports the failure.
+// activate starts the service and waits until it responds. If that fails, it takes down what was started and
+// reports the failure.
 func (r *runner) activate(ctx context.Context, state core.State, grant core.Grant, mounted bool) time.Duration {
 	plan, ok := r.plan(state, grant)
 	if !ok {
@@ -71,7 +71,7 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 		}
 		r.announce(ctx, plan.Epoch, Announcement{Network: spec.Network, Link: plan.Container.Link, Contested: contested})
 		r.setBooting()
-		// A rollback has extended the limit. The front-end does not need more than usual.
+		// A rollback has extended the timeout. The front-end does not need more than usual.
 		answers, ended := clock.WithTimeout(bounded, spec.StartLimit)
 		failure = r.awaitHealthy(answers, spec, plan, &times)
 		ended()
@@ -133,8 +133,8 @@ func (r *runner) abandonStart(ctx context.Context, state core.State, grant core.
 	return retryShort
 }
 
-// cancelWhenUnwanted cancels an activation when State assigns the run elsewhere. Otherwise the node
-// would continue until its start limit, and would be fenced for it.
+// cancelWhenUnwanted cancels an activation when State assigns the run elsewhere. Otherwise the node would continue
+// until its start timeout, and would be fenced for it.
 func (r *runner) cancelWhenUnwanted(ctx context.Context, cancel context.CancelFunc, grant core.Grant) (join func()) {
 	return clock.Go(ctx, func(ctx context.Context) {
 		for {
@@ -173,8 +173,8 @@ func (r *runner) reportFailedRestart(ctx context.Context, state core.State, gran
 	return retryShort
 }
 
-// startContainer runs the helper until the container's init runs. contested is true if an old
-// holder's kernel answers for the service's addresses too.
+// startContainer runs the helper until the container's init runs. contested is true if an old holder's kernel
+// responds for the service's addresses too.
 func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan worker.Plan, spec core.ServiceSpec) (times phaseTimes, contested bool, failure *worker.Failure) {
 	failed := func(code worker.Code, format string, args ...any) (phaseTimes, bool, *worker.Failure) {
 		return times, false, &worker.Failure{Code: code, Message: fmt.Sprintf(format, args...)}
@@ -193,7 +193,7 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 	if err != nil {
 		return failed(worker.CodeUnknown, "%v", err)
 	}
-	defer helper.Kill() // does nothing if it has ended
+	defer helper.Kill() // does nothing if it has exited
 	var step worker.Step
 	var noted time.Time // when the progress of a rollback was last committed
 	for {
@@ -275,8 +275,8 @@ func stopFailure(here LocalService, plan worker.Plan) *worker.Failure {
 	return &worker.Failure{Code: worker.CodeTombstone, Message: "the start ended early: " + why}
 }
 
-// unfinishedStep names the step that did not end, and what to do. The helper's own report may come
-// too late: its limit starts after the agent's.
+// unfinishedStep names the step that did not finish, and what to do. The helper's own report may come too late:
+// its timeout starts after the agent's.
 func unfinishedStep(plan worker.Plan, last worker.Step) string {
 	switch {
 	case plan.Restart || last == worker.StepMounted:
@@ -301,8 +301,8 @@ func (r *runner) awaitLease(ctx context.Context, plan worker.Plan) bool {
 	return true
 }
 
-// approveMount lets the helper mount the volume. Before that the storage client must be committed
-// with the grant (I6), and no other host may answer for the service's addresses.
+// approveMount lets the helper mount the volume. Before that the storage client must be committed with the grant
+// (I6), and no other host may respond for the service's addresses.
 func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address string, duplicate <-chan AddressOwner) (AddressOwner, *worker.Failure) {
 	if err := r.commitClient(ctx, plan, address); err != nil {
 		return AddressOwner{}, &worker.Failure{Code: worker.CodeUnknown, Message: err.Error()}
@@ -331,7 +331,7 @@ func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address str
 		if outcome == core.Refused {
 			return fmt.Errorf("commit storage client %s: %w", address, err)
 		}
-		now, changed := r.cfg.Replica.Watch() // read after the answer, so that no change is missed
+		now, changed := r.cfg.Replica.Watch() // read after the response, so that no change is missed
 		if g := now.Services[plan.Service].Grant; g != nil && g.Epoch == plan.Epoch && slices.Contains(g.Clients, address) {
 			return nil
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// detectDuplicate looks for another host with the service's addresses while the storage is taken over.
-// The channel delivers one answer.
+// detectDuplicate checks for another host with the service's addresses while the storage is taken over. The
+// channel delivers one result.
 func (r *runner) detectDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-chan AddressOwner, join func()) {
 	answer := make(chan AddressOwner, 1)
 	return answer, goBounded(ctx, func(ctx context.Context) {
@@ -37,8 +37,8 @@ func goBounded(ctx context.Context, f func(context.Context)) (join func()) {
 	return func() { _, _ = clock.Wait(context.WithoutCancel(ctx), joinTimeout, ended) }
 }
 
-// announcement is a running announcement of addresses. It must end before the service is taken
-// down: its lease may still be live when the next holder announces the same addresses.
+// announcement is a running announcement of addresses. It must stop before the service is taken down: its lease
+// may still be live when the next holder announces the same addresses.
 type announcement struct {
 	cancel context.CancelFunc
 	join   func()

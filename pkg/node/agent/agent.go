@@ -1,6 +1,6 @@
-// Package agent starts, watches and stops the services of this node as the committed State says. A
-// service runs only with a grant for this boot of the node. The agent reports results as commands
-// and decides nothing about other nodes.
+// Package agent starts, watches and stops the services of this node according to the committed State. A service
+// runs only with a grant for this boot of the node. The agent reports results as commands and decides nothing
+// about other nodes.
 package agent
 
 import (
@@ -27,7 +27,7 @@ type Replica interface {
 
 // Starter runs an activation in a helper process inside the service's cgroup.
 type Starter interface {
-	// Start starts the helper. The progress channel is closed when the helper has ended.
+	// Start starts the helper. The progress channel is closed when the helper has exited.
 	Start(ctx context.Context, plan worker.Plan) (Activation, error)
 }
 
@@ -35,7 +35,7 @@ type Starter interface {
 type Activation interface {
 	Progress() <-chan worker.Progress
 	Go() error // lets the helper continue after StepMapped
-	Kill()     // ends the helper; a stop must follow
+	Kill()     // kills the helper; a stop must follow
 }
 
 // RestartInPlace is the reason of a stop that finishes the run and keeps the grant. It is stored in
@@ -47,9 +47,9 @@ type LocalService struct {
 	Record         *release.Record // nil: not activated since the node booted
 	Facts          release.Facts   // the kernel's facts about the record
 	Stopped        bool            // the record's run was told to stop, or has stopped
-	StoppedByGuard bool            // by the guard first, when its lease ended
+	StoppedByGuard bool            // by the guard first, when its lease expired
 	StoppedByAgent bool            // by the agent first, for a restart in place: another run may follow
-	VolumeError    string          // error of the volume's file system; empty: none
+	VolumeError    string          // error of the volume's file system; empty if none
 }
 
 // Node inspects and stops services on this node. pkg/node/release implements it.
@@ -60,39 +60,38 @@ type Node interface {
 	Inspect(name core.ServiceName) (LocalService, error)
 	Stop(ctx context.Context, r release.Record, graceful time.Duration) release.Result
 	StopContainer(ctx context.Context, r release.Record, graceful time.Duration) release.Result
-	// Exited returns a channel that is closed when the container's init has ended.
+	// Exited returns a channel that is closed when the container's init has exited.
 	Exited(ctx context.Context, r release.Record) (<-chan struct{}, error)
-	// MarkContested records that an old holder's kernel answers for the run's addresses. The next
-	// daemon reads it by Inspect.
+	// MarkContested records that an old holder's kernel responds for the run's addresses. The next daemon reads it
+	// by Inspect.
 	MarkContested(name core.ServiceName, epoch core.Epoch, run int) error
-	// VolumeFailure returns what is certainly wrong with the volume; empty: nothing is, or it is
-	// unknown. It returns when ctx ends.
+	// VolumeFailure returns what is certainly wrong with the volume, or "" if nothing is known to be wrong. It
+	// returns when ctx is done.
 	VolumeFailure(ctx context.Context, r release.Record) string
-	// WriteBack has the kernel write to the volume what programs have written without a sync. It
-	// returns when ctx ends.
+	// WriteBack makes the kernel write the volume's dirty pages. It returns when ctx is done.
 	WriteBack(ctx context.Context, r release.Record) error
 }
 
 // Net manages the service's addresses on its network.
 type Net interface {
-	// Duplicate returns who else answers for an address of the service.
+	// Duplicate returns which other host answers for an address of the service.
 	Duplicate(ctx context.Context, n core.NetworkSpec) (AddressOwner, error)
 	// Announce announces the addresses repeatedly while good returns true.
 	Announce(ctx context.Context, a Announcement, good func() bool)
 }
 
-// AddressOwner says who answers for a service's address before the service runs here. The zero
+// AddressOwner identifies the host that responds for a service's address before the service runs here. The zero
 // value means that no host does.
 type AddressOwner struct {
 	Other     string // another host has the address by mistake; says what to do
-	OldHolder bool   // the service's own MAC answers: a holder that was cut off is still on the network
+	OldHolder bool   // the service's own MAC responds: a holder that was cut off is still on the network
 }
 
-// Announcement has the addresses of a service and where they are.
+// Announcement contains the addresses of a service, and the link behind which they are.
 type Announcement struct {
 	Network   core.NetworkSpec
 	Link      string // the container's port of the bridge
-	Contested bool   // an old holder's kernel answers too: announce often, until the run ends
+	Contested bool   // an old holder's kernel responds too: announce often, until the run ends
 }
 
 // Prober probes services.
@@ -113,18 +112,18 @@ type Unit struct {
 // if there is none, if the units can't be read, or if ctx is done.
 type PendingUnit func(ctx context.Context, name core.ServiceName) Unit
 
-// EndStopped kills the processes that a signal has stopped and that serve a port of the service's probes. It returns
-// the name of one; empty: there was none.
+// EndStopped kills the processes that a signal has stopped and that serve a port of the service's probes. It
+// returns the name of one, or "" if there was none.
 type EndStopped func(core.ServiceSpec) string
 
-// Claims has the services that Pacemaker is starting on this node.
+// Claims reports the services that Pacemaker is starting on this node.
 type Claims interface {
 	// Claimed reports whether the service is claimed. The channel is closed when that may have
 	// changed.
 	Claimed(name core.ServiceName) (bool, <-chan struct{})
 }
 
-// Config has what an agent works with.
+// Config contains the settings and dependencies of an agent.
 type Config struct {
 	Self         core.NodeName
 	BootID       core.BootID
@@ -134,14 +133,14 @@ type Config struct {
 	Node         Node
 	Net          Net
 	Prober       Prober
-	PendingUnit  PendingUnit                                  // nil: units can't be read
+	PendingUnit  PendingUnit                                  // nil if units can't be read
 	Claims       Claims                                       // nil without Pacemaker
 	Leased       func(core.ServiceName, core.Epoch) bool      // whether the guard has a live lease
 	StartFailed  func()                                       // called after a failed start, to check the storage again
-	VolumeFull   func(context.Context, core.ServiceName) bool // whether the volume is full; nil: unknown
-	ShuttingDown func(release.Record) bool                    // whether the container's init is about to end; nil: unknown
+	VolumeFull   func(context.Context, core.ServiceName) bool // whether the volume is full; nil if unknown
+	ShuttingDown func(release.Record) bool                    // whether the container's init is about to exit; nil if unknown
 	Suspended    func(core.ServiceName) bool                  // whether failing probes have no consequence now; nil: never
-	EndStopped   EndStopped                                   // nil: stopped processes are not looked for
+	EndStopped   EndStopped                                   // nil: stopped processes are not detected
 	Log          *slog.Logger
 
 	// BusyUnit is used if PendingUnit is nil.
@@ -158,7 +157,7 @@ type Paths struct {
 	Ceph    worker.Ceph
 }
 
-// Agent has one runner for each service.
+// Agent manages the services of this node, with one runner for each.
 type Agent struct {
 	cfg     Config
 	mu      sync.Mutex
@@ -173,8 +172,8 @@ func New(cfg Config) *Agent {
 	return &Agent{cfg: cfg, runners: map[core.ServiceName]*runner{}}
 }
 
-// Run works until ctx ends. It returns when all runners have, and leaves the services running: the
-// next daemon adopts them.
+// Run works until ctx is done. It returns when all runners have, and leaves the services running: the next daemon
+// adopts them.
 func (a *Agent) Run(ctx context.Context) error {
 	var running []func()
 	defer func() {

@@ -10,20 +10,20 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The limits of a service that does not pass its probes. docs/probes.md lists them.
+// The timeouts for a service that fails its probes. docs/probes.md lists them.
 const (
-	// noResponseTimeout is for a service that accepts connections and does not answer. After the loss
-	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A
-	// restarted service would wait on the same volume.
+	// noResponseTimeout is the timeout for a service that accepts connections and does not respond. After the loss
+	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A restarted service
+	// would wait on the same volume.
 	noResponseTimeout = 45 * time.Second
-	// unitTimeout is for a container whose init is stopping or starting a unit. It is systemd's
-	// default limit for a stop, and for a start. A restart may need both.
+	// unitTimeout is the timeout for a container whose init is stopping or starting a unit. It is systemd's
+	// default timeout for a stop, and for a start. A restart may need both.
 	unitTimeout = 90 * time.Second
-	// initQueryTimeout bounds one query to that init. It delays the restart of a service that has failed.
+	// initQueryTimeout is the timeout for one query to that init. It delays the restart of a service that has failed.
 	initQueryTimeout = 3 * time.Second
 )
 
-// ProbeError is a failed probe. An error of another type counts as a wrong answer.
+// ProbeError is a failed probe. An error of another type counts as a wrong response.
 type ProbeError struct {
 	Probe  core.ProbeSpec
 	Cause  core.ProbeCause
@@ -45,14 +45,14 @@ func describeFailure(err error) core.FailedProbe {
 // healthy: a restarted service would refuse it too.
 func Healthy(err error) bool { return err == nil || describeFailure(err).Cause == core.ProbeLogin }
 
-// streak counts failed probes since a run last answered.
+// streak counts failed probes since a run last responded.
 type streak struct {
 	total        int       // failed probes in a row
 	counted      int       // of total: those that count towards the limits
 	timeouts     int       // of counted: timeouts
 	first        time.Time // time of the first counted failure
 	unit         string    // the restart waits for this unit of the container's init
-	waitingSince time.Time // start of that wait; zero: no wait
+	waitingSince time.Time // start of that wait; zero if no wait
 	stopping     bool      // the unit was being stopped during that wait, so its start follows
 }
 
@@ -67,12 +67,12 @@ func (s *streak) add(err error, now time.Time) {
 	}
 }
 
-// reset makes all failures so far count no further towards the limits.
+// reset stops the failures so far from counting towards the limits.
 func (s *streak) reset() { s.counted, s.timeouts = 0, 0 }
 
-// exceeds reports whether the service has reached its limits. A `failures` value in the cluster
-// document is a number of probes in a row, whatever their cause. Only with the default value does a
-// service that does not answer get more time.
+// exceeds reports whether the service has reached its limits. A `failures` value in the cluster document is a
+// number of probes in a row, whatever their cause. Only with the default value does a service that does not
+// respond get more time.
 func (s *streak) exceeds(spec core.ServiceSpec, now time.Time) bool {
 	most := maxFailures(spec)
 	if most == core.DefaultProbeFailures && s.counted-s.timeouts < most && now.Sub(s.first) < noResponseTimeout {
@@ -102,9 +102,9 @@ func (r *runner) busyUnit(ctx context.Context, s *streak) string {
 	return unit.Name
 }
 
-// killSuspended kills what a signal has stopped in a service that does not answer. It is certain that this does not
-// answer later, so there is no need to wait for noResponseTimeout. If the container's init does not start it again, the
-// next failures restart the service.
+// killSuspended kills the processes that a signal has stopped, if the service does not respond. Such a process
+// will not respond later either, so there is no need to wait for noResponseTimeout. If the container's init does
+// not start it again, the next failures restart the service.
 func (r *runner) killSuspended(spec core.ServiceSpec, s *streak) {
 	if r.cfg.EndStopped == nil || s.timeouts < maxFailures(spec) {
 		return

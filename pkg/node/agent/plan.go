@@ -50,8 +50,8 @@ const (
 	StepReturnGrant                // nothing is here, and Pacemaker does not wait for it: return the grant
 )
 
-// nextStep returns the next step for a service, and this node's grant for it, if any. claimed says
-// whether Pacemaker is starting it here. This pure function makes all decisions of the agent.
+// nextStep returns the next step for a service, and this node's grant for it, if any. claimed is true if Pacemaker
+// is starting it here. This pure function makes all decisions of the agent.
 func nextStep(s core.State, self core.NodeName, instance core.BootID, name core.ServiceName, here LocalService, claimed bool) (Step, core.Grant) {
 	d, g := dutyOf(s, self, instance, name)
 	step := stepFor(d, g, here)
@@ -103,15 +103,15 @@ func stepFor(d duty, g core.Grant, here LocalService) Step {
 	case g.Run > rec.Run && (!here.Stopped || here.StoppedByAgent):
 		return StepRestart
 	case here.Stopped || rec.Marks.ShutdownRequested || rec.Marks.Contained:
-		return StepCleanUp // I5, I7: its lease ended, or it was told to stop
+		return StepCleanUp // I5, I7: its lease expired, or it was told to stop
 	case !facts.InitAlive:
 		return StepReportEnded
 	}
 	return StepAdopt
 }
 
-// stepForStaged is stepFor for a volume that other resources of Pacemaker use. It stays mapped when
-// the container ends, until Pacemaker stops the volume's own resource.
+// stepForStaged is stepFor for a volume that other resources of Pacemaker use. It stays mapped when the container
+// exits, until Pacemaker stops the volume's own resource.
 func stepForStaged(g core.Grant, here LocalService) Step {
 	rec, facts := here.Record, here.Facts
 	stopped := here.Stopped || rec.Marks.ShutdownRequested || rec.Marks.Contained
@@ -138,7 +138,7 @@ func stepForStaged(g core.Grant, here LocalService) Step {
 	return StepAdopt
 }
 
-// plan returns the order for the activation helper.
+// plan returns the request for the activation helper.
 func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
 	spec := s.Spec.Service(r.name)
 	if spec == nil {
@@ -163,9 +163,9 @@ func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
 // cephRecovery is how long Ceph needs by its own timeouts after it has lost a node, with some reserve.
 const cephRecovery = 45 * time.Second
 
-// cephPatience returns how long a start waits for Ceph. Where Ceph runs on the same nodes, it gives no
-// answer for a while after one is lost. Then no other node could start the service either, and giving
-// up would only cost time. Otherwise the problem may be this node's, and another one should try.
+// cephPatience returns how long a start waits for Ceph. Where Ceph runs on the same nodes, it gives no response
+// for a while after one is lost. Then no other node could start the service either, and giving up would only cost
+// time. Otherwise the problem may be this node's, and another one should try.
 func cephPatience(s core.State) time.Duration {
 	for _, node := range s.Nodes {
 		if lost := s.Now.Sub(node.Since); node.State != core.NodeOnline && node.State != core.NodeNew && lost < cephRecovery {

@@ -9,12 +9,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// probeState has the probe results of a run. Status and Pacemaker's monitors read it while the
-// runner works.
+// probeState contains the probe results of a run. Status and Pacemaker's monitors read it while the runner works.
 type probeState struct {
 	done       bool            // the run was probed since it was started or adopted
-	failure    string          // why the run has failed; empty: it has not
-	restarting *failingProbe   // of the probes that may restart the service; nil: all pass
+	failure    string          // why the run has failed; empty if it has not
+	restarting *failingProbe   // of the probes that may restart the service; nil if all pass
 	warnings   []*failingProbe // of each probe that only warns
 }
 
@@ -43,8 +42,7 @@ func (f *failingProbe) afterProbe(err error, now time.Time, least int) *failingP
 	return next
 }
 
-// problemThreshold is the number of failures in a row that status shows. A single lost answer is
-// not worth a report.
+// problemThreshold is the number of failures in a row that status shows. A single lost response is not worth a report.
 const problemThreshold = 2
 
 // recordProbe records the result of the probes that may restart the service, the unit that a
@@ -109,8 +107,8 @@ func (a *Agent) Probes() map[core.ServiceName][]core.FailedProbe {
 	return all
 }
 
-// ProbeFailure returns why the service has failed by its probes, within the same limits as without
-// Pacemaker; empty: it has not. asked is false if it was not probed here yet.
+// ProbeFailure returns why the service has failed by its probes, within the same limits as without Pacemaker, or
+// "" if it has not. asked is false if it was not probed here yet.
 func (a *Agent) ProbeFailure(name core.ServiceName) (why string, asked bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -16,16 +16,16 @@ const (
 	maxReboots = 5                     // within the service's restart window; more count as a failure
 )
 
-// reboots has the reboots of one run's container. LXC starts the next init in place, so the run
-// continues. The service then has as long to answer as after a start.
+// reboots tracks the reboots of one run's container. LXC starts the next init in place, so the run continues. The
+// service then has as long to respond as after a start.
 type reboots struct {
 	epoch       core.Epoch
 	run         int
 	init        release.Process // the newest one seen
 	recent      []time.Time     // times of the reboots within the restart window
-	silentSince time.Time       // first reboot since the service last answered; zero: it has answered since
+	silentSince time.Time       // first reboot since the service last responded; zero if it has responded since
 
-	missingInit  release.Process // the init that has ended
+	missingInit  release.Process // the init that has exited
 	missingSince time.Time       // when that was first seen
 }
 
@@ -80,14 +80,14 @@ func (r *runner) recordReboot(ctx context.Context, spec core.ServiceSpec, here r
 	r.announce(ctx, here.Epoch, Announcement{Network: spec.Network, Link: linkName(r.name), Contested: here.Marks.AddressConflict})
 }
 
-// resumes reports whether a run that was reported as failed may continue because it answers again.
-// One that reboots too often may not.
+// resumes reports whether a run that was reported as failed may continue because it responds again. One that
+// reboots too often may not.
 func (r *runner) resumes(state core.State, g core.Grant) bool {
 	return state.MayResume(g) && len(r.reboots.recent) <= maxReboots
 }
 
-// isShuttingDown reports whether the container's init has ended since the service was probed, or is
-// about to. Reading its units may take as long as the rest of a shutdown.
+// isShuttingDown reports whether the container's init has exited since the service was probed, or is about to.
+// Reading its units may take as long as the rest of a shutdown.
 func (r *runner) isShuttingDown(here release.Record) bool {
 	now, err := r.cfg.Node.Inspect(r.name)
 	if err != nil || now.Record == nil {
@@ -99,7 +99,7 @@ func (r *runner) isShuttingDown(here release.Record) bool {
 	return r.cfg.ShuttingDown != nil && r.cfg.ShuttingDown(here)
 }
 
-// mayStillBoot reports whether the service still has time to answer after a reboot.
+// mayStillBoot reports whether the service still has time to respond after a reboot.
 func (r *runner) mayStillBoot(ctx context.Context, spec core.ServiceSpec, here release.Record) bool {
 	if r.reboots.silentSince.IsZero() && r.cfg.ShuttingDown != nil && r.cfg.ShuttingDown(here) {
 		r.reboots.silentSince = clock.Now(ctx)

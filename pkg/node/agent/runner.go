@@ -28,7 +28,7 @@ type runner struct {
 	log  *slog.Logger
 
 	announcing  announcement
-	volumeCheck *volumeCheck // the last one; nil: none yet
+	volumeCheck *volumeCheck // the last one; nil if none yet
 	writingBack atomic.Bool
 	reboots     reboots
 	failedStart failedStart
@@ -119,7 +119,7 @@ func (r *runner) isBooting() bool {
 	return r.booting
 }
 
-// run repeats step until ctx ends, after each change and at intervals.
+// run repeats step until ctx is done, after each change and at intervals.
 func (r *runner) run(ctx context.Context) {
 	defer r.announcing.stop()
 	defer r.stopVolumeCheck()
@@ -221,8 +221,7 @@ func (r *runner) failureOr(g core.Grant, otherwise string) string {
 // leaseEnded is a failure with Pacemaker too, which did not order that stop.
 const leaseEnded = "stopped: its lease has ended"
 
-// unlessManaged returns the reason, or nothing with Pacemaker: there a stop on this node is no
-// failure.
+// unlessManaged returns the reason, or nothing with Pacemaker: there a stop on this node is not a failure.
 func unlessManaged(state core.State, words string) string {
 	if state.Spec.Manager == core.ManagerPacemaker {
 		return ""
@@ -269,8 +268,7 @@ func (r *runner) cleanUp(ctx context.Context, state core.State, grant core.Grant
 	return recheckInterval // a failed unmount may work later
 }
 
-// cleanUpReason returns why the service had to be taken down although its grant continues; empty:
-// the grant ends.
+// cleanUpReason returns why the service had to be taken down although its grant continues, or "" if the grant is over.
 func (r *runner) cleanUpReason(state core.State, g core.Grant, here LocalService) string {
 	marks := here.Record.Marks
 	switch {
@@ -337,8 +335,7 @@ func (r *runner) restart(ctx context.Context, state core.State, grant core.Grant
 	return r.activate(ctx, state, grant, true)
 }
 
-// report commits c. It tries once, within a time limit. If that fails, the next step reports the
-// same again.
+// report commits c. It tries once, within a timeout. If that fails, the next step reports the same again.
 func (r *runner) report(ctx context.Context, c core.Command) {
 	const bound = 2 * time.Second
 	ctx, cancel := clock.WithTimeout(ctx, bound)

@@ -22,8 +22,8 @@ func startLimitFailure(spec core.ServiceSpec, lastProbe error) *worker.Failure {
 	return &worker.Failure{Code: worker.CodeUnknown, Message: message}
 }
 
-// isAdoptedStartLate reports whether an adopted run has failed its probes for a whole start limit under Pacemaker. Without
-// Pacemaker the leader checks that limit.
+// isAdoptedStartLate reports whether an adopted run has failed its probes for a whole start timeout under
+// Pacemaker. Without Pacemaker the leader checks that timeout.
 func (r *runner) isAdoptedStartLate(ctx context.Context, grant core.Grant, spec core.ServiceSpec) bool {
 	if r.adopted.epoch != grant.Epoch || r.adopted.run != grant.Run {
 		r.adopted = adoptedStart{epoch: grant.Epoch, run: grant.Run, since: clock.Now(ctx)}
@@ -35,7 +35,7 @@ func (r *runner) isAdoptedStartLate(ctx context.Context, grant core.Grant, spec 
 	return r.wanted(state, grant) && clock.Since(ctx, r.adopted.since) >= spec.StartLimit
 }
 
-// failAdoptedStart does what the earlier daemon would have done at the start limit.
+// failAdoptedStart does what the earlier daemon would have done at the start timeout.
 func (r *runner) failAdoptedStart(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
 	if grant.Staged {
 		return r.reportFailedRestart(ctx, state, grant, failure)

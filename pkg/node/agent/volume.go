@@ -14,13 +14,13 @@ import (
 // beside the runner.
 type volumeCheck struct {
 	epoch   core.Epoch    // of the volume's activation
-	ended   chan struct{} // closed when the check has ended
+	ended   chan struct{} // closed when the check has finished
 	problem string        // result: what is certainly wrong with the volume
 	cancel  context.CancelFunc
 	join    func()
 }
 
-// done reports whether the check has ended.
+// done reports whether the check has finished.
 func (l *volumeCheck) done() bool {
 	select {
 	case <-l.ended:
@@ -63,8 +63,7 @@ func (r *runner) writeBack(ctx context.Context, here release.Record) {
 	})
 }
 
-// stopVolumeCheck ends the running check. It must come before each stop, because a check keeps the
-// device open.
+// stopVolumeCheck cancels the running check. It must come before each stop, because a check keeps the device open.
 func (r *runner) stopVolumeCheck() {
 	if r.volumeCheck != nil {
 		r.volumeCheck.cancel()
@@ -72,8 +71,8 @@ func (r *runner) stopVolumeCheck() {
 	}
 }
 
-// checkedProblem returns what the last check found wrong with the record's volume; empty: nothing,
-// or it is still running.
+// checkedProblem returns what the last check found wrong with the record's volume. It returns "" if the check
+// found nothing or is still running.
 func (r *runner) checkedProblem(here release.Record) string {
 	if l := r.volumeCheck; l != nil && l.epoch == here.Epoch && l.done() {
 		return l.problem
@@ -99,8 +98,8 @@ func (r *runner) checkVolumeBeforeRun(ctx context.Context, grant core.Grant, her
 	}
 }
 
-// volumeProblem returns what two checks in a row found wrong with the volume. Probes are not
-// enough: a front-end can answer from memory long after its volume has stopped accepting writes.
+// volumeProblem returns what two checks in a row found wrong with the volume. Probes are not enough: a front-end
+// can respond from memory long after its volume has stopped accepting writes.
 func (r *runner) volumeProblem(ctx context.Context, here release.Record) string {
 	if r.cfg.Node.VolumeFailure(ctx, here) == "" || clock.Pause(ctx, lookTwice) != nil {
 		return ""
@@ -108,7 +107,7 @@ func (r *runner) volumeProblem(ctx context.Context, here release.Record) string 
 	return r.cfg.Node.VolumeFailure(ctx, here)
 }
 
-// fullVolumeInterval is between checks of the free space while the service does not answer.
+// fullVolumeInterval is between checks of the free space while the service does not respond.
 const fullVolumeInterval = time.Second
 
 // fullVolume watches the free space during a start. A front-end that finds its volume full gives up

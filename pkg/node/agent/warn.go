@@ -15,11 +15,11 @@ import (
 type warner struct {
 	probes []core.ProbeSpec // of the current round
 	due    []time.Time      // time of each probe's next run
-	ended  chan struct{}    // closed when the last round has ended; nil: there was none
+	ended  chan struct{}    // closed when the last round has finished; nil if there was none
 	join   func()           // waits for the end of the round
 }
 
-// warn starts a round of the probes that are due, if the last round has ended.
+// warn starts a round of the probes that are due, if the last round has finished.
 func (r *runner) warn(ctx context.Context, spec core.ServiceSpec, pace time.Duration) {
 	w := &r.warner
 	if w.ended != nil && !isClosed(w.ended) {
@@ -55,7 +55,7 @@ func (r *runner) warn(ctx context.Context, spec core.ServiceSpec, pace time.Dura
 	})
 }
 
-// endWarnings waits for the current round, whose context has ended.
+// endWarnings waits for the current round, whose context is done.
 func (r *runner) endWarnings() {
 	if r.warner.join != nil {
 		r.warner.join()

@@ -80,8 +80,8 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		r.warn(watching, *spec, probeInterval(serving))
 		err = r.probe(ctx, serving)
 		probes = nextDue(probes, probeInterval(serving), clock.Now(ctx))
-		// I7: while a container shuts down, its probes fail and its init ends seconds later. That
-		// is not a failure of the run.
+		// I7: while a container shuts down, its probes fail and its init exits seconds later. That is not a
+		// failure of the run.
 		if !Healthy(err) && r.stopping() {
 			r.setActivity("another program stops it on this node")
 			if stopped.IsZero() {
@@ -99,8 +99,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			r.reportStarted(ctx, grant)
 			continue
 		}
-		// A run that has not answered yet, adopted after a restart of the daemon, has until its
-		// start limit.
+		// A run that was adopted after a restart of the daemon, and has not responded yet, gets its full start timeout.
 		if _, g := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); g.Phase == core.PhaseStarting {
 			if r.isAdoptedStartLate(ctx, grant, *spec) {
 				return r.failAdoptedStart(ctx, now, grant, startLimitFailure(*spec, err))
@@ -136,8 +135,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 	}
 }
 
-// countFailure adds a failed probe to the streak. It returns why the run has failed; empty: it has
-// not, or not yet.
+// countFailure adds a failed probe to the streak. It returns why the run has failed, or "" if it has not failed yet.
 func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found *streak, err error) (over string) {
 	found.add(err, clock.Now(ctx))
 	r.killSuspended(spec, found)

@@ -15,12 +15,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// termGrace is how long a command in a container may take to end after SIGTERM.
+// termGrace is how long a command in a container may take to exit after SIGTERM.
 const termGrace = 10 * time.Second
 
-// Stream runs a command in the container in dir, and returns its exit code. At the end of ctx the
-// command gets SIGTERM, as Ctrl-C on a terminal ends it. Programs that it started in a session of
-// their own, such as daemons, continue.
+// Stream runs a command in the container in dir, and returns its exit code. When ctx is done, the command gets
+// SIGTERM. Programs that it started in a session of their own, such as daemons, continue.
 func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out io.Writer) (int, error) {
 	helper := c.enter(dir, argv, "--streamed")
 	cmd := exec.Command(helper[0], helper[1:]...)
@@ -49,8 +48,8 @@ func (c *Containers) Stream(ctx context.Context, dir string, argv []string, out 
 	return 0, nil
 }
 
-// killGroup ends a command with its process group, and returns when it has ended. One that hangs in
-// the kernel is left.
+// killGroup terminates a command with its process group, and waits until it has exited. It abandons a command that
+// hangs in the kernel.
 func killGroup(pid int, ended <-chan error) {
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		_ = syscall.Kill(-pid, sig)

@@ -24,8 +24,8 @@ const (
 	consoleChunk = 64 << 10 // read at once
 )
 
-// CopyConsoles copies the consoles of the containers here to the journal. LXC writes them to files, so
-// no container waits for the daemon. The next daemon continues where this one ended.
+// CopyConsoles copies the consoles of the containers here to the journal. LXC writes them to files, so no
+// container waits for the daemon. The next daemon continues where this one stopped.
 func (c *Containers) CopyConsoles(ctx context.Context, log *slog.Logger) {
 	if !journal.StderrIsJournal() {
 		return

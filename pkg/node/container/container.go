@@ -55,8 +55,8 @@ func (c *Containers) In(dir string) Exec {
 	}
 }
 
-// Suspend keeps failing probes from restarting or moving a service until resume is called, or this
-// process ends. It returns false if they are suspended already.
+// Suspend keeps failing probes from restarting or moving a service until resume is called, or this process exits.
+// It returns false if they are suspended already.
 func (c *Containers) Suspend(service core.ServiceName) (resume func(), ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

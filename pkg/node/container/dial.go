@@ -14,10 +14,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
-// Dial connects to a service from within its container's network namespace. The node may have
-// no address in the service's network. It would then ask through its default gateway, and a lost
-// router would look like a dead service. The container's address must also answer on its bridge, or no
-// user could reach it.
+// Dial connects to a service from within its container's network namespace. The node may have no address in the
+// service's network. It would then connect through its default gateway, and a lost router would look like a dead
+// service. The container's address must also respond on its bridge, or no user could reach it.
 func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error) {
 	r, err := release.Load(c.RunDir, service)
 	if err != nil {
@@ -42,7 +41,7 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	return conn, nil
 }
 
-// answersOnBridge returns an error if the address, with a port, does not answer on the bridge.
+// answersOnBridge returns an error if the address, with a port, does not respond on the bridge.
 func answersOnBridge(ctx context.Context, bridge, address string) error {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil || bridge == "" {

@@ -18,7 +18,7 @@ import (
 )
 
 // EndStopped implements agent.EndStopped. A process that a signal has stopped accepts connections and never
-// answers. It also ignores a request to end, so an orderly stop of its container would wait for it.
+// responds. It also ignores a request to exit, so an orderly stop of its container would wait for it.
 func (c *Containers) EndStopped(service core.ServiceSpec, log *slog.Logger) (ended string) {
 	record, err := release.Load(c.RunDir, service.Name)
 	if err != nil {
@@ -35,8 +35,8 @@ func (c *Containers) EndStopped(service core.ServiceSpec, log *slog.Logger) (end
 	return ended
 }
 
-// endStoppedServer kills the processes of a container that a signal has stopped and that listen on one of the ports.
-// It returns the name of one; empty: there is none.
+// endStoppedServer kills the processes of a container that a signal has stopped and that listen on one of the
+// ports. It returns the name of one, or "" if there is none.
 func endStoppedServer(record release.Record, ports []int) (ended string, err error) {
 	sockets, err := listening(record.Init.PID, ports)
 	if err != nil || len(sockets) == 0 {

@@ -21,7 +21,7 @@ import (
 // ErrRefused is returned if the guard does not know the request or refuses it.
 var ErrRefused = errors.New("guard refused")
 
-// callTimeout bounds a call without a deadline. The guard answers in less than a millisecond.
+// callTimeout is the timeout for a call without a deadline. The guard responds in less than a millisecond.
 const callTimeout = time.Second
 
 // Client sends requests to the guard of this node over guard.sock. Several goroutines may use it.
@@ -47,7 +47,7 @@ func (c *Client) connect() error {
 	if err != nil {
 		return fmt.Errorf("open socket to guard: %w", err)
 	}
-	err = unix.Bind(fd, &unix.SockaddrUnix{}) // the guard answers to the abstract name that the kernel gives it
+	err = unix.Bind(fd, &unix.SockaddrUnix{}) // the guard responds to the abstract name that the kernel gives it
 	if err == nil {
 		err = unix.Connect(fd, &unix.SockaddrUnix{Name: c.path})
 	}
@@ -59,8 +59,8 @@ func (c *Client) connect() error {
 	return nil
 }
 
-// Lease returns until when this boot of the node may run a service at an epoch. ok is false if
-// there is no lease, or if it has ended. In maintenance mode a lease does not end before that does.
+// Lease returns the time until which this boot of the node may run a service at an epoch. ok is false if there is
+// no lease, or if it has expired. A lease does not expire during maintenance mode.
 func (c *Client) Lease(ctx context.Context, service core.ServiceName, epoch core.Epoch) (until boottime.Time, ok bool, err error) {
 	if strings.ContainsAny(string(service), " \n") || service == "" {
 		return 0, false, fmt.Errorf("get lease from guard: %w: service %q", ErrRefused, service)
@@ -121,7 +121,7 @@ func (c *Client) Close() error {
 	return err
 }
 
-// call sends a request and returns its answer.
+// call sends a request and returns its response.
 func (c *Client) call(ctx context.Context, request string) (string, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +141,7 @@ func (c *Client) call(ctx context.Context, request string) (string, error) {
 	return answer, err
 }
 
-// exchange ignores late answers to earlier requests.
+// exchange ignores late responses to earlier requests.
 func (c *Client) exchange(ctx context.Context, request string) (string, error) {
 	deadline := time.Now().Add(callTimeout)
 	if by, ok := ctx.Deadline(); ok && by.Before(deadline) {

@@ -50,8 +50,8 @@ func WriteConf(runDir string, c Conf) error {
 	return nil
 }
 
-// Marshal returns the text of guard.conf. Each line is "KEY VALUE". The last one is "end", so that
-// half a file is detected.
+// Marshal returns the content of guard.conf. Each line is "KEY VALUE". The last one is "end", so that half a file
+// is detected.
 func (c Conf) Marshal() []byte {
 	var b []byte
 	b = fmt.Appendf(b, "keepone-guard 1\ncluster %s\nnode %s\nheartbeat %d\nlease %d\n", c.Cluster, c.Node, c.Heartbeat, c.Lease)
@@ -71,7 +71,7 @@ func (c Conf) Marshal() []byte {
 	return append(b, "end\n"...)
 }
 
-// ParseConf reads the text of guard.conf.
+// ParseConf parses the content of guard.conf.
 func ParseConf(text []byte) (Conf, error) {
 	lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
 	if lines[0] != "keepone-guard 1" || lines[len(lines)-1] != "end" || len(lines) < 2 {

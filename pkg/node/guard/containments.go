@@ -37,7 +37,7 @@ func (c *containments) start(ctx context.Context, n Node, r release.Record) {
 	})
 }
 
-// take returns the containments that have ended since the last call.
+// take returns the containments that have finished since the last call.
 func (c *containments) take() []containment {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,7 +46,7 @@ func (c *containments) take() []containment {
 	return ended
 }
 
-// wait returns when all containments have ended. Each has a time limit.
+// wait returns when all containments have finished. Each has a timeout.
 func (c *containments) wait() {
 	for _, join := range c.joins {
 		join()

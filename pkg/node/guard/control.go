@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// guard.sock takes datagrams "ID VERB ARGS" and answers with "ID TEXT". A request and its answer
-// are one datagram each, so that a client that does not read can't block the guard.
+// guard.sock takes datagrams "ID VERB ARGS" and responds with "ID TEXT". A request and its response are one
+// datagram each, so that a client that does not read can't block the guard.
 const (
 	controlName = "guard.sock"
 	maxRequest  = 512
@@ -54,7 +54,7 @@ func (c *controlSocket) close() {
 	_ = os.Remove(c.path)
 }
 
-// serve answers the requests that are waiting.
+// serve handles the requests that are waiting.
 func (c *controlSocket) serve() {
 	buf, oob := make([]byte, maxRequest), make([]byte, unix.CmsgSpace(unix.SizeofUcred))
 	for range maxReceive {
@@ -84,7 +84,7 @@ func allowed(oob []byte) bool {
 	return err == nil && (cred.Uid == 0 || int(cred.Uid) == os.Geteuid())
 }
 
-// answer returns the answer to a request: the words of its text without the ID.
+// answer returns the response to a request, which is given as its words without the ID.
 func (g *Guard) answer(request []string) string {
 	switch {
 	case len(request) == 3 && request[0] == "lease":

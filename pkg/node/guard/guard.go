@@ -1,7 +1,6 @@
-// Package guard keeps the leases of a node. The process keepone-guard sends heartbeats, takes the
-// leader's acknowledgements and contains each service whose lease has ended (I5). It must work when
-// the rest of the node fails. So it uses no Raft, TLS or cgo, and its only configuration is
-// guard.conf.
+// Package guard keeps the leases of a node. The process keepone-guard sends heartbeats, takes the leader's
+// acknowledgements and contains each service whose lease has expired (I5). It must work when the rest of the node
+// fails. So it uses no Raft, TLS or cgo, and its only configuration is guard.conf.
 //
 // The package also has the leader's side of the leases, and the part of the daemon that receives
 // heartbeats.
@@ -35,8 +34,7 @@ type Node interface {
 	// arrived, and after Wake.
 	Wait(ctx context.Context, until boottime.Time)
 	Wake() // any goroutine may call it
-	// Contain makes sure that no process of a service can run and that its link is down. It ends
-	// within a time limit.
+	// Contain makes sure that no process of a service can run and that its link is down. It returns within a timeout.
 	Contain(ctx context.Context, r release.Record, reason string) release.ContainResult
 	HasNoProcess(r release.Record) bool
 }
@@ -85,7 +83,7 @@ type Guard struct {
 	watchdog     watchdogState
 	problems     *problems
 	containments containments
-	serve        func() // answers the requests that wait. nil: there are none
+	serve        func() // handles the requests that wait. nil: there are none
 }
 
 type lastAck struct {
@@ -111,13 +109,13 @@ func New(c Config) *Guard {
 	return g
 }
 
-// Run works until ctx ends. It then waits for the containments that it has started, and stops the
-// watchdog if no service depends on it.
+// Run works until ctx is done. It then waits for the containments that it has started, and stops the watchdog if
+// no service depends on it.
 func (g *Guard) Run(ctx context.Context) {
 	next := g.Node.Now()
 	for ctx.Err() == nil {
-		// I5: ended leases come first. After a pause or a suspend they may have ended long ago,
-		// whatever acknowledgements are waiting.
+		// I5: expired leases come first. After a pause or a suspend they may have expired long ago, whatever
+		// acknowledgements are waiting.
 		now := g.Node.Now()
 		g.containExpired(ctx, now)
 		g.collectResults(now)
@@ -273,7 +271,7 @@ func (g *Guard) Lease(id GrantID) (until boottime.Time, ok bool) {
 // Deadline returns when a grant's service must be contained.
 func (g *Guard) Deadline(id GrantID) boottime.Time { return g.leases.Deadline(id) }
 
-// containExpired starts to contain each service whose lease has ended (I5).
+// containExpired starts to contain each service whose lease has expired (I5).
 func (g *Guard) containExpired(ctx context.Context, now boottime.Time) {
 	for _, r := range g.services.expired(now) {
 		g.problems.log.Warn("lease has ended: stopping the service on this node", "service", r.Service, "epoch", r.Epoch,
@@ -282,7 +280,7 @@ func (g *Guard) containExpired(ctx context.Context, now boottime.Time) {
 	}
 }
 
-// collectResults takes the results of the containments that have ended.
+// collectResults takes the results of the containments that have finished.
 func (g *Guard) collectResults(now boottime.Time) {
 	for _, c := range g.containments.take() {
 		before, after, known := g.services.contained(c.record, c.result, now)

@@ -64,9 +64,9 @@ func setRealtime() error {
 	return nil
 }
 
-// lockProgram reads the whole program into memory and keeps it there. The code that contains a
-// service may run for the first time when a lease ends. If it had to be read from a disk that
-// hangs, the service would continue (I5).
+// lockProgram reads the whole program into memory and keeps it there. The code that contains a service may run for
+// the first time when a lease expires. If it had to be read from a disk that hangs, the service would continue
+// (I5).
 func lockProgram() error {
 	own, err := os.Readlink("/proc/self/exe")
 	if err != nil {

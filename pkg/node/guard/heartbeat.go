@@ -19,14 +19,14 @@ type HeldService struct {
 	State ServiceState
 }
 
-// ServiceState says whether a service is contained on its node.
+// ServiceState reports whether a service is contained on its node.
 type ServiceState uint8
 
 // The states of a held service.
 const (
 	ServiceRunning   ServiceState = iota // a process of it may run
 	ServiceContained                     // no process of it can run. It may still be mounted and mapped
-	ServiceStuck                         // its lease has ended and it can't be contained
+	ServiceStuck                         // its lease has expired and it can't be contained
 )
 
 func (s ServiceState) String() string {
@@ -58,8 +58,8 @@ type Heartbeat struct {
 	Services []HeldService
 }
 
-// Ack is the leader's answer to a heartbeat. The leader sends it only after a majority has
-// confirmed its leadership since the heartbeat arrived.
+// Ack is the leader's response to a heartbeat. The leader sends it only after a majority has confirmed its
+// leadership since the heartbeat arrived.
 type Ack struct {
 	Cluster     string
 	Node        core.NodeName // the leader

@@ -33,7 +33,7 @@ const (
 	// maxSent heartbeats cover 50 s at the default interval. An acknowledgement of an older one
 	// would not renew anything.
 	maxSent = 256
-	// forgetAfter is how long an ended lease is remembered.
+	// forgetAfter is how long an expired lease is remembered.
 	forgetAfter = 10 * time.Minute
 	// maxGrants is more than a heartbeat can name.
 	maxGrants = 256
@@ -45,8 +45,8 @@ var (
 	ErrOldTerm = errors.New("acknowledgement from a leader of an earlier term")
 )
 
-// NewLeases returns leases without any grant. lease is the grace for a record that never had a
-// lease, until an acknowledgement says how long a lease is.
+// NewLeases returns leases without any grant. lease is the grace for a record that never had a lease, until an
+// acknowledgement states the lease duration.
 func NewLeases(lease time.Duration) *Leases {
 	return &Leases{until: map[GrantID]boottime.Time{}, renewedBy: map[GrantID]boottime.Time{}, seen: map[GrantID]boottime.Time{}, lease: lease}
 }
@@ -71,7 +71,7 @@ func (l *Leases) wasSent(s sentHeartbeat) bool {
 // Acknowledge renews leases, and reports whether anything has changed. The caller has checked MAC,
 // cluster and boot.
 //
-//   - A lease starts when this node sent the heartbeat. So a slow answer makes it shorter, never
+//   - A lease starts when this node sent the heartbeat. So a slow response makes it shorter, never
 //     longer (I5).
 //   - Only the grants that the acknowledgement names are renewed (I4).
 //   - The acknowledgement of the newest heartbeat counts, even if it makes a lease shorter. A new
@@ -102,8 +102,7 @@ func (l *Leases) Acknowledge(a Ack, now boottime.Time) (changed bool, err error)
 		l.order = order
 		end := boottime.Time(0)
 		if a.Maintenance > 0 {
-			// I5: it must not end after the leader's, even if this node's clock is the slowest
-			// allowed.
+			// I5: it must not expire after the leader's, even if this node's clock is the slowest allowed.
 			end = a.Sent.Add(a.Maintenance - a.Maintenance/core.ClockRate)
 		}
 		changed = changed || end != l.maintenance
@@ -138,8 +137,8 @@ func (l *Leases) Deadline(id GrantID) boottime.Time {
 	return max(until, l.maintenance)
 }
 
-// Lease returns the end of the lease that the leader has acknowledged for a grant. ok is false if
-// it has none, or if it has ended. Maintenance mode extends a lease, but does not give one (I4).
+// Lease returns the end of the lease that the leader has acknowledged for a grant. ok is false if it has none, or
+// if it has expired. Maintenance mode extends a lease, but does not give one (I4).
 func (l *Leases) Lease(id GrantID, now boottime.Time) (until boottime.Time, ok bool) {
 	until, had := l.until[id]
 	if !had {
@@ -149,9 +148,9 @@ func (l *Leases) Lease(id GrantID, now boottime.Time) (until boottime.Time, ok b
 	return until, now < until
 }
 
-// Revoke ends every lease and ignores acknowledgements of earlier heartbeats. The guard calls it
-// when it has stopped the watchdog: the leader relies on the watchdog that was armed when these
-// leases were given (I5). Acknowledgements of later heartbeats give new leases.
+// Revoke cancels every lease and ignores acknowledgements of earlier heartbeats. The guard calls it when it has
+// stopped the watchdog: the leader relies on the watchdog that was armed when these leases were given (I5).
+// Acknowledgements of later heartbeats give new leases.
 func (l *Leases) Revoke() {
 	clear(l.until)
 	clear(l.renewedBy)
@@ -164,7 +163,7 @@ func (l *Leases) InMaintenance(now boottime.Time) bool { return now < l.maintena
 // Term returns the highest Raft term of an acknowledgement.
 func (l *Leases) Term() uint64 { return l.term }
 
-// Prune removes leases that ended long ago and whose service has no record here.
+// Prune removes leases that expired long ago and whose service has no record here.
 func (l *Leases) Prune(now boottime.Time, held func(GrantID) bool) {
 	for id, until := range l.until {
 		if now.Sub(until) > forgetAfter && !held(id) {

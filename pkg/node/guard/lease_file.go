@@ -16,10 +16,9 @@ import (
 // CLOCK_BOOTTIME, which restarts with the node, and so the file is in the run directory, which is
 // lost with the node.
 //
-// An old file has earlier deadlines than the last guard knew, so that a restarted guard contains
-// too soon at worst. Without the file, running services are contained at once (I5). This stops no
-// service that has a lease: before it starts, an activation asks the guard for the lease, and the
-// guard has saved it by then.
+// An old file has earlier deadlines than the last guard knew, so that a restarted guard contains too soon at
+// worst. Without the file, running services are contained at once (I5). This stops no service that has a lease:
+// before it starts, an activation queries the guard for the lease, and the guard has saved it by then.
 const leasesName = "guard.leases"
 
 // Encode returns the content of guard.leases. Its lines are "term N", "maintenance N TERM SEQ",

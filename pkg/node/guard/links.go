@@ -88,8 +88,8 @@ func (l *udpLinks) encode(h *Heartbeat, key *Key) ([]byte, error) {
 	return datagram, err
 }
 
-// ReceiveAck implements Links. It drops invalid datagrams silently, because any host can send them.
-// After maxReceive datagrams of a link it goes to the next one, so that a flood ends.
+// ReceiveAck implements Links. It drops invalid datagrams silently, because any host can send them. After
+// maxReceive datagrams of a link it goes to the next one, so that a flood can't block the guard.
 func (l *udpLinks) ReceiveAck() (Ack, bool) {
 	for ; l.next < len(l.sockets); l.next, l.received = l.next+1, 0 {
 		for l.received < maxReceive {

@@ -63,7 +63,7 @@ func (m *machine) close() {
 	_ = unix.Close(m.timer)
 }
 
-// watch makes Wait return when fd can be read. The kernel ends that when fd is closed.
+// watch makes Wait return when fd can be read. The kernel removes the watch when fd is closed.
 func (m *machine) watch(fd int) error {
 	var errno error
 	err := m.raw.Control(func(epoll uintptr) {

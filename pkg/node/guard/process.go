@@ -15,7 +15,7 @@ type Options struct {
 	RunDir       string
 	ConfFile     string // of a host without keeponed. Empty: guard.conf in RunDir
 	Log          *slog.Logger
-	OpenWatchdog func(device string, timeout time.Duration) (Watchdog, error) // nil: there is none
+	OpenWatchdog func(device string, timeout time.Duration) (Watchdog, error) // nil if there is none
 	OnBeat       func()                                                       // called after each heartbeat. It must not block. nil: none
 }
 
@@ -47,7 +47,7 @@ func NewProcess(o Options) (*Process, error) {
 	return p, nil
 }
 
-// Run works until ctx ends. It returns an error only if it can't start.
+// Run works until ctx is done. It returns an error only if it can't start.
 func (p *Process) Run(ctx context.Context) error {
 	if err := p.machine.open(); err != nil {
 		return fmt.Errorf("start guard: %w", err)

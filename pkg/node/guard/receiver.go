@@ -69,7 +69,7 @@ func NewReceiver(conf ReceiverConf) (*Receiver, error) {
 	return r, nil
 }
 
-// Run delivers heartbeats until ctx ends. It then closes the sockets and returns nil.
+// Run delivers heartbeats until ctx is done. It then closes the sockets and returns nil.
 func (r *Receiver) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, r.close)
 	defer stop()

@@ -35,8 +35,8 @@ func newServices(l *Leases) *services {
 // grant is new.
 func (s *services) update(r release.Record, seen boottime.Time) (isNew bool) {
 	if r.Marks.Vacated {
-		// Heartbeats still name it while no process runs: without a daemon, the cluster has not
-		// been told that it is vacated.
+		// Heartbeats still name it while no process runs: without a daemon, the cluster has not been informed that
+		// it is vacated.
 		s.all[r.Service] = &service{record: r, state: ServiceContained, vacated: true}
 		return false
 	}
@@ -77,8 +77,8 @@ func (s *services) known(name core.ServiceName) bool {
 // has reports whether the grant has a record here and is not vacated.
 func (s *services) has(id GrantID) bool { return s.known(id.Service) && s.all[id.Service].id() == id }
 
-// expired returns the records whose lease has ended, sorted by service (I5). The caller must
-// contain each one and then call contained.
+// expired returns the records whose lease has expired, sorted by service (I5). The caller must contain each one
+// and then call contained.
 func (s *services) expired(now boottime.Time) []release.Record {
 	var records []release.Record
 	for _, svc := range s.all {
@@ -164,7 +164,7 @@ func (s *services) held() []HeldService {
 	return held
 }
 
-// needWatchdog reports whether a service must be contained when its lease ends.
+// needWatchdog reports whether a service must be contained when its lease expires.
 func (s *services) needWatchdog(now boottime.Time) bool {
 	if s.leases.InMaintenance(now) {
 		return false

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Status is what the guard knows. `keepone status` shows it when the daemon does not answer.
+// Status is what the guard knows. `keepone status` shows it when the daemon does not respond.
 type Status struct {
 	Version     string          `json:"version"`
 	Node        core.NodeName   `json:"node"`
@@ -25,10 +25,9 @@ type Status struct {
 	Warnings    []string        `json:"warnings"` // what the guard can't do
 }
 
-// WatchdogStatus says whether the watchdog resets the node if its guard hangs or can't contain a
-// service.
+// WatchdogStatus reports whether the watchdog resets the node if its guard hangs or can't contain a service.
 type WatchdogStatus struct {
-	Device      string        `json:"device"` // empty: none is configured
+	Device      string        `json:"device"` // empty if none is configured
 	Armed       bool          `json:"armed"`
 	Timeout     time.Duration `json:"timeout"` // that the device really uses
 	Reason      string        `json:"reason"`  // why it is not armed
@@ -41,7 +40,7 @@ type ServiceStatus struct {
 	Epoch   core.Epoch       `json:"epoch"`
 	Run     int              `json:"attempt"`
 	State   string           `json:"state"` // running, contained, stuck
-	Lease   time.Duration    `json:"lease"` // time left of it. Negative: since it ended
+	Lease   time.Duration    `json:"lease"` // time left of it. Negative: since it expired
 	Reasons []string         `json:"reasons"`
 }
 

@@ -11,8 +11,8 @@ import (
 // stops a service that the guard can't contain (I5).
 type Watchdog interface {
 	KeepAlive() error
-	// Timeout returns the timeout that the device really uses. An error says why the watchdog can't
-	// be relied on. It must be petted all the same.
+	// Timeout returns the timeout that the device really uses. An error explains why the watchdog can't be relied
+	// on. It must be petted all the same.
 	Timeout() (time.Duration, error)
 	CausedReset() bool   // it caused the last reset of the node
 	Stop() error         // after an error it is still running
@@ -28,7 +28,7 @@ type WatchdogConf struct {
 // watchdogState is the guard's watchdog. Only the loop's goroutine uses it: a loop that hangs must
 // not be petted for.
 type watchdogState struct {
-	device      Watchdog // nil: none is open
+	device      Watchdog // nil if none is open
 	conf        WatchdogConf
 	retryAt     boottime.Time // it is not opened before
 	reason      string        // why it is not armed. Empty if it is, or if none is configured
@@ -51,8 +51,7 @@ func (w *watchdogState) timeout() time.Duration {
 	return timeout
 }
 
-// updateWatchdog opens or closes the watchdog as guard.conf says, and pets it. An open watchdog is
-// always armed.
+// updateWatchdog opens or closes the watchdog according to guard.conf, and pets it. An open watchdog is always armed.
 func (g *Guard) updateWatchdog(now boottime.Time) {
 	want, w := g.conf.Watchdog, &g.watchdog
 	// I5: a service that started under this watchdog relies on it, so it stays until none does.
@@ -123,8 +122,8 @@ func (g *Guard) replaceWatchdog(want WatchdogConf) {
 	g.watchdog = watchdogState{}
 }
 
-// closeWatchdog is the last step of a guard that ends. While a service needs the watchdog, it keeps
-// running (I5). The next guard opens it in time. If none starts, a reset stops the service.
+// closeWatchdog is the last step of an exiting guard. While a service needs the watchdog, the watchdog stays armed
+// (I5). The next guard opens it in time. If none starts, a reset stops the service.
 func (g *Guard) closeWatchdog() {
 	if g.watchdog.device == nil {
 		return

@@ -24,7 +24,7 @@ const (
 	databaseTimeout   = 3 * time.Second // for both
 )
 
-// databases tells a wrong password from a database that is down. OpenNebula refuses every login in both cases.
+// databases distinguishes a wrong password from a database that is down. OpenNebula refuses every login in both cases.
 type databases struct {
 	mu    sync.Mutex
 	known map[core.ServiceName]databaseState
@@ -32,7 +32,7 @@ type databases struct {
 
 type databaseState struct {
 	at   time.Time
-	down string // why it does not work; empty: it does, or it is not known
+	down string // why it does not work; empty if it does, or it is not known
 	hint string // what else can be wrong than the password
 }
 

@@ -25,7 +25,7 @@ import (
 type Prober struct {
 	unseal func(string) (string, error)
 	exec   func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error)
-	// dial connects to a service; nil: over this node's network
+	// dial connects to a service. If it is nil, this node's network is used.
 	dial func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
 	log  *slog.Logger
 

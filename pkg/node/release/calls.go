@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// pendingCalls makes calls that may hang in the kernel. The thread or process of a call that hangs
-// can't be ended. So there is at most one call for each key, and a caller that repeats it waits for
-// that one.
+// pendingCalls makes calls that may hang in the kernel. The thread or process of a call that hangs can't be
+// killed. So there is at most one call for each key, and a caller that repeats it waits for that one.
 type pendingCalls struct {
 	mu    sync.Mutex
 	byKey map[string]*pendingCall
@@ -34,7 +33,7 @@ func (c *pendingCalls) doOnce(key string, limit time.Duration, f func() error) e
 	case <-one.returned:
 	case <-late.C:
 		select {
-		case <-one.returned: // a busy machine looks here only after the limit
+		case <-one.returned: // a busy machine gets here only after the timeout
 		default:
 			return fmt.Errorf("%s: %w", key, errStillRunning)
 		}
@@ -43,9 +42,9 @@ func (c *pendingCalls) doOnce(key string, limit time.Duration, f func() error) e
 	return one.err
 }
 
-// doFresh is for a question whose answer may have changed. It waits until an earlier call with the
-// key has ended, and then makes its own. It returns when ctx ends, or shortly later if that ends
-// the call.
+// doFresh is like doOnce for a query whose result may have changed. It waits until an earlier call with the key
+// has returned, and then makes its own. It returns when ctx is done, or shortly afterwards if that cancels the
+// call.
 func (c *pendingCalls) doFresh(ctx context.Context, key string, f func() error) error {
 	for {
 		one, ours := c.start(key, f)

@@ -213,8 +213,7 @@ var guardProgram = sync.OnceValue(func() string {
 	return guard
 })
 
-// inChild makes one call in a child process. If ctx ends first, the outcome is unknown: the call
-// may still happen.
+// inChild makes one call in a child process. If ctx is done first, the outcome is unknown: the call may still happen.
 func inChild(ctx context.Context, args ...string) error {
 	return inChildProgram(ctx, "/proc/self/exe", args...)
 }
@@ -223,7 +222,7 @@ func inChild(ctx context.Context, args ...string) error {
 // child hangs, the same call waits for it instead of starting another child.
 func inChildProgram(ctx context.Context, program string, args ...string) error {
 	return kernelCalls.doFresh(ctx, strings.Join(args, " "), func() error {
-		cmd := exec.CommandContext(ctx, program) // killed when ctx ends
+		cmd := exec.CommandContext(ctx, program) // killed when ctx is done
 		cmd.Args = append([]string{childName}, args...)
 		cmd.Env = []string{"GOMAXPROCS=1"}
 		return childError(ctx, args[0], cmd.Run())

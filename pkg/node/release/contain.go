@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// containGrant contains every run of the record's grant, because the lease that has ended was the
-// grant's. That includes a run that was started since the guard read the record (I5).
+// containGrant contains every run of the record's grant, because the expired lease was the grant's. That includes
+// a run that was started since the guard read the record (I5).
 func (h *host) containGrant(ctx context.Context, runDir string, r Record, reason string) ContainResult {
 	last := r
 	last.Run = math.MaxInt
@@ -23,9 +23,8 @@ func (h *host) containGrant(ctx context.Context, runDir string, r Record, reason
 //  2. The kill, which waits for nothing.
 //  3. The links, so that the service is silent even if its processes take long to exit.
 //
-// With dyingCounts, processes count as contained that were killed and can't exit because their disk
-// does not answer. They never run again (I5). A caller that unmounts the volume next needs them
-// gone.
+// With dyingCounts, processes count as contained that were killed and can't exit because their disk does not
+// respond. They never run again (I5). A caller that unmounts the volume next needs them gone.
 func (h *host) contain(ctx context.Context, runDir string, r Record, reason string, limit time.Duration, dyingCounts bool) ContainResult {
 	started := time.Now()
 	h = h.sparingLaterRuns(runDir, r)
@@ -64,8 +63,7 @@ func (h *host) contain(ctx context.Context, runDir string, r Record, reason stri
 	return c
 }
 
-// emptyCgroup kills the cgroup again and again until it is empty. It tries at least once, even if
-// ctx has ended.
+// emptyCgroup kills the cgroup again and again until it is empty. It tries at least once, even if ctx is done.
 func (h *host) emptyCgroup(ctx context.Context, path string, limit time.Duration) error {
 	var killed time.Time
 	var killErr error

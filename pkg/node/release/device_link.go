@@ -73,8 +73,8 @@ func CheckLinkPath(path string) error {
 	return nil
 }
 
-// UnlinkDevice removes the service's device link. It removes nothing that is not a symbolic link.
-// It is no error if there is none.
+// UnlinkDevice removes the service's device link. It removes nothing that is not a symbolic link. It is not an
+// error if there is none.
 func UnlinkDevice(runDir string, service core.ServiceName) error {
 	path := DeviceLink(runDir, service)
 	if checkName(service) != nil || CheckLinkPath(path) != nil {

@@ -76,8 +76,8 @@ func (k kernelDevices) findLayers(service core.ServiceName) ([]string, error) {
 	return append(tops, below...), nil
 }
 
-// imageBelow returns the kernel mapping below a cache. A cache still answers reads when the storage
-// client was cut off. For a device without a cache it returns the device itself.
+// imageBelow returns the kernel mapping below a cache. A cache still serves reads when the storage client was cut
+// off. For a device without a cache it returns the device itself.
 func (k kernelDevices) imageBelow(device string) string {
 	slaves := filepath.Join(k.sys, "block", filepath.Base(device), "slaves")
 	cached, _ := filepath.Glob(filepath.Join(slaves, "dm-*"))
@@ -183,7 +183,7 @@ func callDeviceMapper(control int, request uint, uuid string, flags uint32, payl
 	return answer[head.Data_start:], nil
 }
 
-// hasDirtyBlocks reads the answer to DM_TABLE_STATUS.
+// hasDirtyBlocks reads the response to DM_TABLE_STATUS.
 func hasDirtyBlocks(status []byte) bool {
 	target := (*unix.DmTargetSpec)(unsafe.Pointer(&status[0]))
 	return unix.ByteSliceToString(target.Target_type[:]) == "cache" && isCacheDirty(unix.ByteSliceToString(status[unix.SizeofDmTargetSpec:]))

@@ -100,8 +100,8 @@ func (k kernelDevices) findLoops(ctx context.Context, want deviceQuery) ([]strin
 	return found, errors.Join(errs...)
 }
 
-// backedBy asks a loop device for the FUSE connection of its file. That may hang or fail when the
-// connection is dead. Then the device matches if both its name and its path are as recorded.
+// backedBy queries a loop device for the FUSE connection of its file. That may hang or fail when the connection is
+// dead. Then the device matches if both its name and its path are as recorded.
 func (kernelDevices) backedBy(ctx context.Context, device string, want deviceQuery, samePath bool) (bool, error) {
 	recorded := device == want.device && samePath
 	if want.connection == 0 {

@@ -27,15 +27,15 @@ const FrozenFile = "frozen"
 const freezeLock = "freeze.lock"
 
 const (
-	// freezeTimeout is when the freezer thaws by itself, counted from the order to freeze. The
-	// service must never wait for more than 200 ms.
+	// freezeTimeout is when the freezer thaws by itself, counted from the request to freeze. The service must
+	// never wait for more than 200 ms.
 	freezeTimeout = 140 * time.Millisecond
 	// spareTimeout is when the second process thaws, in case that the freezer hangs.
 	spareTimeout = 170 * time.Millisecond
-	// writeBackTimeout bounds the write-back before a freeze.
+	// writeBackTimeout is the timeout for the write-back before a freeze.
 	writeBackTimeout = 30 * time.Second
-	// thawTimeout bounds one attempt to thaw. The kernel may wait for the storage. It is less than
-	// the margins in the time limit of a stop.
+	// thawTimeout is the timeout for one attempt to thaw. The kernel may wait for the storage. It is less than the
+	// margins in the timeout of a stop.
 	thawTimeout = time.Second
 )
 
@@ -92,8 +92,7 @@ func (h *host) volumeMount(r Record) (Mount, error) {
 	return Mount{}, ErrNotMounted
 }
 
-// ThawLeft thaws the file system of a service if a freeze of it was not ended. It does nothing
-// otherwise.
+// ThawLeft thaws the file system of a service if an interrupted freeze has left it frozen. It does nothing otherwise.
 func ThawLeft(ctx context.Context, runDir string, service core.ServiceName) error {
 	if _, err := os.Stat(filepath.Join(Dir(runDir, service), FrozenFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -127,8 +126,8 @@ func (h *host) thawLeft(ctx context.Context, runDir string, r Record) error {
 	return nil
 }
 
-// ThawStale thaws every service's file system whose freeze should have ended long ago. The daemon
-// calls it regularly, in case that all processes of a freeze have died.
+// ThawStale thaws every service's file system whose freeze has lasted far too long. The daemon calls it regularly,
+// in case all processes of a freeze have died.
 func ThawStale(ctx context.Context, runDir string) error {
 	frozen, err := filepath.Glob(filepath.Join(ServicesDir(runDir), "*", FrozenFile))
 	errs := []error{err}
@@ -143,7 +142,7 @@ func ThawStale(ctx context.Context, runDir string) error {
 // freezer is a running childFreeze.
 type freezer struct {
 	cmd   *exec.Cmd
-	order io.WriteCloser // its end is the order to thaw
+	order io.WriteCloser // closing it requests the thaw
 	lines *bufio.Reader
 }
 

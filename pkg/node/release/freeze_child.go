@@ -50,7 +50,7 @@ func openVolume(path, major, minor string) (int, error) {
 // thawVolume returns EINVAL if the file system is not frozen.
 func thawVolume(fd int) error { return unix.IoctlSetInt(fd, ioctlThaw, 0) }
 
-// childThaw thaws a file system. One that is not frozen is no error.
+// childThaw thaws a file system. One that is not frozen is not an error.
 func childThaw(args []string) error {
 	if len(args) != 3 {
 		return unix.EINVAL
@@ -62,8 +62,8 @@ func childThaw(args []string) error {
 	return ignoreErrno(thawVolume(fd), unix.EINVAL)
 }
 
-// childFreeze freezes a file system until its standard input ends, and for freezeTimeout at most. Its
-// output has a line when the file system is frozen, and one with the time that this took in all.
+// childFreeze freezes a file system until its standard input is closed, and for freezeTimeout at most. Its output
+// has a line when the file system is frozen, and one with the time that this took in all.
 func childFreeze(args []string) error {
 	if len(args) != 4 {
 		return unix.EINVAL
@@ -88,7 +88,7 @@ func childFreeze(args []string) error {
 		}
 	}
 	select {
-	case <-ordered: // its caller has ended
+	case <-ordered: // its caller has exited
 		return nil
 	default:
 	}
@@ -124,7 +124,7 @@ func childFreeze(args []string) error {
 	took := time.Since(began)
 	_ = os.Remove(record)
 	_ = spare.dismiss()
-	_ = unix.Close(fd) // the volume can be unmounted when the caller reads the answer
+	_ = unix.Close(fd) // the volume can be unmounted when the caller reads the response
 	fmt.Printf("%s%s\n", took, lost)
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 // The parts of the kernel that a stop uses. Tests have fakes of them. The lab tests check that the
 // real ones behave in the same way.
 type (
-	// cgroupTree is cgroup v2. After an error the answer is unknown.
+	// cgroupTree is cgroup v2. After an error the response is unknown.
 	cgroupTree interface {
 		Populated(path string) (bool, error) // whether a process is in it or below it. false if it does not exist
 		Kill(path string) error              // sends SIGKILL to all processes in it and below it, once
@@ -20,7 +20,7 @@ type (
 	}
 	// linkTable is the network links of the host.
 	linkTable interface {
-		Find(name string) (index int, err error) // 0: there is none. It never waits
+		Find(name string) (index int, err error) // 0 if there is none. It never waits
 		Down(index int) error                    // may hang
 		LeaveBridge(index int) error             // may hang
 	}
@@ -55,7 +55,7 @@ type host struct {
 	sparesLaterRuns bool // see sparingLaterRuns
 }
 
-// kernelCalls has the calls of this process that may hang, whichever stop made them.
+// kernelCalls tracks the calls of this process that may hang, whichever stop made them.
 var kernelCalls pendingCalls
 
 func system() *host {
@@ -76,8 +76,8 @@ func nextPoll(waited time.Duration) time.Duration { return max(pollInterval, wai
 
 var errTimedOut = errors.New("timed out")
 
-// waitForFact is waitFor with one more check after the limit. It is for facts that do not depend on
-// a call that the limit has interrupted. On a busy machine, waitFor may check them too late.
+// waitForFact is waitFor with one more check after the timeout. It is for facts that do not depend on a call that
+// the timeout has interrupted. On a busy machine, waitFor may check them too late.
 func waitForFact(ctx context.Context, limit time.Duration, done func() (bool, error)) error {
 	err := waitFor(ctx, limit, done)
 	if err != nil {
@@ -88,8 +88,7 @@ func waitForFact(ctx context.Context, limit time.Duration, done func() (bool, er
 	return err
 }
 
-// waitFor calls done until it returns true. It returns the last error of done when limit has passed
-// or ctx has ended.
+// waitFor calls done until it returns true. It returns the last error of done when limit has passed or ctx is done.
 func waitFor(ctx context.Context, limit time.Duration, done func() (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -20,10 +20,10 @@ type initInfo struct {
 // systemdShutdownSignal is SIGRTMIN+3. As an init, systemd shuts down when it gets it (systemd(1)).
 const systemdShutdownSignal = 37
 
-// ShutDown sends the shutdown signal to a container's init and waits until it has exited. The
-// kernel drops a signal that an init neither handles nor blocks, as right after its start. So the
-// signal is sent again when the init begins to handle it. Otherwise it is sent once: some programs
-// take a second signal as an order to exit at once.
+// ShutDown sends the shutdown signal to a container's init and waits until it has exited. The kernel drops a
+// signal that an init neither handles nor blocks, as right after its start. So the signal is sent again when the
+// init begins to handle it. Otherwise it is sent once: some programs take a second signal as a request to exit at
+// once.
 func (p Process) ShutDown(ctx context.Context, signal int) error {
 	last := p.readInitInfo(signal)
 	if err := p.Signal(last.signal); err != nil {

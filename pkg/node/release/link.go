@@ -47,7 +47,7 @@ func (netLinks) LeaveBridge(index int) error {
 	return setLink(b)
 }
 
-// setLink sends a request. Netlink answers within the call that sends it.
+// setLink sends a request. Netlink responds within the call that sends it.
 func setLink(request []byte) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 	if err != nil {

@@ -19,9 +19,9 @@ var ErrBusy = errors.New("another activation of the service is running")
 // lockPoll is the time between two attempts to take a lock.
 const lockPoll = 20 * time.Millisecond
 
-// Lock takes the service's lock, so that there is one activation at a time. It waits for the lock
-// until ctx ends, and then returns ErrBusy. The lock is released by unlock, or when the process
-// exits. A stop does not take it, because it must not wait for a paused starter (I7).
+// Lock takes the service's lock, so that there is one activation at a time. It waits for the lock until ctx is
+// done, and then returns ErrBusy. The lock is released by unlock, or when the process exits. A stop does not take
+// it, because it must not wait for a paused starter (I7).
 func Lock(ctx context.Context, runDir string, service core.ServiceName) (unlock func(), err error) {
 	return lockFile(ctx, runDir, service, "lock")
 }

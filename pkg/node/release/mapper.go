@@ -21,8 +21,8 @@ type Mapper struct {
 	Image      string // pool[/namespace]/image
 }
 
-// MapperExit is what a mapper writes into mapper-exit.json as its last act. The volume is vacated
-// only if it says flushed and unlocked, with no error.
+// MapperExit is what a mapper writes into mapper-exit.json as its last act. The volume is vacated only if it
+// reports flushed and unlocked, with no error.
 type MapperExit struct {
 	Process         // the mapper's own, so that an old file is not taken for a new mapper's
 	Flushed  bool   `json:"flushed"`  // all writes that it acknowledged are in the cluster (I8)

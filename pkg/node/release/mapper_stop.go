@@ -22,9 +22,9 @@ func mapperOf(runDir string, r Record) Process {
 // act, that it has flushed and unlocked the image without an error.
 func (t *teardown) stopMapper(ctx context.Context) error {
 	mapper := mapperOf(t.runDir, t.record)
-	// A kernel mapping has no such process. Its writes are flushed and its lock is released when
-	// the kernel has answered the order to remove the device, for which unmap waits. A mapper.json
-	// is from an earlier mapper then.
+	// A kernel mapping has no such process. Its writes are flushed and its lock is released when the kernel has
+	// completed the request to remove the device, for which unmap waits. A mapper.json is from an earlier mapper
+	// then.
 	if mapper.PID == 0 || t.record.Storage.Kind.ByKernel() {
 		return t.checkNoMapper()
 	}

@@ -17,10 +17,10 @@ type Marks struct {
 	ShutdownRequested bool   // its init was asked to shut down
 	Contained         bool   // no process of it can run, and its link is down
 	Locking           bool   // the kernel was told to lock the image, and the result is unknown: a dead client may hold the lock
-	Unmapping         bool   // an order to unmap was given and not answered yet: the storage client may still exist
+	Unmapping         bool   // an unmap request is pending: the storage client may still exist
 	Dirty             bool   // it could not be flushed, unmounted and unmapped without an error. It is never vacated
 	Vacated           bool   // it was flushed, unmounted and unmapped without an error
-	AddressConflict   bool   // when it started, another node answered for its addresses
+	AddressConflict   bool   // when it started, another node responded for its addresses
 	Reason            string // of the newest mark, other than those about Locking
 }
 
@@ -34,7 +34,7 @@ const (
 	MarkLocking           MarkKind = "locking"
 	MarkLockKnown         MarkKind = "lock-known" // a device holds the lock, or no client of the run does
 	MarkUnmapping         MarkKind = "unmapping"
-	MarkUnmapped          MarkKind = "unmapped" // the order to unmap was answered
+	MarkUnmapped          MarkKind = "unmapped" // the unmap request has completed
 	MarkDirty             MarkKind = "dirty"
 	MarkVacated           MarkKind = "vacated"
 	MarkAddressConflict   MarkKind = "contested"

@@ -80,8 +80,8 @@ func (p Process) killOthers(namespace string) (found bool, err error) {
 		if err != nil { // it has exited
 			continue
 		}
-		// The namespace of a process with more rights than this program can't be read. No process
-		// of a container has more.
+		// The namespace of a process with more permissions than this program can't be read. No process of a
+		// container has more.
 		if its, err := os.Readlink("/proc/" + entry.Name() + "/ns/pid"); err != nil || its != namespace || other.isDying() {
 			continue
 		}

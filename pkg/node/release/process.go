@@ -75,8 +75,8 @@ const exitingFlags = 0x400 | 0x4
 
 const sigKill = int(unix.SIGKILL)
 
-// isThreadDying reports whether a thread never runs an instruction of its program again. It may
-// wait in the kernel for a disk that does not answer. dir is the thread's directory in /proc.
+// isThreadDying reports whether a thread never runs an instruction of its program again. It may wait in the kernel
+// for a disk that does not respond. dir is the thread's directory in /proc.
 func isThreadDying(dir string) bool {
 	status, err := os.ReadFile(filepath.Join(dir, "status"))
 	if err == nil && killPending(string(status)) {
@@ -183,7 +183,7 @@ func (p Process) openPidfd() (int, error) {
 	return fd, nil
 }
 
-// waitPoll is how late Wait may notice that its context has ended.
+// waitPoll is how late Wait may notice that its context is done.
 const waitPoll = 50 * time.Millisecond
 
 // Wait returns nil when the process has exited, or the context's error.

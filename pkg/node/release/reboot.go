@@ -61,8 +61,8 @@ func (r Record) Rebooting(f Facts) bool {
 	return !isStopping && initHasExited && f.HasProcesses
 }
 
-// InitShuttingDown reports whether the container's init is systemd at the end of a shutdown or
-// reboot. All units are stopped then, and systemctl does not answer.
+// InitShuttingDown reports whether the container's init is systemd at the end of a shutdown or reboot. All units
+// are stopped then, and systemctl does not respond.
 func InitShuttingDown(r Record) bool {
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", r.Init.PID))
 	return err == nil && strings.TrimSpace(string(name)) == "systemd-shutdow" // the kernel keeps 15 bytes of the name

@@ -64,7 +64,7 @@ type Storage struct {
 	Address       string // storage client address IP:0/NONCE
 	ExternalMount bool   `json:"Kept"`              // a cluster manager mounts the device
 	NoCacheReason string `json:"NoCache,omitempty"` // why the configured cache is not used
-	// Took is how long the start needed to map and mount the volume. 0: an older version started it.
+	// Took is how long the start needed to map and mount the volume. It is 0 if an older version started it.
 	Took time.Duration `json:",omitempty"`
 }
 

@@ -2,10 +2,9 @@
 // the kernel and the records in /run. It needs no quorum, daemon, Ceph or configuration (I7). The
 // agent, the guard, the command line and the resource agents use it.
 //
-// A service is contained if the kernel reports that no process of it is left, or none that could
-// ever run again, and that its link is down. It is vacated if also every step down to the clean
-// exit of the storage client has succeeded. What is unknown counts as not done. Every call has a
-// time limit.
+// A service is contained if the kernel reports that no process of it is left, or none that could ever run again,
+// and that its link is down. It is vacated if also every step down to the clean exit of the storage client has
+// succeeded. What is unknown counts as not done. Every call has a timeout.
 package release
 
 import (
@@ -21,10 +20,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// DefaultRunDir has a node's records. It is lost when the node reboots.
+// DefaultRunDir contains a node's records. It is lost when the node reboots.
 const DefaultRunDir = "/run/keepone"
 
-// DefaultCgroupRoot has the cgroups of services, unless the node file has another path.
+// DefaultCgroupRoot contains the cgroups of services, unless the node file sets another path.
 const DefaultCgroupRoot = "/sys/fs/cgroup/keepone"
 
 // ConsoleLog returns the path of the log with the newest console output of a service's container.
@@ -47,7 +46,7 @@ const (
 	MarksFile  = "marks"
 )
 
-// ServicesDir has a directory for each service that was started in this boot.
+// ServicesDir contains a directory for each service that was started in this boot.
 func ServicesDir(runDir string) string { return filepath.Join(runDir, "services") }
 
 // Dir returns the directory of one service's files.
@@ -60,8 +59,8 @@ func FuseDir(runDir string, service core.ServiceName) string {
 	return filepath.Join(Dir(runDir, service), "fuse")
 }
 
-// HostsDir returns the directory of the socket by which the service's container asks to fence hosts. The
-// container has it too.
+// HostsDir returns the directory of the socket through which the service's container requests the fencing of
+// hosts. The directory is also mounted in the container.
 func HostsDir(runDir string, service core.ServiceName) string {
 	return filepath.Join(Dir(runDir, service), "hosts")
 }

@@ -20,8 +20,7 @@ type Options struct {
 	UnmountFollows bool
 }
 
-// The default timeouts. A stop must end before the stop timeout of its caller, so their sum is less
-// than a minute.
+// The default timeouts. A stop must finish before the stop timeout of its caller, so their sum is less than a minute.
 const (
 	defaultContainTimeout = 3 * time.Second
 	defaultSyncTimeout    = 10 * time.Second
@@ -108,18 +107,17 @@ type ContainResult struct {
 	Took    time.Duration
 }
 
-// Contain makes sure that no process of the record's grant can run, and that its links are down
-// (I5). A killed process that waits in the kernel for its disk never runs again, and so counts as
-// contained: the node does not have to be reset for it. Mount and device are left alone. Contain
-// returns when this is achieved, when ctx ends, or after its time limit.
+// Contain makes sure that no process of the record's grant can run, and that its links are down (I5). A killed
+// process that waits in the kernel for its disk never runs again, and so counts as contained: the node does not
+// have to be reset for it. Mount and device are left alone. Contain returns when this is achieved, when ctx is
+// done, or after its timeout.
 func Contain(ctx context.Context, runDir string, r Record, reason string) ContainResult {
 	return system().containGrant(ctx, runDir, r, reason)
 }
 
-// Stop asks the container to shut down and contains it. It then writes back, unmounts and unmaps
-// the volume, and ends the mapper. It needs only the kernel, and ends within Options.MaxStopTime,
-// whatever hangs (I7). If ctx ends, it waits less but skips no step. What it did not wait for is
-// not vacated.
+// Stop asks the container to shut down and contains it. It then writes back, unmounts and unmaps the volume, and
+// stops the mapper. It needs only the kernel, and returns within Options.MaxStopTime, whatever hangs (I7). If ctx
+// is done, it waits less but skips no step. What it did not wait for is not vacated.
 func Stop(ctx context.Context, runDir string, r Record, o Options) Result {
 	return system().stop(ctx, runDir, r, o.withDefaults())
 }

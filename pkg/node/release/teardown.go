@@ -19,7 +19,7 @@ type teardown struct {
 	dirty   bool // a step failed, timed out or could not be checked: the volume is not vacated
 }
 
-// step runs one step of the stop within its time limit. It returns false after an error.
+// step runs one step of the stop within its timeout. It returns false after an error.
 func (t *teardown) step(ctx context.Context, name string, limit time.Duration, do func(context.Context) error) bool {
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -168,9 +168,9 @@ func (t *teardown) mark(kind MarkKind) error {
 	return Mark(t.runDir, t.record.Service, t.record.Epoch, t.record.Run, kind, t.options.Reason)
 }
 
-// releaseStorage flushes, unmounts and unmaps the volume in order. After the first failure it
-// returns false, and the caller must use force. A step may also use the time that the steps before it
-// have left: a slow node needs it, and the stop has the same bound (I7).
+// releaseStorage flushes, unmounts and unmaps the volume in order. After the first failure it returns false, and
+// the caller must use force. A step may also use the time that the steps before it have left: a slow node needs
+// it, and the stop has the same total timeout (I7).
 func (t *teardown) releaseStorage(ctx context.Context) bool {
 	o, left := &t.options, time.Duration(0)
 	for _, s := range []struct {
@@ -308,8 +308,8 @@ func (t *teardown) unmap(ctx context.Context) error {
 	if !t.deviceQuery().namesDevice() {
 		return errors.New("the record does not say what was mapped")
 	}
-	// The kernel's client reports a clean end only in its answer to this order. The marks say
-	// whether the answer was seen. A mapper in user space writes a report when it exits.
+	// The kernel's client reports a clean end only in its response to this request. The marks say whether the
+	// response was seen. A mapper in user space writes a report when it exits.
 	byKernel := t.record.Storage.Kind.ByKernel()
 	if byKernel {
 		if err := t.mark(MarkUnmapping); err != nil {

@@ -16,13 +16,13 @@ const (
 	// volumeReadTimeout is longer than a read on a slow cluster, and shorter than the timeout of a
 	// cluster manager's monitor.
 	volumeReadTimeout = 10 * time.Second
-	// deviceReadTimeout is part of the time limit for unmapping.
+	// deviceReadTimeout is part of the timeout for unmapping.
 	deviceReadTimeout = 2 * time.Second
 )
 
-// CheckVolume returns what is wrong with the record's volume, or "". certain is false if the
-// storage only hangs, since it may recover. It asks the file system for errors, and reads one block
-// past all caches. A storage client that was cut off can't do that.
+// CheckVolume returns what is wrong with the record's volume, or "". certain is false if the storage only hangs,
+// since it may recover. It checks the file system for errors, and reads one block past all caches. A storage
+// client that was cut off can't do that.
 func CheckVolume(ctx context.Context, r Record) (problem string, certain bool) {
 	return system().checkVolume(ctx, r)
 }

@@ -13,12 +13,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// WriteBack has the kernel write to the volume what programs have written without a sync. Otherwise it
-// keeps that in memory for half a minute or longer, and a power cut leaves files without their content.
-// It does not begin while a snapshot is taken.
+// WriteBack makes the kernel write the volume's dirty pages. Otherwise they stay in memory for half a minute or
+// longer, and a power cut leaves files without their content. It does not begin while a snapshot is taken.
 //
-// If ctx ends first, the kernel continues, and the next call waits for that one: storage that hangs has
-// at most one call, in a process of its own.
+// If ctx is done first, the kernel continues, and the next call waits for that one: storage that hangs has at most
+// one call, in a process of its own.
 func WriteBack(ctx context.Context, runDir string, r Record) error {
 	m, err := system().volumeMount(r)
 	if err != nil {
@@ -41,8 +40,8 @@ func WriteBack(ctx context.Context, runDir string, r Record) error {
 	})
 }
 
-// childWriteBack writes back one file system. The kernel reports a lost write to the first that asks, so
-// an error is noted for the next stop before the file system can be unmounted (I8).
+// childWriteBack writes back one file system. The kernel reports a lost write only to the first caller, so an
+// error is recorded for the next stop before the file system can be unmounted (I8).
 func childWriteBack(args []string) error {
 	if len(args) != 7 {
 		return unix.EINVAL

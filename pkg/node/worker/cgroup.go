@@ -51,8 +51,8 @@ func removeCgroup(path string) error {
 	return nil
 }
 
-// KillCgroup kills all processes of a cgroup and of those below it, waits until they have ended,
-// and removes it. It returns nil if there is no such cgroup.
+// KillCgroup kills all processes of a cgroup and of those below it, waits until they have exited, and removes it.
+// It returns nil if there is no such cgroup.
 func KillCgroup(ctx context.Context, path string) error {
 	const every = 10 * time.Millisecond
 	for {

@@ -22,7 +22,7 @@ type Request struct {
 	NoOut   *NoOut        `json:",omitempty"`
 }
 
-// Response is the answer to the Request with the same ID.
+// Response is the response to the Request with the same ID.
 type Response struct {
 	ID      uint64
 	Failure *Failure     `json:",omitempty"`
@@ -40,8 +40,8 @@ type Inspect struct {
 	Volume core.VolumeSpec
 }
 
-// Check tests what a start needs, on a new connection: rights to the image's pools and to Ceph's
-// blocklist, free space, and safe settings.
+// Check tests what a start needs, on a new connection: permissions to the image's pools and to Ceph's blocklist,
+// free space, and safe settings.
 type Check struct {
 	Volume core.VolumeSpec
 }

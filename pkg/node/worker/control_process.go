@@ -9,24 +9,23 @@ import (
 	"syscall"
 )
 
-// Control runs `helper blocklist` as one process, which is restarted when it ends or does not
-// answer in time. It is safe for concurrent use. Each call is bounded by its context.
+// Control runs `helper blocklist` as one process, which is restarted when it exits or does not respond in time. It
+// is safe for concurrent use. Each call is bounded by its context.
 type Control struct {
 	helpers Helpers
 	args    []string
 
 	mu      sync.Mutex
 	process *controlProcess
-	killed  []*controlProcess // killed helpers that have not ended yet
+	killed  []*controlProcess // killed helpers that have not exited yet
 	nextID  uint64
 }
 
-// maxKilled limits the number of killed helpers that have not ended. One that hangs in the kernel
-// never ends, and each timeout would add another one.
+// maxKilled limits the number of killed helpers that have not exited. One that hangs in the kernel never exits,
+// and each timeout would add another one.
 const maxKilled = 3
 
-// ErrControl is returned when the helper ended or did not answer. The outcome of the call is
-// unknown.
+// ErrControl is returned when the helper exited or did not respond. The outcome of the call is unknown.
 var ErrControl = errors.New("storage helper gave no answer")
 
 // NewControl returns a control client. Its process starts with the first call.
@@ -34,8 +33,8 @@ func NewControl(h Helpers, c Ceph) *Control {
 	return &Control{helpers: h, args: []string{"blocklist", "--conf", c.Conf, "--keyring", c.Keyring, "--user", c.User, "--monitors", c.Monitors}}
 }
 
-// Do sends a request and waits for the answer. A Failure is returned as the error. After any other
-// error the outcome is unknown.
+// Do sends a request and waits for the response. A Failure is returned as the error. After any other error the
+// outcome is unknown.
 func (c *Control) Do(ctx context.Context, r Request) (Response, error) {
 	p, id, err := c.started(ctx)
 	if err != nil {
@@ -53,7 +52,7 @@ func (c *Control) Do(ctx context.Context, r Request) (Response, error) {
 	return answer, nil
 }
 
-// Close ends the helper.
+// Close kills the helper.
 func (c *Control) Close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,7 +109,7 @@ func startControl(ctx context.Context, h Helpers, args []string) (*controlProces
 	cmd := Command(h.Binary, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
 	process, err := spawn(ctx, h, cmd, func(error) Response {
-		_ = cmd.Process.Kill() // a caller would wait for this answer in vain
+		_ = cmd.Process.Kill() // a caller would wait for this response in vain
 		return Response{}
 	})
 	if err != nil {
@@ -121,13 +120,13 @@ func startControl(ctx context.Context, h Helpers, args []string) (*controlProces
 	return p, nil
 }
 
-// deliver passes each answer to the call that waits for it, until the helper has ended.
+// deliver passes each response to the call that waits for it, until the helper has exited.
 func (p *controlProcess) deliver() {
 	defer close(p.done)
 	for r := range p.News() {
 		p.mu.Lock()
 		if to, ok := p.waiting[r.ID]; ok {
-			to <- r // buffered, and removed with the first answer
+			to <- r // buffered, and removed with the first response
 			delete(p.waiting, r.ID)
 		}
 		p.mu.Unlock()

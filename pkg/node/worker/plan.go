@@ -23,8 +23,8 @@ type Takeover struct {
 	From      []netip.Addr // all link addresses of those holders: owners from there belong to them
 }
 
-// Plan is the order for one activation: JSON on the helper's standard input. The helper answers
-// with one Progress per line, and after Mapped it waits for one Go line.
+// Plan is the request for one activation: JSON on the helper's standard input. The helper responds with one
+// Progress per line, and after Mapped it waits for one Go line.
 type Plan struct {
 	Run       string // /run/keepone
 	Service   core.ServiceName
@@ -36,23 +36,22 @@ type Plan struct {
 	Container Container
 	Cgroup    string        // absolute path of the cgroup for the container and this helper
 	MapCgroup string        // of the mapper, which survives a containment
-	Limit     time.Duration // time limit of the activation
+	Limit     time.Duration // timeout of the activation
 	StopLimit time.Duration // for the record: time for a graceful shutdown
 	Restart   bool          // the volume is mounted: only start the container
 	Stage     core.Stage    // promoted ends with the mapped device, which then stays
-	// CephPatience is how long the image is mapped again and again if Ceph gives no answer. It may be
-	// recovering from the loss of a node.
+	// CephPatience is how long the image is mapped again and again if Ceph gives no response. It may be recovering
+	// from the loss of a node.
 	CephPatience time.Duration `json:",omitempty"`
-	// Rollback: an operator has requested a rollback. Otherwise an order in the image counts only if an
-	// earlier holder has begun to carry it out.
+	// Rollback: an operator has requested a rollback. Otherwise an order in the image counts only if an earlier
+	// holder has begun to execute it.
 	Rollback bool `json:",omitempty"`
 }
 
-// Mapped is the mapper's only line of output: when its device is ready, or after a failure. It
-// reads its Plan as one line from standard input. If that is closed before the answer, the mapper
-// ends.
+// Mapped is the mapper's only line of output: when its device is ready, or after a failure. It reads its Plan as
+// one line from standard input. If that is closed before the response, the mapper exits.
 type Mapped struct {
-	PID        int      `json:",omitempty"` // 0: no process stays (krbd)
+	PID        int      `json:",omitempty"` // 0 if no process stays (krbd)
 	Address    string   `json:",omitempty"` // storage client address IP:0/NONCE
 	File       string   `json:",omitempty"` // librbd: the image as a file, for a loop device
 	Device     string   `json:",omitempty"` // krbd: the block device to use
@@ -62,8 +61,7 @@ type Mapped struct {
 	Failure    *Failure `json:",omitempty"`
 }
 
-// Container says how to start the container. Its files are on the volume: <mount>/config,
-// <mount>/rootfs.
+// Container describes how to start the container. Its files are on the volume: <mount>/config, <mount>/rootfs.
 type Container struct {
 	Name    string
 	Network core.NetworkSpec
@@ -81,7 +79,7 @@ const (
 	StepPromoted Step = "promoted" // end of a plan for the volume alone: the device stays until a stop
 	StepMounted  Step = "mounted"  // file system checked and mounted
 	StepStarted  Step = "started"  // the container's init runs: Progress.InitPID
-	StepFailed   Step = "failed"   // Progress.Failure says why; the helper ends
+	StepFailed   Step = "failed"   // Progress.Failure says why; the helper exits
 )
 
 // Progress is one line of the helper's standard output.
@@ -141,8 +139,8 @@ func (h Helpers) begin(ctx context.Context, cmd *exec.Cmd, plan Plan, started fu
 	return a, nil
 }
 
-// Progress returns the reports. The channel is closed when the helper has ended. The caller must
-// read it to the end, or kill the helper.
+// Progress returns the reports. The channel is closed when the helper has exited. The caller must read it to the
+// end, or kill the helper.
 func (a *Activation) Progress() <-chan Progress { return a.News() }
 
 // Go lets the helper pass StepMapped.

@@ -33,9 +33,9 @@ func Command(binary string, args ...string) *exec.Cmd {
 type Helpers struct {
 	Binary string    // Self, except in tests
 	Log    io.Writer // the helpers' standard error
-	// Scope moves a new process to a scope of systemd in the service's cgroup, and returns its
-	// path; empty: there is none, and the process stays. After an error its cgroup is unknown. nil
-	// works like an empty path.
+	// Scope moves a new process to a systemd scope in the service's cgroup, and returns the scope's path. An empty
+	// path means that there is no scope and that the process has not moved. After an error the process's cgroup is
+	// unknown. A nil Scope is like one that returns an empty path.
 	Scope func(ctx context.Context, service core.ServiceName, pid int) (string, error)
 }
 
@@ -50,16 +50,16 @@ type Process[News any] struct {
 	once  sync.Once
 }
 
-// Spawn starts a helper in a session of its own, so that it can outlive the daemon. The caller must
-// read its news to the end, or call Leave or Kill. Lines that are no News are left out.
+// Spawn starts a helper in a session of its own, so that it can outlive the daemon. The caller must read News
+// until it is closed, or call Leave or Kill. Lines that can't be decoded are dropped.
 func Spawn[News any](ctx context.Context, h Helpers, name string) (*Process[News], error) {
 	cmd := Command(h.Binary, name)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	return spawn[News](ctx, h, cmd, nil)
 }
 
-// spawn starts cmd. garbled returns what stands for a line that is no News; nil: nothing does. started
-// is called when the start has ended, even after its time limit.
+// spawn starts cmd. garbled returns the replacement for a line that can't be decoded. If garbled is nil, such
+// lines are dropped. started is called when the start has finished, even after its timeout.
 func spawn[News any](ctx context.Context, h Helpers, cmd *exec.Cmd, garbled func(error) News, started ...func()) (*Process[News], error) {
 	cmd.Stderr = h.Log
 	stdin, err := cmd.StdinPipe()
@@ -70,7 +70,7 @@ func spawn[News any](ctx context.Context, h Helpers, cmd *exec.Cmd, garbled func
 	if err != nil {
 		return nil, err
 	}
-	// The start has a limit of its own. If ctx interrupted it, the next start would have to wait for it.
+	// The start has a timeout of its own. If ctx interrupted it, the next start would have to wait for it.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startTimeout)
 	defer cancel()
 	if err := drive.Start(ctx, cmd, started...); err != nil {
@@ -82,7 +82,7 @@ func spawn[News any](ctx context.Context, h Helpers, cmd *exec.Cmd, garbled func
 	return p, nil
 }
 
-// read forwards each line, and reaps the helper when its output ends.
+// read forwards each line, and reaps the helper when its output is closed.
 func (p *Process[News]) read(stdout io.Reader, garbled func(error) News) {
 	defer close(p.news)
 	lines := bufio.NewScanner(stdout)
@@ -101,16 +101,16 @@ func (p *Process[News]) read(stdout io.Reader, garbled func(error) News) {
 	_ = p.cmd.Wait()
 }
 
-// News returns the helper's lines. The channel is closed when the helper has ended.
+// News returns the helper's lines. The channel is closed when the helper has exited.
 func (p *Process[News]) News() <-chan News { return p.news }
 
-// Send writes one line to the helper. An error means that it has ended.
+// Send writes one line to the helper. An error means that it has exited.
 func (p *Process[News]) Send(order any) error { return json.NewEncoder(p.stdin).Encode(order) }
 
 // CloseInput tells the helper that no further line follows.
 func (p *Process[News]) CloseInput() { _ = p.stdin.Close() }
 
-// Leave closes the helper's input, and drops its further news. The helper may continue.
+// Leave closes the helper's input, and discards its further output. The helper may continue.
 func (p *Process[News]) Leave() {
 	p.once.Do(func() {
 		p.CloseInput()
@@ -150,7 +150,7 @@ type Helper struct {
 // HelperFunc is the main function of a helper process.
 type HelperFunc func(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error
 
-// WithoutArguments returns a helper that reads its order from standard input.
+// WithoutArguments returns a helper that reads its request from standard input.
 func WithoutArguments(run func(ctx context.Context, stdin io.Reader, stdout io.Writer) error) HelperFunc {
 	return func(ctx context.Context, _ []string, stdin io.Reader, stdout, _ io.Writer) error {
 		return run(ctx, stdin, stdout)

@@ -1,6 +1,6 @@
-// Package faststart has the files that make OpenNebula answer sooner after the start of its
-// container. They are drop-ins for systemd and a script. No file of OpenNebula is changed, so they
-// also apply after its upgrade, and they have no effect before it is installed.
+// Package faststart provides the files that make OpenNebula respond sooner after the start of its container. They
+// are drop-ins for systemd and a script. No file of OpenNebula is changed, so they also apply after its upgrade,
+// and they have no effect before it is installed.
 package faststart
 
 import (

@@ -6,18 +6,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// LocksHelper is the name of the helper process that looks at the disks of virtual machines.
+// LocksHelper is the name of the helper process that inspects the disks of virtual machines.
 const LocksHelper = "guest-locks"
 
-// LocksJob is its order: one line of JSON. The helper answers with one LocksDone.
+// LocksJob is the request to that helper, as one line of JSON. The helper responds with one LocksDone.
 type LocksJob struct {
 	Ceph      worker.Ceph
-	Pools     []string `json:",omitempty"` // check the right to read them
+	Pools     []string `json:",omitempty"` // check the permission to read them
 	Images    []string `json:",omitempty"` // list the owners of their locks
 	Blocklist []string `json:",omitempty"` // addresses of clients
 }
 
-// LocksDone is the answer. With a Failure, Owners has those that were found.
+// LocksDone is the response. With a Failure, Owners has those that were found.
 type LocksDone struct {
 	Owners  map[string][]string
 	Failure *worker.Failure `json:",omitempty"`
@@ -31,7 +31,7 @@ type Locks interface {
 	Check(ctx context.Context, pools []string) error
 }
 
-// helperLocks implements Locks with a process for each call, which is killed when ctx ends.
+// helperLocks implements Locks with a process for each call, which is killed when ctx is done.
 type helperLocks struct {
 	helpers worker.Helpers
 	ceph    worker.Ceph

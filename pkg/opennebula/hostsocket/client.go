@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// responseTimeout bounds a request with all its attempts. keeponed answers each one earlier.
+	// responseTimeout is the timeout for a request with all its attempts. keeponed responds to each attempt earlier.
 	responseTimeout = 10 * time.Minute
-	// away is how long keeponed may not answer: it restarts for an upgrade.
+	// away is how long keeponed may be unreachable, because it restarts for an upgrade.
 	away       = 2 * time.Minute
 	firstRetry = 500 * time.Millisecond // doubles
 	maxRetry   = 8 * time.Second
@@ -24,8 +24,8 @@ const (
 // ErrNoSocket means that the container was started without the socket's directory.
 var ErrNoSocket = errors.New("this container has no " + Inside + ", because an older version of keepone has started it. Run on a node, when the users can spare the front-end: `keepone service restart SERVICE`")
 
-// Ask sends a request to the socket in dir and returns the last line of the answer. It passes the
-// progress to say. While keeponed does not answer, it tries again.
+// Ask sends a request to the socket in dir and returns the last line of the response. It passes the progress to
+// say. While keeponed does not respond, it tries again.
 func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return Answer{}, ErrNoSocket

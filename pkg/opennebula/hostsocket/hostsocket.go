@@ -19,7 +19,7 @@ const (
 // Path returns the path of the socket in a directory.
 func Path(dir string) string { return filepath.Join(dir, SocketFile) }
 
-// Action is what a client asks for.
+// Action is what a client requests.
 type Action string
 
 // The actions. There are no others.

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits of one socket. OpenNebula may ask for a hundred hosts at once if its network fails. Any process
-// of the container may connect, so that each connection counts, also one without a request.
+// Limits of one socket. OpenNebula may request the fencing of a hundred hosts at once if its network fails. Any
+// process of the container may connect, so each connection counts, also one without a request.
 const (
 	maxLine        = 4 << 10
 	maxHost        = 255
@@ -32,7 +32,7 @@ const (
 	acceptPause    = 100 * time.Millisecond
 )
 
-// Handler answers the requests of one service's container.
+// Handler handles the requests of one service's container.
 type Handler interface {
 	// Fence returns when the host is fenced, or why it is not.
 	Fence(ctx context.Context, host string, say func(string)) Answer
@@ -40,7 +40,7 @@ type Handler interface {
 	List(ctx context.Context) Answer
 }
 
-// Options has what a server works with.
+// Options contains the settings and dependencies of a server.
 type Options struct {
 	Dir     string // directory of the socket
 	Handler Handler
@@ -98,7 +98,7 @@ func Listen(o Options) (*Server, error) {
 	return s, nil
 }
 
-// Close removes the socket, ends all requests and waits for them.
+// Close removes the socket, cancels all requests and waits for them.
 func (s *Server) Close() error {
 	s.cancel()
 	removed := os.Remove(Path(s.Dir))
@@ -141,7 +141,7 @@ func (s *Server) begin(conn *net.UnixConn) bool {
 	return false
 }
 
-// serve answers one request. It ends when the client hangs up.
+// serve handles one request, and cancels it when the client disconnects.
 func (s *Server) serve(conn *net.UnixConn) {
 	defer func() { _ = conn.Close() }()
 	ctx, cancel := context.WithTimeout(s.ctx, answerTimeout)
@@ -184,12 +184,12 @@ func (s *Server) serve(conn *net.UnixConn) {
 	})
 	answer := s.answer(ctx, r, func(text string) { s.write(conn, Answer{Text: text}) })
 	answer.Last = true
-	answer.Again = answer.Again || !answer.OK && s.ctx.Err() != nil // the next daemon knows the answer
+	answer.Again = answer.Again || !answer.OK && s.ctx.Err() != nil // the next daemon knows the response
 	s.write(conn, answer)
 	cancel()
 }
 
-// admit returns the process at the other end, as the kernel tells it, or why it may not ask.
+// admit returns the peer process as the kernel reports it, or the reason why it may not send requests.
 func (s *Server) admit(conn *net.UnixConn) (peer *unix.Ucred, why string) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -245,8 +245,7 @@ func (s *Server) answer(ctx context.Context, r Request, say func(string)) Answer
 	return s.Handler.Fence(ctx, r.Host, say)
 }
 
-// isHostName reports whether the text can be the name of a host in OpenNebula: a host name or an
-// address.
+// isHostName reports whether a string can be the name of a host in OpenNebula: a host name or an address.
 func isHostName(text string) bool {
 	if text == "" || text[0] == '-' || len(text) > maxHost {
 		return false
@@ -275,7 +274,7 @@ func (s *Server) write(conn *net.UnixConn, a Answer) {
 // bucket limits the rate of connections.
 type bucket struct {
 	left int
-	at   time.Time // when left was right
+	at   time.Time // when left was last updated
 }
 
 // take reports whether another connection is allowed now.

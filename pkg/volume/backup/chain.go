@@ -21,7 +21,7 @@ type Backup struct {
 	Number    int              `json:"number"` // rises by one with each backup of the service in this directory
 	Time      time.Time        `json:"time"`   // of the snapshot
 	Snapshot  string           `json:"snapshot"`
-	Base      string           `json:"base,omitempty"` // snapshot of the backup that comes before; empty: it is a full one
+	Base      string           `json:"base,omitempty"` // snapshot of the backup that comes before; empty if it is a full one
 	Image     string           `json:"image"`
 	ImageSize uint64           `json:"imageSize"`
 	File      string           `json:"file"`
@@ -35,7 +35,7 @@ type Backup struct {
 // Full reports whether the backup needs no earlier one.
 func (b Backup) Full() bool { return b.Base == "" }
 
-// List has the backups of one service in one directory, the oldest first.
+// List contains the backups of one service in one directory, the oldest first.
 type List []Backup
 
 // Sort puts the oldest backup first.
@@ -103,7 +103,7 @@ func (l List) At(t time.Time) ([]Backup, error) {
 	return nil, fmt.Errorf("there is no backup of %s or before: the oldest is of %s", t.UTC().Format(time.RFC3339), l[0].Time.UTC().Format(time.RFC3339))
 }
 
-// Policy says when a full backup is made, and how many are kept.
+// Policy determines when a full backup is made, and how many are kept.
 type Policy struct {
 	FullAfter int // number of incremental backups after which the next one is full
 	Keep      int // number of full backups that are kept, with the incremental ones after each
@@ -118,7 +118,7 @@ type Plan struct {
 	Snapshot string // to take
 	Base     string // snapshot that the image has, and the newest backup too; empty: make a full backup
 	Why      string // reason for a full backup
-	// Unused has snapshots that interrupted backups to this directory have left.
+	// Unused lists the snapshots that interrupted backups to this directory have left.
 	Unused []string
 }
 
@@ -187,7 +187,7 @@ func (l List) Expired(policy Policy) []Backup {
 	return nil
 }
 
-// Wanted is the order to create an image from backups. It fails if the image exists.
+// Wanted is the request to create an image from backups. It fails if the image exists.
 type Wanted struct {
 	From    core.BackupPlace
 	Service core.ServiceName

@@ -37,12 +37,12 @@ type Image interface {
 
 // Diff describes a complete file of `rbd export-diff`.
 type Diff struct {
-	From string // snapshot that it is based on; empty: it has the whole image
+	From string // snapshot that it is based on; empty if it has the whole image
 	To   string // snapshot that it leads to
 	Size uint64 // of the image
 }
 
-// ErrDamaged is returned for a diff that is not complete or not what its manifest says.
+// ErrDamaged is returned for a diff that is incomplete or does not match its manifest.
 var ErrDamaged = errors.New("damaged")
 
 // ReadDiff reads a diff to its end, and passes its changes to image unless that is nil. It calls each
@@ -168,7 +168,7 @@ func (d *decoder) change(tag byte) error {
 	return nil
 }
 
-// orCause returns the error of a read that failed, and ErrDamaged if the file just ended.
+// orCause returns the error of a read that failed, and ErrDamaged if the file is truncated.
 func orCause(err error) error {
 	if err == nil || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return ErrDamaged

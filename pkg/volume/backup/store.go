@@ -46,8 +46,8 @@ type Progress struct {
 	Position uint64 // in the image
 }
 
-// Copy passes an export to a writer, and enters its size and checksum into b. It returns an error
-// unless the export is complete, and is what b says.
+// Copy passes an export to a writer, and enters its size and checksum into b. It returns an error unless the
+// export is complete and matches b.
 func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func(Progress)) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -97,8 +97,8 @@ func (c *counter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Check reads the file of a backup to its end, and returns ErrDamaged unless it is what the manifest
-// says. It passes the changes to image unless that is nil.
+// Check reads the file of a backup to its end, and returns ErrDamaged unless it matches the manifest. It passes
+// the changes to image unless that is nil.
 func Check(b Backup, file io.Reader, image Image, each func(Progress)) error {
 	count := &counter{to: io.Discard, sum: sha256.New()}
 	diff, err := ReadDiff(io.TeeReader(file, count), image, func(position uint64) { each(Progress{Bytes: count.n, Position: position}) })

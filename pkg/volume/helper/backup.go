@@ -25,11 +25,11 @@ import (
 const (
 	// progressInterval is how often a backup reports its progress.
 	progressInterval = 5 * time.Second
-	// stallTimeout ends an export that got no data for so long, so that the next backup can begin.
+	// stallTimeout cancels an export that has received no data for this long, so that the next backup can begin.
 	stallTimeout = 30 * time.Minute
 )
 
-// runBackup carries out one BackupJob and prints a BackupNews line for each step.
+// runBackup executes one BackupJob and prints a BackupNews line for each step.
 func runBackup(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
 	in, out := bufio.NewReader(stdin), json.NewEncoder(stdout)
@@ -124,7 +124,7 @@ func cephClient(c worker.Ceph) cephcli.Client {
 	return cephcli.Client{Conf: c.Conf, Keyring: c.Keyring, User: c.User, MonitorsFile: c.Monitors}
 }
 
-// write has the daemon take the snapshot, and writes the backup.
+// write requests the snapshot from the daemon, and writes the backup.
 func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.Plan, source backupSource) (backup.Backup, error) {
 	job := h.job
 	if !job.Volume.HasSnapshots() {

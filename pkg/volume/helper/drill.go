@@ -66,7 +66,7 @@ func largest(chain []backup.Backup) uint64 {
 	return min(written, chain[len(chain)-1].ImageSize)
 }
 
-// cancelableSource has files whose reads fail when ctx ends, so that a restore ends with its caller.
+// cancelableSource returns files whose reads fail when ctx is done, so that the caller can cancel a restore.
 type cancelableSource struct{ backup.Source }
 
 // Read implements backup.Source.

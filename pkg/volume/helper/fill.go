@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// writeBackTimeout bounds the unmount after an adoption has ended: up to a fifth of the node's
-	// memory may be not written yet.
+	// writeBackTimeout is the timeout for the unmount after an adoption. Up to a fifth of the node's memory may
+	// still be dirty.
 	writeBackTimeout = 10 * time.Minute
 	// leaveTimeout is how long the last client of an adoption may take to unmount before it is cut off.
 	leaveTimeout = 10 * time.Second
 )
 
-// fillUntil mounts the image of an adoption until in ends, which is when its caller has gone.
+// fillUntil keeps the image of an adoption mounted until the caller closes in.
 func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.FillJob, report jobReporter) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // ends with the caller
+	go func() { // returns with the caller
 		_, _ = io.Copy(io.Discard, in)
 		cancel()
 	}()
@@ -83,8 +83,8 @@ func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step
 	return errors.Join(err, holder.Close())
 }
 
-// begunBy reports whether the adoption has begun to fill the image. If so, it cuts off what is left
-// of the adoption's earlier clients, which a power cut may have ended.
+// begunBy reports whether the adoption has begun to fill the image. If so, it cuts off what is left of the
+// adoption's earlier clients, which a power cut may have killed.
 func begunBy(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, adoption string) (bool, error) {
 	seen, err := control.Inspect(spec)
 	if worker.HasCode(err, worker.CodeImageMissing) {

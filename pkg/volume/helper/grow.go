@@ -27,10 +27,10 @@ import (
 )
 
 const (
-	// mappingTimeout bounds the wait until a mapping has its image's size. The image's clients have been
-	// told about it then.
+	// mappingTimeout is how long a mapping may take to report its image's new size, after the image's clients were
+	// notified.
 	mappingTimeout = 20 * time.Second
-	// resumeTimeout bounds the attempts to resume a device whose process has died.
+	// resumeTimeout is the timeout for the attempts to resume a device whose process has died.
 	resumeTimeout = time.Minute
 )
 
@@ -96,7 +96,7 @@ func growImage(ctx context.Context, v worker.Volume, order volume.GrowJob, step 
 	return grown, nil
 }
 
-// growDevice grows the block device with the file system. noCache says why the volume lost its cache.
+// growDevice grows the block device with the file system. noCache is the reason why the volume lost its cache.
 func growDevice(
 	ctx context.Context, run string, here release.Record, cache core.CacheSpec, size uint64, step func(string, ...any),
 ) (noCache string, err error) {
@@ -176,8 +176,8 @@ func guardDevice(device string) (done func(), err error) {
 	}, nil
 }
 
-// runResume resumes a device when standard input ends. A line before that is the order to end
-// without doing so.
+// runResume resumes a device when standard input is closed. If it reads a line first, it exits without resuming
+// the device.
 func runResume(_ context.Context, args []string, stdin io.Reader, _, _ io.Writer) error {
 	if len(args) != 1 {
 		return errors.New("usage: keeponed helper resume DEVICE")

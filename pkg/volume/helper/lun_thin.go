@@ -44,7 +44,7 @@ func useThin(ctx context.Context, u *lun.Unit, epoch core.Epoch) (lun.Thin, erro
 	return u.Use(ctx, h, epoch)
 }
 
-// snapshots carries out a volume.SnapshotJob. The file system is not frozen, because LVM needs longer than a freeze
+// snapshots executes a volume.SnapshotJob. The file system is not frozen, because LVM needs longer than a freeze
 // may last. It takes the snapshot at one moment, so that it is like the volume after a power cut.
 func (j lunJob) snapshots(ctx context.Context) (*volume.Snapshots, error) {
 	order := *j.Snapshot

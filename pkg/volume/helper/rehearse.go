@@ -33,8 +33,7 @@ type clone struct {
 	restored *rehearsal.Restored // from a backup
 }
 
-// runRehearse carries out a rehearsal.Job. Whatever ends the daemon also ends its pipe, and so
-// the rehearsal.
+// runRehearse executes a rehearsal.Job. If the daemon exits for any reason, its pipe closes, which stops the rehearsal.
 func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE)
 	var order rehearsal.Job
@@ -45,7 +44,7 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	restart := make(chan struct{})
-	go func() { // ends with the caller
+	go func() { // returns with the caller
 		defer cancel()
 		for {
 			if _, err := in.ReadString('\n'); err != nil {
@@ -140,7 +139,7 @@ func (r clone) kill(ctx context.Context) error {
 	return nil
 }
 
-// run clones the snapshot or restores the backup, and keeps the container running until ctx ends.
+// run clones the snapshot or restores the backup, and keeps the container running until ctx is done.
 func (r clone) run(ctx context.Context, v worker.Volume) error {
 	return backendFor(v.Spec).runClone(ctx, r, v)
 }
@@ -176,7 +175,7 @@ func (r clone) keepRunning(ctx context.Context, mount string) error {
 	}
 }
 
-// shutDown lets the container's init shut down within the service's limit, and kills it then.
+// shutDown lets the container's init shut down within the service's stop timeout, and then kills it.
 func (r clone) shutDown(ctx context.Context, init release.Process, signal int) error {
 	graceful, cancel := context.WithTimeout(ctx, r.StopLimit)
 	defer cancel()
@@ -186,20 +185,19 @@ func (r clone) shutDown(ctx context.Context, init release.Process, signal int) e
 	return r.kill(ctx)
 }
 
-// isolatedStart is the order for `keeponed helper rehearse-start`, which starts the container from
-// within its cgroup.
+// isolatedStart is the request for `keeponed helper rehearse-start`, which starts the container from within its cgroup.
 type isolatedStart struct {
 	Options lxc.Options
 	Limit   time.Duration
 }
 
-// isolatedStarted is its answer.
+// isolatedStarted is its response.
 type isolatedStarted struct {
 	Started lxc.Started
 	Failure *worker.Failure `json:",omitempty"`
 }
 
-// cloneStartTimeout bounds LXC's part of a start. The init's own start is not in it.
+// cloneStartTimeout is the timeout for LXC's part of a start. The init's own start is not in it.
 const cloneStartTimeout = time.Minute
 
 // start starts the container in a new cgroup.

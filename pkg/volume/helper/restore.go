@@ -121,7 +121,7 @@ type restoredImage struct {
 	err error
 }
 
-// settle returns when all writes have ended, with the first error.
+// settle returns when all writes have finished, with the first error.
 func (r *restoredImage) settle() error {
 	r.running.Wait()
 	r.mu.Lock()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// snapshotRetryTimeout is how long attempts to take a snapshot within the time limit of a freeze are
-	// repeated. A busy Ceph needs more than that limit now and then.
+	// snapshotRetryTimeout is how long attempts to take a snapshot within the timeout of a freeze are repeated. A
+	// busy Ceph needs more than that timeout occasionally.
 	snapshotRetryTimeout = time.Minute
 	// snapshotPause comes after the first failed attempt. It grows with each one, so that the
 	// service's waiting writes are done.
@@ -81,7 +81,7 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 	}
 }
 
-// pause returns false if ctx ends before d has passed.
+// pause returns false if ctx is done before d has passed.
 func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():

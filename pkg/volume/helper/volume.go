@@ -30,7 +30,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// Helpers has the processes by their names: `keeponed helper NAME`.
+// Helpers maps NAME in `keeponed helper NAME` to the helper process.
 var Helpers = map[string]worker.Helper{
 	"volume":         {Run: worker.WithoutArguments(runVolume)},
 	"backup":         {Run: worker.WithoutArguments(runBackup)},
@@ -40,10 +40,10 @@ var Helpers = map[string]worker.Helper{
 }
 
 const (
-	// undoTimeout bounds the clean-up after a volume job.
+	// undoTimeout is the timeout for the clean-up after a volume job.
 	undoTimeout = 30 * time.Second
-	// shutdownTimeout bounds the clean-up, the end of a killed program, and the image's removal. It is not
-	// longer than the job's own limit.
+	// shutdownTimeout is the timeout for the clean-up, the exit of a killed program, and the image's removal. The
+	// job's own timeout caps it.
 	shutdownTimeout = undoTimeout + 15*time.Second
 )
 
@@ -54,7 +54,7 @@ func (report jobReporter) step(format string, args ...any) {
 	report(volume.JobProgress{Step: fmt.Sprintf(format, args...)})
 }
 
-// runVolume carries out one volume.Job and prints a volume.JobProgress line for each step.
+// runVolume executes one volume.Job and prints a volume.JobProgress line for each step.
 func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	signal.Ignore(unix.SIGHUP, unix.SIGPIPE) // the daemon may end before the job
 	var job volume.Job
@@ -80,9 +80,9 @@ func runVolume(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 // watchTimeout is a little longer than Ceph lists a dead client as a watcher of the image.
 const watchTimeout = 35 * time.Second
 
-// runWithin runs a job in a directory of its own, and returns soon after ctx ends: Ceph's library
-// waits without limit for a full pool or a missing OSD. The image is incomplete then, and the next
-// job removes or continues it. end is how long the job may take to end after ctx.
+// runWithin runs a job in a directory of its own, and returns soon after ctx is done: Ceph's library waits
+// indefinitely for a full pool or a missing OSD. The image is incomplete then, and the next job removes or
+// continues it. end is how long the job may take to return after ctx is done.
 func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func(context.Context, worker.Volume) error) error {
 	if err := os.MkdirAll(v.RunDir, 0o700); err != nil {
 		return fmt.Errorf("make directory: %w", err)
@@ -93,7 +93,7 @@ func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func
 	}
 	v.RunDir = dir
 	ended := make(chan error, 1)
-	go func() { // ends with this process at the latest
+	go func() { // returns with this process at the latest
 		err := job(ctx, v)
 		removeEmpty(dir, "mnt", "fuse")
 		ended <- err

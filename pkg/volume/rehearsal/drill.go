@@ -11,12 +11,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
-// Drilled is the result of a restore drill that was carried out.
+// Drilled is the result of a restore drill that was executed.
 type Drilled struct {
-	Backup  time.Time     // when the backup was made; zero: it was not restored
+	Backup  time.Time     // when the backup was made; zero if it was not restored
 	Restore time.Duration // that it took
 	Start   time.Duration // until it had booted and the probes passed, or failed for too long
-	Failure string        // empty: the restored service passed its probes
+	Failure string        // empty if the restored service passed its probes
 	NoProbe bool          // the service has no probe that it had to pass
 }
 
@@ -81,7 +81,7 @@ func (r *Runner) inRestored(ctx, daemon context.Context, service core.ServiceSpe
 	return result, nil, err
 }
 
-// preventsDrill reports whether a failure says nothing about the backup.
+// preventsDrill reports whether a failure is unrelated to the backup.
 func preventsDrill(code worker.Code) bool {
 	switch code {
 	case worker.CodeBackupTarget, worker.CodeVolumeFull, worker.CodeImageExists, worker.CodeCephAway, worker.CodeCephConfig, worker.CodeNoCap:

@@ -10,17 +10,16 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
-// Job is the order for `keeponed helper rehearse`: JSON on its standard input. The helper
-// clones a snapshot, starts the container in the clone, and prints a News for each step.
-// Each later line of input makes it restart the container. At the end of the input it removes
-// everything.
+// Job is the request for `keeponed helper rehearse`: JSON on its standard input. The helper clones a snapshot,
+// starts the container in the clone, and prints a News for each step. Each later line of input makes it restart
+// the container. At the end of the input it removes everything.
 type Job struct {
 	Volume    worker.Volume // that of the service. RunDir is the rehearsal's own directory
 	Snapshot  string        // empty: only remove what an earlier rehearsal left
 	Clone     string        // name of the clone's image, in the pool of the volume
 	HostName  string        // of the container, if its config has none
 	Cgroup    string        // absolute path of the container's cgroup
-	Scope     string        // instead of Cgroup if systemd allows it; empty: no systemd
+	Scope     string        // instead of Cgroup if systemd allows it; empty if no systemd
 	StopLimit time.Duration
 
 	// Drill restores the newest backup into the image instead of cloning a snapshot.
@@ -43,7 +42,7 @@ type CloneRun struct {
 	Restored *Restored `json:",omitempty"`
 }
 
-// Restored tells of the backup that a drill has restored.
+// Restored describes the backup that a drill has restored.
 type Restored struct {
 	Backup time.Time // when the backup was made
 	Took   time.Duration

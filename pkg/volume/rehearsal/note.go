@@ -78,8 +78,8 @@ func (r *Runner) cleanUp(ctx context.Context, service core.ServiceName) error {
 	return r.forget(ctx, service, n)
 }
 
-// CleanUp removes what earlier rehearsals left, after a power cut or a killed daemon. It repeats
-// that until it succeeds or ctx ends.
+// CleanUp removes what earlier rehearsals left, after a power cut or a killed daemon. It repeats that until it
+// succeeds or ctx is done.
 func (r *Runner) CleanUp(ctx context.Context, pause func(context.Context) error) {
 	for ctx.Err() == nil {
 		left := false

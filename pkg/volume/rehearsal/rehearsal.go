@@ -33,7 +33,7 @@ type Clone interface {
 	End() error
 }
 
-// Config has what a Runner works with.
+// Config contains the settings and dependencies of a Runner.
 type Config struct {
 	Node       core.NodeName
 	Ceph       worker.Ceph
@@ -71,32 +71,32 @@ var ErrBusy = errors.New("another rehearsal of the service runs on this node")
 // ErrBooting is returned while the clone's init still starts units.
 var ErrBooting = errors.New("the clone is still booting")
 
-// Order says what to rehearse.
+// Order describes what to rehearse.
 type Order struct {
 	Service  core.ServiceSpec
 	Snapshot string // empty: a new one, which is removed afterwards
 	Command  []string
 }
 
-// Result of a rehearsal that was carried out.
+// Result of a rehearsal that was executed.
 type Result struct {
-	Failure string // empty: command and probes succeeded
+	Failure string // empty if command and probes succeeded
 	Exit    int
 	NoProbe bool // the service has no probe that a clone has to pass
 }
 
 const (
-	// probeEvery is between two tries of the clone's probes, and bootEvery between two looks at its boot.
+	// probeEvery is the interval of the clone's probes, and bootEvery the interval at which its boot is polled.
 	probeEvery   = 500 * time.Millisecond
 	bootEvery    = time.Second
-	longestPause = 20 * time.Second // after a try or look that took long
-	// removeTimeout bounds a clean-up. The helper takes a part of it.
+	longestPause = 20 * time.Second // after a probe or poll that took long
+	// removeTimeout is the timeout for a clean-up. The helper takes a part of it.
 	removeTimeout = 3 * time.Minute
 )
 
-// Run carries out a rehearsal. An error means that it did not take place. ctx ends the rehearsal,
-// and daemon also the clean-up, which the next start of the daemon completes. left says what could
-// not be removed.
+// Run executes a rehearsal. An error means that it did not take place. Canceling ctx stops the rehearsal.
+// Canceling daemon also stops the clean-up, which the next start of the daemon completes. left describes what
+// could not be removed.
 func (r *Runner) Run(ctx, daemon context.Context, o Order, say func(string), out io.Writer) (result Result, left, err error) {
 	service := o.Service.Name
 	if !r.begin(service) {
@@ -226,9 +226,9 @@ func andProbes(service core.ServiceSpec) string {
 	return " and passes its probes"
 }
 
-// awaitHealthy waits until the clone has booted and passes its probes, each as long as the service may
-// take to start. failure is why it does not work. A boot that does not end is not a failure, because
-// units that wait for a network can't start in a clone.
+// awaitHealthy waits until the clone has booted and passes its probes, each as long as the service may take to
+// start. failure is why it does not work. A boot that does not finish is not a failure, because units that wait
+// for a network can't start in a clone.
 func (r *Runner) awaitHealthy(ctx context.Context, service core.ServiceSpec, run CloneRun, say func(string)) (failure, err error) {
 	failure, err = await(ctx, service.StartLimit, bootEvery, func() error { return r.Boot(ctx, run) })
 	switch {
@@ -244,7 +244,7 @@ func (r *Runner) awaitHealthy(ctx context.Context, service core.ServiceSpec, run
 	return failure, err
 }
 
-// await repeats a check until it passes, limit is over or ctx ends. failure is that of the last check.
+// await repeats a check until it passes, limit has passed or ctx is done. failure is that of the last check.
 func await(ctx context.Context, limit, every time.Duration, check func() error) (failure, err error) {
 	for end := time.Now().Add(limit); ; {
 		began := time.Now()
@@ -264,8 +264,8 @@ func await(ctx context.Context, limit, every time.Duration, check func() error) 
 	}
 }
 
-// order returns the order for a helper. Its paths are outside of those of the services, so that
-// nothing takes the clone for a service.
+// order returns the request for a helper. Its paths are outside of those of the services, so that nothing takes
+// the clone for a service.
 func (r *Runner) order(service core.ServiceSpec, snapshot string) Job {
 	name := string(service.Name)
 	order := Job{

@@ -15,8 +15,8 @@ lxc.pty.max = 16
 lxc.tty.max = 0
 `
 
-// initScript is an init that halts on SIGUSR1. The init of busybox ends with a global sync(2), which
-// waits for every device of the machine that hangs, also for those of other tests.
+// initScript is an init that halts on SIGUSR1. The init of busybox finishes with a global sync(2), which waits for
+// every device of the machine that hangs, also for those of other tests.
 const initScript = `#!/bin/sh
 trap 'exit 0' USR1
 while :; do

@@ -19,7 +19,7 @@ const Name = "image"
 const (
 	imageNode = 2
 	blockSize = 4096
-	// attrValid bounds how late a resize is seen.
+	// attrValid is how long the kernel caches attributes, and thus the longest delay before it sees a resize.
 	attrValid = time.Second
 	// maxWrite is the kernel's largest FUSE request; larger ones mean fewer trips for the same bytes.
 	maxWrite = 1 << 20
@@ -63,7 +63,7 @@ func Serve(dir string, dev Device) (*Server, error) {
 // Path is the file.
 func (s *Server) Path() string { return filepath.Join(s.dir, Name) }
 
-// Connection is the number of the FUSE connection: /sys/fs/fuse/connections/N/abort ends it.
+// Connection is the number of the FUSE connection, as in /sys/fs/fuse/connections/N/abort.
 func (s *Server) Connection() (uint32, error) {
 	var st unix.Stat_t
 	if err := unix.Stat(s.dir, &st); err != nil {
@@ -78,7 +78,7 @@ func (s *Server) Errors() uint64 { return s.volume.errors.Load() }
 // Changed reports whether anything was to be written to the device, whatever became of it.
 func (s *Server) Changed() bool { return s.volume.changed.Load() }
 
-// Unmount ends the file. While a loop device still uses it, it waits for that to end.
+// Unmount removes the file. It waits while a loop device still uses the file.
 func (s *Server) Unmount(ctx context.Context) error {
 	for {
 		err := unix.Unmount(s.dir, 0)
@@ -98,7 +98,8 @@ func (s *Server) Unmount(ctx context.Context) error {
 	}
 }
 
-// ended waits until the kernel has let go of the file: a mount that is covered, or a copy of it elsewhere, keeps it.
+// ended waits until the kernel has released the file. A covered mount, or a copy of the mount elsewhere, keeps the
+// file in use.
 func (s *Server) ended(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() {

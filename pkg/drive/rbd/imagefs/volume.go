@@ -28,8 +28,8 @@ type volume struct {
 	size    atomic.Uint64 // as it was last known
 }
 
-// Size does not ask a lost device: Ceph's library might wait without limit, and so would the
-// unmount of the file.
+// Size does not query a lost device, because Ceph's library might wait indefinitely, and so would the unmount of
+// the file.
 func (v *volume) Size() uint64 {
 	if !v.lost.Load() {
 		if size, err := v.dev.Size(); err == nil {
@@ -39,8 +39,7 @@ func (v *volume) Size() uint64 {
 	return v.size.Load()
 }
 
-// note counts err and returns EIO for it. change says whether the operation writes, zeroes or
-// flushes.
+// note counts err and returns EIO for it. change is true if the operation writes, zeroes or flushes.
 func (v *volume) note(err error, change bool) syscall.Errno {
 	if err == nil {
 		return 0
@@ -50,10 +49,9 @@ func (v *volume) note(err error, change bool) syscall.Errno {
 	_ = errors.As(err, &n)
 	switch {
 	case change, n == unix.ESHUTDOWN, n == unix.EROFS, n == unix.ENOTCONN, n == unix.ETIMEDOUT:
-		// Linux treats a page that it failed to write as written. After a failed flush it is
-		// unknown what is on disk, and the next flush could succeed without the data (I8). A client
-		// that was cut off, or lost the lock, must not write again, whatever Ceph answers later
-		// (I6).
+		// Linux treats a page that it failed to write as written. After a failed flush it is unknown what is on
+		// disk, and the next flush could succeed without the data (I8). A client that was cut off, or lost the
+		// lock, must not write again, whatever Ceph reports later (I6).
 		v.lost.Store(true)
 	}
 	return unix.EIO

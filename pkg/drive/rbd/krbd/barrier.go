@@ -33,10 +33,9 @@ func (k kernel) of(device, name string) string {
 // a monitor gives it may be older than the blocklist, and an OSD that is as late would take a late write
 // of the old holder's after we have read.
 //
-// Nothing asks the kernel for the newest map. But an OSD that gets a request made by an older map than
-// its own sends the client the newer one ahead of its answer, and the OSD of the image's header has the
-// epoch (rbd.Conn.Settle). So the header is read again, and where debugfs shows the client's map it is
-// compared.
+// There is no way to make the kernel fetch the newest map. But an OSD that gets a request made by an older map
+// than its own sends the client the newer one ahead of its response, and the OSD of the image's header has the
+// epoch (rbd.Conn.Settle). So the header is read again, and where debugfs shows the client's map it is compared.
 func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error {
 	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
 	defer cancel()
@@ -57,7 +56,7 @@ func (k kernel) barrier(ctx context.Context, device string, epoch uint64) error 
 	}
 }
 
-// refresh has the mapping's client read the image's header.
+// refresh makes the mapping's client read the image's header.
 func (k kernel) refresh(ctx context.Context, device string) error {
 	done := make(chan error, 1)
 	go func() { done <- writeAttribute(k.of(device, "refresh"), "1") }() // returns after the request's own timeout

@@ -17,11 +17,11 @@ import (
 )
 
 const (
-	// lockSeconds limits the wait for another client's lock. krbd would wait without limit.
+	// lockSeconds is the timeout for another client's lock. By default krbd waits indefinitely.
 	lockSeconds = 5
-	// requestSeconds limits a request that Ceph does not answer, or that waits for space in a pool
-	// or the end of a pause: the kernel does not distinguish them. Without a limit a stop could not
-	// end what hangs. It is longer than Ceph's recovery from a dead OSD (20 s). dmcache repeats the
+	// requestSeconds is the timeout for a request that gets no response from Ceph, or that waits for space in a
+	// pool or for the end of a pause. The kernel does not distinguish these cases. Without a timeout, a stop could
+	// not kill processes that hang. It is longer than Ceph's recovery from a dead OSD (20 s). dmcache repeats the
 	// request, so that the volume survives it.
 	requestSeconds = 60
 )
@@ -57,9 +57,9 @@ func argv(v storage.Volume, from Cluster) []string {
 type Cluster struct {
 	// Options are those that Ceph's configuration has for all mappings.
 	Options string
-	// Monitors are those in quorum, in the format of mon_host; "": those of the configuration file.
-	// The kernel's client starts with one at random, and waits 3 s or more before it leaves one that
-	// does not answer. Once connected it learns about all monitors.
+	// Monitors are those in quorum, in the format of mon_host; "": those of the configuration file. The kernel's
+	// client starts with one at random, and waits 3 s or more before it leaves one that does not respond. Once
+	// connected it learns about all monitors.
 	Monitors string
 	// OSDMap is an epoch that the client must have. The OSD of the image's header has it.
 	OSDMap uint64

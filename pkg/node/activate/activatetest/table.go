@@ -1,5 +1,5 @@
-// Package activatetest has the tests that mapper, disk and container must pass, the fakes as well
-// as the real ones: what an activation relies on when it takes down what it started.
+// Package activatetest contains the tests that real and fake mappers, disks and containers must pass. They cover
+// what an activation relies on when it takes down what it has started.
 package activatetest
 
 import (
@@ -135,8 +135,8 @@ func failedAttach(t *testing.T, w World) {
 	w.wantUp(t)
 }
 
-// failedStart: after a failed Start no container is killed. What LXC had started ends by itself,
-// and the unmount waits for it.
+// failedStart: after a failed Start no container is killed. What LXC had started exits by itself, and the unmount
+// waits for it.
 func failedStart(t *testing.T, w World) {
 	m, loop := w.mounted(t)
 	w.Spoil()

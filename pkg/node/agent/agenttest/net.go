@@ -15,12 +15,11 @@ type Link struct {
 	Network   core.NetworkSpec
 	Port      string      // the container's port of the bridge
 	Stranger  func()      // another host takes the address
-	OldHolder func()      // a host with the service's own MAC answers for the address
+	OldHolder func()      // a host with the service's own MAC responds for the address
 	Heard     func() bool // whether the address has been announced
 }
 
-// RunNet tests the networks that fresh returns: who else answers for an address, and when it is
-// announced.
+// RunNet tests the networks that fresh returns: which other host answers for an address, and when it is announced.
 func RunNet(t *testing.T, fresh func(t *testing.T) Link) {
 	for name, test := range map[string]func(*testing.T, Link){
 		"the address is free":        func(t *testing.T, l Link) { l.wantOwner(t, false, false) },
@@ -75,7 +74,7 @@ func announced(t *testing.T, l Link) {
 	}
 }
 
-// ProbedService is a service that answers its probes.
+// ProbedService is a service that passes its probes.
 type ProbedService struct {
 	agent.Prober
 	Service core.ServiceSpec

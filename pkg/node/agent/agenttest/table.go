@@ -1,6 +1,5 @@
-// Package agenttest has the tests that the real parts of an agent and their fakes must pass. The
-// most important: when a service counts as contained and when as vacated, because that ends a grant
-// (I3).
+// Package agenttest contains the tests that the real parts of an agent and their fakes must pass. The most
+// important: when a service counts as contained and when as vacated, because that ends a grant (I3).
 package agenttest
 
 import (

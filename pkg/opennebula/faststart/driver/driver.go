@@ -1,10 +1,10 @@
 // Package driver lets the drivers of OpenNebula load at the same time. It runs in the front-end's
 // container.
 //
-// oned starts a driver, writes INIT to its standard input, and waits for the line INIT SUCCESS
-// before it starts the next one. Answer writes that line before the driver has loaded, so oned does
-// not notice a driver that can't start. Watch notices it instead: a driver is ready when it has
-// read the INIT. keepone is not between oned and the driver, and oned ignores the second answer.
+// oned starts a driver, writes INIT to its standard input, and waits for the line INIT SUCCESS before it starts
+// the next one. Answer writes that line before the driver has loaded, so oned does not notice a driver that can't
+// start. Watch notices it instead: a driver is ready when it has read the INIT. keepone is not between oned and
+// the driver, and oned ignores the second response.
 package driver
 
 import (
@@ -23,7 +23,7 @@ const (
 	answer  = "INIT SUCCESS - -\n"
 )
 
-// Limits has the times of a driver's start.
+// Limits contains the timeouts of a driver's start.
 type Limits struct {
 	Request time.Duration // until oned has written INIT. It does so right after the fork
 	Load    time.Duration // until the driver reads it
@@ -56,8 +56,8 @@ type Driver struct {
 	Limits  Limits
 }
 
-// Answer tells oned that the driver is ready. It first calls watch, which must run Watch in another
-// process. After an error nothing was answered, and oned waits for the driver as usual.
+// Answer tells oned that the driver is ready. It first calls watch, which must run Watch in another process. After
+// an error nothing was sent, and oned waits for the driver as usual.
 func (d Driver) Answer(ctx context.Context, oned io.Writer, watch func() error) error {
 	fds := []unix.PollFd{{Fd: int32(d.Input.Fd()), Events: unix.POLLIN}} //nolint:gosec // a descriptor is small
 	if err := poll(fds, d.Limits.Request); err != nil {
@@ -84,7 +84,7 @@ func (d Driver) Answer(ctx context.Context, oned io.Writer, watch func() error) 
 	return nil
 }
 
-// Watch records whether the driver gets ready. It returns when the driver is ready or has ended.
+// Watch records whether the driver gets ready. It returns when the driver is ready or has exited.
 func (d Driver) Watch(ctx context.Context) error {
 	pidfd, err := unix.PidfdOpen(d.PID, 0)
 	if errors.Is(err, unix.ESRCH) {

@@ -16,7 +16,7 @@ import (
 // state and the driver's name.
 type Records string
 
-// Dir has the records in a container. systemd removes it when oned ends.
+// Dir is the directory of the records in a container. systemd removes it when oned exits.
 const Dir Records = "/run/keepone-drivers"
 
 // ExitFailed is the exit code of `keepone-host drivers` if it has printed drivers that can't start.

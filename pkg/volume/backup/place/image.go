@@ -25,7 +25,7 @@ const (
 	writingKey = "keepone.backup-writing" // the image changes since its newest backup
 )
 
-// imageMark says that an image is for the backups of one service.
+// imageMark marks an image as the store for the backups of one service.
 type imageMark struct {
 	Format  int              `json:"format"`
 	ID      string           `json:"id"`

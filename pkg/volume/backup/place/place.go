@@ -79,8 +79,8 @@ func Explain(p core.BackupPlace, err error) string {
 	return backup.Explain(p.String(), err)
 }
 
-// feed has a program read what write writes. If write fails, the program gets only a part. It is not
-// killed, because Ceph and restic wait for the locks of a program that was.
+// feed pipes the output of write into a program. If write fails, the program gets only a part. It is not killed,
+// because Ceph and restic would then wait for its locks.
 func feed(ctx context.Context, write func(io.Writer) error, program func(context.Context, io.Reader) error) error {
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
@@ -125,7 +125,7 @@ func (o *output) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Close ends the program.
+// Close stops the program.
 func (o *output) Close() error {
 	defer o.kill()
 	if !o.whole { // the reader has had an error of its own

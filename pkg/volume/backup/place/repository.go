@@ -47,7 +47,7 @@ func (r repository) Ident() string { return r.id }
 
 func pathOf(b backup.Backup) string { return string(b.Service) + "/" + b.File }
 
-// stored has what the repository has.
+// stored lists the content of the repository.
 type stored struct {
 	list      backup.List
 	data      map[string]string // restic's snapshot of each file
@@ -86,7 +86,7 @@ func (r repository) inventory(ctx context.Context) (stored, error) {
 	return s, nil
 }
 
-// quote replaces commas, which restic takes for the end of a tag. A manifest has none in its texts.
+// quote replaces commas, which restic takes for the end of a tag. A manifest has none in its strings.
 func quote(manifest []byte) string { return strings.ReplaceAll(string(manifest), ",", ";") }
 
 func unquote(tag string) []byte { return []byte(strings.ReplaceAll(tag, ";", ",")) }

@@ -17,14 +17,14 @@ type nexus struct {
 	path int
 }
 
-// Target has one LUN. It is not safe for concurrent use.
+// Target is a fake SCSI target with one LUN. It is not safe for concurrent use.
 type Target struct {
 	Epoch    *core.Epoch // of its first block
 	Volatile bool        // it has no APTPL
 	NoAbort  bool        // it has only the plain PREEMPT
 	Bare     bool        // it has no reservations
 	keys     map[nexus]takeover.Key
-	holder   nexus // zero: there is no reservation
+	holder   nexus // zero if there is no reservation
 }
 
 // New returns a target without keys.

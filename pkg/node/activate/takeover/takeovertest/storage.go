@@ -20,7 +20,7 @@ type Member struct {
 // members are nodes that have not touched the volume yet.
 type members struct{ a, b, c Member }
 
-// after returns the order for an epoch, after these holders.
+// after returns the cut-off request for an epoch, after these holders.
 func after(epoch core.Epoch, lost ...Member) worker.CutOff {
 	order := worker.CutOff{Epoch: epoch}
 	for _, m := range lost {

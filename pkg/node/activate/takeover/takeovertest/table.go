@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// World has one fresh image and lets clients of it come up.
+// World provides one fresh image, and creates clients for it.
 type World interface {
 	// Control returns a control connection's view of the image.
 	Control(t *testing.T) takeover.Image
@@ -132,7 +132,7 @@ func breakAlone(t *testing.T, _ netip.Addr, w World) {
 	acquire(t, old, 1)
 	write(t, old, 0, "old1")
 	img := w.Control(t)
-	// The watch stays without a blocklist, so the answer names it: that alone voids the proof.
+	// The watch stays without a blocklist, so the response names it: that alone voids the proof.
 	did, err := takeover.CutOff(t.Context(), noBlocklist{img}, worker.CutOff{Epoch: 2, Addresses: []string{old.Address()}})
 	if err == nil && len(did.Watchers) == 0 {
 		t.Fatal("a cut without blocklist looks like a proof")
@@ -183,7 +183,7 @@ func openedOnly(t *testing.T, ip netip.Addr, w World) {
 	acquire(t, w.Holder(t), 2)
 }
 
-// cutOffWritesEpoch: a client that takes the lock after the last look finds the next grant's epoch (I2).
+// cutOffWritesEpoch: a client that takes the lock after the last check finds the next grant's epoch (I2).
 func cutOffWritesEpoch(t *testing.T, _ netip.Addr, w World) {
 	img := w.Control(t)
 	cutOff(t, img, worker.CutOff{Epoch: 6, Addresses: []string{"192.0.2.7:0/77"}})
@@ -256,7 +256,7 @@ func again(t *testing.T, _ netip.Addr, w World) {
 	cutOffKeeps(t, img, next)
 }
 
-// cutOffKeeps checks that an order from before a later grant, answered late, does that grant no harm.
+// cutOffKeeps checks that a delayed request from before a later grant does not harm that grant.
 func cutOffKeeps(t *testing.T, img takeover.Image, h Holder) {
 	t.Helper()
 	if _, err := img.RaiseEpoch(t.Context(), 3); err != nil {
