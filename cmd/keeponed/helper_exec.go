@@ -22,7 +22,7 @@ func (c commandFailed) Error() string { return fmt.Sprintf("the command ended wi
 // ExitCode returns keeponed's exit code.
 func (c commandFailed) ExitCode() int { return int(c) }
 
-// streamedFailed is a commandFailed of which nothing is printed: the output is the command's own.
+// streamedFailed is a commandFailed that prints no message, because the output belongs to the command.
 type streamedFailed struct{ commandFailed }
 
 func (s streamedFailed) Unwrap() error { return s.commandFailed }

@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// holdLUN takes the LUN, and only then lays a device over it. thin is nil for a plain volume. The devices stay only
-// if use returns true.
+// holdLUN takes the LUN, and only then creates a device over it. thin is nil for a plain volume. The devices stay
+// only if use returns true.
 func holdLUN(ctx context.Context, plan worker.Plan, use func(held worker.Mapped, thin *lun.Thin) (keep bool, err error)) error {
 	u, err := lun.Open(ctx, plan.Volume.Spec)
 	if err != nil {
@@ -94,7 +94,7 @@ func rollBackLUN(ctx context.Context, plan worker.Plan, approve func(address str
 	})
 }
 
-// volumeOf returns the volume that a request is about, or the zero one.
+// volumeOf returns the volume that a request is about, or the zero value.
 func volumeOf(r worker.Request) core.VolumeSpec {
 	switch {
 	case r.Inspect != nil:

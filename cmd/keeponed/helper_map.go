@@ -32,7 +32,7 @@ type mapped struct {
 	plan   worker.Plan
 	holder *rbd.Holder
 	named  bool // the run directory has its record
-	// rollsBack: this process rolls the image back, and maps nothing.
+	// rollsBack is true if this process rolls the image back instead of mapping it.
 	rollsBack bool
 	server    *imagefs.Server
 }
@@ -229,8 +229,7 @@ func (m *mapped) end() error {
 		defer cancel()
 		unmounted := m.server.Unmount(ctx)
 		flushed := m.server.Flush()
-		// I8: while the file is in use, its user may have data that it never wrote. That is not
-		// flushed.
+		// I8: while the file is in use, its user may still hold unwritten data, so the volume does not count as flushed.
 		exit.Flushed = unmounted == nil && flushed == nil
 		exit.IOErrors = m.server.Errors()
 		errs = append(errs, unmounted, flushed)

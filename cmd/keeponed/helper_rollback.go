@@ -96,7 +96,7 @@ func (m *mapped) rollBack(ctx context.Context, approve func(address string) erro
 	return err
 }
 
-// progress reports the progress of a rollback from time to time.
+// progress limits the rate at which the progress of a rollback is reported.
 type progress struct {
 	every time.Duration
 	say   func(percent int)

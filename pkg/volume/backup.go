@@ -49,8 +49,7 @@ type ownSnapshots struct {
 	by     requests.Caller
 }
 
-// workBackupSnapshot is the holder's work that takes the snapshot of a backup. The backup has an event
-// of its own.
+// workBackupSnapshot makes the holder take the snapshot for a backup. Only the backup is recorded as an event.
 const workBackupSnapshot = "backup-snapshot"
 
 // Take implements backupSnapshots.
@@ -77,8 +76,7 @@ func (o ownSnapshots) Remove(ctx context.Context, service core.ServiceName, name
 	return o.server.RemoveScheduled(ctx, service, strings.TrimPrefix(name, ceph.OwnPrefix))
 }
 
-// backup backs a volume up from this node. The service keeps running. The backup continues if the
-// caller hangs up.
+// backup backs a volume up from this node. The service keeps running. The backup continues if the caller disconnects.
 func (s *Server) backup(ctx context.Context, c requests.Caller, request BackupRequest, send func(any) error) (BackupDone, error) {
 	b, err := s.newBackup(c, request)
 	if err != nil {

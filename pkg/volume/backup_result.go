@@ -21,8 +21,8 @@ type backupResult struct {
 	Failure string    `json:",omitempty"` // of a later attempt by the schedule
 }
 
-// noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below
-// the level that has such records, there is none.
+// noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below the level that
+// introduced these records, it does nothing.
 func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, result backupResult) {
 	ctx, cancel := clock.WithTimeout(ctx, requests.EventLimit)
 	defer cancel()

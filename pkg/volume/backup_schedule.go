@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// workBackup is the work of a node that backs a volume up by schedule.
+	// workBackup makes a node run a scheduled backup of a volume.
 	workBackup = "backup"
 	// backupCheck is the interval at which the schedule is checked.
 	backupCheck = 10 * time.Second

@@ -71,8 +71,8 @@ func (s *Server) changeVolume(ctx context.Context, c requests.Caller, request Cr
 	return s.volume(ctx, c, request, send)
 }
 
-// volume makes the volume of a service, or claims an existing one. The job continues if its caller
-// hangs up, except for the mount of an adoption.
+// volume creates the volume of a service, or claims an existing one. The job continues if its caller disconnects,
+// except for the mount of an adoption.
 func (s *Server) volume(ctx context.Context, c requests.Caller, request CreateRequest, send func(any) error) (struct{}, error) {
 	job, err := s.volumeJob(request)
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *Server) volume(ctx context.Context, c requests.Caller, request CreateRe
 	})
 }
 
-// fill mounts the image of an adoption until the caller hangs up.
+// fill mounts the image of an adoption until the caller disconnects.
 func (s *Server) fill(ctx context.Context, c requests.Caller, request CreateRequest, job Job, send func(any) error) error {
 	progress, what := requests.NewProgress(ctx, send), "fill its volume by an adoption, requested by "+c.Name
 	filling, err := s.Begin(ctx, c.Name, core.OperationAdoption, request.Service, "")

@@ -34,11 +34,11 @@ type RestoreDrilled struct {
 	Start   time.Duration // until the service passed its probes
 	Failure string        // empty if the backup works
 	Left    string        // what could not be removed, and why; empty if nothing is left
-	// NoProbe: all probes of the service only warn, so that none was checked
+	// NoProbe is true if no probe was run, because all probes of the service only warn.
 	NoProbe bool `json:",omitempty"`
 }
 
-// workDrillRestore is the name of a restore drill among the works of a node.
+// workDrillRestore makes a node run a restore drill.
 const workDrillRestore = "drill-restore"
 
 // DrillRestore executes a restore drill on this node, see rehearsal.Runner.Drill.

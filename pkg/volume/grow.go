@@ -33,8 +33,8 @@ type Grown struct {
 type GrowJob struct {
 	Size uint64 // bytes
 	More bool   `json:",omitempty"` // Size is added to the present size
-	// Run is the node's run directory, whose records say what to grow besides the image. Empty: only the
-	// image.
+	// Run is the node's run directory, whose records list what to grow besides the image. If it is empty, only the
+	// image grows.
 	Run     string `json:",omitempty"`
 	Service core.ServiceName
 }
@@ -64,8 +64,8 @@ func (s *Server) growVolume(ctx context.Context, c requests.Caller, request Grow
 	})
 }
 
-// growHere grows the image, and what of the volume this node uses. A repeated call completes one that
-// was interrupted.
+// growHere grows the image, and the layers over it that this node uses. A repeated call completes one that was
+// interrupted.
 func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, say func(string)) (Grown, error) {
 	state := s.Cluster.State()
 	spec := state.Spec.Service(request.Service)

@@ -69,7 +69,7 @@ type FillJob struct {
 // CompleteJob marks the image that an adoption has filled as complete.
 type CompleteJob struct {
 	Adoption string
-	// Undone marks it as incomplete instead, for good: the old front-end runs again.
+	// Undone marks it as incomplete instead, permanently, because the old front-end runs again.
 	Undone bool `json:",omitempty"`
 }
 

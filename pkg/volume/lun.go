@@ -15,7 +15,7 @@ import (
 // Only one node can use the thin pool of a LUN: the holder, or any node while there is none.
 
 const (
-	// workSnapshotJob is the holder's work that changes the snapshots of a LUN.
+	// workSnapshotJob makes the holder change the snapshots of a LUN.
 	workSnapshotJob = "snapshot-job"
 	// holderTimeout is how long such a change waits for a holder that starts or stops.
 	holderTimeout = time.Minute

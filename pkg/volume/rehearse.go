@@ -39,11 +39,11 @@ type Rehearsed struct {
 	Failure string // why it failed; empty if command and probes succeeded
 	Exit    int    // exit code of the command
 	Left    string // what could not be removed, and why; empty if nothing is left
-	// NoProbe: all probes of the service only warn, so that none was checked
+	// NoProbe is true if no probe was run, because all probes of the service only warn.
 	NoProbe bool `json:",omitempty"`
 }
 
-// workRehearse is the name of a rehearsal among the works of a node.
+// workRehearse makes a node run a rehearsal.
 const workRehearse = "rehearse"
 
 // Rehearse executes a rehearsal on this node, see rehearsal.Runner.

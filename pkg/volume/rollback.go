@@ -18,7 +18,7 @@ import (
 // MethodRollback rolls a volume back: RollbackRequest → op.Progress lines → RolledBack.
 const MethodRollback = "volume-rollback"
 
-// RollbackRequest makes a service's volume as it was in a snapshot.
+// RollbackRequest rolls a service's volume back to a snapshot.
 type RollbackRequest struct {
 	Service core.ServiceName
 	To      string // name of the snapshot
@@ -32,10 +32,10 @@ type RolledBack struct {
 	Saved  string // name of the snapshot with the state before
 }
 
-// savedPrefix begins the names of the snapshots that keep a state before a rollback.
+// savedPrefix is the name prefix of the snapshots that preserve the state before a rollback.
 const savedPrefix = "before-rollback-"
 
-// RollBack makes a service's volume as it was in a snapshot, from any node:
+// RollBack rolls a service's volume back to a snapshot. It can be called on any node:
 //
 //  1. Begin the operation. Another rollback, a snapshot and others are refused until it finishes.
 //  2. Write the order into the image. No holder carries it out without the request that follows.
@@ -43,8 +43,7 @@ const savedPrefix = "before-rollback-"
 //  4. That holder keeps the present state as a snapshot, and rolls the image back before it mounts it.
 //  5. Wait until the service responds, and check that the state was kept.
 //
-// A later holder completes what an earlier one has begun. The rollback continues if the caller
-// hangs up.
+// A later holder completes what an earlier one has begun. The rollback continues if the caller disconnects.
 func (s *Server) RollBack(ctx context.Context, c requests.Caller, service core.ServiceName, to string, send func(any) error) (RolledBack, error) {
 	return s.rollBackWithin(ctx, c, RollbackRequest{Service: service, To: to}, "", send)
 }

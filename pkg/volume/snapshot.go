@@ -36,8 +36,8 @@ type Snapshots struct {
 	Frozen time.Duration `json:",omitempty"` // how long the service's writes waited for a new one
 }
 
-// SnapshotJob takes or removes a snapshot of the image, orders a rollback, or only lists the
-// snapshots. It works beside the image's holder. At most one of Take, Remove and RollBack is set.
+// SnapshotJob takes or removes a snapshot of the image, requests a rollback, or only lists the snapshots. It also
+// works while a node holds the image. At most one of Take, Remove and RollBack is set.
 type SnapshotJob struct {
 	Take   string `json:",omitempty"` // name of a new snapshot
 	Remove string `json:",omitempty"` // name of a snapshot that keepone created
@@ -96,8 +96,8 @@ type snapshotOrder struct {
 	Within  string `json:",omitempty"` // token of the operation that it is a part of
 }
 
-// TakeSnapshot takes a snapshot of a service's volume, from any node. The service continues: its
-// writes wait for at most 200 ms. The snapshot is taken also if the caller hangs up.
+// TakeSnapshot takes a snapshot of a service's volume, from any node. The service continues: its writes wait for
+// at most 200 ms. The snapshot is taken even if the caller disconnects.
 func (s *Server) TakeSnapshot(ctx context.Context, c requests.Caller, service core.ServiceName, name string, say func(string)) (Snapshots, error) {
 	if isScheduled(name) {
 		return Snapshots{}, api.Refuse("%q would be removed by the schedule: use a name that does not begin with hourly-, daily- or weekly-", name)

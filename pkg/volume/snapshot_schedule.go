@@ -13,14 +13,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// period is how often a snapshot is taken. Its name begins the names of the snapshots.
+// period is how often a snapshot is taken. Its name is the prefix of the snapshots' names.
 type period struct {
 	name  string
 	begin func(time.Time) time.Time // of the period that a time is in
 	keeps func(core.SnapshotSpec) int
 }
 
-// periods are the rarest first. A snapshot also counts as one of each more frequent kind.
+// periods lists the longest period first. A snapshot also counts for each shorter period.
 var periods = []period{
 	{"weekly-", func(t time.Time) time.Time {
 		day := t.Truncate(24 * time.Hour)
@@ -49,8 +49,8 @@ func (k period) takenAt(s ceph.Snapshot) (time.Time, bool) {
 	return at, err == nil
 }
 
-// dueSnapshots returns the name of the snapshot that has to be taken now, or "", and those that have to be
-// removed after that. However many were missed, it is one.
+// dueSnapshots returns the name of the snapshot that has to be taken now, or "", and those that have to be removed
+// after that. Only one snapshot is taken, however many were missed.
 func dueSnapshots(keep core.SnapshotSpec, existing []ceph.Snapshot, now time.Time) (take string, remove []string) {
 	now = now.UTC()
 	var newest time.Time // of this kind and the rarer ones
@@ -101,7 +101,7 @@ type scheduledVolumes interface {
 	ScheduleFailed(ctx context.Context, service core.ServiceName, err error)
 }
 
-// snapshotKeeper keeps the schedule of the services that run on this node.
+// snapshotKeeper runs the snapshot schedule of the services that run on this node.
 type snapshotKeeper struct {
 	Self    core.NodeName
 	State   func() core.State

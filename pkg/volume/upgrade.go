@@ -42,7 +42,7 @@ type Upgraded struct {
 }
 
 const (
-	// workCommand is the holder's work that runs an operator's command in the container.
+	// workCommand makes the holder run an operator's command in the container.
 	workCommand = "command"
 	// commandTimeout is the timeout for the time for which failing probes have no consequence.
 	commandTimeout = 4 * time.Hour

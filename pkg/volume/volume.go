@@ -44,7 +44,7 @@ func Register(d *feature.Daemon) {
 	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }
 
-// Handle adds this feature's methods and work to the server of requests.
+// Handle adds this feature's methods and work to the request server.
 func (s *Server) Handle() {
 	requests.Handle(s.Server, MethodCreate, api.AccessChange, s.changeVolume)
 	requests.Handle(s.Server, MethodGrow, api.AccessChange, s.growVolume)

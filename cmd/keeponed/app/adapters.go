@@ -53,7 +53,7 @@ type kernel struct {
 	stopped func()
 }
 
-// Node returns the services of this machine, which have records below runDir.
+// Node returns the agent.Node of this machine, whose records are below runDir.
 func Node(runDir string, stopped func()) agent.Node { return kernel{runDir, stopped} }
 
 func (k kernel) Inspect(name core.ServiceName) (agent.LocalService, error) {
@@ -102,7 +102,7 @@ func (kernel) VolumeFailure(ctx context.Context, r release.Record) string {
 	return release.VolumeFailure(ctx, r)
 }
 
-// Exited watches the container's init through a pidfd. The kernel reports its end at once.
+// Exited watches the container's init through a pidfd. The kernel reports its exit immediately.
 func (k kernel) Exited(ctx context.Context, r release.Record) (<-chan struct{}, error) {
 	fd, err := unix.PidfdOpen(r.Init.PID, 0)
 	if errors.Is(err, unix.ESRCH) {
@@ -159,7 +159,7 @@ func hasEnded(fd uintptr) bool {
 // network implements agent.Net with pkg/drive/netif.
 type network struct{ warn func(string, error) }
 
-// Network returns this machine's network. It reports errors that do not stop it to warn.
+// Network returns this machine's network. Non-fatal errors are passed to warn.
 func Network(warn func(what string, err error)) agent.Net { return network{warn} }
 
 func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.AddressOwner, error) {

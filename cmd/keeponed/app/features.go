@@ -31,7 +31,7 @@ var registered = []func(*feature.Daemon){
 	steward.Register,
 }
 
-// register lets each feature add its part. The replica and the server of requests must exist.
+// register lets each feature add its part. The replica and the request server must exist.
 func (a *App) register() feature.Offers {
 	d := &feature.Daemon{
 		Node: feature.Node{

@@ -33,8 +33,8 @@ func Forget(file config.NodeFile) error {
 }
 
 func forget(file config.NodeFile) error {
-	// The identity first: with it, but without its log, a member could vote twice. If this fails
-	// half way, it can be repeated.
+	// The identity is removed first, because a member with its identity but without its log could vote twice.
+	// After a partial failure, this can be repeated.
 	if err := pki.Remove(file.DataDir); err != nil {
 		return err
 	}

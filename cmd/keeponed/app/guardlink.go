@@ -177,7 +177,7 @@ func (g *guardLink) version() string {
 	return g.runs
 }
 
-// leased returns whether the guard has a live lease for the grant.
+// leased reports whether the guard has a live lease for the grant.
 func (g *guardLink) leased(service core.ServiceName, epoch core.Epoch) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), guardTimeout)
 	defer cancel()

@@ -75,7 +75,7 @@ func booted() boottime.Time {
 	return boottime.Time(first.Start) * tick
 }
 
-// ready returns for which services this node is a candidate: for none while it shuts down.
+// ready returns the services for which this node is a candidate. There are none while it shuts down.
 func (a *App) ready() map[core.ServiceName]core.Ready {
 	all := a.checks.storage.Ready(time.Now())
 	if !release.ShuttingDown(a.file.RunDir) {
@@ -142,7 +142,7 @@ func describeLeftover(words map[core.ServiceName]string, name core.ServiceName, 
 	return words
 }
 
-// serveReport takes a member's report. The name is from its certificate.
+// serveReport receives a member's report. The member's name comes from its certificate.
 func (a *App) serveReport(_ context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
 	var r sentReport
 	if err := format1.Unmarshal(body, &r); err != nil {

@@ -39,8 +39,8 @@ func (s *shared[K, T]) do(ctx context.Context, key K, f func(context.Context) T)
 	}
 }
 
-// join joins the running call, or starts one. It returns false if that call has no callers any
-// more: the next one starts after its end.
+// join joins the running call, or starts one. It returns false if that call has lost all its callers, in which
+// case the next call starts after it has returned.
 func (s *shared[K, T]) join(ctx context.Context, key K, f func(context.Context) T) (run *sharedRun[T], joined bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -30,7 +30,7 @@ func (a *App) newStatus() *status.Collector {
 	return c
 }
 
-// startMetrics serves Prometheus if the node file has an address for it.
+// startMetrics serves Prometheus metrics if the node file configures an address.
 func (a *App) startMetrics(ctx context.Context) error {
 	if a.file.Metrics == "" {
 		return nil

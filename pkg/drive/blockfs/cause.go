@@ -46,7 +46,7 @@ func readHead(ctx context.Context, device string) ([]byte, error) {
 	return block, nil
 }
 
-// detect returns the file system in a device's first block, empty if it is unknown.
+// detect returns the file system in a device's first block, or "" if it is unknown.
 func detect(block []byte) string {
 	const ext4Magic, ext4At = 0xef53, 1024 + 56
 	switch {

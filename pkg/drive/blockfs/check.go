@@ -15,9 +15,9 @@ const (
 	fsckLeft      = 4 // errors remain
 )
 
-// Check repairs what needs no decision of an operator. For ext4 it runs e2fsck -p, which replays
-// the journal and does more only if the file system has recorded errors. XFS has no such check: its
-// mount replays the log, and xfs_repair refuses a file system whose log was not replayed.
+// Check repairs what needs no decision by an operator. For ext4 it runs e2fsck -p, which replays the journal and
+// does more only if the file system has recorded errors. XFS has no such check: its mount replays the log, and
+// xfs_repair refuses a file system whose log was not replayed.
 func Check(ctx context.Context, device, fs string) error {
 	if fs != "ext4" {
 		return nil

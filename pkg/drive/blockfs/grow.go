@@ -20,9 +20,9 @@ import (
 // growSlack is the part of a device that a complete file system may leave unused.
 const growSlack = 1 << 20
 
-// Grow makes the file system that is mounted at dir as large as its device, while it is in use. It
-// returns false if there was nothing to do. The kernel does the work: resize2fs and xfs_growfs would
-// need the mount to be in their own mount namespace's table.
+// Grow makes the file system that is mounted at dir as large as its device, while it is in use. It returns false
+// if there was nothing to do. The kernel does the work: resize2fs and xfs_growfs would need the mount to be in
+// their own mount namespace.
 func Grow(ctx context.Context, device, dir, fs string) (grown bool, err error) {
 	size, err := DeviceSize(device)
 	if err != nil {
@@ -150,7 +150,7 @@ func growXFS(mounted *os.File, device uint64) (bool, error) {
 // loopGrowPause is the interval at which the size of a loop device's file is polled.
 const loopGrowPause = 20 * time.Millisecond
 
-// GrowLoop waits until the file of a loop device has the size, and makes the device as large.
+// GrowLoop waits until the file of a loop device has the given size, and resizes the device to match.
 func GrowLoop(ctx context.Context, device, path string, size uint64) error {
 	for {
 		var file unix.Statx_t

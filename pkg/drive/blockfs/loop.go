@@ -110,8 +110,8 @@ func attach(ctx context.Context, path string) (*Loop, error) {
 	return nil, fmt.Errorf("configure loop device: other processes took %d", loopTries)
 }
 
-// newDevice creates a new loop device. A device that the kernel calls free may just be attached to
-// hanging storage by another process, and opening it would hang too.
+// newDevice creates a new loop device. A device that the kernel calls free may be in the middle of being attached
+// to hanging storage by another process, and opening it would hang too.
 func newDevice(control *os.File) (int, error) {
 	const next = ^uintptr(0) // -1: any free number
 	n, _, errno := unix.Syscall(unix.SYS_IOCTL, control.Fd(), unix.LOOP_CTL_ADD, next)
@@ -121,8 +121,8 @@ func newDevice(control *os.File) (int, error) {
 	return int(n), nil
 }
 
-// removeDevice removes a loop device that is no longer used. The kernel refuses to remove one in
-// use. A free device that stays does no harm.
+// removeDevice removes a loop device that is unused. The kernel refuses to remove one in use. A free device that
+// stays does no harm.
 func removeDevice(device string) {
 	n, err := strconv.Atoi(strings.TrimPrefix(device, "/dev/loop"))
 	if err != nil {

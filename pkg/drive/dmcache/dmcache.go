@@ -5,8 +5,8 @@
 //	NAME-cache  cache, written through: the disk has what is often read, the image everything that is written
 //	/dev/rbdN   the image
 //
-// A volume without a cache has NAME too, over the image alone. After a request has failed for good,
-// it fails all others (decision 0030).
+// A volume without a cache also gets the device NAME, directly over the image. After a request has failed
+// permanently, that device fails all further requests (decision 0030).
 //
 // Each activation begins with an empty cache, because the content of an older one may be older than
 // the image (I6). The multipath device is there because the disk may fail while the file system is
@@ -67,9 +67,9 @@ func CheckKernel(ctx context.Context, run Run) error {
 	return nil
 }
 
-// ActivateUncached is Activate without a cache. The kernel takes a page that it failed to write for
-// clean, and the next flush succeeds. Through this device no flush succeeds after a failed write,
-// so that the file system notices (I8).
+// ActivateUncached is Activate without a cache. The kernel marks a page as clean even if writing it has failed,
+// and the next flush succeeds. Through this device no flush succeeds after a failed write, so that the file system
+// notices (I8).
 func (c Cache) ActivateUncached(ctx context.Context, image string) (device string, err error) {
 	return c.activate(ctx, image, false)
 }

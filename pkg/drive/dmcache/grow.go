@@ -51,7 +51,7 @@ func (c Cache) Grow(ctx context.Context, image string, guard Guard) (noCache str
 	return "", nil
 }
 
-// growCache creates the cache again, and uses it. The volume does not use the old one any more.
+// growCache recreates the cache and switches to it. The volume has already stopped using the old one.
 func (c Cache) growCache(ctx context.Context, sectors uint64, image string, guard Guard) (err error) {
 	if err := c.remove(ctx, CacheName(c.Name)); err != nil {
 		return err
@@ -117,8 +117,8 @@ func Resume(ctx context.Context, run Run, device string) error {
 	return nil
 }
 
-// hasActivePath reads the status of a multipath device. The state of a path stands behind its device
-// number.
+// hasActivePath reports whether the status of a multipath device lists an active path. The state of a path follows
+// its device number.
 func hasActivePath(status string) bool {
 	fields := strings.Fields(status)
 	for i, field := range fields {

@@ -32,7 +32,7 @@ func ReadStatus(ctx context.Context, run Run, name string) (Status, error) {
 	return parseStatus(over, cache)
 }
 
-// parseStatus parses one line for each device. It has the first sector, the number of sectors, the
+// parseStatus parses one line for each device. A line contains the first sector, the number of sectors, the
 // target, and the status of that target.
 func parseStatus(over, cache string) (Status, error) {
 	failed, err := cacheFailed(strings.Fields(over))
@@ -46,8 +46,8 @@ func parseStatus(over, cache string) (Status, error) {
 	return s, err
 }
 
-// cacheFailed reports whether the multipath device no longer uses its first path, the cache. The
-// state of a path stands behind its device number: A is active, F failed.
+// cacheFailed reports whether the multipath device no longer uses its first path, the cache. The state of a path
+// follows its device number: A is active, F failed.
 func cacheFailed(fields []string) (bool, error) {
 	if len(fields) < 3 || fields[2] != "multipath" {
 		return false, fmt.Errorf("parse status %q: it is of no multipath device", strings.Join(fields, " "))
@@ -63,9 +63,9 @@ func cacheFailed(fields []string) (bool, error) {
 // errStatus means that the line is not the status of a cache.
 var errStatus = errors.New("it is not that of a cache")
 
-// parseCache parses the fields behind the target: size of a metadata block, used/all metadata
-// blocks, size of a cache block, used/all cache blocks, read hits, read misses, write hits, write
-// misses, demotions, promotions, dirty blocks, features, arguments, policy, mode of the metadata.
+// parseCache parses the fields after the target: size of a metadata block, used/all metadata blocks, size of a
+// cache block, used/all cache blocks, read hits, read misses, write hits, write misses, demotions, promotions,
+// dirty blocks, features, arguments, policy, mode of the metadata.
 func parseCache(fields []string) (Status, error) {
 	var s Status
 	if len(fields) < 4 || fields[2] != "cache" {

@@ -65,7 +65,7 @@ type lv struct {
 
 func (v lv) tags() []string { return strings.Split(v.Tags, ",") }
 
-// fits reports whether the volume has the size that LVM gives to a request for so many bytes.
+// fits reports whether the volume has the size that LVM gives to a request for want bytes.
 func (v lv) fits(want uint64) bool {
 	size, err1 := strconv.ParseUint(v.Size, 10, 64)
 	extent, err2 := strconv.ParseUint(v.Extent, 10, 64)
@@ -98,8 +98,8 @@ func (c Cache) lvm(ctx context.Context, program string, args ...string) (string,
 	return c.run(ctx, append([]string{program, "--config", "activation/process_priority=0 global/notify_dbus=0"}, args...)...)
 }
 
-// CreateVolumes creates the logical volumes if they don't exist. This takes the longest time of an
-// activation, so call it ahead.
+// CreateVolumes creates the logical volumes if they don't exist. This is the slowest step of an activation, so
+// call it in advance.
 func (c Cache) CreateVolumes(ctx context.Context) error {
 	_, err := c.createBoth(ctx)
 	return err
@@ -129,8 +129,8 @@ func (c Cache) Prepare(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// I6: the kernel uses any cache that it finds, and that may be older than the image. In zeros
-	// it finds none.
+	// I6: the kernel uses any cache that it finds, and that may be older than the image. Zeroed metadata contains
+	// no cache.
 	if _, err := c.run(ctx, "dd", "if=/dev/zero", "of="+c.path(partMeta), "bs=1M", "count=1", "oflag=direct", "conv=fsync,notrunc", "status=none"); err != nil {
 		return fmt.Errorf("empty the cache: %w", err)
 	}

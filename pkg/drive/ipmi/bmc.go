@@ -42,8 +42,8 @@ type BMC struct {
 	accepted  accepted
 }
 
-// login runs beside the calls that need it. A slow BMC may need longer for it than a caller waits.
-// The login then continues, and the next call uses its session.
+// login runs concurrently with the calls that need it. A slow BMC may need longer for it than a caller waits. The
+// login then continues, and the next call uses its session.
 type login struct {
 	cancel  context.CancelFunc
 	done    chan struct{} // closed at its end; then the rest is set

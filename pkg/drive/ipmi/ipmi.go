@@ -1,5 +1,5 @@
-// Package ipmi controls one BMC over IPMI 2.0 LAN (RMCP+): it reads the chassis' power, orders it
-// off or on, and reads the BMC's identity. pkg/cluster/fence decides what a reading proves.
+// Package ipmi controls one BMC over IPMI 2.0 LAN (RMCP+): it reads the chassis' power, switches it off or on, and
+// reads the BMC's identity. pkg/cluster/fence decides what a reading proves.
 package ipmi
 
 import (
@@ -35,7 +35,7 @@ type Secret func() (string, error)
 func (Secret) String() string   { return "(secret)" }
 func (Secret) GoString() string { return "(secret)" }
 
-// Format keeps every verb of fmt from printing anything of a secret.
+// Format prevents every verb of fmt from printing the secret.
 func (Secret) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte("(secret)")) }
 
 // LogValue keeps a secret out of logs.
@@ -88,7 +88,7 @@ func (s State) String() string {
 	return [...]string{"unknown", "on", "off"}[s]
 }
 
-// Reading is one state that a BMC reported. It is no older than At.
+// Reading is a power state that a BMC has reported. It is at least as recent as At.
 type Reading struct {
 	State State
 	At    boottime.Time // when it was asked for

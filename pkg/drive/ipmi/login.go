@@ -27,8 +27,7 @@ const (
 	nameOnly = 0x10
 
 	maxPassword = 20
-	// shortPassword: IPMI 1.5 had 16 bytes. Some BMCs store only these of a longer password,
-	// without an error.
+	// shortPassword is the password length of IPMI 1.5. Some BMCs silently truncate a longer password to it.
 	shortPassword = 16
 )
 
@@ -86,7 +85,7 @@ func ParseKey(text string) ([]byte, error) {
 	return append(key, make([]byte, maxPassword-len(key))...), nil
 }
 
-// key returns K_g, or nil. One of zeros means that the BMC has none.
+// key returns K_g, or nil. A key of zeros means that the BMC has none.
 func (c Config) key() ([]byte, error) {
 	if c.Key == nil {
 		return nil, nil
@@ -137,7 +136,8 @@ func (s *session) propose(ctx context.Context, suite suite) error {
 	return nil
 }
 
-// raise gives the session the privilege that power off needs: it begins with less (IPMI 2.0 §22.18).
+// raise gives the session the privilege that a power-off needs, because a session begins with a lower one (IPMI
+// 2.0 §22.18).
 func (s *session) raise(ctx context.Context) error {
 	_, err := s.command(ctx, untilSilent, functionApp, setPrivilege, operator)
 	switch code, _ := refused(err); code {

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// Why a datagram is passed over: it was late, lost its way, or is forged.
+// The reasons for ignoring a datagram, which may be late, misdirected or forged.
 var (
 	errShape   = errors.New("what came is no answer of a BMC")
 	errForeign = errors.New("what came belongs to another question or session")

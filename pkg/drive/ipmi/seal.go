@@ -22,8 +22,8 @@ type suite struct {
 
 const aesCBC128 = 1 // IPMI 2.0 table 13-19
 
-// suites are those of IPMI 2.0 table 22-20 by their numbers. 12 is not among them: it signs by the bare password and
-// takes the same message twice (§13.28.4).
+// suites maps the IDs of IPMI 2.0 table 22-20 to cipher suites. Suite 12 is omitted because it signs with the bare
+// password and accepts replayed messages (§13.28.4).
 var suites = map[int]suite{
 	3:  {login: 1, integrity: 1, hash: sha1.New, code: 12},
 	8:  {login: 2, integrity: 2, hash: md5.New, code: 16},
@@ -38,7 +38,8 @@ func (s suite) mac(key []byte, parts ...[]byte) []byte {
 	return m.Sum(nil)
 }
 
-// seal protects the messages of one session. Nothing of them counts before open has taken it.
+// seal encrypts and authenticates the messages of one session. No part of a message is trusted before open has
+// verified it.
 type seal struct {
 	suite
 	sign  []byte
@@ -83,7 +84,7 @@ func (s seal) open(datagram []byte, session uint32) ([]byte, error) {
 	}
 	plain := make([]byte, len(payload)-aes.BlockSize)
 	cipher.NewCBCDecrypter(s.block, payload[:aes.BlockSize]).CryptBlocks(plain, payload[aes.BlockSize:])
-	// There are BMCs that pad by sixteen bytes where none are needed, so that many are taken.
+	// Some BMCs add sixteen bytes of padding where none are needed, so that much is accepted.
 	end := len(plain) - 1 - int(plain[len(plain)-1])
 	if end < 0 {
 		return nil, errShape

@@ -43,8 +43,8 @@ func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	if h != nil || err != nil {
 		return h, err
 	}
-	// Header has moved an active path to the front: blkid would find nothing on a standby path.
-	// The kernel keeps old blocks of a path for as long as multipathd has it open.
+	// Header has moved an active path to the front: blkid would find nothing on a standby path. The kernel keeps
+	// old blocks of a path for as long as multipathd keeps it open.
 	if _, err := drive.Run(ctx, "blockdev", "--flushbufs", u.live[0].block); err != nil {
 		return nil, fmt.Errorf("find out what is on the LUN: %w", err)
 	}
@@ -86,8 +86,8 @@ func (u *Unit) Fits(size uint64) error {
 	return nil
 }
 
-// Inspect returns the state of the LUN, with why no node can start from it. It also gives this node's devices the
-// size of a volume that has grown, so that a failover does not depend on that.
+// Inspect returns the state of the LUN, including the reason why no node can start from it. It also gives this
+// node's devices the size of a volume that has grown, so that a failover does not depend on that.
 func (u *Unit) Inspect(ctx context.Context) (*storage.Image, error) {
 	h, problem := u.Volume(ctx)
 	if problem == nil {

@@ -54,7 +54,7 @@ func (u *Unit) base(ctx context.Context, size uint64) (string, error) {
 // Base returns the device with the whole LUN, for reading. It has the size in the header.
 func (u *Unit) Base(ctx context.Context, h Header) (string, error) { return u.base(ctx, h.Size) }
 
-// Attach creates a device for the volume behind the Area, or gives it a new size. It needs the Lock, and a key.
+// Attach creates a device for the volume after the Area, or gives it a new size. It needs the Lock, and a key.
 func (u *Unit) Attach(ctx context.Context, name string, size uint64) (device string, err error) {
 	if err := u.refreshCacheMode(ctx); err != nil { // the new device inherits the mode
 		return "", err
@@ -91,8 +91,8 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 // removeTimeout is the timeout for Remove, which also runs after its caller's deadline.
 const removeTimeout = time.Minute
 
-// Remove removes a device of Attach, with the devices of LVM over it. One of those that a process has open is cut
-// off. The key stays.
+// Remove removes a device that Attach has created, with the devices of LVM over it. An LVM device that a process
+// has open is cut off. The key stays.
 func Remove(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
 	defer cancel()

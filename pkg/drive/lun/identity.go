@@ -75,8 +75,8 @@ func (d designator) name() string {
 	return core.SCSIPrefix + notInUdevLink.ReplaceAllString(text, "_")
 }
 
-// nameOf returns the name of the LUN that a disk led to at its last scan, or "". A LUN has only its best name,
-// because the other ones may not be unique.
+// nameOf returns the name of the LUN that a disk belonged to at its last scan, or "". A LUN has only its best
+// name, because the other ones may not be unique.
 func (l layout) nameOf(disk string) string {
 	wwid := l.read(disk, "device/wwid")
 	if digits, ok := strings.CutPrefix(wwid, "naa."); ok {

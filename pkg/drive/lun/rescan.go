@@ -38,7 +38,7 @@ func (u *Unit) baseDevice() string {
 	return u.multipath
 }
 
-// followGrowth is growBase for the regular check, which does not have the Lock.
+// followGrowth is growBase for the regular check, which does not hold the Lock.
 func (u *Unit) followGrowth(ctx context.Context, size uint64) error {
 	if u.sizeOf(u.baseDevice()) >= size && !slices.ContainsFunc(u.live, u.wasRemoved) {
 		return nil

@@ -38,7 +38,8 @@ const (
 	senseNotReady, senseIllegal, senseAttention = 0x02, 0x05, 0x06
 	// The additional sense codes for an operation that the target does not have.
 	invalidOperation, invalidCommandField = 0x20, 0x24
-	// attentions is more than a target queues for a path, such as after a reset and a preemption.
+	// attentions is more than the number of unit attentions that a target queues for a path, such as after a reset
+	// and a preemption.
 	attentions = 16
 )
 
@@ -164,8 +165,8 @@ func (p path) reservation() (r takeover.Reservation, err error) {
 	return r, err
 }
 
-// reserveOut uses the block device. A process can't end while it waits there, so its lock lasts until the command
-// can't arrive any more (I6).
+// reserveOut uses the block device. A process can't exit while it waits there, so its lock lasts until the command
+// can no longer arrive (I6).
 func (p path) reserveOut(action byte, own, other takeover.Key, lasting bool) error {
 	data := make([]byte, 24)
 	big.PutUint64(data, uint64(own))

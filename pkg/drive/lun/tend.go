@@ -104,7 +104,7 @@ func (u *Unit) holder() (device string, key takeover.Key) {
 	return "", 0
 }
 
-// rejoin holds the writes back while the key is registered: this holder may have been cut off a moment ago (I6).
+// rejoin suspends writes while it registers the key, because this holder may have been cut off a moment ago (I6).
 // After an error they wait until the next call succeeds.
 func (u *Unit) rejoin(ctx context.Context, name string, own takeover.Key) error {
 	_, err := drive.Run(ctx, "dmsetup", "suspend", "--noflush", "--nolockfs", "--noudevsync", name)

@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/takeover"
 )
 
-// A thin volume has a volume group of LVM behind the Area. No node finds that group on the LUN itself, only on a
-// device of Attach. So no node activates it without the reservation.
+// A thin volume has a volume group of LVM after the Area. No node finds that group on the LUN itself, only on a
+// device that Attach has created. So no node activates it without the reservation.
 
 // Names of logical volumes.
 const (
@@ -160,7 +160,8 @@ func (t Thin) each(ctx context.Context, commands ...[]string) error {
 
 func (t Thin) path(name string) string { return t.header.Group + "/" + name }
 
-// mapperName is how the device mapper calls a logical volume. These names have no hyphen, which LVM would double.
+// mapperName returns the device mapper's name for a logical volume. keepone's names contain no hyphen, which LVM
+// would double.
 func (t Thin) mapperName(name string) string { return t.header.Group + "-" + name }
 
 func inBytes(size uint64) string { return strconv.FormatUint(size, 10) + "b" }

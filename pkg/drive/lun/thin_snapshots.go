@@ -20,7 +20,8 @@ import (
 // LVM refuses many names.
 const snapshotPrefix = "s"
 
-// PoolWarning is the share of a pool from which on it gets no snapshots or clones. Without room the service fails.
+// PoolWarning is the usage of a pool at which snapshots and clones are refused, because a full pool makes the
+// service fail.
 const PoolWarning = 0.85
 
 var _ rollback.Image = Thin{}
@@ -41,7 +42,7 @@ func (all logicals) snapshots() (found []ceph.Snapshot) {
 	return found
 }
 
-// Snapshots lists them on any node, without a key. It needs the Lock.
+// Snapshots lists the snapshots. It works on any node without a key, and needs the Lock.
 func (u *Unit) Snapshots(ctx context.Context, h Header) (all []ceph.Snapshot, err error) {
 	if h.Group == "" {
 		return nil, nil
@@ -175,7 +176,7 @@ func (t Thin) snapshotsAfterCleanup(ctx context.Context) ([]ceph.Snapshot, error
 	return all.snapshots(), err
 }
 
-// Open returns a device for reading a snapshot. The end of the service on this node cuts it off.
+// Open returns a device for reading a snapshot. The device is cut off when the service stops on this node.
 func (t Thin) Open(ctx context.Context, name string) (device string, closeIt func(), err error) {
 	s, err := t.find(ctx, name)
 	if err == nil {
@@ -184,7 +185,7 @@ func (t Thin) Open(ctx context.Context, name string) (device string, closeIt fun
 	return device, func() { _ = Remove(context.WithoutCancel(ctx), t.mapperName(snapshotName(s))) }, err // one that stays does no harm
 }
 
-// Clone returns the device of a writable copy of a snapshot. The end of the service on this node cuts it off.
+// Clone returns the device of a writable copy of a snapshot. The device is cut off when the service stops on this node.
 func (t Thin) Clone(ctx context.Context, snapshot string) (string, error) {
 	s, err := t.find(ctx, snapshot)
 	if err != nil {
@@ -193,7 +194,8 @@ func (t Thin) Clone(ctx context.Context, snapshot string) (string, error) {
 	return t.newClone(ctx, 0, t.writable(cloneName, s))
 }
 
-// EmptyClone is Clone for an empty volume, to which so many bytes will be written.
+// EmptyClone is like Clone, but creates an empty volume. It checks that the pool has room for the data that will
+// be written.
 func (t Thin) EmptyClone(ctx context.Context, size, written uint64) (string, error) {
 	return t.newClone(ctx, written, t.empty(cloneName, size))
 }

@@ -56,7 +56,7 @@ type pathReport struct {
 	err   error // the path can't be used
 }
 
-// examine finds out what a path leads to, and whether it is active.
+// examine determines the LUN behind a path, and whether the path is active.
 func (p path) examine() pathReport {
 	r := pathReport{path: p}
 	r.names, r.err = p.identity()
@@ -277,7 +277,7 @@ func (u *Unit) SetEpoch(_ context.Context, epoch core.Epoch) error {
 	return u.SetHeader(*h)
 }
 
-// Undisturbed returns a check that fails once another node or grant has had the LUN (I8).
+// Undisturbed returns a check that fails once another node or grant has taken the LUN (I8).
 func (u *Unit) Undisturbed() (check func() error, err error) {
 	read := func() (string, error) {
 		r, err := u.live[0].reservation()

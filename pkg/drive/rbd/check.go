@@ -96,7 +96,7 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 	return seen, err
 }
 
-// Fit refuses an image that can't carry a service, or that carries a later grant (I2).
+// Fit refuses an image that is unsuitable for a service, or that stores the epoch of a later grant (I2).
 func Fit(volume core.VolumeSpec, seen *storage.Image, epoch core.Epoch) error {
 	name := volume.Name()
 	if seen.Making != "" {
@@ -139,8 +139,9 @@ func (c *Conn) Check(volume core.VolumeSpec) (*storage.Checked, error) {
 	return &found, nil
 }
 
-// CheckUse refuses an image that a holder could not use, and waits until it can be read, before a client of the holder's is
-// made. Each client of a start that fails has to be cut off, and the blocklist never forgets one.
+// CheckUse refuses an image that a holder could not use, and waits until it can be read, before the holder's
+// client is created. Each client of a start that fails has to be cut off, and the blocklist keeps those entries
+// for years.
 func (i *Image) CheckUse(ctx context.Context) error {
 	found, err := i.conn.use(i.volume, i.img)
 	if err != nil {

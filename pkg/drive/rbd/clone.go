@@ -55,8 +55,8 @@ func (c *Conn) Clone(parent core.VolumeSpec, snapshot, name string) error {
 	return classify(rbd.CloneImage(ioctx, parent.Image, from.Name, ioctx, name, options), "clone image "+parent.Name())
 }
 
-// RemoveClone deletes a clone of the parent or an image of CreateTemporary, once it has no client. Ceph
-// lists a dead client for half a minute. It refuses any other image, and returns nil if there is none.
+// RemoveClone deletes a clone of the parent or an image from CreateTemporary, once it has no client. Ceph lists a
+// dead client for half a minute. It refuses any other image, and returns nil if there is none.
 func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name string) error {
 	ioctx, err := c.pool(parent)
 	if err != nil {

@@ -16,15 +16,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// listedPerObject bounds the list of a pool's objects, in relation to the image's size. To list an
-// object costs far less than to compare one, but most of a pool may belong to other images.
+// listedPerObject limits the listing of a pool's objects, in relation to the image's size. Listing an object costs
+// far less than comparing one, but most of a pool may belong to other images.
 const listedPerObject = 4
 
 const (
 	// joinGap is the longest range of missing objects that is compared with its neighbours.
 	joinGap = 16
-	// fewObjects is the length of a range that is not worth a comparison: to roll such objects back
-	// takes no longer, whether they differ or not.
+	// fewObjects is the length of a range that is not worth a comparison, because rolling those objects back
+	// unconditionally is just as fast.
 	fewObjects = 16
 )
 

@@ -1,7 +1,7 @@
-// Package rbd talks to Ceph: checks of an image and its cluster, cutting off an old holder's clients, and the new
-// holder's own data client. Calls into librbd can't be cancelled: each runs in a helper process that is killed if
-// it hangs. Control connections give up after five seconds; a data connection never does, for a write that
-// timed out may still land.
+// Package rbd talks to Ceph. It checks an image and its cluster, cuts off an old holder's clients, and provides
+// the new holder's data client. Calls into librbd can't be canceled, so they run in a helper process that is
+// killed if it hangs. Control connections time out after five seconds. A data connection never does, because a
+// write that has timed out may still reach the disk.
 package rbd
 
 import (
@@ -32,15 +32,15 @@ type Conn struct {
 	conn  *rados.Conn
 	user  string
 	pools map[string]*rados.IOContext
-	// monitors is the file with those that Ceph has reported, configured is the mon_host of Ceph's
-	// configuration, and known what the file had.
+	// monitors is the file of the monitors that Ceph has reported, known is the content of that file, and
+	// configured is mon_host in Ceph's configuration.
 	monitors, configured string
 	known                monhost.Known
-	// settings are Ceph's as this client got them, before it changed any for itself.
+	// settings are Ceph's settings as this client received them, before its own changes.
 	settings map[string]string
-	// timeout is for one request on a control connection, and for a new osdmap on any.
+	// timeout applies to one request on a control connection, and for a new osdmap on any.
 	timeout time.Duration
-	// hung is set once a call has been left behind in Ceph: the process should end soon.
+	// hung is set once a call into Ceph has been abandoned. The process should then exit soon.
 	hung bool
 }
 
@@ -170,7 +170,7 @@ func (c *Conn) Close() {
 // Hung reports whether a call was left behind in Ceph.
 func (c *Conn) Hung() bool { return c.hung }
 
-// Address is this very client, as the blocklist and lock owners name it.
+// Address returns the address of this client, as it appears in the blocklist and among lock owners.
 func (c *Conn) Address() (string, error) {
 	addrs, err := c.conn.GetAddrs()
 	if err != nil {
@@ -179,7 +179,7 @@ func (c *Conn) Address() (string, error) {
 	return strings.TrimPrefix(strings.TrimPrefix(addrs, "v2:"), "v1:"), nil
 }
 
-// MapOptions are those that Ceph's configuration, its file or the monitors', has for every mapping by the kernel.
+// MapOptions returns the options for all kernel mappings, from Ceph's configuration file or from the monitors.
 func (c *Conn) MapOptions() string {
 	options, err := c.conn.GetConfigOption("rbd_default_map_options")
 	if err != nil {
@@ -188,7 +188,7 @@ func (c *Conn) MapOptions() string {
 	return options
 }
 
-// Barrier waits until this client's osdmap is the latest that is committed.
+// Barrier waits until this client has the latest committed osdmap.
 func (c *Conn) Barrier(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()

@@ -35,7 +35,7 @@ type Image struct {
 	self   []string
 }
 
-// Open opens the image for orders. others are addresses of this very holder's clients besides the connection.
+// Open opens the image for changes. others are the addresses of this holder's own clients besides the connection.
 func (c *Conn) Open(volume core.VolumeSpec, others ...string) (*Image, error) {
 	self, err := c.Address()
 	if err != nil {
@@ -77,7 +77,8 @@ func (i *Image) Clients(context.Context) (takeover.Clients, error) {
 	return c, err
 }
 
-// lockedByHand names a lock that is none of librbd's own, as `rbd lock add` makes it. It has no client that could be cut off, and librbd breaks none.
+// lockedByHand names a lock that was not taken by librbd, such as one from `rbd lock add`. It has no client that
+// could be cut off, and librbd does not break such locks.
 func (i *Image) lockedByHand() error {
 	name := i.volume.Name()
 	_, lockers, err := i.img.ListLockers()
@@ -181,7 +182,7 @@ func (c *Conn) blocklistAdd(address string, expire time.Duration) error {
 	return classify(err, "add "+address+" to Ceph's blocklist")
 }
 
-// seconds is a JSON number that Ceph takes for a float: it refuses one without a point.
+// seconds is a JSON number that Ceph parses as a float. Ceph refuses a number without a decimal point.
 func seconds(d time.Duration) json.RawMessage {
 	return json.RawMessage(strconv.FormatFloat(d.Seconds(), 'f', 1, 64))
 }
@@ -230,8 +231,8 @@ func (c *Conn) osdmapEpoch() (uint64, error) {
 	return stat.Epoch, nil
 }
 
-// Settle returns the epoch of an osdmap that has all that was committed before, once the OSD of the image's header
-// has it too. The kernel's client learns of it there.
+// Settle returns the epoch of an osdmap that includes all earlier commits, once the OSD of the image's header has
+// it too. The kernel's client learns of it there.
 func (c *Conn) Settle(ctx context.Context, volume core.VolumeSpec) (epoch uint64, err error) {
 	if epoch, err = c.osdmapEpoch(); err != nil {
 		return 0, err

@@ -17,8 +17,8 @@ import (
 // is never started. Images that were created by hand or restored from a backup do not have it.
 const makingKey = "keepone.making"
 
-// adoptionKey is in the metadata of an incomplete image that an adoption fills. It has the
-// adoption's ID, so that only this adoption continues.
+// adoptionKey is in the metadata of an incomplete image that an adoption fills. It contains the adoption's ID, so
+// that only this adoption continues.
 const adoptionKey = "keepone.adoption"
 
 // Create creates an image for keepone: with exclusive-lock, and without features whose own locks

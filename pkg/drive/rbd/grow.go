@@ -46,9 +46,8 @@ func (i *Image) Grow(ctx context.Context, to uint64) (was uint64, err error) {
 	return was, fail(fault.CodeUnknown, "grow image %s: another client keeps changing its size", h.name)
 }
 
-// HasRoom returns an error if the pool with the image's data could not take so many bytes more. An
-// image takes space only for what was written, so a pool that is nearly full would stop the service
-// later.
+// HasRoom returns an error if the pool with the image's data could not take the given number of additional bytes.
+// An image takes space only for what was written, so a pool that is nearly full would stop the service later.
 func (i *Image) HasRoom(more uint64) error {
 	data, err := i.conn.dataOf(i.img, i.volume.Namespace)
 	if err != nil {

@@ -36,8 +36,8 @@ import (
 // it responds.
 const notifyTimeout = 10 * time.Second
 
-// header is the object that has an image's size and snapshots. The image's holder keeps the lock, and
-// the kernel's client changes neither for others. Changes of this object need no lock.
+// header is the object that stores an image's size and snapshots. The image's holder keeps the lock, and the
+// kernel's client changes neither for others. Changes of this object need no lock.
 type header struct {
 	ioctx  *rados.IOContext
 	object string

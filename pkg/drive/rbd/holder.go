@@ -20,7 +20,7 @@ type Holder struct {
 	img     *rbd.Image
 }
 
-// Hold makes a holder of a data connection. The image is opened by Lock, behind the barrier.
+// Hold creates a Holder on a data connection. Lock opens the image later, after the barrier.
 func (c *Conn) Hold(volume core.VolumeSpec) (*Holder, error) {
 	address, err := c.Address()
 	if err != nil {
@@ -33,7 +33,7 @@ func (c *Conn) Hold(volume core.VolumeSpec) (*Holder, error) {
 	return &Holder{conn: c, volume: volume, address: address, ioctx: ioctx}, nil
 }
 
-// Address is the client that the next holder will have to cut off.
+// Address returns the address of the client that the next holder will have to cut off.
 func (h *Holder) Address() string { return h.address }
 
 // Barrier implements takeover.Holder.
@@ -119,8 +119,8 @@ var zeros [512]byte
 // zeroAtOnce is the largest request: librbd refuses 2 GiB, and a loop device requests up to 4 GiB.
 const zeroAtOnce = 1 << 30
 
-// Zero makes a range read as zeros and gives its space back. librbd's own discard may leave parts of it as they
-// are; writing the same zeros does not, and frees whole objects all the same.
+// Zero makes a range read as zeros, and frees its space. librbd's discard may leave parts of the range unchanged.
+// Writing zeros does not, and also frees whole objects.
 func (h *Holder) Zero(off, length int64) error {
 	for end := off + length; off < end; off += zeroAtOnce {
 		if _, err := h.img.WriteSame(uint64(off), uint64(min(zeroAtOnce, end-off)), zeros[:], rados.OpFlagNone); err != nil {

@@ -106,7 +106,7 @@ func (c *Conn) probeGroups(pool string) error {
 	})
 }
 
-// probeObjects returns an object name for each placement group of a pool. It has the monitors confirm one of them.
+// probeObjects returns an object name for each placement group of a pool. It lets the monitors confirm one of them.
 func (c *Conn) probeObjects(pool string) ([]string, error) {
 	var size struct {
 		Groups int `json:"pg_num"`

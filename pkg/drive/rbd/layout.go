@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// absentOSD is an OSD that no cluster of keepone's size has. To mark it down changes nothing.
+// absentOSD is an OSD that no cluster of keepone's size has. Marking it down changes nothing.
 const absentOSD = "60000"
 
 // Survey queries where Ceph's daemons and the volumes' data are, and tests the key's permissions. It changes nothing.

@@ -44,9 +44,8 @@ func (c *Conn) RememberMonitors() error {
 	return monhost.Known{Setting: c.configured, Monitors: all}.Save(c.monitors)
 }
 
-// Monitors returns the addresses of the monitors in quorum, in the format of Ceph's mon_host. A
-// client that starts with them does not try a monitor that is lost. If Ceph does not say, it returns
-// all that are known, or "".
+// Monitors returns the addresses of the monitors in quorum, in the format of Ceph's mon_host. A client that starts
+// with them does not try a monitor that is lost. If Ceph does not respond, it returns all known monitors, or "".
 func (c *Conn) Monitors() string {
 	if out, err := c.command(map[string]any{"prefix": "quorum_status", "format": "json"}); err == nil {
 		if _, quorum, err := parseMonitors(out); err == nil && len(quorum) > 0 {

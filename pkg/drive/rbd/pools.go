@@ -20,8 +20,7 @@ import (
 // maxParents is as many as librbd itself follows.
 const maxParents = 16
 
-// objects is that part of an image which lies in one pool: its header, its data, or those of an image
-// that it was cloned from.
+// objects is the part of an image that is stored in one pool: its header, its data, or those of its parent.
 type objects struct {
 	pool, namespace string
 	prefix          string // of their names
@@ -148,7 +147,7 @@ func (c *Conn) refusedPool(volume core.VolumeSpec, pool, right string) error {
 		"`ceph auth get client.%[1]s` shows that, and `ceph auth caps` replaces all of it", c.user, pool, volume.Name(), right)
 }
 
-// refusedImage names the missing right to open the image or its parents.
+// refusedImage names the missing permission to open the image or its parents.
 func (c *Conn) refusedImage(volume core.VolumeSpec) error {
 	ioctx, err := c.pool(volume)
 	if err == nil {
@@ -161,7 +160,7 @@ func (c *Conn) refusedImage(volume core.VolumeSpec) error {
 		"the key needs osd 'profile rbd-read-only pool=POOL' beside what it has", c.user, volume.Name())
 }
 
-// writeIfThere writes a byte into an object that exists, and makes none.
+// writeIfThere writes a byte to an object if it exists, and never creates the object.
 func writeIfThere(ioctx *rados.IOContext, name string) error {
 	op := rados.CreateWriteOp()
 	defer op.Release()
@@ -207,7 +206,7 @@ func hasFlag(flags, name string) bool { return slices.Contains(strings.Split(fla
 
 func (s poolStates) paused() bool { return hasFlag(s.Flags, "pauserd") || hasFlag(s.Flags, "pausewr") }
 
-// full reports whether the pool takes no writes. One that is at its quota has the same flag.
+// full reports whether the pool refuses writes. A pool at its quota has the same flag.
 func (s poolStates) full(pool string) bool {
 	for _, p := range s.Pools {
 		if p.Name == pool && hasFlag(p.Flags, "full") {

@@ -124,9 +124,8 @@ func (r rollbackImage) Restore(ctx context.Context, to ceph.Snapshot, done uint6
 	return r.image.rollBackObjects(ctx, to, done, save, r.progress)
 }
 
-// rollBackObjects makes each object of the image as it was in the snapshot. The OSDs do that
-// without moving data to this node. The image keeps its size. The first `done` objects are rolled
-// back already.
+// rollBackObjects restores each object of the image from the snapshot. The OSDs do that without moving data to
+// this node. The image keeps its size. The first `done` objects are rolled back already.
 func (i *Image) rollBackObjects(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error, progress func(percent int)) error {
 	if err := i.conn.conn.SetConfigOption("rbd_concurrent_management_ops", compareAtOnce); err != nil {
 		return classify(err, "choose how many objects are compared at once")

@@ -57,8 +57,8 @@ func (i *Image) snapshotNamed(name string) (ceph.Snapshot, error) {
 	return ceph.Snapshot{}, fail(fault.CodeSnapshot, "image %s has no snapshot %q", i.volume.Name(), name)
 }
 
-// NewSnapshot is a snapshot that Ceph has a number for, and that is not in the image yet. The
-// number costs an agreement of the monitors. Add then takes milliseconds.
+// NewSnapshot is a snapshot that has an ID from Ceph, but is not in the image yet. Allocating the ID takes a
+// commit of the monitors. Add then takes milliseconds.
 type NewSnapshot struct {
 	header header
 	data   *rados.IOContext
@@ -67,8 +67,8 @@ type NewSnapshot struct {
 	id     uint64
 }
 
-// PrepareSnapshot gets a number for a new snapshot. It refuses one of an image that is partly rolled
-// back, or that has ceph.MostSnapshots.
+// PrepareSnapshot allocates an ID for a new snapshot. It refuses one of an image that is partly rolled back, or
+// that has ceph.MostSnapshots.
 func (i *Image) PrepareSnapshot(name string) (*NewSnapshot, error) {
 	return i.prepareSnapshot(name, ceph.MostSnapshots)
 }
@@ -106,7 +106,7 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 	return s, nil
 }
 
-// dataPool returns the pool that has the image's data. Its monitors' numbers for snapshots count.
+// dataPool returns the pool that stores the image's data. Snapshot IDs are allocated in that pool.
 func (i *Image) dataPool() (*rados.IOContext, error) {
 	id, err := i.img.GetDataPoolID()
 	if err != nil {
@@ -119,8 +119,7 @@ func (i *Image) dataPool() (*rados.IOContext, error) {
 	return i.conn.ioctx(pool, i.volume.Namespace)
 }
 
-// Add adds the snapshot to the image. When it returns nil, the image's holder writes nothing into
-// the snapshot any more.
+// Add adds the snapshot to the image. When it returns nil, later writes of the holder don't change the snapshot.
 func (s *NewSnapshot) Add() error {
 	in := binary.LittleEndian.AppendUint32(nil, uint32(len(s.name)))
 	in = append(in, s.name...)
@@ -141,7 +140,7 @@ func (s *NewSnapshot) Add() error {
 	return s.header.notify()
 }
 
-// Drop removes the snapshot from the image, if it was added, and gives its number back.
+// Drop removes the snapshot from the image, if it was added, and releases its ID.
 func (s *NewSnapshot) Drop() error { return s.header.dropSnapshot(s.data, s.id) }
 
 // RemoveSnapshot removes a snapshot that keepone created.
@@ -167,8 +166,8 @@ func (i *Image) RemoveSnapshot(name string) error {
 	return h.dropSnapshot(data, s.ID)
 }
 
-// dropSnapshot removes a snapshot from the header first: Ceph then deletes the data of one that the
-// image does not have any more.
+// dropSnapshot removes a snapshot from the header before Ceph deletes its data, so that the image never refers to
+// deleted data.
 func (h header) dropSnapshot(data *rados.IOContext, id uint64) error {
 	err := h.exec("rbd", "snapshot_remove", binary.LittleEndian.AppendUint64(nil, id), nil)
 	switch errno(err) {

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// temporaryKey is in the metadata of an image that a drill fills from backups. It has the name of the
+// temporaryKey is in the metadata of an image that a drill fills from backups. It contains the name of the
 // service's image. RemoveClone removes such an image like a clone.
 const temporaryKey = "keepone.temporary"
 
@@ -31,8 +31,8 @@ func (c *Conn) CreateTemporary(of core.VolumeSpec, name string) (*Image, error) 
 	return img, nil
 }
 
-// isTemporary reports whether CreateTemporary made the image. Without its mark it has size 0, because
-// a power cut came before the mark.
+// isTemporary reports whether CreateTemporary made the image. Such an image lacks its mark only after a power cut,
+// and then has size 0.
 func isTemporary(img *rbd.Image, of core.VolumeSpec) (bool, error) {
 	mark, err := img.GetMetadata(temporaryKey)
 	if err == nil {

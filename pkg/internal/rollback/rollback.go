@@ -27,8 +27,8 @@ type Image interface {
 	Snapshots(ctx context.Context) ([]ceph.Snapshot, error)
 	// Keep takes a snapshot of the present state. No other client writes to the image.
 	Keep(ctx context.Context, name string) error
-	// Restore makes the objects of the image as they were in the snapshot, beginning after the first
-	// `done` ones. It calls save now and then with their new number, and when it is interrupted.
+	// Restore restores the image's objects from the snapshot, skipping the first `done` objects. It calls save
+	// with the number of restored objects periodically, and when it is interrupted.
 	Restore(ctx context.Context, to ceph.Snapshot, done uint64, save func(done uint64) error) error
 }
 
@@ -90,8 +90,8 @@ func Check(ctx context.Context, img Image, requested bool) error {
 	return fail(fault.CodeRollback, "the volume has to be rolled back to %s first", p.Name)
 }
 
-// MayKeep returns the order of an image that may get a snapshot now. A snapshot of an image that is
-// partly rolled back would mix two states.
+// MayKeep returns the stored rollback request, and an error if the image must not get a snapshot now. A snapshot
+// of an image that is partly rolled back would mix two states.
 func MayKeep(ctx context.Context, img Image) (order string, err error) {
 	p, err := readPending(ctx, img)
 	if err == nil && p.begun {

@@ -8,8 +8,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Key is a key of SCSI's persistent reservations. From its highest bit on it has: the byte 'K', 16 bits for cluster
-// and service, 1 bit that is set for a holder, 7 bits for the node, and 32 bits of the epoch. See docs/formats.md.
+// Key is a SCSI persistent reservation key. From the highest bit down it contains the byte 'K', 16 bits for
+// cluster and service, 1 bit that is set for a holder, 7 bits for the node, and 32 bits of the epoch. See
+// docs/formats.md.
 type Key uint64
 
 const (

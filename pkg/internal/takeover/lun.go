@@ -22,7 +22,7 @@ import (
 type Unit interface {
 	// Reservations returns what each path reports.
 	Reservations(ctx context.Context) ([]Reservation, error)
-	// Register gives each path the key, whichever it had. 0 removes it.
+	// Register replaces the key of each path with key. The key 0 removes the registration.
 	Register(ctx context.Context, key Key) error
 	// Preempt removes another key from all paths of all nodes, and takes their reservation. It also aborts their
 	// commands, unless the Unit is an AbortTester that can't.
@@ -48,9 +48,9 @@ type Reservation struct {
 }
 
 var (
-	// ErrConflict is SCSI's RESERVATION CONFLICT: the keys are not as expected any more.
+	// ErrConflict is SCSI's RESERVATION CONFLICT, which means that the keys have changed.
 	ErrConflict = errors.New("reservation conflict")
-	// ErrNoReservations is returned by a target that does not have them.
+	// ErrNoReservations is returned by a target that does not support persistent reservations.
 	ErrNoReservations = errors.New("the target has no persistent reservations")
 	// ErrNotLasting and ErrNoAbort are the reasons why a target with reservations gives no storage proof.
 	ErrNotLasting = errors.New("the target forgets its reservations without power (no APTPL)")
@@ -63,7 +63,7 @@ type LUN struct {
 	Node string
 	// NodeNumber is unique in the cluster, and below 16. Only Borrow needs it.
 	NodeNumber int
-	// Claim preempts the keys of strangers too. An operator has confirmed that.
+	// Claim preempts keys of other services and machines too. An operator has confirmed that.
 	Claim bool
 }
 
@@ -146,9 +146,9 @@ func (l LUN) take(ctx context.Context, own Key, ready func(context.Context) erro
 	return l.raise(ctx, own.Epoch())
 }
 
-// Rejoin registers a holder's key again: on a path that was away, or on a target that has lost it. The holder's
-// device must be suspended, and may only be resumed after nil. A holder that was replaced can't write then, on any
-// path.
+// Rejoin registers a holder's key again: on a path that was down, or on a target that has lost it. The holder's
+// device must be suspended, and may only be resumed if Rejoin returns nil. A holder that was replaced can't write
+// then, on any path.
 func (l LUN) Rejoin(ctx context.Context, own Key) error {
 	err := l.reserve(ctx, own, always)
 	if !isRefusal(err) {
@@ -176,7 +176,7 @@ func (l LUN) Rejoin(ctx context.Context, own Key) error {
 	return nil
 }
 
-// isRefusal reports whether the LUN has a later epoch, or the key of a stranger.
+// isRefusal reports whether err means that the LUN has a later epoch or a foreign key.
 func isRefusal(err error) bool {
 	return fault.HasCode(err, fault.CodeEpochAhead, fault.CodeImageStranger)
 }
@@ -248,7 +248,7 @@ func (l LUN) reserve(ctx context.Context, own Key, ready func(context.Context) e
 	return err
 }
 
-// register gives each path the key, unless the LUN has a later epoch or the key of a stranger.
+// register gives each path the key, unless the LUN has a later epoch or a foreign key.
 func (l LUN) register(ctx context.Context, own Key, ready func(context.Context) error) error {
 	// I2: the new key replaces the one that this node has, which may be that of a later grant.
 	if _, _, err := l.otherKeys(ctx, own); err != nil {

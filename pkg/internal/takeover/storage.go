@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// Storage is a volume as one node sees it. takeovertest.RunStorage has what each kind must do.
+// Storage is a volume as one node sees it. takeovertest.RunStorage tests the contract for each kind of storage.
 type Storage interface {
 	// CutOff returns when no holder below order.Epoch can change what the next one reads or writes (I6).
 	CutOff(ctx context.Context, order storage.CutOff) (storage.CutOffDid, error)

@@ -1,6 +1,7 @@
-// Package takeover defines the order in which a volume changes holders: how the old holder is cut off, and
-// what the new one does before its first read. It is pure. This file has that for an RBD image, and lun.go
-// for a LUN. pkg/drive has the real ones, and takeovertest the tests that they and their fakes must pass.
+// Package takeover defines the steps by which a volume changes holders: how the old holder is cut off, and what
+// the new one does before its first read. It does no I/O itself. takeover.go contains the steps for an RBD image,
+// and lun.go those for a LUN. The drivers in pkg/drive implement its interfaces.
+// node/activate/takeover/takeovertest contains the tests that they and their fakes must pass.
 package takeover
 
 import (
@@ -50,10 +51,10 @@ const (
 	// maxRounds limits the rounds of CutOff. Each round cuts off the clients that came since the last one. The old
 	// holder can't keep creating new ones.
 	maxRounds = 40
-	// roundPause is between two checks when only a watch is left that its OSD has not dropped yet.
+	// roundPause is the polling interval when only a watch is left that its OSD has not dropped yet.
 	roundPause = 5 * time.Millisecond
-	// watchPause is between two checks of a new holder that waits for a watch. Its OSD drops it at
-	// once, or after 30 s.
+	// watchPause is the polling interval of a new holder that waits for a watch to disappear. The OSD drops it
+	// immediately, or after 30 s.
 	watchPause = 500 * time.Millisecond
 )
 
@@ -63,8 +64,8 @@ const (
 // with CodeImageStranger or CodeEpochAhead no client was cut off.
 func CutOff(ctx context.Context, img Image, order storage.CutOff) (storage.CutOffDid, error) {
 	var did storage.CutOffDid
-	// I2: first the epoch. A client that takes the lock after our last check reads it and releases
-	// the lock.
+	// I2: the epoch is raised first. A client that takes the lock after the last check then reads the epoch, and
+	// releases the lock.
 	stored, err := img.RaiseEpoch(ctx, order.Epoch)
 	if err != nil {
 		return did, fmt.Errorf("write epoch into image: %w", err)

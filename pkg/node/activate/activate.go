@@ -80,7 +80,7 @@ type Records interface {
 	// Stopped reports whether the run was stopped, and why.
 	Stopped(service core.ServiceName, epoch core.Epoch, attempt int) (bool, string, error)
 	Running(r release.Record) (release.Facts, error)
-	// Mark records how the release of the run's volume ended, for the stop that follows.
+	// Mark records the result of releasing the run's volume, for the stop that follows.
 	Mark(r release.Record, kind release.MarkKind, why string) error
 }
 

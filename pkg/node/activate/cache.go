@@ -50,9 +50,9 @@ func beginCache(ctx context.Context, on dmcache.Cache, limit time.Duration) Cach
 	return c
 }
 
-// Over lays the cache, or only the latch, over the mapped device. Without a working cache the
-// volume is used without one. A half-made cache is an error, because the image can't be used then.
-// So is a missing latch (I8).
+// Over creates the cache over the mapped device, or only the latch: the device that fails all requests after a
+// lost write. If the cache does not work, the volume is used without it. A partly created cache is an error,
+// because the image can't be used then. So is a missing latch (I8).
 func (c Cache) Over(ctx context.Context, m worker.Mapped) (worker.Mapped, error) {
 	device, err := "", error(nil)
 	if c.ready != nil {

@@ -55,7 +55,7 @@ func (r *run) rollBack(ctx context.Context) error {
 		}
 		return r.ready(ctx)
 	}, func() {
-		// A rollback takes as long as it makes progress, and the rest of the start has its usual time.
+		// A rollback may continue for as long as it makes progress. The rest of the start keeps its usual timeout.
 		r.limit.Extend(ctx, worker.RollbackStall+r.plan.Limit)
 		_ = r.report(ctx, worker.Progress{Step: worker.StepRollingBack}) // the next one too
 	})
@@ -97,7 +97,7 @@ func (s Spawner) RollBack(ctx context.Context, plan worker.Plan, approve func(ad
 	return errors.Join(why, err)
 }
 
-// rollBackWith sends the plan to the helper and follows it to its end.
+// rollBackWith sends the plan to the helper and reads its progress until it exits.
 func rollBackWith(plan worker.Plan, in io.Writer, out io.Reader, approve func(address string) error, progress func()) error {
 	orders := json.NewEncoder(in)
 	if err := orders.Encode(plan); err != nil {

@@ -215,7 +215,7 @@ func (r *run) unmap(ctx context.Context) error {
 	return errors.Join(begun, note(release.MarkUnmapped))
 }
 
-// attach returns the block device. The loop is nil if the mapping is a block device itself.
+// attach returns the block device. The loop device is nil if the mapping is a block device itself.
 func (r *run) attach(ctx context.Context) (Loop, string, error) {
 	if r.mapped.Device != "" {
 		return nil, r.mapped.Device, nil

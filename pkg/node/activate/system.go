@@ -112,7 +112,7 @@ func (KernelDisk) Carries(ctx context.Context, run string, rec release.Record) e
 	return release.CheckMount(ctx, run, rec)
 }
 
-// InitOf returns the container's init by its process ID, right after its start.
+// InitOf returns the container's init, given its process ID right after its start.
 func InitOf(pid int) (release.Process, error) {
 	init, err := release.ProcessOf(pid)
 	if err != nil {

@@ -26,8 +26,8 @@ func (r *runner) detectDuplicate(ctx context.Context, n core.NetworkSpec) (_ <-c
 // all links, and a network driver may hold it.
 const joinTimeout = 2 * time.Second
 
-// goBounded is clock.Go for calls that may hang in the kernel. join waits at most joinTimeout, so
-// that a service can always be stopped (I7).
+// goBounded is like clock.Go, for calls that may hang in the kernel. join waits at most joinTimeout, so that a
+// service can always be stopped (I7).
 func goBounded(ctx context.Context, f func(context.Context)) (join func()) {
 	ended := make(chan struct{})
 	clock.Go(ctx, func(ctx context.Context) {

@@ -122,7 +122,7 @@ func (r *runner) killSuspended(spec core.ServiceSpec, s *streak) {
 	}
 }
 
-// defaultInterval is between checks of a service without probes that may restart it.
+// defaultInterval is the interval between checks of a service that has no probes which may restart it.
 const defaultInterval = 2 * time.Second
 
 // probeInterval returns the shortest interval of the service's probes.

@@ -57,8 +57,8 @@ func nextStep(s core.State, self core.NodeName, instance core.BootID, name core.
 	step := stepFor(d, g, here)
 	awaitsRestart := step == StepWait && d == dutyRun && g.Phase == core.PhaseFailed
 	if awaitsRestart && s.Services[name].FailoverRequested() {
-		// The leader sends no orders to a holder that it fences. If the policy's proof is
-		// unavailable, only this node's report can finish the failover.
+		// The leader sends no requests to a holder that it fences. If the policy's proof is unavailable, only this
+		// node's report can finish the failover.
 		return StepCleanUp, g
 	}
 	if claimed || s.Spec.Manager != core.ManagerPacemaker {

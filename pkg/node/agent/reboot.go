@@ -29,8 +29,7 @@ type reboots struct {
 	missingSince time.Time       // when that was first seen
 }
 
-// rebooting reports whether LXC may be about to start the container's next init. It has
-// release.RebootLimit for that.
+// rebooting reports whether LXC may be about to start the container's next init. LXC gets release.RebootLimit to do so.
 func (r *runner) rebooting(ctx context.Context, here LocalService) bool {
 	if here.Stopped || !here.Record.Rebooting(here.Facts) {
 		return false

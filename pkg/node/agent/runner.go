@@ -19,8 +19,8 @@ const (
 	maxStopInterval = time.Minute            // between stops of a service that is contained and can't be vacated
 )
 
-// runner manages one service on this node, in one goroutine. Only the guard and operators change
-// the service besides it; its next step sees that. It waits only through pkg/base/clock, so that the
+// runner manages one service on this node, in one goroutine. Only the guard and operators change the service
+// besides the runner, whose next step notices such a change. It waits only through pkg/base/clock, so that the
 // simulator can run it.
 type runner struct {
 	cfg  Config
@@ -186,8 +186,8 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 	return recheckInterval
 }
 
-// promoted reports that the volume is mapped and the container does not run. If the container was
-// stopped at the end of its lease, it reports that first.
+// promoted reports that the volume is mapped and the container does not run. If the container was stopped because
+// its lease expired, it reports that first.
 func (r *runner) promoted(ctx context.Context, grant core.Grant, here LocalService) time.Duration {
 	r.setActivity("promoted")
 	running := grant.Phase == core.PhaseRunning || (grant.Phase == core.PhaseStarting && grant.Stage == core.StageRunning)
@@ -218,7 +218,7 @@ func (r *runner) failureOr(g core.Grant, otherwise string) string {
 	return otherwise
 }
 
-// leaseEnded is a failure with Pacemaker too, which did not order that stop.
+// leaseEnded is a failure even under Pacemaker, because Pacemaker did not request that stop.
 const leaseEnded = "stopped: its lease has ended"
 
 // unlessManaged returns the reason, or nothing with Pacemaker: there a stop on this node is not a failure.
@@ -229,8 +229,8 @@ func unlessManaged(state core.State, words string) string {
 	return words
 }
 
-// stop takes down the service. It continues when the daemon is stopping, because an interrupted
-// stop would lead to a fence. It is bounded (I7).
+// stop takes down the service. It continues when the daemon is stopping, because an interrupted stop would lead to
+// a fence. It has a timeout (I7).
 func (r *runner) stop(ctx context.Context, state core.State, here release.Record) release.Result {
 	r.announcing.stop()
 	r.stopVolumeCheck()

@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
-// volumeCheck is a check of a service's volume. It takes up to 21 s while storage hangs, so it runs
-// beside the runner.
+// volumeCheck is a check of a service's volume. It takes up to 21 s while storage hangs, so it runs concurrently
+// with the runner.
 type volumeCheck struct {
 	epoch   core.Epoch    // of the volume's activation
 	ended   chan struct{} // closed when the check has finished

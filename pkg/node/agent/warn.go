@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// warner runs the probes that only warn, beside the runner. One that hangs delays neither the other
+// warner runs the probes that only warn, concurrently with the runner. One that hangs delays neither the other
 // probes nor a stop.
 type warner struct {
 	probes []core.ProbeSpec // of the current round

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// volumeEvery is between checks of the volume below a running container, and between its write-backs.
-	// A power cut may cost what was written since the last one without a sync.
+	// volumeEvery is the interval at which the volume of a running container is checked and written back. A power
+	// cut may lose unsynced data that was written since the last write-back.
 	volumeEvery = 5 * time.Second
 	lookTwice   = time.Second
 	stopSlack   = 3 * time.Second // for another program to kill a container that did not shut down in time

@@ -1,5 +1,5 @@
-// Package container enters the containers on this node: it runs commands in them, connects to their
-// services, and copies their consoles. It starts and stops none.
+// Package container enters the containers on this node: it runs commands in them, connects to their services, and
+// copies their consoles. It never starts or stops a container.
 package container
 
 import (
@@ -32,7 +32,7 @@ type Containers struct {
 	suspended []core.ServiceName
 }
 
-// Dir returns the directory of a service's container, which has its config and its root file system.
+// Dir returns the directory of a service's container, which contains its config and its root file system.
 func (c *Containers) Dir(service core.ServiceName) string {
 	return filepath.Join(c.VolumesDir, string(service))
 }
@@ -86,8 +86,8 @@ type sealed struct {
 	copy *os.File // nil: not made yet
 }
 
-// of returns the path of the copy. If there can be none, it returns the program's own path, so that
-// probes still work.
+// of returns the path of the copy. If the copy can't be created, it returns the program's own path, so that probes
+// still work.
 func (s *sealed) of(program string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,7 +18,7 @@ var listDatabases = []string{
 }
 
 const (
-	// databaseValid is how long the state of a database is used. Reading it takes two commands in the container.
+	// databaseValid is how long the state of a database is cached. Reading it takes two commands in the container.
 	databaseValid     = 5 * time.Second
 	databaseValidLong = time.Minute
 	databaseTimeout   = 3 * time.Second // for both

@@ -20,8 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/container"
 )
 
-// Prober implements agent.Prober with pkg/drive/probe. It makes the probes of a service once for each
-// cluster document.
+// Prober implements agent.Prober with pkg/drive/probe. It builds the probes of a service once for each cluster document.
 type Prober struct {
 	unseal func(string) (string, error)
 	exec   func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error)

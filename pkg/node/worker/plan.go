@@ -1,6 +1,6 @@
-// Package worker runs the daemon's helper processes, and has the messages of those that start a service
-// or cut off its storage. The daemon makes no call that can hang in Ceph or LXC. Helpers do, and one
-// that hangs is killed with the outcome Unknown.
+// Package worker runs the daemon's helper processes, and defines the messages of those that start a service or cut
+// off its storage. The daemon makes no call that can hang in Ceph or LXC. Helpers do, and one that hangs is killed
+// with the outcome Unknown.
 package worker
 
 import (
@@ -157,18 +157,18 @@ const MaxLinks = containerspec.MaxLinks
 // HostLinks returns the names of the host's ends of a container's links, given the name of the first.
 func HostLinks(first string) []string { return containerspec.HostLinks(first) }
 
-// StepRollingBack follows StepRollback again and again while the rollback makes progress.
+// StepRollingBack is repeated after StepRollback while the rollback makes progress.
 const StepRollingBack Step = "rolling-back"
 
-// RollbackStall is how long a rollback may make no progress. The start fails after that, and the next
-// one continues. It is longer than Ceph needs to recover from the loss of a node.
+// RollbackStall is how long a rollback may make no progress. The start fails after that, and the next start
+// resumes the rollback. It is longer than Ceph needs to recover from the loss of a node.
 const RollbackStall = 2 * time.Minute
 
-// RollbackReportEvery is between two reports of a rollback's progress.
+// RollbackReportEvery is the interval between reports of a rollback's progress.
 const RollbackReportEvery = time.Second
 
-// RollbackProgress is one line of `keeponed helper rollback`. The first one has the address of its
-// storage client. After that it waits for one Go line.
+// RollbackProgress is one line of `keeponed helper rollback`. The first line contains the address of the helper's
+// storage client. The helper then waits for one Go line.
 type RollbackProgress struct {
 	Address string   `json:",omitempty"`
 	Percent int      `json:",omitempty"`

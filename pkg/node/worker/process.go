@@ -143,7 +143,8 @@ func ReadOrder(in *bufio.Reader, into any) error {
 // Helper is the program of one helper process: `keeponed helper NAME`.
 type Helper struct {
 	Run HelperFunc
-	// Inherited: the processes of a container inherit from it. It holds no keys, and so is not concealed.
+	// Inherited is true if the processes of a container inherit from this helper. Such a helper holds no keys, so
+	// it is not concealed.
 	Inherited bool
 }
 

@@ -43,8 +43,7 @@ func (l List) Sort() {
 	slices.SortFunc(l, func(a, b Backup) int { return cmp.Compare(a.Number, b.Number) })
 }
 
-// ParseManifest reads a manifest. It returns ErrDamaged if it is none, and another error if a later
-// version wrote it.
+// ParseManifest reads a manifest. It returns ErrDamaged if it is invalid, and another error if a later version wrote it.
 func ParseManifest(text []byte) (Backup, error) {
 	var b Backup
 	err := json.Unmarshal(text, &b)
@@ -122,8 +121,8 @@ type Plan struct {
 	Unused []string
 }
 
-// snapshotName returns the name of a backup's snapshot. It has the directory's ID, because each
-// directory needs a base of its own.
+// snapshotName returns the name of a backup's snapshot. It contains the directory's ID, because each directory
+// needs a base of its own.
 func snapshotName(id string, number int) string {
 	return fmt.Sprintf("%s%d", snapshotPrefix(id), number)
 }

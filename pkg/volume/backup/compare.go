@@ -63,9 +63,9 @@ func changes(r io.Reader) iter.Seq2[piece, error] {
 	}
 }
 
-// Compare returns ErrDamaged unless an image has what was written to it. written is the diff that was
-// written, and found that of the image since the same snapshot. Ceph may divide them in different
-// ways, and leave out zeros. It calls each with the position.
+// Compare returns ErrDamaged unless an image contains what was written to it. written is the diff that was
+// written, and found that of the image since the same snapshot. Ceph may divide them in different ways, and leave
+// out zeros. It calls each with the position.
 func Compare(written, found io.Reader, each func(position uint64)) error {
 	next, stop := iter.Pull2(changes(found))
 	defer stop()

@@ -10,7 +10,7 @@ import (
 	"io"
 )
 
-// compared is the size of the parts that Devices leaves out if they have not changed.
+// compared is the block size in which Devices compares, and omits unchanged data.
 const compared = 64 << 10
 
 // ErrUnread is returned for a volume that Devices could not read.
@@ -22,7 +22,7 @@ type Devices struct {
 	Image    *io.SectionReader // with the content of To
 	Base     *io.SectionReader // with that of From; nil: only zeros
 	Buffer   []byte            // for one read of each
-	// Unchanged is called after the last read. The diff gets its end only if it returns nil.
+	// Unchanged is called after the last read. The diff gets its end record only if it returns nil.
 	Unchanged func() error
 }
 

@@ -45,9 +45,9 @@ type Diff struct {
 // ErrDamaged is returned for a diff that is incomplete or does not match its manifest.
 var ErrDamaged = errors.New("damaged")
 
-// ReadDiff reads a diff to its end, and passes its changes to image unless that is nil. It calls each
-// with the position in the image. It returns ErrDamaged if the diff is incomplete. Only changes of
-// one that it returns without an error make a usable image.
+// ReadDiff reads a diff to its end, and passes its changes to image unless that is nil. It calls each with the
+// position in the image. It returns ErrDamaged if the diff is incomplete. The image is usable only if ReadDiff
+// returns nil.
 func ReadDiff(r io.Reader, image Image, each func(position uint64)) (Diff, error) {
 	d := decoder{r: bufio.NewReaderSize(r, atOnce), image: image, each: each}
 	if d.each == nil {

@@ -1,6 +1,6 @@
-// Package backup keeps backups of volumes in a directory: a folder for each service, a file of `rbd
-// export-diff` for each backup, and a manifest beside it. A backup counts once its manifest is there,
-// which is written last. `rbd import-diff` restores the files without keepone.
+// Package backup keeps backups of volumes in a directory: a folder for each service, a file of `rbd export-diff`
+// for each backup, and a manifest beside it. A backup is valid once its manifest exists, which is written last.
+// `rbd import-diff` restores the files without keepone.
 package backup
 
 import (
@@ -58,8 +58,8 @@ var (
 	ErrBusy        = errors.New("another backup is running")
 )
 
-// Open opens a directory that Prepare has marked. Without the mark it returns ErrNotPrepared: the
-// share that belongs there may not be mounted, and its mount point be on the node's own disk.
+// Open opens a directory that Prepare has marked. Without the mark it returns ErrNotPrepared, because the share
+// may not be mounted, and the backups would then go to the node's own disk.
 func Open(path string) (Directory, error) {
 	text, err := readSmall(filepath.Join(path, markFile), biggestMark)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -30,8 +30,8 @@ type Store interface {
 	// Lock returns ErrBusy if another process writes backups of this service. It removes what an
 	// interrupted one has left.
 	Lock(ctx context.Context, service core.ServiceName) (unlock func(), err error)
-	// Write stores a backup. b has everything but what Copy adds. When it returns nil, the backup is on
-	// disk and was read back. After an error nothing is left that counts. The lock is held.
+	// Write stores a backup. b contains all fields except those that Copy adds. When it returns nil, the backup is
+	// on disk and was read back. After an error nothing is left that counts as a backup. The lock is held.
 	Write(ctx context.Context, b Backup, export Export, each func(Progress)) (Backup, error)
 	Remove(ctx context.Context, backups []Backup) error
 }
@@ -81,7 +81,7 @@ func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func
 	return nil
 }
 
-// counter counts and sums what was written, and keeps the error.
+// counter counts and checksums the bytes that are written, and records a write error.
 type counter struct {
 	to  io.Writer
 	sum hash.Hash

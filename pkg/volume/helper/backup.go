@@ -175,7 +175,7 @@ func (h *backupHelper) write(ctx context.Context, dir backup.Store, plan backup.
 	return written, nil
 }
 
-// expire removes old backups. A failure does not concern the new one.
+// expire removes old backups. A failure does not affect the new backup.
 func (h *backupHelper) expire(ctx context.Context, dir backup.Store, policy backup.Policy) {
 	list, err := dir.List(ctx, h.job.Service)
 	if err == nil {

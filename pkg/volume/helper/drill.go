@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/rehearsal"
 )
 
-// restoreNewest restores the newest backup into an image of the rehearsal. It takes no older one if
-// that is damaged. Whatever remains after an error is removed like a clone.
+// restoreNewest restores the newest backup into an image of the rehearsal. It does not fall back to an older
+// backup if that is damaged. Whatever remains after an error is removed like a clone.
 func (r clone) restoreNewest(ctx context.Context, control *rbd.Conn, v worker.Volume) (*rehearsal.Restored, error) {
 	began := time.Now()
 	from, chain, err := r.newestBackup(ctx, v.Ceph)

@@ -34,8 +34,8 @@ const (
 	resumeTimeout = time.Minute
 )
 
-// growVolume grows the image, then each layer over it that this node uses. Each step finds out by
-// itself whether it is done, so that a repeated order completes one that was interrupted.
+// growVolume grows the image, then each layer over it that this node uses. Each step finds out by itself whether
+// it is done, so that a repeated request completes one that was interrupted.
 func growVolume(ctx context.Context, v worker.Volume, order volume.GrowJob, step func(string, ...any)) (*volume.Grown, error) {
 	grown, err := growImage(ctx, v, order, step)
 	if err != nil || order.Run == "" {
@@ -153,8 +153,8 @@ func noteCache(ctx context.Context, run string, of release.Record, reason string
 	return now.Save(run)
 }
 
-// guardDevice starts a process that resumes the device if this one dies before it calls done. A device
-// that stays suspended would stop the service, and nothing could end its processes.
+// guardDevice starts a process that resumes the device if this one dies before it calls done. A device that stays
+// suspended would stop the service, and nothing could kill its processes.
 func guardDevice(device string) (done func(), err error) {
 	order, hold, err := os.Pipe()
 	if err != nil {

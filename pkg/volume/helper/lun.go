@@ -25,7 +25,7 @@ import (
 // lunBackend is the backend for LUNs.
 type lunBackend struct{}
 
-// lunJob is a volume.Job on a LUN. It has the LUN's lock of this node.
+// lunJob is a volume.Job on a LUN. It holds this node's lock of the LUN.
 type lunJob struct {
 	volume.Job
 	unit *lun.Unit
@@ -65,7 +65,7 @@ func (j lunJob) borrow(ctx context.Context) error {
 	return storage.Borrow(ctx, worker.CutOff{Volume: j.Volume.Spec, Epoch: j.Epoch})
 }
 
-// tryTakeover shows now what would otherwise show at the first failover.
+// tryTakeover tests the target, to find problems that would otherwise appear at the first failover.
 func (j lunJob) tryTakeover(ctx context.Context) error {
 	j.step("test the target's persistent reservations")
 	checked, err := j.unit.TryTakeover(ctx)
@@ -75,7 +75,7 @@ func (j lunJob) tryTakeover(ctx context.Context) error {
 	return err
 }
 
-// fill makes a new volume for a file system of the size. Until write has succeeded it is marked as incomplete.
+// fill creates a new volume for a file system of the given size. Until write has succeeded it is marked as incomplete.
 func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
 	h := lun.Header{Size: lun.Area + size}
 	fits := j.unit.Fits(h.Size)
@@ -240,7 +240,7 @@ func (j lunJob) restore(ctx context.Context) error {
 	})
 }
 
-// claim removes the keys of strangers, and makes the copy of a LUN, or that of another service, the volume.
+// claim removes foreign keys, and takes ownership of a copied LUN or of another service's LUN.
 func (j lunJob) claim(ctx context.Context) error {
 	if _, err := j.unit.ContentOfAnyOwner(ctx); err != nil {
 		return err

@@ -78,7 +78,7 @@ func runRehearse(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	return out.Encode(last)
 }
 
-// lock waits for the helper of an earlier daemon, which may still remove its clone. It would take a
+// lock waits for the helper of an earlier daemon, which may still remove its clone. That helper would mistake a
 // new clone for its own.
 func (r clone) lock() (unlock func(), err error) {
 	const every = 100 * time.Millisecond
@@ -144,7 +144,7 @@ func (r clone) run(ctx context.Context, v worker.Volume) error {
 	return backendFor(v.Spec).runClone(ctx, r, v)
 }
 
-// keepRunning starts the container, and again after each order to restart it.
+// keepRunning starts the container, and again after each restart request.
 func (r clone) keepRunning(ctx context.Context, mount string) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), undoTimeout)
@@ -267,8 +267,8 @@ func (r clone) limit(ctx context.Context, pid int) string {
 	return r.Scope
 }
 
-// runRehearseStart starts the container of a rehearsal. The container inherits that it is the
-// first to be killed when memory is short, and gets the processors after other programs.
+// runRehearseStart starts the container of a rehearsal. The container inherits that it is the first to be killed
+// when memory is short, and has a low CPU priority.
 func runRehearseStart(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	const first, nice = "1000", 10
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte(first), 0o600)

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/backup/place"
 )
 
-// restoreVolume creates the image from a chain of backups. Until all is there it is marked as
+// restoreVolume creates the image from a chain of backups. Until the restore is complete, it is marked as
 // incomplete, so that no node starts it. After a failure there is no image.
 func restoreVolume(ctx context.Context, v worker.Volume, order backup.Wanted, step func(string, ...any)) error {
 	dir, chain, err := findBackups(ctx, v.Ceph, order)
@@ -107,7 +107,7 @@ func fillFromBackups(ctx context.Context, v worker.Volume, dir backup.Source, ch
 	return errors.Join(err, holder.Close())
 }
 
-// writesAtOnce is how many writes of a restore Ceph gets at the same time.
+// writesAtOnce is the number of concurrent writes to Ceph during a restore.
 const writesAtOnce = 16
 
 // restoredImage writes to several places of the image at once. The changes of one backup do not

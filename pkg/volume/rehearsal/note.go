@@ -14,8 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// note is on disk while a rehearsal may have something in Ceph, so that this is removed after a
-// power cut.
+// note is on disk while a rehearsal may have a snapshot or a clone in Ceph, so that these are removed after a power cut.
 type note struct {
 	Volume   core.VolumeSpec
 	Snapshot string `json:",omitempty"` // that the rehearsal took for itself

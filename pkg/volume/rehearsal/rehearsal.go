@@ -50,8 +50,8 @@ type Config struct {
 	Boot func(ctx context.Context, clone CloneRun) error
 	// Probe runs the service's probes in the clone's network once, without those that only warn.
 	Probe func(ctx context.Context, service core.ServiceSpec, clone CloneRun) error
-	// Faults returns what is wrong in the clone although its probes may pass, and Broken why a change
-	// has failed if after has a fault that before has not. See feature.Inspector.
+	// Faults returns the faults of the clone that its probes may not detect. Broken returns why a change has
+	// failed, if after contains a fault that before does not. See feature.Inspector.
 	Broken func(before, after []string) string
 	Faults func(ctx context.Context, clone CloneRun) ([]string, error)
 	Log    *slog.Logger

@@ -21,9 +21,9 @@ const (
 	blockSize = 4096
 	// attrValid is how long the kernel caches attributes, and thus the longest delay before it sees a resize.
 	attrValid = time.Second
-	// maxWrite is the kernel's largest FUSE request; larger ones mean fewer trips for the same bytes.
+	// maxWrite is the kernel's largest FUSE request. Large requests need fewer round trips.
 	maxWrite = 1 << 20
-	// unmountPause is between two tries to unmount while the loop device lets go of the file.
+	// unmountPause is the interval between attempts to unmount while the loop device releases the file.
 	unmountPause = 10 * time.Millisecond
 )
 
@@ -34,7 +34,7 @@ type Server struct {
 	dir    string
 }
 
-// Serve mounts the device at dir, which it makes, and serves it until Unmount.
+// Serve creates dir, mounts the device there, and serves it until Unmount.
 func Serve(dir string, dev Device) (*Server, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make fuse directory: %w", err)
@@ -75,7 +75,7 @@ func (s *Server) Connection() (uint32, error) {
 // Errors counts operations that failed.
 func (s *Server) Errors() uint64 { return s.volume.errors.Load() }
 
-// Changed reports whether anything was to be written to the device, whatever became of it.
+// Changed reports whether any write to the device was attempted, successfully or not.
 func (s *Server) Changed() bool { return s.volume.changed.Load() }
 
 // Unmount removes the file. It waits while a loop device still uses the file.
@@ -160,7 +160,7 @@ func (f *files) GetAttr(_ <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut
 	return f.attr(in.NodeId, &out.Attr)
 }
 
-// SetAttr lets times and modes pass without effect: the image's size is Ceph's.
+// SetAttr accepts and ignores changes of times and modes. Only Ceph determines the image's size.
 func (f *files) SetAttr(_ <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrOut) fuse.Status {
 	if _, ok := in.GetSize(); ok {
 		return fuse.Status(unix.EPERM)
@@ -202,7 +202,7 @@ func (f *files) Read(_ <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.ReadR
 	return fuse.ReadResultData(buf[:n]), fuse.Status(status)
 }
 
-// left is how much the device has from off on. librbd refuses to read beyond its end.
+// left returns the number of bytes between off and the end of the device, beyond which librbd refuses to read.
 func (f *files) left(off uint64) uint64 {
 	size := f.v.Size()
 	if off >= size {

@@ -1,4 +1,4 @@
-// Package imagefs shows one block device of user space as one file, `image`, in a FUSE file system of its own.
+// Package imagefs exposes a user-space block device as the file `image` in a FUSE file system of its own.
 package imagefs
 
 import (
@@ -57,8 +57,8 @@ func (v *volume) note(err error, change bool) syscall.Errno {
 	return unix.EIO
 }
 
-// do runs one operation on a device that is not lost. An error that comes while another one finds it lost counts
-// as that.
+// do runs one operation unless the device is lost. If another operation finds the device lost meanwhile, an error
+// of this one counts as that loss.
 func (v *volume) do(change bool, op func() error) syscall.Errno {
 	if v.lost.Load() {
 		v.errors.Add(1)
@@ -68,7 +68,7 @@ func (v *volume) do(change bool, op func() error) syscall.Errno {
 		return n
 	}
 	if v.lost.Load() {
-		// An acknowledgement that crosses the loss is withheld: the caller may take it for more than it is.
+		// A success that coincides with the loss of the device is not reported, because the caller would rely on it.
 		v.errors.Add(1)
 		return unix.EIO
 	}

@@ -29,9 +29,9 @@ func (k kernel) of(device, name string) string {
 	return filepath.Join(k.sys, "bus/rbd/devices", strings.TrimPrefix(filepath.Base(device), "rbd"), name)
 }
 
-// barrier returns once the mapping's client has an osdmap of the epoch or a newer one (I6). The first that
-// a monitor gives it may be older than the blocklist, and an OSD that is as late would take a late write
-// of the old holder's after we have read.
+// barrier returns once the mapping's client has an osdmap of at least the given epoch (I6). The first map from a
+// monitor may be older than the blocklist. An OSD with an equally old map would accept a late write of the old
+// holder after this node has read.
 //
 // There is no way to make the kernel fetch the newest map. But an OSD that gets a request made by an older map
 // than its own sends the client the newer one ahead of its response, and the OSD of the image's header has the

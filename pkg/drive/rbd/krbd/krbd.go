@@ -1,5 +1,5 @@
 // Package krbd maps an image with the kernel's own client. The mapping has a client of its own (noshare), so that
-// cutting it off harms no guest of this hypervisor, and no process stays behind.
+// cutting it off harms no guest of this hypervisor, and it needs no process.
 package krbd
 
 import (
@@ -40,7 +40,8 @@ func messenger(defaults string) string {
 	return mode
 }
 
-// argv is the `rbd map` that fits the plan. The key goes from the keyring to the kernel's own, never into argv.
+// argv returns the `rbd map` command for the plan. The key goes from the keyring to the kernel's keyring, and
+// never into argv.
 func argv(v storage.Volume, from Cluster) []string {
 	args := []string{"rbd", "--conf", v.Ceph.Conf, "--rbd_default_map_options=", "--id", v.Ceph.User}
 	if v.Ceph.Keyring != "" {
@@ -84,8 +85,8 @@ func (k kernel) mapImage(ctx context.Context, v storage.Volume, from Cluster) (d
 		err = k.barrier(ctx, device, from.OSDMap)
 	}
 	if err != nil {
-		// An unknown client could not be cut off, and with an older osdmap it could read data that
-		// still changes: it must not stay.
+		// The mapping must not stay: an unknown client could not be cut off, and one with an older osdmap could
+		// read data that is still changing.
 		return "", "", errors.Join(err, Unmap(context.WithoutCancel(ctx), device))
 	}
 	return device, address, nil
@@ -121,7 +122,7 @@ func (k kernel) clientAddress(device string) (string, error) {
 	return address, nil
 }
 
-// Unmap takes the mapping down, flushed and unlocked; EBUSY if something still uses it.
+// Unmap flushes, unlocks and removes the mapping. It returns EBUSY if the device is still in use.
 func Unmap(ctx context.Context, device string) error {
 	if _, err := drive.Run(ctx, "rbd", "device", "unmap", device); err != nil {
 		return fmt.Errorf("unmap %s: %w", device, err)

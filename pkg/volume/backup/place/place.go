@@ -1,5 +1,5 @@
-// Package place opens the places that can have backups: a directory, an image in a Ceph cluster, or a
-// restic repository.
+// Package place opens the places that can store backups: a directory, an image in a Ceph cluster, or a restic
+// repository.
 package place
 
 import (
@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume/backup"
 )
 
-// Open opens a place that has backups already. own is the client for keepone's own Ceph cluster.
+// Open opens a place that already contains backups. own is the client for keepone's own Ceph cluster.
 func Open(ctx context.Context, p core.BackupPlace, own cephcli.Client) (backup.Store, error) {
 	return open(ctx, p, own, "")
 }
