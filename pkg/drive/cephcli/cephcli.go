@@ -64,7 +64,8 @@ func (c Client) run(ctx context.Context, argv ...string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w", ErrDenied, err)
 	}
 	out, err := drive.Output(ctx, append(argv, c.connection(ctx)...)...)
-	if err = explain(err); err != nil && !errors.Is(err, ErrSilent) {
+	err = explain(err)
+	if err != nil && !errors.Is(err, ErrSilent) {
 		if problem := keyring.Explain(c.Keyring, c.User); problem != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDenied, problem)
 		}

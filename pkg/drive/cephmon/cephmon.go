@@ -69,7 +69,8 @@ func (m Monitor) ReplaceQuorum(ctx context.Context, off []netip.Addr) (bool, err
 			return true, fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
 		case <-time.After(pollEvery):
 		}
-		if status, err = m.status(ctx); err == nil && status.settledWithout(off) {
+		status, err = m.status(ctx)
+		if err == nil && status.settledWithout(off) {
 			return true, nil
 		}
 	}

@@ -96,12 +96,19 @@ func mainAddress(i Interface) (netip.Addr, bool) {
 		if !usable(one.Addr()) {
 			continue
 		}
-		worse := best.IsValid() && (best.Addr().Is4() && !one.Addr().Is4() || best.Addr().Is4() == one.Addr().Is4() && !(best.IsSingleIP() && !one.IsSingleIP()))
-		if !worse {
+		if !best.IsValid() || isPreferred(one, best) {
 			best = one
 		}
 	}
 	return best.Addr(), best.IsValid()
+}
+
+// isPreferred reports whether a is a better main address than b.
+func isPreferred(a, b netip.Prefix) bool {
+	if a.Addr().Is4() != b.Addr().Is4() {
+		return a.Addr().Is4()
+	}
+	return b.IsSingleIP() && !a.IsSingleIP()
 }
 
 func usable(a netip.Addr) bool { return a.IsGlobalUnicast() && !a.IsLinkLocalUnicast() }

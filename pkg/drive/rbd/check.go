@@ -60,15 +60,18 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 	if seen.Epoch, _, err = readEpoch(img); err != nil {
 		return nil, err
 	}
-	if seen.Making, err = img.GetMetadata(makingKey); err != nil && !errors.Is(err, rbd.ErrNotFound) {
+	seen.Making, err = img.GetMetadata(makingKey)
+	if err != nil && !errors.Is(err, rbd.ErrNotFound) {
 		return nil, classify(err, "read "+makingKey+" of image")
 	}
 	if seen.Making != "" {
-		if seen.Adoption, err = img.GetMetadata(adoptionKey); err != nil && !errors.Is(err, rbd.ErrNotFound) {
+		seen.Adoption, err = img.GetMetadata(adoptionKey)
+		if err != nil && !errors.Is(err, rbd.ErrNotFound) {
 			return nil, classify(err, "read "+adoptionKey+" of image")
 		}
 	}
-	if seen.Rollback, err = img.GetMetadata(rollbackKey); err != nil && !errors.Is(err, rbd.ErrNotFound) {
+	seen.Rollback, err = img.GetMetadata(rollbackKey)
+	if err != nil && !errors.Is(err, rbd.ErrNotFound) {
 		return nil, classify(err, "read "+rollbackKey+" of image")
 	}
 	snapshots, err := img.GetSnapshotNames()

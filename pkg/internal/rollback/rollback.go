@@ -41,7 +41,8 @@ type pending struct {
 }
 
 func readPending(ctx context.Context, img Image) (p pending, err error) {
-	if p.text, err = img.Order(ctx); err != nil || p.text == "" {
+	p.text, err = img.Order(ctx)
+	if err != nil || p.text == "" {
 		return p, err
 	}
 	if err := json.Unmarshal([]byte(p.text), &p.Rollback); err != nil {

@@ -49,7 +49,11 @@ func (h *host) contain(ctx context.Context, runDir string, r Record, reason stri
 	if !empty {
 		c.Reasons = append(c.Reasons, h.cgroups.Survivors(r.Cgroups.Container)...)
 		empty = dyingCounts && h.cgroups.AllDying(r.Cgroups.Container)
-		exited = exited || empty && r.Init.killNamespace() && r.Init.isDying()
+		if empty && !exited {
+			// I5: an init that hangs in the kernel counts as exited only if neither it nor any process
+			// of its PID namespace can run again.
+			exited = r.Init.killNamespace() && r.Init.isDying()
+		}
 	}
 	silent := true
 	for _, link := range r.Network.Links {

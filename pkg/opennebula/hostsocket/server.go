@@ -184,7 +184,9 @@ func (s *Server) serve(conn *net.UnixConn) {
 	})
 	answer := s.answer(ctx, r, func(text string) { s.write(conn, Answer{Text: text}) })
 	answer.Last = true
-	answer.Again = answer.Again || !answer.OK && s.ctx.Err() != nil // the next daemon knows the response
+	if !answer.OK && s.ctx.Err() != nil { // this daemon is stopping, and the next one knows the result
+		answer.Again = true
+	}
 	s.write(conn, answer)
 	cancel()
 }

@@ -89,7 +89,8 @@ func (d *decoder) record() (bool, error) {
 	case tagTo:
 		d.diff.To, err = d.name()
 	case tagSize:
-		if d.diff.Size, err = d.number(); err == nil && d.image != nil {
+		d.diff.Size, err = d.number()
+		if err == nil && d.image != nil {
 			err = d.image.Resize(d.diff.Size)
 		}
 		d.sized = true

@@ -52,7 +52,8 @@ func growVolume(ctx context.Context, v worker.Volume, order volume.GrowJob, step
 	if err != nil || here.Storage.Device == "" || facts.Gone() {
 		return grown, err
 	}
-	if grown.NoCache, err = growDevice(ctx, order.Run, here, v.Spec.Cache, grown.Size, step); err != nil || !facts.Mounted {
+	grown.NoCache, err = growDevice(ctx, order.Run, here, v.Spec.Cache, grown.Size, step)
+	if err != nil || !facts.Mounted {
 		return grown, err
 	}
 	step("grow the file system")

@@ -136,7 +136,8 @@ func (s thinSource) export(ctx context.Context, plan backup.Plan, w io.Writer) e
 		undo = append(undo, func() { // what stays is removed by the next job or start
 			_ = withLUN(context.WithoutCancel(ctx), s.job.Volume, func(*lun.Unit) error { return thin.End(ctx) })
 		})
-		if e.Image, err = open(thin, plan.Snapshot); err == nil && plan.Base != "" {
+		e.Image, err = open(thin, plan.Snapshot)
+		if err == nil && plan.Base != "" {
 			e.Base, err = open(thin, plan.Base)
 		}
 		if err == nil {
