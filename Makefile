@@ -31,19 +31,24 @@ ONLY ?=
 FOR ?=
 SAMPLE ?= 0
 
-.PHONY: help check build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
+.PHONY: help check apidiff manual build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 16
 
-check: ## format, vet, staticcheck, import rules, fast tests with -race; no root, no network, no Ceph or LXC headers
+check: ## format, vet, staticcheck, import rules, exported API, fast tests with -race; no root, no network, no Ceph or LXC headers
 	@bad=$$($(TOOL) gofumpt -l $(GOFILES)); if [ -n "$$bad" ]; then echo "gofumpt would change:"; echo "$$bad"; exit 1; fi
 	@CGO_ENABLED=0 go vet -tags lab $(PURE)
 	@CGO_ENABLED=0 $(TOOL) staticcheck -tags lab $(PURE)
+	@$(MAKE) --no-print-directory apidiff
 	@CGO_ENABLED=0 go test -vet=off $(filter $(SINGLE),$(PURE))
 	@GORACE=atexit_sleep_ms=0 go test -vet=off -p $$(($$(nproc) + 1)) -race $(filter-out $(SINGLE),$(PURE)) # one more at once than processors: many tests only wait
 	@cd test/lab/frontend && CGO_ENABLED=0 go vet . && CGO_ENABLED=0 go test -vet=off . # SQLite takes minutes more for staticcheck and -race
 	@cd test/browser && CGO_ENABLED=0 go vet .
+	@cd tools && CGO_ENABLED=0 go vet ./... && CGO_ENABLED=0 go test -vet=off ./...
+
+apidiff: ## compare the exported Go API below pkg/ with the last release; CGO=1 includes the packages that bind Ceph and LXC
+	@CGO_ENABLED=0 go -C tools run ./apidiff $(if $(CGO),-ceph $(CEPH_TAG))
 
 deps: ## install what build, demo and test need from Debian
 	@test/deps.sh
@@ -98,9 +103,12 @@ mutants: ## take each safety check out, one at a time, and see a test fail; CASE
 fuzz: ## every fuzz target for TIME=30s, on its corpus and beyond; CASE=part of a name
 	@test/fuzz.sh '$(TIME)' '$(CASE)'
 
-golden: ## write the output that tests expect (scenarios, reports, web pages, metadata, setup, the dashboard, the tables of cluster-document.md and outputs.md). Read the difference before you commit it
-	GOLDEN=write go test -count=1 ./test/scenario ./pkg/notify ./pkg/operate/report ./pkg/cluster/config ./pkg/pacemaker ./pkg/pacemaker/setup ./pkg/volume ./pkg/install/cephsetup ./pkg/opennebula/internal/protection ./cmd/features ./pkg/web/page ./fencing/fence_keepone ./packaging/monitoring/dashboard -run '^Test(Scenarios|Messages|README|Golden|Metadata|ReferencePage|OutputsPage)$$'
+golden: ## write the output that tests expect, in every package whose tests honour GOLDEN=write. Read the difference before you commit it
+	@packages=$$(CGO_ENABLED=0 tools/golden.sh $(PURE)) && CGO_ENABLED=0 GOLDEN=write go test -vet=off -count=1 $$packages
 	@git diff --stat
+
+manual: build ## write the tutorial's output and the screenshots from a lab run
+	@test/manual.sh
 
 demo: build ## a cluster of N=3 nodes loses its holder, and the front-end answers again; MANAGER=pacemaker has Pacemaker order it, GUESTS=1 adds virtual machines
 	@$(if $(GUESTS),test/deps.sh --guests)
