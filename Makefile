@@ -31,7 +31,7 @@ ONLY ?=
 FOR ?=
 SAMPLE ?= 0
 
-.PHONY: help check apidiff manual build test demo bench lab sim chaos deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
+.PHONY: help check apidiff manual build test demo bench lab sim chaos deps deb-deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 16
@@ -52,6 +52,9 @@ apidiff: ## compare the exported Go API below pkg/ with the last release; CGO=1 
 
 deps: ## install what build, demo and test need from Debian
 	@test/deps.sh
+
+deb-deps: ## install only what make deb needs: a C compiler, the headers of Ceph and LXC, and debhelper
+	@test/deps.sh --deb
 
 build: deps ## all programs of the package, and the lab, in build/
 	@$(MAKE) --no-print-directory binaries
@@ -121,7 +124,7 @@ bench: build ## measure, and the stock stack beside it; CASE=name RUNS=n BASELIN
 lab: build ## keep a cluster of N=3 nodes up for a person; MANAGER=pacemaker has corosync and Pacemaker order it
 	@build/keepone-lab cluster -bin build -n $(N) -manager $(MANAGER)
 
-deb: deps ## build/keepone_VERSION_ARCH.deb: VERSION=0.1.1 makes it of another version
+deb: deb-deps ## build/keepone_VERSION_ARCH.deb: VERSION=0.1.1 makes it of another version
 	@packaging/deb/build.sh '$(VERSION)' '$(CEPH_TAG)' '$(COMMIT)'
 
 RELEASES ?= bookworm trixie

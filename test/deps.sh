@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
-# Installs what build, demo and test need from Debian, if it is not there. deps.sh --list RELEASE prints the packages of that
-# release instead, and of a root that has nothing else. deps.sh --test also installs what only a full test run needs,
-# and deps.sh --guests what real virtual machines need.
+# Installs the missing Debian packages of one of these sets.
+#   deps.sh --deb            what building the programs and the package needs
+#   deps.sh                  that, and the lab: Ceph, Pacemaker, qemu and more
+#   deps.sh --guests         that, and what real virtual machines on the lab's nodes need
+#   deps.sh --test           that, and what only a full test run needs
+#   deps.sh --list RELEASE   installs nothing, and prints the packages for the lab in a clean root of that release
 set -euo pipefail
 cd "$(dirname "$0")/.."
 release=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
@@ -10,9 +13,13 @@ case $release in
 bookworm) fence_agents=(fence-agents) ;; # all agents are one package there
 *) fence_agents=(fence-agents-ipmilan fence-agents-redfish) ;;
 esac
-packages=(
-	ceph-common ceph-mon ceph-osd librados-dev librbd-dev # real Ceph, and what go-ceph binds
-	lxc lxc-dev pkg-config gcc libc6-dev              # real LXC, and what go-lxc binds
+building=(
+	gcc libc6-dev pkg-config                              # cgo
+	librados-dev librbd-dev lxc-dev                       # what go-ceph and go-lxc bind
+	debhelper                                             # the package
+)
+lab=(
+	ceph-common ceph-mon ceph-osd lxc                     # real Ceph and LXC
 	openipmi ipmitool                                     # ipmi_sim, and a second opinion on it
 	libxml2-utils resource-agents strace                  # xmllint, ocf-tester and a count of forks, for the resource agents
 	rsync                                                 # keepone adopt copies with it
@@ -22,17 +29,26 @@ packages=(
 	corosync pacemaker pacemaker-cli-utils crmsh pcs      # the stock stack on the lab's nodes
 	"${fence_agents[@]}" psmisc kmod rbd-fuse             # its agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
-	debhelper lintian apt-utils gpg                       # the package that they install, and its repository
+	lintian apt-utils gpg                                 # the checks of the package, and its repository
 )
 guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
-if [ "${1:-}" = --list ]; then
-	printf '%s\n' "${packages[@]}" "${guests[@]}" make ca-certificates procps
+# Chromium opens the web page, promtool tests the alert rules, and tgt is an iSCSI target.
+full_test=(chromium prometheus tgt)
+case ${1:-} in
+--deb) packages=("${building[@]}") ;;
+'') packages=("${building[@]}" "${lab[@]}") ;;
+--guests) packages=("${building[@]}" "${lab[@]}" "${guests[@]}") ;;
+--test) packages=("${building[@]}" "${lab[@]}" "${guests[@]}" "${full_test[@]}") ;;
+--list)
+	printf '%s\n' "${building[@]}" "${lab[@]}" "${guests[@]}" make ca-certificates procps
 	exit 0
-fi
-# Chromium opens the web page, promtool tests the alert rules, tgt is an iSCSI target, and libvirt runs real virtual machines.
-[ "${1:-}" != --test ] || packages+=(chromium prometheus tgt)
-case ${1:-} in --test | --guests) packages+=("${guests[@]}") ;; esac
+	;;
+*)
+	echo "test/deps.sh: unknown argument $1, expected --deb, --guests, --test or --list RELEASE" >&2
+	exit 2
+	;;
+esac
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)
 have=$(go env GOVERSION 2>&1) || true

@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -45,9 +47,9 @@ func (m machine) environment() []string {
 }
 
 // run returns the output of a script, which must fail.
-func (m machine) run(script string) string {
+func (m machine) run(script string, args ...string) string {
 	m.t.Helper()
-	cmd := exec.Command("bash", filepath.Join(m.dir, script))
+	cmd := exec.Command("bash", append([]string{filepath.Join(m.dir, script)}, args...)...)
 	cmd.Env = m.environment()
 	out, err := cmd.CombinedOutput()
 	if err == nil {
@@ -78,6 +80,31 @@ func TestGoIsMissingBeforeAnythingIsInstalled(t *testing.T) {
 				t.Errorf("it looked for packages first: %s", said)
 			}
 		})
+	}
+}
+
+func TestOnlyTheLabNeedsItsPackages(t *testing.T) {
+	m := newMachine(t)
+	m.write("bin/go", "#!/bin/sh\necho go1.99.0\n")
+	m.write("bin/dpkg-query", "#!/bin/sh\nexit 1\n")
+	m.write("bin/id", "#!/bin/sh\necho 1000\n") // a user who may not install packages
+	const building = "missing Debian packages: gcc libc6-dev pkg-config librados-dev librbd-dev lxc-dev debhelper"
+	m.expect(m.run("test/deps.sh", "--deb"), building+"\n")
+	m.expect(m.run("test/deps.sh"), building, " ceph-osd ", " pacemaker ", " qemu-system-x86 ")
+	m.expect(m.run("test/deps.sh", "--guests"), building, " pacemaker ", " libvirt-daemon ")
+	m.expect(m.run("test/deps.sh", "--test"), building, " pacemaker ", " libvirt-daemon ", " chromium ")
+	m.expect(m.run("test/deps.sh", "--tset"), "unknown argument")
+}
+
+// TestMakeDebInstallsNoLab reads the commands that make would run.
+func TestMakeDebInstallsNoLab(t *testing.T) {
+	for target, want := range map[string]string{"deb": "test/deps.sh --deb", "test-deb": "test/deps.sh", "demo": "test/deps.sh"} {
+		cmd := exec.Command("make", "--dry-run", "-C", "../..", target, "MAKE=true")
+		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
+		out, err := cmd.Output()
+		if got := regexp.MustCompile(`test/deps.sh.*`).FindAllString(string(out), -1); err != nil || !slices.Equal(got, []string{want}) {
+			t.Errorf("make %s runs %q, expected %q: %v", target, got, want, err)
+		}
 	}
 }
 
