@@ -50,7 +50,7 @@ go run ./packaging/man "$date" "$version" "$pages" packaging/man/*.md "$work"/*.
 mv "$pages/keepone.bash" "$root/usr/share/bash-completion/completions/keepone"
 mv "$pages/_keepone" "$root/usr/share/zsh/vendor-completions/"
 mv "$pages/keepone.fish" "$root/usr/share/fish/vendor_completions.d/"
-cp README.md docs/{installation,adoption,troubleshooting,administration,notifications,volumes,cluster-document,probes,monitoring,opennebula,outputs,safety,pacemaker,web,guests,lun,roll,power,fence-devices}.md "$root/usr/share/doc/keepone/"
+packaging/deb/docs.sh . "$root/usr/share/doc/keepone"
 cp packaging/deb/{answers,cluster}.toml "$root/usr/share/doc/keepone/examples/"
 install -D -m 644 -t "$root/usr/share/keepone/monitoring" packaging/monitoring/keepone.{rules.yml,dashboard.json}
 

@@ -1,0 +1,35 @@
+#!/usr/bin/env bash
+# Copies the manual from a checkout into the package's folder of documents: docs.sh CHECKOUT FOLDER.
+#
+# Messages name a page as /usr/share/doc/keepone/PAGE.md, so the contents of docs/ move up by one level.
+# The manual's index is README.md there, and the project's README is overview.md. Links are rewritten to
+# match, and those to files that the package does not contain lead to the repository.
+set -euo pipefail
+checkout=$1 folder=$2
+repository=$(sed -n 's/^Homepage: //p' "$(dirname "$0")/control")/blob/main
+
+# relink FILE OLD NEW rewrites the links that pass through the top of the checkout. OLD is the file's
+# relative path to that top, and NEW its path to the top of the folder.
+relink() {
+	OLD=$2 NEW=$3 REPOSITORY=$repository perl -pi -e '
+		sub moved {
+			my ($target) = @_;
+			return "$ENV{NEW}$1" if $target =~ m{^docs/(.*)} || $target =~ m{^(CHANGELOG\.md.*)};
+			return "$ENV{NEW}overview.md$1" if $target =~ m{^README\.md(.*)};
+			return "$ENV{REPOSITORY}/$target";
+		}
+		s{(\]\(|src=")\K\Q$ENV{OLD}\E(?![a-z]+:|#)([^)"\s]+)}{moved($2)}ge
+	' "$1"
+}
+
+mkdir -p "$folder"
+cp -r "$checkout/docs/." "$folder"
+find "$folder" -name '*.md' -printf '%d %p\n' | while read -r depth page; do
+	up=
+	for ((level = 1; level < depth; level++)); do up+=../; done
+	relink "$page" "../$up" "$up"
+done
+cp "$checkout/README.md" "$folder/overview.md"
+cp "$checkout/CHANGELOG.md" "$folder/"
+relink "$folder/overview.md" '' ''
+relink "$folder/CHANGELOG.md" '' ''
