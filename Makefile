@@ -6,7 +6,8 @@ SHELL := /bin/bash
 CEPH_MAJOR = $(shell dpkg-query -W -f '$${Version}' librbd-dev 2>/dev/null | sed 's/[^0-9].*//')
 CEPH_TAG = $(or $(and $(filter 16,$(CEPH_MAJOR)),pacific),$(and $(filter 17,$(CEPH_MAJOR)),quincy),$(and $(filter 18,$(CEPH_MAJOR)),reef),squid)
 TOOL := go tool -modfile=tools/go.mod
-COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo unknown)
+# Members compare their commits, so the length must not depend on the clone.
+COMMIT := $(or $(shell git rev-parse HEAD 2>/dev/null | cut -c1-8),unknown)
 LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMMIT)
 # Packages that bind Ceph or LXC: tested in `make test`, and linted by test/run.sh in CI.
 PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
@@ -124,7 +125,7 @@ bench: build ## measure, and the stock stack beside it; CASE=name RUNS=n BASELIN
 lab: build ## keep a cluster of N=3 nodes up for a person; MANAGER=pacemaker has corosync and Pacemaker order it
 	@build/keepone-lab cluster -bin build -n $(N) -manager $(MANAGER)
 
-deb: deb-deps ## build/keepone_VERSION_ARCH.deb: VERSION=0.1.1 makes it of another version
+deb: deb-deps ## build/keepone_VERSION_ARCH.deb: VERSION=0.2.1 makes it of another version
 	@packaging/deb/build.sh '$(VERSION)' '$(CEPH_TAG)' '$(COMMIT)'
 
 RELEASES ?= bookworm trixie

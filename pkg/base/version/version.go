@@ -1,4 +1,4 @@
-// Package version says which keepone this is.
+// Package version identifies this build of keepone.
 package version
 
 import (
@@ -6,14 +6,24 @@ import (
 	"strings"
 )
 
-// Version is the release that this is or comes before. A package of another version sets it as it is linked.
-var Version = "0.1.0"
+// Version is the number of this release, or of the next one. `make deb VERSION=…` overrides it at link time.
+var Version = "0.2.0"
 
 const unknown = "unknown"
 
-// Commit is set by the Makefile. Programs that `go install` has built take it from the build's
-// information.
+// Commit is the abbreviated commit of the source. The Makefile sets it at link time. Programs built by
+// `go install` read it from their build information.
 var Commit = unknown
+
+// Build returns the version with the commit, such as "0.2.0 (769b1afd)", or the version alone if the
+// commit is unknown. Members report it and compare it for equality, because many commits share a version.
+// Members of 0.1.0 report their version alone.
+func Build() string {
+	if Commit == unknown {
+		return Version
+	}
+	return Version + " (" + Commit + ")"
+}
 
 func init() {
 	if info, ok := debug.ReadBuildInfo(); ok && Commit == unknown {

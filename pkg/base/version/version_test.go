@@ -16,3 +16,13 @@ func TestCommitOf(t *testing.T) {
 		}
 	}
 }
+
+func TestBuild(t *testing.T) {
+	defer func(commit string) { Commit = commit }(Commit)
+	for commit, want := range map[string]string{"0123abcd": Version + " (0123abcd)", unknown: Version} {
+		Commit = commit
+		if got := Build(); got != want {
+			t.Errorf("commit %s: %q, want %q", commit, got, want)
+		}
+	}
+}

@@ -186,6 +186,10 @@ func TestDoctorVersions(t *testing.T) {
 	check("an old guard", "0 on the guard of b; 1 on a, b: finish the upgrade")
 	nodes["b"] = core.NodeView{Report: &core.Report{Version: "2"}}
 	check("two versions", "1 on a; 2 on b: finish the upgrade")
+	nodes["a"].Report.Version = "2 (0123abcd)"
+	check("a member that reports no commit", "2 (0123abcd) on a; 2 on b: finish the upgrade")
+	nodes["b"].Report.Version = "2 (4567cdef)"
+	check("two commits", "2 (0123abcd) on a; 2 (4567cdef) on b: finish the upgrade")
 }
 
 // TestDoctorCaches: a node without the SSD is shown, but is no problem.
