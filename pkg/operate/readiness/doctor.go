@@ -223,7 +223,7 @@ func (e *examination) daemon(name core.NodeName) {
 			fine = "the LUN answers. Its target can't cut a holder off, so a failover needs the BMC"
 		case !ready.FixesBlocklist:
 			fine += "; if an operator put this node on Ceph's blocklist for a limited time, remove that entry yourself " +
-				"(/usr/share/doc/keepone/administration.md.gz, Ceph maintenance)"
+				"(/usr/share/doc/keepone/administration.md, Ceph maintenance)"
 		}
 		e.add(name, "storage of "+string(svc.Name), problem, fine)
 	}
