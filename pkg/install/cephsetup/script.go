@@ -7,6 +7,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Script is what `keepone ceph setup` prints: a shell script.
@@ -66,13 +67,10 @@ func (s Script) user(b *strings.Builder) {
 	}
 	fmt.Fprintf(b, "umask 077\nceph auth get-or-create client.%s > %s.new\n", s.User, keyring)
 	fmt.Fprintf(b, "ceph auth caps client.%s \\\n", s.User)
-	fmt.Fprintf(b, "  mon %s \\\n  osd %s \\\n  mgr %s\n", quoted(caps.Mon), quoted(caps.OSD), quoted(caps.Mgr))
+	fmt.Fprintf(b, "  mon %s \\\n  osd %s \\\n  mgr %s\n", shell.Quote(caps.Mon), shell.Quote(caps.OSD), shell.Quote(caps.Mgr))
 	fmt.Fprintf(b, "mv %s.new %[1]s\n", keyring)
 	comment(b, "", "Copy this file to the same place on every node.")
 }
-
-// quoted returns a text as one word for a shell.
-func quoted(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
 
 // comment writes a comment of any number of lines. The lines after the first one are indented like
 // its text.

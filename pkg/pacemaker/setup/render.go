@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // XML returns the CIB. It has no nodes, because they add themselves.
@@ -112,7 +114,7 @@ func (p *pcs) comment(text string) { p.b.WriteString("# " + text + "\n") }
 func (p *pcs) command(words []string, more ...string) {
 	line := []string{"pcs", "-f", cibFile}
 	for _, w := range append(slices.Clone(words), more...) {
-		line = append(line, quote(w))
+		line = append(line, shell.QuoteIfNeeded(w))
 	}
 	p.raw(strings.Join(line, " "))
 }
@@ -193,13 +195,4 @@ func pairs(sets []Set) []string {
 		}
 	}
 	return out
-}
-
-// quote quotes a word for a shell.
-func quote(word string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-=./:,@%+"
-	if word != "" && strings.Trim(word, plain) == "" {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }

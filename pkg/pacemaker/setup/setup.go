@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
@@ -355,7 +356,7 @@ func (b *builder) fenceBMC(n core.NodeSpec) string {
 	}
 	b.location(id, n.Name, never)
 	b.device(id, "fence_ipmilan", hostList, b.host(n.Name), "pcmk_host_check", "static-list",
-		"ip", host, "ipport", port, "username", n.BMC.User, "password_script", quote(b.o.PasswordScript)+" "+string(n.Name),
+		"ip", host, "ipport", port, "username", n.BMC.User, "password_script", shell.QuoteIfNeeded(b.o.PasswordScript)+" "+string(n.Name),
 		"lanplus", "1", "cipher", strconv.Itoa(n.BMC.CipherSuite), privilege, "operator")
 	return id
 }
