@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
 // Progress is how far a pass of the copy is. Files that are in the volume already count as missing,
@@ -88,7 +90,7 @@ func canUpdateInPlace(sender, receiver string) bool {
 
 // ownRsync returns the first line of `rsync --version` on this node.
 func ownRsync(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "rsync", "--version").Output()
 	if err != nil {
@@ -100,7 +102,7 @@ func ownRsync(ctx context.Context) (string, error) {
 // args returns rsync's arguments for one pass into dir.
 func (c copier) args(dir string) []string {
 	shell := []string{"ssh"}
-	for _, option := range c.machine.options() {
+	for _, option := range c.machine.client().Args() {
 		shell = append(shell, "'"+strings.ReplaceAll(option, "'", "''")+"'") // rsync's own quoting
 	}
 	args := []string{
@@ -122,7 +124,7 @@ func (c copier) args(dir string) []string {
 func (c copier) pass(ctx context.Context, dir string, strict bool) error {
 	cmd := exec.CommandContext(ctx, "rsync", c.args(dir)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
-	cmd.WaitDelay = endDelay
+	cmd.WaitDelay = exitTimeout
 	child(cmd)
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
@@ -179,7 +181,7 @@ func passError(ctx context.Context, err error, messages string, strict bool) err
 		return nil
 	case code == rsyncPartial, code == rsyncIO:
 		return fmt.Errorf("copy: rsync could not copy all files: %s", firstLine(messages))
-	case code == sshLost, code == 12, code == 30, code == 35: // protocol stream, timeouts
+	case code == ssh.ExitLost, code == 12, code == 30, code == 35: // protocol stream, timeouts
 		return fmt.Errorf("copy: %w: %s", ErrUnreachable, firstLine(messages))
 	}
 	return fmt.Errorf("copy: rsync: %w: %s", err, firstLine(messages))

@@ -171,33 +171,9 @@ func (m Machine) session(ctx context.Context) (string, error) {
 
 // dial connects to oned on the old machine through SSH, whatever address it listens on.
 func (m Machine) dial(ctx context.Context) (io.ReadWriteCloser, error) {
-	cmd := exec.CommandContext(ctx, "ssh", append(m.options(), "-W", "127.0.0.1:"+onedPort, "--", m.Target)...)
-	cmd.WaitDelay = endDelay
-	in, err := cmd.StdinPipe()
+	conn, err := m.client().Dial(ctx, "127.0.0.1:"+onedPort)
 	if err != nil {
 		return nil, fmt.Errorf("connect to oned: %w", err)
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, fmt.Errorf("connect to oned: %w", err)
-	}
-	if err := cmd.Start(); err != nil {
-		return nil, fmt.Errorf("connect to oned: %w", err)
-	}
-	return &tunnel{in, out, cmd}, nil
-}
-
-// tunnel is a connection through ssh.
-type tunnel struct {
-	io.WriteCloser
-	io.Reader
-	cmd *exec.Cmd
-}
-
-// Close ends ssh.
-func (t *tunnel) Close() error {
-	err := t.WriteCloser.Close()
-	_ = t.cmd.Process.Kill()
-	_ = t.cmd.Wait() // it was killed
-	return err
+	return conn, nil
 }

@@ -12,16 +12,17 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
+	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
 const (
-	// sshLost is ssh's exit code for a connection that was not made, or was lost.
-	sshLost = 255
-	// commandLimit bounds a command on the old machine. The longest one stops or starts the
+	// commandTimeout applies to a command on the old machine. The longest one stops or starts the
 	// front-end and its database.
-	commandLimit = 5 * time.Minute
-	// endDelay is how long a killed program may take to end.
-	endDelay = 5 * time.Second
+	commandTimeout = 5 * time.Minute
+	// exitTimeout is how long a killed rsync may take to close its output.
+	exitTimeout = 5 * time.Second
 )
 
 // ErrUnreachable is returned if the old machine can't be reached over SSH. A command may have been
@@ -68,29 +69,18 @@ func CheckTarget(target string) error {
 func (m Machine) keyFile() string   { return filepath.Join(m.Dir, "id_ed25519") }
 func (m Machine) hostsFile() string { return filepath.Join(m.Dir, "known_hosts") }
 
-// options returns ssh's options. All commands share one connection. Once the adoption has its own
-// key and the machine's host keys, nothing depends on the operator's agent or home directory.
-func (m Machine) options() []string {
-	options := []string{
-		"-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3",
-		"-o", "ControlMaster=auto", "-o", "ControlPersist=60", "-o", "ControlPath=" + filepath.Join(m.Dir, "ssh"),
-	}
+// client returns the connection to the old machine. Once the adoption has its own key and the machine's
+// host keys, nothing depends on the operator's agent or home directory.
+func (m Machine) client() ssh.Client {
+	// The front-end may be stopped while a command runs, so a dead connection must be noticed soon.
+	options := []string{"-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"}
 	if _, err := os.Stat(m.hostsFile()); err == nil {
 		options = append(options, "-o", "HostKeyAlias=keepone-adopt", "-o", "UserKnownHostsFile="+m.hostsFile(), "-o", "StrictHostKeyChecking=yes")
 	}
 	if _, err := os.Stat(m.keyFile()); err == nil {
 		options = append(options, "-i", m.keyFile())
 	}
-	return options
-}
-
-// quote returns words as one command line for the shell of the old machine.
-func quote(words []string) string {
-	quoted := make([]string, 0, len(words))
-	for _, word := range words {
-		quoted = append(quoted, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
-	}
-	return strings.Join(quoted, " ")
+	return ssh.Client{Destination: m.Target, Socket: filepath.Join(m.Dir, "ssh"), Options: options}
 }
 
 // Run runs a program on the old machine and returns its standard output.
@@ -109,9 +99,9 @@ var errNoShell = errors.New("the login on the old machine runs no commands")
 // run is Run that also returns the greeting: what the login shell has printed before, such as a line in
 // .bashrc.
 func (m Machine) run(ctx context.Context, stdin io.Reader, argv ...string) (greeting, out string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	all, err := m.ssh(ctx, stdin, "--", m.Target, "echo '"+outputBegins+"'; "+quote(argv))
+	all, err := m.runLine(ctx, stdin, "echo "+shell.Quote(outputBegins)+"; "+shell.Join(argv...))
 	var failed *exitError
 	if err != nil && !errors.As(err, &failed) {
 		return "", "", err
@@ -123,26 +113,23 @@ func (m Machine) run(ctx context.Context, stdin io.Reader, argv ...string) (gree
 	return greeting, out, err
 }
 
-// ssh runs ssh in the foreground, because it may ask for a password.
-func (m Machine) ssh(ctx context.Context, stdin io.Reader, args ...string) (string, error) {
+// runLine runs a command line and returns its standard output, also with an *exitError.
+func (m Machine) runLine(ctx context.Context, stdin io.Reader, line string) (string, error) {
 	var out, messages bytes.Buffer
-	cmd := exec.CommandContext(ctx, "ssh", append(m.options(), args...)...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &out, &messages
-	cmd.WaitDelay = endDelay // the shared connection keeps standard error open
-	err := cmd.Run()
+	err := m.client().Run(ctx, ssh.Command{Line: line, Stdin: stdin, Stdout: &out, Stderr: &messages})
+	cause := lastLine(strings.TrimSpace(messages.String()))
 	var exit *exec.ExitError
-	text := strings.TrimSpace(messages.String())
 	switch {
-	case err == nil, errors.Is(err, exec.ErrWaitDelay):
+	case err == nil:
 		return out.String(), nil
-	case ctx.Err() != nil:
-		return "", fmt.Errorf("%w: %w", ErrUnreachable, ctx.Err())
-	case !errors.As(err, &exit):
-		return "", fmt.Errorf("run ssh: %w", err)
-	case exit.ExitCode() == sshLost || exit.ExitCode() < 0:
-		return "", fmt.Errorf("%w: %s", ErrUnreachable, lastLine(text))
+	case errors.Is(err, ctx.Err()):
+		return "", fmt.Errorf("%w: %w", ErrUnreachable, err)
+	case errors.Is(err, ssh.ErrLost):
+		return "", fmt.Errorf("%w: %s", ErrUnreachable, cause)
+	case errors.As(err, &exit):
+		return out.String(), &exitError{exit.ExitCode(), cause}
 	}
-	return out.String(), &exitError{exit.ExitCode(), lastLine(text)}
+	return "", err
 }
 
 // lastLine returns the last line of a program's messages, which has the cause.
@@ -150,12 +137,8 @@ func lastLine(text string) string {
 	return strings.TrimSpace(text[strings.LastIndex(text, "\n")+1:])
 }
 
-// Close ends the shared connection.
-func (m Machine) Close() {
-	ctx, cancel := context.WithTimeout(context.Background(), endDelay)
-	defer cancel()
-	_, _ = m.ssh(ctx, nil, "-O", "exit", "--", m.Target) // it would end by itself
-}
+// Close closes the shared connection.
+func (m Machine) Close() { m.client().Close() }
 
 // rsyncHost returns the target as rsync wants it before a path.
 func (m Machine) rsyncHost() string {

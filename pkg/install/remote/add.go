@@ -71,7 +71,7 @@ func Add(ctx context.Context, c *console.Console, targets []string, answersFile 
 			c.Notice("keepone: %s: %v", node.target, err)
 			failed = append(failed, node.target)
 		}
-		node.close()
+		node.client.Close()
 	}
 	if len(failed) > 0 {
 		return fmt.Errorf("%w: %d of %d nodes were not added. Correct the cause, then run `keepone node add %s`", console.ErrFailed, len(failed), len(targets), strings.Join(failed, " "))

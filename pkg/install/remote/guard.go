@@ -184,7 +184,8 @@ func eachHost(c *console.Console, targets []string, verb string, do func(sshNode
 	var failed []string
 	for _, host := range hosts {
 		err := do(host)
-		if host.close(); err != nil && len(hosts) == 1 {
+		host.client.Close()
+		if err != nil && len(hosts) == 1 {
 			return fmt.Errorf("%s: %w", host.target, err)
 		}
 		if err != nil {
@@ -200,7 +201,7 @@ func eachHost(c *console.Console, targets []string, verb string, do func(sshNode
 
 // checkHost returns the names of a host, and an error if this node's guard can't run there.
 func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
-	names = []string{host.host}
+	names = []string{host.client.Destination}
 	out, err := host.run(ctx, connectLimit, nil, hostFactsScript)
 	if err != nil {
 		return names, err

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
 // secretFiles are files on a node that exist only as long as one ssh session.
@@ -32,43 +34,43 @@ timeout "$1" cat >/dev/null`
 // putSecrets writes the join line and the answers, which may be empty, to the node. Only root can
 // read them. They are removed by close, or when the connection ends.
 func (n sshNode) putSecrets(ctx context.Context, line, answers string) (secretFiles, error) {
-	const closeLimit = 10 * time.Second
-	session, cancel := context.WithCancel(ctx)
-	slow := time.AfterFunc(connectLimit, cancel)
-	cmd := n.command(session, nil, secretsScript, []string{fmt.Sprint(int(connectLimit.Seconds()))})
-	cmd.Stderr = withoutReturns{n.err}
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		cancel()
-		return secretFiles{}, err
-	}
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	const closeTimeout = 10 * time.Second
+	// The session outlives this function, so its timeouts are timers and not a deadline.
+	sessionCtx, cancel := context.WithCancel(ctx)
+	sendTimer := time.AfterFunc(connectLimit, cancel)
+	seconds := fmt.Sprint(int(connectLimit.Seconds()))
+	session, err := n.client.Start(sessionCtx, scriptLine(secretsScript, []string{seconds}), withoutReturns{n.err})
 	if err != nil {
 		cancel()
 		return secretFiles{}, n.explain(ctx, err)
 	}
-	end := func() error {
-		ended := time.AfterFunc(closeLimit, cancel)
+	closeSession := func() error {
+		closeTimer := time.AfterFunc(closeTimeout, cancel)
 		defer cancel()
-		defer ended.Stop()
-		return errors.Join(in.Close(), cmd.Wait())
+		defer closeTimer.Stop()
+		return errors.Join(session.Stdin.Close(), session.Wait())
 	}
-	_, err = fmt.Fprintf(in, "%s\n%s\n", base64.StdEncoding.EncodeToString([]byte(line)), base64.StdEncoding.EncodeToString([]byte(answers)))
-	dir := ""
-	if err == nil {
-		dir, err = bufio.NewReader(out).ReadString('\n')
+
+	dir, err := sendSecrets(session, line, answers)
+	hasTimedOut := !sendTimer.Stop()
+	if err == nil && !hasTimedOut {
+		return secretFiles{dir: dir, close: func() { _ = closeSession() }}, nil // the script removes the files in any case
 	}
-	if stopped := !slow.Stop(); err != nil || stopped {
-		if ended := end(); ended != nil { // the exit code of ssh says more than a closed pipe
-			err = ended
-		}
-		if stopped {
-			return secretFiles{}, fmt.Errorf("send the join line: %s did not answer in time", n.target)
-		}
-		return secretFiles{}, fmt.Errorf("send the join line: %w", n.explain(ctx, err))
+	if closeErr := closeSession(); closeErr != nil { // the exit code of ssh says more than a closed pipe
+		err = closeErr
 	}
-	return secretFiles{dir: strings.TrimSpace(dir), close: func() { _ = end() }}, nil // the script removes the files in any case
+	if hasTimedOut {
+		return secretFiles{}, fmt.Errorf("send the join line: %s did not answer in time", n.target)
+	}
+	return secretFiles{}, fmt.Errorf("send the join line: %w", n.explain(ctx, err))
+}
+
+// sendSecrets writes the input of secretsScript, and returns the folder that the script prints.
+func sendSecrets(session *ssh.Session, line, answers string) (dir string, err error) {
+	encode := base64.StdEncoding.EncodeToString
+	if _, err := fmt.Fprintf(session.Stdin, "%s\n%s\n", encode([]byte(line)), encode([]byte(answers))); err != nil {
+		return "", err
+	}
+	dir, err = bufio.NewReader(session.Stdout).ReadString('\n')
+	return strings.TrimSpace(dir), err
 }

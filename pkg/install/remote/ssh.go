@@ -15,16 +15,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
+	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
-// sshNode is a node that is reached with the installed ssh. ssh uses the operator's configuration,
-// keys and known hosts, and asks at the terminal.
+// sshNode is a node that is reached over SSH.
 type sshNode struct {
-	target  string // as the operator wrote it
-	host    string // of target
-	options []string
-	err     io.Writer
+	target string // as the operator wrote it
+	client ssh.Client
+	err    io.Writer
 }
 
 // errLostSSH is returned if ssh has no connection, or has lost it.
@@ -38,30 +38,43 @@ func IsTarget(target string) bool { return strings.Contains(target, "@") }
 func newSSHNode(target, dir string, errs io.Writer) (sshNode, error) {
 	const form = "write it as root@n2, root@n2:2222 or root@[fd00::2]:2222"
 	at := strings.LastIndexByte(target, '@')
-	user, host, port := target[:at], target[at+1:], ""
-	if _, err := netip.ParseAddr(host); err != nil && strings.ContainsAny(host, ":[") {
-		address := host
-		if strings.HasSuffix(host, "]") {
-			address += ":22"
-		}
-		if host, port, err = net.SplitHostPort(address); err == nil {
-			_, err = strconv.ParseUint(port, 10, 16)
-		}
-		if err != nil {
-			return sshNode{}, fmt.Errorf("%s: %w: %s", target, err, form)
-		}
+	user := target[:at]
+	host, port, err := splitPort(target[at+1:])
+	if err != nil {
+		return sshNode{}, fmt.Errorf("%s: %w: %s", target, err, form)
 	}
-	if user == "" || host == "" || user[0] == '-' || host[0] == '-' || strings.ContainsAny(target, " \t\r\n") {
+	if !isPlainArgument(user) || !isPlainArgument(host) {
 		return sshNode{}, fmt.Errorf("%q is not a node for ssh: %s", target, form)
 	}
-	n := sshNode{target: target, host: host, err: errs, options: []string{
-		"-o", "ControlMaster=auto", "-o", "ControlPath=" + filepath.Join(dir, "%C"), "-o", "ControlPersist=60", "-l", user,
-	}}
+	client := ssh.Client{Destination: host, Socket: filepath.Join(dir, "%C"), Options: []string{"-l", user}}
 	if port != "" {
-		n.options = append(n.options, "-p", port)
+		client.Options = append(client.Options, "-p", port)
 	}
-	n.options = append(n.options, "--", host)
-	return n, nil
+	return sshNode{target: target, client: client, err: errs}, nil
+}
+
+// splitPort splits HOST, HOST:PORT, [HOST] or [HOST]:PORT. Without a port or brackets it returns no port,
+// so that the operator's configuration of ssh applies.
+func splitPort(address string) (host, port string, err error) {
+	if _, err := netip.ParseAddr(address); err == nil || !strings.ContainsAny(address, ":[") {
+		return address, "", nil
+	}
+	if strings.HasSuffix(address, "]") {
+		address += ":22"
+	}
+	host, port, err = net.SplitHostPort(address)
+	if err != nil {
+		return "", "", err
+	}
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return "", "", err
+	}
+	return host, port, nil
+}
+
+// isPlainArgument reports whether text is one word that ssh can't take for an option.
+func isPlainArgument(text string) bool {
+	return text != "" && text[0] != '-' && !strings.ContainsAny(text, " \t\r\n")
 }
 
 // newSSHNodes parses all targets, before anything is changed on one of them.
@@ -81,51 +94,35 @@ func newSSHNodes(targets []string, dir string, errs io.Writer) ([]sshNode, error
 
 // run runs a shell script on the node and returns its standard output. args are $1 and so on. input
 // may be nil.
-func (n sshNode) run(ctx context.Context, limit time.Duration, input io.Reader, script string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+func (n sshNode) run(ctx context.Context, timeout time.Duration, input io.Reader, script string, args ...string) (string, error) {
 	var out bytes.Buffer
-	cmd := n.command(ctx, nil, script, args)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = input, &out, withoutReturns{n.err}
-	if err := cmd.Run(); err != nil {
-		return out.String(), n.explain(ctx, err)
-	}
-	return out.String(), nil
+	command := ssh.Command{Line: scriptLine(script, args), Stdin: input, Stdout: &out, Stderr: withoutReturns{n.err}}
+	err := n.runCommand(ctx, timeout, command)
+	return out.String(), err
 }
 
 // runInteractive runs a shell script on the node with a terminal, if there is one here.
-func (n sshNode) runInteractive(ctx context.Context, limit time.Duration, c *console.Console, script string, args ...string) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (n sshNode) runInteractive(ctx context.Context, timeout time.Duration, c *console.Console, script string, args ...string) error {
+	command := ssh.Command{Line: scriptLine(script, args), Stdout: c.Out, Stderr: withoutReturns{c.Err}, Terminal: c.IsTerminal()}
+	if terminal, ok := c.In.(*os.File); ok && command.Terminal {
+		command.Stdin = terminal
+	}
+	return n.runCommand(ctx, timeout, command)
+}
+
+// scriptLine returns a command line that runs a script with sh, whatever the login shell is.
+func scriptLine(script string, args []string) string {
+	return shell.Join(append([]string{"sh", "-c", script, "sh"}, args...)...)
+}
+
+func (n sshNode) runCommand(ctx context.Context, timeout time.Duration, command ssh.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	var options []string
-	isTerminal := c.IsTerminal()
-	if isTerminal {
-		options = []string{"-t"}
-	}
-	cmd := n.command(ctx, options, script, args)
-	cmd.Stdout, cmd.Stderr = c.Out, withoutReturns{c.Err}
-	if terminal, ok := c.In.(*os.File); ok && isTerminal {
-		cmd.Stdin = terminal
-	}
-	return n.explain(ctx, cmd.Run())
+	return n.explain(ctx, n.client.Run(ctx, command))
 }
 
-func (n sshNode) command(ctx context.Context, options []string, script string, args []string) *exec.Cmd {
-	words := []string{"sh", "-c", quoteShell(script), "sh"}
-	for _, arg := range args {
-		words = append(words, quoteShell(arg))
-	}
-	line := append(append(options, n.options...), strings.Join(words, " ")) // ssh passes one line to the login shell
-	cmd := exec.CommandContext(ctx, "ssh", line...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // so that ssh restores the terminal
-	cmd.WaitDelay = 5 * time.Second
-	return cmd
-}
-
-// explain returns what an exit code of ssh means.
+// explain words a failure of ssh for the operator.
 func (n sshNode) explain(ctx context.Context, err error) error {
-	const sshFailed = 255
-	var exit *exec.ExitError
 	switch {
 	case err == nil:
 		return nil
@@ -133,18 +130,10 @@ func (n sshNode) explain(ctx context.Context, err error) error {
 		return fmt.Errorf("%s did not answer in time, or you stopped it", n.target)
 	case errors.Is(err, exec.ErrNotFound):
 		return errors.New("ssh is not installed on this node: `apt install openssh-client`")
-	case errors.As(err, &exit) && exit.ExitCode() == sshFailed:
+	case errors.Is(err, ssh.ErrLost), errors.Is(err, context.Canceled): // putSecrets cancels a session that hangs
 		return fmt.Errorf("%w: try `ssh %s`", errLostSSH, n.target)
 	}
 	return err
-}
-
-// close ends the shared connection.
-func (n sshNode) close() {
-	const limit = 5 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	_ = exec.CommandContext(ctx, "ssh", append([]string{"-O", "exit"}, n.options...)...).Run() // it ends by itself too
 }
 
 // withoutReturns removes the carriage returns with which ssh ends its lines.
@@ -156,6 +145,3 @@ func (w withoutReturns) Write(p []byte) (int, error) {
 	}
 	return len(p), nil
 }
-
-// quoteShell returns text as one word of a shell.
-func quoteShell(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }

@@ -15,9 +15,9 @@ func TestNewSSHNode(t *testing.T) {
 		"@n2": "", "root@": "", "root@-oProxyCommand=x": "", "-x@n2": "", "root@n2 x": "", "root@n2:": "", "root@n2:2:3": "",
 	} {
 		n, err := newSSHNode(target, "/dir", io.Discard)
-		have := strings.Join(n.options, " ")
-		if _, after, found := strings.Cut(have, "ControlPersist=60 "); found {
-			have = after
+		have := ""
+		if err == nil {
+			have = strings.Join(n.client.Options, " ") + " -- " + n.client.Destination
 		}
 		if have != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v; want %q", target, have, err, want)
@@ -28,8 +28,8 @@ func TestNewSSHNode(t *testing.T) {
 // TestRemoteCommand: the login shell of the node gives each argument to the script as it was.
 func TestRemoteCommand(t *testing.T) {
 	args := []string{"", "a b", "it's", `"$HOME" \ ;`, "line\nbreak"}
-	cmd := sshNode{}.command(t.Context(), nil, `for a; do printf '<%s>' "$a"; done`, args)
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", cmd.Args[len(cmd.Args)-1]).Output()
+	line := scriptLine(`for a; do printf '<%s>' "$a"; done`, args)
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", line).Output()
 	if want := "<" + strings.Join(args, "><") + ">"; err != nil || string(out) != want {
 		t.Errorf("%q, %v; want %q", out, err, want)
 	}
