@@ -215,17 +215,7 @@ func (e *examination) daemon(name core.NodeName) {
 		if !ready.OK && problem == "" {
 			problem = "not checked yet: repeat this in a few seconds"
 		}
-		fine := "image opens, clients can be cut off"
-		switch {
-		case svc.Volume.LUN != "" && ready.CanCutOff:
-			fine = "the LUN answers, and its reservations outlast a power cut of the target"
-		case svc.Volume.LUN != "":
-			fine = "the LUN answers. Its target can't cut a holder off, so a failover needs the BMC"
-		case !ready.FixesBlocklist:
-			fine += "; if an operator put this node on Ceph's blocklist for a limited time, remove that entry yourself " +
-				"(/usr/share/doc/keepone/administration.md, Ceph maintenance)"
-		}
-		e.add(name, "storage of "+string(svc.Name), problem, fine)
+		e.add(name, "storage of "+string(svc.Name), problem, storageOf(svc.Volume).describe(ready))
 	}
 }
 

@@ -12,12 +12,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// imageProblem returns why no node of the cluster can take an image, empty if one can.
+// imageProblem returns why no node of the cluster can start a service on an RBD image, or "" if one can.
 func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) string {
 	name := svc.Volume.Name()
 	switch {
-	case svc.Volume.LUN != "":
-		return image.Problem
 	case image.Adoption == worker.AdoptionUndone:
 		return fmt.Sprintf("image %s is that of an adoption that was undone, and the old front-end runs: `rbd rm %[1]s` removes it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)
@@ -89,6 +87,9 @@ func manySnapshots(image worker.Image) int {
 // snapshots checks that each service's image stays one that the kernel can map.
 func (e *examination) snapshots() {
 	for _, svc := range e.state.Spec.Services {
+		if !storageOf(svc.Volume).inCeph {
+			continue
+		}
 		most := 0
 		for _, f := range e.found {
 			most = max(most, f.Ready[svc.Name].Snapshots)
@@ -97,8 +98,6 @@ func (e *examination) snapshots() {
 		if most > 0 {
 			problem = ceph.SnapshotWarning(svc.Volume.Name(), most)
 		}
-		if svc.Volume.LUN == "" {
-			e.add("", fmt.Sprintf("snapshots of %s", svc.Name), problem, "the image can have more")
-		}
+		e.add("", fmt.Sprintf("snapshots of %s", svc.Name), problem, "the image can have more")
 	}
 }

@@ -25,7 +25,7 @@ func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) 
 	defer cancel()
 	request := worker.Request{Limit: surveyLimit, Survey: &worker.Survey{}}
 	for _, svc := range spec.Services {
-		if svc.Volume.LUN == "" {
+		if storageOf(svc.Volume).inCeph {
 			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)
 		}
 	}

@@ -1,0 +1,32 @@
+package readiness
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+)
+
+func TestStorageKinds(t *testing.T) {
+	onLUN := core.ServiceSpec{Name: "one", Volume: core.VolumeSpec{LUN: "naa.600140"}}
+	inCeph := core.ServiceSpec{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}
+	lun, rbd := storageOf(onLUN.Volume), storageOf(inCeph.Volume)
+	if lun.inCeph || !rbd.inCeph {
+		t.Errorf("in Ceph: LUN %t, RBD %t", lun.inCeph, rbd.inCeph)
+	}
+	if got := lun.problem(worker.Image{}, core.State{}, onLUN); got != "" {
+		t.Errorf("a rule for RBD images applies to a LUN: %s", got)
+	}
+	for want, got := range map[string]string{
+		"foreign key":         lun.problem(worker.Image{Problem: "foreign key"}, core.State{}, onLUN),
+		"has size 0":          rbd.problem(worker.Image{}, core.State{}, inCeph),
+		"outlast a power cut": lun.describe(core.Ready{CanCutOff: true}),
+		"needs the BMC":       lun.describe(core.Ready{}),
+		"remove that entry":   rbd.describe(core.Ready{}),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("expected %q in %q", want, got)
+		}
+	}
+}
