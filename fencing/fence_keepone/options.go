@@ -169,9 +169,9 @@ func node(field func(*options) *core.NodeName) func(*options, string) error {
 }
 
 func checkNode(name core.NodeName) error {
-	if len(name) > 63 || strings.ContainsFunc(string(name), func(c rune) bool {
-		return c != '-' && (c < 'a' || c > 'z') && (c < '0' || c > '9')
-	}) {
+	const allowed = "abcdefghijklmnopqrstuvwxyz0123456789-"
+	isForbidden := func(c rune) bool { return !strings.ContainsRune(allowed, c) }
+	if len(name) > 63 || strings.ContainsFunc(string(name), isForbidden) {
 		return usage("%q is no node name of keepone's (lower case letters, digits, hyphens): give plug, or translate names with pcmk_host_map", name)
 	}
 	return nil

@@ -27,7 +27,8 @@ type InitOptions struct {
 // Init creates a cluster with this node as its first member. From answers it also prepares the
 // machine and Ceph, and starts keepone. From a document or a cluster's name it only writes files.
 func Init(ctx context.Context, c *console.Console, o InitOptions) error {
-	if o.Document == "" && o.Cluster == "" && (o.Answers != "" || c.IsTerminal()) {
+	canGetAnswers := o.Answers != "" || c.IsTerminal()
+	if o.Document == "" && o.Cluster == "" && canGetAnswers {
 		if _, _, err := o.Node.load(c.NodeFile, true); err != nil && isFile(c.NodeFile) { // it has another name or other links
 			return err
 		}

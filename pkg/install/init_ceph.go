@@ -172,7 +172,10 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 		if key == "" && !use() {
 			return fmt.Errorf("there is neither %s nor %s", admin, own)
 		}
-		if data, err := base64.StdEncoding.DecodeString(key); key != "" && key != dialogue.Later && (err != nil || len(data) < shortestKey) {
+		if key == "" || key == dialogue.Later {
+			return nil
+		}
+		if data, err := base64.StdEncoding.DecodeString(key); err != nil || len(data) < shortestKey {
 			return errors.New("that is no complete key: it has about 40 letters and digits, such as AQCQ...Jsg==")
 		}
 		return nil

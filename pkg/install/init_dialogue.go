@@ -65,9 +65,9 @@ func (f *firstNode) prepare(file string, options NodeOptions) (err error) {
 	f.machine = machine.New(f.a)
 	f.node, err = config.LoadNode(f.c.NodeFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		f.node, f.created, err = config.DefaultNode(), true, nil
-	}
-	if err != nil {
+		f.node = config.DefaultNode()
+		f.created = true
+	} else if err != nil {
 		return err
 	}
 	f.giveKnown(options)

@@ -91,14 +91,25 @@ func commented(section string, comments map[string]string) string {
 func (p plan) answers() map[string]string {
 	all := map[string]string{"cluster": p.cluster, "name": string(p.node.Name), "links": machine.JoinAddresses(p.node.Links), "service": noService}
 	if bmc := p.node.BMC; bmc != nil {
-		all["bmc-address"], all["bmc-user"], all["bmc-password"] = bmc.Address, bmc.User, bmc.Password
+		all["bmc-address"] = bmc.Address
+		all["bmc-user"] = bmc.User
+		all["bmc-password"] = bmc.Password
 	}
 	if s := p.service; s != nil {
-		all["service"], all["ceph-pool"], all["image"], all["mapper"] = string(s.Name), s.Volume.Pool, s.Volume.Image, s.Volume.Mapper
+		all["service"] = string(s.Name)
+		all["ceph-pool"] = s.Volume.Pool
+		all["image"] = s.Volume.Image
+		all["mapper"] = s.Volume.Mapper
 		if s.Volume.LUN != "" {
-			all["lun"], all["thin"] = s.Volume.LUN, map[bool]string{true: "yes", false: "no"}[s.Volume.Thin]
+			all["lun"] = s.Volume.LUN
+			all["thin"] = "no"
+			if s.Volume.Thin {
+				all["thin"] = "yes"
+			}
 		}
-		all["bridge"], all["address"], all["gateway"] = s.Network.Bridge, s.Network.Addresses[0].String(), noGateway
+		all["bridge"] = s.Network.Bridge
+		all["address"] = s.Network.Addresses[0].String()
+		all["gateway"] = noGateway
 		if s.Network.Gateway.IsValid() {
 			all["gateway"] = s.Network.Gateway.String()
 		}

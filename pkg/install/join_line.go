@@ -119,7 +119,8 @@ func describeMember(ctx context.Context, a *dialogue.Answers, here *machine.Mach
 func documentedNode(cluster pki.Introduction, name core.NodeName, local []netip.Addr) *core.NodeSpec {
 	for _, node := range cluster.Spec.Nodes {
 		isHere := len(node.Links) > 0 && !slices.ContainsFunc(node.Links, func(link netip.Addr) bool { return !slices.Contains(local, link) })
-		if node.Name == name || name == "" && isHere && !slices.Contains(cluster.Members, node.Name) {
+		isFoundByLinks := name == "" && isHere && !slices.Contains(cluster.Members, node.Name)
+		if node.Name == name || isFoundByLinks {
 			return &node
 		}
 	}
@@ -161,7 +162,9 @@ func requestMembership(ctx context.Context, c *console.Console, token pki.Token,
 	if err := removeFirstDocument(node.file); err != nil {
 		return err
 	}
-	newcomer.Request.Links, newcomer.Request.Node, newcomer.Request.WantsCeph = node.file.Links, node.section, true
+	newcomer.Request.Links = node.file.Links
+	newcomer.Request.Node = node.section
+	newcomer.Request.WantsCeph = true
 	newcomer.Request.Machine = machine.SystemUUID()
 	if node.created { // before the cluster adds this node: its disk may be full
 		if err := writeNodeFile(c.NodeFile, node.file); err != nil {

@@ -83,7 +83,8 @@ func notReady(s report.Status, name core.NodeName) error {
 		return errors.New("the cluster receives no heartbeat from it")
 	}
 	for _, node := range s.Nodes {
-		if node.State == string(core.NodeOnline) && (node.BMC == bmcNotTried || node.BMC == bmcReady && node.Identity == bmcNotTried) {
+		isUntested := node.BMC == bmcNotTried || (node.BMC == bmcReady && node.Identity == bmcNotTried)
+		if node.State == string(core.NodeOnline) && isUntested {
 			return fmt.Errorf("the BMC of %s was not tested yet", node.Name)
 		}
 	}

@@ -27,16 +27,18 @@ type NodeOptions struct {
 // them.
 func (o NodeOptions) load(path string, linksFollow bool) (node config.NodeFile, created bool, err error) {
 	node, err = config.LoadNode(path)
+	isMissing := errors.Is(err, fs.ErrNotExist)
+	lacksFlag := o.Name == "" || len(o.Links) == 0
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && !linksFollow && (o.Name == "" || len(o.Links) == 0):
+	case isMissing && !linksFollow && lacksFlag:
 		return node, false, console.WrongUsage(fmt.Errorf("there is no node file %s yet: give --name and --link", path))
-	case errors.Is(err, fs.ErrNotExist) && o.Name == "":
+	case isMissing && o.Name == "":
 		return node, false, console.WrongUsage(fmt.Errorf("there is no node file %s yet: give --name", path))
-	case errors.Is(err, fs.ErrNotExist) && len(o.Links) == 0:
+	case isMissing && len(o.Links) == 0:
 		node = config.DefaultNode()
 		node.Name = core.NodeName(o.Name)
 		return node, true, nil
-	case errors.Is(err, fs.ErrNotExist):
+	case isMissing:
 		text := fmt.Sprintf("name = %q\nlinks = [\"%s\"]\n", o.Name, strings.Join(o.Links, `", "`))
 		node, err = config.ParseNode(text, "flags")
 		if err != nil {

@@ -152,7 +152,8 @@ func (a *Adoption) copyRunning(ctx context.Context, c copier, root string) error
 		}
 		took := time.Since(began)
 		a.Say("pass %d of the copy took %s", n, took.Round(time.Second))
-		if took < shortPass || n >= maxPasses || n > 1 && took > before*3/4 {
+		hasStoppedShrinking := n > 1 && took > before*3/4
+		if took < shortPass || n >= maxPasses || hasStoppedShrinking {
 			return nil
 		}
 		before = took

@@ -48,10 +48,11 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	defer unlock()
 	a.Record, err = Load(a.Dir)
 	begun := err == nil
+	needsRecord := o.Undo || o.Commit || o.Resume
 	switch {
 	case err != nil && !errors.Is(err, ErrNone):
 		return err
-	case !begun && (o.Undo || o.Commit || o.Resume):
+	case !begun && needsRecord:
 		return fmt.Errorf("%w: %w. It is done on the node where the adoption began", console.ErrRefused, err)
 	case o.Undo:
 		a.Checked = o.Checked

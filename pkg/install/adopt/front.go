@@ -194,7 +194,9 @@ func sameFolder(list []Mount, i int) string {
 		return ""
 	}
 	for j, other := range list {
-		if j == i || other.SameAs != "" || other.device != m.device || !below(m.root, other.root) || other.root == m.root && j > i {
+		containsFiles := other.device == m.device && below(m.root, other.root)
+		isCopy := other.SameAs != "" || (other.root == m.root && j > i)
+		if j == i || !containsFiles || isCopy {
 			continue
 		}
 		at := path.Join(other.Path, strings.TrimPrefix(m.root, other.root))

@@ -51,21 +51,26 @@ func parseGuests(text string) (map[int]Guest, error) {
 // database is that of the switch.
 func (a *Adoption) compareGuests(ctx context.Context) error {
 	var elsewhere, failures, unasked []string
+	// Without the hosts of the old front-end's VMs, no running VM can be shown to be where it belongs.
+	lacksPlaces := a.Before.Guests == nil && len(a.Before.Pools["VMs"]) > 0
 	for _, host := range a.hosts(ctx) {
 		if slices.Contains(a.Checked, host) {
 			continue
 		}
 		a.Say("ask %s which virtual machines it runs", host)
 		vms, err := a.machine().guestsOn(ctx, host)
-		if err == nil && len(vms) > 0 && a.Before.Guests == nil && len(a.Before.Pools["VMs"]) > 0 {
+		if err == nil && len(vms) > 0 && lacksPlaces {
 			vms, err = nil, errNoPlaces
 		}
 		if err != nil {
-			failures, unasked = append(failures, fmt.Sprintf("%s (%v)", host, err)), append(unasked, host)
+			failures = append(failures, fmt.Sprintf("%s (%v)", host, err))
+			unasked = append(unasked, host)
 		}
 		for _, vm := range vms {
 			had := a.Before.Guests[vm.ID]
-			if had.Host != host || !vm.Created.IsZero() && vm.Created.Unix() != had.Created {
+			// Both front-ends hand out the same IDs, so only the time of creation tells two VMs apart.
+			isAnotherVM := !vm.Created.IsZero() && vm.Created.Unix() != had.Created
+			if had.Host != host || isAnotherVM {
 				elsewhere = append(elsewhere, fmt.Sprintf("one-%d on %s", vm.ID, host))
 			}
 		}

@@ -137,7 +137,9 @@ func refuseFront(f Front) []string {
 	if f.ServerID >= 0 {
 		p.refuse("%s is server %d of an OpenNebula HA zone: adopt a single front-end. OpenNebula's manual describes how to remove the other servers", f.Host, f.ServerID)
 	}
-	if at := f.Database.Server; f.Database.Backend == "mysql" && at != "" && at != "localhost" && !isLoopback(at) {
+	at := f.Database.Server
+	isLocalServer := at == "" || at == "localhost" || isLoopback(at)
+	if f.Database.Backend == "mysql" && !isLocalServer {
 		p.refuse("the database of OpenNebula is on another host, %s: keepone adopt copies only a local one. Move it to %s first, or move the front-end "+
 			"as described in installation.md", at, f.Host)
 	}
@@ -220,7 +222,7 @@ func (p *Plan) files(f Front, skipStores bool) {
 			continue
 		}
 		local := slices.Contains(diskTypes, m.Type)
-		if m.Path == "/" || local && !left(m.Path) {
+		if m.Path == "/" || (local && !left(m.Path)) {
 			p.Bytes += m.Used
 			continue
 		}

@@ -101,7 +101,10 @@ func Make(ctx context.Context, host hostnet.Host, bridge string, port hostnet.In
 
 // CheckName refuses what the kernel does not accept as the name of an interface.
 func CheckName(name string) error {
-	if name == "" || len(name) > 15 || name == "." || name == ".." || strings.ContainsAny(name, "/: \t\n%") || name[0] == '-' {
+	hasValidLength := len(name) >= 1 && len(name) <= 15
+	isDirectoryName := name == "." || name == ".." // interfaces are folders in /sys
+	hasBadCharacter := strings.ContainsAny(name, "/: \t\n%") || strings.HasPrefix(name, "-")
+	if !hasValidLength || isDirectoryName || hasBadCharacter {
 		return fmt.Errorf("%q is no name of an interface: use 1 to 15 letters and digits, such as br0", name)
 	}
 	return nil

@@ -102,7 +102,8 @@ func (c Change) Run(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("read the planned bridge: %w", err)
 	}
-	if p.Neighbours = answering(ctx, p.Port, p.Neighbours); len(p.Neighbours) == 0 {
+	p.Neighbours = answering(ctx, p.Port, p.Neighbours)
+	if len(p.Neighbours) == 0 {
 		return fmt.Errorf("no other machine answers on %s, so keepone could not tell whether the bridge works: "+
 			"ping another node or the gateway, then repeat this", p.Port)
 	}
@@ -237,7 +238,7 @@ func (p Plan) works(ctx context.Context) error {
 // kernel made itself may differ on a bridge.
 func has(addresses []netip.Prefix, wanted netip.Prefix) bool {
 	return wanted.Addr().IsLinkLocalUnicast() || slices.ContainsFunc(addresses, func(is netip.Prefix) bool {
-		return is == wanted || wanted.Addr().Is6() && is.Masked() == wanted.Masked()
+		return is == wanted || (wanted.Addr().Is6() && is.Masked() == wanted.Masked())
 	})
 }
 

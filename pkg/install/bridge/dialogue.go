@@ -102,7 +102,8 @@ func askPort(ctx context.Context, a *dialogue.Answers, host hostnet.Host, name s
 func OfferMissing(ctx context.Context, a *dialogue.Answers, node core.NodeSpec, cluster core.Spec) error {
 	var names []string
 	for _, service := range cluster.Services {
-		if node.Witness || len(service.Nodes) > 0 && !slices.Contains(service.Nodes, node.Name) {
+		isExcluded := len(service.Nodes) > 0 && !slices.Contains(service.Nodes, node.Name)
+		if node.Witness || isExcluded {
 			continue
 		}
 		if name := service.Network.Bridge; name != "" && !slices.Contains(names, name) {

@@ -27,17 +27,22 @@ func parseInterfaces(text string) []stanza {
 		line = strings.TrimRight(line, "\r\n")
 		words := strings.Fields(line)
 		empty := len(words) == 0 || strings.HasPrefix(words[0], "#")
-		if !continued && !empty && (slices.Contains(keywords, words[0]) || strings.HasPrefix(words[0], "allow-")) {
+		if !continued && !empty && beginsStanza(words[0]) {
 			all = append(all, stanza{words: words})
 		}
 		s := &all[len(all)-1]
 		s.lines = append(s.lines, line)
-		if !empty || continued {
+		hasContent := !empty || continued
+		if hasContent {
 			s.options = len(s.lines)
 		}
-		continued = strings.HasSuffix(line, `\`) && !(empty && !continued)
+		continued = hasContent && strings.HasSuffix(line, `\`)
 	}
 	return all
+}
+
+func beginsStanza(word string) bool {
+	return slices.Contains(keywords, word) || strings.HasPrefix(word, "allow-")
 }
 
 func (s stanza) configures(name string) bool {
@@ -88,7 +93,7 @@ func interfacesFile(path, name string) (string, error) {
 
 // sourced returns the files that a source line names.
 func sourced(from string, words []string) []string {
-	if len(words) < 2 || words[0] != "source" && words[0] != "source-directory" {
+	if len(words) < 2 || (words[0] != "source" && words[0] != "source-directory") {
 		return nil
 	}
 	var files []string

@@ -64,7 +64,8 @@ func moveSettings(from, to *yaml.Node) {
 			kept = append(kept, pair...)
 		}
 	}
-	if from.Content = kept; len(kept) == 0 {
+	from.Content = kept
+	if len(kept) == 0 {
 		from.Style = yaml.FlowStyle // {}
 	}
 }
@@ -142,7 +143,9 @@ func (p Plan) netplan(dir, mac string, was link) (Plan, error) {
 		})
 	}
 	apply := []string{"netplan", "apply"}
-	p.After, p.Undo, p.Restore = [][]string{apply}, [][]string{{"ip", "link", "delete", p.Bridge}}, [][]string{apply}
+	p.After = [][]string{apply}
+	p.Undo = [][]string{{"ip", "link", "delete", p.Bridge}}
+	p.Restore = [][]string{apply}
 	return p, nil
 }
 

@@ -41,7 +41,8 @@ func parseNetworkctl(text string) link {
 	var l link
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(line, ":")
-		switch value = strings.TrimSpace(value); strings.TrimSpace(name) {
+		value = strings.TrimSpace(value)
+		switch strings.TrimSpace(name) {
 		case "Network File":
 			if filepath.IsAbs(value) {
 				l.file = value

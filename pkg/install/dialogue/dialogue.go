@@ -146,7 +146,8 @@ func (a *Answers) note(q Question, answer, elsewhere string) {
 	if a.Sources == nil {
 		a.Sources = map[string]string{}
 	}
-	if a.Sources[q.Key] = elsewhere; answer == q.Proposal && q.Source != "" {
+	a.Sources[q.Key] = elsewhere
+	if answer == q.Proposal && q.Source != "" {
 		a.Sources[q.Key] = q.Source
 	}
 }

@@ -102,7 +102,8 @@ func (q *bmcQuestions) askOnce(ctx context.Context) (spec *core.BMCSpec, works b
 // this machine: it is the system UUID, or the operator says so. I3: with the GUID of another
 // machine, that one would be powered off, and prove this one harmless.
 func (q *bmcQuestions) offerGUID(ctx context.Context, spec *core.BMCSpec, guid string) error {
-	if guid = q.uniqueGUID(guid); guid == "" {
+	guid = q.uniqueGUID(guid)
+	if guid == "" {
 		return nil
 	}
 	if ipmi.SameGUID(guid, q.machine) {
@@ -119,7 +120,8 @@ func (q *bmcQuestions) offerGUID(ctx context.Context, spec *core.BMCSpec, guid s
 
 // mayLogIn reports whether a password can be had: typed, given, or of a user that may be created.
 func (q *bmcQuestions) mayLogIn() bool {
-	return q.a.Asks || q.a.Given["bmc-password"] != "" || q.a.Given["bmc-create-user"] == "true" || q.a.Given["bmc-create-user"] == "yes"
+	mayCreateUser := q.a.Given["bmc-create-user"] == "true" || q.a.Given["bmc-create-user"] == "yes"
+	return q.a.Asks || q.a.Given["bmc-password"] != "" || mayCreateUser
 }
 
 // read returns the BMC's ports. If it can't be read it prints the reason, for a person only: the
@@ -268,7 +270,8 @@ func (q *bmcQuestions) tryLogin(ctx context.Context, spec *core.BMCSpec) (guid s
 		other := *spec
 		other.CipherSuite = 3
 		if found, retry := q.login(ctx, other); retry == nil {
-			spec.CipherSuite, guid, err = 3, found, nil
+			spec.CipherSuite = 3
+			guid, err = found, nil
 		}
 	}
 	switch {

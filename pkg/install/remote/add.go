@@ -84,7 +84,11 @@ func Add(ctx context.Context, c *console.Console, targets []string, answersFile 
 func (a *adder) add(ctx context.Context, node sshNode) error {
 	for tries := 1; ; tries++ {
 		connected, err := a.tryAdd(ctx, node)
-		if err == nil || !connected || tries == joinTries || !canRepeat(err) || ctx.Err() != nil {
+		if err == nil {
+			return nil
+		}
+		maySucceedLater := connected && canRepeat(err)
+		if !maySucceedLater || tries == joinTries || ctx.Err() != nil {
 			return err
 		}
 		a.c.Notice("  %v. Trying again (%d of %d) ...", err, tries+1, joinTries)

@@ -215,7 +215,8 @@ func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
 	if err := unix.Uname(&here); err != nil {
 		return names, fmt.Errorf("read this node's architecture: %w", err)
 	}
-	switch names = append(names, facts["name"]); {
+	names = append(names, facts["name"])
+	switch {
 	case facts["user"] != "0":
 		err = errors.New("the user is not root, and only root can install keepone-guard")
 	case facts["machine"] != unix.ByteSliceToString(here.Machine[:]):

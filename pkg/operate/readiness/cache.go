@@ -95,7 +95,8 @@ func cachesToCreate(state core.State, self core.NodeName, created map[core.Servi
 	var list []core.ServiceSpec
 	for _, svc := range state.Spec.Services {
 		g := state.Services[svc.Name].Grant
-		if svc.Volume.Cache == created[svc.Name] || !state.Spec.MayHold(self, svc.Name) || g != nil && g.Node == self {
+		isHeldHere := g != nil && g.Node == self
+		if svc.Volume.Cache == created[svc.Name] || !state.Spec.MayHold(self, svc.Name) || isHeldHere {
 			continue
 		}
 		created[svc.Name] = svc.Volume.Cache

@@ -105,7 +105,8 @@ func (c *Checker) askMembers(
 			f, err := c.ask(ctx, name)
 			mu.Lock()
 			defer mu.Unlock()
-			if found[name] = f; err != nil {
+			found[name] = f
+			if err != nil {
 				silent[name] = err.Error()
 			}
 			ended(ctx, string(name), silent[name])
@@ -144,10 +145,16 @@ func withFindings(view core.NodeView, f Findings) core.NodeView {
 	if view.Report != nil {
 		r = *view.Report
 	}
-	r.BMCs, r.BMCIdentities, r.Ready = f.BMCs, f.Identities, f.Ready
+	r.BMCs = f.BMCs
+	r.BMCIdentities = f.Identities
+	r.Ready = f.Ready
 	if f.Version != "" { // an older version sends none of the three
-		r.Version, r.GuardVersion, r.DocumentDigest = f.Version, f.Guard, f.Digest
+		r.Version = f.Version
+		r.GuardVersion = f.Guard
+		r.DocumentDigest = f.Digest
 	}
-	view.Live, view.Daemon, view.Report = core.LiveOnline, true, &r
+	view.Live = core.LiveOnline
+	view.Daemon = true
+	view.Report = &r
 	return view
 }

@@ -203,7 +203,7 @@ func (e *examination) hostName(what string, nodes map[string][]string) {
 	})
 	common := answers[0]
 	switch {
-	case len(answers) == 1 && strings.HasPrefix(common, unresolved):
+	case len(answers) == 1 && !isResolved(common):
 		e.add("", what, fmt.Sprintf("resolves to %s on every node: add it to DNS or to each /etc/hosts, or use its address", common), "")
 	case len(answers) == 1:
 		e.add("", what, "", "resolves to "+common+" on every node")

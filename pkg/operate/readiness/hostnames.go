@@ -64,6 +64,13 @@ func resolve(ctx context.Context, host string) string {
 	return strings.Join(slices.Compact(list), ", ")
 }
 
+// isResolved reports whether a result of resolve lists addresses.
+func isResolved(result string) bool {
+	first, _, _ := strings.Cut(result, ",")
+	_, err := netip.ParseAddr(first)
+	return err == nil
+}
+
 func bmcHosts(nodes []core.NodeSpec) []string {
 	var hosts []string
 	for _, node := range nodes {

@@ -152,7 +152,8 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	}
 	if err == nil && svc.Volume.Mapper == "krbd" && !s.mapsVolumes.Load() {
 		err := s.host.MapsVolumes(ctx)
-		if s.mapsVolumes.Store(err == nil); err != nil {
+		s.mapsVolumes.Store(err == nil)
+		if err != nil {
 			ready.Reason = err.Error() // it can cut off others nevertheless
 		}
 	}
@@ -162,7 +163,8 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	} else if s.host.VolumeFull(ctx, svc.Name) {
 		ready.Reason = fmt.Sprintf("the volume of %s is full: free space in its container, or `keepone volume grow %[1]s --size +10G`", svc.Name)
 	}
-	if ready.OK = ready.Reason == ""; ready.OK {
+	ready.OK = ready.Reason == ""
+	if ready.OK {
 		ready.FixesBlocklist = checked.FixesBlocklist
 	}
 	return ready

@@ -102,17 +102,21 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 // look returns what one check finds.
 func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec) (found finding, err error) {
 	network := svc.Network
-	if found.noWay, err = u.network.CarrierProblem(network.Bridge); err != nil || found.noWay != "" {
+	found.noWay, err = u.network.CarrierProblem(network.Bridge)
+	if err != nil || found.noWay != "" {
 		return found, err
 	}
-	// With such a firewall the gateway still answers to ARP.
+	// A firewall that drops bridged IPv4 packets lets ARP pass, so the check of the gateway would miss it.
 	if i := slices.IndexFunc(network.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() }); i >= 0 {
-		if found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr()); found.noWay != "" {
+		found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr())
+		if found.noWay != "" {
 			return found, nil
 		}
 	}
 	found.gateway = u.ask(ctx, network.Bridge, network.Gateway)
-	if g := st.Services[svc.Name].Grant; g != nil && g.Node != u.self && g.Phase == core.PhaseRunning && len(network.Addresses) > 0 {
+	g := st.Services[svc.Name].Grant
+	runsElsewhere := g != nil && g.Node != u.self && g.Phase == core.PhaseRunning
+	if runsElsewhere && len(network.Addresses) > 0 {
 		found.service = u.ask(ctx, network.Bridge, network.Addresses[0].Addr())
 	}
 	return found, nil
@@ -156,7 +160,8 @@ type uplink struct {
 func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 	problem := found.noWay
 	if found.gateway != nil {
-		if l.silent++; *found.gateway {
+		l.silent++
+		if *found.gateway {
 			l.gateway, l.silent = true, 0
 		}
 	}
@@ -176,7 +181,9 @@ func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 	case l.back.IsZero():
 		l.back = now
 	case now.Sub(l.back) >= steadyAfter:
-		l.problem, l.since, l.back = "", l.back, time.Time{}
+		l.problem = ""
+		l.since = l.back
+		l.back = time.Time{}
 	}
 }
 

@@ -101,7 +101,8 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 // hasOutdatedVolume reports whether the claim is for a container on a volume that this node mapped before g, the grant
 // of another node. Only a new promotion could help, and Pacemaker orders none while this start is running.
 func (n *Node) hasOutdatedVolume(g *core.Grant, ask pacemaker.Claim) bool {
-	if g == nil || !g.Staged || g.Node == n.Name || ask.Stage != core.StageRunning {
+	isStagedElsewhere := g != nil && g.Staged && g.Node != n.Name
+	if !isStagedElsewhere || ask.Stage != core.StageRunning {
 		return false
 	}
 	record, _, err := n.Services.Record(ask.Service)
@@ -112,7 +113,12 @@ func (n *Node) hasOutdatedVolume(g *core.Grant, ask pacemaker.Claim) bool {
 // start may follow it before State shows that the grant has ended (I7).
 func (n *Node) present(g core.Grant, ask pacemaker.Claim) bool {
 	record, stopped, err := n.Services.Record(ask.Service)
-	if err != nil || record.Epoch != g.Epoch || record.BootID != g.BootID || record.Marks.Vacated || record.Marks.Dirty {
+	if err != nil || record.Epoch != g.Epoch || record.BootID != g.BootID {
+		return false
+	}
+	// I7: a volume that a stop has released, or has failed to release, must not be reported as promoted.
+	wasReleased := record.Marks.Vacated || record.Marks.Dirty
+	if wasReleased {
 		return false
 	}
 	if g.Staged && ask.Stage == core.StagePromoted {

@@ -36,7 +36,8 @@ func (c *Claims) remove(service core.ServiceName, stage core.Stage) {
 	if i := slices.Index(left, stage); i >= 0 {
 		left = slices.Delete(slices.Clone(left), i, i+1)
 	}
-	if c.waiting[service] = left; len(left) == 0 {
+	c.waiting[service] = left
+	if len(left) == 0 {
 		delete(c.waiting, service)
 	}
 	c.notify()

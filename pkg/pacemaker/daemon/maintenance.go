@@ -79,9 +79,11 @@ func (m *Maintenance) follow(ctx context.Context) {
 			}
 		}
 		again := clock.Ever
-		if now.ManagerSuspended && !(now.On && set) {
+		isApplied := now.On && set
+		if now.ManagerSuspended && !isApplied {
 			err := m.set(ctx, now.On)
-			if set = err == nil && now.On; err == nil && !now.On {
+			set = err == nil && now.On
+			if err == nil && !now.On {
 				err = m.Commit(ctx, core.EndMaintenance{ManagerResumed: true})
 			}
 			if err != nil && ctx.Err() == nil {

@@ -234,7 +234,11 @@ func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacem
 		return leaders
 	}
 	own := m.Facts(spec)
-	if own == nil || own.Problem != "" || own.Age < 0 || own.Age > readGap+statusPatience {
+	if own == nil || own.Problem != "" {
+		return leaders
+	}
+	isRecent := own.Age >= 0 && own.Age <= readGap+statusPatience
+	if !isRecent {
 		return leaders
 	}
 	own.Corosync = leaders.Corosync

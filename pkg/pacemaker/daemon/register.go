@@ -23,11 +23,18 @@ import (
 func Register(d *feature.Daemon) {
 	cluster, here := d.Requests.Cluster, parts{d}
 	node := NewNode(d.File.Name, d.BootID)
-	node.Replica, node.Services, node.Agent, node.Daemon = cluster, here, d.Services, here
+	node.Replica = cluster
+	node.Services = here
+	node.Agent = d.Services
+	node.Daemon = here
 	store := publishedFile(filepath.Join(d.File.RunDir, "ocf", "published.json"))
 	node.Publisher = NewPublisher(store, attributes{}, d.Log, node.Published, node.Holds)
 	monitor := NewMonitor()
-	monitor.Tools, monitor.Watch, monitor.Leads, monitor.Now, monitor.Changed = crmTools{}, cluster.Watch, d.Leads, boottime.Now, d.DecideNow
+	monitor.Tools = crmTools{}
+	monitor.Watch = cluster.Watch
+	monitor.Leads = d.Leads
+	monitor.Now = boottime.Now
+	monitor.Changed = d.DecideNow
 	maintenance := NewMaintenance(Maintenance{
 		Self: d.File.Name, Replica: cluster, Mode: crmMode{}, Commit: d.Requests.Commit, Log: d.Log,
 		Member: func(ctx context.Context, name core.NodeName, ask SetMode) error {

@@ -13,7 +13,9 @@ import (
 
 // addStatus adds the parts of Pacemaker's status that concern keepone.
 func addStatus(f *pacemaker.Facts, s crm.Status, fileSystems []string) {
-	f.DC, f.Maintenance, f.Stonith = s.DC, s.Options.MaintenanceMode, s.Options.StonithEnabled
+	f.DC = s.DC
+	f.Maintenance = s.Options.MaintenanceMode
+	f.Stonith = s.Options.StonithEnabled
 	for _, n := range s.Nodes {
 		f.Nodes = append(f.Nodes, pacemaker.NodeFacts{
 			Name: n.Name, Online: n.Online, Standby: n.Standby, Maintenance: n.Maintenance, Unclean: n.Unclean, Pending: n.Pending,
@@ -49,9 +51,12 @@ func addResources(f *pacemaker.Facts, s crm.Status, fileSystems []string) (ours 
 		shown := pacemaker.ResourceFacts{
 			ID: r.ID, Agent: r.Agent, Role: r.Role, Nodes: r.Nodes, Managed: r.Managed, Failed: r.Failed, Blocked: r.Blocked, Disabled: disabled(r),
 		}
-		idle := len(r.Nodes) == 0 && len(r.Parents) > 0 && !r.Failed && !fileSystem && !strings.HasPrefix(r.Agent, "ocf:keepone:container")
+		isStoppedInstance := len(r.Nodes) == 0 && len(r.Parents) > 0 && !r.Failed
+		isAlwaysShown := fileSystem || strings.HasPrefix(r.Agent, "ocf:keepone:container")
+		idle := isStoppedInstance && !isAlwaysShown
 		listed := func(other pacemaker.ResourceFacts) bool { return other.ID == r.ID }
-		if !idle || shown.Disabled != "" && !slices.ContainsFunc(f.Resources, listed) {
+		isFirstDisabled := shown.Disabled != "" && !slices.ContainsFunc(f.Resources, listed)
+		if !idle || isFirstDisabled {
 			f.Resources = append(f.Resources, shown)
 		}
 	}

@@ -45,7 +45,8 @@ func (d *differ) rule(want Location, live []Location) {
 			continue
 		}
 		for _, r := range l.Rules {
-			if r.about(attribute) && role(r.Role) == "" && score(r.Score) == score(w.Score) && len(r.Expressions) == len(w.Expressions) {
+			hasSameCondition := r.about(attribute) && len(r.Expressions) == len(w.Expressions)
+			if hasSameCondition && role(r.Role) == "" && score(r.Score) == score(w.Score) {
 				return
 			}
 		}

@@ -98,7 +98,9 @@ func New(spec core.Spec, o Options) Setup {
 		}
 	}
 	b.fencing()
-	b.cib.Feature, b.cib.Schema, b.cib.Epoch = feature, schema, 1
+	b.cib.Feature = feature
+	b.cib.Schema = schema
+	b.cib.Epoch = 1
 	b.cib.Nodes, b.cib.Status = &struct{}{}, &struct{}{}
 	return Setup{CIB: b.cib, Corosync: newCorosync(spec, b.host)}
 }

@@ -51,7 +51,9 @@ func (a *agent) claim(ctx context.Context, c ocf.Call, n node.Node) error {
 	for tried := 1; ; tried++ {
 		_, err := n.Claim(ctx, pacemaker.Claim{Service: a.name(), Stage: core.StageRunning})
 		var refusal node.Refusal
-		if tried >= int(a.attempts) || clock.Since(ctx, began) >= attemptsFor || !errors.As(err, &refusal) || refusal.Code != ocf.ErrGeneric {
+		isRetryable := errors.As(err, &refusal) && refusal.Code == ocf.ErrGeneric
+		hasAttemptsLeft := tried < int(a.attempts) && clock.Since(ctx, began) < attemptsFor
+		if !isRetryable || !hasAttemptsLeft {
 			return err
 		}
 		if a.hasBrokenVolume(ctx, n) {

@@ -102,7 +102,9 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 		a.withdraw(ctx, c, n, w)
 		return ocf.ErrGeneric, fmt.Errorf("keeponed is dead: %w", err)
 	}
-	if (w.Owed || c.Probe()) && h.Healthy && h.Quorum { // a probe: Pacemaker has just started and lost the attributes
+	// I7: a probe means that Pacemaker has just started. It has lost the attributes, and would stop a healthy service.
+	mustPublish := w.Owed || c.Probe()
+	if mustPublish && h.Healthy && h.Quorum {
 		if err := n.Publish(ctx, pacemaker.Publish{}); err != nil {
 			return ocf.ErrGeneric, fmt.Errorf("publish node attributes: %w", err)
 		}

@@ -35,7 +35,10 @@ func (n Node) StopContainer(ctx context.Context, c ocf.Call, service core.Servic
 	if err != nil || !known {
 		return err
 	}
-	if facts, err := n.Kernel.Running(n.RunDir, r); err == nil && r.Marks.Contained && !facts.InitAlive && !facts.HasProcesses {
+	// I7: the mark of an earlier stop counts only if the kernel confirms that no process is left.
+	facts, err := n.Kernel.Running(n.RunDir, r)
+	hasNoProcess := err == nil && !facts.InitAlive && !facts.HasProcesses
+	if r.Marks.Contained && hasNoProcess {
 		return nil
 	}
 	res := n.Kernel.StopContainer(ctx, n.RunDir, r, options(ctx, c, r, release.Options{UnmountFollows: true}))
@@ -51,7 +54,8 @@ const insistEvery = time.Second
 func (n Node) insist(ctx context.Context, c ocf.Call, r release.Record, res release.Result) release.Result {
 	for !res.Contained && r.Storage.Kind.ByKernel() && clock.Pause(ctx, insistEvery) == nil {
 		again := n.Kernel.StopContainer(ctx, n.RunDir, r, release.Options{Reason: reason(c)})
-		if res.Contained = again.Contained; !res.Contained {
+		res.Contained = again.Contained
+		if !res.Contained {
 			res.Reasons = again.Reasons
 		}
 	}

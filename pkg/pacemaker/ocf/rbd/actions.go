@@ -133,8 +133,12 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 // would be demoted.
 func (a *agent) recall(c ocf.Call, n node.Node, seen node.Seen) (p part, started bool, err error) {
 	started, err = n.Recall(a.memory(), &p)
-	if err != nil || started || !c.Probe() || !seen.Mapped() {
+	if err != nil {
 		return p, started, err
+	}
+	ranBeforePacemaker := c.Probe() && seen.Mapped()
+	if started || !ranBeforePacemaker {
+		return p, started, nil
 	}
 	p = part{Score: node.NoScore, Owed: true}
 	return p, true, n.Remember(a.memory(), p)
@@ -165,7 +169,8 @@ func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, ma
 		return // nothing is known that is newer
 	}
 	if p.Owed && n.Publish(ctx, a.publish(c)) == nil {
-		if p.Owed = false; n.Remember(a.memory(), p) != nil {
+		p.Owed = false
+		if n.Remember(a.memory(), p) != nil {
 			return
 		}
 	}
@@ -173,7 +178,9 @@ func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, ma
 	if able := h.Services[a.name()]; able.OK {
 		score = node.Score(able.Score)
 	}
-	if (score == p.Score && !c.Probe()) || (score == node.NoScore && mapped) {
+	pacemakerHasIt := score == p.Score && !c.Probe()
+	wouldDemote := score == node.NoScore && mapped
+	if pacemakerHasIt || wouldDemote {
 		return
 	}
 	if !a.tell(ctx, c, n, score) {

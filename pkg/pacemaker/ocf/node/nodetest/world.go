@@ -143,7 +143,9 @@ func (w *World) Run(ctx context.Context, agent func(open func(runDir, socket str
 
 func (w *World) open(runDir, _ string) node.Node {
 	n := node.Open(runDir, "")
-	n.Kernel, n.Daemon, n.Attributes = kernel{w}, daemon{w}, attributes{w}
+	n.Kernel = kernel{w}
+	n.Daemon = daemon{w}
+	n.Attributes = attributes{w}
 	if w.real != nil {
 		n.Daemon = node.Socket(w.socket())
 	}
