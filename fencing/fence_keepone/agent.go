@@ -47,7 +47,7 @@ type agent struct {
 	hosts   func(context.Context) []string
 }
 
-// bmc has the BMC functions that the agent uses itself. *ipmi.BMC implements it.
+// bmc contains the BMC functions that the agent calls directly. *ipmi.BMC implements it.
 type bmc interface {
 	fence.BMC
 	fence.Starter
@@ -139,8 +139,8 @@ func (a *agent) validate() error {
 	return err
 }
 
-// fence carries out off and reboot. By the FenceAgentAPI a reboot succeeds when the node was off. A
-// failure to power it on is reported and does not change the result.
+// fence performs the actions off and reboot. The FenceAgentAPI counts a reboot as successful once the node was
+// off. A failure to power it on is reported and does not change the result.
 func (a *agent) fence(ctx context.Context) error {
 	if err := sleep(ctx, a.Delay); err != nil {
 		return err
@@ -167,8 +167,9 @@ func (a *agent) switchOn(ctx context.Context) error {
 	return a.powerOn(ctx, false)
 }
 
-// powerOn asks the daemon, and without one the BMC itself: no harm comes of a node that is on. Later: the daemon may answer
-// before it is, and one that does not hangs.
+// powerOn sends the request to the daemon, or directly to the BMC if there is no daemon, because powering a node
+// on is always safe. With Later the daemon responds before the node is on, so a daemon that stays silent is
+// hanging.
 func (a *agent) powerOn(ctx context.Context, later bool) error {
 	daemon, stop := ctx, context.CancelFunc(func() {})
 	if later {
@@ -198,7 +199,7 @@ func (a *agent) status(ctx context.Context) error {
 
 // power reads a node's power through the daemon, or from the BMC itself.
 func (a *agent) power(ctx context.Context, name core.NodeName) (on bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*a.ShellTimeout) // half of it for each
+	ctx, cancel := context.WithTimeout(ctx, 2*a.ShellTimeout) // the daemon and the BMC get half each
 	defer cancel()
 	daemon, stop := context.WithTimeout(ctx, a.ShellTimeout)
 	defer stop()
@@ -216,8 +217,8 @@ func (a *agent) power(ctx context.Context, name core.NodeName) (on bool, err err
 	return on, err
 }
 
-// list prints a line for each node that can be fenced: name and alias; with list-status, power too. The alias is the name that
-// Pacemaker asks by, where that is another one.
+// list prints the name and the alias of each node that can be fenced, and for list-status its power state. The
+// alias is Pacemaker's name for the node, if that differs.
 func (a *agent) list(ctx context.Context) error {
 	names, err := a.nodes(ctx)
 	if err != nil {
@@ -252,7 +253,8 @@ func (a *agent) powerWord(ctx context.Context, name core.NodeName) string {
 	return "OFF"
 }
 
-// nodes are all of the cluster document, from the daemon or from the settings that it left: keepone answers for one without a BMC too.
+// nodes returns all nodes of the cluster document, from the daemon or from the settings that it saved. That
+// includes nodes without a BMC, because keepone can fence those too.
 func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.ShellTimeout)
 	defer cancel()
@@ -260,7 +262,7 @@ func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 		State struct {
 			Spec struct{ Nodes []core.NodeSpec }
 		}
-	} // of op.Look: the rest is of no use here
+	} // the part of op.Look that the agent needs
 	err := a.callDaemon(ctx, op.MethodSnapshot, nil, &look)
 	specs := look.State.Spec.Nodes
 	if relay.NoAnswer(err) {
@@ -275,7 +277,7 @@ func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 	for _, n := range specs {
 		names = append(names, n.Name)
 	}
-	if err == nil && len(names) == 0 { // Pacemaker would remember that there are none
+	if err == nil && len(names) == 0 { // Pacemaker would cache an empty list
 		err = errors.New("keeponed does not know the cluster document yet")
 	}
 	return names, err
@@ -292,7 +294,7 @@ func (a *agent) callDaemon(ctx context.Context, method string, req, resp any) er
 	}, resp)
 }
 
-// withBMC opens a node's BMC by the settings that the daemon left.
+// withBMC connects to a node's BMC with the settings that the daemon saved.
 func (a *agent) withBMC(name core.NodeName, do func(b bmc, guid string) error) error {
 	settings, err := fence.LoadSettings(a.file.DataDir)
 	if err != nil {
@@ -306,11 +308,11 @@ func (a *agent) withBMC(name core.NodeName, do func(b bmc, guid string) error) e
 	if err != nil {
 		return err
 	}
-	defer b.Close() // its session ends either way
+	defer b.Close() // the BMC's session expires even if this fails
 	return do(b, spec.BMC.GUID)
 }
 
-// openSealed opens a BMC whose password only this node's key opens.
+// openSealed connects to a BMC whose password is sealed with this node's key.
 func (a *agent) openSealed(spec core.BMCSpec) (bmc, error) {
 	id, err := pki.Load(a.file.DataDir)
 	if err != nil {
@@ -319,7 +321,7 @@ func (a *agent) openSealed(spec core.BMCSpec) (bmc, error) {
 	return fence.Open(spec, id.Unseal)
 }
 
-// sleep waits, or returns why ctx ended.
+// sleep waits for the duration, or returns the reason why ctx was cancelled.
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

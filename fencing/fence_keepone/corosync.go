@@ -9,11 +9,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
-// errNotQuorate: corosync has no majority, or does not answer.
+// errNotQuorate means that corosync has no quorum or does not respond.
 var errNotQuorate = errors.New("corosync is not quorate on this node")
 
-// corosyncQuorate asks this node's corosync; nil means that it is quorate. The tool's exit code has
-// changed its meaning between versions, so the output counts.
+// corosyncQuorate returns nil if this node's corosync is quorate. It parses the tool's output, because the meaning
+// of the exit code differs between versions.
 func corosyncQuorate(ctx context.Context) error {
 	out, err := drive.Run(ctx, "corosync-quorumtool", "-s")
 	if quorate(string(out)) {
@@ -42,7 +42,8 @@ func quorate(text string) bool {
 	return yes == 1 && no == 0
 }
 
-// corosyncHosts are the names in corosync's list of nodes, by which Pacemaker calls them; none if corosync does not answer.
+// corosyncHosts returns the names in corosync's node list, which Pacemaker uses too. It returns none if corosync
+// does not respond.
 func corosyncHosts(ctx context.Context) []string {
 	out, _ := drive.Run(ctx, "corosync-cmapctl", "nodelist.")
 	return hostNames(string(out))

@@ -1,5 +1,5 @@
-// Command fence_keepone is a fence agent for Pacemaker, by ClusterLabs' FenceAgentAPI. It has
-// keepone fence a node, and succeeds only when the whole node is proven harmless.
+// Command fence_keepone is a fence agent for Pacemaker that implements ClusterLabs' FenceAgentAPI. It asks keepone
+// to fence a node, and succeeds only when the whole node is proven harmless.
 package main
 
 import (

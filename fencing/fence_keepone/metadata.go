@@ -65,7 +65,7 @@ func (row option) metadata(out io.Writer) {
 	fmt.Fprintf(out, "\t\t<shortdesc lang=\"en\">%s</shortdesc>\n\t</parameter>\n", escape(row.help))
 }
 
-// getopt is how the option is written on the command line.
+// getopt returns the option's syntax on the command line.
 func (row option) getopt() string {
 	text := "--" + strings.ReplaceAll(row.name, "_", "-")
 	if row.short != "" {
@@ -79,7 +79,7 @@ func (row option) getopt() string {
 
 func escape(text string) string {
 	var b strings.Builder
-	_ = xml.EscapeText(&b, []byte(text)) // a Builder takes all
+	_ = xml.EscapeText(&b, []byte(text)) // writing to a Builder never fails
 	return b.String()
 }
 

@@ -17,7 +17,7 @@ import (
 // Action is the requested action.
 type Action string
 
-// The actions of the FenceAgentAPI, and those that cluster software asks for besides.
+// The actions of the FenceAgentAPI, and further ones that cluster software uses.
 const (
 	ActionOn          Action = "on"
 	ActionOff         Action = "off"
@@ -32,7 +32,7 @@ const (
 	ActionStop        Action = "stop"
 )
 
-// actions are all of them in the order of the metadata.
+// actions lists all actions in the order of the metadata.
 var actions = []Action{
 	ActionOn, ActionOff, ActionReboot, ActionStatus, ActionMonitor, ActionList, ActionListStatus, ActionMetadata,
 	ActionValidateAll, ActionStart, ActionStop,
@@ -79,10 +79,9 @@ type option struct {
 	set        func(o *options, value string) error
 }
 
-// table has every option. A fence by a daemon takes one to twenty seconds (a hard power-off, a dead
-// BMC tried three times). Without a daemon it takes two election timeouts and alone_delay more.
-// power_timeout must be shorter than Pacemaker's own stonith-timeout, 60 s by default, so that the
-// agent can report the reason.
+// table lists every option. A fence through a daemon takes one to twenty seconds (a hard power-off, or three
+// attempts on a dead BMC). Without a daemon it takes two election timeouts and alone_delay longer. power_timeout
+// must be shorter than Pacemaker's stonith-timeout, 60 s by default, so that the agent can report the reason.
 var table = []option{
 	{name: "action", short: "o", kind: kindString, value: "action", fallback: "reboot", required: true, help: "Fencing action", set: setAction},
 	{name: "plug", short: "n", kind: kindString, value: "node", obsoletes: "port", help: "Name of the node, as the cluster document has it", set: node(func(o *options) *core.NodeName { return &o.Plug })},
@@ -101,7 +100,7 @@ var table = []option{
 	{name: "help", short: "h", kind: kindBoolean, help: "Print the options and exit", set: boolean(func(o *options) *bool { return &o.Help })},
 }
 
-// errUsage is returned for a wrong call. The message says what to write.
+// errUsage is returned for invalid arguments. The message says how to correct them.
 var errUsage = errors.New("wrong use")
 
 func usage(format string, args ...any) error {
@@ -111,7 +110,7 @@ func usage(format string, args ...any) error {
 func setAction(o *options, value string) error {
 	a := Action(strings.ToLower(value))
 	switch a {
-	case "meta-data": // as OCF has it
+	case "meta-data": // OCF's spelling
 		a = ActionMetadata
 	case "enable":
 		a = ActionOn
@@ -132,7 +131,7 @@ func setMethod(_ *options, value string) error {
 	return nil
 }
 
-// maxSeconds bounds each time: a fence that takes longer than an hour is a typing error.
+// maxSeconds is the highest value of a timeout. More than an hour is most likely a typing error.
 const maxSeconds = 3600
 
 func second(field func(*options) *time.Duration) func(*options, string) error {
@@ -160,7 +159,8 @@ func boolean(field func(*options) *bool) func(*options, string) error {
 	}
 }
 
-// node takes any name: Pacemaker always gives nodename, which need not be keepone's when plug is given. See finish.
+// node accepts any name. Pacemaker always passes nodename, which need not be keepone's name if plug is given too.
+// See finish.
 func node(field func(*options) *core.NodeName) func(*options, string) error {
 	return func(o *options, value string) error {
 		*field(o) = core.NodeName(value)
@@ -190,7 +190,7 @@ func defaults() options {
 	return o
 }
 
-// assign sets one option by a row of the table, and names it in an error.
+// assign sets the option of a table row. Its error names the option.
 func (o *options) assign(row option, value string) error {
 	if err := row.set(o, value); err != nil {
 		return fmt.Errorf("option %s: %w", row.name, err)
@@ -226,8 +226,8 @@ func (o options) finish() (options, error) {
 // maxInput limits the input on stdin.
 const maxInput = 64 << 10
 
-// parseStdin reads lines of option=value (FenceAgentAPI). An option that is not known is ignored, as the API demands; a line
-// that is none is too, and ignored tells it. Of an option that is given twice the last one counts.
+// parseStdin reads lines of option=value (FenceAgentAPI). It ignores unknown options, as the API demands, and
+// malformed lines, and lists them in ignored. If an option is given twice, the last value applies.
 func parseStdin(in io.Reader) (o options, ignored []string, err error) {
 	o = defaults()
 	text, err := io.ReadAll(io.LimitReader(in, maxInput+1))
@@ -246,7 +246,7 @@ func parseStdin(in io.Reader) (o options, ignored []string, err error) {
 		}
 		name, value, ok := strings.Cut(line, "=")
 		if !ok {
-			ignored = append(ignored, fmt.Sprintf("line %d is not option=value", n)) // not its text: it may be a secret
+			ignored = append(ignored, fmt.Sprintf("line %d is not option=value", n)) // without the text, which may be a secret
 			continue
 		}
 		if name == "option" { // deprecated name of action

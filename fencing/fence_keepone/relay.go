@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/relay"
 )
 
-// off has the node fenced, see relay.Relay.
+// off fences the node through relay.Relay.
 func (a *agent) off(ctx context.Context) (pacemaker.Fenced, error) {
 	peers, err := a.openPeers()
 	if err != nil {
@@ -52,9 +52,9 @@ func (a *agent) ask(ctx context.Context, peers *peers) (fenced pacemaker.Fenced,
 
 func (a *agent) request() pacemaker.Fence { return pacemaker.Fence{Node: a.Plug, By: core.FenceAgent} }
 
-// askDaemon asks this node's daemon, which confirms the request at once. A daemon that does not do
-// so within shell_timeout hangs, and another node's is asked. If the first one acts later, it uses
-// the same order.
+// askDaemon sends the request to this node's daemon, which acknowledges it at once. A daemon that does not
+// acknowledge within shell_timeout is hanging, and the agent tries another node's. If the first daemon acts later,
+// both requests share one power-off.
 func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -74,20 +74,21 @@ func (a *agent) askDaemon(ctx context.Context) (pacemaker.Fenced, error) {
 	case err == nil:
 	case errors.Is(context.Cause(ctx), relay.ErrDeaf):
 		err = relay.ErrDeaf
-	case ctx.Err() != nil && last != "": // it is not the daemon that was too slow
+	case ctx.Err() != nil && last != "": // the whole request timed out, not the daemon
 		err = &api.Error{Code: api.CodeUnknown, Message: "keeponed continues; its last report: " + last}
 	}
 	return fenced, err
 }
 
-// peers are the other nodes' daemons, spoken to with this node's own certificate: only root can read its key.
+// peers are the daemons of the other nodes. The agent authenticates with this node's certificate, whose key only
+// root can read.
 type peers struct {
 	node  *api.Node
 	mux   *api.Mux
 	names []core.NodeName
 }
 
-// openPeers knows the others' addresses as the daemon last left them.
+// openPeers uses the addresses of the other nodes that the daemon last saved.
 func (a *agent) openPeers() (*peers, error) {
 	id, err := pki.Load(a.file.DataDir)
 	if err != nil {
@@ -123,19 +124,19 @@ func (a *agent) openPeers() (*peers, error) {
 		}
 		return at
 	}, member, a.dial)
-	p.mux = api.NewMux(id, nil, quiet) // it serves nothing
+	p.mux = api.NewMux(id, nil, quiet) // for outgoing calls only
 	p.node = api.NewNode(id.Name, p.mux, dialer, quiet)
 	return p, nil
 }
 
-// close ends the connections.
+// close closes the connections.
 func (p *peers) close() {
 	_ = p.node.Close()
 	_ = p.mux.Close()
 }
 
-// led returns the peers that follow a leader. It asks them in parallel. It waits for the node that
-// is to be fenced only while no other one follows a leader.
+// led returns the peers that follow a leader, and queries them in parallel. It waits for the node that is to be
+// fenced only while no other peer follows a leader.
 func (p *peers) led(ctx context.Context, limit time.Duration, target core.NodeName) []core.NodeName {
 	if p == nil {
 		return nil
@@ -180,8 +181,8 @@ func (p *peers) led(ctx context.Context, limit time.Duration, target core.NodeNa
 	return found
 }
 
-// powerOff makes one attempt with only the BMC: it orders power-off until off was read twice, or ctx
-// ends.
+// powerOff makes one attempt through the BMC alone. It repeats the power-off until the BMC has reported off twice,
+// or until ctx is cancelled.
 func (a *agent) powerOff(ctx context.Context, settings fence.Settings) (pacemaker.Fenced, error) {
 	var fenced pacemaker.Fenced
 	err := a.withBMC(a.Plug, func(b bmc, guid string) error {

@@ -17,7 +17,7 @@ import (
 // lost.
 const StartCommand = "systemctl enable --now keepone-guard keeponed keepone-shutdown"
 
-// unitsLimit is for the start of the units. systemd waits for a daemon for up to 90 s.
+// unitsLimit applies to the start of the units. systemd waits for a daemon for up to 90 s.
 const unitsLimit = 100 * time.Second
 
 // startUnits starts keepone, now and at each boot. Without systemd it returns false.
@@ -28,7 +28,7 @@ func startUnits(ctx context.Context) (bool, error) {
 	starting, cancel := context.WithTimeout(ctx, unitsLimit)
 	defer cancel()
 	if _, err := drive.Run(starting, strings.Fields(StartCommand)...); err != nil {
-		if ctx.Err() != nil { // systemctl has said that it was interrupted, which is no reason to look for
+		if ctx.Err() != nil { // systemctl would only report the interruption
 			return false, fmt.Errorf("%w: the command was interrupted while keepone started. systemd continues: `keepone status` shows it", console.ErrUnknown)
 		}
 		return false, fmt.Errorf("%w to start keepone: %w. `journalctl -u keeponed -u keepone-guard` shows why", console.ErrFailed, err)
@@ -50,7 +50,7 @@ func findPrograms() error {
 	return nil
 }
 
-// fetchStatus returns the status that keeponed has.
+// fetchStatus requests the status from keeponed.
 func fetchStatus(ctx context.Context, c *console.Console) (report.Status, error) {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {

@@ -29,7 +29,7 @@ type InitOptions struct {
 func Init(ctx context.Context, c *console.Console, o InitOptions) error {
 	canGetAnswers := o.Answers != "" || c.IsTerminal()
 	if o.Document == "" && o.Cluster == "" && canGetAnswers {
-		if _, _, err := o.Node.load(c.NodeFile, true); err != nil && isFile(c.NodeFile) { // it has another name or other links
+		if _, _, err := o.Node.load(c.NodeFile, true); err != nil && isFile(c.NodeFile) { // the node file has another name or other links
 			return err
 		}
 		return initFromAnswers(ctx, c, o.Answers, o.Node)
@@ -135,8 +135,8 @@ func CheckDocument(ctx context.Context, c *console.Console, path string) (string
 	return text, spec, checkTargets(ctx, c, path, spec)
 }
 
-// checkTargets refuses URLs that no message could be sent to. Sealed ones were checked before. The
-// command line alone, without the package, can't check them.
+// checkTargets refuses notification URLs that can't work. Sealed URLs were checked earlier. Without the rest of
+// the package, the command line can't check URLs.
 func checkTargets(ctx context.Context, c *console.Console, path string, spec core.Spec) error {
 	for _, target := range spec.Notify {
 		if strings.HasPrefix(target.URL, config.SealedPrefix) {

@@ -22,7 +22,7 @@ import (
 type cephPlan struct {
 	conf     string // text of the ceph.conf to write; empty: there is one
 	asked    cephcli.Client
-	isAdmin  bool // asked may create pools and users
+	isAdmin  bool // the key in use may create pools and users
 	later    bool // the operator connects this node to Ceph later
 	pools    []cephcli.Pool
 	newPool  bool // the pool has to be created
@@ -68,7 +68,7 @@ func (f *firstNode) askCeph(ctx context.Context) error {
 	return err
 }
 
-// offerRetry lets the operator correct a problem. It returns nil if Ceph is to be asked again.
+// offerRetry lets the operator correct a problem. It returns nil if Ceph should be queried again.
 func (f *firstNode) offerRetry(ctx context.Context, problem error) error {
 	advice := "Check Ceph's configuration and key"
 	switch {
@@ -145,8 +145,8 @@ func monitorHosts(text string) ([]string, error) {
 	return hosts, nil
 }
 
-// cephKey chooses the key with which keepone asks Ceph: the administrator's, or else its own. It
-// asks for the administrator's if there is none.
+// cephKey chooses the key with which keepone queries Ceph: the administrator's, or else its own. If there is
+// neither, it prompts for the administrator's.
 func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	own := f.node.Ceph.Keyring
 	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
@@ -193,7 +193,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 
 func (f *firstNode) reportMonitors(ctx context.Context) {
 	monitors, err := f.ceph.asked.Monitors(ctx)
-	if err != nil { // it has answered for the pools, so this is no reason to stop
+	if err != nil { // Ceph has listed the pools, so this error is not fatal
 		f.c.Notice("Ceph's monitors are not known: %v.", err)
 		return
 	}

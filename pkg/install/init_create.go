@@ -76,7 +76,7 @@ func (f *firstNode) create(ctx context.Context, text string) error {
 	if err := os.MkdirAll(filepath.Dir(f.document), 0o755); err != nil {
 		return fmt.Errorf("write cluster document: %w", err)
 	}
-	// It is needed before the cluster has keys: an init that is repeated proposes its answers.
+	// Written before the cluster has keys, so that a repeated init can propose the same answers.
 	if err := atomicfile.Write(f.document, []byte(strings.Replace(text, sealedNote, clearNote, 1)), 0o600); err != nil {
 		return fmt.Errorf("write cluster document: %w", err)
 	}

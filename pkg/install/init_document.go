@@ -147,7 +147,7 @@ func earlierAnswers(path string) (map[string]string, error) {
 		"To answer questions instead, move it away first", console.ErrRefused, path)
 }
 
-// describes reports whether the plan's document has all that is in spec.
+// describes reports whether the plan's document contains everything in spec.
 func (p plan) describes(spec core.Spec) bool {
 	if s := p.service; s != nil && (len(s.Probes) != 1 || len(s.Network.Addresses) != 1) {
 		return false

@@ -77,8 +77,8 @@ func (f *firstNode) describeImage(ctx context.Context, service string, volume *c
 	return err
 }
 
-// offerLUN asks for a LUN if the node has one, and no Ceph. It returns "" for Ceph. The proposal is never a LUN: one
-// that is empty here may have a use elsewhere.
+// offerLUN asks for a LUN if the node sees one and has no Ceph. It returns "" for Ceph. It never proposes a LUN,
+// because one that looks empty here may be in use elsewhere.
 func (f *firstNode) offerLUN(ctx context.Context) (string, error) {
 	const useCeph = "ceph"
 	found := lun.List(cmp.Or(f.sys, "/sys"))
@@ -182,7 +182,7 @@ func (f *firstNode) frontendAddress(ctx context.Context, bridge string, own []ne
 		if err != nil {
 			return address, err
 		}
-		if !hasBridge(bridge) { // it has been printed that the bridge is missing
+		if !hasBridge(bridge) { // the missing bridge has been reported
 			f.c.Notice("Make sure that no other machine has the address %s. keepone can't check that without the bridge.", address.Addr())
 			return address, nil
 		}
@@ -261,8 +261,8 @@ func (f *firstNode) frontendGateway(ctx context.Context, address netip.Prefix, k
 	return netip.ParseAddr(text)
 }
 
-// withPrefix returns an address with the length of its network's prefix. Without one of its own it
-// has that of the network that contains it.
+// withPrefix returns an address with a prefix length. If the answer has none, it uses the length of the network
+// that contains the address.
 func withPrefix(text string, networks []netip.Prefix) (netip.Prefix, error) {
 	if text == "" {
 		return netip.Prefix{}, errors.New("an address is needed")

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// leadLimit is for the first election, on a busy machine. It usually takes a second.
+// leadLimit allows for the first election on a busy machine. It usually takes a second.
 const leadLimit = time.Minute
 
 // startFirst starts keepone and returns when keeponed leads its new cluster. Without systemd it
@@ -66,7 +66,7 @@ func (f *firstNode) start(ctx context.Context) error {
 			if complete, err = f.addOthers(ctx); err != nil {
 				return err
 			}
-			if !complete { // a log must not have it
+			if !complete { // only at a terminal, because the line is a secret
 				invitation = invitationLine(ctx, f.c)
 			}
 		}
@@ -130,9 +130,9 @@ func problemsNow(found op.Doctor) []op.Check {
 	})
 }
 
-// nextSteps prints the commands that complete the cluster. complete: it has all its nodes.
-// invitation is the command with which the next node joins; empty: the operator gets it with
-// `keepone node add`.
+// nextSteps prints the commands that complete the cluster. complete says that the cluster has all its nodes.
+// invitation is the command with which the next node joins. If it is empty, the operator gets it from `keepone
+// node add`.
 func (f *firstNode) nextSteps(complete bool, invitation string) {
 	number := 0
 	step := func(format string, args ...any) {

@@ -18,8 +18,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// LineFileFlag names a file with the line. The line has a secret, and every user can see the
-// arguments of a running program.
+// LineFileFlag is the option that names a file with the join line. The line contains a secret, and every user can
+// see the arguments of a running program.
 const LineFileFlag = "line-file"
 
 // readInvitation returns the line that `keepone node add` has printed: from the arguments, a file,
@@ -51,9 +51,9 @@ func readInvitation(ctx context.Context, c *console.Console, args []string, file
 	return invitation, "", err
 }
 
-// hideArguments starts this program again with the line in a pipe instead of its arguments, which
-// other users can see while it waits for an operator. It returns only if that fails, or if the line
-// is not in the arguments of this process.
+// hideArguments executes this program again with the join line in a pipe, because other users can see the
+// arguments while it waits for an operator. It returns only if that fails, or if the line is not in the arguments
+// of this process.
 func hideArguments(line []string) error {
 	if len(line) == 0 || len(os.Args) < 2 || !slices.Contains(os.Args[1:], line[0]) {
 		return nil
@@ -66,7 +66,7 @@ func hideArguments(line []string) error {
 	if err != nil {
 		return fmt.Errorf("hide the line from other users: %w", err)
 	}
-	_, err = write.WriteString(strings.Join(line, "") + "\n") // less than a pipe holds
+	_, err = write.WriteString(strings.Join(line, "") + "\n") // fits in the pipe's buffer
 	err = errors.Join(err, write.Close())
 	if err == nil {
 		_, err = unix.FcntlInt(read.Fd(), unix.F_SETFD, 0) // the pipe stays open in the next program
@@ -79,8 +79,8 @@ func hideArguments(line []string) error {
 	return errors.Join(fmt.Errorf("hide the line from other users: %w", err), read.Close())
 }
 
-// invitationLine returns the command with which one new node can join within a day. It returns ""
-// if the cluster can't invite a node that its document does not have.
+// invitationLine returns the command with which one new node can join within a day. It returns "" if the cluster
+// can only invite nodes that its document lists.
 func invitationLine(ctx context.Context, c *console.Console) string {
 	var made struct{ Invitation string }
 	if err := c.Query(ctx, op.MethodToken, op.Token{For: 24 * time.Hour}, &made); err != nil || made.Invitation == "" {
@@ -89,8 +89,8 @@ func invitationLine(ctx context.Context, c *console.Console) string {
 	return "keepone join " + made.Invitation
 }
 
-// PrintInvitation prints what a new node needs to join: a command, or a token if the cluster
-// document has the node already.
+// PrintInvitation prints what a new node needs to join: a command, or a token if the cluster document already
+// lists the node.
 func PrintInvitation(ctx context.Context, c *console.Console, ask op.Token, quiet bool) error {
 	var made op.TokenMade
 	if err := c.CallAndFollow(ctx, op.MethodToken, ask, &made); err != nil {

@@ -15,7 +15,7 @@ type JoinOptions struct {
 	Line     []string // in parts, if a terminal has broken it
 	LineFile string
 
-	// For a join with a token, of a node that the cluster document has already.
+	// For a join with a token, of a node that the cluster document already lists.
 	Node    NodeOptions
 	Servers []string // addresses of members
 	Token   string   // empty: it is read from standard input

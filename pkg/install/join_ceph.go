@@ -17,8 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
-// writeCephFiles writes the files of the Ceph client that are missing here. It never replaces one.
-// It says what differs from the cluster's.
+// writeCephFiles writes the missing files of the Ceph client. It never replaces a file, and prints how existing
+// ones differ from the cluster's.
 func writeCephFiles(c *console.Console, ceph config.Ceph, files *pki.CephFiles) error {
 	if files == nil {
 		return nil
@@ -55,8 +55,8 @@ func writeCephFiles(c *console.Console, ceph config.Ceph, files *pki.CephFiles) 
 	return nil
 }
 
-// differentKeys returns the keys that two files of Ceph have different values for, such as
-// "[global] fsid". The values may be secret.
+// differentKeys returns the keys whose values differ in two Ceph files, such as "[global] fsid". It omits the
+// values, which may be secret.
 func differentKeys(a, b string) []string {
 	first, second := cephValues(a), cephValues(b)
 	all := maps.Clone(first)

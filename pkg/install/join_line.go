@@ -25,7 +25,7 @@ import (
 type newMember struct {
 	file    config.NodeFile
 	created bool           // the node file has yet to be written
-	section *core.NodeSpec // nil: the cluster document has it
+	section *core.NodeSpec // nil if the cluster document lists the node
 	timing  core.Timing    // of the cluster
 }
 
@@ -75,8 +75,8 @@ func joinInvited(ctx context.Context, c *console.Console, invitation pki.Invitat
 	return startMember(ctx, c, node.file.Name)
 }
 
-// describeMember finds out what the cluster document needs to have about this node. It does not ask
-// for what the document or the node file has already.
+// describeMember collects this node's section of the cluster document. It does not ask for values that the
+// document or the node file already contains.
 func describeMember(ctx context.Context, a *dialogue.Answers, here *machine.Machine, cluster pki.Introduction, file config.NodeFile, created bool) (newMember, error) {
 	node := newMember{file: file, created: created, timing: cluster.Spec.Timing}
 	local, err := machine.LocalAddresses()
@@ -152,8 +152,8 @@ func joinSummary(cluster pki.Introduction, node newMember) string {
 	return text
 }
 
-// requestMembership joins, and writes the files of this node. The identity is the last one: until
-// it is there, the same line joins again.
+// requestMembership joins the cluster, and writes the files of this node. It writes the identity last, so that the
+// same line works again after an interruption.
 func requestMembership(ctx context.Context, c *console.Console, token pki.Token, members []netip.AddrPort, node newMember) error {
 	newcomer, err := pki.NewNewcomer(node.file.DataDir, node.file.Name, token)
 	if err != nil {

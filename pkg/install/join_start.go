@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// onlineLimit bounds the wait for the start of keeponed, the first heartbeats and an election. Old
-	// hardware needs minutes.
+	// onlineLimit allows for the start of keeponed, the first heartbeats and an election. Old hardware needs
+	// minutes.
 	onlineLimit = 5 * time.Minute
-	// testedLimit bounds the wait for a test of every BMC, once the node is online.
+	// testedLimit allows for a test of every BMC, once the node is online.
 	testedLimit = time.Minute
 )
 
@@ -123,8 +123,8 @@ func onlineText(s report.Status, name core.NodeName) string {
 	}
 }
 
-// addGUIDs adds the GUIDs of BMCs to the cluster document that other nodes have found to belong to
-// their nodes. With them a BMC is also known while its node is down.
+// addGUIDs adds those GUIDs of BMCs to the cluster document that other nodes have verified. A GUID identifies a
+// BMC even while its node is down.
 func addGUIDs(ctx context.Context, c *console.Console) error {
 	snapshot, err := c.Snapshot(ctx)
 	if err != nil {

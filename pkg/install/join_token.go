@@ -17,8 +17,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
-// prepareDocumented checks and prepares this machine like a join with a line does. A cluster that
-// does not describe itself is no reason to stop: the join names the cause.
+// prepareDocumented checks and prepares this machine as a join with a line does. It ignores a cluster that does
+// not describe itself, because the join then reports the cause.
 func prepareDocumented(ctx context.Context, c *console.Console, answersFile string, node *config.NodeFile, created bool, members []netip.AddrPort, token pki.Token) error {
 	const limit = 10 * time.Second
 	answers, err := dialogue.New(c, answersFile, machine.Keys)
@@ -58,7 +58,7 @@ func joinWithToken(ctx context.Context, c *console.Console, node config.NodeFile
 		return err
 	}
 	written := false
-	write := func() error { // before the token is used: a full disk must not cost one
+	write := func() error { // before the token is used, so that a full disk does not waste it
 		newcomer.Request.Links = node.Links
 		if !created {
 			return nil

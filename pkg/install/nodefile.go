@@ -22,9 +22,8 @@ type NodeOptions struct {
 	Links []string
 }
 
-// load returns the node file, or makes its settings from the options. created reports whether the
-// file has yet to be written. With linksFollow the links may be missing: the cluster document has
-// them.
+// load returns the node file, or derives its settings from the options. created reports whether the file has yet
+// to be written. With linksFollow the links may be missing, because the cluster document supplies them.
 func (o NodeOptions) load(path string, linksFollow bool) (node config.NodeFile, created bool, err error) {
 	node, err = config.LoadNode(path)
 	isMissing := errors.Is(err, fs.ErrNotExist)

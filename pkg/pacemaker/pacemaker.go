@@ -18,15 +18,15 @@ const (
 	MethodLeader  = "leader"  // → Leads. By the node protocol, which has MethodFence too
 )
 
-// Claim asks for the grant of a service for this node, and for its start up to Stage. The answer
-// comes when that is done. A loss of the leader only delays it. If the caller hangs up, keeponed
-// undoes an unfinished start.
+// Claim requests the grant of a service for this node, and its start up to Stage. The daemon responds when that is
+// done. A loss of the leader only delays the response. If the caller disconnects, keeponed undoes an unfinished
+// start.
 type Claim struct {
 	Service core.ServiceName
 	Stage   core.Stage
 }
 
-// Claimed is the answer to a claim.
+// Claimed is the response to a Claim.
 type Claimed struct {
 	Epoch  core.Epoch
 	Stage  core.Stage
@@ -46,11 +46,10 @@ type Health struct {
 	Manager core.Manager
 	Leader  core.NodeName // empty: none is known
 	Quorum  bool          // the leader answered and has a quorum
-	// Services has what this node may do now for each service.
+	// Services lists what this node may do now for each service.
 	Services map[core.ServiceName]Eligibility
-	// Backoff has, for each service that has failed, what is left of the pause before its next
-	// start. A node's cluster time advances only with log entries, so the value is exact only
-	// right after a failure.
+	// Backoff lists the remaining pause before the next start of each service that has failed. A node's cluster
+	// time advances only with log entries, so the value is exact only right after a failure.
 	Backoff map[core.ServiceName]time.Duration `json:",omitempty"`
 }
 
@@ -76,7 +75,7 @@ type Probe struct {
 	Depth   int
 }
 
-// Probed is the answer to a probe.
+// Probed is the response to a Probe.
 type Probed struct {
 	OK     bool
 	Reason string
@@ -97,8 +96,7 @@ type Leads struct {
 	Leader core.NodeName // empty: none is known
 }
 
-// Fence asks for a proof that a node can do no more harm. Several requests for one node make one
-// fence.
+// Fence requests a proof that a node can do no more harm. Several requests for one node are merged into one fence.
 type Fence struct {
 	Node core.NodeName
 	By   string // caller, for the history

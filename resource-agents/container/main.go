@@ -1,5 +1,5 @@
-// Command container is the resource agent ocf:keepone:container: a service's container, alone or with its lock and mount. It starts
-// with a grant only, and stops with nothing but the kernel.
+// Command container is the resource agent ocf:keepone:container. It runs a service's container, alone or with its
+// lock and mount. A start needs a grant, and a stop needs only the kernel.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command controller is the resource agent ocf:keepone:controller, an anonymous clone: it ties keeponed's health on a node, and
-// the election that keeponed publishes as node attributes, to Pacemaker.
+// Command controller is the resource agent ocf:keepone:controller, an anonymous clone. It reports keeponed's
+// health to Pacemaker, and makes keeponed publish as node attributes which services the node may run.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Command rbd is the resource agent ocf:keepone:rbd: a promotable clone in the place of ocf:linbit:drbd. Promoted
+// Command rbd is the resource agent ocf:keepone:rbd, a promotable clone that replaces ocf:linbit:drbd. Promoted
 // means that this node holds the grant and the storage's lock, and that the volume is a block device here.
 package main
 

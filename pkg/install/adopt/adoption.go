@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	// silence is how long this node may be silent during the last copy before the old front-end
-	// starts again, and renewEvery how often it is heard.
+	// silence is how long the old machine waits for a sign of this node during the last copy before it restarts
+	// the old front-end. renewEvery is the interval of these signs.
 	silence    = 2 * time.Minute
 	renewEvery = 15 * time.Second
-	// lastLimit bounds the last copy, during which no front-end runs.
+	// lastLimit applies to the last copy, during which no front-end runs.
 	lastLimit = 15 * time.Minute
-	// syncEvery bounds what an interrupted copy has to read again.
+	// syncEvery limits how much an interrupted copy has to read again.
 	syncEvery = time.Minute
-	// maxPasses limits the passes while the old front-end runs. shortPass is one that needs no better
-	// successor.
+	// maxPasses limits the passes while the old front-end runs. After a pass shorter than shortPass, another one
+	// would not reduce the downtime.
 	maxPasses = 6
 	shortPass = 15 * time.Second
-	// margin is for a clock of this node that was set meanwhile, and clockStep for the file times of
-	// the old machine, which are a little late.
+	// margin allows for an adjustment of this node's clock. clockStep allows for the old machine's file times,
+	// which lag slightly behind its clock.
 	margin    = time.Minute
 	clockStep = 2 * time.Second
 )
@@ -43,14 +43,14 @@ type Cluster interface {
 	// Mark marks the adoption's volume as complete or, after an undo, as one that never starts again. It
 	// is refused while a node holds the volume. The error is ErrStorage if only Ceph failed.
 	Mark(ctx context.Context, adoption string, complete bool) error
-	// Start and Stop return when the service has started or stopped. A stopped service stays so.
+	// Start and Stop return when the service has started or stopped. A stopped service stays stopped.
 	Start(ctx context.Context) error
 	Stop(ctx context.Context) error
 	// Resume sets whether this node continues the adoption when it boots.
 	Resume(ctx context.Context, on bool) error
 }
 
-// ErrStorage is returned if Ceph failed to carry out an order.
+// ErrStorage is returned if a request to Ceph failed.
 var ErrStorage = errors.New("the volume was not changed because of Ceph")
 
 // Adoption is one adoption on this node.
@@ -58,16 +58,16 @@ type Adoption struct {
 	Record
 	Dir     string // with the record and the keys
 	Cluster Cluster
-	Address string // of the service, to ask OpenNebula after the switch
-	Limit   uint64 // bytes per second of the copy; 0: none
+	Address string // of the service, to query OpenNebula after the switch
+	Limit   uint64 // of the copy, in bytes per second; 0: unlimited
 	Say     func(format string, args ...any)
 	Report  func(Progress)
 	// Confirm asks the operator whether to stop the old front-end. It is called after the copy.
 	Confirm func(ctx context.Context) error
-	Checked []string // hosts that an undo does not ask, because an operator has looked there
+	Checked []string // hosts that an undo skips, because an operator has checked them
 
 	volume   *os.File // the mounted volume
-	reliable bool     // the volume has all that was written to it by earlier passes
+	reliable bool     // the volume contains everything that earlier passes wrote
 }
 
 func (a *Adoption) machine() Machine { return Machine{Target: a.Target, Dir: a.Dir} }
@@ -99,8 +99,8 @@ func (a *Adoption) Run(ctx context.Context, front Front, plan Plan) error {
 	return a.Continue(ctx)
 }
 
-// fill copies the old machine into the mounted volume. At its end the old front-end is stopped, all
-// data is in the volume, and the step is Switching.
+// fill copies the old machine into the mounted volume. On success the old front-end is stopped, all data is in the
+// volume, and the step is Switching.
 func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Plan) error {
 	rules := filepath.Join(a.Dir, "rules")
 	if err := os.WriteFile(rules, []byte(strings.Join(plan.Exclude, "\n")+"\n"), 0o600); err != nil {
@@ -135,7 +135,7 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	if err := a.Confirm(ctx); err != nil {
 		return err
 	}
-	if time.Since(began) > shortPass { // the last copy must not wait for what changed during the question
+	if time.Since(began) > shortPass { // keeps changes made during the prompt out of the last copy
 		if err := a.pass(ctx, c, root); err != nil {
 			return err
 		}
@@ -192,7 +192,7 @@ func (a *Adoption) prepare(ctx context.Context, root string) error {
 	return a.save(a.Dir)
 }
 
-// complete returns this node's time until which all that was written is in the volume.
+// complete returns the time, by this node's clock, up to which all writes have reached the volume.
 func (a *Adoption) complete() time.Time {
 	switch {
 	case !a.Exact:
@@ -203,8 +203,7 @@ func (a *Adoption) complete() time.Time {
 	return a.Written
 }
 
-// sync writes the volume back and notes the time from which files may be incomplete after a power
-// cut.
+// sync flushes the volume, and records the time after which files may be incomplete following a power cut.
 func (a *Adoption) sync() error {
 	now := time.Now().Add(-margin)
 	if err := syncAll(a.volume); err != nil {
@@ -214,7 +213,7 @@ func (a *Adoption) sync() error {
 	return a.save(a.Dir)
 }
 
-// regularly calls f in intervals until it fails or stop is called. stop returns the error.
+// regularly calls f at intervals until f fails or stop is called. stop returns the error of f.
 func regularly(every time.Duration, f func() error) (stop func() error) {
 	end, ended := make(chan struct{}), make(chan error, 1)
 	go func() {

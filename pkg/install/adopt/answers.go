@@ -16,22 +16,22 @@ import (
 )
 
 const (
-	// answerLimit bounds one call of OpenNebula's API.
+	// answerLimit applies to one call of OpenNebula's API.
 	answerLimit = 30 * time.Second
-	// maxAnswer is more than the list of all guests of a large site.
+	// maxAnswer is the largest response that is read. It exceeds the list of all VMs of a large site.
 	maxAnswer = 256 << 20
 	onedPort  = "2633"
 )
 
-// Answers are what OpenNebula answers about its objects: "ID NAME" of each one, by pool.
+// Answers lists OpenNebula's objects by pool, each as "ID NAME".
 type Answers struct {
 	Version string
 	Pools   map[string][]string
-	Guests  map[int]Guest // by ID: the VMs that can only be started on their host; nil: an older version asked
+	Guests  map[int]Guest // by ID: the VMs that are bound to their host; nil in a record of an older version
 }
 
-// pools has the calls that list objects, with their arguments after the session: all users, no
-// limits, and for guests every state but DONE.
+// pools lists the calls that list objects, with their arguments after the session: all users, no limits, and for
+// VMs every state but DONE.
 var pools = []struct {
 	name, method string
 	arguments    int
@@ -49,7 +49,7 @@ var allObjects = []int{-2, -1, -1, -1}
 // dialer connects to oned's port.
 type dialer func(ctx context.Context) (io.ReadWriteCloser, error)
 
-// ask returns oned's answers.
+// ask queries oned for its version and its objects.
 func ask(ctx context.Context, dial dialer, session string) (Answers, error) {
 	a := Answers{Pools: map[string][]string{}}
 	var err error
@@ -71,7 +71,7 @@ func ask(ctx context.Context, dial dialer, session string) (Answers, error) {
 	return a, nil
 }
 
-// Missing returns the objects that a later answer lacks.
+// Missing returns the objects that a later listing lacks.
 func (a Answers) Missing(later Answers) []string {
 	var missing []string
 	for _, pool := range pools {
@@ -112,7 +112,7 @@ func parsePool(text string) ([]string, error) {
 	return list, nil
 }
 
-// response is oned's XML-RPC answer: success, payload or message, error code.
+// response is oned's XML-RPC response: success, payload or message, error code.
 type response struct {
 	Values []struct {
 		Boolean string  `xml:"boolean"`
@@ -150,8 +150,8 @@ func call(ctx context.Context, dial dialer, method, session string, arguments []
 	return payload, nil
 }
 
-// post sends one HTTP request and returns the body of the answer. This program does not link
-// net/http, and oned needs nothing of it.
+// post sends one HTTP request and returns the body of the response. This program does not link net/http, and oned
+// needs none of its features.
 func post(ctx context.Context, dial dialer, body []byte) ([]byte, error) {
 	conn, err := dial(ctx)
 	if err != nil {
@@ -159,7 +159,7 @@ func post(ctx context.Context, dial dialer, body []byte) ([]byte, error) {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	// With HTTP 1.0 the answer ends with the connection, and has no chunks.
+	// An HTTP 1.0 response is not chunked, and is complete when the connection closes.
 	if _, err := fmt.Fprintf(conn, "POST /RPC2 HTTP/1.0\r\nHost: localhost\r\nContent-Type: text/xml\r\nContent-Length: %d\r\n\r\n%s", len(body), body); err != nil {
 		return nil, fmt.Errorf("send request: %w", err)
 	}

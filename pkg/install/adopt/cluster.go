@@ -26,7 +26,7 @@ type localCluster struct {
 	service core.ServiceName
 }
 
-// Mount is part of Cluster. keeponed keeps the volume mounted until the call ends.
+// Mount implements Cluster. keeponed keeps the volume mounted until the call is finished.
 func (k localCluster) Mount(ctx context.Context, adoption string, size uint64, use func(ctx context.Context, mount string) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -64,21 +64,20 @@ func (k localCluster) Mount(ctx context.Context, adoption string, size uint64, u
 	}
 }
 
-// Mark is part of Cluster.
+// Mark implements Cluster.
 func (k localCluster) Mark(ctx context.Context, adoption string, complete bool) error {
 	err := k.c.CallAndFollow(ctx, volume.MethodCreate, volume.CreateRequest{Service: k.service, Adoption: adoption, Undone: !complete}, nil)
 	var remote *api.Error
-	if errors.As(err, &remote) && !remote.NotSent() { // keeponed has begun, so that no node held the volume
+	if errors.As(err, &remote) && !remote.NotSent() { // keeponed began the job, so no node held the volume
 		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	return err
 }
 
-// lookLimit is how long the nodes may need to see that the volume is complete. They look every
-// second.
+// lookLimit is how long the nodes may take to notice that the volume is complete. They poll it regularly.
 const lookLimit = 5 * time.Second
 
-// Start is part of Cluster. It waits until a node can take the service, which would otherwise
+// Start implements Cluster. It first waits until a node can take the service, because the volume would otherwise
 // be reported as incomplete.
 func (k localCluster) Start(ctx context.Context) error {
 	for end := time.Now().Add(lookLimit); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
@@ -90,7 +89,7 @@ func (k localCluster) Start(ctx context.Context) error {
 	return k.request(ctx, core.RequestStart)
 }
 
-// Stop is part of Cluster.
+// Stop implements Cluster.
 func (k localCluster) Stop(ctx context.Context) error { return k.request(ctx, core.RequestStop) }
 
 func (k localCluster) request(ctx context.Context, kind core.RequestKind) error {
@@ -122,7 +121,7 @@ RestartSec=10
 WantedBy=multi-user.target
 `
 
-// Resume is part of Cluster. A node without systemd continues only by the command.
+// Resume implements Cluster. On a node without systemd, the operator has to repeat the command.
 func (k localCluster) Resume(ctx context.Context, on bool) error {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return nil

@@ -18,8 +18,8 @@ const containerConfig = "# The front-end that was adopted from %s.\n" + debian.C
 // fstab replaces the old machine's table, whose devices are not in the container.
 const fstab = "# The volume is mounted by keepone. Add a lxc.mount.entry to the container's config for others.\n"
 
-// furnish writes what differs between the old machine and a container. rsync leaves all of it
-// alone. Links in the copy can't lead it out of the volume.
+// furnish writes the files that differ between the old machine and a container. rsync excludes all of them.
+// Symbolic links in the copy can't redirect these writes out of the volume.
 func furnish(volume string, f Front, p Plan) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
@@ -75,7 +75,7 @@ func mask(root *os.Root, units []string) error {
 	return errors.Join(errs...)
 }
 
-// replace removes a file, which may be a link, and makes it again.
+// replace removes a file, which may be a symbolic link, and creates it again.
 func replace(root *os.Root, path string, create func() error) error {
 	if err := root.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err

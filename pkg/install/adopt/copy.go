@@ -22,8 +22,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/ssh"
 )
 
-// Progress is how far a pass of the copy is. Files that are in the volume already count as missing,
-// so a pass may end earlier.
+// Progress is the progress of one pass of the copy. Files that are already in the volume count as missing, so a
+// pass may finish earlier.
 type Progress struct {
 	Bytes   uint64 // copied so far
 	Percent int
@@ -66,7 +66,7 @@ type copier struct {
 
 var versionNumber = regexp.MustCompile(`version v?(\d+)\.(\d+)\.(\d+)`)
 
-// isSince reports whether the first line of `rsync --version` has this version or a later one.
+// isSince reports whether the first line of `rsync --version` names this version or a later one.
 func isSince(line string, version ...int) bool {
 	match := versionNumber.FindStringSubmatch(line)
 	if match == nil {
@@ -139,7 +139,7 @@ func (c copier) pass(ctx context.Context, dir string, strict bool) error {
 	return passError(ctx, cmd.Wait(), messages.String(), strict)
 }
 
-// follow reports rsync's progress until its output ends.
+// follow reports rsync's progress until rsync closes its output.
 func (c copier) follow(out io.Reader) {
 	lines := bufio.NewScanner(out)
 	lines.Split(func(data []byte, atEOF bool) (int, []byte, error) { // rsync overwrites its line
@@ -163,7 +163,7 @@ func (c copier) follow(out io.Reader) {
 	_, _ = io.Copy(io.Discard, out) // after a line that is too long
 }
 
-// passError returns why a pass failed, and nil if it copied all that it had to.
+// passError returns why a pass failed, or nil if it copied everything that was required.
 func passError(ctx context.Context, err error, messages string, strict bool) error {
 	var exit *exec.ExitError
 	switch {
@@ -192,10 +192,10 @@ func firstLine(text string) string {
 	return line
 }
 
-// distrust makes the next pass compare the contents of files that rsync would take for equal by
-// their size and time. changed is the old machine's time when the last pass began: a file may have
-// changed again right after it was read. written is this node's time of the last sync: after a
-// power cut a file may lack data although its time is right.
+// distrust makes the next pass compare the contents of files that rsync would consider equal by size and time.
+// changed is the old machine's time when the last pass began, because a file may have changed again right after it
+// was read. written is this node's time of the last sync, because after a power cut a file may lack data although
+// its time is correct.
 func distrust(root string, changed, written time.Time) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {

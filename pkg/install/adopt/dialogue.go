@@ -19,7 +19,7 @@ import (
 
 // Options are the argument and the options of `keepone adopt`.
 type Options struct {
-	Target     string // USER@HOST of the old machine; empty: that of the adoption that has begun, or it is asked for
+	Target     string // USER@HOST of the old machine; empty: that of the current adoption, or prompt for it
 	Service    string // empty: the only one
 	Size       string // of the image, such as 40G
 	Bandwidth  string // bytes per second, such as 50M
@@ -27,7 +27,7 @@ type Options struct {
 	SkipStores bool   // leave out the images of the datastores
 
 	Check, Undo, Commit, Resume bool     // at most one is set
-	Checked                     []string // with Undo: hosts that are not asked for their VMs
+	Checked                     []string // with Undo: hosts whose VMs are not checked
 }
 
 // Run is `keepone adopt`. It begins, continues, undoes or commits the adoption for a service,
@@ -107,7 +107,7 @@ func chooseService(ctx context.Context, c *console.Console, name string) (core.S
 	return *spec, snapshot.State.Services[spec.Name], nil
 }
 
-// beginAdoption inspects the old machine, and copies it unless only a check was asked for.
+// beginAdoption inspects the old machine, and copies it unless only a check was requested.
 func beginAdoption(ctx context.Context, c *console.Console, a *Adoption, spec core.ServiceSpec, o Options) error {
 	answers, err := dialogue.New(c, o.Answers, []string{"old", "size", "switch"})
 	if err != nil {
@@ -169,7 +169,7 @@ func optionalSize(text string) (uint64, error) {
 	return config.ParseSize(text)
 }
 
-// adoptionSize returns the size of the image. The proposal leaves room for as much again.
+// adoptionSize returns the size of the image. The proposal is about twice the size of the data.
 func adoptionSize(ctx context.Context, answers *dialogue.Answers, begun uint64, flag string, used uint64) (uint64, error) {
 	if begun > 0 { // the image exists
 		return begun, nil
@@ -273,8 +273,8 @@ func commitAdoption(ctx context.Context, c *console.Console, a *Adoption) error 
 	return nil
 }
 
-// copyProgress returns a function that prints the progress of the copy: on a terminal in one line,
-// otherwise every half a minute.
+// copyProgress returns a function that prints the progress of the copy: in one line on a terminal, and otherwise
+// every 30 seconds.
 func copyProgress(c *console.Console) func(Progress) {
 	every, end := 30*time.Second, "\n"
 	if c.Style().Width > 0 {

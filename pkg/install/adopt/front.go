@@ -17,7 +17,7 @@ import (
 type Front struct {
 	Host, Release, Architecture string
 
-	Version   string // of OpenNebula; empty: it does not answer
+	Version   string // of OpenNebula; empty if oned does not respond
 	User      string // user ID of the login
 	Greeting  string // what its shell prints before each command
 	Init      string
@@ -26,7 +26,7 @@ type Front struct {
 	Rsync     string
 	SSH       netip.Addr // address of the machine that the SSH connection uses
 	Addresses []Address
-	Resolver  string // what holds in a container of its resolv.conf; empty: it has no name server for others
+	Resolver  string // the part of its resolv.conf that works in a container; empty without a usable name server
 	// ResolverOfNode is true if Resolver is that of keepone's node, because the old machine has none.
 	ResolverOfNode bool
 	Mounts         []Mount
@@ -47,7 +47,7 @@ type Address struct {
 	Prefix netip.Prefix
 }
 
-// Mount is a mounted file system, or a folder of one. Used is 0 if it is not a local one.
+// Mount is a mounted file system, or a bind mount of a folder. Used is 0 for a remote file system.
 type Mount struct {
 	Source, Path, Type string
 	Used               uint64
@@ -62,7 +62,7 @@ type Size struct {
 	Bytes uint64
 }
 
-// Database is where OpenNebula has its data.
+// Database says where OpenNebula stores its data.
 type Database struct {
 	Backend string // sqlite, mysql or empty
 	Server  string
@@ -187,7 +187,8 @@ func parseMounts(mounts, sizes []string) []Mount {
 	return list
 }
 
-// sameFolder returns where the files of a mount are too. Of two equal mounts the later one is the copy.
+// sameFolder returns another path that shows the files of a mount, or "". Of two equal mounts, the later one
+// counts as the copy.
 func sameFolder(list []Mount, i int) string {
 	m := list[i]
 	if m.Path == "/" || !slices.Contains(diskTypes, m.Type) {

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 )
 
-// Guest is where a front-end has a VM.
+// Guest is the location of a VM according to a front-end.
 type Guest struct {
 	Host    string
 	Created int64 // Unix time; it tells two VMs with the same ID apart
@@ -47,8 +47,8 @@ func parseGuests(text string) (map[int]Guest, error) {
 	return all, nil
 }
 
-// compareGuests returns ErrGuests unless each host runs only VMs that the old front-end has there (I3). Its
-// database is that of the switch.
+// compareGuests returns ErrGuests unless each host runs only the VMs that the old front-end expects there (I3).
+// The old front-end's database dates from the switch.
 func (a *Adoption) compareGuests(ctx context.Context) error {
 	var elsewhere, failures, unasked []string
 	// Without the hosts of the old front-end's VMs, no running VM can be shown to be where it belongs.
@@ -86,8 +86,8 @@ func (a *Adoption) compareGuests(ctx context.Context) error {
 	return nil
 }
 
-// hosts returns the names of the old front-end's hosts, and of those that keepone's has got since. A front-end
-// without hosts starts no VM.
+// hosts returns the names of the old front-end's hosts, and of the hosts that were added to the new front-end
+// since. A front-end without hosts starts no VM.
 func (a *Adoption) hosts(ctx context.Context) []string {
 	all := a.Before.Pools["hosts"]
 	if len(all) == 0 {

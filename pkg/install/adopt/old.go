@@ -67,7 +67,7 @@ func (m Machine) Inspect(ctx context.Context) (Front, error) {
 	return f, nil
 }
 
-// version returns OpenNebula's version, and "" if it does not answer.
+// version returns OpenNebula's version, or "" if oned does not respond.
 func (m Machine) version(ctx context.Context) string {
 	session, err := m.session(ctx)
 	if err != nil {
@@ -97,8 +97,8 @@ func (m Machine) order(ctx context.Context, argv ...string) (string, error) {
 	return strings.TrimSpace(out), nil
 }
 
-// access gives the adoption a key of its own on the old machine, and keeps the machine's host keys.
-// So it can continue after a reboot of this node.
+// access installs a dedicated key on the old machine and saves the machine's host keys, so that the adoption can
+// continue after a reboot of this node.
 func (m Machine) access(ctx context.Context, id string) error {
 	if _, err := os.Stat(m.keyFile()); errors.Is(err, os.ErrNotExist) {
 		fresh := m.keyFile() + ".new"
@@ -160,7 +160,7 @@ func (m Machine) now(ctx context.Context) (time.Time, error) {
 	return time.Unix(seconds, 0), nil
 }
 
-// session returns the login of oneadmin, as OpenNebula's API wants it.
+// session returns the credentials of oneadmin in the format of OpenNebula's API.
 func (m Machine) session(ctx context.Context) (string, error) {
 	text, err := m.Run(ctx, nil, "cat", "/var/lib/one/.one/one_auth")
 	if err != nil {
@@ -169,7 +169,7 @@ func (m Machine) session(ctx context.Context) (string, error) {
 	return strings.TrimSpace(text), nil
 }
 
-// dial connects to oned on the old machine through SSH, whatever address it listens on.
+// dial connects to oned on the old machine through an SSH tunnel to its loopback address.
 func (m Machine) dial(ctx context.Context) (io.ReadWriteCloser, error) {
 	conn, err := m.client().Dial(ctx, "127.0.0.1:"+onedPort)
 	if err != nil {

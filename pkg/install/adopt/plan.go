@@ -27,8 +27,8 @@ type Plan struct {
 	Bytes    uint64  // to copy
 }
 
-// Units of the old machine, by what happens to them. Units that no pattern has stay on the old
-// machine only, so that no service runs twice.
+// Units of the old machine, by what happens to them. A unit that matches no pattern stays on the old machine only,
+// so that no service runs twice.
 var (
 	// Sunstone may run behind a web server, with its sessions in memcached.
 	frontUnits = regexp.MustCompile(`^(opennebula.*|mariadb.*|mysql.*|apache2|httpd|nginx|memcached|guacd)\.(service|socket|timer)$`)
@@ -37,8 +37,8 @@ var (
 		`getty@.*|serial-getty@.*|console-getty|e2scrub.*|fstrim|logrotate|apt-daily.*|dpkg-db-backup|man-db|dnf-makecache|unattended-upgrades|postfix.*|exim4.*|keepone-adopt.*)\.(service|socket|timer)$`)
 )
 
-// hardwareUnits need a machine of their own. keepone sets the addresses of the container, and the
-// node sets the clock.
+// hardwareUnits work only outside a container. keepone sets the addresses of the container, and the node sets the
+// clock.
 var hardwareUnits = []string{
 	"systemd-networkd.service", "systemd-networkd.socket", "systemd-networkd-wait-online.service", "networking.service", "NetworkManager.service",
 	"NetworkManager-wait-online.service", "network.service", "ifupdown-wait-online.service", "systemd-udevd.service", "systemd-udevd-control.socket",
@@ -102,7 +102,7 @@ func (p *Plan) note(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
-// refuseMachine returns why this machine can't be adopted by orders to its systemd.
+// refuseMachine returns the reasons why the adoption can't control this machine through its systemd.
 func refuseMachine(f Front) []string {
 	var p Plan
 	if f.User != "0" {
@@ -154,7 +154,7 @@ func isLoopback(host string) bool {
 	return err == nil && address.IsLoopback()
 }
 
-// addresses decides which addresses the old machine gives away.
+// addresses decides which addresses move from the old machine to the container.
 func (p *Plan) addresses(f Front, service core.ServiceSpec) {
 	var own []netip.Addr
 	for _, prefix := range service.Network.Addresses {

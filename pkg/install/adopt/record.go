@@ -15,16 +15,16 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Step is how far an adoption is. A step is on disk before its first effect.
+// Step is the progress of an adoption. A step is saved to disk before its first effect.
 type Step string
 
 // The steps of an adoption.
 const (
 	Copying   Step = "copying"   // the old front-end runs, or starts again by itself
-	Switching Step = "switching" // all data is in the volume, and the old machine is asked to give way
+	Switching Step = "switching" // all data is in the volume, and the old machine is told to hand over
 	Moved     Step = "moved"     // the old front-end does not start again, and keepone may start its own
 	Starting  Step = "starting"  // the volume is complete, and keepone starts its front-end
-	Running   Step = "running"   // keepone runs the front-end, and there is a way back
+	Running   Step = "running"   // keepone runs the front-end, and an undo is possible
 	Undoing   Step = "undoing"   // keepone's front-end stops, then the old one starts
 )
 
@@ -36,7 +36,7 @@ type Record struct {
 	Step    Step
 	Began   time.Time
 	Size    uint64       // of the volume
-	Yield   []netip.Addr // addresses that the old machine gives away
+	Yield   []netip.Addr // addresses that move to the container
 	Before  Answers      // of OpenNebula, right before the switch
 	Changed time.Time    // old machine's time when the last pass of the copy began
 	Written time.Time    // this node's time of the last sync of the volume
@@ -91,7 +91,8 @@ func (r Record) save(dir string) error {
 	return nil
 }
 
-// forget removes the adoption's directory. The record goes first, so that no half of it is left.
+// forget removes the adoption's directory. It removes the record first, so that an interruption leaves no record
+// without its keys.
 func forget(dir string) error {
 	if err := os.Remove(filepath.Join(dir, recordFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove adoption: %w", err)

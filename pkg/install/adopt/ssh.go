@@ -25,8 +25,8 @@ const (
 	exitTimeout = 5 * time.Second
 )
 
-// ErrUnreachable is returned if the old machine can't be reached over SSH. A command may have been
-// carried out there nevertheless.
+// ErrUnreachable is returned if the old machine can't be reached over SSH. The command may have run there
+// nevertheless.
 var ErrUnreachable = errors.New("the old machine can't be reached over SSH")
 
 // exitError is returned for a command that failed on the old machine.
@@ -54,7 +54,7 @@ func CheckPrograms() error {
 	return nil
 }
 
-// CheckTarget refuses a target that ssh or rsync would take for something else.
+// CheckTarget refuses a target that ssh or rsync would misread, for example as an option.
 func CheckTarget(target string) error {
 	host := target[strings.LastIndex(target, "@")+1:]
 	switch {
@@ -140,7 +140,7 @@ func lastLine(text string) string {
 // Close closes the shared connection.
 func (m Machine) Close() { m.client().Close() }
 
-// rsyncHost returns the target as rsync wants it before a path.
+// rsyncHost returns the target in the form that rsync expects before a path.
 func (m Machine) rsyncHost() string {
 	user, host, found := strings.Cut(m.Target, "@")
 	if !found {
@@ -155,7 +155,7 @@ func (m Machine) rsyncHost() string {
 	return host
 }
 
-// child makes a program end with this process, so that it does not keep the volume mounted.
+// child makes the kernel terminate a program when this process exits, so that it does not keep the volume mounted.
 func child(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 }

@@ -58,7 +58,7 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
 			abort(err)
 			return err
 		}
-		return nil // lost orders are repeated, and the old machine decides at the switch
+		return nil // the next renewal repeats a lost one, and the old machine decides at the switch
 	})
 	err := c.pass(ctx, filepath.Join(mount, "rootfs"), true)
 	if err == nil {
@@ -102,8 +102,8 @@ func (a *Adoption) Continue(ctx context.Context) error {
 	return err
 }
 
-// move asks the old machine to give way until it has answered. Its answer decides, and not what
-// this node expects.
+// move repeats the handover command until the old machine responds. Only that response decides whether the switch
+// has happened.
 func (a *Adoption) move(ctx context.Context) error {
 	m := a.machine()
 	for end := time.Now().Add(silence); ; {
@@ -125,7 +125,7 @@ func (a *Adoption) move(ctx context.Context) error {
 	}
 }
 
-// start starts keepone's front-end, and compares its answers with those of the old one.
+// start starts keepone's front-end, and compares its objects with those of the old one.
 func (a *Adoption) start(ctx context.Context) error {
 	if a.Step == Moved { // once it has started, keepone refuses changes to its volume
 		if err := a.Cluster.Mark(ctx, a.ID, true); err != nil {
@@ -159,7 +159,7 @@ func (a *Adoption) start(ctx context.Context) error {
 // ErrMissing is returned if the new front-end lacks objects that the old one had.
 var ErrMissing = errors.New("the new front-end lacks objects of the old one")
 
-// awaitAnswers asks the new front-end until it answers.
+// awaitAnswers polls the new front-end until it responds.
 func (a *Adoption) awaitAnswers(ctx context.Context, session string) (Answers, error) {
 	for end := time.Now().Add(silence); ; {
 		after, err := ask(ctx, direct(a.Address), session)
@@ -178,7 +178,7 @@ func (a *Adoption) awaitAnswers(ctx context.Context, session string) (Answers, e
 func (a *Adoption) Undo(ctx context.Context) error {
 	m := a.machine()
 	defer m.Close()
-	// An old machine that can't be reached must not end the front-end that runs.
+	// Check the old machine first. If it is unreachable, the running front-end must not be stopped.
 	if _, err := m.order(ctx, "state"); err != nil && !errors.Is(err, errNotInstalled) {
 		return err
 	}
@@ -203,7 +203,7 @@ func (a *Adoption) Undo(ctx context.Context) error {
 	return errors.Join(forget(a.Dir), a.Cluster.Resume(ctx, false))
 }
 
-// stopNew stops keepone's front-end for good. After it the old one may start.
+// stopNew stops keepone's front-end permanently. Afterwards the old one may start.
 func (a *Adoption) stopNew(ctx context.Context) error {
 	if err := a.Cluster.Stop(ctx); err != nil {
 		return err
@@ -217,7 +217,7 @@ func (a *Adoption) stopNew(ctx context.Context) error {
 	return a.Cluster.Stop(ctx) // I1: it may have been started right before the mark
 }
 
-// Commit removes the way back. The old machine keeps its front-end off.
+// Commit makes the adoption final, so that it can't be undone. The old front-end stays disabled.
 func (a *Adoption) Commit(ctx context.Context) error {
 	m := a.machine()
 	defer m.Close()

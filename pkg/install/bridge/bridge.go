@@ -19,7 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 )
 
-// ErrByHand means that a person must create the bridge.
+// ErrByHand means that an operator must create the bridge manually.
 var ErrByHand = errors.New("keepone can't create this bridge")
 
 // Plan is a change that was not made yet.
@@ -35,7 +35,7 @@ type Plan struct {
 	Addresses []netip.Prefix
 	// Gateways are those of the default routes through the port.
 	Gateways []netip.Addr
-	// Neighbours are machines that may answer on the network.
+	// Neighbours are machines on the network that may respond to a check.
 	Neighbours []netip.Addr
 }
 

@@ -23,14 +23,14 @@ const (
 	askLimit = 10 * time.Second
 	// commandLimit is longer than ifup waits for a DHCP server, a minute.
 	commandLimit = 90 * time.Second
-	// workLimit is longer than a switch with spanning tree needs to use a port again, 30 to 50 s.
+	// workLimit is longer than a switch with spanning tree takes to forward on a port again, 30 to 50 s.
 	workLimit = 75 * time.Second
-	// Limit bounds the change with its check. A revert after that takes as long at most.
+	// Limit is the timeout of the change including its check. A revert afterwards has the same timeout.
 	Limit     = 5 * time.Minute
 	pollEvery = time.Second
 )
 
-// ErrReverted means that the network did not work with the bridge, and that it is as it was.
+// ErrReverted means that the network did not work with the bridge, and that the old configuration was restored.
 var ErrReverted = errors.New("the network did not work with the bridge, so the change was undone")
 
 // Change is a plan in a folder of its own, so that another process can revert it after a crash.
@@ -133,7 +133,7 @@ func (c Change) Revert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_ = runAll(ctx, p.Undo, true) // a part that was not made can't be undone
+	_ = runAll(ctx, p.Undo, true) // fails for the steps that had not run
 	var errs []error
 	for _, f := range p.Files {
 		if f.Created {
@@ -154,7 +154,7 @@ func (c Change) Revert(ctx context.Context) error {
 	return c.mark(reverted)
 }
 
-// additions is the end of a folder whose files add to a file of networkd.
+// additions is the suffix of a drop-in folder of networkd.
 const additions = ".d"
 
 func (p Plan) apply(ctx context.Context) error {
@@ -173,7 +173,7 @@ func (p Plan) apply(ctx context.Context) error {
 	return runAll(ctx, p.After, false)
 }
 
-// runAll runs commands in order. It ends at the first one that fails, unless all is set.
+// runAll runs commands in order. It stops at the first failure, unless all is set.
 func runAll(ctx context.Context, commands [][]string, all bool) error {
 	var errs []error
 	for _, argv := range commands {
@@ -207,8 +207,7 @@ func (p Plan) await(ctx context.Context) error {
 	}
 }
 
-// works returns an error unless the bridge has the port's addresses and default routes, and a
-// neighbour answers.
+// works returns an error unless the bridge has the port's addresses and default routes, and a neighbour responds.
 func (p Plan) works(ctx context.Context) error {
 	host, err := hostnet.Read()
 	if err != nil {
@@ -234,15 +233,15 @@ func (p Plan) works(ctx context.Context) error {
 	return nil
 }
 
-// has reports whether an interface has an address. Of IPv6 the network is enough: an address that the
-// kernel made itself may differ on a bridge.
+// has reports whether an interface has an address. For IPv6 the same network is enough, because an autoconfigured
+// address may differ on a bridge.
 func has(addresses []netip.Prefix, wanted netip.Prefix) bool {
 	return wanted.Addr().IsLinkLocalUnicast() || slices.ContainsFunc(addresses, func(is netip.Prefix) bool {
 		return is == wanted || (wanted.Addr().Is6() && is.Masked() == wanted.Masked())
 	})
 }
 
-// enough neighbours are asked. A busy network has hundreds.
+// enough is the number of neighbours that are checked. A busy network has hundreds.
 const enough = 8
 
 func answering(ctx context.Context, through string, neighbours []netip.Addr) []netip.Addr {

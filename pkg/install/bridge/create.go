@@ -60,8 +60,8 @@ func LocalChange() Change {
 	return Change{Dir: filepath.Join(config.DefaultNode().DataDir, "bridge")}
 }
 
-// runInUnit makes the change in a systemd unit. It continues if this process ends with its SSH
-// session, and systemd runs the second command if the first one dies.
+// runInUnit makes the change in a systemd unit, which continues if this process dies with its SSH session. systemd
+// runs the second command if the first one dies.
 func runInUnit(ctx context.Context, c *console.Console, plan Plan) error {
 	change := LocalChange()
 	if err := change.Save(plan); err != nil {
@@ -74,7 +74,7 @@ func runInUnit(ctx context.Context, c *console.Console, plan Plan) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*Limit)
 	defer cancel()
 	_, err = drive.Run(ctx, "systemd-run", "--unit=keepone-bridge", "--description=Create the bridge "+plan.Bridge, "--wait", "--collect", "--quiet",
-		// A DHCP client that ifup starts stays.
+		// A DHCP client that ifup starts must keep running.
 		"--property=KillMode=process", "--property=RuntimeMaxSec="+fmt.Sprint(int((2*Limit).Seconds())),
 		"--property=TimeoutStopSec="+fmt.Sprint(int(Limit.Seconds())),
 		"--property=ExecStopPost="+program+" bridge revert", program, "bridge", "apply")

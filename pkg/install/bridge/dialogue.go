@@ -81,7 +81,7 @@ func offer(ctx context.Context, a *dialogue.Answers, name string) (failed bool, 
 	return false, nil
 }
 
-// askPort asks for the interface that has the front-end's network. It returns "" if none suits.
+// askPort asks for the interface on the front-end's network. It returns "" if none is suitable.
 func askPort(ctx context.Context, a *dialogue.Answers, host hostnet.Host, name string) (string, error) {
 	uplink := host.Uplink()
 	if uplink == nil {

@@ -104,7 +104,7 @@ func sourced(from string, words []string) []string {
 		if words[0] == "source-directory" {
 			pattern = filepath.Join(pattern, "*")
 		}
-		found, _ := filepath.Glob(pattern) // a wrong pattern names nothing
+		found, _ := filepath.Glob(pattern) // an invalid pattern matches nothing
 		for _, path := range found {
 			name := filepath.Base(path)
 			ignored := words[0] == "source-directory" && strings.Trim(strings.ToLower(name), "abcdefghijklmnopqrstuvwxyz0123456789_-") != ""
@@ -165,7 +165,7 @@ var (
 	}
 	// cableOptions belong to the card, bond or VLAN below the bridge.
 	cableOptions = []string{"hwaddress", "mtu", "link-speed", "link-duplex", "bond", "slaves"}
-	// hooks are commands. What they do decides where they belong.
+	// hooks are options that run commands. The command decides whether a hook moves to the bridge.
 	hooks = []string{"up", "post-up", "pre-up", "down", "pre-down", "post-down"}
 )
 

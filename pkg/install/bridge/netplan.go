@@ -85,8 +85,8 @@ func valueOf(mapping *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// findNetplan returns netplan's name of the port and its settings. A card may have another name there,
-// and get the kernel's by set-name.
+// findNetplan returns netplan's name of the port, and its settings. That name may differ from the kernel's, which
+// set-name then defines.
 func findNetplan(network *yaml.Node, port string) (id string, settings *yaml.Node, err error) {
 	for _, kind := range []string{"ethernets", "bonds", "vlans"} {
 		group := valueOf(network, kind)
@@ -111,8 +111,8 @@ func findNetplan(network *yaml.Node, port string) (id string, settings *yaml.Nod
 	return "", nil, nil
 }
 
-// netplan plans the change in the file of netplan that configures the port. netplan has no setting for the
-// identity towards DHCP servers, so networkd gets it from a file that adds to netplan's.
+// netplan plans the change in the netplan file that configures the port. netplan has no setting for the DHCP
+// client's identity, so a drop-in file passes it to networkd.
 func (p Plan) netplan(dir, mac string, was link) (Plan, error) {
 	p.Tool = "netplan"
 	paths, err := filepath.Glob(filepath.Join(dir, "*.yaml"))

@@ -11,19 +11,18 @@ import (
 	"strings"
 )
 
-// networkdDir has the files of systemd-networkd that a person writes.
+// networkdDir contains the administrator's files for systemd-networkd.
 const networkdDir = "/etc/systemd/network"
 
-// link is what `networkctl status` says of an interface.
+// link is what `networkctl status` reports about an interface.
 type link struct {
 	file string // from which it is configured; empty: networkd does not manage it
-	// with which it asks DHCP servers for its addresses, in decimal; empty: it does not
+	// the interface's DHCP identities, in decimal; empty without DHCP
 	iaid, iaid6 string
 }
 
-// dhcpIdentity has the settings with which DHCP servers give the bridge the addresses of the link.
-// networkd makes the default identity of a card from its place in the machine, and that of a bridge from
-// its MAC address.
+// dhcpIdentity returns the settings with which DHCP servers give the link's addresses to the bridge. networkd
+// derives the default identity of a card from its slot, and that of a bridge from its MAC address.
 func (l link) dhcpIdentity() []section {
 	var all []section
 	if l.iaid != "" {
@@ -97,7 +96,7 @@ func parseUnit(text string) []section {
 var (
 	// portSections belong to the interface below the bridge (systemd.network(5)).
 	portSections = []string{"Link", "SR-IOV", "QDisc", "CAN"}
-	// portSettings do too, of those in [Network].
+	// portSettings are the keys in [Network] that belong to the interface below the bridge.
 	portSettings = []string{"VLAN", "MACVLAN", "MACVTAP", "IPVLAN", "IPVTAP", "LLDP", "EmitLLDP", "BindCarrier", "Description"}
 )
 

@@ -18,9 +18,9 @@ import (
 
 // Options say for which pools the script is written.
 type Options struct {
-	Document  string   // file with a cluster document; empty: the present one, and Ceph is asked
+	Document  string   // file with a cluster document; empty: use the current one, and query Ceph
 	Pools     []string // further ones, each POOL or POOL/NAMESPACE
-	ReadPools []string // that keepone only looks at
+	ReadPools []string // that keepone only reads
 }
 
 // Print prints the script of `keepone ceph setup`. It changes nothing.
@@ -98,8 +98,8 @@ func readOnly(pools []string) (uses []ceph.Use) {
 	return uses
 }
 
-// AllowReading lets keepone's user read the pools, if this node has the key of Ceph's administrator. It returns
-// false if it has not. The user keeps its other caps.
+// AllowReading lets keepone's user read the pools. It returns false if this node lacks the key of Ceph's
+// administrator. The user keeps its other caps.
 func AllowReading(ctx context.Context, c *console.Console, pools []string) (bool, error) {
 	node, err := c.NodeSettings()
 	if err != nil {

@@ -14,11 +14,12 @@ import (
 type Script struct {
 	User string // without "client."
 	Uses []ceph.Use
-	// Unknown is why only the pools of the cluster document are known; empty: all are.
+	// Unknown is the reason why only the pools of the cluster document are known. It is empty if all pools are
+	// known.
 	Unknown string
 	// Settings are the recommended ones; none if Ceph runs on other machines.
 	Settings []ceph.Setting
-	// Elsewhere: Ceph may run on other machines. The settings are comments then.
+	// Elsewhere means that Ceph may run on other machines. The settings are then commented out.
 	Elsewhere bool
 }
 
@@ -49,8 +50,8 @@ func (s Script) Text() string {
 	return b.String()
 }
 
-// user writes the commands for the user. `ceph auth get-or-create` refuses other caps for a user
-// that exists, so the caps are set apart.
+// user writes the commands that create the user. They set the caps in a separate command, because `ceph auth
+// get-or-create` refuses to change the caps of an existing user.
 func (s Script) user(b *strings.Builder) {
 	caps, keyring := ceph.NewCaps(s.Uses), "/etc/ceph/ceph.client."+s.User+".keyring"
 	comment(b, "", fmt.Sprintf("The user client.%s. It keeps its key, and these caps replace all that it has. They allow it to:", s.User))

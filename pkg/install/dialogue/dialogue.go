@@ -25,7 +25,7 @@ type Question struct {
 	Text     string             // such as "Address of the BMC"
 	Proposal string             // the answer of an operator who only presses Enter; empty: there is none
 	Source   string             // where the proposal comes from, such as "from /dev/ipmi0"
-	Check    func(string) error // refuses an answer; may be nil
+	Check    func(string) error // validates an answer; may be nil
 }
 
 // Answers returns the values that init, join and adopt need. It uses the answers file first. On a
@@ -141,7 +141,7 @@ func (a *Answers) Detected(q Question) (string, error) {
 	return answer, nil
 }
 
-// note remembers where an answer comes from, if it is not the proposal.
+// note records the source of an answer: that of the proposal if it was accepted, and otherwise elsewhere.
 func (a *Answers) note(q Question, answer, elsewhere string) {
 	if a.Sources == nil {
 		a.Sources = map[string]string{}
@@ -181,18 +181,18 @@ func (a *Answers) Agree(ctx context.Context, key, text string) (bool, error) {
 	return a.AgreeOr(ctx, key, text, "no")
 }
 
-// AgreeOr is Agree with the answer that holds if nothing is asked.
+// AgreeOr is like Agree, with a default answer for runs without a prompt.
 func (a *Answers) AgreeOr(ctx context.Context, key, text, unasked string) (bool, error) {
 	return a.choose(ctx, key, text, "yes", unasked)
 }
 
-// Doubt is Agree for a yes that may do harm. Enter means no.
+// Doubt is like Agree, for a change that may do harm. Enter means no.
 func (a *Answers) Doubt(ctx context.Context, key, text string) (bool, error) {
 	return a.choose(ctx, key, text, "no", "no")
 }
 
-// choose asks for yes or no. asked is the answer of an operator who presses Enter, unasked the one
-// that holds if nothing is asked.
+// choose asks for yes or no. asked is the answer of an operator who presses Enter. unasked is the answer in a run
+// without a prompt.
 func (a *Answers) choose(ctx context.Context, key, text, asked, unasked string) (bool, error) {
 	q := Question{Key: key, Text: text + " (yes or no)", Proposal: asked, Check: func(answer string) error {
 		if !slices.Contains([]string{"yes", "y", "true", "no", "n", "false"}, strings.ToLower(answer)) {
@@ -207,8 +207,8 @@ func (a *Answers) choose(ctx context.Context, key, text, asked, unasked string) 
 	return err == nil && slices.Contains([]string{"yes", "y", "true"}, strings.ToLower(answer)), err
 }
 
-// Again lets an operator correct a problem that was printed. It returns false if the answers shall
-// stay as they are, and always if nothing is asked.
+// Again lets an operator correct a problem that was printed. It returns false if the operator keeps the answers,
+// and in a run without a prompt.
 func (a *Answers) Again(ctx context.Context, key, what string) (bool, error) {
 	if !a.Asks {
 		return false, nil
@@ -256,7 +256,7 @@ func (a *Answers) Password(ctx context.Context, q Question) (string, error) {
 	}
 }
 
-// Know sets answers that need no question. It refuses an answers file that differs.
+// Know sets answers that need no question. It returns an error if the answers file contradicts them.
 func (a *Answers) Know(known map[string]string) error {
 	for key, value := range known {
 		if given, ok := a.Given[key]; ok && strings.ReplaceAll(given, " ", "") != value {
@@ -267,5 +267,5 @@ func (a *Answers) Know(known map[string]string) error {
 	return nil
 }
 
-// Later is the answer that continues without what is missing.
+// Later is the answer that skips a step and leaves it to the operator.
 const Later = "later"

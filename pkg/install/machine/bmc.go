@@ -50,7 +50,7 @@ func (q *bmcQuestions) ask(ctx context.Context) (*core.BMCSpec, error) {
 	}
 }
 
-// askOnce returns the settings, and whether nothing is known that is wrong with them.
+// askOnce returns the settings, and false if they are known to be wrong.
 func (q *bmcQuestions) askOnce(ctx context.Context) (spec *core.BMCSpec, works bool, err error) {
 	var local localbmc.BMC
 	var ports []localbmc.Port
@@ -98,9 +98,9 @@ func (q *bmcQuestions) askOnce(ctx context.Context) (spec *core.BMCSpec, works b
 	return spec, works, err
 }
 
-// offerGUID adds the GUID that the BMC has reported over the network, if it is certainly that of
-// this machine: it is the system UUID, or the operator says so. I3: with the GUID of another
-// machine, that one would be powered off, and prove this one harmless.
+// offerGUID adds the GUID that the BMC reported over the network, if it certainly belongs to this machine: it
+// equals the system UUID, or the operator confirms it. I3: with the GUID of another machine, a fence would power
+// off that machine and count this one as harmless.
 func (q *bmcQuestions) offerGUID(ctx context.Context, spec *core.BMCSpec, guid string) error {
 	guid = q.uniqueGUID(guid)
 	if guid == "" {
@@ -118,14 +118,14 @@ func (q *bmcQuestions) offerGUID(ctx context.Context, spec *core.BMCSpec, guid s
 	return err
 }
 
-// mayLogIn reports whether a password can be had: typed, given, or of a user that may be created.
+// mayLogIn reports whether a password is available: from a prompt, from the answers file, or by creating a user.
 func (q *bmcQuestions) mayLogIn() bool {
 	mayCreateUser := q.a.Given["bmc-create-user"] == "true" || q.a.Given["bmc-create-user"] == "yes"
 	return q.a.Asks || q.a.Given["bmc-password"] != "" || mayCreateUser
 }
 
-// read returns the BMC's ports. If it can't be read it prints the reason, for a person only: the
-// machine may have no BMC.
+// read returns the BMC's network ports. If the BMC can't be read, it prints the reason at a terminal only, because
+// the machine may have no BMC.
 func (q *bmcQuestions) read(ctx context.Context) (localbmc.BMC, []localbmc.Port) {
 	local, err := q.open(ctx)
 	var ports []localbmc.Port
@@ -250,8 +250,8 @@ func (q *bmcQuestions) typedUser(ctx context.Context, spec *core.BMCSpec) (err e
 	}
 }
 
-// uniqueGUID returns the GUID unless another BMC of the cluster has it too. Some boards are all
-// alike.
+// uniqueGUID returns the GUID, or "" if another BMC of the cluster reports the same one. Some models have one GUID
+// for all boards.
 func (q *bmcQuestions) uniqueGUID(guid string) string {
 	for _, node := range q.cluster.Nodes {
 		if node.BMC != nil && ipmi.SameGUID(guid, node.BMC.GUID) {
@@ -261,9 +261,9 @@ func (q *bmcQuestions) uniqueGUID(guid string) string {
 	return guid
 }
 
-// tryLogin logs in to the BMC over the network. Many BMCs share a network card with their node and
-// do not answer it, which is no problem: the other nodes need them. It returns the GUID that the
-// BMC reports, and false if the settings are certainly wrong.
+// tryLogin logs in to the BMC over the network. It returns the GUID that the BMC reports, and false if the
+// settings are certainly wrong. An unreachable BMC is acceptable: many share a network card with their node and
+// can't be reached from it, and only the other nodes need them.
 func (q *bmcQuestions) tryLogin(ctx context.Context, spec *core.BMCSpec) (guid string, works bool, err error) {
 	guid, err = q.login(ctx, *spec)
 	if errors.Is(err, ipmi.ErrCipher) && spec.CipherSuite != 3 {
@@ -300,7 +300,7 @@ func (q *bmcQuestions) tryLogin(ctx context.Context, spec *core.BMCSpec) (guid s
 	return guid, true, nil
 }
 
-// logIn tries what a fence needs but the order itself.
+// logIn tests everything that a fence needs except the power-off itself.
 func logIn(ctx context.Context, spec core.BMCSpec) (string, error) {
 	bmc, err := ipmi.New(ipmi.Config{
 		Address: spec.Address, User: spec.User, Password: ipmi.Password(spec.Password), CipherSuite: spec.CipherSuite,

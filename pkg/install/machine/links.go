@@ -116,8 +116,8 @@ func (m *Machine) checkLinks(links []netip.Addr, cluster core.Spec) error {
 	return nil
 }
 
-// warnOfCephSource reports an address that Ceph sees this node with and that is not among its
-// links. keepone could not cut off its storage client.
+// warnOfCephSource prints a warning if Ceph sees this node at an address that is not among its links. keepone
+// could not cut off such a storage client.
 func (m *Machine) warnOfCephSource(links []netip.Addr) {
 	text, err := os.ReadFile(config.DefaultNode().Ceph.Conf)
 	if err != nil {

@@ -1,6 +1,5 @@
-// Package machine finds out what the cluster document needs to have about this machine: its name,
-// its links and its BMC. It also offers to prepare the machine: bridges, firewall, watchdog and
-// group.
+// Package machine collects this machine's settings for the cluster document: its name, its links and its BMC. It
+// also offers to prepare the machine: bridges, firewall, watchdog and group.
 package machine
 
 import (
@@ -30,7 +29,7 @@ type Machine struct {
 	Watchdog string
 }
 
-// New returns this machine. Each change of it needs a yes among the answers.
+// New returns this machine. Every change to it needs the operator's consent in the answers.
 func New(a *dialogue.Answers) *Machine { return &Machine{c: a.Console, a: a} }
 
 // Describe asks for this node's section of the cluster document, and prepares this machine for

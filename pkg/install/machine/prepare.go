@@ -20,8 +20,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
-// Prepare prints what this machine lacks for keepone, and offers to change it. It prints nothing
-// about what is fine.
+// Prepare prints what this machine lacks for keepone, and offers to correct it. It prints nothing about checks
+// that pass.
 func (m *Machine) Prepare(ctx context.Context, node core.NodeSpec, cluster core.Spec) error {
 	if err := bridge.OfferMissing(ctx, m.a, node, cluster); err != nil {
 		return err
@@ -121,7 +121,7 @@ func neededAccess(host hostnet.Host, links []netip.Addr) []firewall.Access {
 // readers is the group whose members can read the cluster's state.
 const readers = "keepone"
 
-// joinGroup offers the user who called sudo the access without it.
+// joinGroup offers to add the user who ran sudo to the group of readers.
 func (m *Machine) joinGroup(ctx context.Context) error {
 	person, err := user.Lookup(os.Getenv("SUDO_USER"))
 	if err != nil || person.Uid == "0" {

@@ -15,8 +15,8 @@ const (
 	softdog         = "Software Watchdog" // a kernel timer; its module has to be loaded at boot
 )
 
-// offerWatchdog offers to let keepone use a free watchdog of this machine. Enter means no: it
-// resets the node with all its guests.
+// offerWatchdog offers to let keepone use a free watchdog of this machine. The default is no, because a watchdog
+// resets the node with all its VMs.
 func (m *Machine) offerWatchdog(ctx context.Context, devices []watchdog.Found) error {
 	m.Watchdog = ""
 	if file, err := config.LoadNode(m.c.NodeFile); err == nil && file.Watchdog.Device != "" {

@@ -98,7 +98,7 @@ func (a *adder) add(ctx context.Context, node sshNode) error {
 	}
 }
 
-// tryAdd does the steps that are left. connected reports whether the node has answered at all.
+// tryAdd performs the remaining steps. connected reports whether the node was reachable.
 func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err error) {
 	out, err := node.run(ctx, connectLimit, nil, factsScript)
 	if err != nil {
@@ -123,8 +123,8 @@ func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err e
 	return true, a.join(ctx, node, a.invitation)
 }
 
-// canRepeat reports whether the same steps may succeed later. An answer of the operator, a refusal
-// and a wrong argument stay as they are.
+// canRepeat reports whether the same steps may succeed later. They can't after an operator's decision, a refusal
+// or an invalid argument.
 func canRepeat(err error) bool {
 	var exit *exec.ExitError
 	switch {
@@ -160,8 +160,7 @@ func (a *adder) install(ctx context.Context, node sshNode) error {
 	return err
 }
 
-// working prints what is being done, and every few seconds that it still is. The returned function
-// ends that.
+// working prints the current step, and a sign of progress every few seconds until the returned function is called.
 func (a *adder) working(what string) (done func()) {
 	const every = 15 * time.Second
 	a.c.Printf("  %s\n", what)
@@ -222,7 +221,7 @@ func (a *adder) join(ctx context.Context, node sshNode, line string) error {
 	return nil
 }
 
-// machineFacts are what two nodes need to have in common, and whether one is a member.
+// machineFacts contains the properties that all nodes must share, and whether a node is a member.
 type machineFacts struct {
 	release, architecture, version string // version is that of keepone; empty: not installed
 	root, member                   bool

@@ -20,7 +20,7 @@ type GuardStep func(ctx context.Context, names []string) (name, conf string, err
 // GuardSteps are the cluster's part of AddGuards and RemoveGuards.
 type GuardSteps struct {
 	Conf   GuardStep
-	Add    GuardStep // returns when the nodes hear the guard
+	Add    GuardStep // returns when the nodes receive the guard's heartbeats
 	Remove GuardStep
 }
 
@@ -36,7 +36,8 @@ const (
 	watchUnitFile = "/etc/systemd/system/" + watchUnit
 )
 
-// guardUnitText has the priorities of keepone-guard.service. Such a guard stops nothing, so it may see less.
+// guardUnitText has the same priorities as keepone-guard.service. The guard of a standalone host stops no
+// services, so its sandbox is stricter.
 const guardUnitText = `# Installed by "keepone host add". If this unit is stopped and the front-end can't log in here, the host
 # is powered off. "keepone host remove" removes it safely.
 [Unit]
@@ -146,8 +147,8 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 	})
 }
 
-// RemoveGuards removes keepone-guard from each target. The cluster comes first: it would power off a host whose
-// heartbeats end.
+// RemoveGuards removes keepone-guard from each target. It tells the cluster first, because the cluster would power
+// off a host whose heartbeats stop.
 func RemoveGuards(ctx context.Context, c *console.Console, targets []string, steps GuardSteps) error {
 	return eachHost(c, targets, "remove", func(host sshNode) error {
 		names, unreachable := checkHost(ctx, host)

@@ -18,9 +18,8 @@ type secretFiles struct {
 	close func()
 }
 
-// secretsScript reads the two files from standard input, each as a line of base64. It prints their
-// folder and removes it when its standard input ends: when the session is closed, and also when the
-// connection is lost. $1 limits that to seconds.
+// secretsScript reads the two files from standard input, each as a line of base64, and prints their folder. It
+// removes the folder when standard input is closed, which includes a lost connection, or after $1 seconds.
 const secretsScript = `umask 077 && dir=$(mktemp -d /run/keepone-join.XXXXXX) || exit 1
 trap 'rm -rf "$dir"' EXIT
 trap 'exit 1' HUP INT TERM PIPE
@@ -31,8 +30,8 @@ done
 echo "$dir"
 timeout "$1" cat >/dev/null`
 
-// putSecrets writes the join line and the answers, which may be empty, to the node. Only root can
-// read them. They are removed by close, or when the connection ends.
+// putSecrets writes the join line and the answers, which may be empty, to the node. Only root can read them. They
+// are removed by close, or when the connection is lost.
 func (n sshNode) putSecrets(ctx context.Context, line, answers string) (secretFiles, error) {
 	const closeTimeout = 10 * time.Second
 	// The session outlives this function, so its timeouts are timers and not a deadline.

@@ -16,13 +16,13 @@ import (
 const (
 	// bmcEvery is the average pause between two checks of every BMC.
 	bmcEvery = 30 * time.Second
-	// bmcLimit bounds one check of all BMCs, which are asked at the same time.
+	// bmcLimit applies to one check of all BMCs, which are queried in parallel.
 	bmcLimit = fence.CallLimit
 	// firstBMC spreads the first checks of the nodes: a BMC has only a few sessions.
 	firstBMC = 2 * time.Second
 )
 
-// BMCReader asks the nodes' BMCs. *fence.Reader is one.
+// BMCReader queries the nodes' BMCs. *fence.Reader implements it.
 type BMCReader interface {
 	Update(nodes []core.NodeSpec)
 	Ready(ctx context.Context, node core.NodeName, nodes fence.Nodes) error
@@ -51,9 +51,9 @@ func NewBMCs(
 	return &BMCs{self: self, reader: reader, nodes: nodes, watch: watch, changed: changed, problems: map[core.NodeName]string{}, failing: map[core.NodeName]time.Time{}}
 }
 
-// Watch checks every BMC when the cluster document changes, and again and again until ctx ends. So a
-// wrong password is known long before a fence needs it. It also checks them when a proof is refuted, so that a
-// device that is still wrong is distrusted before it can give another proof (I3).
+// Watch checks every BMC periodically and when the cluster document changes, until ctx is cancelled. A wrong
+// password is therefore known long before a fence needs it. Watch also checks the BMCs when a proof is refuted, so
+// that a device that is still wrong is distrusted before it can give another proof (I3).
 func (b *BMCs) Watch(ctx context.Context) {
 	join := clock.Go(ctx, func(ctx context.Context) {
 		b.reader.Watch(ctx, b.self, bmcEvery, b.nodes, func(node core.NodeName, err error) {
@@ -105,8 +105,8 @@ func (b *BMCs) CheckNow(ctx context.Context) map[core.NodeName]string {
 	return b.Problems(state.Spec.Machines())
 }
 
-// bmcsToCheck returns the other nodes whose BMCs can be checked now. A BMC answers one call after the
-// other, so the BMC of a node that this one is fencing is left to the fence.
+// bmcsToCheck returns the other nodes whose BMCs can be checked now. It omits a node that this one is fencing,
+// because a BMC handles one call at a time and the check would delay the fence.
 func bmcsToCheck(state core.State, self core.NodeName) []core.NodeName {
 	var names []core.NodeName
 	for _, node := range state.Spec.Machines() {
@@ -120,7 +120,7 @@ func bmcsToCheck(state core.State, self core.NodeName) []core.NodeName {
 	return names
 }
 
-// Identities returns what the BMCs said of the machines that they belong to.
+// Identities returns which machine each BMC reports that it belongs to.
 func (b *BMCs) Identities() map[core.NodeName]core.Identity { return b.reader.Identities() }
 
 // keep stores a result and reports whether it differs from the last.

@@ -18,7 +18,7 @@ const (
 	// cacheEvery is the pause between two checks of the caches in use. They are only shown to operators.
 	cacheEvery = 5 * time.Second
 	cacheLimit = 5 * time.Second
-	// createLimit is for two logical volumes on a busy machine. Nothing waits for them.
+	// createLimit allows for creating two logical volumes on a busy machine. Nothing waits for them.
 	createLimit = 3 * time.Minute
 )
 
@@ -49,7 +49,7 @@ func (c *Caches) Status() map[core.ServiceName]core.Cache {
 	return c.status
 }
 
-// Watch runs until ctx ends. A check that hangs with a broken disk delays only the next check.
+// Watch runs until ctx is cancelled. A check that hangs on a broken disk delays only the next check.
 func (c *Caches) Watch(ctx context.Context) {
 	created := map[core.ServiceName]core.CacheSpec{}
 	reported := map[core.ServiceName]core.Epoch{} // grants whose problem is in the history
@@ -78,7 +78,7 @@ func (c *Caches) Watch(ctx context.Context) {
 	}
 }
 
-// create makes the logical volumes of caches ahead, so that a failover does not have to.
+// create creates the logical volumes of caches in advance, so that a failover does not have to.
 func (c *Caches) create(ctx context.Context, created map[core.ServiceName]core.CacheSpec) {
 	for _, svc := range cachesToCreate(c.state(), c.self, created) {
 		ctx, cancel := context.WithTimeout(ctx, createLimit)

@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// The limits of requests to Ceph. On a slow cluster those of the first group grow, see pace.Pace.
+// The timeouts of requests to Ceph. On a slow cluster those of the first group grow, see pace.Pace.
 const (
 	inspectLimit, maxInspectLimit = 6 * time.Second, 12 * time.Second
 	checkLimit, maxCheckLimit     = 10 * time.Second, 18 * time.Second // with the inspection, half of staleAfter
@@ -27,15 +27,13 @@ const (
 	osdsLimit = 10 * time.Second
 )
 
-// Connection is a connection to Ceph. *worker.Control is one, made by a helper process that may
-// hang.
+// Connection is a connection to Ceph. *worker.Control implements it with a helper process, which may hang.
 type Connection interface {
 	Do(ctx context.Context, r worker.Request) (worker.Response, error)
 	Close()
 }
 
-// Ceph has this node's connections to Ceph, each for one purpose. A check that hangs therefore
-// delays no fence.
+// Ceph holds this node's connections to Ceph, one for each purpose, so that a hanging check delays no fence.
 type Ceph struct {
 	connect   func() Connection
 	inspector Connection
@@ -47,7 +45,7 @@ type Ceph struct {
 	cutters map[string]Connection // by image, so that an image that hangs does not delay the fence for another
 }
 
-// NewCeph returns a Ceph that connects when it is first asked.
+// NewCeph returns a Ceph that connects at its first request.
 func NewCeph(connect func() Connection) *Ceph {
 	c := &Ceph{
 		connect: connect, inspector: connect(), fresh: make(chan Connection, 1), cutters: map[string]Connection{},
@@ -84,7 +82,7 @@ func (c *Ceph) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDi
 	var answer worker.Response
 	err := c.cutOffs.Run(ctx, func(ctx context.Context, limit time.Duration) (err error) {
 		answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
-		if reconnects(cutter, err) { // once more at once: a failover waits for it
+		if reconnects(cutter, err) { // retry at once, because a failover is waiting
 			answer, err = cutter.Do(ctx, worker.Request{Limit: limit, CutOff: &order})
 			reconnects(cutter, err)
 		}
@@ -120,8 +118,8 @@ func (c *Ceph) warm(ctx context.Context, volume core.VolumeSpec) {
 	})
 }
 
-// PowerOffCost returns what Ceph would lose if the node were powered off, with its monitors and
-// OSDs. It is empty if Ceph would lose nothing. An error means that Ceph did not say.
+// PowerOffCost returns what Ceph would lose if the node were powered off with its monitors and OSDs. The result is
+// empty if Ceph would lose nothing. After an error the cost is unknown.
 func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, error) {
 	if node == nil {
 		return "", nil
@@ -139,8 +137,8 @@ func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, e
 	return answer.Cost.Reason, nil
 }
 
-// costsOf returns the question about a machine. The cluster document has no addresses of a host that does
-// not run keepone.
+// costsOf returns the request for the cost of a machine. It uses names for a standalone host, because the cluster
+// document has no addresses for it.
 func costsOf(machine core.NodeSpec) *worker.Costs {
 	if len(machine.Links) > 0 {
 		return &worker.Costs{At: machine.Links}
@@ -152,8 +150,8 @@ func costsOf(machine core.NodeSpec) *worker.Costs {
 	return &worker.Costs{Names: names}
 }
 
-// LostOSDs connects with Ceph to ask for the OSDs of a lost node. Ceph's other connections may wait for
-// these very OSDs. The caller closes it.
+// LostOSDs opens a separate connection to query the OSDs of a lost node, because the other connections may be
+// waiting for these OSDs. The caller closes it.
 func (c *Ceph) LostOSDs() cephnotify.OSDs { return lostOSDs{c.connect()} }
 
 type lostOSDs struct{ Connection }
@@ -183,9 +181,9 @@ func (l lostOSDs) request(ctx context.Context, osds worker.OSDs) ([]string, erro
 	return answer.Up.OSDs, nil
 }
 
-// WatchedBy returns the services that a node holds and whose image is watched from one of its
-// addresses. Ceph removes a watcher half a minute after its client has ended, so the client runs or
-// ended less than that ago. Services for which Ceph gives no answer are left out.
+// WatchedBy returns the services that a node holds and whose image is watched from one of its addresses. Ceph
+// removes a watcher 30 s after its client has exited, so the client was alive within that time. Services for which
+// Ceph does not respond are omitted.
 func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeName) []core.ServiceName {
 	ctx, cancel := clock.WithTimeout(ctx, inspectLimit)
 	defer cancel()
@@ -226,8 +224,8 @@ func (c *Ceph) inspect(ctx context.Context, volume core.VolumeSpec) (worker.Imag
 	return *answer.Image, nil
 }
 
-// check tries what a start needs of Ceph, on a new connection as a start would. Ceph serves an old
-// connection by the caps that its key had when it was made.
+// check tests the operations that a start needs in Ceph. Like a start it uses a new connection, because an
+// existing connection keeps the caps that its key had when it was opened.
 func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checked, error) {
 	fresh, _, err := clock.Receive(ctx, c.fresh)
 	if err != nil {
@@ -252,9 +250,9 @@ func (c *Ceph) check(ctx context.Context, volume core.VolumeSpec) (worker.Checke
 	return *answer.Checked, nil
 }
 
-// reconnects closes a connection if a new one may do better, and reports whether it did. Ceph
-// applies new caps of a key to new connections only. A connection whose monitor died may look for
-// another one for half a minute, while a new one asks all monitors at once.
+// reconnects closes a connection if a new one may succeed, and reports whether it did. Ceph applies changed caps
+// to new connections only. A connection whose monitor died may search for another one for 30 s, while a new
+// connection tries all monitors at once.
 func reconnects(c Connection, err error) bool {
 	var failure *worker.Failure
 	if errors.As(err, &failure) && (failure.Code == worker.CodeNoCap || failure.Code == worker.CodeCephAway) {

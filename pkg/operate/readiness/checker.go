@@ -17,7 +17,7 @@ import (
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
 const MethodFindings = "try-fence"
 
-// findingsLimit bounds the call of MethodFindings: the member's own limit, and the way there and back.
+// findingsLimit applies to a call of MethodFindings: the member's own timeout plus the round trip.
 const findingsLimit = bmcLimit + time.Second
 
 // Findings is what a member found when it checked now. Its JSON keys are part of the node protocol.
@@ -37,7 +37,7 @@ type Findings struct {
 	Version, Guard, Digest string
 }
 
-// Checker answers `keepone doctor` and `keepone fence check`.
+// Checker implements `keepone doctor` and `keepone fence check`.
 type Checker struct {
 	Self    core.NodeName
 	State   func() core.State
@@ -60,9 +60,10 @@ type Checker struct {
 type Check struct {
 	What    string
 	Problem func() string // empty: there is none
-	Good    string        // the text then
+	Good    string        // the text if there is no problem
 
-	// OfCluster is set instead of the other fields. It runs beside the checks of the nodes, and must limit its own time.
+	// OfCluster is set instead of the other fields. It runs in parallel with the checks of the nodes, and must
+	// have its own timeout.
 	OfCluster func(context.Context) []op.Check
 }
 
@@ -83,16 +84,16 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	return f
 }
 
-// FenceCheck makes every member check now. The answer has the whole State: remove the secrets before
-// it leaves the daemon.
+// FenceCheck makes every member run its checks now. The result contains the whole State, so the caller must remove
+// the secrets before it leaves the daemon.
 func (c *Checker) FenceCheck(ctx context.Context) op.FenceCheck {
 	state := c.State()
 	facts, _, silent := c.askMembers(ctx, state)
 	return op.FenceCheck{Look: op.Snapshot{State: state, Facts: facts}, Silent: silent}
 }
 
-// askMembers makes every member check now. It returns the facts with the members' findings in place of
-// their last reports, the findings, and why members did not answer.
+// askMembers makes every member run its checks now. It returns the facts with the members' findings in place of
+// their last reports, the findings themselves, and the error of each member that did not respond.
 func (c *Checker) askMembers(
 	ctx context.Context, state core.State,
 ) (facts op.Facts, found map[core.NodeName]Findings, silent map[core.NodeName]string) {
@@ -118,7 +119,7 @@ func (c *Checker) askMembers(
 		if silent[name] == "" {
 			view = withFindings(view, found[name])
 		} else {
-			view.Report = nil // an old report does not answer a check that was asked for now
+			view.Report = nil // an old report can't replace the check that was requested
 		}
 		facts.View.Nodes[name] = view
 	}
@@ -139,7 +140,7 @@ func (c *Checker) ask(ctx context.Context, member core.NodeName) (Findings, erro
 	return f, err
 }
 
-// withFindings returns the view of a node that has just answered with its findings.
+// withFindings returns the view of a node that has just sent its findings.
 func withFindings(view core.NodeView, f Findings) core.NodeView {
 	var r core.Report
 	if view.Report != nil {

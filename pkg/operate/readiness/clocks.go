@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// clockOffsets compares the clocks of the other members with this node's. Members that do not answer,
-// or run an older version, are left out.
+// clockOffsets compares the clocks of the other members with this node's. It omits members that do not respond or
+// run an older version.
 func (c *Checker) clockOffsets(ctx context.Context, members []core.NodeName) map[core.NodeName]core.ClockOffset {
 	ctx, cancel := context.WithTimeout(ctx, machineLimit)
 	defer cancel()
@@ -36,8 +36,8 @@ func (c *Checker) clockOffsets(ctx context.Context, members []core.NodeName) map
 	return offsets
 }
 
-// clock reports how far a member's clock is from that of the node that was asked, or else from the
-// leader's. Only a difference that is certain is a problem.
+// clock reports how far a member's clock is from that of the node that runs doctor, or else from the leader's.
+// Only a difference beyond the measurement's uncertainty is a problem.
 func (e *examination) clock(name core.NodeName) {
 	offset, measured := e.offsets[name]
 	if !measured {

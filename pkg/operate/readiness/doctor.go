@@ -21,13 +21,12 @@ type examination struct {
 	state   core.State
 	facts   op.Facts
 	found   map[core.NodeName]Findings
-	self    core.NodeName                      // that was asked
+	self    core.NodeName                      // the node that runs doctor
 	offsets map[core.NodeName]core.ClockOffset // clocks of the others; without an entry: not measured
 	checks  []op.Check
 }
 
-// add notes one check. Its text is the problem, or what is fine if there is none. An empty node stands
-// for the cluster.
+// add records one check. Its text is problem, or fine if problem is empty. An empty node means the whole cluster.
 func (e *examination) add(node core.NodeName, what, problem, fine string) {
 	check := op.Check{Node: node, What: what, OK: problem == "", Text: fine}
 	if problem != "" {
@@ -36,8 +35,8 @@ func (e *examination) add(node core.NodeName, what, problem, fine string) {
 	e.checks = append(e.checks, check)
 }
 
-// Doctor checks everything that a failover needs. Every member checks now; reports that are a while
-// old do not count.
+// Doctor checks everything that a failover needs. Every member runs its checks now, because its last report may be
+// outdated.
 func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	e := examination{state: c.State()}
 	var layout op.Ceph
@@ -92,7 +91,7 @@ func (c *Checker) checkCluster(ctx context.Context) []op.Check {
 	return all
 }
 
-// checkSelf adds what only the node that is asked can check.
+// checkSelf adds the checks that only the node that runs doctor can make.
 func (c *Checker) checkSelf(ctx context.Context, e *examination) {
 	guard := ""
 	if boottime.Now().Sub(c.Heard(c.Self)) > time.Second {
@@ -161,7 +160,8 @@ func (e *examination) bmc(name core.NodeName) {
 	}
 }
 
-// hears checks whether a node gets the heartbeats of all nodes that the leader hears: it may lead next.
+// hears checks whether a node receives the heartbeats of all nodes that the leader sees, because it may become the
+// next leader.
 func (e *examination) hears(name core.NodeName) {
 	report := e.facts.View.Nodes[name].Report
 	if report == nil || len(report.HeartbeatsFrom) == 0 {
@@ -251,7 +251,7 @@ func (e *examination) drill() {
 	e.add("", "last drill", "", text)
 }
 
-// versions checks that all nodes have one version. Two are fine only during an upgrade.
+// versions checks that all nodes run the same build. Different builds are acceptable only during an upgrade.
 func (e *examination) versions() {
 	nodes := map[string][]string{}
 	for _, name := range e.state.NodeNames() {

@@ -20,7 +20,8 @@ import (
 // needs wall clocks only for the dates of certificates. Ceph's monitors warn at 50 ms.
 const maxSkew = time.Second
 
-// reportedClock uses the time of the member's last report. The way of the report makes it look late.
+// reportedClock checks a clock by the time in the member's last report. The report's transit time makes the clock
+// appear to be behind.
 func (e *examination) reportedClock(name core.NodeName) {
 	skew, ok := e.facts.Clocks[name]
 	if !ok {
@@ -37,7 +38,7 @@ func (e *examination) reportedClock(name core.NodeName) {
 	e.add(name, "clock", problem, "within "+maxSkew.String()+" of the leader's")
 }
 
-// skewHarms returns what clocks that differ do to this cluster.
+// skewHarms returns the consequence of clock skew for this cluster.
 func (e *examination) skewHarms() string {
 	if !e.state.Spec.UsesCeph() {
 		return "logs are hard to compare"

@@ -15,14 +15,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// resolveLimit is well below the time that another node waits for the answer.
+// resolveLimit is well below the timeout of the node that waits for the findings.
 const resolveLimit = 3 * time.Second
 
 // unresolved stands in place of the addresses of a host name that has none.
 const unresolved = "nothing"
 
-// resolveHosts returns what this node's resolver says of each host name that it uses: those of the
-// BMCs, and of Ceph's monitors in the given ceph.conf.
+// resolveHosts resolves each host name that this node uses: those of the BMCs, and those of Ceph's monitors in the
+// given ceph.conf.
 func resolveHosts(ctx context.Context, nodes []core.NodeSpec, cephConf string) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, resolveLimit)
 	defer cancel()

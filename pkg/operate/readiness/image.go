@@ -65,8 +65,8 @@ func inCluster(client string, state core.State) bool {
 	return false
 }
 
-// addressProblem returns why Ceph's view of this node's address is a problem. The other nodes know a
-// holder's storage clients by its links, and cut them off by these addresses (I6).
+// addressProblem returns a problem if Ceph sees this node at an address that is not among its links. I6: the other
+// nodes identify a holder's storage clients by its links, and cut off these addresses.
 func addressProblem(client string, links []netip.Addr) string {
 	at, ok := takeover.ParseAddress(client)
 	if !ok || slices.Contains(links, at.IP) {
@@ -84,7 +84,7 @@ func manySnapshots(image worker.Image) int {
 	return image.Snapshots
 }
 
-// snapshots checks that each service's image stays one that the kernel can map.
+// snapshots checks that each service's image has few enough snapshots for the kernel to map it.
 func (e *examination) snapshots() {
 	for _, svc := range e.state.Spec.Services {
 		if !storageOf(svc.Volume).inCeph {

@@ -14,9 +14,9 @@ import (
 
 const surveyLimit = 8 * time.Second // connect, some commands, and the images
 
-// Survey asks Ceph where its daemons and the services' data are, and what this node's key may do. It
-// makes a connection of its own: Ceph applies new caps to new connections only. Only commands of
-// operators call it.
+// Survey queries where Ceph's daemons and the services' data are, and which permissions this node's key has. It
+// opens its own connection, because Ceph applies changed caps to new connections only. Only operators' commands
+// call it.
 func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
 	if !spec.UsesCeph() {
 		return ceph.Survey{}, nil
@@ -57,7 +57,7 @@ func (e *examination) layout(self core.NodeName, found op.Ceph) {
 	}
 }
 
-// upkeepLimit is for several questions to monitors, of which one may have just left.
+// upkeepLimit allows for several requests to monitors, one of which may have just gone down.
 const upkeepLimit = 10 * time.Second
 
 // Ask sends a request for planned work on the nodes. No failover waits for it.

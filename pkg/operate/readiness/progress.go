@@ -11,15 +11,15 @@ import (
 
 type progressKey struct{}
 
-// progress tells the one who asked for checks which of them have ended.
+// progress tells the caller which checks have finished.
 type progress struct {
 	mu    sync.Mutex
 	began time.Time
 	send  func(any) error // nil: nobody listens any more
 }
 
-// WithProgress returns a context with which checks send an op.Progress when each of them has ended. After
-// stop they send nothing.
+// WithProgress returns a context with which each check sends an op.Progress when it finishes. After stop the
+// checks send nothing.
 func WithProgress(ctx context.Context, send func(any) error) (_ context.Context, stop func()) {
 	p := &progress{began: time.Now(), send: send}
 	return context.WithValue(ctx, progressKey{}, p), func() {
@@ -29,7 +29,7 @@ func WithProgress(ctx context.Context, send func(any) error) (_ context.Context,
 	}
 }
 
-// ended reports the end of a check. The text says what was checked, and problem why there is no result.
+// ended reports that a check has finished. text says what was checked, and problem why there is no result.
 func ended(ctx context.Context, what, problem string) {
 	p, asked := ctx.Value(progressKey{}).(*progress)
 	if !asked {

@@ -18,11 +18,11 @@ import (
 const (
 	// InspectEvery is the pause between two checks of every image.
 	InspectEvery = 2 * time.Second
-	checkEvery   = 5 * time.Minute  // for what a start needs of Ceph, which costs more
-	waitingEvery = 30 * time.Second // the same while Ceph lets writes wait
+	checkEvery   = 5 * time.Minute  // for the operations of a start in Ceph, which cost more
+	waitingEvery = 30 * time.Second // the same while Ceph blocks writes
 	warmEvery    = 15               // rounds, so that the connections for fences stay open
-	// staleAfter is the age at which a result no longer counts. The check of one service ends within
-	// half of it, unless it hangs in the kernel.
+	// staleAfter is the age at which a result expires. The check of one service finishes within half of it, unless
+	// it hangs in the kernel.
 	staleAfter = time.Minute
 )
 
@@ -35,13 +35,13 @@ type Host interface {
 	VolumeFull(ctx context.Context, service core.ServiceName) bool
 }
 
-// Storage checks again and again whether this node could take each service.
+// Storage periodically checks whether this node could take each service.
 type Storage struct {
 	ceph  *Ceph
 	links []netip.Addr // this node's
 	host  Host
 
-	mapsVolumes atomic.Bool // the kernel can; this is not checked again
+	mapsVolumes atomic.Bool // the kernel can map volumes, so this is not checked again
 
 	mu      sync.Mutex
 	ready   map[core.ServiceName]core.Ready
@@ -62,9 +62,9 @@ func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	}
 }
 
-// Watch checks every service until ctx ends, and calls changed after each new result. It waits by the
-// clock of ctx. A value in startFailed ends its pause, and the next check includes all that a start
-// needs of Ceph: that may be why the start failed, and the node would be chosen again.
+// Watch checks every service until ctx is cancelled, and calls changed after each new result. It uses the clock of
+// ctx. A value on startFailed triggers a full check at once, because missing permissions in Ceph may be why the
+// start failed, and the node would otherwise be chosen again.
 func (s *Storage) Watch(ctx context.Context, startFailed <-chan struct{}, state func() core.State, changed func()) {
 	for round := 0; ctx.Err() == nil; round++ {
 		st := state()
@@ -114,7 +114,7 @@ func (s *Storage) Ready(now time.Time) map[core.ServiceName]core.Ready {
 	return all
 }
 
-// CheckNow checks every service with all that a start needs, whenever that was last tried.
+// CheckNow runs the full check of every service, regardless of when it last ran.
 func (s *Storage) CheckNow(ctx context.Context, state core.State) map[core.ServiceName]core.Ready {
 	s.forgetChecks()
 	s.mapsVolumes.Store(false)

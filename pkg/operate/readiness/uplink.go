@@ -47,8 +47,8 @@ func NewUplinks(self core.NodeName, network Network) *Uplinks {
 	return &Uplinks{self: self, network: network, known: map[core.ServiceName]*uplink{}}
 }
 
-// Watch checks every connection until ctx ends, and calls changed when one is lost or is back. It
-// waits by the clock of ctx.
+// Watch checks every connection until ctx is cancelled, and calls changed when one is lost or restored. It uses
+// the clock of ctx.
 func (u *Uplinks) Watch(ctx context.Context, state func() core.State, changed func()) {
 	for ctx.Err() == nil {
 		st := state()
@@ -99,7 +99,7 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 	return is.problem != was
 }
 
-// look returns what one check finds.
+// look checks the carrier, the firewall, the gateway and the service's address once.
 func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec) (found finding, err error) {
 	network := svc.Network
 	found.noWay, err = u.network.CarrierProblem(network.Bridge)
@@ -122,7 +122,7 @@ func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec)
 	return found, nil
 }
 
-// ask returns nil if nothing was asked, or the answer is not known.
+// ask reports whether an address responds. It returns nil if there is no address, or if the check failed.
 func (u *Uplinks) ask(ctx context.Context, bridge string, addr netip.Addr) *bool {
 	if !addr.IsValid() {
 		return nil
@@ -137,8 +137,8 @@ func (u *Uplinks) ask(ctx context.Context, bridge string, addr netip.Addr) *bool
 // finding is what one check has found.
 type finding struct {
 	noWay   string // why the bridge has no carrier, or lets nothing pass
-	gateway *bool  // it answers; nil: not known
-	service *bool  // the service, which another node runs, answers; nil: not known
+	gateway *bool  // whether it responds; nil: unknown
+	service *bool  // whether the service responds from another node; nil: unknown
 }
 
 // uplink is the connection to the network of one service.
@@ -148,15 +148,15 @@ type uplink struct {
 	since   time.Time // since when there is a problem, or none
 	back    time.Time // first good check after a problem; zero: none yet
 
-	gateway bool // it has answered
-	silent  int  // checks in a row without its answer
+	gateway bool // the gateway has responded at least once
+	silent  int  // consecutive checks without a response of the gateway
 
-	reached   bool      // the service's address has answered
-	unreached time.Time // first check without its answer; zero: it answers
+	reached   bool      // the service's address has responded at least once
+	unreached time.Time // first check without its response; zero while it responds
 }
 
-// add adds the finding of one check. A gateway that has never answered, such as one that does not
-// exist, is no problem of this node.
+// add records the result of one check. A gateway that has never responded may not exist, so it does not count
+// against this node.
 func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 	problem := found.noWay
 	if found.gateway != nil {

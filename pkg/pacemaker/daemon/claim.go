@@ -47,7 +47,8 @@ func (n *Node) awaitClaimed(ctx context.Context, ask pacemaker.Claim, progress f
 		case failure.ID > failed:
 			return core.Grant{}, api.Refuse("%s", failure.Reason) // Pacemaker decides which node is next
 		case clock.Since(ctx, progressed) >= state.Spec.Service(ask.Service).ManagedStartLimit():
-			// Pacemaker itself waits for longer, in case of a rollback. Meanwhile it does nothing else.
+			// Pacemaker's own timeout is longer, to allow for a rollback, and Pacemaker does nothing else
+			// meanwhile.
 			return core.Grant{}, &api.Error{Code: api.CodeTimeout, Message: text}
 		case text != reported:
 			reported = text
@@ -62,8 +63,8 @@ func (n *Node) awaitClaimed(ctx context.Context, ask pacemaker.Claim, progress f
 	}
 }
 
-// claimMet reports whether a claim is met, or what it waits for. It returns an error if waiting
-// can't help: until the claim is answered, Pacemaker tries no other node.
+// claimMet reports whether a claim is met, or what it waits for. It returns an error if waiting can't help,
+// because Pacemaker tries no other node until the claim is answered.
 func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text string, err error) {
 	service := state.Services[ask.Service]
 	g := service.Grant
@@ -86,8 +87,8 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 	case !ours:
 		return false, fmt.Sprintf("waiting for the grant: %s still has it (%s)", g.Node, g.Phase), nil
 	case g.Phase == core.PhaseFailed && !g.Staged && n.present(*g, ask):
-		// It failed before this claim: a restart of keeponed cut off the earlier claim, and the
-		// agent asks again.
+		// The start failed before this claim. A restart of keeponed interrupted the earlier claim, and the agent
+		// has repeated it.
 		return false, "", api.Refuse("%s", lastFailure(state, ask.Service, n.Name).Reason)
 	case g.Phase != core.PhaseRunning && (g.Phase != core.PhasePromoted || ask.Stage != core.StagePromoted):
 		return false, fmt.Sprintf("granted at epoch %d, %s", g.Epoch, g.Phase), nil
@@ -109,8 +110,8 @@ func (n *Node) hasOutdatedVolume(g *core.Grant, ask pacemaker.Claim) bool {
 	return err == nil && record.Epoch < g.Epoch && !record.Marks.Vacated
 }
 
-// present reports whether this node still has what the claim asks for. A stop needs no daemon, so a
-// start may follow it before State shows that the grant has ended (I7).
+// present reports whether this node still runs what the claim requests. I7: a stop needs no daemon, so the next
+// start may arrive before State shows that the grant has ended.
 func (n *Node) present(g core.Grant, ask pacemaker.Claim) bool {
 	record, stopped, err := n.Services.Record(ask.Service)
 	if err != nil || record.Epoch != g.Epoch || record.BootID != g.BootID {

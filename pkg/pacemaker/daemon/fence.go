@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// freshProof is the age up to which a proof that a node is off counts without another reading.
-	// No machine joins corosync sooner after it was switched on.
+	// freshProof is the age up to which a proof that a node is off is accepted without reading the BMC again. No
+	// machine joins corosync sooner than that after a power-on.
 	freshProof = 20 * time.Second
-	// readLimit bounds one reading of a BMC.
+	// readLimit applies to one reading of a BMC.
 	readLimit = 2 * time.Second
 )
 
-// Fencing answers fence_keepone. It requests a fence once and follows it in State.
+// Fencing serves the requests of fence_keepone. It requests a fence once and follows its progress in State.
 type Fencing struct {
 	Replica     Replica
 	Commit      func(context.Context, core.Command) error
@@ -37,8 +37,8 @@ type Follower interface {
 	Look(state core.State, token string) (core.Request, bool)
 }
 
-// Run commits the request and waits for a proof. core makes one fence of several requests for the
-// same node. The fence continues if the caller hangs up.
+// Run commits the request and waits for a proof. core merges several requests for the same node into one fence.
+// The fence continues if the caller disconnects.
 func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, follow Follower) (pacemaker.Fenced, error) {
 	if f.Replica.Leader() == "" {
 		return pacemaker.Fenced{}, &api.Error{Code: api.CodeNoQuorum, Message: "there is no leader, so nothing was done"}
@@ -68,8 +68,8 @@ func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, fol
 	}
 }
 
-// nodeProof returns the proof that answered a request. It reads the BMC again if the proof is old:
-// an operator may have switched the node on since, and keepone does not know what runs there.
+// nodeProof returns the proof that completed a request. It reads the BMC again if the proof is old, because an
+// operator may have powered the node on since, and keepone does not know what runs there.
 func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, error) {
 	p, known := state.NodeProof(r.BootID)
 	isFresh := p.At > r.At || state.AgeOf(p.At, r.At, clock.Now(ctx)) <= freshProof
@@ -90,8 +90,8 @@ func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request
 	return pacemaker.Fenced{Proof: p.Kind, Scope: core.ScopeNode, Text: text}, nil
 }
 
-// clientProof returns a proof that the node's storage clients are cut off, if Pacemaker may take
-// that for a fence.
+// clientProof returns a proof that the node's storage clients are cut off, if Pacemaker may accept that as a
+// fence.
 func (f Fencing) clientProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, bool) {
 	proofs, all := state.ClientProofs(r.BootID)
 	if !all {

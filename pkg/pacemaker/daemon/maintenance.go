@@ -16,7 +16,7 @@ const (
 	// modeRetry is the time between two attempts to set maintenance-mode. Pacemaker may be electing
 	// its DC.
 	modeRetry = 3 * time.Second
-	// memberLimit bounds one attempt through another member: Settle, then a change of the CIB.
+	// memberLimit applies to one attempt through another member: Settle, then a change of the CIB.
 	memberLimit = 45 * time.Second
 )
 
@@ -29,16 +29,16 @@ type SetMode struct {
 	On bool
 }
 
-// Mode is Pacemaker's maintenance-mode, as this node's Pacemaker takes it.
+// Mode controls Pacemaker's maintenance-mode through this node's Pacemaker.
 type Mode interface {
-	// Settle waits until Pacemaker has looked at every resource.
+	// Settle waits until Pacemaker has probed every resource.
 	Settle(context.Context) error
 	// Set returns crm.ErrNotRunning if Pacemaker does not run on this node.
 	Set(ctx context.Context, on bool) error
 }
 
-// Maintenance sets Pacemaker's maintenance-mode whenever keepone's maintenance begins or ends.
-// State has what is left to do, so the next leader continues.
+// Maintenance sets Pacemaker's maintenance-mode whenever keepone's maintenance mode is enabled or disabled. State
+// records the pending change, so that the next leader can complete it.
 type Maintenance struct {
 	Self    core.NodeName
 	Replica Replica
@@ -47,11 +47,11 @@ type Maintenance struct {
 	Commit  func(context.Context, core.Command) error
 	Log     *slog.Logger
 
-	free chan struct{} // 1: no earlier Lead is still waiting for Pacemaker
+	free chan struct{} // capacity 1; available unless an earlier Lead still waits for Pacemaker
 }
 
-// Lead works while this node leads. If a call of an earlier leadership still waits for Pacemaker,
-// it waits for the end of that call.
+// Lead runs while this node is the leader. It first waits for a call from an earlier term that Pacemaker has not
+// completed.
 func (m *Maintenance) Lead(ctx context.Context) {
 	if _, _, err := clock.Receive(ctx, m.free); err != nil {
 		return

@@ -17,16 +17,16 @@ import (
 )
 
 const (
-	// The leader reads rarely: corosync-quorumtool takes 35 ms of processor time, crm_mon 50 ms.
-	// Other nodes read when asked.
+	// The leader polls rarely, because corosync-quorumtool takes 35 ms of processor time and crm_mon 50 ms. Other
+	// nodes read on demand.
 	quorumEvery = 2 * time.Second
 	statusEvery = 10 * time.Second
 	// readGap is the shortest time between two readings while State changes often.
 	readGap = 500 * time.Millisecond
 	// statusPatience is how long a status request waits for Pacemaker.
 	statusPatience = 500 * time.Millisecond
-	// quorumLasts is how long an answer of corosync counts. Two readings may fail or be late. After
-	// that the quorum is unknown, and no node is powered off because of an old answer.
+	// quorumLasts is how long a response of corosync stays valid, which allows for two failed or late readings.
+	// After that the quorum is unknown, so that no node is powered off on outdated information.
 	quorumLasts = 5 * time.Second
 )
 
@@ -36,28 +36,27 @@ type Tools interface {
 	ReadStatus(context.Context) (crm.Status, error)
 }
 
-// Monitor keeps the newest state of Pacemaker and of corosync. It reads them separately:
-// Pacemaker's answer waits for an election of its DC, corosync's does not. Set all exported fields
-// before Run.
+// Monitor keeps the newest state of Pacemaker and of corosync. It reads them separately, because only Pacemaker's
+// response waits for the election of its DC. Set all exported fields before Run.
 type Monitor struct {
 	Tools   Tools
 	Watch   func() (core.State, <-chan struct{})
-	Leads   func() bool // this node
+	Leads   func() bool // whether this node is the leader
 	Changed func()      // called when corosync gains or loses its quorum
 	Now     func() boottime.Time
 
-	readQuorumNow chan struct{} // 1
-	readStatusNow chan struct{} // 1
+	readQuorumNow chan struct{} // capacity 1
+	readStatusNow chan struct{} // capacity 1
 
 	mu     sync.Mutex
 	quorum reading[corosync.Quorum]
 	status reading[crm.Status]
 }
 
-// reading is the newest answer of one program.
+// reading is the newest response of one program.
 type reading[T any] struct {
 	value T
-	at    boottime.Time // when it was asked for; 0: there was no answer
+	at    boottime.Time // time of the request; 0: no response yet
 	err   error         // of the newest attempt
 }
 
@@ -76,15 +75,15 @@ func (m *Monitor) Read() {
 	}
 }
 
-// Run reads until ctx ends.
+// Run polls until ctx is cancelled.
 func (m *Monitor) Run(ctx context.Context) {
 	join := clock.Go(ctx, func(ctx context.Context) { m.poll(ctx, quorumEvery, m.readQuorumNow, m.readQuorum) })
 	defer join()
 	m.poll(ctx, statusEvery, m.readStatusNow, m.readStatus)
 }
 
-// poll reads when asked to. On the leader it also reads periodically and when State changes. It
-// reads nothing while Pacemaker does not manage the cluster.
+// poll reads on request. On the leader it also reads periodically and when State changes. It reads nothing unless
+// Pacemaker manages the cluster.
 func (m *Monitor) poll(ctx context.Context, every time.Duration, now <-chan struct{}, read func(context.Context)) {
 	asked := true
 	for ctx.Err() == nil {
@@ -117,7 +116,7 @@ func (m *Monitor) forget() {
 }
 
 func (m *Monitor) readQuorum(ctx context.Context) {
-	asked := m.Now() // an answer is as old as its question
+	asked := m.Now() // the response may describe the moment of the request
 	q, err := m.Tools.ReadQuorum(ctx)
 	m.mu.Lock()
 	last := m.quorum
@@ -144,7 +143,7 @@ func (m *Monitor) readStatus(ctx context.Context) {
 	}
 }
 
-// refresh reads what has become old, for at most statusPatience.
+// refresh repeats outdated readings, and waits for at most statusPatience.
 func (m *Monitor) refresh() {
 	var both sync.WaitGroup
 	both.Go(m.refreshStatus)
@@ -178,8 +177,8 @@ func (m *Monitor) refreshStatus() {
 	m.status = reading[crm.Status]{value: s, at: asked}
 }
 
-// Quorate reports whether corosync has a quorum. It returns nil if corosync is not used or did not
-// answer recently.
+// Quorate reports whether corosync has a quorum. It returns nil if corosync is not used or has not responded
+// recently.
 func (m *Monitor) Quorate() *bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -190,7 +189,7 @@ func (m *Monitor) Quorate() *bool {
 	return &quorate
 }
 
-// Member reports whether corosync counted the node as a member in its last answer.
+// Member reports whether corosync's last response lists the node as a member.
 func (m *Monitor) Member(name core.NodeName) bool {
 	if m.Quorate() == nil {
 		return false
@@ -200,8 +199,8 @@ func (m *Monitor) Member(name core.NodeName) bool {
 	return slices.ContainsFunc(m.quorum.value.Members, func(member corosync.Member) bool { return member.Name == string(name) })
 }
 
-// Facts returns the state of Pacemaker and corosync for `keepone status`. It reads them again if
-// they answer soon. It returns nil if Pacemaker does not manage the cluster.
+// Facts returns the state of Pacemaker and corosync for `keepone status`. It waits briefly for a fresh reading. It
+// returns nil if Pacemaker does not manage the cluster.
 func (m *Monitor) Facts(spec core.Spec) *pacemaker.Facts {
 	if spec.Manager != core.ManagerPacemaker {
 		return nil
@@ -227,8 +226,8 @@ func (m *Monitor) Facts(spec core.Spec) *pacemaker.Facts {
 	return f
 }
 
-// FactsFromHere replaces the leader's facts by this node's, if Pacemaker does not answer on the
-// leader alone.
+// FactsFromHere returns this node's facts instead of the leader's if Pacemaker responds here but not on the
+// leader.
 func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacemaker.Facts {
 	if leaders == nil || leaders.Problem == "" {
 		return leaders
@@ -245,10 +244,10 @@ func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacem
 	return own
 }
 
-// ClientScopeEnough reports whether Pacemaker may take a node for fenced when only its storage
-// clients were cut off. That is so if the cluster document allows it, every service accepts that
-// proof, and nothing else runs on the node. It reads Pacemaker's state again: an answer that is two
-// seconds old is not enough.
+// ClientScopeEnough reports whether Pacemaker may consider a node fenced when only its storage clients were cut
+// off. That requires that the cluster document allows it, that every service accepts that proof, and that nothing
+// else runs on the node. It reads Pacemaker's state again, because a reading that is two seconds old could miss a
+// start.
 func (m *Monitor) ClientScopeEnough(ctx context.Context, spec core.Spec, node core.NodeName) (enough bool, reason string) {
 	if !spec.ClientScope {
 		return false, "the cluster document does not have client_scope = true in [pacemaker]"

@@ -1,8 +1,7 @@
-// Package daemon is what keeponed does where Pacemaker manages the cluster. It answers the
-// resource agents of its node, tells Pacemaker what the node may run, reads the state of Pacemaker
-// and corosync, and answers fence_keepone. Programs are run by pkg/drive/crm and
-// pkg/drive/corosync. The simulator runs this package in virtual time: everything waits by
-// pkg/base/clock.
+// Package daemon is the part of keeponed that runs when Pacemaker manages the cluster. It serves the node's
+// resource agents and fence_keepone, tells Pacemaker which services the node may run, and reads the state of
+// Pacemaker and corosync. pkg/drive/crm and pkg/drive/corosync run the programs. All waits use pkg/base/clock, so
+// that the simulator can run this package in virtual time.
 package daemon
 
 import (
@@ -16,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
-// followEvery is how often a waiting request looks at State again even if it has not changed.
+// followEvery is how often a waiting request checks State again even if it has not changed.
 const followEvery = time.Second
 
 // Replica is this node's copy of State.
@@ -26,7 +25,7 @@ type Replica interface {
 	Leader() core.NodeName                // empty: none is known
 }
 
-// Services are the services as the kernel of this node has them.
+// Services reports the state of the services in this node's kernel.
 type Services interface {
 	// Record returns the record of the newest run, and whether that run was stopped.
 	Record(core.ServiceName) (r release.Record, stopped bool, err error)
@@ -38,10 +37,10 @@ type Services interface {
 
 // Agent is the part of keeponed that starts the services of this node.
 type Agent interface {
-	// Failed returns why a service has failed by its probes and their limits. Probed is false if it
+	// Failed returns why a service has failed according to its probes and their thresholds. Probed is false if it
 	// was not probed yet.
 	Failed(core.ServiceName) (reason string, probed bool)
-	// Wake makes the agent look at a service now.
+	// Wake makes the agent check a service now.
 	Wake(core.ServiceName)
 }
 
@@ -49,9 +48,9 @@ type Agent interface {
 type Daemon interface {
 	// Current is closed once State has everything that was committed before this daemon started.
 	Current() <-chan struct{}
-	// Quorum returns the leader, and whether it answered and has a quorum.
+	// Quorum returns the leader, and whether it responded and has a quorum.
 	Quorum(context.Context) (leader core.NodeName, quorum bool)
-	// GuardAnswers returns an error if keepone-guard does not answer.
+	// GuardAnswers returns an error if keepone-guard does not respond.
 	GuardAnswers(context.Context) error
 	// Report sends this node's report to the leader now.
 	Report()
@@ -59,7 +58,7 @@ type Daemon interface {
 	Now() boottime.Time
 }
 
-// Node answers the resource agents of one node.
+// Node serves the resource agents of one node.
 type Node struct {
 	Name     core.NodeName
 	BootID   core.BootID
@@ -113,13 +112,13 @@ func (n *Node) current() bool {
 	}
 }
 
-// Wake makes keeponed look at a service now, because an agent stopped or mounted something.
+// Wake makes keeponed check a service now, because an agent stopped or mounted something.
 func (n *Node) Wake(ask pacemaker.Wake) {
 	n.Agent.Wake(ask.Service)
 	n.Daemon.Report()
 }
 
-// Publish begins or ends the publication of attributes, and publishes what has changed.
+// Publish enables or disables the publication of attributes, and publishes what has changed.
 func (n *Node) Publish(ctx context.Context, ask pacemaker.Publish) error {
 	if err := n.Publisher.Change(ask); err != nil {
 		return err
@@ -150,7 +149,7 @@ func (n *Node) Health(ctx context.Context) pacemaker.Health {
 	return h
 }
 
-// backoffs returns what is left of the pause of each service that has failed recently.
+// backoffs returns the remaining back-off of each service that has failed recently.
 func backoffs(state core.State) map[core.ServiceName]time.Duration {
 	left := map[core.ServiceName]time.Duration{}
 	for name, service := range state.Services {
@@ -161,8 +160,8 @@ func backoffs(state core.State) map[core.ServiceName]time.Duration {
 	return left
 }
 
-// Claim waits until this node has the grant for a service and has started it as far as the agent
-// asked. The leader sees the claim in this node's reports. The claim ends when the agent hangs up.
+// Claim waits until this node has the grant for a service and has started it up to the requested stage. The leader
+// sees the claim in this node's reports. The claim is withdrawn when the agent disconnects.
 func (n *Node) Claim(ctx context.Context, ask pacemaker.Claim, progress func(string) error) (pacemaker.Claimed, error) {
 	// An older State might refuse the claim. Pacemaker would take that as final and stop the
 	// service on every node.

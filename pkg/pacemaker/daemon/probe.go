@@ -17,7 +17,7 @@ import (
 // needs to replace a dead OSD (about 20 s), and as long as the kernel tries a request again.
 const maxHang = time.Minute
 
-// Probe answers the monitor of a service on this node.
+// Probe serves the monitor action of a service on this node.
 func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed, error) {
 	if !n.current() {
 		return pacemaker.Probed{}, errNotCurrent()
@@ -31,8 +31,8 @@ func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed
 	return probed(ctx, ask.Service, reason)
 }
 
-// probed returns the answer to a probe. A probe that was cut short says nothing about the service:
-// Pacemaker would stop it.
+// probed returns the response to a probe. An interrupted probe must not count as a failure, because Pacemaker
+// would stop the service.
 func probed(ctx context.Context, service core.ServiceName, reason string) (pacemaker.Probed, error) {
 	if err := ctx.Err(); err != nil {
 		return pacemaker.Probed{}, fmt.Errorf("probe %s: cut short: %w", service, err)
@@ -54,8 +54,8 @@ func (n *Node) problem(ctx context.Context, spec core.ServiceSpec, depth int) st
 	return ""
 }
 
-// probesFailed returns why the service has failed by its probes. One missing answer is no failure
-// for Pacemaker either: the limits count that keeponed itself uses.
+// probesFailed returns why the service has failed according to its probes. It applies keeponed's own thresholds,
+// so a single missed response is not a failure for Pacemaker either.
 func (n *Node) probesFailed(ctx context.Context, spec core.ServiceSpec) string {
 	if reason, probed := n.Agent.Failed(spec.Name); reason != "" || probed {
 		return reason
@@ -87,7 +87,7 @@ func (n *Node) volumeProblem(ctx context.Context, service core.ServiceName) (rea
 	return reason, true
 }
 
-// hangs keeps since when volumes do not answer.
+// hangs records since when each volume has not responded.
 type hangs struct {
 	mu    sync.Mutex
 	since map[core.ServiceName]hang
@@ -104,7 +104,7 @@ func (h *hangs) ended(service core.ServiceName) {
 	delete(h.since, service)
 }
 
-// lasts returns for how long the volume of one grant has not answered.
+// lasts returns for how long the volume of one grant has not responded.
 func (h *hangs) lasts(service core.ServiceName, epoch core.Epoch, now time.Time) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()

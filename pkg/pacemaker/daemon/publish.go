@@ -21,10 +21,10 @@ import (
 
 const (
 	publishLimit = 5 * time.Second
-	// publishEvery repeats what failed, and finds verdicts that became too old.
+	// publishEvery is the interval at which failed updates are repeated and expired verdicts are noticed.
 	publishEvery = 2 * time.Second
-	// republishEvery sets all attributes again: Pacemaker's attrd may accept a value and crash
-	// before another node has it.
+	// republishEvery is the interval at which all attributes are set again, because Pacemaker's attrd may accept a
+	// value and crash before it reaches another node.
 	republishEvery = 5 * time.Minute
 )
 
@@ -32,7 +32,7 @@ const (
 // was not answered.
 const unknown = "?"
 
-// Attributes are the transient attributes of this node in Pacemaker. They end when the node leaves
+// Attributes are the transient attributes of this node in Pacemaker. Pacemaker deletes them when the node leaves
 // the cluster.
 type Attributes interface {
 	Set(ctx context.Context, name, value string) error
@@ -59,7 +59,7 @@ type Publisher struct {
 	log      *slog.Logger
 	to       Attributes
 	store    Store
-	again    chan struct{} // 1
+	again    chan struct{} // capacity 1
 	begun    atomic.Bool   // see Run
 
 	mu      sync.Mutex
@@ -93,7 +93,7 @@ func (p *Publisher) Again() {
 	}
 }
 
-// Change begins or ends a publication. The next Push sets or deletes the attributes.
+// Change enables or disables a publication. The next Push sets or deletes the attributes.
 func (p *Publisher) Change(ask pacemaker.Publish) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -152,9 +152,9 @@ func (p *Publisher) resendElections() {
 	}
 }
 
-// Run publishes every change until ctx ends. Start it when State has everything that was committed
-// before this daemon started: an older State may show that this node does not hold a service that
-// it does hold, and Pacemaker would move it.
+// Run publishes every change until ctx is cancelled. Start it only when State contains everything that was
+// committed before this daemon started. An older State may omit a service that this node holds, and Pacemaker
+// would move that service.
 func (p *Publisher) Run(ctx context.Context) {
 	p.begin()
 	logged := ""
@@ -233,9 +233,9 @@ func (p *Publisher) resend(now time.Time) {
 	}
 }
 
-// values returns the attributes as they should be. Pacemaker promotes no node without a promotion
-// score. A service that this node holds always has its attribute, also before the controller
-// resource starts and after it stops: else Pacemaker would stop a service that runs well (I7).
+// values returns the wanted attributes. Pacemaker promotes no node without a promotion score. I7: a service that
+// this node holds always has its attribute, even before the controller resource starts and after it stops, because
+// Pacemaker would otherwise stop a healthy service.
 func (p *Publisher) values(all map[core.ServiceName]core.Eligibility) map[string]string {
 	want := map[string]string{}
 	for service, eligible := range all {

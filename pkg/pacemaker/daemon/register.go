@@ -53,7 +53,7 @@ func Register(d *feature.Daemon) {
 	d.Manager = managerOf(d, node, monitor, maintenance)
 }
 
-// managerOf returns what the daemon asks of Pacemaker.
+// managerOf returns the functions through which the daemon uses Pacemaker.
 func managerOf(d *feature.Daemon, node *Node, monitor *Monitor, maintenance *Maintenance) feature.Manager {
 	return feature.Manager{
 		Claims: node.Claims, Member: monitor.Member, Quorate: monitor.Quorate,
@@ -173,8 +173,8 @@ func (f publishedFile) Save(text []byte) error {
 	return atomicfile.Write(string(f), text, 0o600)
 }
 
-// LinkDevices makes the device links of the volumes that are mapped on this node. The version of
-// keeponed that mapped them may have made none.
+// LinkDevices creates the device links of the volumes that are mapped on this node. An older keeponed may have
+// mapped them without links.
 func LinkDevices(runDir string, log *slog.Logger) {
 	records, err := release.List(runDir)
 	if err != nil {

@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// transitionSlack is added to a service's own limits: Pacemaker's transitions take time, and a
-	// fence may come first.
+	// transitionSlack is added to a service's own timeouts, because Pacemaker's transitions take time, and a fence
+	// may come first.
 	transitionSlack = 90 * time.Second
-	// moveLasts ends the constraint of a move if this daemon ends before it can clear the
+	// moveLasts is the lifetime of a move's constraint, in case this daemon exits before it can clear the
 	// constraint.
 	moveLasts = 10 * time.Minute
 	// modeLimit is how long a request for maintenance waits for Pacemaker's maintenance-mode.
@@ -33,7 +33,7 @@ const (
 // Orders changes Pacemaker's resources and nodes.
 type Orders interface {
 	ReadStatus(context.Context) (crm.Status, error)
-	// Move adds a constraint that puts a resource on a node. It ends by itself after some time.
+	// Move adds a constraint that puts a resource on a node. The constraint expires after some time.
 	Move(ctx context.Context, r crm.Role, node core.NodeName, ends time.Duration) error
 	// Clear removes the constraint of Move.
 	Clear(ctx context.Context, r crm.Role, node core.NodeName) error
@@ -152,7 +152,7 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 			g := s.Services[r.Service].Grant
 			return g != nil && g.Node == to && g.Phase == core.PhaseRunning
 		})
-		if err != nil { // this daemon ends: the constraint ends after moveLasts
+		if err != nil { // this daemon is exiting, and the constraint expires after moveLasts
 			return answer, err
 		}
 		if err := r.crm.Clear(ctx, resource, to); err != nil {
@@ -204,8 +204,8 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 	return r.await(ctx, fmt.Sprintf("%s is stopped and vacated", r.Service), func(s core.State) bool { return s.Services[r.Service].Grant == nil })
 }
 
-// start enables the service's resource, and waits until the service answers. If keepone itself
-// keeps the service stopped, that ends first.
+// start enables the service's resource, and waits until the service responds. If keepone itself keeps the service
+// stopped, start lifts that first.
 func (r request) start(ctx context.Context, state core.State) (op.Answer, error) {
 	if state.Services[r.Service].Stopped {
 		if err := r.Commit(ctx, r.Kind); err != nil {
@@ -252,7 +252,7 @@ func (r request) restart(ctx context.Context, state core.State) (op.Answer, erro
 	}
 	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
 		answer, err := r.await(ctx, "stopped", func(s core.State) bool { return !r.running(s) })
-		if started := r.crm.Enable(context.WithoutCancel(ctx), container, true); started != nil { // also if this daemon ends
+		if started := r.crm.Enable(context.WithoutCancel(ctx), container, true); started != nil { // even if this daemon is exiting
 			return op.Answer{}, started
 		}
 		if err != nil || answer.State != core.RequestDone {
@@ -357,8 +357,8 @@ func (r request) startable(ctx context.Context) (crm.Role, error) {
 	return resource, err
 }
 
-// finish does the rest of a request that must not stay half done. It continues if the caller hangs
-// up or does not want to wait.
+// finish completes a request that must not stay half done. It continues if the caller disconnects or does not
+// wait.
 func (r request) finish(ctx context.Context, rest func(context.Context, request) (op.Answer, error)) (op.Answer, error) {
 	wait := ctx
 	if r.NoWait {
@@ -380,7 +380,7 @@ func (r request) finish(ctx context.Context, rest func(context.Context, request)
 
 func ordered() op.Answer { return op.Answer{State: core.RequestDone, Text: "Pacemaker has its orders"} }
 
-// await follows State until done holds. Pacemaker continues when the time is over.
+// await watches State until done returns true. After a timeout Pacemaker still continues its work.
 func (r request) await(ctx context.Context, text string, done func(core.State) bool) (op.Answer, error) {
 	limit := transitionSlack
 	state, changed := r.Server.Cluster.Watch()
@@ -405,8 +405,8 @@ func (r request) await(ctx context.Context, text string, done func(core.State) b
 	}
 }
 
-// rollBack stops and starts the service by Pacemaker. The request in State makes the next holder
-// carry out the order.
+// rollBack stops and starts the service through Pacemaker. The request in State makes the next holder roll the
+// volume back.
 func (r request) rollBack(ctx context.Context) (op.Answer, error) {
 	if _, err := r.startable(ctx); err != nil {
 		return op.Answer{}, err
@@ -416,7 +416,7 @@ func (r request) rollBack(ctx context.Context) (op.Answer, error) {
 	}
 	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
 		stopped, err := r.stop(ctx)
-		if started := r.enable(context.WithoutCancel(ctx)); started != nil { // also if this daemon ends
+		if started := r.enable(context.WithoutCancel(ctx)); started != nil { // even if this daemon is exiting
 			return op.Answer{}, started
 		}
 		if err != nil || stopped.State != core.RequestDone {

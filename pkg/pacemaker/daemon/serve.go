@@ -45,8 +45,7 @@ func change[In any](local *api.Local, method string, h func(context.Context, api
 
 // serveNodes adds the methods that other members call, by the node protocol.
 func serveNodes(node *api.Node, f Fencing, m *Maintenance) {
-	// fence_keepone on a node whose own keeponed does not answer calls the others. There is no
-	// progress.
+	// fence_keepone calls other members if its own keeponed does not respond. This method sends no progress.
 	node.Handle(pacemaker.MethodFence, func(ctx context.Context, peer core.NodeName, body json.RawMessage) (any, error) {
 		var ask pacemaker.Fence
 		if err := format1.Unmarshal(body, &ask); err != nil {

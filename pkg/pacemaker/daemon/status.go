@@ -71,7 +71,7 @@ func disabled(r crm.Resource) string {
 	return slices.Concat(r.Parents, []string{r.ID})[0]
 }
 
-// online returns the other members that answer.
+// online returns the other members that are online.
 func online(state core.State, self core.NodeName) []core.NodeName {
 	return slices.DeleteFunc(state.NodeNames(), func(name core.NodeName) bool {
 		return name == self || state.Nodes[name].State != core.NodeOnline

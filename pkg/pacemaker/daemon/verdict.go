@@ -9,10 +9,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// verdictLasts is how long a verdict counts after the last report that the leader answered.
+// verdictLasts is how long a verdict stays valid after the leader's last response to a report.
 const verdictLasts = 5 * time.Second
 
-// Verdict is the leader's answer to a report of a member: what that member may do for each service.
+// Verdict is the leader's response to a member's report: what that member may do for each service.
 type Verdict struct {
 	Eligible map[core.ServiceName]core.Eligibility `json:",omitempty"`
 }
@@ -51,8 +51,8 @@ func (s *Verdicts) Set(now boottime.Time, v Verdict) {
 	}
 }
 
-// All returns what this node may do now. Without a recent verdict it keeps what it holds and can
-// take nothing new.
+// All returns what this node may do now. Without a recent verdict the node keeps the services that it holds, and
+// can take no others.
 func (s *Verdicts) All(now boottime.Time, state core.State, self core.NodeName, bootID core.BootID) map[core.ServiceName]core.Eligibility {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -23,15 +23,15 @@ type Agent struct {
 	Actions []Action
 }
 
-// Action is one of an agent's actions. There may be several monitors, one for each depth and role.
-// The Do of the first one serves all.
+// Action is one of an agent's actions. There may be several monitors, one for each depth and role. The Do of the
+// first one handles all of them.
 type Action struct {
 	Verb     Verb
 	Timeout  time.Duration // advertised
 	Interval time.Duration // advertised, of a monitor
 	Depth    int           // of a monitor: OCF_CHECK_LEVEL
 	Role     Role
-	Do       func(ctx context.Context, c Call) (Code, error) // nil: parameters are checked, and that is all
+	Do       func(ctx context.Context, c Call) (Code, error) // nil: only the parameters are checked
 }
 
 // Call is one call of an agent, beside its parameters.
@@ -67,8 +67,8 @@ func Process() Env {
 // ReasonPrefix starts the line on standard error that Pacemaker shows as the exit reason.
 const ReasonPrefix = "ocf-exit-reason:"
 
-// Run carries out the action in the one argument and returns the exit code. The action's context
-// ends a little before Pacemaker's timeout, so that the agent can still report the reason.
+// Run performs the action in the only argument and returns the exit code. The action's context expires shortly
+// before Pacemaker's timeout, so that the agent can still report the reason.
 func (a *Agent) Run(ctx context.Context, env Env) Code {
 	if len(env.Args) != 1 {
 		a.usage(env.Err)
@@ -100,8 +100,8 @@ func (a *Agent) do(ctx context.Context, action Action, env Env) (Code, error) {
 	if nameless, err := a.read(env.Getenv); err != nil {
 		switch {
 		case call.Probe():
-			// After other exit codes of a probe Pacemaker stops the resource, and fences each node
-			// where that fails: all of them.
+			// After any other exit code of a probe, Pacemaker stops the resource and fences each node where the
+			// stop fails. Here that would be every node.
 			return ErrInstalled, Fail(ErrInstalled, "%v", err)
 		case action.Verb != Stop && action.Verb != Demote:
 			return ErrConfigured, err
@@ -128,13 +128,15 @@ func newCall(verb Verb, env Env) Call {
 	}
 }
 
-// The slack is for ending and saying why: a tenth of the timeout, within bounds that suit a busy machine.
+// The slack is the time to exit and report the reason. It is a tenth of the timeout, within limits that suit a
+// busy machine.
 const (
 	minSlack = 200 * time.Millisecond
 	maxSlack = 3 * time.Second
 )
 
-// bound is the timeout that Pacemaker set for this action, less the slack. By hand there is none: the advertised one.
+// bound returns the timeout that Pacemaker set for this action, less the slack. A manual call has no such timeout,
+// and gets the advertised one.
 func bound(action Action, getenv func(string) string) time.Duration {
 	timeout := action.Timeout
 	if set := milliseconds(getenv("OCF_RESKEY_CRM_meta_timeout")); set > 0 {
@@ -143,9 +145,9 @@ func bound(action Action, getenv func(string) string) time.Duration {
 	return timeout - min(max(timeout/10, minSlack), maxSlack, timeout/2)
 }
 
-// milliseconds reads one of Pacemaker's times: 0 if it is absent, or nothing that can be meant.
+// milliseconds parses one of Pacemaker's durations. It returns 0 if the value is missing or invalid.
 func milliseconds(text string) time.Duration {
-	const most = 365 * 24 * time.Hour // far below where a Duration ends: an overflow would leave a stop no time at all
+	const most = 365 * 24 * time.Hour // prevents an overflow, which would leave a stop no time at all
 	ms, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || ms < 0 || ms > most.Milliseconds() {
 		return 0

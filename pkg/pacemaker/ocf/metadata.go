@@ -53,7 +53,7 @@ type (
 	}
 )
 
-// WriteMetadata writes the agent's metadata. It needs nothing: no parameter, no right, no cluster.
+// WriteMetadata writes the agent's metadata. It needs no parameters, no permissions and no cluster.
 func (a *Agent) WriteMetadata(w io.Writer) error {
 	x := xmlAgent{
 		Name: a.Name, Release: a.Version, Version: "1.1",

@@ -12,16 +12,17 @@ import (
 // "How OCF Return Codes Are Interpreted".
 type Code int
 
-// The exit codes. Soft errors are tried again, here or elsewhere; hard ones elsewhere only; fatal ones nowhere.
+// The exit codes. Pacemaker retries a soft error on any node, a hard error only on other nodes, and a fatal error
+// nowhere.
 const (
 	Success          Code = 0
 	ErrGeneric       Code = 1 // soft
-	ErrArgs          Code = 2 // hard: a parameter's value is of no use on this node
+	ErrArgs          Code = 2 // hard: a parameter's value is invalid on this node
 	ErrUnimplemented Code = 3 // hard
 	ErrPerm          Code = 4 // hard
-	ErrInstalled     Code = 5 // hard: this node lacks something, or may not
-	ErrConfigured    Code = 6 // fatal: the resource is set up wrongly, wherever it is tried
-	NotRunning       Code = 7 // certainly stopped: no error of a monitor
+	ErrInstalled     Code = 5 // hard: this node lacks something, or is excluded
+	ErrConfigured    Code = 6 // fatal: the resource is misconfigured for every node
+	NotRunning       Code = 7 // certainly stopped; not an error for a monitor
 	RunningPromoted  Code = 8
 	FailedPromoted   Code = 9 // promoted and broken
 )

@@ -128,8 +128,8 @@ func (v *Count) Set(text string) error {
 	return nil
 }
 
-// read reads every parameter from the environment. A wrong one is wrong on every node, and counts
-// as missing. nameless says that nothing can have been started without it.
+// read reads every parameter from the environment. An invalid one is invalid on every node, and counts as missing.
+// nameless reports that it is a parameter without which nothing can have been started.
 func (a *Agent) read(getenv func(string) string) (nameless bool, wrong error) {
 	for _, p := range a.Params {
 		text := getenv("OCF_RESKEY_" + p.Name)
@@ -142,7 +142,7 @@ func (a *Agent) read(getenv func(string) string) (nameless bool, wrong error) {
 		} else if why := p.Value.Set(text); why != nil {
 			err = errors.Join(Fail(ErrConfigured, "parameter %s is %q: it %v", p.Name, text, why), p.Value.Set(p.Default))
 		}
-		nameless = nameless || err != nil && p.Required
+		nameless = nameless || (err != nil && p.Required)
 		if wrong == nil {
 			wrong = err
 		}

@@ -1,5 +1,5 @@
-// Package relay is how the fence agent fences a node: through the cluster while any daemon knows a
-// leader, and alone only under certain conditions. Its access to daemons and BMCs is passed in.
+// Package relay implements how the fence agent fences a node: through the cluster while any daemon knows a leader,
+// and otherwise by itself, under strict conditions. The caller supplies the access to daemons and BMCs.
 package relay
 
 import (
@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	// Elections: an election takes one to two timeouts to be noticed and one to two to be won, and one split vote more; five
-	// make a bound.
+	// Elections is the number of election timeouts that an election can take: up to two to notice the loss, up to
+	// two to win, and one for a split vote.
 	Elections = 5
-	// askAgain is between two rounds in which no leader was found.
+	// askAgain is the pause after a round in which no leader was found.
 	askAgain = 200 * time.Millisecond
 )
 
@@ -36,19 +36,19 @@ type Relay struct {
 	Target, Self core.NodeName
 	Election     time.Duration // Raft's timeout
 	AloneDelay   time.Duration
-	ShellTimeout time.Duration // of one question to corosync
+	ShellTimeout time.Duration // of one query to corosync
 	PowerTimeout time.Duration // of the whole request, for messages
 	NoSettings   error         // why the agent can't act alone
-	// Ask has the cluster fence the node, through whichever daemon answers. led reports whether any knew a leader.
+	// Ask requests the fence from whichever daemon responds. led reports whether any daemon knew a leader.
 	Ask      func(ctx context.Context) (fenced pacemaker.Fenced, led bool, err error)
 	Quorate  func(ctx context.Context) error // nil: this node's corosync has a majority
 	PowerOff func(ctx context.Context) (pacemaker.Fenced, error)
 	Say      func(format string, args ...any)
 }
 
-// Off fences the node: through this node's daemon, through another node's, and alone only if none
-// knows a leader for two election timeouts. A lost request is repeated. The cluster has one order
-// for all of them.
+// Off fences the node through this node's daemon, or else through another node's. It acts alone only if no daemon
+// knows a leader for two election timeouts. It repeats a lost request, and the cluster merges the repetitions into
+// one power-off.
 func (r Relay) Off(ctx context.Context) (pacemaker.Fenced, error) {
 	patience := 2 * Elections * r.Election
 	last := clock.Now(ctx) // since when no leader is known
@@ -66,7 +66,7 @@ func (r Relay) Off(ctx context.Context) (pacemaker.Fenced, error) {
 		case clock.Now(ctx).Sub(last) >= patience:
 			return r.alone(ctx)
 		}
-		_ = clock.Pause(ctx, askAgain) // the next round sees that ctx has ended
+		_ = clock.Pause(ctx, askAgain) // the next round notices that ctx has expired
 	}
 }
 
@@ -85,7 +85,7 @@ func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
 	if err := clock.Pause(ctx, r.AloneDelay); err != nil {
 		return pacemaker.Fenced{}, fmt.Errorf("%w: power_timeout (%s) ended before alone_delay did: %w", ErrNotAlone, r.PowerTimeout, err)
 	}
-	// Another partition may have lost this race meanwhile, or keepone found a leader: look again.
+	// During the delay another partition may have lost the race, or keepone may have elected a leader.
 	if fenced, led, err := r.Ask(ctx); led || !NoAnswer(err) {
 		return fenced, err
 	}
@@ -95,7 +95,7 @@ func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
 	return r.PowerOff(ctx)
 }
 
-// mayShoot asks corosync.
+// mayShoot returns an error unless corosync is quorate on this node.
 func (r Relay) mayShoot(ctx context.Context) error {
 	ctx, cancel := clock.WithTimeout(ctx, r.ShellTimeout)
 	defer cancel()
@@ -105,11 +105,11 @@ func (r Relay) mayShoot(ctx context.Context) error {
 	return nil
 }
 
-// Daemons are those that can be asked for a fence.
+// Daemons gives access to the daemons that can fence a node.
 type Daemons struct {
 	Local   func(ctx context.Context) (pacemaker.Fenced, error)                     // this node's
 	Led     func(ctx context.Context) []core.NodeName                               // others that follow a leader, the target last
-	Through func(ctx context.Context, name core.NodeName) (pacemaker.Fenced, error) // asks such a one
+	Through func(ctx context.Context, name core.NodeName) (pacemaker.Fenced, error) // sends the request to one of them
 	Say     func(format string, args ...any)
 }
 
@@ -120,7 +120,7 @@ func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, er
 		return checked(fenced, err)
 	}
 	d.Say("%v", err)
-	led = api.CodeOf(err) == api.CodeUnknown // it had begun: a leader may have taken the order
+	led = api.CodeOf(err) == api.CodeUnknown // the request was sent, so a leader may have accepted it
 	for _, name := range d.Led(ctx) {
 		led = true
 		d.Say("asking through %s", name)
@@ -136,8 +136,8 @@ func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, er
 	return pacemaker.Fenced{}, led, err
 }
 
-// checked takes no answer for a proof that names none. Whether client scope is enough the daemon has decided: otherwise it
-// answers with an error.
+// checked rejects a response without a known scope. It accepts client scope, because the daemon responds with an
+// error if that is not enough.
 func checked(fenced pacemaker.Fenced, err error) (pacemaker.Fenced, bool, error) {
 	if err == nil && fenced.Scope != core.ScopeNode && fenced.Scope != core.ScopeClient {
 		err = fmt.Errorf("%w: the answer names scope %q", ErrWrongScope, fenced.Scope)
@@ -145,7 +145,8 @@ func checked(fenced pacemaker.Fenced, err error) (pacemaker.Fenced, bool, error)
 	return fenced, true, err
 }
 
-// NoAnswer reports whether a daemon is not there, has no leader, or went silent: another one may do better.
+// NoAnswer reports whether a daemon is unreachable, has no leader, or stopped responding. Another daemon may then
+// succeed.
 func NoAnswer(err error) bool {
 	if err == nil {
 		return false

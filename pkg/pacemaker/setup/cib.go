@@ -39,7 +39,7 @@ type Pair struct {
 	Value string `xml:"value,attr"`
 }
 
-// Resources are of three kinds.
+// Resources contains primitives, groups and clones.
 type Resources struct {
 	Primitives []Primitive `xml:"primitive"`
 	Groups     []Group     `xml:"group"`
@@ -172,7 +172,7 @@ func ParseCIB(text []byte) (CIB, error) {
 	return c, nil
 }
 
-// set makes a list. The ids of its pairs begin with its own id. pairs has names and values in turn.
+// set returns a Set from alternating names and values. The id of each pair begins with the id of the set.
 func set(id string, pairs ...string) []Set {
 	s := Set{ID: id}
 	for pair := range slices.Chunk(pairs, 2) {

@@ -57,7 +57,7 @@ func ParseConf(text []byte) (Conf, error) {
 	return stack[0], nil
 }
 
-// sameNode reports whether two names mean one node: n1 and n1.example.org do.
+// sameNode reports whether two names refer to the same node, such as n1 and n1.example.org.
 func sameNode(a, b string) bool { return core.NodeFromHostName(a) == core.NodeFromHostName(b) }
 
 // maxDepth is the number of nested sections that ParseConf accepts. corosync uses fewer.

@@ -94,7 +94,7 @@ func (d *differ) primitive(want Primitive) {
 	}
 }
 
-// values compares the values that the setup has. Others may be anything.
+// values compares the values that the setup defines, and ignores all others.
 func (d *differ) values(what string, want, have []Set) {
 	for _, s := range want {
 		for _, p := range s.Pairs {
@@ -187,7 +187,7 @@ func (d *differ) operation(what string, want Operation, live []Operation) {
 	}
 }
 
-// role returns the present name of a role. "Started" is the same as no role.
+// role returns the current name of a role. "Started" is the same as no role.
 func role(name string) string {
 	switch name {
 	case "Master":

@@ -20,8 +20,8 @@ type Style string
 
 // The styles.
 const (
-	// StylePromotable has the volume as a promotable resource, as DRBD has, with a file system and
-	// the container on top.
+	// StylePromotable makes the volume a promotable resource, like a DRBD device, with a file system and the
+	// container on top.
 	StylePromotable Style = "promotable"
 	// StyleOne has one resource for the whole service.
 	StyleOne Style = "one"
@@ -68,9 +68,8 @@ const (
 	// preference is multiplied by the rank in a service's list of preferred nodes.
 	preference = 10
 
-	// grace is how much longer Pacemaker waits than keepone's own limits. An agent that ends by
-	// itself reports a reason. An agent that Pacemaker kills does not, and after a killed stop
-	// Pacemaker fences the node.
+	// grace is how much longer Pacemaker waits than keepone's own timeouts. An agent that exits by itself reports
+	// a reason. An agent that Pacemaker kills does not, and after a killed stop Pacemaker fences the node.
 	grace = 10 * time.Second
 	// fenceBound is longer than the fence agent's power_timeout of 45 s, so that the agent can
 	// report why it failed.
@@ -188,7 +187,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 	p.Params = b.params(rbd, "service", name)
 	p.Ops = ops(rbd,
 		op{name: "start", timeout: 60 * time.Second}, start("promote", svc),
-		// Demote and stop also stop a container that still runs, so they need its time limit.
+		// Demote and stop also stop a container that still runs, so they need its timeout.
 		op{name: "demote", timeout: stopBound(svc)}, op{name: "stop", timeout: stopBound(svc)},
 		op{name: "monitor", role: "Promoted", interval: 10 * time.Second, timeout: short},
 		op{name: "monitor", role: "Unpromoted", interval: 11 * time.Second, timeout: short}) // two monitors need two intervals
@@ -255,12 +254,12 @@ func (b *builder) container(svc core.ServiceSpec, mode string) Primitive {
 	return p
 }
 
-// startBound is as long as a start without a rollback may take.
+// startBound returns the timeout of a start without a rollback.
 func startBound(svc core.ServiceSpec) time.Duration { return svc.ManagedStartLimit() }
 
-// rollbackReserve is how long Pacemaker waits for a rollback of the volume. keepone itself ends a start
-// that makes no progress after startBound. During a start Pacemaker neither stops nor moves anything, so
-// a longer rollback is left to several starts: each one continues where the last one stopped.
+// rollbackReserve is how long Pacemaker waits for a rollback of the volume. keepone itself cancels a start that
+// makes no progress after startBound. During a start Pacemaker neither stops nor moves anything, so a longer
+// rollback is spread over several starts, and each one continues where the last one stopped.
 const rollbackReserve = 15 * time.Minute
 
 // start returns the operation that maps the volume.
@@ -268,8 +267,8 @@ func start(name string, svc core.ServiceSpec) op {
 	return op{name: name, timeout: startBound(svc) + rollbackReserve, least: startBound(svc)}
 }
 
-// stopBound is longer than a stop that hangs at every step. pkg/node/release ends it, and reports
-// "stopped" only if that is so (I7).
+// stopBound returns a timeout that is longer than a stop that hangs at every step. pkg/node/release finishes
+// within it, and reports "stopped" only if that is true (I7).
 func stopBound(svc core.ServiceSpec) time.Duration {
 	return max(stopAdvertised, release.Options{ShutdownTimeout: svc.StopLimit}.MaxStopTime()+grace)
 }
@@ -324,7 +323,7 @@ func (b *builder) fencing() {
 			continue
 		}
 		b.level(n.Name, 1, device)
-		if b.o.PasswordScript != "" && n.BMC.Address != "" && n.BMC.Key == "" { // the CIB must have no secret
+		if b.o.PasswordScript != "" && n.BMC.Address != "" && n.BMC.Key == "" { // the CIB must not contain a secret
 			b.level(n.Name, 2, b.fenceBMC(n))
 		}
 	}

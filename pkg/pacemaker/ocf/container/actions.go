@@ -17,8 +17,8 @@ import (
 func (a *agent) node() node.Node        { return a.open(string(a.runDir), string(a.socket)) }
 func (a *agent) name() core.ServiceName { return core.ServiceName(a.service) }
 
-// start has keepone bring the container up under its grant (I4). One that runs is not asked about: it has its grant,
-// or its lease's end is near.
+// start asks keepone to start the container under its grant (I4). A running container needs no request: it has its
+// grant, or its lease is about to expire.
 func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
 	seen, err := n.Look(a.name())
@@ -40,8 +40,8 @@ func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 // shortestPause is the minimum between two starts. It is as long as Pacemaker's own.
 const shortestPause = time.Second
 
-// attemptsFor is how long further attempts begin. Pacemaker waits for longer, in case that the volume is
-// rolled back, and does nothing else meanwhile.
+// attemptsFor is the time after which no further attempt begins. Pacemaker's timeout is longer, to allow for a
+// rollback, and Pacemaker does nothing else meanwhile.
 const attemptsFor = 3 * time.Minute
 
 // claim tries a start as often as the resource's parameter says. After a failure it stops the
@@ -117,8 +117,8 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return a.deep(ctx, n, seen, c.Depth)
 }
 
-// gone reports whether nothing of this resource is here. Depending on the mode, the volume belongs
-// to another resource.
+// gone reports whether nothing of this resource is left on this node. Depending on the mode, the volume belongs to
+// another resource.
 func (a *agent) gone(seen node.Seen) bool {
 	if a.mode.Word == modeContainer {
 		return !seen.Facts.InitAlive && !seen.Facts.HasProcesses
@@ -126,8 +126,8 @@ func (a *agent) gone(seen node.Seen) bool {
 	return seen.Facts.Gone()
 }
 
-// deep asks the daemon. Without one the kernel's facts are enough: a restart of the daemon is no
-// failure of the service.
+// deep queries the daemon. Without a daemon the kernel's facts are enough, because a restart of the daemon is not
+// a failure of the service.
 func (a *agent) deep(ctx context.Context, n node.Node, seen node.Seen, depth int) (ocf.Code, error) {
 	p, answered := n.Probe(ctx, a.name(), min(depth, pacemaker.DepthProbes))
 	switch {

@@ -22,8 +22,8 @@ Monitors by OCF_CHECK_LEVEL: 0 checks that the container's init runs, 10 also th
 probes. Without keeponed, 10 and 20 check only what the kernel shows.
 `
 
-// The advertised timeouts. A start may wait for a fence, a take-over and a file system's check; a stop is the
-// container's own 30 s and release's bounds, which are below a minute.
+// The advertised timeouts. A start may wait for a fence, a storage takeover and a file system check. A stop takes
+// the container's own 30 s plus the timeouts of pkg/node/release, which are below a minute.
 const (
 	startTimeout = 180 * time.Second
 	stopTimeout  = 120 * time.Second
@@ -47,7 +47,7 @@ type agent struct {
 	open     func(runDir, socket string) node.Node
 }
 
-// New makes the agent: the one table of parameters and actions.
+// New returns the agent, with its table of parameters and actions.
 func New(open func(runDir, socket string) node.Node) *ocf.Agent {
 	a := &agent{open: open, mode: ocf.Choice{Of: []string{modeWhole, modeContainer}}}
 	return &ocf.Agent{

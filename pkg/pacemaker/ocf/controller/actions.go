@@ -19,9 +19,9 @@ import (
 // watch is what the agent remembers between its actions, from start to stop.
 type watch struct {
 	Services []core.ServiceName // whose attributes were published
-	Lost     time.Time          // since when no leader with a quorum answers; zero: one does
+	Lost     time.Time          // since when no leader with a quorum has responded; zero while one does
 	Gone     []core.ServiceName `json:",omitempty"` // whose attributes were deleted since the daemon died
-	Owed     bool               // the daemon did not answer at the start, and still has to publish
+	Owed     bool               // the daemon did not respond at the start, and still has to publish
 	// Unstarted: Pacemaker monitors the resource although this program never ran a start. See
 	// monitor.
 	Unstarted bool `json:",omitempty"`
@@ -120,7 +120,7 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return code, err
 }
 
-// judge returns the result of a monitor whose daemon answers.
+// judge returns the result of a monitor when the daemon responds.
 func (a *agent) judge(ctx context.Context, n node.Node, w watch, h pacemaker.Health) (ocf.Code, error) {
 	now := watch{Services: w.Services, Lost: w.Lost, Owed: w.Owed, Unstarted: w.Unstarted}
 	if list := services(h); len(list) > 0 {

@@ -31,7 +31,7 @@ type agent struct {
 	open   func(runDir, socket string) node.Node
 }
 
-// New makes the agent: the one table of parameters and actions.
+// New returns the agent, with its table of parameters and actions.
 func New(open func(runDir, socket string) node.Node) *ocf.Agent {
 	a := &agent{open: open}
 	return &ocf.Agent{

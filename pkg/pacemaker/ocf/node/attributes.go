@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
-// Attributes are this node's transient attributes in Pacemaker. They end when the node leaves the
+// Attributes are this node's transient attributes in Pacemaker. Pacemaker deletes them when the node leaves the
 // cluster.
 type Attributes interface {
 	Set(ctx context.Context, name, value string) error
@@ -27,7 +27,7 @@ func Promotion(resource string) string { return "master-" + resource }
 // updater implements Attributes with Pacemaker's attrd_updater.
 type updater struct{}
 
-// updateLimit bounds attrd_updater, which takes 30 ms.
+// updateLimit applies to attrd_updater, which takes 30 ms.
 const updateLimit = 5 * time.Second
 
 func (u updater) Set(ctx context.Context, name, value string) error {

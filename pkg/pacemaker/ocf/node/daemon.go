@@ -22,13 +22,13 @@ const (
 	mostPause  = time.Second
 )
 
-// pause waits before the next attempt. It returns false if ctx has ended.
+// pause waits before the next attempt. It returns false if ctx was cancelled.
 func pause(ctx context.Context, d *time.Duration) bool {
 	*d = min(max(2**d, firstPause), mostPause)
 	return clock.Pause(ctx, *d) == nil && ctx.Err() == nil
 }
 
-// askLimit bounds one of several calls. The daemon itself waits up to 1.5 s for its leader.
+// askLimit applies to each of several calls. The daemon itself waits up to 1.5 s for its leader.
 const askLimit = 3 * time.Second
 
 // Health asks the daemon for its state, within askLimit.
@@ -68,7 +68,7 @@ func (n Node) Awake(ctx context.Context, patience time.Duration) (pacemaker.Heal
 	}
 }
 
-// noAccess gives missing access its exit code: only an operator can correct that.
+// noAccess adds the exit code to a permission error, which only an operator can correct.
 func noAccess(err error) error {
 	if errors.Is(err, api.ErrNoAccess) {
 		return ocf.Fail(ocf.ErrPerm, "%v", err)
@@ -76,8 +76,8 @@ func noAccess(err error) error {
 	return err
 }
 
-// Probe asks the daemon whether the service works here. answered is false if no daemon answered,
-// which says nothing about the service.
+// Probe asks the daemon whether the service works here. answered is false if no daemon responded, which says
+// nothing about the service.
 func (n Node) Probe(ctx context.Context, service core.ServiceName, depth int) (p pacemaker.Probed, answered bool) {
 	err := n.Daemon.Call(ctx, pacemaker.MethodProbe, pacemaker.Probe{Service: service, Depth: depth}, nil, &p)
 	return p, err == nil
@@ -107,7 +107,7 @@ func (n Node) Ready(ctx context.Context, done func(pacemaker.Health) (bool, erro
 			return h, nil
 		case final(err):
 			return h, err
-		case ctx.Err() == nil: // after the end of ctx the error says only that
+		case ctx.Err() == nil: // once ctx has expired, the error would only say so
 			why = err.Error()
 		}
 		if !pause(ctx, &d) {
@@ -126,7 +126,7 @@ func doneOrWhy(h pacemaker.Health, done func(pacemaker.Health) (bool, error)) er
 	return err
 }
 
-// state returns what is wrong with a daemon that answers.
+// state returns what is wrong with a daemon that responds.
 func state(h pacemaker.Health) error {
 	switch {
 	case h.Manager == core.ManagerKeepone:
@@ -161,14 +161,13 @@ func final(err error) bool {
 	return errors.As(err, &f)
 }
 
-// deadAfter is how long a claim waits for a daemon that does not answer. A restart takes a few
-// seconds. Until the start or promotion has ended, for up to three minutes, Pacemaker tries no
-// other node.
+// deadAfter is how long a claim waits for a daemon that does not respond. A restart takes a few seconds. Pacemaker
+// tries no other node until the start or promotion has finished, which may take three minutes.
 const deadAfter = 10 * time.Second
 
-// Claim starts the service up to a stage. It calls a daemon that restarts again, until ctx ends.
-// The daemon undoes an unfinished start when the agent hangs up. A refusal is final, and so is a
-// daemon that does not come back.
+// Claim starts the service up to a stage. It repeats the call while the daemon restarts, until ctx expires. The
+// daemon undoes an unfinished start when the agent disconnects. A refusal is final, and so is a daemon that does
+// not come back.
 func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claimed, error) {
 	last := ""
 	heard := func(line json.RawMessage) {
@@ -218,8 +217,8 @@ type Refusal struct{ *ocf.Failure }
 // Unwrap returns the failure with its exit code.
 func (r Refusal) Unwrap() error { return r.Failure }
 
-// refused finds the exit code of a refusal. Pacemaker must treat a lasting reason, from the cluster
-// document, differently from a passing one.
+// refused returns a refusal with its exit code. Pacemaker must treat a permanent reason, from the cluster
+// document, differently from a temporary one.
 func (n Node) refused(ctx context.Context, service core.ServiceName, refusal error) error {
 	h, err := n.Health(ctx)
 	if err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 )
 
-// Memory keeps what an agent needs in its next action. Like Pacemaker's transient attributes, it
-// ends when the node reboots.
+// Memory stores what an agent needs in its next action. Like Pacemaker's transient attributes, it is lost when the
+// node reboots.
 type Memory interface {
 	Keep(name string, text []byte) error // replaces the text atomically
 	Kept(name string) ([]byte, error)    // fs.ErrNotExist: nothing was kept

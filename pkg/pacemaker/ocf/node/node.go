@@ -1,6 +1,5 @@
-// Package node is what the resource agents use of their node: the kernel and the records in the run
-// directory, the socket of keeponed, and Pacemaker's node attributes. A stop uses the kernel and
-// the records only (I7).
+// Package node gives the resource agents access to their node: the kernel and the records in the run directory,
+// the socket of keeponed, and Pacemaker's node attributes. A stop uses only the kernel and the records (I7).
 package node
 
 import (
@@ -84,7 +83,7 @@ func (kernel) StopContainer(ctx context.Context, runDir string, r release.Record
 	return release.StopContainer(ctx, runDir, r, o)
 }
 
-// Seen is what this node has of a service.
+// Seen is the state of a service on this node.
 type Seen struct {
 	Record release.Record // zero: the service did not run since the node booted
 	Facts  release.Facts

@@ -12,10 +12,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 )
 
-// Stop stops a service on this node and releases its volume. It needs no daemon, quorum or Ceph. It
-// fails if a process of the service may still run (I7). A volume that can't be released is no
-// failure: nothing writes to it any more, and the next holder cuts off this node's client first
-// (I6).
+// Stop stops a service on this node and releases its volume. It needs no daemon, quorum or Ceph. It fails if a
+// process of the service may still run (I7). A volume that can't be released is not a failure, because nothing
+// writes to it any more, and the next holder cuts off this node's client first (I6).
 func (n Node) Stop(ctx context.Context, c ocf.Call, service core.ServiceName) error {
 	r, known, err := n.record(service)
 	if err != nil || !known {
@@ -77,9 +76,9 @@ func (n Node) stopped(ctx context.Context, c ocf.Call, service core.ServiceName,
 	return nil
 }
 
-// options sets how long the container may take to shut down: the service's own limit, if the
-// action's timeout leaves enough for the other steps of the stop. Otherwise the container gets a
-// third of the time that is left.
+// options sets how long the container may take to shut down. That is the service's own timeout, if the action's
+// timeout leaves enough for the other steps of the stop. Otherwise the container gets a third of the remaining
+// time.
 func options(ctx context.Context, c ocf.Call, r release.Record, o release.Options) release.Options {
 	rest := o.MaxStopTime()
 	if o.UnmountFollows {
@@ -95,7 +94,7 @@ func options(ctx context.Context, c ocf.Call, r release.Record, o release.Option
 
 func reason(c ocf.Call) string { return "its resource agent was asked to " + string(c.Verb) }
 
-// wakeLimit bounds Wake. A healthy daemon answers within milliseconds.
+// wakeLimit applies to Wake. A healthy daemon responds within milliseconds.
 const wakeLimit = time.Second
 
 // Wake tells the daemon that the service has changed here. An error does not matter: the daemon

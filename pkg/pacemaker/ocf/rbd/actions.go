@@ -14,10 +14,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// part is in the agent's memory from start to stop: this node takes part.
+// part is the agent's memory from start to stop. It exists while this node is a member of the clone.
 type part struct {
 	Score node.Score // as it was last set
-	Owed  bool       // keeponed is yet to be asked to keep the score: it was away
+	Owed  bool       // keeponed was unreachable, and has yet to be asked to publish the score
 }
 
 func (a *agent) node() node.Node        { return a.open(string(a.runDir), string(a.socket)) }
@@ -27,13 +27,13 @@ func (a *agent) publish(c ocf.Call) pacemaker.Publish {
 	return pacemaker.Publish{Service: a.name(), Promotion: node.Promotion(c.Instance)}
 }
 
-// startWait is for a node that has just booted. During a start Pacemaker does nothing else, not
-// even a failover, so the wait must be shorter than a dead daemon's absence.
+// startWait allows for a node that has just booted. It is short, because during a start Pacemaker does nothing
+// else, not even a failover, and a dead daemon would delay that.
 const startWait = 5 * time.Second
 
-// start makes this node take part. It waits a while until the node could take the volume, and then
-// succeeds anyway: a node without a score is not promoted, and a monitor sets the score later. A
-// failed start would be repeated and then given up, for longer than the problem may last.
+// start makes this node a member of the clone. It waits a while until the node could take the volume, and then
+// succeeds anyway: a node without a score is not promoted, and a monitor sets the score later. After repeated
+// failed starts Pacemaker would exclude the node, possibly for longer than the problem lasts.
 func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
 	short, cancel := clock.WithTimeout(ctx, startWait)
@@ -57,7 +57,7 @@ func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return ocf.Success, n.Remember(a.memory(), p)
 }
 
-// stop ends taking part. A volume that is still here is taken down too: nothing of it may stay behind.
+// stop removes this node from the clone. It also releases a volume that is still mapped here.
 func (a *agent) stop(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
 	if err := a.letGo(ctx, c, n); err != nil {
@@ -71,8 +71,8 @@ func (a *agent) stop(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return ocf.Success, n.Forget(a.memory())
 }
 
-// promote has keepone grant the volume to this node, lock and map it. Without a grant there is no promotion (I4), so
-// keeponed is asked even if the volume is mapped here.
+// promote asks keepone to grant the volume to this node, and to lock and map it. I4: a promotion needs a grant, so
+// the agent asks keeponed even if the volume is already mapped here.
 func (a *agent) promote(ctx context.Context, _ ocf.Call) (ocf.Code, error) {
 	n := a.node()
 	if err := n.Links.Free(a.linkPath()); err != nil {
@@ -90,7 +90,7 @@ func (a *agent) promote(ctx context.Context, _ ocf.Call) (ocf.Code, error) {
 	return ocf.Success, n.Links.Point(a.linkPath(), claimed.Device)
 }
 
-// demote lets go of the volume (I7).
+// demote releases the volume (I7).
 func (a *agent) demote(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return ocf.Success, a.letGo(ctx, c, a.node())
 }
@@ -128,9 +128,8 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return a.well(ctx, n, seen)
 }
 
-// recall reads whether this node takes part. If a probe finds the volume mapped, it was started
-// before Pacemaker managed it. The node then takes part from now on, because without a score it
-// would be demoted.
+// recall reads whether this node is a member of the clone. If a probe finds the volume mapped, it was started
+// before Pacemaker managed it. The node then becomes a member, because without a score it would be demoted.
 func (a *agent) recall(c ocf.Call, n node.Node, seen node.Seen) (p part, started bool, err error) {
 	started, err = n.Recall(a.memory(), &p)
 	if err != nil {
@@ -161,12 +160,12 @@ func (a *agent) reload(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	return ocf.Success, a.node().Publish(ctx, a.publish(c))
 }
 
-// rescore sets the promotion score if it changed, and at a probe: then Pacemaker may know of none. While the volume
-// is here the score is never taken away, for that would demote a service that runs.
+// rescore sets the promotion score if it changed, and at a probe, when Pacemaker may have lost it. It never
+// deletes the score while the volume is mapped here, because that would demote a running service.
 func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, mapped bool) {
 	h, err := n.Health(ctx)
 	if err != nil || !h.Quorum {
-		return // nothing is known that is newer
+		return // there is no newer information
 	}
 	if p.Owed && n.Publish(ctx, a.publish(c)) == nil {
 		p.Owed = false
@@ -192,7 +191,7 @@ func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, ma
 	}
 }
 
-// tell sets the score in the cluster manager; false: it did not take it, and the next monitor tries again.
+// tell sets the score in Pacemaker. It returns false if that failed, and the next monitor tries again.
 func (a *agent) tell(ctx context.Context, c ocf.Call, n node.Node, score node.Score) bool {
 	err := n.SetScore(ctx, c.Instance, score)
 	if err != nil {
@@ -208,7 +207,7 @@ func (a *agent) linkPath() string {
 	return node.DeviceLink(string(a.runDir), a.name())
 }
 
-// unlink removes the link, and nothing else that may be there.
+// unlink removes the device link. It leaves any other kind of file at that path.
 func (a *agent) unlink(n node.Node) error {
 	if n.Links.Free(a.linkPath()) != nil {
 		return nil

@@ -20,8 +20,8 @@ keepone decides which node may be promoted: it sets the promotion score, and ref
 cluster document must have manager = "pacemaker". Set promoted-max=1, interleave=true, notify=false.
 `
 
-// The advertised timeouts. A promotion may wait for a fence, a take-over and a file system's check elsewhere; demote
-// and stop stay within release's own bounds, which are below a minute.
+// The advertised timeouts. A promotion may wait for a fence, a storage takeover and a file system check elsewhere.
+// Demote and stop stay within the timeouts of pkg/node/release, which are below a minute.
 const (
 	startTimeout   = 60 * time.Second
 	promoteTimeout = 180 * time.Second
@@ -39,7 +39,7 @@ type agent struct {
 	open    func(runDir, socket string) node.Node
 }
 
-// New makes the agent: the one table of parameters and actions.
+// New returns the agent, with its table of parameters and actions.
 func New(open func(runDir, socket string) node.Node) *ocf.Agent {
 	a := &agent{open: open}
 	return &ocf.Agent{

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Schemas holds metadata against every schema that is installed here.
+// Schemas validates metadata against every schema that is installed here.
 func Schemas(t *testing.T, metadata string) {
 	t.Helper()
 	lint, err := exec.LookPath("xmllint")

@@ -1,5 +1,5 @@
-// Package nodetest is a made-up node for the tests of resource agents: kernel facts that a test sets, a daemon that says
-// what a test wants, in memory or behind a real socket, and node attributes that are kept in a map.
+// Package nodetest is a fake node for the tests of resource agents. A test sets the kernel's facts and the
+// daemon's responses. The daemon runs in memory or behind a real socket, and node attributes are kept in a map.
 package nodetest
 
 import (
@@ -31,7 +31,7 @@ import (
 type World struct {
 	RunDir   string
 	Facts    release.Facts
-	Blind    error          // the kernel can't be asked
+	Blind    error          // the error of every query to the kernel
 	Result   release.Result // of the next stop
 	Hangs    time.Time      // nothing can be contained until then
 	Graceful []string       // what each stop gave the container
@@ -51,7 +51,7 @@ type World struct {
 	real *api.Local
 }
 
-// New returns a node on which all is well and nothing of service one is here.
+// New returns a healthy node on which service one does not run.
 func New(t *testing.T) *World {
 	t.Helper()
 	return &World{
@@ -95,7 +95,8 @@ func (w *World) Activate(t *testing.T) release.Record {
 	return r
 }
 
-// Did returns what was asked of daemon, kernel and cluster since the last time, in order. Questions are left out.
+// Did returns the changes that were requested of daemon, kernel and cluster since the last call, in order. It
+// omits queries.
 func (w *World) Did() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,7 +111,7 @@ func (w *World) note(format string, args ...any) {
 	w.did = append(w.did, fmt.Sprintf(format, args...))
 }
 
-// Outcome is what an agent's process would have come to.
+// Outcome is the result that an agent's process would have.
 type Outcome struct {
 	Code   ocf.Code
 	Reason string
@@ -197,7 +198,7 @@ func (k kernel) end(runDir string, r release.Record, o release.Options, left rel
 
 type daemon struct{ w *World }
 
-// Call carries a call as the socket would: everything goes through JSON.
+// Call encodes request and response as JSON, as the socket would.
 func (d daemon) Call(ctx context.Context, method string, req any, onLine func(json.RawMessage), resp any) error {
 	if d.w.Away || time.Now().Before(d.w.Back) {
 		return fmt.Errorf("open socket: %w: %w", api.ErrNoDaemon, fs.ErrNotExist)
@@ -267,7 +268,7 @@ func (a attributes) Delete(_ context.Context, name string) error {
 	return a.w.NoCluster
 }
 
-// Golden compares text with a file of the test's testdata. GOLDEN=write writes it, to be read before it is kept.
+// Golden compares text with a file in the test's testdata. GOLDEN=write writes the file.
 func Golden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
