@@ -17,15 +17,15 @@ import (
 // lost.
 const StartCommand = "systemctl enable --now keepone-guard keeponed keepone-shutdown"
 
-// unitsLimit applies to the start of the units. systemd waits for a daemon for up to 90 s.
-const unitsLimit = 100 * time.Second
+// unitsTimeout applies to the start of the units. systemd waits for a daemon for up to 90 s.
+const unitsTimeout = 100 * time.Second
 
 // startUnits starts keepone, now and at each boot. Without systemd it returns false.
 func startUnits(ctx context.Context) (bool, error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil { // as sd_booted(3) does
 		return false, nil
 	}
-	starting, cancel := context.WithTimeout(ctx, unitsLimit)
+	starting, cancel := context.WithTimeout(ctx, unitsTimeout)
 	defer cancel()
 	if _, err := drive.Run(starting, strings.Fields(StartCommand)...); err != nil {
 		if ctx.Err() != nil { // systemctl would only report the interruption

@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// leadLimit allows for the first election on a busy machine. It usually takes a second.
-const leadLimit = time.Minute
+// electionTimeout allows for the first election on a busy machine. It usually takes a second.
+const electionTimeout = time.Minute
 
 // startFirst starts keepone and returns when keeponed leads its new cluster. Without systemd it
 // returns false.
@@ -34,7 +34,7 @@ func startFirst(ctx context.Context, c *console.Console) (bool, error) {
 
 // awaitLeader waits until the cluster has a leader that this node knows.
 func awaitLeader(ctx context.Context, c *console.Console) error {
-	ctx, cancel := context.WithTimeout(ctx, leadLimit)
+	ctx, cancel := context.WithTimeout(ctx, electionTimeout)
 	defer cancel()
 	for {
 		status, err := fetchStatus(ctx, c)
@@ -46,7 +46,7 @@ func awaitLeader(ctx context.Context, c *console.Console) error {
 			if err == nil {
 				err = console.ErrNoQuorum
 			}
-			return fmt.Errorf("%w: keeponed does not lead its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, leadLimit, err)
+			return fmt.Errorf("%w: keeponed does not lead its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, electionTimeout, err)
 		case <-time.After(300 * time.Millisecond):
 		}
 	}

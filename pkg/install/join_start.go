@@ -15,11 +15,11 @@ import (
 )
 
 const (
-	// onlineLimit allows for the start of keeponed, the first heartbeats and an election. Old hardware needs
+	// onlineTimeout allows for the start of keeponed, the first heartbeats and an election. Old hardware needs
 	// minutes.
-	onlineLimit = 5 * time.Minute
-	// testedLimit allows for a test of every BMC, once the node is online.
-	testedLimit = time.Minute
+	onlineTimeout = 5 * time.Minute
+	// bmcTestTimeout allows for a test of every BMC, once the node is online.
+	bmcTestTimeout = time.Minute
 )
 
 // startMember starts keepone on a new member and waits until the cluster can use and fence it.
@@ -63,9 +63,9 @@ func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (r
 			online = clock.Now(ctx)
 		}
 		switch {
-		case missing == nil, isOnline && clock.Since(ctx, online) > testedLimit: // onlineText says what was not tested
+		case missing == nil, isOnline && clock.Since(ctx, online) > bmcTestTimeout: // onlineText says what was not tested
 			return status, nil
-		case !isOnline && clock.Since(ctx, began) > onlineLimit:
+		case !isOnline && clock.Since(ctx, began) > onlineTimeout:
 			return status, missing
 		case missing.Error() != told && clock.Since(ctx, began) > quiet:
 			told = missing.Error()

@@ -42,8 +42,8 @@ func TestAwaitOnline(t *testing.T) {
 	}{
 		{0, 0, time.Second, ""},
 		{2 * time.Minute, 4 * time.Minute, 4*time.Minute + time.Second, ""},
-		{time.Hour, time.Hour, onlineLimit + time.Second, "keeponed does not answer"},
-		{time.Minute, time.Hour, onlineLimit + time.Second, "no heartbeat"},
+		{time.Hour, time.Hour, onlineTimeout + time.Second, "keeponed does not answer"},
+		{time.Minute, time.Hour, onlineTimeout + time.Second, "no heartbeat"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var out bytes.Buffer

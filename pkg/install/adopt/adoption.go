@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// silence is how long the old machine waits for a sign of this node during the last copy before it restarts
+	// silenceTimeout is how long the old machine waits for a sign of this node during the last copy before it restarts
 	// the old front-end. renewEvery is the interval of these signs.
-	silence    = 2 * time.Minute
-	renewEvery = 15 * time.Second
-	// lastLimit applies to the last copy, during which no front-end runs.
-	lastLimit = 15 * time.Minute
+	silenceTimeout = 2 * time.Minute
+	renewEvery     = 15 * time.Second
+	// lastCopyTimeout applies to the last copy, during which no front-end runs.
+	lastCopyTimeout = 15 * time.Minute
 	// syncEvery limits how much an interrupted copy has to read again.
 	syncEvery = time.Minute
 	// maxPasses limits the passes while the old front-end runs. After a pass shorter than shortPass, another one
@@ -83,7 +83,7 @@ func (a *Adoption) Run(ctx context.Context, front Front, plan Plan) error {
 	m := a.machine()
 	defer m.Close()
 	if a.Step == Copying {
-		if err := m.access(ctx, a.ID); err != nil {
+		if err := m.installKey(ctx, a.ID); err != nil {
 			return err
 		}
 		if err := m.install(ctx, a.ID, plan); err != nil {
@@ -128,7 +128,7 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	if err := a.copyRunning(ctx, c, root); err != nil {
 		return err
 	}
-	if err := furnish(mount, front, plan); err != nil {
+	if err := writeContainerFiles(mount, front, plan); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -165,7 +165,7 @@ func (a *Adoption) pass(ctx context.Context, c copier, root string) error {
 	if err := a.prepare(ctx, root); err != nil {
 		return err
 	}
-	stop := regularly(syncEvery, a.sync)
+	stop := runPeriodically(syncEvery, a.sync)
 	err := c.pass(ctx, root, false)
 	if err = errors.Join(err, stop()); err != nil {
 		return err
@@ -177,7 +177,7 @@ func (a *Adoption) pass(ctx context.Context, c copier, root string) error {
 // prepare makes the next pass read each file again that the last one may have read while it
 // changed, or that may have lost data in a power cut.
 func (a *Adoption) prepare(ctx context.Context, root string) error {
-	if err := distrust(root, a.Changed, a.complete()); err != nil {
+	if err := forceComparison(root, a.Changed, a.complete()); err != nil {
 		return fmt.Errorf("look for files that may be incomplete: %w", err)
 	}
 	a.reliable = true
@@ -213,8 +213,8 @@ func (a *Adoption) sync() error {
 	return a.save(a.Dir)
 }
 
-// regularly calls f at intervals until f fails or stop is called. stop returns the error of f.
-func regularly(every time.Duration, f func() error) (stop func() error) {
+// runPeriodically calls f at intervals until f fails or stop is called. stop returns the error of f.
+func runPeriodically(every time.Duration, f func() error) (stop func() error) {
 	end, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
 		tick := time.NewTicker(every)

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// answerLimit applies to one call of OpenNebula's API.
-	answerLimit = 30 * time.Second
+	// apiTimeout applies to one call of OpenNebula's API.
+	apiTimeout = 30 * time.Second
 	// maxAnswer is the largest response that is read. It exceeds the list of all VMs of a large site.
 	maxAnswer = 256 << 20
 	onedPort  = "2633"
@@ -122,7 +122,7 @@ type response struct {
 }
 
 func call(ctx context.Context, dial dialer, method, session string, arguments []int) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerLimit)
+	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	var body bytes.Buffer
 	fmt.Fprintf(&body, `<?xml version="1.0"?><methodCall><methodName>%s</methodName><params><param><value><string>`, method)

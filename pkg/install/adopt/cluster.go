@@ -74,13 +74,13 @@ func (k localCluster) Mark(ctx context.Context, adoption string, complete bool) 
 	return err
 }
 
-// lookLimit is how long the nodes may take to notice that the volume is complete. They poll it regularly.
-const lookLimit = 5 * time.Second
+// noticeTimeout is how long the nodes may take to notice that the volume is complete. They poll it regularly.
+const noticeTimeout = 5 * time.Second
 
 // Start implements Cluster. It first waits until a node can take the service, because the volume would otherwise
 // be reported as incomplete.
 func (k localCluster) Start(ctx context.Context) error {
-	for end := time.Now().Add(lookLimit); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+	for end := time.Now().Add(noticeTimeout); time.Now().Before(end) && ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		snapshot, err := k.c.Snapshot(ctx)
 		if err == nil && slices.ContainsFunc(report.NewStatus(snapshot, k.c.Views).Services, func(s report.Service) bool { return s.Name == string(k.service) && len(s.Next) > 0 }) {
 			break

@@ -18,9 +18,9 @@ const containerConfig = "# The front-end that was adopted from %s.\n" + debian.C
 // fstab replaces the old machine's table, whose devices are not in the container.
 const fstab = "# The volume is mounted by keepone. Add a lxc.mount.entry to the container's config for others.\n"
 
-// furnish writes the files that differ between the old machine and a container. rsync excludes all of them.
+// writeContainerFiles writes the files that differ between the old machine and a container. rsync excludes all of them.
 // Symbolic links in the copy can't redirect these writes out of the volume.
-func furnish(volume string, f Front, p Plan) error {
+func writeContainerFiles(volume string, f Front, p Plan) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
 		return fmt.Errorf("prepare container: %w", err)

@@ -125,7 +125,7 @@ func (c copier) pass(ctx context.Context, dir string, strict bool) error {
 	cmd := exec.CommandContext(ctx, "rsync", c.args(dir)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C")
 	cmd.WaitDelay = exitTimeout
-	child(cmd)
+	killWithParent(cmd)
 	var messages bytes.Buffer
 	cmd.Stderr = &messages
 	out, err := cmd.StdoutPipe()
@@ -192,11 +192,11 @@ func firstLine(text string) string {
 	return line
 }
 
-// distrust makes the next pass compare the contents of files that rsync would consider equal by size and time.
+// forceComparison makes the next pass compare the contents of files that rsync would consider equal by size and time.
 // changed is the old machine's time when the last pass began, because a file may have changed again right after it
 // was read. written is this node's time of the last sync, because after a power cut a file may lack data although
 // its time is correct.
-func distrust(root string, changed, written time.Time) error {
+func forceComparison(root string, changed, written time.Time) error {
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.Type().IsRegular() {
 			return err

@@ -86,7 +86,7 @@ func TestZerosAtTheEnd(t *testing.T) {
 	t.Setenv("PATH", filepath.Join(dir, "bin")+":"+os.Getenv("PATH"))
 	c := copier{machine: Machine{Target: "old", Dir: dir}, rules: rules, inPlace: canUpdateInPlace(own, own), report: func(Progress) {}}
 	for range 2 {
-		if err := errors.Join(c.pass(t.Context(), volume, true), distrust(volume, time.Time{}, time.Time{})); err != nil {
+		if err := errors.Join(c.pass(t.Context(), volume, true), forceComparison(volume, time.Time{}, time.Time{})); err != nil {
 			t.Fatal(err)
 		}
 		clear(random[768<<10:])
@@ -152,10 +152,10 @@ func TestDistrust(t *testing.T) {
 		}
 		return info.ModTime().Unix() != 1
 	}
-	if err := distrust(dir, now.Add(-2*time.Minute), now.Add(time.Hour)); err != nil || !trusted(old) || trusted(busy) {
+	if err := forceComparison(dir, now.Add(-2*time.Minute), now.Add(time.Hour)); err != nil || !trusted(old) || trusted(busy) {
 		t.Errorf("after a pass: %v, old %v, busy %v", err, trusted(old), trusted(busy))
 	}
-	if err := distrust(dir, now, now.Add(-time.Minute)); err != nil || trusted(old) {
+	if err := forceComparison(dir, now, now.Add(-time.Minute)); err != nil || trusted(old) {
 		t.Errorf("after a power cut: %v, old %v", err, trusted(old))
 	}
 }
@@ -205,7 +205,7 @@ func TestFurnish(t *testing.T) {
 	}
 	f := readFront(t, "0:31 / /var/lib/one/datastores/1 rw,relatime shared:2 - nfs4 nas:/images rw", "254:1 /srv/images /var/lib/one/datastores/1 rw - ext4 /dev/vda1 rw")
 	for range 2 { // an adoption may be continued
-		if err := errors.Join(furnish(volume, f, MakePlan(f, serviceAt("10.77.0.51/24"), false)), forgetKey(volume, "1a")); err != nil {
+		if err := errors.Join(writeContainerFiles(volume, f, MakePlan(f, serviceAt("10.77.0.51/24"), false)), forgetKey(volume, "1a")); err != nil {
 			t.Fatal(err)
 		}
 	}

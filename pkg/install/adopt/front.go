@@ -202,7 +202,7 @@ func sameFolder(list []Mount, i int) string {
 		}
 		at := path.Join(other.Path, strings.TrimPrefix(m.root, other.root))
 		hidden := slices.ContainsFunc(list, func(o Mount) bool { return o.Path != other.Path && below(o.Path, other.Path) && below(at, o.Path) })
-		if !hidden && !left(at) {
+		if !hidden && !isNeverCopied(at) {
 			return at
 		}
 	}

@@ -80,8 +80,8 @@ func (m Machine) version(ctx context.Context) string {
 	return version
 }
 
-// order runs a command of old.sh on the old machine.
-func (m Machine) order(ctx context.Context, argv ...string) (string, error) {
+// runScript runs a command of old.sh on the old machine.
+func (m Machine) runScript(ctx context.Context, argv ...string) (string, error) {
 	const run = `[ -e "$0" ] || exit 7; exec sh "$0" "$@"`
 	out, err := m.Run(ctx, nil, append([]string{"sh", "-c", run, oldPath}, argv...)...)
 	var failed *exitError
@@ -97,9 +97,9 @@ func (m Machine) order(ctx context.Context, argv ...string) (string, error) {
 	return strings.TrimSpace(out), nil
 }
 
-// access installs a dedicated key on the old machine and saves the machine's host keys, so that the adoption can
+// installKey installs a dedicated key on the old machine and saves the machine's host keys, so that the adoption can
 // continue after a reboot of this node.
-func (m Machine) access(ctx context.Context, id string) error {
+func (m Machine) installKey(ctx context.Context, id string) error {
 	if _, err := os.Stat(m.keyFile()); errors.Is(err, os.ErrNotExist) {
 		fresh := m.keyFile() + ".new"
 		_ = os.Remove(fresh) // left by an interruption
@@ -143,7 +143,7 @@ func (m Machine) install(ctx context.Context, id string, p Plan) error {
 	for _, address := range p.Yield {
 		argv = append(argv, address.String())
 	}
-	_, err := m.order(ctx, argv...)
+	_, err := m.runScript(ctx, argv...)
 	return err
 }
 

@@ -216,17 +216,17 @@ func (p *Plan) files(f Front, skipStores bool) {
 		p.note("The datastores below %s are not copied: mount or copy them there before guests are started.", datastores)
 	}
 	for _, m := range f.Mounts {
-		if m.SameAs != "" && !left(m.Path) { // copied once, and mounted again
+		if m.SameAs != "" && !isNeverCopied(m.Path) { // copied once, and mounted again
 			p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(m.Path, `\$0`)+"/*")
 			p.Bind = append(p.Bind, m)
 			continue
 		}
 		local := slices.Contains(diskTypes, m.Type)
-		if m.Path == "/" || (local && !left(m.Path)) {
+		if m.Path == "/" || (local && !isNeverCopied(m.Path)) {
 			p.Bytes += m.Used
 			continue
 		}
-		if left(m.Path) {
+		if isNeverCopied(m.Path) {
 			continue
 		}
 		p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(m.Path, `\$0`)+"/*")
@@ -242,8 +242,8 @@ func (p *Plan) files(f Front, skipStores bool) {
 	}
 }
 
-// left reports whether a path is in a folder that is never copied.
-func left(at string) bool {
+// isNeverCopied reports whether a path is in a folder that is never copied.
+func isNeverCopied(at string) bool {
 	for _, dir := range []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot"} {
 		if below(at, dir) {
 			return true

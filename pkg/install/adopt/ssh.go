@@ -155,7 +155,7 @@ func (m Machine) rsyncHost() string {
 	return host
 }
 
-// child makes the kernel terminate a program when this process exits, so that it does not keep the volume mounted.
-func child(cmd *exec.Cmd) {
+// killWithParent makes the kernel terminate a program when this process exits, so that it does not keep the volume mounted.
+func killWithParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 }

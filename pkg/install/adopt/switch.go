@@ -32,7 +32,7 @@ func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err
 			err = errors.Join(err, a.startOld(context.WithoutCancel(ctx)))
 		}
 	}()
-	if _, err := m.order(ctx, "pause", fmt.Sprint(int(silence.Seconds()))); err != nil {
+	if _, err := m.runScript(ctx, "pause", fmt.Sprint(int(silenceTimeout.Seconds()))); err != nil {
 		return err
 	}
 	if err := a.copyRest(ctx, c, mount); err != nil {
@@ -47,13 +47,13 @@ func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err
 
 // copyRest is the last copy. It fails if the old front-end is started meanwhile.
 func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, lastLimit, fmt.Errorf("the last copy took longer than %s", lastLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, lastCopyTimeout, fmt.Errorf("the last copy took longer than %s", lastCopyTimeout))
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	m := a.machine()
-	stop := regularly(renewEvery, func() error {
-		_, err := m.order(ctx, "renew")
+	stop := runPeriodically(renewEvery, func() error {
+		_, err := m.runScript(ctx, "renew")
 		if errors.Is(err, ErrState) {
 			abort(err)
 			return err
@@ -70,8 +70,8 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
 // startOld starts the old front-end after a last copy that was interrupted. It would do that by
 // itself too, but later.
 func (a *Adoption) startOld(ctx context.Context) error {
-	if _, err := a.machine().order(ctx, "recover"); err != nil && !errors.Is(err, errNotInstalled) {
-		a.Say("the old front-end starts again by itself within %s: %v", silence, err)
+	if _, err := a.machine().runScript(ctx, "recover"); err != nil && !errors.Is(err, errNotInstalled) {
+		a.Say("the old front-end starts again by itself within %s: %v", silenceTimeout, err)
 		return nil
 	}
 	a.Say("the old front-end runs")
@@ -106,8 +106,8 @@ func (a *Adoption) Continue(ctx context.Context) error {
 // has happened.
 func (a *Adoption) move(ctx context.Context) error {
 	m := a.machine()
-	for end := time.Now().Add(silence); ; {
-		_, err := m.order(ctx, "move")
+	for end := time.Now().Add(silenceTimeout); ; {
+		_, err := m.runScript(ctx, "move")
 		switch {
 		case err == nil:
 			a.Say("the old front-end is off, and does not start again")
@@ -161,7 +161,7 @@ var ErrMissing = errors.New("the new front-end lacks objects of the old one")
 
 // awaitAnswers polls the new front-end until it responds.
 func (a *Adoption) awaitAnswers(ctx context.Context, session string) (Answers, error) {
-	for end := time.Now().Add(silence); ; {
+	for end := time.Now().Add(silenceTimeout); ; {
 		after, err := ask(ctx, direct(a.Address), session)
 		if err == nil || time.Now().After(end) {
 			return after, err
@@ -179,7 +179,7 @@ func (a *Adoption) Undo(ctx context.Context) error {
 	m := a.machine()
 	defer m.Close()
 	// Check the old machine first. If it is unreachable, the running front-end must not be stopped.
-	if _, err := m.order(ctx, "state"); err != nil && !errors.Is(err, errNotInstalled) {
+	if _, err := m.runScript(ctx, "state"); err != nil && !errors.Is(err, errNotInstalled) {
 		return err
 	}
 	if a.Step == Starting || a.Step == Running { // keepone's front-end may have started VMs
@@ -196,7 +196,7 @@ func (a *Adoption) Undo(ctx context.Context) error {
 		}
 	}
 	for _, command := range []string{"undo", "remove"} {
-		if _, err := m.order(ctx, command); err != nil && !errors.Is(err, errNotInstalled) {
+		if _, err := m.runScript(ctx, command); err != nil && !errors.Is(err, errNotInstalled) {
 			return err
 		}
 	}
@@ -221,7 +221,7 @@ func (a *Adoption) stopNew(ctx context.Context) error {
 func (a *Adoption) Commit(ctx context.Context) error {
 	m := a.machine()
 	defer m.Close()
-	if _, err := m.order(ctx, "commit"); err != nil {
+	if _, err := m.runScript(ctx, "commit"); err != nil {
 		return err
 	}
 	return forget(a.Dir)

@@ -114,7 +114,7 @@ func ask(ctx context.Context, argv ...string) (string, error) {
 	if _, err := exec.LookPath(argv[0]); err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	out, err := drive.Output(ctx, argv...)
 	return strings.TrimSpace(string(out)), err

@@ -20,11 +20,11 @@ import (
 )
 
 const (
-	askLimit = 10 * time.Second
-	// commandLimit is longer than ifup waits for a DHCP server, a minute.
-	commandLimit = 90 * time.Second
-	// workLimit is longer than a switch with spanning tree takes to forward on a port again, 30 to 50 s.
-	workLimit = 75 * time.Second
+	queryTimeout = 10 * time.Second
+	// commandTimeout is longer than ifup waits for a DHCP server, a minute.
+	commandTimeout = 90 * time.Second
+	// checkTimeout is longer than a switch with spanning tree takes to forward on a port again, 30 to 50 s.
+	checkTimeout = 75 * time.Second
 	// Limit is the timeout of the change including its check. A revert afterwards has the same timeout.
 	Limit     = 5 * time.Minute
 	pollEvery = time.Second
@@ -177,7 +177,7 @@ func (p Plan) apply(ctx context.Context) error {
 func runAll(ctx context.Context, commands [][]string, all bool) error {
 	var errs []error
 	for _, argv := range commands {
-		ctx, cancel := context.WithTimeout(ctx, commandLimit)
+		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 		_, err := drive.Run(ctx, argv...)
 		cancel()
 		if err != nil {
@@ -192,7 +192,7 @@ func runAll(ctx context.Context, commands [][]string, all bool) error {
 
 // await waits until the bridge works.
 func (p Plan) await(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, workLimit)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for {
 		err := p.works(ctx)
@@ -241,8 +241,8 @@ func has(addresses []netip.Prefix, wanted netip.Prefix) bool {
 	})
 }
 
-// enough is the number of neighbours that are checked. A busy network has hundreds.
-const enough = 8
+// maxNeighbours is the number of neighbours that are checked. A busy network has hundreds.
+const maxNeighbours = 8
 
 func answering(ctx context.Context, through string, neighbours []netip.Addr) []netip.Addr {
 	var found []netip.Addr
@@ -250,7 +250,7 @@ func answering(ctx context.Context, through string, neighbours []netip.Addr) []n
 		if answers, err := netif.Reaches(ctx, through, address); err == nil && answers {
 			found = append(found, address)
 		}
-		if len(found) == enough || ctx.Err() != nil {
+		if len(found) == maxNeighbours || ctx.Err() != nil {
 			break
 		}
 	}

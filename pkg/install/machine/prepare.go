@@ -147,13 +147,13 @@ func (m *Machine) joinGroup(ctx context.Context) error {
 	return nil
 }
 
-// clockLimit is the difference of two clocks at which Ceph's monitors warn.
-const clockLimit = 50 * time.Millisecond
+// maxClockSkew is the difference of two clocks at which Ceph's monitors warn.
+const maxClockSkew = 50 * time.Millisecond
 
 // WarnOfClock prints how far this node's clock is from the cluster's, if that is certainly too
 // much.
 func (m *Machine) WarnOfClock(c core.ClockOffset) {
-	if c.Precision == 0 || c.Ahead.Abs()-c.Precision <= clockLimit {
+	if c.Precision == 0 || c.Ahead.Abs()-c.Precision <= maxClockSkew {
 		return
 	}
 	unit := time.Millisecond

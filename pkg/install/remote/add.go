@@ -21,10 +21,10 @@ import (
 )
 
 const (
-	connectLimit = 2 * time.Minute // with a password or passphrase that the operator types
-	installLimit = 15 * time.Minute
-	dialogLimit  = time.Hour
-	joinTries    = 4
+	connectTimeout = 2 * time.Minute // with a password or passphrase that the operator types
+	installTimeout = 15 * time.Minute
+	dialogTimeout  = time.Hour
+	joinTries      = 4
 )
 
 // adder adds nodes over ssh.
@@ -100,7 +100,7 @@ func (a *adder) add(ctx context.Context, node sshNode) error {
 
 // tryAdd performs the remaining steps. connected reports whether the node was reachable.
 func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err error) {
-	out, err := node.run(ctx, connectLimit, nil, factsScript)
+	out, err := node.run(ctx, connectTimeout, nil, factsScript)
 	if err != nil {
 		return false, err
 	}
@@ -115,7 +115,7 @@ func (a *adder) tryAdd(ctx context.Context, node sshNode) (connected bool, err e
 	}
 	if a.invitation == "" {
 		var made op.TokenMade
-		if err := a.c.CallAndFollow(ctx, op.MethodToken, op.Token{For: dialogLimit}, &made); err != nil {
+		if err := a.c.CallAndFollow(ctx, op.MethodToken, op.Token{For: dialogTimeout}, &made); err != nil {
 			return true, err
 		}
 		a.invitation = made.Invitation
@@ -139,7 +139,7 @@ func canRepeat(err error) bool {
 // install copies the package of this node, and installs it with the dependencies that Debian has.
 func (a *adder) install(ctx context.Context, node sshNode) error {
 	if a.deb == "" {
-		done := a.working("packing keepone " + a.here.version + ", as it is installed here")
+		done := a.showProgress("packing keepone " + a.here.version + ", as it is installed here")
 		deb, err := dpkg.Repack(ctx, "/", "keepone", a.dir)
 		done()
 		if err != nil {
@@ -152,16 +152,16 @@ func (a *adder) install(ctx context.Context, node sshNode) error {
 		return err
 	}
 	defer file.Close()
-	defer a.working("installing keepone " + a.here.version + " and what it needs")()
-	out, err := node.run(ctx, installLimit, file, installScript)
+	defer a.showProgress("installing keepone " + a.here.version + " and what it needs")()
+	out, err := node.run(ctx, installTimeout, file, installScript)
 	if err != nil && !errors.Is(err, errLostSSH) {
 		return fmt.Errorf("install the package: %v:\n%s", err, strings.TrimSpace(out)) // apt would fail again
 	}
 	return err
 }
 
-// working prints the current step, and a sign of progress every few seconds until the returned function is called.
-func (a *adder) working(what string) (done func()) {
+// showProgress prints the current step, and a sign of progress every few seconds until the returned function is called.
+func (a *adder) showProgress(what string) (done func()) {
 	const every = 15 * time.Second
 	a.c.Printf("  %s\n", what)
 	began, stop := time.Now(), make(chan struct{})
@@ -215,7 +215,7 @@ func (a *adder) join(ctx context.Context, node sshNode, line string) error {
 	if a.c.Yes {
 		args = append(args, "--yes")
 	}
-	if err := node.runInteractive(ctx, dialogLimit, a.c, joinScript, args...); err != nil {
+	if err := node.runInteractive(ctx, dialogTimeout, a.c, joinScript, args...); err != nil {
 		return fmt.Errorf("`keepone join` did not succeed there: %w", err)
 	}
 	return nil

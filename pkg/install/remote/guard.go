@@ -132,11 +132,11 @@ func AddGuards(ctx context.Context, c *console.Console, targets []string, steps 
 			{watchUnitFile, "644", watchUnitText},
 		}
 		for _, file := range files {
-			if _, err := host.run(ctx, installLimit, strings.NewReader(file[2]), putScript, file[0], file[1]); err != nil {
+			if _, err := host.run(ctx, installTimeout, strings.NewReader(file[2]), putScript, file[0], file[1]); err != nil {
 				return fmt.Errorf("write %s: %w", file[0], err)
 			}
 		}
-		if _, err := host.run(ctx, connectLimit, nil, startGuardScript, guardUnit, watchUnit); err != nil {
+		if _, err := host.run(ctx, connectTimeout, nil, startGuardScript, guardUnit, watchUnit); err != nil {
 			return fmt.Errorf("start %s: %w", guardUnit, err)
 		}
 		if _, _, err := steps.Add(ctx, []string{name}); err != nil {
@@ -160,10 +160,10 @@ func RemoveGuards(ctx context.Context, c *console.Console, targets []string, ste
 		if unreachable != nil {
 			return fmt.Errorf("its files are left: %w", unreachable)
 		}
-		if _, err := host.run(ctx, connectLimit, nil, removeGuardScript, guardUnit, guardUnitFile, guardConf, guardProgram); err != nil {
+		if _, err := host.run(ctx, connectTimeout, nil, removeGuardScript, guardUnit, guardUnitFile, guardConf, guardProgram); err != nil {
 			return fmt.Errorf("remove %s: %w", guardUnit, err)
 		}
-		if _, err := host.run(ctx, connectLimit, nil, removeGuardScript, watchUnit, watchUnitFile, watchProgram); err != nil {
+		if _, err := host.run(ctx, connectTimeout, nil, removeGuardScript, watchUnit, watchUnitFile, watchProgram); err != nil {
 			return fmt.Errorf("remove %s: %w", watchUnit, err)
 		}
 		c.Printf("Done: keepone-guard is removed from %s.\n", name)
@@ -203,7 +203,7 @@ func eachHost(c *console.Console, targets []string, verb string, do func(sshNode
 // checkHost returns the names of a host, and an error if this node's guard can't run there.
 func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
 	names = []string{host.client.Destination}
-	out, err := host.run(ctx, connectLimit, nil, hostFactsScript)
+	out, err := host.run(ctx, connectTimeout, nil, hostFactsScript)
 	if err != nil {
 		return names, err
 	}

@@ -36,8 +36,8 @@ func (n sshNode) putSecrets(ctx context.Context, line, answers string) (secretFi
 	const closeTimeout = 10 * time.Second
 	// The session outlives this function, so its timeouts are timers and not a deadline.
 	sessionCtx, cancel := context.WithCancel(ctx)
-	sendTimer := time.AfterFunc(connectLimit, cancel)
-	seconds := fmt.Sprint(int(connectLimit.Seconds()))
+	sendTimer := time.AfterFunc(connectTimeout, cancel)
+	seconds := fmt.Sprint(int(connectTimeout.Seconds()))
 	session, err := n.client.Start(sessionCtx, scriptLine(secretsScript, []string{seconds}), withoutReturns{n.err})
 	if err != nil {
 		cancel()

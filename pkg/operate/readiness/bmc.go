@@ -16,8 +16,8 @@ import (
 const (
 	// bmcEvery is the average pause between two checks of every BMC.
 	bmcEvery = 30 * time.Second
-	// bmcLimit applies to one check of all BMCs, which are queried in parallel.
-	bmcLimit = fence.CallLimit
+	// bmcTimeout applies to one check of all BMCs, which are queried in parallel.
+	bmcTimeout = fence.CallLimit
 	// firstBMC spreads the first checks of the nodes: a BMC has only a few sessions.
 	firstBMC = 2 * time.Second
 )
@@ -88,7 +88,7 @@ func newestRefutation(state core.State) (version uint64) {
 // CheckNow checks the BMC of every other node once and returns the problems, empty for a BMC that
 // works. For a node that this one is fencing it returns the last result.
 func (b *BMCs) CheckNow(ctx context.Context) map[core.NodeName]string {
-	ctx, cancel := clock.WithTimeout(ctx, bmcLimit)
+	ctx, cancel := clock.WithTimeout(ctx, bmcTimeout)
 	defer cancel()
 	state, _ := b.watch()
 	b.reader.Update(state.Spec.Machines())

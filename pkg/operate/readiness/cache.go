@@ -16,10 +16,10 @@ import (
 
 const (
 	// cacheEvery is the pause between two checks of the caches in use. They are only shown to operators.
-	cacheEvery = 5 * time.Second
-	cacheLimit = 5 * time.Second
-	// createLimit allows for creating two logical volumes on a busy machine. Nothing waits for them.
-	createLimit = 3 * time.Minute
+	cacheEvery   = 5 * time.Second
+	cacheTimeout = 5 * time.Second
+	// createTimeout allows for creating two logical volumes on a busy machine. Nothing waits for them.
+	createTimeout = 3 * time.Minute
 )
 
 // Caches creates the logical volumes of the caches that this node may need, and has the state of
@@ -81,7 +81,7 @@ func (c *Caches) Watch(ctx context.Context) {
 // create creates the logical volumes of caches in advance, so that a failover does not have to.
 func (c *Caches) create(ctx context.Context, created map[core.ServiceName]core.CacheSpec) {
 	for _, svc := range cachesToCreate(c.state(), c.self, created) {
-		ctx, cancel := context.WithTimeout(ctx, createLimit)
+		ctx, cancel := context.WithTimeout(ctx, createTimeout)
 		if err := (dmcache.Cache{Service: svc.Name, Spec: svc.Volume.Cache}).CreateVolumes(ctx); err != nil {
 			c.log.Warn("no cache on this node: the service would be slower here", "service", string(svc.Name), "err", err)
 		}
@@ -116,7 +116,7 @@ func (c *Caches) check(ctx context.Context, r release.Record) (cache core.Cache,
 	case !overCache(r.Storage.Device):
 		return core.Cache{}, false
 	}
-	ctx, cancel := context.WithTimeout(ctx, cacheLimit)
+	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)
 	defer cancel()
 	s, err := dmcache.ReadStatus(ctx, nil, release.DeviceMapperName(r.Service, r.Epoch))
 	if err != nil {

@@ -19,12 +19,12 @@ import (
 
 // The timeouts of requests to Ceph. On a slow cluster those of the first group grow, see pace.Pace.
 const (
-	inspectLimit, maxInspectLimit = 6 * time.Second, 12 * time.Second
-	checkLimit, maxCheckLimit     = 10 * time.Second, 18 * time.Second // with the inspection, half of staleAfter
-	cutOffLimit, maxCutOffLimit   = 12 * time.Second, 48 * time.Second
+	inspectTimeout, maxInspectTimeout = 6 * time.Second, 12 * time.Second
+	checkTimeout, maxCheckTimeout     = 10 * time.Second, 18 * time.Second // with the inspection, half of staleAfter
+	cutOffTimeout, maxCutOffTimeout   = 12 * time.Second, 48 * time.Second
 
-	costLimit = time.Second // a power-off waits for the answer
-	osdsLimit = 10 * time.Second
+	costTimeout = time.Second // a power-off waits for the answer
+	osdsTimeout = 10 * time.Second
 )
 
 // Connection is a connection to Ceph. *worker.Control implements it with a helper process, which may hang.
@@ -49,7 +49,7 @@ type Ceph struct {
 func NewCeph(connect func() Connection) *Ceph {
 	c := &Ceph{
 		connect: connect, inspector: connect(), fresh: make(chan Connection, 1), cutters: map[string]Connection{},
-		inspections: pace.New(inspectLimit, maxInspectLimit), checks: pace.New(checkLimit, maxCheckLimit), cutOffs: pace.New(cutOffLimit, maxCutOffLimit),
+		inspections: pace.New(inspectTimeout, maxInspectTimeout), checks: pace.New(checkTimeout, maxCheckTimeout), cutOffs: pace.New(cutOffTimeout, maxCutOffTimeout),
 	}
 	c.fresh <- connect()
 	return c
@@ -73,7 +73,7 @@ func (c *Ceph) Close() {
 
 // Timeout returns how long one request of a start may take, by the speed of the last inspections.
 func (c *Ceph) Timeout() time.Duration {
-	return worker.CephTimeout * (c.inspections.Limit() / time.Second) / (inspectLimit / time.Second)
+	return worker.CephTimeout * (c.inspections.Limit() / time.Second) / (inspectTimeout / time.Second)
 }
 
 // CutOff blocks the storage clients of a lost holder, see worker.CutOff.
@@ -124,9 +124,9 @@ func (c *Ceph) PowerOffCost(ctx context.Context, node *core.NodeSpec) (string, e
 	if node == nil {
 		return "", nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, costLimit)
+	ctx, cancel := clock.WithTimeout(ctx, costTimeout)
 	defer cancel()
-	answer, err := c.inspector.Do(ctx, worker.Request{Limit: costLimit, Costs: costsOf(*node)})
+	answer, err := c.inspector.Do(ctx, worker.Request{Limit: costTimeout, Costs: costsOf(*node)})
 	if err != nil {
 		reconnects(c.inspector, err)
 		return "", err
@@ -169,9 +169,9 @@ func (l lostOSDs) MarkSilentDown(ctx context.Context, at []netip.Addr) ([]string
 }
 
 func (l lostOSDs) request(ctx context.Context, osds worker.OSDs) ([]string, error) {
-	ctx, cancel := clock.WithTimeout(ctx, osdsLimit)
+	ctx, cancel := clock.WithTimeout(ctx, osdsTimeout)
 	defer cancel()
-	answer, err := l.Do(ctx, worker.Request{Limit: osdsLimit, OSDs: &osds})
+	answer, err := l.Do(ctx, worker.Request{Limit: osdsTimeout, OSDs: &osds})
 	if err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func (l lostOSDs) request(ctx context.Context, osds worker.OSDs) ([]string, erro
 // removes a watcher 30 s after its client has exited, so the client was alive within that time. Services for which
 // Ceph does not respond are omitted.
 func (c *Ceph) WatchedBy(ctx context.Context, state core.State, name core.NodeName) []core.ServiceName {
-	ctx, cancel := clock.WithTimeout(ctx, inspectLimit)
+	ctx, cancel := clock.WithTimeout(ctx, inspectTimeout)
 	defer cancel()
 	var found []core.ServiceName
 	node := state.Spec.Node(name)

@@ -17,8 +17,8 @@ import (
 // MethodFindings of the node protocol makes a member check now, and returns its Findings.
 const MethodFindings = "try-fence"
 
-// findingsLimit applies to a call of MethodFindings: the member's own timeout plus the round trip.
-const findingsLimit = bmcLimit + time.Second
+// findingsTimeout applies to a call of MethodFindings: the member's own timeout plus the round trip.
+const findingsTimeout = bmcTimeout + time.Second
 
 // Findings is what a member found when it checked now. Its JSON keys are part of the node protocol.
 type Findings struct {
@@ -69,7 +69,7 @@ type Check struct {
 
 // Findings checks now what a fence of the other nodes, and a start here, would need of this node.
 func (c *Checker) Findings(ctx context.Context) Findings {
-	ctx, cancel := context.WithTimeout(ctx, bmcLimit)
+	ctx, cancel := context.WithTimeout(ctx, bmcTimeout)
 	defer cancel()
 	state := c.State()
 	f := Findings{Version: version.Version, Guard: c.GuardVersion(), Digest: state.Document.Digest}
@@ -133,7 +133,7 @@ func (c *Checker) askMembers(
 }
 
 func (c *Checker) ask(ctx context.Context, member core.NodeName) (Findings, error) {
-	ctx, cancel := context.WithTimeout(ctx, findingsLimit)
+	ctx, cancel := context.WithTimeout(ctx, findingsTimeout)
 	defer cancel()
 	var f Findings
 	err := c.Call(ctx, member, MethodFindings, struct{}{}, &f)

@@ -13,7 +13,7 @@ import (
 // clockOffsets compares the clocks of the other members with this node's. It omits members that do not respond or
 // run an older version.
 func (c *Checker) clockOffsets(ctx context.Context, members []core.NodeName) map[core.NodeName]core.ClockOffset {
-	ctx, cancel := context.WithTimeout(ctx, machineLimit)
+	ctx, cancel := context.WithTimeout(ctx, machineTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
@@ -48,7 +48,7 @@ func (e *examination) clock(name core.NodeName) {
 		max(offset.Precision.Round(time.Millisecond), time.Millisecond))
 	problem := ""
 	if offset.Ahead.Abs()-offset.Precision > maxSkew {
-		problem = text + ": " + e.skewHarms() + "; check NTP on both nodes (timedatectl)"
+		problem = text + ": " + e.skewConsequence() + "; check NTP on both nodes (timedatectl)"
 	}
 	e.add(name, "clock", problem, text)
 }

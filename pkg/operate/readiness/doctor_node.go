@@ -33,13 +33,13 @@ func (e *examination) reportedClock(name core.NodeName) {
 		if skew < 0 {
 			direction = "behind"
 		}
-		problem = fmt.Sprintf("%s %s the leader's: %s; check NTP there (timedatectl)", skew.Abs().Round(100*time.Millisecond), direction, e.skewHarms())
+		problem = fmt.Sprintf("%s %s the leader's: %s; check NTP there (timedatectl)", skew.Abs().Round(100*time.Millisecond), direction, e.skewConsequence())
 	}
 	e.add(name, "clock", problem, "within "+maxSkew.String()+" of the leader's")
 }
 
-// skewHarms returns the consequence of clock skew for this cluster.
-func (e *examination) skewHarms() string {
+// skewConsequence returns the consequence of clock skew for this cluster.
+func (e *examination) skewConsequence() string {
 	if !e.state.Spec.UsesCeph() {
 		return "logs are hard to compare"
 	}
@@ -85,7 +85,7 @@ func (e *examination) ntp() {
 		}
 		problem := ""
 		if !*synced {
-			problem = "does not synchronise its clock, so " + e.skewHarms() + ": see timedatectl there, and install chrony if it shows no NTP service"
+			problem = "does not synchronise its clock, so " + e.skewConsequence() + ": see timedatectl there, and install chrony if it shows no NTP service"
 		}
 		e.add(name, "NTP", problem, "synchronises its clock")
 	}
@@ -118,7 +118,7 @@ func (e *examination) watchdog(name core.NodeName, device string) {
 // caches shows whether a volume would have its cache on this node. A missing SSD is no problem, since
 // not every node needs one.
 func (e *examination) caches(ctx context.Context, self core.NodeName, hasGroup func(context.Context, string) error) {
-	ctx, cancel := context.WithTimeout(ctx, cacheLimit)
+	ctx, cancel := context.WithTimeout(ctx, cacheTimeout)
 	defer cancel()
 	for _, svc := range e.state.Spec.Services {
 		group := svc.Volume.Cache.Group
@@ -134,8 +134,8 @@ func (e *examination) caches(ctx context.Context, self core.NodeName, hasGroup f
 }
 
 const (
-	shutdownUnit  = "keepone-shutdown.service"
-	shutdownLimit = 2 * time.Second // for systemd's answer
+	shutdownUnit    = "keepone-shutdown.service"
+	shutdownTimeout = 2 * time.Second // for systemd's answer
 )
 
 // rebootProblem returns why an orderly reboot of this node would count as its loss, empty if its
@@ -145,13 +145,13 @@ func rebootProblem(ctx context.Context, self core.NodeName, state core.State) *s
 	if spec := state.Spec.Node(self); !systemd.Running() || spec == nil || spec.Witness {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, shutdownLimit)
+	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	active, err := systemd.Active(ctx, shutdownUnit)
 	problem := ""
 	switch {
 	case err != nil && ctx.Err() != nil: // the error names only the connection that was closed
-		problem = fmt.Sprintf("systemd has not answered within %s, perhaps because the node is busy: run `keepone doctor` again", shutdownLimit)
+		problem = fmt.Sprintf("systemd has not answered within %s, perhaps because the node is busy: run `keepone doctor` again", shutdownTimeout)
 	case err != nil:
 		problem = err.Error()
 	case !active:

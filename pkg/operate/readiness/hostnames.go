@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// resolveLimit is well below the timeout of the node that waits for the findings.
-const resolveLimit = 3 * time.Second
+// resolveTimeout is well below the timeout of the node that waits for the findings.
+const resolveTimeout = 3 * time.Second
 
 // unresolved stands in place of the addresses of a host name that has none.
 const unresolved = "nothing"
@@ -24,7 +24,7 @@ const unresolved = "nothing"
 // resolveHosts resolves each host name that this node uses: those of the BMCs, and those of Ceph's monitors in the
 // given ceph.conf.
 func resolveHosts(ctx context.Context, nodes []core.NodeSpec, cephConf string) map[string]string {
-	ctx, cancel := context.WithTimeout(ctx, resolveLimit)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	hosts := bmcHosts(nodes)
 	if text, err := os.ReadFile(cephConf); err == nil { // the storage checks report an error

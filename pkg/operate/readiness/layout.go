@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-const surveyLimit = 8 * time.Second // connect, some commands, and the images
+const surveyTimeout = 8 * time.Second // connect, some commands, and the images
 
 // Survey queries where Ceph's daemons and the services' data are, and which permissions this node's key has. It
 // opens its own connection, because Ceph applies changed caps to new connections only. Only operators' commands
@@ -21,9 +21,9 @@ func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) 
 	if !spec.UsesCeph() {
 		return ceph.Survey{}, nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, surveyLimit)
+	ctx, cancel := clock.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
-	request := worker.Request{Limit: surveyLimit, Survey: &worker.Survey{}}
+	request := worker.Request{Limit: surveyTimeout, Survey: &worker.Survey{}}
 	for _, svc := range spec.Services {
 		if storageOf(svc.Volume).inCeph {
 			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)
@@ -57,15 +57,15 @@ func (e *examination) layout(self core.NodeName, found op.Ceph) {
 	}
 }
 
-// upkeepLimit allows for several requests to monitors, one of which may have just gone down.
-const upkeepLimit = 10 * time.Second
+// upkeepTimeout allows for several requests to monitors, one of which may have just gone down.
+const upkeepTimeout = 10 * time.Second
 
 // Ask sends a request for planned work on the nodes. No failover waits for it.
 func (c *Ceph) Ask(ctx context.Context, r worker.Request) (worker.Response, error) {
-	ctx, cancel := clock.WithTimeout(ctx, upkeepLimit)
+	ctx, cancel := clock.WithTimeout(ctx, upkeepTimeout)
 	defer cancel()
 	conn := c.connect() // of its own: a monitor that hangs must not delay the checks of the storage
 	defer conn.Close()
-	r.Limit = upkeepLimit
+	r.Limit = upkeepTimeout
 	return conn.Do(ctx, r)
 }

@@ -21,7 +21,7 @@ const MethodMachine = "machine"
 // container, or if the firmware has no UUID.
 const machineFile = "/sys/class/dmi/id/product_uuid"
 
-const machineLimit = time.Second
+const machineTimeout = time.Second
 
 // Machine identifies the hardware of a member.
 type Machine struct {
@@ -60,7 +60,7 @@ func (m *Machines) Heard(name core.NodeName) boottime.Time { return m.heard(name
 
 // Machines implements fence.Nodes.
 func (m *Machines) Machines(ctx context.Context, node core.NodeName) map[core.NodeName]string {
-	ctx, cancel := clock.WithTimeout(ctx, machineLimit)
+	ctx, cancel := clock.WithTimeout(ctx, machineTimeout)
 	defer cancel()
 	for _, name := range []core.NodeName{m.self, node} {
 		var machine Machine

@@ -42,7 +42,7 @@ func TestProgress(t *testing.T) {
 		if want := []op.Progress{
 			{After: 0, Text: "n1 is checked"},
 			{After: 5 * time.Second, Text: "n2 is checked"},
-			{After: findingsLimit, Text: "n3 can't be checked: no answer"},
+			{After: findingsTimeout, Text: "n3 can't be checked: no answer"},
 		}; !slices.Equal(got, want) {
 			t.Errorf("%+v", got)
 		}

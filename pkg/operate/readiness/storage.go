@@ -135,7 +135,7 @@ func (s *Storage) forgetChecks() {
 
 // check opens the image, and every few minutes tries what a start needs of Ceph.
 func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceSpec) core.Ready {
-	ctx, cancel := clock.WithTimeout(ctx, maxInspectLimit+maxCheckLimit)
+	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
 	image, err := s.ceph.inspect(ctx, svc.Volume)
 	if err != nil {

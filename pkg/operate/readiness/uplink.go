@@ -102,14 +102,14 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 // look checks the carrier, the firewall, the gateway and the service's address once.
 func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec) (found finding, err error) {
 	network := svc.Network
-	found.noWay, err = u.network.CarrierProblem(network.Bridge)
-	if err != nil || found.noWay != "" {
+	found.pathProblem, err = u.network.CarrierProblem(network.Bridge)
+	if err != nil || found.pathProblem != "" {
 		return found, err
 	}
 	// A firewall that drops bridged IPv4 packets lets ARP pass, so the check of the gateway would miss it.
 	if i := slices.IndexFunc(network.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() }); i >= 0 {
-		found.noWay, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr())
-		if found.noWay != "" {
+		found.pathProblem, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr())
+		if found.pathProblem != "" {
 			return found, nil
 		}
 	}
@@ -136,9 +136,9 @@ func (u *Uplinks) ask(ctx context.Context, bridge string, addr netip.Addr) *bool
 
 // finding is what one check has found.
 type finding struct {
-	noWay   string // why the bridge has no carrier, or lets nothing pass
-	gateway *bool  // whether it responds; nil: unknown
-	service *bool  // whether the service responds from another node; nil: unknown
+	pathProblem string // why the bridge has no carrier, or lets nothing pass
+	gateway     *bool  // whether it responds; nil: unknown
+	service     *bool  // whether the service responds from another node; nil: unknown
 }
 
 // uplink is the connection to the network of one service.
@@ -158,7 +158,7 @@ type uplink struct {
 // add records the result of one check. A gateway that has never responded may not exist, so it does not count
 // against this node.
 func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
-	problem := found.noWay
+	problem := found.pathProblem
 	if found.gateway != nil {
 		l.silent++
 		if *found.gateway {

@@ -150,8 +150,8 @@ func TestFirewallIsReadForIPv4(t *testing.T) {
 		network := &fakeNetwork{drops: "all is dropped"}
 		svc := core.ServiceSpec{Name: "one", Network: core.NetworkSpec{Bridge: "br0", Addresses: addresses}}
 		found, err := NewUplinks("a", network).look(t.Context(), core.State{}, svc)
-		if err != nil || network.judged != want || (found.noWay != "") != want.IsValid() {
-			t.Errorf("%v: read for %v, found %q, %v", addresses, network.judged, found.noWay, err)
+		if err != nil || network.judged != want || (found.pathProblem != "") != want.IsValid() {
+			t.Errorf("%v: read for %v, found %q, %v", addresses, network.judged, found.pathProblem, err)
 		}
 	}
 }

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// freshProof is the age up to which a proof that a node is off is accepted without reading the BMC again. No
+	// proofMaxAge is the age up to which a proof that a node is off is accepted without reading the BMC again. No
 	// machine joins corosync sooner than that after a power-on.
-	freshProof = 20 * time.Second
-	// readLimit applies to one reading of a BMC.
-	readLimit = 2 * time.Second
+	proofMaxAge = 20 * time.Second
+	// bmcReadTimeout applies to one reading of a BMC.
+	bmcReadTimeout = 2 * time.Second
 )
 
 // Fencing serves the requests of fence_keepone. It requests a fence once and follows its progress in State.
@@ -72,11 +72,11 @@ func (f Fencing) Run(ctx context.Context, ask pacemaker.Fence, token string, fol
 // operator may have powered the node on since, and keepone does not know what runs there.
 func (f Fencing) nodeProof(ctx context.Context, state core.State, r core.Request) (pacemaker.Fenced, error) {
 	p, known := state.NodeProof(r.BootID)
-	isFresh := p.At > r.At || state.AgeOf(p.At, r.At, clock.Now(ctx)) <= freshProof
+	isFresh := p.At > r.At || state.AgeOf(p.At, r.At, clock.Now(ctx)) <= proofMaxAge
 	if known && isFresh {
 		return pacemaker.Fenced{Proof: p.Kind, Scope: core.ScopeNode, Text: r.Answer}, nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, readLimit)
+	ctx, cancel := clock.WithTimeout(ctx, bmcReadTimeout)
 	defer cancel()
 	power, err := f.Power(ctx, r.Node)
 	if err == nil && power == ipmi.On {

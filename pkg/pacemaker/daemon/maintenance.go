@@ -16,8 +16,8 @@ const (
 	// modeRetry is the time between two attempts to set maintenance-mode. Pacemaker may be electing
 	// its DC.
 	modeRetry = 3 * time.Second
-	// memberLimit applies to one attempt through another member: Settle, then a change of the CIB.
-	memberLimit = 45 * time.Second
+	// memberTimeout applies to one attempt through another member: Settle, then a change of the CIB.
+	memberTimeout = 45 * time.Second
 )
 
 // MethodMaintenance is the method of the node protocol by which the leader sets maintenance-mode
@@ -111,7 +111,7 @@ func (m *Maintenance) set(ctx context.Context, on bool) error {
 		return err
 	}
 	for _, name := range online(m.Replica.State(), m.Self) {
-		bounded, cancel := clock.WithTimeout(ctx, memberLimit)
+		bounded, cancel := clock.WithTimeout(ctx, memberTimeout)
 		failed := m.Member(bounded, name, SetMode{On: on})
 		cancel()
 		if failed == nil {

@@ -23,11 +23,11 @@ const (
 	statusEvery = 10 * time.Second
 	// readGap is the shortest time between two readings while State changes often.
 	readGap = 500 * time.Millisecond
-	// statusPatience is how long a status request waits for Pacemaker.
-	statusPatience = 500 * time.Millisecond
-	// quorumLasts is how long a response of corosync stays valid, which allows for two failed or late readings.
+	// statusTimeout is how long a status request waits for Pacemaker.
+	statusTimeout = 500 * time.Millisecond
+	// quorumMaxAge is how long a response of corosync stays valid, which allows for two failed or late readings.
 	// After that the quorum is unknown, so that no node is powered off on outdated information.
-	quorumLasts = 5 * time.Second
+	quorumMaxAge = 5 * time.Second
 )
 
 // Tools read the state of Pacemaker and corosync on this node.
@@ -143,7 +143,7 @@ func (m *Monitor) readStatus(ctx context.Context) {
 	}
 }
 
-// refresh repeats outdated readings, and waits for at most statusPatience.
+// refresh repeats outdated readings, and waits for at most statusTimeout.
 func (m *Monitor) refresh() {
 	var both sync.WaitGroup
 	both.Go(m.refreshStatus)
@@ -151,7 +151,7 @@ func (m *Monitor) refresh() {
 		if m.Quorate() != nil {
 			return
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+		ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 		defer cancel()
 		m.readQuorum(ctx)
 	})
@@ -165,7 +165,7 @@ func (m *Monitor) refreshStatus() {
 	if fresh {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), statusPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
 	asked := m.Now()
 	s, err := m.Tools.ReadStatus(ctx)
@@ -182,7 +182,7 @@ func (m *Monitor) refreshStatus() {
 func (m *Monitor) Quorate() *bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.quorum.at == 0 || m.Now().Sub(m.quorum.at) > quorumLasts {
+	if m.quorum.at == 0 || m.Now().Sub(m.quorum.at) > quorumMaxAge {
 		return nil
 	}
 	quorate := m.quorum.value.Quorate
@@ -236,7 +236,7 @@ func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacem
 	if own == nil || own.Problem != "" {
 		return leaders
 	}
-	isRecent := own.Age >= 0 && own.Age <= readGap+statusPatience
+	isRecent := own.Age >= 0 && own.Age <= readGap+statusTimeout
 	if !isRecent {
 		return leaders
 	}

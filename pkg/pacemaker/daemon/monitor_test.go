@@ -155,13 +155,13 @@ func TestMonitorForgets(t *testing.T) {
 		}
 		defer m.start(t)()
 		m.says(func() (corosync.Quorum, error) { return corosync.Quorum{}, corosync.ErrNotRunning })
-		time.Sleep(quorumLasts - time.Millisecond)
+		time.Sleep(quorumMaxAge - time.Millisecond)
 		if m.Quorate() == nil {
 			t.Error("one late answer makes it unknown")
 		}
 		time.Sleep(2 * time.Millisecond)
 		if q := m.Quorate(); q != nil {
-			t.Errorf("quorate %v after %s", *q, quorumLasts)
+			t.Errorf("quorate %v after %s", *q, quorumMaxAge)
 		}
 		m.says(func() (corosync.Quorum, error) { return corosync.Quorum{Quorate: false}, nil })
 		time.Sleep(2 * quorumEvery)

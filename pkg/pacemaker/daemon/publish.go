@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	publishLimit = 5 * time.Second
+	publishTimeout = 5 * time.Second
 	// publishEvery is the interval at which failed updates are repeated and expired verdicts are noticed.
 	publishEvery = 2 * time.Second
 	// republishEvery is the interval at which all attributes are set again, because Pacemaker's attrd may accept a
@@ -182,7 +182,7 @@ func (p *Publisher) begin() {
 // Push sets the attributes that changed and deletes those that are not wanted. It does nothing
 // before Run was called.
 func (p *Publisher) Push(ctx context.Context) error {
-	ctx, cancel := clock.WithTimeout(ctx, publishLimit)
+	ctx, cancel := clock.WithTimeout(ctx, publishTimeout)
 	defer cancel()
 	if !p.begun.Load() {
 		return nil

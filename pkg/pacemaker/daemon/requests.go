@@ -22,12 +22,12 @@ const (
 	// transitionSlack is added to a service's own timeouts, because Pacemaker's transitions take time, and a fence
 	// may come first.
 	transitionSlack = 90 * time.Second
-	// moveLasts is the lifetime of a move's constraint, in case this daemon exits before it can clear the
+	// moveLifetime is the lifetime of a move's constraint, in case this daemon exits before it can clear the
 	// constraint.
-	moveLasts = 10 * time.Minute
-	// modeLimit is how long a request for maintenance waits for Pacemaker's maintenance-mode.
-	modeLimit = 15 * time.Second
-	modeEvery = 500 * time.Millisecond
+	moveLifetime = 10 * time.Minute
+	// modeTimeout is how long a request for maintenance waits for Pacemaker's maintenance-mode.
+	modeTimeout = 15 * time.Second
+	modeEvery   = 500 * time.Millisecond
 )
 
 // Orders changes Pacemaker's resources and nodes.
@@ -144,7 +144,7 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 		return op.Answer{}, err
 	}
 	r.Progress.Say(fmt.Sprintf("Pacemaker: move %s from %s to %s", resource.Resource, g.Node, to))
-	if err := r.crm.Move(context.WithoutCancel(ctx), resource, to, moveLasts); err != nil {
+	if err := r.crm.Move(context.WithoutCancel(ctx), resource, to, moveLifetime); err != nil {
 		return op.Answer{}, err
 	}
 	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
@@ -152,11 +152,11 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 			g := s.Services[r.Service].Grant
 			return g != nil && g.Node == to && g.Phase == core.PhaseRunning
 		})
-		if err != nil { // this daemon is exiting, and the constraint expires after moveLasts
+		if err != nil { // this daemon is exiting, and the constraint expires after moveLifetime
 			return answer, err
 		}
 		if err := r.crm.Clear(ctx, resource, to); err != nil {
-			r.Progress.Say(fmt.Sprintf("the constraint of the move could not be cleared and keeps %s on %s for %s: %v", r.Service, to, moveLasts, err))
+			r.Progress.Say(fmt.Sprintf("the constraint of the move could not be cleared and keeps %s on %s for %s: %v", r.Service, to, moveLifetime, err))
 		}
 		return answer, nil
 	})
@@ -332,7 +332,7 @@ func (r request) maintenance(ctx context.Context) (op.Answer, error) {
 		if seen := pacemaker.FactsOf.Of(r.Server.Facts(ctx).Extra); seen != nil && seen.Maintenance {
 			break
 		}
-		if clock.Since(ctx, began) >= modeLimit {
+		if clock.Since(ctx, began) >= modeTimeout {
 			r.Progress.Say("Pacemaker is not in maintenance-mode yet, so it may still move services; keepone continues to try: see `keepone status`")
 			break
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// verdictLasts is how long a verdict stays valid after the leader's last response to a report.
-const verdictLasts = 5 * time.Second
+// verdictMaxAge is how long a verdict stays valid after the leader's last response to a report.
+const verdictMaxAge = 5 * time.Second
 
 // Verdict is the leader's response to a member's report: what that member may do for each service.
 type Verdict struct {
@@ -57,7 +57,7 @@ func (s *Verdicts) All(now boottime.Time, state core.State, self core.NodeName, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := map[core.ServiceName]core.Eligibility{}
-	stale := s.at == 0 || now.Sub(s.at) > verdictLasts
+	stale := s.at == 0 || now.Sub(s.at) > verdictMaxAge
 	for _, spec := range state.Spec.Services {
 		eligible, ok := s.newest[spec.Name]
 		g := state.Services[spec.Name].Grant

@@ -114,7 +114,7 @@ func (a *Agent) do(ctx context.Context, action Action, env Env) (Code, error) {
 	if action.Do == nil {
 		return Success, nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, bound(action, env.Getenv))
+	ctx, cancel := clock.WithTimeout(ctx, actionTimeout(action, env.Getenv))
 	defer cancel()
 	return action.Do(ctx, call)
 }
@@ -135,9 +135,9 @@ const (
 	maxSlack = 3 * time.Second
 )
 
-// bound returns the timeout that Pacemaker set for this action, less the slack. A manual call has no such timeout,
+// actionTimeout returns the timeout that Pacemaker set for this action, less the slack. A manual call has no such timeout,
 // and gets the advertised one.
-func bound(action Action, getenv func(string) string) time.Duration {
+func actionTimeout(action Action, getenv func(string) string) time.Duration {
 	timeout := action.Timeout
 	if set := milliseconds(getenv("OCF_RESKEY_CRM_meta_timeout")); set > 0 {
 		timeout = set

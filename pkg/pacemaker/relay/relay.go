@@ -18,8 +18,8 @@ const (
 	// Elections is the number of election timeouts that an election can take: up to two to notice the loss, up to
 	// two to win, and one for a split vote.
 	Elections = 5
-	// askAgain is the pause after a round in which no leader was found.
-	askAgain = 200 * time.Millisecond
+	// retryPause is the pause after a round in which no leader was found.
+	retryPause = 200 * time.Millisecond
 )
 
 // Errors of a relay.
@@ -66,7 +66,7 @@ func (r Relay) Off(ctx context.Context) (pacemaker.Fenced, error) {
 		case clock.Now(ctx).Sub(last) >= patience:
 			return r.alone(ctx)
 		}
-		_ = clock.Pause(ctx, askAgain) // the next round notices that ctx has expired
+		_ = clock.Pause(ctx, retryPause) // the next round notices that ctx has expired
 	}
 }
 
@@ -78,7 +78,7 @@ func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
 	if r.Target == r.Self {
 		return pacemaker.Fenced{}, fmt.Errorf("%w: it is this node", ErrNotAlone)
 	}
-	if err := r.mayShoot(ctx); err != nil {
+	if err := r.mayPowerOff(ctx); err != nil {
 		return pacemaker.Fenced{}, err
 	}
 	r.Say("no leader for %s, corosync is quorate: powering %s off alone in %s", 2*Elections*r.Election, r.Target, r.AloneDelay)
@@ -89,14 +89,14 @@ func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
 	if fenced, led, err := r.Ask(ctx); led || !NoAnswer(err) {
 		return fenced, err
 	}
-	if err := r.mayShoot(ctx); err != nil {
+	if err := r.mayPowerOff(ctx); err != nil {
 		return pacemaker.Fenced{}, err
 	}
 	return r.PowerOff(ctx)
 }
 
-// mayShoot returns an error unless corosync is quorate on this node.
-func (r Relay) mayShoot(ctx context.Context) error {
+// mayPowerOff returns an error unless corosync is quorate on this node.
+func (r Relay) mayPowerOff(ctx context.Context) error {
 	ctx, cancel := clock.WithTimeout(ctx, r.ShellTimeout)
 	defer cancel()
 	if err := r.Quorate(ctx); err != nil {

@@ -193,14 +193,14 @@ func value(sets []Set, name string) (string, bool) {
 	return "", false
 }
 
-// span formats a duration for Pacemaker: whole seconds, rounded up.
-func span(d time.Duration) string {
+// formatDuration formats a duration for Pacemaker: whole seconds, rounded up.
+func formatDuration(d time.Duration) string {
 	return strconv.FormatInt(int64((d+time.Second-1)/time.Second), 10) + "s"
 }
 
-// parseSpan reads "150s", "150", "2min" and "500ms". It returns false for other formats, such as
+// parseDuration reads "150s", "150", "2min" and "500ms". It returns false for other formats, such as
 // ISO 8601.
-func parseSpan(text string) (time.Duration, bool) {
+func parseDuration(text string) (time.Duration, bool) {
 	digits := strings.TrimRight(text, "abcdefghijklmnopqrstuvwxyz")
 	units := map[string]time.Duration{
 		"": time.Second, "s": time.Second, "sec": time.Second, "m": time.Minute, "min": time.Minute,

@@ -135,8 +135,8 @@ func same(a, b string) bool {
 	if a == b {
 		return true
 	}
-	x, ok := parseSpan(a)
-	y, also := parseSpan(b)
+	x, ok := parseDuration(a)
+	y, also := parseDuration(b)
 	if ok && also {
 		return x == y
 	}
@@ -173,8 +173,8 @@ func (d *differ) operation(what string, want Operation, live []Operation) {
 		d.say("%s: %s has no on-fail=%s", what, words, want.OnFail)
 	}
 	want.Timeout = cmp.Or(want.Least, want.Timeout)
-	need, _ := parseSpan(want.Timeout)
-	switch got, ok := parseSpan(live[i].Timeout); {
+	need, _ := parseDuration(want.Timeout)
+	switch got, ok := parseDuration(live[i].Timeout); {
 	case live[i].Timeout == "":
 		d.say("%s: %s has no timeout, and Pacemaker's default is too small: it needs at least %s", what, words, want.Timeout)
 	case !ok:
@@ -182,7 +182,7 @@ func (d *differ) operation(what string, want Operation, live []Operation) {
 	case got < need:
 		d.say("%s: %s has timeout %s, which is too small: it needs at least %s", what, words, live[i].Timeout, want.Timeout)
 	}
-	if got, ok := parseSpan(live[i].Interval); want.Interval != "0s" && ok && got == 0 {
+	if got, ok := parseDuration(live[i].Interval); want.Interval != "0s" && ok && got == 0 {
 		d.say("%s: %s is not repeated: it needs interval %s", what, words, want.Interval)
 	}
 }

@@ -271,12 +271,12 @@ func FuzzParse(f *testing.F) {
 
 func TestParseSpan(t *testing.T) {
 	for text, want := range map[string]time.Duration{"20": 20 * time.Second, "20s": 20 * time.Second, "2min": 2 * time.Minute, "500ms": 500 * time.Millisecond, "1h": time.Hour} {
-		if got, ok := parseSpan(text); !ok || got != want {
+		if got, ok := parseDuration(text); !ok || got != want {
 			t.Errorf("%s is %s, %v", text, got, ok)
 		}
 	}
 	for _, text := range []string{"", "s", "-1s", "PT20S", "20 s", "99999999999s", "3parsecs"} {
-		if got, ok := parseSpan(text); ok {
+		if got, ok := parseDuration(text); ok {
 			t.Errorf("%q passed as %s", text, got)
 		}
 	}

@@ -71,9 +71,9 @@ const (
 	// grace is how much longer Pacemaker waits than keepone's own timeouts. An agent that exits by itself reports
 	// a reason. An agent that Pacemaker kills does not, and after a killed stop Pacemaker fences the node.
 	grace = 10 * time.Second
-	// fenceBound is longer than the fence agent's power_timeout of 45 s, so that the agent can
+	// fenceTimeout is longer than the fence agent's power_timeout of 45 s, so that the agent can
 	// report why it failed.
-	fenceBound = 60 * time.Second
+	fenceTimeout = 60 * time.Second
 
 	// The timeouts that the agents advertise. The cluster document may need longer ones.
 	stopAdvertised = 120 * time.Second // also for a demotion
@@ -148,7 +148,7 @@ func (b *builder) properties() {
 		"no-quorum-policy", "stop",
 		// Pacemaker checks at least this often for failures that have expired.
 		"cluster-recheck-interval", "60s",
-		"stonith-timeout", span(fenceBound))
+		"stonith-timeout", formatDuration(fenceTimeout))
 }
 
 func (b *builder) controller() {
@@ -188,7 +188,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 	p.Ops = ops(rbd,
 		op{name: "start", timeout: 60 * time.Second}, start("promote", svc),
 		// Demote and stop also stop a container that still runs, so they need its timeout.
-		op{name: "demote", timeout: stopBound(svc)}, op{name: "stop", timeout: stopBound(svc)},
+		op{name: "demote", timeout: stopTimeout(svc)}, op{name: "stop", timeout: stopTimeout(svc)},
 		op{name: "monitor", role: "Promoted", interval: 10 * time.Second, timeout: short},
 		op{name: "monitor", role: "Unpromoted", interval: 11 * time.Second, timeout: short}) // two monitors need two intervals
 	meta := append([]string{"promotable", "true", "promoted-max", "1", "promoted-node-max", "1", "clone-node-max", "1", "interleave", "true"}, failures(svc)...)
@@ -208,7 +208,7 @@ func (b *builder) promotable(svc core.ServiceSpec) {
 	// not fence the node: the demotion that follows removes the mount by force, and the next holder
 	// cuts off this node's client first (I6).
 	fs.Ops = ops(fs.ID,
-		op{name: "start", timeout: startBound(svc)}, op{name: "stop", timeout: 60 * time.Second, onFail: "ignore"},
+		op{name: "start", timeout: startTimeout(svc)}, op{name: "stop", timeout: 60 * time.Second, onFail: "ignore"},
 		op{name: "monitor", interval: 20 * time.Second, timeout: 40 * time.Second})
 	b.cib.Resources.Groups = append(b.cib.Resources.Groups, Group{
 		ID: group, Meta: set(group+"-meta", failures(svc)...), Primitives: []Primitive{fs, b.container(svc, "container")},
@@ -243,33 +243,33 @@ const attempts = "attempts"
 func (b *builder) container(svc core.ServiceSpec, mode string) Primitive {
 	p := ocf(Container(svc.Name), "keepone", "container")
 	p.Params = b.params(p.ID, "service", string(svc.Name), "mode", mode, attempts, strconv.Itoa(svc.Restart.Failures))
-	begin := op{name: "start", timeout: startBound(svc)}
+	begin := op{name: "start", timeout: startTimeout(svc)}
 	if mode == "whole" {
 		begin = start("start", svc)
 	}
 	p.Ops = ops(p.ID,
-		begin, op{name: "stop", timeout: stopBound(svc)},
+		begin, op{name: "stop", timeout: stopTimeout(svc)},
 		op{name: "monitor", interval: 10 * time.Second, timeout: short},
 		op{name: "monitor", interval: 30 * time.Second, timeout: short, depth: depthProbes})
 	return p
 }
 
-// startBound returns the timeout of a start without a rollback.
-func startBound(svc core.ServiceSpec) time.Duration { return svc.ManagedStartLimit() }
+// startTimeout returns the timeout of a start without a rollback.
+func startTimeout(svc core.ServiceSpec) time.Duration { return svc.ManagedStartLimit() }
 
 // rollbackReserve is how long Pacemaker waits for a rollback of the volume. keepone itself cancels a start that
-// makes no progress after startBound. During a start Pacemaker neither stops nor moves anything, so a longer
+// makes no progress after startTimeout. During a start Pacemaker neither stops nor moves anything, so a longer
 // rollback is spread over several starts, and each one continues where the last one stopped.
 const rollbackReserve = 15 * time.Minute
 
 // start returns the operation that maps the volume.
 func start(name string, svc core.ServiceSpec) op {
-	return op{name: name, timeout: startBound(svc) + rollbackReserve, least: startBound(svc)}
+	return op{name: name, timeout: startTimeout(svc) + rollbackReserve, least: startTimeout(svc)}
 }
 
-// stopBound returns a timeout that is longer than a stop that hangs at every step. pkg/node/release finishes
+// stopTimeout returns a timeout that is longer than a stop that hangs at every step. pkg/node/release finishes
 // within it, and reports "stopped" only if that is true (I7).
-func stopBound(svc core.ServiceSpec) time.Duration {
+func stopTimeout(svc core.ServiceSpec) time.Duration {
 	return max(stopAdvertised, release.Options{ShutdownTimeout: svc.StopLimit}.MaxStopTime()+grace)
 }
 
@@ -277,7 +277,7 @@ func stopBound(svc core.ServiceSpec) time.Duration {
 // keep the service on its node.
 func failures(svc core.ServiceSpec) []string {
 	return []string{
-		"migration-threshold", strconv.Itoa(svc.Restart.Failures), "failure-timeout", span(svc.Restart.Window),
+		"migration-threshold", strconv.Itoa(svc.Restart.Failures), "failure-timeout", formatDuration(svc.Restart.Window),
 		"resource-stickiness", strconv.Itoa(stickiness),
 	}
 }
@@ -337,7 +337,7 @@ func (b *builder) level(node core.NodeName, index int, device string) {
 
 // fenceKeepone adds a device of fence_keepone for one node, or for all if node is empty.
 func (b *builder) fenceKeepone(id, node string) {
-	params := []string{"pcmk_reboot_timeout", span(fenceBound), "pcmk_off_timeout", span(fenceBound)}
+	params := []string{"pcmk_reboot_timeout", formatDuration(fenceTimeout), "pcmk_off_timeout", formatDuration(fenceTimeout)}
 	if node == "" { // the agent lists the nodes, with those that are added later
 		params = append(params, "pcmk_host_check", "dynamic-list")
 	} else {
@@ -390,9 +390,9 @@ func ops(resource string, list ...op) []Operation {
 		if o.role != "" {
 			id += "-" + strings.ToLower(o.role)
 		}
-		made := Operation{Name: o.name, Interval: span(o.interval), Timeout: span(o.timeout), Role: o.role, OnFail: o.onFail}
+		made := Operation{Name: o.name, Interval: formatDuration(o.interval), Timeout: formatDuration(o.timeout), Role: o.role, OnFail: o.onFail}
 		if o.least > 0 {
-			made.Least = span(o.least)
+			made.Least = formatDuration(o.least)
 		}
 		if o.depth != "" {
 			id += "-" + o.depth

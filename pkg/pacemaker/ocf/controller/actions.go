@@ -16,8 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// watch is what the agent remembers between its actions, from start to stop.
-type watch struct {
+// agentState is what the agent remembers between its actions, from start to stop.
+type agentState struct {
 	Services []core.ServiceName // whose attributes were published
 	Lost     time.Time          // since when no leader with a quorum has responded; zero while one does
 	Gone     []core.ServiceName `json:",omitempty"` // whose attributes were deleted since the daemon died
@@ -39,10 +39,10 @@ const startWait = 10 * time.Second
 // that fails, a later monitor does it.
 func (a *agent) start(ctx context.Context, _ ocf.Call) (ocf.Code, error) {
 	n := a.node()
-	var w watch
+	var w agentState
 	known, err := n.Recall(memory, &w)
 	if err == nil && (!known || w.Unstarted) { // first, because Pacemaker counts a start that it kills as done
-		err = n.Remember(memory, watch{Owed: true})
+		err = n.Remember(memory, agentState{Owed: true})
 	}
 	if err != nil {
 		return ocf.ErrGeneric, err
@@ -56,13 +56,13 @@ func (a *agent) start(ctx context.Context, _ ocf.Call) (ocf.Code, error) {
 	if err := n.Publish(ctx, pacemaker.Publish{}); err != nil {
 		return ocf.ErrGeneric, fmt.Errorf("publish node attributes: %w", err)
 	}
-	return ocf.Success, n.Remember(memory, watch{Services: services(h)})
+	return ocf.Success, n.Remember(memory, agentState{Services: services(h)})
 }
 
 // stop deletes the attributes of services that do not run here. It never fails.
 func (a *agent) stop(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
-	var w watch
+	var w agentState
 	known, err := n.Recall(memory, &w)
 	if err != nil {
 		c.Note("%v", err)
@@ -86,13 +86,13 @@ const restartWait = 5 * time.Second
 // could start here. OCF demands the answer "not running" then, which Pacemaker ignores.
 func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
-	var w watch
+	var w agentState
 	known, err := n.Recall(memory, &w)
 	if err != nil {
 		return ocf.ErrGeneric, err
 	}
 	if !known {
-		w = watch{Owed: true, Unstarted: true}
+		w = agentState{Owed: true, Unstarted: true}
 	}
 	if w.Unstarted && c.Probe() {
 		return ocf.NotRunning, nil
@@ -113,16 +113,16 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 			return ocf.ErrGeneric, err
 		}
 	}
-	code, err := a.judge(ctx, n, w, h)
+	code, err := a.healthResult(ctx, n, w, h)
 	if code == ocf.Success && w.Unstarted {
 		code = ocf.NotRunning
 	}
 	return code, err
 }
 
-// judge returns the result of a monitor when the daemon responds.
-func (a *agent) judge(ctx context.Context, n node.Node, w watch, h pacemaker.Health) (ocf.Code, error) {
-	now := watch{Services: w.Services, Lost: w.Lost, Owed: w.Owed, Unstarted: w.Unstarted}
+// healthResult returns the result of a monitor when the daemon responds.
+func (a *agent) healthResult(ctx context.Context, n node.Node, w agentState, h pacemaker.Health) (ocf.Code, error) {
+	now := agentState{Services: w.Services, Lost: w.Lost, Owed: w.Owed, Unstarted: w.Unstarted}
 	if list := services(h); len(list) > 0 {
 		now.Services = list
 	}
@@ -148,14 +148,14 @@ func (a *agent) judge(ctx context.Context, n node.Node, w watch, h pacemaker.Hea
 	return ocf.Success, nil
 }
 
-func (w watch) equal(other watch) bool {
+func (w agentState) equal(other agentState) bool {
 	return slices.Equal(w.Services, other.Services) && w.Lost.Equal(other.Lost) && slices.Equal(w.Gone, other.Gone)
 }
 
 // withdraw deletes the attributes that a dead daemon can't delete, once for each service. A service
 // that still runs here keeps its attribute until it has ended. Without this Pacemaker would start
 // services here again, and wait for the dead daemon.
-func (a *agent) withdraw(ctx context.Context, c ocf.Call, n node.Node, w watch) {
+func (a *agent) withdraw(ctx context.Context, c ocf.Call, n node.Node, w agentState) {
 	left := slices.DeleteFunc(slices.Clone(w.Services), func(s core.ServiceName) bool { return slices.Contains(w.Gone, s) })
 	gone := a.clear(ctx, c, n, left)
 	if len(gone) == 0 {

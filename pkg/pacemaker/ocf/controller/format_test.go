@@ -12,9 +12,9 @@ import (
 // TestFirstMemory reads a file of the first release's agent. docs/formats.md explains how a format
 // may change.
 func TestFirstMemory(t *testing.T) {
-	var w watch
+	var w agentState
 	known, err := node.Open("testdata/format1", "").Recall("controller", &w)
-	want := watch{
+	want := agentState{
 		Services: []core.ServiceName{"one", "two"}, Lost: time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC),
 		Gone: []core.ServiceName{"two"}, Owed: true,
 	}

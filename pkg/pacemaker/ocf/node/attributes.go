@@ -27,8 +27,8 @@ func Promotion(resource string) string { return "master-" + resource }
 // updater implements Attributes with Pacemaker's attrd_updater.
 type updater struct{}
 
-// updateLimit applies to attrd_updater, which takes 30 ms.
-const updateLimit = 5 * time.Second
+// updateTimeout applies to attrd_updater, which takes 30 ms.
+const updateTimeout = 5 * time.Second
 
 func (u updater) Set(ctx context.Context, name, value string) error {
 	return u.run(ctx, "-n", name, "-U", value)
@@ -40,7 +40,7 @@ func (u updater) Delete(ctx context.Context, name string) error {
 
 func (updater) run(ctx context.Context, args ...string) error {
 	const program = "attrd_updater"
-	ctx, cancel := clock.WithTimeout(ctx, updateLimit)
+	ctx, cancel := clock.WithTimeout(ctx, updateTimeout)
 	defer cancel()
 	path, err := exec.LookPath(program)
 	if errors.Is(err, exec.ErrNotFound) {

@@ -28,12 +28,12 @@ func pause(ctx context.Context, d *time.Duration) bool {
 	return clock.Pause(ctx, *d) == nil && ctx.Err() == nil
 }
 
-// askLimit applies to each of several calls. The daemon itself waits up to 1.5 s for its leader.
-const askLimit = 3 * time.Second
+// callTimeout applies to each of several calls. The daemon itself waits up to 1.5 s for its leader.
+const callTimeout = 3 * time.Second
 
-// Health asks the daemon for its state, within askLimit.
+// Health asks the daemon for its state, within callTimeout.
 func (n Node) Health(ctx context.Context) (pacemaker.Health, error) {
-	ctx, cancel := clock.WithTimeout(ctx, askLimit)
+	ctx, cancel := clock.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var h pacemaker.Health
 	return h, noAccess(n.Daemon.Call(ctx, pacemaker.MethodHealth, struct{}{}, nil, &h))
@@ -83,9 +83,9 @@ func (n Node) Probe(ctx context.Context, service core.ServiceName, depth int) (p
 	return p, err == nil
 }
 
-// Publish makes the daemon set node attributes, within askLimit.
+// Publish makes the daemon set node attributes, within callTimeout.
 func (n Node) Publish(ctx context.Context, p pacemaker.Publish) error {
-	ctx, cancel := clock.WithTimeout(ctx, askLimit)
+	ctx, cancel := clock.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return n.Daemon.Call(ctx, pacemaker.MethodPublish, p, nil, nil)
 }
@@ -176,12 +176,12 @@ func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claim
 			last = p.Text
 		}
 	}
-	met := clock.Now(ctx) // when the daemon was last reached
+	lastReached := clock.Now(ctx) // when the daemon was last reached
 	for d := time.Duration(0); ; {
 		var claimed pacemaker.Claimed
 		err := noAccess(n.Daemon.Call(ctx, pacemaker.MethodClaim, claim, heard, &claimed))
 		if !errors.Is(err, api.ErrNoDaemon) {
-			met = clock.Now(ctx)
+			lastReached = clock.Now(ctx)
 		}
 		switch {
 		case err == nil:
@@ -192,7 +192,7 @@ func (n Node) Claim(ctx context.Context, claim pacemaker.Claim) (pacemaker.Claim
 			return claimed, n.refused(ctx, claim.Service, err)
 		case api.CodeOf(err) == api.CodeTimeout:
 			return claimed, ocf.Fail(ocf.ErrGeneric, "%s was not started in time: %v", claim.Service, err)
-		case clock.Now(ctx).Sub(met) >= deadAfter:
+		case clock.Now(ctx).Sub(lastReached) >= deadAfter:
 			return claimed, ocf.Fail(ocf.ErrGeneric, "%s was not started, because keeponed is dead: %v", claim.Service, err)
 		case ctx.Err() == nil:
 			last = err.Error()

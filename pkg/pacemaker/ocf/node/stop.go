@@ -24,7 +24,7 @@ func (n Node) Stop(ctx context.Context, c ocf.Call, service core.ServiceName) er
 		return nil
 	}
 	res := n.Kernel.Stop(ctx, n.RunDir, r, options(ctx, c, r, release.Options{}))
-	return n.stopped(ctx, c, service, n.insist(ctx, c, r, res), res.Vacated)
+	return n.stopped(ctx, c, service, n.retryStop(ctx, c, r, res), res.Vacated)
 }
 
 // StopContainer stops the container. The volume stays mapped and can be unmounted by its own
@@ -41,17 +41,17 @@ func (n Node) StopContainer(ctx context.Context, c ocf.Call, service core.Servic
 		return nil
 	}
 	res := n.Kernel.StopContainer(ctx, n.RunDir, r, options(ctx, c, r, release.Options{UnmountFollows: true}))
-	return n.stopped(ctx, c, service, n.insist(ctx, c, r, res), true)
+	return n.stopped(ctx, c, service, n.retryStop(ctx, c, r, res), true)
 }
 
-// insistEvery is the time between two attempts to stop a container that hangs.
-const insistEvery = time.Second
+// stopRetryEvery is the time between two attempts to stop a container that hangs.
+const stopRetryEvery = time.Second
 
-// insist repeats the stop of a container that hangs on a kernel mapping, until the action's
+// retryStop repeats the stop of a container that hangs on a kernel mapping, until the action's
 // timeout. Nothing can interrupt these requests, and they fail within a minute. If the stop fails,
 // Pacemaker fences the node, with everything that runs there.
-func (n Node) insist(ctx context.Context, c ocf.Call, r release.Record, res release.Result) release.Result {
-	for !res.Contained && r.Storage.Kind.ByKernel() && clock.Pause(ctx, insistEvery) == nil {
+func (n Node) retryStop(ctx context.Context, c ocf.Call, r release.Record, res release.Result) release.Result {
+	for !res.Contained && r.Storage.Kind.ByKernel() && clock.Pause(ctx, stopRetryEvery) == nil {
 		again := n.Kernel.StopContainer(ctx, n.RunDir, r, release.Options{Reason: reason(c)})
 		res.Contained = again.Contained
 		if !res.Contained {
@@ -94,13 +94,13 @@ func options(ctx context.Context, c ocf.Call, r release.Record, o release.Option
 
 func reason(c ocf.Call) string { return "its resource agent was asked to " + string(c.Verb) }
 
-// wakeLimit applies to Wake. A healthy daemon responds within milliseconds.
-const wakeLimit = time.Second
+// wakeTimeout applies to Wake. A healthy daemon responds within milliseconds.
+const wakeTimeout = time.Second
 
 // Wake tells the daemon that the service has changed here. An error does not matter: the daemon
 // finds out later.
 func (n Node) Wake(ctx context.Context, service core.ServiceName) {
-	ctx, cancel := clock.WithTimeout(ctx, wakeLimit)
+	ctx, cancel := clock.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
 	_ = n.Daemon.Call(ctx, pacemaker.MethodWake, pacemaker.Wake{Service: service}, nil, nil)
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// part is the agent's memory from start to stop. It exists while this node is a member of the clone.
-type part struct {
+// memberState is the agent's memory from start to stop. It exists while this node is a member of the clone.
+type memberState struct {
 	Score node.Score // as it was last set
 	Owed  bool       // keeponed was unreachable, and has yet to be asked to publish the score
 }
@@ -38,13 +38,13 @@ func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	n := a.node()
 	short, cancel := clock.WithTimeout(ctx, startWait)
 	defer cancel()
-	p := part{Score: node.NoScore}
+	p := memberState{Score: node.NoScore}
 	h, err := n.Ready(short, func(h pacemaker.Health) (bool, error) { return node.Able(h, a.name()) })
 	var f *ocf.Failure
 	switch {
 	case err == nil:
 		p.Score = node.Score(h.Services[a.name()].Score)
-		a.tell(ctx, c, n, p.Score)
+		a.setScore(ctx, c, n, p.Score)
 	case errors.As(err, &f) && f.Code != ocf.ErrGeneric: // waiting would not help
 		return ocf.ErrGeneric, err
 	default:
@@ -66,7 +66,7 @@ func (a *agent) stop(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	off := a.publish(c)
 	off.Off = true
 	if err := n.Publish(ctx, off); err != nil {
-		a.tell(ctx, c, n, node.NoScore)
+		a.setScore(ctx, c, n, node.NoScore)
 	}
 	return ocf.Success, n.Forget(a.memory())
 }
@@ -125,12 +125,12 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	case !seen.Mapped():
 		return ocf.FailedPromoted, ocf.Fail(ocf.FailedPromoted, "%s is here in part only: %s", a.name(), seen.Words())
 	}
-	return a.well(ctx, n, seen)
+	return a.monitorMapped(ctx, n, seen)
 }
 
 // recall reads whether this node is a member of the clone. If a probe finds the volume mapped, it was started
 // before Pacemaker managed it. The node then becomes a member, because without a score it would be demoted.
-func (a *agent) recall(c ocf.Call, n node.Node, seen node.Seen) (p part, started bool, err error) {
+func (a *agent) recall(c ocf.Call, n node.Node, seen node.Seen) (p memberState, started bool, err error) {
 	started, err = n.Recall(a.memory(), &p)
 	if err != nil {
 		return p, started, err
@@ -139,12 +139,12 @@ func (a *agent) recall(c ocf.Call, n node.Node, seen node.Seen) (p part, started
 	if started || !ranBeforePacemaker {
 		return p, started, nil
 	}
-	p = part{Score: node.NoScore, Owed: true}
+	p = memberState{Score: node.NoScore, Owed: true}
 	return p, true, n.Remember(a.memory(), p)
 }
 
-// well asks the daemon about a mapped volume. A missing daemon does not count as a failure.
-func (a *agent) well(ctx context.Context, n node.Node, seen node.Seen) (ocf.Code, error) {
+// monitorMapped asks the daemon about a mapped volume. A missing daemon does not count as a failure.
+func (a *agent) monitorMapped(ctx context.Context, n node.Node, seen node.Seen) (ocf.Code, error) {
 	if p, answered := n.Probe(ctx, a.name(), pacemaker.DepthVolume); answered && !p.OK {
 		return ocf.FailedPromoted, ocf.Fail(ocf.FailedPromoted, "the volume of %s is broken: %s", a.name(), p.Reason)
 	}
@@ -162,7 +162,7 @@ func (a *agent) reload(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 
 // rescore sets the promotion score if it changed, and at a probe, when Pacemaker may have lost it. It never
 // deletes the score while the volume is mapped here, because that would demote a running service.
-func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, mapped bool) {
+func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p memberState, mapped bool) {
 	h, err := n.Health(ctx)
 	if err != nil || !h.Quorum {
 		return // there is no newer information
@@ -182,7 +182,7 @@ func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, ma
 	if pacemakerHasIt || wouldDemote {
 		return
 	}
-	if !a.tell(ctx, c, n, score) {
+	if !a.setScore(ctx, c, n, score) {
 		return
 	}
 	p.Score = score
@@ -191,8 +191,8 @@ func (a *agent) rescore(ctx context.Context, c ocf.Call, n node.Node, p part, ma
 	}
 }
 
-// tell sets the score in Pacemaker. It returns false if that failed, and the next monitor tries again.
-func (a *agent) tell(ctx context.Context, c ocf.Call, n node.Node, score node.Score) bool {
+// setScore sets the score in Pacemaker. It returns false if that failed, and the next monitor tries again.
+func (a *agent) setScore(ctx context.Context, c ocf.Call, n node.Node, score node.Score) bool {
 	err := n.SetScore(ctx, c.Instance, score)
 	if err != nil {
 		c.Note("promotion score: %v", err)
