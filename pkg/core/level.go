@@ -99,7 +99,7 @@ func CheckWithView(s State, c Command, view func() View) error {
 		err = s.checkStillSilent(c, view())
 	}
 	if err != nil {
-		return fmt.Errorf("apply %s: %w", c.Kind(), err)
+		return &ApplyError{Kind: c.Kind(), Err: err}
 	}
 	return CheckMemberLevels(s, c, view)
 }
@@ -124,20 +124,21 @@ func CheckMemberLevels(s State, c Command, view func() View) error {
 		v := view()
 		for _, name := range s.NodeNames() {
 			if r := v.Nodes[name].Report; r != nil && r.Level > f.Level {
-				return fmt.Errorf("apply %s: this node still runs the older version, and %s a newer one: here run "+
-					"`systemctl restart keepone-guard keeponed`, then try again: %w", c.Kind(), name, ErrRefused)
+				return &ApplyError{Kind: c.Kind(), Err: fmt.Errorf("this node still runs the older version, and %s a newer one: here run "+
+					"`systemctl restart keepone-guard keeponed`, then try again: %w", name, ErrRefused)}
 			}
 		}
 		if behind := MembersBelowLevel(s, v, f.Level); len(behind) > 0 {
-			return fmt.Errorf("apply %s: not every node is known to run the new version: %s: %w", c.Kind(), strings.Join(behind, ", "), ErrRefused)
+			err := fmt.Errorf("not every node is known to run the new version: %s: %w", strings.Join(behind, ", "), ErrRefused)
+			return &ApplyError{Kind: c.Kind(), Err: err}
 		}
 		if name := s.memberWithoutKey(f.Keys); f.Keys != nil && name != "" {
-			return fmt.Errorf("apply %s: %s has just joined: try again: %w", c.Kind(), name, ErrRefused)
+			return &ApplyError{Kind: c.Kind(), Err: fmt.Errorf("%s has just joined: try again: %w", name, ErrRefused)}
 		}
 		return nil
 	}
 	if LevelOf(c) > s.Level {
-		return fmt.Errorf("apply %s: %w", c.Kind(), ErrLevel)
+		return &ApplyError{Kind: c.Kind(), Err: ErrLevel}
 	}
 	return nil
 }

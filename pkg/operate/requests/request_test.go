@@ -90,7 +90,7 @@ func TestDrainWaitsForTheService(t *testing.T) {
 }
 
 func TestRefusal(t *testing.T) {
-	applied := fmt.Errorf("apply join: the token has expired: %w", core.ErrRefused)
+	applied := &core.ApplyError{Kind: "join", Err: fmt.Errorf("the token has expired: %w", core.ErrRefused)}
 	for text, err := range map[string]error{
 		"the token has expired":          fmt.Errorf("propose join: %w: %w", replica.ErrRefused, applied),
 		"refused by b: no word of apply": errors.New("refused by b: no word of apply"),
