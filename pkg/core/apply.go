@@ -175,7 +175,7 @@ func (s *State) needsFence(f Fence) bool {
 // result is empty.
 func (n *nextState) newestFences() map[uint64]bool {
 	newest := map[uint64]bool{}
-	if n.Level < level14 {
+	if n.Level < levelMachines {
 		return newest
 	}
 	fenced, proven := map[NodeName]bool{}, map[NodeName]bool{}

@@ -132,9 +132,4 @@ func (s *Spec) sealsPlaces() bool {
 }
 
 // SealsPlaces reports whether every member decrypts the secrets of a place for backups.
-func (s *State) SealsPlaces() bool { return s.Level >= level14 }
-
-// schedulesBackups reports whether backups are made by schedule.
-func (s *Spec) schedulesBackups() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Backup != BackupSpec{} })
-}
+func (s *State) SealsPlaces() bool { return s.Level >= levelBackupSecrets }

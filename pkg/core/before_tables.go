@@ -155,7 +155,7 @@ type NoteDelivery struct {
 func (NoteDelivery) Kind() string { return "NoteDelivery" }
 
 func (c NoteDelivery) apply(n *nextState) error {
-	if err := n.checkBeforeTables(level12); err != nil {
+	if err := n.checkBeforeTables(levelNotifications); err != nil {
 		return err
 	}
 	d, ok := n.Deliveries[c.Target]
@@ -184,7 +184,7 @@ func (c NoteDelivery) apply(n *nextState) error {
 
 // matchDeliveriesToDocument makes Deliveries match the cluster document. A new target gets the events from now on.
 func (n *nextState) matchDeliveriesToDocument() {
-	if n.Level < level12 {
+	if n.Level < levelNotifications {
 		return
 	}
 	var all map[string]Delivery
@@ -226,7 +226,7 @@ type NoteBackup struct {
 func (NoteBackup) Kind() string { return "NoteBackup" }
 
 func (c NoteBackup) apply(n *nextState) error {
-	if err := n.checkBeforeTables(level11); err != nil {
+	if err := n.checkBeforeTables(levelBackups); err != nil {
 		return err
 	}
 	svc, err := n.service(c.Service)
@@ -234,12 +234,12 @@ func (c NoteBackup) apply(n *nextState) error {
 		return err
 	}
 	if c.Failure != "" {
-		if n.Level >= level12 && svc.Backup.Failure == "" {
+		if n.Level >= levelNotifications && svc.Backup.Failure == "" {
 			n.addEvent(Event{Kind: EventBackup, Service: c.Service, Reason: BackupFailed + c.Failure})
 		}
 		svc.Backup.Failure = c.Failure
 	} else if !c.Time.Before(svc.Backup.Time) {
-		if n.Level >= level12 && svc.Backup.Failure != "" {
+		if n.Level >= levelNotifications && svc.Backup.Failure != "" {
 			n.addEvent(Event{Kind: EventBackup, Service: c.Service, Reason: BackupWorks})
 		}
 		svc.Backup = LastBackup{Time: c.Time, To: c.To}
@@ -278,7 +278,7 @@ type RevokeWebToken struct {
 func (AddWebToken) Kind() string { return "AddWebToken" }
 
 func (c AddWebToken) apply(n *nextState) error {
-	if err := n.checkBeforeTables(level12); err != nil {
+	if err := n.checkBeforeTables(levelNotifications); err != nil {
 		return err
 	}
 	if c.Name == "" || c.Hash == "" || c.For <= 0 || !slices.Contains([]string{"view", "operate"}, c.Role) {
@@ -304,7 +304,7 @@ func (c AddWebToken) apply(n *nextState) error {
 func (RevokeWebToken) Kind() string { return "RevokeWebToken" }
 
 func (c RevokeWebToken) apply(n *nextState) error {
-	if err := n.checkBeforeTables(level12); err != nil {
+	if err := n.checkBeforeTables(levelNotifications); err != nil {
 		return err
 	}
 	if _, has := n.WebTokens[c.Name]; !has {

@@ -66,7 +66,7 @@ func TestNoteDelivery(t *testing.T) {
 	if _, err := Apply(s, Entry{Command: NoteDelivery{Target: "gone", Event: s.NextID}}); !errors.Is(err, ErrStale) {
 		t.Errorf("a target that does not exist: %v", err)
 	}
-	s.Level = level12 - 1
+	s.Level = levelNotifications - 1
 	if _, err := Apply(s, Entry{Command: NoteDelivery{Target: "phone", Event: s.NextID}}); !errors.Is(err, ErrLevel) {
 		t.Errorf("below its level: %v", err)
 	}
@@ -145,7 +145,7 @@ func TestNoteBackup(t *testing.T) {
 	if got := s.Services[name].Backup; got != (LastBackup{Time: day.Add(time.Hour), To: "/usb"}) {
 		t.Errorf("after a success: %+v", got)
 	}
-	s.Level = level11 - 1
+	s.Level = levelBackups - 1
 	if _, err := Apply(s, Entry{Command: NoteBackup{Service: name, Time: day}}); !errors.Is(err, ErrLevel) {
 		t.Errorf("below its level: %v", err)
 	}
@@ -155,7 +155,7 @@ func TestNoteBackup(t *testing.T) {
 func stateBeforeTables(t *testing.T) State {
 	t.Helper()
 	s := testState(t)
-	s.Level = level14
+	s.Level = levelOperations
 	return s
 }
 
@@ -175,7 +175,7 @@ func TestFinalizeMovesIntoTables(t *testing.T) {
 	s = apply(t, s, old...)
 	s = apply(t, s, NoteDelivery{Target: "mail", Failure: "refused again"})
 	before := deepCopy(t, s)
-	is := apply(t, s, Finalize{Level: level15})
+	is := apply(t, s, Finalize{Level: levelTables})
 	mustEqual(t, "the State before", before, s)
 	for table, count := range map[TableName]int{tableWebTokens: maxWebTokens, tableBackups: 2} {
 		if len(is.Tables[table]) != count {
@@ -196,7 +196,7 @@ func TestFinalizeMovesIntoTables(t *testing.T) {
 			t.Errorf("%s after the Finalize: %v", c.Kind(), err)
 		}
 	}
-	mustEqual(t, "after the next upgrade", is.Tables[tableWebTokens], apply(t, is, Finalize{Level: level15 + 1}).Tables[tableWebTokens])
+	mustEqual(t, "after the next upgrade", is.Tables[tableWebTokens], apply(t, is, Finalize{Level: levelTables + 1}).Tables[tableWebTokens])
 }
 
 func TestJSONString(t *testing.T) {

@@ -5,7 +5,7 @@ import "slices"
 // nextHolder returns the node that a release names as the next holder: the best candidate. It
 // returns "" while a member does not know that field.
 func (d *decider) nextHolder(found []NodeName) NodeName {
-	if d.s.Level < level8 {
+	if d.s.Level < levelNextHolder {
 		return ""
 	}
 	return found[0]

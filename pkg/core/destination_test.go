@@ -77,7 +77,7 @@ func TestReleaseNamesNextHolder(t *testing.T) {
 	if r := decided[Release](s, online(s, "a")); len(r) != 1 || r[0].To == "" || r[0].Reason != "switchover to "+string(r[0].To) {
 		t.Errorf("released: %+v", r)
 	}
-	s.Level = level8 - 1
+	s.Level = levelNextHolder - 1
 	if r := decided[Release](s, online(s, "a")); len(r) != 1 || r[0].To != "" {
 		t.Errorf("released below level 8: %+v", r)
 	}
@@ -112,7 +112,7 @@ func TestFailedRunMayResume(t *testing.T) {
 		t.Errorf("what answers is restarted: %+v", r)
 	}
 	s = testState(t, fails)
-	s.Level = level8 - 1
+	s.Level = levelNextHolder - 1
 	if _, err := Apply(s, Entry{At: s.Now, Command: answers}); err == nil {
 		t.Error("an older member refuses that")
 	}

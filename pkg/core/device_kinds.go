@@ -60,17 +60,5 @@ func (s *Spec) OnRefutes(name NodeName, proof ProofKind) bool {
 	return proof != ProofHuman || !s.hasOnlyOutlets(name)
 }
 
-// usesNeverSuspended reports whether a fence device has that setting.
-func (s *Spec) usesNeverSuspended() bool {
-	return slices.ContainsFunc(s.Machines(), func(n NodeSpec) bool {
-		return n.BMC != nil && slices.ContainsFunc(n.BMC.Devices, func(d FenceDevice) bool { return d.NeverSuspended })
-	})
-}
-
 // CanBeSwitchedOn reports whether the node has a BMC, a fence device or an address for Wake-on-LAN.
 func (n NodeSpec) CanBeSwitchedOn() bool { return n.BMC != nil || n.WakeOnLAN != "" }
-
-// usesWakeOnLAN reports whether a node has an address for Wake-on-LAN.
-func (s *Spec) usesWakeOnLAN() bool {
-	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return n.WakeOnLAN != "" })
-}

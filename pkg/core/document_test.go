@@ -31,9 +31,9 @@ func TestDocumentKeepsWhatAFenceNeeds(t *testing.T) {
 		"a LUN for a running service":        {together(), lun, true},
 		"a LUN for a vacated service":        {commit(vacate), lun, false},
 		"a LUN with a lost client":           {clientLeft, lun, true},
-		"the same below level 8":             {together(clientLeft, atLevel(level8-1)), lun, true},
-		"another image below level 8":        {atLevel(level8 - 1), func(s *Spec) { s.Service("one").Volume.Image = "other" }, true},
-		"a vacated one below level 8":        {together(commit(vacate), atLevel(level8-1)), lun, false},
+		"the same below level 8":             {together(clientLeft, atLevel(levelLostClients-1)), lun, true},
+		"another image below level 8":        {atLevel(levelLostClients - 1), func(s *Spec) { s.Service("one").Volume.Image = "other" }, true},
+		"a vacated one below level 8":        {together(commit(vacate), atLevel(levelLostClients-1)), lun, false},
 		"a service returns with a client":    {together(commit(offProofB, endLost), oneRemoved), func(*Spec) {}, false},
 	} {
 		x := newSituation(t, c.before)

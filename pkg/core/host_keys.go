@@ -16,7 +16,7 @@ func (s *State) HostKeyGeneration(host NodeName) uint64 {
 // RevokeHostKey returns the command that gives the guard of a host another key. It returns false below level 16, because
 // older members would keep the revoked key and refuse the new one.
 func (s *State) RevokeHostKey(host NodeName) (SetRow, bool) {
-	if s.Level < level16 {
+	if s.Level < levelHostKeys {
 		return SetRow{}, false
 	}
 	return SetRow{

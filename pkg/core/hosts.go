@@ -76,12 +76,6 @@ func (s *Spec) MachineOf(hostName string) (NodeName, bool) {
 	return "", false
 }
 
-// usesHosts reports whether the document has a field of hosts.
-func (s *Spec) usesHosts() bool {
-	return len(s.Hosts) > 0 || slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return n.HostName != "" }) ||
-		slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Reconcile != "" })
-}
-
 // ReconcileAuto is the value of ServiceSpec.Reconcile with which keepone repairs OpenNebula's state
 // after each failover by itself.
 const ReconcileAuto = "auto"
@@ -106,16 +100,6 @@ func (g GuestsSpec) WithDefaults() GuestsSpec {
 	g.After = cmp.Or(g.After, DefaultGuestsAfter)
 	g.StartsPerHost = cmp.Or(g.StartsPerHost, DefaultStartsPerHost)
 	return g
-}
-
-// disablesStorageFence reports whether a service has storage_fence = false.
-func (s *Spec) disablesStorageFence() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Guests.NoStorageFence })
-}
-
-// setsGuests reports whether a service has other values than the defaults.
-func (s *Spec) setsGuests() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Guests != GuestsSpec{} })
 }
 
 // IsFrontEnd reports whether the service is a front-end of OpenNebula: it has a probe of oned. Only its

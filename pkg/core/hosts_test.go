@@ -180,7 +180,7 @@ func TestOnAgainAfterFence(t *testing.T) {
 // so must this one, or their States would differ.
 func TestHostFenceBelowItsLevel(t *testing.T) {
 	s := hostState(t)
-	s.Level = level13 - 1
+	s.Level = levelHosts - 1
 	if next, err := Apply(s, Entry{Command: hostFenceC}); !errors.Is(err, ErrLevel) || next.NextID != s.NextID {
 		t.Errorf("%v, next ID %d after %d", err, next.NextID, s.NextID)
 	}

@@ -19,7 +19,7 @@ func (n Node) CertificateKey() []byte {
 }
 
 // HasCertificateKeys reports whether State may contain the keys of the members' certificates.
-func (s *State) HasCertificateKeys() bool { return s.Level >= level8 }
+func (s *State) HasCertificateKeys() bool { return s.Level >= levelCertificateKeys }
 
 // addCertificateKeys adds the certificate's key to each member that only has a heartbeat key.
 func (n *nextState) addCertificateKeys(keys map[NodeName][]byte) {

@@ -28,6 +28,7 @@ const (
 	levelWarningProbes   = 8
 	levelCertificateKeys = 8 // State contains the public keys of the members' certificates
 	levelOutages         = 8
+	levelResume          = 8 // a failed service counts as running once it responds
 	levelNextHolder      = 8 // a release names the next holder
 	levelLostClients     = 8 // storage clients of earlier holders are tracked until they are cut off
 
@@ -76,18 +77,6 @@ const LevelUnfinishedUpgrades = levelUpgradeRollback
 
 // LevelStorageFence is the lowest State.Level at which every node removes its own storage fence when it is back.
 const LevelStorageFence = levelStorageFence
-
-// The levels by number.
-const (
-	level8  = 8
-	level10 = 10
-	level11 = 11
-	level12 = 12
-	level13 = 13
-	level14 = 14
-	level15 = 15
-	level16 = 16
-)
 
 // settingLevels lists every field of Spec and of the types in it, with the level that introduced the field. A document
 // needs that level if the field is set, because an older member halts at a log entry with an unknown field. The default

@@ -46,7 +46,7 @@ func TestChangeLostVolume(t *testing.T) {
 		}
 	}
 	s := testState(t, offProofB, endLost)
-	s.Level = level8 - 1
+	s.Level = levelLostClients - 1
 	for what, spec := range map[string]Spec{"another volume": other, "taken out": removed} {
 		if _, err := Apply(s, Entry{At: s.Now, Command: Configure{Expect: 1, Spec: spec}}); !errors.Is(err, ErrRefused) {
 			t.Errorf("%s: older members refuse that: %v", what, err)

@@ -196,7 +196,7 @@ func (s *State) includesUpgrade(tokens []string) bool {
 // yieldsToUpgrade reports whether the rollback of a failed upgrade may begin during an operation that excludes other
 // rollbacks. A drain or a failover would otherwise leave the service with a half upgraded volume.
 func (s *State) yieldsToUpgrade(running Operation) bool {
-	if s.Level < level16 {
+	if s.Level < levelUpgradeRollback {
 		return false // members of an older version refuse it
 	}
 	if running.Kind == OperationDrain {
@@ -250,7 +250,7 @@ func ExcludedBy(running Operation, kind OperationKind) error {
 
 // checkOperations returns an error if a running operation excludes the request.
 func (n *nextState) checkOperations(c AddRequest) error {
-	if n.Level < level14 {
+	if n.Level < levelOperations {
 		return nil // members of an older version accept it
 	}
 	switch c.RequestKind {
@@ -316,7 +316,7 @@ func (RenewOperation) Kind() string { return "RenewOperation" }
 func (EndOperation) Kind() string { return "EndOperation" }
 
 func (c BeginOperation) apply(n *nextState) error {
-	if n.Level < level14 {
+	if n.Level < levelOperations {
 		return ErrLevel // a member of an older version does not know the command
 	}
 	node, member := n.Nodes[c.Node]

@@ -32,7 +32,7 @@ type AddOutage struct {
 func (AddOutage) Kind() string { return "AddOutage" }
 
 func (c AddOutage) apply(n *nextState) error {
-	if n.Level < level8 {
+	if n.Level < levelOutages {
 		return ErrLevel // a member of an older version does not know the command
 	}
 	if _, err := n.service(c.Service); err != nil {
@@ -47,7 +47,7 @@ func (c AddOutage) apply(n *nextState) error {
 // one starts with one of ends, and lasts until the service responds under its next grant. These are the
 // only outages that the history can't show by itself, because nothing is committed without a quorum.
 func Outages(s State, ends []LeaseEnd) []AddOutage {
-	if s.Level < level8 {
+	if s.Level < levelOutages {
 		return nil
 	}
 	var list []AddOutage

@@ -137,7 +137,7 @@ func (s *State) poweredOffExcept(boot BootID, hosts bool, now Time) []string {
 	var machines []string
 	seen := map[BootID]bool{boot: true}
 	for _, earlier := range s.PowerOffs {
-		counts := s.Level < level14 || earlier.BootID.isStandaloneHost() == hosts
+		counts := s.Level < levelMachines || earlier.BootID.isStandaloneHost() == hosts
 		if counts && !seen[earlier.BootID] && now.Sub(earlier.At) < powerOffWindow {
 			seen[earlier.BootID] = true
 			machines = append(machines, string(earlier.Node))

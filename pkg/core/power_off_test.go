@@ -170,7 +170,7 @@ func TestDrillPowersNothingOff(t *testing.T) {
 // TestHostsAreCountedApart: OpenNebula had three lost hosts powered off. A lost holder whose policy needs its
 // power-off is powered off all the same. Older versions count all machines together, so that is so below level 14.
 func TestHostsAreCountedApart(t *testing.T) {
-	for level, want := range map[int]bool{level14: true, level13: false} {
+	for level, want := range map[int]bool{levelMachines: true, levelHosts: false} {
 		s := testState(t)
 		s.Level, s.Spec.Fencing = level, policies["bmc-only"]
 		for _, name := range []NodeName{"kvm1", "kvm2", "kvm3"} {

@@ -77,7 +77,7 @@ func TestCommandsAtTheWrongTime(t *testing.T) {
 		}
 	}
 	old := testState(t)
-	old.Level = level13
+	old.Level = levelHosts
 	for _, c := range []Command{BeginOperation{}, Compared{}, NoteRollback{}} {
 		if _, err := Apply(old, Entry{Command: c}); !errors.Is(err, ErrLevel) {
 			t.Errorf("%T at level 13: %v", c, err)

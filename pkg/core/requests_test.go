@@ -37,7 +37,7 @@ func TestMoveEndsOnlyWithItsOwnRequest(t *testing.T) {
 
 func TestRollbackWaitsForAMoveAtEveryLevel(t *testing.T) {
 	checkTexts(t, func(x *situation) string { return x.refusal(rollback) }, variants[string]{
-		"without operations": expect("is moving it", atLevel(level13)),
+		"without operations": expect("is moving it", atLevel(levelHosts)),
 		"with operations":    expect("is being moved"),
 	}, commit(switchover))
 }
@@ -168,7 +168,7 @@ func TestStartGetsTimeForARollback(t *testing.T) {
 		"no rollback":      expect[time.Duration](0),
 		"a rollback":       expect(rollbackTimeout, commit(rollback, vacate, grantToC)),
 		"before its grant": expect(rollbackTimeout, commit(rollback, vacate)),
-	}, atLevel(level13))
+	}, atLevel(levelHosts))
 }
 
 func TestManagerIsResumedAfterMaintenance(t *testing.T) {

@@ -41,7 +41,7 @@ type NoteRollback struct {
 func (NoteRollback) Kind() string { return "NoteRollback" }
 
 func (c NoteRollback) apply(n *nextState) error {
-	if n.Level < level14 {
+	if n.Level < levelRollbackRecords {
 		return ErrLevel // a member of an older version does not know the command
 	}
 	svc, err := n.serviceHeldBy(c.Service, c.Epoch, c.BootID)
@@ -61,7 +61,7 @@ func (c NoteRollback) apply(n *nextState) error {
 func (n *nextState) beginRollback(r Request) error {
 	svc, err := n.service(r.Service)
 	// checkOperations lets only the rollback of an upgrade get here during a failover.
-	replacesFailover := n.Level >= level16 && n.hasFailedOver(svc)
+	replacesFailover := n.Level >= levelUpgradeRollback && n.hasFailedOver(svc)
 	switch {
 	case err != nil:
 		return err
@@ -107,7 +107,7 @@ func (s *State) rollbackTime(service ServiceName) time.Duration {
 
 // unreportedRollback returns the time for a rollback whose progress the holder can't report.
 func (s *State) unreportedRollback() time.Duration {
-	if s.Level < level14 {
+	if s.Level < levelRollbackRecords {
 		return rollbackTimeout
 	}
 	return 0

@@ -41,7 +41,7 @@ func TestMachinesAreThoseOfTheCluster(t *testing.T) {
 	}, variants[string]{
 		"nodes and hosts":     expect("a, b, c, kvm7, w", hostOff),
 		"some were removed":   expect("a, b, w", hostOff, hostRemoved, commit(Leave{Node: "c"})),
-		"none below level 14": expect("", atLevel(level13), func(x *situation) { x.s.Machines = nil }),
+		"none below level 14": expect("", atLevel(levelHosts), func(x *situation) { x.s.Machines = nil }),
 	})
 }
 

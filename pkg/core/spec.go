@@ -62,14 +62,6 @@ func (p *PowerSpec) EffectiveLowDelay() time.Duration {
 	return p.LowDelay
 }
 
-// usesThresholds reports whether a setting of level 16 is used. p may be nil.
-func (p *PowerSpec) usesThresholds() bool {
-	if p == nil {
-		return false
-	}
-	return p.LowAfter != 0 || p.LowRuntime != 0 || p.LowDelay != 0
-}
-
 // UPSSpec describes a UPS that a Network UPS Tools server monitors.
 type UPSSpec struct {
 	Name     string
@@ -83,9 +75,6 @@ type UPSSpec struct {
 func (u UPSSpec) Feeds(node NodeName) bool {
 	return len(u.Nodes) == 0 || slices.Contains(u.Nodes, node)
 }
-
-// notifies reports whether the document has a field of notifications.
-func (s *Spec) notifies() bool { return len(s.Notify) > 0 || s.HeartbeatURL != "" }
 
 // Manager is the program that starts and stops services.
 type Manager string
@@ -191,11 +180,6 @@ func (b BMCSpec) WithoutSecrets() *BMCSpec {
 	return &b
 }
 
-// usesFenceDevices reports whether the document has a fence device or a K_g.
-func (s *Spec) usesFenceDevices() bool {
-	return slices.ContainsFunc(s.Machines(), func(n NodeSpec) bool { return n.BMC != nil && (n.BMC.Key != "" || len(n.BMC.Devices) > 0) })
-}
-
 // ServiceSpec describes one service in the cluster document.
 type ServiceSpec struct {
 	Name       ServiceName
@@ -255,10 +239,6 @@ func (v VolumeSpec) hasSCSIName() bool { return strings.HasPrefix(v.LUN, SCSIPre
 
 func (s *Spec) usesSCSINames() bool {
 	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.hasSCSIName() })
-}
-
-func (s *Spec) usesLUNs() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.LUN != "" })
 }
 
 // UsesCeph reports whether keepone queries Ceph. It returns false if there are services, and all of them are on LUNs.
@@ -341,13 +321,6 @@ func (s ServiceSpec) WithProbes(warnOnly bool) ServiceSpec {
 	return s
 }
 
-// probesNeedLevel8 reports whether a probe has a field that older versions do not know.
-func (s *Spec) probesNeedLevel8() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool {
-		return slices.ContainsFunc(svc.Probes, func(p ProbeSpec) bool { return p.Action != "" })
-	})
-}
-
 // ProbeCause is the reason why a probe fails.
 type ProbeCause string
 
@@ -378,16 +351,6 @@ type RestartSpec struct {
 	Window     time.Duration // also how long a node is avoided after a failure
 	Backoff    time.Duration // before the second restart; doubles
 	MaxBackoff time.Duration
-}
-
-// hasCache reports whether a volume has a cache.
-func (s *Spec) hasCache() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.Cache != CacheSpec{} })
-}
-
-// schedulesSnapshots reports whether snapshots are taken by schedule.
-func (s *Spec) schedulesSnapshots() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.Snapshots != SnapshotSpec{} })
 }
 
 // Node returns the spec of the node, or nil.

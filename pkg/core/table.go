@@ -52,7 +52,7 @@ func isName(text string) bool {
 }
 
 // HasTables reports whether every member knows SetRow.
-func (s *State) HasTables() bool { return s.Level >= level15 }
+func (s *State) HasTables() bool { return s.Level >= levelTables }
 
 // Rows returns the rows of a table by their keys. The caller must not change them.
 func (s *State) Rows(table TableName) map[string]Row {

@@ -39,7 +39,7 @@ func TestSetRow(t *testing.T) {
 	mustRefuse(t, apply(t, s, create), replace, ErrStale, "has changed") // a new row with the old key
 	mustRefuse(t, s, SetRow{Table: "notes", Key: "k", Service: "three"}, ErrUnknown, "three")
 
-	s.Level = level14
+	s.Level = levelOperations
 	mustRefuse(t, s, create, ErrLevel, "finalize")
 	if err := CheckMemberLevels(s, &create, nil); !errors.Is(err, ErrLevel) {
 		t.Errorf("the leader commits it below its level: %v", err)

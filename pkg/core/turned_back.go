@@ -56,7 +56,7 @@ func (n *nextState) turnBack(name ServiceName, cause TurnCause) {
 	if !known || spec == nil {
 		return
 	}
-	if n.Level >= level14 && spec.hasLogin() {
+	if n.Level >= levelRollbackRecords && spec.hasLogin() {
 		svc.TurnedBack = TurnedBack{Cause: cause, At: n.Now, Epoch: svc.Epoch}
 		n.putService(svc)
 	}
@@ -72,7 +72,7 @@ type TurnBack struct {
 func (TurnBack) Kind() string { return "TurnBack" }
 
 func (c TurnBack) apply(n *nextState) error {
-	if n.Level < level14 {
+	if n.Level < levelRollbackRecords {
 		return ErrLevel // a member of an older version does not know the command
 	}
 	if _, err := n.service(c.Service); err != nil {
@@ -93,7 +93,7 @@ type Compared struct {
 func (Compared) Kind() string { return "Compared" }
 
 func (c Compared) apply(n *nextState) error {
-	if n.Level < level14 {
+	if n.Level < levelRollbackRecords {
 		return ErrLevel
 	}
 	svc, err := n.grantedService(c.Service, c.Epoch)

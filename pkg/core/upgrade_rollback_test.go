@@ -24,10 +24,10 @@ func TestRollbackOfAnUpgrade(t *testing.T) {
 		"drain":                      {commands: []Command{drain("b")}, accepted: true},
 		"drain of all but a witness": {commands: []Command{drain("a"), drain("b"), drain("c")}},
 		"drain, the others are down": {commands: []Command{drain("b")}, edit: lose},
-		"drain at level 15":          {commands: []Command{drain("b")}, edit: func(s *State) { s.Level = level15 }},
+		"drain at level 15":          {commands: []Command{drain("b")}, edit: func(s *State) { s.Level = levelTables }},
 		"failover, b is the holder":  {commands: []Command{failover}},
 		"failover, b has let go":     {commands: []Command{failover, release, vacate}, accepted: true},
-		"failover at level 15":       {commands: []Command{failover, release, vacate}, edit: func(s *State) { s.Level = level15 }},
+		"failover at level 15":       {commands: []Command{failover, release, vacate}, edit: func(s *State) { s.Level = levelTables }},
 	} {
 		s := testState(t, append([]Command{begin(OperationUpgrade, "1", "")}, c.commands...)...)
 		if c.edit != nil {

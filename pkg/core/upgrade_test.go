@@ -11,14 +11,14 @@ func TestCommandsBeforeTablesEndAtLevel15(t *testing.T) {
 		NoteBackup{Service: "one"}, NoteDelivery{Target: "mail"}, AddWebToken{Name: "n", Hash: "h", Role: "view", For: 1}, RevokeWebToken{Name: "n"},
 	} {
 		checkTexts(t, func(x *situation) string { return x.refusal(c) }, variants[string]{
-			c.Kind() + " too early": expect(ErrLevel.Error(), atLevel(level10)),
+			c.Kind() + " too early": expect(ErrLevel.Error(), atLevel(levelInvitations)),
 			c.Kind() + " too late":  expect("an upgrade was finalised: stale"),
 		})
 	}
 }
 
 func TestIncompleteWebTokenIsRefused(t *testing.T) {
-	x := newSituation(t, atLevel(level14))
+	x := newSituation(t, atLevel(levelOperations))
 	for _, c := range []AddWebToken{{Hash: "h", Role: "view", For: 1}, {Name: "n", Role: "view", For: 1}} {
 		if x.refusal(c) == "" {
 			t.Errorf("%+v is accepted", c)
@@ -46,12 +46,12 @@ func TestBackupEventsMarkChanges(t *testing.T) {
 		"it works":        expect(0, commit(works, works)),
 		"it fails twice":  expect(1, commit(fails, fails)),
 		"it works again":  expect(2, commit(fails, works)),
-		"before level 12": expect(0, atLevel(level11), commit(fails, works)),
-	}, atLevel(level14))
+		"before level 12": expect(0, atLevel(levelBackups), commit(fails, works)),
+	}, atLevel(levelOperations))
 }
 
 func TestOlderFieldsAreShownAsRows(t *testing.T) {
-	x := newSituation(t, atLevel(level14), commit(NoteBackup{Service: "one", To: "/backups"}))
+	x := newSituation(t, atLevel(levelOperations), commit(NoteBackup{Service: "one", To: "/backups"}))
 	x.s.Deliveries = map[string]Delivery{"mail": {Event: 3}, HeartbeatTarget: {}}
 	if rows := x.s.Rows(TableDeliveries); rows["mail"].Cursor == nil || rows[HeartbeatTarget].Cursor != nil {
 		t.Errorf("only a target of events holds the history back: %+v", rows)
@@ -72,7 +72,7 @@ func TestSkippedEventsUseNoQuota(t *testing.T) {
 }
 
 func TestNoDeliveriesBelowTheirLevel(t *testing.T) {
-	x := newSituation(t, atLevel(level11))
+	x := newSituation(t, atLevel(levelBackups))
 	commit(reconfigured(x, func(s *Spec) { s.HeartbeatURL = "sealed:x" }))(x)
 	if x.s.Deliveries != nil {
 		t.Errorf("older members do not have %+v", x.s.Deliveries)
@@ -81,9 +81,9 @@ func TestNoDeliveriesBelowTheirLevel(t *testing.T) {
 
 func TestWebTokensMoveAtLevel15(t *testing.T) {
 	checkValues(t, func(x *situation) [2]int { return [2]int{len(x.s.WebTokens), len(x.s.Tables[tableWebTokens])} }, variants[[2]int]{
-		"level 14": expect([2]int{1, 0}, commit(Finalize{Level: level14})),
-		"level 15": expect([2]int{0, 1}, commit(Finalize{Level: level15})),
-	}, atLevel(level13), commit(AddWebToken{Name: "n", Hash: "h", Role: "view", For: time.Hour}))
+		"level 14": expect([2]int{1, 0}, commit(Finalize{Level: levelOperations})),
+		"level 15": expect([2]int{0, 1}, commit(Finalize{Level: levelTables})),
+	}, atLevel(levelHosts), commit(AddWebToken{Name: "n", Hash: "h", Role: "view", For: time.Hour}))
 }
 
 func TestLevelNeverFalls(t *testing.T) {

@@ -69,12 +69,6 @@ func (s ServiceSpec) MoveLimit() time.Duration {
 	return DefaultMoveAfter
 }
 
-// movesAfterOwnLimit reports whether a service has a limit of its own, which older versions do not
-// know.
-func (s *Spec) movesAfterOwnLimit() bool {
-	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.MoveAfter != 0 })
-}
-
 // connectedNodes returns the nodes that could take the service and have the connection to its network
 // that the node from has lost, best first. It leaves out nodes on which the service has failed.
 // Otherwise it could move back and forth between a node without the network and one where it does not
