@@ -213,9 +213,6 @@ func TestDriversNeverImportEachOther(t *testing.T) {
 func TestDriversLinkNothingAboveThem(t *testing.T) {
 	for _, p := range listWithCgo(t, "-tags=lab", "./pkg/drive/...") {
 		name := strings.TrimPrefix(p.ImportPath, module)
-		if name == "pkg/drive/rbd/cephtest" { // only tests link it
-			continue
-		}
 		for _, dependency := range p.Deps {
 			inside, ok := strings.CutPrefix(dependency, module)
 			if ok && !below(inside, "pkg/core", "pkg/base", "pkg/internal", "pkg/drive") {

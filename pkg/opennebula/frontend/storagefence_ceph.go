@@ -104,22 +104,17 @@ func forLostHost(settings worker.Ceph) worker.Ceph {
 	return settings
 }
 
-// runCephHelper runs a helper process for one job, and returns its result.
+// runCephHelper runs a helper process for one job, and returns its only line. The helper is killed when ctx is done.
 func runCephHelper[Done any](ctx context.Context, helpers worker.Helpers, name string, job any) (Done, error) {
-	var none Done
-	helper, err := worker.Spawn[Done](ctx, helpers, name)
+	helper, err := worker.StartJob[Done](ctx, helpers, name, job)
 	if err != nil {
+		var none Done
 		return none, fmt.Errorf("start the helper for Ceph: %w", err)
 	}
 	defer helper.Kill()
-	_ = helper.Send(job) // an error means that it has exited, which its news show
-	select {
-	case <-ctx.Done():
-		return none, errors.New("no answer from Ceph in time")
-	case done, responded := <-helper.News():
-		if !responded {
-			return none, worker.ErrControl
-		}
-		return done, nil
+	done, err := helper.Next(ctx, func(Done) worker.Outcome { return worker.Outcome{Done: true} })
+	if errors.Is(err, worker.ErrInterrupted) {
+		return done, errors.New("no answer from Ceph in time")
 	}
+	return done, err
 }

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
-	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
 // Pool is the pool that the cluster has.
@@ -187,8 +187,8 @@ func (c *Cluster) Manager(ctx context.Context) (stop func(), err error) {
 
 // Client returns the connection settings of client.USER: admin, ha (with keepone's caps), weak (may
 // not blocklist).
-func (c *Cluster) Client(user string) worker.Ceph {
-	return worker.Ceph{Conf: filepath.Join(c.Dir, "ceph.conf"), Keyring: filepath.Join(c.Dir, "keyring"), User: user}
+func (c *Cluster) Client(user string) storage.Ceph {
+	return storage.Ceph{Conf: filepath.Join(c.Dir, "ceph.conf"), Keyring: filepath.Join(c.Dir, "keyring"), User: user}
 }
 
 // Run runs one of Ceph's tools as admin.
