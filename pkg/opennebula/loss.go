@@ -299,8 +299,8 @@ func sentence(machine core.NodeName, parts []part) string {
 	return strings.Join(texts, ", ")
 }
 
-// Reason returns the text of an event. It has a second sentence if something is left, see
-// core.Event.LeavesGuestsDown.
+// Reason returns the text of an event. It is a stored format, in which a second sentence means that VMs
+// are still down: see event.VMsStillDown.
 func (l Loss) Reason(machine core.NodeName) string {
 	text := l.Summary(machine)
 	switch {

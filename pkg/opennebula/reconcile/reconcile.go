@@ -20,6 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // Settle is how long after its start OpenNebula may still correct the state of a host or VM. Hosts
@@ -183,14 +184,9 @@ func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by
 
 // Ordered returns when keepone last ran a command, or the zero time.
 func (f Facts) Ordered(command string) time.Time {
-	verb, number := command[:strings.LastIndex(command, " ")+1], command[strings.LastIndex(command, " ")+1:]
-	for i := len(f.State.History) - 1; i >= 0; i-- {
-		e := f.State.History[i]
-		if numbers, is := strings.CutPrefix(e.Reason, verb); is && e.Kind == core.EventRepair {
-			numbers, _, _ = strings.Cut(numbers, ": ")
-			if slices.Contains(strings.Split(numbers, ","), number) {
-				return f.wall(e.At)
-			}
+	for _, e := range slices.Backward(f.State.History) {
+		if e.Kind == core.EventRepair && event.Decode(e).RanCommand(command) {
+			return f.wall(e.At)
 		}
 	}
 	return time.Time{}

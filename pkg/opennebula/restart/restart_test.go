@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
 // These tests run the whole loop in a world. n1 is the node that is lost.
@@ -194,7 +195,7 @@ func TestVMThatDoesNotStartStaysNamedUntilItRuns(t *testing.T) {
 				}
 				w.change(time.Minute, func() { resolve(w, vm) })
 				state, _ := w.Watch()
-				if last := state.History[len(state.History)-1]; w.row().IsUnfinished() || last.LeavesGuestsDown() {
+				if last := state.History[len(state.History)-1]; w.row().IsUnfinished() || event.Decode(last).What == event.VMsStillDown {
 					t.Errorf("%+v, and the last event is %q", w.row(), last.Reason)
 				}
 			})

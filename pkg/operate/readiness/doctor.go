@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
@@ -246,7 +247,8 @@ func (e *examination) nextHolders() {
 func (e *examination) drill() {
 	text := "none in the history: rehearse a failover with `keepone drill`"
 	if last, ok := e.state.LastDrill(); ok {
-		text = fmt.Sprintf("%.0f days ago: %s", e.facts.Now.Sub(last.At).Hours()/24, strings.TrimSuffix(last.Reason, core.DrillSuffix))
+		kind, by, _ := event.Requested(last)
+		text = fmt.Sprintf("%.0f days ago: %s requested by %s", e.facts.Now.Sub(last.At).Hours()/24, kind, by)
 	}
 	e.add("", "last drill", "", text)
 }

@@ -194,7 +194,7 @@ func (b builder) wordFence(c *Card, s Status) {
 func orderText(r core.Request) string {
 	what := "Failover"
 	switch {
-	case strings.HasSuffix(r.By, core.DrillSuffix):
+	case event.IsDrill(r.By):
 		what = "Drill"
 	case r.Kind == core.RequestFence:
 		what = "Fence of " + string(r.Node)

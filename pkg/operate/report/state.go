@@ -9,6 +9,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/outage"
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
@@ -186,13 +187,9 @@ func (b builder) downSince(svc core.Service, state string) (since core.Time, dow
 			earlier(f.Ordered)
 		}
 	}
-	for _, e := range slices.Backward(b.state.History) {
-		if kind, _, _ := event.Requested(e); e.Service == svc.Name && (event.Answers(e) || kind == core.RequestStart) {
-			break
-		}
-		if e.Service == svc.Name && event.Interrupts(e) {
-			earlier(e.At)
-		}
+	outages := outage.Derive(&b.state, event.DecodeAll(b.state.History))
+	if o := outages.Interruption(svc.Name); o != nil && !o.IsSuspected() {
+		earlier(o.First.At)
 	}
 	return since, down
 }

@@ -131,7 +131,7 @@ func healthy() op.Snapshot {
 		s.State.History,
 		happened(2, 300*time.Hour, core.Event{Kind: core.EventStarted, Service: "one", Node: "n3", Epoch: 6, Reason: "answers on n3", Phases: &core.Phases{Storage: 400 * time.Millisecond, Start: 60 * time.Millisecond, Probe: 340 * time.Millisecond}}),
 		happened(3, 290*time.Hour, core.Event{
-			Kind: core.EventSwitchover, Service: "one", From: "n3", To: "n1", Epoch: 7, Reason: "requested by anna on n2; answers on n1", Request: 3,
+			Kind: core.EventSwitchover, Service: "one", From: "n3", To: "n1", Epoch: 7, Reason: "switchover: answers on n1", Request: 3,
 			Phases: &core.Phases{Stop: 700 * time.Millisecond, Decide: 20 * time.Millisecond, Storage: 380 * time.Millisecond, Start: 60 * time.Millisecond, Probe: 330 * time.Millisecond},
 		}),
 	)

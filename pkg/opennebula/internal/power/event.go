@@ -1,11 +1,14 @@
 package power
 
-import "github.com/keepone-ha/keepone/pkg/core"
+import (
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/event"
+)
 
 // IsDownEvent reports whether an event of the history shows that everything on its machine had stopped: the machine
 // was proven off as a whole, or has booted.
 func IsDownEvent(e core.Event) bool {
-	hasBooted := e.Kind == core.EventNode && e.Reason == "online: "+core.ReasonBooted
+	hasBooted := e.Kind == core.EventNode && event.Decode(e).What == event.NodeBooted
 	isProvenOff := e.Kind == core.EventFence && e.Proof.Scope() == core.ScopeNode
 	return hasBooted || isProvenOff
 }
