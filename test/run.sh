@@ -83,7 +83,8 @@ slow="^($(sed 's/#.*//' test/slow.txt 2>/dev/null | xargs | tr ' ' '|'))\$"
 lint_bound() {
 	local tag
 	tag=$(make -s ceph-tag)
-	go vet -tags "$tag" "${bound[@]}" && go tool -modfile=tools/go.mod staticcheck -tags "$tag,lab" "${bound[@]}"
+	go vet -tags "$tag" "${bound[@]}" && go tool -modfile=tools/go.mod staticcheck -tags "$tag,lab" "${bound[@]}" &&
+		make apidiff CGO=1
 }
 fast() { # the tests of make check without its race detector, so that they use what the build has compiled
 	CGO_ENABLED=0 go test -vet=off -p $(($(nproc) + 1)) -skip "$slow" $(make -s pure-packages) &&

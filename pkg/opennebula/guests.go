@@ -17,8 +17,17 @@ const MethodGuests = "opennebula-guests"
 type Guests struct {
 	Node core.NodeName
 	For  time.Duration // limit
-	// Except lists VMs that stay on the node. A holder below level 16 ignores it.
-	Except []int `json:",omitempty"`
+	// Except lists VMs that stay on the node. A holder below level 16 ignores it. It is a pointer because
+	// a slice would keep other programs from comparing Guests with ==.
+	Except *[]int `json:",omitempty"`
+}
+
+// Excepted returns the VMs that stay on the node.
+func (g Guests) Excepted() []int {
+	if g.Except == nil {
+		return nil
+	}
+	return *g.Except
 }
 
 // GuestsMoved is the answer to Guests.

@@ -130,7 +130,7 @@ func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebu
 	}
 	var all opennebula.GuestsMoved
 	for service := range frontEnds {
-		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Except}, send)
+		moved, err := s.moveGuestsOf(ctx, c, guestOrder{Service: service, Node: ask.Node, For: ask.For, Except: ask.Excepted()}, send)
 		if err != nil {
 			return all, err
 		}

@@ -101,7 +101,7 @@ func TestExceptedVMStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, cloud := newCloud(t, "")
 		stays, leaves := cloud.add(3, lcmBoot), cloud.add(3, lcmBoot)
-		moved, err := s.moveGuests(t.Context(), root, opennebula.Guests{Node: "n3", For: time.Second, Except: []int{stays.id}}, requeststest.Ignore)
+		moved, err := s.moveGuests(t.Context(), root, opennebula.Guests{Node: "n3", For: time.Second, Except: &[]int{stays.id}}, requeststest.Ignore)
 		if err != nil || len(moved.Left) != 1 || moved.Left[0].VM != leaves.id || moved.Left[0].Service != "one" {
 			t.Errorf("%+v, %v", moved, err)
 		}

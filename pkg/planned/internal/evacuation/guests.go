@@ -38,7 +38,10 @@ func Migrate(ctx context.Context, d *daemon.Daemon, state *core.State, node core
 	if len(daemon.FrontEnds(state)) == 0 {
 		return nil, nil
 	}
-	request := opennebula.Guests{Node: node, For: guestsRound, Except: except}
+	request := opennebula.Guests{Node: node, For: guestsRound}
+	if len(except) > 0 {
+		request.Except = &except
+	}
 	moved, err := daemon.Call[opennebula.GuestsMoved](ctx, d, opennebula.MethodGuests, request)
 	return moved.Left, err
 }

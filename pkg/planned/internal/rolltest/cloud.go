@@ -68,7 +68,7 @@ func (c *Cluster) migrate(ask opennebula.Guests) (opennebula.GuestsMoved, error)
 	var moved opennebula.GuestsMoved
 	for id, vm := range c.VMs {
 		switch {
-		case !vm.isListedOn(ask.Node) || slices.Contains(ask.Except, id):
+		case !vm.isListedOn(ask.Node) || slices.Contains(ask.Excepted(), id):
 		case vm.Unmovable != "" || vm.Stuck != "" || vm.Slow:
 			left := opennebula.GuestLeft{Service: "one", VM: id, Name: fmt.Sprint("vm", id), State: "RUNNING", Reason: vm.Stuck}
 			if vm.State != "" {
