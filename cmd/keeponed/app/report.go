@@ -51,7 +51,7 @@ func (a *App) report() sentReport {
 	holds, left := a.holds(state)
 	r := core.Report{
 		BootID: a.instance, Holds: holds, Leftovers: left, Ready: a.ready(),
-		Claims: a.offers.Manager.Claims.All(), Version: version.Version, GuardVersion: a.guard.version(), DocumentDigest: state.Document.Digest, BMCs: a.checks.bmcs.Problems(state.Spec.Machines()),
+		Claims: a.offers.Manager.Claims.All(), Version: version.Build(), GuardVersion: a.guard.version(), DocumentDigest: state.Document.Digest, BMCs: a.checks.bmcs.Problems(state.Spec.Machines()),
 		BMCIdentities:  a.bmcs.Identities(),
 		SeenOn:         a.bmcs.SeenOnAt(a.replica.Now(), boottime.Now()),
 		SeenOff:        a.bmcs.SeenOffAt(a.replica.Now(), boottime.Now()),

@@ -208,7 +208,7 @@ func TestContainAtLeaseEnd(t *testing.T) {
 		t.Errorf("the other service is %s", states(b)["two"])
 	}
 	st, err := client.Status(t.Context())
-	if err != nil || len(st.Services) != 2 || st.Services[0].State != "contained" || st.Leader != "n1" || st.Version != version.Version {
+	if err != nil || len(st.Services) != 2 || st.Services[0].State != "contained" || st.Leader != "n1" || st.Version != version.Build() {
 		t.Errorf("status %+v, %v", st, err)
 	}
 }

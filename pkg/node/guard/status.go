@@ -12,7 +12,7 @@ import (
 
 // Status is what the guard knows. `keepone status` shows it when the daemon does not respond.
 type Status struct {
-	Version     string          `json:"version"`
+	Version     string          `json:"version"` // with the commit, see version.Build
 	Node        core.NodeName   `json:"node"`
 	BootID      core.BootID     `json:"instance"`
 	Daemon      bool            `json:"daemon"`      // it is healthy
@@ -46,7 +46,7 @@ type ServiceStatus struct {
 
 func (g *Guard) status(now boottime.Time) Status {
 	st := Status{
-		Version: version.Version, Node: g.conf.Node, BootID: g.BootID, Daemon: g.daemonHealthy(now),
+		Version: version.Build(), Node: g.conf.Node, BootID: g.BootID, Daemon: g.daemonHealthy(now),
 		Term: g.leases.Term(), AckAge: -1, Leader: g.lastAck.from,
 		Maintenance: max(0, g.leases.maintenance.Sub(now)), Watchdog: g.watchdogStatus(),
 	}

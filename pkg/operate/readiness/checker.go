@@ -72,7 +72,7 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	ctx, cancel := context.WithTimeout(ctx, bmcTimeout)
 	defer cancel()
 	state := c.State()
-	f := Findings{Version: version.Version, Guard: c.GuardVersion(), Digest: state.Document.Digest}
+	f := Findings{Version: version.Build(), Guard: c.GuardVersion(), Digest: state.Document.Digest}
 	var checks sync.WaitGroup
 	checks.Go(func() { f.Ready = c.Storage.CheckNow(ctx, state) })
 	checks.Go(func() { f.BMCs = c.BMCs.CheckNow(ctx) })
