@@ -61,7 +61,7 @@ func (f *firstNode) start(ctx context.Context) error {
 	invitation, complete := "", false
 	if started {
 		f.c.Printf("\nDone: the cluster is created, and keepone runs on this node.\n")
-		showProblems(ctx, f.c)
+		showProblems(ctx, f.c, !f.ceph.later)
 		if f.a.Asks {
 			if complete, err = f.addOthers(ctx); err != nil {
 				return err
@@ -105,13 +105,13 @@ func (f *firstNode) addOthers(ctx context.Context) (complete bool, err error) {
 }
 
 // showProblems runs doctor and prints what has to be corrected now.
-func showProblems(ctx context.Context, c *console.Console) {
+func showProblems(ctx context.Context, c *console.Console, hasPool bool) {
 	var found op.Doctor
 	if err := c.QueryAllNodes(ctx, op.MethodDoctor, &found); err != nil {
 		c.Notice("keepone doctor does not answer: %v.", err)
 		return
 	}
-	wrong := problemsNow(found)
+	wrong := problemsNow(found, hasPool)
 	if len(wrong) == 0 {
 		return
 	}
@@ -121,12 +121,12 @@ func showProblems(ctx context.Context, c *console.Console) {
 	}
 }
 
-// problemsNow returns the failed checks that a cluster of one node without a volume can pass.
-func problemsNow(found op.Doctor) []op.Check {
+// problemsNow returns the failed checks that a cluster of one node without a volume could pass. hasPool says
+// that init has found or created the pool, so that only the image can be missing.
+func problemsNow(found op.Doctor, hasPool bool) []op.Check {
 	return slices.DeleteFunc(slices.Clone(found.Checks), func(check op.Check) bool {
-		return check.OK ||
-			check.What == "BMC" || strings.HasPrefix(check.What, "fence for ") || // only another node can test it
-			strings.HasPrefix(check.What, "storage of ") && strings.Contains(check.Text, "has no image") // it follows: keepone volume create
+		awaitsVolumeCreate := check.Needs == op.NeedsImage && hasPool
+		return check.OK || check.Needs == op.NeedsOtherNode || awaitsVolumeCreate
 	})
 }
 

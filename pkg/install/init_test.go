@@ -183,15 +183,18 @@ func TestCephAnswers(t *testing.T) {
 // TestProblemsNow has the answers of a doctor on a cluster that init has just created.
 func TestProblemsNow(t *testing.T) {
 	lost := op.Check{Node: "n1", What: "storage of one", Text: "Ceph refuses the key of client.keepone"}
+	missing := op.Check{Node: "n1", What: "storage of two", Text: "not found", Needs: op.NeedsImage}
 	found := op.Doctor{Checks: []op.Check{
 		{What: "quorum", OK: true, Text: "n1 leads"},
-		{Node: "n1", What: "BMC", Text: "no other node has tried it yet"},
-		{Node: "n1", What: "fence for one", Text: "bmc-off: no other node has tried it yet; storage: no other node has tried it yet"},
-		{Node: "n1", What: "storage of one", Text: `pool rbd has no image "one": if there never was one, make it with keepone volume create`},
+		{Node: "n1", What: "BMC", Text: "no other node has tried it yet", Needs: op.NeedsOtherNode},
+		missing,
 		lost,
 	}}
-	if got := problemsNow(found); !slices.Equal(got, []op.Check{lost}) {
+	if got := problemsNow(found, true); !slices.Equal(got, []op.Check{lost}) {
 		t.Errorf("%+v", got)
+	}
+	if got := problemsNow(found, false); !slices.Equal(got, []op.Check{missing, lost}) {
+		t.Errorf("without a known pool: %+v", got)
 	}
 }
 
@@ -340,7 +343,7 @@ type youngDaemon struct{}
 
 func (youngDaemon) Call(_ context.Context, method string, _ any, _ func(json.RawMessage), answer any) error {
 	text, ok := map[string]string{
-		op.MethodDoctor: `{"Checks": [{"Node": "n1", "What": "BMC", "Text": "no other node has tried it yet"}, {"Node": "n1", "What": "NTP", "Text": "does not synchronise its clock"}]}`,
+		op.MethodDoctor: `{"Checks": [{"Node": "n1", "What": "BMC", "Text": "no other node has tried it yet", "Needs": "other-node"}, {"Node": "n1", "What": "NTP", "Text": "does not synchronise its clock"}]}`,
 		op.MethodToken:  `{"Token": "t", "Invitation": "10.3.0.1/7480/t"}`,
 	}[method]
 	if !ok {

@@ -173,7 +173,18 @@ type Check struct {
 	Text string // result; if not OK, also what to do
 	// Note: the check is OK, but an operator should read its text.
 	Note bool `json:",omitempty"`
+	// Needs is set for a check that can't pass until a new cluster is complete.
+	Needs Prerequisite `json:",omitempty"`
 }
+
+// Prerequisite is something that a cluster lacks right after `keepone init`.
+type Prerequisite string
+
+// The prerequisites of checks.
+const (
+	NeedsOtherNode Prerequisite = "other-node" // only another node can test a fence of this one
+	NeedsImage     Prerequisite = "image"      // the service's RBD image, or its pool, does not exist
+)
 
 // Output is a part of what a command printed.
 type Output struct{ Output string }

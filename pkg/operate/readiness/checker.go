@@ -32,6 +32,8 @@ type Findings struct {
 	// Monitors is why programs that use the member's ceph.conf could lose Ceph with one monitor. It is
 	// nil from an older version, and if Ceph has not reported its monitors yet.
 	Monitors *string `json:",omitempty"`
+	// MissingImages lists the services whose RBD image, or its pool, does not exist.
+	MissingImages []core.ServiceName `json:",omitempty"`
 
 	// As in the member's report. A leader that was just elected has no report yet.
 	Version, Guard, Digest string
@@ -81,6 +83,7 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	checks.Wait()
 	f.Monitors = monitorsProblem(ctx, c.CephConf, c.Monitors) // CheckNow has asked Ceph for them
 	f.Identities = c.BMCs.Identities()
+	f.MissingImages = c.Storage.missingImages(state)
 	return f
 }
 

@@ -29,7 +29,12 @@ type examination struct {
 
 // add records one check. Its text is problem, or fine if problem is empty. An empty node means the whole cluster.
 func (e *examination) add(node core.NodeName, what, problem, fine string) {
-	check := op.Check{Node: node, What: what, OK: problem == "", Text: fine}
+	e.addNeeding("", node, what, problem, fine)
+}
+
+// addNeeding is like add, for a check that can't pass without a prerequisite.
+func (e *examination) addNeeding(needs op.Prerequisite, node core.NodeName, what, problem, fine string) {
+	check := op.Check{Node: node, What: what, OK: problem == "", Text: fine, Needs: needs}
 	if problem != "" {
 		check.Text = problem
 	}
@@ -153,11 +158,11 @@ func (e *examination) devices(table string, name core.NodeName) {
 func (e *examination) bmc(name core.NodeName) {
 	spec := e.state.Spec.Node(name)
 	if spec != nil && spec.BMC != nil {
-		e.add(name, "BMC", e.facts.BMC[name], "can be used to fence the node")
+		e.addNeeding(op.NeedsOtherNode, name, "BMC", e.facts.BMC[name], "can be used to fence the node")
 	} else if problem := e.state.NeedsHuman(name); problem != "" {
-		e.add(name, "BMC", problem, "")
+		e.addNeeding(op.NeedsOtherNode, name, "BMC", problem, "")
 	} else if spec != nil && !spec.Witness {
-		e.add(name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
+		e.addNeeding(op.NeedsOtherNode, name, "BMC", "none in the cluster document: after a loss of this node, a failover needs the storage or `keepone fence confirm`", "")
 	}
 }
 
@@ -191,7 +196,7 @@ func (e *examination) fencing(name core.NodeName) {
 		if forecast := core.Fenceable(e.state, e.facts.View, name, svc.Name); !forecast.OK {
 			problem = forecast.Problem
 		}
-		e.add(name, "fence for "+string(svc.Name), problem, "its policy can be met")
+		e.addNeeding(op.NeedsOtherNode, name, "fence for "+string(svc.Name), problem, "its policy can be met")
 	}
 }
 
@@ -216,7 +221,11 @@ func (e *examination) daemon(name core.NodeName) {
 		if !ready.OK && problem == "" {
 			problem = "not checked yet: repeat this in a few seconds"
 		}
-		e.add(name, "storage of "+string(svc.Name), problem, storageOf(svc.Volume).describe(ready))
+		var needs op.Prerequisite
+		if slices.Contains(e.found[name].MissingImages, svc.Name) {
+			needs = op.NeedsImage
+		}
+		e.addNeeding(needs, name, "storage of "+string(svc.Name), problem, storageOf(svc.Volume).describe(ready))
 	}
 }
 

@@ -3,6 +3,7 @@ package readiness
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -47,6 +48,7 @@ type Storage struct {
 	ready   map[core.ServiceName]core.Ready
 	ended   time.Time                            // when the newest check ended
 	checked map[core.ServiceName]successfulCheck // of what a start needs of Ceph
+	missing map[core.ServiceName]bool            // the last inspection found no RBD image
 }
 
 type successfulCheck struct {
@@ -59,6 +61,7 @@ func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	return &Storage{
 		ceph: ceph, links: links, host: host,
 		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
+		missing: map[core.ServiceName]bool{},
 	}
 }
 
@@ -138,6 +141,7 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
 	image, err := s.ceph.inspect(ctx, svc.Volume)
+	s.recordMissing(svc, err)
 	if err != nil {
 		return core.Ready{Reason: err.Error()}
 	}
@@ -168,6 +172,28 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 		ready.FixesBlocklist = checked.FixesBlocklist
 	}
 	return ready
+}
+
+// recordMissing records whether an inspection failed because the service has no RBD image.
+func (s *Storage) recordMissing(svc core.ServiceSpec, err error) {
+	var failure *worker.Failure
+	isMissing := errors.As(err, &failure) && failure.Code == worker.CodeImageMissing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.missing[svc.Name] = isMissing && storageOf(svc.Volume).inCeph
+}
+
+// missingImages returns the services whose last inspection found no RBD image.
+func (s *Storage) missingImages(state core.State) []core.ServiceName {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var names []core.ServiceName
+	for _, svc := range state.Spec.Services {
+		if s.missing[svc.Name] {
+			names = append(names, svc.Name)
+		}
+	}
+	return names
 }
 
 // checkCeph returns the last successful check of what a start needs of Ceph, or makes a new one if

@@ -1,0 +1,54 @@
+package readiness
+
+import (
+	"context"
+	"maps"
+	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+)
+
+// failingConnection fails each request with the code that the volume's image or LUN has as its name.
+type failingConnection struct{}
+
+func (failingConnection) Close() {}
+
+func (failingConnection) Do(_ context.Context, r worker.Request) (worker.Response, error) {
+	return worker.Response{}, &worker.Failure{Code: worker.Code(r.Inspect.Volume.Image + r.Inspect.Volume.LUN), Message: "failed"}
+}
+
+// TestDoctorNamesPrerequisites examines a cluster that `keepone init` has just created.
+func TestDoctorNamesPrerequisites(t *testing.T) {
+	state := core.State{
+		Nodes: map[core.NodeName]core.Node{"a": {Name: "a"}},
+		Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a", BMC: &core.BMCSpec{}}}, Services: []core.ServiceSpec{
+			{Name: "new", Volume: core.VolumeSpec{Image: string(worker.CodeImageMissing)}},
+			{Name: "refused", Volume: core.VolumeSpec{Image: string(worker.CodeNoCap)}},
+			{Name: "lun", Volume: core.VolumeSpec{LUN: string(worker.CodeImageMissing)}},
+		}},
+	}
+	storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
+	found := Findings{Ready: storage.CheckNow(t.Context(), state)}
+	found.MissingImages = storage.missingImages(state)
+	e := examination{state: state, found: map[core.NodeName]Findings{"a": found}}
+	e.facts.View.Nodes = map[core.NodeName]core.NodeView{"a": withFindings(core.NodeView{}, found)}
+	e.bmc("a")
+	e.fencing("a")
+	e.daemon("a")
+
+	got := map[string]op.Prerequisite{}
+	for _, check := range e.checks {
+		if check.Needs != "" {
+			got[check.What] = check.Needs
+		}
+	}
+	want := map[string]op.Prerequisite{
+		"BMC": op.NeedsOtherNode, "fence for new": op.NeedsOtherNode, "fence for refused": op.NeedsOtherNode, "fence for lun": op.NeedsOtherNode,
+		"storage of new": op.NeedsImage,
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
