@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
 // section reads one table. Its getters return the default for a missing key, and report a value of
@@ -140,6 +142,9 @@ var looseDuration = regexp.MustCompile(`^([0-9]+)(?:[.,]([0-9]+))?\s*(m?s|m?secs
 // clear. The result is only suggested, because nodes of an older version could not read such a
 // document.
 func guessDuration(text string) time.Duration {
+	if d, err := terminal.ParseDuration(text); err == nil && d <= maxDuration {
+		return d // with days, which the command line accepts
+	}
 	parts := looseDuration.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	if parts == nil {
 		return 0

@@ -39,7 +39,7 @@ func commitError(outcome core.Outcome, err error) error {
 	case outcome == core.Unknown:
 		return &api.Error{Code: api.CodeUnknown, Message: err.Error() + "; `keepone history` shows whether it was done"}
 	case errors.Is(err, api.ErrNoLeader):
-		return &api.Error{Code: api.CodeNoQuorum, Message: err.Error()}
+		return &api.Error{Code: api.CodeNoQuorum, Message: api.ErrNoLeader.Error()} // err names an internal command
 	}
 	return &api.Error{Code: api.CodeRefused, Message: api.Refusal(err)}
 }

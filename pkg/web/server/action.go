@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -167,7 +168,7 @@ func (s *Server) do(w http.ResponseWriter, r *http.Request) {
 		lasts, problem := time.Duration(0), ""
 		if a.Kind == page.MaintenanceOn || a.Kind == page.Mute {
 			var err error
-			if lasts, err = time.ParseDuration(a.For); err != nil || lasts <= 0 {
+			if lasts, err = terminal.ParseDuration(a.For); err != nil || lasts <= 0 {
 				problem = "This needs an end, such as 2h."
 			}
 		}
