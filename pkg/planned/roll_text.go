@@ -2,13 +2,12 @@ package planned
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // This file contains the phrases about a roll that the history, the status and the commands share.
@@ -17,25 +16,9 @@ import (
 func (r StartRoll) CommandLine() string {
 	var words []string
 	for _, word := range r.Command {
-		words = append(words, quoteForShell(word))
+		words = append(words, shell.QuoteVisibly(word))
 	}
 	return strings.Join(words, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// quoteForShell quotes a word if necessary. It uses bash's $'…' for a word with characters that a terminal would not show
-// as they are. That includes a series of spaces, which a wrapped text would collapse.
-func quoteForShell(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	isHidden := func(r rune) bool { return !unicode.IsPrint(r) }
-	if !strings.ContainsFunc(word, isHidden) && !strings.Contains(word, "  ") {
-		return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-	}
-	quoted := strconv.Quote(word)
-	return "$'" + strings.NewReplacer(`\\`, `\\`, `\"`, `"`, `'`, `\'`, "  ", `\x20\x20`).Replace(quoted[1:len(quoted)-1]) + "'"
 }
 
 // What returns what the roll does on each node.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
 // Limit is the timeout for the queries to one host, whose libvirtd may hang.
@@ -221,15 +222,12 @@ const keepNeededLines = `grep -e '<domain ' -e '</domain>' -e '<name>' -e '<uuid
 
 // Remote returns an Exec for a host that is reached by a shell on it. It keeps only the lines of a
 // domain that are needed, because a front-end's container returns little output.
-func Remote(shell func(ctx context.Context, script string) ([]byte, error)) Exec {
+func Remote(run func(ctx context.Context, script string) ([]byte, error)) Exec {
 	return func(ctx context.Context, argv ...string) ([]byte, error) {
-		var script strings.Builder
-		for _, word := range argv {
-			script.WriteString("'" + strings.ReplaceAll(word, "'", `'\''`) + "' ")
-		}
+		script := shell.Join(argv...) + " "
 		if strings.HasPrefix(argv[len(argv)-1], "dumpxml ") {
-			script.WriteString("2>/dev/null | " + keepNeededLines)
+			script += "2>/dev/null | " + keepNeededLines
 		}
-		return shell(ctx, script.String())
+		return run(ctx, script)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
+	"github.com/keepone-ha/keepone/pkg/internal/shell"
 	"github.com/keepone-ha/keepone/pkg/planned"
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
@@ -77,7 +78,7 @@ func (m Runner) start(ctx context.Context, codeFile string, command []string, ti
 	seconds := strconv.Itoa(max(1, int(timeout.Seconds())))
 	arguments := append([]string{codeFile, m.log, seconds}, command...)
 	script := codeFile + ".sh" // systemd would replace the $ in arguments
-	if err := atomicfile.Write(script, []byte("set -- "+quoteAll(arguments)+"\n"+wrapper+"\n"), 0o600); err != nil {
+	if err := atomicfile.Write(script, []byte("set -- "+shell.Join(arguments...)+"\n"+wrapper+"\n"), 0o600); err != nil {
 		return err
 	}
 	if m.systemd {
@@ -93,14 +94,6 @@ func (m Runner) start(ctx context.Context, codeFile string, command []string, ti
 	}
 	go func() { _ = cmd.Wait() }() // returns when the command exits
 	return nil
-}
-
-func quoteAll(words []string) string {
-	var quoted []string
-	for _, word := range words {
-		quoted = append(quoted, "'"+strings.ReplaceAll(word, "'", `'\''`)+"'")
-	}
-	return strings.Join(quoted, " ")
 }
 
 func (m Runner) result(code string, timeout time.Duration) *planned.Result {
