@@ -116,7 +116,7 @@ func (w *writer) backup(r, previous event.Record) note {
 	n.what = w.sentence(r)
 	n.advice = []string{
 		w.running(),
-		fmt.Sprintf("keepone tries again every 15 minutes. `keepone volume backup list %s` shows the newest backup.", r.Service),
+		"keepone tries again every 15 minutes. `keepone status` shows the age of the newest backup.",
 	}
 	if r.What == event.BackupWorks {
 		n.markAsResolved(n.what + w.beganAt(previous))

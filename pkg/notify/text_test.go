@@ -76,7 +76,7 @@ func TestTexts(t *testing.T) {
 		"backup": {
 			[]core.Event{problem(core.EventBackup, "one", "", "its backup failed: the share is not mounted")},
 			0, core.SeverityWarning,
-			"Front-end: its backup failed: the share is not mounted. The front-end runs on n2. keepone tries again every 15 minutes. `keepone volume backup list one` shows the newest backup.",
+			"Front-end: its backup failed: the share is not mounted. The front-end runs on n2. keepone tries again every 15 minutes. `keepone status` shows the age of the newest backup.",
 		},
 		"backup works": {
 			[]core.Event{problem(core.EventBackup, "one", "", "its backup failed: x"), problem(core.EventBackup, "one", "", "its backups work again")},
