@@ -48,6 +48,7 @@ var internal = map[string][]string{
 	"bootfiles":     {"drive/debian", "opennebula/faststart"},
 	"containerspec": {"drive", "node", "opennebula"},
 	"fault":         {"internal", "drive", "node"},
+	"outage":        {"internal/outage", "operate/report", "notify", "availability"},
 	"rollback":      {"drive", "node"},
 	"shell":         append(foldersAboveCore(), "internal"),
 	"ssh":           {"install"},
@@ -62,12 +63,14 @@ func foldersAboveCore() []string {
 
 // only has the packages on which a guarantee rests if all else has failed, and all that they may import.
 var only = map[string][]string{
-	"node/release":         {"core", "base/atomicfile"},                                                                                       // I7
-	"node/guard":           {"core", "base", "node/release"},                                                                                  // I5
-	"node/agent":           {"core", "base", "node/release", "node/worker"},                                                                   // I4
-	"cluster/replica":      {"core", "base", "cluster/api", "cluster/wire"},                                                                   // commits, and decides nothing
-	"opennebula/reconcile": {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate"}, // decides, and does no I/O
-	"operate/whatif":       {"core", "base"},                                                                                                  // changes nothing
+	"node/release":               {"core", "base/atomicfile"},                                                                                                        // I7
+	"node/guard":                 {"core", "base", "node/release"},                                                                                                   // I5
+	"node/agent":                 {"core", "base", "node/release", "node/worker"},                                                                                    // I4
+	"cluster/replica":            {"core", "base", "cluster/api", "cluster/wire"},                                                                                    // commits, and decides nothing
+	"opennebula/reconcile":       {"core", "drive/libvirt", "drive/oned", "opennebula", "opennebula/internal/power", "opennebula/internal/vmstate", "operate/event"}, // decides, and does no I/O
+	"internal/outage":            {"core", "operate/event"},
+	"internal/outage/outagetest": {"core", "operate/event"},
+	"operate/whatif":             {"core", "base"}, // changes nothing
 }
 
 func list(t *testing.T, args ...string) []pkg {
