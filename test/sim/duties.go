@@ -92,7 +92,7 @@ func (d *daemon) verdict(n *node) manager.Verdict {
 
 // commit proposes a command, with the errors of the real daemon.
 func (d *daemon) commit(ctx context.Context, c core.Command) error {
-	switch d.propose(processOf(ctx), c, fence.ProposeLimit) {
+	switch d.propose(processOf(ctx), c, fence.ProposeTimeout) {
 	case core.Done:
 		return nil
 	case core.Refused:

@@ -163,7 +163,7 @@ func (n *node) shootAlone(p *process, s *span, target *node) (pacemaker.Fenced, 
 	spec := *n.w.document.Node(target.name).BMC
 	o := fence.Order{Node: target.name, By: string(n.name), MayPowerOff: true, WholeNode: true, GUID: spec.GUID, Gap: 200 * time.Millisecond, Limit: powerTimeout}
 	now := func() time.Time { return hand{p, s}.Now() }
-	g := &alone{p: p, course: fence.NewCourse(o, true, false, now()), now: now}
+	g := &alone{p: p, course: fence.NewAttemptState(o, true, false, now()), now: now}
 	fence.Power(p.ctx(s), o, n.openDevices(target, spec), g)
 	if g.proof == nil {
 		return pacemaker.Fenced{}, fmt.Errorf("power %s off alone: %s", target.name, g.course.Note())
@@ -174,7 +174,7 @@ func (n *node) shootAlone(p *process, s *span, target *node) (pacemaker.Fenced, 
 // alone lets pkg/cluster/fence use only the BMC.
 type alone struct {
 	p      *process
-	course *fence.Course
+	course *fence.AttemptState
 	now    func() time.Time
 	shoot  bool
 	proof  *core.Proof

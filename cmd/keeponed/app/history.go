@@ -10,7 +10,7 @@ import (
 
 // tell adds an event to the history, and logs it if that fails.
 func (a *App) tell(ctx context.Context, c core.AddEvent) {
-	ctx, cancel := context.WithTimeout(ctx, observe.DecideLimit)
+	ctx, cancel := context.WithTimeout(ctx, observe.DecideTimeout)
 	defer cancel()
 	if _, err := a.replica.Propose(ctx, c); err != nil {
 		a.log.Info("event was not added to the history", "what", string(c.EventKind), "service", string(c.Service), "node", string(c.Node), "reason", c.Reason, "err", err)

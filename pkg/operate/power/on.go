@@ -75,7 +75,7 @@ func (p *Switch) find(name core.NodeName, known []core.NodeSpec) core.NodeSpec {
 // onTimeout returns the time for a reading, an order and another reading.
 func onTimeout(machine core.NodeSpec) time.Duration {
 	if machine.BMC == nil || len(machine.BMC.Devices) == 0 {
-		return fence.CallLimit
+		return fence.CallTimeout
 	}
 	return 3 * machine.BMC.CallTimeout()
 }

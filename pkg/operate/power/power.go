@@ -51,7 +51,7 @@ func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, e
 		err := p.on(ctx, ask.Node)
 		return op.Powered{On: err == nil}, err
 	}
-	ctx, cancel := clock.WithTimeout(ctx, fence.CallLimit)
+	ctx, cancel := clock.WithTimeout(ctx, fence.CallTimeout)
 	defer cancel()
 	power, err := p.Read(ctx, ask.Node)
 	if errors.Is(err, fence.ErrNoBMC) {

@@ -17,7 +17,7 @@ const (
 	// bmcEvery is the average pause between two checks of every BMC.
 	bmcEvery = 30 * time.Second
 	// bmcTimeout applies to one check of all BMCs, which are queried in parallel.
-	bmcTimeout = fence.CallLimit
+	bmcTimeout = fence.CallTimeout
 	// firstBMC spreads the first checks of the nodes: a BMC has only a few sessions.
 	firstBMC = 2 * time.Second
 )
