@@ -10,15 +10,22 @@ import (
 	"testing"
 )
 
-// TestTroubleshootingQuotes: the messages that docs/troubleshooting.md quotes are in the code. The
-// page has names and numbers in capitals, such as NODE.
+var (
+	// messageTable matches the rows of a table whose first column is "Message".
+	messageTable = regexp.MustCompile(`(?m)^\| Message \|.*\n\|---.*\n((?:\|.*\n)+)`)
+	// reportedMessage matches a message that a sentence quotes after the word "reports".
+	reportedMessage = regexp.MustCompile("reports\\s+`([^`]+)`")
+	quotedMessage   = regexp.MustCompile("`([^`]+)`")
+	// messageVariable matches the capitals that stand for names and numbers, such as NODE.
+	messageVariable = regexp.MustCompile(`\b[A-Z]{4,}\b|\bN\b`)
+)
+
+// TestTroubleshootingQuotes checks that the code contains each message that docs/troubleshooting.md quotes.
 func TestTroubleshootingQuotes(t *testing.T) {
 	page, err := os.ReadFile("../../docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, problems, _ := strings.Cut(string(page), "\n## Problems\n")
-	problems, _, _ = strings.Cut(problems, "\n## ")
 	var code strings.Builder
 	read := func(path string, _ fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
@@ -31,26 +38,41 @@ func TestTroubleshootingQuotes(t *testing.T) {
 	if err := errors.Join(filepath.WalkDir("../../pkg", read), filepath.WalkDir("../keeponed", read)); err != nil {
 		t.Fatal(err)
 	}
-	quotes := 0
-	placeholder := regexp.MustCompile(`\b[A-Z]{4,}\b|\bN\b`)
-	for _, row := range regexp.MustCompile("(?m)^\\| (`.*?`) \\| ").FindAllStringSubmatch(problems, -1) {
-		for _, quote := range regexp.MustCompile("`[^`]+`").FindAllString(row[1], -1) {
-			for _, part := range placeholder.Split(strings.Trim(quote, "`"), -1) {
-				if part = strings.Trim(part, " :"); len(part) < 8 {
-					continue
-				}
-				if quotes++; !isMessage(code.String(), part) {
-					t.Errorf("no message in the code has %q", part)
-				}
+	checked := 0
+	for _, message := range messagesOnPage(string(page)) {
+		for _, part := range messageVariable.Split(message, -1) {
+			part = strings.Trim(part, " :")
+			if len(part) < 8 {
+				continue
+			}
+			checked++
+			if !isMessage(code.String(), part) {
+				t.Errorf("no message in the code contains %q", part)
 			}
 		}
 	}
-	if quotes < 40 {
-		t.Errorf("only %d quotes found", quotes)
+	if checked < 80 {
+		t.Errorf("found only %d quotes on the page", checked)
 	}
 }
 
-// isMessage reports whether the code has a text, whole or in two parts that it joins.
+// messagesOnPage returns the messages that a page quotes in its tables of messages and in its sentences.
+func messagesOnPage(page string) []string {
+	quotes := reportedMessage.FindAllStringSubmatch(page, -1)
+	for _, table := range messageTable.FindAllStringSubmatch(page, -1) {
+		for row := range strings.Lines(table[1]) {
+			firstCell, _, _ := strings.Cut(row, " | ")
+			quotes = append(quotes, quotedMessage.FindAllStringSubmatch(firstCell, -1)...)
+		}
+	}
+	var messages []string
+	for _, quote := range quotes {
+		messages = append(messages, quote[1])
+	}
+	return messages
+}
+
+// isMessage reports whether the code contains a text, either whole or in two parts that it joins.
 func isMessage(code, text string) bool {
 	if strings.Contains(code, text) {
 		return true
