@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Runs the commands of docs/tutorial.md on a lab cluster, and writes their output and the screenshots
+# into docs/. The programs must be built: `make manual` does both.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+command -v chromium >/dev/null || test/deps.sh --test
+pictures=(build/web-healthy.png build/web-failover.png)
+rm -f build/tutorial.md "${pictures[@]}"
+KEEPONE_MANUAL=write test/lab.sh manual/tutorial
+if [ ! -e build/tutorial.md ]; then
+	echo "the case was skipped, so docs/ is unchanged" >&2
+	exit 1
+fi
+cp build/tutorial.md docs/
+cp "${pictures[@]}" docs/images/
+git diff --stat -- docs/tutorial.md docs/images
