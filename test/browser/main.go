@@ -55,7 +55,6 @@ func run(ctx context.Context, in io.Reader, out io.Writer) (err error) {
 		chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.UserDataDir(profile),
 		chromedp.Flag("disable-dev-shm-usage", true),
-		chromedp.Flag("disable-lcd-text", true),          // text without colour fringes makes smaller screenshots
 		chromedp.NoSandbox,                               // the lab runs as root
 		chromedp.Flag("ignore-certificate-errors", true), // the cluster's own CA signs them
 		// It reaches only nodes of the lab and this machine.

@@ -276,12 +276,17 @@ func (t *tutorial) screenshot(ctx context.Context, url, name string) (err error)
 		return err
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
-	return b.do(
+	picture := filepath.Join(t.Work, lab.ResultFolder, name+".png")
+	err = b.do(
 		browserOrder{Do: "window", Size: [2]int{1200, 870}, Limit: timeout},
 		browserOrder{Do: "open", In: url, Limit: timeout},
 		browserOrder{Do: "type", In: "#token", Text: t.token, Limit: timeout},
 		browserOrder{Do: "click", In: "button.main", Limit: timeout},
 		browserOrder{Do: "await", In: runsOn(holder.Name), Limit: timeout},
-		browserOrder{Do: "screenshot", In: filepath.Join(t.Work, lab.ResultFolder, name+".png"), Limit: timeout},
+		browserOrder{Do: "screenshot", In: picture, Limit: timeout},
 	)
+	if err != nil {
+		return err
+	}
+	return shrinkPicture(picture)
 }
