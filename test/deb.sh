@@ -56,7 +56,7 @@ done
 for text in "github.com/hashicorp/raft@" "Mozilla Public License, version 2.0"; do
 	grep -qF "$text" <(zcat "$root/usr/share/doc/keepone/third-party-notices.txt.gz") || fail "the notices of what the programs contain lack $text"
 done
-for page in CHANGELOG.md overview.md $(cd docs && find . -type f); do
+for page in CHANGELOG.md about.md $(cd docs && find . -type f); do
 	[ -f "$root/usr/share/doc/keepone/$page" ] || fail "the manual in the package lacks $page"
 done
 for path in $(grep -rohE --exclude='*_test.go' --exclude='*.sh' --exclude-dir=testdata '/usr/share/doc/keepone/[a-z/-]+\.(md|toml|json|txt)(\.gz)?' cmd pkg packaging | sort -u); do

@@ -22,7 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
-// The exit codes of keeponed. docs/outputs.md lists them. systemd restarts it after each of them.
+// The exit codes of keeponed. docs/commands.md lists them. systemd restarts it after each of them.
 const (
 	exitOK      = 0
 	exitFailed  = 1

@@ -2,7 +2,7 @@
 # Copies the manual from a checkout into the package's folder of documents: docs.sh CHECKOUT FOLDER.
 #
 # Messages name a page as /usr/share/doc/keepone/PAGE.md, so the contents of docs/ move up by one level.
-# The manual's index is README.md there, and the project's README is overview.md. Links are rewritten to
+# The manual's index is README.md there, and the project's README is about.md. Links are rewritten to
 # match, and those to files that the package does not contain lead to the repository.
 set -euo pipefail
 checkout=$1 folder=$2
@@ -15,7 +15,7 @@ relink() {
 		sub moved {
 			my ($target) = @_;
 			return "$ENV{NEW}$1" if $target =~ m{^docs/(.*)} || $target =~ m{^(CHANGELOG\.md.*)};
-			return "$ENV{NEW}overview.md$1" if $target =~ m{^README\.md(.*)};
+			return "$ENV{NEW}about.md$1" if $target =~ m{^README\.md(.*)};
 			return "$ENV{REPOSITORY}/$target";
 		}
 		s{(\]\(|src=")\K\Q$ENV{OLD}\E(?![a-z]+:|#)([^)"\s]+)}{moved($2)}ge
@@ -29,7 +29,7 @@ find "$folder" -name '*.md' -printf '%d %p\n' | while read -r depth page; do
 	for ((level = 1; level < depth; level++)); do up+=../; done
 	relink "$page" "../$up" "$up"
 done
-cp "$checkout/README.md" "$folder/overview.md"
+cp "$checkout/README.md" "$folder/about.md"
 cp "$checkout/CHANGELOG.md" "$folder/"
-relink "$folder/overview.md" '' ''
+relink "$folder/about.md" '' ''
 relink "$folder/CHANGELOG.md" '' ''

@@ -8,7 +8,7 @@
 // [View], and returns the commands to commit next. On every member, [Apply] checks a committed [Command]
 // and returns the next State. Safety rests on Apply, which refuses a command that has become unsafe
 // since it was decided. [Check] verifies the guarantees I1 to I4 a second time, for tests.
-// docs/architecture.md lists the guarantees I1 to I9 that the comments cite, and defines the terms.
+// docs/dev/architecture.md lists the guarantees I1 to I9 that the comments cite, and defines the terms.
 //
 //	state.go, spec.go, view.go                     what is committed, configured and observed
 //	apply.go, command.go, authority.go             applying a command, and who may propose it
@@ -31,5 +31,5 @@
 //
 // Members of two versions apply the same log during an upgrade. A new command, a new field or a
 // different result of Apply therefore needs a new level (level.go). The names of commands and fields are
-// stored: read docs/formats.md before you rename one.
+// stored: read docs/dev/formats.md before you rename one.
 package core

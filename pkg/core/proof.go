@@ -8,7 +8,7 @@ import (
 // ProofKind is the kind of evidence that a fence worked.
 type ProofKind string
 
-// The kinds of proof. docs/safety.md explains what each one rests on.
+// The kinds of proof. docs/dev/safety.md explains what each one rests on.
 const (
 	ProofBMCOff   ProofKind = "bmc-off"  // the node's own BMC reported off twice
 	ProofRebooted ProofKind = "rebooted" // the node is back with another boot and holds nothing

@@ -45,7 +45,7 @@ func (p plan) document(sources map[string]string) string {
 		"# To change that one:\n" +
 		"#   keepone config show --document > cluster.toml     then edit the file\n" +
 		"#   keepone config apply cluster.toml\n" +
-		"# /usr/share/doc/keepone/cluster-document.md explains every key.\n" + sealedNote)
+		"# /usr/share/doc/keepone/settings.md explains every key.\n" + sealedNote)
 	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\n", p.cluster, core.ManagerKeepone), map[string]string{"cluster": sources["cluster"]}))
 	b.WriteString("\n# Each node has such a section. links are its addresses for heartbeats.\n")
 	b.WriteString(commented(config.NodeSection(p.node), map[string]string{

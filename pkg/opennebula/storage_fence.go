@@ -13,7 +13,7 @@ import (
 )
 
 // A storage fence puts the addresses of a silent host on Ceph's blocklist, so that its VMs can start elsewhere although no
-// fence device responds. docs/decisions/0040-storage-fence.md describes the design.
+// fence device responds. docs/dev/decisions/0040-storage-fence.md describes the design.
 
 var (
 	// CephAddresses has a row for each node, and each standalone host with a guard, by its name.

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// Exit codes of the operator's program (docs/outputs.md).
+// Exit codes of the operator's program (docs/commands.md).
 const (
 	exitDone    = 0
 	exitRefused = 3 // the command certainly did nothing

@@ -24,7 +24,7 @@ const (
 	fourthCommit = "769b1afd"
 )
 
-// release is a released commit, from which a cluster can be upgraded (docs/formats.md).
+// release is a released commit, from which a cluster can be upgraded (docs/dev/formats.md).
 type release struct {
 	name, commit string
 	features     bool // it has snapshots, backups, notifications and the web page

@@ -267,7 +267,7 @@ func put(ctx context.Context, n *lab.Node, path, text string) error {
 }
 
 // watched adds the watchdog to the node's file, and loads its module as described in
-// docs/administration.md.
+// docs/fencing.md.
 func watched(ctx context.Context, n *lab.Node) error {
 	_, err := sh(ctx, n, `printf '\n[watchdog]\ndevice = "/dev/watchdog0"\ntimeout = "`+watchdogTimeout.String()+`"\n' >>`+nodeFile+`
 		mkdir -p /etc/systemd/system/keepone-guard.service.d

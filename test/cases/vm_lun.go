@@ -345,7 +345,7 @@ func (s *san) targetCut(keeps bool) func() error {
 	}
 }
 
-// backUpAndRestore erases the volume as docs/lun.md says.
+// backUpAndRestore erases the volume as docs/volumes.md says.
 func (s *san) backUpAndRestore() error {
 	n, _, err := s.holder(s.ctx, s.anyUp())
 	if err != nil {

@@ -174,7 +174,7 @@ func (v Verdict) String() string {
 
 // CutOff says that the storage of a running front-end is cut off from now on. Linux ignores a failed
 // journal commit when a file is deleted, so the database may acknowledge one more record than it
-// has on disk (docs/safety.md, I8). Verify then allows that the last record before the outage is
+// has on disk (docs/dev/safety.md, I8). Verify then allows that the last record before the outage is
 // missing, and no other.
 func (c *Client) CutOff() {
 	c.mu.Lock()

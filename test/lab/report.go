@@ -30,7 +30,7 @@ type Result struct {
 
 func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }
 
-// Report is build/test.json. docs/outputs.md describes it.
+// Report is build/test.json. docs/dev/testing.md describes it.
 type Report struct {
 	Schema int                `json:"schema"`
 	Parts  map[string]float64 `json:"parts"` // seconds

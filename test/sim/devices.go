@@ -164,7 +164,7 @@ const instantBoot = 1500 * time.Millisecond
 
 // mayStillBeBooting reports whether a machine is off while its outlets are on. keepone does not switch them off while the
 // machine may only be slower to boot than the others. Outlets that have reported off and then on look like a power-on too.
-// docs/safety.md leaves such a node to the operator, and gives a standalone host five minutes.
+// docs/dev/safety.md leaves such a node to the operator, and gives a standalone host five minutes.
 func (w *World) mayStillBeBooting(n *node) bool {
 	if n.power || w.shape.Devices != onlyOutlets || n.pdu.isCut() {
 		return false

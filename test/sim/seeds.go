@@ -92,7 +92,7 @@ func (s *Summary) add(o Outcome) {
 	}
 }
 
-// line returns the last line of the output. docs/outputs.md describes it.
+// line returns the last line of the output. docs/dev/testing.md describes it.
 func (s *Summary) line(first uint64) string {
 	perMinute := float64(s.Failovers) / max(s.Took.Minutes(), 1e-9)
 	return fmt.Sprintf("sim: seeds=%d first=%d failovers=%d cluster_hours=%.0f kinds=%d violations=%d stalls=%d per_minute=%.0f",

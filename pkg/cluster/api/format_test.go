@@ -21,7 +21,7 @@ import (
 )
 
 // TestReleasedMessages: requests and answers of commit a4b27073, with every field set, are understood
-// and sent again as they were. docs/formats.md explains how to change a format.
+// and sent again as they were. docs/dev/formats.md explains how to change a format.
 func TestReleasedMessages(t *testing.T) {
 	for file, test := range map[string]func(*testing.T, json.RawMessage){
 		"cost":            exchange[op.Cost],

@@ -233,7 +233,7 @@ func (n NodeFile) Text() string {
 		links[i] = quoteTOML(link.String())
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "# keepone's settings of this node. /usr/share/doc/keepone/settings.md.gz explains them.\n")
+	fmt.Fprintf(&b, "# keepone's settings of this node. /usr/share/doc/keepone/settings.md explains them.\n")
 	fmt.Fprintf(&b, "name = %s\n", quoteTOML(string(n.Name)))
 	fmt.Fprintf(&b, "links = [%s] # one address for each link, the same order on every node\n", strings.Join(links, ", "))
 	defaults := DefaultNode()

@@ -34,7 +34,7 @@ func TestSaveAddresses(t *testing.T) {
 	}
 }
 
-// TestFirstFormat reads the files that the first release wrote. docs/formats.md explains how a
+// TestFirstFormat reads the files that the first release wrote. docs/dev/formats.md explains how a
 // format is changed.
 func TestFirstFormat(t *testing.T) {
 	const dir = "testdata/format1"

@@ -9,7 +9,7 @@ import (
 )
 
 // TestFirstIdentities opens the identities of two members of the first release. Their keys are not
-// used elsewhere. docs/formats.md describes how to change a format.
+// used elsewhere. docs/dev/formats.md describes how to change a format.
 func TestFirstIdentities(t *testing.T) {
 	const dir = "testdata/format1"
 	a, err := Load(filepath.Join(dir, "a"))

@@ -18,7 +18,7 @@ import (
 )
 
 // TestFirstDisk opens the disk of a member of the first release, with a snapshot and a log after
-// it. It must lead to the State that the leader had. docs/formats.md explains how to change a
+// it. It must lead to the State that the leader had. docs/dev/formats.md explains how to change a
 // format.
 func TestFirstDisk(t *testing.T) {
 	dir := t.TempDir()

@@ -1,5 +1,5 @@
 // Package table lets a feature keep data in the replicated State, with a Go type of its own. The
-// values are stored as JSON in the tables of core. docs/formats.md has the steps for a new feature,
+// values are stored as JSON in the tables of core. docs/dev/formats.md has the steps for a new feature,
 // and the limits.
 package table
 

@@ -23,7 +23,7 @@ import (
 func released(t *testing.T) {
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Log("members of a release can't run together with this version: docs/formats.md explains how to change a format")
+			t.Log("members of a release can't run together with this version: docs/dev/formats.md explains how to change a format")
 		}
 	})
 }

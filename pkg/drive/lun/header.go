@@ -19,7 +19,7 @@ const (
 	headerSize = 512
 )
 
-// Header is in the first block: a line with magic, version and checksum, and a line of JSON. See docs/formats.md.
+// Header is in the first block: a line with magic, version and checksum, and a line of JSON. See docs/dev/formats.md.
 type Header struct {
 	WWN string // of the LUN on which it was written; see idOf
 	// Owner names cluster and service; see ownerTag. Versions of level 15 do not write it.

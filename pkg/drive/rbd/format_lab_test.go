@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
-// TestFirstMetadata reads and raises metadata of the first release. docs/formats.md describes how
+// TestFirstMetadata reads and raises metadata of the first release. docs/dev/formats.md describes how
 // to change a format.
 func TestFirstMetadata(t *testing.T) {
 	v := freshImage(t)

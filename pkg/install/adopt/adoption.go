@@ -3,7 +3,7 @@
 // The old front-end runs while its files are copied. It stops for the last copy only, and starts
 // again by itself if this node stays silent or the old machine reboots. The switch is one file on
 // the old machine, after which its front-end does not start any more. Only then may keepone start
-// its own. See docs/decisions/0036-adopt.md.
+// its own. See docs/dev/decisions/0036-adopt.md.
 package adopt
 
 import (

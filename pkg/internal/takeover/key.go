@@ -10,7 +10,7 @@ import (
 
 // Key is a SCSI persistent reservation key. From the highest bit down it contains the byte 'K', 16 bits for
 // cluster and service, 1 bit that is set for a holder, 7 bits for the node, and 32 bits of the epoch. See
-// docs/formats.md.
+// docs/dev/formats.md.
 type Key uint64
 
 const (

@@ -284,7 +284,7 @@ func unfinishedStep(plan worker.Plan, last worker.Step) string {
 	case last == worker.StepRollback || last == worker.StepRollingBack:
 		return "its volume is rolled back in part, and the next start continues: " + plan.Volume.LookAt()
 	case last == worker.StepMapped:
-		return "the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md.gz, Repair it)"
+		return "the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)"
 	}
 	return "its volume could not be mapped: " + plan.Volume.Hangs()
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// The timeouts for a service that fails its probes. docs/probes.md lists them.
+// The timeouts for a service that fails its probes. docs/settings.md lists them.
 const (
 	// noResponseTimeout is the timeout for a service that accepts connections and does not respond. After the loss
 	// of a node with an OSD, Ceph stops writes for up to 30 s, and databases wait for them. A restarted service

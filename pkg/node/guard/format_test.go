@@ -7,7 +7,7 @@ import (
 )
 
 // TestReadFormat1 reads the files of the first release and writes the same bytes. During an
-// upgrade, a guard reads what a daemon and a guard of another version wrote. docs/formats.md says
+// upgrade, a guard reads what a daemon and a guard of another version wrote. docs/dev/formats.md says
 // how a format may change.
 func TestReadFormat1(t *testing.T) {
 	text, err := os.ReadFile("testdata/format1/guard.conf")

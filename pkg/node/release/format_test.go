@@ -33,7 +33,7 @@ var (
 )
 
 // TestReadFormat1 reads the records of the first release: after an upgrade, this version stops what
-// that one has started. docs/formats.md says how a format may change.
+// that one has started. docs/dev/formats.md says how a format may change.
 func TestReadFormat1(t *testing.T) {
 	const run = "testdata/format1"
 	r, err := Load(run, "one")

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// Names and labels are a public interface. The texts are also the table in docs/outputs.md.
+// Names and labels are a public interface. The texts are also the table in docs/commands.md.
 var (
 	descBuild       = describe("build_info", "Version of keepone on this node. Always 1.", "version", "commit")
 	descQuorum      = describe("quorum", "1 if the leader has confirmed its quorum for this scrape.")

@@ -1,4 +1,4 @@
-// Package metrics serves the cluster's status to Prometheus. docs/outputs.md explains each metric.
+// Package metrics serves the cluster's status to Prometheus. docs/commands.md explains each metric.
 package metrics
 
 import (

@@ -163,7 +163,7 @@ func printCard(p *terminal.Printer, c Card, short, details bool) {
 		}
 	}
 	if m := c.Manual; m != nil {
-		p.Wrap("  ", "  ", fmt.Sprintf("%s: %q in /usr/share/doc/keepone/%s.gz", m.When, m.Section, m.Page), 2)
+		p.Wrap("  ", "  ", fmt.Sprintf("%s: %q in /usr/share/doc/keepone/%s", m.When, m.Section, m.Page), 2)
 	}
 	for _, problem := range c.Details {
 		if details {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestFirstPublished reads a file of the first release. docs/formats.md explains how a format may
+// TestFirstPublished reads a file of the first release. docs/dev/formats.md explains how a format may
 // change.
 func TestFirstPublished(t *testing.T) {
 	text, err := os.ReadFile("testdata/format1/published.json")

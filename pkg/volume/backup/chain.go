@@ -14,7 +14,7 @@ import (
 // Format is the version of the manifests and of the directory's layout.
 const Format = 1
 
-// Backup is the manifest of one backup. Its JSON is stored, see docs/formats.md.
+// Backup is the manifest of one backup. Its JSON is stored, see docs/dev/formats.md.
 type Backup struct {
 	Format    int              `json:"format"`
 	Service   core.ServiceName `json:"service"`

@@ -88,7 +88,7 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 		h, err := j.unit.Content(ctx)
 		if h != nil && h.Making == "" {
 			return &worker.Failure{Code: worker.CodeImageExists, Message: fmt.Sprintf(
-				"LUN %s has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/lun.md.gz", j.Volume.Spec.Name())}
+				"LUN %s has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/volumes.md, Volumes on a LUN", j.Volume.Spec.Name())}
 		}
 		return errors.Join(err, fits)
 	}

@@ -61,7 +61,7 @@ func tagName(f *ast.Field) string {
 // TestNoRenamingTags: a field has one name. Outside of core, tags in lower case are left alone: they
 // are the names of public JSON, and of other programs.
 func TestNoRenamingTags(t *testing.T) {
-	const record = "pkg/node/release/record.go" // docs/formats.md says why it keeps its tags
+	const record = "pkg/node/release/record.go" // docs/dev/formats.md says why it keeps its tags
 	inRecord := 0
 	inspect(t, func(path, pkg string, n ast.Node) {
 		f, ok := n.(*ast.Field)
@@ -138,7 +138,7 @@ func TestTableFits(t *testing.T) {
 	}
 }
 
-// TestPageNamesExist: each `package.Name` in docs/formats.md is a function or type of that package.
+// TestPageNamesExist: each `package.Name` in docs/dev/formats.md is a function or type of that package.
 func TestPageNamesExist(t *testing.T) {
 	exists := map[string]bool{}
 	inspect(t, func(_, pkg string, n ast.Node) {
@@ -149,7 +149,7 @@ func TestPageNamesExist(t *testing.T) {
 			exists[pkg+"."+n.Name.Name] = true
 		}
 	})
-	page, err := os.ReadFile(root + "docs/formats.md")
+	page, err := os.ReadFile(root + "docs/dev/formats.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestPageNamesExist(t *testing.T) {
 		}
 		for name := range strings.SplitSeq(m[2][1:], ".") { // a method comes after its type
 			if !exists[m[1]+"."+name] {
-				t.Errorf("docs/formats.md names %s, which does not exist", m[0])
+				t.Errorf("docs/dev/formats.md names %s, which does not exist", m[0])
 			}
 		}
 	}

@@ -1,5 +1,5 @@
 // Package storagefence cuts a silent KVM host off from Ceph, so that its VMs can start elsewhere although no fence device
-// responds, and releases the host when it is back. docs/decisions/0040-storage-fence.md explains the design.
+// responds, and releases the host when it is back. docs/dev/decisions/0040-storage-fence.md explains the design.
 //
 //	storagefence.go  what the package works with, and the commit of a step
 //	fence.go         on the front-end's holder: checks for signs of life, and adds the blocklist entries

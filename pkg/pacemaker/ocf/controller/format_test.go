@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// TestFirstMemory reads a file of the first release's agent. docs/formats.md explains how a format
+// TestFirstMemory reads a file of the first release's agent. docs/dev/formats.md explains how a format
 // may change.
 func TestFirstMemory(t *testing.T) {
 	var w agentState

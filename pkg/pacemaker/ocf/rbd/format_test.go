@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf/node"
 )
 
-// TestFirstMemory reads what the first release's agent saved. docs/formats.md describes how to
+// TestFirstMemory reads what the first release's agent saved. docs/dev/formats.md describes how to
 // change a format.
 func TestFirstMemory(t *testing.T) {
 	var p memberState
