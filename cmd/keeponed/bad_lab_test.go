@@ -168,6 +168,16 @@ func TestCreateVolume(t *testing.T) {
 	mustVacate(t, n)
 }
 
+// TestCreateDebianNeedsNoSource uses an existing image, so that the job stops before it downloads anything.
+func TestCreateDebianNeedsNoSource(t *testing.T) {
+	job := volume.Job{
+		Volume: worker.Volume{Ceph: cluster.Client("ha"), Spec: newVolume(t), RunDir: t.TempDir()},
+		Create: &volume.CreateJob{Size: 64 << 20, Debian: &volume.NewDebian{Release: "bookworm", HostName: "one"}},
+		Limit:  time.Minute,
+	}
+	wantCode(t, volume.RunJob(t.Context(), helpers(t), job, func(volume.JobProgress) {}), worker.CodeImageExists)
+}
+
 // TestCreateWithoutEnd: Ceph's library waits without a limit for a full pool or a missing OSD. The
 // job must still end, leave nothing on the node, and be repeatable.
 func TestCreateWithoutEnd(t *testing.T) {

@@ -127,7 +127,7 @@ func forceUnmount(dir string) {
 // createVolume leaves a complete volume or, after a failure, no image. After a power cut the image
 // is marked as incomplete, and no node starts it.
 func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, step func(string, ...any)) error {
-	if _, err := os.Stat(order.From); err != nil {
+	if _, err := os.Stat(order.From); err != nil && order.Debian == nil {
 		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
 	}
 	control, err := rbd.Control(v.Ceph)
