@@ -212,3 +212,14 @@ func (r *Report) holds(name ServiceName) bool {
 	}
 	return false
 }
+
+// RunState is the state of a service as the agent on its node sees it. A status shows it when there is no leader, because
+// the newest committed grant may then be outdated.
+type RunState string
+
+// The states of a run. The empty one stands for all others, such as starting.
+const (
+	RunRunning  RunState = "running"
+	RunStopping RunState = "stopping"
+	RunStopped  RunState = "stopped"
+)

@@ -168,6 +168,11 @@ func targetProblems(snapshot op.Snapshot, _ report.Status, list *report.Problems
 		if t.Name == core.HeartbeatTarget {
 			about, next = "calls of heartbeat_url fail", "fix the cause. The next call follows within a minute"
 		}
-		list.Add(report.RankMinor, report.NewProblem("notify/"+t.Name, "cluster", fmt.Sprintf("%s since %s: %s", about, terminal.LocalTime(t.Failing), t.Failure), next))
+		list.Report(report.RankMinor, report.Finding{
+			Kind: "notify/" + t.Name, Subject: report.AboutCluster(),
+			Title: report.Fact("%s since %s", about, terminal.LocalTime(t.Failing)),
+			Cause: t.Failure,
+			Steps: []string{next},
+		})
 	}
 }

@@ -39,12 +39,15 @@ func problems(_ op.Snapshot, s report.Status, list *report.Problems) {
 	if p == nil {
 		return
 	}
-	list.Add(report.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
+	list.Report(report.RankNodeLost, p.problems(s.Seen.By, s.Maintenance != nil)...)
 	for _, node := range s.Nodes {
 		stopped := func(n Node) bool { return n.Name == node.Name && !n.Online && !n.Unclean }
 		if core.NodeState(node.State) == core.NodeOnline && slices.ContainsFunc(p.Nodes, stopped) {
-			list.Add(report.RankMinor, report.NewProblem(
-				"pacemaker", "node "+node.Name, "Pacemaker does not run on it, so it can't take a service", "on "+node.Name+": `systemctl start corosync pacemaker`"))
+			list.Report(report.RankMinor, report.Finding{
+				Kind: "pacemaker", Subject: report.AboutNode(node.Name),
+				Title: report.Fact("Pacemaker does not run on it, so it can't take a service"),
+				Steps: []string{"on " + node.Name + ": `systemctl start corosync pacemaker`"},
+			})
 		}
 	}
 }
@@ -125,82 +128,6 @@ func newCluster(f *Facts) *Cluster {
 		out.Bans = append(out.Bans, Ban(b))
 	}
 	return out
-}
-
-const controllerAgent = "ocf:keepone:controller"
-
-// problems returns what is wrong with Pacemaker, as seen by the node by. maintenance says whether
-// keepone's maintenance mode is on, which also sets Pacemaker's.
-func (p *Cluster) problems(by string, maintenance bool) []report.Problem {
-	var list []report.Problem
-	add := func(kind, text, next string) { list = append(list, report.NewProblem(kind, "pacemaker", text, next)) }
-	switch {
-	case p.CorosyncQuorate == nil:
-		add("pacemaker", "corosync on "+by+" does not answer, so its quorum is not known", "on "+by+": `systemctl status corosync`, `corosync-quorumtool -s`")
-	case !*p.CorosyncQuorate:
-		add(report.KindQuorum, "corosync on "+by+" has no quorum. Pacemaker stops its resources there and starts nothing", "power on the missing nodes, or repair their links")
-	}
-	if p.Age < 0 || p.Problem != "" {
-		text := "Pacemaker on " + by + " does not answer"
-		if p.Problem != "" {
-			text += ": " + p.Problem
-		}
-		add("pacemaker", text, "on "+by+": `systemctl status pacemaker`, `crm_mon -1`")
-	}
-	if p.Age < 0 {
-		return list
-	}
-	if p.DC == "" {
-		add("pacemaker", "Pacemaker has no DC. Nothing is started or moved", "wait a few seconds for an election, then run `keepone status` again")
-	}
-	if p.MaintenanceMode {
-		end := "`pcs property set maintenance-mode=false`"
-		if maintenance {
-			end = "`keepone maintenance off`, which ends Pacemaker's maintenance mode too"
-		}
-		add("maintenance", "Pacemaker is in maintenance-mode. Nothing is started, stopped or monitored", "when the work is done: "+end)
-	}
-	if !p.StonithEnabled {
-		add("stonith", "stonith-enabled is false. Pacemaker would start a service again before the lost node is fenced. keepone refuses that start",
-			"`pcs property set stonith-enabled=true`. `keepone pacemaker setup --check` shows other differences")
-	}
-	for _, agent := range []string{controllerAgent, "stonith:fence_keepone"} {
-		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
-			add("setup", "Pacemaker has no resource of "+agent,
-				"`keepone pacemaker setup` prints the command that adds it. `keepone pacemaker setup --check` shows other differences")
-		}
-	}
-	return append(list, p.resourceProblems()...)
-}
-
-func (p *Cluster) resourceProblems() []report.Problem {
-	var list []report.Problem
-	var disabled []string // already reported
-	for _, r := range p.Resources {
-		about := "resource " + r.ID
-		switch {
-		case r.Blocked:
-			list = append(list, report.NewProblem("failed", about, "it is blocked: Pacemaker could not stop it", "find out why on "+terminal.Dash(strings.Join(r.Nodes, ", "))+". Then: `pcs resource cleanup "+r.ID+"`"))
-		case r.Failed:
-			list = append(list, report.NewProblem("failed", about, "it failed on "+strings.Join(r.Nodes, ", "), "wait: Pacemaker tries again. `crm_mon -1rf` shows the reason"))
-		case !r.Managed && !p.MaintenanceMode:
-			list = append(list, report.NewProblem("unmanaged", about, "Pacemaker does not manage it", "when the work is done: `pcs resource manage "+r.ID+"`"))
-		}
-		if r.Disabled != "" && !slices.Contains(disabled, r.Disabled) {
-			disabled = append(disabled, r.Disabled)
-			text := "it is disabled in Pacemaker, so it does not start"
-			if r.Agent == controllerAgent {
-				text = "it is disabled in Pacemaker. Running services continue, but can't move to another node"
-			}
-			list = append(list, report.NewProblem("disabled", "resource "+r.Disabled, text, "when the work is done: `pcs resource enable "+r.Disabled+"`"))
-		}
-	}
-	for _, b := range p.Bans {
-		list = append(list, report.NewProblem(
-			"ban", "resource "+b.Resource, "it can't run on "+b.Node+": a command such as `pcs resource move` or `ban` has left a constraint",
-			"if you don't need the constraint: `pcs resource clear "+b.Resource+"`"))
-	}
-	return list
 }
 
 // printCluster writes the section about Pacemaker, if Pacemaker manages the cluster.

@@ -232,6 +232,17 @@ func (a *Agent) needed(state core.State, recorded []core.ServiceName) []core.Ser
 	return names
 }
 
+// RunStates returns the state of each service on this node, for status.
+func (a *Agent) RunStates() map[core.ServiceName]core.RunState {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	all := map[core.ServiceName]core.RunState{}
+	for name, r := range a.runners {
+		all[name] = r.currentState()
+	}
+	return all
+}
+
 // Health returns what each service on this node is doing, for status.
 func (a *Agent) Health() map[core.ServiceName]string {
 	a.mu.Lock()

@@ -38,6 +38,7 @@ type runner struct {
 	recheck     chan struct{}
 
 	mu       sync.Mutex
+	state    core.RunState
 	activity string
 	booting  bool // the container runs, and no probe has passed yet
 	probed   probeState
@@ -98,18 +99,28 @@ func (r *runner) currentActivity() string {
 	return r.activity
 }
 
-func (r *runner) setActivity(does string) {
+// setActivity describes a run whose state is not one of core.RunState.
+func (r *runner) setActivity(does string) { r.setState("", does) }
+
+// setState records the state of the run, and its description for people.
+func (r *runner) setState(state core.RunState, does string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.activity = does
+	r.state, r.activity = state, does
 	r.booting = false
+}
+
+func (r *runner) currentState() core.RunState {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.state
 }
 
 // setBooting sets the activity between the start of the container and the first probe that passes.
 func (r *runner) setBooting() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.activity = "starting; its container runs"
+	r.state, r.activity = "", "starting; its container runs"
 	r.booting = true
 }
 
@@ -177,7 +188,7 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 		case holds:
 			failure = r.failureOr(grant, unlessManaged(state, "it was stopped on this node"))
 		}
-		r.setActivity("stopped")
+		r.setState(core.RunStopped, "stopped")
 		r.report(ctx, core.Vacated{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Failure: failure})
 		return retryShort
 	case StepWait:
@@ -251,7 +262,7 @@ func (r *runner) cleanUp(ctx context.Context, state core.State, grant core.Grant
 		r.setActivity("stopped; its volume could not be unmounted and is cleaned up later")
 		return min(wait, recheckInterval)
 	}
-	r.setActivity("stopping")
+	r.setState(core.RunStopping, "stopping")
 	rec := *here.Record
 	r.log.Info("stopping", "epoch", rec.Epoch, "attempt", rec.Run)
 	result := r.stop(ctx, state, rec)

@@ -25,7 +25,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 	if spec == nil {
 		return recheckInterval
 	}
-	r.setActivity("running")
+	r.setState(core.RunRunning, "running")
 	if here.Marks.AddressConflict && r.announcing.cancel == nil { // found by an earlier daemon, whose announcements have ended
 		r.announce(ctx, grant.Epoch, Announcement{Network: spec.Network, Link: linkName(r.name), Contested: true})
 	}
@@ -95,7 +95,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if Healthy(err) {
 			failures, r.reboots.silentSince = 0, time.Time{}
 			r.recordProbe(ctx, err, "", "")
-			r.setActivity("running")
+			r.setState(core.RunRunning, "running")
 			r.reportStarted(ctx, grant)
 			continue
 		}
@@ -148,7 +148,7 @@ func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found 
 		}
 	}
 	r.recordProbe(ctx, err, found.unit, over)
-	r.setActivity(fmt.Sprintf("running; its probes fail: %v", err))
+	r.setState(core.RunRunning, fmt.Sprintf("running; its probes fail: %v", err))
 	return over
 }
 

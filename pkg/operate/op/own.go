@@ -18,6 +18,12 @@ type Own struct {
 	Booting []core.ServiceName `json:",omitempty"`
 	// BMCFailing has, for each BMC that it can't use, how long ago the first test failed.
 	BMCFailing map[core.NodeName]time.Duration `json:",omitempty"`
+	// BMCLoginRefused lists the machines whose BMC has refused the user or the password.
+	BMCLoginRefused []core.NodeName `json:",omitempty"`
+	// MissingImages lists the services whose RBD image does not exist.
+	MissingImages []core.ServiceName `json:",omitempty"`
+	// Runs contains the state of each service that this node has run.
+	Runs map[core.ServiceName]core.RunState `json:",omitempty"`
 	// ShuttingDown: the machine shuts down, and its services stop or have stopped.
 	ShuttingDown bool  `json:",omitempty"`
 	Extra        Extra `json:"-"`

@@ -2,6 +2,7 @@ package readiness
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
@@ -41,6 +43,7 @@ type BMCs struct {
 	mu       sync.Mutex
 	problems map[core.NodeName]string    // empty: none; missing: not checked yet
 	failing  map[core.NodeName]time.Time // since when
+	refusing map[core.NodeName]bool      // the login
 }
 
 // NewBMCs returns BMCs without results. watch returns the newest State and a channel that is closed
@@ -48,7 +51,10 @@ type BMCs struct {
 func NewBMCs(
 	self core.NodeName, reader BMCReader, nodes fence.Nodes, watch func() (core.State, <-chan struct{}), changed func(),
 ) *BMCs {
-	return &BMCs{self: self, reader: reader, nodes: nodes, watch: watch, changed: changed, problems: map[core.NodeName]string{}, failing: map[core.NodeName]time.Time{}}
+	return &BMCs{
+		self: self, reader: reader, nodes: nodes, watch: watch, changed: changed,
+		problems: map[core.NodeName]string{}, failing: map[core.NodeName]time.Time{}, refusing: map[core.NodeName]bool{},
+	}
 }
 
 // Watch checks every BMC periodically and when the cluster document changes, until ctx is cancelled. A wrong
@@ -133,6 +139,7 @@ func (b *BMCs) keep(name core.NodeName, err error) (changed bool) {
 	defer b.mu.Unlock()
 	last, checked := b.problems[name]
 	b.problems[name] = problem
+	b.refusing[name] = errors.Is(err, ipmi.ErrPassword)
 	if problem == "" {
 		delete(b.failing, name)
 	} else if last == "" {
@@ -141,14 +148,18 @@ func (b *BMCs) keep(name core.NodeName, err error) (changed bool) {
 	return !checked || last != problem
 }
 
-// AddFailing adds for how long each BMC has failed.
+// AddFailing adds for how long each BMC has failed, and which ones refuse the login.
 func (b *BMCs) AddFailing(own *op.Own) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	own.BMCFailing = map[core.NodeName]time.Duration{}
 	for name, since := range b.failing {
 		own.BMCFailing[name] = time.Since(since)
+		if b.refusing[name] {
+			own.BMCLoginRefused = append(own.BMCLoginRefused, name)
+		}
 	}
+	slices.Sort(own.BMCLoginRefused)
 }
 
 // Problems returns the last result for those nodes that have a BMC. A node that was not checked yet

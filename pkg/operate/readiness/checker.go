@@ -83,7 +83,7 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	checks.Wait()
 	f.Monitors = monitorsProblem(ctx, c.CephConf, c.Monitors) // CheckNow has asked Ceph for them
 	f.Identities = c.BMCs.Identities()
-	f.MissingImages = c.Storage.missingImages(state)
+	f.MissingImages = c.Storage.MissingImages(state)
 	return f
 }
 

@@ -31,7 +31,7 @@ func TestDoctorNamesPrerequisites(t *testing.T) {
 	}
 	storage := NewStorage(NewCeph(func() Connection { return failingConnection{} }), ourLinks, fakeHost{})
 	found := Findings{Ready: storage.CheckNow(t.Context(), state)}
-	found.MissingImages = storage.missingImages(state)
+	found.MissingImages = storage.MissingImages(state)
 	e := examination{state: state, found: map[core.NodeName]Findings{"a": found}}
 	e.facts.View.Nodes = map[core.NodeName]core.NodeView{"a": withFindings(core.NodeView{}, found)}
 	e.bmc("a")

@@ -183,8 +183,8 @@ func (s *Storage) recordMissing(svc core.ServiceSpec, err error) {
 	s.missing[svc.Name] = isMissing && storageOf(svc.Volume).inCeph
 }
 
-// missingImages returns the services whose last inspection found no RBD image.
-func (s *Storage) missingImages(state core.State) []core.ServiceName {
+// MissingImages returns the services whose last inspection found no RBD image.
+func (s *Storage) MissingImages(state core.State) []core.ServiceName {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var names []core.ServiceName

@@ -3,16 +3,17 @@ package report
 import (
 	"strings"
 	"testing"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// TestAfterBlocked: a new cluster has no image yet, and the operator has to know the command.
+// A new cluster has no image yet, and the operator has to know the command.
 func TestAfterBlocked(t *testing.T) {
-	for reason, want := range map[string]string{
-		`no node can take it: n1: pool rbd has no image "one": if there never was one, make it`: "keepone volume create one",
-		"the pool is full": "fix the cause",
-	} {
-		if got := afterBlocked(Service{Name: "one", Reason: reason}); !strings.Contains(got[0], want) {
-			t.Errorf("%s: %q", reason, got)
+	for missing, want := range map[core.ServiceName]string{"one": "keepone volume create one", "other": "fix the cause"} {
+		b := builder{facts: op.Facts{Own: map[core.NodeName]op.Own{"n1": {MissingImages: []core.ServiceName{missing}}}}}
+		if got := b.afterBlocked(Service{Name: "one"}); !strings.Contains(got[0], want) {
+			t.Errorf("without the image of %s: %q", missing, got)
 		}
 	}
 }

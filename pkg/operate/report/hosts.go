@@ -1,7 +1,6 @@
 package report
 
 import (
-
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -17,7 +16,8 @@ type Host struct {
 	Since  string `json:"since"`  // when that was proven, or empty
 	Reason string `json:"reason"` // the proof
 
-	hasGuard bool
+	hasGuard     bool
+	refusesLogin bool // its BMC does
 }
 
 // The values of Host.State.
@@ -40,6 +40,7 @@ func (b builder) host(spec core.HostSpec) Host {
 	view := b.facts.View
 	proof, proven := b.state.LastProof(spec.Name)
 	out.hasGuard = b.state.HasGuard(spec.Name)
+	out.refusesLogin = b.refusesLogin(spec.Name)
 	switch {
 	case proven && b.state.Refutation(view, spec.Name) == core.NotRefuted:
 		out.State, out.Fenced = HostFenced, true
@@ -74,7 +75,7 @@ func (h Host) bmcProblems() []Finding {
 	if h.BMC == "ready" || h.BMC == notTried {
 		return nil
 	}
-	return []Finding{bmcProblem(AboutHost(h.Name), h.BMC, "OpenNebula can't restart its virtual machines elsewhere if it is lost")}
+	return []Finding{bmcProblem(AboutHost(h.Name), h.BMC, h.refusesLogin, "OpenNebula can't restart its virtual machines elsewhere if it is lost")}
 }
 
 // printHosts writes a table if there are hosts.

@@ -3,10 +3,10 @@ package report
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // nodeProblems adds everything that is wrong with a node.
@@ -39,7 +39,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 		list.Report(at, noBMCProblem(node))
 	}
 	if node.BMC != "ready" && node.BMC != "none" && node.BMC != notTried {
-		list.Report(at, bmcProblem(AboutNode(name), node.BMC, "a failover from "+node.Name+" may take longer or need you"))
+		list.Report(at, bmcProblem(AboutNode(name), node.BMC, b.refusesLogin(name), "a failover from "+node.Name+" may take longer or need you"))
 	}
 }
 
@@ -58,10 +58,15 @@ func noBMCProblem(node Node) Finding {
 	return f
 }
 
+// refusesLogin reports whether the BMC of a node or host has refused the user or the password.
+func (b builder) refusesLogin(machine core.NodeName) bool {
+	return b.anyNodeReports(func(own op.Own) bool { return slices.Contains(own.BMCLoginRefused, machine) })
+}
+
 // bmcProblem reports a BMC that no node can use. risk is what that means until the repair.
-func bmcProblem(machine Subject, reason, risk string) Finding {
+func bmcProblem(machine Subject, reason string, refusesLogin bool, risk string) Finding {
 	repair := "repair the BMC or its settings"
-	if strings.Contains(reason, "password") {
+	if refusesLogin {
 		repair = "set the right password: `keepone secret set " + machine.Name + "`"
 	}
 	return Finding{

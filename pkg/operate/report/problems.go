@@ -1,6 +1,7 @@
 package report
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -149,7 +150,7 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	}
 	switch svc.State {
 	case StateBlocked:
-		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: afterBlocked(svc)}, true
+		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc)}, true
 	case StateFailed, StateWaiting, StateStarting:
 		if svc.detail == detailLeaseExpired {
 			return Finding{
@@ -278,18 +279,21 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 	return f
 }
 
-// noImage is in the reason that nodes report for a service whose RBD image does not exist.
-const noImage = "has no image"
-
 // afterBlocked returns what to do about a service that no node can start.
-func afterBlocked(svc Service) []string {
-	if strings.Contains(svc.Reason, noImage) {
+func (b builder) afterBlocked(svc Service) []string {
+	missesImage := func(own op.Own) bool { return slices.Contains(own.MissingImages, core.ServiceName(svc.Name)) }
+	if b.anyNodeReports(missesImage) {
 		return []string{
 			"create the front-end with `keepone volume create " + svc.Name + " --size 40G`, or move a running one into the cluster with `keepone adopt`",
 			"If " + svc.Name + " has run here before, do neither: look for its image with `rbd trash ls`",
 		}
 	}
 	return []string{"fix the cause. The service then starts without a command"}
+}
+
+// anyNodeReports reports whether the facts of some node about itself match.
+func (b builder) anyNodeReports(matches func(op.Own) bool) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(b.facts.Own)), matches)
 }
 
 // probeProblems adds the failing probes of a running service, also those that only warn.

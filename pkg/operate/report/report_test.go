@@ -91,6 +91,7 @@ func unfenceable() op.Snapshot {
 	snapshot := reporttest.Healthy()
 	snapshot.State.Spec.Fencing.FenceableOnly = true
 	const expired = "login refused: check the BMC's user and password"
+	reporttest.RefuseLogin(&snapshot, "a", "b")
 	a, w := snapshot.Facts.View.Nodes["a"].Report, snapshot.Facts.View.Nodes["w"].Report
 	again := *a
 	again.Ready = map[core.ServiceName]core.Ready{"front": {Reason: "the key may not blocklist: ceph auth caps client.keepone mon 'profile rbd' osd 'profile rbd pool=rbd'"}}
@@ -134,6 +135,7 @@ func withHosts() op.Snapshot {
 		}
 	}
 	snapshot.Facts.BMC["kvm9"] = "a says: login refused: check the BMC's user and password"
+	reporttest.RefuseLogin(&snapshot, "a", "kvm9")
 	for i, name := range []core.NodeName{"kvm7", "kvm8"} {
 		boot := core.BootID("host:" + string(name) + ":40")
 		snapshot.State.Fences = append(snapshot.State.Fences, core.Fence{
@@ -162,7 +164,7 @@ func isolated() op.Snapshot {
 	for _, name := range []core.NodeName{"b", "w"} {
 		snapshot.Facts.View.Nodes[name] = core.NodeView{Silent: time.Minute}
 	}
-	snapshot.Facts.Activity = map[core.ServiceName]string{"front": "stopped"}
+	snapshot.Facts.Own = map[core.NodeName]op.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunStopped}}}
 	return snapshot
 }
 

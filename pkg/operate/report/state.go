@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
@@ -67,7 +66,7 @@ func (b builder) serviceState(svc core.Service) serviceCondition {
 		return leaseExpired()
 	}
 	if b.facts.FromFollower && g.Node == b.facts.Self {
-		if local, known := localState(b.facts.Activity[svc.Name]); known {
+		if local, known := localState(b.facts.Own[b.facts.Self].Runs[svc.Name]); known {
 			return local
 		}
 	}
@@ -127,13 +126,13 @@ func (b builder) stoppedByGuard(svc core.Service) (since string, stopped bool) {
 
 // localState returns the state that the agent of this node reports, because without a leader the newest committed
 // grant may be old. It returns false if the grant says more.
-func localState(does string) (serviceCondition, bool) {
-	switch {
-	case strings.HasPrefix(does, "running"):
+func localState(run core.RunState) (serviceCondition, bool) {
+	switch run {
+	case core.RunRunning:
 		return serviceCondition{state: StateRunning}, true
-	case does == "stopping":
+	case core.RunStopping:
 		return serviceCondition{state: StateStopping}, true
-	case does == "stopped" || strings.HasPrefix(does, "contained"):
+	case core.RunStopped:
 		return leaseExpired(), true
 	}
 	return serviceCondition{}, false

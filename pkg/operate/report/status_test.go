@@ -33,7 +33,7 @@ func TestServiceStoppedByGuard(t *testing.T) {
 	} {
 		snapshot := isolated()
 		snapshot.State.Services["front"].Grant.Run = 1
-		snapshot.Facts.Activity = map[core.ServiceName]string{"front": "running"}
+		snapshot.Facts.Own = map[core.NodeName]op.Own{snapshot.Facts.Self: {Runs: map[core.ServiceName]core.RunState{"front": core.RunRunning}}}
 		snapshot.Facts.Guarded = map[core.ServiceName]op.Guarded{"front": c.guard}
 		s := NewStatus(snapshot, nil)
 		if got := s.Services[0]; got.State != c.want {
@@ -66,7 +66,7 @@ func TestStatusWhileStarting(t *testing.T) {
 func TestRestartedDaemonWithoutLeader(t *testing.T) {
 	for want, guard := range map[string]map[core.ServiceName]op.Guarded{StateWaiting: {}, StateRunning: nil} {
 		snapshot := isolated()
-		snapshot.Facts.Activity, snapshot.Facts.Guarded = nil, guard
+		snapshot.Facts.Own, snapshot.Facts.Guarded = nil, guard
 		if got := NewStatus(snapshot, nil).Services[0]; got.State != want {
 			t.Errorf("guard says %v: %s", guard, got.State)
 		}

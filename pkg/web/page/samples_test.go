@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -229,6 +230,7 @@ func large() op.Snapshot {
 		}
 	}
 	s.Facts.BMC["kvm17"] = "n1 says: login refused: check the BMC's user and password"
+	reporttest.RefuseLogin(&s, "n1", "kvm17")
 	return s
 }
 

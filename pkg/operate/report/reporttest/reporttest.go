@@ -102,6 +102,16 @@ func Lost() op.Snapshot {
 	return snapshot
 }
 
+// RefuseLogin lets the node by report that the BMC of a machine refuses its password.
+func RefuseLogin(snapshot *op.Snapshot, by, machine core.NodeName) {
+	if snapshot.Facts.Own == nil {
+		snapshot.Facts.Own = map[core.NodeName]op.Own{}
+	}
+	own := snapshot.Facts.Own[by]
+	own.BMCLoginRefused = append(own.BMCLoginRefused, machine)
+	snapshot.Facts.Own[by] = own
+}
+
 // Golden compares got with a file in testdata. With GOLDEN=write it writes the file.
 func Golden(t *testing.T, name, got string) {
 	t.Helper()

@@ -1,0 +1,168 @@
+package pacemaker
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+const controllerAgent = "ocf:keepone:controller"
+
+// problems returns what is wrong with Pacemaker, as the node by sees it. maintenance says whether keepone's
+// maintenance mode is on, which also sets Pacemaker's.
+func (p *Cluster) problems(by string, maintenance bool) []report.Finding {
+	list := p.daemonProblems(by)
+	isKnown := p.Age >= 0
+	if isKnown {
+		list = append(list, p.configurationProblems(maintenance)...)
+	}
+	for i := range list {
+		list[i].Subject = report.Subject{Kind: report.SubjectPacemaker}
+	}
+	if isKnown {
+		list = append(list, p.resourceProblems()...)
+	}
+	return list
+}
+
+// daemonProblems reports a corosync or Pacemaker that does not work on the node by.
+func (p *Cluster) daemonProblems(by string) []report.Finding {
+	var list []report.Finding
+	switch {
+	case p.CorosyncQuorate == nil:
+		list = append(list, report.Finding{
+			Kind:  "pacemaker",
+			Title: report.Fact("corosync on %s does not answer, so its quorum is not known", by),
+			Steps: []string{"on " + by + ": `systemctl status corosync`, `corosync-quorumtool -s`"},
+		})
+	case !*p.CorosyncQuorate:
+		list = append(list, report.Finding{
+			Kind:   report.KindQuorum,
+			Title:  report.Fact("corosync on %s has no quorum", by),
+			Effect: "Pacemaker stops its resources there and starts nothing",
+			Steps:  []string{"power on the missing nodes, or repair their links"},
+		})
+	}
+	if p.Age < 0 || p.Problem != "" {
+		list = append(list, report.Finding{
+			Kind:  "pacemaker",
+			Title: report.Fact("Pacemaker on %s does not answer", by),
+			Cause: p.Problem,
+			Steps: []string{"on " + by + ": `systemctl status pacemaker`, `crm_mon -1`"},
+		})
+	}
+	if p.Age >= 0 && p.DC == "" {
+		list = append(list, report.Finding{
+			Kind:   "pacemaker",
+			Title:  report.Fact("Pacemaker has no DC"),
+			Effect: "Nothing is started or moved",
+			Wait:   true,
+			Steps:  []string{"wait a few seconds for an election, then run `keepone status` again"},
+		})
+	}
+	return list
+}
+
+// configurationProblems reports properties and missing resources that prevent a failover.
+func (p *Cluster) configurationProblems(maintenance bool) []report.Finding {
+	const showsOthers = "`keepone pacemaker setup --check` shows other differences"
+	var list []report.Finding
+	if p.MaintenanceMode {
+		command := "`pcs property set maintenance-mode=false`"
+		if maintenance {
+			command = "`keepone maintenance off`, which ends Pacemaker's maintenance mode too"
+		}
+		list = append(list, report.Finding{
+			Kind:   "maintenance",
+			Title:  report.Fact("Pacemaker is in maintenance-mode"),
+			Effect: "Nothing is started, stopped or monitored",
+			Steps:  []string{"when the work is done: " + command},
+		})
+	}
+	if !p.StonithEnabled {
+		list = append(list, report.Finding{
+			Kind:   "stonith",
+			Title:  report.Fact("stonith-enabled is false"),
+			Effect: "Pacemaker would start a service again before the lost node is fenced. keepone refuses that start",
+			Steps:  []string{"`pcs property set stonith-enabled=true`. " + showsOthers},
+		})
+	}
+	for _, agent := range []string{controllerAgent, "stonith:fence_keepone"} {
+		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
+			list = append(list, report.Finding{
+				Kind:  "setup",
+				Title: report.Fact("Pacemaker has no resource of %s", agent),
+				Steps: []string{"`keepone pacemaker setup` prints the command that adds it. " + showsOthers},
+			})
+		}
+	}
+	return list
+}
+
+func (p *Cluster) resourceProblems() []report.Finding {
+	var list []report.Finding
+	var disabled []string // already reported
+	for _, r := range p.Resources {
+		list = append(list, p.stateProblems(r)...)
+		if r.Disabled != "" && !slices.Contains(disabled, r.Disabled) {
+			disabled = append(disabled, r.Disabled)
+			list = append(list, disabledProblem(r))
+		}
+	}
+	for _, b := range p.Bans {
+		list = append(list, report.Finding{
+			Kind: "ban", Subject: aboutResource(b.Resource),
+			Title: report.It("can't run on %s", b.Node),
+			Cause: "a command such as `pcs resource move` or `ban` has left a constraint",
+			Steps: []string{"if you don't need the constraint: `pcs resource clear " + b.Resource + "`"},
+		})
+	}
+	return list
+}
+
+// stateProblems reports a resource that is blocked, has failed, or is not managed.
+func (p *Cluster) stateProblems(r Resource) []report.Finding {
+	nodes := strings.Join(r.Nodes, ", ")
+	switch {
+	case r.Blocked:
+		return []report.Finding{{
+			Kind: "failed", Subject: aboutResource(r.ID),
+			Title: report.It("is blocked"),
+			Cause: "Pacemaker could not stop it",
+			Steps: []string{"find out why on " + terminal.Dash(nodes), "Then: `pcs resource cleanup " + r.ID + "`"},
+		}}
+	case r.Failed:
+		return []report.Finding{{
+			Kind: "failed", Subject: aboutResource(r.ID),
+			Title: report.It("failed on %s", nodes),
+			Wait:  true,
+			Steps: []string{"wait: Pacemaker tries again. `crm_mon -1rf` shows the reason"},
+		}}
+	case !r.Managed && !p.MaintenanceMode:
+		return []report.Finding{{
+			Kind: "unmanaged", Subject: aboutResource(r.ID),
+			Title: report.Fact("Pacemaker does not manage it"),
+			Steps: []string{"when the work is done: `pcs resource manage " + r.ID + "`"},
+		}}
+	}
+	return nil
+}
+
+func disabledProblem(r Resource) report.Finding {
+	f := report.Finding{
+		Kind: "disabled", Subject: aboutResource(r.Disabled),
+		Title: report.It("is disabled in Pacemaker, so it does not start"),
+		Steps: []string{"when the work is done: `pcs resource enable " + r.Disabled + "`"},
+	}
+	if r.Agent == controllerAgent {
+		f.Title = report.It("is disabled in Pacemaker")
+		f.Effect = "Running services continue, but can't move to another node"
+	}
+	return f
+}
+
+func aboutResource(id string) report.Subject {
+	return report.Subject{Kind: report.SubjectResource, Name: id}
+}
