@@ -13,12 +13,12 @@ func TestManualInThePackage(t *testing.T) {
 	const repository = "https://github.com/keepone-ha/keepone/blob/main/"
 	files := []struct{ from, text, to, want string }{
 		{
-			"README.md", `[a](volumes.md#volumes-on-a-lun) <img src="docs/images/a.png"> [b](LICENSE) [c](https://example.org) [d](#limits) [e](CHANGELOG.md)`,
-			"about.md", `[a](volumes.md#volumes-on-a-lun) <img src="images/a.png"> [b](` + repository + `LICENSE) [c](https://example.org) [d](#limits) [e](CHANGELOG.md)`,
+			"README.md", `[a](docs/lun.md#keys) <img src="docs/images/a.png"> [b](LICENSE) [c](https://example.org) [d](#limits) [e](CHANGELOG.md)`,
+			"about.md", `[a](lun.md#keys) <img src="images/a.png"> [b](` + repository + `LICENSE) [c](https://example.org) [d](#limits) [e](CHANGELOG.md)`,
 		},
 		{"CHANGELOG.md", "[a](docs/dev/formats.md)", "CHANGELOG.md", "[a](dev/formats.md)"},
-		{"docs/README.md", "[a](volumes.md#volumes-on-a-lun) [b](../README.md#limits)", "README.md", "[a](volumes.md#volumes-on-a-lun) [b](about.md#limits)"},
-		{"docs/volumes.md", "![a](images/a.png) [b](../CHANGELOG.md)", "volumes.md", "![a](images/a.png) [b](CHANGELOG.md)"},
+		{"docs/README.md", "[a](lun.md) [b](../README.md#limits)", "README.md", "[a](lun.md) [b](about.md#limits)"},
+		{"docs/lun.md", "![a](images/a.png) [b](../CHANGELOG.md)", "lun.md", "![a](images/a.png) [b](CHANGELOG.md)"},
 		{
 			"docs/dev/formats.md", "[a](../README.md) [b](../../CHANGELOG.md) [c](../../pkg/core/doc.go)",
 			"dev/formats.md", "[a](../README.md) [b](../CHANGELOG.md) [c](" + repository + "pkg/core/doc.go)",

@@ -30,7 +30,7 @@ case ${1:-} in
 vm/*) exec make --no-print-directory test-vm CASE="$1" ;;
 *)
 	more=
-	if [[ " $1" == *" web"* ]]; then more=--test; elif [[ " $1" == *" guests"* ]]; then more=--guests; fi
+	if [[ " $1" == *" web"* || " $1" == *" manual"* ]]; then more=--test; elif [[ " $1" == *" guests"* ]]; then more=--guests; fi
 	check_machine $more || refuse "nothing was tested; make check needs Go alone"
 	make binaries && exec test/lab.sh "$1"
 	exit 1
