@@ -101,6 +101,9 @@ drivers() { # pattern, flags of go test. With the real programs: what binds Ceph
 	go test "${flags[@]}" -run "$only" "${bound[@]}" || status=1
 	return $status
 }
+placeholders() { # no behaviour depends on the wording of a message
+	CGO_ENABLED=0 go test -tags lab -vet=off -count=1 ./test/wording -run TestPlaceholders
+}
 simulate() { # first seed, seeds, time for new ones. Only the fixed seeds can fail the tests; new ones report what they find
 	CGO_ENABLED=0 go build -o build/sim ./test/sim/cmd/sim || return 1
 	local spare=$(($(nproc) > 1 ? $(nproc) - 1 : 1)) # another part runs beside it
@@ -133,6 +136,7 @@ fast_tests() { part fast fast; }
 all_checks() { # make check runs every test of the part fast
 	part check make check
 	part bindings lint_bound
+	part wording placeholders
 }
 ci() {
 	short all_checks
@@ -142,6 +146,7 @@ all() {
 	part check make check
 	begin drivers drivers Test
 	part bindings lint_bound
+	part wording placeholders
 	part sim simulate 1 200 50s
 	finish drivers
 	part lab test/lab.sh '*' -skip '^TestLab$/^vm$'
@@ -161,10 +166,11 @@ other_parts() {
 	if is_due drivers; then begin drivers recorded drivers drivers "$slow"; fi
 	if is_due check; then part check recorded check make check; fi
 	if is_due bindings; then part bindings recorded bindings lint_bound; fi
+	if is_due wording; then part wording recorded wording placeholders; fi
 	if is_due sim; then part sim recorded sim simulate 61 140 20s; fi
 	if [ -n "${running[drivers]:-}" ]; then finish drivers; fi
-	for name in drivers check bindings sim; do has_passed $name || left+=("$name"); done
-	remaining+=("others: $((4 - ${#left[@]})) of 4 parts have passed on this code, ${#left[@]} are left${left[*]:+ (${left[*]})}")
+	for name in drivers check bindings wording sim; do has_passed $name || left+=("$name"); done
+	remaining+=("others: $((5 - ${#left[@]})) of 5 parts have passed on this code, ${#left[@]} are left${left[*]:+ (${left[*]})}")
 }
 other_cases() { # namespaces, vm, or nothing for both
 	local limit=0

@@ -59,7 +59,7 @@ func (m machine) expectParts(args string, passes bool, want string) string {
 func TestCIAddsChecksAndUpgradesToMakeTest(t *testing.T) {
 	m := newWorkingMachine(t)
 	m.expectParts("", true, "fast sim drivers vm lab")
-	const parts = "check bindings sim drivers vm lab upgrades"
+	const parts = "check bindings wording sim drivers vm lab upgrades"
 	m.expect(m.expectParts("--ci", true, parts), "lab upgrade/from-*\n", "\n5 passed, 0 failed, 0 skipped\n")
 	m.write("broken-check", "")
 	m.expect(m.expectParts("--ci", false, parts), "failed parts: check\n5 passed, 1 failed, 0 skipped\n")
@@ -68,11 +68,11 @@ func TestCIAddsChecksAndUpgradesToMakeTest(t *testing.T) {
 func TestOthersRepeatOnlyPartsThatHaveNotPassed(t *testing.T) {
 	m := newWorkingMachine(t)
 	m.write("broken-check", "")
-	m.expect(m.expectParts("--others 30 parts", false, "check bindings sim drivers"), "3 of 4 parts have passed on this code, 1 are left (check)")
+	m.expect(m.expectParts("--others 30 parts", false, "check bindings wording sim drivers"), "4 of 5 parts have passed on this code, 1 are left (check)")
 	if err := os.Remove(filepath.Join(m.dir, "broken-check")); err != nil {
 		t.Fatal(err)
 	}
-	m.expect(m.expectParts("--others 30", true, "check package others"), "4 of 4 parts have passed")
+	m.expect(m.expectParts("--others 30", true, "check package others"), "5 of 5 parts have passed")
 	m.expectParts("--others 30 parts", true, "")
 }
 

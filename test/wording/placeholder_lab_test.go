@@ -17,11 +17,12 @@ import (
 	"testing"
 )
 
-// speakToPrograms are the files whose strings are commands for other programs, or parts of their responses. Only the
-// errors in them are replaced.
+// speakToPrograms are the files whose strings are commands for other programs, parts of their responses, or the lines
+// of a stored file. Only the errors in them are replaced.
 var speakToPrograms = []string{
 	"pkg/drive",
 	"pkg/base/xmlrpc",
+	"pkg/node/guard/lease_file.go",
 }
 
 var (
