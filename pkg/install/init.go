@@ -66,7 +66,7 @@ func Init(ctx context.Context, c *console.Console, o InitOptions) error {
 // the document has this node only.
 func firstDocument(ctx context.Context, c *console.Console, node config.NodeFile, path, cluster string) (string, []netip.Addr, error) {
 	if path == "" && cluster == "" {
-		return "", nil, console.WrongUsage(errors.New("give --config FILE, or --cluster NAME for a cluster of this node only, or --answers FILE. On a terminal keepone init asks"))
+		return "", nil, console.WrongUsage(errors.New("give --config FILE, or --cluster NAME for a cluster of this node only, or --answers FILE. On a terminal, keepone init is interactive"))
 	}
 	if path != "" {
 		text, spec, err := CheckDocument(ctx, c, path)

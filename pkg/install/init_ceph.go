@@ -176,7 +176,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 			return nil
 		}
 		if data, err := base64.StdEncoding.DecodeString(key); err != nil || len(data) < shortestKey {
-			return errors.New("that is no complete key: it has about 40 letters and digits, such as AQCQ...Jsg==")
+			return errors.New("that is not a complete key: it has about 40 letters and digits, such as AQCQ...Jsg==")
 		}
 		return nil
 	}})
@@ -197,7 +197,7 @@ func (f *firstNode) reportMonitors(ctx context.Context) {
 		f.c.Notice("Ceph's monitors are not known: %v.", err)
 		return
 	}
-	f.c.Notice("Ceph answers. Its monitors are %s.", strings.Join(monitors, ", "))
+	f.c.Notice("Ceph responds. Its monitors are %s.", strings.Join(monitors, ", "))
 	known := monhost.Known{Monitors: monitors}
 	if f.ceph.conf != "" { // keepone writes it
 		f.ceph.conf = newCephConf(known.Complete(ctx, monhost.Setting(f.ceph.conf)))
@@ -256,7 +256,7 @@ func (p cephPlan) imagePools() []string {
 
 func (f *firstNode) checkPool(name string) error {
 	if name == "" || strings.ContainsAny(name, "/@ \t\"'") {
-		return errors.New("the name of a pool is needed, without /, @, quotes and blanks")
+		return errors.New("the name of a pool is needed, without /, @, quotes or spaces")
 	}
 	for _, pool := range f.ceph.pools {
 		if pool.Name == name && pool.Problem() != "" {
@@ -339,7 +339,7 @@ func (f *firstNode) temporary(name, text string) (string, error) {
 	if f.scratch == "" {
 		dir, err := os.MkdirTemp("", "keepone-init-")
 		if err != nil {
-			return "", fmt.Errorf("make temporary directory: %w", err)
+			return "", fmt.Errorf("create temporary directory: %w", err)
 		}
 		f.scratch = dir
 	}
@@ -355,6 +355,6 @@ func (f *firstNode) removeScratch() {
 		return
 	}
 	if err := os.RemoveAll(f.scratch); err != nil {
-		f.c.Notice("Remove %s, which may have a key: %v.", f.scratch, err)
+		f.c.Notice("Remove %s, which may contain a key: %v.", f.scratch, err)
 	}
 }

@@ -35,19 +35,19 @@ func newProbe(password string) core.ProbeSpec {
 // sealed.
 const (
 	sealedNote = "# Passwords are sealed: only the nodes of this cluster can read them.\n"
-	clearNote  = "# `keepone init` WAS NOT COMPLETED. THIS FILE HAS PASSWORDS IN CLEAR. Run it again, or remove the file.\n"
+	clearNote  = "# `keepone init` WAS NOT COMPLETED. THIS FILE CONTAINS PLAINTEXT PASSWORDS. Run it again, or remove the file.\n"
 )
 
 // document returns the cluster document, with the source of each answer as a comment.
 func (p plan) document(sources map[string]string) string {
 	var b strings.Builder
-	b.WriteString("# The cluster document, as keepone init has written it. The cluster has a copy of its own.\n" +
-		"# To change that one:\n" +
+	b.WriteString("# The cluster document, as written by keepone init. The cluster keeps its own copy.\n" +
+		"# To change that copy:\n" +
 		"#   keepone config show --document > cluster.toml     then edit the file\n" +
 		"#   keepone config apply cluster.toml\n" +
 		"# /usr/share/doc/keepone/settings.md explains every key.\n" + sealedNote)
 	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\n", p.cluster, core.ManagerKeepone), map[string]string{"cluster": sources["cluster"]}))
-	b.WriteString("\n# Each node has such a section. links are its addresses for heartbeats.\n")
+	b.WriteString("\n# Each node has a section like this. links are its addresses for heartbeats.\n")
 	b.WriteString(commented(config.NodeSection(p.node), map[string]string{
 		"name": sources["name"], "links": sources["links"], "address": sources["bmc-address"], "user": sources["bmc-user"],
 	}))
@@ -143,7 +143,7 @@ func earlierAnswers(path string) (map[string]string, error) {
 			return earlier.answers(), nil
 		}
 	}
-	return nil, fmt.Errorf("%w: there is a cluster document already, %s. To create the cluster from it, run `keepone init --name NODE --config %[2]s`. "+
+	return nil, fmt.Errorf("%w: the cluster document %s already exists. To create the cluster from it, run `keepone init --name NODE --config %[2]s`. "+
 		"To answer questions instead, move it away first", console.ErrRefused, path)
 }
 

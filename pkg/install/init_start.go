@@ -46,7 +46,7 @@ func awaitLeader(ctx context.Context, c *console.Console) error {
 			if err == nil {
 				err = console.ErrNoQuorum
 			}
-			return fmt.Errorf("%w: keeponed does not lead its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, electionTimeout, err)
+			return fmt.Errorf("%w: keeponed has not become the leader of its new cluster after %s: %w. `journalctl -u keeponed` shows why", console.ErrFailed, electionTimeout, err)
 		case <-time.After(300 * time.Millisecond):
 		}
 	}
@@ -108,14 +108,14 @@ func (f *firstNode) addOthers(ctx context.Context) (complete bool, err error) {
 func showProblems(ctx context.Context, c *console.Console, hasPool bool) {
 	var found op.Doctor
 	if err := c.QueryAllNodes(ctx, op.MethodDoctor, &found); err != nil {
-		c.Notice("keepone doctor does not answer: %v.", err)
+		c.Notice("keepone doctor does not respond: %v.", err)
 		return
 	}
 	wrong := problemsNow(found, hasPool)
 	if len(wrong) == 0 {
 		return
 	}
-	c.Printf("\nThis is wrong. `keepone doctor` checks it again:\n")
+	c.Printf("\nThese checks failed. `keepone doctor` repeats them:\n")
 	for _, check := range wrong {
 		c.Printf("%s", item("  - ", terminal.WithFullStop(check.What+": "+check.Text)))
 	}
@@ -162,7 +162,7 @@ func (f *firstNode) nextSteps(complete bool, invitation string) {
 		step("Add the front-end's service to the cluster document:\n" +
 			"       keepone config show --document > cluster.toml\n" +
 			"       keepone config apply cluster.toml\n" +
-			"     /usr/share/doc/keepone/examples/cluster.toml has an example.\n")
+			"     /usr/share/doc/keepone/examples/cluster.toml contains an example.\n")
 		return
 	}
 	if f.plan.service.Volume.LUN != "" {

@@ -44,7 +44,7 @@ func eveningPlan() plan {
 const eveningDocument = `cluster = "evening"                # your answer
 manager = "keepone"
 
-# Each node has such a section. links are its addresses for heartbeats.
+# Each node has a section like this. links are its addresses for heartbeats.
 [[node]]
 name = "n1"                        # host name
 links = ["10.3.0.1", "10.4.0.1"]   # your answer
@@ -280,7 +280,7 @@ func TestInitByTyping(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "data", config.FirstDocumentFile)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := answerQuestions(t, dir, resume, nil); err == nil || !strings.Contains(err.Error(), "member of a cluster already") {
+	if _, err := answerQuestions(t, dir, resume, nil); err == nil || !strings.Contains(err.Error(), "already a member of a cluster") {
 		t.Errorf("on a member: %v", err)
 	}
 }

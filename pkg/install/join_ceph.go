@@ -47,7 +47,7 @@ func writeCephFiles(c *console.Console, ceph config.Ceph, files *pki.CephFiles) 
 			return fmt.Errorf("read %s: %w", file.path, err)
 		default:
 			if keys := differentKeys(string(have), string(file.text)); len(keys) > 0 {
-				c.Notice("%s was here already and stays. It differs from the cluster's in %s. "+
+				c.Notice("%s already exists and was not changed. It differs from the cluster's in %s. "+
 					"If this node can't reach Ceph, copy the file from another node.", file.path, strings.Join(keys, ", "))
 			}
 		}

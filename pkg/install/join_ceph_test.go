@@ -31,7 +31,7 @@ func TestWriteCephFiles(t *testing.T) {
 	if err := writeCephFiles(c, ceph, &pki.CephFiles{Conf: []byte("[global]\nfsid = b\nmon host = 10.0.0.1\n"), Keyring: []byte("[client.keepone]\nkey = OTHER\n")}); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{ceph.Conf + " was here already and stays. It differs from the cluster's in [global] fsid.", "in [client.keepone] key."} {
+	for _, want := range []string{ceph.Conf + " already exists and was not changed. It differs from the cluster's in [global] fsid.", "in [client.keepone] key."} {
 		if !strings.Contains(told.String(), want) {
 			t.Errorf("told %q, want %q", told.String(), want)
 		}

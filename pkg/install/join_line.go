@@ -47,7 +47,7 @@ func joinInvited(ctx context.Context, c *console.Console, invitation pki.Invitat
 		if !id.Issued(invitation.Token) {
 			return alreadyMemberError(file)
 		}
-		c.Printf("%s is a member already.\n", id.Name)
+		c.Printf("%s is already a member.\n", id.Name)
 		return startMember(ctx, c, id.Name)
 	}
 	members := make([]netip.AddrPort, len(invitation.Members))
@@ -105,7 +105,7 @@ func describeMember(ctx context.Context, a *dialogue.Answers, here *machine.Mach
 		own, node.section = &section, &section
 	}
 	if !created && own.Name != file.Name {
-		return node, fmt.Errorf("%w: the node file has the name %s, and the cluster expects %s: correct or remove that file", console.ErrRefused, file.Name, own.Name)
+		return node, fmt.Errorf("%w: the node file contains the name %s, but the cluster expects %s: correct or remove that file", console.ErrRefused, file.Name, own.Name)
 	}
 	node.file.Name = own.Name
 	if err := resolveLinks(&node.file, own.Links, local); err != nil || node.section != nil {
@@ -137,7 +137,7 @@ func joinSummary(cluster pki.Introduction, node newMember) string {
 		node.file.Name, machine.JoinAddresses(node.file.Links))
 	switch {
 	case node.section == nil:
-		text += ". The cluster document has the rest."
+		text += ". The other settings come from the cluster document."
 	case node.section.BMC == nil:
 		text += ", without a BMC. If it is lost, the cluster can't power it off."
 	default:

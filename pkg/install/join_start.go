@@ -26,7 +26,7 @@ const (
 func startMember(ctx context.Context, c *console.Console, name core.NodeName) error {
 	started, err := startUnits(ctx)
 	if err != nil {
-		return fmt.Errorf("%s is a member, but does not run: %w. Start it: %s", name, err, StartCommand)
+		return fmt.Errorf("%s is a member, but is not running: %w. Start it: %s", name, err, StartCommand)
 	}
 	if !started {
 		if _, err := fetchStatus(ctx, c); err != nil {
@@ -54,7 +54,7 @@ func awaitOnline(ctx context.Context, c *console.Console, name core.NodeName) (r
 	told := ""
 	for {
 		status, err := fetchStatus(ctx, c)
-		missing := errors.New("keeponed does not answer there yet")
+		missing := errors.New("keeponed does not respond there yet")
 		if err == nil {
 			missing = notReady(status, name)
 		}

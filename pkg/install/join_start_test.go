@@ -42,7 +42,7 @@ func TestAwaitOnline(t *testing.T) {
 	}{
 		{0, 0, time.Second, ""},
 		{2 * time.Minute, 4 * time.Minute, 4*time.Minute + time.Second, ""},
-		{time.Hour, time.Hour, onlineTimeout + time.Second, "keeponed does not answer"},
+		{time.Hour, time.Hour, onlineTimeout + time.Second, "keeponed does not respond"},
 		{time.Minute, time.Hour, onlineTimeout + time.Second, "no heartbeat"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -47,11 +47,11 @@ func (o NodeOptions) load(path string, linksFollow bool) (node config.NodeFile, 
 	case err != nil:
 		return node, false, err
 	case o.Name != "" && core.NodeName(o.Name) != node.Name:
-		return node, false, fmt.Errorf("%w: %s has the name %s for this node, not %s: correct or remove that file", console.ErrRefused, path, node.Name, o.Name)
+		return node, false, fmt.Errorf("%w: %s contains the name %s for this node, not %s: correct or remove that file", console.ErrRefused, path, node.Name, o.Name)
 	}
 	for _, link := range o.Links {
 		if addr, err := netip.ParseAddr(link); err != nil || !slices.Contains(node.Links, addr) {
-			return node, false, fmt.Errorf("%w: %s has the links %s for this node, without %s: correct or remove that file",
+			return node, false, fmt.Errorf("%w: %s lists the links %s for this node, without %s: correct or remove that file",
 				console.ErrRefused, path, machine.JoinAddresses(node.Links), link)
 		}
 	}
@@ -87,7 +87,7 @@ func resolveLinks(node *config.NodeFile, document, local []netip.Addr) error {
 		node.Links = document
 	}
 	if !slices.Equal(node.Links, document) {
-		return fmt.Errorf("%w: the cluster document has the links %s for %s, this node's settings have %s: correct the wrong one",
+		return fmt.Errorf("%w: the cluster document lists the links %s for %s, but this node's settings list %s: correct the wrong one",
 			console.ErrRefused, machine.JoinAddresses(document), node.Name, machine.JoinAddresses(node.Links))
 	}
 	missing := slices.DeleteFunc(slices.Clone(node.Links), func(link netip.Addr) bool { return slices.Contains(local, link.WithZone("")) })
@@ -109,7 +109,7 @@ func removeFirstDocument(node config.NodeFile) error {
 }
 
 func alreadyMemberError(node config.NodeFile) error {
-	return fmt.Errorf("%w: this node is a member of a cluster already (its identity is in %s). "+
+	return fmt.Errorf("%w: this node is already a member of a cluster (its identity is in %s). "+
 		"To use it in another cluster, first run `keepone reset`", console.ErrRefused, filepath.Join(node.DataDir, "pki"))
 }
 

@@ -28,7 +28,7 @@ func TestResolveLinks(t *testing.T) {
 		"none given":       {"", "10.0.0.1 10.1.0.1", nil},
 		"the same":         {"10.0.0.1 fd00::1", "10.0.0.1 fd00::1", nil},
 		"another one":      {"10.77.0.1", "10.0.0.1", []string{"10.77.0.1", "10.0.0.1 for n1"}},
-		"one of two":       {"10.0.0.1", "10.0.0.1 10.1.0.1", []string{"10.0.0.1, 10.1.0.1 for n1", "settings have 10.0.0.1:"}},
+		"one of two":       {"10.0.0.1", "10.0.0.1 10.1.0.1", []string{"10.0.0.1, 10.1.0.1 for n1", "settings list 10.0.0.1:"}},
 		"in another order": {"10.1.0.1 10.0.0.1", "10.0.0.1 10.1.0.1", []string{"10.1.0.1, 10.0.0.1"}},
 		"not here":         {"", "10.0.0.2 10.1.0.1", []string{"does not have the address 10.0.0.2 of n1"}},
 	} {

@@ -51,7 +51,7 @@ type Cluster interface {
 }
 
 // ErrStorage is returned if a request to Ceph failed.
-var ErrStorage = errors.New("the volume was not changed because of Ceph")
+var ErrStorage = errors.New("the volume was not changed because of a Ceph error")
 
 // Adoption is one adoption on this node.
 type Adoption struct {
@@ -114,7 +114,7 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	a.volume = held
 	root := filepath.Join(mount, "rootfs")
 	if err := os.MkdirAll(root, 0o755); err != nil {
-		return fmt.Errorf("make root directory: %w", err)
+		return fmt.Errorf("create root directory: %w", err)
 	}
 	own, err := ownRsync(ctx)
 	if err != nil {
@@ -122,7 +122,7 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	}
 	c := copier{machine: a.machine(), rules: rules, limit: a.Limit, inPlace: canUpdateInPlace(front.Rsync, own), report: a.Report}
 	if !c.inPlace {
-		a.Say("changed files are written anew, which takes longer and needs more space: updates in place need rsync 3.3.0 on this node (%s) and 3.1.3 on %s (%s)",
+		a.Say("changed files are rewritten completely, which takes longer and needs more space: in-place updates need rsync 3.3.0 on this node (%s) and 3.1.3 on %s (%s)",
 			own, front.Host, front.Rsync)
 	}
 	if err := a.copyRunning(ctx, c, root); err != nil {
@@ -178,7 +178,7 @@ func (a *Adoption) pass(ctx context.Context, c copier, root string) error {
 // changed, or that may have lost data in a power cut.
 func (a *Adoption) prepare(ctx context.Context, root string) error {
 	if err := forceComparison(root, a.Changed, a.complete()); err != nil {
-		return fmt.Errorf("look for files that may be incomplete: %w", err)
+		return fmt.Errorf("find files that may be incomplete: %w", err)
 	}
 	a.reliable = true
 	now, err := a.machine().now(ctx)

@@ -101,7 +101,7 @@ func parsePool(text string) ([]string, error) {
 		} `xml:",any"`
 	}
 	if err := xml.Unmarshal([]byte(text), &pool); err != nil {
-		return nil, fmt.Errorf("answer is no list of objects: %w", err)
+		return nil, fmt.Errorf("response is not a list of objects: %w", err)
 	}
 	var list []string
 	for _, o := range pool.Objects {
@@ -138,7 +138,7 @@ func call(ctx context.Context, dial dialer, method, session string, arguments []
 	}
 	var r response
 	if err := xml.Unmarshal(answer, &r); err != nil || len(r.Values) < 2 {
-		return "", fmt.Errorf("%s: answer is not OpenNebula's", method)
+		return "", fmt.Errorf("%s: response is not from OpenNebula", method)
 	}
 	payload := strings.TrimSpace(r.Values[1].Text)
 	if r.Values[1].String != nil {
@@ -167,17 +167,17 @@ func post(ctx context.Context, dial dialer, body []byte) ([]byte, error) {
 	lines := textproto.NewReader(in)
 	status, err := lines.ReadLine()
 	if err != nil {
-		return nil, fmt.Errorf("read answer: %w", errors.Join(err, ctx.Err()))
+		return nil, fmt.Errorf("read response: %w", errors.Join(err, ctx.Err()))
 	}
 	if words := strings.Fields(status); len(words) < 2 || words[1] != "200" {
-		return nil, fmt.Errorf("unexpected answer: %q", status)
+		return nil, fmt.Errorf("unexpected response: %q", status)
 	}
 	if _, err := lines.ReadMIMEHeader(); err != nil {
-		return nil, fmt.Errorf("read answer: %w", err)
+		return nil, fmt.Errorf("read response: %w", err)
 	}
 	text, err := io.ReadAll(in)
 	if err != nil {
-		return nil, fmt.Errorf("read answer: %w", errors.Join(err, ctx.Err()))
+		return nil, fmt.Errorf("read response: %w", errors.Join(err, ctx.Err()))
 	}
 	return text, nil
 }

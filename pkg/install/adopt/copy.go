@@ -232,7 +232,7 @@ func holdMount(dir string) (*os.File, error) {
 // syncAll returns when all data of the mounted volume is on disk.
 func syncAll(volume *os.File) error {
 	if err := unix.Syncfs(int(volume.Fd())); err != nil {
-		return fmt.Errorf("write the volume back: %w", err)
+		return fmt.Errorf("flush the volume: %w", err)
 	}
 	return nil
 }

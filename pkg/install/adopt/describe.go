@@ -14,7 +14,7 @@ func Describe(f Front, p Plan) string {
 		fmt.Fprintf(&b, "%s: %s\n", name, fmt.Sprintf(format, args...))
 	}
 	row("Machine", "%s, %s", f.Host, f.Release)
-	row("OpenNebula", "%s", cmp.Or(f.Version, "does not answer"))
+	row("OpenNebula", "%s", cmp.Or(f.Version, "does not respond"))
 	row("Database", "%s", databaseText(f))
 	row("To copy", "%s", sizeText(p.Bytes))
 	for _, store := range f.Stores {

@@ -53,7 +53,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	case err != nil && !errors.Is(err, ErrNone):
 		return err
 	case !begun && needsRecord:
-		return fmt.Errorf("%w: %w. It is done on the node where the adoption began", console.ErrRefused, err)
+		return fmt.Errorf("%w: %w. Run this command on the node where the adoption began", console.ErrRefused, err)
 	case o.Undo:
 		a.Checked = o.Checked
 		return undoAdoption(ctx, c, a, spec)
@@ -62,11 +62,11 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	case o.Resume:
 		return a.Continue(ctx)
 	case begun && o.Target != "" && o.Target != a.Target:
-		return fmt.Errorf("%w: the adoption of %s has begun. End it first: keepone adopt --undo", console.ErrRefused, a.Target)
+		return fmt.Errorf("%w: the adoption of %s is in progress. Undo it first: keepone adopt --undo", console.ErrRefused, a.Target)
 	case begun && a.Step != Copying:
 		return finishAdoption(ctx, c, a)
 	case service.Grant != nil && !o.Check:
-		return fmt.Errorf("%w: service %s runs on %s already", console.ErrRefused, spec.Name, service.Grant.Node)
+		return fmt.Errorf("%w: service %s is already running on %s", console.ErrRefused, spec.Name, service.Grant.Node)
 	}
 	return beginAdoption(ctx, c, a, spec, o)
 }
@@ -201,9 +201,9 @@ func confirmSwitch(ctx context.Context, c *console.Console, answers *dialogue.An
 	if c.Yes {
 		return nil
 	}
-	agreed, err := answers.Agree(ctx, "switch", fmt.Sprintf("The copy is complete but for the last changes. Stop the front-end on %s now, copy the rest, and start the service?", front.Host))
+	agreed, err := answers.Agree(ctx, "switch", fmt.Sprintf("The copy is complete except for the latest changes. Stop the front-end on %s now, copy the rest, and start the service?", front.Host))
 	if err == nil && !agreed {
-		err = fmt.Errorf("%w: the old front-end runs on. The same command continues from here; --yes confirms the switch", console.ErrNotConfirmed)
+		err = fmt.Errorf("%w: the old front-end keeps running. The same command continues from here; --yes confirms the switch", console.ErrNotConfirmed)
 	}
 	return err
 }
@@ -214,9 +214,9 @@ func explainAdoption(err error, a *Adoption) error {
 	case errors.Is(err, console.ErrNotConfirmed):
 		return err
 	case errors.Is(err, ErrFull):
-		return fmt.Errorf("%w: the volume of %s is full. The old front-end runs. Begin again with a larger --size, after: keepone adopt --undo", console.ErrFailed, a.Service)
+		return fmt.Errorf("%w: the volume of %s is full. The old front-end is still running. Run `keepone adopt --undo`, then start again with a larger --size", console.ErrFailed, a.Service)
 	case a.Step == Copying:
-		return fmt.Errorf("%w: %w. The old front-end runs, or starts again by itself within two minutes. The same command continues the copy", console.ErrFailed, err)
+		return fmt.Errorf("%w: %w. The old front-end is running, or restarts automatically within two minutes. The same command continues the copy", console.ErrFailed, err)
 	case a.Step == Switching:
 		return fmt.Errorf("%w: %w. The same command asks again. `keepone adopt --undo` starts the old front-end", console.ErrUnknown, err)
 	}
@@ -232,7 +232,7 @@ func finishAdoption(ctx context.Context, c *console.Console, a *Adoption) error 
 
 func adoptionDone(c *console.Console, a *Adoption) error {
 	c.Printf("Done: keepone runs the front-end of %s as service %s. `keepone adopt --undo` starts the old one again, and loses what changed since. "+
-		"`keepone adopt --commit` ends this possibility.\n", a.Target, a.Service)
+		"`keepone adopt --commit` makes the adoption permanent.\n", a.Target, a.Service)
 	return nil
 }
 
@@ -240,7 +240,7 @@ func undoAdoption(ctx context.Context, c *console.Console, a *Adoption, spec cor
 	before := a.Step
 	if before != Copying {
 		if err := c.Confirm(ctx, fmt.Sprintf("Service %s stops, and the old front-end of %s starts again. Changes since the switch are lost there. "+
-			"It does not know virtual machines that were created or moved since, and could start them a second time. The hosts are asked first, and nothing is done while such a machine runs.", spec.Name, a.Target)); err != nil {
+			"It does not know about virtual machines that were created or moved since, and could start them a second time. keepone checks the hosts first, and does nothing while such a VM is running.", spec.Name, a.Target)); err != nil {
 			return err
 		}
 	}
@@ -262,7 +262,7 @@ func commitAdoption(ctx context.Context, c *console.Console, a *Adoption) error 
 	if a.Step != Running {
 		return fmt.Errorf("%w: the adoption is not complete. `keepone adopt` continues it", console.ErrRefused)
 	}
-	if err := c.Confirm(ctx, fmt.Sprintf("The front-end on %s can't be started by keepone again.", a.Target)); err != nil {
+	if err := c.Confirm(ctx, fmt.Sprintf("keepone will no longer be able to start the front-end on %s.", a.Target)); err != nil {
 		return err
 	}
 	target := a.Target

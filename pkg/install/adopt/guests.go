@@ -21,7 +21,7 @@ type Guest struct {
 var ErrGuests = errors.New("the old front-end could start virtual machines a second time, which destroys their disks")
 
 // errNoPlaces is for an adoption that an older version of keepone has switched.
-var errNoPlaces = errors.New("keepone has no record of where its VMs ran at the switch")
+var errNoPlaces = errors.New("keepone has no record of where its VMs ran at the time of the switch")
 
 // parseGuests returns the VMs of a pool that are active, suspended or powered off. OpenNebula chooses a new host
 // for the others.
@@ -36,7 +36,7 @@ func parseGuests(text string) (map[int]Guest, error) {
 		} `xml:"VM"`
 	}
 	if err := xml.Unmarshal([]byte(text), &pool); err != nil {
-		return nil, fmt.Errorf("answer is no list of VMs: %w", err)
+		return nil, fmt.Errorf("response is not a list of VMs: %w", err)
 	}
 	all := map[int]Guest{}
 	for _, vm := range pool.VMs {
@@ -57,7 +57,7 @@ func (a *Adoption) compareGuests(ctx context.Context) error {
 		if slices.Contains(a.Checked, host) {
 			continue
 		}
-		a.Say("ask %s which virtual machines it runs", host)
+		a.Say("list the virtual machines on %s", host)
 		vms, err := a.machine().guestsOn(ctx, host)
 		if err == nil && len(vms) > 0 && lacksPlaces {
 			vms, err = nil, errNoPlaces
@@ -77,7 +77,7 @@ func (a *Adoption) compareGuests(ctx context.Context) error {
 	}
 	switch {
 	case len(elsewhere) > 0:
-		return fmt.Errorf("%w. It does not know that these run: %s. Shut them down, or migrate them to their hosts before the switch. Then repeat the command",
+		return fmt.Errorf("%w. It does not know that these VMs are running: %s. Shut them down, or migrate them back to the hosts where they ran before the switch. Then repeat the command",
 			ErrGuests, strings.Join(elsewhere, ", "))
 	case len(unasked) > 0:
 		return fmt.Errorf("%w. These hosts can't be compared: %s. Run `virsh list` there, and shut down the VMs that were started or moved since the switch. Then add --checked %s",
@@ -99,7 +99,7 @@ func (a *Adoption) hosts(ctx context.Context) []string {
 		now, err = ask(ctx, direct(a.Address), session)
 	}
 	if err != nil { // that may be the reason for the undo
-		a.Say("hosts that were added since the switch are not asked, because the service %s does not list them: %v", a.Service, err)
+		a.Say("hosts that were added since the switch are not checked, because the service %s does not list them: %v", a.Service, err)
 	}
 	var names []string
 	for _, host := range slices.Concat(all, now.Pools["hosts"]) {

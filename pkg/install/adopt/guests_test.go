@@ -32,7 +32,7 @@ func TestUndoStartsNoVMTwice(t *testing.T) {
 	}{
 		"as at the switch":       {map[string]string{"kvm1": "one-4\n", "kvm2": ""}, nil, ""},
 		"moved":                  {map[string]string{"kvm1": "", "kvm2": "one-4\n"}, nil, "one-4 on kvm2"},
-		"created":                {map[string]string{"kvm1": "one-4\none-5\n", "kvm2": ""}, nil, "these run: one-5 on kvm1."},
+		"created":                {map[string]string{"kvm1": "one-4\none-5\n", "kvm2": ""}, nil, "these VMs are running: one-5 on kvm1."},
 		"was undeployed":         {map[string]string{"kvm1": "", "kvm2": "one-3\n"}, nil, "one-3 on kvm2"},
 		"a host can't be asked":  {map[string]string{"kvm1": ""}, nil, "--checked kvm2"},
 		"an older record":        {map[string]string{"kvm1": "one-4\n", "kvm2": ""}, nil, "--checked kvm1"},

@@ -28,14 +28,14 @@ const oldPath = "/etc/keepone-adopt/old.sh"
 // notInstalled is the exit code if the old machine has no old.sh.
 const notInstalled = 7
 
-var errNotInstalled = errors.New("the old machine knows nothing of an adoption")
+var errNotInstalled = errors.New("the old machine has no record of an adoption")
 
 // wrongState is old.sh's exit code if the machine is not in the state that a command needs.
 const wrongState = 6
 
 // ErrState is returned if the old machine refuses a command because of its state. During the last
 // copy this means that the old front-end was started again.
-var ErrState = errors.New("the old machine refuses it")
+var ErrState = errors.New("the old machine refused the command")
 
 // stateError has the reason that old.sh gives.
 type stateError string
@@ -104,18 +104,18 @@ func (m Machine) installKey(ctx context.Context, id string) error {
 		fresh := m.keyFile() + ".new"
 		_ = os.Remove(fresh) // left by an interruption
 		if out, err := exec.CommandContext(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", keyComment(id), "-f", fresh).CombinedOutput(); err != nil {
-			return fmt.Errorf("make key: %w: %s", err, out)
+			return fmt.Errorf("create key: %w: %s", err, out)
 		}
 		public, err := os.ReadFile(fresh + ".pub")
 		if err != nil {
-			return fmt.Errorf("make key: %w", err)
+			return fmt.Errorf("create key: %w", err)
 		}
 		const add = `umask 077; mkdir -p ~/.ssh; printf '%s\n' "$1" >>~/.ssh/authorized_keys`
 		if _, err := m.Run(ctx, nil, "sh", "-c", add, "sh", strings.TrimSpace(string(public))); err != nil {
 			return fmt.Errorf("add key on the old machine: %w", err)
 		}
 		if err := os.Rename(fresh, m.keyFile()); err != nil {
-			return fmt.Errorf("make key: %w", err)
+			return fmt.Errorf("create key: %w", err)
 		}
 	}
 	keys, err := m.Run(ctx, nil, "sh", "-c", "cat /etc/ssh/ssh_host_*_key.pub")

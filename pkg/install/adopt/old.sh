@@ -22,7 +22,7 @@ fail() {
 lock() {
 	mkdir -p "$run"
 	exec 9>"$run/lock"
-	flock -w 60 9 || fail 1 "another command of keepone adopt still runs on this machine"
+	flock -w 60 9 || fail 1 "another keepone adopt command is still running on this machine"
 }
 
 # write replaces a file with standard input. Its content and name are on disk afterwards.
@@ -39,7 +39,7 @@ moved() { [ -e "$dir/moved" ]; }
 paused() { [ -e "$run/paused" ] && [ "$(cat "$dir/paused" 2>/dev/null)" = "$(boot)" ]; }
 
 runs_again() {
-	fail 6 "the old front-end was started again: keepone was silent for too long, or the machine was rebooted"
+	fail 6 "the old front-end was started again: keepone did not contact this machine for too long, or the machine was rebooted"
 }
 
 # enable is on disk when it returns.
@@ -89,7 +89,7 @@ case ${1:-} in
 install) # ID, then unit names, then -- and addresses to give away
 	shift
 	lock
-	if moved; then fail 6 "the front-end of this machine has moved already"; fi
+	if moved; then fail 6 "the front-end of this machine has already moved"; fi
 	if [ -e "$dir/id" ] && [ "$(cat "$dir/id")" != "$1" ]; then
 		fail 6 "another adoption of this machine has begun: $(cat "$dir/id")"
 	fi
@@ -138,7 +138,7 @@ install) # ID, then unit names, then -- and addresses to give away
 	;;
 pause) # seconds without an order of keepone after which the front-end starts again
 	lock
-	if moved; then fail 6 "the front-end of this machine has moved already"; fi
+	if moved; then fail 6 "the front-end of this machine has already moved"; fi
 	write "$systemd/keepone-adopt.timer" <<-END
 		[Unit]
 		Description=Limit for the last copy of keepone adopt
@@ -207,7 +207,7 @@ yield) # for as long as the front-end runs elsewhere
 recover | undo)
 	lock
 	if [ "$1" = recover ] && moved; then exit 0; fi
-	if [ -e "$dir/committed" ]; then fail 6 "the adoption was committed: there is no way back"; fi
+	if [ -e "$dir/committed" ]; then fail 6 "the adoption was committed and can't be undone"; fi
 	if ! moved && [ ! -e "$dir/paused" ]; then
 		say running
 		exit 0

@@ -68,10 +68,10 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 	p.Refusals = append(refuseMachine(f), refuseFront(f)...)
 	p.addresses(f, service)
 	if f.Resolver == "" {
-		p.refuse("%s asks only a name server of its own, which the container would not have, and this node has none either. Write one into "+
+		p.refuse("%s uses only a local name server, which the container would not have, and this node has no usable one either. Add one to "+
 			"/etc/resolv.conf of either machine, such as: nameserver 10.0.0.1", f.Host)
 	} else if f.ResolverOfNode {
-		p.note("%s asks only a name server of its own. The container asks those of this node: %s. Names that only its own server knows must be in %[1]s's /etc/hosts.",
+		p.note("%s uses only a local name server. The container will use the name servers of this node: %s. Names that only the local server resolves must be in %[1]s's /etc/hosts.",
 			f.Host, strings.Join(strings.Fields(strings.ReplaceAll(f.Resolver, "nameserver", "")), ", "))
 	}
 	var alone []string
@@ -84,7 +84,7 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 		}
 	}
 	if !slices.ContainsFunc(p.Stop, func(unit string) bool { return strings.HasPrefix(unit, "opennebula") }) {
-		p.refuse("no unit of OpenNebula is active on %s: start it with systemctl, so that it can be stopped and started in the same way", f.Host)
+		p.refuse("no OpenNebula unit is active on %s: start it with systemctl, so that it can be stopped and started in the same way", f.Host)
 	}
 	p.Mask = slices.Concat(hardwareUnits, alone)
 	if len(alone) > 0 {
@@ -106,15 +106,15 @@ func (p *Plan) note(format string, args ...any) {
 func refuseMachine(f Front) []string {
 	var p Plan
 	if f.User != "0" {
-		p.refuse("the login on %s is not root: the whole system must be read, and services be stopped. Use root@HOST", f.Host)
+		p.refuse("the login on %s is not root: keepone must read the whole system and stop services. Use root@HOST", f.Host)
 	}
 	if f.Greeting != "" {
-		p.refuse("the login shell on %s prints %q before each command, and rsync takes that for data. Write this line at the top of .bashrc there: "+
+		p.refuse("the login shell on %s prints %q before each command, which rsync mistakes for data. Add this line at the top of .bashrc there: "+
 			"case $- in *i*) ;; *) return ;; esac", f.Host, f.Greeting)
 	}
 	switch {
 	case f.Init != "systemd" || f.Systemd == 0:
-		p.refuse("%s runs no systemd, which must stop and start the front-end: install a container and move the front-end as described in "+
+		p.refuse("%s does not run systemd, which is needed to stop and start the front-end: install a container and move the front-end as described in "+
 			"installation.md, \"Import an LXC container\"", f.Host)
 	case f.Systemd < minSystemd:
 		p.refuse("%s has systemd %d, which does not run in a container on a node with cgroup v2: upgrade its release first (systemd %d or later)", f.Host, f.Systemd, minSystemd)
@@ -144,7 +144,7 @@ func refuseFront(f Front) []string {
 			"as described in installation.md", at, f.Host)
 	}
 	if len(f.Backups) > 0 {
-		p.refuse("a backup of the database runs on %s: %s. Wait until it has ended", f.Host, strings.Join(f.Backups, ", "))
+		p.refuse("a database backup is running on %s: %s. Wait until it finishes", f.Host, strings.Join(f.Backups, ", "))
 	}
 	return p.Refusals
 }

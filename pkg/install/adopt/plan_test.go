@@ -99,14 +99,14 @@ func TestRefusals(t *testing.T) {
 		want  string
 	}{
 		{"no root", []string{"== user\n0", "== user\n1000"}, "is not root"},
-		{"no systemd", []string{"systemd\nsystemd 252 (252.39-1~deb12u2)", "init"}, "runs no systemd"},
+		{"no systemd", []string{"systemd\nsystemd 252 (252.39-1~deb12u2)", "init"}, "does not run systemd"},
 		{"old systemd", []string{"systemd 252", "systemd 219"}, "upgrade its release first"},
 		{"other processor", []string{"x86_64", "riscv64"}, "a riscv64 processor"},
 		{"no rsync", []string{"== missing", "== missing\nrsync"}, "install on old: rsync"},
-		{"no OpenNebula", []string{"opennebula.service", "other.service"}, "no unit of OpenNebula is active"},
+		{"no OpenNebula", []string{"opennebula.service", "other.service"}, "no OpenNebula unit is active"},
 		{"HA zone", []string{"SERVER_ID     = -1", "SERVER_ID     = 2"}, "server 2 of an OpenNebula HA zone"},
 		{"remote database", []string{`"localhost"`, `"db1"`}, "on another host, db1"},
-		{"running backup", []string{"== backups", "== backups\nmysqldump"}, "a backup of the database runs on old: mysqldump"},
+		{"running backup", []string{"== backups", "== backups\nmysqldump"}, "a database backup is running on old: mysqldump"},
 		{"SSH over the address", []string{"10.77.0.60 22", "10.77.0.51 22"}, "connect to another address of old, such as 10.77.0.60"},
 		{
 			"SSH over the only address",
@@ -159,7 +159,7 @@ func TestOwnNameServer(t *testing.T) {
 	}
 	f.Resolver, f.ResolverOfNode = "nameserver 10.0.0.1\nnameserver 10.0.0.2\n", true
 	if p := MakePlan(f, serviceAt("10.77.0.51/24"), false); len(p.Refusals) != 0 || !slices.ContainsFunc(p.Notes, func(note string) bool {
-		return strings.Contains(note, "those of this node: 10.0.0.1, 10.0.0.2.") && strings.Contains(note, "old's /etc/hosts")
+		return strings.Contains(note, "the name servers of this node: 10.0.0.1, 10.0.0.2.") && strings.Contains(note, "old's /etc/hosts")
 	}) {
 		t.Errorf("name servers of the node: %q, %q", p.Refusals, p.Notes)
 	}

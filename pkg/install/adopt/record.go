@@ -49,14 +49,14 @@ var ErrNone = errors.New("no adoption has begun on this node")
 // Lock makes this process the only one that works on the adoption in dir.
 func Lock(dir string) (unlock func(), err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make directory: %w", err)
+		return nil, fmt.Errorf("create directory: %w", err)
 	}
 	file, err := os.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("lock adoption: %w", err)
 	}
 	if err := unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		return nil, errors.Join(errors.New("another keepone adopt runs for this service"), file.Close())
+		return nil, errors.Join(errors.New("another keepone adopt is running for this service"), file.Close())
 	}
 	return func() { _ = file.Close() }, nil
 }

@@ -59,9 +59,9 @@ func CheckTarget(target string) error {
 	host := target[strings.LastIndex(target, "@")+1:]
 	switch {
 	case host == "":
-		return errors.New("the old machine is missing: name it as for ssh, such as root@10.0.0.50")
+		return errors.New("the old machine is missing: specify it as you would for ssh, such as root@10.0.0.50")
 	case strings.HasPrefix(target, "-") || strings.HasPrefix(host, "-") || strings.ContainsAny(target, " \t\n/'\"\\"):
-		return fmt.Errorf("%q is not a machine: name it as for ssh, such as root@10.0.0.50", target)
+		return fmt.Errorf("%q is not a machine: specify it as you would for ssh, such as root@10.0.0.50", target)
 	}
 	return nil
 }
@@ -94,7 +94,7 @@ const outputBegins = "keepone-adopt: output begins"
 
 // errNoShell is returned if the old machine does not run commands, such as a cloud image that tells root
 // to log in as another user.
-var errNoShell = errors.New("the login on the old machine runs no commands")
+var errNoShell = errors.New("the login on the old machine does not run commands")
 
 // run is Run that also returns the greeting: what the login shell has printed before, such as a line in
 // .bashrc.

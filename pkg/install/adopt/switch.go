@@ -18,7 +18,7 @@ func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err
 		return err
 	}
 	if a.Before, err = ask(ctx, m.dial, session); err != nil {
-		return fmt.Errorf("ask the old front-end for its objects: %w", err)
+		return fmt.Errorf("list the objects of the old front-end: %w", err)
 	}
 	if err := a.prepare(ctx, filepath.Join(mount, "rootfs")); err != nil {
 		return err
@@ -71,7 +71,7 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
 // itself too, but later.
 func (a *Adoption) startOld(ctx context.Context) error {
 	if _, err := a.machine().runScript(ctx, "recover"); err != nil && !errors.Is(err, errNotInstalled) {
-		a.Say("the old front-end starts again by itself within %s: %v", silenceTimeout, err)
+		a.Say("the old front-end restarts automatically within %s: %v", silenceTimeout, err)
 		return nil
 	}
 	a.Say("the old front-end runs")
@@ -110,14 +110,14 @@ func (a *Adoption) move(ctx context.Context) error {
 		_, err := m.runScript(ctx, "move")
 		switch {
 		case err == nil:
-			a.Say("the old front-end is off, and does not start again")
+			a.Say("the old front-end is off, and will not start again")
 			return a.enter(Moved)
 		case errors.Is(err, ErrState):
 			return errors.Join(err, a.enter(Copying), a.Cluster.Resume(ctx, false))
 		case ctx.Err() != nil || time.Now().After(end):
-			return fmt.Errorf("the old machine did not say whether its front-end has given way, so keepone's does not start: %w", err)
+			return fmt.Errorf("the old machine did not confirm that its front-end is disabled, so keepone does not start the new one: %w", err)
 		}
-		a.Say("ask the old machine again: %v", err)
+		a.Say("retrying the command on the old machine: %v", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(time.Second):
@@ -147,7 +147,7 @@ func (a *Adoption) start(ctx context.Context) error {
 	}
 	after, err := a.awaitAnswers(ctx, session)
 	if err != nil {
-		return fmt.Errorf("the front-end runs, but does not answer as the old one did: %w", err)
+		return fmt.Errorf("the front-end runs, but does not respond as the old one did: %w", err)
 	}
 	if missing := a.Before.Missing(after); len(missing) > 0 {
 		return fmt.Errorf("%w: %s", ErrMissing, strings.Join(missing, ", "))

@@ -65,7 +65,7 @@ func Make(ctx context.Context, host hostnet.Host, bridge string, port hostnet.In
 		return plan, err
 	}
 	if host.Named(bridge) != nil {
-		return plan, fmt.Errorf("there is an interface %s already", bridge)
+		return plan, fmt.Errorf("interface %s already exists", bridge)
 	}
 	var stacked []string // VLANs on the port go down with it
 	for _, i := range host.Interfaces {
@@ -105,7 +105,7 @@ func CheckName(name string) error {
 	isDirectoryName := name == "." || name == ".." // interfaces are folders in /sys
 	hasBadCharacter := strings.ContainsAny(name, "/: \t\n%") || strings.HasPrefix(name, "-")
 	if !hasValidLength || isDirectoryName || hasBadCharacter {
-		return fmt.Errorf("%q is no name of an interface: use 1 to 15 letters and digits, such as br0", name)
+		return fmt.Errorf("%q is not a valid interface name: use 1 to 15 letters and digits, such as br0", name)
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func (c Change) Run(ctx context.Context) (err error) {
 	}
 	p.Neighbours = answering(ctx, p.Port, p.Neighbours)
 	if len(p.Neighbours) == 0 {
-		return fmt.Errorf("no other machine answers on %s, so keepone could not tell whether the bridge works: "+
+		return fmt.Errorf("no other machine responds on %s, so keepone could not tell whether the bridge works: "+
 			"ping another node or the gateway, then repeat this", p.Port)
 	}
 	if err := c.mark(begun); err != nil {
@@ -224,11 +224,11 @@ func (p Plan) works(ctx context.Context) error {
 	}
 	for _, gateway := range p.Gateways {
 		if !slices.Contains(host.Gateways, hostnet.Gateway{Interface: bridge.Index, Address: gateway}) {
-			return fmt.Errorf("the default route by %s is missing", gateway)
+			return fmt.Errorf("the default route via %s is missing", gateway)
 		}
 	}
 	if len(answering(ctx, p.Bridge, p.Neighbours)) == 0 {
-		return fmt.Errorf("%s does not answer on %s", joined(p.Neighbours), p.Bridge)
+		return fmt.Errorf("%s does not respond on %s", joined(p.Neighbours), p.Bridge)
 	}
 	return nil
 }

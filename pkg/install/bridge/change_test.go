@@ -72,7 +72,7 @@ func TestRunNeedsNeighbour(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := change.Run(t.Context())
-	if err == nil || errors.Is(err, ErrReverted) || change.Failure() != err.Error() || !strings.Contains(err.Error(), "no other machine answers on eth0") {
+	if err == nil || errors.Is(err, ErrReverted) || change.Failure() != err.Error() || !strings.Contains(err.Error(), "no other machine responds on eth0") {
 		t.Errorf("%v, %q", err, change.Failure())
 	}
 	if _, err := os.Stat(change.Dir + "/ran"); err == nil {

@@ -25,7 +25,7 @@ func Choose(ctx context.Context, a *dialogue.Answers) (string, error) {
 			if names := host.Bridges(); len(names) > 0 {
 				q.Proposal, q.Source = names[0], "bridges of this machine: "+strings.Join(names, ", ")
 			} else {
-				q.Proposal, q.Source = DefaultName, "this machine has no bridge into a network outside yet"
+				q.Proposal, q.Source = DefaultName, "this machine has no bridge to an external network yet"
 			}
 		}
 		name, err := a.Text(ctx, q)

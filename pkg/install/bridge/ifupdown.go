@@ -123,7 +123,7 @@ func bridgeInterfaces(text, port, bridge string) (string, error) {
 	for _, s := range parseInterfaces(text) {
 		if !s.configures(port) {
 			if s.configures(bridge) {
-				return "", byHand("the file has an interface %s already", bridge)
+				return "", byHand("the file already contains an interface %s", bridge)
 			}
 			out = append(out, s.lines...)
 			continue

@@ -33,7 +33,7 @@ func TestUnusualInterfaces(t *testing.T) {
 	for text, want := range map[string]string{
 		"iface eth0 inet static\n address 10.0.0.1/24\n up /usr/local/bin/start-vpn\n":         "start-vpn",
 		"iface eth0 inet static\n address 10.0.0.1/24\n wpa-ssid home\n":                       "wpa-ssid",
-		"iface eth0 inet dhcp\niface br0 inet manual\n bridge_ports none\n":                    "has an interface br0 already",
+		"iface eth0 inet dhcp\niface br0 inet manual\n bridge_ports none\n":                    "already contains an interface br0",
 		"iface eth0\n address 10.0.0.1/24\n":                                                   "no address family",
 		"iface eth0 inet dhcp\niface eth0 inet6 auto\n mtu 9000\n":                             "second section",
 		"iface eth0 inet static\n address 10.0.0.1/24\n post-up iptables-restore < /etc/rules": "iptables-restore",

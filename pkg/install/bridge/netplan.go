@@ -38,7 +38,7 @@ func bridgeNetplan(text, port, bridge, mac string) (string, bool, error) {
 		network.Content = append(network.Content, scalar("bridges"), bridges)
 	}
 	if valueOf(bridges, bridge) != nil {
-		return "", false, byHand("the file has a bridge %s already", bridge)
+		return "", false, byHand("the file already contains a bridge %s", bridge)
 	}
 	var made yaml.Node
 	if err := made.Encode(map[string]any{"interfaces": []string{id}, "macaddress": mac, "parameters": map[string]any{"stp": false, "forward-delay": 0}}); err != nil {
@@ -100,7 +100,7 @@ func findNetplan(network *yaml.Node, port string) (id string, settings *yaml.Nod
 			case match != nil && given == nil:
 				if pattern := valueOf(match, "name"); pattern != nil {
 					if is, _ := filepath.Match(pattern.Value, port); is && pattern.Value != port {
-						return "", nil, byHand("%s configures %s with others, by the pattern %s", name, port, pattern.Value)
+						return "", nil, byHand("%s configures %s together with other interfaces, using the pattern %s", name, port, pattern.Value)
 					} else if is {
 						return name, found, nil
 					}

@@ -95,7 +95,7 @@ network:
 	}
 	for text, want := range map[string]string{
 		"network: {ethernets: {all: {match: {name: \"e*\"}, dhcp4: true}}}":             "pattern e*",
-		"network: {ethernets: {eth0: {dhcp4: true}}, bridges: {br0: {interfaces: []}}}": "bridge br0 already",
+		"network: {ethernets: {eth0: {dhcp4: true}}, bridges: {br0: {interfaces: []}}}": "already contains a bridge br0",
 	} {
 		if _, _, err := bridgeNetplan(text, "eth0", "br0", mac); !errors.Is(err, ErrByHand) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)

@@ -159,13 +159,13 @@ func (p Plan) networkd(l link, mac string) (Plan, error) {
 	}
 	for _, dir := range []string{networkdDir, "/run/systemd/network", "/usr/lib/systemd/network"} {
 		if more, _ := filepath.Glob(filepath.Join(dir, filepath.Base(l.file)+".d", "*.conf")); len(more) > 0 {
-			return p, byHand("%s adds to %s", more[0], l.file)
+			return p, byHand("%s is a drop-in for %s", more[0], l.file)
 		}
 	}
 	p.Files = networkdFiles(networkdDir, string(text), p.Port, p.Bridge, mac, l)
 	for _, f := range p.Files {
 		if _, err := os.Stat(f.Path); err == nil {
-			return p, byHand("%s exists already", f.Path)
+			return p, byHand("%s already exists", f.Path)
 		}
 	}
 	reload := []string{"networkctl", "reload"}

@@ -40,7 +40,7 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 	}
 	script.Uses = append(script.Uses, readOnly(o.ReadPools)...)
 	if o.Document != "" {
-		script.Unknown = "Ceph was not asked"
+		script.Unknown = "Ceph was not queried"
 		c.Printf("%s", script.Text())
 		return nil
 	}
@@ -52,7 +52,7 @@ func Print(ctx context.Context, c *console.Console, o Options) error {
 	case found.Problem != "":
 		script.Unknown = found.Problem
 	case len(found.Survey.Unopened) > 0:
-		script.Unknown = fmt.Sprintf("client.%s may not open %s", script.User, strings.Join(found.Survey.Unopened, ", "))
+		script.Unknown = fmt.Sprintf("client.%s is not permitted to open %s", script.User, strings.Join(found.Survey.Unopened, ", "))
 	}
 	if found.Problem == "" {
 		script.Uses = append(script.Uses, found.Survey.Uses...)

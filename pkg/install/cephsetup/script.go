@@ -27,7 +27,7 @@ type Script struct {
 func (s Script) Text() string {
 	var b strings.Builder
 	b.WriteString("#!/bin/sh\n")
-	comment(&b, "", "Ceph's part of keepone. Run this once on a machine with Ceph's admin key, and again after a change of pools.")
+	comment(&b, "", "Configures Ceph for keepone. Run this once on a machine with Ceph's admin key, and again when the pools change.")
 	b.WriteString("set -e\n\n")
 	s.user(&b)
 	b.WriteString("\n")
@@ -39,7 +39,7 @@ func (s Script) Text() string {
 	if s.Elsewhere {
 		advice, mark = "Remove the # before those that you want.", "# "
 	}
-	comment(&b, "", "Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes. It then answers sooner after the loss of a node. "+advice)
+	comment(&b, "", "Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes. Ceph then recovers sooner after the loss of a node. "+advice)
 	for _, setting := range s.Settings {
 		b.WriteString("\n")
 		comment(&b, "", fmt.Sprintf("%s: %s instead of %s.", setting.Name, setting.Text(setting.Value), setting.Text(setting.Default())))
@@ -54,7 +54,7 @@ func (s Script) Text() string {
 // get-or-create` refuses to change the caps of an existing user.
 func (s Script) user(b *strings.Builder) {
 	caps, keyring := ceph.NewCaps(s.Uses), "/etc/ceph/ceph.client."+s.User+".keyring"
-	comment(b, "", fmt.Sprintf("The user client.%s. It keeps its key, and these caps replace all that it has. They allow it to:", s.User))
+	comment(b, "", fmt.Sprintf("The user client.%s. It keeps its key, and these caps replace its current ones. They permit it to:", s.User))
 	for _, right := range ceph.Rights {
 		comment(b, "- ", right.Reason)
 	}
@@ -62,7 +62,7 @@ func (s Script) user(b *strings.Builder) {
 	if slices.ContainsFunc(s.Uses, func(u ceph.Use) bool { return u.ReadOnly }) {
 		comment(b, "- ", "read the pools that volumes were cloned from, and those with the disks of VMs")
 	}
-	comment(b, "- ", "ask whether data would become unavailable, before a power-off")
+	comment(b, "- ", "check whether data would become unavailable, before a power-off")
 	if s.Unknown != "" {
 		comment(b, "", "Only the pools in the cluster document are known: "+s.Unknown+". If an image has its data in another pool, or was cloned from one, add --pool POOL.")
 	}

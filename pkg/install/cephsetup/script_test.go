@@ -13,7 +13,7 @@ func TestGolden(t *testing.T) {
 	for name, script := range map[string]Script{
 		"ceph-setup.sh": {User: "keepone", Uses: []ceph.Use{{Pool: "rbd"}, {Pool: "data"}}, Settings: ceph.DefaultSettings()},
 		"ceph-setup-unknown.sh": {
-			User: "keepone", Uses: []ceph.Use{{Pool: "rbd", Namespace: "cloud"}}, Unknown: "Ceph was not asked", Settings: ceph.DefaultSettings(), Elsewhere: true,
+			User: "keepone", Uses: []ceph.Use{{Pool: "rbd", Namespace: "cloud"}}, Unknown: "Ceph was not queried", Settings: ceph.DefaultSettings(), Elsewhere: true,
 		},
 	} {
 		path, got := filepath.Join("testdata", name), script.Text()

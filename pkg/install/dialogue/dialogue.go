@@ -95,7 +95,7 @@ func parseAnswers(text string) (map[string]string, error) {
 			case string, bool, int64:
 				texts = append(texts, fmt.Sprint(one))
 			default:
-				return nil, fmt.Errorf("%w: %s must be a text, a number, true, false, or a list of texts", console.ErrRefused, key)
+				return nil, fmt.Errorf("%w: %s must be a string, a number, true, false, or a list of strings", console.ErrRefused, key)
 			}
 		}
 		given[key] = strings.Join(texts, ",")
@@ -260,7 +260,7 @@ func (a *Answers) Password(ctx context.Context, q Question) (string, error) {
 func (a *Answers) Know(known map[string]string) error {
 	for key, value := range known {
 		if given, ok := a.Given[key]; ok && strings.ReplaceAll(given, " ", "") != value {
-			return fmt.Errorf("%w: %s says %s = %q, and it must be %q", console.ErrRefused, a.file, key, given, value)
+			return fmt.Errorf("%w: %s sets %s = %q, but it must be %q", console.ErrRefused, a.file, key, given, value)
 		}
 		a.Given[key] = value
 	}

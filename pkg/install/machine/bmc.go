@@ -153,7 +153,7 @@ func (q *bmcQuestions) address(ctx context.Context, ports []localbmc.Port) (stri
 	if len(found) > 0 {
 		question.Source = "from /dev/ipmi0: " + strings.Join(found, ", ")
 	} else if len(ports) > 0 {
-		q.c.Notice("The BMC has no address. Set a fixed one in its web page or in the BIOS setup, or with "+
+		q.c.Notice("The BMC has no address. Set a fixed one in its web interface or in the BIOS setup, or with "+
 			"`ipmitool lan set %[1]d ipsrc static` and `ipmitool lan set %[1]d ipaddr ADDRESS`.", ports[0].Channel)
 	}
 	address, err := q.a.Text(ctx, question)
@@ -174,7 +174,7 @@ func (q *bmcQuestions) checkAddress(address string) error {
 		return nil // a name, or an address with a port
 	}
 	if addr.IsUnspecified() {
-		return errors.New("the BMC has no address yet: set one in its web page")
+		return errors.New("the BMC has no address yet: set one in its web interface")
 	}
 	if used := usedBy(q.cluster, addr); used != "" {
 		return fmt.Errorf("%s is %s. The BMC has an address of its own", address, used)
@@ -204,10 +204,10 @@ func usedBy(cluster core.Spec, addr netip.Addr) string {
 
 func (q *bmcQuestions) warnOfPort(port localbmc.Port) {
 	if port.Disabled {
-		q.c.Notice("IPMI over LAN is disabled in the BMC. Enable it in its web page, or with `ipmitool lan set %d access on`.", port.Channel)
+		q.c.Notice("IPMI over LAN is disabled in the BMC. Enable it in its web interface, or with `ipmitool lan set %d access on`.", port.Channel)
 	}
 	if port.DHCP {
-		q.c.Notice("The BMC gets its address by DHCP. If it changes, this node can't be fenced: set a fixed one in the BMC's web page, or reserve it in the DHCP server.")
+		q.c.Notice("The BMC gets its address by DHCP. If it changes, this node can't be fenced: set a fixed one in the BMC's web interface, or reserve it in the DHCP server.")
 	}
 }
 
@@ -233,7 +233,7 @@ func (q *bmcQuestions) newUser(ctx context.Context, local localbmc.BMC, port loc
 			return nil
 		}
 	}
-	q.c.Notice("%v. Create a user with the privilege OPERATOR in the BMC's web page, with a password of at most 16 bytes.", err)
+	q.c.Notice("%v. Create a user with the privilege OPERATOR in the BMC's web interface, with a password of at most 16 bytes.", err)
 	return nil
 }
 

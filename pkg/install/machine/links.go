@@ -141,7 +141,7 @@ func parseLinks(text string) ([]netip.Addr, error) {
 			return nil, fmt.Errorf("%s is not an IP address", one)
 		}
 		if slices.Contains(links, addr) {
-			return nil, fmt.Errorf("%s is there twice", addr)
+			return nil, fmt.Errorf("%s is listed twice", addr)
 		}
 		links = append(links, addr)
 	}

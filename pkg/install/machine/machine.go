@@ -58,7 +58,7 @@ func (m *Machine) askName(ctx context.Context, cluster core.Spec) (string, error
 		Key: "name", Text: "Name of this node", Proposal: proposal, Source: source,
 		Check: func(name string) error {
 			if cluster.Node(core.NodeName(name)) != nil {
-				return fmt.Errorf("the cluster has a node %s already. If this machine replaces it, first run `keepone node remove %s` there", name, name)
+				return fmt.Errorf("the cluster already has a node %s. If this machine replaces it, first run `keepone node remove %s` there", name, name)
 			}
 			return pki.CheckName(core.NodeName(name))
 		},
@@ -71,7 +71,7 @@ func nameFrom(host string) (name, source string) {
 	short, _, _ := strings.Cut(host, ".")
 	name = strings.ReplaceAll(strings.ToLower(short), "_", "-")
 	if name == "localhost" || pki.CheckName(core.NodeName(name)) != nil {
-		return "", fmt.Sprintf("the host name %q does not suit", host)
+		return "", fmt.Sprintf("the host name %q is not a valid node name", host)
 	}
 	return name, "host name"
 }

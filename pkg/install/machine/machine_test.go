@@ -190,7 +190,7 @@ func TestOfferWatchdog(t *testing.T) {
 		{nil, "true", "", "has no watchdog"},
 		{[]watchdog.Found{bmc}, "true", "", "has no watchdog"},
 		{[]watchdog.Found{used}, "true", "", "Another program uses"},
-		{[]watchdog.Found{soft}, "true", "", "only a watchdog of the kernel"},
+		{[]watchdog.Found{soft}, "true", "", "only a software watchdog"},
 		{[]watchdog.Found{bmc, soft, used, free}, "", "", "/dev/watchdog1 stays unused"},
 		{[]watchdog.Found{bmc, soft, used, free}, "true", "/dev/watchdog1", ""},
 	} {

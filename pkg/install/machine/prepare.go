@@ -164,7 +164,7 @@ func (m *Machine) WarnOfClock(c core.ClockOffset) {
 	if c.Ahead < 0 {
 		direction = "behind"
 	}
-	m.c.Notice("This node's clock is %s %s the cluster's (± %s). Ceph's monitors need equal clocks, and logs are hard to compare. "+
+	m.c.Notice("This node's clock is %s %s the cluster's (± %s). Ceph's monitors need synchronised clocks, and logs are hard to compare. "+
 		"Let an NTP client set it on every node: `timedatectl` shows whether one runs, and chrony is one.",
 		c.Ahead.Abs().Round(unit), direction, max(c.Precision.Round(time.Millisecond), time.Millisecond))
 }

@@ -40,7 +40,7 @@ func (m *Machine) offerWatchdog(ctx context.Context, devices []watchdog.Found) e
 		m.c.Notice("Another program uses this node's watchdog, %s (%s), so keepone can't: often systemd's RuntimeWatchdogSec=.", other.Path, other.Driver)
 		return nil
 	case free.Driver == softdog:
-		m.c.Notice("This node has only a watchdog of the kernel, %s. %s", free.Path, watchdogManual)
+		m.c.Notice("This node has only a software watchdog, %s. %s", free.Path, watchdogManual)
 		return nil
 	}
 	agreed, err := m.a.Doubt(ctx, "watchdog", fmt.Sprintf("This node has a watchdog, %s (%s). Let keepone use it? It resets the node, with all its virtual machines, "+
@@ -64,7 +64,7 @@ func (m *Machine) UseWatchdog(file *config.NodeFile, created bool) {
 	case created:
 		file.Watchdog = config.Watchdog{Device: m.Watchdog, Timeout: watchdogTimeout}
 	default:
-		m.c.Notice("%s exists already. To use the watchdog, add this to it, and restart keeponed:", m.c.NodeFile)
+		m.c.Notice("%s already exists. To use the watchdog, add this to it, and restart keeponed:", m.c.NodeFile)
 		m.c.Show("\n[watchdog]\ndevice = %q\n\n", m.Watchdog)
 	}
 }

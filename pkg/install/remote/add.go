@@ -152,7 +152,7 @@ func (a *adder) install(ctx context.Context, node sshNode) error {
 		return err
 	}
 	defer file.Close()
-	defer a.showProgress("installing keepone " + a.here.version + " and what it needs")()
+	defer a.showProgress("installing keepone " + a.here.version + " and its dependencies")()
 	out, err := node.run(ctx, installTimeout, file, installScript)
 	if err != nil && !errors.Is(err, errLostSSH) {
 		return fmt.Errorf("install the package: %v:\n%s", err, strings.TrimSpace(out)) // apt would fail again

@@ -156,9 +156,9 @@ func RemoveGuards(ctx context.Context, c *console.Console, targets []string, ste
 		if err != nil {
 			return errors.Join(err, unreachable)
 		}
-		c.Printf("keepone does not expect heartbeats of %s any more.\n", name)
+		c.Printf("keepone no longer expects heartbeats from %s.\n", name)
 		if unreachable != nil {
-			return fmt.Errorf("its files are left: %w", unreachable)
+			return fmt.Errorf("its files were not removed: %w", unreachable)
 		}
 		if _, err := host.run(ctx, connectTimeout, nil, removeGuardScript, guardUnit, guardUnitFile, guardConf, guardProgram); err != nil {
 			return fmt.Errorf("remove %s: %w", guardUnit, err)
@@ -223,7 +223,7 @@ func checkHost(ctx context.Context, host sshNode) (names []string, err error) {
 	case facts["machine"] != unix.ByteSliceToString(here.Machine[:]):
 		err = fmt.Errorf("it has the architecture %s, and this node's keepone-guard is for %s", facts["machine"], unix.ByteSliceToString(here.Machine[:]))
 	case facts["systemd"] == "":
-		err = errors.New("it does not run systemd, which has to start keepone-guard")
+		err = errors.New("it does not run systemd, which is needed to start keepone-guard")
 	}
 	return names, err
 }

@@ -59,7 +59,7 @@ func (n sshNode) putSecrets(ctx context.Context, line, answers string) (secretFi
 		err = closeErr
 	}
 	if hasTimedOut {
-		return secretFiles{}, fmt.Errorf("send the join line: %s did not answer in time", n.target)
+		return secretFiles{}, fmt.Errorf("send the join line: %s did not respond in time", n.target)
 	}
 	return secretFiles{}, fmt.Errorf("send the join line: %w", n.explain(ctx, err))
 }

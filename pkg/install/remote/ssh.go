@@ -44,7 +44,7 @@ func newSSHNode(target, dir string, errs io.Writer) (sshNode, error) {
 		return sshNode{}, fmt.Errorf("%s: %w: %s", target, err, form)
 	}
 	if !isPlainArgument(user) || !isPlainArgument(host) {
-		return sshNode{}, fmt.Errorf("%q is not a node for ssh: %s", target, form)
+		return sshNode{}, fmt.Errorf("%q is not a valid ssh destination: %s", target, form)
 	}
 	client := ssh.Client{Destination: host, Socket: filepath.Join(dir, "%C"), Options: []string{"-l", user}}
 	if port != "" {
@@ -127,7 +127,7 @@ func (n sshNode) explain(ctx context.Context, err error) error {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return fmt.Errorf("%s did not answer in time, or you stopped it", n.target)
+		return fmt.Errorf("%s did not respond in time, or you stopped it", n.target)
 	case errors.Is(err, exec.ErrNotFound):
 		return errors.New("ssh is not installed on this node: `apt install openssh-client`")
 	case errors.Is(err, ssh.ErrLost), errors.Is(err, context.Canceled): // putSecrets cancels a session that hangs

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Ceph's part of keepone. Run this once on a machine with Ceph's admin key, and
-# again after a change of pools.
+# Configures Ceph for keepone. Run this once on a machine with Ceph's admin key,
+# and again when the pools change.
 set -e
 
-# The user client.keepone. It keeps its key, and these caps replace all that it
-# has. They allow it to:
+# The user client.keepone. It keeps its key, and these caps replace its current
+# ones. They permit it to:
 # - use images, and put a lost node's client on the blocklist
 # - release a host from its storage fence, and replace a blocklist entry that
 #   would expire too soon
@@ -13,7 +13,7 @@ set -e
 #   off
 # - end that
 # - use the pools of the volumes
-# - ask whether data would become unavailable, before a power-off
+# - check whether data would become unavailable, before a power-off
 # Only the pools in the cluster document are known: Ceph was not asked. If an
 # image has its data in another pool, or was cloned from one, add --pool POOL.
 umask 077
@@ -25,9 +25,9 @@ ceph auth caps client.keepone \
 mv /etc/ceph/ceph.client.keepone.keyring.new /etc/ceph/ceph.client.keepone.keyring
 # Copy this file to the same place on every node.
 
-# Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes. It
-# then answers sooner after the loss of a node. Remove the # before those that
-# you want.
+# Optional settings for a Ceph whose monitors or OSDs run on keepone's nodes.
+# Ceph then recovers sooner after the loss of a node. Remove the # before those
+# that you want.
 
 # paxos_propose_interval: 0.25 s instead of 1 s.
 #   Benefit: Ceph's maps can change four times a second. A failover needs
