@@ -156,7 +156,7 @@ func (a *agent) fence(ctx context.Context) error {
 		return nil // a node that came back is on; one that an operator powered off stays off
 	}
 	if err := a.powerOn(ctx, true); err != nil && !a.Quiet {
-		fmt.Fprintf(a.err, "fence_keepone: %s is off, and was not switched on: %v\n", a.Plug, err)
+		fmt.Fprintf(a.err, "fence_keepone: %s is off, and was not powered on: %v\n", a.Plug, err)
 	}
 	return nil
 }
@@ -180,7 +180,7 @@ func (a *agent) powerOn(ctx context.Context, later bool) error {
 	if !relay.NoAnswer(err) {
 		return err
 	}
-	a.say("%v; asking the BMC", err)
+	a.say("%v; querying the BMC", err)
 	return a.withBMC(a.Plug, func(b bmc, guid string) error { return fence.PowerOn(ctx, b, guid) })
 }
 
@@ -208,7 +208,7 @@ func (a *agent) power(ctx context.Context, name core.NodeName) (on bool, err err
 	if !relay.NoAnswer(err) {
 		return powered.On, err
 	}
-	a.say("%v; asking the BMC", err)
+	a.say("%v; querying the BMC", err)
 	err = a.withBMC(name, func(b bmc, guid string) error {
 		state, err := fence.ReadPower(ctx, b, guid)
 		on = state == ipmi.On
@@ -270,7 +270,7 @@ func (a *agent) nodes(ctx context.Context) ([]core.NodeName, error) {
 		if cached != nil {
 			return nil, fmt.Errorf("%w; and %w", err, cached)
 		}
-		a.say("%v; taking the settings that it left", err)
+		a.say("%v; using its cached settings", err)
 		specs, err = settings.Nodes, nil
 	}
 	var names []core.NodeName

@@ -9,10 +9,10 @@ import (
 
 const (
 	shortDesc = "Fence agent for nodes of a keepone cluster"
-	longDesc  = "fence_keepone has keepone fence a node: one order, committed by the cluster, however often it is asked. " +
-		"It says success only when the node is proven harmless as a whole: its BMC reads off twice, it came back as another " +
-		"instance, or an operator vouched for it. Without the daemon of this node it asks the other " +
-		"nodes' daemons; without a keepone leader it powers the node off itself, if corosync is quorate here."
+	longDesc  = "fence_keepone requests that keepone fence a node. The cluster commits one fence, however often the agent is called. " +
+		"The agent reports success only with a proof for the whole node: the BMC reports twice that the power is off, the node has " +
+		"rebooted, or an operator has confirmed the fence. If keeponed is not running on this node, the agent contacts the other " +
+		"nodes. Without a keepone leader the agent powers the node off itself, if corosync is quorate on this node."
 )
 
 // printMetadata writes the XML that /usr/share/cluster/relaxng/metadata.rng describes, from the table.

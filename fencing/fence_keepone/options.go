@@ -84,16 +84,16 @@ type option struct {
 // must be shorter than Pacemaker's stonith-timeout, 60 s by default, so that the agent can report the reason.
 var table = []option{
 	{name: "action", short: "o", kind: kindString, value: "action", fallback: "reboot", required: true, help: "Fencing action", set: setAction},
-	{name: "plug", short: "n", kind: kindString, value: "node", obsoletes: "port", help: "Name of the node, as the cluster document has it", set: node(func(o *options) *core.NodeName { return &o.Plug })},
+	{name: "plug", short: "n", kind: kindString, value: "node", obsoletes: "port", help: "Name of the node in the cluster document", set: node(func(o *options) *core.NodeName { return &o.Plug })},
 	{name: "port", kind: kindString, value: "node", deprecated: true, help: "Name of the node", set: node(func(o *options) *core.NodeName { return &o.Port })},
 	{name: "nodename", short: "N", kind: kindString, value: "node", help: "Name of the node, if plug is not given", set: node(func(o *options) *core.NodeName { return &o.Nodename })},
-	{name: "method", short: "m", kind: kindSelect, value: "method", fallback: "onoff", choices: []string{"onoff"}, help: "Method to fence: off is proven before on, never a power cycle", set: setMethod},
-	{name: "delay", short: "d", kind: kindSecond, value: "seconds", fallback: "0", help: "Wait so long before off and reboot", set: second(func(o *options) *time.Duration { return &o.Delay })},
-	{name: "alone_delay", kind: kindSecond, value: "seconds", fallback: "5", help: "Wait so long besides before a node is powered off without a keepone leader", set: second(func(o *options) *time.Duration { return &o.AloneDelay })},
-	{name: "power_timeout", kind: kindSecond, value: "seconds", fallback: "45", help: "Bound of on, off and reboot, without delay; keep it below Pacemaker's stonith-timeout", set: second(func(o *options) *time.Duration { return &o.PowerTimeout })},
-	{name: "shell_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Bound of an answer of the daemon or a BMC", set: second(func(o *options) *time.Duration { return &o.ShellTimeout })},
-	{name: "login_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Bound of reaching another node's daemon", set: second(func(o *options) *time.Duration { return &o.LoginTimeout })},
-	{name: "node_file", kind: kindString, value: "file", fallback: config.DefaultNodePath, help: "This node's file", set: func(o *options, v string) error { o.NodeFile = v; return nil }},
+	{name: "method", short: "m", kind: kindSelect, value: "method", fallback: "onoff", choices: []string{"onoff"}, help: "Fencing method: the power-off is proven before the power-on, never a power cycle", set: setMethod},
+	{name: "delay", short: "d", kind: kindSecond, value: "seconds", fallback: "0", help: "Delay before off and reboot", set: second(func(o *options) *time.Duration { return &o.Delay })},
+	{name: "alone_delay", kind: kindSecond, value: "seconds", fallback: "5", help: "Additional delay before a node is powered off without a keepone leader", set: second(func(o *options) *time.Duration { return &o.AloneDelay })},
+	{name: "power_timeout", kind: kindSecond, value: "seconds", fallback: "45", help: "Timeout of on, off and reboot, excluding delay; keep it below Pacemaker's stonith-timeout", set: second(func(o *options) *time.Duration { return &o.PowerTimeout })},
+	{name: "shell_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Timeout for a response from the daemon or a BMC", set: second(func(o *options) *time.Duration { return &o.ShellTimeout })},
+	{name: "login_timeout", kind: kindSecond, value: "seconds", fallback: "5", help: "Timeout for connecting to another node's daemon", set: second(func(o *options) *time.Duration { return &o.LoginTimeout })},
+	{name: "node_file", kind: kindString, value: "file", fallback: config.DefaultNodePath, help: "Path of the node file", set: func(o *options, v string) error { o.NodeFile = v; return nil }},
 	{name: "verbose", short: "v", kind: kindBoolean, help: "Show each step", set: boolean(func(o *options) *bool { return &o.Verbose })},
 	{name: "quiet", short: "q", kind: kindBoolean, help: "Print no errors", set: boolean(func(o *options) *bool { return &o.Quiet })},
 	{name: "version", short: "V", kind: kindBoolean, help: "Print the version and exit", set: boolean(func(o *options) *bool { return &o.Version })},
@@ -101,7 +101,7 @@ var table = []option{
 }
 
 // errUsage is returned for invalid arguments. The message says how to correct them.
-var errUsage = errors.New("wrong use")
+var errUsage = errors.New("invalid usage")
 
 func usage(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", errUsage, fmt.Sprintf(format, args...))
@@ -126,7 +126,7 @@ func setAction(o *options, value string) error {
 
 func setMethod(_ *options, value string) error {
 	if value != "onoff" {
-		return usage("method %q: only onoff can prove that a node was off; leave method away", value)
+		return usage("method %q: only onoff can prove that a node was off; omit method", value)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func second(field func(*options) *time.Duration) func(*options, string) error {
 	return func(o *options, value string) error {
 		n, err := strconv.ParseUint(strings.TrimSuffix(value, "s"), 10, 32)
 		if err != nil || n > maxSeconds {
-			return usage("%q is no number of seconds from 0 to %d", value, maxSeconds)
+			return usage("%q is not a number of seconds from 0 to %d", value, maxSeconds)
 		}
 		*field(o) = time.Duration(n) * time.Second
 		return nil
@@ -172,7 +172,7 @@ func checkNode(name core.NodeName) error {
 	const allowed = "abcdefghijklmnopqrstuvwxyz0123456789-"
 	isForbidden := func(c rune) bool { return !strings.ContainsRune(allowed, c) }
 	if len(name) > 63 || strings.ContainsFunc(string(name), isForbidden) {
-		return usage("%q is no node name of keepone's (lower case letters, digits, hyphens): give plug, or translate names with pcmk_host_map", name)
+		return usage("%q is not a valid keepone node name (lower case letters, digits, hyphens): give plug, or translate names with pcmk_host_map", name)
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func (o options) finish() (options, error) {
 	case ActionMonitor, ActionList, ActionListStatus, ActionMetadata, ActionValidateAll, ActionStart, ActionStop:
 	}
 	if o.PowerTimeout == 0 || o.ShellTimeout == 0 || o.LoginTimeout == 0 {
-		return o, usage("power_timeout, shell_timeout and login_timeout must be above 0: no answer is waited for without an end")
+		return o, usage("power_timeout, shell_timeout and login_timeout must be above 0: every wait needs a timeout")
 	}
 	return o, checkNode(o.Plug)
 }

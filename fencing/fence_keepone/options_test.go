@@ -49,7 +49,7 @@ func TestParseStdin(t *testing.T) {
 		"default needs one":   {text: "", says: "action reboot needs a node"},
 		"bad action":          {text: "action=explode\nplug=n1", says: `"explode" is not one of`},
 		"cycle":               {text: "action=reboot\nplug=n1\nmethod=cycle", says: "only onoff"},
-		"bad time":            {text: "action=off\nplug=n1\npower_timeout=soon", says: `option power_timeout: wrong use: "soon"`},
+		"bad time":            {text: "action=off\nplug=n1\npower_timeout=soon", says: `option power_timeout: invalid usage: "soon"`},
 		"endless":             {text: "action=off\nplug=n1\npower_timeout=0", says: "above 0"},
 		"negative":            {text: "action=off\nplug=n1\ndelay=-1", says: "from 0 to"},
 		"bad node":            {text: "action=off\nplug=../n1", says: "pcmk_host_map"},

@@ -24,7 +24,7 @@ import (
 func (a *agent) off(ctx context.Context) (pacemaker.Fenced, error) {
 	peers, err := a.openPeers()
 	if err != nil {
-		a.say("other nodes can't be asked: %v", err)
+		a.say("other nodes can't be contacted: %v", err)
 	} else {
 		defer peers.close()
 	}
@@ -196,7 +196,7 @@ func (a *agent) powerOff(ctx context.Context, settings fence.Settings) (pacemake
 			},
 		})
 		if !result.Confirmed {
-			return fmt.Errorf("power %s off alone: %s", a.Plug, result.Note)
+			return fmt.Errorf("power %s off without a leader: %s", a.Plug, result.Note)
 		}
 		return nil
 	})

@@ -34,7 +34,7 @@ func (p *Cluster) daemonProblems(by string) []report.Finding {
 	case p.CorosyncQuorate == nil:
 		list = append(list, report.Finding{
 			Kind:  "pacemaker",
-			Title: report.Fact("corosync on %s does not answer, so its quorum is not known", by),
+			Title: report.Fact("corosync on %s does not respond, so its quorum is not known", by),
 			Steps: []string{"on " + by + ": `systemctl status corosync`, `corosync-quorumtool -s`"},
 		})
 	case !*p.CorosyncQuorate:
@@ -48,7 +48,7 @@ func (p *Cluster) daemonProblems(by string) []report.Finding {
 	if p.Age < 0 || p.Problem != "" {
 		list = append(list, report.Finding{
 			Kind:  "pacemaker",
-			Title: report.Fact("Pacemaker on %s does not answer", by),
+			Title: report.Fact("Pacemaker on %s does not respond", by),
 			Cause: p.Problem,
 			Steps: []string{"on " + by + ": `systemctl status pacemaker`, `crm_mon -1`"},
 		})
@@ -72,7 +72,7 @@ func (p *Cluster) configurationProblems(maintenance bool) []report.Finding {
 	if p.MaintenanceMode {
 		command := "`pcs property set maintenance-mode=false`"
 		if maintenance {
-			command = "`keepone maintenance off`, which ends Pacemaker's maintenance mode too"
+			command = "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"
 		}
 		list = append(list, report.Finding{
 			Kind:   "maintenance",
@@ -93,7 +93,7 @@ func (p *Cluster) configurationProblems(maintenance bool) []report.Finding {
 		if !slices.ContainsFunc(p.Resources, func(r Resource) bool { return r.Agent == agent }) {
 			list = append(list, report.Finding{
 				Kind:  "setup",
-				Title: report.Fact("Pacemaker has no resource of %s", agent),
+				Title: report.Fact("Pacemaker has no resource for %s", agent),
 				Steps: []string{"`keepone pacemaker setup` prints the command that adds it. " + showsOthers},
 			})
 		}

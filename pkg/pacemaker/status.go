@@ -45,7 +45,7 @@ func problems(_ op.Snapshot, s report.Status, list *report.Problems) {
 		if core.NodeState(node.State) == core.NodeOnline && slices.ContainsFunc(p.Nodes, stopped) {
 			list.Report(report.RankMinor, report.Finding{
 				Kind: "pacemaker", Subject: report.AboutNode(node.Name),
-				Title: report.Fact("Pacemaker does not run on it, so it can't take a service"),
+				Title: report.Fact("Pacemaker does not run on it, so it can't run a service"),
 				Steps: []string{"on " + node.Name + ": `systemctl start corosync pacemaker`"},
 			})
 		}

@@ -62,7 +62,7 @@ func pacemakerSilent() op.Snapshot {
 // TestPacemakerMaintenanceAdvice: keepone's maintenance mode also ends Pacemaker's
 // maintenance-mode. Without it, Pacemaker's is ended with pcs.
 func TestPacemakerMaintenanceAdvice(t *testing.T) {
-	for own, want := range map[bool]string{false: "`pcs property set maintenance-mode=false`", true: "`keepone maintenance off`, which ends Pacemaker's maintenance mode too"} {
+	for own, want := range map[bool]string{false: "`pcs property set maintenance-mode=false`", true: "`keepone maintenance off`, which turns off Pacemaker's maintenance mode too"} {
 		snapshot := managed()
 		FactsOf.Of(snapshot.Facts.Extra).Maintenance, snapshot.State.Maintenance.On = true, own
 		if !slices.ContainsFunc(status(snapshot).Problems, func(p report.Problem) bool { return p.Next == "when the work is done: "+want }) {

@@ -1,6 +1,6 @@
 <?xml version="1.0" ?>
 <resource-agent name="fence_keepone" shortdesc="Fence agent for nodes of a keepone cluster">
-<longdesc>fence_keepone has keepone fence a node: one order, committed by the cluster, however often it is asked. It says success only when the node is proven harmless as a whole: its BMC reads off twice, it came back as another instance, or an operator vouched for it. Without the daemon of this node it asks the other nodes&#39; daemons; without a keepone leader it powers the node off itself, if corosync is quorate here.</longdesc>
+<longdesc>fence_keepone requests that keepone fence a node. The cluster commits one fence, however often the agent is called. The agent reports success only with a proof for the whole node: the BMC reports twice that the power is off, the node has rebooted, or an operator has confirmed the fence. If keeponed is not running on this node, the agent contacts the other nodes. Without a keepone leader the agent powers the node off itself, if corosync is quorate on this node.</longdesc>
 <vendor-url>https://github.com/keepone-ha/keepone</vendor-url>
 <parameters>
 	<parameter name="action" unique="0" required="1">
@@ -11,7 +11,7 @@
 	<parameter name="plug" unique="0" required="0" obsoletes="port">
 		<getopt mixed="-n, --plug=[node]" />
 		<content type="string" />
-		<shortdesc lang="en">Name of the node, as the cluster document has it</shortdesc>
+		<shortdesc lang="en">Name of the node in the cluster document</shortdesc>
 	</parameter>
 	<parameter name="port" unique="0" required="0" deprecated="1">
 		<getopt mixed="--port=[node]" />
@@ -28,37 +28,37 @@
 		<content type="select" default="onoff">
 			<option value="onoff" />
 		</content>
-		<shortdesc lang="en">Method to fence: off is proven before on, never a power cycle</shortdesc>
+		<shortdesc lang="en">Fencing method: the power-off is proven before the power-on, never a power cycle</shortdesc>
 	</parameter>
 	<parameter name="delay" unique="0" required="0">
 		<getopt mixed="-d, --delay=[seconds]" />
 		<content type="second" default="0" />
-		<shortdesc lang="en">Wait so long before off and reboot</shortdesc>
+		<shortdesc lang="en">Delay before off and reboot</shortdesc>
 	</parameter>
 	<parameter name="alone_delay" unique="0" required="0">
 		<getopt mixed="--alone-delay=[seconds]" />
 		<content type="second" default="5" />
-		<shortdesc lang="en">Wait so long besides before a node is powered off without a keepone leader</shortdesc>
+		<shortdesc lang="en">Additional delay before a node is powered off without a keepone leader</shortdesc>
 	</parameter>
 	<parameter name="power_timeout" unique="0" required="0">
 		<getopt mixed="--power-timeout=[seconds]" />
 		<content type="second" default="45" />
-		<shortdesc lang="en">Bound of on, off and reboot, without delay; keep it below Pacemaker&#39;s stonith-timeout</shortdesc>
+		<shortdesc lang="en">Timeout of on, off and reboot, excluding delay; keep it below Pacemaker&#39;s stonith-timeout</shortdesc>
 	</parameter>
 	<parameter name="shell_timeout" unique="0" required="0">
 		<getopt mixed="--shell-timeout=[seconds]" />
 		<content type="second" default="5" />
-		<shortdesc lang="en">Bound of an answer of the daemon or a BMC</shortdesc>
+		<shortdesc lang="en">Timeout for a response from the daemon or a BMC</shortdesc>
 	</parameter>
 	<parameter name="login_timeout" unique="0" required="0">
 		<getopt mixed="--login-timeout=[seconds]" />
 		<content type="second" default="5" />
-		<shortdesc lang="en">Bound of reaching another node&#39;s daemon</shortdesc>
+		<shortdesc lang="en">Timeout for connecting to another node&#39;s daemon</shortdesc>
 	</parameter>
 	<parameter name="node_file" unique="0" required="0">
 		<getopt mixed="--node-file=[file]" />
 		<content type="string" default="/etc/keepone/node.toml" />
-		<shortdesc lang="en">This node&#39;s file</shortdesc>
+		<shortdesc lang="en">Path of the node file</shortdesc>
 	</parameter>
 	<parameter name="verbose" unique="0" required="0">
 		<getopt mixed="-v, --verbose" />

@@ -18,7 +18,7 @@ func errNotCurrent() error {
 func MayClaim(spec core.Spec, ask pacemaker.Claim) error {
 	switch {
 	case spec.Manager != core.ManagerPacemaker:
-		return api.Refuse(`the cluster document has manager = %q, so keepone starts the services by itself and Pacemaker can't: see docs/pacemaker.md to change it`, spec.Manager)
+		return api.Refuse(`the cluster document has manager = %q, so keepone starts the services itself and Pacemaker can't: see docs/pacemaker.md to change it`, spec.Manager)
 	case spec.Service(ask.Service) == nil:
 		return api.Refuse("the cluster document has no service %q", ask.Service)
 	case ask.Stage != core.StageRunning && ask.Stage != core.StagePromoted:
@@ -73,28 +73,28 @@ func (n *Node) claimMet(state core.State, ask pacemaker.Claim) (met bool, text s
 	case !ours && node.State == core.NodeFenced && node.BootID == n.BootID:
 		return false, "", api.Refuse("this node counts as fenced (%s): reboot it, then it can run services again", node.Reason)
 	case !ours && !state.Spec.MayHold(n.Name, ask.Service): // the document may have changed since the claim began
-		return false, "", api.Refuse("this node is not eligible for %s by the cluster document", ask.Service)
+		return false, "", api.Refuse("this node is not eligible for %s according to the cluster document", ask.Service)
 	case !ours && node.Standby: // a drain can commit after Pacemaker has scheduled the start
 		return false, "", api.Refuse("this node is drained: run `keepone undrain %s` to allow services on it", n.Name)
 	case !ours && n.hasOutdatedVolume(g, ask):
 		return false, "", api.Refuse("%s has moved to %s, so its container can't start on the volume that is still mapped here", ask.Service, g.Node)
 	case g == nil && state.Maintenance.On:
-		return false, "waiting for the grant: maintenance mode is on, so no service is granted until it ends", nil
+		return false, "waiting for permission to start: maintenance mode is on, so no service starts until it is turned off", nil
 	case g == nil && service.Blocked != "":
-		return false, "waiting for the grant: " + service.Blocked, nil
+		return false, "waiting for permission to start: " + service.Blocked, nil
 	case g == nil:
-		return false, "waiting for the grant", nil
+		return false, "waiting for permission to start", nil
 	case !ours:
-		return false, fmt.Sprintf("waiting for the grant: %s still has it (%s)", g.Node, g.Phase), nil
+		return false, fmt.Sprintf("waiting for permission to start: %s still holds the service (%s)", g.Node, g.Phase), nil
 	case g.Phase == core.PhaseFailed && !g.Staged && n.present(*g, ask):
 		// The start failed before this claim. A restart of keeponed interrupted the earlier claim, and the agent
 		// has repeated it.
 		return false, "", api.Refuse("%s", lastFailure(state, ask.Service, n.Name).Reason)
 	case g.Phase != core.PhaseRunning && (g.Phase != core.PhasePromoted || ask.Stage != core.StagePromoted):
-		return false, fmt.Sprintf("granted at epoch %d, %s", g.Epoch, g.Phase), nil
+		return false, fmt.Sprintf("assigned to this node (epoch %d, %s)", g.Epoch, g.Phase), nil
 	}
 	if !n.present(*g, ask) {
-		return false, fmt.Sprintf("waiting until the stop of epoch %d has ended here", g.Epoch), nil
+		return false, fmt.Sprintf("waiting for the previous stop on this node to finish (epoch %d)", g.Epoch), nil
 	}
 	return true, "", nil
 }

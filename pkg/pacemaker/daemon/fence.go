@@ -108,7 +108,7 @@ func (f Fencing) clientProof(ctx context.Context, state core.State, r core.Reque
 	if reason != "" {
 		text += "; " + reason
 	}
-	return pacemaker.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient, Text: text + "; that is enough by client_scope"}, true
+	return pacemaker.Fenced{Proof: core.ProofStorage, Scope: core.ScopeClient, Text: text + "; that is enough because client_scope is enabled"}, true
 }
 
 // clientScopeNote says why a fence of client scope is not enough. It is empty if there is no such

@@ -170,7 +170,7 @@ func TestSetByAnyMember(t *testing.T) {
 func TestOnlyTheLeaderSets(t *testing.T) {
 	m := newMaintained()
 	b := m.maintenance("b")
-	if err := b.Serve(t.Context(), "c", SetMode{On: true}); err == nil || !strings.Contains(err.Error(), "c does not lead") || len(m.did) > 0 {
+	if err := b.Serve(t.Context(), "c", SetMode{On: true}); err == nil || !strings.Contains(err.Error(), "c is not the leader") || len(m.did) > 0 {
 		t.Errorf("%v, did %q", err, m.did)
 	}
 	if err := b.Serve(t.Context(), "a", SetMode{On: true}); err != nil || !slices.Equal(m.did, []string{"true"}) {

@@ -250,7 +250,7 @@ func (m *Monitor) FactsFromHere(leaders *pacemaker.Facts, spec core.Spec) *pacem
 // start.
 func (m *Monitor) ClientScopeEnough(ctx context.Context, spec core.Spec, node core.NodeName) (enough bool, reason string) {
 	if !spec.ClientScope {
-		return false, "the cluster document does not have client_scope = true in [pacemaker]"
+		return false, "the cluster document does not set client_scope = true in [pacemaker]"
 	}
 	if name := spec.ServiceRefusingClientScope(); name != "" {
 		return false, fmt.Sprintf("the fencing policy of %s does not accept a storage proof alone", name)

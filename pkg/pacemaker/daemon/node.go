@@ -142,9 +142,9 @@ func (n *Node) Health(ctx context.Context) pacemaker.Health {
 	case state.Cluster == "":
 		h.Healthy, h.Reason = false, "this node does not know its cluster yet, so no service can start here: see `keepone status`"
 	case n.Daemon.GuardAnswers(ctx) != nil:
-		h.Healthy, h.Reason = false, "keepone-guard does not answer, so no service can start here: see `systemctl status keepone-guard`"
+		h.Healthy, h.Reason = false, "keepone-guard does not respond, so no service can start here: see `systemctl status keepone-guard`"
 	case !h.Quorum:
-		h.Reason = "no leader with a quorum answers: running services continue, none can start"
+		h.Reason = "no leader with a quorum responds: running services continue, none can start"
 	}
 	return h
 }

@@ -127,15 +127,15 @@ func TestClaimMet(t *testing.T) {
 		on   bool // maintenance
 		text string
 	}{
-		"no grant":       {core.Service{}, false, "waiting for the grant"},
-		"blocked":        {core.Service{Blocked: "a: standby"}, false, "waiting for the grant: a: standby"},
-		"in maintenance": {core.Service{Blocked: "a: standby"}, true, "waiting for the grant: maintenance mode is on, so no service is granted until it ends"},
-		"another's":      {core.Service{Grant: &core.Grant{Node: "b", BootID: "boot/b1", Phase: core.PhaseRunning}}, false, "waiting for the grant: b still has it (running)"},
-		"another boot's": {core.Service{Grant: &core.Grant{Node: "a", BootID: "boot/a0", Phase: core.PhaseRunning}}, false, "waiting for the grant: a still has it (running)"},
-		"starting":       {core.Service{Grant: grant(core.PhaseStarting)}, false, "granted at epoch 5, starting"},
-		"promoted":       {core.Service{Grant: grant(core.PhasePromoted)}, false, "granted at epoch 5, promoted"},
-		"releasing":      {core.Service{Grant: grant(core.PhaseReleasing)}, false, "granted at epoch 5, releasing"},
-		"not here":       {core.Service{Grant: grant(core.PhaseRunning)}, false, "waiting until the stop of epoch 5 has ended here"},
+		"no grant":       {core.Service{}, false, "waiting for permission to start"},
+		"blocked":        {core.Service{Blocked: "a: standby"}, false, "waiting for permission to start: a: standby"},
+		"in maintenance": {core.Service{Blocked: "a: standby"}, true, "waiting for permission to start: maintenance mode is on, so no service starts until it is turned off"},
+		"another's":      {core.Service{Grant: &core.Grant{Node: "b", BootID: "boot/b1", Phase: core.PhaseRunning}}, false, "waiting for permission to start: b still holds the service (running)"},
+		"another boot's": {core.Service{Grant: &core.Grant{Node: "a", BootID: "boot/a0", Phase: core.PhaseRunning}}, false, "waiting for permission to start: a still holds the service (running)"},
+		"starting":       {core.Service{Grant: grant(core.PhaseStarting)}, false, "assigned to this node (epoch 5, starting)"},
+		"promoted":       {core.Service{Grant: grant(core.PhasePromoted)}, false, "assigned to this node (epoch 5, promoted)"},
+		"releasing":      {core.Service{Grant: grant(core.PhaseReleasing)}, false, "assigned to this node (epoch 5, releasing)"},
+		"not here":       {core.Service{Grant: grant(core.PhaseRunning)}, false, "waiting for the previous stop on this node to finish (epoch 5)"},
 	} {
 		n, _ := standing(t, nil)
 		s := core.State{
@@ -167,7 +167,7 @@ func TestHopelessClaim(t *testing.T) {
 	}{
 		"counts as fenced":                 {boot: "boot/a1", words: "reboot it"},
 		"an earlier boot was fenced":       {boot: "boot/a0"},
-		"excluded by the document since":   {nodes: []core.NodeName{"b"}, words: "not eligible for one by the cluster document"},
+		"excluded by the document since":   {nodes: []core.NodeName{"b"}, words: "not eligible for one according to the cluster document"},
 		"excluded, and it holds the grant": {nodes: []core.NodeName{"b"}, grant: &staged},
 		"failed before the claim":          {grant: &failed, words: "the container ended"},
 		"failed, and stopped since":        {grant: &failed, then: func(run string) error { return release.WriteTombstone(run, "one", 5, 1, "stopped") }},

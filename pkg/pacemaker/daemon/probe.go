@@ -35,7 +35,7 @@ func (n *Node) Probe(ctx context.Context, ask pacemaker.Probe) (pacemaker.Probed
 // would stop the service.
 func probed(ctx context.Context, service core.ServiceName, reason string) (pacemaker.Probed, error) {
 	if err := ctx.Err(); err != nil {
-		return pacemaker.Probed{}, fmt.Errorf("probe %s: cut short: %w", service, err)
+		return pacemaker.Probed{}, fmt.Errorf("probe %s: interrupted: %w", service, err)
 	}
 	return pacemaker.Probed{OK: reason == "", Reason: reason}, nil
 }

@@ -112,7 +112,7 @@ func (p *Publisher) Change(ask pacemaker.Publish) error {
 		err = p.store.Save(text)
 	}
 	if err != nil {
-		return fmt.Errorf("save what to publish: %w", err)
+		return fmt.Errorf("save the attributes to publish: %w", err)
 	}
 	last := p.wanted
 	p.wanted, p.damaged = next, false

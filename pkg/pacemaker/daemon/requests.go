@@ -131,9 +131,9 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 	g := state.Services[r.Service].Grant
 	switch {
 	case g == nil:
-		return op.Answer{}, api.Refuse("%s runs on no node now, so it can't move: `crm_mon -1` shows what Pacemaker does with it", r.Service)
+		return op.Answer{}, api.Refuse("%s is not running on any node, so it can't move: `crm_mon -1` shows what Pacemaker does with it", r.Service)
 	case g.Node == r.Node:
-		return op.Answer{}, api.Refuse("%s is on %s already", r.Service, g.Node)
+		return op.Answer{}, api.Refuse("%s is already on %s", r.Service, g.Node)
 	}
 	to, err := r.destination(ctx, state, g.Node)
 	if err != nil {
@@ -148,7 +148,7 @@ func (r request) switchover(ctx context.Context, state core.State) (op.Answer, e
 		return op.Answer{}, err
 	}
 	return r.finish(ctx, func(ctx context.Context, r request) (op.Answer, error) {
-		answer, err := r.await(ctx, fmt.Sprintf("%s answers on %s", r.Service, to), func(s core.State) bool {
+		answer, err := r.await(ctx, fmt.Sprintf("%s responds on %s", r.Service, to), func(s core.State) bool {
 			g := s.Services[r.Service].Grant
 			return g != nil && g.Node == to && g.Phase == core.PhaseRunning
 		})
@@ -169,7 +169,7 @@ func (r request) destination(ctx context.Context, state core.State, from core.No
 	eligible := core.Eligibilities(state, seen.View, r.Server.Cluster.Now())[r.Service]
 	if to := r.Node; to != "" {
 		if !eligible[to].OK {
-			return "", api.Refuse("%s can't take %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
+			return "", api.Refuse("%s can't run %s: %s", to, r.Service, cmp.Or(eligible[to].Reason, "it is not a member of the cluster"))
 		}
 		return to, nil
 	}
@@ -180,7 +180,7 @@ func (r request) destination(ctx context.Context, state core.State, from core.No
 		}
 	}
 	if len(names) == 0 {
-		return "", api.Refuse("no other node can take %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
+		return "", api.Refuse("no other node can run %s now, so it stays on %s: `keepone status` shows why", r.Service, from)
 	}
 	return slices.MinFunc(names, func(a, b core.NodeName) int {
 		return cmp.Or(cmp.Compare(eligible[b].Score, eligible[a].Score), cmp.Compare(a, b))
@@ -201,7 +201,7 @@ func (r request) stop(ctx context.Context) (op.Answer, error) {
 	if err := r.crm.Enable(ctx, resource.Resource, false); err != nil {
 		return op.Answer{}, err
 	}
-	return r.await(ctx, fmt.Sprintf("%s is stopped and vacated", r.Service), func(s core.State) bool { return s.Services[r.Service].Grant == nil })
+	return r.await(ctx, fmt.Sprintf("%s is stopped and its volume is released", r.Service), func(s core.State) bool { return s.Services[r.Service].Grant == nil })
 }
 
 // start enables the service's resource, and waits until the service responds. If keepone itself keeps the service
@@ -219,7 +219,7 @@ func (r request) start(ctx context.Context, state core.State) (op.Answer, error)
 	if err := r.enable(ctx); err != nil {
 		return op.Answer{}, err
 	}
-	return r.await(ctx, fmt.Sprintf("%s answers", r.Service), r.running)
+	return r.await(ctx, fmt.Sprintf("%s responds", r.Service), r.running)
 }
 
 func (r request) enable(ctx context.Context) error {
@@ -258,7 +258,7 @@ func (r request) restart(ctx context.Context, state core.State) (op.Answer, erro
 		if err != nil || answer.State != core.RequestDone {
 			return answer, err
 		}
-		return r.await(ctx, fmt.Sprintf("%s answers again", r.Service), r.running)
+		return r.await(ctx, fmt.Sprintf("%s responds again", r.Service), r.running)
 	})
 }
 
@@ -378,7 +378,9 @@ func (r request) finish(ctx context.Context, rest func(context.Context, request)
 	return answer, err
 }
 
-func ordered() op.Answer { return op.Answer{State: core.RequestDone, Text: "Pacemaker has its orders"} }
+func ordered() op.Answer {
+	return op.Answer{State: core.RequestDone, Text: "the request was passed to Pacemaker"}
+}
 
 // await watches State until done returns true. After a timeout Pacemaker still continues its work.
 func (r request) await(ctx context.Context, text string, done func(core.State) bool) (op.Answer, error) {

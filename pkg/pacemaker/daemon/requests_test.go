@@ -175,21 +175,21 @@ func TestWithPacemaker(t *testing.T) {
 	}{
 		"switchover": {
 			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c"},
-			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "one answers on c",
+			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "one responds on c",
 		},
 		"switchover to the best node": {
 			ask: op.Request{Kind: core.RequestSwitchover, Service: "one"},
-			did: []string{"move rbd-one-clone to b", "clear rbd-one-clone from b"}, answer: "one answers on b",
+			did: []string{"move rbd-one-clone to b", "clear rbd-one-clone from b"}, answer: "one responds on b",
 		},
 		"switchover without waiting": {
 			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "c", NoWait: true},
-			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "Pacemaker has its orders",
+			did: []string{"move rbd-one-clone to c", "clear rbd-one-clone from c"}, answer: "the request was passed to Pacemaker",
 		},
 		"switchover to its holder": {
 			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "a"}, answer: "one is on a: nothing to do",
 		},
 		"switchover to a stranger": {
-			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "x"}, err: "x can't take one: it is not a member",
+			ask: op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "x"}, err: "x can't run one: it is not a member",
 		},
 		"switchover of no service": {
 			ask: op.Request{Kind: core.RequestSwitchover, Service: "two"}, err: `no service "two"`,
@@ -213,15 +213,15 @@ func TestWithPacemaker(t *testing.T) {
 			ask:    op.Request{Kind: core.RequestSwitchover, Service: "one", Node: "b"}, err: "keepone maintenance off",
 		},
 		"stop": {
-			ask: op.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"enable rbd-one-clone false"}, answer: "one is stopped and vacated",
+			ask: op.Request{Kind: core.RequestStop, Service: "one"}, did: []string{"enable rbd-one-clone false"}, answer: "one is stopped and its volume is released",
 		},
 		"start": {
 			before: func(m *managed) { m.move("") },
-			ask:    op.Request{Kind: core.RequestStart, Service: "one"}, did: []string{"enable rbd-one-clone true"}, answer: "one answers",
+			ask:    op.Request{Kind: core.RequestStart, Service: "one"}, did: []string{"enable rbd-one-clone true"}, answer: "one responds",
 		},
 		"restart": {
 			ask: op.Request{Kind: core.RequestRestart, Service: "one"},
-			did: []string{"enable container-one false", "enable container-one true"}, answer: "one answers again",
+			did: []string{"enable container-one false", "enable container-one true"}, answer: "one responds again",
 		},
 		"restart that Pacemaker refuses": {
 			before: func(m *managed) { m.fails["enable container-one false"] = failed },

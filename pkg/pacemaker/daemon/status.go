@@ -102,7 +102,7 @@ func resourceOf(s crm.Status, service core.ServiceName) (crm.Role, error) {
 func waitsForFence(s crm.Status) error {
 	for _, n := range s.Nodes {
 		if n.Unclean {
-			return api.Refuse("Pacemaker waits until %[1]s is fenced and starts no service before: `keepone fence list` shows the fence. "+
+			return api.Refuse("Pacemaker waits until %[1]s is fenced and starts no service until then: `keepone fence list` shows the fence. "+
 				"If %[1]s is certainly off, run `keepone fence confirm %[1]s` and `stonith_admin --confirm %[2]s`", n.Name, n.Host)
 		}
 	}

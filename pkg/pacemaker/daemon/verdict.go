@@ -67,7 +67,7 @@ func (s *Verdicts) All(now boottime.Time, state core.State, self core.NodeName, 
 		case holds:
 			eligible = state.HolderEligibility(spec.Name)
 		default:
-			eligible = core.Eligibility{Reason: "no leader answers this node, so it can take no service"}
+			eligible = core.Eligibility{Reason: "no leader responds to this node, so it can't run any service"}
 		}
 		all[spec.Name] = eligible
 	}

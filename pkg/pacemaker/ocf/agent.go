@@ -106,7 +106,7 @@ func (a *Agent) do(ctx context.Context, action Action, env Env) (Code, error) {
 		case action.Verb != Stop && action.Verb != Demote:
 			return ErrConfigured, err
 		case nameless:
-			call.Note("%v; nothing was ever started so", err)
+			call.Note("%v; nothing was ever started with these parameters", err)
 			return Success, nil
 		}
 		call.Note("%v; continuing without it", err) // I7: the parameter was changed while the resource ran

@@ -36,7 +36,7 @@ func (*Text) Type() string { return "string" }
 // Set takes the text.
 func (v *Text) Set(text string) error {
 	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' }) {
-		return errors.New("holds a control character")
+		return errors.New("contains a control character")
 	}
 	*v = Text(text)
 	return nil
@@ -51,7 +51,7 @@ func (*Name) Type() string { return "string" }
 // Set takes the name.
 func (v *Name) Set(text string) error {
 	if strings.HasPrefix(text, ".") || strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r == '/' }) {
-		return errors.New("is no name: no slash, no blank, no leading dot")
+		return errors.New("is not a valid name: no slash, no space, no leading dot")
 	}
 	*v = Name(text)
 	return nil
@@ -70,7 +70,7 @@ func (v *Path) Set(text string) error {
 		return nil
 	}
 	if !filepath.IsAbs(text) || strings.ContainsRune(text, 0) {
-		return errors.New("is no absolute path")
+		return errors.New("is not an absolute path")
 	}
 	*v = Path(filepath.Clean(text))
 	return nil
@@ -88,7 +88,7 @@ func (*Choice) Type() string { return "string" }
 // Set takes the word.
 func (v *Choice) Set(text string) error {
 	if !slices.Contains(v.Of, text) {
-		return fmt.Errorf("is none of: %s", strings.Join(v.Of, ", "))
+		return fmt.Errorf("is not one of: %s", strings.Join(v.Of, ", "))
 	}
 	v.Word = text
 	return nil
@@ -105,7 +105,7 @@ func (v *Seconds) Set(text string) error {
 	const most = 24 * 60 * 60
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 || n > most {
-		return fmt.Errorf("is no number of seconds from 0 to %d", most)
+		return fmt.Errorf("is not a number of seconds from 0 to %d", most)
 	}
 	*v = Seconds(time.Duration(n) * time.Second)
 	return nil
@@ -122,7 +122,7 @@ func (v *Count) Set(text string) error {
 	const most = 1000
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 || n > most {
-		return fmt.Errorf("is no number from 1 to %d", most)
+		return fmt.Errorf("is not a number from 1 to %d", most)
 	}
 	*v = Count(n)
 	return nil

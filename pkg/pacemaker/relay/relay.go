@@ -25,10 +25,10 @@ const (
 // Errors of a relay.
 var (
 	ErrNoLeader   = errors.New("no keepone leader was found through any node")
-	ErrWrongScope = errors.New("the answer proves nothing")
-	ErrDeaf       = errors.New("keeponed on this node does not answer within shell_timeout")
+	ErrWrongScope = errors.New("the response is not a proof")
+	ErrDeaf       = errors.New("keeponed on this node does not respond within shell_timeout")
 	// ErrNotAlone is returned when the agent must not power off a node without the cluster.
-	ErrNotAlone = errors.New("not powering it off alone")
+	ErrNotAlone = errors.New("not powering it off without a keepone leader")
 )
 
 // Relay is one request to fence a node.
@@ -62,7 +62,7 @@ func (r Relay) Off(ctx context.Context) (pacemaker.Fenced, error) {
 		case led:
 			last = clock.Now(ctx)
 		case r.NoSettings != nil:
-			return pacemaker.Fenced{}, fmt.Errorf("%w; and alone nothing can be done: %w", err, r.NoSettings)
+			return pacemaker.Fenced{}, fmt.Errorf("%w; and this node can't fence without a leader: %w", err, r.NoSettings)
 		case clock.Now(ctx).Sub(last) >= patience:
 			return r.alone(ctx)
 		}
@@ -81,9 +81,9 @@ func (r Relay) alone(ctx context.Context) (pacemaker.Fenced, error) {
 	if err := r.mayPowerOff(ctx); err != nil {
 		return pacemaker.Fenced{}, err
 	}
-	r.Say("no leader for %s, corosync is quorate: powering %s off alone in %s", 2*Elections*r.Election, r.Target, r.AloneDelay)
+	r.Say("no leader for %s, corosync is quorate: powering %s off without a leader in %s", 2*Elections*r.Election, r.Target, r.AloneDelay)
 	if err := clock.Pause(ctx, r.AloneDelay); err != nil {
-		return pacemaker.Fenced{}, fmt.Errorf("%w: power_timeout (%s) ended before alone_delay did: %w", ErrNotAlone, r.PowerTimeout, err)
+		return pacemaker.Fenced{}, fmt.Errorf("%w: power_timeout (%s) expired before alone_delay: %w", ErrNotAlone, r.PowerTimeout, err)
 	}
 	// During the delay another partition may have lost the race, or keepone may have elected a leader.
 	if fenced, led, err := r.Ask(ctx); led || !NoAnswer(err) {
@@ -123,7 +123,7 @@ func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, er
 	led = api.CodeOf(err) == api.CodeUnknown // the request was sent, so a leader may have accepted it
 	for _, name := range d.Led(ctx) {
 		led = true
-		d.Say("asking through %s", name)
+		d.Say("sending the request through %s", name)
 		var answer pacemaker.Fenced
 		if answer, err = d.Through(ctx, name); !NoAnswer(err) {
 			return checked(answer, err)
@@ -140,7 +140,7 @@ func (d Daemons) Ask(ctx context.Context) (fenced pacemaker.Fenced, led bool, er
 // error if that is not enough.
 func checked(fenced pacemaker.Fenced, err error) (pacemaker.Fenced, bool, error) {
 	if err == nil && fenced.Scope != core.ScopeNode && fenced.Scope != core.ScopeClient {
-		err = fmt.Errorf("%w: the answer names scope %q", ErrWrongScope, fenced.Scope)
+		err = fmt.Errorf("%w: its scope is %q", ErrWrongScope, fenced.Scope)
 	}
 	return fenced, true, err
 }

@@ -108,7 +108,7 @@ func (d *differ) values(what string, want, have []Set) {
 			case p.Name == hostList && sameNode(got, p.Value):
 			case p.Name == mountOptions:
 				if lacks := lacking(got, p.Value); lacks != "" {
-					d.say("%s %s is %s: it must have %s as well", what, p.Name, got, lacks)
+					d.say("%s %s is %s: it must contain %s as well", what, p.Name, got, lacks)
 				}
 			case !same(got, p.Value):
 				d.say("%s %s is %s: it must be %s", what, p.Name, got, p.Value)
@@ -219,7 +219,7 @@ func (d *differ) group(want Group) {
 	for _, id := range wanted {
 		i := slices.Index(rest, id)
 		if i < 0 {
-			d.say("group %s holds %s: it must hold %s, in this order", want.ID, strings.Join(members, ", "), strings.Join(wanted, ", "))
+			d.say("group %s contains %s: it must contain %s, in this order", want.ID, strings.Join(members, ", "), strings.Join(wanted, ", "))
 			return
 		}
 		rest = rest[i+1:]
@@ -233,7 +233,7 @@ func (d *differ) clone(want Clone) {
 		d.say("clone %s of %s is missing", want.ID, want.Primitive.ID)
 		return
 	case have.Primitive.ID != want.Primitive.ID:
-		d.say("clone %s is of %s: it must be of %s", want.ID, dash(have.Primitive.ID), want.Primitive.ID)
+		d.say("clone %s contains %s: it must contain %s", want.ID, dash(have.Primitive.ID), want.Primitive.ID)
 	}
 	d.values("clone "+want.ID+": option", want.Meta, have.Meta)
 }

@@ -68,7 +68,7 @@ func TestDiffers(t *testing.T) {
 			"resource container-one: parameter service is two: it must be one",
 		}},
 		{"a file system that forgets deletions", []string{`data_err=abort,noatime,dirsync"`, `data_err=abort,noatime"`}, []string{
-			"resource fs-one: parameter options is errors=remount-ro,data_err=abort,noatime: it must have dirsync as well",
+			"resource fs-one: parameter options is errors=remount-ro,data_err=abort,noatime: it must contain dirsync as well",
 		}},
 		{"more mount options, in another order", []string{`"errors=remount-ro,data_err=abort,noatime,dirsync"`, `"dirsync,nodev,noatime,data_err=abort,errors=remount-ro"`}, nil},
 		{"a property", []string{`name="stonith-enabled" value="true"`, `name="stonith-enabled" value="false"`}, []string{

@@ -109,7 +109,7 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	case a.gone(seen):
 		return ocf.NotRunning, nil
 	default:
-		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the container of %s does not run, and is not stopped either: %s", a.name(), seen.Words())
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the container of %s is neither running nor completely stopped: %s", a.name(), seen.Words())
 	}
 	if c.Depth < pacemaker.DepthVolume {
 		return ocf.Success, nil
@@ -132,9 +132,9 @@ func (a *agent) deep(ctx context.Context, n node.Node, seen node.Seen, depth int
 	p, answered := n.Probe(ctx, a.name(), min(depth, pacemaker.DepthProbes))
 	switch {
 	case answered && !p.OK:
-		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "%s is not well: %s", a.name(), p.Reason)
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "%s is unhealthy: %s", a.name(), p.Reason)
 	case !answered && (!seen.Facts.MapperAlive || !seen.Facts.Mounted):
-		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the volume of %s went away below it: %s", a.name(), seen.Words())
+		return ocf.ErrGeneric, ocf.Fail(ocf.ErrGeneric, "the volume of %s disappeared while the container was running: %s", a.name(), seen.Words())
 	}
 	return ocf.Success, nil
 }

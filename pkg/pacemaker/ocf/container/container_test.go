@@ -112,7 +112,7 @@ func TestMonitor(t *testing.T) {
 		"level 20":                  {facts: alive, depth: "20", probed: pacemaker.Probed{Reason: "oned does not answer"}, code: ocf.ErrGeneric, reason: "oned"},
 		"level 20, well":            {facts: alive, depth: "20", probed: pacemaker.Probed{OK: true}, code: ocf.Success},
 		"no daemon":                 {facts: alive, depth: "20", mute: errors.New("gone"), code: ocf.Success},
-		"no daemon, no mount":       {facts: lostVolume, depth: "10", mute: errors.New("gone"), code: ocf.ErrGeneric, reason: "went away"},
+		"no daemon, no mount":       {facts: lostVolume, depth: "10", mute: errors.New("gone"), code: ocf.ErrGeneric, reason: "disappeared"},
 		"no daemon, no mount, 0":    {facts: lostVolume, code: ocf.Success},
 		"nothing":                   {code: ocf.NotRunning},
 		"container ended":           {facts: volume, code: ocf.ErrGeneric, reason: "container gone, processes gone, mount there"},
@@ -302,13 +302,13 @@ func TestAttemptsPauseForTheBackoff(t *testing.T) {
 
 func TestParameters(t *testing.T) {
 	w := nodetest.New(t)
-	expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, "none of: whole, container", "", "OCF_RESKEY_mode=half")
-	expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, "no number from 1", "", "OCF_RESKEY_attempts=0")
+	expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, "not one of: whole, container", "", "OCF_RESKEY_mode=half")
+	expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, "not a number from 1", "", "OCF_RESKEY_attempts=0")
 	expect(t, w, ocf.Monitor, ocf.ErrConfigured, "service is missing", "", "OCF_RESKEY_service=")
 	// The probes on every node before the first start. Pacemaker stops whatever they can't exclude,
 	// and fences a node whose stop fails.
 	probe := "OCF_RESKEY_CRM_meta_interval=0"
-	expect(t, w, ocf.Monitor, ocf.ErrInstalled, "none of: whole, container", "", "OCF_RESKEY_mode=half", probe)
+	expect(t, w, ocf.Monitor, ocf.ErrInstalled, "not one of: whole, container", "", "OCF_RESKEY_mode=half", probe)
 	expect(t, w, ocf.Monitor, ocf.ErrInstalled, "service is missing", "", "OCF_RESKEY_service=", probe)
 	expect(t, w, ocf.Stop, ocf.Success, "", "", "OCF_RESKEY_service=")
 	w.Activate(t)

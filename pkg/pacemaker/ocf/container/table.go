@@ -12,10 +12,10 @@ import (
 const long = `
 Runs the container of a keepone service.
 
-With mode=whole this resource has everything: lock, mapping, mount and container. With mode=container the volume is
-mapped by the promoted resource ocf:keepone:rbd and mounted by ocf:heartbeat:Filesystem. It stays after a stop.
+With mode=whole this resource manages everything: lock, mapping, mount and container. With mode=container the volume is
+mapped by the promoted resource ocf:keepone:rbd and mounted by ocf:heartbeat:Filesystem. It stays mounted after a stop.
 
-A start needs a grant from keepone. A stop needs neither keeponed nor quorum nor Ceph, and succeeds only when no process
+A start needs keepone's permission. A stop needs neither keeponed nor quorum nor Ceph, and succeeds only when no process
 of the service can run. The cluster document must have manager = "pacemaker".
 
 Monitors by OCF_CHECK_LEVEL: 0 checks that the container's init runs, 10 also the volume, 20 also the front-end's
@@ -60,7 +60,7 @@ func New(open func(runDir, socket string) node.Node) *ocf.Agent {
 			{
 				Name: "mode", Default: modeWhole, Value: &a.mode,
 				Short: "whole or container",
-				Long:  "whole: this resource has lock, mapping, mount and container. container: other resources map and mount the volume first.",
+				Long:  "whole: this resource manages the lock, mapping, mount and container. container: other resources map and mount the volume first.",
 			},
 			{
 				Name: "attempts", Default: "1", Value: &a.attempts,

@@ -11,7 +11,7 @@ import (
 const long = `
 Tells Pacemaker on which nodes keepone can run its services. It runs as an anonymous clone. systemd runs keeponed itself.
 
-Started: keeponed is healthy and its leader answers. For each service it publishes the node attribute keepone-SERVICE. A
+Started: keeponed is healthy and its leader responds. For each service it publishes the node attribute keepone-SERVICE. A
 location rule lets the service start where this attribute allows it. If keeponed is dead, the monitor fails and the attributes
 of services that do not run here are deleted. Running services continue. Order services after this clone with kind=Optional:
 a restart of keeponed is no reason to restart them.

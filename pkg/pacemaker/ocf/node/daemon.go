@@ -93,7 +93,7 @@ func (n Node) Publish(ctx context.Context, p pacemaker.Publish) error {
 // Ready waits until the daemon is healthy, its leader has a quorum, and done returns true. done may
 // be nil. It fails at once if waiting can't help.
 func (n Node) Ready(ctx context.Context, done func(pacemaker.Health) (bool, error)) (pacemaker.Health, error) {
-	why := "the time was too short to ask even once"
+	why := "the timeout was too short to query keeponed even once"
 	for d := time.Duration(0); ; {
 		h, err := n.Health(ctx)
 		if err == nil {
@@ -116,7 +116,7 @@ func (n Node) Ready(ctx context.Context, done func(pacemaker.Health) (bool, erro
 	}
 }
 
-var errNotDone = errors.New("not there yet")
+var errNotDone = errors.New("not finished yet")
 
 func doneOrWhy(h pacemaker.Health, done func(pacemaker.Health) (bool, error)) error {
 	ok, err := done(h)
@@ -148,9 +148,9 @@ func Able(h pacemaker.Health, service core.ServiceName) (bool, error) {
 	case !known:
 		return false, ocf.Fail(ocf.ErrArgs, "the cluster document has no service %q", service)
 	case able.Excluded:
-		return false, ocf.Fail(ocf.ErrInstalled, "this node may not have %s: %s", service, able.Reason)
+		return false, ocf.Fail(ocf.ErrInstalled, "this node is not permitted to run %s: %s", service, able.Reason)
 	case !able.OK:
-		return false, fmt.Errorf("this node can't take %s now: %s", service, able.Reason)
+		return false, fmt.Errorf("this node can't run %s now: %s", service, able.Reason)
 	}
 	return true, nil
 }

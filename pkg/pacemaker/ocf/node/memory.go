@@ -27,7 +27,7 @@ func (d files) path(name string) string { return filepath.Join(string(d), "ocf",
 func (d files) Keep(name string, text []byte) error {
 	path := d.path(name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return fmt.Errorf("make directory of agents: %w", err)
+		return fmt.Errorf("create directory for agent state: %w", err)
 	}
 	if err := atomicfile.Write(path, text, 0o644); err != nil {
 		return fmt.Errorf("save %s: %w", path, err)
@@ -55,10 +55,10 @@ func (n Node) Recall(name string, v any) (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("recall: %w", err)
+		return false, fmt.Errorf("read agent state: %w", err)
 	}
 	if err := json.Unmarshal(text, v); err != nil {
-		return false, fmt.Errorf("recall %s: %w", name, err)
+		return false, fmt.Errorf("decode agent state %s: %w", name, err)
 	}
 	return true, nil
 }
@@ -66,7 +66,7 @@ func (n Node) Recall(name string, v any) (bool, error) {
 // Forget deletes what Remember kept.
 func (n Node) Forget(name string) error {
 	if err := n.Memory.Drop(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("forget: %w", err)
+		return fmt.Errorf("remove agent state: %w", err)
 	}
 	return nil
 }

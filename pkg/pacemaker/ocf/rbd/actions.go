@@ -48,11 +48,11 @@ func (a *agent) start(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	case errors.As(err, &f) && f.Code != ocf.ErrGeneric: // waiting would not help
 		return ocf.ErrGeneric, err
 	default:
-		c.Note("this node takes part and can't be promoted yet: %v", err)
+		c.Note("this node is started but can't be promoted yet: %v", err)
 	}
 	if err := n.Publish(ctx, a.publish(c)); err != nil {
 		p.Owed = true
-		c.Note("keeponed does not keep the promotion score yet: %v", err)
+		c.Note("keeponed does not maintain the promotion score yet: %v", err)
 	}
 	return ocf.Success, n.Remember(a.memory(), p)
 }
@@ -123,7 +123,7 @@ func (a *agent) monitor(ctx context.Context, c ocf.Call) (ocf.Code, error) {
 	case seen.Facts.Gone():
 		return ocf.NotRunning, nil
 	case !seen.Mapped():
-		return ocf.FailedPromoted, ocf.Fail(ocf.FailedPromoted, "%s is here in part only: %s", a.name(), seen.Words())
+		return ocf.FailedPromoted, ocf.Fail(ocf.FailedPromoted, "%s is only partly active on this node: %s", a.name(), seen.Words())
 	}
 	return a.monitorMapped(ctx, n, seen)
 }

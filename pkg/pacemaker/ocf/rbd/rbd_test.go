@@ -347,9 +347,9 @@ func TestParameters(t *testing.T) {
 	w := nodetest.New(t)
 	for _, tt := range []struct{ env, reason string }{
 		{"OCF_RESKEY_service=", "service is missing"},
-		{"OCF_RESKEY_service=../x", "no name"},
-		{"OCF_RESKEY_device=dev/x", "no absolute path"},
-		{"OCF_RESKEY_run_dir=run", "no absolute path"},
+		{"OCF_RESKEY_service=../x", "not a valid name"},
+		{"OCF_RESKEY_device=dev/x", "not an absolute path"},
+		{"OCF_RESKEY_run_dir=run", "not an absolute path"},
 	} {
 		expect(t, w, ocf.ValidateAll, ocf.ErrConfigured, tt.reason, "", tt.env)
 	}

@@ -4,10 +4,10 @@
   <version>1.1</version>
   <longdesc lang="en">Runs the container of a keepone service.
 
-With mode=whole this resource has everything: lock, mapping, mount and container. With mode=container the volume is
-mapped by the promoted resource ocf:keepone:rbd and mounted by ocf:heartbeat:Filesystem. It stays after a stop.
+With mode=whole this resource manages everything: lock, mapping, mount and container. With mode=container the volume is
+mapped by the promoted resource ocf:keepone:rbd and mounted by ocf:heartbeat:Filesystem. It stays mounted after a stop.
 
-A start needs a grant from keepone. A stop needs neither keeponed nor quorum nor Ceph, and succeeds only when no process
+A start needs keepone's permission. A stop needs neither keeponed nor quorum nor Ceph, and succeeds only when no process
 of the service can run. The cluster document must have manager = "pacemaker".
 
 Monitors by OCF_CHECK_LEVEL: 0 checks that the container's init runs, 10 also the volume, 20 also the front-end's
@@ -20,7 +20,7 @@ probes. Without keeponed, 10 and 20 check only what the kernel shows.</longdesc>
       <content type="string"/>
     </parameter>
     <parameter name="mode">
-      <longdesc lang="en">whole: this resource has lock, mapping, mount and container. container: other resources map and mount the volume first.</longdesc>
+      <longdesc lang="en">whole: this resource manages the lock, mapping, mount and container. container: other resources map and mount the volume first.</longdesc>
       <shortdesc lang="en">whole or container</shortdesc>
       <content type="string" default="whole"/>
     </parameter>

@@ -4,12 +4,12 @@
   <version>1.1</version>
   <longdesc lang="en">Holds the RBD volume of a keepone service, as a promotable clone.
 
-Started: this node takes part. It is promoted only if it could take the volume. Promoted: keepone has granted the
+Started: this node is in the clone. It is promoted only if it can use the volume. Promoted: keepone has assigned the
 service to this node, the node has the image's exclusive lock, and the volume is mapped. The parameter device is a
 symbolic link to its block device, for ocf:heartbeat:Filesystem. Demoting and stopping need neither keeponed nor quorum
 nor Ceph.
 
-keepone decides which node may be promoted: it sets the promotion score, and refuses a promotion without a grant. The
+keepone decides which node may be promoted: it sets the promotion score, and refuses to promote any other node. The
 cluster document must have manager = "pacemaker". Set promoted-max=1, interleave=true, notify=false.</longdesc>
   <shortdesc lang="en">RBD volume of a keepone service (promotable)</shortdesc>
   <parameters>
