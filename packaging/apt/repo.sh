@@ -17,7 +17,7 @@ if [ -z "$key" ]; then
 	if ! gpg --batch --list-secret-keys "$key" >/dev/null 2>&1; then
 		mkdir -p "$GNUPGHOME" && chmod 700 "$GNUPGHOME"
 		gpg --batch --quiet --passphrase '' --quick-generate-key "$key" ed25519 sign never 2>/dev/null || fail "gpg could not make a key in $GNUPGHOME"
-		echo "made the key that signs the repository, in $GNUPGHOME. Back it up: nodes accept updates from this key only"
+		echo "created the key that signs the repository, in $GNUPGHOME. Back it up: nodes accept updates from this key only"
 	fi
 fi
 public=$(gpg --batch --armor --export "$key")

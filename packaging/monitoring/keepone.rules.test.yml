@@ -81,7 +81,7 @@ tests:
           - exp_labels: {severity: critical, service: one, cluster: garage}
             exp_annotations:
               summary: one is down in cluster garage
-              description: one has not run on any node for 2 minutes. A failover takes a few seconds, so keepone probably waits for you. `keepone status` on any node says what to do.
+              description: one has not run on any node for 2 minutes. A failover takes a few seconds, so keepone is probably waiting for you. `keepone status` on any node says what to do.
               runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeservicedown
 
   # Planned work until minute 90: a node is off, and the service is down. Then it is forgotten.

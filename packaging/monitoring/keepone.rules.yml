@@ -1,6 +1,6 @@
 # Alerts for keepone. docs/monitoring.md explains how to use them, and what to do for each one.
 #
-# Every node exports the whole cluster, so each rule combines what the nodes say. A node that is cut
+# Every node exports the whole cluster, so each rule combines what the nodes report. A node that is cut
 # off from the leader has an old view. It does not count, because its keepone_quorum is 0. The label
 # "cluster" comes from the scrape configuration. With a single cluster it may be missing.
 groups:
@@ -18,7 +18,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.service }} is down{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "{{ $labels.service }} has not run on any node for 2 minutes. A failover takes a few seconds, so keepone probably waits for you. `keepone status` on any node says what to do."
+          description: "{{ $labels.service }} has not run on any node for 2 minutes. A failover takes a few seconds, so keepone is probably waiting for you. `keepone status` on any node says what to do."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeservicedown
 
       - alert: KeeponeNoQuorum
@@ -47,11 +47,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No node of keepone answers{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "Prometheus has not reached keepone on any node for 3 minutes. Either all nodes are down, or the network between them and Prometheus. Check whether the front-end answers."
+          summary: "No keepone node responds{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
+          description: "Prometheus has not reached keepone on any node for 3 minutes. Either all nodes are down, or the network between them and Prometheus has failed. Check whether the front-end responds."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeunreachable
 
-      # For what no other alert names, such as a running service that has lost its network.
+      # For problems that no other alert covers, such as a running service that has lost its network.
       - alert: KeeponeCriticalProblem
         expr: |
           max by (cluster) (
@@ -70,7 +70,7 @@ groups:
           severity: critical
         annotations:
           summary: "keepone reports a critical problem{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "Services run, but their users may not reach them, or the next failure takes them down for good. `keepone status` on any node names the problem and says what to do."
+          description: "Services are running, but users may be unable to reach them, or they will stay down after the next failure. `keepone status` on any node names the problem and says what to do."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponecriticalproblem
 
       - alert: KeeponePowerOffLimit
@@ -81,7 +81,7 @@ groups:
           severity: critical
         annotations:
           summary: "keepone has reached its power-off limit{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "keepone has powered off as many nodes as it may within an hour. The next failover may have to wait for you. Look for a common cause, above all the network between the nodes and Ceph."
+          description: "keepone has powered off as many nodes as it is permitted to within an hour. The next failover may have to wait for you. Look for a common cause, above all the network between the nodes and Ceph."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponepowerofflimit
 
       - alert: KeeponeVolumeAlmostFull
@@ -104,7 +104,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.service }} has moved to another node after a failure{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "Nothing has to be done tonight if no other alert fires. Find out why the old node failed: `keepone history` and `keepone explain ID`."
+          description: "No immediate action is needed unless another alert fires. Find out why the old node failed: `keepone history` and `keepone explain ID`."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponefailover
 
       - alert: KeeponeNodeLost
@@ -151,7 +151,7 @@ groups:
           description: "The front-end is running, but keepone has not been able to check its VMs for 30 minutes. A restart of VMs may fail for the same reason. `keepone vm list` shows the error."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeprotectionunknown
 
-      # Backups, BMCs, links, certificates, notifications: everything that status shows and can wait.
+      # Backups, BMCs, links, certificates, notifications: every problem in status that can wait.
       - alert: KeeponeNeedsAttention
         expr: |
           max by (cluster) (
@@ -168,5 +168,5 @@ groups:
           severity: warning
         annotations:
           summary: "keepone reports problems that can wait{{ with $labels.cluster }} in cluster {{ . }}{{ end }}"
-          description: "Services run, but something has needed attention for an hour, such as a late backup, a BMC or a link. `keepone status` on any node lists the problems and says what to do."
+          description: "Services are running, but something has needed attention for an hour, such as a late backup, a BMC or a link. `keepone status` on any node lists the problems and says what to do."
           runbook_url: https://github.com/keepone-ha/keepone/blob/main/docs/monitoring.md#keeponeneedsattention

@@ -25,7 +25,7 @@ var rows = []row{
 			colors:  []nameColor{{`/^[^ ]+ running /`, green}, {`/^[^ ]+ (starting|promoted|stopping) /`, yellow}, {`/^[^ ]+ stopped/`, blue}},
 		},
 		{
-			width: 7, kind: kindStat, title: "Problems", help: "`keepone status` names them and says what to do.", none: "unknown",
+			width: 7, kind: kindStat, title: "Problems", help: "`keepone status` lists them and says what to do.", none: "unknown",
 			queries: []query{
 				{`max(` + seen("keepone_problems", `severity="critical"`) + `)`, "critical"},
 				{`max(` + seen("keepone_problems", `severity="warning"`) + `)`, "warning"},
@@ -34,7 +34,7 @@ var rows = []row{
 			steps: []step{{0, green}, {1, orange}},
 		},
 		{
-			width: 2, kind: kindStat, title: "Quorum", help: "Without a quorum nothing can be started or moved, and services stop.", none: "no answer",
+			width: 2, kind: kindStat, title: "Quorum", help: "Without a quorum nothing can be started or moved, and services stop.", none: "no response",
 			queries: []query{{`max(keepone_quorum{cluster="$cluster"})`, ""}}, texts: yes, steps: []step{{0, red}, {1, green}},
 		},
 		{
@@ -80,7 +80,7 @@ var rows = []row{
 			texts: []valueText{{0, "online", green}, {1, "new", blue}, {2, "suspect", yellow}, {3, "down", red}, {4, "fenced", purple}},
 		},
 		{
-			width: 10, kind: kindGraph, title: "Age of the newest heartbeat", help: "Of each link. A node without a heartbeat on any link for a second is suspect.", unit: "s",
+			width: 10, kind: kindGraph, title: "Age of the newest heartbeat", help: "Shown for each link. A node without a heartbeat on any link for a second is suspect.", unit: "s",
 			queries: []query{{`min by (node, link) (` + seen("keepone_heartbeat_silent_seconds", "") + `)`, "{{node}} link {{link}}"}},
 		},
 		{
@@ -96,11 +96,11 @@ var rows = []row{
 			texts:   []valueText{{0, "passes", green}, {1, "FAILS", red}},
 		},
 		{
-			width: 8, kind: kindTimeline, title: "Nodes that can take a service", help: "Whether the storage of the service is ready on the node.",
+			width: 8, kind: kindTimeline, title: "Nodes that can run a service", help: "Whether the storage of the service is ready on the node.",
 			queries: []query{{`min by (service, node) (` + seen("keepone_storage_ready", "") + `)`, "{{service}} on {{node}}"}}, texts: yes,
 		},
 		{
-			width: 8, kind: kindGraph, title: "Leases", help: "Time until the lease of a running service ends. Each acknowledged heartbeat renews it. At 0 the node stops the service.", unit: "s",
+			width: 8, kind: kindGraph, title: "Leases", help: "Time until the lease of a running service expires. Each acknowledged heartbeat renews it. At 0 the node stops the service.", unit: "s",
 			queries: []query{{`max by (service, holder) (keepone_lease_seconds{cluster="$cluster"})`, "{{service}} on {{holder}}"}},
 		},
 	}},
@@ -114,7 +114,7 @@ var rows = []row{
 			queries: []query{{`min by (service) (` + seen("keepone_backup_age_seconds", "") + `)`, "{{service}}"}},
 		},
 		{
-			width: 6, kind: kindTimeline, title: "Backups", help: "Result of the newest backup by schedule.", none: "no backup is scheduled",
+			width: 6, kind: kindTimeline, title: "Backups", help: "Result of the newest scheduled backup.", none: "no backup is scheduled",
 			queries: []query{{`max by (service) (` + seen("keepone_backup_failing", "") + `)`, "{{service}}"}},
 			texts:   []valueText{{0, "no failure", green}, {1, "FAILING", red}},
 		},
@@ -124,9 +124,9 @@ var rows = []row{
 			texts:   []valueText{{1, "works", green}, {0, "NOT USED", red}},
 		},
 	}},
-	{"Upkeep", 6, []panel{
+	{"Housekeeping", 6, []panel{
 		{
-			width: 10, kind: kindStat, title: "Certificates end in", help: "A node works on after the end of its certificate.", unit: "s", none: "unknown",
+			width: 10, kind: kindStat, title: "Certificates expire in", help: "A node keeps working after its certificate expires.", unit: "s", none: "unknown",
 			queries: []query{{`min by (node) (` + seen("keepone_certificate_end_timestamp_seconds", "") + `) - time()`, "{{node}}"}},
 			steps:   []step{{0, orange}, {90 * 24 * 3600, green}}, // keepone warns 90 days before
 		},
