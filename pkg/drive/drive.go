@@ -83,7 +83,7 @@ func StreamWith(ctx context.Context, environment []string, in io.Reader, out io.
 var (
 	// errStuck: the program was killed and still hangs in the kernel.
 	errHangs      = errors.New("killed, but it hangs in the kernel")
-	errStillHangs = fmt.Errorf("%w: an earlier run with the same arguments", errHangs)
+	errStillHangs = fmt.Errorf("%w: an earlier call with the same arguments", errHangs)
 )
 
 // hanging tracks the command lines of programs that hang. A program that is started again and again, as by a
@@ -155,7 +155,7 @@ func run(ctx context.Context, argv []string, out, messages *limitedBuffer) error
 // killed with it, and Ctrl-C of an operator does not reach it.
 func runWith(ctx context.Context, argv, environment []string, in io.Reader, out io.Writer, messages *limitedBuffer) error {
 	if len(argv) == 0 {
-		return &Error{Program: "nothing", Code: -1, Err: errors.New("no program named")}
+		return &Error{Program: "nothing", Code: -1, Err: errors.New("no program specified")}
 	}
 	program := filepath.Base(argv[0])
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)

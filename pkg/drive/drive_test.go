@@ -98,7 +98,7 @@ func TestStartIsBounded(t *testing.T) {
 	t.Parallel()
 	disk, began, ended := make(chan struct{}), 0, make(chan struct{})
 	begin := func() error { began++; <-disk; return nil }
-	for _, want := range []string{"its disk may hang", "an earlier run"} {
+	for _, want := range []string{"its disk may hang", "an earlier call"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		if err := start(ctx, "hangs", begin, func() { close(ended) }); !errors.Is(err, errHangs) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %s", err, want)

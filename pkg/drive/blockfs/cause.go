@@ -99,7 +99,7 @@ func checkError(device string, ended bool, err error, block []byte, readErr erro
 	case readErr != nil:
 		return storageProblem(device, readErr)
 	case !ended:
-		return fail(fault.CodeUnknown, "the check of the file system on %s did not end within start_limit: raise start_limit, or stop the "+
+		return fail(fault.CodeUnknown, "the check of the file system on %s did not finish within start_limit: raise start_limit, or stop the "+
 			"service, map the image by hand and run e2fsck -p", device)
 	case ran == nil || ran.Code < 0:
 		return fail(fault.CodeFileSystem, "e2fsck can't run on this node, so %s was not checked: %s", device, output)

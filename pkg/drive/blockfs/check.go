@@ -40,14 +40,14 @@ func Format(ctx context.Context, device, fs string) error {
 		// With sectors of 512 bytes, a backup could not be restored to a LUN with sectors of 4096.
 		argv = []string{"mkfs.xfs", "-q", "-K", "-s", "size=4096", device}
 	default:
-		return fail(fault.CodeFileSystem, "file system %q is not known: ext4 and xfs are", fs)
+		return fail(fault.CodeFileSystem, "file system %q is not supported: use ext4 or xfs", fs)
 	}
 	if _, err := exec.LookPath(argv[0]); err != nil {
 		packages := map[string]string{"ext4": "e2fsprogs", "xfs": "xfsprogs"}
 		return fail(fault.CodeFileSystem, "the program %s is missing on this node: run `apt install %s` on every node", argv[0], packages[fs])
 	}
 	if _, err := drive.Run(ctx, argv...); err != nil {
-		return fmt.Errorf("make file system: %w", err)
+		return fmt.Errorf("create file system: %w", err)
 	}
 	return nil
 }

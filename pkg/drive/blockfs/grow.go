@@ -82,7 +82,7 @@ func DeviceSize(device string) (uint64, error) {
 func ext4Size(block []byte) (size, blockSize uint64, err error) {
 	const super, has64bit = 1024, 0x80
 	if detect(block) != "ext4" {
-		return 0, 0, fail(fault.CodeFileSystem, "the device has no ext4")
+		return 0, 0, fail(fault.CodeFileSystem, "the device contains no ext4 file system")
 	}
 	word := func(at int) uint64 { return uint64(binary.LittleEndian.Uint32(block[super+at:])) }
 	blocks := word(0x4)

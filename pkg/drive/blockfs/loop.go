@@ -42,7 +42,7 @@ func bounded(ctx context.Context, what string, call func() error) error {
 			<-done
 			hanging.Delete(what)
 		}()
-		return fail(fault.CodeUnknown, "%s did not end in time: the storage hangs", what)
+		return fail(fault.CodeUnknown, "%s timed out: the storage hangs", what)
 	}
 }
 
@@ -116,7 +116,7 @@ func newDevice(control *os.File) (int, error) {
 	const next = ^uintptr(0) // -1: any free number
 	n, _, errno := unix.Syscall(unix.SYS_IOCTL, control.Fd(), unix.LOOP_CTL_ADD, next)
 	if errno != 0 {
-		return 0, fmt.Errorf("make loop device: %w", errno)
+		return 0, fmt.Errorf("create loop device: %w", errno)
 	}
 	return int(n), nil
 }

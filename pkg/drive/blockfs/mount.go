@@ -53,7 +53,7 @@ func containerOptions(fs string) (flags uintptr, options string) {
 
 func mount(ctx context.Context, device, dir, fs string, flags uintptr, options string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make mount point: %w", err)
+		return fmt.Errorf("create mount point: %w", err)
 	}
 	if err := privateParent(dir); err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 
 // Errors that an operator can correct.
 var (
-	ErrSilent = errors.New("no monitor answers")
+	ErrSilent = errors.New("no monitor responds")
 	ErrDenied = errors.New("access denied by Ceph")
 )
 
@@ -100,7 +100,7 @@ func explain(err error) error {
 func (c Client) Monitors(ctx context.Context) ([]string, error) {
 	out, err := c.ceph(ctx, "mon", "dump", "--format", "json")
 	if err != nil {
-		return nil, fmt.Errorf("ask Ceph for its monitors: %w", err)
+		return nil, fmt.Errorf("query Ceph for its monitors: %w", err)
 	}
 	return parseMonitors(out)
 }
@@ -109,7 +109,7 @@ func (c Client) Monitors(ctx context.Context) ([]string, error) {
 func (c Client) Pools(ctx context.Context) ([]Pool, error) {
 	out, err := c.ceph(ctx, "osd", "pool", "ls", "detail", "--format", "json")
 	if err != nil {
-		return nil, fmt.Errorf("ask Ceph for its pools: %w", err)
+		return nil, fmt.Errorf("query Ceph for its pools: %w", err)
 	}
 	return parsePools(out)
 }

@@ -79,10 +79,10 @@ type user struct {
 func parseUser(data []byte) (user, error) {
 	var found []user
 	if err := json.Unmarshal(data, &found); err != nil {
-		return user{}, fmt.Errorf("read Ceph's answer about a user: %w", err)
+		return user{}, fmt.Errorf("read Ceph's response about a user: %w", err)
 	}
 	if len(found) != 1 {
-		return user{}, fmt.Errorf("read Ceph's answer about a user: it has %d users", len(found))
+		return user{}, fmt.Errorf("read Ceph's response about a user: it lists %d users", len(found))
 	}
 	return found[0], nil
 }

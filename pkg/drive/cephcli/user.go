@@ -48,7 +48,7 @@ func (c Client) user(ctx context.Context, entity string) (user, error) {
 	case errors.As(err, &failed) && failed.Code == int(syscall.ENOENT):
 		return user{}, nil
 	case err != nil:
-		return user{}, fmt.Errorf("ask Ceph for its user %s: %w", entity, err)
+		return user{}, fmt.Errorf("query Ceph for its user %s: %w", entity, err)
 	}
 	return parseUser(out)
 }

@@ -161,7 +161,7 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 		err = json.Unmarshal(answer, result)
 	}
 	if err != nil {
-		return fmt.Errorf("ask the monitor at %s for %q: %w", m.Socket, command, err)
+		return fmt.Errorf("query the monitor at %s for %q: %w", m.Socket, command, err)
 	}
 	return nil
 }
@@ -188,7 +188,7 @@ func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error)
 		return nil, err
 	}
 	if length > maxResponseSize {
-		return nil, fmt.Errorf("the answer has %d bytes, at most %d are expected", length, maxResponseSize)
+		return nil, fmt.Errorf("the response has %d bytes, at most %d are expected", length, maxResponseSize)
 	}
 	answer := make([]byte, length)
 	_, err = io.ReadFull(conn, answer)

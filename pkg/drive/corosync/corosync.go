@@ -12,7 +12,7 @@ import (
 )
 
 // ErrNotRunning means that corosync does not respond on this node.
-var ErrNotRunning = errors.New("corosync does not answer on this node: see `systemctl status corosync`, or start it with `systemctl start corosync`")
+var ErrNotRunning = errors.New("corosync does not respond on this node: see `systemctl status corosync`, or start it with `systemctl start corosync`")
 
 // queryTimeout is the timeout for a call of a tool. It takes 35 ms on a quiet machine, but hangs if this node's
 // corosync does.

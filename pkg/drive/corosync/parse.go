@@ -67,7 +67,7 @@ func ParseQuorum(text []byte) (Quorum, error) {
 		}
 	}
 	if !known {
-		return Quorum{}, errors.New("read corosync's quorum: no line \"Quorate\" in the output of corosync-quorumtool: is it of corosync 3?")
+		return Quorum{}, errors.New("read corosync's quorum: no line \"Quorate\" in the output of corosync-quorumtool: is this corosync 3?")
 	}
 	return q, nil
 }

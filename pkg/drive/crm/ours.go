@@ -18,7 +18,7 @@ const (
 // reason if it is not certain.
 func OnlyOurs(s Status, node string, named ...string) (bool, string) {
 	if s.DC == "" || !s.Quorate {
-		return false, "Pacemaker has no DC with a quorum, so its state may be old"
+		return false, "Pacemaker has no DC with a quorum, so its state may be outdated"
 	}
 	if s.Node(node) == nil {
 		return false, fmt.Sprintf("Pacemaker has no node %s", node)

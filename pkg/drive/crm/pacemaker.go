@@ -14,9 +14,9 @@ import (
 
 // Errors of Pacemaker's tools.
 var (
-	ErrNotRunning = errors.New("no Pacemaker answers on this node: see `systemctl status pacemaker`, or start it with `systemctl start pacemaker`")
+	ErrNotRunning = errors.New("no response from Pacemaker on this node: see `systemctl status pacemaker`, or start it with `systemctl start pacemaker`")
 	ErrUnknown    = errors.New("no such node or resource in Pacemaker: `crm_mon -1` lists them, `keepone pacemaker setup --check` shows what is missing")
-	ErrAlready    = errors.New("it exists already")
+	ErrAlready    = errors.New("it already exists")
 	ErrNoQuorum   = errors.New("no quorum in Pacemaker, so it changes nothing: `corosync-quorumtool -s` shows the votes")
 )
 

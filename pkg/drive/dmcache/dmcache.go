@@ -97,7 +97,7 @@ func (c Cache) activate(ctx context.Context, image string, cached bool) (device 
 	// The kernel's own name of the device. udev creates the other one later.
 	node, err := c.run(ctx, "dmsetup", "info", "--columns", "--noheadings", "--options", "blkdevname", c.Name)
 	if err == nil && !strings.HasPrefix(node, "dm-") {
-		err = errors.New("this is no device of the device mapper")
+		err = errors.New("this is not a device mapper device")
 	}
 	if err != nil {
 		return "", fmt.Errorf("find device of %s: %q: %w", c.Name, node, err)
@@ -120,7 +120,7 @@ func (c Cache) sectors(ctx context.Context, image string) (uint64, error) {
 
 func (c Cache) create(ctx context.Context, name, table string) error {
 	if _, err := c.run(ctx, "dmsetup", "create", name, "--uuid", name, "--table", table); err != nil {
-		return fmt.Errorf("make device %s: %w", name, err)
+		return fmt.Errorf("create device %s: %w", name, err)
 	}
 	return nil
 }

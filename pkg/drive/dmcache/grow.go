@@ -93,7 +93,7 @@ func (c Cache) replace(ctx context.Context, table string, guard Guard) (err erro
 	}
 	status, err := c.run(ctx, "dmsetup", "status", "--noflush", c.Name)
 	if err != nil {
-		return fmt.Errorf("ask for %s: %w", c.Name, err)
+		return fmt.Errorf("query %s: %w", c.Name, err)
 	}
 	if !hasActivePath(status) {
 		return fmt.Errorf("%s: %w", c.Name, ErrVolumeFailed)

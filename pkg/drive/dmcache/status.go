@@ -23,11 +23,11 @@ func ReadStatus(ctx context.Context, run Run, name string) (Status, error) {
 	c := Cache{Run: run}
 	over, err := c.run(ctx, "dmsetup", "status", "--noflush", name)
 	if err != nil {
-		return Status{}, fmt.Errorf("ask for %s: %w", name, err)
+		return Status{}, fmt.Errorf("query %s: %w", name, err)
 	}
 	cache, err := c.run(ctx, "dmsetup", "status", "--noflush", CacheName(name))
 	if err != nil {
-		return Status{}, fmt.Errorf("ask for %s: %w", CacheName(name), err)
+		return Status{}, fmt.Errorf("query %s: %w", CacheName(name), err)
 	}
 	return parseStatus(over, cache)
 }
@@ -50,7 +50,7 @@ func parseStatus(over, cache string) (Status, error) {
 // follows its device number: A is active, F failed.
 func cacheFailed(fields []string) (bool, error) {
 	if len(fields) < 3 || fields[2] != "multipath" {
-		return false, fmt.Errorf("parse status %q: it is of no multipath device", strings.Join(fields, " "))
+		return false, fmt.Errorf("parse status %q: not a multipath device", strings.Join(fields, " "))
 	}
 	for i, field := range fields[:len(fields)-1] {
 		if strings.Contains(field, ":") {
@@ -61,7 +61,7 @@ func cacheFailed(fields []string) (bool, error) {
 }
 
 // errStatus means that the line is not the status of a cache.
-var errStatus = errors.New("it is not that of a cache")
+var errStatus = errors.New("not a cache device")
 
 // parseCache parses the fields after the target: size of a metadata block, used/all metadata blocks, size of a
 // cache block, used/all cache blocks, read hits, read misses, write hits, write misses, demotions, promotions,

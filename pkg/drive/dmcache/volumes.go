@@ -110,7 +110,7 @@ func (c Cache) createBoth(ctx context.Context) ([]lv, error) {
 	out, err := c.lvm(ctx, "lvs", "--reportformat", "json", "--units", "b", "--nosuffix",
 		"--options", "lv_name,lv_size,lv_tags,lv_active,lv_device_open,vg_extent_size", c.Spec.Group)
 	if err != nil {
-		return nil, fmt.Errorf("look into volume group %s: %w", c.Spec.Group, err)
+		return nil, fmt.Errorf("inspect volume group %s: %w", c.Spec.Group, err)
 	}
 	have, err := parseVolumes([]byte(out))
 	if err != nil {
@@ -140,7 +140,7 @@ func (c Cache) Prepare(ctx context.Context) error {
 // HasGroup returns an error if the node does not have the volume group.
 func HasGroup(ctx context.Context, run Run, group string) error {
 	if _, err := (Cache{Run: run}).lvm(ctx, "vgs", "--noheadings", "--options", "vg_name", group); err != nil {
-		return fmt.Errorf("look for volume group %s: %w", group, err)
+		return fmt.Errorf("find volume group %s: %w", group, err)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (c Cache) createVolume(ctx context.Context, have []lv, part string, size ui
 			return err
 		}
 		if _, err := c.lvm(ctx, "lvremove", "--yes", name); err != nil {
-			return fmt.Errorf("remove %s, which has another size: %w", name, err)
+			return fmt.Errorf("remove %s, which has a different size: %w", name, err)
 		}
 	}
 	_, err := c.lvm(ctx, "lvcreate", "--yes", "--wipesignatures", "n", "--zero", "n", "--size", strconv.FormatUint(size, 10)+"b",
@@ -172,7 +172,7 @@ func (c Cache) createVolume(ctx context.Context, have []lv, part string, size ui
 		return nil // the daemon creates them ahead, and may have done so just now
 	}
 	if err != nil {
-		return fmt.Errorf("make logical volume %s: %w", name, err)
+		return fmt.Errorf("create logical volume %s: %w", name, err)
 	}
 	return nil
 }

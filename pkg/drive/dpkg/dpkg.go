@@ -74,7 +74,7 @@ func leftOut(verified string) ([]string, error) {
 		isDocumentation := fields[0] == "missing" && slices.ContainsFunc([]string{"/usr/share/doc/", "/usr/share/man/", "/usr/share/locale/"},
 			func(dir string) bool { return strings.HasPrefix(path, dir) })
 		if !isConfiguration && !isDocumentation {
-			return nil, fmt.Errorf("%s is not as the package installed it: reinstall the package on this node first", path)
+			return nil, fmt.Errorf("%s differs from what the package installed: reinstall the package on this node first", path)
 		}
 		paths = append(paths, path)
 	}

@@ -52,7 +52,7 @@ func TestRepack(t *testing.T) {
 	}
 
 	write(t, first, "usr/sbin/demo", "#!/bin/sh\nchanged\n", 0o755)
-	if _, err := Repack(t.Context(), first, "demo", dir); err == nil || !strings.Contains(err.Error(), "/usr/sbin/demo is not as the package installed it") {
+	if _, err := Repack(t.Context(), first, "demo", dir); err == nil || !strings.Contains(err.Error(), "/usr/sbin/demo differs from what the package installed") {
 		t.Errorf("a changed program was packed: %v", err)
 	}
 	if _, err := Repack(t.Context(), first, "other", dir); err == nil {

@@ -87,7 +87,7 @@ func (a *Agent) Switch(ctx context.Context, on bool) error {
 	}
 	out, _, err := a.run(ctx, action)
 	if err != nil {
-		return fmt.Errorf("order power %s from %s: %w", action, a, err)
+		return fmt.Errorf("request power %s from %s: %w", action, a, err)
 	}
 	if !on && poweredOffLine.Match(out) {
 		a.setPoweredOff(time.Now())
@@ -124,7 +124,7 @@ func (a *Agent) options() (options core.AgentOptions, secrets []string, err erro
 			return nil, nil, fmt.Errorf("%w: open option %s: %w", ErrUnusable, name, err)
 		}
 		if strings.ContainsAny(options[name], "\r\n") { // it would begin another option
-			return nil, nil, fmt.Errorf("%w: option %s has a line break", ErrUnusable, name)
+			return nil, nil, fmt.Errorf("%w: option %s contains a line break", ErrUnusable, name)
 		}
 		if options[name] != stored {
 			secrets = append(secrets, options[name])
@@ -184,11 +184,11 @@ func (a *Agent) timeoutError(action string, callerExpired bool) error {
 	limit := a.spec.Limit.Round(time.Millisecond)
 	switch {
 	case callerExpired:
-		return errors.New("no answer in the time that was left: the device is slow or unreachable")
+		return errors.New("no response in the remaining time: the device is slow or unreachable")
 	case action == "status":
-		return fmt.Errorf("no answer within %s: check the device's address, its power and the network to it", limit)
+		return fmt.Errorf("no response within %s: check the device's address, its power and the network to it", limit)
 	}
-	return fmt.Errorf("no answer within %s: the device is unreachable, or too slow for its limit. `keepone fence check` tells which", limit)
+	return fmt.Errorf("no response within %s: the device is unreachable, or too slow for its limit. `keepone fence check` tells which", limit)
 }
 
 // logged is how an agent begins a line of its log.

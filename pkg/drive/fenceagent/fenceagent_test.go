@@ -68,7 +68,7 @@ func TestAgentThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.spec.Limit = 50 * time.Millisecond
-	if err := a.Switch(t.Context(), false); err == nil || !strings.Contains(err.Error(), "no answer within 50ms") {
+	if err := a.Switch(t.Context(), false); err == nil || !strings.Contains(err.Error(), "no response within 50ms") {
 		t.Error(err)
 	}
 }

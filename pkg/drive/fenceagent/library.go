@@ -66,7 +66,7 @@ func interpreterOf(program string) ([]string, error) {
 	line, _ := bufio.NewReader(f).ReadSlice('\n') // after an error it names no interpreter
 	command, isScript := strings.CutPrefix(string(line), "#!")
 	if !isScript || !strings.Contains(command, "python") {
-		return nil, fmt.Errorf("%s is no Python program", program)
+		return nil, fmt.Errorf("%s is not a Python program", program)
 	}
 	return strings.Fields(command), nil
 }

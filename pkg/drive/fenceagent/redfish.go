@@ -122,7 +122,7 @@ var errNoResource = errors.New("the service has no such resource")
 // get returns one resource.
 func (a *Agent) get(ctx context.Context, s service, path string) (resource, error) {
 	if !isPath(path) {
-		return resource{}, fmt.Errorf("%q is no path of a resource", path)
+		return resource{}, fmt.Errorf("%q is not a resource path", path)
 	}
 	r, err := a.request(ctx, s, path)
 	switch {

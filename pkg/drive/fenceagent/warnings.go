@@ -44,7 +44,7 @@ func (a *Agent) Warnings() []core.DeviceWarning {
 	if a.spec.OffMayBeSuspended() {
 		list = append(list, core.DeviceWarning{
 			Text: fmt.Sprintf("its %s also reports a suspended machine as off, so only a power-off by keepone proves anything. "+
-				"If the machine goes off by itself, its VMs wait for `keepone fence confirm`", a.spec.Agent),
+				"If the machine powers off for another reason, its VMs wait for `keepone fence confirm`", a.spec.Agent),
 			Next: "make sure that nothing suspends the machine, then add `never_suspended = true` to that fence device",
 		})
 	}
@@ -69,7 +69,7 @@ func (a *Agent) timeoutWarnings() []core.DeviceWarning {
 	text := fmt.Sprintf("its %s is too slow for a whole power-off within its limit of %s, so a fence is late or fails", a.spec.Agent, a.spec.Limit)
 	next := "raise its limit, which may be up to 15s, or add a faster device"
 	if wait > 0 {
-		next = fmt.Sprintf("raise its limit, which may be up to 15s, or lower its option power_wait: the agent sleeps for %s in each order", wait)
+		next = fmt.Sprintf("raise its limit, which may be up to 15s, or lower its option power_wait: the agent sleeps for %s in each request", wait)
 	}
 	return []core.DeviceWarning{{Text: text, Next: next}}
 }

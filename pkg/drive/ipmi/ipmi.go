@@ -17,15 +17,15 @@ import (
 
 // The errors of a BMC. Each one says what to do.
 var (
-	ErrUnreachable = errors.New("no answer in time: check the BMC's address, its power and the network to it")
+	ErrUnreachable = errors.New("no response in time: check the BMC's address, its power and the network to it")
 	ErrPassword    = errors.New("login refused: check the BMC's user and password")
 	ErrPrivilege   = errors.New("privilege too low: give the BMC user the privilege OPERATOR on the LAN channel")
 	ErrCipher      = errors.New("cipher suite refused: set cipher_suite to one that the BMC allows (usually 3 or 17)")
 	ErrParameter   = errors.New("BMC rejects a parameter of the login: check the BMC's user, update its firmware")
 	ErrBusy        = errors.New("BMC has no free session or is busy: close other sessions or restart the BMC")
-	ErrRefused     = errors.New("BMC refused the command: try it with ipmitool and look at the BMC's log")
+	ErrRefused     = errors.New("BMC refused the command: try it with ipmitool and check the BMC's log")
 	ErrGUID        = errors.New("BMC reports no usable system GUID: leave guid empty for this node or update the BMC")
-	ErrConfig      = errors.New("BMC settings can't work")
+	ErrConfig      = errors.New("invalid BMC settings")
 	ErrClosed      = errors.New("BMC handle is closed")
 )
 
@@ -147,7 +147,7 @@ func splitAddress(address string) (host string, port int, err error) {
 	port, err = strconv.Atoi(text)
 	isPort := err == nil && port >= 1 && port <= 65535
 	if host == "" || !isPort {
-		return "", 0, fmt.Errorf("open BMC %q: %w: address is host or host:port", address, ErrConfig)
+		return "", 0, fmt.Errorf("open BMC %q: %w: address must be host or host:port", address, ErrConfig)
 	}
 	return host, port, nil
 }
@@ -163,10 +163,10 @@ func (b *BMC) Power(ctx context.Context) (Reading, error) {
 
 // Off sends a hard power-off (IPMI 2.0 §28.3). Success proves nothing about the power state: read Power. After an
 // error the command may still have been executed.
-func (b *BMC) Off(ctx context.Context) error { return b.order(ctx, "order power off of", false) }
+func (b *BMC) Off(ctx context.Context) error { return b.order(ctx, "request power-off from", false) }
 
 // On sends a power-on. Success proves nothing about the power state: read Power.
-func (b *BMC) On(ctx context.Context) error { return b.order(ctx, "order power on of", true) }
+func (b *BMC) On(ctx context.Context) error { return b.order(ctx, "request power-on from", true) }
 
 func (b *BMC) order(ctx context.Context, verb string, on bool) error {
 	_, err := call(ctx, b, verb, func(ctx context.Context, s *session) (struct{}, error) {

@@ -51,7 +51,7 @@ func (s *session) login(ctx context.Context, suite suite, user, password string,
 		return hmac.Equal(answer[40:], suite.mac(key, sidM, sidC, rM, rC, guidC, who))
 	})
 	if key == nil {
-		return fmt.Errorf("%w (the BMC works with another password)", ErrPassword)
+		return fmt.Errorf("%w (the BMC has a different password)", ErrPassword)
 	}
 	s.system = [16]byte(guidC)
 
@@ -65,7 +65,7 @@ func (s *session) login(ctx context.Context, suite suite, user, password string,
 		return err
 	}
 	if !hmac.Equal(answer[8:], suite.mac(session, rM, sidC, guidC)[:suite.code]) {
-		return fmt.Errorf("%w (the password is right, but the BMC has another K_g: check kg_key)", ErrPassword)
+		return fmt.Errorf("%w (the password is correct, but the BMC has a different K_g: check kg_key)", ErrPassword)
 	}
 	if s.seal, err = newSeal(suite, session); err != nil {
 		return err
@@ -80,7 +80,7 @@ func ParseKey(text string) ([]byte, error) {
 		key, err = hex.DecodeString(digits)
 	}
 	if err != nil || len(key) == 0 || len(key) > maxPassword {
-		return nil, fmt.Errorf("%w: kg_key must be a text of up to 20 bytes, or 0x and up to 40 hexadecimal digits", ErrConfig)
+		return nil, fmt.Errorf("%w: kg_key must be a string of up to 20 bytes, or 0x and up to 40 hexadecimal digits", ErrConfig)
 	}
 	return append(key, make([]byte, maxPassword-len(key))...), nil
 }

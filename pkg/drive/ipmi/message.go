@@ -7,9 +7,9 @@ import (
 
 // The reasons for ignoring a datagram, which may be late, misdirected or forged.
 var (
-	errShape   = errors.New("what came is no answer of a BMC")
-	errForeign = errors.New("what came belongs to another question or session")
-	errForged  = errors.New("the answer was not signed by this BMC: another host may be answering")
+	errShape   = errors.New("the packet is not a BMC response")
+	errForeign = errors.New("the packet belongs to another request or session")
+	errForged  = errors.New("the response was not signed by this BMC: another host may be responding")
 )
 
 const (

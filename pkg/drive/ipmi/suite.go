@@ -46,7 +46,7 @@ func (e *suiteError) Unwrap() error { return ErrCipher }
 func (b *BMC) refusedSuite(ctx context.Context, code status) error {
 	why := code.cause()
 	if errors.Is(why, ErrBusy) {
-		return fmt.Errorf("%w (%w; some boards answer so to a cipher suite that they lack: this is cipher_suite %d)", why, code, b.cfg.CipherSuite)
+		return fmt.Errorf("%w (%w; some boards respond this way to a cipher suite that they lack: this is cipher_suite %d)", why, code, b.cfg.CipherSuite)
 	}
 	if b.accepted.asked.IsZero() || time.Since(b.accepted.asked) > suitesCacheTime {
 		b.accepted = accepted{suites: b.trySuites(ctx), asked: time.Now()}

@@ -57,7 +57,7 @@ func Here(ctx context.Context, argv ...string) ([]byte, error) { return drive.Ou
 
 // VMs returns the VMs of OpenNebula that run on a host. It returns within Limit.
 func VMs(ctx context.Context, run Exec) ([]VM, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not answered for %s", Limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not responded for %s", Limit))
 	defer cancel()
 	out, err := virsh(ctx, run, "list", "--name")
 	if err != nil {
@@ -103,7 +103,7 @@ const pausedEnd = "keepone-paused"
 
 // List returns the VMs of OpenNebula on a host with one command, and so faster than VMs. It returns within Limit.
 func List(ctx context.Context, run Exec) (Domains, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not answered for %s", Limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not responded for %s", Limit))
 	defer cancel()
 	// Of several commands, only the last one gives virsh its exit code. The paused ones come first, so that a VM
 	// whose migration finishes between the two lists counts as paused.
@@ -113,7 +113,7 @@ func List(ctx context.Context, run Exec) (Domains, error) {
 	}
 	paused, all, whole := strings.Cut(string(out), pausedEnd)
 	if !whole {
-		return nil, fmt.Errorf("ask libvirt: unexpected answer %q", out[:min(len(out), 100)])
+		return nil, fmt.Errorf("query libvirt: unexpected response %q", out[:min(len(out), 100)])
 	}
 	found := Domains{}
 	for _, name := range parseNames(all) {
@@ -135,7 +135,7 @@ func virsh(ctx context.Context, run Exec, command ...string) ([]byte, error) {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	}
-	return out, fmt.Errorf("ask libvirt: %w", err)
+	return out, fmt.Errorf("query libvirt: %w", err)
 }
 
 // namePrefix begins the names of OpenNebula's VMs in libvirt. Their ID follows.

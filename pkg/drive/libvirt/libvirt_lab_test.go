@@ -155,7 +155,7 @@ func TestRealLibvirt(t *testing.T) {
 		t.Fatal(string(out))
 	}
 	began := time.Now()
-	if vms, err := VMs(t.Context(), Here); err == nil || !strings.Contains(err.Error(), "has not answered") || time.Since(began) > 2*Limit {
+	if vms, err := VMs(t.Context(), Here); err == nil || !strings.Contains(err.Error(), "has not responded") || time.Since(began) > 2*Limit {
 		t.Errorf("libvirtd hangs: %+v, %v after %s", vms, err, time.Since(began))
 	}
 	_ = libvirtd.Process.Kill()

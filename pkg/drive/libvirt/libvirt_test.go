@@ -74,7 +74,7 @@ func TestHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		_, err := VMs(t.Context(), func(ctx context.Context, _ ...string) ([]byte, error) { <-ctx.Done(); return nil, ctx.Err() })
-		if err == nil || !strings.Contains(err.Error(), "has not answered") || time.Since(began) != Limit {
+		if err == nil || !strings.Contains(err.Error(), "has not responded") || time.Since(began) != Limit {
 			t.Errorf("%v after %s", err, time.Since(began))
 		}
 	})

@@ -53,7 +53,7 @@ for name in %s; do stop "$name" & done
 wait`
 
 func stop(ctx context.Context, run Exec, command string, vms []int) (Results, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not answered for %s", Limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, Limit, fmt.Errorf("libvirt has not responded for %s", Limit))
 	defer cancel()
 	var names []string
 	for _, vm := range vms {

@@ -99,7 +99,7 @@ func parseWriters(lines []string) (Writers, error) {
 		}
 	}
 	if found.Boot == "" {
-		return Writers{}, errors.New("the host does not report its boot")
+		return Writers{}, errors.New("the host does not report its boot ID")
 	}
 	own := lineage(processes, self)
 	// The script's own connection may be shared with OpenNebula's drivers. Their commands have arrived before this one.

@@ -30,7 +30,7 @@ func (u *Unit) checkOwner(h Header) error {
 	if h.Owner == "" || h.Owner == ownerTag(u.spec.Owner) {
 		return nil
 	}
-	return u.fail(fault.CodeImageStranger, "has the volume of %q, and not that of %q: check that it is the right LUN. "+
+	return u.fail(fault.CodeImageStranger, "contains the volume of %q, not that of %q: check that it is the right LUN. "+
 		"If that service no longer uses it, run `keepone volume claim`", h.Owner, u.spec.Owner)
 }
 
@@ -56,7 +56,7 @@ func (u *Unit) ContentOfAnyOwner(ctx context.Context) (*Header, error) {
 	case err != nil:
 		return nil, fmt.Errorf("find out what is on the LUN: %w", err)
 	}
-	return nil, u.fail(fault.CodeImageStranger, "has other data (%s): check that it is the right LUN. If that data may go, erase it with `wipefs --all %s`",
+	return nil, u.fail(fault.CodeImageStranger, "contains other data (%s): check that it is the right LUN. If that data is not needed, erase it with `wipefs --all %s`",
 		strings.Join(strings.Fields(string(out)), ", "), u.spec.LUN)
 }
 

@@ -36,7 +36,7 @@ func (u *Unit) Storage(ctx context.Context) (takeover.LUN, error) {
 	for _, device := range u.own {
 		// The device of a job that was killed is not in use, unless it is still mounted. A backup is cut off.
 		if name := u.read(device, "dm/name"); name != u.JobDevice() || Remove(ctx, name) != nil {
-			return takeover.LUN{}, fmt.Errorf("this node still has the device %s over the LUN, so it takes no key", name)
+			return takeover.LUN{}, fmt.Errorf("this node still has the device %s over the LUN, so it does not register a key", name)
 		}
 	}
 	u.own = nil
@@ -78,12 +78,12 @@ func (u *Unit) attach(ctx context.Context, name string, size uint64, options ...
 	steps[0] = append(steps[0], "--table", fmt.Sprintf("0 %d linear %s %d", (size-Area)/512, base, Area/512))
 	for _, step := range steps {
 		if _, err := drive.Run(ctx, append([]string{"dmsetup"}, step...)...); err != nil {
-			return "", fmt.Errorf("lay a device over %s: %w", base, err)
+			return "", fmt.Errorf("create a device on %s: %w", base, err)
 		}
 	}
 	device = u.named(name)
 	if device == "" {
-		return "", fmt.Errorf("the device %s was removed at once", name)
+		return "", fmt.Errorf("the device %s was removed immediately", name)
 	}
 	return "/dev/" + device, nil
 }

@@ -273,7 +273,7 @@ func TestTgtStandbyPath(t *testing.T) {
 			n.stub("blockdev", "")
 			n.stub("blkid", `case "$*" in *`+n.paths[1].name+`) echo ext4 ;; *) exit 2 ;; esac`)
 			_, err := n.open().Content(t.Context())
-			wantError(t, err, "has other data (ext4)")
+			wantError(t, err, "contains other data (ext4)")
 
 			n.makeVolume()
 			if seen := n.inspect(); seen.Problem != "" {
@@ -422,7 +422,7 @@ func TestTgtLUNOfAnotherService(t *testing.T) {
 	must(t, u.SetHeader(u.Own(h)))
 
 	n.spec.Owner = "theirs/one"
-	if seen := n.inspect(); !strings.Contains(seen.Problem, `has the volume of "ours/one"`) || seen.Epoch != 7 {
+	if seen := n.inspect(); !strings.Contains(seen.Problem, `contains the volume of "ours/one"`) || seen.Epoch != 7 {
 		t.Errorf("the LUN is %+v", seen)
 	}
 	u = n.open()

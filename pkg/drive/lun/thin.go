@@ -76,7 +76,7 @@ func (u *Unit) Thin(h Header, name, device string) Thin { return Thin{u, h, name
 
 func (u *Unit) isThin(h Header) error {
 	if h.Group == "" {
-		return u.fail(fault.CodeSnapshot, "has a volume that was made without `thin = true`, so it has no snapshots: a backup and a restore change that")
+		return u.fail(fault.CodeSnapshot, "contains a volume that was created without `thin = true`, so it has no snapshots: to convert it, back it up and restore it")
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func (u *Unit) use(ctx context.Context, h Header, epoch core.Epoch, mayBorrow fu
 		return u.Thin(h, u.read(device, "dm/name"), "/dev/"+device), nil
 	}
 	if epoch == 0 {
-		return Thin{}, u.fail(fault.CodeBusy, "is not in use on this node, because its service starts, stops or has moved: repeat the command")
+		return Thin{}, u.fail(fault.CodeBusy, "is not in use on this node, because its service is starting, is stopping or has moved: repeat the command")
 	}
 	if err := u.mayBeThin(); err != nil {
 		return Thin{}, err

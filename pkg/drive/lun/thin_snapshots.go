@@ -80,7 +80,7 @@ func (t Thin) Replace(ctx context.Context, was, is string) error {
 		return err
 	}
 	if h.Rollback != was {
-		return t.u.fail(fault.CodeBusy, "got another order to roll back at the same time")
+		return t.u.fail(fault.CodeBusy, "received another rollback request at the same time")
 	}
 	h.Rollback = is
 	return t.u.SetHeader(h)
@@ -97,7 +97,7 @@ func (t Thin) Keep(ctx context.Context, name string) error {
 
 func (t Thin) keep(ctx context.Context, name string, all []ceph.Snapshot) error {
 	if _, has := ceph.FindSnapshot(all, name); has {
-		return t.u.fail(fault.CodeSnapshot, "has a snapshot %q already", name)
+		return t.u.fail(fault.CodeSnapshot, "already has a snapshot %q", name)
 	}
 	s := ceph.Snapshot{ID: uint64(time.Now().UnixMilli())}
 	if len(all) > 0 {

@@ -110,7 +110,7 @@ func open(ctx context.Context, spec core.VolumeSpec, sys, run string) (*Unit, er
 	why := strings.Join(append(problems, "check the target, and the network or fabric to it"), "; ")
 	switch {
 	case len(u.live) == 0:
-		return nil, u.fail(fault.CodeCephAway, "answers on none of its %d paths: %s", len(u.paths), why)
+		return nil, u.fail(fault.CodeCephAway, "responds on none of its %d paths: %s", len(u.paths), why)
 	case len(active) == 0:
 		return nil, u.fail(fault.CodeCephAway, "has no active path on this node, and %d of %d are on standby or not ready: see `multipath -ll`; %s",
 			len(standby), len(u.paths), why)
@@ -233,7 +233,7 @@ func (u *Unit) Header() (*Header, error) {
 	block := make([]byte, u.block)
 	err := u.onActivePath(func(p path) error { return p.readFirst(block) })
 	if errors.Is(err, takeover.ErrConflict) {
-		return nil, u.fail(fault.CodeImageStranger, "is reserved by another machine, which lets no other one read it: see `sg_persist -r %s`", u.spec.LUN)
+		return nil, u.fail(fault.CodeImageStranger, "is reserved by another machine, which blocks reads by other machines: see `sg_persist -r %s`", u.spec.LUN)
 	}
 	if err != nil {
 		return nil, err
@@ -288,7 +288,7 @@ func (u *Unit) Undisturbed() (check func() error, err error) {
 	return func() error {
 		now, err := read()
 		if err == nil && now != before {
-			return errors.New("the service has started or moved meanwhile: repeat the command")
+			return errors.New("the service has started or moved in the meantime: repeat the command")
 		}
 		return err
 	}, err

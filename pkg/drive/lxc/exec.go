@@ -10,7 +10,7 @@ import (
 )
 
 // ErrNotRunning means that the container does not run on this node.
-var ErrNotRunning = errors.New("the container does not run here")
+var ErrNotRunning = errors.New("the container is not running here")
 
 // Exec runs a command in the running container whose volume is mounted at volumes/name, as a user and group of the
 // container, with the standard streams of this process. It returns the exit code, which is 128 plus the signal's

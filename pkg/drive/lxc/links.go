@@ -52,7 +52,7 @@ func moreLinks(get func(key string) string, service string, hosts []string) (set
 			continue
 		}
 		if kind != "veth" {
-			return nil, fail(fault.CodeContainerConfig, "the container's config has %stype = %s: keepone can't cut off this kind of link. "+
+			return nil, fail(fault.CodeContainerConfig, "the container's config contains %stype = %s: keepone can't cut off this kind of link. "+
 				"Use veth, with %[1]slink = BRIDGE", key, kind)
 		}
 		set = append(set, [2]string{key + "veth.pair", hosts[i]})

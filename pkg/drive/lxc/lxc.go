@@ -99,7 +99,7 @@ func start(o Options) (Started, error) {
 	}
 	pid := c.InitPid()
 	if pid <= 0 {
-		return Started{}, fail(fault.CodeContainerStart, "container %s ended as soon as it started: %s", o.name(), loggedErrors(logFile(o.RunDir)))
+		return Started{}, fail(fault.CodeContainerStart, "container %s exited as soon as it started: %s", o.name(), loggedErrors(logFile(o.RunDir)))
 	}
 	if err := setIPv6(pid, o.Network); err != nil {
 		return Started{}, fail(fault.CodeContainerStart, "container %s runs, but its IPv6 address can't be set: %v", o.name(), err)
@@ -114,7 +114,7 @@ func start(o Options) (Started, error) {
 func load(o Options) (*golxc.Container, error) {
 	// The log has only the messages of this start.
 	if err := os.WriteFile(logFile(o.RunDir), nil, 0o600); err != nil {
-		return nil, fmt.Errorf("make lxc log: %w", err)
+		return nil, fmt.Errorf("create lxc log: %w", err)
 	}
 	c, err := golxc.NewContainer(o.name(), filepath.Dir(o.Dir))
 	if err != nil {
@@ -147,7 +147,7 @@ func configError(o Options, otherwise error) string {
 // Started.
 func configure(c *golxc.Container, o Options) (omitted []string, err error) {
 	if ids := c.ConfigItem("lxc.idmap"); len(ids) > 0 && ids[0] != "" {
-		return nil, fail(fault.CodeContainerConfig, "the container's config has lxc.idmap, with which it can't run here: LXC would access keepone's "+
+		return nil, fail(fault.CodeContainerConfig, "the container's config contains lxc.idmap, with which it can't run here: LXC would access keepone's "+
 			"directories as another user. Remove lxc.idmap, and give the files below rootfs the owners that the container should see")
 	}
 	items := [][2]string{

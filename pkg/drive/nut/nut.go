@@ -34,9 +34,9 @@ type refusal string
 func (r refusal) Error() string {
 	advice := map[refusal]string{
 		"UNKNOWN-UPS": ": `upsc -l HOST` shows the names", "ACCESS-DENIED": ": check the user, its password and its instcmds in upsd.users",
-		"DATA-STALE": ": its driver does not reach the UPS", "DRIVER-NOT-CONNECTED": ": its driver does not run",
+		"DATA-STALE": ": its driver does not reach the UPS", "DRIVER-NOT-CONNECTED": ": its driver is not running",
 	}[r]
-	return fmt.Sprintf("upsd answers %.40s%s", string(r), advice)
+	return fmt.Sprintf("upsd responds with %.40s%s", string(r), advice)
 }
 
 type session struct {
@@ -59,7 +59,7 @@ func withSession(ctx context.Context, address string, f func(session) error) err
 	var failed *net.OpError
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("upsd at %s does not answer in time", address)
+		return fmt.Errorf("upsd at %s does not respond in time", address)
 	case errors.As(err, &failed): // without the port of this side, which differs each time
 		return fmt.Errorf("upsd at %s: %w", address, failed.Err)
 	}
@@ -82,7 +82,7 @@ func (s session) get(ups, name string) (string, error) {
 	answer, err := s.request("GET VAR " + ups + " " + name)
 	value, is := strings.CutPrefix(answer, "VAR "+ups+" "+name+" ")
 	if err == nil && !is {
-		err = fmt.Errorf("the answer %.40q is not that of upsd", answer)
+		err = fmt.Errorf("the response %.40q is not that of upsd", answer)
 	}
 	return strings.Trim(value, `"`), err
 }
@@ -108,7 +108,7 @@ func parseStatus(status string) (Reading, error) {
 	flags := strings.Fields(status)
 	has := func(flag string) bool { return slices.Contains(flags, flag) }
 	if !slices.ContainsFunc([]string{"OL", "OB", "BYPASS", "OFF", "FSD"}, has) {
-		return Reading{}, fmt.Errorf("the UPS reports %.40q, which is neither on mains nor on battery", status)
+		return Reading{}, fmt.Errorf("the UPS reports %.40q, which is neither on mains power nor on battery", status)
 	}
 	r := Reading{ForcedShutdown: has("FSD")}
 	if has("CAL") {

@@ -52,7 +52,7 @@ func TestRead(t *testing.T) {
 
 func TestReadNamesTheCause(t *testing.T) {
 	for answer, want := range map[string]string{
-		"ERR DATA-STALE": "its driver does not reach the UPS", "ERR UNKNOWN-UPS": "upsc -l", "SSH-2.0": "is not that of upsd", `VAR u ups.status "WAIT"`: "neither on mains nor",
+		"ERR DATA-STALE": "its driver does not reach the UPS", "ERR UNKNOWN-UPS": "upsc -l", "SSH-2.0": "is not that of upsd", `VAR u ups.status "WAIT"`: "neither on mains power nor",
 	} {
 		if _, err := Read(t.Context(), serve(t, map[string]string{"GET VAR u ups.status": answer}), "u"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", answer, err)
@@ -60,7 +60,7 @@ func TestReadNamesTheCause(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if _, err := Read(ctx, serve(t, map[string]string{}), "u"); err == nil || !strings.Contains(err.Error(), "does not answer in time") {
+	if _, err := Read(ctx, serve(t, map[string]string{}), "u"); err == nil || !strings.Contains(err.Error(), "does not respond in time") {
 		t.Errorf("a silent server: %v", err)
 	}
 }

@@ -86,7 +86,7 @@ var ErrLogin = errors.New("login refused")
 var ErrNotPermitted = fmt.Errorf("%w: OpenNebula does not permit it", ErrLogin)
 
 // ErrTooLarge means that a response is larger than keepone reads.
-var ErrTooLarge = fmt.Errorf("the answer has more than %d MiB", maxAnswer>>20)
+var ErrTooLarge = fmt.Errorf("the response has more than %d MiB", maxAnswer>>20)
 
 // call calls a method with the session as its first argument.
 func (c *Client) call(ctx context.Context, method string, arguments ...xmlrpc.Argument) (xmlrpc.Answer, error) {
@@ -113,7 +113,7 @@ func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(call))
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	request.Header.Set("Content-Type", "text/xml")
 	response, err := c.http.Do(request)
@@ -127,7 +127,7 @@ func (c *Client) post(ctx context.Context, call []byte) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer+1))
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read answer: %w", explainTimeout(err))
+		return nil, fmt.Errorf("read response: %w", explainTimeout(err))
 	case len(body) > maxAnswer:
 		return nil, ErrTooLarge
 	}

@@ -153,7 +153,7 @@ func (f Files) run(ctx context.Context, as User, script string, in io.Reader, ar
 	case err != nil:
 		return "", fmt.Errorf("run a command in the container: %w", err)
 	case code != 0:
-		return "", fmt.Errorf("a command in the container ended with %d: %s", code, xmlrpc.Excerpt(output))
+		return "", fmt.Errorf("a command in the container exited with code %d: %s", code, xmlrpc.Excerpt(output))
 	}
 	return output, nil
 }

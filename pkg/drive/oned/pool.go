@@ -31,7 +31,7 @@ func parsePool[T any](payload, pool, object string, add func(T)) error {
 		switch {
 		case !ok:
 		case !root && start.Name.Local != pool:
-			return fmt.Errorf("answer is not a %s: %q", pool, xmlrpc.Excerpt(payload))
+			return fmt.Errorf("response is not a %s: %q", pool, xmlrpc.Excerpt(payload))
 		case !root:
 			root = true
 		case start.Name.Local != object:

@@ -45,7 +45,7 @@ func httpCheck(client *http.Client, address, path string) check {
 	return func(ctx context.Context) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 		if err != nil {
-			return fmt.Errorf("make request: %w", err)
+			return fmt.Errorf("create request: %w", err)
 		}
 		status, _, err := answer(client, request)
 		if err == nil && (status < 200 || status > 399) {
@@ -59,7 +59,7 @@ func httpCheck(client *http.Client, address, path string) check {
 func statusError(asked string, status int) error {
 	text := fmt.Sprintf("%s: HTTP status %d %s", asked, status, http.StatusText(status))
 	if status == http.StatusUnauthorized || status == http.StatusProxyAuthRequired {
-		return &loginError{"it answers, but asks for a login: " + text}
+		return &loginError{"it responds, but requires a login: " + text}
 	}
 	return errors.New(text)
 }
@@ -80,7 +80,7 @@ type login struct {
 const anonymous = "keepone:keepone"
 
 // errAnonymous is a login without credentials that was refused, as expected.
-var errAnonymous = errors.New("it answers, and refuses a login without a password")
+var errAnonymous = errors.New("it responds, and refuses a login without a password")
 
 // session returns OpenNebula's session string. If the password can't be read, that is a fault of
 // the cluster document and not of the service, so the session is anonymous.
@@ -108,13 +108,13 @@ func (l login) call(ctx context.Context, client *http.Client, url, method string
 	case !errors.As(err, &refusal) || !refusal.Login():
 		return err
 	case l.user == "":
-		return &loginError{"it answers, but only with a login: this probe needs a user and a password"}
+		return &loginError{"it responds, but only with a login: this probe needs a user and a password"}
 	case unread != nil:
-		return &loginError{"it answers, but keepone can't log in: " + unread.Error()}
+		return &loginError{"it responds, but keepone can't log in: " + unread.Error()}
 	case refusal.Code == xmlrpc.CodeAuthorization:
-		return &loginError{"it answers, but does not permit the request: " + refusal.Text}
+		return &loginError{"it responds, but does not permit the request: " + refusal.Text}
 	}
-	return &loginError{"it answers, but refuses the password in the cluster document for " + l.user}
+	return &loginError{"it responds, but refuses the password in the cluster document for " + l.user}
 }
 
 // versionCheck requests oned's version. If no user is configured, a refused login also counts as a success.
@@ -164,7 +164,7 @@ func execCheck(argv []string, run func(context.Context, []string) (int, string, 
 func callXML(ctx context.Context, client *http.Client, url, method, argument string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(xmlrpc.Encode(method, xmlrpc.String(argument))))
 	if err != nil {
-		return nil, fmt.Errorf("make request: %w", err)
+		return nil, fmt.Errorf("create request: %w", err)
 	}
 	request.Header.Set("Content-Type", "text/xml")
 	status, body, err := answer(client, request)
@@ -186,7 +186,7 @@ func answer(client *http.Client, request *http.Request) (status int, body []byte
 	defer response.Body.Close()
 	body, err = io.ReadAll(io.LimitReader(response.Body, maxBody))
 	if err != nil {
-		return 0, nil, fmt.Errorf("read answer: %w", err)
+		return 0, nil, fmt.Errorf("read response: %w", err)
 	}
 	return response.StatusCode, body, nil
 }

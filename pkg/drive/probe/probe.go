@@ -33,7 +33,7 @@ type Probe interface {
 }
 
 // ErrSpec means that a probe spec is incomplete or contradicts itself.
-var ErrSpec = errors.New("probe spec can't work")
+var ErrSpec = errors.New("invalid probe configuration")
 
 // Kinds of probes in core.ProbeSpec.
 const (
@@ -66,7 +66,7 @@ const DefaultTimeout = 2 * time.Second
 func New(spec core.ProbeSpec, parts Parts) (Probe, error) {
 	ask, err := newCheck(spec, parts)
 	if err != nil {
-		return nil, fmt.Errorf("make %s probe: %w", spec.Kind, err)
+		return nil, fmt.Errorf("create %s probe: %w", spec.Kind, err)
 	}
 	timeout := spec.Timeout
 	if timeout <= 0 {
@@ -104,7 +104,7 @@ func newCheck(spec core.ProbeSpec, parts Parts) (check, error) {
 	case KindRaftStatus:
 		return raftCheck(newClient(dial), address, spec.Path, as), nil
 	}
-	return nil, fmt.Errorf("%w: kind is one of tcp, http, opennebula, raftstatus, exec", ErrSpec)
+	return nil, fmt.Errorf("%w: kind must be one of tcp, http, opennebula, raftstatus, exec", ErrSpec)
 }
 
 // bounded is a probe with a timeout.
@@ -124,7 +124,7 @@ func (b *bounded) Probe(ctx context.Context) Result {
 	}
 	result.Cause = causeOf(ctx, err)
 	if result.Cause == core.ProbeTimeout {
-		result.Reason = fmt.Sprintf("no answer in %s", b.timeout)
+		result.Reason = fmt.Sprintf("no response in %s", b.timeout)
 		return result
 	}
 	result.Reason = xmlrpc.Line(err.Error(), maxReason)

@@ -47,9 +47,9 @@ func exchange(conn net.Conn, request *http.Request) (*http.Response, error) {
 		response, err := http.ReadResponse(buffered, request)
 		switch {
 		case err != nil && limited.N <= 0:
-			return nil, fmt.Errorf("the answer's header has more than %d KiB", maxHeader>>10)
+			return nil, fmt.Errorf("the response header has more than %d KiB", maxHeader>>10)
 		case err != nil:
-			return nil, fmt.Errorf("read answer: %w", err)
+			return nil, fmt.Errorf("read response: %w", err)
 		}
 		if response.StatusCode >= http.StatusOK { // lower ones announce another response
 			limited.N = math.MaxInt64 // the caller limits the body

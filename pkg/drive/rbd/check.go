@@ -103,18 +103,18 @@ func (c *Conn) inspectImage(img *rbd.Image) (*storage.Image, error) {
 func Fit(volume core.VolumeSpec, seen *storage.Image, epoch core.Epoch) error {
 	name := volume.Name()
 	if seen.Making != "" {
-		return fail(fault.CodeImageUnfinished, "image %s is not whole: a volume job began to make it at %s and has not ended it", name, seen.Making)
+		return fail(fault.CodeImageUnfinished, "image %s is incomplete: a volume job began to create it at %s and has not finished", name, seen.Making)
 	}
 	if seen.Copy {
 		return fail(fault.CodeImageCopy, "%s", storage.CopyReason(name))
 	}
 	if seen.Size == 0 {
-		return fail(fault.CodeImageEmpty, "image %s has size 0: it was never made whole, or was shrunk", name)
+		return fail(fault.CodeImageEmpty, "image %s has size 0: its creation never finished, or it was shrunk", name)
 	}
 	for _, f := range seen.Features {
 		if f == rbd.FeatureNameExclusiveLock {
 			if seen.Epoch > epoch {
-				return fail(fault.CodeEpochAhead, "image %s carries epoch %d, this grant has %d", name, seen.Epoch, epoch)
+				return fail(fault.CodeEpochAhead, "image %s carries epoch %d, but this start has epoch %d", name, seen.Epoch, epoch)
 			}
 			return nil
 		}
@@ -231,7 +231,7 @@ func checkEffectiveSetting(name, fine string, places []place) error {
 		if _, err := p.read(name); errors.Is(err, rbd.ErrNotFound) || errno(err) == unix.ENOENT {
 			continue
 		}
-		return checkSetting(name, []string{fine}, "a write that Ceph refuses must not be answered before", p)
+		return checkSetting(name, []string{fine}, "a write must not be acknowledged before Ceph has accepted it", p)
 	}
 	return nil
 }

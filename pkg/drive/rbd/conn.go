@@ -88,7 +88,7 @@ func (c *Conn) Timeout() time.Duration { return c.timeout }
 func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 	for _, file := range []string{ceph.Conf, ceph.Keyring} {
 		if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) {
-			return nil, fail(fault.CodeCephConfig, "%s is not there: set it in the node file", file)
+			return nil, fail(fault.CodeCephConfig, "%s does not exist: set it in the node file", file)
 		}
 	}
 	if err := keyring.Check(ceph.Conf, ceph.Keyring, ceph.User); err != nil {
@@ -96,7 +96,7 @@ func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 	}
 	conn, err := rados.NewConnWithUser(ceph.User)
 	if err != nil {
-		return nil, fmt.Errorf("make ceph client: %w", err)
+		return nil, fmt.Errorf("create ceph client: %w", err)
 	}
 	if err := conn.ReadConfigFile(ceph.Conf); err != nil {
 		return nil, fail(fault.CodeCephConfig, "read %s: %v", ceph.Conf, err)
@@ -130,7 +130,7 @@ func notConnected(err error, ceph storage.Ceph) error {
 		}
 	}
 	if isRefusal(err) {
-		return fail(fault.CodeNoCap, "Ceph refuses to connect client.%s: its key is another one than in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`",
+		return fail(fault.CodeNoCap, "Ceph refuses to connect client.%s: its key differs from the one in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`",
 			ceph.User, cmp.Or(ceph.Keyring, "its keyring"))
 	}
 	return classify(err, "connect to Ceph as client."+ceph.User)
@@ -199,7 +199,7 @@ func (c *Conn) Barrier(ctx context.Context) error {
 		return classify(err, "wait for the latest osdmap")
 	case <-ctx.Done():
 		c.hung = true
-		return fail(fault.CodeCephAway, "Ceph's mons gave no osdmap within the bound")
+		return fail(fault.CodeCephAway, "timed out waiting for an osdmap from Ceph's monitors")
 	}
 }
 
@@ -236,8 +236,8 @@ func (c *Conn) open(volume core.VolumeSpec, readOnly bool) (*rbd.Image, error) {
 	}
 	img, err := how(ioctx, volume.Image, rbd.NoSnapshot)
 	if errors.Is(err, rbd.ErrNotFound) {
-		return nil, fail(fault.CodeImageMissing, "pool %s has no image %q: if there never was one, make it with keepone volume create SERVICE --size SIZE --from TARBALL; "+
-			"else see `rbd ls %[1]s` and `rbd trash ls %[1]s`", volume.Pool, volume.Image)
+		return nil, fail(fault.CodeImageMissing, "pool %s has no image %q: if there never was one, create it with keepone volume create SERVICE --size SIZE --from TARBALL; "+
+			"otherwise see `rbd ls %[1]s` and `rbd trash ls %[1]s`", volume.Pool, volume.Image)
 	}
 	if errno(err) == unix.ETIMEDOUT && c.pausedNow() {
 		return nil, fail(fault.CodeCephAway, "%s", storage.Checked{Paused: true}.Waits())

@@ -83,10 +83,10 @@ func (i *Image) lockedByHand() error {
 	name := i.volume.Name()
 	_, lockers, err := i.img.ListLockers()
 	if err != nil || len(lockers) == 0 {
-		return fail(fault.CodeImageStranger, "image %s has a lock that was made by hand: see `rbd lock ls %[1]s`, remove it with `rbd lock rm`", name)
+		return fail(fault.CodeImageStranger, "image %s has a lock that was created by hand: see `rbd lock ls %[1]s`, remove it with `rbd lock rm`", name)
 	}
 	l := lockers[0]
-	return fail(fault.CodeImageStranger, "image %s has a lock %q that %s made by hand at %s: see `rbd lock ls %[1]s`; if it is not needed: `rbd lock rm %[1]s '%[2]s' %[3]s`",
+	return fail(fault.CodeImageStranger, "image %s has a lock %q that %s created by hand at %s: see `rbd lock ls %[1]s`; if it is not needed: `rbd lock rm %[1]s '%[2]s' %[3]s`",
 		name, l.Cookie, l.Client, normalizeAddress(l.Addr))
 }
 
@@ -147,7 +147,7 @@ func (c *Conn) blocklist(ctx context.Context, addresses []string) error {
 			return nil
 		}
 		if try > 1 {
-			return fail(fault.CodeUnknown, "Ceph took %v on the blocklist but does not list it", missing)
+			return fail(fault.CodeUnknown, "Ceph added %v to the blocklist but does not list it", missing)
 		}
 		for _, a := range missing {
 			if err := checkDeadline(ctx); err != nil {

@@ -36,7 +36,7 @@ func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 			return &storage.Cost{Reason: fmt.Sprintf("Ceph would lose the quorum of its monitors without mon.%s there", strings.Join(mons, ", mon."))}, nil
 		}
 		if err != nil {
-			return nil, classify(err, "ask whether monitors may stop")
+			return nil, classify(err, "check whether monitors may stop")
 		}
 	}
 	return c.costsOfOSDs(of.At)
@@ -58,7 +58,7 @@ func (c *Conn) costsOfOSDs(at []netip.Addr) (*storage.Cost, error) {
 	if errno(err) == unix.ETIMEDOUT {
 		c.hung = true // librados stopped waiting, but a late response still writes to the call's memory
 	}
-	return &storage.Cost{}, classify(err, "ask Ceph's manager whether OSDs may stop")
+	return &storage.Cost{}, classify(err, "check with Ceph's manager whether OSDs may stop")
 }
 
 // groups returns the number of placement groups in a response of the manager.
@@ -76,7 +76,7 @@ func groups(out []byte) string {
 func (c *Conn) monsAt(at []netip.Addr) ([]string, error) {
 	out, err := c.command(map[string]any{"prefix": "quorum_status", "format": "json"})
 	if err != nil {
-		return nil, classify(err, "ask for the quorum of Ceph's monitors")
+		return nil, classify(err, "query the quorum of Ceph's monitors")
 	}
 	var status struct {
 		Quorum []string `json:"quorum_names"`

@@ -36,10 +36,10 @@ func (c *Conn) Create(volume core.VolumeSpec) error {
 	}
 	err = rbd.CreateImage(ioctx, volume.Image, 0, options)
 	if errno(err) == unix.EEXIST {
-		return fail(fault.CodeImageExists, "image %s exists already: if it is the service's volume there is nothing to make; else name another one in the cluster document",
+		return fail(fault.CodeImageExists, "image %s already exists: if it is the service's volume, there is nothing to create; otherwise name another image in the cluster document",
 			volume.Name())
 	}
-	return classify(err, "make image "+volume.Name())
+	return classify(err, "create image "+volume.Name())
 }
 
 // Remove deletes an unused image that Create made.
@@ -76,7 +76,7 @@ func (h *Holder) Begin(size uint64) error {
 
 // Finish marks the image as complete. It is the last step of its creation.
 func (h *Holder) Finish() error {
-	return classify(h.img.RemoveMetadata(makingKey), "mark image "+h.volume.Name()+" as whole")
+	return classify(h.img.RemoveMetadata(makingKey), "mark image "+h.volume.Name()+" as complete")
 }
 
 // Reserve marks the incomplete image as that of an adoption. Its file system is on disk then.

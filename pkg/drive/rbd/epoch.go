@@ -50,7 +50,7 @@ func readEpoch(img *rbd.Image) (core.Epoch, string, error) {
 	}
 	epoch, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, text, fail(fault.CodeEpochAhead, "image metadata %s is %q, which is no epoch", epochKey, text)
+		return 0, text, fail(fault.CodeEpochAhead, "image metadata %s is %q, which is not an epoch", epochKey, text)
 	}
 	return core.Epoch(epoch), text, nil
 }

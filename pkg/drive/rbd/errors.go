@@ -40,7 +40,7 @@ func classify(err error, doing string) error {
 		return nil
 	}
 	if isRefusal(err) {
-		words := "Ceph refuses it to this client; `ceph auth get` shows what its key may do"
+		words := "Ceph denies this client permission; `ceph auth get` shows the capabilities of its key"
 		if errors.As(err, new(refusedByMon)) {
 			words = "refused: Ceph must give this key mon 'profile rbd'; `ceph auth caps` replaces all caps, so name the others too"
 		}
@@ -48,11 +48,11 @@ func classify(err error, doing string) error {
 	}
 	switch errno(err) {
 	case unix.ETIMEDOUT:
-		return fail(fault.CodeCephAway, "%s: Ceph gave no answer in time; look at ceph status, and whether its pool is full or at its quota: ceph df", doing)
+		return fail(fault.CodeCephAway, "%s: Ceph did not respond in time; check `ceph status`, and whether its pool is full or at its quota: ceph df", doing)
 	case unix.ESHUTDOWN:
 		return fail(fault.CodeBlocklisted, "%s: this client has been cut off by Ceph's blocklist", doing)
 	case unix.ENOENT:
-		return fail(fault.CodeImageMissing, "%s: not there", doing)
+		return fail(fault.CodeImageMissing, "%s: not found", doing)
 	case unix.ENOSPC, unix.EDQUOT:
 		return fail(fault.CodeVolumeFull, "%s: Ceph's pool is full", doing)
 	}

@@ -54,7 +54,7 @@ func (i *Image) HasRoom(more uint64) error {
 		return err
 	}
 	if i.conn.poolStates().full(data.pool) {
-		return fail(fault.CodeVolumeFull, "pool %s is full or at its quota: make room in Ceph first, see `ceph df`", data.pool)
+		return fail(fault.CodeVolumeFull, "pool %s is full or at its quota: free space in Ceph first, see `ceph df`", data.pool)
 	}
 	out, err := i.conn.command(map[string]any{"prefix": "df", "format": "json"})
 	if err != nil {

@@ -64,7 +64,7 @@ func (c *Conn) CheckReadable(pool string) error {
 }
 
 func (c *Conn) unreadablePool(pool string) error {
-	return fail(fault.CodeNoCap, "client.%s may not read the pool %s", c.user, pool)
+	return fail(fault.CodeNoCap, "client.%s is not permitted to read the pool %s", c.user, pool)
 }
 
 // BlocklistAll puts clients on Ceph's blocklist for years. Ceph then drops their watches, and the next client of

@@ -172,7 +172,7 @@ func (c *Conn) CheckMayUnblock() error { return c.removeEntry(neverListed) }
 func (c *Conn) removeEntry(entry string) error {
 	_, err := c.command(map[string]any{"prefix": "osd blocklist", "blocklistop": "rm", "addr": entry})
 	if isRefusal(err) {
-		return fail(fault.CodeNoCap, "client.%s may not remove entries from Ceph's blocklist", c.user)
+		return fail(fault.CodeNoCap, "client.%s is not permitted to remove entries from Ceph's blocklist", c.user)
 	}
 	return classify(err, "remove "+entry+" from Ceph's blocklist")
 }

@@ -46,7 +46,7 @@ func TestNotConnected(t *testing.T) {
 		"empty":                {"", unix.EACCES, fault.CodeCephConfig, "keyring is empty: "},
 		"cut short":            {strings.Replace(goodKeyring, "Jsg==", "", 1), unix.EIO, fault.CodeCephConfig, "keyring:2: the key of client.ha is damaged"},
 		"few caps":             {goodKeyring, unix.EACCES, fault.CodeNoCap, "mon 'profile rbd'"},
-		"empty, and Ceph away": {"", unix.ETIMEDOUT, fault.CodeCephAway, "Ceph gave no answer"},
+		"empty, and Ceph away": {"", unix.ETIMEDOUT, fault.CodeCephAway, "Ceph did not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ceph := storage.Ceph{Keyring: filepath.Join(t.TempDir(), "keyring"), User: "ha"}

@@ -44,7 +44,7 @@ func (c *Conn) layout() (ceph.Layout, error) {
 			continue
 		}
 		if err != nil {
-			return ceph.Layout{}, classify(err, "ask Ceph for `"+question.Command+"`")
+			return ceph.Layout{}, classify(err, "query Ceph with `"+question.Command+"`")
 		}
 		answers[question.Command] = out
 	}

@@ -35,7 +35,7 @@ func (c *Conn) RememberMonitors() error {
 	}
 	out, err := c.command(map[string]any{"prefix": "quorum_status", "format": "json"})
 	if err != nil {
-		return classify(err, "ask for Ceph's monitors")
+		return classify(err, "query Ceph's monitors")
 	}
 	all, _, err := parseMonitors(out)
 	if err != nil || len(all) == 0 {

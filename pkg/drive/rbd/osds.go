@@ -124,7 +124,7 @@ func (c *Conn) Health(of storage.Health) (*ceph.Health, error) {
 	var answers [2][]byte
 	for i, question := range []string{"status", "osd dump"} {
 		if answers[i], err = c.command(map[string]any{"prefix": question, "format": "json"}); err != nil {
-			return nil, classify(err, "ask Ceph for `"+question+"`")
+			return nil, classify(err, "query Ceph with `"+question+"`")
 		}
 	}
 	health, err := ceph.ParseHealth(answers[0], answers[1], layout, of.Nodes)
@@ -140,7 +140,7 @@ func (c *Conn) SetNoOut(r storage.NoOut) error {
 	}
 	_, err := c.command(map[string]any{"prefix": command, "flags": "noout", "who": who})
 	if isRefusal(err) {
-		return fail(fault.CodeNoCap, "keepone's key may not run `ceph %s noout`: run the script that `keepone ceph setup` prints", command)
+		return fail(fault.CodeNoCap, "keepone's key is not permitted to run `ceph %s noout`: run the script that `keepone ceph setup` prints", command)
 	}
 	return classify(err, "change the flag noout")
 }

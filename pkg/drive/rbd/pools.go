@@ -143,8 +143,8 @@ func (c *Conn) tryPermissions(volume core.VolumeSpec, part objects, full bool) e
 }
 
 func (c *Conn) refusedPool(volume core.VolumeSpec, pool, right string) error {
-	return fail(fault.CodeNoCap, "Ceph refuses client.%s pool %s, where a part of image %s is: the key needs osd 'profile %s pool=%[2]s' beside what it has; "+
-		"`ceph auth get client.%[1]s` shows that, and `ceph auth caps` replaces all of it", c.user, pool, volume.Name(), right)
+	return fail(fault.CodeNoCap, "Ceph denies client.%s access to pool %s, which contains a part of image %s: the key needs osd 'profile %s pool=%[2]s' in addition to its current caps; "+
+		"`ceph auth get client.%[1]s` shows them, and `ceph auth caps` replaces all of them", c.user, pool, volume.Name(), right)
 }
 
 // refusedImage names the missing permission to open the image or its parents.
@@ -156,8 +156,8 @@ func (c *Conn) refusedImage(volume core.VolumeSpec) error {
 	if err != nil {
 		return c.refusedPool(volume, volume.Pool, "rbd")
 	}
-	return fail(fault.CodeNoCap, "Ceph refuses client.%s the image that %s was cloned from: `rbd info %[2]s` as admin names that parent, and for its pool "+
-		"the key needs osd 'profile rbd-read-only pool=POOL' beside what it has", c.user, volume.Name())
+	return fail(fault.CodeNoCap, "Ceph denies client.%s access to the image that %s was cloned from: `rbd info %[2]s` as admin names that parent, and for its pool "+
+		"the key needs osd 'profile rbd-read-only pool=POOL' in addition to its current caps", c.user, volume.Name())
 }
 
 // writeIfThere writes a byte to an object if it exists, and never creates the object.

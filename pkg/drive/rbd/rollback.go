@@ -82,7 +82,7 @@ func (r rollbackImage) Order(context.Context) (string, error) {
 func (r rollbackImage) Replace(_ context.Context, was, is string) error {
 	name := r.image.volume.Name()
 	if is == "" {
-		return classify(r.image.img.RemoveMetadata(rollbackKey), "remove the order to roll back image "+name)
+		return classify(r.image.img.RemoveMetadata(rollbackKey), "remove the rollback request of image "+name)
 	}
 	h, err := r.image.header()
 	if err != nil {
@@ -93,7 +93,7 @@ func (r rollbackImage) Replace(_ context.Context, was, is string) error {
 		return fail(fault.CodeBusy, "another rollback of image %s was requested at the same time: the next start carries that one out", name)
 	}
 	if err != nil {
-		return classify(cephErrno{err}, "store the order to roll back image "+name)
+		return classify(cephErrno{err}, "store the rollback request of image "+name)
 	}
 	return nil
 }

@@ -91,7 +91,7 @@ func (i *Image) prepareSnapshot(name string, most int) (*NewSnapshot, error) {
 		return nil, err
 	}
 	if _, err := i.snapshotNamed(name); err == nil {
-		return nil, fail(fault.CodeSnapshot, "image %s has a snapshot %q already", i.volume.Name(), name)
+		return nil, fail(fault.CodeSnapshot, "image %s already has a snapshot %q", i.volume.Name(), name)
 	}
 	if seen.Snapshots >= most {
 		return nil, fail(fault.CodeSnapshot, "image %s has %d snapshots, and the kernel maps no image with more than %d: remove some first, `rbd snap ls %[1]s` lists them",
@@ -130,7 +130,7 @@ func (s *NewSnapshot) Add() error {
 	case unix.ECANCELED:
 		return fail(fault.CodeSnapshot, "image %s is being rolled back, and a snapshot would mix two states: repeat this when the service has started", s.header.name)
 	case unix.EEXIST:
-		return fail(fault.CodeSnapshot, "image %s has a snapshot %q already", s.header.name, strings.TrimPrefix(s.name, ceph.OwnPrefix))
+		return fail(fault.CodeSnapshot, "image %s already has a snapshot %q", s.header.name, strings.TrimPrefix(s.name, ceph.OwnPrefix))
 	case unix.ESTALE:
 		return fail(fault.CodeBusy, "another snapshot of image %s was taken at the same time", s.header.name)
 	}
@@ -181,7 +181,7 @@ func (h header) dropSnapshot(data *rados.IOContext, id uint64) error {
 	}
 	notified := h.notify()
 	if ret := C.rados_ioctx_selfmanaged_snap_remove(C.rados_ioctx_t(data.Pointer()), C.rados_snap_t(id)); ret < 0 {
-		return errors.Join(notified, classify(refusedByMon{cephErrno{unix.Errno(-ret)}}, "give the number of the snapshot back"))
+		return errors.Join(notified, classify(refusedByMon{cephErrno{unix.Errno(-ret)}}, "release the number of the snapshot"))
 	}
 	return notified
 }

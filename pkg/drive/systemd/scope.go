@@ -37,7 +37,7 @@ func Active(ctx context.Context, unit string) (bool, error) {
 	defer conn.Close()
 	state, err := conn.GetUnitPropertyContext(ctx, unit, "ActiveState")
 	if err != nil {
-		return false, fmt.Errorf("ask systemd for %s: %w", unit, err)
+		return false, fmt.Errorf("query systemd for %s: %w", unit, err)
 	}
 	return state.Value.Value() == "active", nil
 }
@@ -72,14 +72,14 @@ func (s Scope) Adopt(ctx context.Context, pid int) error {
 			break
 		}
 		if answer.Name != unitExists {
-			return fmt.Errorf("%w to make %s: %w", ErrRefused, filepath.Base(s.Path), err)
+			return fmt.Errorf("%w to create %s: %w", ErrRefused, filepath.Base(s.Path), err)
 		}
 		if !pause(ctx) {
-			return fmt.Errorf("%w to make %s: an older one still exists", ErrRefused, filepath.Base(s.Path))
+			return fmt.Errorf("%w to create %s: an older one still exists", ErrRefused, filepath.Base(s.Path))
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("make %s: %w", filepath.Base(s.Path), err)
+		return fmt.Errorf("create %s: %w", filepath.Base(s.Path), err)
 	}
 	for {
 		in, err := contains(s.Path, pid)
@@ -87,7 +87,7 @@ func (s Scope) Adopt(ctx context.Context, pid int) error {
 			return err
 		}
 		if !pause(ctx) {
-			return fmt.Errorf("make %s: process %d is still not in %s", filepath.Base(s.Path), pid, s.Path)
+			return fmt.Errorf("create %s: process %d is still not in %s", filepath.Base(s.Path), pid, s.Path)
 		}
 	}
 }

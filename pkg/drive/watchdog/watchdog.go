@@ -87,7 +87,7 @@ func open(k kernel, device string, timeout time.Duration) (*Device, error) {
 	}
 	switch {
 	case errors.Is(err, syscall.EBUSY):
-		err = fmt.Errorf("%w: systemd (RuntimeWatchdogSec=), sbd or a watchdog daemon has it", ErrBusy)
+		err = fmt.Errorf("%w: systemd (RuntimeWatchdogSec=), sbd or a watchdog daemon uses it", ErrBusy)
 	case errors.Is(err, fs.ErrNotExist):
 		err = fmt.Errorf("%w: load its driver (modprobe)", ErrMissing)
 	}

@@ -37,7 +37,7 @@ type Server struct {
 // Serve creates dir, mounts the device there, and serves it until Unmount.
 func Serve(dir string, dev Device) (*Server, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make fuse directory: %w", err)
+		return nil, fmt.Errorf("create fuse directory: %w", err)
 	}
 	s := &Server{dir: dir, volume: volume{dev: dev}}
 	size, err := dev.Size()

@@ -67,7 +67,7 @@ func (k kernel) refresh(ctx context.Context, device string) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return &fault.Failure{Code: fault.CodeCephAway, Message: "the kernel's client can't read the image's header: Ceph gives it no answer"}
+		return &fault.Failure{Code: fault.CodeCephAway, Message: "the kernel's client can't read the image's header: Ceph does not respond"}
 	}
 }
 

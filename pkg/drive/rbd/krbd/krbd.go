@@ -117,7 +117,7 @@ func (k kernel) clientAddress(device string) (string, error) {
 	}
 	address := strings.TrimSpace(string(text))
 	if !strings.Contains(address, "/") {
-		return "", fmt.Errorf("read address of %s: %q is none", device, address)
+		return "", fmt.Errorf("read address of %s: %q is not an address", device, address)
 	}
 	return address, nil
 }
