@@ -46,7 +46,7 @@ func readPending(ctx context.Context, img Image) (p pending, err error) {
 		return p, err
 	}
 	if err := json.Unmarshal([]byte(p.text), &p.Rollback); err != nil {
-		return p, fail(fault.CodeRollback, "the volume's metadata has %q, which is no order to roll back: %v", p.text, err)
+		return p, fail(fault.CodeRollback, "the volume's metadata contains %q, which is not a valid rollback request: %v", p.text, err)
 	}
 	if p.all, err = img.Snapshots(ctx); err != nil {
 		return p, err
@@ -128,7 +128,7 @@ func Carry(ctx context.Context, img Image) (note string, err error) {
 	case at < 0 && !p.begun:
 		return fmt.Sprintf("snapshot %s has been removed: the volume is not rolled back", p.Name), img.Replace(ctx, p.text, "")
 	case at < 0:
-		note = fmt.Sprintf("snapshot %s has been removed: the volume gets back the state before the rollback", p.Name)
+		note = fmt.Sprintf("snapshot %s has been removed: restoring the volume to its state before the rollback", p.Name)
 		at = slices.IndexFunc(p.all, func(s ceph.Snapshot) bool { return s.Own && s.Name == p.Saved })
 	case !p.begun:
 		if err := img.Keep(ctx, p.Saved); err != nil {
@@ -173,7 +173,7 @@ func replace(ctx context.Context, img Image, was string, order storage.Rollback)
 func encode(order storage.Rollback) (string, error) {
 	text, err := json.Marshal(order)
 	if err != nil {
-		return "", fmt.Errorf("encode order to roll back: %w", err)
+		return "", fmt.Errorf("encode rollback request: %w", err)
 	}
 	return string(text), nil
 }

@@ -33,7 +33,7 @@ type Image struct {
 
 // CopyReason returns the message for an image that is a mirror's read-only copy.
 func CopyReason(name string) string {
-	return fmt.Sprintf("image %s is a mirror's copy, which takes no writes: once no other cluster uses the image, "+
+	return fmt.Sprintf("image %s is a mirror's copy, which is read-only: once no other cluster uses the image, run "+
 		"`rbd mirror image promote %[1]s`", name)
 }
 
@@ -56,7 +56,7 @@ type Checked struct {
 func (c Checked) Waits() string {
 	switch {
 	case c.Paused:
-		return "Ceph is paused and lets each request wait: end that with `ceph osd unpause`"
+		return "Ceph is paused and blocks all requests: resume it with `ceph osd unpause`"
 	case len(c.Full) > 0:
 		return fmt.Sprintf("pool %s is full or at its quota, and Ceph delays all writes: free space or raise the quota; see `ceph df`",
 			strings.Join(c.Full, ", "))

@@ -36,9 +36,9 @@ type Volume struct {
 // LookAt returns where an operator sees why the volume's storage is slow.
 func (v Volume) LookAt() string {
 	if v.Spec.LUN != "" {
-		return "look at `multipath -ll` and the kernel's log"
+		return "check `multipath -ll` and the kernel's log"
 	}
-	return "look at ceph status"
+	return "check `ceph status`"
 }
 
 // Hangs returns the likely cause of a step that waits for the volume's storage, and what to do.

@@ -53,7 +53,7 @@ var (
 	// ErrNoReservations is returned by a target that does not support persistent reservations.
 	ErrNoReservations = errors.New("the target has no persistent reservations")
 	// ErrNotLasting and ErrNoAbort are the reasons why a target with reservations gives no storage proof.
-	ErrNotLasting = errors.New("the target forgets its reservations without power (no APTPL)")
+	ErrNotLasting = errors.New("the target loses its reservations without power (no APTPL)")
 	ErrNoAbort    = errors.New("the target can't abort the pending writes of a node (no PREEMPT AND ABORT)")
 )
 
@@ -335,11 +335,11 @@ func heldByLaterGrant(own, key Key) error {
 	return &fault.Failure{
 		Code: fault.CodeEpochAhead,
 		Message: fmt.Sprintf("the LUN has the key %s of a later holder, with epoch %d; a cluster that was recovered "+
-			"or restored continues above it when the last holder is proven off", key, key.Epoch()),
+			"or restored continues with a higher epoch once the last holder is proven to be off", key, key.Epoch()),
 	}
 }
 
 // Stranger returns the message for a key that does not belong to the service.
 func Stranger(key Key) string {
-	return fmt.Sprintf("the LUN has the key %s, which is not of this service: find out which machine uses it. If that may be cut off, run `keepone volume claim`", key)
+	return fmt.Sprintf("the LUN has the key %s, which does not belong to this service: find out which machine uses it. If that machine can be cut off safely, run `keepone volume claim`", key)
 }

@@ -183,16 +183,16 @@ func Acquire(ctx context.Context, h Holder, epoch core.Epoch, ready func(context
 func epochAheadError(ours, stored core.Epoch) error {
 	return &fault.Failure{
 		Code: fault.CodeEpochAhead,
-		Message: fmt.Sprintf("the image carries epoch %d, this order has %d: a later grant has it; a cluster that was recovered "+
-			"or restored continues above it when the last holder is proven off", stored, ours),
+		Message: fmt.Sprintf("the image carries epoch %d, but this start has epoch %d: a later holder has taken it over; a cluster that was recovered "+
+			"or restored continues with a higher epoch once the last holder is proven to be off", stored, ours),
 	}
 }
 
 func foreignOwnerError(volume core.VolumeSpec, owner string) error {
 	return &fault.Failure{
 		Code: fault.CodeImageStranger,
-		Message: fmt.Sprintf("image %s/%s is locked by %s, which is no client of the last holder: nothing was touched; find out "+
-			"what runs there, and if it may be cut off run keepone volume claim", volume.Pool, volume.Image, owner),
+		Message: fmt.Sprintf("image %s/%s is locked by %s, which is not a client of the last holder: nothing was touched; find out "+
+			"what runs there, and if it can be cut off safely, run keepone volume claim", volume.Pool, volume.Image, owner),
 	}
 }
 
@@ -202,6 +202,6 @@ func remainingOwnersError(owners []string) error {
 	}
 	return &fault.Failure{
 		Code:    fault.CodeUnknown,
-		Message: fmt.Sprintf("the image is locked again by %v after each cut", owners),
+		Message: fmt.Sprintf("the image is locked again by %v after each attempt to break the lock", owners),
 	}
 }

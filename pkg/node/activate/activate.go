@@ -129,7 +129,7 @@ func Run(ctx context.Context, plan worker.Plan, parts Parts) error {
 	}
 	failure := asFailure(within, err)
 	if left := r.takeDown(context.WithoutCancel(ctx)); left != nil {
-		failure.Message += "; and what was brought up is not all gone: " + left.Error()
+		failure.Message += "; the cleanup was incomplete too: " + left.Error()
 	}
 	if err := r.Caller.Report(worker.Progress{Step: worker.StepFailed, Took: r.took(ctx), Failure: failure}); err != nil {
 		return errors.Join(failure, err)
@@ -142,7 +142,7 @@ func (r *run) locked(ctx context.Context) error {
 	defer cancel()
 	unlock, err := r.Records.Lock(lockCtx, r.plan.Service)
 	if errors.Is(err, release.ErrBusy) {
-		return fail(worker.CodeBusy, "another activation of %s is at work on this node", r.plan.Service)
+		return fail(worker.CodeBusy, "another activation of %s is in progress on this node", r.plan.Service)
 	}
 	if err != nil {
 		return err
@@ -191,14 +191,14 @@ func Ready(ctx context.Context, records Records, lease Lease, plan worker.Plan) 
 		return fail(worker.CodeTombstone, "%s can't tell whether it was stopped: %v", plan.Service, err)
 	}
 	if buried {
-		return fail(worker.CodeTombstone, "%s was stopped meanwhile: %s", plan.Service, why)
+		return fail(worker.CodeTombstone, "%s was stopped in the meantime: %s", plan.Service, why)
 	}
 	until, ok, err := lease.Lease(ctx, plan.Service, plan.Epoch)
 	switch {
 	case err != nil:
-		return fail(worker.CodeLease, "the guard does not tell the lease of %s: %v", plan.Service, err)
+		return fail(worker.CodeLease, "can't get the lease of %s from the guard: %v", plan.Service, err)
 	case !ok || until <= boottime.Now():
-		return fail(worker.CodeLease, "no live lease for %s at epoch %d", plan.Service, plan.Epoch)
+		return fail(worker.CodeLease, "no valid lease for %s at epoch %d", plan.Service, plan.Epoch)
 	}
 	return nil
 }
@@ -242,7 +242,7 @@ func asFailure(ctx context.Context, err error) *worker.Failure {
 		return &worker.Failure{Code: failure.Code, Message: err.Error()}
 	}
 	if ctx.Err() != nil {
-		return fail(worker.CodeUnknown, "no end within the bound: %v", err)
+		return fail(worker.CodeUnknown, "timed out: %v", err)
 	}
 	return fail(worker.CodeUnknown, "%v", err)
 }

@@ -64,7 +64,7 @@ func (c Cache) Over(ctx context.Context, m worker.Mapped) (worker.Mapped, error)
 		device, err = c.ActivateUncached(ctx, m.Device) // may take the whole start timeout: udev reads the image, and Ceph is slow after a power cut
 	}
 	if err != nil {
-		return m, fmt.Errorf("lay device mapper over %s: %w", m.Device, err)
+		return m, fmt.Errorf("create device mapper device on %s: %w", m.Device, err)
 	}
 	m.Device, m.Image = device, m.Device
 	return m, nil

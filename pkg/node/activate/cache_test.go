@@ -31,7 +31,7 @@ func TestCacheCostsNothing(t *testing.T) {
 		{name: "no group", fails: "lvs", device: "/dev/dm-3", says: "volume group ssd"},
 		{name: "the disk can't be written", fails: "dd", device: "/dev/dm-3", says: "empty the cache"},
 		{name: "the disk hangs", fails: "dd", hangs: true, device: "/dev/dm-3", says: "deadline"},
-		{name: "no such target", fails: "dmsetup create keepone-one-7-cache", device: "/dev/dm-3", says: "make device"},
+		{name: "no such target", fails: "dmsetup create keepone-one-7-cache", device: "/dev/dm-3", says: "create device"},
 		{name: "no device mapper", plain: true, fails: "dmsetup create", device: "/dev/rbd0", err: errBroken},
 		{name: "it stays", fails: "dmsetup", device: "/dev/rbd0", says: "not removed", err: dmcache.ErrNotRemoved},
 	} {

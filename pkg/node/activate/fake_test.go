@@ -102,7 +102,7 @@ func (s *stage) Map(ctx context.Context, _ worker.Plan) (worker.Mapped, error) {
 
 func (s *stage) Unmap(context.Context, worker.Plan, worker.Mapped) error {
 	if s.up.crashed {
-		return errors.New("the mapper ended without a word")
+		return errors.New("the mapper exited without a response")
 	}
 	return s.effect("unmap", func(u *standing) { u.mapper = false })
 }

@@ -106,7 +106,7 @@ func rollBackWith(plan worker.Plan, in io.Writer, out io.Reader, approve func(ad
 	for lines := json.NewDecoder(bufio.NewReader(out)); ; {
 		var p worker.RollbackProgress
 		if err := lines.Decode(&p); err != nil {
-			return fail(worker.CodeUnknown, "the rollback ended without a result: see mapper.log of the service")
+			return fail(worker.CodeUnknown, "the rollback process exited without a result: see mapper.log of the service")
 		}
 		switch {
 		case p.Failure != nil:

@@ -54,7 +54,7 @@ func (s Spawner) start(helper string, plan worker.Plan) (*exec.Cmd, io.WriteClos
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(group.Fd())}
 	log, err := os.OpenFile(filepath.Join(plan.Volume.RunDir, "mapper.log"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return nil, nil, nil, fmt.Errorf("make mapper log: %w", err)
+		return nil, nil, nil, fmt.Errorf("create mapper log: %w", err)
 	}
 	defer func() { _ = log.Close() }()
 	cmd.Stderr = log
@@ -92,7 +92,7 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 	select {
 	case a = <-answered:
 	case <-ctx.Done():
-		a.err = fail(worker.CodeUnknown, "the mapper is not ready within the bound: %s", plan.Volume.Hangs())
+		a.err = fail(worker.CodeUnknown, "timed out waiting for the mapper: %s", plan.Volume.Hangs())
 	}
 	if a.err == nil && a.mapped.Failure != nil {
 		a.err = a.mapped.Failure
@@ -107,7 +107,7 @@ func (s Spawner) exchange(ctx context.Context, plan worker.Plan, cmd *exec.Cmd, 
 		a.err = err
 	}
 	if errors.Is(a.err, io.EOF) {
-		a.err = fail(worker.CodeUnknown, "the mapper ended without a word: see %s", filepath.Join(plan.Volume.RunDir, "mapper.log"))
+		a.err = fail(worker.CodeUnknown, "the mapper exited without a response: see %s", filepath.Join(plan.Volume.RunDir, "mapper.log"))
 	}
 	if a.err != nil {
 		// Nothing uses it yet. A killed mapper leaves its mount; a missing mapper is not an error.
@@ -136,7 +136,7 @@ func end(cmd *exec.Cmd, now bool) error {
 	case err := <-ended:
 		return err
 	case <-timer.C:
-		return errors.New("the mapper was killed and is not gone")
+		return errors.New("the mapper was killed but has not exited")
 	}
 }
 
@@ -169,10 +169,10 @@ func (s Spawner) Unmap(ctx context.Context, plan worker.Plan, mapped worker.Mapp
 	}
 	exit, err := release.LoadMapperExit(plan.Run, plan.Service)
 	if err != nil {
-		return fmt.Errorf("the mapper ended without a word: %w", err)
+		return fmt.Errorf("the mapper exited without a response: %w", err)
 	}
 	if exit.Process != mapper.Process || !exit.Clean() {
-		return fmt.Errorf("the mapper did not end cleanly: flushed %v, unlocked %v, errors %d", exit.Flushed, exit.Unlocked, exit.IOErrors)
+		return fmt.Errorf("the mapper did not exit cleanly: flushed %v, unlocked %v, errors %d", exit.Flushed, exit.Unlocked, exit.IOErrors)
 	}
 	return nil
 }

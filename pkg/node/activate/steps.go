@@ -20,7 +20,7 @@ func (r *run) begin() error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if r.plan.Restart {
-			return fail(worker.CodeUnknown, "%s can't be restarted in place: nothing of it was started here", r.plan.Service)
+			return fail(worker.CodeUnknown, "%s can't be restarted in place: it was not started on this node", r.plan.Service)
 		}
 	case err != nil:
 		return err
@@ -57,7 +57,7 @@ func mayFollow(plan worker.Plan, before release.Record, facts release.Facts) err
 		return fail(worker.CodeBusy, "%s can't be restarted in place: container runs %v, mounted %v, mapped %v",
 			plan.Service, facts.InitAlive, facts.Mounted, facts.MapperAlive)
 	case !plan.Restart && !facts.Gone():
-		return fail(worker.CodeBusy, "an earlier attempt of %s (epoch %d, attempt %d) is not taken down: container runs %v, mounted %v, mapped %v",
+		return fail(worker.CodeBusy, "an earlier attempt of %s (epoch %d, attempt %d) was not cleaned up: container runs %v, mounted %v, mapped %v",
 			plan.Service, before.Epoch, before.Run, facts.InitAlive, facts.Mounted, facts.MapperAlive)
 	}
 	return nil
@@ -171,7 +171,7 @@ func (r *run) mapImage(ctx context.Context) error {
 	r.record.Storage.Address, r.record.Storage.NoCacheReason = mapped.Address, mapped.NoCache
 	if mapped.PID > 0 {
 		if r.record.Mapper, err = release.ProcessOf(mapped.PID); err != nil {
-			return fmt.Errorf("the mapper ended at once: %w", err)
+			return fmt.Errorf("the mapper exited immediately: %w", err)
 		}
 	}
 	return r.save()
@@ -264,7 +264,7 @@ func (r *run) container(ctx context.Context) error {
 	}
 	if r.plan.Restart { // another process mounted it, maybe long ago
 		if err := r.Disk.Carries(ctx, r.plan.Run, r.record); err != nil {
-			return fail(worker.CodeFileSystem, "what the container of %s would run on is not its volume: %v", r.plan.Service, err)
+			return fail(worker.CodeFileSystem, "the container of %s would not run on its own volume: %v", r.plan.Service, err)
 		}
 	}
 	r.grow(ctx)

@@ -116,7 +116,7 @@ func (KernelDisk) Carries(ctx context.Context, run string, rec release.Record) e
 func InitOf(pid int) (release.Process, error) {
 	init, err := release.ProcessOf(pid)
 	if err != nil {
-		return init, fail(worker.CodeContainerStart, "the container's init ended at once: %v", err)
+		return init, fail(worker.CodeContainerStart, "the container's init exited immediately: %v", err)
 	}
 	return init, nil
 }
@@ -160,7 +160,7 @@ func readGo(lines *bufio.Reader) error {
 	case err != nil:
 		return fmt.Errorf("the caller is gone: %w", err)
 	case !answer.Go:
-		return errors.New("the caller said no")
+		return errors.New("the caller refused to continue")
 	}
 	return nil
 }

@@ -66,7 +66,7 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 	if ctx.Err() == nil && failure == nil && plan.Stage == core.StageRunning {
 		if contested {
 			if err := r.cfg.Node.MarkContested(r.name, plan.Epoch, plan.Attempt); err != nil {
-				r.log.Warn("a restarted keeponed will not know that another host answers for the service's addresses", "err", err)
+				r.log.Warn("a restarted keeponed will not know that another host responds on the service's addresses", "err", err)
 			}
 		}
 		r.announce(ctx, plan.Epoch, Announcement{Network: spec.Network, Link: plan.Container.Link, Contested: contested})
@@ -114,7 +114,7 @@ func (r *runner) wanted(state core.State, grant core.Grant) bool {
 // abandonStart takes down an activation that is no longer wanted. It does not count as a failure.
 func (r *runner) abandonStart(ctx context.Context, state core.State, grant core.Grant, why *worker.Failure) time.Duration {
 	if d, now := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); d != dutyRun || now.Epoch != grant.Epoch || now.Run != grant.Run {
-		r.log.Info("start canceled: the grant was withdrawn", "epoch", grant.Epoch, "err", why.Message)
+		r.log.Info("start canceled: the service is no longer assigned to this node", "epoch", grant.Epoch, "err", why.Message)
 		return 0 // the next step takes down what was started
 	}
 	r.log.Info("start canceled: Pacemaker stopped waiting for it", "epoch", grant.Epoch, "run", grant.Run, "err", why.Message)
@@ -200,14 +200,14 @@ func (r *runner) startContainer(ctx context.Context, limit *clock.Limit, plan wo
 		p, open, err := clock.Receive(ctx, helper.Progress())
 		switch {
 		case err != nil:
-			return failed(worker.CodeUnknown, "not up within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
+			return failed(worker.CodeUnknown, "did not start within its start limit of %s: %s", spec.StartLimit, unfinishedStep(plan, step))
 		case !open:
 			if here, err := r.cfg.Node.Inspect(r.name); err == nil {
 				if failure := stopFailure(here, plan); failure != nil { // a stop on this node kills the helper
 					return times, false, failure
 				}
 			}
-			return failed(worker.CodeUnknown, "the activation helper ended without a result; see the journal of keeponed")
+			return failed(worker.CodeUnknown, "the activation process exited without a result; see the journal of keeponed")
 		}
 		r.log.Debug("step", "step", string(p.Step), "took", p.Took)
 		step = p.Step
@@ -269,10 +269,10 @@ func stopFailure(here LocalService, plan worker.Plan) *worker.Failure {
 	case !isThisStart || !here.Stopped:
 		return nil
 	case here.StoppedByGuard:
-		return &worker.Failure{Code: worker.CodeLease, Message: "its lease ended during the start, and the guard stopped it"}
+		return &worker.Failure{Code: worker.CodeLease, Message: "its lease expired during the start, and the guard stopped it"}
 	}
 	why := cmp.Or(rec.Marks.Reason, "another program on this node stopped it") // the mark is written after the kill
-	return &worker.Failure{Code: worker.CodeTombstone, Message: "the start ended early: " + why}
+	return &worker.Failure{Code: worker.CodeTombstone, Message: "the start was interrupted: " + why}
 }
 
 // unfinishedStep names the step that did not finish, and what to do. The helper's own report may come too late:
@@ -282,9 +282,9 @@ func unfinishedStep(plan worker.Plan, last worker.Step) string {
 	case plan.Restart || last == worker.StepMounted:
 		return "its container did not start: see " + filepath.Join(plan.Volume.RunDir, "lxc.log")
 	case last == worker.StepRollback || last == worker.StepRollingBack:
-		return "its volume is rolled back in part, and the next start continues: " + plan.Volume.LookAt()
+		return "its volume is only partly rolled back, and the next start continues the rollback: " + plan.Volume.LookAt()
 	case last == worker.StepMapped:
-		return "the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)"
+		return "the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)"
 	}
 	return "its volume could not be mapped: " + plan.Volume.Hangs()
 }
@@ -312,7 +312,7 @@ func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address str
 	case bearer.Other != "":
 		return bearer, &worker.Failure{Code: worker.CodeAddressInUse, Message: bearer.Other}
 	case err != nil || ctx.Err() != nil:
-		return bearer, &worker.Failure{Code: worker.CodeUnknown, Message: "the check for duplicate addresses did not end in time"}
+		return bearer, &worker.Failure{Code: worker.CodeUnknown, Message: "the check for duplicate addresses timed out"}
 	}
 	return bearer, nil
 }
@@ -321,7 +321,7 @@ func (r *runner) approveMount(ctx context.Context, plan worker.Plan, address str
 // unknown outcome it tries again until State has the address.
 func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address string) error {
 	if address == "" {
-		return errors.New("the mapper names no client address")
+		return errors.New("the mapper reported no client address")
 	}
 	c := core.CommitClient{Service: plan.Service, Epoch: plan.Epoch, BootID: plan.BootID, Address: address}
 	for {
@@ -337,7 +337,7 @@ func (r *runner) commitClient(ctx context.Context, plan worker.Plan, address str
 		}
 		// This node applies an entry a moment after the leader.
 		if _, err := clock.Wait(ctx, retryShort, changed); err != nil {
-			return fmt.Errorf("commit storage client %s: no quorum answered in time: %w", address, err)
+			return fmt.Errorf("commit storage client %s: no quorum responded in time: %w", address, err)
 		}
 	}
 }
@@ -384,7 +384,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 			if r.rebooting(ctx, here) {
 				continue
 			}
-			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the container ended before it answered"}
+			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the container exited before it responded"}
 		}
 		if r.volumeHasSpaceAgain(ctx, &volume) {
 			return errVolumeHasSpace

@@ -59,7 +59,7 @@ func TestMountNotApproved(t *testing.T) {
 		words   string
 	}{
 		{"refused", core.Refused, "", "commit storage client"},
-		{"always unknown", core.Unknown, "", "no quorum answered in time"},
+		{"always unknown", core.Unknown, "", "no quorum responded in time"},
 		{"address in use", core.Done, "address 10.0.0.9 is in use", "address 10.0.0.9 is in use"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -147,12 +147,12 @@ func TestFailedActivation(t *testing.T) {
 			{Step: worker.StepLease},
 			{Step: worker.StepFailed, Failure: &worker.Failure{Code: worker.CodeImageEmpty, Message: "image has size 0"}},
 		}, release.Result{}, "vacated 5: image has size 0"},
-		{"ends without a result", []worker.Progress{{Step: worker.StepLease}}, release.Result{}, "vacated 5: the activation helper ended without a result; see the journal of keeponed"},
+		{"ends without a result", []worker.Progress{{Step: worker.StepLease}}, release.Result{}, "vacated 5: the activation process exited without a result; see the journal of keeponed"},
 		{"names no client", []worker.Progress{
 			{Step: worker.StepLease},
 			{Step: worker.StepMapped},
-		}, release.Result{}, "vacated 5: the mapper names no client address"},
-		{"can't vacate", []worker.Progress{{Step: worker.StepLease}}, release.Result{Contained: true, Reasons: []string{"unmount: busy"}}, "contained 5: the activation helper ended without a result; see the journal of keeponed; unmount: busy"},
+		}, release.Result{}, "vacated 5: the mapper reported no client address"},
+		{"can't vacate", []worker.Progress{{Step: worker.StepLease}}, release.Result{Contained: true, Reasons: []string{"unmount: busy"}}, "contained 5: the activation process exited without a result; see the journal of keeponed; unmount: busy"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestFailedActivation(t *testing.T) {
 // TestStoppedStart: a stop on this node kills the helper, or the container before it answers. The
 // report names the stop as the cause.
 func TestStoppedStart(t *testing.T) {
-	const byGuard = "vacated 5: its lease ended during the start, and the guard stopped it"
+	const byGuard = "vacated 5: its lease expired during the start, and the guard stopped it"
 	for name, tt := range map[string]struct {
 		steps int // completed by the helper
 		lease bool
@@ -181,9 +181,9 @@ func TestStoppedStart(t *testing.T) {
 	}{
 		"by the guard, during the mapping": {steps: 1, lease: true, run: 1, want: byGuard},
 		"by the guard, before it answers":  {steps: 4, lease: true, run: 1, want: byGuard},
-		"by a shutdown":                    {steps: 3, by: "this node goes down", run: 1, want: "vacated 5: the start ended early: this node goes down"},
-		"by a stop in progress":            {steps: 3, run: 1, want: "vacated 5: the start ended early: another program on this node stopped it"},
-		"an earlier run was":               {steps: 3, lease: true, want: "vacated 5: the activation helper ended without a result; see the journal of keeponed"},
+		"by a shutdown":                    {steps: 3, by: "this node goes down", run: 1, want: "vacated 5: the start was interrupted: this node goes down"},
+		"by a stop in progress":            {steps: 3, run: 1, want: "vacated 5: the start was interrupted: another program on this node stopped it"},
+		"an earlier run was":               {steps: 3, lease: true, want: "vacated 5: the activation process exited without a result; see the journal of keeponed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -228,7 +228,7 @@ func TestNeverAnswers(t *testing.T) {
 		b := newTestNode(t, starts(5))
 		b.health = errAway
 		events := b.run(starting + 2*time.Second)
-		wantSaid(t, events[4:8], "announce", "announced", "stop 5/1", "vacated 5: does not answer within its start limit of 20s: away")
+		wantSaid(t, events[4:8], "announce", "announced", "stop 5/1", "vacated 5: does not respond within its start limit of 20s: away")
 	})
 }
 
@@ -254,12 +254,12 @@ func TestAHangingLUNIsNoFaultOfCeph(t *testing.T) {
 // TestHangsWhileStarting: the agent reports which step hangs. The helper's own report would come
 // too late, because its limit starts later.
 func TestHangsWhileStarting(t *testing.T) {
-	const late = "not up within its start limit of 20s: "
+	const late = "did not start within its start limit of 20s: "
 	steps := []worker.Progress{{Step: worker.StepLease}, {Step: worker.StepMapped, Address: client}, {Step: worker.StepMounted}}
 	for n, want := range []string{
-		"its volume could not be mapped: Ceph hangs, or is very slow; look at ceph status",
-		"its volume could not be mapped: Ceph hangs, or is very slow; look at ceph status",
-		"the check of its file system, or the mount, did not end: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)",
+		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",
+		"its volume could not be mapped: Ceph hangs, or is very slow; check `ceph status`",
+		"the check of its file system, or the mount, did not finish: raise start_limit, or check it by hand (/usr/share/doc/keepone/volumes.md, Repair the file system)",
 		"its container did not start: see /run/keepone/services/one/lxc.log",
 	} {
 		bubble(t, func(t *testing.T) {

@@ -183,7 +183,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	}()
 	recorded, err := a.cfg.Node.Services()
 	if err != nil {
-		a.cfg.Log.Error("can't list what was activated here; a service without a grant here is left alone", "err", err)
+		a.cfg.Log.Error("can't list the services on this node; those that are not assigned to it are left alone", "err", err)
 	}
 	for {
 		state, changed := a.cfg.Replica.Watch()

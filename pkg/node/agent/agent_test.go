@@ -189,7 +189,7 @@ func TestInterruptedStartIsCleanedUp(t *testing.T) {
 		b := newTestNode(t, starts(5))
 		b.runs(5, 1)
 		b.here.Facts = release.Facts{MapperAlive: true}
-		wantSaid(t, b.run(time.Second), "stop 5/1", "vacated 5: its activation was cut short, or its storage went away")
+		wantSaid(t, b.run(time.Second), "stop 5/1", "vacated 5: its start was interrupted, or its storage became unavailable")
 	})
 }
 

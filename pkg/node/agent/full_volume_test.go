@@ -18,7 +18,7 @@ func TestVolumeHasSpaceAgain(t *testing.T) {
 		want    string
 	}{
 		"emptied after 5 s": {5 * time.Second, "run failed 1/1: " + core.VolumeHasSpaceAgain},
-		"it stays full":     {time.Hour, "vacated 1: does not answer within its start limit of 20s: away"},
+		"it stays full":     {time.Hour, "vacated 1: does not respond within its start limit of 20s: away"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -117,7 +117,7 @@ func (r *runner) killSuspended(spec core.ServiceSpec, s *streak) {
 		return
 	}
 	if name := r.cfg.EndStopped(spec); name != "" {
-		r.log.Warn("killed a process that a signal had stopped, because the service did not answer", "process", name)
+		r.log.Warn("killed a process that a signal had stopped, because the service did not respond", "process", name)
 		s.reset()
 	}
 }

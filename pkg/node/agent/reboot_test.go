@@ -58,11 +58,11 @@ func TestReboot(t *testing.T) {
 	}{
 		"it answers again":    {func(b *testNode) { b.reboot(100*time.Millisecond, 12*time.Second) }, ""},
 		"LXC is slow":         {func(b *testNode) { b.reboot(release.RebootLimit/2, time.Second) }, ""},
-		"no next init":        {func(b *testNode) { b.reboot(0, 0) }, "run failed 1/1: the container ended"},
+		"no next init":        {func(b *testNode) { b.reboot(0, 0) }, "run failed 1/1: the container exited"},
 		"it never answers":    {func(b *testNode) { b.reboot(100*time.Millisecond, time.Hour) }, "run failed 1/1: 3 probes failed in a row"},
 		"reboots rarely":      {func(b *testNode) { b.oftenReboot(9, 20*time.Second) }, ""},
 		"reboots often":       {func(b *testNode) { b.oftenReboot(9, 5*time.Second) }, more},
-		"it shuts down alone": {func(b *testNode) { b.mu.Lock(); b.ends(); b.mu.Unlock() }, "run failed 1/1: the container ended"},
+		"it shuts down alone": {func(b *testNode) { b.mu.Lock(); b.ends(); b.mu.Unlock() }, "run failed 1/1: the container exited"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestRebootAnnounces(t *testing.T) {
 
 // TestRebootDuringStart: the start continues until the service answers or the limit is reached.
 func TestRebootDuringStart(t *testing.T) {
-	for quiet, want := range map[time.Duration]string{10 * time.Second: "started 1/1", time.Hour: "vacated 1: does not answer within its start limit of 20s: away"} {
+	for quiet, want := range map[time.Duration]string{10 * time.Second: "started 1/1", time.Hour: "vacated 1: does not respond within its start limit of 20s: away"} {
 		bubble(t, func(t *testing.T) {
 			b := newTestNode(t, starts(1))
 			b.health = errAway

@@ -47,7 +47,7 @@ func TestRollbackMayTakeLong(t *testing.T) {
 				if test.starts {
 					return
 				}
-				if last := events[len(events)-1]; !strings.Contains(last, "rolled back in part") {
+				if last := events[len(events)-1]; !strings.Contains(last, "only partly rolled back") {
 					t.Errorf("the reason is %q", last)
 				}
 			})

@@ -120,7 +120,7 @@ func (r *runner) currentState() core.RunState {
 func (r *runner) setBooting() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.state, r.activity = "", "starting; its container runs"
+	r.state, r.activity = "", "starting; its container is running"
 	r.booting = true
 }
 
@@ -173,7 +173,7 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 			return initPoll
 		}
 		r.report(ctx, core.RunFailed{
-			Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Reason: "the container ended",
+			Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Reason: "the container exited",
 		})
 		return retryShort
 	case StepCleanUp:
@@ -294,7 +294,7 @@ func (r *runner) cleanUpReason(state core.State, g core.Grant, here LocalService
 	case here.Stopped:
 		return r.failureOr(g, unlessManaged(state, "it was stopped on this node"))
 	}
-	return r.failureOr(g, "its activation was cut short, or its storage went away")
+	return r.failureOr(g, "its start was interrupted, or its storage became unavailable")
 }
 
 // reportStop reports that the grant is vacated, or at least contained. It reports only what was

@@ -240,10 +240,10 @@ func TestContainerDies(t *testing.T) {
 		events := b.live(func() {
 			b.change(func(*LocalService) { b.ends() })
 			time.Sleep(time.Hour)
-			wantSaid(t, b.events(), "run failed 5/2: the container ended")
+			wantSaid(t, b.events(), "run failed 5/2: the container exited")
 			b.change(func(h *LocalService) { h.Stopped, h.Record.Marks.Contained = true, true }) // the stop that follows
 		})
-		wantSaid(t, events, "run failed 5/2: the container ended", "promoted 5/2")
+		wantSaid(t, events, "run failed 5/2: the container exited", "promoted 5/2")
 	})
 }
 
@@ -338,11 +338,11 @@ func TestStagedAdopt(t *testing.T) {
 		"promoted":                      {staged(core.PhasePromoted, core.StagePromoted, 1), 1, false, nil, nil},
 		"container started, unreported": {staged(core.PhaseStarting, core.StageRunning, 2), 2, true, nil, []string{"started 5/2"}},
 		"raised":                        {staged(core.PhaseRunning, core.StageRunning, 2), 2, true, nil, nil},
-		"ended, unreported":             {staged(core.PhaseRunning, core.StageRunning, 2), 2, false, nil, []string{"run failed 5/2: the container ended"}},
+		"ended, unreported":             {staged(core.PhaseRunning, core.StageRunning, 2), 2, false, nil, []string{"run failed 5/2: the container exited"}},
 		"ended":                         {staged(core.PhaseFailed, core.StageRunning, 2), 2, false, nil, nil},
 		"stopped, unreported":           {staged(core.PhaseRunning, core.StageRunning, 2), 2, false, func(h *LocalService) { h.Stopped, h.Record.Marks.Contained = true, true }, []string{"promoted 5/2"}},
-		"cut short before kept":         {staged(core.PhaseStarting, core.StagePromoted, 1), 1, false, func(h *LocalService) { h.Record.Storage.ExternalMount = false }, []string{"stop 5/1", "vacated 5: its activation was cut short, or its storage went away"}},
-		"the mapper died":               {staged(core.PhasePromoted, core.StagePromoted, 1), 1, false, func(h *LocalService) { h.Facts.MapperAlive = false }, []string{"stop 5/1", "vacated 5: its activation was cut short, or its storage went away"}},
+		"cut short before kept":         {staged(core.PhaseStarting, core.StagePromoted, 1), 1, false, func(h *LocalService) { h.Record.Storage.ExternalMount = false }, []string{"stop 5/1", "vacated 5: its start was interrupted, or its storage became unavailable"}},
+		"the mapper died":               {staged(core.PhasePromoted, core.StagePromoted, 1), 1, false, func(h *LocalService) { h.Facts.MapperAlive = false }, []string{"stop 5/1", "vacated 5: its start was interrupted, or its storage became unavailable"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

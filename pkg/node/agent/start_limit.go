@@ -18,7 +18,7 @@ type adoptedStart struct {
 }
 
 func startLimitFailure(spec core.ServiceSpec, lastProbe error) *worker.Failure {
-	message := fmt.Sprintf("does not answer within its start limit of %s: %v", spec.StartLimit, lastProbe)
+	message := fmt.Sprintf("does not respond within its start limit of %s: %v", spec.StartLimit, lastProbe)
 	return &worker.Failure{Code: worker.CodeUnknown, Message: message}
 }
 

@@ -83,7 +83,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		// I7: while a container shuts down, its probes fail and its init exits seconds later. That is not a
 		// failure of the run.
 		if !Healthy(err) && r.stopping() {
-			r.setActivity("another program stops it on this node")
+			r.setActivity("another program is stopping it on this node")
 			if stopped.IsZero() {
 				stopped = clock.Now(ctx)
 			}
@@ -109,7 +109,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if r.mayStillBoot(ctx, *spec, here) {
 			failures = 0
 			r.recordProbe(ctx, err, "", "")
-			r.setActivity("its container has rebooted; it does not answer yet")
+			r.setActivity("its container has rebooted; it does not respond yet")
 			continue
 		}
 		if failures == 0 {

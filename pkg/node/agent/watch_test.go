@@ -24,13 +24,13 @@ func TestInitEnds(t *testing.T) {
 		b.ends()
 		b.mu.Unlock()
 		time.Sleep(time.Millisecond) // before the next probe: the kernel reports it
-		wantSaid(t, b.events(), "run failed 5/1: the container ended")
+		wantSaid(t, b.events(), "run failed 5/1: the container exited")
 		time.Sleep(time.Minute)
 		b.commit(core.Restart{Service: one, Epoch: 5, Run: 1})
 		time.Sleep(time.Second)
 		cancel()
 		<-ended
-		wantSaid(t, b.events(), "run failed 5/1: the container ended", "stop container 5/1", "start 5/2", "announce", "started 5/2", "announced")
+		wantSaid(t, b.events(), "run failed 5/1: the container exited", "stop container 5/1", "start 5/2", "announce", "started 5/2", "announced")
 		if p := b.plans[0]; !p.Restart || p.Attempt != 2 {
 			t.Errorf("plan %+v", p)
 		}

@@ -24,11 +24,11 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	}
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", r.Init.PID))
 	if err != nil {
-		return nil, fmt.Errorf("the container's init has ended: %w", err)
+		return nil, fmt.Errorf("the container's init has exited: %w", err)
 	}
 	defer func() { _ = namespace.Close() }()
 	if alive, err := r.Init.Alive(); err != nil || !alive { // another process may have its PID
-		return nil, fmt.Errorf("the container's init, process %d, has ended", r.Init.PID)
+		return nil, fmt.Errorf("the container's init, process %d, has exited", r.Init.PID)
 	}
 	conn, err := netif.DialInside(ctx, namespace, network, address)
 	if err != nil {
@@ -49,7 +49,7 @@ func answersOnBridge(ctx context.Context, bridge, address string) error {
 	}
 	answers, err := netif.Reaches(ctx, bridge, at.Addr())
 	if err == nil && !answers {
-		err = fmt.Errorf("the container does not answer on bridge %s: %w", bridge, unix.EHOSTUNREACH)
+		err = fmt.Errorf("the container does not respond on bridge %s: %w", bridge, unix.EHOSTUNREACH)
 	}
 	return err
 }

@@ -30,7 +30,7 @@ func (c *Containers) EndStopped(service core.ServiceSpec, log *slog.Logger) (end
 	}
 	ended, err = endStoppedServer(record, ports)
 	if err != nil {
-		log.Debug("look for a stopped process", "service", string(service.Name), "err", err)
+		log.Debug("search for a stopped process", "service", string(service.Name), "err", err)
 	}
 	return ended
 }

@@ -140,7 +140,7 @@ func parsePeer(f []string) (Peer, error) {
 	p := Peer{Node: core.NodeName(f[1])}
 	key, err := hex.DecodeString(f[2])
 	if err != nil || len(key) != len(p.Key) || len(f[1]) > maxName {
-		return p, errors.New("the key has not 32 bytes in hex, or the name is too long")
+		return p, errors.New("the key is not 32 bytes in hex, or the name is too long")
 	}
 	copy(p.Key[:], key)
 	for _, text := range f[3:] {

@@ -274,7 +274,7 @@ func (g *Guard) Deadline(id GrantID) boottime.Time { return g.leases.Deadline(id
 // containExpired starts to contain each service whose lease has expired (I5).
 func (g *Guard) containExpired(ctx context.Context, now boottime.Time) {
 	for _, r := range g.services.expired(now) {
-		g.problems.log.Warn("lease has ended: stopping the service on this node", "service", r.Service, "epoch", r.Epoch,
+		g.problems.log.Warn("lease has expired: stopping the service on this node", "service", r.Service, "epoch", r.Epoch,
 			"run", r.Run, "late", now.Sub(g.leases.Deadline(GrantID{r.Service, r.Epoch})))
 		g.containments.start(ctx, g.Node, r)
 	}
@@ -289,9 +289,9 @@ func (g *Guard) collectResults(now boottime.Time) {
 		switch {
 		case !known:
 		case after == ServiceContained:
-			log.Info("contained the service")
+			log.Info("stopped the service")
 		case before != ServiceStuck:
-			log.Error("the service can't be contained and may still run: the guard keeps trying")
+			log.Error("the service can't be stopped and may still be running: the guard keeps trying")
 		}
 	}
 }

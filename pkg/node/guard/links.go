@@ -74,7 +74,7 @@ func (l *udpLinks) SendHeartbeat(h Heartbeat) {
 	if len(h.Services) < services {
 		err = ErrTooLong
 	}
-	l.problems.report("name all services in a heartbeat", err)
+	l.problems.report("list all services in a heartbeat", err)
 }
 
 // encode removes services from the heartbeat until it fits into a datagram. A service that is not

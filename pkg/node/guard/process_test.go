@@ -304,7 +304,7 @@ func TestRetryContainment(t *testing.T) {
 	h.result.Store(&release.ContainResult{Done: true})
 	h.waitHeartbeat("one is contained", func(b Heartbeat) bool { return states(b)["one"] == ServiceContained })
 	stop()
-	want := `level=ERROR msg="the service can't be contained and may still run: the guard keeps trying" node=n1 service=one epoch=1 `
+	want := `level=ERROR msg="the service can't be stopped and may still be running: the guard keeps trying" node=n1 service=one epoch=1 `
 	if !strings.Contains(log.String(), want) {
 		t.Errorf("%s not in\n%s", want, log.String())
 	}

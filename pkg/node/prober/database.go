@@ -53,7 +53,7 @@ func (d *databases) check(ctx context.Context, exec execIn, service core.Service
 		switch db := oned.ParseDatabase(conf); {
 		case !db.IsServer():
 		case !db.IsLocal():
-			is.hint = fmt.Sprintf("If it is right, check the database on %s: OpenNebula refuses every login without it", db.Server)
+			is.hint = fmt.Sprintf("If it is correct, check the database on %s: OpenNebula refuses every login without it", db.Server)
 		default:
 			if code, units, err := exec(ctx, service, listDatabases); err == nil && code == 0 {
 				is.down = stoppedDatabase(units)

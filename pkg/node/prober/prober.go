@@ -55,7 +55,7 @@ func (p *Prober) ProbeClone(ctx context.Context, service core.ServiceSpec, exec 
 		dial: func(ctx context.Context, _ core.ServiceName, network, address string) (net.Conn, error) {
 			namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", initPID))
 			if err != nil {
-				return nil, fmt.Errorf("the clone's init has ended: %w", err)
+				return nil, fmt.Errorf("the clone's init has exited: %w", err)
 			}
 			defer func() { _ = namespace.Close() }()
 			return netif.DialInside(ctx, namespace, network, address)
@@ -133,7 +133,7 @@ func (p *Prober) probe(svc core.ServiceSpec, spec core.ProbeSpec) (probe.Probe, 
 	}
 	made, err := probe.New(spec, parts)
 	if err != nil {
-		return nil, fmt.Errorf("make %s probe of %s: %w", spec.Kind, svc.Name, err)
+		return nil, fmt.Errorf("create %s probe of %s: %w", spec.Kind, svc.Name, err)
 	}
 	if p.probes == nil || len(p.probes) > 64 {
 		p.probes = map[string]probe.Probe{}

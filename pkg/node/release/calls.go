@@ -20,7 +20,7 @@ type pendingCall struct {
 	err      error
 }
 
-var errStillRunning = errors.New("the kernel has not answered yet")
+var errStillRunning = errors.New("the kernel has not responded yet")
 
 // doOnce returns the result of f, or errStillRunning after limit. In that case the call continues.
 // The next doOnce with the same key waits for it and returns its result, however late it is. So the

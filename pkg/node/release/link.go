@@ -83,7 +83,7 @@ func downRequest(index int) []byte {
 func downAnswer(b []byte) error {
 	const head = unix.SizeofNlMsghdr
 	if len(b) < head+4 || binary.NativeEndian.Uint16(b[4:]) != unix.NLMSG_ERROR {
-		return fmt.Errorf("read netlink: unexpected answer of %d bytes", len(b))
+		return fmt.Errorf("read netlink: unexpected response of %d bytes", len(b))
 	}
 	if errno := -int32(binary.NativeEndian.Uint32(b[head:])); errno != 0 {
 		return unix.Errno(errno)

@@ -87,7 +87,7 @@ func (r Record) Save(runDir string) error {
 	}
 	dir := Dir(runDir, r.Service)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("make record directory: %w", err)
+		return fmt.Errorf("create record directory: %w", err)
 	}
 	if err := atomicfile.Write(filepath.Join(dir, RecordFile), text, 0o600); err != nil {
 		return fmt.Errorf("save record: %w", err)
@@ -118,7 +118,7 @@ func load(runDir string, service core.ServiceName) (Record, error) {
 		return Record{}, fmt.Errorf("decode record of %s: %w", service, err)
 	}
 	if r.Service != service {
-		return Record{}, fmt.Errorf("decode record of %s: it is of service %q", service, r.Service)
+		return Record{}, fmt.Errorf("decode record of %s: it belongs to service %q", service, r.Service)
 	}
 	r.Marks, err = ReadMarks(runDir, service, r.Epoch, r.Run)
 	return r, err

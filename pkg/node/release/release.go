@@ -82,7 +82,7 @@ func BootID(runDir string) (core.BootID, error) {
 	}
 	id := strings.TrimSpace(string(boot)) + "/" + hex.EncodeToString(random)
 	if err := os.MkdirAll(runDir, 0o755); err != nil {
-		return "", fmt.Errorf("make run directory: %w", err)
+		return "", fmt.Errorf("create run directory: %w", err)
 	}
 	if err := writeNew(path, []byte(id+"\n")); err != nil && !errors.Is(err, fs.ErrExist) {
 		return "", fmt.Errorf("create boot ID: %w", err)
@@ -107,7 +107,7 @@ func readBootID(path string) (core.BootID, error) {
 	}
 	id := strings.TrimSpace(string(text))
 	if boot, random, ok := strings.Cut(id, "/"); !ok || boot == "" || random == "" {
-		return "", fmt.Errorf("read boot ID: %s has %q, want BOOT-ID/RANDOM", path, id)
+		return "", fmt.Errorf("read boot ID: %s contains %q, want BOOT-ID/RANDOM", path, id)
 	}
 	return core.BootID(id), nil
 }
@@ -126,7 +126,7 @@ const ShutdownFile = "leaving"
 // AnnounceShutdown notes that the node is about to shut down.
 func AnnounceShutdown(runDir string) error {
 	if err := os.MkdirAll(runDir, 0o755); err != nil {
-		return fmt.Errorf("make run directory: %w", err)
+		return fmt.Errorf("create run directory: %w", err)
 	}
 	if err := writeNew(filepath.Join(runDir, ShutdownFile), nil); err != nil && !errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("announce shutdown: %w", err)

@@ -79,7 +79,7 @@ func (h *host) checkVolume(ctx context.Context, r Record) (problem string, certa
 	case err == nil:
 		return "", false
 	case errors.Is(err, context.DeadlineExceeded):
-		return fmt.Sprintf("%s has not answered a read for %s: its storage hangs", r.Storage.Device, volumeReadTimeout), false
+		return fmt.Sprintf("%s has not responded to a read for %s: its storage hangs", r.Storage.Device, volumeReadTimeout), false
 	}
 	return fmt.Sprintf("%s can't be read: %v: its storage client may have been cut off", r.Storage.Device, err), errors.As(err, &errno)
 }

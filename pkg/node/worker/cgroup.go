@@ -20,7 +20,7 @@ func FreshCgroup(path string) (*os.File, error) {
 		return nil, fmt.Errorf("remove old cgroup %s (something still runs in it): %w", path, err)
 	}
 	if err := os.MkdirAll(path, 0o755); err != nil {
-		return nil, fmt.Errorf("make cgroup: %w", err)
+		return nil, fmt.Errorf("create cgroup: %w", err)
 	}
 	group, err := os.Open(path)
 	if err != nil {
@@ -69,7 +69,7 @@ func KillCgroup(ctx context.Context, path string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("end processes in %s: %w", path, ctx.Err())
+			return fmt.Errorf("kill processes in %s: %w", path, ctx.Err())
 		case <-time.After(every):
 		}
 	}

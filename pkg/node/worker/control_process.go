@@ -26,7 +26,7 @@ type Control struct {
 const maxKilled = 3
 
 // ErrControl is returned when the helper exited or did not respond. The outcome of the call is unknown.
-var ErrControl = errors.New("storage helper gave no answer")
+var ErrControl = errors.New("storage process did not respond")
 
 // NewControl returns a control client. Its process starts with the first call.
 func NewControl(h Helpers, c Ceph) *Control {
@@ -113,7 +113,7 @@ func startControl(ctx context.Context, h Helpers, args []string) (*controlProces
 		return Response{}
 	})
 	if err != nil {
-		return nil, fmt.Errorf("start storage helper: %w", err)
+		return nil, fmt.Errorf("start storage process: %w", err)
 	}
 	p := &controlProcess{Process: process, done: make(chan struct{}), waiting: map[uint64]chan Response{}}
 	go p.deliver()
@@ -146,7 +146,7 @@ func (p *controlProcess) call(ctx context.Context, r Request) (Response, error) 
 	case got := <-answer:
 		return got, nil
 	case <-p.done:
-		return Response{}, errors.New("it ended")
+		return Response{}, errors.New("it exited")
 	case <-ctx.Done():
 		return Response{}, ctx.Err()
 	}

@@ -117,17 +117,17 @@ func (h Helpers) Start(ctx context.Context, plan Plan) (*Activation, error) {
 // begin starts the helper and sends the plan when the helper is in the right cgroup.
 func (h Helpers) begin(ctx context.Context, cmd *exec.Cmd, plan Plan, started func()) (*Activation, error) {
 	p, err := spawn(ctx, h, cmd, func(err error) Progress {
-		return Progress{Step: StepFailed, Failure: &Failure{Code: CodeUnknown, Message: "the activation helper wrote what is no progress: " + err.Error()}}
+		return Progress{Step: StepFailed, Failure: &Failure{Code: CodeUnknown, Message: "the activation process wrote an invalid progress report: " + err.Error()}}
 	}, started)
 	if err != nil {
-		return nil, fmt.Errorf("start activation helper: %w", err)
+		return nil, fmt.Errorf("start activation process: %w", err)
 	}
 	a := &Activation{p}
 	if h.Scope != nil {
 		path, err := h.Scope(ctx, plan.Service, cmd.Process.Pid)
 		if err != nil {
 			a.Kill() // I5: a containment must be able to find it
-			return nil, fmt.Errorf("start activation helper: %w", err)
+			return nil, fmt.Errorf("start activation process: %w", err)
 		}
 		if path != "" {
 			plan.Cgroup = path
@@ -146,7 +146,7 @@ func (a *Activation) Progress() <-chan Progress { return a.News() }
 // Go lets the helper pass StepMapped.
 func (a *Activation) Go() error {
 	if err := a.Send(Go{Go: true}); err != nil {
-		return fmt.Errorf("continue the activation helper: %w", err)
+		return fmt.Errorf("continue the activation process: %w", err)
 	}
 	return nil
 }

@@ -132,10 +132,10 @@ func (p *Process[News]) Kill() {
 func ReadOrder(in *bufio.Reader, into any) error {
 	line, err := in.ReadBytes('\n')
 	if err != nil && len(line) == 0 {
-		return fmt.Errorf("read order: %w", err)
+		return fmt.Errorf("read request: %w", err)
 	}
 	if err := json.Unmarshal(line, into); err != nil {
-		return fmt.Errorf("read order: %w", err)
+		return fmt.Errorf("read request: %w", err)
 	}
 	return nil
 }
