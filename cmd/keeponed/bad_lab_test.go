@@ -56,7 +56,7 @@ func TestBad(t *testing.T) {
 			p.Volume.Spec.Image = "empty"
 			rbdTool(t, "create", "--size", "0", "rbd/empty")
 		}},
-		{"half made", worker.CodeImageUnfinished, "not whole", func(t *testing.T, _ *node, _ *worker.Plan) {
+		{"half made", worker.CodeImageUnfinished, "is incomplete", func(t *testing.T, _ *node, _ *worker.Plan) {
 			rbdTool(t, "image-meta", "set", path, "keepone.making", "yesterday")
 			t.Cleanup(func() { rbdTool(t, "image-meta", "remove", path, "keepone.making") })
 		}},
@@ -86,7 +86,7 @@ func TestBad(t *testing.T) {
 			mustActivate(t, other.plan(good, 1))
 			t.Cleanup(func() { mustVacate(t, other) })
 		}},
-		{"no lease", worker.CodeLease, "no live lease", func(_ *testing.T, n *node, _ *worker.Plan) {
+		{"no lease", worker.CodeLease, "no valid lease", func(_ *testing.T, n *node, _ *worker.Plan) {
 			n.leases.Store(false)
 		}},
 		{"tombstone", worker.CodeTombstone, "by hand", func(t *testing.T, n *node, _ *worker.Plan) {
@@ -94,7 +94,7 @@ func TestBad(t *testing.T) {
 				t.Fatal(err)
 			}
 		}},
-		{"another activation", worker.CodeBusy, "at work", func(t *testing.T, n *node, _ *worker.Plan) {
+		{"another activation", worker.CodeBusy, "in progress", func(t *testing.T, n *node, _ *worker.Plan) {
 			unlock, err := release.Lock(t.Context(), n.run, "svc")
 			if err != nil {
 				t.Fatal(err)

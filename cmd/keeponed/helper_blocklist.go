@@ -20,7 +20,7 @@ import (
 const requestTimeout = 10 * time.Second
 
 // errHung makes the helper exit, so that the daemon starts a new one.
-var errHung = errors.New("a call into Ceph hangs")
+var errHung = errors.New("a request to Ceph is stuck")
 
 // helperBlocklist responds to each Request line with a Response line within its Limit, until its input is closed.
 func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
@@ -48,7 +48,7 @@ func helperBlocklist(_ context.Context, args []string, stdin io.Reader, stdout, 
 		}
 		answer, err := dispatch(r, requests, answers)
 		if failed := out.Encode(answer); failed != nil {
-			return fmt.Errorf("answer request: %w", failed)
+			return fmt.Errorf("write response: %w", failed)
 		}
 		if err != nil {
 			return err
@@ -64,10 +64,10 @@ func dispatch(r worker.Request, requests chan<- worker.Request, answers <-chan w
 	timer := time.NewTimer(r.Limit)
 	defer timer.Stop()
 	away := worker.Response{ID: r.ID, Failure: &worker.Failure{
-		Code: worker.CodeCephAway, Message: fmt.Sprintf("Ceph gave no answer within %v: look at ceph status", r.Limit),
+		Code: worker.CodeCephAway, Message: fmt.Sprintf("Ceph did not respond within %v: check `ceph status`", r.Limit),
 	}}
 	if volume := volumeOf(r); volume.LUN != "" {
-		away.Failure.Message = fmt.Sprintf("LUN %s gave no answer within %v: check its target and its paths", volume.Name(), r.Limit)
+		away.Failure.Message = fmt.Sprintf("LUN %s did not respond within %v: check its target and its paths", volume.Name(), r.Limit)
 	}
 	select {
 	case requests <- r:
@@ -158,7 +158,7 @@ func (c *controller) handle(r worker.Request, answer *worker.Response) (err erro
 	case r.Survey != nil:
 		answer.Survey, err = c.conn.Survey(*r.Survey)
 	default:
-		err = errors.New("the request asks for nothing")
+		err = errors.New("the request is empty")
 	}
 	return err
 }

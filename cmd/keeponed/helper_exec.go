@@ -17,7 +17,7 @@ import (
 // commandFailed is the exit code of a command in the container. keeponed returns the same.
 type commandFailed int
 
-func (c commandFailed) Error() string { return fmt.Sprintf("the command ended with %d", int(c)) }
+func (c commandFailed) Error() string { return fmt.Sprintf("the command exited with code %d", int(c)) }
 
 // ExitCode returns keeponed's exit code.
 func (c commandFailed) ExitCode() int { return int(c) }

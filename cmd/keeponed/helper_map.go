@@ -87,7 +87,7 @@ func kernelMapper(spec core.VolumeSpec) func(context.Context, worker.Plan) (work
 
 func say(stdout io.Writer, answer worker.Mapped) error {
 	if err := json.NewEncoder(stdout).Encode(answer); err != nil {
-		return fmt.Errorf("answer the activation: %w", err)
+		return fmt.Errorf("respond to the activation: %w", err)
 	}
 	return nil
 }

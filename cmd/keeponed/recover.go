@@ -59,7 +59,7 @@ func recoverySummary(state core.State, self core.NodeName) string {
 			fmt.Fprintf(&b, "  %s: runs on no node (epoch %d)\n", name, svc.Epoch)
 			continue
 		}
-		fmt.Fprintf(&b, "  %s: runs on %s (epoch %d). If %s does not answer, it is fenced before %s starts on another node\n",
+		fmt.Fprintf(&b, "  %s: runs on %s (epoch %d). If %s does not respond, it is fenced before %s starts on another node\n",
 			name, svc.Grant.Node, svc.Epoch, svc.Grant.Node, name)
 	}
 	return b.String()

@@ -25,7 +25,7 @@ import (
 )
 
 // errLeaving refuses a start on a node that is being shut down.
-var errLeaving = errors.New("this node is going down")
+var errLeaving = errors.New("this node is shutting down")
 
 // starter implements agent.Starter with helper processes.
 type starter struct {
@@ -171,7 +171,7 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 	for _, prefix := range spec.Addresses {
 		who, err := netif.FindDuplicate(ctx, spec.Bridge, prefix.Addr())
 		if err != nil {
-			return found, fmt.Errorf("look for another bearer of %s: %w", prefix.Addr(), err)
+			return found, fmt.Errorf("check for a duplicate of address %s: %w", prefix.Addr(), err)
 		}
 		if who == nil {
 			continue
@@ -179,7 +179,7 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 		if who.String() == mac.String() {
 			// The kernel of the old holder still responds, although it was fenced. So the addresses must be
 			// announced again and again.
-			n.warn("look for another bearer", fmt.Errorf("an old holder's kernel still answers for %s with the service's MAC", prefix.Addr()))
+			n.warn("check for duplicate addresses", fmt.Errorf("an old holder's kernel still responds on %s with the service's MAC", prefix.Addr()))
 			found.OldHolder = true
 			continue
 		}

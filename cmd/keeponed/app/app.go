@@ -105,7 +105,7 @@ func New(o Options) (*App, error) {
 		return nil, fmt.Errorf("start keeponed: the node file names %q, the certificate in %s is %q's", o.File.Name, o.File.DataDir, id.Name)
 	}
 	if err := os.MkdirAll(o.File.RunDir, 0o755); err != nil {
-		return nil, fmt.Errorf("start keeponed: make run directory: %w", err)
+		return nil, fmt.Errorf("start keeponed: create run directory: %w", err)
 	}
 	instance, err := release.BootID(o.File.RunDir)
 	if err != nil {

@@ -66,7 +66,7 @@ func (a *App) costs(ctx context.Context, node core.NodeName) string {
 	state := a.replica.State()
 	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node))
 	if err != nil {
-		a.log.Info("ask Ceph what it would lose by a power-off", "node", string(node), "err", err)
+		a.log.Info("query Ceph for the effect of a power-off", "node", string(node), "err", err)
 	}
 	return why
 }

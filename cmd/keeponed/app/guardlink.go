@@ -152,7 +152,7 @@ func (g *guardLink) reportHealthy(ctx context.Context) {
 		}
 		known = err == nil
 		if err != nil && ctx.Err() == nil {
-			g.app.log.Debug("the guard does not answer", "err", err)
+			g.app.log.Debug("the guard does not respond", "err", err)
 		}
 		_ = clock.Pause(ctx, boottime.Together(boottime.Now(), pokeEvery))
 	}

@@ -82,7 +82,7 @@ func (a *App) catchUp(ctx context.Context) error {
 		if leader := a.replica.Leader(); leader != "" && target == 0 {
 			bounded, cancel := context.WithTimeout(ctx, queryTimeout)
 			if err := a.peers.Call(bounded, leader, methodApplied, struct{}{}, &target); err != nil {
-				a.log.Debug("ask the leader for its applied index", "err", err)
+				a.log.Debug("query the leader for its applied index", "err", err)
 			}
 			cancel()
 		}
@@ -118,7 +118,7 @@ func (a *App) syncClusterTime(ctx context.Context) {
 	term := a.replica.Term()
 	var now core.Time
 	if err := a.peers.Call(ctx, a.replica.Leader(), methodTime, struct{}{}, &now); err != nil {
-		a.log.Debug("ask the leader for the cluster time", "err", err)
+		a.log.Debug("query the leader for the cluster time", "err", err)
 		return
 	}
 	if a.replica.Term() == term { // a later leader may count from an earlier time
@@ -138,7 +138,7 @@ func (a *App) warnIdentity() {
 	for _, m := range a.replica.Members() {
 		if m.Name == a.file.Name {
 			a.log.Warn("the identity in "+filepath.Join(a.file.DataDir, "pki")+" does not belong to this node's log: the cluster refuses this node "+
-				"unless it has just joined again; restore the right identity, or stop keepone here, use keepone reset, and join again",
+				"unless it has just joined again; restore the correct identity, or stop keepone here, use keepone reset, and join again",
 				"identity", a.id.Incarnation, "log", m.Incarnation)
 			return
 		}

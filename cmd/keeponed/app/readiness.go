@@ -158,7 +158,7 @@ func (b *bridges) DropProblem(ctx context.Context, bridge string, addr netip.Add
 		return "", err
 	}
 	return fmt.Sprintf("the node's firewall drops all connections that cross %s (%s): with Docker run `iptables -I DOCKER-USER -i %[1]s -o %[1]s -j ACCEPT`, "+
-		"else allow them in that chain", bridge, chain), nil
+		"otherwise allow them in that chain", bridge, chain), nil
 }
 
 func (*bridges) Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
