@@ -141,15 +141,15 @@ var shutdownSteps = map[Step]struct {
 	doing string
 }{
 	StepHold:         {true, "suspending failover and fencing"},
-	StepStopGuests:   {true, "the virtual machines shut down"},
-	StepStopServices: {true, "the services stop"},
+	StepStopGuests:   {true, "shutting down the virtual machines"},
+	StepStopServices: {true, "stopping the services"},
 	StepFlag:         {true, "setting noout for Ceph's OSDs"},
-	StepOff:          {true, "the nodes switch themselves off"},
+	StepOff:          {true, "powering off the nodes"},
 	StepCharge:       {false, "waiting for the battery"},
-	StepWake:         {false, "switching the nodes on"},
+	StepWake:         {false, "powering on the nodes"},
 	StepCeph:         {false, "waiting for Ceph"},
-	StepServices:     {false, "the services start"},
-	StepStartGuests:  {false, "the virtual machines start"},
+	StepServices:     {false, "starting the services"},
+	StepStartGuests:  {false, "starting the virtual machines"},
 }
 
 // Stops reports whether the cluster is on its way down. o may be nil.
@@ -269,14 +269,14 @@ func PowerText(w io.Writer, r PowerReport, style terminal.Style) error {
 	case len(s.UPSes) > 0:
 		p.Table(t)
 	case s.NoLeader:
-		p.Wrap("", "", "This node has no leader, and has read no UPS. If the other nodes are off, `keepone power on` switches them on.", 0)
+		p.Wrap("", "", "This node has no leader, and has read no UPS. If the other nodes are off, `keepone power on` powers them on.", 0)
 	case s.configured:
 		p.Line("The leader has not read the UPSes yet.")
 	default:
 		p.Wrap("", "", "No UPS is configured. /usr/share/doc/keepone/fencing.md shows how to add [power] to the cluster document.", 0)
 	}
 	if len(s.Asleep) > 0 {
-		p.Line("\nAsleep to save the battery: %s.", terminal.Names(s.Asleep, "and"))
+		p.Line("\nPowered off to save the battery: %s.", terminal.Names(s.Asleep, "and"))
 	}
 	if s.Text != "" {
 		p.Line("")

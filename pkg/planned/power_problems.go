@@ -47,7 +47,7 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 	} else if len(power.Asleep) > 0 {
 		list.Report(report.RankNotice, report.Finding{
 			Kind: KindPower, Subject: report.AboutCluster(),
-			Title: report.Fact("nodes have slept to save the battery"),
+			Title: report.Fact("nodes were powered off to save the battery"),
 			Cause: power.Asleep[0].Doing(),
 		})
 	}
@@ -58,7 +58,7 @@ func ignoredProblem(u UPS) report.Finding {
 		Kind: "ups", Subject: report.AboutCluster(),
 		Title: report.Fact("the UPS %s is ignored", u.Name),
 		Cause: fmt.Sprintf("it has reported the state %q since the cluster started. keepone acts on it again when that changes", u.State),
-		Steps: []string{"check the mains, the UPS and its driver: `upsc " + u.Name + "`", "If the battery really empties: `keepone power off`"},
+		Steps: []string{"check the mains power, the UPS and its driver: `upsc " + u.Name + "`", "If the battery really is running out: `keepone power off`"},
 	}
 }
 
@@ -66,11 +66,11 @@ func onBatteryProblem(u UPS, asleep []string) report.Finding {
 	f := report.Finding{
 		Kind: KindPower, Subject: report.AboutCluster(),
 		Title: report.Fact(core.OnBattery),
-		Cause: u.Name + " has no mains",
-		Steps: []string{"check the mains. keepone stops the cluster in order when the battery is low. `keepone power status` shows the charge"},
+		Cause: u.Name + " has no mains power",
+		Steps: []string{"check the mains power. keepone shuts the cluster down when the battery is low. `keepone power status` shows the charge"},
 	}
 	if len(asleep) > 0 {
-		f.Effect = "Asleep: " + terminal.Names(asleep, "and")
+		f.Effect = "Powered off to save the battery: " + terminal.Names(asleep, "and")
 	}
 	return f
 }
@@ -80,13 +80,13 @@ func localStartProblem(node core.NodeName, start *Shutdown) report.Finding {
 	f := report.Finding{Kind: KindPower, Subject: report.AboutCluster(), Cause: start.Waits}
 	if start.Step == StepCharge {
 		f.Title = report.Fact("the start waits for the battery")
-		f.Effect = string(node) + " then switches the other nodes on"
+		f.Effect = string(node) + " then powers on the other nodes"
 		f.Steps = []string{"to start without waiting: `keepone power on`"}
 		return f
 	}
-	f.Title = report.Fact("the other nodes are being switched on by %s", node)
+	f.Title = report.Fact("the other nodes are being powered on by %s", node)
 	f.Wait = true
-	f.Steps = []string{"wait for their boot", "If a node that has only an outlet stays off: `keepone power on`"}
+	f.Steps = []string{"wait until they have booted", "If a node that has only an outlet stays off: `keepone power on`"}
 	return f
 }
 
@@ -94,16 +94,16 @@ func localStartProblem(node core.NodeName, start *Shutdown) report.Finding {
 func shutdownProblem(s *Shutdown) report.Finding {
 	f := report.Finding{
 		Kind: KindPower, Subject: report.AboutCluster(),
-		Title: report.Fact("the cluster starts after an orderly stop"),
+		Title: report.Fact("the cluster is starting after a shutdown"),
 		Cause: s.Doing(),
 		Wait:  true,
 		Steps: []string{"wait: `keepone power status` shows each step"},
 	}
 	switch {
 	case s.Stops() && s.By == "":
-		f.Title = report.Fact("%s, so the cluster stops", core.BatteryIsLow)
+		f.Title = report.Fact("%s, so the cluster is shutting down", core.BatteryIsLow)
 	case s.Stops():
-		f.Title = report.Fact("the cluster stops, as ordered by %s", s.By)
+		f.Title = report.Fact("the cluster is shutting down, as requested by %s", s.By)
 	case s.Step == StepCharge:
 		f.Steps = []string{"wait for the charge", "To start without it: `keepone power on`"}
 	}

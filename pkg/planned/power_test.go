@@ -62,35 +62,35 @@ func TestWhatOperatorsReadAboutThePower(t *testing.T) {
 		"alone after an outage": {
 			powerCase{noLeader: true, upses: low, start: &LocalStart{Step: StepCharge, Waits: "u has no mains"}},
 			header + "u low 0% - Now: waiting for the battery: u has no mains. To start without waiting: `keepone power on`.",
-			[]string{"the start waits for the battery: u has no mains. n1 then switches the other nodes on"},
+			[]string{"the start waits for the battery: u has no mains. n1 then powers on the other nodes"},
 		},
 		"it switches the others on": {
 			powerCase{noLeader: true, upses: charging, start: &LocalStart{Step: StepWake, Waits: "waiting for n2"}},
-			header + "u mains 30% 60 s Now: switching the nodes on: waiting for n2.",
-			[]string{"the other nodes are being switched on by n1"},
+			header + "u mains 30% 60 s Now: powering on the nodes: waiting for n2.",
+			[]string{"the other nodes are being powered on by n1"},
 		},
 		"the leader has taken over": {
 			powerCase{upses: charging, start: &LocalStart{Step: StepWake}, row: Power{Order: &Shutdown{Step: StepCeph}}},
 			header + "u mains 30% 60 s Now: waiting for Ceph.",
-			[]string{"the cluster starts after an orderly stop: waiting for Ceph"},
+			[]string{"the cluster is starting after a shutdown: waiting for Ceph"},
 		},
 		"a low battery": {
 			powerCase{upses: low, row: Power{Order: &Shutdown{Step: StepStopServices}}},
-			header + "u low 0% - Now: the services stop.",
-			[]string{"the battery is low, so the cluster stops: the services stop"},
+			header + "u low 0% - Now: stopping the services.",
+			[]string{"the battery is low, so the cluster is shutting down: stopping the services"},
 		},
 		"an operator's shutdown": {
-			powerCase{upses: charging, row: Power{Order: &Shutdown{By: "root", Step: StepHold}}}, header, []string{"the cluster stops, as ordered by root"},
+			powerCase{upses: charging, row: Power{Order: &Shutdown{By: "root", Step: StepHold}}}, header, []string{"the cluster is shutting down, as requested by root"},
 		},
 		"a step of a later version": {
 			powerCase{upses: charging, row: Power{Order: &Shutdown{Step: "stop-hosts"}}}, header + "u mains 30% 60 s Now: step stop-hosts.", []string{"the cluster"},
 		},
 		"a node sleeps": {
 			powerCase{upses: low, row: Power{Asleep: asleep}},
-			header + "u low 0% - Asleep to save the battery: n3. Now: n3 sleeps.",
-			[]string{"on battery: u has no mains. Asleep: n3"},
+			header + "u low 0% - Powered off to save the battery: n3. Now: n3 is powered off.",
+			[]string{"on battery: u has no mains power. Powered off to save the battery: n3"},
 		},
-		"it still sleeps on mains": {powerCase{upses: charging, row: Power{Asleep: asleep}}, header, []string{"nodes have slept to save the battery"}},
+		"it still sleeps on mains": {powerCase{upses: charging, row: Power{Asleep: asleep}}, header, []string{"nodes were powered off to save the battery"}},
 		"outlets are off":          {powerCase{upses: []UPS{{Name: "u", State: Off}}}, header + "u off 0%", nil},
 		"ignored":                  {powerCase{upses: ignored}, header + "u low - - ignored until it changes", []string{"the UPS u is ignored"}},
 		"ignored and silent": {

@@ -46,7 +46,7 @@ var vmHeadings = []struct {
 }{
 	{VMCopy, "These VMs migrate with a copy of their disks, which takes longer:"},
 	{VMStop, "These VMs can't migrate. The roll shuts them down, and starts them again when their node is back:"},
-	{VMEnds, "These VMs end if their node reboots, and keepone does not start them again:"},
+	{VMEnds, "These VMs stop if their node reboots, and keepone does not start them again:"},
 	{VMBlocks, "These VMs can't migrate, and their node can't leave while they run:"},
 }
 

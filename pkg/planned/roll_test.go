@@ -119,7 +119,7 @@ their node is back:
 NODE  ID  VM   REASON
 n2    7   gpu  it has a PCI device of n2
 
-These VMs end if their node reboots, and keepone does not start them again:
+These VMs stop if their node reboots, and keepone does not start them again:
 
 NODE  ID  VM   REASON
 n1    -   dns  OpenNebula does not manage it
@@ -168,7 +168,7 @@ A node reboots if it then has a new kernel or /run/reboot-required.
 	for state, want := range map[RollState]string{
 		RollPlanned: "There has been no roll. `keepone roll --help` shows how to start one.\n",
 		RollRunning: `
-Node 2 of 3: n3 reboots: the node is not back.
+Node 2 of 3: n3 is rebooting: the node is not back.
 
 NODE  STATE                       REBOOTED
 n2    done                        yes
@@ -232,7 +232,7 @@ func TestRollReport(t *testing.T) {
 		return string(text)
 	}
 	wantOutput(t, "none", encoded(Roll{}), `{"schema":1,"roll":null}`)
-	wantOutput(t, "running", encoded(rollIn(RollRunning)), `{"schema":1,"roll":{"state":"running","text":"node 2 of 3: n3 reboots: the node is not back",`+
+	wantOutput(t, "running", encoded(rollIn(RollRunning)), `{"schema":1,"roll":{"state":"running","text":"node 2 of 3: n3 is rebooting: the node is not back",`+
 		`"by":"root on n1","command":"sh -c 'a; b'","argv":["sh","-c","a; b"],"upgrade":false,"reboot":false,"unmovable":"refuse","nodes":[`+
 		`{"name":"n2","state":"done","step":"","rebooted":true,"seconds":{"reboot":95}},`+
 		`{"name":"n3","state":"current","step":"reboot","rebooted":false,"seconds":{}},`+
@@ -246,9 +246,9 @@ func TestStatusShowsTheRoll(t *testing.T) {
 	for state, want := range map[RollState]string{
 		RollPlanned:  "",
 		RollComplete: "",
-		RollRunning:  "a roll of root on n1 is at node 2 of 3: n3 reboots: the node is not back. On each node: `sh -c 'a; b'`",
+		RollRunning:  "a roll of root on n1 is at node 2 of 3: n3 is rebooting: the node is not back. On each node: `sh -c 'a; b'`",
 		RollHalted:   "the roll has halted at n3: a cause. It starts the VMs 7 and 9 again after a resume or a stop. On each node: `sh -c 'a; b'`",
-		RollStopping: "the roll is being stopped: n3 reboots: the node is not back",
+		RollStopping: "the roll is being stopped: n3 is rebooting: the node is not back",
 	} {
 		row, err := json.Marshal(rollIn(state))
 		if err != nil {

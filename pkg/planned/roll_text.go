@@ -40,17 +40,17 @@ func (r StartRoll) What() string {
 var stepTexts = map[Step]string{
 	StepCheck:       "checking whether %s may leave",
 	StepFlag:        "setting noout for the OSDs of %s",
-	StepGuests:      "the virtual machines leave %s",
+	StepGuests:      "migrating the virtual machines off %s",
 	StepDrain:       "%s is being drained",
 	StepStopGuests:  "shutting down the VMs that can't leave %s",
-	StepCommand:     "the command runs on %s",
-	StepReboot:      "%s reboots",
-	StepWait:        "waiting until %s is as before",
-	StepUndrain:     "%s takes services again",
+	StepCommand:     "running the command on %s",
+	StepReboot:      "%s is rebooting",
+	StepWait:        "waiting until %s has recovered",
+	StepUndrain:     "undraining %s",
 	StepStartGuests: "starting the VMs of %s again",
-	StepOff:         "%s switches itself off",
-	StepAsleep:      "%s sleeps",
-	StepWake:        "%s is being switched on",
+	StepOff:         "%s is powering off",
+	StepAsleep:      "%s is powered off",
+	StepWake:        "%s is being powered on",
 }
 
 // Doing returns what happens with the node now.

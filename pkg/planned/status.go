@@ -17,7 +17,7 @@ var Status = report.Feature{
 	Fields: []report.Member{RollOf, PowerOf}, Describe: describe, Problems: problems,
 	Metrics: []report.Metric{
 		{Name: "ups_on_battery", Help: "1 if the UPS runs on its battery.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return report.Number(u.LacksMains()) })},
-		{Name: "ups_charge_percent", Help: "Charge of the UPS. Missing if it does not say.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return float64(u.Charge) })},
+		{Name: "ups_charge_percent", Help: "Charge of the UPS. Missing if the UPS does not report it.", Labels: []string{"ups"}, Collect: ofUPSes(func(u UPS) float64 { return float64(u.Charge) })},
 	},
 }
 

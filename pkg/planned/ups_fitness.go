@@ -77,8 +77,8 @@ func UPSFindings(spec core.Spec, checks map[core.NodeName]*UPSCheck) []UPSFindin
 	}
 	if len(withUpsmon) > 0 {
 		all = append(all, newUPSFinding(UPSUpsmonOnNode, "", core.SeverityWarning, report.Finding{
-			Title:  report.Fact("a upsmon runs on %s", terminal.Names(withUpsmon, "and")),
-			Effect: "At a low battery it shuts its node down in the middle of the orderly stop",
+			Title:  report.Fact("upsmon is running on %s", terminal.Names(withUpsmon, "and")),
+			Effect: "At a low battery it shuts its node down in the middle of the cluster's shutdown",
 			Steps:  []string{"disable it there: `systemctl mask --now nut-monitor`"},
 		}))
 	}
@@ -172,12 +172,12 @@ func (a *assessment) checkFlags(f UPSFacts) {
 		a.warn(UPSOutletsOff, report.Finding{
 			Title:  report.Fact("the outlets of the UPS %s are off", a.name),
 			Effect: "It protects no node",
-			Steps:  []string{"switch the UPS on, and check that it is the one that feeds the nodes"},
+			Steps:  []string{"power on the UPS, and check that it is the one that feeds the nodes"},
 		})
 	}
 	if f.ForcedShutdown && f.OnMains {
 		a.warn(UPSForcedShutdown, report.Finding{
-			Title:  report.Fact("the UPS %s has mains, but still has the flag FSD of a forced shutdown", a.name),
+			Title:  report.Fact("the UPS %s has mains power, but still has the flag FSD of a forced shutdown", a.name),
 			Effect: "Each upsmon that connects shuts its machine down",
 			Steps:  []string{"restart upsd on its machine, which clears the flag: `systemctl restart nut-server`"},
 		})
@@ -185,7 +185,7 @@ func (a *assessment) checkFlags(f UPSFacts) {
 	if f.ReplaceBattery {
 		a.warn(UPSReplaceBattery, report.Finding{
 			Title:  report.Fact("the UPS %s needs a new battery", a.name),
-			Effect: "It may not last for an orderly stop",
+			Effect: "It might not last until the cluster has shut down",
 			Steps:  []string{"replace the battery"},
 		})
 	}
@@ -200,7 +200,7 @@ func (a *assessment) checkCharge() {
 	if len(nodes) == 0 {
 		return
 	}
-	const stops = "The next loss of mains stops the cluster at once"
+	const stops = "The next power cut shuts the cluster down immediately"
 	switch f.Weakness(a.power) {
 	case WeakCharge:
 		effect := fmt.Sprintf("After an outage the start would wait for %d%%", a.power.StartAbove)
@@ -208,19 +208,19 @@ func (a *assessment) checkCharge() {
 			effect = stops
 		}
 		a.warn(UPSWeak, report.Finding{
-			Title:  report.Fact("the UPS %s stays at %d%% although it has mains", a.name, f.Charge),
+			Title:  report.Fact("the UPS %s stays at %d%% although it has mains power", a.name, f.Charge),
 			Effect: effect,
 			Steps:  []string{"check the battery. If the UPS reports a wrong charge, set low_below and start_above in [power] to 0, and set low_after"},
 		})
 	case WeakRuntime:
 		a.warn(UPSWeak, report.Finding{
-			Title:  report.Fact("the UPS %s has mains, but less runtime than low_runtime", a.name),
+			Title:  report.Fact("the UPS %s has mains power, but less runtime than low_runtime", a.name),
 			Effect: stops,
 			Steps:  []string{"check the battery and the load, or lower low_runtime in [power]"},
 		})
 	case WeakFlag:
 		a.warn(UPSWeak, report.Finding{
-			Title:  report.Fact("the UPS %s reports a low battery although it has mains", a.name),
+			Title:  report.Fact("the UPS %s reports a low battery although it has mains power", a.name),
 			Effect: stops,
 			Steps:  []string{"check the battery. If the UPS is wrong, set ignorelb for its driver in ups.conf"},
 		})
@@ -229,7 +229,7 @@ func (a *assessment) checkCharge() {
 }
 
 func (a *assessment) checkThresholds(f UPSFacts) {
-	const advice = "set low_after in [power] to the time on battery after which the cluster must stop"
+	const advice = "set low_after in [power] to the time on battery after which the cluster must shut down"
 	switch {
 	case a.power.LowRuntime > 0 && f.Runtime < 0 && a.power.LowAfter == 0:
 		a.warn(UPSNoThreshold, report.Finding{
@@ -246,7 +246,7 @@ func (a *assessment) checkThresholds(f UPSFacts) {
 	case f.Charge < 0 && a.power.LowAfter == 0 && a.power.LowRuntime == 0:
 		a.warn(UPSNoThreshold, report.Finding{
 			Title:  report.Fact("the UPS %s reports no charge", a.name),
-			Effect: "The orderly stop would begin only at the UPS's own low mark, which may be too late",
+			Effect: "The shutdown would begin only at the UPS's own low-battery threshold, which may be too late",
 			Steps:  []string{advice},
 		})
 	}
@@ -272,7 +272,7 @@ func (a *assessment) checkLogin() bool {
 		})
 	default:
 		a.warn(UPSLogin, report.Finding{
-			Title: report.Fact("%s can't log in at the UPS %s", terminal.Names(nodes, "and"), a.name),
+			Title: report.Fact("%s can't log in to the UPS %s", terminal.Names(nodes, "and"), a.name),
 			Cause: f.LoginProblem,
 			Steps: []string{"fix the cause", "Then: `keepone doctor`"},
 		})
@@ -281,13 +281,13 @@ func (a *assessment) checkLogin() bool {
 }
 
 func (a *assessment) checkCutAndReturn(f UPSFacts) {
-	const staysOff = "If the mains return after an orderly stop and before the battery is empty, no node boots"
+	const staysOff = "If mains power returns after a shutdown and before the battery is empty, no node boots"
 	switch {
 	case !f.CanCutAndReturn:
 		a.note(UPSNoCommand, report.Finding{
-			Title:  report.Fact("the UPS %s has no command shutdown.return", a.name),
+			Title:  report.Fact("the UPS %s does not support the command shutdown.return", a.name),
 			Effect: staysOff,
-			Steps:  []string{"try another driver of Network UPS Tools. Otherwise switch one node on by hand after such an outage: it starts the others"},
+			Steps:  []string{"try another driver of Network UPS Tools. Otherwise power on one node manually after such an outage: it starts the others"},
 		})
 		return
 	case a.ups.User == "":
@@ -335,7 +335,7 @@ func (a *assessment) checkClients(f UPSFacts, logsIn bool) {
 		return
 	}
 	slices.Sort(foreign)
-	title := report.Fact("a upsmon is logged in at the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
+	title := report.Fact("a upsmon is logged in to the UPS %s, from %s", a.name, terminal.Names(slices.Compact(foreign), "and"))
 	const raise = "set HOSTSYNC in the primary's upsmon.conf to more than the time of `keepone drill power`"
 	if logsIn {
 		a.note(UPSUpsmon, report.Finding{

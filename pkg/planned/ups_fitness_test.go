@@ -72,17 +72,17 @@ func TestUPSFindings(t *testing.T) {
 		{"no command", func(s *upsSite) { s.a.CanCutAndReturn, s.a.ShutdownDelay = false, 20 }, "ups-command info", "no node boots"},
 		{"no user", func(s *upsSite) { s.ups.User, s.a.ShutdownDelay, s.a.LoginProblem = "", 20, "outdated" }, "ups-user info", "no node boots"},
 		{"login refused", func(s *upsSite) { s.b.LoginProblem, s.b.LoginRefused = "refused", true }, "ups-login warning", "refuses the user keepone"},
-		{"login fails", func(s *upsSite) { s.b.LoginProblem = "timeout" }, "ups-login warning", "b can't log in at the UPS ups@nut:3493: timeout"},
+		{"login fails", func(s *upsSite) { s.b.LoginProblem = "timeout" }, "ups-login warning", "b can't log in to the UPS ups@nut:3493: timeout"},
 		{"short delay", func(s *upsSite) { s.a.ShutdownDelay = 59 }, "ups-delay warning", "59 s after"},
 		{"no delay", func(s *upsSite) { s.a.ShutdownDelay = 0 }, "ups-delay warning", "0 s after"},
 		{"unknown delay", func(s *upsSite) { s.a.ShutdownDelay = -1 }, "ups-delay info", "does not report"},
 
-		{"empty", func(s *upsSite) { s.a.Charge = 0 }, "ups-charge warning", "stays at 0% although it has mains. The next loss"},
+		{"empty", func(s *upsSite) { s.a.Charge = 0 }, "ups-charge warning", "stays at 0% although it has mains power. The next power cut"},
 		{"empty, charging", func(s *upsSite) { s.a.Charge, s.a.Charging = 0, true }, "", ""},
 		{"empty, on battery", func(s *upsSite) { s.a.Charge, s.a.OnMains = 0, false }, "", ""},
 		{"empty, charge ignored", func(s *upsSite) { s.a.Charge, s.power.LowBelow, s.power.StartAbove = 0, 0, 0 }, "", ""},
 		{"low for a while", func(s *upsSite) { s.a.Charge, s.a.WeakFor = 10, 59*time.Minute }, "", ""},
-		{"low for long", func(s *upsSite) { s.b.Charge, s.b.WeakFor = 24, time.Hour }, "ups-charge warning", "stops the cluster at once"},
+		{"low for long", func(s *upsSite) { s.b.Charge, s.b.WeakFor = 24, time.Hour }, "ups-charge warning", "shuts the cluster down immediately"},
 		{"too low for a start", func(s *upsSite) { s.a.Charge, s.a.WeakFor = 25, time.Hour }, "ups-charge warning", "would wait for 50%"},
 		{"enough for a start", func(s *upsSite) { s.a.Charge, s.a.WeakFor = 50, time.Hour }, "", ""},
 		{"short runtime", func(s *upsSite) { s.power.LowRuntime, s.a.WeakFor = 11*time.Minute, time.Hour }, "ups-charge warning", "less runtime"},
@@ -133,7 +133,7 @@ func TestUPSFindingsOfNodes(t *testing.T) {
 		t.Errorf("before the first check: %+v", got)
 	}
 	checks := map[core.NodeName]*UPSCheck{"a": {}, "b": {RunsUpsmon: true}}
-	if got := UPSFindings(spec, checks); len(got) != 1 || !strings.HasPrefix(got[0].Text, "a upsmon runs on b.") {
+	if got := UPSFindings(spec, checks); len(got) != 1 || !strings.HasPrefix(got[0].Text, "upsmon is running on b.") {
 		t.Errorf("upsmon on b: %+v", got)
 	}
 	spec.Power = nil
@@ -153,7 +153,7 @@ func TestUPSFindingsInTheStatus(t *testing.T) {
 		}
 	}
 	text := strings.Join(strings.Fields(reporttest.Text(t, PowerText, NewPowerReport(site.snapshot()))), " ")
-	for _, want := range []string{"! the UPS ups@nut:3493 needs a new battery", "[ups-battery] → Replace the battery.", "- the UPS ups@nut:3493 has no command"} {
+	for _, want := range []string{"! the UPS ups@nut:3493 needs a new battery", "[ups-battery] → Replace the battery.", "- the UPS ups@nut:3493 does not support the command"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("power status lacks %q:\n%s", want, text)
 		}

@@ -33,7 +33,7 @@ func (upsd) Read(ctx context.Context, ups core.UPSSpec) (nut.Reading, error) {
 func (u upsd) CutAndReturn(ctx context.Context, ups core.UPSSpec) error {
 	password, err := u.unseal(ups.Password)
 	if err != nil {
-		return fmt.Errorf("open its password: %w", err)
+		return fmt.Errorf("unseal its password: %w", err)
 	}
 	return nut.CutAndReturn(ctx, ups.Address, ups.Name, ups.User, password)
 }

@@ -26,12 +26,12 @@ func (d *Daemon) CephHealth(ctx context.Context, state *core.State, names ...cor
 	}
 	answer, err := d.AskCeph(ctx, worker.Request{Health: ask})
 	if err != nil || answer.Health == nil {
-		return ceph.Health{}, fmt.Errorf("ask Ceph: %w", cmp.Or(err, errEmpty))
+		return ceph.Health{}, fmt.Errorf("query Ceph: %w", cmp.Or(err, errEmpty))
 	}
 	return *answer.Health, nil
 }
 
-var errEmpty = errors.New("its answer is empty")
+var errEmpty = errors.New("the response is empty")
 
 // SetNoOut sets or removes the flag noout of some OSDs.
 func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {

@@ -47,12 +47,12 @@ func Obstacle(state *core.State) string {
 	power := planned.CurrentPower(state)
 	for name, ups := range power.UPSes {
 		if ups.State != planned.Mains {
-			return name + " has no mains"
+			return name + " has no mains power"
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(power.Ignored)) {
 		if power.Ignored[name].State != "" {
-			return name + " reports no mains"
+			return name + " reports no mains power"
 		}
 	}
 	switch {
@@ -64,7 +64,7 @@ func Obstacle(state *core.State) string {
 	for _, name := range state.ServiceNames() {
 		for _, o := range state.RunningOperations(name) {
 			if o.Token != "" {
-				return fmt.Sprintf("a %s of %s runs", o.Kind, name)
+				return fmt.Sprintf("a %s of %s is in progress", o.Kind, name)
 			}
 		}
 	}
@@ -74,7 +74,7 @@ func Obstacle(state *core.State) string {
 // RefuseDuringRoll returns a refusal if a roll has not finished.
 func RefuseDuringRoll(state *core.State) error {
 	if other := planned.CurrentRoll(state); other.Active() {
-		return api.Refuse("a roll of %s has not ended: %s. `keepone roll stop` ends it", other.By, other.Progress())
+		return api.Refuse("a roll of %s has not finished: %s. `keepone roll stop` cancels it", other.By, other.Progress())
 	}
 	return nil
 }

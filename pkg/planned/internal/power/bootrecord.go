@@ -114,7 +114,7 @@ func parseRecord(text []byte) (bootRecord, error) {
 	case recordVersion:
 		return record, nil
 	}
-	return bootRecord{}, fmt.Errorf("read boot record: it has version %d, and this keepone knows up to %d", record.Version, recordVersion)
+	return bootRecord{}, fmt.Errorf("read boot record: the record is version %d, but this keepone only supports up to %d", record.Version, recordVersion)
 }
 
 // fromVersion1 converts the first version. A node wrote that only before it switched itself off, with the nodes that

@@ -80,7 +80,7 @@ func (r reading) lack(spec *core.PowerSpec) string {
 	case r.state == planned.Off:
 		return "the outlets of " + r.name() + " are off"
 	case r.state != planned.Mains:
-		return r.name() + " has no mains"
+		return r.name() + " has no mains power"
 	case r.values.Charge >= 0 && r.values.Charge < spec.StartAbove:
 		return fmt.Sprintf("%s has %d%% of the %d%% that a start needs", r.name(), r.values.Charge, spec.StartAbove)
 	}

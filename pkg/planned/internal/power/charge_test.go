@@ -70,7 +70,7 @@ func TestWhatAStartWaitsFor(t *testing.T) {
 	}{
 		"one of two is enough":           {lowBattery(5), mains(60), nil, ""},
 		"too little charge":              {mains(30), battery(90), nil, "left@ has 30% of the 50% that a start needs"},
-		"the other one is still charged": {nut.Reading{Off: true}, battery(90), map[string]planned.Doubt{"left@": stuck}, "right@ has no mains"},
+		"the other one is still charged": {nut.Reading{Off: true}, battery(90), map[string]planned.Doubt{"left@": stuck}, "right@ has no mains power"},
 		"outlets are off":                {nut.Reading{Off: true}, battery(90), nil, "the outlets of left@ are off"},
 		"both are given up":              {silence, mains(0), map[string]planned.Doubt{"left@": silent, "right@": stuck}, ""},
 		"silent only for another node":   {silence, mains(0), map[string]planned.Doubt{"left@": silent, "right@": silent}, "right@ has 0% of the 50% that a start needs"},

@@ -145,7 +145,7 @@ func (s *Controller) startGuests(ctx context.Context, p poll) step.Result {
 		if err := s.releaseGuests(ctx, p.state); err != nil {
 			return step.WaitFor(err)
 		}
-		return step.Wait("the start is requested")
+		return step.Wait("the start has been requested")
 	}
 	if isOfLevel15(p.state, p.shutdown) {
 		return s.startGuestsOfLevel15(ctx, p)

@@ -34,7 +34,7 @@ func (s *Controller) stopOwnGuests(ctx context.Context) []int {
 			err = clock.Pause(ctx, daemon.PollInterval)
 		}
 		if err != nil {
-			s.Log.Warn("this node switches itself off, and may still run virtual machines", "vms", left, "err", err)
+			s.Log.Warn("this node is powering off, and may still run virtual machines", "vms", left, "err", err)
 			break
 		}
 	}

@@ -55,7 +55,7 @@ func (s *Controller) isChargedForGuests(state *core.State) bool {
 
 func (s *Controller) logShedding(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil {
-		s.Log.Warn("can't switch the virtual machines of a low priority now", "err", err)
+		s.Log.Warn("can't stop or start the low-priority virtual machines now", "err", err)
 	}
 }
 

@@ -179,7 +179,7 @@ func TestStartGuestsMakesThemDueOnce(t *testing.T) {
 	outdated := g.poll(planned.StepStartGuests, 0)
 	g.putStopped(opennebula.Stopped{VMs: []int{4, 7}})
 	g.want(g.startGuests(t.Context(), outdated), "request the start of the VMs of one", "")
-	g.want(g.start(0), "is requested", "")
+	g.want(g.start(0), "has been requested", "")
 	g.cluster.At += core.Time(time.Second)
 	g.want(g.start(time.Second), "2 are left", "")
 	if err := g.releaseGuests(t.Context(), g.state()); err != nil {

@@ -51,10 +51,10 @@ func (s *Controller) decide(ctx context.Context, p poll) core.Event {
 	switch {
 	case len(low) == 0 && mayBeTakenBack(p.shutdown):
 		beginStep(p.shutdown, planned.StepCharge, p.now)
-		return core.Event{Reason: core.PowerIsBack + ": the stop is taken back"}
+		return core.Event{Reason: core.PowerIsBack + ": the shutdown is cancelled"}
 	case len(lowAndOn) > 0 && s.mustShutDown(ctx, p, lowAndOn):
 		beginShutdown(p.row, clock.Now(ctx), p.now)
-		return core.Event{Reason: core.BatteryIsLow + ": the cluster stops in order, and starts again when the power is back"}
+		return core.Event{Reason: core.BatteryIsLow + ": the cluster shuts down, and starts again when the power is back"}
 	case p.shutdown == nil:
 		return s.leadSleep(ctx, p, lowAndOn)
 	}

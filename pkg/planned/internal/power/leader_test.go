@@ -156,7 +156,7 @@ func TestWhatBeginsAndEndsAShutdown(t *testing.T) {
 		"mains during the shutdown":    {order: &planned.Shutdown{Step: planned.StepFlag}, doing: "charge", event: takenBack},
 		"mains during an operator's":   {order: &planned.Shutdown{By: "root", Step: planned.StepFlag}, doing: "noout"},
 		"mains while the nodes go off": {order: &planned.Shutdown{Step: planned.StepOff}, doing: "off"},
-		"a step of a later version":    {order: &planned.Shutdown{Step: "firmware"}, doing: "firmware: this leader has an older version…"},
+		"a step of a later version":    {order: &planned.Shutdown{Step: "firmware"}, doing: "firmware: this leader runs an older version…"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newLeader(t)

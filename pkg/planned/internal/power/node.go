@@ -63,7 +63,7 @@ func (s *Controller) newNode(ctx context.Context) *node {
 	text := s.Machine.Kept()
 	record, err := parseRecord(text)
 	if err != nil {
-		s.Log.Warn("this node can't switch the other nodes on until it has had a leader", "err", err)
+		s.Log.Warn("this node can't power on the other nodes until it has had a leader", "err", err)
 	}
 	s.setRecord(record)
 	now := clock.Now(ctx)
@@ -140,7 +140,7 @@ func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 	}
 	if clock.Since(ctx, n.saveFailed) >= saveRetry {
 		n.saveFailed = clock.Now(ctx)
-		n.Log.Warn("the boot record was not written, so this node may not switch the other nodes on after its next boot", "err", err)
+		n.Log.Warn("the boot record was not written, so this node might not power on the other nodes after its next boot", "err", err)
 	}
 	return false
 }

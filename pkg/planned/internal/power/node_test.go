@@ -559,7 +559,7 @@ func TestPowerOnWithoutALeader(t *testing.T) {
 		s := booted(t, "")
 		s.after(time.Minute)
 		text, err := s.controller.powerOn(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil)
-		if err != nil || !strings.Contains(text, "keepone switches b and c on") || strings.Contains(text, "yourself") {
+		if err != nil || !strings.Contains(text, "keepone is powering on b and c") || strings.Contains(text, "manually") {
 			t.Errorf("%q, %v", text, err)
 		}
 		s.after(20*time.Second, "cycle b", "cycle c", "on b", "on c")
@@ -626,7 +626,7 @@ func TestPowerOnNamesTheNodesThatNeedAPerson(t *testing.T) {
 		s := running(t, func(s *site) { s.Has.Spec.Nodes[2].BMC = nil })
 		s.loseLeader()
 		text, err := s.controller.powerOn(t.Context(), requests.Caller{Name: "root"}, struct{}{}, nil)
-		if err != nil || !strings.Contains(text, "keepone switches b on") || !strings.Contains(text, "Switch c on yourself") {
+		if err != nil || !strings.Contains(text, "keepone is powering on b,") || !strings.Contains(text, "Power on c manually") {
 			t.Errorf("%q, %v", text, err)
 		}
 		s.after(time.Hour+time.Minute, "on b") // b is not known to have shut down

@@ -105,7 +105,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 	readings := n.read(ctx, record.Power, nil)
 	own := feeding(readings, n.Node)
 	if len(own) == 0 || slices.ContainsFunc(own, reading.keepsFeeding) {
-		n.stayOn("it has mains")
+		n.stayOn("it has mains power")
 		return
 	}
 	n.awaitOwnGuests(ctx, state) // before the delay of the UPS begins
@@ -113,7 +113,7 @@ func (n *node) switchOffOnBattery(ctx context.Context, state *core.State, record
 		return
 	}
 	if n.isLast(state, record.Shutdown) && !n.cutAndReturn(ctx, readings) {
-		n.stayOn("its UPS will not cut the outlets, so no node would boot if the mains returned before the battery is empty")
+		n.stayOn("its UPS will not cut the outlets, so no node would boot if mains power returned before the battery is empty")
 		return
 	}
 	n.shutDownMachine(ctx)
@@ -174,9 +174,9 @@ func (n *node) switchOff(ctx context.Context, state *core.State) {
 }
 
 func (n *node) shutDownMachine(ctx context.Context) {
-	n.Log.Info("this node switches itself off")
+	n.Log.Info("powering off this node")
 	if err := n.Machine.ShutDown(ctx, false); err != nil && ctx.Err() == nil {
-		n.Log.Error("this node does not switch itself off", "err", err)
+		n.Log.Error("this node is not powering off", "err", err)
 		_ = clock.Pause(ctx, powerOnInterval)
 		return
 	}

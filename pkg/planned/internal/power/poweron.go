@@ -106,7 +106,7 @@ func (s *Controller) callPowerOn(ctx context.Context, node core.NodeName, call f
 	s.Go(func(ctx context.Context) {
 		err := call(ctx)
 		if err != nil && ctx.Err() == nil { // its BMC may still be booting
-			s.Log.Debug("a node was not switched on", "node", node, "err", err)
+			s.Log.Debug("failed to power on a node", "node", node, "err", err)
 		}
 		s.changePowerOn(node, func(state *powerOnState) {
 			state.busy = false

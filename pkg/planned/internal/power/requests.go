@@ -40,14 +40,14 @@ func checkPowerOff(state *core.State, ask planned.PowerOff) error {
 		return errors.New("keepone can't stop a cluster that Pacemaker manages: shut all nodes down at the same time")
 	}
 	if o := planned.CurrentPower(state).Order; o != nil {
-		return fmt.Errorf("an orderly stop has not ended: %s", o.Doing())
+		return fmt.Errorf("the previous shutdown has not finished: %s", o.Doing())
 	}
 	if err := daemon.RefuseDuringRoll(state); err != nil {
 		return err
 	}
 	obstacle := cmp.Or(daemon.Obstacle(state), daemon.NotRunning(state))
 	if ask.Drill && obstacle != "" {
-		return fmt.Errorf("no drill now: %s", obstacle)
+		return fmt.Errorf("can't start a drill now: %s", obstacle)
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	record := s.currentRecord()
 	others := record.others(s.Node)
 	if len(record.Nodes) == 0 {
-		return "", api.Refuse("this node has no leader, and has not learned of the other nodes yet: switch them on yourself")
+		return "", api.Refuse("this node has no leader, and has not learned of the other nodes yet: power them on manually")
 	}
 	s.setForcer(s.Actor(c), clock.Now(ctx))
 	var names, booting, manual []string
@@ -87,17 +87,17 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	}
 	text := "This node has no leader. The cluster starts as soon as it has a quorum"
 	if len(names) > 0 {
-		text += ". keepone switches " + terminal.Names(names, "and") + " on, and `keepone power status` shows how far that is"
+		text += ". keepone is powering on " + terminal.Names(names, "and") + ", and `keepone power status` shows the progress"
 	}
 	if len(booting) > 0 {
 		text += ". " + terminal.Names(booting, "and") + " may still be booting, because keepone cycled the outlets less than " +
 			terminal.Duration(cycleRetry.Seconds()) + " ago. Repeat this command after that time to cycle them again"
 	}
 	if len(manual) > 0 {
-		text += ". Switch " + terminal.Names(manual, "and") + " on yourself, because keepone has no BMC, outlet or wake_on_lan for that"
+		text += ". Power on " + terminal.Names(manual, "and") + " manually, because keepone has no BMC, outlet or wake_on_lan for that"
 	}
 	if uncut := record.staysUncut(s.Node); len(uncut) > 0 {
-		text += ". This node has not seen " + terminal.Names(uncut, "and") + " shut down, so it switches no outlet off there. " +
+		text += ". This node has not seen " + terminal.Names(uncut, "and") + " shut down, so it does not turn off any outlet there. " +
 			"If such a node is off behind outlets that are on, press its power button"
 	}
 	return text, nil
@@ -113,7 +113,7 @@ func (s *Controller) forceStart(ctx context.Context, by string) (text string, er
 		}
 		text = "The cluster starts without waiting for the charge"
 		if len(row.UPSes) > 0 {
-			text += ". A UPS reports no mains, and keepone ignores it until it reports another state. If its battery runs empty before that, the nodes lose their power"
+			text += ". A UPS reports no mains power, and keepone ignores it until it reports another state. If its battery runs empty before that, the nodes lose their power"
 		}
 		force(&row, state.Spec.Power, s.Cluster.Now())
 		return putWithEvent(state, row, "the cluster starts: requested by "+by)

@@ -182,7 +182,7 @@ func (s *Controller) sleepStep(ctx context.Context, p poll, a *planned.Evacuatio
 	case planned.StepWake:
 		return s.wakeSleeper(ctx, p, a)
 	}
-	return step.Pause("this leader has an older version, which does not know that step")
+	return step.Pause("this leader runs an older version, which does not know that step")
 }
 
 // isWanted reports whether the cluster wants a node that sleeps back.
@@ -245,10 +245,10 @@ func (s *Controller) wakeSleeper(ctx context.Context, p poll, a *planned.Evacuat
 		} else {
 			s.switchOn(ctx, a.Node, nil)
 		}
-		return step.Wait("%s", cmp.Or(daemon.Reason(s.powerOnOf(a.Node).err), "it boots"))
+		return step.Wait("%s", cmp.Or(daemon.Reason(s.powerOnOf(a.Node).err), "it is booting"))
 	}
 	if isAwaited && s.awaitsOSDs(ctx, p, a) {
-		return step.Wait("its OSDs start")
+		return step.Wait("its OSDs are starting")
 	}
 	result := evacuation.Undo(ctx, s.Daemon, p.state, a, powerActor)
 	if result.IsDone() && isAwaited {

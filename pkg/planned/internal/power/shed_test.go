@@ -94,7 +94,7 @@ func TestWhichNodeGoesToSleep(t *testing.T) {
 		"its BMC fails":                {func(l *leader) { l.distrusts("c") }, ""},
 		"another BMC fails":            {func(l *leader) { l.distrusts("a") }, goes},
 		"before shed_after":            {func(l *leader) { l.supply(planned.Battery, time.Minute-1, "c") }, ""},
-		"it has mains":                 {func(l *leader) { l.getsMains(100) }, ""},
+		"it has mains power":           {func(l *leader) { l.getsMains(100) }, ""},
 		"it has been woken before":     {func(l *leader) { l.row.Awake = []core.NodeName{"c"} }, ""},
 		"it runs a service":            {func(l *leader) { l.Grant("c", core.PhaseRunning) }, ""},
 		"it is suspect":                {func(l *leader) { l.SetState("c", core.NodeSuspect) }, ""},
@@ -190,15 +190,15 @@ func TestStepsOfASleep(t *testing.T) {
 		"a fenced node needs a standby":  {planned.StepAsleep, func(l *leader) { l.SetState("a", core.NodeFenced) }, "c wake", ""},
 		"but not one with a low battery": {planned.StepAsleep, func(l *leader) { l.lose("a", time.Minute); l.supply(planned.Low, 0, "c") }, "c asleep", ""},
 
-		"it is switched on":                {planned.StepWake, nothing, "c wake: it boots", "cycle c"},
-		"it was lost before its shutdown":  {planned.StepWake, func(l *leader) { l.row.Asleep[0].Boot = "" }, "c wake: it boots", "on c"},
+		"it is switched on":                {planned.StepWake, nothing, "c wake: it is booting", "cycle c"},
+		"it was lost before its shutdown":  {planned.StepWake, func(l *leader) { l.row.Asleep[0].Boot = "" }, "c wake: it is booting", "on c"},
 		"its BMC fails":                    {planned.StepWake, func(l *leader) { l.row.Asleep[0].Boot = ""; l.Fails["on"] = true }, "c wake: its BMC does not respond", "on c"},
-		"its OSD is down":                  {planned.StepWake, func(l *leader) { l.returns(); l.Health.OSDsDown = []string{"c"} }, "c wake: its OSDs start", ""},
+		"its OSD is down":                  {planned.StepWake, func(l *leader) { l.returns(); l.Health.OSDsDown = []string{"c"} }, "c wake: its OSDs are starting", ""},
 		"Ceph does not say so":             {planned.StepWake, func(l *leader) { l.returns(); l.Fails["health"] = true }, "", "undrain c, unset c"},
 		"its undrain fails":                {planned.StepWake, func(l *leader) { l.returns(); l.Fails["undrain"] = true }, "c wake: undrain fails", ""},
 		"OpenNebula does not use it again": {planned.StepWake, func(l *leader) { l.returns(); l.Fails[opennebula.MethodReturnHost] = true }, "c wake: opennebula-return-host fails", "undrain c, unset c"},
 
-		"a step of a later version": {"firmware", nothing, "c firmware: this leader has an older version…", ""},
+		"a step of a later version": {"firmware", nothing, "c firmware: this leader runs an older version…", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := onBattery(t)

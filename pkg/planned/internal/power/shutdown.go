@@ -99,7 +99,7 @@ func (s *Controller) stopServices(ctx context.Context, p poll) step.Result {
 			}
 		}
 		if !svc.Stopped || mayStillWrite(svc, p.view) {
-			result = step.Wait("%s stops", spec.Name)
+			result = step.Wait("%s is stopping", spec.Name)
 		}
 	}
 	return result

@@ -64,7 +64,7 @@ func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 	o := p.shutdown
 	at := slices.IndexFunc(shutdownSteps, func(known shutdownStep) bool { return known.name == o.Step })
 	if at < 0 { // a roll may upgrade keepone, and rows need no level
-		o.Waits = "this leader has an older version, which does not know that step"
+		o.Waits = "this leader runs an older version, which does not know that step"
 		return core.Event{}
 	}
 	if o.Stops() && s.keepMaintenance(ctx, p).Outcome == step.Recorded {

@@ -89,7 +89,7 @@ func TestShutdownKeepsMaintenanceMode(t *testing.T) {
 }
 
 func TestStepsOnTheWayDown(t *testing.T) {
-	const stops = "stop-services: one stops"
+	const stops = "stop-services: one is stopping"
 	allOSDs := []string{"a", "b", "c"}
 	runSteps(t, map[string]stepCase{
 		"a service is recorded before it is stopped": {planned.StepStopServices, nil, "stop-services", ""},
@@ -116,7 +116,7 @@ func TestStepsOnTheWayDown(t *testing.T) {
 			o.NoOut = allOSDs
 			o.Drill = true
 		}, "ceph", "noout a"},
-		"Ceph does not respond": {planned.StepFlag, func(l *leader, _ *planned.Shutdown) { l.Fails["health"] = true }, "noout: ask Ceph: health fails", ""},
+		"Ceph does not respond": {planned.StepFlag, func(l *leader, _ *planned.Shutdown) { l.Fails["health"] = true }, "noout: query Ceph: health fails", ""},
 		"Ceph refuses the flag": {planned.StepFlag, func(l *leader, o *planned.Shutdown) {
 			o.NoOut = allOSDs
 			l.Fails["noout"] = true
@@ -239,7 +239,7 @@ func TestStepsOnTheWayUp(t *testing.T) {
 
 		"the OSDs are up":       {planned.StepCeph, func(_ *leader, o *planned.Shutdown) { o.NoOut = []string{"c"} }, "start-services", "unset c"},
 		"another OSD is down":   {planned.StepCeph, func(l *leader, _ *planned.Shutdown) { l.Health.OSDsDown = []string{"c"} }, "start-services", ""},
-		"Ceph does not respond": {planned.StepCeph, func(l *leader, _ *planned.Shutdown) { l.Fails["health"] = true }, "ceph: ask Ceph: health fails", ""},
+		"Ceph does not respond": {planned.StepCeph, func(l *leader, _ *planned.Shutdown) { l.Fails["health"] = true }, "ceph: query Ceph: health fails", ""},
 		"an OSD is slow":        {planned.StepCeph, func(l *leader, o *planned.Shutdown) { osdIsDown(l, o); l.Pass(time.Minute) }, "ceph: osd.c is down", ""},
 		"its node is missing":   {planned.StepCeph, func(l *leader, o *planned.Shutdown) { osdIsDown(l, o); l.lose("c", time.Hour) }, "ceph: osd.c is down", ""},
 		"its node stays missing": {planned.StepCeph, func(l *leader, o *planned.Shutdown) {

@@ -40,7 +40,7 @@ func recordReadings(p *planned.Power, spec *core.PowerSpec, readings []reading, 
 		reportsMains := hasMains && r.state == planned.Mains
 		switch {
 		case hadMains && !hasMains:
-			return fmt.Sprintf("%s: %s has lost its mains", core.OnBattery, r.name())
+			return fmt.Sprintf("%s: %s has lost mains power", core.OnBattery, r.name())
 		case !hadMains && reportsMains && p.Order == nil:
 			return fmt.Sprintf("%s: %s was on battery for %s", core.PowerIsBack, r.name(), terminal.Duration(now.Sub(was.Since).Seconds()))
 		}

@@ -95,7 +95,7 @@ func (s *Controller) finishUpgrades(ctx context.Context, p poll) step.Result {
 func (s *Controller) finishUpgrade(ctx context.Context, p poll, u upgrade) step.Result {
 	svc := p.state.Services[u.service]
 	isRunning := !svc.Stopped && svc.Grant != nil && svc.Grant.Phase == core.PhaseRunning
-	interrupted := fmt.Sprintf("The stop has interrupted an upgrade of %s", u.service)
+	interrupted := fmt.Sprintf("The shutdown interrupted an upgrade of %s", u.service)
 	switch {
 	case p.state.RollsBack(u.service):
 		// The rollback starts the service. If it is stopped again, an operator has done that.

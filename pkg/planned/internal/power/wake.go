@@ -115,7 +115,7 @@ func (r reading) canFeed() bool {
 // wakeOthers switches the other nodes on.
 func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
 	if n.wake.wakingSince.IsZero() {
-		n.Log.Info("this node has no leader, and switches the other nodes on")
+		n.Log.Info("this node has no leader, and is powering on the other nodes")
 		n.wake.wakingSince = n.polled
 	}
 	waking := n.polled.Sub(n.wake.wakingSince)

@@ -25,7 +25,7 @@ type observation struct {
 	ceph   ceph.Health
 }
 
-var errUnsettled = errors.New("no leader has heard from every node yet")
+var errUnsettled = errors.New("no leader has received heartbeats from every node yet")
 
 // observe returns an error if the cluster can't be judged now.
 func (c *Controller) observe(ctx context.Context) (observation, error) {
@@ -136,7 +136,7 @@ func (o observation) compare(before planned.Baseline, phase nodePhase) step.Resu
 	for _, service := range o.status.Services {
 		had := before.Candidates[service.Name]
 		if service.State == report.StateRunning && len(service.Next) < had {
-			return step.Wait("only %d nodes could take %s, instead of %d", len(service.Next), service.Name, had)
+			return step.Wait("only %d nodes could take over %s, instead of %d", len(service.Next), service.Name, had)
 		}
 	}
 	return step.Done()

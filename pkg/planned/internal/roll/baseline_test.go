@@ -45,7 +45,7 @@ func TestWhatIsWorseThanBefore(t *testing.T) {
 		{func(o *observation) { o.status.Nodes[0].Uplinks[0].Connected = false }, "the network for services of a"},
 		{func(o *observation) { o.status.Nodes[0].BMC = "unusable" }, "the BMC of a"},
 		{func(o *observation) { o.status.Nodes[0].Watchdog = 0 }, "the watchdog of a"},
-		{func(o *observation) { o.status.Services[0].Next = []string{"a"} }, "only 1 nodes could take one, instead of 2"},
+		{func(o *observation) { o.status.Services[0].Next = []string{"a"} }, "only 1 nodes could take over one, instead of 2"},
 		{func(o *observation) { o.status.Services[0] = report.Service{Name: "one"} }, ""},
 		{func(o *observation) {
 			o.status.Services[1] = report.Service{Name: "stopped", State: report.StateRunning}

@@ -99,10 +99,10 @@ func (m Runner) start(ctx context.Context, codeFile string, command []string, ti
 func (m Runner) result(code string, timeout time.Duration) *planned.Result {
 	const timedOut = "124"
 	if code == timedOut {
-		return &planned.Result{Failure: fmt.Sprintf("the command has not exited within %s. Its output is in %s there", timeout, m.log)}
+		return &planned.Result{Failure: fmt.Sprintf("the command timed out after %s. Its output is in %s on that node", timeout, m.log)}
 	}
 	if code != "0" {
-		return &planned.Result{Failure: fmt.Sprintf("the command has exited with %.10s%s. Its output is in %s there", code, lastLine(m.log), m.log)}
+		return &planned.Result{Failure: fmt.Sprintf("the command has exited with %.10s%s. Its output is in %s on that node", code, lastLine(m.log), m.log)}
 	}
 	if _, err := os.Stat(m.rebootMark); err == nil {
 		return &planned.Result{RebootRequired: true}

@@ -48,7 +48,7 @@ func TestFailedCommands(t *testing.T) {
 		"exited with 1: short. Its": runToEnd(t, m, "b", time.Minute, "sh", "-c", "echo short; exit 1"),
 		"exited with 1. Its":        runToEnd(t, m, "c", time.Minute, "false"),
 		"exited with 127":           runToEnd(t, m, "d", time.Minute, "no-such-program"),
-		"not exited within 1s":      runToEnd(t, m, "e", time.Second, "sleep", "100"),
+		"timed out after 1s":        runToEnd(t, m, "e", time.Second, "sleep", "100"),
 	} {
 		if !strings.Contains(result.Failure, want) {
 			t.Errorf("%q does not contain %q", result.Failure, want)

@@ -54,7 +54,7 @@ func (c *Controller) Loops() []func(context.Context) {
 	return []func(context.Context){c.While(isActive, c.lead), c.While(isActive, c.takeTurn)}
 }
 
-var errNoRoll = errors.New("no roll is in progress. `keepone roll status` shows how the last one has ended")
+var errNoRoll = errors.New("no roll is in progress. `keepone roll status` shows the result of the last one")
 
 // changeRoll commits an operator's change of the active roll, and restarts the timeout of its step. change returns the
 // event, or "" if there is nothing to change.

@@ -21,7 +21,7 @@ func (c *Controller) forecast(ctx context.Context, now observation, ask planned.
 	for _, node := range order {
 		domains, err := evacuation.Domains(ctx, c.Daemon, node)
 		if err != nil {
-			f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("no roll now: %v. Check `virsh list` there", err))
+			f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("can't start a roll now: %v. Check `virsh list` there", err))
 			continue
 		}
 		migration, err := c.predictMigration(ctx, &now.state, node)
@@ -40,7 +40,7 @@ func (c *Controller) forecast(ctx context.Context, now observation, ask planned.
 	case waits || len(older) > 0: // an older holder can't predict
 		f.Notes = append(f.Notes, fmt.Sprintf("It is not known which VMs can't migrate: %v", unknown))
 	default:
-		f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("no roll, because it is not known which VMs can't migrate: %v. --unmovable wait starts it anyway", unknown))
+		f.Refusal = cmp.Or(f.Refusal, fmt.Sprintf("can't start a roll, because it is not known which VMs can't migrate: %v. --unmovable wait starts it anyway", unknown))
 	}
 	if !waits {
 		f.Refusal = cmp.Or(f.Refusal, blockedText(f.VMs, ask.Unmovable))
@@ -106,9 +106,9 @@ func blockedText(vms []planned.VMForecast, policy planned.UnmovablePolicy) strin
 		return ""
 	}
 	first := blocking[0]
-	text := fmt.Sprintf("no roll, because the VM %s can't leave %s: %s", first.Name, first.Node, first.Reason)
+	text := fmt.Sprintf("can't start a roll, because the VM %s can't leave %s: %s", first.Name, first.Node, first.Reason)
 	if len(blocking) > 1 {
-		text = fmt.Sprintf("no roll, because %d VMs can't leave their nodes, such as %s on %s: %s", len(blocking), first.Name, first.Node, first.Reason)
+		text = fmt.Sprintf("can't start a roll, because %d VMs can't leave their nodes, such as %s on %s: %s", len(blocking), first.Name, first.Node, first.Reason)
 	}
 	if policy == planned.UnmovableStop {
 		return text + ". keepone can't shut it down either"

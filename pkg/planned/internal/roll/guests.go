@@ -159,7 +159,7 @@ func (p *poll) startGuests(ctx context.Context) step.Result {
 	}
 	if p.hasStoppedVMs() {
 		ids := p.roll.StoppedIDs()
-		return step.Wait("waiting for %s. If a start fails, `onevm show %d` has the cause", planned.VMsText(ids), ids[0])
+		return step.Wait("waiting for %s. If a start fails, `onevm show %d` shows the cause", planned.VMsText(ids), ids[0])
 	}
 	return step.Done()
 }

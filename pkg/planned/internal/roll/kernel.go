@@ -35,7 +35,7 @@ func bootTime() (time.Time, error) {
 	const tick = time.Second / 100 // unit of start times in /proc
 	first, err := release.ProcessOf(1)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("read the time of the boot: %w", err)
+		return time.Time{}, fmt.Errorf("read the boot time: %w", err)
 	}
 	var uptime unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime); err != nil {

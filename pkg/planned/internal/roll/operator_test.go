@@ -16,11 +16,11 @@ import (
 
 func TestBadRequests(t *testing.T) {
 	for reason, change := range map[string]func(*planned.StartRoll){
-		"needs --reboot":       func(r *planned.StartRoll) { r.Command = nil },
-		"more than 4096 bytes": func(r *planned.StartRoll) { r.Command = []string{strings.Repeat("x", maxCommand+1)} },
-		"between 1 s":          func(r *planned.StartRoll) { r.WaitLimit = 0 },
-		"and 24 h":             func(r *planned.StartRoll) { r.CommandLimit = 25 * time.Hour },
-		"unknown value":        func(r *planned.StartRoll) { r.Unmovable = "kill" },
+		"needs --reboot":         func(r *planned.StartRoll) { r.Command = nil },
+		"longer than 4096 bytes": func(r *planned.StartRoll) { r.Command = []string{strings.Repeat("x", maxCommand+1)} },
+		"between 1 s":            func(r *planned.StartRoll) { r.WaitLimit = 0 },
+		"and 24 h":               func(r *planned.StartRoll) { r.CommandLimit = 25 * time.Hour },
+		"unknown value":          func(r *planned.StartRoll) { r.Unmovable = "kill" },
 	} {
 		inWorld(t, reason, func(w *world) {
 			ask := update
@@ -39,7 +39,7 @@ func TestBadRequests(t *testing.T) {
 		w.start(reboot)
 		dry := update
 		dry.DryRun = true
-		w.refuses(dry, "has not ended")
+		w.refuses(dry, "has not finished")
 	})
 	inWorld(t, "no roll", func(w *world) {
 		if _, err := w.on("a").stopRoll(w.t.Context(), operator, struct{}{}, nil); err == nil || !strings.Contains(err.Error(), errNoRoll.Error()) {
@@ -50,7 +50,7 @@ func TestBadRequests(t *testing.T) {
 
 func TestChangesWhileARollIsPlanned(t *testing.T) {
 	for reason, change := range map[string]func(*world){
-		"has not ended":      func(w *world) { w.commit(planned.RollTable.Put(&w.Has, planned.Key, planned.Roll{ID: "other"})) },
+		"has not finished":   func(w *world) { w.commit(planned.RollTable.Put(&w.Has, planned.Key, planned.Roll{ID: "other"})) },
 		"c is shutting down": func(w *world) { w.announceShutdown("c") },
 	} {
 		inWorld(t, reason, func(w *world) {

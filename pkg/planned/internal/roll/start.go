@@ -52,7 +52,7 @@ func (c *Controller) startRoll(ctx context.Context, caller requests.Caller, ask 
 		r.Since = c.Cluster.Now()
 		// The row may be the only record of a reboot that another roll has begun since the plan was made.
 		if leaving := daemon.ShuttingDown(state, r.Since); len(leaving) > 0 {
-			return nil, api.Refuse("no roll now: %s is shutting down", leaving[0])
+			return nil, api.Refuse("can't start a roll now: %s is shutting down", leaving[0])
 		}
 		return rowCommand(state, r, fmt.Sprintf("a roll begins: %s on %d nodes, by %s", whatText(r), r.NodeCount(), r.By))
 	})
@@ -65,9 +65,9 @@ func validate(ask planned.StartRoll) error {
 	case len(ask.Command) == 0 && !ask.Reboot:
 		return api.Refuse("a roll needs --reboot, a command, or both")
 	case len(strings.Join(ask.Command, " ")) > maxCommand:
-		return api.Refuse("the command has more than %d bytes: put it into a script on each node", maxCommand)
+		return api.Refuse("the command is longer than %d bytes: put it into a script on each node", maxCommand)
 	case len(stored) > maxStoredCommand:
-		return api.Refuse("the command has too many special characters: put it into a script on each node")
+		return api.Refuse("the command contains too many special characters: put it into a script on each node")
 	case min(ask.CommandLimit, ask.WaitLimit) <= 0 || max(ask.CommandLimit, ask.WaitLimit) > longestStep:
 		return api.Refuse("the timeouts of a roll must be between 1 s and 24 h")
 	case ask.Unmovable != "" && !slices.Contains(planned.UnmovablePolicies, ask.Unmovable):
@@ -83,23 +83,23 @@ func (c *Controller) plan(ctx context.Context, ask planned.StartRoll) (planned.R
 		return planned.Roll{}, err
 	}
 	if ask.Unmovable == planned.UnmovableStop && state.Level < guestsLevel {
-		return planned.Roll{}, api.Refuse("no roll with --unmovable stop: %v", core.ErrLevel)
+		return planned.Roll{}, api.Refuse("can't start a roll with --unmovable stop: %v", core.ErrLevel)
 	}
 	now, err := c.awaitReports(ctx)
 	if err != nil {
-		return planned.Roll{}, api.Refuse("no roll now: %v", err)
+		return planned.Roll{}, api.Refuse("can't start a roll now: %v", err)
 	}
 	state = now.state
 	baseline := now.baseline()
 	for _, reason := range []string{daemon.Obstacle(&state), daemon.NotRunning(&state), now.compare(baseline, whileInUse).Reason} {
 		if reason != "" {
-			return planned.Roll{}, api.Refuse("no roll now: %s", reason)
+			return planned.Roll{}, api.Refuse("can't start a roll now: %s", reason)
 		}
 	}
 	order := planned.InOrder(&state, state.NodeNames()) // a leader has responded, so there is one
 	for _, node := range order {
 		if reason := c.WhyNeeded(ctx, &state, now.view, []core.NodeName{node}); reason != "" {
-			return planned.Roll{}, api.Refuse("no roll, because %s can't leave: %s", node, reason)
+			return planned.Roll{}, api.Refuse("can't start a roll, because %s can't leave: %s", node, reason)
 		}
 	}
 	return planned.Roll{

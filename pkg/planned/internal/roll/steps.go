@@ -131,7 +131,7 @@ func (p *poll) followCommand(ctx context.Context) step.Result {
 		r.Boot = p.boot() // only that boot may begin
 		return p.awaitBeginning(ctx)
 	case r.Result == nil && p.hasRebooted():
-		return p.halt("the node has rebooted while the command ran")
+		return p.halt("the node rebooted while the command was running")
 	case r.Result == nil:
 		return step.Result{Outcome: step.Waiting}
 	case r.Result.Failure != "":
@@ -174,13 +174,13 @@ func (p *poll) awaitBeginning(ctx context.Context) step.Result {
 	if result := p.mayBegin(ctx); !result.IsDone() {
 		return result
 	}
-	return step.Wait("keeponed on %s has not begun", p.roll.Node)
+	return step.Wait("keeponed on %s has not begun the step", p.roll.Node)
 }
 
 func (p *poll) awaitRecovery(ctx context.Context) step.Result {
 	now, result := p.asBefore(ctx, whileDrained)
 	if result.IsDone() && now.ceph.Manager && p.now.Sub(p.roll.Since) < cephLag {
-		return step.Wait("Ceph's reports may be old")
+		return step.Wait("Ceph's reports may be out of date")
 	}
 	return result
 }

@@ -62,16 +62,16 @@ func TestRollKeepsWhatAnOperatorHasSet(t *testing.T) {
 
 // hazards are reasons why a node must not leave.
 var hazards = map[string]func(*world){
-	"maintenance mode is on": func(w *world) { w.Has.Maintenance.On = true },
-	"c is not online":        func(w *world) { w.SetState("c", core.NodeDown) },
-	"c is shutting down":     func(w *world) { w.announceShutdown("c") },
-	"one on b: ":             func(w *world) { w.Grant("b", core.PhaseStarting) },
-	"osd.7 is down":          func(w *world) { w.Health.OSDsDown = []string{"7"} },
-	"health fails":           func(w *world) { w.Fails["health"] = true },
-	"costs fails":            func(w *world) { w.Fails["costs"] = true },
-	"Ceph would stop":        func(w *world) { w.CephCost = func([]string) string { return "Ceph would stop" } },
-	"no leader has heard":    func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.View.Settled = false } },
-	"no leader":              func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.Quorum = false } },
+	"maintenance mode is on":            func(w *world) { w.Has.Maintenance.On = true },
+	"c is not online":                   func(w *world) { w.SetState("c", core.NodeDown) },
+	"c is shutting down":                func(w *world) { w.announceShutdown("c") },
+	"one on b: ":                        func(w *world) { w.Grant("b", core.PhaseStarting) },
+	"osd.7 is down":                     func(w *world) { w.Health.OSDsDown = []string{"7"} },
+	"health fails":                      func(w *world) { w.Fails["health"] = true },
+	"costs fails":                       func(w *world) { w.Fails["costs"] = true },
+	"Ceph would stop":                   func(w *world) { w.CephCost = func([]string) string { return "Ceph would stop" } },
+	"no leader has received heartbeats": func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.View.Settled = false } },
+	"no leader":                         func(w *world) { w.ChangeFacts = func(f *op.Facts) { f.Quorum = false } },
 	"no recent heartbeat from c": func(w *world) {
 		w.changeView("c", func(v *core.NodeView) { v.Live = core.LiveSuspect })
 	},
@@ -267,11 +267,11 @@ func TestFailuresHaltAtOnce(t *testing.T) {
 			w.result.Failure = "no space"
 			w.start(update)
 		},
-		"the node does not reboot: systemctl fails": func(w *world) {
+		"failed to reboot the node: systemctl fails": func(w *world) {
 			w.Fails["reboot"] = true
 			w.start(reboot)
 		},
-		"the node has rebooted while the command ran": func(w *world) {
+		"the node rebooted while the command was running": func(w *world) {
 			w.start(update)
 			w.begun()
 			w.Boot("a")

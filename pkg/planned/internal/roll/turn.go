@@ -53,7 +53,7 @@ func (p *poll) carryOut(ctx context.Context) *planned.Result {
 	}
 	err := p.Machine.ShutDown(ctx, true)
 	if err != nil && ctx.Err() == nil {
-		return &planned.Result{Failure: "the node does not reboot: " + daemon.Reason(err)}
+		return &planned.Result{Failure: "failed to reboot the node: " + daemon.Reason(err)}
 	}
 	_ = clock.Pause(ctx, rebootRetry) // the shutdown stops this daemon before that
 	return nil

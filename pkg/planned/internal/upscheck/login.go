@@ -67,13 +67,13 @@ func loginsOf(state *core.State, node core.NodeName) []core.UPSSpec {
 // stayLoggedIn logs in again after each failure, until ctx is done.
 func (c *Checker) stayLoggedIn(ctx context.Context, ups core.UPSSpec) {
 	name := planned.UPSName(ups)
-	c.Log.Info("logging in at upsd, so that a primary upsmon waits for this node", "ups", name)
+	c.Log.Info("logging in to upsd, so that a primary upsmon waits for this node", "ups", name)
 	logged := ""
 	for ctx.Err() == nil {
 		err := c.Upsd.StayLoggedIn(ctx, ups)
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
-			c.Log.Warn("this node is not logged in at upsd, so a primary upsmon does not wait for it", "ups", name, "err", err)
+			c.Log.Warn("this node is not logged in to upsd, so a primary upsmon does not wait for it", "ups", name, "err", err)
 		}
 		_ = clock.Pause(ctx, reloginInterval)
 	}

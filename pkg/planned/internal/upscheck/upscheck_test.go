@@ -360,7 +360,7 @@ func TestDoctor(t *testing.T) {
 			s.loginErr = nut.ErrLoginRefused
 			s.found.Commands = nil
 		})
-		expect("unfit since a moment", "false  the UPS left@nut:3493 refuses the user keepone", "true  note: the UPS left@nut:3493 has no command")
+		expect("unfit since a moment", "false  the UPS left@nut:3493 refuses the user keepone", "true  note: the UPS left@nut:3493 does not support the command")
 
 		s.checker.Call = func(context.Context, core.NodeName, string, any, any) error { return errors.New("no route") }
 		s.cluster.Lock()
