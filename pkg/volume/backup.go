@@ -93,7 +93,7 @@ func (s *Server) newBackup(c requests.Caller, request BackupRequest) (*backupRun
 	case spec == nil:
 		return nil, requests.NoService(request.Service)
 	case request.Place == (core.BackupPlace{}) && spec.Backup.Place.To == "":
-		return nil, api.Refuse("the cluster document has no [service.backup] for %s: name a place with --to", request.Service)
+		return nil, api.Refuse("the cluster document has no [service.backup] for %s: specify a destination with --to", request.Service)
 	case request.Place == (core.BackupPlace{}):
 		request.Place = spec.Backup.Place
 		request.FullAfter = spec.Backup.FullAfter

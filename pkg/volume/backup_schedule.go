@@ -65,7 +65,7 @@ func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
 			if done.Busy {
 				return
 			}
-			s.Log.Info("backup by schedule is done", "service", string(spec.Name), "node", string(node), "file", done.File, "bytes", done.Bytes)
+			s.Log.Info("scheduled backup finished", "service", string(spec.Name), "node", string(node), "file", done.File, "bytes", done.Bytes)
 			return
 		}
 		if ctx.Err() != nil {
@@ -77,7 +77,7 @@ func (s *Server) backUpBySchedule(ctx context.Context, spec core.ServiceSpec) {
 		}
 	}
 	text := failures.text()
-	s.Log.Warn("backup by schedule failed", "service", string(spec.Name), "retry", backupRetry, "err", text)
+	s.Log.Warn("scheduled backup failed", "service", string(spec.Name), "retry", backupRetry, "err", text)
 	s.noteBackup(ctx, spec.Name, backupResult{Failure: text})
 }
 

@@ -108,7 +108,7 @@ func (s *Server) fill(ctx context.Context, c requests.Caller, request CreateRequ
 		}
 	})
 	if ctx.Err() != nil {
-		s.Log.Info("volume job ended by its caller", "service", string(request.Service))
+		s.Log.Info("volume job cancelled by its caller", "service", string(request.Service))
 		return nil
 	}
 	if err != nil {
@@ -139,7 +139,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 	case isCreate && (!hasSource || request.Size == 0):
 		return Job{}, api.Refuse("a volume needs --size, and --from or --debian")
 	case request.Restore != nil && cmp.Or(request.Restore.To, spec.Backup.Place.To) == "":
-		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", request.Service)
+		return Job{}, api.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
 	case request.Size > 0 && request.Size < smallestXFS && spec.Volume.FS == "xfs":
 		return Job{}, api.Refuse("XFS needs a volume of %d MiB or more", smallestXFS>>20)
 	}
@@ -175,7 +175,7 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 
 // runVolumeJob runs the job, and adds its result to the history: the caller may be gone.
 func (s *Server) runVolumeJob(ctx context.Context, c requests.Caller, request CreateRequest, job Job, say func(string)) error {
-	what := fmt.Sprintf("make its volume of %d MiB from %s", request.Size>>20, cmp.Or(request.From, "Debian "+request.Debian))
+	what := fmt.Sprintf("create its volume of %d MiB from %s", request.Size>>20, cmp.Or(request.From, "Debian "+request.Debian))
 	if request.Claim {
 		what = "claim its volume"
 	} else if request.Adoption != "" {

@@ -58,7 +58,7 @@ func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request Dr
 		request.From = &spec.Backup.Place
 	}
 	if request.From.To == "" {
-		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: name the place of its backups with --from", request.Service)
+		return RestoreDrilled{}, api.Refuse("the cluster document has no [service.backup] for %s: specify the location of its backups with --from", request.Service)
 	}
 	if err := request.From.Check(); err != nil {
 		return RestoreDrilled{}, api.Refuse("%v", err)
@@ -99,7 +99,7 @@ func (s *Server) drillRestoreHere(daemon context.Context, by string, request Dri
 		answer.Age = began.Sub(result.Backup)
 	}
 	if errors.Is(err, rehearsal.ErrBusy) {
-		return answer, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, request.Service)
+		return answer, api.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
 	}
 	outcome := "passed with the backup of " + result.Backup.UTC().Format(time.RFC3339)
 	switch {

@@ -49,7 +49,7 @@ const growTimeout = 5 * time.Minute
 // growVolume grows a service's volume. Its holder does that, or this node if no node holds the service.
 func (s *Server) growVolume(ctx context.Context, c requests.Caller, request GrowRequest, send func(any) error) (Grown, error) {
 	if request.Size == 0 {
-		return Grown{}, api.Refuse("a volume can't have size 0: give --size, such as 60G")
+		return Grown{}, api.Refuse("a volume can't have size 0: specify --size, such as 60G")
 	}
 	holder, err := s.HolderOf(request.Service)
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *Server) growHere(ctx context.Context, by string, request GrowRequest, s
 		return Grown{}, requests.NoService(request.Service)
 	}
 	if !s.growing.TryLock() {
-		return Grown{}, api.Refuse("%s is growing a volume already: repeat the command when that has ended", s.Node)
+		return Grown{}, api.Refuse("%s is already growing a volume: repeat the command when that has finished", s.Node)
 	}
 	defer s.growing.Unlock()
 	growing, err := s.Begin(ctx, by, core.OperationGrow, request.Service, "")

@@ -105,7 +105,7 @@ func RunJob(ctx context.Context, h worker.Helpers, job Job, each func(JobProgres
 	case errors.Is(err, worker.ErrInterrupted):
 		return fmt.Errorf("wait for the volume job, which continues: %w: %w", worker.ErrControl, ctx.Err())
 	case errors.Is(err, worker.ErrControl):
-		return fmt.Errorf("make volume: %w", err)
+		return fmt.Errorf("create volume: %w", err)
 	}
 	return err
 }

@@ -53,7 +53,7 @@ func (s *Server) nodeNumber(state *core.State, volume core.VolumeSpec) int {
 func (s *Server) mayBackUpLUN(volume core.VolumeSpec, svc core.Service) error {
 	switch g := svc.Grant; {
 	case !volume.HasSnapshots() && (g != nil || len(svc.LostClients) > 0):
-		return api.Refuse("a LUN without `thin = true` has no snapshots, so a backup needs a service that has stopped in good order: `keepone service stop %s` first", svc.Name)
+		return api.Refuse("a LUN without `thin = true` has no snapshots, so a backup needs a service that has stopped cleanly: `keepone service stop %s` first", svc.Name)
 	case volume.Thin && g != nil && g.Node != s.Node:
 		return api.Refuse("only the holder can read the snapshots of a LUN: run the command on %s", g.Node)
 	}

@@ -123,7 +123,7 @@ func (s *Server) rehearseHere(daemon context.Context, by string, request Rehears
 	outcome := "passed"
 	switch {
 	case errors.Is(err, rehearsal.ErrBusy):
-		return Rehearsed{}, api.Refuse("%s already rehearses %s: wait until that has ended", s.Node, request.Service)
+		return Rehearsed{}, api.Refuse("%s is already rehearsing %s: wait until that has finished", s.Node, request.Service)
 	case err != nil:
 		outcome = "not done: " + err.Error()
 	case result.Failure != "":
@@ -152,10 +152,10 @@ func (s *Server) endWhenHeld(ctx context.Context, service core.ServiceName, end 
 		needsHolder := spec != nil && spec.Volume.Thin
 		switch {
 		case needsHolder && !isActiveHere:
-			end(fmt.Errorf("the rehearsal ended because %s leaves %s: repeat the command", service, s.Node))
+			end(fmt.Errorf("the rehearsal was cancelled because %s is leaving %s: repeat the command", service, s.Node))
 			return
 		case isHeldHere && !needsHolder:
-			end(fmt.Errorf("the rehearsal ended because %s itself moved to %s: repeat the command", service, s.Node))
+			end(fmt.Errorf("the rehearsal was cancelled because %s itself moved to %s: repeat the command", service, s.Node))
 			return
 		}
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
@@ -226,7 +226,7 @@ func newRehearsals(d *feature.Daemon) *rehearsal.Runner {
 func bootOf(ctx context.Context, exec container.Exec, initPID int) error {
 	executable, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", initPID))
 	if err != nil {
-		return fmt.Errorf("the clone's init has ended: %w", err)
+		return fmt.Errorf("the clone's init has exited: %w", err)
 	}
 	if filepath.Base(executable) != "systemd" {
 		return nil

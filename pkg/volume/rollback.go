@@ -71,7 +71,7 @@ func (s *Server) rollBackWithin(ctx context.Context, c requests.Caller, request 
 	}
 	s.AddEvent(ctx, core.AddEvent{
 		EventKind: core.EventVolume, Service: service, Node: s.Node,
-		Reason: fmt.Sprintf("roll back to snapshot %s, requested by %s on %s; the state before is kept as %s", to, c.Name, s.Node, saved),
+		Reason: fmt.Sprintf("roll back to snapshot %s, requested by %s on %s; the previous state is kept as %s", to, c.Name, s.Node, saved),
 	})
 	var mu sync.Mutex
 	together := func(line any) error {

@@ -180,7 +180,7 @@ func (s *Server) TakeScheduled(ctx context.Context, service core.ServiceName, na
 
 // ScheduleFailed adds the failure to the history.
 func (s *Server) ScheduleFailed(ctx context.Context, service core.ServiceName, err error) {
-	s.noteSnapshot(ctx, service, "take and remove snapshots by schedule", err)
+	s.noteSnapshot(ctx, service, "take and remove scheduled snapshots", err)
 }
 
 // RemoveScheduled removes a snapshot that the schedule took.
@@ -244,7 +244,7 @@ func (s *Server) noteSnapshot(ctx context.Context, service core.ServiceName, wha
 			outcome = "outcome unknown: " + err.Error()
 		}
 	}
-	s.Log.Info("snapshot job ended", "service", string(service), "what", what, "outcome", outcome)
+	s.Log.Info("snapshot job finished", "service", string(service), "what", what, "outcome", outcome)
 	s.AddEvent(ctx, core.AddEvent{EventKind: core.EventVolume, Service: service, Node: s.Node, Reason: what + ": " + outcome})
 }
 

@@ -90,7 +90,7 @@ const (
 )
 
 // errLater is returned for a snapshot that can't be taken while another operation runs on the volume.
-var errLater = errors.New("another operation runs on the volume")
+var errLater = errors.New("another operation is running on the volume")
 
 // scheduledVolumes takes and removes snapshots on this node.
 type scheduledVolumes interface {
@@ -169,7 +169,7 @@ func (k *snapshotKeeper) runSchedule(ctx context.Context, spec core.ServiceSpec)
 	case errors.Is(err, errLater):
 		return now.Add(laterAfter), err
 	case err != nil:
-		k.Log.Warn("snapshots by schedule are incomplete", "service", string(spec.Name), "retry", retryAfter, "err", err)
+		k.Log.Warn("scheduled snapshots are incomplete", "service", string(spec.Name), "retry", retryAfter, "err", err)
 		return now.Add(retryAfter), err
 	}
 	return now.Truncate(time.Hour).Add(time.Hour), nil

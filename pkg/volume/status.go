@@ -32,7 +32,7 @@ var Status = report.Feature{
 	Metrics: []report.Metric{
 		{Name: "backup_age_seconds", Help: "Age of the newest backup that was read back. Missing if there is none.", Labels: []string{"service"}, Collect: collectAge},
 		{
-			Name: "backup_failing", Help: "1 if the newest backup by schedule failed, also if none has ever worked. Missing without a schedule or a backup.",
+			Name: "backup_failing", Help: "1 if the newest scheduled backup failed, also if none has ever worked. Missing without a schedule or a backup.",
 			Labels: []string{"service"}, Collect: collectFailing,
 		},
 		spaceMetric("volume_size_bytes", "Size of the volume. Missing if it is not mounted.", func(v *Space) uint64 { return v.Size }),
@@ -138,7 +138,7 @@ func spaceProblems(s report.Service) []report.Finding {
 	if v.isLarger() {
 		list = append(list, report.Finding{
 			Kind: "grow", Subject: report.AboutService(s.Name),
-			Title: report.Its("file system has only %s, and its volume %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
+			Title: report.Its("file system is only %s, but its volume is %s", terminal.FormatSize(v.FileSystem), terminal.FormatSize(v.Size)),
 			Steps: []string{fmt.Sprintf("`keepone volume grow %s --size %s` completes it", s.Name, sizeFlag(v.Size))},
 		})
 	}

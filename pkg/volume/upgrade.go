@@ -71,9 +71,9 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	defer end()
 	ctx, cancel := clock.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	s.Log.Info("an operator's command runs in the container; probes have no consequence meanwhile", "service", string(order.Service), "by", by)
+	s.Log.Info("an operator's command is running in the container; failed probes are ignored meanwhile", "service", string(order.Service), "by", by)
 	exit, err = s.RunCommand(ctx, order.Service, order.Command, requests.Output(ctx, say))
-	s.Log.Info("the operator's command has ended", "service", string(order.Service), "code", exit, "err", err)
+	s.Log.Info("the operator's command has exited", "service", string(order.Service), "code", exit, "err", err)
 	if err != nil || exit != 0 {
 		return exit, err
 	}
@@ -100,7 +100,7 @@ func (s *Server) upgrade(ctx context.Context, c requests.Caller, request Upgrade
 	case state.Spec.Service(request.Service) == nil:
 		return Upgraded{}, requests.NoService(request.Service)
 	case g == nil || g.Phase != core.PhaseRunning:
-		return Upgraded{}, api.Refuse("%s must run and answer before its upgrade: `keepone service start %[1]s` first", request.Service)
+		return Upgraded{}, api.Refuse("%s must be running and responding before its upgrade: `keepone service start %[1]s` first", request.Service)
 	case state.Maintenance.On:
 		return Upgraded{}, api.Refuse("maintenance mode is on, so %s is not restarted: run `keepone maintenance off` first", request.Service)
 	}
@@ -150,7 +150,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	case err != nil:
 		outcome = upgradeOutcome{failure: err.Error(), needsRollback: true}
 	case exit != 0:
-		outcome = upgradeOutcome{failure: fmt.Sprintf("the command ended with exit code %d", exit), needsRollback: true}
+		outcome = upgradeOutcome{failure: fmt.Sprintf("the command failed with exit code %d", exit), needsRollback: true}
 	default:
 		record.Applied = true
 		s.updateUpgrade(daemon, request.Service, upgrade.Token, &record)
@@ -168,7 +168,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 		text = "failed: " + result.Failure
 	}
 	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: holder, Reason: fmt.Sprintf(
-		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s has the state before it", c.Name, s.Node, text, result.Snapshot)})
+		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s contains the previous state", c.Name, s.Node, text, result.Snapshot)})
 	if result.Failure == "" {
 		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return result, nil
@@ -192,7 +192,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 func (s *Server) explainNoRollback(err error) string {
 	state := s.Cluster.State()
 	if state.Maintenance.On && state.Level >= core.LevelUnfinishedUpgrades {
-		return err.Error() + ". If an orderly stop of the cluster is the cause, keepone rolls back when the cluster starts again"
+		return err.Error() + ". If a shutdown of the cluster is the cause, keepone rolls back when the cluster starts again"
 	}
 	return err.Error()
 }
@@ -267,7 +267,7 @@ func (s *Server) restartUpgraded(ctx context.Context, c requests.Caller, service
 	case svc.Grant.Epoch == ran.epoch && svc.Grant.Run == ran.run && svc.Grant.Phase == core.PhaseRunning:
 		return upgradeOutcome{failure: fmt.Sprintf("the command succeeded, but %s was not restarted: %v. `keepone service restart %[1]s` does that", service, err)}
 	}
-	return upgradeOutcome{failure: fmt.Sprintf("after the command and a restart, %s does not answer: %s%s", service, where, lastRunFailure(svc)), needsRollback: true}
+	return upgradeOutcome{failure: fmt.Sprintf("after the command and a restart, %s does not respond: %s%s", service, where, lastRunFailure(svc)), needsRollback: true}
 }
 
 func lastRunFailure(svc core.Service) string {
@@ -330,7 +330,7 @@ func (s *Server) awaitLaterRun(ctx context.Context, service core.ServiceName, ra
 func runInService(ctx context.Context, containers *container.Containers, service core.ServiceName, argv []string, out io.Writer) (int, error) {
 	resume, ok := containers.Suspend(service)
 	if !ok {
-		return -1, api.Refuse("another operator's command runs in the container of %s", service)
+		return -1, api.Refuse("another operator's command is running in the container of %s", service)
 	}
 	defer resume()
 	if err := mayRunIn(containers.RunDir, service); err != nil {
@@ -352,5 +352,5 @@ func mayRunIn(runDir string, service core.ServiceName) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return api.Refuse("it is not known whether the container of %s runs here: %v", service, err)
 	}
-	return api.Refuse("the container of %s does not run on this node now: repeat the command when %[1]s answers", service)
+	return api.Refuse("the container of %s does not run on this node now: repeat the command when %[1]s responds", service)
 }

@@ -243,7 +243,7 @@ func TestFullIfNeeded(t *testing.T) {
 	}{
 		"snapshot gone": {func(d *target) { d.snaps = nil }, "no longer has the snapshot"},
 		"file gone":     {func(d *target) { _ = os.Remove(d.file(0)) }, "is missing"},
-		"file cut":      {func(d *target) { _ = os.Truncate(d.file(1), 10) }, "has 10 bytes instead of"},
+		"file cut":      {func(d *target) { _ = os.Truncate(d.file(1), 10) }, "is 10 bytes long, expected"},
 		"manifest damaged": {func(d *target) {
 			_ = os.WriteFile(strings.TrimSuffix(d.file(1), diffEnd)+manifestEnd, []byte("{"), 0o600)
 		}, "manifest"},
@@ -334,7 +334,7 @@ func TestDamagedFile(t *testing.T) {
 	if err := os.WriteFile(d.file(0), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := d.restored(time.Time{}); !strings.Contains(got, "damaged: it has") {
+	if got := d.restored(time.Time{}); !strings.Contains(got, "damaged: it contains") {
 		t.Errorf("restored %q", got)
 	}
 }
@@ -391,7 +391,7 @@ func TestUnused(t *testing.T) {
 
 func TestExplain(t *testing.T) {
 	for err, want := range map[error]string{
-		unix.ENOSPC: "is full", unix.EROFS: "is read-only", unix.EACCES: "may not write", unix.ESTALE: "no longer answers",
+		unix.ENOSPC: "is full", unix.EROFS: "is read-only", unix.EACCES: "is not permitted to write", unix.ESTALE: "no longer responds",
 		ErrNotPrepared: "is mounted", ErrBusy: "is running", errors.New("x"): "use /mnt: x",
 	} {
 		if got := Explain("/mnt", &os.PathError{Op: "write", Path: "/mnt/f", Err: err}); !strings.Contains(got, want) && err.Error() != "x" {

@@ -50,7 +50,7 @@ func ParseManifest(text []byte) (Backup, error) {
 	isComplete := b.Format >= 1 && b.Number >= 1 && b.File != ""
 	switch {
 	case err == nil && b.Format > Format:
-		return b, fmt.Errorf("a backup has format %d, and this version knows format %d", b.Format, Format)
+		return b, fmt.Errorf("a backup has format %d, but this version supports format %d", b.Format, Format)
 	case err != nil || !isComplete:
 		return Backup{}, fmt.Errorf("manifest of a backup: %w", ErrDamaged)
 	}
@@ -73,7 +73,7 @@ func (l List) Chain(i int) ([]Backup, error) {
 		}
 		earlier := slices.IndexFunc(l[:i], func(e Backup) bool { return e.Snapshot == b.Base })
 		if earlier < 0 {
-			return nil, fmt.Errorf("backup %d has only the changes since another one, which is missing", b.Number)
+			return nil, fmt.Errorf("backup %d is incremental, and its base backup is missing", b.Number)
 		}
 		i = earlier
 	}

@@ -55,7 +55,7 @@ func ReadDiff(r io.Reader, image Image, each func(position uint64)) (Diff, error
 	}
 	start := make([]byte, len(banner))
 	if _, err := io.ReadFull(d.r, start); err != nil || string(start) != banner {
-		return d.diff, fmt.Errorf("%w: it does not start as `rbd export-diff` does", orCause(err))
+		return d.diff, fmt.Errorf("%w: it does not start with the header of `rbd export-diff`", orCause(err))
 	}
 	for {
 		more, err := d.record()
@@ -122,7 +122,7 @@ func (d *decoder) name() (string, error) {
 	}
 	n := binary.LittleEndian.Uint32(b[:])
 	if n > longestName {
-		return "", fmt.Errorf("%w: a snapshot's name has %d bytes", ErrDamaged, n)
+		return "", fmt.Errorf("%w: a snapshot's name is %d bytes long", ErrDamaged, n)
 	}
 	name := make([]byte, n)
 	if _, err := io.ReadFull(d.r, name); err != nil {

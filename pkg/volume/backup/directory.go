@@ -73,7 +73,7 @@ func Open(path string) (Directory, error) {
 		return Directory{}, fmt.Errorf("read %s: %w", filepath.Join(path, markFile), err)
 	}
 	if m.Format != Format {
-		return Directory{}, fmt.Errorf("%s has backups of format %d, and this version knows format %d", path, m.Format, Format)
+		return Directory{}, fmt.Errorf("%s contains backups of format %d, but this version supports format %d", path, m.Format, Format)
 	}
 	if len(m.ID) != idLength || strings.Trim(m.ID, "abcdefghijklmnopqrstuvwxyz234567") != "" {
 		return Directory{}, fmt.Errorf("%s has no valid id", filepath.Join(path, markFile))
@@ -176,7 +176,7 @@ func (d Directory) manifest(service core.ServiceName, name string) (Backup, erro
 	case err != nil:
 		return b, err
 	case uint64(info.Size()) != b.Size:
-		b.Problem = fmt.Sprintf("%s has %d bytes instead of %d", file, info.Size(), b.Size)
+		b.Problem = fmt.Sprintf("%s is %d bytes long, expected %d", file, info.Size(), b.Size)
 	}
 	return b, nil
 }
@@ -274,7 +274,7 @@ func readSmall(path string, limit int64) ([]byte, error) {
 func Explain(path string, err error) string {
 	switch {
 	case errors.Is(err, ErrNotPrepared):
-		return fmt.Sprintf("%s has no backups of keepone. If it is on a share, check that the share is mounted on this node", path)
+		return fmt.Sprintf("%s contains no keepone backups. If it is on a share, check that the share is mounted on this node", path)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Sprintf("%s does not exist. If it is on a share, check that the share is mounted on this node", path)
 	case errors.Is(err, ErrBusy):
@@ -284,9 +284,9 @@ func Explain(path string, err error) string {
 	case errors.Is(err, unix.EROFS):
 		return fmt.Sprintf("%s is read-only: mount it for writing", path)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Sprintf("root of this node may not write to %s: look at the share's permissions. NFS needs no_root_squash, and a Windows share the login of a user who may write. The cause: %v", path, err)
+		return fmt.Sprintf("root on this node is not permitted to write to %s: check the share's permissions. NFS needs no_root_squash, and a Windows share needs a user with write permission. Cause: %v", path, err)
 	case errors.Is(err, unix.ESTALE), errors.Is(err, unix.ENOTCONN), errors.Is(err, unix.EHOSTDOWN):
-		return fmt.Sprintf("the share of %s no longer answers: mount it again", path)
+		return fmt.Sprintf("the share of %s no longer responds: mount it again", path)
 	}
 	return fmt.Sprintf("use %s: %v", path, err)
 }

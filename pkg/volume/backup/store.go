@@ -71,7 +71,7 @@ func Copy(ctx context.Context, b *Backup, export Export, to io.Writer, each func
 	case exportErr != nil:
 		return exportErr
 	case err != nil:
-		return fmt.Errorf("`rbd export-diff` gave no valid file: %w", err)
+		return fmt.Errorf("`rbd export-diff` produced an invalid file: %w", err)
 	case diff.From != b.Base || diff.To != b.Snapshot:
 		return fmt.Errorf("`rbd export-diff` exported %q to %q instead of %q to %q", diff.From, diff.To, b.Base, b.Snapshot)
 	}
@@ -106,7 +106,7 @@ func Check(b Backup, file io.Reader, image Image, each func(Progress)) error {
 		return err
 	}
 	if got := hex.EncodeToString(count.sum.Sum(nil)); b.SHA256 != "" && (got != b.SHA256 || count.n != b.Size) {
-		return fmt.Errorf("%w: it has %d bytes with SHA-256 %s, and the manifest %d bytes with %s", ErrDamaged, count.n, got, b.Size, b.SHA256)
+		return fmt.Errorf("%w: it contains %d bytes with SHA-256 %s, but the manifest lists %d bytes with %s", ErrDamaged, count.n, got, b.Size, b.SHA256)
 	}
 	if diff.From != b.Base || diff.To != b.Snapshot || diff.Size != b.ImageSize {
 		return fmt.Errorf("%w: it is the file of another backup", ErrDamaged)

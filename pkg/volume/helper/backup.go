@@ -194,7 +194,7 @@ func (h *backupHelper) explain(err error) error {
 	}
 	text := place.Explain(h.job.Place, err)
 	if errors.Is(err, backup.ErrNotPrepared) || errors.Is(err, restic.ErrNone) {
-		text += ". Prepare a new place with --init"
+		text += ". Prepare a new destination with --init"
 	}
 	return &worker.Failure{Code: worker.CodeBackupTarget, Message: text}
 }

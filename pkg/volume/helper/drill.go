@@ -48,7 +48,7 @@ func (r clone) newestBackup(ctx context.Context, own worker.Ceph) (backup.Source
 		return nil, nil, err
 	}
 	if len(list) == 0 {
-		return nil, nil, &worker.Failure{Code: worker.CodeBackupBad, Message: fmt.Sprintf("%s has no backup of %s", r.Drill.From, r.Drill.Service)}
+		return nil, nil, &worker.Failure{Code: worker.CodeBackupBad, Message: fmt.Sprintf("%s contains no backup of %s", r.Drill.From, r.Drill.Service)}
 	}
 	chain, err := list.Chain(len(list) - 1)
 	if err != nil {

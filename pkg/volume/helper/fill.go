@@ -50,7 +50,7 @@ func fillVolume(ctx context.Context, v worker.Volume, order volume.FillJob, step
 	defer control.Close()
 	begun, err := begunBy(ctx, control, v.Spec, order.Adoption)
 	if err == nil && !begun {
-		step("make image %s of %d MiB", v.Spec.Name(), order.Size>>20)
+		step("create image %s of %d MiB", v.Spec.Name(), order.Size>>20)
 		err = makeImage(ctx, control, v.Spec, step)
 	}
 	if err == nil {

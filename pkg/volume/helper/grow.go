@@ -79,7 +79,7 @@ func growImage(ctx context.Context, v worker.Volume, order volume.GrowJob, step 
 	}
 	if seen.Making != "" || seen.Size == 0 {
 		return nil, &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
-			"image %s is not complete: `keepone volume create` makes it with its final size", v.Spec.Name())}
+			"image %s is not complete: `keepone volume create` creates it with its final size", v.Spec.Name())}
 	}
 	grown := &volume.Grown{Was: seen.Size, Size: order.Size}
 	if order.More {

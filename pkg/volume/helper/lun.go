@@ -105,7 +105,7 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 		err = zeroDevice(device, lun.Area)
 	}
 	if err == nil && h.Group != "" {
-		j.step("make a thin pool of %s", terminal.Size(h.Size))
+		j.step("create a thin pool of %s", terminal.Size(h.Size))
 		device, err = j.unit.Thin(h, j.unit.JobDevice(), device).Make(ctx)
 	}
 	if err == nil {
@@ -126,14 +126,14 @@ func (j lunJob) create(ctx context.Context) error {
 		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
 	}
 	if order.Size < 2*lun.Area {
-		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: ask for a larger --size"}
+		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 	}
 	size := order.Size &^ (lun.Area - 1)
 	if !j.Volume.Spec.Thin { // so that the size of the LUN can be given
 		size -= lun.Area
 	}
 	return j.fill(ctx, size, func(device string) error {
-		j.step("make file system %s", fs)
+		j.step("create file system %s", fs)
 		if err := errors.Join(os.MkdirAll(j.Volume.RunDir, 0o700), blockfs.Format(ctx, device, fs)); err != nil {
 			return err
 		}
@@ -263,7 +263,7 @@ func (j lunJob) sizes(was uint64) (*volume.Grown, error) {
 		grown.Size += was
 	}
 	if grown.Size < was {
-		return nil, &worker.Failure{Code: worker.CodeImageLarger, Message: fmt.Sprintf("the volume has %d MiB already, and can't shrink", was>>20)}
+		return nil, &worker.Failure{Code: worker.CodeImageLarger, Message: fmt.Sprintf("the volume is already %d MiB, and can't shrink", was>>20)}
 	}
 	return grown, nil
 }

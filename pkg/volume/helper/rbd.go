@@ -35,7 +35,7 @@ func (rbdBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, repo
 	case job.Grow != nil:
 		last.Grown, err = growVolume(ctx, job.Volume, *job.Grow, report.step)
 	default:
-		err = errors.New("the volume job asks for nothing")
+		err = errors.New("the volume job specifies no operation")
 	}
 	return last, err
 }

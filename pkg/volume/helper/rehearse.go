@@ -84,7 +84,7 @@ func (r clone) lock() (unlock func(), err error) {
 	const every = 100 * time.Millisecond
 	dir, name := filepath.Split(r.Volume.RunDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make directory: %w", err)
+		return nil, fmt.Errorf("create directory: %w", err)
 	}
 	file, err := os.OpenFile(filepath.Join(dir, "."+name+".lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -161,7 +161,7 @@ func (r clone) keepRunning(ctx context.Context, mount string) error {
 		}
 		init, err := release.ProcessOf(started.InitPID)
 		if err != nil {
-			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the clone's container ended as soon as it started"}
+			return &worker.Failure{Code: worker.CodeContainerStart, Message: "the clone's container exited as soon as it started"}
 		}
 		r.report(rehearsal.News{Clone: &rehearsal.CloneRun{Dir: mount, InitPID: started.InitPID, Restored: r.restored}})
 		select {
@@ -205,7 +205,7 @@ func (r clone) start(ctx context.Context, mount string) (lxc.Started, error) {
 	ctx, cancel := context.WithTimeout(ctx, cloneStartTimeout)
 	defer cancel()
 	if err := os.MkdirAll(r.log(), 0o700); err != nil {
-		return lxc.Started{}, fmt.Errorf("make directory: %w", err)
+		return lxc.Started{}, fmt.Errorf("create directory: %w", err)
 	}
 	group, err := worker.FreshCgroup(r.Cgroup)
 	if err != nil {
@@ -261,7 +261,7 @@ func (r clone) limit(ctx context.Context, pid int) string {
 		Memory: node.Totalram * uint64(node.Unit) / 2, CPUWeight: small,
 	}
 	if err := scope.Adopt(ctx, pid); err != nil {
-		fmt.Fprintln(os.Stderr, "systemd gives the rehearsal no scope:", err)
+		fmt.Fprintln(os.Stderr, "systemd did not create a scope for the rehearsal:", err)
 		return r.Cgroup
 	}
 	return r.Scope

@@ -69,7 +69,7 @@ func findBackups(ctx context.Context, own worker.Ceph, order backup.Wanted) (bac
 	chain, err := list.At(order.At)
 	if err != nil {
 		return dir, nil, &worker.Failure{Code: worker.CodeBackupTarget, Message: fmt.Sprintf(
-			"restore %s from %s: %v; `keepone volume backup list --to %[2]s` shows what there is", order.Service, order.From, err)}
+			"restore %s from %s: %v; `keepone volume backup list --to %[2]s` lists the backups", order.Service, order.From, err)}
 	}
 	return dir, chain, nil
 }

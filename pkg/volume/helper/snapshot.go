@@ -72,9 +72,9 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 			return frozen, err
 		}
 		if time.Since(began) >= snapshotRetryTimeout {
-			return frozen, fmt.Errorf("each of %d attempts took Ceph too long: %w", try, err)
+			return frozen, fmt.Errorf("Ceph was too slow in each of %d attempts: %w", try, err)
 		}
-		step("attempt %d: the service's writes would have had to wait for too long: %v", try, err)
+		step("attempt %d: the service's writes would have been paused for too long: %v", try, err)
 		if !pause(ctx, time.Duration(try)*snapshotPause) {
 			return frozen, errors.Join(err, ctx.Err())
 		}

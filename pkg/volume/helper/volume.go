@@ -85,11 +85,11 @@ const watchTimeout = 35 * time.Second
 // continues it. end is how long the job may take to return after ctx is done.
 func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func(context.Context, worker.Volume) error) error {
 	if err := os.MkdirAll(v.RunDir, 0o700); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	dir, err := os.MkdirTemp(v.RunDir, "create-")
 	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	v.RunDir = dir
 	ended := make(chan error, 1)
@@ -110,7 +110,7 @@ func runWithin(ctx context.Context, v worker.Volume, end time.Duration, job func
 	}
 	forceUnmount(dir)
 	return &worker.Failure{Code: worker.CodeCephAway, Message: fmt.Sprintf(
-		"Ceph did not take what was written to image %s: look at ceph status, and whether its pool is full or at its quota: ceph df. The image is incomplete; "+
+		"Ceph did not accept the writes to image %s: check ceph status, and whether its pool is full or at its quota: ceph df. The image is incomplete; "+
 			"repeat the same command afterwards", v.Spec.Name())}
 }
 
@@ -135,7 +135,7 @@ func createVolume(ctx context.Context, v worker.Volume, order volume.CreateJob, 
 		return err
 	}
 	defer control.Close()
-	step("make image %s of %d MiB", v.Spec.Name(), order.Size>>20)
+	step("create image %s of %d MiB", v.Spec.Name(), order.Size>>20)
 	if err := makeImage(ctx, control, v.Spec, step); err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func makeImage(ctx context.Context, control *rbd.Conn, spec core.VolumeSpec, ste
 			return errors.Join(control.Remove(spec), control.Create(spec))
 		case time.Now().After(end):
 			return &worker.Failure{Code: worker.CodeImageUnfinished, Message: fmt.Sprintf(
-				"image %s is being made by another job since %s, at %s: wait for that one", spec.Name(), seen.Making, strings.Join(seen.Watchers, ", "))}
+				"image %s is being created by another job since %s, at %s: wait for that job", spec.Name(), seen.Making, strings.Join(seen.Watchers, ", "))}
 		case !waited:
 			step("another job started to create it at %s: checking for up to %s whether that job still runs", seen.Making, watchTimeout)
 			waited = true
@@ -254,7 +254,7 @@ func useVolume(ctx context.Context, v worker.Volume, holder *rbd.Holder, isNew b
 		return errors.Join(loop.Release(), blockfs.Cleared(ctx, loop.Device, server.Path()))
 	})
 	if isNew {
-		step("make file system %s", v.Spec.FS)
+		step("create file system %s", v.Spec.FS)
 		err = blockfs.Format(ctx, loop.Device, v.Spec.FS)
 	} else {
 		err = blockfs.Check(ctx, loop.Device, v.Spec.FS)
@@ -314,14 +314,14 @@ func unpack(ctx context.Context, from, to string) error {
 	if _, err := drive.Run(ctx, argv...); err != nil {
 		var ran *drive.Error
 		if errors.As(err, &ran) && strings.Contains(ran.Output, "No space left on device") {
-			return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: ask for a larger --size"}
+			return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
 		}
 		return fmt.Errorf("unpack %s: %w", from, err)
 	}
 	for _, name := range []string{"config", "rootfs"} {
 		if _, err := os.Stat(filepath.Join(to, name)); err != nil {
 			return &worker.Failure{Code: worker.CodeContainerConfig, Message: fmt.Sprintf(
-				"%s has no %s at its top: it must hold the container's config and rootfs", from, name)}
+				"%s has no %s at its top level: it must contain the container's config and rootfs", from, name)}
 		}
 	}
 	return nil

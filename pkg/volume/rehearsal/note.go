@@ -35,7 +35,7 @@ func (r *Runner) write(service core.ServiceName, n note) error {
 		err = atomicfile.Write(r.path(service), text, 0o600)
 	}
 	if err != nil {
-		return fmt.Errorf("note the rehearsal: %w", err)
+		return fmt.Errorf("record the rehearsal: %w", err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (r *Runner) cleanUp(ctx context.Context, service core.ServiceName) error {
 		err = json.Unmarshal(text, &n)
 	}
 	if err != nil {
-		return fmt.Errorf("read the note of a rehearsal: %w", err)
+		return fmt.Errorf("read the record of a rehearsal: %w", err)
 	}
 	const noSnapshot = ""
 	clone, err := r.Start(ctx, r.order(core.ServiceSpec{Name: service, Volume: n.Volume}, noSnapshot), func(string) {})

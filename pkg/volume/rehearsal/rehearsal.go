@@ -66,7 +66,7 @@ type Runner struct {
 }
 
 // ErrBusy is returned while another rehearsal of the service runs on this node.
-var ErrBusy = errors.New("another rehearsal of the service runs on this node")
+var ErrBusy = errors.New("another rehearsal of the service is running on this node")
 
 // ErrBooting is returned while the clone's init still starts units.
 var ErrBooting = errors.New("the clone is still booting")
@@ -167,14 +167,14 @@ func (r *Runner) inClone(ctx, daemon context.Context, o Order, say func(string),
 	}
 	before, err := r.Faults(ctx, run)
 	if err != nil {
-		return result, nil, fmt.Errorf("look at OpenNebula's drivers: %w", err)
+		return result, nil, fmt.Errorf("check OpenNebula's drivers: %w", err)
 	}
 	say("run the command")
 	if result.Exit, err = r.Exec(ctx, run, o.Command, out); err != nil {
 		return result, nil, err
 	}
 	if result.Exit != 0 {
-		result.Failure = fmt.Sprintf("the command ended with exit code %d", result.Exit)
+		result.Failure = fmt.Sprintf("the command failed with exit code %d", result.Exit)
 		return result, nil, nil
 	}
 	say("restart the clone, and wait until it has booted" + andProbes(o.Service))
@@ -195,7 +195,7 @@ func (r *Runner) inClone(ctx, daemon context.Context, o Order, say func(string),
 func (r *Runner) newFault(ctx context.Context, run CloneRun, before []string) (failure, err error) {
 	after, err := r.Faults(ctx, run)
 	if err != nil {
-		return nil, fmt.Errorf("look at OpenNebula's drivers: %w", err)
+		return nil, fmt.Errorf("check OpenNebula's drivers: %w", err)
 	}
 	if why := r.Broken(before, after); why != "" {
 		return errors.New(why), nil

@@ -112,7 +112,7 @@ func TestRun(t *testing.T) {
 		"succeeds":                {node{}, ""},
 		"a driver breaks":         {node{drivers: [2][]string{{"a"}, {"a", "b"}}}, "after the command the clone does not work: a driver of OpenNebula can't start: b"},
 		"a driver stays broken":   {node{drivers: [2][]string{{"a"}, {"a"}}}, ""},
-		"the command fails":       {node{exit: 3}, "the command ended with exit code 3"},
+		"the command fails":       {node{exit: 3}, "the command failed with exit code 3"},
 		"never answers":           {node{health: func(int) error { return away }}, "the command was not run"},
 		"not after the command":   {node{health: func(runs int) error { return map[int]error{2: away}[runs] }}, "after the command the clone does not work: it does not pass its probes: no answer"},
 		"answers after some time": {node{health: slowly(5)}, ""},

@@ -53,13 +53,13 @@ func openImage(ctx context.Context, ceph cephcli.Client, name string, prepareFor
 	case err != nil:
 		return nil, err
 	case meta[markKey] == "":
-		return nil, fmt.Errorf("image %s exists, and is not one for backups", name)
+		return nil, fmt.Errorf("image %s exists, but is not a backup image", name)
 	}
 	if err := json.Unmarshal([]byte(meta[markKey]), &i.mark); err != nil {
 		return nil, fmt.Errorf("read metadata %s of image %s: %w", markKey, name, err)
 	}
 	if i.mark.Format != backup.Format {
-		return nil, fmt.Errorf("image %s has backups of format %d, and this version knows format %d", name, i.mark.Format, backup.Format)
+		return nil, fmt.Errorf("image %s contains backups of format %d, but this version supports format %d", name, i.mark.Format, backup.Format)
 	}
 	return i, nil
 }
@@ -133,7 +133,7 @@ func (i image) All(ctx context.Context) ([]backup.List, error) {
 // List implements backup.Source.
 func (i image) List(ctx context.Context, service core.ServiceName) (backup.List, error) {
 	if service != i.mark.Service {
-		return nil, fmt.Errorf("image %s has the backups of %s", i.name, i.mark.Service)
+		return nil, fmt.Errorf("image %s contains the backups of %s", i.name, i.mark.Service)
 	}
 	all, err := i.All(ctx)
 	if err != nil || len(all) == 0 {

@@ -71,7 +71,7 @@ func Explain(p core.BackupPlace, err error) string {
 	if !p.IsDirectory() {
 		switch {
 		case errors.Is(err, backup.ErrNotPrepared):
-			return fmt.Sprintf("%s has no backups of keepone", p)
+			return fmt.Sprintf("%s contains no keepone backups", p)
 		case !errors.Is(err, backup.ErrBusy):
 			return core.HidePasswords(fmt.Sprintf("use %s: %v", p, err))
 		}

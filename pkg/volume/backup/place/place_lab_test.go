@@ -143,7 +143,7 @@ func TestPlaces(t *testing.T) {
 			if _, err := exec.LookPath("restic"); err != nil && name == "restic" {
 				t.Skip("restic is not installed")
 			}
-			if _, err := Open(t.Context(), p, own); err == nil || !strings.Contains(Explain(p, err), "has no backups of keepone") {
+			if _, err := Open(t.Context(), p, own); err == nil || !strings.Contains(Explain(p, err), "contains no keepone backups") {
 				t.Errorf("a place that is not prepared: %v", err)
 			}
 			v := &volumeTest{t: t, ceph: own, now: time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)}
@@ -167,7 +167,7 @@ func TestPlaces(t *testing.T) {
 	if _, err := own.RBD(t.Context(), "create", "--size", "8", volume); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Prepare(t.Context(), core.BackupPlace{To: "rbd:" + volume}, own, "one"); err == nil || !strings.Contains(err.Error(), "not one for backups") {
+	if _, err := Prepare(t.Context(), core.BackupPlace{To: "rbd:" + volume}, own, "one"); err == nil || !strings.Contains(err.Error(), "not a backup image") {
 		t.Errorf("a volume as the place: %v", err)
 	}
 }
