@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/notify"
 )
 
-var errAddress = errors.New("\"from\" or \"to\" of its url is no mail address")
+var errAddress = errors.New("\"from\" or \"to\" of its url is not a mail address")
 
 // sendMail sends a mail with all the headers that strict servers require.
 func sendMail(u *url.URL, o notify.Order) error {
@@ -116,7 +116,7 @@ func mailFailure(err error, u *url.URL) string {
 		if answer.Code == 534 || answer.Code == 535 {
 			return fmt.Sprintf("the mail server refused user or password (%d)%s", answer.Code, detail)
 		}
-		return fmt.Sprintf("the mail server answered %d%s", answer.Code, detail)
+		return fmt.Sprintf("the mail server responded with %d%s", answer.Code, detail)
 	case errors.Is(err, errAddress):
 		return text
 	case strings.Contains(text, "unencrypted connection"):
@@ -124,7 +124,7 @@ func mailFailure(err error, u *url.URL) string {
 	case strings.Contains(text, "does not support STARTTLS"):
 		return "the mail server offers no encryption, which its url requires"
 	case strings.Contains(text, "does not support SMTP AUTH") || errors.Is(err, mail.ErrNoSupportedAuthDiscovered):
-		return "the mail server takes no user and password on this port"
+		return "the mail server does not support authentication on this port"
 	}
 	return notify.ConnectionFailure(err)
 }

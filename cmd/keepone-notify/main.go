@@ -33,11 +33,11 @@ func main() {
 // run carries out one order, and prints the outcome. It returns an error only for incorrect usage.
 func run(args []string, in io.Reader, out io.Writer, limit time.Duration) error {
 	if len(args) == 0 || (args[0] != "send" && args[0] != "check") {
-		return fmt.Errorf("usage: keepone-notify send|check, with an order as JSON on standard input. `keepone notify test` sends a message")
+		return fmt.Errorf("usage: keepone-notify send|check, with a request as JSON on standard input. `keepone notify test` sends a message")
 	}
 	var order notify.Order
 	if err := json.NewDecoder(in).Decode(&order); err != nil {
-		return fmt.Errorf("read order: not valid JSON")
+		return fmt.Errorf("read request: not valid JSON")
 	}
 	outcome := make(chan string, 1)
 	go func() {
@@ -47,7 +47,7 @@ func run(args []string, in io.Reader, out io.Writer, limit time.Duration) error 
 		}
 		outcome <- send(order)
 	}()
-	answer := notify.Outcome{Error: fmt.Sprintf("no answer within %s", limit)}
+	answer := notify.Outcome{Error: fmt.Sprintf("no response within %s", limit)}
 	select {
 	case answer.Error = <-outcome:
 	case <-time.After(limit): // the exit of this process also stops the library

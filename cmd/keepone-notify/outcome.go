@@ -67,7 +67,7 @@ func (r *recorder) failure(err error, u *url.URL) string {
 	case r.status == http.StatusUnauthorized || r.status == http.StatusForbidden:
 		return fmt.Sprintf("the server refused the token or password (%d)%s", r.status, detail)
 	case r.status >= http.StatusMultipleChoices:
-		return fmt.Sprintf("the server answered %d %s%s", r.status, http.StatusText(r.status), detail)
+		return fmt.Sprintf("the server responded with %d %s%s", r.status, http.StatusText(r.status), detail)
 	case err != nil && r.status != 0:
 		return "the server did not accept the message" + detail
 	case r.calls == 0:

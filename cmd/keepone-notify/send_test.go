@@ -268,7 +268,7 @@ func TestFailures(t *testing.T) {
 				w.WriteHeader(http.StatusBadRequest)
 				_, _ = io.WriteString(w, `{"ok":false,"error":"over quota","description":"over quota","errorDescription":"over quota"}`)
 			})
-			expect(t, sendTo(t, url(address)), "answered 400 Bad Request: over quota")
+			expect(t, sendTo(t, url(address)), "responded with 400 Bad Request: over quota")
 		})
 		t.Run(name+"/redirect", func(t *testing.T) {
 			address, _ := serve(t, s.plain, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) })
@@ -281,7 +281,7 @@ func TestFailures(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer func() { _ = silent.Close() }()
-				expect(t, child(t, url(silent.Addr().String()), 100*time.Millisecond), "no answer within 100ms")
+				expect(t, child(t, url(silent.Addr().String()), 100*time.Millisecond), "no response within 100ms")
 			})
 		}
 		t.Run(name+"/off", func(t *testing.T) {
@@ -395,8 +395,8 @@ func TestMail(t *testing.T) {
 	}
 	for name, c := range map[string]struct{ command, answer, want string }{
 		"password":  {"AUTH", "535 5.7.8 no such secretpw", "refused user or password (535)"},
-		"recipient": {"RCPT", "550 5.1.1 no mailbox", "answered 550: 5.1.1 no mailbox"},
-		"hangs":     {"MAIL", "hang", "no answer within"},
+		"recipient": {"RCPT", "550 5.1.1 no mailbox", "responded with 550: 5.1.1 no mailbox"},
+		"hangs":     {"MAIL", "hang", "no response within"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			answers := map[string]string{}

@@ -43,7 +43,7 @@ func readTarget(text string) (t target, problem string) {
 	t.kind = k
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil || slices.ContainsFunc(append(slices.Concat(slices.Collect(maps.Values(query))...), u.Path, u.User.String()), unprintable) {
-		return t, "it has characters that are not allowed" + form(k)
+		return t, "it contains characters that are not allowed" + form(k)
 	}
 	if problem := k.missing(u, query); problem != "" {
 		return t, problem + form(k)
@@ -69,9 +69,9 @@ func readTarget(text string) (t target, problem string) {
 func copied(text string) string {
 	switch {
 	case strings.Contains(text, "…"):
-		return "it has the … of an example: write your own value there"
+		return "it contains the … of an example: write your own value there"
 	case strings.ContainsFunc(text, func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsPrint(r) }):
-		return "it has a space or an invisible character: delete it, or write a space as %20"
+		return "it contains a space or an invisible character: delete it, or write a space as %20"
 	}
 	return ""
 }

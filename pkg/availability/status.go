@@ -74,7 +74,7 @@ func (a Availability) Text(now time.Time) string {
 	case 1:
 		return text + ", 1 outage of " + terminal.Duration(a.Down)
 	}
-	return fmt.Sprintf("%s, %d outages of %s in all", text, a.Outages, terminal.Duration(a.Down))
+	return fmt.Sprintf("%s, %d outages of %s in total", text, a.Outages, terminal.Duration(a.Down))
 }
 
 // Summary is the answer of `keepone history --summary -o json`.

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrRedirect is returned for a response that redirects to another address.
-var ErrRedirect = errors.New("the server answered with a redirect: write the final address")
+var ErrRedirect = errors.New("the server responded with a redirect: use the final address")
 
 // ConnectionFailure describes an error without the address.
 func ConnectionFailure(err error) string {
@@ -43,7 +43,7 @@ func ConnectionFailure(err error) string {
 	case errors.As(err, &record):
 		text = "the server does not use TLS on this port"
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
-		text = "no answer in time"
+		text = "timed out"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
 		text = "the server closed the connection"
 	}

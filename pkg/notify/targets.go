@@ -146,7 +146,7 @@ func TestedText(w io.Writer, tested Tested, style terminal.Style) (failed bool, 
 var Status = report.Feature{
 	Problems: targetProblems,
 	Metrics: []report.Metric{{
-		Name: "notify_failing", Help: "1 if the newest message to a target of notifications could not be delivered.", Labels: []string{"target"},
+		Name: "notify_failing", Help: "1 if the newest message to a notification target could not be delivered.", Labels: []string{"target"},
 		Collect: func(snapshot op.Snapshot, _ report.Status, gauge report.Gauge) {
 			for target, delivery := range Deliveries(&snapshot.State) {
 				gauge(report.Number(delivery.Failure != ""), target)

@@ -17,7 +17,7 @@ func TestFailingTarget(t *testing.T) {
 	state := core.State{
 		Spec: core.Spec{Notify: []core.NotifySpec{{Name: "phone"}, {Name: "mail"}}},
 		Deliveries: map[string]core.Delivery{
-			"phone": {}, "mail": {Failure: "connection refused", Failing: at}, core.HeartbeatTarget: {Failure: "no answer in time", Failing: at},
+			"phone": {}, "mail": {Failure: "connection refused", Failing: at}, core.HeartbeatTarget: {Failure: "timed out", Failing: at},
 		},
 	}
 	for after, want := range map[time.Duration]int{time.Minute: 0, failureGracePeriod: 2} {

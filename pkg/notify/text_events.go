@@ -16,7 +16,7 @@ func (w *writer) vms(r event.Record, wasReported bool) note {
 		n = newNote(core.SeverityCritical, fmt.Sprintf("VMs of %s are down", r.Node))
 		n.advice = []string{"`keepone status` shows what they wait for."}
 	case event.VMsRunAgain, event.VMsUntouched:
-		n = newNote(core.SeverityWarning, fmt.Sprintf("VMs of %s run again", r.Node))
+		n = newNote(core.SeverityWarning, fmt.Sprintf("VMs of %s are running again", r.Node))
 		n.ends = wasReported
 	default: // written by a later version: do not claim that the VMs run
 		n = newNote(core.SeverityWarning, fmt.Sprintf("Check the VMs of %s", r.Node))
@@ -46,10 +46,10 @@ func (w *writer) rollOrPower(r event.Record, knowsOfShutdown bool) note {
 		n.advice = []string{w.running(), "Then: `keepone roll resume`, or `keepone roll stop`."}
 	case r.What == event.OnBattery:
 		n.setSeverity(core.SeverityWarning)
-		n.advice = []string{w.running(), "keepone stops the cluster in order when the battery is low."}
+		n.advice = []string{w.running(), "keepone shuts the cluster down when the battery is low."}
 	case r.What == event.NodeNotAwake:
 		n.setSeverity(core.SeverityWarning)
-		n.advice = []string{w.running(), "Check the node and its BMC, and switch it on."}
+		n.advice = []string{w.running(), "Check the node and its BMC, and power it on."}
 	case r.What == event.BatteryLow:
 		n.setSeverity(core.SeverityCritical)
 	case r.Phases != nil: // the end of a shutdown for a low battery
@@ -77,7 +77,7 @@ func (w *writer) plain(r event.Record) note {
 	case event.MaintenanceOn:
 		n.title = "Maintenance mode is on"
 		n.what = terminal.Capitalize(n.what)
-		n.advice = []string{"No service is moved or restarted until it ends. `keepone maintenance off` ends it."}
+		n.advice = []string{"No service is moved or restarted until it expires. `keepone maintenance off` turns it off."}
 	case event.MemberJoined, event.MemberRemoved:
 		n.title = r.Text("")
 	case event.RestoreDrillFailed:

@@ -70,9 +70,9 @@ func (w *writer) nodeIsBack(a *outage.Absence, wasReported bool) note {
 		n.what = event.Booted(node) + "."
 		return n
 	case hasBooted:
-		n.what = fmt.Sprintf("%s is back. It was away for %s from %s, and has booted.", node, lasted(away), w.clock(lastHeardWall))
+		n.what = fmt.Sprintf("%s is back. It was unreachable for %s from %s, and has rebooted.", node, lasted(away), w.clock(lastHeardWall))
 	default:
-		n.what = fmt.Sprintf("%s is back. It did not answer for %s from %s.", node, lasted(away), w.clock(lastHeardWall))
+		n.what = fmt.Sprintf("%s is back. It did not respond for %s from %s.", node, lasted(away), w.clock(lastHeardWall))
 	}
 	if wasReported || away >= maxWait {
 		n.audience = core.SeverityWarning

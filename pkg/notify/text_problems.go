@@ -35,7 +35,7 @@ func (w *writer) problem(r event.Record, nodeWasDown bool) note {
 func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
 	n := newNote(core.SeverityWarning, fmt.Sprintf("BMC of %s can't be used", node))
 	n.card = report.CardID(report.KindBMC, node)
-	n.what = fmt.Sprintf("If %s hangs now, a failover takes longer or needs you.", node)
+	n.what = fmt.Sprintf("If %s hangs now, a failover takes longer or needs manual action.", node)
 	n.advice = []string{w.running(), "`keepone fence check` tests the BMC again."}
 	if nodeWasDown {
 		n.setSeverity(core.SeverityInfo)
@@ -43,7 +43,7 @@ func (w *writer) bmcProblem(node core.NodeName, nodeWasDown bool) note {
 		n.advice = nil
 	}
 	n.group = group{groupKey{topic: topicBMC}, string(node), func(count int, names string) (string, string) {
-		return fmt.Sprintf("%d BMCs can't be used", count), fmt.Sprintf("keepone can't power off %s. If one of them hangs now, it may need you.", names)
+		return fmt.Sprintf("%d BMCs can't be used", count), fmt.Sprintf("keepone can't power off %s. If one of them hangs now, a failover may need manual action.", names)
 	}}
 	return n
 }
@@ -70,12 +70,12 @@ func (w *writer) storageProblem(service core.ServiceName) note {
 }
 
 func (w *writer) storageProblemOfNode(r event.Record) note {
-	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take %s", r.Node, event.Object(w.Spec, r.Service)))
+	n := newNote(core.SeverityWarning, fmt.Sprintf("%s can't take over %s", r.Node, event.Object(w.Spec, r.Service)))
 	n.card = report.CardID(report.KindStorage, r.Node)
 	n.what = w.running()
 	n.advice = []string{"`keepone doctor` shows what to do."}
 	n.group = group{groupKey{topic: topicStorage, node: r.Node}, string(r.Service), func(count int, names string) (string, string) {
-		return fmt.Sprintf("%s can't take %d services", r.Node, count), fmt.Sprintf("%s can't take %s.", r.Node, names)
+		return fmt.Sprintf("%s can't take over %d services", r.Node, count), fmt.Sprintf("%s can't take over %s.", r.Node, names)
 	}}
 	return n
 }

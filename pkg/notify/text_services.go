@@ -36,8 +36,8 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 	switch {
 	case n.ends:
 		n.severity = core.SeverityInfo
-		n.title = name + " runs again"
-		n.what = fmt.Sprintf("%s runs again on %s. It was down for %s from %s%s.", name, holder, lasted(took), w.clock(first.Wall), cause.Clause())
+		n.title = name + " is running again"
+		n.what = fmt.Sprintf("%s is running again on %s. It was down for %s from %s%s.", name, holder, lasted(took), w.clock(first.Wall), cause.Clause())
 	case hasMoved:
 		n.title = fmt.Sprintf("%s moved to %s", name, holder)
 		n.what = fmt.Sprintf("%s in %s%s.", event.Moved(name, answer.From, holder), lasted(took), cause.Clause())
@@ -69,7 +69,7 @@ func (w *writer) runsAgain(o *outage.Outage, first event.Record, knowsFirst bool
 		n.audience = core.SeverityCritical
 	}
 	n.group = group{groupKey{topic: topicServiceRuns, cause: cause}, string(o.Service), func(count int, names string) (string, string) {
-		return fmt.Sprintf("%d services run again", count), fmt.Sprintf("%s run again, after %s%s.", names, lasted(took), cause.Clause())
+		return fmt.Sprintf("%d services are running again", count), fmt.Sprintf("%s are running again, after %s%s.", names, lasted(took), cause.Clause())
 	}}
 	if o.Drill {
 		n.markAsDrill()
@@ -175,15 +175,15 @@ func (w *writer) withoutQuorum(r event.Record, away []string) note {
 		service:  r.Service,
 		severity: core.SeverityWarning,
 		audience: core.SeverityCritical,
-		title:    name + " runs again",
-		what:     fmt.Sprintf("%s. It runs again on %s.%s", event.WithoutQuorum(name, took), r.Node, w.ownStart(r)),
+		title:    name + " is running again",
+		what:     fmt.Sprintf("%s. It is running again on %s.%s", event.WithoutQuorum(name, took), r.Node, w.ownStart(r)),
 		advice:   []string{"Find out why so many nodes were off or disconnected at the same time."},
 	}
 	if len(away) > 0 {
-		n.advice = []string{"Find out why " + terminal.Names(away, "and") + " had been away."}
+		n.advice = []string{"Find out why " + terminal.Names(away, "and") + " had been unreachable."}
 	}
 	n.group = group{groupKey{topic: topicNoQuorum}, string(r.Service), func(count int, names string) (string, string) {
-		return fmt.Sprintf("%d services run again", count), fmt.Sprintf("%s were down for %s because the cluster had no quorum.", names, took)
+		return fmt.Sprintf("%d services are running again", count), fmt.Sprintf("%s were down for %s because the cluster had no quorum.", names, took)
 	}}
 	return n
 }

@@ -135,7 +135,7 @@ func TestTexts(t *testing.T) {
 				{Kind: core.EventOutage, Service: "one", Node: "n2", Epoch: 2, Phases: &core.Phases{Detect: 5 * time.Minute}},
 			},
 			0, core.SeverityWarning,
-			"Front-end was down for 5 minutes because the cluster had no quorum. It runs again on n2. Find out why so many nodes were off or disconnected at the same time.",
+			"Front-end was down for 5 minutes because the cluster had no quorum. It is running again on n2. Find out why so many nodes were off or disconnected at the same time.",
 		},
 		"line breaks": {
 			[]core.Event{problem(core.EventVolume, "one", "n1", "a\r\nBcc: x@example.org\x1b[31m")},

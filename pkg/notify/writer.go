@@ -60,13 +60,13 @@ func (w *writer) running() string {
 	}
 	switch {
 	case len(down) > 1:
-		return fmt.Sprintf("%d services do not run.", len(down))
+		return fmt.Sprintf("%d services are not running.", len(down))
 	case len(down) > 0:
-		return down[0] + " does not run."
+		return down[0] + " is not running."
 	case len(w.Spec.Services) == 1 && w.Services[w.Spec.Services[0].Name].Grant != nil:
 		return fmt.Sprintf("The front-end runs on %s.", w.Services[w.Spec.Services[0].Name].Grant.Node)
 	case len(w.Spec.Services) > 1:
-		return "All services run."
+		return "All services are running."
 	}
 	return ""
 }

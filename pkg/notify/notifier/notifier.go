@@ -24,7 +24,7 @@ const (
 )
 
 // ErrMissing is returned if keepone-notify is not installed.
-var ErrMissing = errors.New("install the package keepone again on this node")
+var ErrMissing = errors.New("reinstall the keepone package on this node")
 
 // Program is the path of keepone-notify.
 type Program string
@@ -66,7 +66,7 @@ func (p Program) run(ctx context.Context, verb, target string, order notify.Orde
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s is missing: %w", p, ErrMissing)
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("no answer within %s", timeout)
+		return fmt.Errorf("no response within %s", timeout)
 	case errors.As(err, &failed) && failed.Code >= 0:
 		return fmt.Errorf("%s failed with exit code %d", name, failed.Code)
 	case err != nil:
@@ -74,7 +74,7 @@ func (p Program) run(ctx context.Context, verb, target string, order notify.Orde
 	}
 	var outcome notify.Outcome
 	if err := json.Unmarshal(out.Bytes(), &outcome); err != nil {
-		return fmt.Errorf("%s gave no answer", name)
+		return fmt.Errorf("%s returned no result", name)
 	}
 	if outcome.Error != "" {
 		return errors.New(outcome.Error)

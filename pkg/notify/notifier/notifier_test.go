@@ -15,10 +15,10 @@ func TestSend(t *testing.T) {
 	program := In(t.TempDir())
 	order := notify.Order{URL: "ntfy://:secret@example.org/alarms", Title: "one", Severity: core.SeverityWarning, Event: 7}
 	for _, c := range []struct{ name, script, want string }{
-		{"missing", "", "is missing: install the package keepone again"},
+		{"missing", "", "is missing: reinstall the keepone package"},
 		{"refused", `cat > /dev/null; echo '{"error":"connection refused"}'`, "connection refused"},
 		{"crashed", `cat; cat >&2; exit 2`, "keepone-notify failed with exit code 2"},
-		{"silent", `cat > /dev/null`, "keepone-notify gave no answer"},
+		{"silent", `cat > /dev/null`, "keepone-notify returned no result"},
 		{"accepted", `cat > $0.in; echo "$@" > $0.args; env > $0.env; echo '{"error":""}'`, ""},
 	} {
 		if c.script != "" {

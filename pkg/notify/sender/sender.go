@@ -96,7 +96,7 @@ func (t targets) callHeartbeat(ctx context.Context, sealed string) error {
 	const enough = 64 << 10
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, enough))
 	if resp.StatusCode >= http.StatusBadRequest {
-		return fmt.Errorf("the server answered %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+		return fmt.Errorf("the server responded with %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	return nil
 }

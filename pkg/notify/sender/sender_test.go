@@ -24,7 +24,7 @@ func TestHeartbeat(t *testing.T) {
 		t.Errorf("%d calls: %v", calls, err)
 	}
 	status = http.StatusNotFound
-	if err := call(); err == nil || err.Error() != "the server answered 404 Not Found" {
+	if err := call(); err == nil || err.Error() != "the server responded with 404 Not Found" {
 		t.Error(err)
 	}
 	server.Close()
