@@ -55,12 +55,12 @@ func volumeBackupCommand(c *console.Console) *cobra.Command {
 		if done.Full {
 			kind = "a full backup"
 		}
-		c.Printf("Done: %s has %s of %s, %s. It was read back.\n", done.File, kind, args[0], terminal.Size(done.Bytes))
+		c.Printf("Done: %s contains %s of %s, %s. It was read back and verified.\n", done.File, kind, args[0], terminal.Size(done.Bytes))
 		return nil
 	}
 	placeFlags(cmd, &request.Place, "to")
 	cmd.Flags().BoolVar(&request.Prepare, "init", false, "prepare a new directory, image or repository")
-	cmd.Flags().BoolVar(&request.Full, "full", false, "make a full backup instead of an incremental one")
+	cmd.Flags().BoolVar(&request.Full, "full", false, "create a full backup instead of an incremental one")
 	cmd.Flags().IntVar(&request.FullAfter, "full-after", backup.DefaultPolicy.FullAfter, "`number` of incremental backups between two full ones")
 	cmd.Flags().IntVar(&request.Keep, "keep", backup.DefaultPolicy.Keep, "`number` of full backups to keep, each with its incremental backups")
 	cmd.AddCommand(volumeBackupListCommand(c))

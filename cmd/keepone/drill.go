@@ -173,7 +173,7 @@ func drillRestoreCommand(c *console.Console) *cobra.Command {
 			c.Printf("%s\n", text)
 		}
 		if result.Failure != "" {
-			return fmt.Errorf("the drill %w: %s. %s itself was not touched", console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0])
+			return fmt.Errorf("the drill %w: %s. %s itself was not affected", console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0])
 		}
 		c.Printf("%s.\n", volume.RestoreDrillDone(result, request.Service))
 		return nil

@@ -60,7 +60,7 @@ func upgradeCommand(c *console.Console) *cobra.Command {
 			return err
 		}
 		if done.Same {
-			c.Printf("The cluster uses all features of %s already.\n", done.Version)
+			c.Printf("The cluster already uses all features of %s.\n", done.Version)
 			return nil
 		}
 		c.Printf("Done: the cluster uses all features of %s.\n", done.Version)

@@ -92,7 +92,7 @@ func openNebulaSetup(ctx context.Context, c *console.Console, request opennebula
 	}
 	if request.Remove {
 		if len(done.Did) == 0 {
-			c.Printf("Nothing of keepone is installed there.\n")
+			c.Printf("No part of keepone is installed there.\n")
 		}
 		return nil
 	}
@@ -108,7 +108,7 @@ func openNebulaSetup(ctx context.Context, c *console.Console, request opennebula
 		return openNebulaCheck(ctx, c, request.Service, "text")
 	}
 	if len(done.Did) == 0 {
-		c.Printf("Everything is installed already.\n")
+		c.Printf("Everything is already installed.\n")
 	}
 	c.Printf("\n")
 	return printOpenNebula(c, opennebula.NewSetupChecks(request.Service, done))

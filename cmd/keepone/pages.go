@@ -42,7 +42,7 @@ func writePages(args []string) error {
 	root := rootCommand(&console.Console{})
 	root.DisableAutoGenTag = true
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	header := &doc.GenManHeader{Section: "8", Date: &date, Source: "keepone " + version.Version, Manual: "keepone"}
 	if err := doc.GenManTree(root, header, dir); err != nil {

@@ -112,7 +112,7 @@ func stopCluster(ctx context.Context, c *console.Console, request planned.PowerO
 	previousOutcome := planned.CurrentPower(&snapshot.State).Last
 	var outcome string
 	var failed bool
-	err = followPlan(ctx, c, "the stop", func(s op.Snapshot) (string, bool) {
+	err = followPlan(ctx, c, "the shutdown", func(s op.Snapshot) (string, bool) {
 		switch p := planned.CurrentPower(&s.State); {
 		case p.Order == nil && p.Last == previousOutcome:
 			return "the request is being committed", false
@@ -120,7 +120,7 @@ func stopCluster(ctx context.Context, c *console.Console, request planned.PowerO
 			outcome = p.Last
 			failed = p.LastFailed
 		case p.Order.Step == planned.StepOff:
-			outcome = strings.Join(append([]string{"everything has stopped, and the nodes switch themselves off"}, p.Order.Notes...), ". ")
+			outcome = strings.Join(append([]string{"everything has stopped, and the nodes are powering off"}, p.Order.Notes...), ". ")
 			failed = len(p.Order.Notes) > 0
 		default:
 			return p.Order.Doing(), false

@@ -26,7 +26,7 @@ const daemonCommandTimeout = 2 * time.Minute
 func recoverCommand(c *console.Console) *cobra.Command {
 	return &cobra.Command{
 		Use:   "recover",
-		Short: "Continue with this node after losing most nodes for good",
+		Short: "Continue with this node after permanently losing most nodes",
 		Long: "Makes this node the only voter of its cluster. Use it only if a majority of the nodes is destroyed, so that the quorum " +
 			"can't return.\n\n" +
 			"Stop keeponed on all remaining nodes first. Run the command on the node with the newest event, because anything that " +
@@ -47,7 +47,7 @@ func recoverCluster(ctx context.Context, c *console.Console) error {
 		return err
 	}
 	if daemonRuns(ctx, c) {
-		return fmt.Errorf("%w: keeponed runs on this node. If `keepone status` shows a quorum, there is nothing to recover. "+
+		return fmt.Errorf("%w: keeponed is running on this node. If `keepone status` shows a quorum, there is nothing to recover. "+
 			"If a majority of the nodes is destroyed, run `systemctl stop keeponed` and repeat the command", console.ErrRefused)
 	}
 	if _, err := os.Stat(filepath.Join(node.DataDir, "raft", "raft.db")); err != nil {
@@ -121,7 +121,7 @@ func reset(ctx context.Context, c *console.Console) error {
 	}
 	// A guard that still sends heartbeats would make the cluster refuse the next join.
 	if _, err := queryGuard(ctx, node.RunDir); err == nil || daemonRuns(ctx, c) {
-		return fmt.Errorf("%w: keepone runs on this node. If it runs a service, first run `keepone drain %s`. Then run "+
+		return fmt.Errorf("%w: keepone is running on this node. If it runs a service, first run `keepone drain %s`. Then run "+
 			"`systemctl stop keeponed keepone-guard` and repeat the command", console.ErrRefused, node.Name)
 	}
 	if err := c.Confirm(ctx, fmt.Sprintf("%s will leave its cluster: its identity and its copy of the cluster's log are removed. If no other member has "+
@@ -131,7 +131,7 @@ func reset(ctx context.Context, c *console.Console) error {
 	if err := runDaemonCommand(ctx, c, "reset"); err != nil {
 		return err
 	}
-	c.Printf(`Done: %[1]s is in no cluster. To join one:
+	c.Printf(`Done: %[1]s is not a member of a cluster. To join one:
   1. keepone node add %[1]s              on a member. It prints a token
   2. keepone join --server ADDRESS       here, with the address of a member
   3. `+install.StartCommand+`

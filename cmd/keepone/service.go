@@ -209,7 +209,7 @@ func serviceUpgradeCommand(c *console.Console) *cobra.Command {
 			return err
 		}
 		if result.Saved != "" && result.NotRolledBack == "" {
-			return fmt.Errorf("the upgrade %w: %s. %s runs again as before the upgrade. Snapshot %s contains the failed state",
+			return fmt.Errorf("the upgrade %w: %s. %s is running again in its state before the upgrade. Snapshot %s contains the failed state",
 				console.ErrFailed, strings.TrimSuffix(result.Failure, "."), args[0], result.Saved)
 		}
 		if result.NotRolledBack != "" {
@@ -219,7 +219,7 @@ func serviceUpgradeCommand(c *console.Console) *cobra.Command {
 			return fmt.Errorf("the upgrade %w: %s. Snapshot %s contains the previous state: `keepone volume rollback %s --to %[3]s` restores it",
 				console.ErrFailed, strings.TrimSuffix(result.Failure, "."), result.Snapshot, args[0])
 		}
-		c.Printf("Done: the command succeeded, and %s answers again.\n"+
+		c.Printf("Done: the command succeeded, and %s is responding again.\n"+
 			"Snapshot %s contains the state before the upgrade.\n"+
 			"To return to it:      keepone volume rollback %[1]s --to %[2]s\n"+
 			"To keep the upgrade:  keepone volume snapshot remove %[1]s %[2]s\n", args[0], result.Snapshot)

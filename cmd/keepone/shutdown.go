@@ -86,7 +86,7 @@ func waitUntilReleased(ctx context.Context, c *console.Console, records []releas
 		case <-time.After(100 * time.Millisecond):
 		}
 		if err == nil {
-			err = errors.New("the cluster still has this node as the holder")
+			err = errors.New("the cluster still lists this node as the holder")
 		}
 		if ctx.Err() != nil {
 			c.Printf("The cluster may not have recorded the stop: %v. It may count this node as lost and fence it.\n", err)
@@ -143,7 +143,7 @@ func waitForHolders(ctx context.Context, c *console.Console, self core.NodeName,
 		if err := c.Query(ctx, op.MethodSnapshot, struct{}{}, &snapshot); err == nil { // I7: keeponed may hang
 			next = pendingHolders(snapshot, self, hasWaited)
 		} else if hasWaited {
-			next = pending{"keeponed does not answer", announceTimeout}
+			next = pending{"keeponed does not respond", announceTimeout}
 		}
 		if next.reason != last.reason {
 			last = next
@@ -176,7 +176,7 @@ func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
 	}
 	if !isShuttingDown(self) || !s.Facts.View.Settled {
 		// Two nodes that begin at the same time must not both miss the other.
-		return pending{"the leader does not know yet that this node shuts down", announceTimeout}
+		return pending{"the leader does not know yet that this node is shutting down", announceTimeout}
 	}
 	var others, stopping, running []string
 	for _, name := range s.State.NodeNames() {
@@ -200,9 +200,9 @@ func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
 	wait := pending{}
 	switch {
 	case len(stopping) > 0:
-		wait = pending{"other nodes shut down too, and have not stopped " + strings.Join(stopping, ", "), shutdownTimeout}
+		wait = pending{"other nodes are shutting down too, and have not stopped " + strings.Join(stopping, ", "), shutdownTimeout}
 	case len(running) > 0:
-		wait = pending{fmt.Sprintf("%s shuts down too, and the node of %s may follow", strings.Join(others, ", "), strings.Join(running, ", ")), lateShutdownTimeout}
+		wait = pending{fmt.Sprintf("%s is shutting down too, and the node of %s may follow", strings.Join(others, ", "), strings.Join(running, ", ")), lateShutdownTimeout}
 	}
 	return wait
 }

@@ -89,7 +89,7 @@ func TestWaitForHolders(t *testing.T) {
 		"all at once":                              {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", want: shutdownTimeout, says: "front on a"},
 		"the holder has stopped":                   {leaving: silent{"a": 0, "b": 0, "c": 0}},
 		"this node is the holder":                  {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "c"},
-		"the holder may follow":                    {leaving: silent{"b": 0, "c": 0}, holder: "a", want: lateShutdownTimeout, says: "b shuts down too"},
+		"the holder may follow":                    {leaving: silent{"b": 0, "c": 0}, holder: "a", want: lateShutdownTimeout, says: "b is shutting down too"},
 		"another node is off since a moment":       {leaving: silent{"b": 20 * time.Second, "c": 0}, holder: "a", want: lateShutdownTimeout},
 		"another node was shut down some time ago": {leaving: silent{"b": time.Hour, "c": 0}, holder: "a"},
 		"the quorum is lost meanwhile":             {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", noQuorum: true, want: noLeaderTimeout},

@@ -149,11 +149,11 @@ func grownText(service string, grown volume.Grown) string {
 	size := terminal.FormatSize(grown.Size)
 	switch {
 	case grown.Was == grown.Size && grown.FileSystem:
-		return fmt.Sprintf("The volume of %s and its file system have %s.", service, size)
+		return fmt.Sprintf("The volume of %s and its file system are %s.", service, size)
 	case grown.FileSystem:
 		return fmt.Sprintf("Done: the volume of %s and its file system have grown from %s to %s.", service, terminal.FormatSize(grown.Was), size)
 	case grown.Was == grown.Size:
-		return fmt.Sprintf("The volume of %s has %s. Its file system grows with the next start if it is smaller.", service, size)
+		return fmt.Sprintf("The volume of %s is %s. Its file system grows with the next start if it is smaller.", service, size)
 	}
 	return fmt.Sprintf("Done: the volume of %s has grown from %s to %s. Its file system grows with the next start.", service, terminal.FormatSize(grown.Was), size)
 }
@@ -181,7 +181,7 @@ func volumeSnapshotCommand(c *console.Console) *cobra.Command {
 		}
 		waited := "nothing was writing to it"
 		if taken.Frozen > 0 {
-			waited = fmt.Sprintf("its writes waited for %d ms", max(1, taken.Frozen.Milliseconds()))
+			waited = fmt.Sprintf("writes were paused for %d ms", max(1, taken.Frozen.Milliseconds()))
 		}
 		c.Printf("Done: snapshot %s of %s is taken, %s.\n", name, args[0], waited)
 		return nil
@@ -250,7 +250,7 @@ func volumeRollbackCommand(c *console.Console) *cobra.Command {
 		if err := console.AnswerError(done.Answer); err != nil {
 			return err
 		}
-		c.Printf("Done: %s, as it was in snapshot %s. The state before is in snapshot %s.\n", done.Answer.Text, to, done.Saved)
+		c.Printf("Done: %s, as it was in snapshot %s. The previous state is in snapshot %s.\n", done.Answer.Text, to, done.Saved)
 		return nil
 	}
 	cmd.Flags().StringVar(&to, "to", "", "`name` of the snapshot")
