@@ -1,8 +1,9 @@
-// Package planned has what takes nodes out of use on purpose: a roll through all nodes, nodes that sleep on
-// battery, and the orderly stop of the whole cluster. This package has the plans as State keeps them, and
-// their texts. The packages below internal carry them out, and package steward connects those to keeponed.
+// Package planned contains the operations that take nodes out of use on purpose: a roll through all nodes, load
+// shedding on battery, and the shutdown of the whole cluster. A node that is powered off to save the battery is called
+// asleep. This package defines the plans as they are stored in State, and their messages. The packages below internal
+// execute the plans, and package steward connects those to keeponed.
 //
-// A plan only makes the requests that an operator could make: drain, maintenance mode, stop and start. It
-// decides no grant and no fence. Each step can be repeated, because another leader may continue it at any
-// moment. A new step needs a scenario in test/scenario.
+// A plan only makes the requests that an operator could make: drain, maintenance mode, stop and start. It never decides
+// a grant or a fence. Each step must be idempotent, because another leader may continue it at any moment. A new step
+// needs a scenario in test/scenario.
 package planned

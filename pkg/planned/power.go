@@ -13,21 +13,21 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// The methods of the power.
+// The methods of the power plan.
 const (
 	MethodPowerOff = "power-off" // PowerOff → nothing
 	MethodPowerOn  = "power-on"  // → a sentence
 )
 
-// PowerTable has what the UPSes reported, and what keepone does about it.
+// PowerTable contains what the UPSes reported, and what keepone does about it.
 var PowerTable = table.Table[Power]{Name: "power"}
 
-// PowerOff asks for an orderly stop of the whole cluster.
+// PowerOff requests a shutdown of the whole cluster.
 type PowerOff struct {
-	Drill bool // no node is switched off, and everything starts again
+	Drill bool // no node is powered off, and everything starts again
 }
 
-// Supply is the state of a UPS, from the best.
+// Supply is the state of a UPS. The values are ordered from best to worst.
 type Supply string
 
 // The states of a UPS.
@@ -48,7 +48,7 @@ type Source struct {
 	Reported core.Time `json:",omitempty"`
 }
 
-// IgnoredReading is what a UPS reported when the cluster started in spite of it. The UPS counts again when it reports
+// IgnoredReading is what a UPS reported when the cluster started despite it. The UPS counts again when it reports
 // something else (I9).
 type IgnoredReading struct {
 	State      Supply `json:",omitempty"` // empty until the UPS has responded
@@ -69,10 +69,10 @@ const (
 type Power struct {
 	UPSes  map[string]Source `json:",omitempty"` // those without mains, by UPSName
 	Asleep []Evacuation      `json:",omitempty"`
-	// Awake has nodes that do not go to sleep again before the mains are back.
+	// Awake lists the nodes that do not go to sleep again before mains power returns.
 	Awake []core.NodeName `json:",omitempty"`
 	Order *Shutdown       `json:",omitempty"`
-	Last  string          `json:",omitempty"` // how the newest order ended
+	Last  string          `json:",omitempty"` // result of the last shutdown
 	// LastFailed means that a step of the newest shutdown has timed out.
 	LastFailed bool `json:",omitempty"`
 
@@ -83,7 +83,7 @@ type Power struct {
 	WithoutFSD []string `json:",omitempty"`
 }
 
-// The further steps of a node that sleeps, and those of an order.
+// The additional steps of a sleeping node, and those of a shutdown.
 const (
 	StepAsleep Step = "asleep"
 	StepWake   Step = "wake"
@@ -98,8 +98,8 @@ const (
 	StepStartGuests  Step = "start-guests"
 )
 
-// Shutdown stops the whole cluster, and starts it again. Its lists have what keepone has changed, so that it
-// undoes nothing of an operator's.
+// Shutdown stops the whole cluster, and starts it again. Its lists contain only what keepone has changed, so that it
+// never undoes a change of an operator.
 type Shutdown struct {
 	By    string    `json:",omitempty"` // empty: a low battery
 	Drill bool      `json:",omitempty"`
@@ -117,10 +117,10 @@ type Shutdown struct {
 	GuestsInTable bool               `json:",omitempty"`
 	Services      []core.ServiceName `json:",omitempty"`
 	NoOut         []string           `json:",omitempty"`
-	// Off has the boots that switch themselves off. Those in Last follow the others, in this order.
+	// Off lists the boots in which nodes have to power off. The nodes in Last follow the others, in that order.
 	Off   map[core.NodeName]core.BootID `json:",omitempty"`
 	Last  []core.NodeName               `json:",omitempty"`
-	Notes []string                      `json:",omitempty"` // steps that reached their limits
+	Notes []string                      `json:",omitempty"` // steps that timed out
 }
 
 // Late is in the note about a step of a shutdown that has timed out.
@@ -132,12 +132,12 @@ func CurrentPower(s *core.State) Power {
 	return row.Value
 }
 
-// UPSName returns the name that Network UPS Tools has for a UPS.
+// UPSName returns the name of a UPS in Network UPS Tools.
 func UPSName(u core.UPSSpec) string { return u.Name + "@" + u.Address }
 
-// shutdownSteps describes the steps of a shutdown to operators. planned/internal/power carries them out.
+// shutdownSteps describes the steps of a shutdown to operators. planned/internal/power executes them.
 var shutdownSteps = map[Step]struct {
-	stops bool // the step is on the way down
+	stops bool // the step belongs to the shutdown, not to the start
 	doing string
 }{
 	StepHold:         {true, "suspending failover and fencing"},
@@ -152,7 +152,7 @@ var shutdownSteps = map[Step]struct {
 	StepStartGuests:  {false, "starting the virtual machines"},
 }
 
-// Stops reports whether the cluster is on its way down. o may be nil.
+// Stops reports whether the cluster is shutting down. o may be nil.
 func (o *Shutdown) Stops() bool {
 	return o != nil && shutdownSteps[o.Step].stops
 }
@@ -184,10 +184,10 @@ func (u UPS) LacksMains() bool { return u.State == Battery || u.State == Low }
 // OwnUPSes is reported by the leader, and by a node that waits for a start.
 var OwnUPSes op.Field[[]UPS] = "UPSes"
 
-// OwnStart is reported by a node that has no leader and is about to switch the other nodes on.
+// OwnStart is reported by a node that has no leader and is about to power the other nodes on.
 var OwnStart op.Field[*LocalStart] = "Start"
 
-// LocalStart is how far a node without a leader is with the start of the cluster.
+// LocalStart is the progress of a node that starts the cluster without a leader.
 type LocalStart struct {
 	Step  Step // StepCharge or StepWake
 	Waits string

@@ -15,7 +15,7 @@ func addPowerProblems(snapshot op.Snapshot, list *report.Problems) {
 	power := CurrentPower(&snapshot.State)
 	status := NewPowerReport(snapshot).Power
 	if start := localStart(snapshot); start != nil {
-		// The missing quorum follows from this problem. A status that is cut shows the steps of the first one only.
+		// The missing quorum follows from this problem. A shortened status shows only the steps of the first problem.
 		others := list[report.RankNoQuorum]
 		list[report.RankNoQuorum] = nil
 		list.Report(report.RankNoQuorum, localStartProblem(snapshot.Facts.Self, start))

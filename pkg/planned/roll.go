@@ -20,7 +20,7 @@ const (
 // Key is that of the one row of RollTable and of PowerTable.
 const Key = "plan"
 
-// RollTable contains the newest roll, also after its end.
+// RollTable contains the newest roll, even after it has finished.
 var RollTable = table.Table[Roll]{Name: "roll"}
 
 // StartRoll requests a roll.
@@ -77,10 +77,10 @@ type Evacuation struct {
 	Waits string      `json:",omitempty"` // what Step waits for
 }
 
-// Roll goes through the nodes one after the other.
+// Roll processes the nodes one after the other.
 //
-// A node below level 16 drops the fields that it does not know when it writes the row. So UnmovableStop needs level 16, and
-// the loss of any other such field is harmless.
+// A node below level 16 drops the fields that it does not know when it writes the row. So UnmovableStop needs level 16,
+// and the loss of any other such field is harmless.
 type Roll struct {
 	StartRoll
 	Away
@@ -97,7 +97,7 @@ type Roll struct {
 	Halted   string  `json:",omitempty"` // why it waits for an operator
 	Stopping string  `json:",omitempty"` // who has stopped it
 	Ended    string  `json:",omitempty"` // how
-	// Took has the seconds of each step on each node, from this roll or else from an earlier one.
+	// Took contains the seconds of each step on each node, from this roll or else from an earlier one.
 	Took map[core.NodeName]map[Step]float64 `json:",omitempty"`
 
 	// Rebooted lists the nodes that have rebooted in this roll.
@@ -118,7 +118,7 @@ type Roll struct {
 	Forecast *Forecast `json:",omitempty"`
 }
 
-// Result is how the command or the request to reboot has ended on a node.
+// Result is the result of the command or of the reboot request on a node.
 type Result struct {
 	Failure        string `json:",omitempty"`
 	RebootRequired bool   `json:",omitempty"`
@@ -128,7 +128,7 @@ type Result struct {
 type Baseline struct {
 	Problems   []string                 `json:",omitempty"`
 	Nodes      map[core.NodeName]Health `json:",omitempty"`
-	Candidates map[string]int           `json:",omitempty"` // nodes that run or could take each service
+	Candidates map[string]int           `json:",omitempty"` // nodes that run or could take over each service
 	Manager    bool                     `json:",omitempty"` // of Ceph
 }
 
@@ -141,7 +141,7 @@ func CurrentRoll(s *core.State) Roll {
 	return row.Value
 }
 
-// Active reports whether the roll has begun and not ended.
+// Active reports whether the roll has begun and not finished.
 func (r Roll) Active() bool { return r.ID != "" && r.Ended == "" }
 
 // IsBusy reports whether a boot of a node has begun the roll's command or its reboot, and has reported no result.

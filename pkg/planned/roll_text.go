@@ -53,7 +53,7 @@ var stepTexts = map[Step]string{
 	StepWake:        "%s is being powered on",
 }
 
-// Doing returns what happens with the node now.
+// Doing describes the node's current step.
 func (a Evacuation) Doing() string {
 	text := fmt.Sprintf("%s is at the step %q of a later version of keepone", a.Node, a.Step)
 	if format, known := stepTexts[a.Step]; known {
@@ -65,7 +65,7 @@ func (a Evacuation) Doing() string {
 	return text
 }
 
-// Progress returns how far the roll is, in one line.
+// Progress describes the progress of the roll in one line.
 func (r Roll) Progress() string {
 	if r.Ended != "" {
 		return r.Ended
@@ -74,7 +74,7 @@ func (r Roll) Progress() string {
 	return headline + ": " + detail
 }
 
-// progress returns how far an active roll is, and what it does or waits for.
+// progress describes the progress of an active roll, and what it does or waits for.
 func (r Roll) progress() (headline, detail string) {
 	switch {
 	case r.Stopping != "":

@@ -43,11 +43,12 @@ type UPSFacts struct {
 	// LoginProblem is why the node's newest login has failed. LoginRefused: upsd has denied it.
 	LoginProblem string `json:",omitempty"`
 	LoginRefused bool   `json:",omitempty"`
-	// Clients has the lasting logins at upsd, which may include those of nodes. The zero Addr is an unknown address.
+	// Clients lists the persistent logins at upsd, which may include those of nodes. The zero Addr is an unknown
+	// address.
 	Clients []netip.Addr `json:",omitempty"`
 }
 
-// Weakness is a reading on mains that would stop the cluster in an outage, or delay its start afterwards.
+// Weakness is a reading on mains power that would shut the cluster down in an outage, or delay its start afterwards.
 type Weakness int
 
 // The weaknesses.

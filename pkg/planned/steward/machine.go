@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/roll"
 )
 
-// DarkFile is the boot record in the data directory. With it a node that has no quorum switches the other nodes on.
+// DarkFile is the boot record in the data directory. A node without a quorum uses it to power the other nodes on.
 const DarkFile = "dark.json"
 
 // machine implements Machine.
@@ -56,6 +56,6 @@ func (m machine) Keep(text []byte) error {
 
 // Kept implements Machine.
 func (m machine) Kept() []byte {
-	text, _ := os.ReadFile(filepath.Join(m.data, DarkFile)) // without it this node switches no other one on
+	text, _ := os.ReadFile(filepath.Join(m.data, DarkFile)) // without it this node powers no other node on
 	return text
 }

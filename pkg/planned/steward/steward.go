@@ -26,14 +26,14 @@ type Machine interface {
 	// Run starts a command, unless it has started one with this name since its boot. It returns the result, or nil
 	// while the command runs. The command outlives this daemon.
 	Run(ctx context.Context, name string, command []string, limit time.Duration) *planned.Result
-	// ShutDown orders a reboot or a power-off, and does not wait for it.
+	// ShutDown requests a reboot or a power-off, and does not wait for it.
 	ShutDown(ctx context.Context, reboot bool) error
-	// Keep stores a text that outlasts a boot, and Kept returns it. Nil removes it.
+	// Keep stores data that survives a reboot, and Kept returns it. Nil removes it.
 	Keep(text []byte) error
 	Kept() []byte
 }
 
-// UPSes are the batteries.
+// UPSes reads and commands the UPSes.
 type UPSes interface {
 	Read(context.Context, core.UPSSpec) (nut.Reading, error)
 	CutAndReturn(context.Context, core.UPSSpec) error
@@ -46,14 +46,14 @@ type Steward struct {
 	Leads   func() bool
 	View    func(core.State) core.View // of this node
 	AskCeph func(context.Context, worker.Request) (worker.Response, error)
-	// PowerOn switches a node on. known has the nodes if State may not have them.
+	// PowerOn powers a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
-	// PowerOnAfterShutdown is PowerOn for a node that is known to have shut down. It may switch the node's outlets off
-	// and on. If it is nil, PowerOn is used.
+	// PowerOnAfterShutdown is PowerOn for a node that is known to have shut down. It may cycle the node's outlets. If
+	// it is nil, PowerOn is used.
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 	Machine              Machine
 	UPSes                UPSes
-	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it switches itself off.
+	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it powers off.
 	Hypervisor libvirt.Exec
 
 	once  sync.Once
@@ -105,7 +105,7 @@ func (s *Steward) Loops() []func(context.Context) {
 	return slices.Concat(s.roll.Loops(), s.power.Loops())
 }
 
-// Wake switches the other nodes on when this node has no leader and they may have shut down.
+// Wake powers the other nodes on when this node has no leader and they may have shut down.
 func (s *Steward) Wake(ctx context.Context) {
 	s.connect()
 	s.power.Wake(ctx)

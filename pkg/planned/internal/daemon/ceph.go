@@ -42,7 +42,7 @@ func (d *Daemon) SetNoOut(ctx context.Context, osds []string, set bool) error {
 	return err
 }
 
-// WhyNeeded returns why Raft or Ceph can't do without some nodes, or "". Nodes that are shutting down count as away too.
+// WhyNeeded returns why Raft or Ceph needs the given nodes, or "". Nodes that are shutting down count as absent too.
 func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.View, nodes []core.NodeName) string {
 	away := slices.Concat(nodes, ShuttingDown(state, d.Cluster.Now()))
 	live := 0
@@ -68,11 +68,11 @@ func (d *Daemon) WhyNeeded(ctx context.Context, state *core.State, view core.Vie
 	return answer.Cost.Reason
 }
 
-// shutdownTimeout is how long a node counts as shutting down after a roll has told it to reboot. A node that is still in
-// the same boot after that time has not obeyed.
+// shutdownTimeout is how long a node counts as shutting down after a roll has requested its reboot. A node that is
+// still in the same boot after that time has not acted on the request.
 const shutdownTimeout = 15 * time.Minute
 
-// ShuttingDown returns the nodes whose present boot is about to end, or has ended. Such a node may still send heartbeats.
+// ShuttingDown returns the nodes that are about to shut down, or have shut down. Such a node may still send heartbeats.
 func ShuttingDown(state *core.State, now core.Time) []core.NodeName {
 	roll := planned.CurrentRoll(state) // also one that was stopped
 	var nodes []core.NodeName

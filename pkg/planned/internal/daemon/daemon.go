@@ -37,7 +37,7 @@ type Daemon struct {
 	AskCeph func(context.Context, worker.Request) (worker.Response, error)
 }
 
-// While returns a loop that looks at State again and again while there is work, and otherwise waits for a change.
+// While returns a loop that polls State while there is work, and otherwise waits for a change.
 func (d *Daemon) While(work func(*core.State) bool, look func(context.Context, *core.State)) func(context.Context) {
 	return func(ctx context.Context) {
 		for ctx.Err() == nil {
@@ -54,8 +54,8 @@ func (d *Daemon) While(work func(*core.State) bool, look func(context.Context, *
 	}
 }
 
-// Put commits a row unless it is unchanged. It is refused if the row has changed since state: the step is then
-// looked at again.
+// Put commits a row unless it is unchanged. The commit is refused if the row has changed since state, and the step is
+// then polled again.
 func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table[T], value T, e core.Event) bool {
 	command, err := t.Put(state, planned.Key, value)
 	if err == nil && command.Value == state.Rows(t.Name)[planned.Key].Value && e.Reason == "" {
@@ -76,7 +76,7 @@ func Put[T any](ctx context.Context, d *Daemon, state *core.State, t table.Table
 	return err == nil
 }
 
-// Request makes an operator's request, and does not wait for its end.
+// Request makes the same request as an operator, and does not wait for the result.
 func (d *Daemon) Request(ctx context.Context, by string, r op.Request) error {
 	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
 	defer cancel()
@@ -101,7 +101,8 @@ func Call[Out any](ctx context.Context, d *Daemon, method string, in any) (out O
 	return out, err
 }
 
-// ExpectLoss mutes the loss of a node that is away on purpose, for a time. 0 ends that. A mute of an operator stays.
+// ExpectLoss mutes the loss of a node that is down on purpose, for a duration. A duration of 0 removes the mute. A mute
+// that an operator has set is left unchanged.
 func (d *Daemon) ExpectLoss(ctx context.Context, node core.NodeName, lasts time.Duration) {
 	const by = "keepone"
 	for _, id := range []string{report.CardID(report.KindLost, node), report.CardID(report.KindDrained, node)} {
@@ -126,7 +127,7 @@ func Reason(err error) string {
 	return core.Truncate(err.Error(), MaxReason)
 }
 
-// IsOnline reports whether a node's daemon works, with the boot that State has.
+// IsOnline reports whether a node's daemon is working, in the boot that State records.
 func IsOnline(state *core.State, view core.View, name core.NodeName) bool {
 	node := state.Nodes[name]
 	return node.State == core.NodeOnline && view.CanVote(name) && view.Nodes[name].BootID == node.BootID

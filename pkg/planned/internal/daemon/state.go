@@ -42,7 +42,7 @@ func LeftText(count int, example string) string {
 	return fmt.Sprintf("%d are left, such as %s", count, example)
 }
 
-// Obstacle returns what else goes on that a roll must not disturb, or "".
+// Obstacle describes another activity that a roll must not disturb, or returns "".
 func Obstacle(state *core.State) string {
 	power := planned.CurrentPower(state)
 	for name, ups := range power.UPSes {

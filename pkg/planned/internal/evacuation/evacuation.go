@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// Prepare notes what has to be undone later. That is committed before anything is changed.
+// Prepare records what has to be undone later. The record is committed before anything is changed.
 func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planned.Evacuation) step.Result {
 	health, err := d.CephHealth(ctx, state, a.Node)
 	if err != nil {
@@ -24,7 +24,7 @@ func Prepare(ctx context.Context, d *daemon.Daemon, state *core.State, a *planne
 	return step.Done()
 }
 
-// Leave takes one of the steps noout, guests and drain. After the last one the node runs no service and no VM.
+// Leave runs one of the steps noout, guests and drain. After the last one the node runs no service and no VM.
 func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.Evacuation, by string) step.Result {
 	switch a.Step {
 	case planned.StepFlag:
@@ -35,13 +35,13 @@ func Leave(ctx context.Context, d *daemon.Daemon, state *core.State, a planned.E
 		if result := DrainServices(ctx, d, state, a.Node, by); !result.IsDone() {
 			return result
 		}
-		// A VM may have started on the node since the step before, for example after an orderly stop.
+		// A VM may have started on the node since the previous step, for example after a shutdown of the cluster.
 		return MoveGuests(ctx, d, state, a.Node)
 	}
 	return step.Wait("this version of keepone does not know the step %q", a.Step)
 }
 
-// NextStep has the step that follows each step of Leave but the last.
+// NextStep maps each step of Leave, except the last, to its successor.
 var NextStep = map[planned.Step]planned.Step{planned.StepFlag: planned.StepGuests, planned.StepGuests: planned.StepDrain}
 
 // DrainServices drains a node, and waits until its services run on other nodes.
@@ -80,7 +80,7 @@ func ReturnHost(ctx context.Context, d *daemon.Daemon, state *core.State, node c
 	if len(frontEnds) == 0 {
 		return step.Done()
 	}
-	// The request leaves out a front-end that is failing over, and its host would stay disabled.
+	// The request skips a front-end that is failing over, and its host would stay disabled.
 	for _, name := range frontEnds {
 		service := state.Services[name]
 		isRunning := service.Grant != nil && service.Grant.Phase == core.PhaseRunning

@@ -33,7 +33,7 @@ func MoveGuests(ctx context.Context, d *daemon.Daemon, state *core.State, node c
 	return step.Unless(DomainsText(state, node, domains))
 }
 
-// Migrate migrates the VMs of a node for one round, except some. It returns those that have not left yet.
+// Migrate migrates the VMs of a node for one round, with some exceptions. It returns the VMs that have not left yet.
 func Migrate(ctx context.Context, d *daemon.Daemon, state *core.State, node core.NodeName, except []int) ([]opennebula.GuestLeft, error) {
 	if len(daemon.FrontEnds(state)) == 0 {
 		return nil, nil
@@ -56,7 +56,7 @@ func GuestsLeftText(left []opennebula.GuestLeft) string {
 	return core.Truncate(daemon.LeftText(len(left), example), daemon.MaxReason)
 }
 
-// Domains returns what the libvirt of a node runs.
+// Domains returns the domains that libvirt runs on a node.
 func Domains(ctx context.Context, d *daemon.Daemon, node core.NodeName) (opennebula.Domains, error) {
 	domains, err := daemon.Call[opennebula.Domains](ctx, d, opennebula.MethodDomains, node)
 	if err != nil {
@@ -65,7 +65,8 @@ func Domains(ctx context.Context, d *daemon.Daemon, node core.NodeName) (openneb
 	return domains, nil
 }
 
-// DomainsText names one of the domains that would end with their node, and says what to do. It returns "" if there are none.
+// DomainsText names one of the domains that would stop with their node, and says what to do. It returns "" if there are
+// none.
 func DomainsText(state *core.State, node core.NodeName, domains opennebula.Domains) string {
 	var name, reason string
 	switch {
@@ -83,7 +84,7 @@ func DomainsText(state *core.State, node core.NodeName, domains opennebula.Domai
 	return core.Truncate(text, daemon.MaxReason)
 }
 
-// DomainName returns the name that libvirt has for a VM of OpenNebula.
+// DomainName returns libvirt's name for a VM of OpenNebula.
 func DomainName(vm int) string { return fmt.Sprintf("one-%d", vm) }
 
 // WhyForeign is why a domain that OpenNebula has not created can't migrate.

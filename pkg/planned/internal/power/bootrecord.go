@@ -15,17 +15,17 @@ const (
 	recordVersion = 2
 	// idleInterval is the time between two polls of a node in a cluster that has no UPS and no shutdown.
 	idleInterval = 5 * time.Second
-	// followInterval is the time between two polls while the nodes switch themselves off.
+	// followInterval is the time between two polls while the nodes power off.
 	followInterval = daemon.PollInterval / 4
 )
 
 // bootRecord is the part of State that a node needs to start the cluster. Each node keeps it on its disk at all times,
-// because after a boot it has no State until there is a quorum (I9).
+// because after a boot the node has no State until there is a quorum (I9).
 type bootRecord struct {
 	Version int
-	Boot    core.BootID     // that has written the record
-	Nodes   []core.NodeSpec // that may be switched on
-	Fenced  []core.NodeName `json:",omitempty"` // those of Nodes that are switched on only if the quorum needs them
+	Boot    core.BootID     // the boot that wrote the record
+	Nodes   []core.NodeSpec // the nodes that may be powered on
+	Fenced  []core.NodeName `json:",omitempty"` // those of Nodes that are powered on only if the quorum needs them
 	Power   *core.PowerSpec `json:",omitempty"`
 
 	OnBattery bool                          `json:",omitempty"`
@@ -42,7 +42,7 @@ type shutdownRecord struct {
 	Last         []core.NodeName               `json:",omitempty"`
 }
 
-// standing is whether a start switches a node on.
+// standing determines whether a start powers a node on.
 type standing int
 
 const (
@@ -99,7 +99,7 @@ func recordOf(state *core.State, boot core.BootID) bootRecord {
 	return record
 }
 
-// parseRecord reads a boot record of any version. An empty text is the record of a node that knows nothing.
+// parseRecord parses a boot record of any version. Empty input yields an empty record.
 func parseRecord(text []byte) (bootRecord, error) {
 	var record bootRecord
 	if len(text) == 0 {
@@ -117,8 +117,8 @@ func parseRecord(text []byte) (bootRecord, error) {
 	return bootRecord{}, fmt.Errorf("read boot record: the record is version %d, but this keepone only supports up to %d", record.Version, recordVersion)
 }
 
-// fromVersion1 converts the first version. A node wrote that only before it switched itself off, with the nodes that
-// did so too, and with Power only if the reason was a low battery.
+// fromVersion1 converts a record of the first version. A node wrote that version only before it powered off. It lists
+// the nodes that powered off too, and contains Power only if the reason was a low battery.
 func fromVersion1(record bootRecord) bootRecord {
 	record.Version = recordVersion
 	record.Shutdown = &shutdownRecord{ByOperator: record.Power == nil}
@@ -128,7 +128,7 @@ func fromVersion1(record bootRecord) bootRecord {
 	return record
 }
 
-// switchesOff reports whether a boot of a node has to switch itself off.
+// switchesOff reports whether a node has to power off in the given boot.
 func (r bootRecord) switchesOff(node core.NodeName, boot core.BootID) bool {
 	return r.Shutdown != nil && r.Shutdown.SwitchingOff && r.Shutdown.Off[node] == boot
 }
@@ -142,7 +142,7 @@ func (r bootRecord) shutDownBoot(node core.NodeName) (core.BootID, bool) {
 	return boot, isOff
 }
 
-// others returns the nodes that this one can switch on.
+// others returns the nodes that this node can power on.
 func (r bootRecord) others(self core.NodeName) []core.NodeName {
 	var names []core.NodeName
 	for _, node := range r.Nodes {
@@ -153,8 +153,8 @@ func (r bootRecord) others(self core.NodeName) []core.NodeName {
 	return names
 }
 
-// staysUncut returns the other nodes that only a cut of their outlets could start, and that are not known to have shut down.
-// They may run with a majority that this node can't reach.
+// staysUncut returns the other nodes that can only be started by cycling their outlets, and that are not known to have
+// shut down. They may be running with a majority that this node can't reach.
 func (r bootRecord) staysUncut(self core.NodeName) []string {
 	var names []string
 	for _, node := range r.Nodes {

@@ -19,14 +19,14 @@ type patience struct {
 }
 
 var (
-	// withMains applies if there is a sign of mains, such as the boot of this node. The machine of upsd may boot slowly,
-	// and a large battery gains one per cent in about ten minutes.
+	// withMains applies if there is a sign of mains power, such as the boot of this node. The machine that runs upsd
+	// may boot slowly, and a large battery gains one percent in about ten minutes.
 	withMains = patience{silent: 5 * time.Minute, unchanged: 20 * time.Minute}
-	// withoutMains applies to a node that has stayed on. It races the rest of a low battery.
+	// withoutMains applies to a node that has stayed on. It races the remaining charge of a low battery.
 	withoutMains = patience{silent: 30 * time.Minute, unchanged: 30 * time.Minute}
 )
 
-// doubts returns the UPSes for which a node has waited long enough, when it has been waiting for that time.
+// doubts returns the UPSes for which a node has waited long enough, given how long it has been waiting.
 func (p patience) doubts(readings []reading, waited time.Duration) map[string]planned.Doubt {
 	var doubts map[string]planned.Doubt
 	for _, r := range readings {
@@ -40,8 +40,8 @@ func (p patience) doubts(readings []reading, waited time.Duration) map[string]pl
 	return doubts
 }
 
-// awaitCharge is done when each of the nodes may start: one of its UPSes has mains and the charge, or all are given up.
-// spec may be nil.
+// awaitCharge is done when each of the nodes may start: one of its UPSes has mains power and enough charge, or the wait
+// for all of them has timed out. spec may be nil.
 func awaitCharge(spec *core.PowerSpec, readings []reading, givenUp map[string]planned.Doubt, nodes []core.NodeName) step.Result {
 	if spec != nil && len(readings) < len(spec.UPSes) {
 		return step.Pause("the UPSes are being read")
@@ -87,7 +87,7 @@ func (r reading) lack(spec *core.PowerSpec) string {
 	return ""
 }
 
-// givenUpNotes returns a sentence for each UPS without which the cluster starts.
+// givenUpNotes returns a sentence for each UPS that the start has stopped waiting for.
 func givenUpNotes(spec *core.PowerSpec, readings []reading, givenUp map[string]planned.Doubt) []string {
 	var notes []string
 	for _, r := range readings {
@@ -99,7 +99,7 @@ func givenUpNotes(spec *core.PowerSpec, readings []reading, givenUp map[string]p
 	return notes
 }
 
-// mergeDoubts returns the doubts of the row with those of this node.
+// mergeDoubts merges the doubts in the row with those of this node.
 func mergeDoubts(row, own map[string]planned.Doubt) (merged map[string]planned.Doubt, changed bool) {
 	for name, doubt := range own {
 		if row[name] != planned.DoubtStuck && row[name] != doubt {

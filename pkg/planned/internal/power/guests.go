@@ -21,8 +21,8 @@ import (
 const (
 	defaultGuestsTimeout = 2 * time.Minute  // without [power]
 	hardOffTimeout       = 20 * time.Second // for the VMs that have not shut down
-	// waitingGuestsTime is how long the start waits for VMs that can't start, such as those of a host that still boots.
-	// They are started after the end of the step too.
+	// waitingGuestsTime is how long the start waits for VMs that can't start, such as those of a host that is still
+	// booting. They are also started after the step has finished.
 	waitingGuestsTime = 30 * time.Second
 )
 
@@ -46,8 +46,8 @@ func powerRowOf(state *core.State) opennebula.RowVersion {
 	return opennebula.RowVersion{Table: name, Key: planned.Key, Version: state.Rows(name)[planned.Key].Version}
 }
 
-// isOfLevel15 reports whether a shutdown handles its VMs in the way that all members of level 15 can continue. A shutdown
-// that has begun in that way keeps it.
+// isOfLevel15 reports whether a shutdown handles its VMs in a way that all members of level 15 can continue. A shutdown
+// that has begun in that way stays with it.
 func isOfLevel15(state *core.State, o *planned.Shutdown) bool {
 	return state.Level < core.LevelStoppedVMs || (len(o.Guests) > 0 && !o.GuestsInTable)
 }
@@ -95,7 +95,7 @@ func copyStopped(state *core.State, o *planned.Shutdown) {
 	}
 }
 
-// stopNotes returns what the report says about the VMs that were not shut down in order.
+// stopNotes returns the report's notes about the VMs that were not shut down cleanly.
 func stopNotes(found opennebula.Stopping) []string {
 	var notes []string
 	for _, service := range found.AbsentFrontEnds {
@@ -114,7 +114,7 @@ func stopNotes(found opennebula.Stopping) []string {
 	return notes
 }
 
-// addNotes adds the notes that the shutdown does not have yet.
+// addNotes adds the notes that the shutdown does not contain yet.
 func addNotes(o *planned.Shutdown, notes ...string) {
 	for _, note := range notes {
 		if !slices.Contains(o.Notes, note) {

@@ -52,7 +52,7 @@ func runsOnline(state *core.State, view core.View, service core.ServiceName) boo
 	return g != nil && g.Phase == core.PhaseRunning && view.Nodes[g.Node].Live != core.LiveDown
 }
 
-// switchGuests gives one round of orders. On the way down it does not wait for a front-end that is lost.
+// switchGuests sends one round of requests. During the shutdown it does not wait for a front-end that is lost.
 func (s *Controller) switchGuests(ctx context.Context, state *core.State, view core.View, o *planned.Shutdown, action string) string {
 	waits := ""
 	for _, service := range daemon.FrontEnds(state) {
@@ -71,7 +71,8 @@ func (s *Controller) switchGuests(ctx context.Context, state *core.State, view c
 	return waits
 }
 
-// unswitchedText names one of the VMs that are not switched yet. A locked one comes first, because it needs an operator.
+// unswitchedText names one of the VMs that have not reached the requested state. A locked VM comes first, because it
+// needs an operator.
 func unswitchedText(open, locked []int, action string) string {
 	if len(locked) == 0 {
 		return daemon.LeftText(len(open), fmt.Sprintf("VM %d", open[0]))

@@ -12,12 +12,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// lastGuestsTimeout is how long a node waits for its own VMs before it switches itself off. It races the battery, and the
-// time for which the last nodes wait for this one.
+// lastGuestsTimeout is how long a node waits for its own VMs before it powers off. It races the battery, and the time
+// for which the last nodes wait for this one.
 const lastGuestsTimeout = 40 * time.Second
 
-// stopOwnGuests shuts down the VMs that still run on this node, and returns those that may have got a request. It needs
-// neither a leader nor a front-end. Normally there is no such VM.
+// stopOwnGuests shuts down the VMs that still run on this node, and returns those that may have received a request. It
+// needs neither a leader nor a front-end. Normally there is no such VM.
 func (s *Controller) stopOwnGuests(ctx context.Context) []int {
 	if s.Hypervisor == nil {
 		return nil
@@ -41,7 +41,8 @@ func (s *Controller) stopOwnGuests(ctx context.Context) []int {
 	return slices.Sorted(maps.Keys(results))
 }
 
-// askOwnGuests sends a shutdown request to each VM that has none yet. It returns the VMs that are worth waiting for.
+// askOwnGuests sends a shutdown request to each VM that has not received one. It returns the VMs that are worth waiting
+// for.
 func (s *Controller) askOwnGuests(ctx context.Context, results libvirt.Results) ([]int, error) {
 	domains, err := libvirt.List(ctx, s.Hypervisor)
 	if err != nil {

@@ -11,10 +11,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// This file shuts down the VMs of a low priority on battery, and has them started again when the mains are back.
+// This file shuts down low-priority VMs on battery, and has them started again when mains power returns.
 
 const (
-	// shedGuestsFor is how long after shed_after such VMs get shutdown requests. One that a user starts later stays on.
+	// shedGuestsFor is how long after shed_after such VMs receive shutdown requests. A VM that a user starts later
+	// stays on.
 	shedGuestsFor = 2 * time.Minute
 	// shedGuestsEvery is the pause between two rounds, each of which reads all running VMs.
 	shedGuestsEvery = 10 * time.Second
@@ -80,6 +81,6 @@ func shedRound(state *core.State, p planned.Power, now core.Time) (opennebula.St
 			round.Shed.Nodes = append(round.Shed.Nodes, node)
 		}
 	}
-	round.Shed.Standalone = isDue("") // only a UPS without `nodes` feeds a machine that is no node
+	round.Shed.Standalone = isDue("") // only a UPS without `nodes` feeds a standalone host
 	return round, round.Shed.Standalone || len(round.Shed.Nodes) > 0
 }

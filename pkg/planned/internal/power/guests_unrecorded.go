@@ -10,13 +10,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
-// This file is about the VMs that a node has shut down by itself, and that the leader had not recorded. If the node goes
-// off, the automatic restart starts them as those of a lost host. If it stays on, it has to record them (I9).
+// This file handles the VMs that a node has shut down on its own, and that the leader had not recorded. If the node
+// powers off, the automatic restart treats them as the VMs of a lost host. If the node stays on, it has to record them
+// (I9).
 
-// unrecordedGuests are such VMs, for one front-end that they may belong to.
+// unrecordedGuests lists such VMs for one front-end that they may belong to.
 type unrecordedGuests struct {
 	vms  []int
-	turn core.TurnedBack // when the first of them got its request
+	turn core.TurnedBack // when the first of them received its request
 }
 
 // rememberGuests keeps the VMs that this node has just shut down, unless the leader has recorded them.

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// poll is what the leader works with in one round.
+// poll contains the leader's working data for one round.
 type poll struct {
 	state    *core.State
 	view     core.View
@@ -67,7 +67,8 @@ func (s *Controller) decide(ctx context.Context, p poll) core.Event {
 	return s.advanceShutdown(ctx, p)
 }
 
-// mayBeTakenBack reports whether the return of the mains ends the shutdown. In the step off each node decides that itself.
+// mayBeTakenBack reports whether the return of mains power cancels the shutdown. In the step off each node decides that
+// for itself.
 func mayBeTakenBack(o *planned.Shutdown) bool {
 	return o.Stops() && o.By == "" && o.Step != planned.StepOff
 }

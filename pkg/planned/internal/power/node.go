@@ -14,26 +14,27 @@ import (
 )
 
 const (
-	// longestRound is more than a round of a node takes. After a longer gap the node was paused, and has missed something.
+	// longestRound is an upper bound for one round of a node. A longer gap means that the node was paused, and has
+	// missed something.
 	longestRound = 25 * time.Second
-	// catchUpTime is how long a daemon that has started or resumed must have run with a leader, before its State counts as
-	// current. At first it may still believe in the leader of before.
+	// catchUpTime is how long a daemon that has started or resumed must have run with a leader before its State counts
+	// as current. At first the daemon may still believe in the previous leader.
 	catchUpTime = 3 * time.Second
 	// saveRetry is the time between two attempts to write the boot record to a disk that fails.
 	saveRetry = time.Minute
 )
 
-// node is what one daemon does by itself. Only the loop in Wake uses it.
+// node is the state of the work that a daemon does on its own. Only the loop in Wake uses it.
 type node struct {
 	*Controller
 	saved      []byte          // the boot record on the disk
 	recorded   <-chan struct{} // identifies the State of that record
-	saveFailed time.Time       // of the newest attempt that has failed
+	saveFailed time.Time       // time of the last failed attempt
 
-	// hasBooted means that this node has booted during the present outage, so there have been mains.
+	// hasBooted means that this node has booted during the current outage, so mains power was available at some point.
 	hasBooted    bool
 	polled       time.Time
-	runningSince time.Time // the start of this daemon, or the end of its newest pause
+	runningSince time.Time // the start of this daemon, or the end of its last pause
 	leaderSeen   time.Time
 	ledSince     time.Time // the first of the consecutive rounds with a leader; zero without a leader
 
@@ -42,7 +43,7 @@ type node struct {
 	unrecorded map[core.ServiceName]unrecordedGuests
 }
 
-// Wake reads the UPSes, and does what this node has to do without a quorum, until ctx ends.
+// Wake reads the UPSes, and does what this node has to do without a quorum, until ctx is done.
 func (s *Controller) Wake(ctx context.Context) {
 	n := s.newNode(ctx)
 	join := clock.Go(ctx, s.watchUPSes)
@@ -70,7 +71,7 @@ func (s *Controller) newNode(ctx context.Context) *node {
 	return &node{Controller: s, saved: text, hasBooted: record.Boot != s.Boot, polled: now, runningSince: now}
 }
 
-// tend is one round. changed is the channel that came with the State.
+// tend runs one round. changed is the channel that was returned with the State.
 func (n *node) tend(ctx context.Context, state *core.State, changed <-chan struct{}) {
 	now := clock.Now(ctx)
 	if now.Round(0).Sub(n.polled.Round(0)) > longestRound { // the wall clock also counts a suspend
@@ -120,7 +121,7 @@ func (n *node) leaderless() time.Duration {
 	return min(n.polled.Sub(n.leaderSeen), n.polled.Sub(n.runningSince))
 }
 
-// updateRecord keeps the boot record as State is. It reports whether the record is on the disk.
+// updateRecord brings the boot record up to date with State. It reports whether the record is on the disk.
 func (n *node) updateRecord(ctx context.Context, state *core.State) bool {
 	record := recordOf(state, n.Boot)
 	n.setRecord(record)
@@ -184,7 +185,7 @@ func (n *node) goesToSleep(row planned.Power) bool {
 	})
 }
 
-// hasStayedOn reports whether the shutdown lists this boot although it will not switch itself off. The start would wait
+// hasStayedOn reports whether the shutdown lists this boot although the node will not power off. The start would wait
 // for its reboot.
 func (n *node) hasStayedOn(o *planned.Shutdown) bool {
 	return o.Off[n.Node] == n.Boot && (o.Step != planned.StepOff || n.off.stays)

@@ -41,16 +41,16 @@ type UPSes interface {
 	CutAndReturn(context.Context, core.UPSSpec) error
 }
 
-// Controller carries out the power plan in one daemon.
+// Controller executes the power plan in one daemon.
 type Controller struct {
 	*daemon.Daemon
 	Machine Machine
 	UPSes   UPSes
 	// Hypervisor runs virsh on this node. It may be nil.
 	Hypervisor libvirt.Exec
-	// PowerOn switches a node on. known lists the nodes if State may not contain them.
+	// PowerOn powers a node on. known lists the nodes if State may not contain them.
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
-	// PowerOnAfterShutdown may also switch the node's outlets off and on. It may be nil.
+	// PowerOnAfterShutdown may also cycle the node's outlets. It may be nil.
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 
 	mu       sync.Mutex
@@ -80,7 +80,7 @@ func hasWork(state *core.State) bool {
 	return state.Spec.Power != nil || isInOutage
 }
 
-// hasLeader reports whether this node's State follows that of a leader.
+// hasLeader reports whether this node's State is being replicated from a leader.
 func (s *Controller) hasLeader() bool {
 	return s.IsCurrent() && s.Cluster.Leader() != ""
 }

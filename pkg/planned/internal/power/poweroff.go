@@ -10,8 +10,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned"
 )
 
-// This file switches this node off in the last step of a shutdown. I9: a node boots only when its power returns, so one
-// node stays on unless that is going to happen.
+// This file powers this node off in the last step of a shutdown. I9: a node boots only when its power returns, so one
+// node stays on unless the power is going to be cut and restored.
 
 const (
 	// followTimeout is how long one of the last nodes waits for those before it.
@@ -22,7 +22,7 @@ const (
 	repeatedGuestsTimeout = 3 * time.Second
 )
 
-// offState is how far this node is in the step off.
+// offState is this node's progress in the step off.
 type offState struct {
 	began time.Time
 	stays bool
@@ -30,7 +30,7 @@ type offState struct {
 	hasAwaitedGuests bool
 }
 
-// takeTurn switches this node off when it is its turn, or lets it stay on.
+// takeTurn powers this node off when it is its turn, or lets it stay on.
 func (n *node) takeTurn(ctx context.Context, state *core.State, record bootRecord) {
 	if n.off.began.IsZero() {
 		n.off.began = n.polled
@@ -42,7 +42,7 @@ func (n *node) takeTurn(ctx context.Context, state *core.State, record bootRecor
 	case n.forcer() != "":
 		n.stayOn("an operator has requested the start")
 	case !n.isInformed() && n.leaderless() < leaderTimeout:
-	case !n.isInformed() && !shutdown.ByOperator: // the shutdown may be long over, and the UPS may feed a cluster that runs
+	case !n.isInformed() && !shutdown.ByOperator: // the shutdown may be long over, and the UPS may feed a running cluster
 		n.stayOn("it does not know whether the shutdown is over")
 	case n.awaitsOthers(state, shutdown):
 	case shutdown.ByOperator || record.Power == nil:
@@ -52,7 +52,7 @@ func (n *node) takeTurn(ctx context.Context, state *core.State, record bootRecor
 	}
 }
 
-// awaitsOthers reports whether a node that goes off before this one is still on.
+// awaitsOthers reports whether a node that powers off before this one is still on.
 func (n *node) awaitsOthers(state *core.State, shutdown *shutdownRecord) bool {
 	turn := slices.Index(shutdown.Last, n.Node)
 	if n.polled.Sub(n.off.began) >= followTimeout {
@@ -67,13 +67,13 @@ func (n *node) awaitsOthers(state *core.State, shutdown *shutdownRecord) bool {
 	return false
 }
 
-// isLast reports whether no node that is still on goes off after this one.
+// isLast reports whether no node that is still on powers off after this one.
 func (n *node) isLast(state *core.State, shutdown *shutdownRecord) bool {
 	return len(n.laterNodes(n.View(*state), shutdown)) == 0
 }
 
-// isUnsureOfLast reports whether the nodes that go off after this one have all missed heartbeats, but still count as on.
-// That lasts until one is heard again, or until they count as lost and this node is the last one.
+// isUnsureOfLast reports whether the nodes that power off after this one have all missed heartbeats, but still count as
+// on. That lasts until one of them sends heartbeats again, or until they count as lost and this node is the last one.
 func (n *node) isUnsureOfLast(state *core.State, shutdown *shutdownRecord) bool {
 	view := n.View(*state)
 	isHeard := func(name core.NodeName) bool { return view.Nodes[name].Silent < 2*state.Spec.Timing.Heartbeat }
@@ -81,7 +81,7 @@ func (n *node) isUnsureOfLast(state *core.State, shutdown *shutdownRecord) bool 
 	return len(later) > 0 && !slices.ContainsFunc(later, isHeard)
 }
 
-// laterNodes returns the nodes that are still on, and go off after this one.
+// laterNodes returns the nodes that are still on, and power off after this one.
 func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeName {
 	turn := slices.Index(shutdown.Last, n.Node)
 	var names []core.NodeName
@@ -93,7 +93,7 @@ func (n *node) laterNodes(view core.View, shutdown *shutdownRecord) []core.NodeN
 	return names
 }
 
-// switchOffForOperator switches this node off, unless the start has begun while its VMs were shutting down.
+// switchOffForOperator powers this node off, unless the start has begun while its VMs were shutting down.
 func (n *node) switchOffForOperator(ctx context.Context, state *core.State) {
 	n.awaitOwnGuests(ctx, state)
 	if !n.isOverruled(state) {
@@ -129,7 +129,7 @@ func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
 	}
 	n.rememberGuests(state, n.stopOwnGuests(ctx))
 	n.off.hasAwaitedGuests = true
-	n.polled = clock.Now(ctx) // that wait was no pause
+	n.polled = clock.Now(ctx) // that wait does not count as a pause
 }
 
 // isOverruled reports whether something has changed since this round began. The next round then decides again.
@@ -137,13 +137,13 @@ func (n *node) isOverruled(state *core.State) bool {
 	return n.forcer() != "" || n.Cluster.State().TablesVersion != state.TablesVersion
 }
 
-// keepsFeeding reports whether the UPS has mains, and no upsmon is about to cut its outlets.
+// keepsFeeding reports whether the UPS has mains power, and no upsmon is about to cut its outlets.
 func (r reading) keepsFeeding() bool {
 	return r.state == planned.Mains && !r.values.ForcedShutdown
 }
 
-// cutAndReturn has each UPS without mains cut its outlets, so that the nodes boot when the mains return. It returns false
-// if that has failed for a UPS of this node. A UPS without a user is left to its operator.
+// cutAndReturn tells each UPS without mains power to cut its outlets, so that the nodes boot when the power returns. It
+// returns false if that has failed for a UPS of this node. A UPS without a user is left to its operator.
 func (n *node) cutAndReturn(ctx context.Context, readings []reading) bool {
 	succeeded := true
 	for _, r := range readings {

@@ -8,7 +8,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// This file switches other nodes on. The calls run in the background, so that a dead BMC delays no other node and no step.
+// This file powers other nodes on. The calls run in the background, so that a dead BMC delays neither another node nor
+// a step.
 
 const (
 	powerOnInterval = 5 * time.Second
@@ -19,24 +20,24 @@ const (
 	cycleRetry = 8 * time.Minute
 )
 
-// powerOnState is what this daemon has done to switch one node on.
+// powerOnState records this daemon's attempts to power one node on.
 type powerOnState struct {
 	busy        bool
-	finished    time.Time // of the newest call
-	err         error     // of the newest call
+	finished    time.Time // of the last call
+	err         error     // of the last call
 	isCycled    bool
 	cycledFor   core.BootID // the boot that had shut down
 	cycledAt    time.Time
-	cycleFailed bool // the outlets did not go off and on
+	cycleFailed bool // the outlets were not cycled
 }
 
-// mayBeBooting reports whether the node's outlets went off and on less than cycleRetry ago.
+// mayBeBooting reports whether the node's outlets were cycled less than cycleRetry ago.
 func (state *powerOnState) mayBeBooting(now time.Time) bool {
 	return state.isCycled && !state.cycleFailed && now.Sub(state.cycledAt) < cycleRetry
 }
 
-// allowAnotherCycle lets the outlets of a node be switched off and on again. It returns false if that could interrupt a boot.
-// boot is the one that has shut down.
+// allowAnotherCycle permits another cycle of a node's outlets. It returns false if that could interrupt a boot. boot is
+// the one that has shut down.
 func (s *Controller) allowAnotherCycle(node core.NodeName, boot core.BootID, now time.Time) bool {
 	isAllowed := false
 	s.changePowerOn(node, func(state *powerOnState) {
@@ -49,12 +50,12 @@ func (s *Controller) allowAnotherCycle(node core.NodeName, boot core.BootID, now
 	return isAllowed
 }
 
-// switchOn switches a node on, unless that was tried a moment ago. It is harmless for a node that runs.
+// switchOn powers a node on, unless that was tried a moment ago. It is harmless for a running node.
 func (s *Controller) switchOn(ctx context.Context, node core.NodeName, known []core.NodeSpec) {
 	s.callPowerOn(ctx, node, func(ctx context.Context) error { return s.PowerOn(ctx, node, known) })
 }
 
-// switchOnAfterShutdown is the leader's way to switch on a node whose boot has shut down.
+// switchOnAfterShutdown is used by the leader to power on a node that has shut down.
 func (s *Controller) switchOnAfterShutdown(ctx context.Context, p poll, node core.NodeName, boot core.BootID) {
 	hasBootedSince := p.state.Nodes[node].BootID != boot
 	if hasBootedSince || silenceOf(p.view.Nodes[node]) < shutdownTime {
@@ -64,12 +65,12 @@ func (s *Controller) switchOnAfterShutdown(ctx context.Context, p poll, node cor
 	s.cycle(ctx, node, boot, nil)
 }
 
-// silenceOf returns for how long this node has not heard another one.
+// silenceOf returns for how long this node has received no heartbeat from another node.
 func silenceOf(node core.NodeView) time.Duration {
 	return max(node.LastHeard, node.Silent)
 }
 
-// cycle is switchOn that may also switch the node's outlets off and on. It does that once for each boot that has shut down,
+// cycle is like switchOn, but may also cycle the node's outlets. It does that once for each boot that has shut down,
 // because a node is silent while it boots.
 func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.BootID, known []core.NodeSpec) {
 	last := s.powerOnOf(node)
@@ -93,7 +94,7 @@ func (s *Controller) cycle(ctx context.Context, node core.NodeName, boot core.Bo
 	})
 }
 
-// callPowerOn starts a call, unless one runs for that node or has just finished.
+// callPowerOn starts a call, unless one for that node is running or has just finished.
 func (s *Controller) callPowerOn(ctx context.Context, node core.NodeName, call func(context.Context) error) {
 	isDue := false
 	s.changePowerOn(node, func(state *powerOnState) {
@@ -125,7 +126,7 @@ func (s *Controller) changePowerOn(node core.NodeName, change func(*powerOnState
 	change(s.powerOns[node])
 }
 
-// powerOnOf returns what this daemon has done to switch a node on.
+// powerOnOf returns this daemon's attempts to power a node on.
 func (s *Controller) powerOnOf(node core.NodeName) powerOnState {
 	var copied powerOnState
 	s.changePowerOn(node, func(state *powerOnState) { copied = *state })

@@ -59,7 +59,7 @@ func putWithEvent(state *core.State, row planned.Power, reason string) (core.Com
 	return command, err
 }
 
-// powerOn starts the cluster, whatever the UPSes report and with or without a quorum (I9).
+// powerOn starts the cluster regardless of what the UPSes report, with or without a quorum (I9).
 func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{}, _ func(any) error) (string, error) {
 	if s.hasLeader() {
 		text, err := s.forceStart(ctx, s.Actor(c))
@@ -103,7 +103,7 @@ func (s *Controller) powerOn(ctx context.Context, c requests.Caller, _ struct{},
 	return text, nil
 }
 
-// forceStart takes back a shutdown, ends the wait for the batteries, and wakes the nodes that sleep.
+// forceStart cancels a shutdown and the wait for the batteries, and wakes the sleeping nodes.
 func (s *Controller) forceStart(ctx context.Context, by string) (text string, err error) {
 	err = s.CommitChange(ctx, func(state *core.State) (core.Command, error) {
 		row := planned.CurrentPower(state)
@@ -136,7 +136,7 @@ func force(row *planned.Power, spec *core.PowerSpec, now core.Time) {
 	}
 }
 
-// commitForce passes on a `keepone power on` that this node got while it had no leader.
+// commitForce commits a `keepone power on` that this node received while it had no leader.
 func (n *node) commitForce(ctx context.Context, by string) {
 	if _, err := n.forceStart(ctx, by); err == nil {
 		n.setForcer("", time.Time{})
@@ -144,7 +144,7 @@ func (n *node) commitForce(ctx context.Context, by string) {
 }
 
 // forcer returns who has run `keepone power on` here without a leader, or "". That request expires, because it must not
-// take back the shutdown of a later outage.
+// cancel the shutdown of a later outage.
 func (n *node) forcer() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -15,10 +15,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// This file lets nodes sleep on battery. The steps of a node are noout, guests, drain, off, asleep and wake.
+// This file powers nodes off to save the battery, which the code calls sleep. The steps of a node are noout, guests,
+// drain, off, asleep and wake.
 
 const (
-	// lowBatteryLeaveTimeout is how long each step of a node whose battery is low may take, before the whole cluster stops.
+	// lowBatteryLeaveTimeout is how long each step of a node with a low battery may take before the whole cluster shuts
+	// down.
 	lowBatteryLeaveTimeout = time.Minute
 	// sleepStepTimeout is for each step of a node that only saves the battery.
 	sleepStepTimeout = 10 * time.Minute
@@ -30,7 +32,7 @@ func isAsleep(row planned.Power, name core.NodeName) bool {
 	return slices.ContainsFunc(row.Asleep, func(a planned.Evacuation) bool { return a.Node == name })
 }
 
-// canSpare reports whether the cluster can go on without the nodes whose batteries are low.
+// canSpare reports whether the cluster can continue without the nodes whose batteries are low.
 func (s *Controller) canSpare(ctx context.Context, p poll, low []core.NodeName) bool {
 	leaving := 0
 	for _, a := range p.row.Asleep {
@@ -49,7 +51,7 @@ func (s *Controller) canSpare(ctx context.Context, p poll, low []core.NodeName) 
 	return !p.state.Maintenance.On && s.whyAwake(ctx, p, low) == ""
 }
 
-// whyAwake returns why the cluster needs some nodes beside those that sleep, or "".
+// whyAwake returns why the cluster needs the given nodes while the others sleep, or "".
 func (s *Controller) whyAwake(ctx context.Context, p poll, nodes []core.NodeName) string {
 	away := slices.Clone(nodes)
 	for _, a := range p.row.Asleep {
@@ -68,7 +70,7 @@ func (s *Controller) whyAwake(ctx context.Context, p poll, nodes []core.NodeName
 	return s.WhyNeeded(ctx, p.state, p.view, away)
 }
 
-// leadSleep sends one more node to sleep, or takes the next step of each one. low lists the nodes whose batteries are low.
+// leadSleep sends one more node to sleep, or advances each sleeping node. low lists the nodes whose batteries are low.
 func (s *Controller) leadSleep(ctx context.Context, p poll, low []core.NodeName) core.Event {
 	if node := s.nextSleeper(ctx, p, low); node != "" {
 		a := planned.Evacuation{Node: node, Step: planned.StepFlag, Since: p.now}
@@ -115,8 +117,8 @@ func maySleep(p poll, name core.NodeName) bool {
 	return isIdle && !isRolled && !hasSlept
 }
 
-// canBeWoken reports whether each node could switch a node on again. Any of them may lead when the mains return, or be the
-// only one left when the quorum needs the sleeping node.
+// canBeWoken reports whether every node could power the given node on again. Any of them may be the leader when mains
+// power returns, or be the only one left when the quorum needs the sleeping node.
 func canBeWoken(p poll, name core.NodeName) bool {
 	if spec := p.state.Spec.Node(name); spec != nil && spec.WakeOnLAN != "" {
 		return true
@@ -129,7 +131,7 @@ func canBeWoken(p poll, name core.NodeName) bool {
 	return true
 }
 
-// isAwakeNodeLost reports whether a node is lost that does not sleep. Then the cluster needs the others.
+// isAwakeNodeLost reports whether a node that is not asleep is lost. The cluster then needs the sleeping nodes.
 func isAwakeNodeLost(p poll) bool {
 	for name, node := range p.state.Nodes {
 		isLost := node.State == core.NodeDown || node.State == core.NodeFenced
@@ -140,7 +142,7 @@ func isAwakeNodeLost(p poll) bool {
 	return false
 }
 
-// advanceSleepers polls the step of each node that sleeps. It stops at the first one whose sleep is over.
+// advanceSleepers polls the step of each sleeping node. It stops at the first one whose sleep is over.
 func (s *Controller) advanceSleepers(ctx context.Context, p poll) core.Event {
 	for i := range p.row.Asleep {
 		a := &p.row.Asleep[i]
@@ -185,13 +187,13 @@ func (s *Controller) sleepStep(ctx context.Context, p poll, a *planned.Evacuatio
 	return step.Pause("this leader runs an older version, which does not know that step")
 }
 
-// isWanted reports whether the cluster wants a node that sleeps back.
+// isWanted reports whether the cluster wants a sleeping node back.
 func isWanted(p poll, name core.NodeName) bool {
 	supply := supplyOf(p.state.Spec.Power, *p.row, name).State
 	return supply == planned.Mains || (supply == planned.Battery && isAwakeNodeLost(p))
 }
 
-// beginWake begins the last step of a sleep. The node then stays on until the mains are back.
+// beginWake begins the last step of a sleep. The node then stays on until mains power returns.
 func beginWake(row *planned.Power, a *planned.Evacuation, now core.Time) step.Result {
 	row.Awake = append(row.Awake, a.Node)
 	evacuation.Advance(a, planned.StepWake, now)
@@ -222,7 +224,7 @@ func (s *Controller) leave(ctx context.Context, p poll, a *planned.Evacuation) s
 
 // sleep is the step asleep.
 func sleep(p poll, a *planned.Evacuation) step.Result {
-	if daemon.IsOnline(p.state, p.view, a.Node) || !isMember(p, a.Node) { // perhaps an operator has switched it on
+	if daemon.IsOnline(p.state, p.view, a.Node) || !isMember(p, a.Node) { // perhaps an operator has powered it on
 		return beginWake(p.row, a, p.now)
 	}
 	if !isWanted(p, a.Node) {
@@ -236,7 +238,7 @@ func sleep(p poll, a *planned.Evacuation) step.Result {
 	return charged
 }
 
-// wakeSleeper is the step wake. It switches the node on, and undoes its evacuation, also if the node does not come back.
+// wakeSleeper is the step wake. It powers the node on, and undoes its evacuation even if the node does not come back.
 func (s *Controller) wakeSleeper(ctx context.Context, p poll, a *planned.Evacuation) step.Result {
 	isAwaited := isMember(p, a.Node) && p.now.Sub(a.Since) <= sleepStepTimeout
 	if isAwaited && !daemon.IsOnline(p.state, p.view, a.Node) {
@@ -257,7 +259,7 @@ func (s *Controller) wakeSleeper(ctx context.Context, p poll, a *planned.Evacuat
 	return result
 }
 
-// hasShutDown reports whether the node of a sleep has got the request to switch itself off.
+// hasShutDown reports whether a sleeping node has received the request to power off.
 func hasShutDown(a planned.Evacuation) bool {
 	return a.Boot != ""
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// This file contains the steps on the way down, except that of the VMs.
+// This file contains the steps of the shutdown, except the one for VMs.
 
 const (
 	// shortMaintenance is the period of maintenance mode while a service has a holder. A holder that is lost may run
@@ -24,19 +24,20 @@ const (
 	renewBefore = 45 * time.Second
 	// stopSlack is added to a service's stop_limit, to write back and release its volume.
 	stopSlack = 30 * time.Second
-	// holderSilence is how long a holder may be silent before the shutdown goes on without it. A holder that hangs
+	// holderSilence is how long a holder may be silent before the shutdown continues without it. A holder that hangs
 	// writes nothing.
 	holderSilence = 15 * time.Second
 	// messageTime lets the leader send the message about a low battery.
 	messageTime = 10 * time.Second
 )
 
-// ownsMaintenance reports whether the plan has begun the present period of maintenance mode. It never changes an operator's.
+// ownsMaintenance reports whether the plan has begun the current period of maintenance mode. The plan never changes an
+// operator's period.
 func ownsMaintenance(state *core.State) bool {
 	return state.Maintenance.On && strings.HasPrefix(state.Maintenance.Reason, powerActor)
 }
 
-// keepMaintenance keeps maintenance mode on during all steps on the way down, so that nothing is failed over or fenced.
+// keepMaintenance keeps maintenance mode on during all steps of the shutdown, so that nothing is failed over or fenced.
 func (s *Controller) keepMaintenance(ctx context.Context, p poll) step.Result {
 	mode := p.state.Maintenance
 	if mode.On && !ownsMaintenance(p.state) {
@@ -116,7 +117,7 @@ func recordServices(p poll) bool {
 	return len(p.shutdown.Services) > known
 }
 
-// mayStillWrite reports whether the service has a holder that is still heard.
+// mayStillWrite reports whether the service has a holder that still sends heartbeats.
 func mayStillWrite(svc core.Service, view core.View) bool {
 	if svc.Grant == nil {
 		return false
@@ -125,7 +126,7 @@ func mayStillWrite(svc core.Service, view core.View) bool {
 	return holder.BootID == svc.Grant.BootID && holder.Silent < holderSilence
 }
 
-// setNoOut is the step noout. It keeps Ceph from moving data while the nodes go off and come back.
+// setNoOut is the step noout. It keeps Ceph from moving data while the nodes power off and come back.
 func (s *Controller) setNoOut(ctx context.Context, p poll) step.Result {
 	o := p.shutdown
 	health, err := s.CephHealth(ctx, p.state, p.state.NodeNames()...)
@@ -146,7 +147,7 @@ func (s *Controller) setNoOut(ctx context.Context, p poll) step.Result {
 	return step.Done()
 }
 
-// listBoots lists the boots that switch themselves off. The last holders and the leader follow the others.
+// listBoots lists the boots in which nodes have to power off. The last holders and the leader follow the others.
 func listBoots(p poll, leader core.NodeName) {
 	o := p.shutdown
 	earlier := o.Off
@@ -154,7 +155,7 @@ func listBoots(p poll, leader core.NodeName) {
 	o.Last = nil
 	for _, name := range p.state.NodeNames() {
 		if p.view.Nodes[name].Live != core.LiveOnline {
-			if _, wasSwitchedOff := earlier[name]; wasSwitchedOff { // the shutdown is repeated, and the start has to switch it on
+			if _, wasSwitchedOff := earlier[name]; wasSwitchedOff { // the shutdown is repeated, and the start has to power it on
 				o.Off[name] = p.state.Nodes[name].BootID
 			}
 			continue
@@ -182,7 +183,7 @@ func (s *Controller) awaitNodesOff(_ context.Context, p poll) step.Result {
 	return step.Wait("waiting for %s", terminal.Names(on, "and"))
 }
 
-// isStillOn reports whether the boot of a node that has to switch itself off is still heard.
+// isStillOn reports whether a node that has to power off still sends heartbeats in the same boot.
 func isStillOn(view core.View, name core.NodeName, off map[core.NodeName]core.BootID) bool {
 	boot, isListed := off[name]
 	return isListed && view.Nodes[name].Live == core.LiveOnline && view.Nodes[name].BootID == boot

@@ -14,12 +14,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// This file contains the steps on the way up, except that of the VMs.
+// This file contains the steps of the start, except the one for VMs.
 
 const (
-	// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. Those of that node will not come.
+	// lostOSDsTimeout is how long the start waits for OSDs while a node is missing. The OSDs of that node will not come
+	// up.
 	lostOSDsTimeout = 20 * time.Second
-	// confirmTimeout is how long the services wait until all nodes know that maintenance mode has ended.
+	// confirmTimeout is how long the services wait until all nodes know that maintenance mode is off.
 	confirmTimeout = 10 * time.Second
 	// missingHolderTimeout is how much later than the leader a holder may boot before it is powered off.
 	missingHolderTimeout = 100 * time.Second
@@ -38,8 +39,8 @@ func (s *Controller) awaitBatteries(_ context.Context, p poll) step.Result {
 	return result
 }
 
-// wakeNodes is the step wake. It waits for the nodes that the shutdown has switched off. A node that has stayed on removes
-// itself from that list.
+// wakeNodes is the step wake. It waits for the nodes that the shutdown has powered off. A node that has stayed on
+// removes itself from that list.
 func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
 	var missing []string
 	for _, name := range p.state.NodeNames() {
@@ -59,8 +60,8 @@ func (s *Controller) wakeNodes(ctx context.Context, p poll) step.Result {
 	return step.Wait("waiting for %s", terminal.Names(missing, "and"))
 }
 
-// awaitsLateNode reports whether the step wake continues past its timeout, for a node that went off during that step. No
-// later step switches nodes on, and the outlets of that node are cycled only after shutdownTime.
+// awaitsLateNode reports whether the step wake continues past its timeout, for a node that powered off during that
+// step. No later step powers nodes on, and the outlets of that node are cycled only after shutdownTime.
 func awaitsLateNode(p poll) bool {
 	if p.shutdown.Step != planned.StepWake || p.elapsed >= 2*wakeTimeout {
 		return false
@@ -142,8 +143,8 @@ func (s *Controller) startServices(ctx context.Context, p poll) step.Result {
 	return step.Done()
 }
 
-// awaitLostHolders waits for the services whose holder was lost before it could stop them. State lists such a service as
-// running until its fence is ordered, and only this step has that holder powered off in time (I9).
+// awaitLostHolders waits for the services whose holder was lost before it could stop them. State lists such a service
+// as running until its fence is requested, and only this step has that holder powered off in time (I9).
 func awaitLostHolders(p poll) step.Result {
 	for _, name := range p.state.ServiceNames() {
 		service := p.state.Services[name]
@@ -154,8 +155,8 @@ func awaitLostHolders(p poll) step.Result {
 	return step.Done()
 }
 
-// stillInMaintenance returns a node that is online and may not know yet that maintenance mode has ended. If it got a service
-// and were lost at once, only an operator could replace it (I5).
+// stillInMaintenance returns a node that is online and may not know yet that maintenance mode is off. If that node
+// received a service and were lost immediately, only an operator could replace it (I5).
 func stillInMaintenance(p poll) core.NodeName {
 	if p.elapsed > confirmTimeout {
 		return ""

@@ -15,12 +15,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// The timeouts of the steps. Those on the way down race the battery.
+// The timeouts of the steps. Those of the shutdown race the battery.
 const (
 	holdTimeout = 20 * time.Second
 	flagTimeout = 15 * time.Second
-	offTimeout  = 5 * time.Minute // for nodes that fail to switch themselves off
-	// wakeTimeout and lostOSDsTimeout together are what one dead node costs: less than two minutes (I9).
+	offTimeout  = 5 * time.Minute // for nodes that fail to power off
+	// wakeTimeout and lostOSDsTimeout together are the delay that one dead node causes: less than two minutes (I9).
 	wakeTimeout  = 70 * time.Second
 	cephTimeout  = 150 * time.Second
 	startTimeout = 10 * time.Minute
@@ -30,14 +30,14 @@ const (
 type shutdownStep struct {
 	name    planned.Step
 	timeout func(*core.State) time.Duration
-	// run is polled until it is done. It must be repeatable, because another leader may continue at any moment.
+	// run is polled until it is done. It must be idempotent, because another leader may continue at any moment.
 	run func(*Controller, context.Context, poll) step.Result
 }
 
 // shutdownSteps lists the steps in their order. When a step times out, the report says so and the next one begins.
 //
-// The other transitions: a drill goes from noout to ceph. The mains or `keepone power on` lead from the way down to
-// charge. A low battery leads from the way up to hold.
+// There are three other transitions. A drill goes from noout to ceph. The return of mains power or `keepone power on`
+// leads from the steps of the shutdown to charge. A low battery leads from the steps of the start to hold.
 var shutdownSteps = []shutdownStep{
 	{planned.StepHold, fixed(holdTimeout), (*Controller).hold},
 	{planned.StepStopGuests, stopGuestsTimeout, (*Controller).stopGuests},
@@ -59,7 +59,7 @@ func fixed(timeout time.Duration) func(*core.State) time.Duration {
 // pausedSlack is how much of its timeout a paused step may use up. Restarting the timeout is a commit.
 const pausedSlack = time.Minute
 
-// advanceShutdown polls the present step, and begins the next one if it is done or has timed out.
+// advanceShutdown polls the current step, and begins the next one if it is done or has timed out.
 func (s *Controller) advanceShutdown(ctx context.Context, p poll) core.Event {
 	o := p.shutdown
 	at := slices.IndexFunc(shutdownSteps, func(known shutdownStep) bool { return known.name == o.Step })

@@ -17,7 +17,7 @@ import (
 const (
 	// deadAfter is how long a UPS on battery may be silent before it counts as low. upsmon also waits 15 s.
 	deadAfter = 15 * time.Second
-	// realDrop is the fall in per cent that shows that an ignored UPS really discharges.
+	// realDrop is the fall in percent that shows that an ignored UPS is really discharging.
 	realDrop = 2
 )
 
@@ -127,7 +127,7 @@ func nextSource(p planned.Power, spec *core.PowerSpec, r reading, now core.Time)
 	switch {
 	case isIgnored || (!onBattery && !isForced):
 		return planned.Source{State: planned.Mains}
-	case source.State == planned.Low: // the charge rises a little when the load falls, and that must not end a shutdown
+	case source.State == planned.Low: // the charge rises a little when the load falls, and that must not cancel a shutdown
 		return source
 	case source.State == planned.Mains:
 		source = planned.Source{State: planned.Battery, Since: now}
@@ -154,8 +154,8 @@ func forgetReadings(p *planned.Power) {
 	p.WithoutFSD = nil
 }
 
-// ignoreReadings is forgetReadings, and also ignores each UPS for as long as it repeats its next response. Otherwise a
-// UPS or a driver that is stuck at "low" would shut the cluster down after each boot (I9). spec may be nil.
+// ignoreReadings is like forgetReadings, but also ignores each UPS for as long as it repeats its next response.
+// Otherwise a UPS or a driver that is stuck at "low" would shut the cluster down after each boot (I9). spec may be nil.
 func ignoreReadings(p *planned.Power, spec *core.PowerSpec, byOperator bool) {
 	forgetReadings(p)
 	if spec == nil {
@@ -166,8 +166,9 @@ func ignoreReadings(p *planned.Power, spec *core.PowerSpec, byOperator bool) {
 	}
 }
 
-// supplyOf returns the best state of the UPSes that feed a node, and since when the node has been without mains. A UPS
-// that is ignored or has its outlets off does not count. A node without a UPS that counts has mains. spec may be nil.
+// supplyOf returns the best state of the UPSes that feed a node, and since when the node has been without mains power.
+// A UPS that is ignored or has its outlets off does not count. If no UPS counts, the node has mains power. spec may be
+// nil.
 func supplyOf(spec *core.PowerSpec, p planned.Power, node core.NodeName) planned.Source {
 	if spec == nil {
 		return planned.Source{State: planned.Mains}

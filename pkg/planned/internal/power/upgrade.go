@@ -18,8 +18,8 @@ import (
 // This file finishes a `keepone service upgrade` that a shutdown has interrupted.
 
 const (
-	// undoWindow is how long after the beginning of a shutdown a service that runs may be rolled back. A shutdown that
-	// is taken back can wait for the charge for hours, and a rollback would undo what users have done meanwhile.
+	// undoWindow is how long after the beginning of a shutdown a running service may be rolled back. A cancelled
+	// shutdown can wait for the charge for hours, and a rollback would undo what users have done meanwhile.
 	undoWindow = 15 * time.Minute
 	// failedStarts is how many starts of an upgraded service must fail before the upgrade counts as failed.
 	failedStarts = 2
@@ -106,7 +106,7 @@ func (s *Controller) finishUpgrade(ctx context.Context, p poll, u upgrade) step.
 	case u.isAttended(p.state) && svc.Stopped:
 		return step.Wait("the interrupted upgrade of %s has not exited yet", u.service)
 	case u.isAttended(p.state):
-		return step.Done() // the stop was taken back in time
+		return step.Done() // the shutdown was cancelled in time
 	case u.isRolledBack(p.state):
 		return s.closeUpgrade(ctx, p, u, fmt.Sprintf("%s, which is rolled back to snapshot %s", interrupted, u.Snapshot))
 	case svc.Rollback.Unfinished():

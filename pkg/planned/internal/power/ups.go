@@ -23,15 +23,15 @@ const (
 // reading is what this node knows of one UPS.
 type reading struct {
 	spec    core.UPSSpec
-	problem string // why the newest poll got no response; empty: it got one
+	problem string // why the last poll got no response, or empty
 
-	// These are from the newest response. state is empty if there has been none.
+	// These are from the last response. state is empty if there has been none.
 	values nut.Reading
 	state  planned.Supply
 
 	polled    time.Time
-	silent    time.Duration // since the newest response
-	unchanged time.Duration // since the charge has passed extreme, or the mains have come or gone
+	silent    time.Duration // since the last response
+	unchanged time.Duration // since the charge has passed extreme, or mains power was lost or restored
 	extreme   int           // the highest charge on mains, or the lowest one on battery
 }
 
@@ -92,7 +92,7 @@ func classify(spec *core.PowerSpec, values nut.Reading) planned.Supply {
 	return planned.Mains
 }
 
-// read polls all UPSes at the same time. last are the readings before.
+// read polls all UPSes concurrently. last contains the previous readings.
 func (s *Controller) read(ctx context.Context, spec *core.PowerSpec, last []reading) []reading {
 	ctx, cancel := clock.WithTimeout(ctx, readTimeout)
 	defer cancel()
@@ -118,7 +118,7 @@ func findReading(all []reading, name string) (reading, bool) {
 	return all[at], true
 }
 
-// watchUPSes keeps the readings until ctx ends. It is a loop of its own, so that no slow step delays a reading.
+// watchUPSes updates the readings until ctx is done. It is a separate loop, so that no slow step delays a reading.
 func (s *Controller) watchUPSes(ctx context.Context) {
 	for ctx.Err() == nil {
 		record := s.currentRecord()
@@ -134,7 +134,7 @@ func (s *Controller) watchUPSes(ctx context.Context) {
 	}
 }
 
-// needsReadings reports whether this node decides something by the UPSes now. A follower usually does not.
+// needsReadings reports whether a decision of this node depends on the UPSes now. For a follower it usually does not.
 func (s *Controller) needsReadings() bool {
 	if s.Leads() || !s.hasLeader() {
 		return true
@@ -160,7 +160,7 @@ func (s *Controller) readingsOf(spec *core.PowerSpec) (all []reading, complete b
 	return all, len(all) == len(spec.UPSes)
 }
 
-// AddOwn adds the readings to what this node reports about itself, and how far its start of the cluster is.
+// AddOwn adds the readings, and the progress of its start of the cluster, to what this node reports about itself.
 func (s *Controller) AddOwn(own *op.Own) {
 	state := s.Cluster.State()
 	var row planned.Power
@@ -179,7 +179,7 @@ func (s *Controller) AddOwn(own *op.Own) {
 	planned.OwnStart.Set(&own.Extra, s.start)
 }
 
-// describe returns the UPS as operators see it: with the state by which keepone acts, unless it is ignored.
+// describe returns the UPS as operators see it. Unless the UPS is ignored, its state is the one that keepone acts on.
 func (r reading) describe(row planned.Power) planned.UPS {
 	ups := planned.UPS{Name: r.name(), State: planned.Mains, Charge: -1, Runtime: -1, Problem: r.problem}
 	if r.responds() {

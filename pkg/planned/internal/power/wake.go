@@ -11,25 +11,29 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/daemon"
 )
 
-// This file switches the other nodes on while this node has no leader (I9). The leader goes on as soon as there is one.
+// This file powers the other nodes on while this node has no leader (I9). The leader continues the start as soon as
+// there is one.
 
 const (
-	// electionTime is longer than an election. After it a node without a leader wakes the nodes that sleep.
+	// electionTime is longer than an election. After it a node without a leader wakes the sleeping nodes.
 	electionTime = 10 * time.Second
-	// aloneTime is how long a node that knows of no shutdown waits for a leader, before it takes the others for off.
+	// aloneTime is how long a node that knows of no shutdown waits for a leader before it assumes that the others are
+	// off.
 	aloneTime = 30 * time.Second
-	// fencedDelay is how long the other nodes have to form a quorum, before nodes that have failed earlier are switched on too.
+	// fencedDelay is how long the other nodes have to form a quorum, before nodes that have failed earlier are powered
+	// on too.
 	fencedDelay = 4 * time.Minute
-	// wakeWindow ends the attempts for a node that was switched on and stays silent. An operator may want it off.
+	// wakeWindow limits the attempts for a node that was powered on and stays silent. An operator may want it off.
 	wakeWindow = time.Hour
 	// freshTime is how long after the loss of the leader the record proves that a node still sleeps. A majority that this
 	// node can't reach may wake it.
 	freshTime = time.Minute
-	// linkTime is how long a switch may need after upsd is reachable, until this node hears the nodes that run.
+	// linkTime is how long a network switch may need after upsd is reachable, until this node receives heartbeats from
+	// the running nodes.
 	linkTime = 30 * time.Second
 )
 
-// wakeState is how far this node is with a start of the cluster.
+// wakeState is this node's progress with a start of the cluster.
 type wakeState struct {
 	waitingSince time.Time // for the batteries
 	wakingSince  time.Time
@@ -62,7 +66,8 @@ func (n *node) startCluster(ctx context.Context, state *core.State, record bootR
 	n.wakeOthers(ctx, state, record, readings)
 }
 
-// hasToStart reports whether the other nodes may be off because of an outage or a shutdown, and not by an operator's hand.
+// hasToStart reports whether the other nodes may be off because of an outage or a shutdown, and not because an operator
+// has powered them off.
 func (n *node) hasToStart(record bootRecord) bool {
 	isAlone := n.leaderless() >= aloneTime
 	switch {
@@ -89,7 +94,7 @@ func (n *node) doubts(readings []reading) map[string]planned.Doubt {
 	return patience.doubts(readings, n.polled.Sub(n.wake.waitingSince))
 }
 
-// wakeSleepers switches on the nodes that sleep, because the quorum needs them, unless their batteries are low.
+// wakeSleepers powers on the sleeping nodes, because the quorum needs them, unless their batteries are low.
 func (n *node) wakeSleepers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
 	if n.leaderless() > wakeWindow || record.Power == nil || len(readings) < len(record.Power.UPSes) {
 		return
@@ -107,12 +112,12 @@ func (n *node) wakeSleepers(ctx context.Context, state *core.State, record bootR
 	}
 }
 
-// canFeed reports whether the UPS has mains, or a battery that is not low.
+// canFeed reports whether the UPS has mains power, or a battery that is not low.
 func (r reading) canFeed() bool {
 	return r.responds() && (r.state == planned.Mains || r.state == planned.Battery)
 }
 
-// wakeOthers switches the other nodes on.
+// wakeOthers powers the other nodes on.
 func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRecord, readings []reading) {
 	if n.wake.wakingSince.IsZero() {
 		n.Log.Info("this node has no leader, and is powering on the other nodes")
@@ -121,8 +126,8 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 	waking := n.polled.Sub(n.wake.wakingSince)
 	isForced := n.forcer() != ""
 	// A node that can't reach the others can't tell whether they are off. So it cuts their power only if it has watched
-	// them go off and has been watching since, or for an operator. Unless it has stayed on to start them, a UPS that is
-	// silent too means that its own network has failed.
+	// them power off and has been watching since, or at an operator's request. Unless the node has stayed on to start
+	// them, a UPS that is silent too means that the node's own network has failed.
 	hasNetwork := !slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() })
 	hasWatched := n.isInformed() && waking >= linkTime && (n.off.stays || hasNetwork)
 	var failures, names []string

@@ -27,7 +27,7 @@ type observation struct {
 
 var errUnsettled = errors.New("no leader has received heartbeats from every node yet")
 
-// observe returns an error if the cluster can't be judged now.
+// observe returns an error if the cluster can't be assessed now.
 func (c *Controller) observe(ctx context.Context) (observation, error) {
 	facts := c.Facts(ctx)
 	if !facts.Quorum || !facts.View.Settled {
@@ -40,13 +40,13 @@ func (c *Controller) observe(ctx context.Context) (observation, error) {
 	return o, err
 }
 
-// unrelated are kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
-// counted apart.
+// unrelated lists the kinds of problem that a roll does not cause, and that do not make it dangerous. Candidates are
+// counted separately.
 var unrelated = []string{
 	planned.KindRoll, report.KindBackup, "candidates", "space", "thin-pool", "grow", "snapshots", "certificate", "repair", "ups", "identity", "device", "power-offs",
 }
 
-// problems returns the problems that matter, by a name that stays the same while they last.
+// problems returns the relevant problems, by a key that is stable while they last.
 func (o observation) problems() map[string]report.Problem {
 	all := map[string]report.Problem{}
 	for _, p := range slices.Backward(o.status.Problems) {
@@ -104,7 +104,7 @@ const (
 	whileDrained
 )
 
-// compare waits for the first thing that is worse than before.
+// compare waits for the first condition that is worse than before the roll.
 func (o observation) compare(before planned.Baseline, phase nodePhase) step.Result {
 	if result := allPresent(&o.state, o.now); !result.IsDone() {
 		return result

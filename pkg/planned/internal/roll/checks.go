@@ -35,8 +35,8 @@ func (p *poll) mayLeave(ctx context.Context) step.Result {
 	return step.Unless(p.WhyNeeded(ctx, &state, now.view, []core.NodeName{p.roll.Node}))
 }
 
-// mayBegin is the node's own check just before its command or its reboot. The leader's check may be old, as after a
-// resumption or a restart of keeponed. A leader below level 16 has not checked for VMs at all.
+// mayBegin is the node's own check just before its command or its reboot. The leader's check may be out of date, for
+// example after a resumption or a restart of keeponed. A leader below level 16 has not checked for VMs at all.
 func (p *poll) mayBegin(ctx context.Context) step.Result {
 	if result := noObstacle(p.state); !result.IsDone() {
 		return result
@@ -56,7 +56,7 @@ func (p *poll) mayBegin(ctx context.Context) step.Result {
 	return step.Unless(p.WhyNeeded(ctx, &state, facts.View, []core.NodeName{p.roll.Node}))
 }
 
-// isEmpty checks that the node is drained, and that its reboot would end no VM without the operator's consent.
+// isEmpty checks that the node is drained, and that its reboot would stop no VM without the operator's consent.
 func (p *poll) isEmpty(ctx context.Context) step.Result {
 	if result := isDrained(p.state, p.roll.Node); !result.IsDone() {
 		return result
@@ -66,7 +66,7 @@ func (p *poll) isEmpty(ctx context.Context) step.Result {
 		return step.WaitFor(err)
 	}
 	if p.stopsUnmovable() {
-		domains.Foreign = nil // the plan has said that they end
+		domains.Foreign = nil // the plan has said that they stop
 	}
 	return step.Unless(evacuation.DomainsText(p.state, p.roll.Node, domains))
 }

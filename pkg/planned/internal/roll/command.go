@@ -22,7 +22,7 @@ import (
 
 // Runner runs the command of a roll on this machine.
 type Runner struct {
-	runs       string // directory that a boot empties
+	runs       string // directory that is emptied at boot
 	log        string
 	rebootMark string
 	bootDir    string
@@ -69,8 +69,8 @@ func (m Runner) Run(ctx context.Context, name string, command []string, timeout 
 	return nil
 }
 
-// start starts the wrapper. With systemd it is a unit of its own, because the command may upgrade keepone, and must not have
-// the daemon's share of the processors.
+// start starts the wrapper. With systemd it runs in a separate unit, because the command may upgrade keepone, and must
+// not get the daemon's share of the CPU.
 func (m Runner) start(ctx context.Context, codeFile string, command []string, timeout time.Duration) error {
 	if err := os.MkdirAll(m.runs, 0o700); err != nil {
 		return fmt.Errorf("create its directory: %w", err)

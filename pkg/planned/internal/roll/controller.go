@@ -33,7 +33,7 @@ type Machine interface {
 	ShutDown(ctx context.Context, reboot bool) error
 }
 
-// Controller carries out rolls in one daemon.
+// Controller executes rolls in one daemon.
 type Controller struct {
 	*daemon.Daemon
 	Machine Machine

@@ -13,13 +13,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/evacuation"
 )
 
-// This file returns the drained node to a service that has no other node. The roll halts first, because a halt keeps the node
-// from beginning its command or its reboot.
+// This file returns the drained node to a service that has no other node. The roll halts first, because a halt prevents
+// the node from beginning its command or its reboot.
 
 // neededAfter is how long a service must lack a node. It races the first reports of nodes that boot at the same time.
 const neededAfter = 15 * time.Second
 
-// needWatch is since when this leader has seen that a service needs the node.
+// needWatch records since when this leader has seen that a service needs the node.
 type needWatch struct {
 	service core.ServiceName // empty: none does
 	since   core.Time
@@ -34,7 +34,8 @@ func (p *poll) isNodeNeeded() bool {
 	return service != "" && p.now.Sub(p.need.since) >= neededAfter
 }
 
-// strandedService returns a service that is down, and that only the roll's drain keeps from a node. It returns "" if there is none.
+// strandedService returns a service that is down only because the roll has drained a node. It returns "" if there is
+// none.
 func (p *poll) strandedService() core.ServiceName {
 	r := p.roll
 	if !r.Drain || r.GivesBack || !p.state.Nodes[r.Node].Standby {

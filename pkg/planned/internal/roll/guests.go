@@ -15,8 +15,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// This file carries out --unmovable stop. The VMs that can't migrate are shut down last, after the drain, so that they are
-// down for as short a time as possible.
+// This file implements --unmovable stop. The VMs that can't migrate are shut down last, after the drain, to keep their
+// downtime as short as possible.
 
 func (p *poll) stopsUnmovable() bool { return p.roll.Unmovable == planned.UnmovableStop }
 
@@ -164,7 +164,8 @@ func (p *poll) startGuests(ctx context.Context) step.Result {
 	return step.Done()
 }
 
-// switchGuests sends one round of requests for the recorded VMs. It returns those that are not known to be as requested.
+// switchGuests sends one round of requests for the recorded VMs. It returns those that are not known to be in the
+// requested state.
 func (p *poll) switchGuests(ctx context.Context, action string) (map[core.ServiceName][]int, error) {
 	table := planned.RollTable.Name
 	basis := opennebula.RowVersion{Table: table, Key: planned.Key, Version: p.state.Rows(table)[planned.Key].Version}

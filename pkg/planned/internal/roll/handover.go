@@ -48,6 +48,6 @@ func (p *poll) withStoppedVMs(service core.ServiceName) opennebula.Stopped {
 	row.ByOpenNebula = opennebula.SortedSet(slices.Concat(row.ByOpenNebula, vms))
 	row.Turn = turn
 	row.Since = p.now
-	row.Until = p.now.Add(restartTimeout) // a guest may still obey its shutdown
+	row.Until = p.now.Add(restartTimeout) // a guest may still act on its shutdown request
 	return row
 }

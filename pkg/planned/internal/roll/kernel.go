@@ -30,7 +30,7 @@ func hasNewKernel(bootDir string, since time.Time) bool {
 	return false
 }
 
-// bootTime returns when the init of this machine has started, by the present wall clock.
+// bootTime returns when the init process of this machine started, by the current wall clock.
 func bootTime() (time.Time, error) {
 	const tick = time.Second / 100 // unit of start times in /proc
 	first, err := release.ProcessOf(1)

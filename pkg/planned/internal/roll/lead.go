@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/planned/internal/step"
 )
 
-// poll is one look at the roll. It changes roll and event, which are then committed together.
+// poll is one evaluation of the roll. It changes roll and event, which are then committed together.
 type poll struct {
 	*Controller
 	state *core.State // from which roll was read
@@ -30,7 +30,7 @@ func (c *Controller) newPoll(state *core.State) *poll {
 
 func (p *poll) actor() string { return "the roll of " + event.Person(p.roll.By) }
 
-// boot returns the present boot of the node whose turn it is.
+// boot returns the current boot of the node whose turn it is.
 func (p *poll) boot() core.BootID { return p.state.Nodes[p.roll.Node].BootID }
 
 // hasRebooted reports whether the node has booted since the step began.
@@ -69,7 +69,7 @@ func (c *Controller) lead(ctx context.Context, state *core.State) {
 	}
 }
 
-// runStep polls the present step, and goes on to the next one or halts the roll.
+// runStep polls the current step, and advances to the next one or halts the roll.
 func (p *poll) runStep(ctx context.Context) {
 	if _, isMember := p.state.Nodes[p.roll.Node]; !isMember {
 		p.halt(string(p.roll.Node) + " is not a member any more")
@@ -92,7 +92,7 @@ func (p *poll) runStep(ctx context.Context) {
 	case step.Finished:
 		p.finishStep()
 	case step.Paused:
-		// A roll that went on by itself after days would surprise everybody.
+		// A roll that continued automatically after days would surprise everybody.
 		p.waitUntil(p.roll.PausedSince, p.roll.WaitLimit, result)
 	case step.Waiting:
 		p.waitUntil(p.roll.Since, spec.timeout(p.roll), result)
@@ -113,7 +113,7 @@ func (p *poll) trackPause(result step.Result) {
 	}
 }
 
-// waitUntil notes what the step waits for, or halts the roll after a timeout.
+// waitUntil records what the step waits for, or halts the roll after a timeout.
 func (p *poll) waitUntil(since core.Time, timeout time.Duration, result step.Result) {
 	result.Reason = core.Truncate(result.Reason, 2*daemon.MaxReason) // it may quote a message of OpenNebula
 	if p.now.Sub(since) <= timeout {
@@ -150,7 +150,7 @@ func (p *poll) beginStep(name planned.Step) {
 	p.roll.Result = nil
 }
 
-// finishNode goes on to the next node, or completes the roll.
+// finishNode advances to the next node, or completes the roll.
 func (p *poll) finishNode() {
 	r := &p.roll
 	r.Done = append(r.Done, r.Node)

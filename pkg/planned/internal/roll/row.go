@@ -48,8 +48,8 @@ func fieldsOf(object string) map[string]json.RawMessage {
 	return fields
 }
 
-// commit stores a roll unless it is unchanged, and reports whether the row now has this value. It fails if the row has
-// changed since state, and the next poll then starts from the new one.
+// commit stores a roll unless it is unchanged, and reports whether the row now contains this value. It fails if the row
+// has changed since state, and the next poll then starts from the new row.
 func (c *Controller) commit(ctx context.Context, state *core.State, r planned.Roll, event core.Event) bool {
 	command, err := rowCommand(state, r, event.Reason)
 	isUnchanged := command.Value == state.Rows(planned.RollTable.Name)[planned.Key].Value // each event comes with a change

@@ -17,7 +17,7 @@ type stepSpec struct {
 	name    planned.Step
 	timeout func(planned.Roll) time.Duration
 	run     func(*poll, context.Context) step.Result
-	// applies is called when the step before has finished. Nil: always.
+	// applies is called when the previous step has finished. If it is nil, the step always applies.
 	applies func(*poll) bool
 }
 
@@ -61,7 +61,7 @@ func (p *poll) nextStep() planned.Step {
 }
 
 const (
-	// hiccup is how long something may be worse than before when a node is to leave.
+	// hiccup is how long a condition may be worse than before the roll when a node is about to leave.
 	hiccup = time.Minute
 	// resultSlack is how long a node may take to report a command that has reached its timeout.
 	resultSlack = time.Minute

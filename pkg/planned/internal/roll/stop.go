@@ -26,8 +26,8 @@ func (c *Controller) stopRoll(ctx context.Context, caller requests.Caller, _ str
 	})
 }
 
-// windUp undoes the evacuation of a stopped roll, starts the VMs that it has shut down, and ends it. A node on which something
-// has begun stays drained, because no step has checked it since.
+// windUp undoes the evacuation of a stopped roll, starts the VMs that it has shut down, and finishes the roll. A node
+// on which the command or the reboot has begun stays drained, because no step has checked it since.
 func (p *poll) windUp(ctx context.Context) {
 	r := &p.roll
 	r.Touched = isTouched(*r)
@@ -93,7 +93,7 @@ func (p *poll) restartGuests(ctx context.Context) (step.Result, time.Duration) {
 // restartTimeout is how long a stopped roll tries to start VMs. It races a guest's shutdown that has just begun.
 const restartTimeout = 10 * time.Minute
 
-// stoppedText says how the roll has ended, and what is left to the operator.
+// stoppedText describes the result of the roll, and what is left for the operator to do.
 func (p *poll) stoppedText(undone, started step.Result) string {
 	r := p.roll
 	text := fmt.Sprintf("the roll was stopped by %s after %d of %d nodes", r.Stopping, len(r.Done), r.NodeCount())

@@ -31,7 +31,7 @@ func (c *Controller) takeTurn(ctx context.Context, state *core.State) {
 	} else if p.roll.Step == planned.StepReboot && !p.isEmpty(ctx).IsDone() {
 		return // keeponed was restarted after it had set Begun, and the node may have been used since
 	}
-	// This follows in the same poll, because a stop may end the roll before the next one.
+	// This follows in the same poll, because a stop may cancel the roll before the next one.
 	result := p.carryOut(ctx)
 	if result != nil {
 		c.report(ctx, p.roll, result)
@@ -62,8 +62,8 @@ func (p *poll) carryOut(ctx context.Context) *planned.Result {
 // runName identifies one run of the command on a node.
 func runName(r planned.Roll) string { return fmt.Sprintf("%s-%d", r.ID, r.Try) }
 
-// report commits the result of what this node has begun, unless the roll has gone on. If that fails, the next poll gets
-// the result again.
+// report commits the result of what this node has begun, unless the roll has advanced. If that fails, the next poll
+// gets the result again.
 func (c *Controller) report(ctx context.Context, begun planned.Roll, result *planned.Result) {
 	state := c.Cluster.State()
 	r := planned.CurrentRoll(&state)

@@ -16,7 +16,8 @@ const (
 	Waiting Outcome = iota
 	// Finished means that the next step may begin.
 	Finished
-	// Paused means that the step waits for something that it can't hasten, such as an operator. Its timeout does not run.
+	// Paused means that the step waits for something outside its control, such as an operator. Its timeout does not
+	// run.
 	Paused
 	// Recorded means that the step has written into the plan what it is about to change. It makes that change in the next
 	// poll, after the commit, so that another leader can undo it.

@@ -14,8 +14,8 @@ import (
 // reloginInterval races the HOSTSYNC of a primary upsmon, and the logout of the other nodes.
 const reloginInterval = 2 * time.Second
 
-// HoldLogins keeps this node logged in at its UPSes while it depends on their batteries, until ctx is done. A
-// primary upsmon waits for such clients, up to its HOSTSYNC, before it cuts the power.
+// HoldLogins keeps this node logged in to its UPSes while it depends on their batteries, until ctx is done. A primary
+// upsmon waits for such clients, up to its HOSTSYNC, before it cuts the power.
 func (c *Checker) HoldLogins(ctx context.Context) {
 	for ctx.Err() == nil {
 		state := c.Cluster.State()
@@ -42,7 +42,7 @@ func (c *Checker) awaitOtherLogins(ctx context.Context, held []core.UPSSpec) {
 	}
 }
 
-// loginsOf returns the UPSes at which a node must be logged in. A node that has mains from another UPS stays on,
+// loginsOf returns the UPSes to which a node must be logged in. A node that has mains power from another UPS stays on,
 // so its login would only keep upsmon waiting until the battery is empty.
 func loginsOf(state *core.State, node core.NodeName) []core.UPSSpec {
 	if state.Spec.Power == nil {

@@ -1,5 +1,6 @@
-// Package upscheck checks on mains what an orderly stop needs from the UPSes, and keeps a node logged in at upsd
-// during an outage. Every node does both. The results travel in the node's report, and nothing is committed.
+// Package upscheck checks, while there is mains power, that the UPSes provide what a shutdown needs. It also keeps a
+// node logged in to upsd during an outage. Every node does both. The results are sent in the node's report, and nothing
+// is committed.
 package upscheck
 
 import (
