@@ -131,7 +131,7 @@ func reset(ctx context.Context, c *console.Console) error {
 	if err := runDaemonCommand(ctx, c, "reset"); err != nil {
 		return err
 	}
-	c.Printf(`Done: %[1]s is not a member of a cluster. To join one:
+	c.Printf(`Done: %[1]s is not in a cluster. To join one:
   1. keepone node add %[1]s              on a member. It prints a token
   2. keepone join --server ADDRESS       here, with the address of a member
   3. `+install.StartCommand+`

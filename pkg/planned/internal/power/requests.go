@@ -47,7 +47,7 @@ func checkPowerOff(state *core.State, ask planned.PowerOff) error {
 	}
 	obstacle := cmp.Or(daemon.Obstacle(state), daemon.NotRunning(state))
 	if ask.Drill && obstacle != "" {
-		return fmt.Errorf("can't start a drill now: %s", obstacle)
+		return fmt.Errorf("can't run a drill now: %s", obstacle)
 	}
 	return nil
 }
