@@ -29,7 +29,7 @@ func runForDrivers(ctx context.Context, records driver.Records, args []string, i
 	}
 	pid, err := strconv.Atoi(args[1])
 	if err != nil || pid <= 0 {
-		return fmt.Errorf("%w: %q is no process ID", errUsage, args[1])
+		return fmt.Errorf("%w: %q is not a process ID", errUsage, args[1])
 	}
 	d := driver.Driver{Name: driver.Name(args[2:]), PID: pid, Input: in, Records: records, Limits: driver.DefaultLimits}
 	if args[0] == "watch-driver" {

@@ -113,7 +113,7 @@ func parse(args []string, in io.Reader) (hostsocket.Request, error) {
 	case (request.Action == hostsocket.Fence || request.Action == hostsocket.State) && len(args) == 1:
 		host, err := hostsocket.HostName([]byte(args[0]))
 		if err != nil {
-			return request, fmt.Errorf("%w: %q is no host name", errUsage, args[0])
+			return request, fmt.Errorf("%w: %q is not a host name", errUsage, args[0])
 		}
 		request.Host = host
 		return request, nil

@@ -188,7 +188,7 @@ func (w Wait) advice(h LostHost) []string {
 	case ForOperator:
 	}
 	// A start by hand can be the very thing that destroys a disk, so this advises none.
-	return []string{fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` has details. "+
+	return []string{fmt.Sprintf("`keepone opennebula reconcile %s` says what to check before the VM is started, and `onevm show %d` shows details. "+
 		"If it is to stay off, set KEEPONE_RESTART = no in its template", h.Service, w.VMs[0])}
 }
 

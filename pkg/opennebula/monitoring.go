@@ -36,7 +36,7 @@ const UnmonitoredMeans = "VMs may not start there, and one that stops there is n
 
 // MonitoringAdvice says how to find out why OpenNebula does not monitor a host.
 func MonitoringAdvice(host string) string {
-	return fmt.Sprintf("in the container, `onehost show %s` and /var/log/one/monitor.log have the error. After the repair, `onehost forceupdate %[1]s` restarts the monitoring", host)
+	return fmt.Sprintf("in the container, `onehost show %s` and /var/log/one/monitor.log show the error. After the repair, `onehost forceupdate %[1]s` restarts the monitoring", host)
 }
 
 func (u Unmonitored) addProblem(service string, list *report.Problems) {

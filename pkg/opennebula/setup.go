@@ -75,7 +75,7 @@ func SetupText(w io.Writer, r SetupChecks, style terminal.Style) error {
 		}
 	}
 	if r.Bad == 0 {
-		p.Line("\n%s", terminal.Green.Paint("OpenNebula can have its hosts fenced."))
+		p.Line("\n%s", terminal.Green.Paint("keepone can fence OpenNebula's hosts."))
 	} else {
 		p.Line("\n%s", terminal.Red.Paint(fmt.Sprintf("%d of %d checks failed.", r.Bad, len(r.Checks))))
 	}

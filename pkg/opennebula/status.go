@@ -60,7 +60,7 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 			list.Report(report.RankNotice, report.Finding{
 				Kind: "restart", Subject: report.AboutService(name),
 				Title: report.Fact("OpenNebula can't ask keepone to fence a lost host, because an older version of keepone has started the container"),
-				Steps: []string{"when its users can spare it: `keepone service restart " + svc.Name + "`"},
+				Steps: []string{"when a short outage is acceptable: `keepone service restart " + svc.Name + "`"},
 			})
 		}
 	}
@@ -77,7 +77,7 @@ func DriverFault(failed []string) string {
 func driverProblem(service core.ServiceName, failed []string) report.Finding {
 	return report.Finding{
 		Kind: report.KindDriver, Subject: report.AboutService(service),
-		Title: report.Fact("a driver of OpenNebula can't start, so what needs it is not carried out"),
+		Title: report.Fact("a driver of OpenNebula can't start, so operations that need it are not carried out"),
 		Cause: andMore(failed[0], len(failed)),
 		Steps: []string{DriverAdvice},
 	}
@@ -87,8 +87,8 @@ func failedUnitProblem(svc report.Service, units []string) report.Finding {
 	return report.Finding{
 		Kind: "unit", Subject: report.AboutService(svc.Name),
 		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), plural(len(units), "has", "have")),
-		Effect: "At the start limit keepone stops the container and tries again",
-		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log have the cause", svc.Holder, units[0])},
+		Effect: "When the start times out, keepone stops the container and tries again",
+		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},
 	}
 }
 

@@ -46,7 +46,7 @@ func TestRepairsInStatus(t *testing.T) {
 // read. The status shows each as a problem.
 func TestOwnOfReleasedVersions(t *testing.T) {
 	for member, want := range map[string]string{
-		`"Drivers":{"front":["one_tm hangs in its start","another"]}`: "what needs it is not carried out: one_tm hangs in its start (and 1 more)",
+		`"Drivers":{"front":["one_tm hangs in its start","another"]}`: "operations that need it are not carried out: one_tm hangs in its start (and 1 more)",
 		`"Unconnected":["front"]`:                                     "an older version of keepone has started the container",
 		`"Repairs":{"front":{"Count":1,"First":"host n1"}}`:           "something to repair in OpenNebula: host n1",
 	} {

@@ -128,7 +128,7 @@ func stoppedProblems(snapshot op.Snapshot, list *report.Problems) {
 		case count == 0:
 		case stopped.Due == 0:
 			f.Title = report.Fact("keepone has shut down %d %s", count, plural(count, "VM", "VMs"))
-			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` has details"}
+			f.Steps = []string{"keepone starts them again when the power is back. `keepone power status` shows details"}
 			list.Report(report.RankNotice, f)
 		case state.Services[service].Stopped:
 			f.Title = report.Fact("%d %s that keepone has shut down can't start, because the front-end is stopped", count, plural(count, "VM", "VMs"))

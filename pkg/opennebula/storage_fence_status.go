@@ -61,7 +61,7 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 			f.Cause = h.Failure
 			f.Steps = []string{
 				"if an old VM or libvirt hangs there, reboot " + h.Name,
-				"If a permission is missing, run the script that `keepone ceph setup` prints. keepone then releases it by itself",
+				"If a permission is missing, run the script that `keepone ceph setup` prints. keepone then releases it automatically",
 			}
 			list.Report(report.RankAtRisk, f)
 		}

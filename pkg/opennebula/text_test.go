@@ -22,7 +22,7 @@ func written(t *testing.T, write func(io.Writer) error) string {
 func TestFailedSetupChecksAreCountedAndComeLast(t *testing.T) {
 	hook, socket := op.Check{What: "hook", Text: "missing"}, op.Check{What: "socket", OK: true, Text: "responds"}
 	for want, checks := range map[string][]op.Check{
-		"ok socket: responds OpenNebula can have its hosts fenced.":   {socket},
+		"ok socket: responds keepone can fence OpenNebula's hosts.":   {socket},
 		"ok socket: responds BAD hook: missing 1 of 2 checks failed.": {hook, socket},
 	} {
 		result := NewSetupChecks("one", SetupDone{Node: "n1", Checks: checks})

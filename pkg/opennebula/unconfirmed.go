@@ -86,7 +86,7 @@ func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 		}
 		list.Report(report.RankAtRisk, report.Finding{
 			Kind: KindRollbackNotDone, Subject: report.AboutService(name),
-			Title: report.Fact("a %s was begun and not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
+			Title: report.Fact("a %s was started but not completed, so keepone restarts no VMs of lost hosts", service.TurnedBack.Cause),
 			Steps: []string{fmt.Sprintf("run `keepone switchover %s`. keepone then compares the VMs with the hosts", name)},
 		})
 	}

@@ -74,7 +74,7 @@ func (f *FrontEnd) checkScript(have files) op.Check {
 	case have.script.Kind == oned.KindNone:
 		check.Text = script + " is missing. Run " + f.again()
 	default:
-		check.Text = script + " is not keepone's. An upgrade of OpenNebula replaces it. Run " + f.again() + ", which keeps the present one as a backup"
+		check.Text = script + " is not keepone's. An upgrade of OpenNebula replaces it. Run " + f.again() + ", which keeps the current one as a backup"
 	}
 	return check
 }
@@ -83,7 +83,7 @@ func (f *FrontEnd) checkHook(hooks []oned.Hook) op.Check {
 	check := op.Check{What: "hook"}
 	hooks = slices.DeleteFunc(slices.Clone(hooks), func(h oned.Hook) bool { return !runsHostError(h) })
 	if len(hooks) == 0 {
-		check.Text = "no hook of OpenNebula runs ft/host_error.rb for a host in state ERROR. Run " + f.again()
+		check.Text = "no OpenNebula hook runs ft/host_error.rb for a host in state ERROR. Run " + f.again()
 		return check
 	}
 	hook := hooks[0]
@@ -111,10 +111,10 @@ func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
 	switch {
 	case have.socket.Kind != oned.KindSocket:
 		check.Text = fmt.Sprintf("the container has no %s, because it was started by an older version of keepone. "+
-			"Restart it when its users can spare it: `keepone service restart %s`", socket, f.Service)
+			"Restart it when a short outage is acceptable: `keepone service restart %s`", socket, f.Service)
 		return check
 	case have.program.Kind != oned.KindFile:
-		check.OK, check.Text = true, socket+" is there"
+		check.OK, check.Text = true, socket+" exists"
 		return check
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -122,13 +122,13 @@ func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
 	code, output, err := f.Files.Exec(ctx, have.hooksDir.User, []string{program, "list"}, nil)
 	switch {
 	case ctx.Err() != nil:
-		check.Text = fmt.Sprintf("`%s list` in the container got no answer from keepone for %s", program, askTimeout)
+		check.Text = fmt.Sprintf("`%s list` in the container got no response from keepone within %s", program, askTimeout)
 	case err != nil:
 		check.Text = fmt.Sprintf("`%s list` does not run in the container: %v", program, err)
 	case code != 0:
-		check.Text = fmt.Sprintf("`%s list` in the container ended with %d: %s", program, code, xmlrpc.Excerpt(output))
+		check.Text = fmt.Sprintf("`%s list` in the container exited with code %d: %s", program, code, xmlrpc.Excerpt(output))
 	default:
-		check.OK, check.Text = true, "the container can ask keepone"
+		check.OK, check.Text = true, "the container can reach keepone"
 	}
 	return check
 }
@@ -157,7 +157,7 @@ func checkHosts(hosts []oned.Host, m Machines) []op.Check {
 	for _, host := range m.Spec.Hosts {
 		if known[host.Name] == "" {
 			checks = append(checks, op.Check{What: "host " + string(host.Name), Text: fmt.Sprintf(
-				"the cluster document has [[host]] %s, but OpenNebula has no host with this name. Set its host_name to the name in `onehost list`", host.Name)})
+				"the cluster document contains [[host]] %s, but OpenNebula has no host with this name. Set its host_name to the name in `onehost list`", host.Name)})
 		}
 	}
 	return checks
@@ -181,7 +181,7 @@ func canPowerOff(name core.NodeName, m Machines) (ok bool, text string) {
 	}
 	switch problem, tried := m.BMC(name); {
 	case !tried:
-		return true, "it is " + what + ". Its BMC has not been tried yet"
+		return true, "it is " + what + ". Its BMC has not been tested yet"
 	case problem != "":
 		return false, fmt.Sprintf("it is %s, whose BMC can't be used: %s. `keepone fence check` tests it again", what, strings.TrimSuffix(problem, "."))
 	}

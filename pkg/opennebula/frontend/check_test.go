@@ -39,8 +39,8 @@ func TestCheckFindsEachDefect(t *testing.T) {
 		"the script is not executable": {chmod(script, "644"), "script", false, "is not keepone's"},
 		"an unrelated hook":            {func(m *memoryCloud) { m.addHook("mail", "mail.sh") }, "hook", true, "restarts the VMs"},
 		"a second hook":                {func(m *memoryCloud) { m.addHook("mine", "ft/host_error.rb") }, "hook", false, "both run"},
-		"a socket without the program": {remove(program), "socket", true, "is there"},
-		"keepone does not respond":     {result("list", commandResult{hangs: true}), "socket", false, "got no answer from keepone"},
+		"a socket without the program": {remove(program), "socket", true, "keepone.sock exists"},
+		"keepone does not respond":     {result("list", commandResult{hangs: true}), "socket", false, "got no response from keepone"},
 		"the program can't start":      {result("list", commandResult{err: errBroken}), "socket", false, "does not run in the container"},
 		"the drivers can't be listed":  {result("drivers", commandResult{err: errBroken}), "drivers", false, errBroken.Error()},
 		"a drop-in is missing":         {remove(dropIn), "start", false, dropIn + " is missing or changed"},
@@ -79,8 +79,8 @@ func TestCheckOfPools(t *testing.T) {
 		says     string
 	}{
 		"readable":                {nil, nil, true, "can find the locks of lost VMs in vms"},
-		"Ceph does not respond":   {nil, errBroken, true, "can't look at the pools"},
-		"another Ceph cluster":    {nil, &worker.Failure{Code: worker.CodeUnknown, Message: "no such pool"}, true, "can't look at the pools"},
+		"Ceph does not respond":   {nil, errBroken, true, "can't check the pools"},
+		"another Ceph cluster":    {nil, &worker.Failure{Code: worker.CodeUnknown, Message: "no such pool"}, true, "can't check the pools"},
 		"a new pool":              {nil, noCapability, false, "Run `keepone opennebula setup one`"},
 		"the capability is wrong": {[]string{"vms"}, noCapability, false, "`keepone ceph setup` prints"},
 	} {

@@ -182,7 +182,7 @@ func TestDrainFollowsTheFrontEnd(t *testing.T) {
 				return errBroken
 			})
 		}, time.Hour, "", limit},
-		"it stays away":                  {away, 5 * limit, "one does not run now", limit + guestsEvery},
+		"it stays away":                  {away, 5 * limit, "one is not running", limit + guestsEvery},
 		"the caller stops waiting":       {away, time.Second, context.DeadlineExceeded.Error(), time.Second},
 		"it moves after the work":        {moves, time.Hour, "", limit},
 		"it moves, and the caller stops": {moves, time.Second, "was interrupted", 2 * time.Second},

@@ -137,7 +137,7 @@ func (s *Server) afterFailedFence(service core.ServiceName, machine core.NodeNam
 func (s *Server) machineOf(service core.ServiceName, host string) (core.NodeName, error) {
 	state := s.Cluster.State()
 	if g := state.Services[service].Grant; g == nil || g.Node != s.Node {
-		return "", api.Refuse("nothing was done, because %s is leaving %s: ask again when it runs on another node", service, s.Node)
+		return "", api.Refuse("nothing was done, because %s is leaving %s: try again when it runs on another node", service, s.Node)
 	}
 	machine, known := state.Spec.MachineOf(host)
 	if !known {
@@ -266,7 +266,7 @@ func (s *Server) hostState(ctx context.Context, state core.State, view core.View
 	case m.BMC.Failure != "":
 		out.Text = "it was fenced, and its BMC does not confirm now that it is off: it reports " + m.BMC.Failure
 	default:
-		out.Text = "it was fenced, and has been switched on since"
+		out.Text = "it was fenced, and has been powered on since"
 	}
 	switch {
 	case out.Outside:

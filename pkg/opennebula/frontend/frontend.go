@@ -152,7 +152,7 @@ func (f *FrontEnd) putScript(ctx context.Context, have files) (string, error) {
 		}
 	case oned.KindNone:
 	default:
-		return "", fmt.Errorf("%s is no regular file: replace it, then repeat the command", script)
+		return "", fmt.Errorf("%s is not a regular file: replace it, then repeat the command", script)
 	}
 	if err := f.Files.Put(ctx, have.hooksDir.User, script, mode, []byte(scriptText), keep); err != nil {
 		return "", fmt.Errorf("install %s: %w", script, err)
@@ -160,7 +160,7 @@ func (f *FrontEnd) putScript(ctx context.Context, have files) (string, error) {
 	if keep == "" {
 		return "Installed the script " + script + ".", nil
 	}
-	return "Installed the script " + script + ". The former one is " + keep + ".", nil
+	return "Installed the script " + script + ". The previous one is saved as " + keep + ".", nil
 }
 
 // installed reports whether the script is keepone's, and can be run.
@@ -231,7 +231,7 @@ func (f *FrontEnd) removeScript(ctx context.Context, have files) (string, error)
 	if err := f.Files.Move(ctx, have.hooksDir.User, backupPath(last), script); err != nil {
 		return "", fmt.Errorf("restore %s: %w", script, err)
 	}
-	text := "Restored the former script " + script + "."
+	text := "Restored the previous script " + script + "."
 	if last > 0 && have.backups[last-1].Kind == oned.KindFile {
 		text += " An older one is left: " + backupPath(last-1) + "."
 	}

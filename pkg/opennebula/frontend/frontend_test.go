@@ -181,7 +181,7 @@ func TestSetupAndRemove(t *testing.T) {
 	did, err := front.Setup(t.Context(), nil)
 	expect(t, did, err,
 		"Installed the program /usr/local/lib/keepone/keepone-host.",
-		"Installed the script /var/lib/one/remotes/hooks/ft/fence_host.sh. The former one is /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone.",
+		"Installed the script /var/lib/one/remotes/hooks/ft/fence_host.sh. The previous one is saved as /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone.",
 		"Created the hook keepone_host_error (3). It runs host_error.rb when OpenNebula has lost a host.",
 	)
 	if info, err := os.Stat(filepath.Join(f.root, script)); err != nil || info.Mode() != 0o750 || f.read(script) != scriptText || f.read(program) != answers {
@@ -203,11 +203,11 @@ func TestSetupAndRemove(t *testing.T) {
 	front.Program = []byte("newer")
 	did, err = front.Setup(t.Context(), nil)
 	expect(t, did, err, "Updated the program /usr/local/lib/keepone/keepone-host.",
-		"Installed the script /var/lib/one/remotes/hooks/ft/fence_host.sh. The former one is /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone-2.")
+		"Installed the script /var/lib/one/remotes/hooks/ft/fence_host.sh. The previous one is saved as /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone-2.")
 
 	did, err = front.Remove(t.Context())
 	expect(t, did, err, "Removed the hook keepone_host_error (3).",
-		"Restored the former script /var/lib/one/remotes/hooks/ft/fence_host.sh. An older one is left: /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone.",
+		"Restored the previous script /var/lib/one/remotes/hooks/ft/fence_host.sh. An older one is left: /var/lib/one/remotes/hooks/ft/fence_host.sh.before-keepone.",
 		"Removed the program /usr/local/lib/keepone/keepone-host.")
 	expect(t, f.files(), nil, script, backup, hookScript)
 	if f.read(script) != "exit 2" || f.read(backup) != "exit 1" || len(f.hooks) != 0 {
@@ -277,9 +277,9 @@ func TestHookArguments(t *testing.T) {
 		"$TEMPLATE -p 5 -mf":               "",
 		"$TEMPLATE -r":                     "its mode must be -m",
 		"$TEMPLATE -m -d":                  "its mode must be -m",
-		"$TEMPLATE -m -u":                  "-u switches fencing off",
-		"$TEMPLATE -um":                    "-u switches fencing off",
-		"$TEMPLATE --migrate --no-fencing": "-u switches fencing off",
+		"$TEMPLATE -m -u":                  "-u disables fencing",
+		"$TEMPLATE -um":                    "-u disables fencing",
+		"$TEMPLATE --migrate --no-fencing": "-u disables fencing",
 		"$TEMPLATE -p 2":                   "its mode must be -m",
 		"$TEMPLATE":                        "its mode must be -m",
 		"-m":                               "must begin with $TEMPLATE",
@@ -363,7 +363,7 @@ func TestCheck(t *testing.T) {
 
 	f.write(program, refuses, 0o755)
 	refused, err := front.Check(t.Context(), m)
-	if err != nil || refused[3].OK || !strings.Contains(refused[3].Text, "ended with 1: not allowed") {
+	if err != nil || refused[3].OK || !strings.Contains(refused[3].Text, "exited with code 1: not allowed") {
 		t.Errorf("%+v, %v", refused[3], err)
 	}
 }

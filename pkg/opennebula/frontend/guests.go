@@ -126,7 +126,7 @@ func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebu
 	}
 	frontEnds := s.runningFrontEnds()
 	if len(frontEnds) == 0 {
-		return opennebula.GuestsMoved{}, api.Refuse("no service with an opennebula probe runs now, so keepone can't have the virtual machines migrated. Without --guests they stay")
+		return opennebula.GuestsMoved{}, api.Refuse("no service with an opennebula probe runs now, so keepone can't migrate the virtual machines. Without --guests, they stay on the node")
 	}
 	var all opennebula.GuestsMoved
 	for service := range frontEnds {
@@ -148,7 +148,7 @@ func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order gues
 	progress := requests.NewProgress(ctx, send)
 	for began := clock.Now(ctx); ; {
 		holder := s.runningFrontEnds()[order.Service]
-		err := error(api.Refuse("%s does not run now: see `keepone status`", order.Service))
+		err := error(api.Refuse("%s is not running: see `keepone status`", order.Service))
 		var moved opennebula.GuestsMoved
 		if holder == "" {
 			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))

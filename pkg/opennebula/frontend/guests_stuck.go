@@ -114,7 +114,7 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 	case g.moving:
 		since, seen := e.migrating[g.ID]
 		if seen && clock.Since(ctx, since) > stuckGuests {
-			return "its migration has not ended. `keepone opennebula reconcile` shows whether it was interrupted"
+			return "its migration has not finished. `keepone opennebula reconcile` shows whether it was interrupted"
 		}
 		return ""
 	}
@@ -134,5 +134,5 @@ func (e *evacuation) whyStuck(ctx context.Context, g guest) string {
 	case g.LCM != oned.LCMRunning:
 		return "OpenNebula does not migrate a VM in state " + state
 	}
-	return fmt.Sprintf("OpenNebula's scheduler has not moved it for %s. `onevm show %d` has its last message", terminal.Duration(stalled.Seconds()), g.ID)
+	return fmt.Sprintf("OpenNebula's scheduler has not moved it for %s. `onevm show %d` shows the scheduler's last message", terminal.Duration(stalled.Seconds()), g.ID)
 }

@@ -84,7 +84,7 @@ func TestReasonsOfVMsThatDoNotRun(t *testing.T) {
 			t.Errorf("after a minute: %+v", left)
 		}
 		left = drainFor(t, s, stuckGuests)
-		if !strings.HasPrefix(left[0].Reason, "its migration has not ended") {
+		if !strings.HasPrefix(left[0].Reason, "its migration has not finished") {
 			t.Errorf("a migration that hangs: %+v", left[0])
 		}
 		cloud.vms[0].state = oned.StateDone

@@ -124,7 +124,7 @@ func (r *repair) conclude(ctx context.Context) error {
 	}
 	r.server.AddEvent(ctx, core.AddEvent{
 		EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
-		Reason: "every virtual machine that runs is where OpenNebula has it: its hosts are enabled again",
+		Reason: "every running virtual machine is on the host that OpenNebula lists: its hosts are enabled again",
 	})
 	return nil
 }
@@ -151,7 +151,7 @@ func (r *repair) restVMs(ctx context.Context) error {
 		}
 		r.server.AddEvent(ctx, core.AddEvent{
 			EventKind: core.EventRepair, Service: r.service, Node: r.server.Node,
-			Reason: fmt.Sprintf("onevm %s %d: VM %s waited for a host in the state of the volume, and may have run since", action, vm.ID, vm.Name),
+			Reason: fmt.Sprintf("onevm %s %d: VM %s was waiting for a host according to the older data on the volume, and may have run since", action, vm.ID, vm.Name),
 		})
 	}
 	return nil

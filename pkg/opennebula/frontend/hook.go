@@ -86,7 +86,7 @@ func hookFaults(h oned.Hook) []string {
 		faults = append(faults, "ARGUMENTS_STDIN must be yes")
 	}
 	if seconds, _ := strconv.Atoi(h.Timeout); seconds > 0 && time.Duration(seconds)*time.Second < hookTakes {
-		faults = append(faults, "TIMEOUT = "+h.Timeout+" can end it before the host is fenced")
+		faults = append(faults, "TIMEOUT = "+h.Timeout+" can stop the hook before the host is fenced")
 	}
 	words := strings.Fields(h.Arguments)
 	if len(words) == 0 || words[0] != "$TEMPLATE" {
@@ -97,7 +97,7 @@ func hookFaults(h oned.Hook) []string {
 		faults = append(faults, "its mode must be -m, which restarts VMs elsewhere with their disks")
 	}
 	if given["u"] {
-		faults = append(faults, "-u switches fencing off, and VMs can run twice")
+		faults = append(faults, "-u disables fencing, so VMs can run twice")
 	}
 	return faults
 }

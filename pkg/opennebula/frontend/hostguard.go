@@ -214,7 +214,7 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 // checkReportedOff returns an error if a host runs although its device reports off. Otherwise the fence reads the
 // device again, and only commits the proof.
 func (s *Server) checkReportedOff(ctx context.Context, host core.HostSpec, login *loginAttempt) error {
-	const wrongDevice = "%s is not fenced, because it runs: %s. Its BMC or fence device reports off, so it is that of another machine. Correct it in the cluster document"
+	const wrongDevice = "%s is not fenced, because it runs: %s. Its BMC or fence device reports off, so that device belongs to another machine. Correct it in the cluster document"
 	hearer := s.hearerOf(ctx, host.Name)
 	if hearer != "" { // that node may only have received one heartbeat more than this one
 		if err := clock.Pause(ctx, s.Cluster.State().Spec.Timing.OfHosts().Suspect); err != nil {

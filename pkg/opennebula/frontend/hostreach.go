@@ -91,7 +91,7 @@ func (s *Server) checkNodeLost(ctx context.Context, service core.ServiceName, no
 	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader answers the request without a power-off
 		return s.checkNetwork(ctx, service, node)
 	}
-	return s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), "Only keepone is silent: there run `systemctl start keepone-guard keeponed`")
+	return s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), "Only keepone is silent: run `systemctl start keepone-guard keeponed` there")
 }
 
 // checkLost returns an error if a machine may be well although OpenNebula has lost it. A node, or a host with a
@@ -129,12 +129,12 @@ func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machin
 			first, watched = heard, clock.Now(ctx)
 		case heard.After(first):
 			return api.Refuse("%s is not fenced, because it runs: OpenNebula receives its monitoring data. OpenNebula corrects the state of the host within 10 minutes. "+
-				"If it does not, `onehost show` has the error", machine)
+				"If it does not, `onehost show` shows the error", machine)
 		case clock.Since(ctx, watched) >= watch && clock.Since(ctx, heard) >= min(hostSilence, f.Settle):
 			return nil
 		}
 		if clock.Pause(ctx, watch/8) != nil {
-			return fmt.Errorf("%s is not fenced: time limit reached: %w", machine, ctx.Err())
+			return fmt.Errorf("%s is not fenced: timed out: %w", machine, ctx.Err())
 		}
 	}
 }

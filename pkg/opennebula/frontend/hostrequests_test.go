@@ -49,7 +49,7 @@ func TestFenceResponse(t *testing.T) {
 
 // TestStateResponse: a proof counts only while nothing contradicts it, and the response says why it does not.
 func TestStateResponse(t *testing.T) {
-	const switchedOn = "it was fenced, and has been switched on since"
+	const switchedOn = "it was fenced, and has been powered on since"
 	const unconfirmed = "it was fenced, and its BMC does not confirm now that it is off: it reports nothing (injected failure)"
 	for name, c := range map[string]struct {
 		host       string

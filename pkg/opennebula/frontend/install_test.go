@@ -53,7 +53,7 @@ func TestRemovalStopsAtAFailure(t *testing.T) {
 // TestRepeatedSetup: it repairs what has changed since the last setup, and nothing else.
 func TestRepeatedSetup(t *testing.T) {
 	const installedScript = "Installed the script " + script + "."
-	const noted = "Noted the pools of OpenNebula's datastores and the port of its monitoring."
+	const noted = "Recorded the pools of OpenNebula's datastores and its monitoring port."
 	monitorConf := func(code int, err error) func(*memoryCloud) {
 		return func(m *memoryCloud) {
 			m.results["monitor port"] = commandResult{code: code, output: "NETWORK = [ PORT = 4200 ]", err: err}
@@ -86,7 +86,7 @@ func TestRepeatedSetup(t *testing.T) {
 			change: func(m *memoryCloud) { m.files[script] = m.files[backup] }, did: installedScript,
 		},
 		"the script is a link": {
-			change: func(m *memoryCloud) { m.files[script] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "is no regular file",
+			change: func(m *memoryCloud) { m.files[script] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "is not a regular file",
 		},
 		"the hooks' directory is a link": {
 			change: func(m *memoryCloud) { m.files[hooksDir] = oned.File{Kind: oned.KindOther, Mode: "0"} }, fails: "install OpenNebula",
@@ -137,7 +137,7 @@ func TestSetupEnablesRestarts(t *testing.T) {
 			m.cluster.changeSpec(func(spec *core.ServiceSpec) { spec.Guests.ByHook = c.byHook })
 			watchSteps(m.Server, m.cloud).fail(c.failing)
 			done, err := m.setUp(t, opennebula.SetupRequest{})
-			announced := slices.Contains(done.Did, "Switched on the restart of the VMs of lost hosts.")
+			announced := slices.Contains(done.Did, "Enabled the restart of the VMs of lost hosts.")
 			if announced != c.announced || (err != nil) != (c.failing != "") {
 				t.Fatalf("did %q, %v", done.Did, err)
 			}
@@ -175,8 +175,8 @@ func TestRemoval(t *testing.T) {
 		m.files[backup] = oned.File{Kind: oned.KindOther, Mode: "0"}
 		steps := watchSteps(m.Server, m.cloud)
 		done, err := m.setUp(t, opennebula.SetupRequest{Remove: true})
-		expect(t, done.Did, err, "Switched off the restart of the VMs of lost hosts.", "Removed the hook keepone_host_error (0).",
-			"Restored the former script "+script+".", "Removed the fast start.", "Removed the program "+program+".")
+		expect(t, done.Did, err, "Disabled the restart of the VMs of lost hosts.", "Removed the hook keepone_host_error (0).",
+			"Restored the previous script "+script+".", "Removed the fast start.", "Removed the program "+program+".")
 		if len(done.Checks) > 0 || steps.take("reload") != 1 {
 			t.Errorf("systemd has not reloaded its units, or there are checks: %+v", done.Checks)
 		}
@@ -206,7 +206,7 @@ func TestRemovalNamesDisabledHosts(t *testing.T) {
 			putRow(t, m.Server, opennebula.Losses, opennebula.LossKey("one", node), loss)
 		}
 		done := must(m.setUp(t, opennebula.SetupRequest{Remove: true}))
-		want := "Switched off the restart of the VMs of lost hosts. n1 may be disabled in OpenNebula: when it is back, run `onehost enable`."
+		want := "Disabled the restart of the VMs of lost hosts. n1 may be disabled in OpenNebula: when it is back, run `onehost enable`."
 		if done.Did[0] != want {
 			t.Errorf("did %q", done.Did[0])
 		}
@@ -224,7 +224,7 @@ func TestSetupAndCheckAreRefused(t *testing.T) {
 		says   string
 	}{
 		"the service has moved":  {func(m *memoryCloud) { m.cluster.moveTo("n3") }, "has just moved away from n2"},
-		"the service is stopped": {func(m *memoryCloud) { m.cluster.stopService() }, "runs on no node"},
+		"the service is stopped": {func(m *memoryCloud) { m.cluster.stopService() }, "is not running: run `keepone service start"},
 		"the probe has no user": {
 			func(m *memoryCloud) { m.cluster.Has.Spec.Services[0].Probes[0].User = "" }, "no probe of kind opennebula",
 		},

@@ -195,7 +195,7 @@ func unanswered(service core.ServiceName, err error) error {
 	if errors.Is(err, oned.ErrLogin) {
 		return frontEndError(service, err, nil)
 	}
-	return fmt.Errorf("OpenNebula has not answered: %w", err)
+	return fmt.Errorf("OpenNebula has not responded: %w", err)
 }
 
 func (r *repair) unanswered(err error) error { return unanswered(r.service, err) }

@@ -111,7 +111,7 @@ func (s *Server) logLook(ctx context.Context, service core.ServiceName, f lookFa
 		f.since = now
 	case !f.logged && now.Sub(f.since) >= reconcile.Settle:
 		f.logged = true
-		s.Log.Warn("can't see whether OpenNebula has something to repair", "service", string(service), "err", err)
+		s.Log.Warn("can't check whether OpenNebula needs a repair", "service", string(service), "err", err)
 	}
 	return f
 }

@@ -167,7 +167,7 @@ func (s *Server) forecast(ctx context.Context, c requests.Caller, ask opennebula
 		if _, on := opennebula.Restarts(&state, name); !on || !isRequested {
 			continue
 		}
-		one, err := opennebula.Forecast{}, fmt.Errorf("%s does not run", name)
+		one, err := opennebula.Forecast{}, fmt.Errorf("%s is not running", name)
 		if holder := holders[name]; holder != "" {
 			one, err = requests.Ask[opennebula.Forecast](ctx, s.Server, c, holder, workForecast, opennebula.ForecastRequest{Node: ask.Node, Service: name}, func(string) {})
 		}

@@ -65,9 +65,9 @@ func describeSetup(old opennebula.Setup, had bool, setup opennebula.Setup, servi
 	var did []string
 	switch {
 	case !had:
-		did = append(did, "Switched on the restart of the VMs of lost hosts.")
+		did = append(did, "Enabled the restart of the VMs of lost hosts.")
 	case !slices.Equal(old.Pools, setup.Pools) || old.MonitorPort != setup.MonitorPort:
-		did = append(did, "Noted the pools of OpenNebula's datastores and the port of its monitoring.")
+		did = append(did, "Recorded the pools of OpenNebula's datastores and its monitoring port.")
 	}
 	usesFence := func(s opennebula.Setup) bool { return s.StorageFence && len(s.Pools) > 0 }
 	isAllowed := service != nil && !service.Guests.NoStorageFence
@@ -83,7 +83,7 @@ func (s *Server) endRestarts(ctx context.Context, f *FrontEnd) (string, error) {
 	if _, has := opennebula.Setups.Get(&state, string(f.Service)); !has {
 		return "", nil
 	}
-	did := "Switched off the restart of the VMs of lost hosts."
+	did := "Disabled the restart of the VMs of lost hosts."
 	if err := s.CommitChange(ctx, func(s *core.State) (core.Command, error) { return opennebula.Setups.Remove(s, string(f.Service)), nil }); err != nil {
 		return "", err
 	}
@@ -155,10 +155,10 @@ func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, se
 		return op.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
 	case !errors.As(err, &failure) || failure.Code != worker.CodeNoCap:
 		// The datastores may be in another Ceph cluster, which is no fault of the setup.
-		return op.Check{What: "pools", OK: true, Text: "keepone can't look at the pools of the datastores: " + err.Error() + slow}, false
+		return op.Check{What: "pools", OK: true, Text: "keepone can't check the pools of the datastores: " + err.Error() + slow}, false
 	case !slices.Equal(pools, setup.Pools):
 		return op.Check{What: "pools", Text: err.Error() + slow + ". Run " + f.again()}, true
 	default:
-		return op.Check{What: "pools", Text: err.Error() + slow + ". `keepone ceph setup` prints the command that adds the right"}, true
+		return op.Check{What: "pools", Text: err.Error() + slow + ". `keepone ceph setup` prints the command that adds the permission"}, true
 	}
 }

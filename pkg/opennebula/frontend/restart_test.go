@@ -115,7 +115,7 @@ func TestForecastOfEachFrontEnd(t *testing.T) {
 		"all front-ends":     {want: "one:"},
 		"this front-end":     {service: "one", want: "one:"},
 		"another service":    {service: "other"},
-		"it is stopped":      {stopped: true, want: "one:one does not run"},
+		"it is stopped":      {stopped: true, want: "one:one is not running"},
 		"there is no client": {failing: "client", want: "one:" + errBroken.Error()},
 	} {
 		inBubble(t, name, func(t *testing.T) {

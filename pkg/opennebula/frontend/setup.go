@@ -64,7 +64,7 @@ func (s *Server) frontEndHolder(service core.ServiceName) (core.NodeName, error)
 		return "", err
 	}
 	if holder == "" {
-		return "", api.Refuse("service %q runs on no node: `keepone service start %[1]s` first", service)
+		return "", api.Refuse("service %q is not running: run `keepone service start %[1]s` first", service)
 	}
 	return holder, nil
 }
@@ -89,7 +89,7 @@ func (s *Server) checkFrontEnd(ctx context.Context, c requests.Caller, ask openn
 
 func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebula.SetupRequest, _ func(string)) (opennebula.SetupDone, error) {
 	if !s.settingUp.TryLock() {
-		return opennebula.SetupDone{}, api.Refuse("%s is setting up a front-end already: repeat the command when that has ended", s.Node)
+		return opennebula.SetupDone{}, api.Refuse("%s is already setting up a front-end: repeat the command when that has finished", s.Node)
 	}
 	defer s.settingUp.Unlock()
 	ctx, cancel := clock.WithTimeout(ctx, frontEndTimeout)

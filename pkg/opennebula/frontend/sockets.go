@@ -47,7 +47,7 @@ func (h *hostSockets) run(ctx context.Context) {
 				continue
 			}
 			if err := h.listen(name); err != nil {
-				h.log.Warn("the front-end can't ask to fence hosts", "service", string(name), "err", err)
+				h.log.Warn("the front-end can't request host fencing", "service", string(name), "err", err)
 				wait = hostSocketAgain
 			}
 		}

@@ -164,7 +164,7 @@ func TestFailuresOfTheHostSocketAreLogged(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(hosts), 0o700), os.WriteFile(hosts, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if log := serveSockets(t, dir, core.PhaseRunning, func(*hostSockets) {}); log.count("can't ask to fence hosts") != 2 {
+	if log := serveSockets(t, dir, core.PhaseRunning, func(*hostSockets) {}); log.count("can't request host fencing") != 2 {
 		t.Error("a socket that can't be opened is not tried again with a warning")
 	}
 	dir = shortDir(t)

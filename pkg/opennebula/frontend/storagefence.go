@@ -164,7 +164,7 @@ func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeNa
 	node, isNode := leader.Nodes[machine]
 	switch {
 	case state.IsHeard(leader, machine), isNode && node.Silent+silenceSlack < after:
-		return signOfLife("it was heard a moment ago")
+		return signOfLife("it sent a heartbeat a moment ago")
 	case node.SignsOfLife.Corosync:
 		return signOfLife("corosync counts it as a member")
 	}

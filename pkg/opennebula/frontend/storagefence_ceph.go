@@ -114,7 +114,7 @@ func runCephHelper[Done any](ctx context.Context, helpers worker.Helpers, name s
 	defer helper.Kill()
 	done, err := helper.Next(ctx, func(Done) worker.Outcome { return worker.Outcome{Done: true} })
 	if errors.Is(err, worker.ErrInterrupted) {
-		return done, errors.New("no answer from Ceph in time")
+		return done, errors.New("timed out waiting for Ceph")
 	}
 	return done, err
 }

@@ -24,7 +24,7 @@ const switchTimeout = 10 * time.Second
 func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
 	holder := s.runningFrontEnds()[ask.Service]
 	if holder == "" {
-		return nil, api.Refuse("%s does not run", ask.Service)
+		return nil, api.Refuse("%s is not running", ask.Service)
 	}
 	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchGuests, ask, func(string) {})
 }
@@ -62,7 +62,7 @@ func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.
 func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, action string) {
 	for _, id := range vms {
 		if err := client.Act(ctx, id, action); err != nil && ctx.Err() == nil {
-			s.Log.Warn("switch a virtual machine", "vm", id, "action", action, "err", err)
+			s.Log.Warn("start or shut down a virtual machine", "vm", id, "action", action, "err", err)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 		unconfirmed = earlier.Value
 	}
 	if unconfirmed.AndAbove && len(unconfirmed.VMs) == 0 {
-		return nil, api.Refuse("the hosts have not been asked which VMs they run since the rollback or restore of %s", service)
+		return nil, api.Refuse("the hosts have not been queried for their running VMs since the rollback or restore of %s", service)
 	}
 	return slices.DeleteFunc(vms, unconfirmed.Has), nil
 }

@@ -97,7 +97,7 @@ func (r *startRound) ruleOutCopies(ctx context.Context, vm int, hosts []oned.Hos
 				r.nameOf(vm), possible.Host, err)
 		}
 		if domains.Has(vm) {
-			return api.Refuse("VM %s is not started, because it runs on %s since a migration that OpenNebula takes for failed. "+
+			return api.Refuse("VM %s is not started, because it runs on %s since a migration that OpenNebula considers failed. "+
 				"Never start it in OpenNebula: run `virsh shutdown one-%d` on %[2]s first", r.nameOf(vm), possible.Host, vm)
 		}
 	}

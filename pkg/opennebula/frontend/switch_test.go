@@ -103,7 +103,7 @@ func TestUnknownVMsAreNotReportedAsSwitched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, _ := newCloud(t, "")
 		cluster.stopService()
-		if _, err := startGuests(t, s); !errorContains(err, "one does not run") {
+		if _, err := startGuests(t, s); !errorContains(err, "one is not running") {
 			t.Errorf("without the front-end: %v", err)
 		}
 	})

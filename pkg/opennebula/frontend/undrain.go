@@ -44,7 +44,7 @@ func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.No
 		case api.IsRefused(err):
 			text = err.Error()
 		default:
-			text = cmp.Or(waitsFor, fmt.Sprintf("%s has not answered: if `onehost list` shows %s as disabled or offline, repeat `keepone undrain %[2]s`", service, node))
+			text = cmp.Or(waitsFor, fmt.Sprintf("%s has not responded: if `onehost list` shows %s as disabled or offline, repeat `keepone undrain %[2]s`", service, node))
 		}
 		done = done && err == nil
 		if text != "" {

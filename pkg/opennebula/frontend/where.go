@@ -185,7 +185,7 @@ func (s *Server) login(ctx context.Context, service core.ServiceName, host, scri
 func (r *repair) checkNames() error {
 	for _, name := range r.checked {
 		if !slices.ContainsFunc(r.compared.Places, func(p reconcile.Place) bool { return p.Name == name }) && len(r.compared.Places) > 0 {
-			return api.Refuse("%q is neither a host of OpenNebula nor in the cluster document: use the name that the finding has", core.Truncate(name, maxHostName))
+			return api.Refuse("%q is neither a host of OpenNebula nor in the cluster document: use the name that the finding shows", core.Truncate(name, maxHostName))
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ const (
 )
 
 // ErrNoSocket means that the container was started without the socket's directory.
-var ErrNoSocket = errors.New("this container has no " + Inside + ", because an older version of keepone has started it. Run on a node, when the users can spare the front-end: `keepone service restart SERVICE`")
+var ErrNoSocket = errors.New("this container has no " + Inside + ", because an older version of keepone has started it. Run on a node, when a short outage of the front-end is acceptable: `keepone service restart SERVICE`")
 
 // Ask sends a request to the socket in dir and returns the last line of the response. It passes the progress to
 // say. While keeponed does not respond, it tries again.
@@ -45,12 +45,12 @@ func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, 
 			heard = time.Now()
 		}
 		if time.Since(heard)+pause > away {
-			return Answer{}, fmt.Errorf("keeponed does not answer: it is down on the node of this service, or the cluster document has no opennebula probe for the service: %w", err)
+			return Answer{}, fmt.Errorf("keeponed does not respond: it is down on the node of this service, or the cluster document has no opennebula probe for the service: %w", err)
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return Answer{}, fmt.Errorf("no answer of keeponed: %w: %w", context.Cause(ctx), err)
+			return Answer{}, fmt.Errorf("no response from keeponed: %w: %w", context.Cause(ctx), err)
 		}
 	}
 }
@@ -74,11 +74,11 @@ func tryRequest(ctx context.Context, path string, r Request, say func(string)) (
 	for in := bufio.NewReader(conn); ; {
 		line, err := in.ReadBytes('\n')
 		if err != nil {
-			return Answer{}, true, fmt.Errorf("read answer: %w", err)
+			return Answer{}, true, fmt.Errorf("read response: %w", err)
 		}
 		var a Answer
 		if err := json.Unmarshal(line, &a); err != nil {
-			return Answer{}, true, fmt.Errorf("read answer: %w", err)
+			return Answer{}, true, fmt.Errorf("read response: %w", err)
 		}
 		if a.Last {
 			return a, true, nil

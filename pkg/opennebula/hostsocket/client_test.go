@@ -60,7 +60,7 @@ func TestAskGivesUpWithoutADaemon(t *testing.T) {
 		began := time.Now()
 		_, err := Ask(t.Context(), dir, Request{Action: List}, silently)
 		took := time.Since(began)
-		if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "keeponed does not answer") || took < away-maxRetry || took > away {
+		if !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "keeponed does not respond") || took < away-maxRetry || took > away {
 			t.Errorf("%v after %s", err, took)
 		}
 	})
@@ -83,8 +83,8 @@ func TestAskWaitsForABusyDaemon(t *testing.T) {
 // TestBrokenAttemptIsAnError: it must never count as a response, and the error names the step that has failed.
 func TestBrokenAttemptIsAnError(t *testing.T) {
 	for name, c := range map[string]struct{ host, response, says string }{
-		"a line that is not JSON":     {"n3", "fenced\n" + done, "read answer: invalid character"},
-		"the last line is incomplete": {"n3", strings.TrimSpace(done), "read answer: EOF"},
+		"a line that is not JSON":     {"n3", "fenced\n" + done, "read response: invalid character"},
+		"the last line is incomplete": {"n3", strings.TrimSpace(done), "read response: EOF"},
 		"the request is not read":     {strings.Repeat("n", 4<<20), done, "write unix"},
 	} {
 		a, _, err := tryRequest(t.Context(), Path(scripted(t, c.response)), Request{Action: Fence, Host: c.host}, silently)

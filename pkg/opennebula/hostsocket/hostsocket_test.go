@@ -96,7 +96,7 @@ func TestOnlyTheContainerAsks(t *testing.T) {
 		o.Handler = fake{func(context.Context, string) Answer { asked++; return Answer{OK: true} }}
 	})
 	a, err := Ask(t.Context(), dir, Request{Action: Fence, Host: "n3"}, silently)
-	if err != nil || a.OK || asked > 0 || !strings.Contains(a.Text, "is not one of the service's container") {
+	if err != nil || a.OK || asked > 0 || !strings.Contains(a.Text, "does not belong to the service's container") {
 		t.Errorf("%+v, %v, asked %d times", a, err, asked)
 	}
 }

@@ -65,10 +65,10 @@ type Server struct {
 // MakeDir makes the directory of a socket. It must exist when the container starts.
 func MakeDir(dir string) error {
 	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
-		return fmt.Errorf("make directory of host socket: %w", err)
+		return fmt.Errorf("create directory of host socket: %w", err)
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
-		return fmt.Errorf("make directory of host socket: %w", err)
+		return fmt.Errorf("create directory of host socket: %w", err)
 	}
 	return os.Chmod(dir, 0o755) //nolint:gosec // every user of the container may ask for states
 }
@@ -207,7 +207,7 @@ func (s *Server) admit(conn *net.UnixConn) (peer *unix.Ucred, why string) {
 	case err != nil:
 		return nil, fmt.Sprintf("process %d can't be checked: %v", peer.Pid, err)
 	case !inside:
-		return nil, fmt.Sprintf("process %d is not one of the service's container", peer.Pid)
+		return nil, fmt.Sprintf("process %d does not belong to the service's container", peer.Pid)
 	}
 	return peer, ""
 }
@@ -218,7 +218,7 @@ func (s *Server) mayFence(peer *unix.Ucred) string {
 	case err != nil:
 		return fmt.Sprintf("the user of process %d can't be checked: %v", peer.Pid, err)
 	case !admin:
-		return "only root and oneadmin may have a host fenced"
+		return "only root and oneadmin are permitted to fence a host"
 	}
 	return ""
 }
@@ -266,7 +266,7 @@ func isHostName(text string) bool {
 func (s *Server) write(conn *net.UnixConn, a Answer) {
 	line, err := json.Marshal(a)
 	if err != nil {
-		s.Log.Warn("encode answer about hosts", "err", err)
+		s.Log.Warn("encode response about hosts", "err", err)
 		return
 	}
 	_ = conn.SetWriteDeadline(time.Now().Add(writeTimeout))

@@ -35,8 +35,8 @@ func TestFailedCheckRefuses(t *testing.T) {
 
 func TestListenNamesWhatHasFailed(t *testing.T) {
 	for name, c := range map[string]struct{ dir, obstacle, says string }{
-		"the parent is a file":         {"file/hosts", "file", "make directory of host socket"},
-		"the name is too long":         {strings.Repeat("n", 300), "", "make directory of host socket"},
+		"the parent is a file":         {"file/hosts", "file", "create directory of host socket"},
+		"the name is too long":         {strings.Repeat("n", 300), "", "create directory of host socket"},
 		"the path is too long":         {strings.Repeat("n", 120), "", "listen for hosts: listen"},
 		"the temporary name is in use": {"hosts", "hosts/.new/file", "listen for hosts: remove"},
 		"the socket's name is in use":  {"hosts", "hosts/" + SocketFile + "/file", "listen for hosts: rename"},

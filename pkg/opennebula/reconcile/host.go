@@ -135,9 +135,9 @@ func (h host) findings() []Finding {
 	case h.silent && !h.f.othersAnswer(h.ID):
 		return h.operator(alone+". Check that network. Fence the host only if it works", "onehost list")
 	case h.silent && h.State == oned.HostDisabled:
-		return h.operator("it does not answer, and is disabled in OpenNebula. If nobody works on it, fence it. Then its VMs can start on other hosts", OrderFence.command(0, h))
+		return h.operator("it does not respond, and is disabled in OpenNebula. If nobody works on it, fence it. Then its VMs can start on other hosts", OrderFence.command(0, h))
 	case h.silent:
-		return h.order(OrderFence, "it does not answer, and is not proven off. Its VMs can start on other hosts after a fence")
+		return h.order(OrderFence, "it does not respond, and is not proven off. Its VMs can start on other hosts after a fence")
 	}
 	if h.heardLately() && h.f.settled(h.f.Started) {
 		return h.operator("its monitoring data arrives, so it runs. OpenNebula corrects its state within 10 minutes. If it does not, see its error", fmt.Sprintf("onehost show %d", h.ID))

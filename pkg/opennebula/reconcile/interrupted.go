@@ -70,7 +70,7 @@ func (c vmCase) operationOfEarlierBoot() []Finding {
 		return nil
 	}
 	return ifAbsent(c.operator("its host has rebooted and does not run it, so the operation can't finish. "+
-		"If it is in this state for long, end the operation, and then start it with `onevm resume`", orders[c.state.HostUp]))
+		"If it stays in this state for long, finish the operation, and then start it with `onevm resume`", orders[c.state.HostUp]))
 }
 
 // interrupted is for an operation that has lost its driver.
@@ -96,7 +96,7 @@ func (c vmCase) interrupted() []Finding {
 		return c.operator("it was being started from its saved memory. If it has certainly not run since, use `onevm recover --retry`. "+
 			"If it may have run, that would damage its disks: use --success, and `onevm resume` when OpenNebula shows POWEROFF", OrderShow)
 	}
-	return c.operator("the operation was interrupted. `onevm show` has its progress", OrderRetry)
+	return c.operator("the operation was interrupted. `onevm show` shows its progress", OrderRetry)
 }
 
 func (c vmCase) repeatStart() []Finding {
@@ -129,15 +129,15 @@ func (c vmCase) failed() []Finding {
 	case c.state.Name == "PROLOG_MIGRATE_POWEROFF_FAILURE":
 		return c.movedWhileOff()
 	case c.state.Name == "PROLOG_FAILURE" && c.ordered(OrderRecreate).After(retried):
-		return c.order(OrderRetry, "what its first deployment had left was in the way, and is removed now")
+		return c.order(OrderRetry, "leftovers of its first deployment were in the way, and have been removed")
 	case c.state.Name == "BOOT_UNDEPLOY_FAILURE" && c.ordered(OrderFailure).After(retried):
 		return c.order(OrderRetry, "its start was interrupted by the restart of the front-end. This is the second step")
 	case began.IsZero():
 		return nil
 	case retried.After(began):
-		return c.operator("keepone has repeated the operation, and it failed. `onevm show` has the reason", OrderRetry)
+		return c.operator("keepone has repeated the operation, and it failed. `onevm show` shows the reason", OrderRetry)
 	case c.host.wasLostDuring(began) && !c.details.Needs.NoRestart:
-		return c.operator("the operation failed when its host was lost, and the host is back. `onevm show` has the error", c.orderToRepeat())
+		return c.operator("the operation failed when its host was lost, and the host is back. `onevm show` shows the error", c.orderToRepeat())
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func TestLeaveToRestart(t *testing.T) {
 		"it has advice": {
 			lcmBootFailure,
 			opennebula.Loss{Down: booted, Remaining: opennebula.Remaining{VMs: []int{12}, Waits: waits(opennebula.ForOperator)}},
-			together(), "operator onevm recover --retry 12: the operation failed when its host was lost, and the host is back. `onevm show` has the error, in the status",
+			together(), "operator onevm recover --retry 12: the operation failed when its host was lost, and the host is back. `onevm show` shows the error, in the status",
 		},
 		"it was being shut down":      {oned.LCMUnknown, opennebula.Loss{Down: booted, Left: []int{12}}, together(), ""},
 		"that was in an earlier loss": {oned.LCMUnknown, opennebula.Loss{Down: booted - 1, Left: []int{12}}, together(), own},

@@ -93,7 +93,7 @@ func (c vmCase) endOnLostHost() []Finding {
 	case strings.HasPrefix(c.state.Name, "PROLOG"):
 		return c.operator("its files were being moved to "+here+", which is off. Power that host on first. "+c.howToFinishMove(), OrderShow)
 	case c.state.Phase == vmstate.ShuttingDown, c.state.Phase == vmstate.Deleting:
-		return c.operator("its host is off, so the operation can't finish. Files of it may be left there", OrderSuccess)
+		return c.operator("its host is off, so the operation can't finish. Some of its files may be left there", OrderSuccess)
 	}
 	return c.operator("the operation needs "+here+", which is off. Power that host on first", OrderRetry)
 }
@@ -107,7 +107,7 @@ func (c vmCase) offOnLostHost() []Finding {
 	case c.obstacle() != "":
 		return c.operator("it ran until its host was lost, and "+c.obstacle()+". Power that host on, then start the VM", OrderResume)
 	case c.vm.Resched:
-		return c.wait("it ran until its host was lost. OpenNebula's scheduler is to move it")
+		return c.wait("it ran until its host was lost. OpenNebula's scheduler is expected to move it")
 	}
 	return c.orderUnlessElsewhere(OrderResched, "it ran until its host was lost. OpenNebula moves it to another host, and then it can start")
 }
@@ -125,7 +125,7 @@ func (c vmCase) offSinceMove() []Finding {
 	case c.ordered(OrderResched).After(before.Run):
 		return c.order(OrderResume, "it ran until its earlier host, "+h.Name+", was lost")
 	case before.RunEnd.Sub(h.downSince) < hookTime && c.host.f.Wall.Sub(before.RunEnd) < doubtTime:
-		return c.operator("it was off when it was moved from "+h.Name+", which was lost. It ended with that host, or its guest shut down before. "+
+		return c.operator("it was off when it was moved from "+h.Name+", which was lost. It stopped when that host failed, or its guest had shut down earlier. "+
 			"Start it if it is meant to run", OrderResume)
 	}
 	return nil
@@ -149,9 +149,9 @@ func (c vmCase) toMove() []Finding {
 		}
 	}
 	if c.host.f.Wall.Sub(began) < longestMove {
-		return c.wait("OpenNebula's scheduler is to move it. After a migration that has failed or was interrupted, OpenNebula 7 waits for 5 minutes")
+		return c.wait("OpenNebula's scheduler is expected to move it. After a migration that has failed or was interrupted, OpenNebula 7 waits for 5 minutes")
 	}
 	why := cmp.Or(c.details.Message, "it never moves VMs with PCI devices, and with LIVE_RESCHEDS = 1 none with pinned CPUs")
-	return c.finding(opennebula.NeedsOperator, "OpenNebula's scheduler was to move it, and has not: "+why+". Choose a host that has what it needs",
+	return c.finding(opennebula.NeedsOperator, "OpenNebula's scheduler should have moved it, but has not: "+why+". Choose a host that has what it needs",
 		fmt.Sprintf("onevm migrate --enforce --poff-hard %d HOST", c.vm.ID))
 }

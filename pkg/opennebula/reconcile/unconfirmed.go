@@ -118,7 +118,7 @@ func (f Comparison) doubtOfHost(vm oned.VM) doubt {
 func (f Comparison) describe(d doubt) string {
 	switch d {
 	case notAsked:
-		return fmt.Sprintf("listed as active before %s, on a host that keepone could not ask since", f.turn())
+		return fmt.Sprintf("listed as active before %s, on a host that keepone could not query since", f.turn())
 	case diskMissing:
 		return fmt.Sprintf("running without a persistent disk that OpenNebula lists from before %s", f.turn())
 	default:

@@ -60,7 +60,7 @@ func together(changes ...func(*Comparison)) func(*Comparison) {
 }
 
 func TestConfirm(t *testing.T) {
-	const confirmed, notFound, unasked, detached = "", "not found running", "could not ask", "without a persistent disk"
+	const confirmed, notFound, unasked, detached = "", "not found running", "could not query", "without a persistent disk"
 	silent := func(f *Comparison) { f.Places[0].Failure = "no route" }
 	heard := func(ago time.Duration) func(*Comparison) {
 		return func(f *Comparison) { f.edit(func(d *oned.Details) { d.Heard = at(-ago) }) }

@@ -115,7 +115,7 @@ func (f Comparison) checked(one Finding) Finding {
 	switch {
 	case one.Order == "":
 	case isSilent && one.Order.Starts():
-		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("since a migration it may run on %s, which keepone can't ask: %s. "+
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("since a migration it may run on %s, which keepone can't query: %s. "+
 			"Use the command only if it does not run there", target.Name, target.Failure), one.Command)
 	case runs && one.Order != OrderFailure:
 		return one.blocked(opennebula.NeedsWait, "it runs there. OpenNebula corrects its state with the next report of the host", "")
@@ -125,9 +125,9 @@ func (f Comparison) checked(one Finding) Finding {
 	case f.TurnedBack.Pending() && len(f.Places) == 0:
 		return one.blocked(opennebula.NeedsWait, "keepone first compares which VMs run where", "")
 	case f.TurnedBack.Pending() && unknown >= 0:
-		return one.blocked(opennebula.NeedsWait, fmt.Sprintf("since %s it may run on %s, which keepone can't ask", f.turn(), f.Places[unknown].Name), "")
+		return one.blocked(opennebula.NeedsWait, fmt.Sprintf("since %s it may run on %s, which keepone can't query", f.turn(), f.Places[unknown].Name), "")
 	case one.makesDisks() && f.beganBefore(one):
-		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes its disks or makes them again", f.turn()), one.Command)
+		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It may have run since, and this command deletes or recreates its disks", f.turn()), one.Command)
 	case f.outdated(one):
 		return one.blocked(opennebula.NeedsOperator, fmt.Sprintf("OpenNebula knows it only from before %s. It runs on no host. If it was not shut down or deleted since, start it", f.turn()), one.Command)
 	}
@@ -213,9 +213,9 @@ func (f Comparison) misplaced() []Finding {
 			}}
 			switch {
 			case stranger && has:
-				one.Reason = fmt.Sprintf("it runs there, and OpenNebula has given its number to another VM, %s, which would use the same disks. Shut one of them down", vm.Name)
+				one.Reason = fmt.Sprintf("it runs there, and OpenNebula has given its ID to another VM, %s, which would use the same disks. Shut one of them down", vm.Name)
 			case stranger:
-				one.Reason = "it runs there, and OpenNebula does not know it. A new VM can get its number and its disks. Save what you need from it, then shut it down on that host"
+				one.Reason = "it runs there, and OpenNebula does not know it. A new VM can get its ID and its disks. Save what you need from it, then shut it down on that host"
 			case vm.HostID == place.HostID && isOn(vm), f.migratesFrom(vm, place):
 				continue
 			default:
@@ -277,8 +277,8 @@ func (f Comparison) unasked() []Finding {
 		}
 		all = append(all, Finding{HostID: place.HostID, Finding: opennebula.Finding{
 			Host: place.Name, VM: opennebula.NoVM, State: "not asked", Needs: opennebula.NeedsOperator,
-			Reason: fmt.Sprintf("since %s keepone has to know which VMs run there, and it can't ask: %s. Run `virsh list` there. "+
-				"If it has only VMs that OpenNebula shows on this host, or none, confirm that. Look on every host that the command names", f.turn(), place.Failure),
+			Reason: fmt.Sprintf("since %s keepone has to know which VMs run there, but can't query the host: %s. Run `virsh list` there. "+
+				"If it lists only VMs that OpenNebula shows on this host, or none, confirm that. Check every host that the command names", f.turn(), place.Failure),
 			Command: fmt.Sprintf("keepone opennebula reconcile %s --checked %s", f.Service, strings.Join(names, ",")),
 		}})
 	}

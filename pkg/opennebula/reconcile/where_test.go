@@ -62,7 +62,7 @@ func TestRunsElsewhere(t *testing.T) {
 		}, "command resume onevm resume 12: it ran until", true},
 		"another VM with its number": {func(f *Comparison) {
 			f.Places[1].VMs = []libvirt.VM{{ID: 12, Created: at(-11 * time.Minute)}}
-		}, stop + "it runs there, and OpenNebula has given its number to another VM, web", false},
+		}, stop + "it runs there, and OpenNebula has given its ID to another VM, web", false},
 		"waits for a host": {func(f *Comparison) {
 			f.VMs[0].State, f.VMs[0].HostID = oned.StatePending, -1
 			f.Places[2].VMs = []libvirt.VM{runs}
@@ -94,7 +94,7 @@ func TestFirstDeploymentOutdated(t *testing.T) {
 			d := f.add(host, oned.StateActive, oned.LCMProlog)
 			d.Placements[0].Start, d.Placements[0].Prolog, d.Placements[0].Run = at(-time.Hour), at(-time.Hour), time.Time{}
 			f.set(d)
-			if got := compared(f); !strings.HasPrefix(got, "operator  onevm recover "+command+" 12: ") || !strings.Contains(got, "deletes its disks") {
+			if got := compared(f); !strings.HasPrefix(got, "operator  onevm recover "+command+" 12: ") || !strings.Contains(got, "deletes or recreates its disks") {
 				t.Errorf("rolled back %s ago: %s", ago, got)
 			}
 		}
@@ -122,7 +122,7 @@ func TestMigrationOutdated(t *testing.T) {
 func TestCannotAsk(t *testing.T) {
 	f := rolledBack()
 	f.Places[1].Failure = "exit code 255"
-	if got := compared(f); !strings.Contains(got, "keepone opennebula reconcile one --checked kvm1") || !strings.Contains(got, "it can't ask: exit code 255") {
+	if got := compared(f); !strings.Contains(got, "keepone opennebula reconcile one --checked kvm1") || !strings.Contains(got, "can't query the host: exit code 255") {
 		t.Error(got)
 	}
 	f.Places[0].Checked, f.Places[2].Failure = true, "no route"

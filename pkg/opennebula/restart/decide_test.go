@@ -136,7 +136,7 @@ func TestLockOrRefusalStopsOnlyTheCommandsThatItAffects(t *testing.T) {
 
 func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
 	checkDecisions(t, map[string]decisionCase{
-		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, power.Silent)), waitFor(opennebula.ForHost, "n2 is neither heard nor proven off")},
+		"it is silent":            {"UNKNOWN", on(n2), given(withPower(n2, power.Silent)), waitFor(opennebula.ForHost, "n2 sends no heartbeats and is not proven off")},
 		"it was not queried":      {"UNKNOWN", on(n2), given(notQueried), decision{needsHosts: true}},
 		"it does not respond":     {"UNKNOWN", on(n2), given(withPower(n2, power.Up)), waitFor(opennebula.ForOperator, "libvirt on n2 does not respond")},
 		"an earlier host runs it": {"UNKNOWN", on(n3, n2), given(runningOn(n3)), waitFor(opennebula.ForOperator, "it runs on n3")},
@@ -148,7 +148,7 @@ func TestStartOnAHostThatIsUpNeedsItsResponse(t *testing.T) {
 func TestEarlierHostHasToBeRuledOut(t *testing.T) {
 	moves, retry := decision{moves: true, command: vmstate.Migrate}, decision{command: vmstate.Retry}
 	silent := withPower(n3, power.Silent)
-	unheard := waitFor(opennebula.ForOperator, "n3, which is neither heard nor proven off")
+	unheard := waitFor(opennebula.ForOperator, "n3, which sends no heartbeats and is not proven off")
 	checkDecisions(t, map[string]decisionCase{
 		"the target lacks it":           {"UNKNOWN", on(n1, n3, n1), given(failedMove), moves},
 		"the target is off":             {"UNKNOWN", on(n1, n3, n1), given(failedMove, withPower(n3, power.Off)), moves},

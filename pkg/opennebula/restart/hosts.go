@@ -288,7 +288,7 @@ func (s *inventory) whyUnfit(h *host) (obstacle, advice string) {
 	for _, vm := range s.VMs {
 		isListedElsewhere := vm.HostID != h.ID && vmstate.OfListed(vm).Phase != vmstate.Migrating
 		if h.Lost && h.domains.Has(vm.ID) && isListedElsewhere {
-			return fmt.Sprintf("VM %s runs on %s, and OpenNebula has it on %s", core.Truncate(vm.Name, maxReason), h.Name, cmp.Or(vm.Host, "no host")),
+			return fmt.Sprintf("VM %s runs on %s, but OpenNebula lists it on %s", core.Truncate(vm.Name, maxReason), h.Name, cmp.Or(vm.Host, "no host")),
 				fmt.Sprintf("Two copies destroy its disks. On %s run `virsh destroy one-%d`", h.Name, vm.ID)
 		}
 	}

@@ -117,7 +117,7 @@ func (s *inventory) isUndecidable(requirement string) bool {
 func migrationObstacle(id int, d oned.Details, host string) string {
 	switch {
 	case needsRepair(d):
-		return fmt.Sprintf("it is in the state %s. `onevm show %d` has the cause", vmstate.Of(d).Name, id)
+		return fmt.Sprintf("it is in the state %s. `onevm show %d` shows the cause", vmstate.Of(d).Name, id)
 	case d.Lock != oned.Unlocked:
 		return fmt.Sprintf("it is locked (%s). `onevm unlock %d` removes the lock", d.Lock, id)
 	case d.Needs.PCI:

@@ -209,7 +209,7 @@ func (c vmCase) afterDriver(d decision) decision {
 // restart is for a VM that is meant to run.
 func (c vmCase) restart() decision {
 	if other := c.unexpectedHost(); other != nil { // I3
-		return waitFor(opennebula.ForOperator, "it runs on %s, and OpenNebula has it on %s. Never start it in OpenNebula: shut it down there first", other.Name, c.own.Name)
+		return waitFor(opennebula.ForOperator, "it runs on %s, but OpenNebula lists it on %s. Never start it in OpenNebula: shut it down there first", other.Name, c.own.Name)
 	}
 	switch {
 	case c.own.isOff():
@@ -258,7 +258,7 @@ func (c vmCase) waitForOtherHosts() (decision, bool) {
 		case h.removed, h.isOff(), wasDownSince, c.hasConfirmedAbsence(h):
 			continue
 		case !h.isUp():
-			return waitFor(opennebula.ForOperator, "since a migration it may run on %s, which is neither heard nor proven off", h.Name), true
+			return waitFor(opennebula.ForOperator, "since a migration it may run on %s, which sends no heartbeats and is not proven off", h.Name), true
 		case !c.asked:
 			return decision{needsHosts: true}, true
 		case h.domains == nil:
@@ -395,7 +395,7 @@ func (c vmCase) onLiveHost() decision {
 }
 
 func (c vmCase) waitAfterFailedStarts() decision {
-	cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula names no reason")
+	cause := cmp.Or(c.details.Error, c.details.Message, "OpenNebula gives no reason")
 	return waitFor(opennebula.ForOperator, "it does not start on %s: %s", c.own.Name, core.Truncate(cause, maxReason))
 }
 

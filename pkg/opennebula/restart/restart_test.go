@@ -94,7 +94,7 @@ func TestTargetOfAFailedMigrationMustRespond(t *testing.T) {
 				w.wantReason("*1 waits for an operator. VM vm0: since a migration it may run on n3*")
 
 				w.change(time.Minute, func() { *w.hosts[n3] = worldHost{Offer: w.hosts[n3].Offer, live: core.LiveOnline} })
-				w.wantReason("*VM vm0: it runs on n3, and OpenNebula has it on n1*")
+				w.wantReason("*VM vm0: it runs on n3, but OpenNebula lists it on n1*")
 				w.change(time.Minute, func() { vm.runsOn = nil })
 				w.wantSent("block client of vm0; migrate vm0 to n2")
 			})
@@ -449,7 +449,7 @@ func TestTwoHostsWithTheNameOfOneNode(t *testing.T) {
 		w.addVM("RUNNING", 3)
 		w.loseN1(time.Minute)
 		w.wantSent("")
-		w.wantReason("*its name fits several hosts in OpenNebula: n1, n1.other.example. Set host_name*")
+		w.wantReason("*its name matches several hosts in OpenNebula: n1, n1.other.example. Set host_name*")
 		w.change(time.Minute, func() { w.boot(n1) })
 		if row := w.row(); row.IsUnfinished() {
 			t.Errorf("%+v", row)

@@ -190,7 +190,7 @@ func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObst
 
 // slowBoot returns why the VMs of a machine wait that was switched on after its proof, and what to do.
 func slowBoot(m power.Machine) (obstacle, advice string) {
-	obstacle = fmt.Sprintf("%s was off, has been switched on again, and has not booted yet", m.Name)
+	obstacle = fmt.Sprintf("%s was off, has been powered on again, and has not booted yet", m.Name)
 	if !m.IsNode {
 		return obstacle, "Wait. It gets five minutes to boot"
 	}

@@ -146,7 +146,7 @@ func TestStoppedVMOfASilentHostWaitsForItsFence(t *testing.T) {
 		w.start()
 		w.pass(20 * time.Second)
 		w.wantSent("resume vm1; fence n1")
-		w.wantStopped("[0]", "neither heard nor proven off")
+		w.wantStopped("[0]", "sends no heartbeats and is not proven off")
 	})
 }
 

@@ -295,7 +295,7 @@ func (c vmCase) waitForOwnHost() decision {
 	case machine.IsBeingReleased():
 		return waitFor(opennebula.ForHost, "%s is back, and is still cut off from Ceph", c.own.Name)
 	case !machine.IsCutOff():
-		return waitFor(opennebula.ForHost, "%s is neither heard nor proven off", c.own.Name)
+		return waitFor(opennebula.ForHost, "%s sends no heartbeats and is not proven off", c.own.Name)
 	case obstacle != "":
 		return waitFor(opennebula.ForHost, "%s", obstacle)
 	case !vmstate.WritesOnlyToCeph(c.details, c.own.Offer), slices.Contains(machine.Fence.Foreign, c.id):

@@ -68,7 +68,7 @@ func updateWithoutHost(s *inventory, l *loss) pace {
 	}
 	switch {
 	case len(vms) > 0 && l.machine.State != power.Up:
-		l.Obstacle = fmt.Sprintf("keepone starts no VM of %s, because its name fits several hosts in OpenNebula: %s",
+		l.Obstacle = fmt.Sprintf("keepone starts no VM of %s, because its name matches several hosts in OpenNebula: %s",
 			l.machine.Name, core.Truncate(strings.Join(candidates, ", "), maxReason))
 		l.Advice = "Set host_name for it in the cluster document"
 		return paceWatch

@@ -45,7 +45,7 @@ const (
 )
 
 // ErrNoRequest means that the process is not a driver that oned waits for.
-var ErrNoRequest = errors.New("standard input does not have oned's INIT")
+var ErrNoRequest = errors.New("standard input does not contain oned's INIT")
 
 // Driver is a driver that oned has just started.
 type Driver struct {
@@ -79,7 +79,7 @@ func (d Driver) Answer(ctx context.Context, oned io.Writer, watch func() error) 
 		return errors.Join(fmt.Errorf("start watcher: %w", err), d.Records.remove(d.Name))
 	}
 	if _, err := io.WriteString(oned, answer); err != nil {
-		return fmt.Errorf("answer oned: %w", err)
+		return fmt.Errorf("respond to oned: %w", err)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (d Driver) Watch(ctx context.Context) error {
 func (d Driver) unread() (int, error) {
 	n, err := unix.IoctlGetInt(int(d.Input.Fd()), unix.TIOCINQ) //nolint:gosec // a descriptor is small
 	if err != nil {
-		return 0, fmt.Errorf("look at standard input: %w", err)
+		return 0, fmt.Errorf("check standard input: %w", err)
 	}
 	return n, nil
 }

@@ -294,6 +294,6 @@ func (r *Reader) noteBoot(ctx context.Context, name core.NodeName, boot core.Boo
 		return opennebula.Guards.Put(s, string(name), opennebula.Guard{Boot: boot, Booted: r.Cluster.Now()})
 	})
 	if err != nil {
-		r.Log.Warn("store the boot of a host", "host", string(name), "err", err)
+		r.Log.Warn("store the boot ID of a host", "host", string(name), "err", err)
 	}
 }

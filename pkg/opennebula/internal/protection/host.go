@@ -112,7 +112,7 @@ func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.Fe
 	hasPDU := slices.Contains(loss.Fencing, opennebula.FenceByPDU)
 	isOutOfUse := h.State == oned.HostDisabled || h.State == oned.HostOffline
 	if hasPDU && isOutOfUse { // such a host is never powered off, and a PDU that responds rules out the storage fence
-		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not switch its outlets off after a pulled plug", loss.Name, h.State)
+		text := fmt.Sprintf("%s is %s in OpenNebula, so keepone would not power off its outlets after a pulled plug", loss.Name, h.State)
 		loss.ifUnplugged = because(opennebula.ReasonHostDisabled, text, "")
 		return
 	}
