@@ -34,7 +34,7 @@ const maxInput = 16 << 20 // XML of one host
 
 var (
 	errUsage     = errors.New("wrong usage")
-	errNotFenced = errors.New("not fenced") // the answer was printed
+	errNotFenced = errors.New("not fenced") // the response was printed
 )
 
 func main() {

@@ -1,18 +1,18 @@
-// Package opennebula has what keepone does for an OpenNebula in a service's container: it fences lost
-// hosts for it, restarts their virtual machines, repairs what a failure leaves in it, migrates its virtual
-// machines for a drain, and makes it start fast.
+// Package opennebula supports an OpenNebula front-end in a service's container. keepone fences the front-end's
+// lost hosts, restarts their virtual machines, repairs what a failure leaves in OpenNebula, migrates virtual
+// machines for a drain, and speeds up the front-end's start.
 //
-// This package has the requests, the texts and the part of a status. Below it:
+// This package contains the requests, the messages and the feature's part of the status. Its subpackages are:
 //
 //	frontend    the part in keeponed: setup, fences of hosts, repairs, drains
 //	restart     starts the virtual machines of a lost host on other hosts
 //	reconcile   decides what has to be repaired, and by which command; does no I/O
-//	hostsocket  the socket in the container, by which OpenNebula's hook asks for a fence
+//	hostsocket  the socket in the container, through which OpenNebula's hook requests a fence
 //	faststart   files for the container's systemd, and keepone-host's part in the start of a driver
 //
 // Package internal/protection predicts for each VM whether it would restart.
 //
 // No virtual machine may run twice. Nothing here starts or moves one unless its host is proven off or
-// has said that it does not run there. A change of that needs a test in reconcile or restart, and a
-// scenario host-* or guests-* in test/scenario. Whether a host may be powered off is decided in core.
+// has reported that the VM does not run there. A change to that rule needs a test in reconcile or restart,
+// and a scenario host-* or guests-* in test/scenario. Whether a host may be powered off is decided in core.
 package opennebula

@@ -14,11 +14,11 @@ import (
 
 // What State has about the restart of virtual machines. A front-end's next holder continues with it.
 var (
-	// Setups has a row for each service for which `keepone opennebula setup` has been run.
+	// Setups contains a row for each service for which `keepone opennebula setup` has been run.
 	Setups = table.Table[Setup]{Name: "opennebula-setups"}
-	// Guards has a row for each [[host]] on which `keepone host add` has installed keepone-guard.
+	// Guards contains a row for each [[host]] on which `keepone host add` has installed keepone-guard.
 	Guards = table.Table[Guard]{Name: "host-guards"}
-	// Losses has the newest loss of each machine, by LossKey.
+	// Losses contains the newest loss of each machine, by LossKey.
 	Losses = table.Table[Loss]{Name: "lost-hosts"}
 )
 
@@ -50,8 +50,8 @@ func Pools(s *core.State) []string {
 
 // Guard is what is known of the boots of a host with keepone-guard.
 type Guard struct {
-	Boot   core.BootID `json:",omitempty"` // the newest one that was heard
-	Booted core.Time   `json:",omitempty"` // when it was heard first. 0: it is the first one
+	Boot   core.BootID `json:",omitempty"` // from the newest heartbeat
+	Booted core.Time   `json:",omitempty"` // when a heartbeat first carried it. 0: it is the first one
 }
 
 // LossKey returns the key of a row in Losses.
@@ -73,14 +73,14 @@ type Loss struct {
 	Left    []int            `json:",omitempty"` // VMs that are not, whatever state they get
 	Running map[string][]int `json:",omitempty"` // VMs that run again, by their host in OpenNebula
 	Waits   []Wait           `json:",omitempty"` // of Pending, those that can't start now
-	// Names has the names of the first VMs that are down without being in a Wait.
+	// Names contains the names of the first VMs that are down without being in a Wait.
 	Names []string `json:",omitempty"`
 	// Migrating lists the VMs of Pending that may never have stopped: they were being migrated, or their host was only
 	// cut off from Ceph.
 	Migrating []int `json:",omitempty"`
 	// Unreachable lists the VMs of a machine that is silent again before it is back in use, and that can't be fenced.
 	Unreachable []int `json:",omitempty"`
-	// Remaining has the VMs that were still down when the machine was back in use.
+	// Remaining contains the VMs that were still down when the machine was back in use.
 	Remaining Remaining `json:",omitzero"`
 	// Return is how far a machine that has booted is back in use.
 	Return ReturnStep `json:",omitempty"`
@@ -90,7 +90,8 @@ type Loss struct {
 	NeedsConfirmation bool `json:",omitempty"`
 	// Uncut is why the locks of its clients were left in Ceph.
 	Uncut string `json:",omitempty"`
-	Told  Told   `json:",omitzero"`
+	// Told is the last report about the loss. The field name is part of the stored format.
+	Told LastReport `json:",omitzero"`
 }
 
 // Remaining lists VMs of a closed loss. keepone keeps trying to start them, and names them, until they run or are deleted.
@@ -110,12 +111,12 @@ const (
 	ReturnDone     ReturnStep = "done"
 )
 
-// LossTimes are the ends of the phases of a loss. 0: not reached.
+// LossTimes contains the times at which the phases of a loss finished. 0 means that a phase was not reached.
 type LossTimes struct {
 	Heard    core.Time // last heartbeat
-	Noticed  core.Time `json:",omitempty"` // its fence was ordered, or its BMC was read
+	Noticed  core.Time `json:",omitempty"` // its fence was requested, or its BMC was read
 	Proven   core.Time `json:",omitempty"`
-	Answered core.Time `json:",omitempty"` // OpenNebula did, after that
+	Answered core.Time `json:",omitempty"` // OpenNebula responded, after the proof
 	Ready    core.Time `json:",omitempty"` // for the first start
 	Ran      core.Time `json:",omitempty"` // the last VM so far
 }
@@ -135,8 +136,8 @@ func (t LossTimes) Phases() *core.Phases {
 	return &core.Phases{Detect: until(t.Noticed), Fence: until(t.Proven), Probe: until(t.Answered), Storage: until(t.Ready), Start: until(t.Ran)}
 }
 
-// Told is the last event about a loss.
-type Told struct {
+// LastReport records what the last event about a loss has reported, and when.
+type LastReport struct {
 	At            core.Time
 	Running, Down int
 	Obstacle      bool `json:",omitempty"`
@@ -150,7 +151,7 @@ type Wait struct {
 	Names  []string `json:"names"`  // of the first five
 }
 
-// WaitsFor is what ends a Wait.
+// WaitsFor is the condition that the VMs of a Wait are waiting for.
 type WaitsFor string
 
 // The values of WaitsFor.
@@ -198,7 +199,7 @@ func (w Wait) Text() string { return w.vms() + ": " + w.Reason }
 // vms names the VMs of the group.
 func (w Wait) vms() string { return nameVMs(w.Names, len(w.VMs)) }
 
-// nameVMs returns a text such as "VMs db, mail and 3 more".
+// nameVMs returns a string such as "VMs db, mail and 3 more".
 func nameVMs(names []string, count int) string {
 	if len(names) == 0 { // an older version has stored none
 		return fmt.Sprintf("%d %s", count, plural(count, "VM", "VMs"))

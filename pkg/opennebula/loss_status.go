@@ -47,7 +47,7 @@ type GuardedHost struct {
 	Silent float64 `json:"silentSeconds"` // since the last one
 }
 
-// SlowStart is how long after OpenNebula's first answer it is reported that VMs are still being started.
+// SlowStart is the time from OpenNebula's first response until the status reports that VMs are still being started.
 const SlowStart = time.Minute
 
 // shownFor is how long a status has a loss that is over.

@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// OwnUnmonitored has the front-ends that do not monitor all of their enabled hosts, as their holder reports it.
+// OwnUnmonitored lists the front-ends that do not monitor all of their enabled hosts, as reported by their holders.
 const OwnUnmonitored op.Field[map[core.ServiceName]Unmonitored] = "Unmonitored"
 
 // Unmonitored describes the enabled hosts that OpenNebula does not monitor, although keepone knows no reason for that.
@@ -34,7 +34,7 @@ func (u Unmonitored) Headline() string {
 // UnmonitoredMeans is the sentence that follows a headline.
 const UnmonitoredMeans = "VMs may not start there, and one that stops there is not noticed"
 
-// MonitoringAdvice says how to find out why OpenNebula does not monitor a host.
+// MonitoringAdvice returns advice on how to find out why OpenNebula does not monitor a host.
 func MonitoringAdvice(host string) string {
 	return fmt.Sprintf("in the container, `onehost show %s` and /var/log/one/monitor.log show the error. After the repair, `onehost forceupdate %[1]s` restarts the monitoring", host)
 }

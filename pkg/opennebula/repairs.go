@@ -15,15 +15,15 @@ import (
 // Reconciled.
 const MethodReconcile = "opennebula-reconcile"
 
-// Reconcile asks what OpenNebula has to repair after the loss of its front-end or of a host.
+// Reconcile requests a list of what needs repair in OpenNebula after the loss of its front-end or of a host.
 type Reconcile struct {
 	Service core.ServiceName
 	Apply   bool // run the commands
-	// Checked has hosts that keepone can't ask which VMs they run. An operator has looked there.
+	// Checked lists hosts that keepone can't query for their running VMs, and that an operator has checked.
 	Checked []string `json:",omitempty"`
 }
 
-// Reconciled has what was found, and with Apply the result of each command.
+// Reconciled contains the findings, and with Apply the result of each command.
 type Reconciled struct {
 	Findings []Finding
 }
@@ -45,7 +45,7 @@ type Finding struct {
 // NoVM is the VM of a finding about a host.
 const NoVM = -1
 
-// Needs says what a finding needs.
+// Needs is the kind of action that a finding needs.
 type Needs string
 
 // The values of Needs.
@@ -69,7 +69,7 @@ type RepairsLeft struct {
 	First string // finding
 }
 
-// Repairs is the answer of `keepone opennebula reconcile -o json`.
+// Repairs is the output of `keepone opennebula reconcile -o json`.
 type Repairs struct {
 	Schema   int      `json:"schema"`
 	Service  string   `json:"service"`
@@ -99,7 +99,7 @@ type Repair struct {
 	text string
 }
 
-// NewRepairs returns the report for the answer of a daemon.
+// NewRepairs returns the report for a daemon's response.
 func NewRepairs(service core.ServiceName, found Reconciled) Repairs {
 	r := Repairs{Schema: report.Schema, Service: string(service), Findings: []Repair{}}
 	for _, f := range found.Findings {

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// The methods for OpenNebula's host hook. The service's holder answers them.
+// The methods for OpenNebula's host hook. The service's holder handles them.
 const (
 	MethodSetup = "opennebula-setup" // SetupRequest → SetupDone
 	MethodCheck = "opennebula-check" // CheckRequest → SetupDone
@@ -29,16 +29,16 @@ type CheckRequest struct {
 	Service core.ServiceName
 }
 
-// SetupDone is the answer to both.
+// SetupDone is the response to both.
 type SetupDone struct {
 	Node   core.NodeName // the holder
 	Did    []string      // sentences
 	Checks []op.Check    // after that. Empty after a removal
-	// Unreadable has the pools of OpenNebula's datastores if keepone's Ceph user may not read one of them.
+	// Unreadable lists the pools of OpenNebula's datastores if keepone's Ceph user is not permitted to read one of them.
 	Unreadable []string `json:",omitempty"`
 }
 
-// SetupChecks is the answer of `keepone opennebula setup --check -o json`.
+// SetupChecks is the output of `keepone opennebula setup --check -o json`.
 type SetupChecks struct {
 	Schema  int    `json:"schema"`
 	Service string `json:"service"`
@@ -48,7 +48,7 @@ type SetupChecks struct {
 	Checks []report.Check `json:"checks"`
 }
 
-// NewSetupChecks returns the report for the answer of a daemon.
+// NewSetupChecks returns the report for a daemon's response.
 func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
 	r := SetupChecks{Schema: report.Schema, Service: string(service), Checks: []report.Check{}}
 	for _, check := range done.Checks {
@@ -60,8 +60,7 @@ func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
 	return r
 }
 
-// SetupText writes SetupChecks as text. Problems come last, where a long list ends on the
-// screen.
+// SetupText writes SetupChecks as text. Problems come last, so that they stay on the screen after a long list.
 func SetupText(w io.Writer, r SetupChecks, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	for _, c := range r.Checks {
@@ -87,7 +86,7 @@ type HostState struct {
 	Name     core.NodeName
 	HostName string // in OpenNebula, if the cluster document has one
 	Outside  bool   // it does not run keepone
-	Fenced   bool   // it is proven off, and was not heard or seen on since
+	Fenced   bool   // it is proven off, with no heartbeat or reading of "on" since
 	State    string // core.NodeState, or HostNotFenced
 	Text     string // the proof, or why an earlier one does not count any more
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// DriverAdvice says how to find out why a driver in OwnDrivers can't start.
+// DriverAdvice explains how to find out why a driver in OwnDrivers can't start.
 const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultrc and run `systemctl restart opennebula`. " +
 	"The driver then writes its error to its log in /var/log/one"
 
@@ -20,10 +20,10 @@ const (
 	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
 	// OwnDrivers has a sentence for each driver that can't start.
 	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
-	// OwnFailedUnits has the units that have failed in the container of a front-end that is starting.
+	// OwnFailedUnits contains the units that have failed in the container of a front-end that is starting.
 	OwnFailedUnits op.Field[map[core.ServiceName][]string] = "FailedUnits"
-	// OwnUnconnected has the front-ends whose containers were started by a version without a host socket.
-	// They can't ask to fence hosts.
+	// OwnUnconnected lists the front-ends whose containers were started by a version without a host socket. They can't
+	// request host fencing.
 	OwnUnconnected op.Field[[]core.ServiceName] = "Unconnected"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// StoppedVMs has a row for each front-end whose VMs keepone has shut down because of an outage. The leader adds the VMs
+// StoppedVMs contains a row for each front-end whose VMs keepone has shut down because of an outage. The leader adds the VMs
 // before it shuts them down. The holder of the front-end starts them, and removes those that run. The rows outlast the
 // shutdown of the cluster, so no VM is forgotten if the front-end or a host comes back late.
 var StoppedVMs = table.Table[Stopped]{Name: "stopped-vms"}
@@ -19,12 +19,12 @@ var StoppedVMs = table.Table[Stopped]{Name: "stopped-vms"}
 // Stopped lists the VMs that keepone has to start again. All lists are sorted.
 type Stopped struct {
 	VMs []int `json:",omitempty"`
-	// OnNodes has the VMs that were found while the front-end did not respond. They belong to this front-end if their
+	// OnNodes contains the VMs that were found while the front-end did not respond. They belong to this front-end if their
 	// node is one of its hosts.
 	OnNodes map[core.NodeName][]int `json:",omitempty"`
-	// ByOpenNebula has the VMs for which keepone has used `onevm poweroff`. For any other VM that command was a user's.
+	// ByOpenNebula contains the VMs for which keepone has used `onevm poweroff`. For any other VM that command was a user's.
 	ByOpenNebula []int `json:",omitempty"`
-	// Doubtful has the VMs whose records in OpenNebula may be outdated by a rollback or restore. keepone does not start them.
+	// Doubtful contains the VMs whose records in OpenNebula may be outdated by a rollback or restore. keepone does not start them.
 	Doubtful []int `json:",omitempty"`
 	// Turn is core.TurnedBack.At when Doubtful was last updated. After a later turn all VMs are doubtful.
 	Turn core.Time `json:",omitempty"`
@@ -89,7 +89,7 @@ const MethodStopGuests = "opennebula-stop-guests"
 // StopGuests is the request for one round.
 type StopGuests struct {
 	Began core.Time // identifies the shutdown that the round belongs to
-	// Hard means that the time of the guests is over. The VMs that were asked in vain are powered off.
+	// Hard means that the guests' time to shut down has expired. The VMs that have ignored the request are powered off.
 	Hard  bool
 	Shed  *Shed      // nil: all VMs
 	Basis RowVersion // see SwitchGuests

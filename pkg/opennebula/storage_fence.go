@@ -16,9 +16,9 @@ import (
 // fence device responds. docs/dev/decisions/0040-storage-fence.md describes the design.
 
 var (
-	// CephAddresses has a row for each node, and each standalone host with a guard, by its name.
+	// CephAddresses contains a row for each node, and each standalone host with a guard, by its name.
 	CephAddresses = table.Table[HostAddresses]{Name: "ceph-addresses"}
-	// StorageFences has the newest storage fence of each node and host, by its name. A row outlives its service and its
+	// StorageFences contains the newest storage fence of each node and host, by its name. A row outlives its service and its
 	// machine, because the blocklist entries do.
 	StorageFences = table.Table[StorageFence]{Name: core.TableStorageFences}
 )

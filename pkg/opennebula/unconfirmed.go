@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// UnconfirmedVMs has a row for each front-end whose volume was rolled back, restored or claimed.
+// UnconfirmedVMs contains a row for each front-end whose volume was rolled back, restored or claimed.
 var UnconfirmedVMs = table.Table[Unconfirmed]{Name: "unconfirmed-vms"}
 
 // MaxUnconfirmed limits the IDs in one row, so that the row stays within the size limit of a table.
@@ -28,8 +28,8 @@ type Unconfirmed struct {
 	Groups   []Wait `json:",omitempty"` // the same VMs by their reason, for the status
 }
 
-// UnconfirmedOf returns the unconfirmed VMs of a front-end. These are all VMs until the hosts have been asked after the
-// newest turn of its volume.
+// UnconfirmedOf returns the unconfirmed VMs of a front-end. After a rollback, restore or claim of its volume, all VMs are
+// unconfirmed until the hosts have been queried.
 func UnconfirmedOf(s *core.State, service core.ServiceName) Unconfirmed {
 	turn := s.Services[service].TurnedBack
 	if turn.Cause == "" {
@@ -73,8 +73,8 @@ const KindRollbackNotDone = "rollback-not-done"
 // rollbackStartTime is more than a rollback needs from its announcement until its request.
 const rollbackStartTime = time.Minute
 
-// rollbackProblems names each front-end that still runs as before a rollback that has ended. keepone distrusts its
-// database from the announcement on, and compares it with the hosts only under a later grant.
+// rollbackProblems returns a problem for each front-end that has kept running through a rollback that is over. keepone
+// distrusts its database from the announcement on, and compares it with the hosts only under a later grant.
 func rollbackProblems(snapshot op.Snapshot, list *report.Problems) {
 	state := &snapshot.State
 	for _, name := range state.ServiceNames() {

@@ -5,7 +5,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// UnlockedVMs has a row for each front-end in which keepone has unlocked a VM for a command, and has not locked it
+// UnlockedVMs contains a row for each front-end in which keepone has unlocked a VM for a command, and has not locked it
 // again yet. The next holder of the front-end restores these locks.
 var UnlockedVMs = table.Table[map[int]RemovedLock]{Name: "unlocked-vms"}
 

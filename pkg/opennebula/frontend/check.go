@@ -102,10 +102,10 @@ func (f *FrontEnd) checkHook(hooks []oned.Hook) op.Check {
 	return check
 }
 
-// askTimeout bounds a request of the container's program, which waits for a keeponed that restarts.
+// askTimeout limits a request of the container's program, which waits for keeponed while that restarts.
 const askTimeout = 10 * time.Second
 
-// checkSocket lets the container's program ask keepone, as OpenNebula's user does.
+// checkSocket checks that the container's program can reach keepone when it runs as OpenNebula's user.
 func (f *FrontEnd) checkSocket(ctx context.Context, have files) op.Check {
 	check := op.Check{What: "socket"}
 	switch {
@@ -163,7 +163,7 @@ func checkHosts(hosts []oned.Host, m Machines) []op.Check {
 	return checks
 }
 
-// unknownHost says what to add to the cluster document.
+// unknownHost returns advice on what to add to the cluster document for a host that keepone does not know.
 func unknownHost(name string) string {
 	return fmt.Sprintf("keepone does not know it, so it can't be fenced. If it is a node of keepone, add this to its [[node]] in the cluster document: "+
 		"host_name = %q. If it does not run keepone, add a [[host]] with that host_name and its BMC", name)

@@ -24,7 +24,7 @@ const workCheckUsable = "opennebula-check-usable"
 const (
 	// loginsAtOnce is how many logins are tested at the same time. Each takes up to libvirt.Limit.
 	loginsAtOnce = 32
-	// usableTimeout bounds the whole check. `keepone doctor` waits for it.
+	// usableTimeout limits the whole check. `keepone doctor` waits for it.
 	usableTimeout = libvirt.Limit + 5*time.Second
 	// maxLoginError limits the text of ssh or virsh in a check.
 	maxLoginError = 200
@@ -34,7 +34,7 @@ const (
 type usableHosts struct {
 	Checks    []op.Check
 	Unchecked []string // hosts that are not monitored, and need not be yet
-	// StorageFence has the further lines for `keepone doctor`.
+	// StorageFence contains additional lines for `keepone doctor`.
 	StorageFence []op.Check `json:",omitempty"`
 }
 

@@ -16,15 +16,15 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// Root in the container decides what the program prints, and each report of the node has it.
+// Root in the container controls what the program prints, and each report of the node includes that output.
 const (
 	maxDrivers    = 16
 	maxDriverText = 100
 )
 
-// FailedDrivers waits until OpenNebula's drivers have loaded, and returns a sentence for each one
-// that can't start. It returns none for a container without keepone's setup, where oned itself
-// ends if a driver fails. An error means that it is not known.
+// FailedDrivers waits until OpenNebula's drivers have loaded, and returns a sentence for each one that can't start. It
+// returns none for a container without keepone's setup, where oned itself exits if a driver fails. An error means that the
+// state of the drivers is unknown.
 func FailedDrivers(ctx context.Context, exec container.Exec) ([]string, error) {
 	ctx, cancel := clock.WithTimeout(ctx, driver.SettleLimit+askTimeout)
 	defer cancel()
@@ -42,14 +42,13 @@ func FailedDrivers(ctx context.Context, exec container.Exec) ([]string, error) {
 	return failed, nil
 }
 
-// Each look starts a process in the container, so a healthy front-end gets few of them.
+// Each check starts a process in the container, so a healthy front-end is checked rarely.
 const (
 	driversEvery       = time.Minute
 	failedDriversEvery = 10 * time.Second
 )
 
-// DriverWatch knows which drivers of the front-ends on this node can't start. The zero value is
-// ready for use.
+// DriverWatch tracks which drivers of the front-ends on this node can't start. The zero value is ready for use.
 type DriverWatch struct {
 	mu     sync.Mutex
 	failed map[core.ServiceName][]string
@@ -64,15 +63,15 @@ func (w *DriverWatch) Failed() map[core.ServiceName][]string {
 	return maps.Clone(w.failed)
 }
 
-// nextPoll is when the drivers of one run are looked at next.
+// nextPoll is the time of the next check of the drivers, for one run of a front-end.
 type nextPoll struct {
 	epoch core.Epoch
 	run   int
 	due   time.Time
 }
 
-// Run looks at the drivers of each front-end that this boot runs: after its start, and then at
-// intervals. It returns when ctx ends.
+// Run checks the drivers of each front-end on this node: after its start, and then at intervals. It returns when ctx is
+// canceled.
 func (w *DriverWatch) Run(ctx context.Context, boot core.BootID, watch func() (core.State, <-chan struct{}), exec func(core.ServiceName) container.Exec) {
 	polls := map[core.ServiceName]nextPoll{}
 	for ctx.Err() == nil {
@@ -133,7 +132,7 @@ func (s *Server) recordDrivers(ctx context.Context, service core.ServiceName, fa
 	s.recordFault(ctx, service, driverFault, opennebula.DriverFault(failed))
 }
 
-// workDrivers is the work of a holder that looks for drivers of OpenNebula that can't start.
+// workDrivers is the work by which a holder checks for OpenNebula drivers that can't start.
 const workDrivers = "opennebula-drivers"
 
 // FaultsOf implements feature.Inspector. It returns the drivers that can't start in a front-end. known is false for another
@@ -161,7 +160,7 @@ func (s *Server) execIn(service core.ServiceName) container.Exec {
 	}
 }
 
-// Faults implements feature.Inspector. With the fast start, oned answers although a driver fails.
+// Faults implements feature.Inspector. With the fast start, oned responds even if a driver fails.
 func (*Server) Faults(ctx context.Context, exec container.Exec) ([]string, error) {
 	return FailedDrivers(ctx, exec)
 }

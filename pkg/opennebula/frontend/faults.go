@@ -10,8 +10,8 @@ import (
 
 // This file adds the start and the end of a fault inside a front-end to the history, from which notifications are sent.
 
-// faults has a row for each kind of fault that a front-end has had. So its next holder reports no fault twice, and can
-// report its end.
+// faults contains a row for each kind of fault that a front-end has had, so that the next holder reports no fault twice, and
+// can report the recovery.
 var faults = table.Table[storedFault]{Name: "opennebula-faults"}
 
 // storedFault is the last event about one kind of fault.
@@ -24,7 +24,7 @@ type storedFault struct {
 type faultKind struct {
 	name         string
 	begins, ends core.EventKind
-	over         string // the reason of the event that ends it
+	over         string // the reason of the recovery event
 }
 
 var (
@@ -40,7 +40,7 @@ const (
 	faultWindow = 24 * time.Hour
 )
 
-// recordFault adds an event if a fault has begun, changed or ended. An empty text means that there is no fault. The
+// recordFault adds an event if a fault has appeared, changed or cleared. An empty text means that there is no fault. The
 // caller repeats the call after each reading, so a failure is only logged.
 func (s *Server) recordFault(ctx context.Context, service core.ServiceName, kind faultKind, text string) {
 	key := string(service) + "/" + kind.name

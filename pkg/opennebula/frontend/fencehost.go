@@ -17,29 +17,29 @@ import (
 )
 
 const (
-	// hostFenceTimeout bounds a front-end's request to fence a host. The leader answers each request
-	// earlier, unless there is no leader.
+	// hostFenceTimeout limits a front-end's request to fence a host. The leader responds to each request sooner, so it
+	// expires only if there is no leader.
 	hostFenceTimeout = 5 * time.Minute
 	hostFenceAgain   = time.Second // between two attempts to commit it
 	// stateLag is how long the State of this node may lack a request that was committed.
 	stateLag = 10 * time.Second
-	// answerValid is how long an answer is repeated without another request. It limits what a front-end
-	// that repeats a request writes to the log and the history. No machine boots in that time.
+	// answerValid is how long a response is reused without a new request. It limits how much a front-end that repeats a
+	// request can write to the log and the history. No machine can boot in that time.
 	answerValid = 5 * time.Second
 )
 
-// hostFences has the newest request to fence each node or host that this daemon committed. Equal
-// requests at the same time follow it.
+// hostFences contains, for each node or host, the newest fence request that this daemon has committed. Concurrent equal
+// requests wait for its result.
 type hostFences struct {
 	mu  sync.Mutex
 	all map[core.NodeName]*hostFence
-	// earlyLogins has the logins that were begun for a request that is about to be made.
+	// earlyLogins contains the logins that were started ahead of a fence request.
 	earlyLogins map[core.NodeName]*loginAttempt
 }
 
 type hostFence struct {
 	token string
-	ended chan struct{} // closed when the commit has ended
+	ended chan struct{} // closed when the commit has finished
 	at    time.Time     // of that end
 	err   error         // of the check before the commit, or of the commit
 	well  bool          // the check found that the machine may be well
@@ -64,9 +64,9 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 	return f.err != nil || now.Sub(f.at) > stateLag
 }
 
-// FenceHost fences the node or host that the front-end of a service knows as host, and returns when it is
-// proven off as a whole, or why it is not. Only the holder of the service may ask. The fence continues
-// if the caller hangs up.
+// FenceHost fences the node or host that the front-end of a service knows as host. It returns when the whole machine is
+// proven off, or with the reason why it is not. Only the holder of the service may call it. The fence continues if the
+// caller disconnects.
 func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
 	advice := func(machine core.NodeName) string { return ". " + s.afterFailedFence(service, machine) }
 	return s.fenceHost(ctx, service, host, say, advice)
@@ -243,8 +243,8 @@ func (s *Server) HostStates(ctx context.Context) ([]opennebula.HostState, error)
 	return states, nil
 }
 
-// hostState returns whether a machine is fenced now. It reads the BMC unless the proof is new, because the machine
-// may have been switched on since.
+// hostState returns whether a machine is fenced now. It reads the BMC unless the proof is new, because the machine may have
+// been powered on since.
 func (s *Server) hostState(ctx context.Context, state core.State, view core.View, machine core.NodeName) opennebula.HostState {
 	out := opennebula.HostState{Name: machine, State: string(state.Nodes[machine].State)}
 	if spec := state.Spec.Machine(machine); spec != nil {

@@ -168,8 +168,7 @@ func installed(have oned.File) bool {
 	return have.Sum == oned.Sum([]byte(scriptText)) && have.Mode == executable(have.Mode)
 }
 
-// executable returns an octal mode with the right to execute wherever it has the right to read. The
-// owner always has both.
+// executable returns an octal mode with execute permission wherever it has read permission. The owner always has both.
 func executable(mode string) string {
 	var bits uint32
 	if _, err := fmt.Sscanf(mode, "%o", &bits); err != nil {

@@ -18,13 +18,13 @@ const (
 	// holdEvery is between two attempts to disable OpenNebula's hosts. Its scheduler starts nothing in the first 10
 	// seconds: SCHED_INTERVAL of OpenNebula 6 and SCHED_MAX_WND_TIME of OpenNebula 7 are at least that by default.
 	holdEvery = 500 * time.Millisecond
-	// holdTimeout bounds one attempt.
+	// holdTimeout limits one attempt.
 	holdTimeout = 30 * time.Second
 )
 
-// holdHosts disables the hosts of each front-end whose volume was turned back, as soon as it answers. It may not
-// know where its VMs run, and its scheduler would start those that wait for a host a second time. conclude enables
-// the hosts again.
+// holdHosts disables the hosts of each front-end whose volume was rolled back or restored, as soon as the front-end
+// responds. Its database may not show where the VMs run, and its scheduler would start pending VMs a second time. conclude
+// enables the hosts again.
 func (s *Server) holdHosts(ctx context.Context) {
 	failures := map[core.ServiceName]time.Time{} // the first one of a series; zero: it is in the log
 	for clock.Pause(ctx, holdEvery) == nil {
@@ -97,8 +97,8 @@ func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 // holdMark returns the mark of the hosts that are disabled because of a rollback or restore.
 func holdMark(turn core.TurnedBack) string { return strconv.FormatInt(int64(turn.At), 10) }
 
-// conclude ends the comparison that follows a turned back volume, if everything that runs is where OpenNebula has
-// it. Then OpenNebula may start VMs again.
+// conclude finishes the comparison that follows a rollback or restore, if every running VM is on the host that OpenNebula
+// lists. OpenNebula may then start VMs again.
 func (r *repair) conclude(ctx context.Context) error {
 	if err := r.checkNames(); err != nil {
 		return err
@@ -110,7 +110,7 @@ func (r *repair) conclude(ctx context.Context) error {
 	if !service.IsTurnedBack() || !r.compared.Agrees() || !r.isHere() {
 		return nil
 	}
-	if r.held != service.Grant.Epoch { // I3: the scheduler may have started a VM during the look
+	if r.held != service.Grant.Epoch { // I3: the scheduler may have started a VM during the inspection
 		return nil
 	}
 	if err := r.restVMs(ctx); err != nil {
@@ -129,8 +129,8 @@ func (r *repair) conclude(ctx context.Context) error {
 	return nil
 }
 
-// restVMs keeps the scheduler from VMs that waited for a host when the state of the volume was stored. They may
-// have run since, and their first deployment would make their disks again.
+// restVMs keeps the scheduler from starting VMs that were waiting for a host when the volume's state was saved. They may
+// have run since, and a first deployment would recreate their disks.
 func (r *repair) restVMs(ctx context.Context) error {
 	for _, vm := range r.facts.VMs {
 		var action vmstate.Command

@@ -24,7 +24,7 @@ func (r *repair) resumeLostHold(ctx context.Context, service core.Service) error
 	}
 	state := r.server.Cluster.State()
 	if state.Services[r.service].TurnedBack != service.TurnedBack || !r.isHere() {
-		return nil // the marks may be those of a rollback that has begun since the look
+		return nil // the marks may belong to a rollback that has started since the inspection
 	}
 	needsRelease := false
 	for _, h := range r.facts.Hosts {

@@ -20,13 +20,13 @@ import (
 
 // This file is about KVM hosts that run keepone-guard alone.
 
-// workHostView is the work of any node: it reports what it hears of one host.
+// workHostView is the work by which any node reports the heartbeats that it receives from one host.
 const workHostView = "host-view"
 
 const (
 	// firstHeartbeatTimeout is how long a new guard has to reach every node that is online.
 	firstHeartbeatTimeout = 10 * time.Second
-	// viewTimeout bounds the question to the other nodes.
+	// viewTimeout limits the query to the other nodes.
 	viewTimeout = 2 * time.Second
 )
 
@@ -129,7 +129,7 @@ func (s *Server) guardConf(state core.State, host core.NodeName) (string, error)
 	return string(conf.Marshal()), nil
 }
 
-// addGuard stores that a host has a guard, once every node that is online hears it.
+// addGuard records that a host has a guard, once every online node receives its heartbeats.
 func (s *Server) addGuard(ctx context.Context, host core.NodeName) error {
 	for began := clock.Now(ctx); ; {
 		views := s.hostViews(ctx, host)
@@ -162,7 +162,7 @@ func (s *Server) hostViewHere(_ context.Context, _ string, host core.NodeName, _
 	return s.OwnView(s.Cluster.State()).Hosts[host], nil
 }
 
-// hostViews returns what each node that answers hears of a host.
+// hostViews returns each responding node's view of a host's heartbeats.
 func (s *Server) hostViews(ctx context.Context, host core.NodeName) map[core.NodeName]core.HostView {
 	ctx, cancel := clock.WithTimeout(ctx, viewTimeout)
 	defer cancel()
@@ -199,7 +199,7 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 	views := s.hostViews(ctx, host.Name)
 	for _, node := range state.NodeNames() {
 		view, answered := views[node]
-		// A node that has never heard the host may have listened for a short time only.
+		// A node that has never received a heartbeat from the host may have been listening for only a short time.
 		hasListened := answered && (view.BootID != "" || node == s.Node)
 		switch {
 		case view.Live == core.LiveOnline:

@@ -37,7 +37,7 @@ type loginAttempt struct {
 	notTried  error // why the front-end could not run ssh
 }
 
-// beginLogin tries in the background to ask a machine's libvirt from the front-end.
+// beginLogin starts a query of a machine's libvirt from the front-end, in the background.
 func (s *Server) beginLogin(service core.ServiceName, machine core.NodeName) *loginAttempt {
 	return s.beginLoginWith(service, machine, func(ctx context.Context, hostName string) error {
 		_, err := restartParts{s, service}.Domains(ctx, "", hostName)
@@ -92,9 +92,9 @@ func (s *Server) loginFor(ctx context.Context, service core.ServiceName, machine
 	return s.beginLogin(service, machine)
 }
 
-// checkLoginFails returns an error with the advice if the login succeeds. It also returns an error if the front-end has
-// lost its network, because a failed login says nothing then. The login is repeated once if the network has come back,
-// or if this node was paused when the timeout expired.
+// checkLoginFails returns an error with the advice if the login succeeds. It also returns an error if the front-end has lost
+// its network, because a failed login proves nothing then. The login is repeated once if the network has come back, or if
+// this node was paused when the timeout expired.
 func (s *Server) checkLoginFails(ctx context.Context, service core.ServiceName, machine core.NodeName, login *loginAttempt, advice string) error {
 	waitBegan := clock.Now(ctx)
 	if err := login.checkFails(ctx, machine, advice); err != nil {

@@ -19,13 +19,13 @@ const (
 	hostWatch = 40 * time.Second
 	// hostSilence is how old its newest data must be by then. A host without running VMs has new data every 2 minutes.
 	hostSilence = 130 * time.Second
-	// doubtTimeout bounds how long a fence waits for a front-end that has lost its network, or does not answer.
+	// doubtTimeout is how long a fence waits for a front-end that has lost its network, or does not respond.
 	doubtTimeout = 2 * time.Minute
-	// vmsAsked VMs of a lost host are asked for. One is enough if its data arrives.
+	// vmsAsked is how many VMs of a lost host are queried. Monitoring data from one of them is enough.
 	vmsAsked = 5
 )
 
-// reach returns what the front-end hears of its hosts, and of the VMs on some machines.
+// reach returns which monitoring data the front-end receives from its hosts, and from the VMs on some machines.
 func (s *Server) reach(ctx context.Context, client *oned.Client, service core.ServiceName, f reconcile.Facts, machines []core.NodeName) (reconcile.Reach, error) {
 	r := reconcile.Reach{Holder: s.Node, CutOff: core.MaybeCutOff(f.State, f.View, f.Now, service), Clock: clock.Now(ctx)}
 	var err error
@@ -46,7 +46,7 @@ func (s *Server) reach(ctx context.Context, client *oned.Client, service core.Se
 	return r, nil
 }
 
-// listen returns what the front-end hears of a machine.
+// listen returns which monitoring data the front-end receives from a machine.
 func (r *repair) listen(ctx context.Context, machine core.NodeName) (f reconcile.Facts, err error) {
 	f = reconcile.Facts{State: r.server.Cluster.State(), Now: r.server.Cluster.Now()}
 	if f.View, err = r.server.leaderView(ctx); err != nil {
@@ -88,7 +88,7 @@ func (s *Server) checkNodeLost(ctx context.Context, service core.ServiceName, no
 	view, err := s.leaderView(ctx)
 	state := s.Cluster.State()
 	_, fenced := state.FencedNode(view, node)
-	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader answers the request without a power-off
+	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader responds to the request without a power-off
 		return s.checkNetwork(ctx, service, node)
 	}
 	return s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), "Only keepone is silent: run `systemctl start keepone-guard keeponed` there")

@@ -37,7 +37,7 @@ for process in /proc/[0-9]*; do
 done
 echo "$found"`
 
-// loginsTimeout bounds endLogins. A shared connection that hangs does not respond to the request to exit.
+// loginsTimeout limits endLogins. A shared connection that hangs does not respond to the request to exit.
 const loginsTimeout = 30 * time.Second
 
 // endLogins closes the SSH connections of a front-end to a host. It returns how many of its processes were working with

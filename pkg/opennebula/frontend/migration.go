@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// This file tells a roll what a node runs, and which of its VMs can't migrate.
+// This file reports to a roll what a node runs, and which of its VMs can't migrate.
 
 const (
 	workAllDomains       = "list-all-domains"             // of any node

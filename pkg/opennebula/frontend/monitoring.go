@@ -19,7 +19,7 @@ import (
 // This file finds the hosts that OpenNebula should monitor and does not.
 
 const (
-	// monitoringEvery is between two readings of OpenNebula's hosts, and monitoringTimeout bounds one.
+	// monitoringEvery is the interval between two readings of OpenNebula's hosts, and monitoringTimeout limits one reading.
 	monitoringEvery   = 30 * time.Second
 	monitoringTimeout = 20 * time.Second
 	// unmonitoredAfter is how long a host must be without monitoring before that is a problem. OpenNebula needs some
@@ -43,7 +43,7 @@ type hostMonitoring struct {
 	fault string
 }
 
-// These exemptions end by themselves, so they do not show that a fault is over.
+// These exemptions expire automatically, so they do not show that a fault is over.
 const (
 	justBooted  = "it has just booted"
 	justStarted = "OpenNebula has just started"
@@ -95,8 +95,8 @@ func (s *Server) readMonitoring(ctx context.Context, service core.ServiceName) (
 // staleAfter returns the age at which a host's data shows that its agent does not run. One message may get lost.
 func staleAfter(period time.Duration) time.Duration { return 2*period + time.Minute }
 
-// exemptFromMonitoring returns why a host need not be monitored now, or "". Each of these reasons is an operator's wish, is
-// reported elsewhere, or ends by itself.
+// exemptFromMonitoring returns why a host need not be monitored now, or "". Each of these reasons was requested by an
+// operator, is reported elsewhere, or expires automatically.
 func exemptFromMonitoring(state *core.State, view core.View, now core.Time, host oned.Host) string {
 	if host.State == oned.HostDisabled || host.State == oned.HostOffline {
 		return "it is " + host.State.String() + " in OpenNebula"
@@ -140,8 +140,8 @@ type monitoringWatch struct {
 	found map[core.ServiceName]opennebula.Unmonitored
 }
 
-// update takes a new reading. It returns the hosts whose fault has lasted for unmonitoredAfter, and whether the result is
-// final: it is not while a fault is younger, or has an exemption that is going to end.
+// update records a new reading. It returns the hosts whose fault has lasted for unmonitoredAfter, and whether the result is
+// final. The result is not final while a fault is more recent, or has an exemption that will expire.
 func (w *monitoringWatch) update(service core.ServiceName, hosts []hostMonitoring, now time.Time) (found opennebula.Unmonitored, final bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -211,7 +211,7 @@ func (w *monitoringWatch) unmonitored() map[core.ServiceName]opennebula.Unmonito
 	return maps.Clone(w.found)
 }
 
-// watchMonitoring reads the hosts of each front-end that runs on this node and has been set up, until ctx ends.
+// watchMonitoring reads the hosts of each front-end that runs on this node and has been set up, until ctx is canceled.
 func (s *Server) watchMonitoring(ctx context.Context) {
 	for clock.Pause(ctx, monitoringEvery) == nil {
 		state, holders := s.Cluster.State(), s.runningFrontEnds()
@@ -228,7 +228,8 @@ func (s *Server) watchMonitoring(ctx context.Context) {
 	}
 }
 
-// updateMonitoring makes one reading. After an error the last result stays: the probes report an oned that does not respond.
+// updateMonitoring takes one reading. After an error the last result stays, because the probes already report an oned that
+// does not respond.
 func (s *Server) updateMonitoring(ctx context.Context, service core.ServiceName) {
 	reading, cancel := clock.WithTimeout(ctx, monitoringTimeout)
 	defer cancel()

@@ -34,7 +34,7 @@ type protectionServer struct {
 	*Server
 	monitor    *protection.Monitor
 	surveyCeph func(context.Context) (op.Ceph, error)
-	// lastSurvey is Ceph's newest response. It needs no lock, because the monitor makes one reading at a time.
+	// lastSurvey is Ceph's newest response. It needs no lock, because the monitor takes one reading at a time.
 	lastSurvey ceph.Survey
 }
 
@@ -54,7 +54,8 @@ func (s *Server) newProtectionServer(surveyCeph func(context.Context) (op.Ceph, 
 	return p
 }
 
-// list returns a report for each front-end. One that can't be read has the reason, so that it does not look protected.
+// list returns a report for each front-end. If a front-end can't be read, its report contains the reason, so that it does
+// not appear protected.
 func (p *protectionServer) list(ctx context.Context, _ requests.Caller, request opennebula.ProtectionRequest, _ func(any) error) ([]opennebula.ProtectionReport, error) {
 	ctx, cancel := clock.WithTimeout(ctx, opennebula.ProtectionTimeout)
 	defer cancel()
@@ -114,7 +115,7 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 	return found, err
 }
 
-// read makes one reading of a front-end on this node.
+// read takes one reading of a front-end on this node.
 func (p *protectionServer) read(ctx context.Context, service core.ServiceName) (opennebula.ProtectionReport, error) {
 	var none opennebula.ProtectionReport
 	client, err := p.frontEnd(service)

@@ -27,18 +27,18 @@ import (
 const workReconcile = "opennebula-reconcile"
 
 const (
-	// maxPasses bounds one call. A VM needs up to four commands, one after the other.
+	// maxPasses limits the passes of one call. A VM needs up to four commands, one after the other.
 	maxPasses = 6
 	// ordersPerPass is how many commands are run before the state is read again.
 	ordersPerPass = 25
-	// maxDetails bounds the VMs of one pass. Those that run are not counted.
+	// maxDetails limits the VMs of one pass. Running VMs are not counted.
 	maxDetails = 2000
-	// passTimeout bounds one pass without its fences.
+	// passTimeout limits one pass, not counting its fences.
 	passTimeout = 2 * time.Minute
 )
 
-// reconcile finds what OpenNebula has to repair, and repairs it on request. The front-end's holder does
-// that. It ends with its caller.
+// reconcile finds what needs repair in OpenNebula, and repairs it on request. The front-end's holder does the work, and
+// stops when the caller disconnects.
 func (s *Server) reconcile(ctx context.Context, c requests.Caller, ask opennebula.Reconcile, send func(any) error) (opennebula.Reconciled, error) {
 	holder, err := s.frontEndHolder(ask.Service)
 	if err != nil {
@@ -78,12 +78,12 @@ type repair struct {
 	client  *oned.Client
 	by      string
 	say     func(string)
-	facts   reconcile.Facts // of the last look
-	checked []string        // hosts on which an operator has looked
-	held    core.Epoch      // under which the hosts had been disabled before the last look
-	// inventory is what the last look has read from OpenNebula. facts shares its Details.
+	facts   reconcile.Facts // from the last inspection
+	checked []string        // hosts that an operator has checked
+	held    core.Epoch      // under which the hosts had been disabled before the last inspection
+	// inventory is what the last inspection read from OpenNebula. facts shares its Details.
 	inventory cloud.Inventory
-	// compared is what OpenNebula believes, and what runs, at the last look.
+	// compared is what OpenNebula listed, and what was running, at the last inspection.
 	compared reconcile.Comparison
 }
 
@@ -95,7 +95,7 @@ func (s *Server) newRepair(service core.ServiceName, by string, say func(string)
 	return &repair{server: s, service: service, client: client, by: by, say: say}, nil
 }
 
-// inspect reads the state of keepone and of OpenNebula, and returns what is to repair.
+// inspect reads the state of keepone and of OpenNebula, and returns what needs repair.
 func (r *repair) inspect(ctx context.Context) ([]reconcile.Finding, error) {
 	ctx, cancel := clock.WithTimeout(ctx, passTimeout)
 	defer cancel()
@@ -106,7 +106,7 @@ func (r *repair) inspect(ctx context.Context) ([]reconcile.Finding, error) {
 	// I3: OpenNebula's times are by the clock of this node. The leader's clock may be wrong by hours.
 	wall := clock.Now(ctx)
 	off := r.machinesOff(ctx, r.server.Cluster.State(), facts.View)
-	if len(off) > 0 { // a machine may have been heard while a slow BMC was read
+	if len(off) > 0 { // a machine may have sent a heartbeat while a slow BMC was read
 		if facts, err = r.leaderFacts(ctx); err != nil {
 			return nil, err
 		}
@@ -189,8 +189,8 @@ func (r *repair) machinesOff(ctx context.Context, state core.State, view core.Vi
 	return off
 }
 
-// unanswered is the error of a front-end that does not answer a request to read. If it refuses the
-// login, the error says what to do.
+// unanswered returns the error for a front-end that does not respond to a read request. If the front-end refuses the login,
+// the error includes advice.
 func unanswered(service core.ServiceName, err error) error {
 	if errors.Is(err, oned.ErrLogin) {
 		return frontEndError(service, err, nil)
@@ -266,8 +266,8 @@ func fences(f reconcile.Finding) int {
 	return 0
 }
 
-// record adds orders to the history before they are carried out, so that an operation is not repeated while the
-// repetition still runs, also after a further failover. A fence has events of its own.
+// record adds orders to the history before they are executed, so that an operation is not retried while an earlier retry
+// still runs, even after another failover. A fence has its own events.
 func (r *repair) record(ctx context.Context, orders []reconcile.Finding) error {
 	orders = slices.DeleteFunc(slices.Clone(orders), func(f reconcile.Finding) bool { return f.Order == reconcile.OrderFence })
 	for _, event := range reconcile.Events(orders, r.service, r.server.Node, r.by) {
@@ -278,13 +278,13 @@ func (r *repair) record(ctx context.Context, orders []reconcile.Finding) error {
 	return nil
 }
 
-// commands has the command for each order about a VM.
+// commands maps each order about a VM to its command.
 var commands = map[reconcile.Order]vmstate.Command{
 	reconcile.OrderResched: vmstate.Reschedule, reconcile.OrderResume: vmstate.Resume, reconcile.OrderRetry: vmstate.Retry,
 	reconcile.OrderSuccess: vmstate.Succeed, reconcile.OrderFailure: vmstate.Fail, reconcile.OrderRecreate: vmstate.Recreate,
 }
 
-// run carries out one order that the history has.
+// run executes one order that is recorded in the history.
 func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 	if f.Order == reconcile.OrderFence {
 		answer, err := r.server.FenceHost(ctx, r.service, f.Host, r.say)
@@ -313,7 +313,7 @@ func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 	return r.executor().Run(ctx, cloud.Action{VM: f.VM, Command: commands[f.Order], Seen: r.facts.Details[f.VM], Check: check})
 }
 
-// checkNode returns an error if a node has been heard again, has booted or was lost since the last look.
+// checkNode returns an error if a node has resumed its heartbeats, has booted or was lost since the last inspection.
 func (r *repair) checkNode(name core.NodeName) error {
 	was, is := r.facts.State.Nodes[name], r.server.Cluster.State().Nodes[name]
 	if was.BootID != is.BootID || was.State != is.State {

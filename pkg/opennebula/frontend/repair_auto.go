@@ -15,39 +15,40 @@ import (
 )
 
 const (
-	// reconcileEvery is between two looks at OpenNebula after a failure.
+	// reconcileEvery is the interval between two inspections of OpenNebula after a failure.
 	reconcileEvery = 10 * time.Second
-	// reconcileFor is how long after a failure keepone looks. A host may be fenced later: that is the
-	// next failure.
+	// reconcileFor is how long the inspections continue after a failure. A host that is fenced later counts as the next
+	// failure.
 	reconcileFor = time.Hour
-	// leftEvery is between two looks after that, as long as something is left to repair.
+	// leftEvery is the interval after that, as long as something is left to repair.
 	leftEvery = 5 * time.Minute
-	// unconfirmedEvery replaces it while VMs are unconfirmed. Such a VM is not protected until a look finds it running.
+	// unconfirmedEvery replaces leftEvery while VMs are unconfirmed. Such a VM is not protected until an inspection finds it
+	// running.
 	unconfirmedEvery = time.Minute
-	// restFactor is how many times as long as a look took keepone leaves OpenNebula alone after it. With
-	// thousands of VMs, or while oned is busy, a look takes many seconds.
+	// restFactor is the pause after an inspection, as a multiple of its duration. With thousands of VMs, or while oned is
+	// busy, an inspection takes many seconds.
 	restFactor = 4
 	// repeatAfter is how long keepone does not repeat a command that had no effect.
 	repeatAfter = 10 * time.Minute
 )
 
-// repairs has what this daemon knows of the front-ends that run here.
+// repairs is this daemon's repair state for the front-ends that run here.
 type repairs struct {
 	mu   sync.Mutex
 	left map[core.ServiceName]opennebula.RepairsLeft // to repair, for the status
 	held map[core.ServiceName]core.Epoch             // see heldAt
 }
 
-// RepairsLeft returns what OpenNebula has to repair in the front-ends that this node runs.
+// RepairsLeft returns what needs repair in the front-ends that this node runs.
 func (s *Server) RepairsLeft() map[core.ServiceName]opennebula.RepairsLeft {
 	s.repairs.mu.Lock()
 	defer s.repairs.mu.Unlock()
 	return s.repairs.left
 }
 
-// KeepReconciled looks at the OpenNebula front-ends that this node runs, after each failure. It repairs
-// what a failure has left if reconcile = "auto". Everything that it needs to know is in State and in
-// OpenNebula, so a restart or another holder continues.
+// KeepReconciled inspects the OpenNebula front-ends on this node after each failure. If reconcile = "auto", it repairs what
+// the failure has left. All of its inputs are in State and in OpenNebula, so the work continues after a restart or on
+// another holder.
 func (s *Server) KeepReconciled(ctx context.Context) {
 	defer clock.Go(ctx, s.holdHosts)()
 	next := map[core.ServiceName]time.Time{}
@@ -86,7 +87,7 @@ func (s *Server) KeepReconciled(ctx context.Context) {
 	}
 }
 
-// quietPause returns the time between two looks long after a failure.
+// quietPause returns the interval between two inspections long after a failure.
 func quietPause(state *core.State, service core.ServiceName) time.Duration {
 	if opennebula.UnconfirmedOf(state, service).IsEmpty() {
 		return leftEvery
@@ -94,14 +95,13 @@ func quietPause(state *core.State, service core.ServiceName) time.Duration {
 	return unconfirmedEvery
 }
 
-// lookFailure is a series of looks that have failed.
+// lookFailure is a series of failed inspections.
 type lookFailure struct {
 	since  time.Time
 	logged bool
 }
 
-// logLook logs once that keepone can't look at OpenNebula. A front-end that starts does not answer for
-// some minutes.
+// logLook logs once that keepone can't inspect OpenNebula. A starting front-end does not respond for some minutes.
 func (s *Server) logLook(ctx context.Context, service core.ServiceName, f lookFailure, err error) lookFailure {
 	now := clock.Now(ctx)
 	switch {
@@ -116,8 +116,8 @@ func (s *Server) logLook(ctx context.Context, service core.ServiceName, f lookFa
 	return f
 }
 
-// lastFailure returns when the front-end was started last, or a machine was proven off or booted, or
-// a front-end asked for its fence.
+// lastFailure returns the time of the newest of these events: the front-end was started, a machine was proven off or booted,
+// or a front-end requested a machine's fence.
 func lastFailure(state core.State, service core.ServiceName) core.Time {
 	last := restart.StartOrdered(state, service)
 	for _, e := range slices.Backward(state.History) {
@@ -128,7 +128,7 @@ func lastFailure(state core.State, service core.ServiceName) core.Time {
 	return last
 }
 
-// reconcileOnce makes one look, and with reconcile = "auto" runs what is safe.
+// reconcileOnce inspects OpenNebula once. With reconcile = "auto" it also runs the commands that are safe.
 func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (opennebula.RepairsLeft, error) {
 	r, err := s.newRepair(spec.Name, "keepone", func(string) {})
 	if err != nil {
@@ -181,7 +181,7 @@ func (r *repair) runDue(ctx context.Context, found []reconcile.Finding) {
 		if ctx.Err() != nil || !r.isHere() || r.server.Cluster.State().Maintenance.On {
 			return
 		}
-		if f.Order == reconcile.OrderFence { // it takes up to some minutes, and the next look sees its result
+		if f.Order == reconcile.OrderFence { // it can take minutes, and the next inspection sees its result
 			r.server.Go(func(daemon context.Context) { r.runLogged(daemon, *f) })
 			continue
 		}

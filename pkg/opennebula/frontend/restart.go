@@ -25,10 +25,10 @@ const (
 	workForecast = "opennebula-forecast" // of a holder
 )
 
-// forecastTimeout bounds a forecast, which reads each VM of the node.
+// forecastTimeout limits a forecast, which reads each VM of the node.
 const forecastTimeout = 15 * time.Second
 
-// KeepRestarting runs a restart.Restarter for each run of a front-end on this node, until ctx ends.
+// KeepRestarting runs a restart.Restarter for each run of a front-end on this node, until ctx is canceled.
 func (s *Server) KeepRestarting(ctx context.Context) {
 	type run struct {
 		key  string
@@ -70,8 +70,8 @@ func (s *Server) KeepRestarting(ctx context.Context) {
 	}
 }
 
-// runKey returns a text that changes when a front-end on this node needs another Restarter. It is empty if it needs
-// none.
+// runKey returns a string that changes when a front-end on this node needs a new Restarter. It is empty if the front-end
+// needs none.
 func (s *Server) runKey(state *core.State, service core.ServiceName) string {
 	setup, on := opennebula.Restarts(state, service)
 	g := state.Services[service].Grant
@@ -156,7 +156,7 @@ func (s *Server) domainsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 	return s.ListDomains(ctx)
 }
 
-// forecast asks the holder of each front-end whose virtual machines keepone restarts.
+// forecast requests a prediction from the holder of each front-end whose virtual machines keepone restarts.
 func (s *Server) forecast(ctx context.Context, c requests.Caller, ask opennebula.ForecastRequest, _ func(any) error) ([]opennebula.Forecast, error) {
 	ctx, cancel := clock.WithTimeout(ctx, forecastTimeout)
 	defer cancel()

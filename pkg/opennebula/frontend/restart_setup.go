@@ -17,14 +17,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// poolsTimeout bounds the check of the rights on the datastores' pools.
+// poolsTimeout limits the check of the permissions on the datastores' pools.
 const poolsTimeout = 15 * time.Second
 
 // readMonitorConf prints the lines of monitord.conf that can have its port. A container returns little output.
 var readMonitorConf = []string{"/bin/sh", "-c", `while read -r line; do case $line in "#"*|"") ;; *NETWORK*|*PORT*|*"]"*) echo "$line";; esac; done <"$0"`, oned.MonitorConf}
 
-// beginRestarts stores that keepone restarts the virtual machines of the front-end's lost hosts. Below level 15 it
-// does nothing, and the check says so.
+// beginRestarts records that keepone restarts the virtual machines of the front-end's lost hosts. Below level 15 it does
+// nothing, which the check reports.
 func (s *Server) beginRestarts(ctx context.Context, f *FrontEnd) (did string, err error) {
 	if state := s.Cluster.State(); !state.HasTables() {
 		return "", nil
@@ -144,7 +144,8 @@ func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.Setu
 	return done, nil
 }
 
-// checkPools checks that keepone can find the locks of the VMs' disks. refused: its user lacks a right.
+// checkPools checks that keepone can find the locks of the VMs' disks. refused is true if keepone's Ceph user lacks a
+// permission.
 func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, setup opennebula.Setup) (check op.Check, refused bool) {
 	ctx, cancel := clock.WithTimeout(ctx, poolsTimeout)
 	defer cancel()
@@ -154,7 +155,7 @@ func (s *Server) checkPools(ctx context.Context, f *FrontEnd, pools []string, se
 	case err == nil:
 		return op.Check{What: "pools", OK: true, Text: "keepone can find the locks of lost VMs in " + strings.Join(pools, ", ")}, false
 	case !errors.As(err, &failure) || failure.Code != worker.CodeNoCap:
-		// The datastores may be in another Ceph cluster, which is no fault of the setup.
+		// The datastores may be in another Ceph cluster, which is not an error in the setup.
 		return op.Check{What: "pools", OK: true, Text: "keepone can't check the pools of the datastores: " + err.Error() + slow}, false
 	case !slices.Equal(pools, setup.Pools):
 		return op.Check{What: "pools", Text: err.Error() + slow + ". Run " + f.again()}, true

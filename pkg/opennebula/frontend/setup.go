@@ -23,8 +23,7 @@ const (
 	workFrontEndCheck = "opennebula-check"
 )
 
-// frontEndTimeout bounds a setup: some ten commands in the container, and calls of oned that may take
-// seconds.
+// frontEndTimeout limits a setup: about ten commands in the container, and calls to oned that may take seconds.
 const frontEndTimeout = 2 * time.Minute
 
 // frontEnd returns a client for the OpenNebula that runs in a service on this node.
@@ -69,7 +68,7 @@ func (s *Server) frontEndHolder(service core.ServiceName) (core.NodeName, error)
 	return holder, nil
 }
 
-// setUpFrontEnd has the holder install or remove what OpenNebula's host hook needs.
+// setUpFrontEnd makes the holder install or remove what OpenNebula's host hook needs.
 func (s *Server) setUpFrontEnd(ctx context.Context, c requests.Caller, ask opennebula.SetupRequest, send func(any) error) (opennebula.SetupDone, error) {
 	holder, err := s.frontEndHolder(ask.Service)
 	if err != nil {
@@ -78,7 +77,7 @@ func (s *Server) setUpFrontEnd(ctx context.Context, c requests.Caller, ask openn
 	return requests.Ask[opennebula.SetupDone](ctx, s.Server, c, holder, workFrontEndSetup, ask, requests.NewProgress(ctx, send).Say)
 }
 
-// checkFrontEnd has the holder compare the setup.
+// checkFrontEnd makes the holder check the setup.
 func (s *Server) checkFrontEnd(ctx context.Context, c requests.Caller, ask opennebula.CheckRequest, send func(any) error) (opennebula.SetupDone, error) {
 	holder, err := s.frontEndHolder(ask.Service)
 	if err != nil {
@@ -100,7 +99,7 @@ func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebul
 	}
 	done := opennebula.SetupDone{Node: s.Node}
 	if ask.Remove {
-		// First, because it needs no answer of OpenNebula.
+		// This comes first, because it needs no response from OpenNebula.
 		if done.Did, err = carryOut(nil, func() (string, error) { return s.endRestarts(ctx, f) }); err == nil {
 			var did []string
 			did, err = f.Remove(ctx)

@@ -83,7 +83,7 @@ func (h *hostSockets) closeExcept(keep func(core.ServiceName) bool) {
 	}
 }
 
-// unconnected has the front-ends here whose containers do not have the host socket.
+// unconnected lists the front-ends on this node whose containers lack the host socket.
 type unconnected struct {
 	mu  sync.Mutex
 	all []core.ServiceName
@@ -101,8 +101,8 @@ func (u *unconnected) list() []core.ServiceName {
 	return u.all
 }
 
-// hasHostSocket reports whether the service's container has the directory of the host socket. An earlier
-// version of keepone may have started it. It returns true if that can't be read.
+// hasHostSocket reports whether the directory of the host socket is mounted in the service's container, which an earlier
+// version of keepone may have started. It returns true if the mounts can't be read.
 func hasHostSocket(runDir string, name core.ServiceName) bool {
 	record, err := release.Load(runDir, name)
 	if err != nil {
@@ -112,7 +112,7 @@ func hasHostSocket(runDir string, name core.ServiceName) bool {
 	return err != nil || strings.Contains(string(mounts), " "+hostsocket.Inside+" ")
 }
 
-// holdsFrontEnd reports whether the boot has the grant of the service, and the service is a front-end.
+// holdsFrontEnd reports whether this boot of the node holds the service's grant, and the service is a front-end.
 func holdsFrontEnd(state core.State, name core.ServiceName, boot core.BootID) bool {
 	spec, g := state.Spec.Service(name), state.Services[name].Grant
 	isHeld := g != nil && g.BootID == boot
@@ -131,7 +131,7 @@ func isInContainer(runDir string, name core.ServiceName, pid int) (bool, error) 
 	return record.HasProcess(pid)
 }
 
-// hostRequests answers the container of one service.
+// hostRequests handles the requests from the container of one service.
 type hostRequests struct {
 	server  *Server
 	service core.ServiceName

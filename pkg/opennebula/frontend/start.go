@@ -97,8 +97,8 @@ func (f *FrontEnd) exec(ctx context.Context, argv []string) (int, string, error)
 	return f.Files.Exec(ctx, oned.User{}, argv, nil)
 }
 
-// checkStart compares the files for a fast start, and looks at the drivers. A setup by another
-// version of keepone is not wrong without these files.
+// checkStart checks the files of the fast start, and the drivers. These files may be missing from a valid setup by another
+// version of keepone.
 func (f *FrontEnd) checkStart(ctx context.Context, program oned.File) ([]op.Check, error) {
 	have, err := f.readStartFiles(ctx)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// This file connects package storagefence with the daemon, and looks for signs of life outside of Ceph.
+// This file connects package storagefence with the daemon, and checks for signs of life outside of Ceph.
 
 // workReachesDevice is the work of any node: it reports whether a fence device of a machine responds to it.
 const workReachesDevice = "reaches-fence-device"
@@ -149,7 +149,7 @@ func (w witness) checkMayFence(state *core.State, view core.View) opennebula.Fen
 	case state.Maintenance.On:
 		return checkFailed("maintenance mode has begun")
 	}
-	if lost := core.MaybeCutOff(*state, view, w.Cluster.Now(), w.service); lost != "" { // its failed login says nothing then
+	if lost := core.MaybeCutOff(*state, view, w.Cluster.Now(), w.service); lost != "" { // its failed login proves nothing then
 		return checkFailed("the front-end may have lost its network on %s: %s", w.Node, lost)
 	}
 	return opennebula.ServiceFenceObstacle(state, w.service)
@@ -158,8 +158,8 @@ func (w witness) checkMayFence(state *core.State, view core.View) opennebula.Fen
 // silenceSlack is how much two nodes may differ about the beginning of a silence.
 const silenceSlack = time.Second
 
-// judgeSilence returns an obstacle if a node has heard the machine within the time after. hostViews has each node's view of
-// a standalone host.
+// judgeSilence returns an obstacle if a node has received a heartbeat from the machine within the duration after. hostViews
+// contains each node's view of a standalone host.
 func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeName]core.HostView, machine core.NodeName, after time.Duration) opennebula.FenceObstacle {
 	node, isNode := leader.Nodes[machine]
 	switch {
@@ -169,7 +169,7 @@ func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeNa
 		return signOfLife("corosync counts it as a member")
 	}
 	for _, name := range state.NodeNames() {
-		// A node that has never heard the host may have listened for a short time only.
+		// A node that has never received a heartbeat from the host may have been listening for only a short time.
 		if view := hostViews[name]; view.BootID != "" && view.Silent+silenceSlack < after {
 			return signOfLife("%s receives its heartbeats", name)
 		}

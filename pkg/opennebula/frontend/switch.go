@@ -18,7 +18,7 @@ import (
 
 const workSwitchGuests = "opennebula-switch-guests"
 
-// switchTimeout bounds one round. The next one gives the orders that it has not reached.
+// switchTimeout limits one round. The next round sends the commands that this one did not reach.
 const switchTimeout = 10 * time.Second
 
 func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask opennebula.SwitchGuests, _ func(any) error) ([]int, error) {
@@ -29,7 +29,7 @@ func (s *Server) switchGuests(ctx context.Context, c requests.Caller, ask openne
 	return requests.Ask[[]int](ctx, s.Server, c, holder, workSwitchGuests, ask, func(string) {})
 }
 
-// switchGuestsHere gives one round of orders, and returns the VMs that are not as wanted yet.
+// switchGuestsHere sends one round of commands, and returns the VMs that are not yet in the wanted state.
 func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.SwitchGuests, _ func(string)) ([]int, error) {
 	ctx, cancel := clock.WithTimeout(ctx, switchTimeout)
 	defer cancel()
@@ -58,7 +58,7 @@ func (s *Server) switchGuestsHere(ctx context.Context, _ string, ask opennebula.
 	return open, nil
 }
 
-// orderEach gives an order to some VMs. The next round repeats those that fail.
+// orderEach sends a command to each of the VMs. The next round repeats those that fail.
 func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, action string) {
 	for _, id := range vms {
 		if err := client.Act(ctx, id, action); err != nil && ctx.Err() == nil {
@@ -81,8 +81,8 @@ func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) 
 	return slices.DeleteFunc(vms, unconfirmed.Has), nil
 }
 
-// switchOrders returns the VMs that get the order now, and those that are not as wanted yet. At most so many
-// start on one host at a time.
+// switchOrders returns the VMs that get the command now, and those that are not yet in the wanted state. It limits how many
+// VMs start on one host at a time.
 func switchOrders(vms []oned.VM, ask opennebula.SwitchGuests, most int) (due, open []int) {
 	if ask.Action == opennebula.ListRunning {
 		return nil, idsOf(vms, func(vm oned.VM) bool { return isRunning(vm) || isUnderWay(vm) })

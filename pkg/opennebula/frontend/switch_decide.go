@@ -193,7 +193,8 @@ const (
 	powerOffRequest
 )
 
-// nextRequest returns the request that is due, and counts it as sent. No VM is powered off that was not asked before.
+// nextRequest returns the request that is due, and counts it as sent. A VM is never powered off before it was asked to shut
+// down.
 func (r *stopRound) nextRequest(record *stopRecord) stopRequest {
 	wasAsked := !record.first.IsZero()
 	switch {

@@ -13,8 +13,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// startRound starts the next VMs after an orderly stop. It starts only VMs that OpenNebula lists as powered off, on their
-// own hosts. That state is no proof for a VM whose migration has failed: the target may still run it (I3).
+// startRound starts the next VMs after a cluster shutdown. It starts only VMs that OpenNebula lists as powered off, on their
+// own hosts. That state proves nothing for a VM whose migration has failed, because the target may still run it (I3).
 type startRound struct {
 	server *Server
 	client *oned.Client
@@ -83,7 +83,7 @@ func (r *startRound) choose(ctx context.Context) (plain, doubtful []int, err err
 	}
 }
 
-// ruleOutCopies returns nil if each other host in the VM's history says that it does not run the VM, is proven off, or
+// ruleOutCopies returns nil if each other host in the VM's history reports that it does not run the VM, is proven off, or
 // was removed from OpenNebula.
 func (r *startRound) ruleOutCopies(ctx context.Context, vm int, hosts []oned.Host) error {
 	for _, possible := range r.copies[vm] {

@@ -93,7 +93,7 @@ type stopRound struct {
 // stopCloud is a front-end during a round.
 type stopCloud struct {
 	service core.ServiceName
-	holder  core.NodeName // empty unless the front-end runs or starts on a node that is heard
+	holder  core.NodeName // empty unless the front-end runs or starts on a node that sends heartbeats
 	listing *guestListing // nil if it has not responded
 
 	add      opennebula.Stopped // to its row
@@ -244,7 +244,7 @@ func (r *stopRound) unreadClouds() []*stopCloud {
 	return slices.DeleteFunc(slices.Clone(r.clouds), func(c *stopCloud) bool { return c.listing != nil })
 }
 
-// askHypervisor sends an order to the libvirt of a host.
+// askHypervisor sends a request to the libvirt of a host.
 func (s *Server) askHypervisor(ctx context.Context, h *stopHost, timeout time.Duration, order hypervisorOrder) (hypervisorResponse, error) {
 	node := h.node
 	if node == "" {
@@ -368,8 +368,8 @@ func (s *Server) sendToHypervisor(ctx context.Context, r *stopRound, h *stopHost
 	}
 }
 
-// markUnsent takes back the first request of a VM if this round has failed to deliver it. Otherwise a later round would
-// power off a guest that was never asked.
+// markUnsent resets the first request of a VM if this round has failed to deliver it. Otherwise a later round would power
+// off a guest that was never asked to shut down.
 func (r *stopRound) markUnsent(record *stopRecord) {
 	if record.first.Equal(r.now) {
 		record.first = time.Time{}

@@ -28,7 +28,7 @@ type listOrder struct {
 	Priorities bool
 }
 
-// guestListing has the hosts of a front-end, with their active VMs.
+// guestListing contains the hosts of a front-end, with their active VMs.
 type guestListing struct{ Hosts []listedHost }
 
 type listedHost struct {
@@ -73,7 +73,7 @@ func (s *Server) listGuestsHere(ctx context.Context, _ string, order listOrder, 
 	return listing, nil
 }
 
-// checkBasis refuses the order of a leader that was paused, and whose plan has changed since.
+// checkBasis returns an error for a request from a leader that was paused, and whose plan has changed since.
 func (s *Server) checkBasis(basis opennebula.RowVersion) error {
 	state := s.Cluster.State()
 	if basis.IsOutdated(&state) {
@@ -84,7 +84,7 @@ func (s *Server) checkBasis(basis opennebula.RowVersion) error {
 
 var errPlanChanged = api.Refuse("the plan for the virtual machines has changed")
 
-// powerOffOrder has the VMs that OpenNebula has to shut down, and those that it has to power off.
+// powerOffOrder contains the VMs that OpenNebula has to shut down, and those that it has to power off.
 type powerOffOrder struct {
 	Service          core.ServiceName
 	ShutDown, CutOff []int

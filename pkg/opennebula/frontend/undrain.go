@@ -23,14 +23,14 @@ const (
 	// loginWait is how long a node that has booted may need to start sshd and libvirt, and loginEvery is between two tests.
 	loginWait  = 2 * time.Minute
 	loginEvery = 2 * time.Second
-	// enableTimeout bounds the holder's work. It continues when the undrain has returned, after guestsTimeout.
+	// enableTimeout limits the holder's work, which continues after the undrain has returned at guestsTimeout.
 	enableTimeout = loginWait + time.Minute
 	// offlinePause lets OpenNebula finish stopping a host's monitoring agent, which would otherwise stop the new one.
 	offlinePause = time.Second
 )
 
-// enableHost has every front-end enable a node that a drain has disabled. It returns a text for the operator, and whether
-// nothing is left to do.
+// enableHost makes every front-end enable a node that a drain has disabled. It returns a message for the operator, and
+// whether the work is complete.
 func (s *Server) enableHost(ctx context.Context, c requests.Caller, node core.NodeName) (text string, done bool) {
 	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
 	defer cancel()
@@ -157,8 +157,8 @@ func (s *Server) awaitLogin(ctx context.Context, host string, order guestOrder, 
 	}
 }
 
-// stayHere takes back what an interrupted drain has asked for: otherwise the scheduler would still
-// migrate VMs from the host after the undrain.
+// stayHere cancels the migrations that an interrupted drain has requested. Otherwise the scheduler would still migrate VMs
+// from the host after the undrain.
 func stayHere(ctx context.Context, client *oned.Client, host int) error {
 	vms, err := client.VMs(ctx)
 	if err != nil {
@@ -175,7 +175,7 @@ func stayHere(ctx context.Context, client *oned.Client, host int) error {
 	return nil
 }
 
-// undrains has the hosts that this node is enabling now. The zero value is ready for use.
+// undrains contains the hosts that this node is enabling now. The zero value is ready for use.
 type undrains struct {
 	mu      sync.Mutex
 	running map[evacuationKey]context.CancelFunc

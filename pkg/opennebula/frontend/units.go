@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/container"
 )
 
-// This file finds the failed units of a front-end that is starting. Until its start limit, the probes can't tell a slow
+// This file finds the failed units of a starting front-end. Until the start times out, the probes can't distinguish a slow
 // start from one that systemd has given up.
 
 // neededUnits are the units without which oned does not respond.
@@ -40,7 +40,7 @@ func failedUnits(ctx context.Context, exec container.Exec) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(neededUnits), func(unit string) bool { return !slices.Contains(words, unit) }), nil
 }
 
-// unitWatch knows the failed units of the front-ends that are starting on this node. The zero value is ready for use.
+// unitWatch tracks the failed units of the front-ends that are starting on this node. The zero value is ready for use.
 type unitWatch struct {
 	mu     sync.Mutex
 	failed map[core.ServiceName][]string
@@ -53,7 +53,7 @@ func (w *unitWatch) list() map[core.ServiceName][]string {
 	return maps.Clone(w.failed)
 }
 
-// watchUnits checks the front-ends whose start on this node takes long, until ctx ends.
+// watchUnits checks the front-ends whose start on this node takes long, until ctx is canceled.
 func (s *Server) watchUnits(ctx context.Context) {
 	for clock.Pause(ctx, unitsEvery) == nil {
 		state, failed := s.Cluster.State(), map[core.ServiceName][]string{}

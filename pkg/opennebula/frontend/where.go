@@ -19,7 +19,7 @@ import (
 // workListVMs is the work of any node: it reports which VMs of OpenNebula its hypervisor runs.
 const workListVMs = "list-vms"
 
-// runningVMs is the answer.
+// runningVMs is the response.
 type runningVMs struct {
 	VMs  []libvirt.VM
 	None bool // the node has no libvirt
@@ -34,14 +34,14 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 }
 
 const (
-	// placeTimeout bounds the query to one machine. A node needs up to libvirt.Limit.
+	// placeTimeout limits the query to one machine. A node needs up to libvirt.Limit.
 	placeTimeout = libvirt.Limit + requests.CallLimit
-	// placesAtOnce is how many machines are asked at the same time.
+	// placesAtOnce is how many machines are queried concurrently.
 	placesAtOnce = 32
 )
 
-// compare returns what is to repair. It asks the machines which VMs they run before anything that may start a VM, and
-// while VMs are unconfirmed after a turn of the volume.
+// compare returns what needs repair. It queries the machines for their running VMs before anything that may start a VM, and
+// while VMs are unconfirmed after a rollback or restore.
 func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	f := r.facts
 	found := f.LeaveToRestart(r.service, reconcile.Find(f))
@@ -57,8 +57,8 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	needsConfirmation := !unconfirmed.IsEmpty() || len(doubtful) > 0
 	if r.compared.TurnedBack.Pending() || needsConfirmation || reconcile.OrdersVM(found) {
 		r.compared.Places = r.places(ctx, f)
-		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were asked
-			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next look
+		if !r.compared.Agrees() { // the scheduler may have moved a VM while the machines were queried
+			r.compared.Later, _ = r.client.VMs(ctx) // without it, such a VM is reported until the next inspection
 		}
 	}
 	if !unconfirmed.IsEmpty() {
@@ -72,7 +72,7 @@ func (r *repair) compare(ctx context.Context) ([]reconcile.Finding, error) {
 	return r.compared.Compare(found), nil
 }
 
-// confirm stores which of the unconfirmed VMs are still unconfirmed now that the machines have been asked.
+// confirm stores which VMs are still unconfirmed after the machines have been queried.
 func (r *repair) confirm(ctx context.Context, earlier opennebula.Unconfirmed) error {
 	if err := r.readMissingDetails(ctx, r.compared.NeedConfirmation(earlier)); err != nil {
 		return err
@@ -86,7 +86,7 @@ func (r *repair) confirm(ctx context.Context, earlier opennebula.Unconfirmed) er
 	command.Service = r.service
 	return r.server.CommitChange(ctx, func(s *core.State) (core.Command, error) {
 		if s.Rows(command.Table)[key].Version != command.Expect {
-			return nil, nil // another look was faster
+			return nil, nil // another inspection was faster
 		}
 		return command, nil
 	})
@@ -104,7 +104,7 @@ func (r *repair) readMissingDetails(ctx context.Context, vms []int) error {
 	return nil
 }
 
-// places asks all machines which VMs they run.
+// places queries all machines for their running VMs.
 func (r *repair) places(ctx context.Context, f reconcile.Facts) []reconcile.Place {
 	places, off := f.Ask()
 	var due []*reconcile.Place
@@ -134,8 +134,8 @@ func (r *repair) fillPlace(ctx context.Context, f reconcile.Facts, place *reconc
 	}
 }
 
-// askPlace asks a node over keepone's own connection. Any other host is asked as OpenNebula does it: by SSH
-// as oneadmin, from the front-end's container.
+// askPlace queries a node over keepone's own connection. It queries any other host as OpenNebula does: by SSH as oneadmin,
+// from the front-end's container.
 func (r *repair) askPlace(ctx context.Context, f reconcile.Facts, p reconcile.Place) ([]libvirt.VM, error) {
 	if f.State.Spec.Node(p.Machine) != nil {
 		if f.View.Nodes[p.Machine].Live != core.LiveOnline {
@@ -158,7 +158,7 @@ func (r *repair) askPlace(ctx context.Context, f reconcile.Facts, p reconcile.Pl
 // killedExit is the exit code of a program that SIGKILL has stopped, as at the end of its container.
 const killedExit = 137
 
-// loginNotTried is the error of a login whose ssh has not run to its end. It says nothing about the host.
+// loginNotTried is the error of a login whose ssh did not run to completion. It proves nothing about the host.
 type loginNotTried struct{ error }
 
 func (e loginNotTried) Unwrap() error { return e.error }

@@ -55,7 +55,7 @@ func Ask(ctx context.Context, dir string, r Request, say func(string)) (Answer, 
 	}
 }
 
-// tryRequest makes one attempt. connected: keeponed has accepted the connection.
+// tryRequest makes one attempt. connected is true if keeponed has accepted the connection.
 func tryRequest(ctx context.Context, path string, r Request, say func(string)) (a Answer, connected bool, err error) {
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "unix", path)

@@ -1,6 +1,6 @@
-// Package hostsocket is the socket by which an OpenNebula front-end asks keepone to fence its hosts. The
-// holder of the service serves it, and only the service's container has it. A client sends one line
-// and gets lines back.
+// Package hostsocket implements the socket through which an OpenNebula front-end asks keepone to fence its hosts. The holder
+// of the service listens on it, and it is mounted only in the service's container. A client sends one line and receives one
+// or more lines.
 package hostsocket
 
 import (

@@ -62,7 +62,7 @@ type Server struct {
 	wait     sync.WaitGroup
 }
 
-// MakeDir makes the directory of a socket. It must exist when the container starts.
+// MakeDir creates the directory of a socket. The directory must exist when the container starts.
 func MakeDir(dir string) error {
 	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
 		return fmt.Errorf("create directory of host socket: %w", err)

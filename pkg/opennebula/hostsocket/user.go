@@ -25,8 +25,8 @@ func IsAdmin(pid int, uid uint32) (bool, error) {
 	if admin, err := isNamedAdmin(pid, uid); !admin || err != nil {
 		return false, err
 	}
-	// Any user can make a user namespace, and be root there. This comes last: a process can enter such a
-	// namespace meanwhile, and can't leave it.
+	// Any user can create a user namespace, and be root there. This check comes last, because a process can enter such a
+	// namespace in the meantime, but can't leave it.
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/user", pid))
 	if err != nil {
 		return false, fmt.Errorf("open user namespace of process %d: %w", pid, err)
@@ -36,7 +36,7 @@ func IsAdmin(pid int, uid uint32) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("read owner of the user namespace of process %d: %w", pid, err)
 	}
-	return owner == 0, nil // root of the node makes that of a container
+	return owner == 0, nil // the node's root creates a container's namespace
 }
 
 // isNamedAdmin reports whether the user is root or oneadmin as the process itself sees it.
@@ -68,8 +68,8 @@ func isNamedAdmin(pid int, uid uint32) (bool, error) {
 	return hasID(io.LimitReader(list, maxUsers), frontEndUser, inside), nil
 }
 
-// insideID returns the ID that a user has in a user namespace. Each line of the map has the first ID inside, the first
-// one outside, and their number.
+// insideID returns a user's ID in a user namespace. Each line of the map contains the first ID inside, the first ID outside,
+// and the length of the range.
 func insideID(idMap string, outside uint32) (uint32, bool) {
 	for line := range strings.Lines(idMap) {
 		var in, out, count uint64
@@ -83,7 +83,7 @@ func insideID(idMap string, outside uint32) (uint32, bool) {
 	return 0, false
 }
 
-// hasID reports whether a list in the format of passwd(5) has the user with this ID.
+// hasID reports whether a list in the format of passwd(5) contains the user with this ID.
 func hasID(list io.Reader, user string, id uint32) bool {
 	for lines := bufio.NewScanner(list); lines.Scan(); {
 		if f := strings.Split(lines.Text(), ":"); len(f) > 2 && f[0] == user {

@@ -49,7 +49,7 @@ func (f Facts) host(h oned.Host) host {
 func (h host) heartbeatPower(m power.Machine) (is power.State, silent bool) {
 	stillOff, wasRead := h.f.Off[m.Name]
 	switch {
-	case m.State == power.Off && wasRead && !stillOff: // I3: it may have been switched on after the fence
+	case m.State == power.Off && wasRead && !stillOff: // I3: it may have been powered on after the fence
 		return power.Unknown, false
 	case m.State == power.Silent && m.IsNode:
 		state := h.f.State.Nodes[m.Name].State
@@ -65,7 +65,7 @@ func (h host) heartbeatPower(m power.Machine) (is power.State, silent bool) {
 func (h host) outsidePower() (is power.State, silent bool) {
 	_, fenced := h.f.State.FencedHost(h.machine)
 	switch {
-	case fenced && h.f.Off[h.machine]: // I3: it may have been switched on after the fence
+	case fenced && h.f.Off[h.machine]: // I3: it may have been powered on after the fence
 		return power.Off, false
 	case h.lost():
 		return power.Unknown, h.f.settled(h.f.Started) && !h.heardLately()
@@ -112,7 +112,7 @@ func (f Facts) lastDown(m power.Machine) time.Time {
 // runs reports whether OpenNebula counts a VM as running on the host.
 func runs(vm oned.VM) bool { return vm.State == oned.StateActive }
 
-// findings returns what is to do about the host itself. A host without VMs needs nothing.
+// findings returns the findings about the host itself. A host without VMs needs no repair.
 func (h host) findings() []Finding {
 	running := slices.ContainsFunc(h.vms, func(vm oned.VM) bool { return runs(vm) && vm.LCM == oned.LCMRunning })
 	switch {

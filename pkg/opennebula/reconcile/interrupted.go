@@ -121,8 +121,8 @@ func (c vmCase) howToFinishMove() string {
 		"Otherwise use --success: --retry would delete the only copy"
 }
 
-// failed is for an operation that OpenNebula has given up. That is the business of the VM's owner, unless it follows
-// from a lost host or from an order of keepone.
+// failed handles an operation that OpenNebula has given up. The failure is left to the VM's owner, unless it was caused by a
+// lost host or by a command from keepone.
 func (c vmCase) failed() []Finding {
 	began, retried := vmstate.Began(c.details), c.ordered(OrderRetry)
 	switch {
@@ -158,8 +158,8 @@ func (h host) wasLostDuring(began time.Time) bool {
 	return began.Before(h.downSince) && began.After(h.lastHeard().Add(-operationTime))
 }
 
-// movedWhileOff is for a VM that was off when its host was lost. The host hook has it moved too. That fails with disks
-// on Ceph, because OpenNebula wants to copy the VM's other files, which it creates again at each start.
+// movedWhileOff handles a VM that was off when its host was lost. The host hook moves such a VM too. The move fails with
+// disks on Ceph, because OpenNebula tries to copy the VM's other files, although it recreates them at each start.
 func (c vmCase) movedWhileOff() []Finding {
 	earlier, known := c.host.f.hostWith(vmstate.Previous(c.details).HostID)
 	if !known || c.details.Last().Driver != "ceph" {

@@ -24,7 +24,7 @@ const (
 	doubtTime = 24 * time.Hour
 )
 
-// endedWith reports whether a VM stopped together with this host. OpenNebula then has it in POWEROFF, like one that its
+// endedWith reports whether a VM stopped together with this host. OpenNebula then lists it as POWEROFF, like a VM that its
 // user has shut down.
 func (h host) endedWith(d oned.Details, p oned.Placement) bool {
 	return !h.downSince.IsZero() && vmstate.StoppedWithHost(vmstate.WithRealStart(d, p), h.lastHeard(), h.downSince)
@@ -77,7 +77,7 @@ func (c vmCase) obstacle() string {
 	return vmstate.Obstacle(c.details, c.host.offer(), storage)
 }
 
-// endOnLostHost ends an operation that needs the host.
+// endOnLostHost handles an operation that can't finish without the lost host.
 func (c vmCase) endOnLostHost() []Finding {
 	next, here := orders[c.state.HostOff], c.host.Name
 	switch {
@@ -112,9 +112,9 @@ func (c vmCase) offOnLostHost() []Finding {
 	return c.orderUnlessElsewhere(OrderResched, "it ran until its host was lost. OpenNebula moves it to another host, and then it can start")
 }
 
-// offSinceMove is for a VM that was moved while it was off, and has not been started since. The move replaces
-// the time at which the VM ended with its own. So only a move that keepone has ordered shows that the VM ran until
-// its host was lost: the host hook also moves those whose guests shut down long before.
+// offSinceMove handles a VM that was moved while it was off, and has not been started since. The move overwrites the time at
+// which the VM stopped. So only a move that keepone has requested shows that the VM ran until its host was lost: the host
+// hook also moves VMs whose guests shut down long before.
 func (c vmCase) offSinceMove() []Finding {
 	if !c.details.Last().Run.IsZero() {
 		return nil
@@ -140,7 +140,7 @@ func (f Facts) hostWith(id int) (host, bool) {
 	return host{}, false
 }
 
-// toMove is for a VM that OpenNebula has lost, and that its scheduler is to move.
+// toMove handles a VM that OpenNebula has lost, and that its scheduler is expected to move.
 func (c vmCase) toMove() []Finding {
 	began := c.host.downSince
 	for _, later := range []time.Time{c.host.f.Started, c.ordered(OrderResched)} {

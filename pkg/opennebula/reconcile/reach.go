@@ -16,9 +16,9 @@ const (
 	heardBefore = 4 * time.Minute
 )
 
-// Reach is what the front-end hears of OpenNebula's hosts. It tells a host that is lost from a front-end that
-// has lost its network. The state of a host does not: OpenNebula changes it minutes after the loss, and up to 10
-// minutes after the host is back.
+// Reach describes the monitoring data that the front-end receives from OpenNebula's hosts. It distinguishes a lost host from
+// a front-end that has lost its network. The state of a host can't do that, because OpenNebula changes it minutes after the
+// loss, and up to 10 minutes after the host is back.
 type Reach struct {
 	Holder core.NodeName // that runs the front-end
 	// CutOff is why the holder may have lost the front-end's network; empty: it has not.

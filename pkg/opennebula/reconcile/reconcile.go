@@ -58,7 +58,7 @@ type Finding struct {
 	// InStatus means that the status names the VM in a problem of its own.
 	InStatus bool
 
-	// ifAbsent means that the finding holds only if the VM's host says that it does not run the VM.
+	// ifAbsent means that the finding holds only if the VM's host reports that it does not run the VM.
 	ifAbsent bool
 }
 
@@ -79,7 +79,7 @@ const (
 	OrderShow Order = "show"
 )
 
-// orders has the order for each command of the table of states. A repair leaves the choice of a host to the scheduler.
+// orders maps each command of the table of states to its order. A repair leaves the choice of a host to the scheduler.
 var orders = map[vmstate.Command]Order{
 	vmstate.Migrate: OrderResched, vmstate.Resume: OrderResume, vmstate.Retry: OrderRetry,
 	vmstate.Succeed: OrderSuccess, vmstate.Fail: OrderFailure, vmstate.Recreate: OrderRecreate,
@@ -142,9 +142,9 @@ func NeedDetails(f Facts) []int {
 	return append(active, off...)
 }
 
-// Events returns the events by which a service's holder records orders, before they are carried out. Find reads them
-// again: an operation that was repeated is not stuck since its first attempt. Equal orders share an event, because
-// the history is limited.
+// Events returns the events by which a service's holder records orders before it executes them. Find reads these events, so
+// that a retried operation does not count as stuck since its first attempt. Equal orders share an event, because the history
+// is limited.
 func Events(orders []Finding, service core.ServiceName, holder core.NodeName, by string) []core.AddEvent {
 	type kind struct {
 		order       Order

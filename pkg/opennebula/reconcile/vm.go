@@ -17,7 +17,7 @@ type vmCase struct {
 	state   vmstate.State
 }
 
-// findingsOf returns what is to do about one VM of the host.
+// findingsOf returns the findings about one VM of the host.
 func (h host) findingsOf(vm oned.VM, d oned.Details) []Finding {
 	c := vmCase{host: h, vm: vm, details: d, state: vmstate.Of(d)}
 	switch {
@@ -44,7 +44,8 @@ func (c vmCase) staysOff() bool {
 // ordered returns when keepone last ran the order for this VM, or the zero time.
 func (c vmCase) ordered(o Order) time.Time { return c.host.f.Ordered(o.command(c.vm.ID, c.host)) }
 
-// unprovenHost returns the name of another host that may still run the VM, or "" (I3). Compare asks the hosts that are up.
+// unprovenHost returns the name of another host that may still run the VM, or "" (I3). Compare queries the hosts that are
+// up.
 func (c vmCase) unprovenHost() string {
 	for _, possible := range vmstate.PossibleCopies(c.details) {
 		other, known := c.host.f.hostWith(possible.HostID)

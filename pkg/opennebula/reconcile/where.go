@@ -21,10 +21,10 @@ type Place struct {
 	HostID  int           // in OpenNebula; NoHost: it is none of its hosts
 	Machine core.NodeName // empty: the cluster document does not have it
 	VMs     []libvirt.VM
-	// Failure is why it could not be asked. Empty: VMs has all that run there. A machine that is proven
-	// off runs none.
+	// Failure is why the machine could not be queried. If it is empty, VMs lists all that run there. A machine that is
+	// proven off runs none.
 	Failure string
-	Checked bool // it could not be asked, and an operator has looked there
+	Checked bool // it could not be queried, and an operator has checked it
 }
 
 // NoHost is the HostID of a machine that OpenNebula does not know as a host.
@@ -35,8 +35,8 @@ type Comparison struct {
 	Facts
 	Service    core.ServiceName
 	TurnedBack core.TurnedBack // of its volume
-	Places     []Place         // empty: not asked
-	// Later has OpenNebula's VMs after the Places have answered. Empty: they were not read again.
+	Places     []Place         // empty: not queried
+	// Later contains OpenNebula's VMs after the Places have responded. It is empty if they were not read again.
 	Later []oned.VM
 	// Unconfirmed is what Confirm has returned.
 	Unconfirmed opennebula.Unconfirmed
@@ -47,7 +47,7 @@ func OrdersVM(found []Finding) bool {
 	return slices.ContainsFunc(found, func(f Finding) bool { return f.ifAbsent || (f.VM != opennebula.NoVM && f.Order != "") })
 }
 
-// Agrees reports whether every machine was asked, and runs only VMs that OpenNebula has there.
+// Agrees reports whether every machine was queried, and runs only VMs that OpenNebula lists there.
 func (f Comparison) Agrees() bool {
 	return len(f.Places) > 0 && !slices.ContainsFunc(f.Places, func(p Place) bool { return p.Failure != "" }) && len(f.misplaced()) == 0
 }
@@ -240,8 +240,8 @@ func isAnotherVM(domain libvirt.VM, vm oned.VM) bool {
 	return !domain.Created.IsZero() && !vm.Created.IsZero() && !domain.Created.Equal(vm.Created)
 }
 
-// migratesFrom reports whether OpenNebula migrates a VM from a place, so that it may run on two hosts. In a volume
-// that was turned back the migration is long over, and the VM may run on any host (I3).
+// migratesFrom reports whether OpenNebula is migrating a VM from a place, so that the VM may run on two hosts. After a
+// rollback or restore that migration is long over, and the VM may run on any host (I3).
 func (f Comparison) migratesFrom(vm oned.VM, place Place) bool {
 	if vmstate.OfListed(vm).Phase != vmstate.Migrating {
 		return false
@@ -259,7 +259,7 @@ func isOn(vm oned.VM) bool {
 	return slices.Contains([]int{oned.StateActive, oned.StatePoweroff, oned.StateSuspended}, vm.State)
 }
 
-// unasked returns what to do about machines that could not be asked while that holds VMs back.
+// unasked returns the findings about machines that could not be queried, as long as that keeps VMs from starting.
 func (f Comparison) unasked() []Finding {
 	if !f.TurnedBack.Pending() {
 		return nil

@@ -36,8 +36,8 @@ func (l *loss) isOfflineForAgent() bool {
 	return l.Return == opennebula.ReturnAgentDue || l.host.RestartsAgent
 }
 
-// enableWithNewAgent enables a host that no loss looks after, and has OpenNebula start its monitoring agent. If it is
-// interrupted, finishAgentRestarts completes it.
+// enableWithNewAgent enables a host that no loss covers, and makes OpenNebula start its monitoring agent. If it is
+// interrupted, finishAgentRestarts completes the work.
 func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h *host) error {
 	if err := r.markAgentRestart(ctx, h, true); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (r *Restarter) enableWithNewAgent(ctx context.Context, state *core.State, h
 	return r.markAgentRestart(ctx, h, false)
 }
 
-// finishAgentRestarts handles the marked hosts that no loss looks after. They remain after a rollback, and after the
+// finishAgentRestarts handles the marked hosts that no loss covers. Such hosts remain after a rollback, and after the
 // removal of a node.
 func (r *Restarter) finishAgentRestarts(ctx context.Context, state *core.State, s *inventory, losses []*loss) error {
 	for _, h := range s.hosts {

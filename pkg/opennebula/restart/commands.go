@@ -61,8 +61,8 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 	return errors.Join(failures...)
 }
 
-// unchanged reports whether the inventory's facts about the machines still hold (I3). No machine has been heard again,
-// has booted or was lost since state, and none that is off can have booted unheard.
+// unchanged reports whether the inventory's facts about the machines still hold (I3). They hold if no machine has resumed
+// its heartbeats, booted or been lost since state, and no machine that is off can have booted unnoticed.
 func (r *Restarter) unchanged(state *core.State, s *inventory) bool {
 	if slices.ContainsFunc(s.hosts, func(h *host) bool { return h.isOff() && !r.powerReader().StillOff(h.machine) }) {
 		return false

@@ -16,7 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// cutTimeout bounds the cut-off of the lost clients. It is longer than Ceph needs after the loss of a monitor. After
+// cutTimeout limits the cut-off of the lost clients. It is longer than Ceph needs after the loss of a monitor. After
 // that the VMs start anyway, and wait for their locks.
 const cutTimeout = 20 * time.Second
 

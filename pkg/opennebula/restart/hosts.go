@@ -235,7 +235,7 @@ func (r *Restarter) startAgent(ctx context.Context, state *core.State, s *invent
 	return r.markAgentRestart(ctx, h, false)
 }
 
-// awaitAgent waits for the host's first report, and has the agent started again if none arrives.
+// awaitAgent waits for the host's first report, and restarts the agent if none arrives.
 func (r *Restarter) awaitAgent(s *inventory, l *loss) {
 	if l.host.State == oned.HostDisabled && l.host.Lost { // a rollback has undone the last step, and perhaps interrupted it
 		l.Return = ""

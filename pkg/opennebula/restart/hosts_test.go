@@ -138,7 +138,7 @@ func TestHostDoesNotStayOfflineAfterAnInterruption(t *testing.T) {
 func TestUnfitHostIsNotEnabled(t *testing.T) {
 	for want, spoil := range map[string]func(*world){
 		"libvirt on n1 does not respond: connection refused": func(w *world) { w.hosts[n1].libvirtDown = true },
-		"VM vm0 runs on n1, but OpenNebula lists it on n2":     func(w *world) { w.vms[0].runsOn = []int{n1, n2} },
+		"VM vm0 runs on n1, but OpenNebula lists it on n2":   func(w *world) { w.vms[0].runsOn = []int{n1, n2} },
 		"OpenNebula does not enable it":                      func(w *world) { w.refuses["offline"] = "no" },
 	} {
 		inWorld(t, func(w *world) {

@@ -12,16 +12,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
-// This file asks hypervisors which VMs they run. A query runs in the background with libvirt's own timeout, and a pass
-// waits for it only briefly. So a slow host is heard in a later pass, and does not delay the VMs that don't need it.
+// This file queries hypervisors for their running VMs. A query runs in the background with libvirt's own timeout, and a pass
+// waits for it only briefly. So a slow host's response is used in a later pass, and does not delay the VMs that don't need
+// it.
 
 const (
-	// queryTimeout bounds one query. It leaves libvirt its own timeout, and time for the way to the host.
+	// queryTimeout limits one query. It allows for libvirt's own timeout, plus the time to reach the host.
 	queryTimeout = libvirt.Limit + 5*time.Second
 	// queryWait and loginWait are how long a pass waits for hypervisors, and for tests of the front-end's login.
 	queryWait = 4 * time.Second
 	loginWait = 2 * time.Second
-	// queryAgain is the age at which a response is renewed. A host that a decision depends on is asked in every pass.
+	// queryAgain is the age at which a response is renewed. A host that a decision depends on is queried in every pass.
 	queryAgain = 5 * time.Second
 	// loginAgain is the same for a test of the login.
 	loginAgain = 20 * time.Second
@@ -42,7 +43,7 @@ type queryKey struct {
 	byLogin bool // from the front-end over SSH, although the host is a node
 }
 
-// queries has the last response for one queryKey, and the query that is running.
+// queries contains the last response for one queryKey, and the query that is running.
 type queries struct {
 	last    response
 	isSlow  bool // a pass has waited in vain, so the next passes don't wait
@@ -81,7 +82,7 @@ func (r *Restarter) queriesOf(key queryKey, patience time.Duration) *queries {
 	return q
 }
 
-// startQuery asks a host in the background, unless that is being done.
+// startQuery queries a host in the background, unless a query is already running.
 func (r *Restarter) startQuery(ctx context.Context, q *queries, h *host, byLogin bool) {
 	if q.running != nil {
 		return
@@ -137,14 +138,14 @@ func (s *inventory) responseOf(h *host, q *queries) response {
 	return q.last
 }
 
-// isDue reports whether a host has to be asked again.
+// isDue reports whether a host has to be queried again.
 func (s *inventory) isDue(h *host, q *queries, maxAge time.Duration) bool {
 	return s.now.Sub(s.responseOf(h, q).askedAt) >= maxAge
 }
 
-// ask finds out which VMs run on the hosts that are up. The hosts in needed are asked in any case, so that their
-// response is newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to
-// keepone and not to the front-end, such as one whose sshd has not started yet.
+// ask finds out which VMs run on the hosts that are up. The hosts in needed are always queried, so that their response is
+// newer than OpenNebula's state of their VMs. With testLogins it also finds the nodes that respond to keepone but not to the
+// front-end, such as one whose sshd has not started yet.
 func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, testLogins bool) {
 	began := clock.Now(ctx)
 	direct := make([]*queries, len(s.hosts))
@@ -159,7 +160,7 @@ func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, 
 		if needed[h.ID] || s.isDue(h, direct[i], queryAgain) {
 			r.startQuery(ctx, direct[i], h, false)
 		}
-		if testLogins && h.machine.IsNode && h.State == oned.HostMonitored { // other hosts are asked by a login anyway
+		if testLogins && h.machine.IsNode && h.State == oned.HostMonitored { // other hosts are queried through a login anyway
 			logins[i] = r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
 			if s.isDue(h, logins[i], loginAgain) {
 				r.startQuery(ctx, logins[i], h, true)

@@ -26,7 +26,7 @@ type inventory struct {
 	started time.Time // of the front-end. Operations that began before have lost their driver
 	hosts   []*host
 	rules   map[int]oned.Rules
-	asked   bool // the hosts have been asked which VMs they run
+	asked   bool // the hosts have been queried for their running VMs
 
 	turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
 	unconfirmed opennebula.Unconfirmed

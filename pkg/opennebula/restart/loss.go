@@ -26,9 +26,9 @@ type loss struct {
 	host      *host // nil if the machine is not a host of OpenNebula
 	isRemoved bool  // keepone does not watch the machine any more
 	// isOutdated means that the loss is older than the state of the front-end's volume. That state does not show what has
-	// become of its VMs, so only its host is looked after.
+	// become of its VMs, so only its host is handled.
 	isOutdated bool
-	allClear   bool // an event has said that the machine is silent, and now it is heard
+	allClear   bool // an event has reported the machine as silent, and now it sends heartbeats
 }
 
 // isProven reports whether the loss is open, and its host was proven off or has booted.
@@ -101,8 +101,8 @@ func (l *loss) isNewIncident() bool {
 	return !isOnlySilent || l.machine.Down > l.Times.Heard
 }
 
-// isSilentLoss reports whether a machine without a proof has to be looked after. The leader proves a node off by itself,
-// but a standalone host only on request.
+// isSilentLoss reports whether a machine without a proof has to be handled as a loss. The leader proves a node off
+// automatically, but a standalone host only on request.
 func isSilentLoss(m power.Machine, after time.Duration) bool {
 	if m.State != power.Silent {
 		return false
@@ -110,13 +110,13 @@ func isSilentLoss(m power.Machine, after time.Duration) bool {
 	return m.Silent >= after || (m.BMC.Off && !m.IsNode)
 }
 
-// isSwitchedOnAgain reports whether a machine was switched on after its proof, and is not heard yet. Its VMs wait for its
-// boot, which may take minutes, so the status has to name them.
+// isSwitchedOnAgain reports whether a machine was powered on after its proof, and sends no heartbeats yet. Its VMs wait for
+// its boot, which may take minutes, so the status has to name them.
 func isSwitchedOnAgain(s *core.State, m power.Machine) bool {
 	return m.State == power.Unknown && s.Refutation(core.View{}, m.Name) == core.RefutedByPower
 }
 
-// paceBeforeLoss returns how soon to look again at a machine that does not count as lost yet.
+// paceBeforeLoss returns the delay until the next check of a machine that does not count as lost yet.
 func paceBeforeLoss(m power.Machine, wentDown bool) pace {
 	hasEarlyProof := m.IsNode && wentDown && m.OffAt == 0 // a proof can come before the node counts as silent
 	switch {
@@ -129,7 +129,7 @@ func paceBeforeLoss(m power.Machine, wentDown bool) pace {
 }
 
 // beginSilence records that a machine is silent. If it has also gone down since its last loss, the silence counts from
-// before that, so that the boot is still a new incident when the machine is heard again.
+// before that, so that the boot is still a new incident when its heartbeats resume.
 func (l *loss) beginSilence(wentDown bool) {
 	heard := l.machine.Heard
 	if wentDown {
@@ -165,12 +165,12 @@ func (l *loss) begin(s *core.State, since core.Time) {
 	if m.IsCutOff() {
 		times.Noticed = m.Fence.Began
 	}
-	told := opennebula.Told{}
+	lastReport := opennebula.LastReport{}
 	if l.Open {
-		told = l.Told
+		lastReport = l.Told
 	}
 	l.Loss = opennebula.Loss{
-		Down: m.Down, Booted: m.State == power.Up, Open: true, Proof: m.Proof, Times: times, Told: told,
+		Down: m.Down, Booted: m.State == power.Up, Open: true, Proof: m.Proof, Times: times, Told: lastReport,
 		Pending: l.remaining.VMs, Return: l.Return,
 	}
 	l.remaining = opennebula.Remaining{}
@@ -201,11 +201,11 @@ const (
 	bootTime = time.Minute
 )
 
-// news returns the present numbers of the loss, and whether they need an event now.
-func (l *loss) news(now core.Time) (opennebula.Told, bool) {
+// nextReport returns the current numbers of the loss, and whether an event has to report them now.
+func (l *loss) nextReport(now core.Time) (opennebula.LastReport, bool) {
 	row := l.row()
 	running, waiting := row.Counts()
-	is := opennebula.Told{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != ""}
+	is := opennebula.LastReport{At: now, Running: running, Down: len(row.DownVMs()), Obstacle: l.Obstacle != ""}
 	was := l.Told
 	was.At = now
 	hasJustBooted := l.Open && l.machine.State == power.Up && now.Sub(l.Down) < bootTime
@@ -222,16 +222,16 @@ func (l *loss) news(now core.Time) (opennebula.Told, bool) {
 	return is, is.Down == waiting || is.Obstacle || now.Sub(l.Times.Answered) > opennebula.SlowStart
 }
 
-// storeTimeout bounds the commit of a row.
+// storeTimeout limits the commit of a row.
 const storeTimeout = 5 * time.Second
 
 // store commits the row if it has changed. The commit is refused if another holder has changed the row since state.
 func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error {
 	name := l.machine.Name
 	key := opennebula.LossKey(r.Service, name)
-	told, isNews := l.news(r.Cluster.Now())
-	if isNews {
-		l.Told = told
+	report, isDue := l.nextReport(r.Cluster.Now())
+	if isDue {
+		l.Told = report
 	}
 	c, err := opennebula.Losses.Put(state, key, l.row())
 	if err != nil || c.Value == state.Rows(opennebula.Losses.Name)[key].Value {
@@ -243,7 +243,7 @@ func (r *Restarter) store(ctx context.Context, state *core.State, l *loss) error
 		c.EventKind = core.EventGuests
 		c.Node = name
 		c.Reason = fmt.Sprintf("%s is heard again without a reboot, and its VMs were not touched", name)
-	case isNews:
+	case isDue:
 		c.EventKind = core.EventGuests
 		c.Node = name
 		c.Proof = l.Proof

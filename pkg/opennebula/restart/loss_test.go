@@ -151,14 +151,14 @@ func TestProofKeepsTheTimesAndTheEventOfTheSilenceBeforeIt(t *testing.T) {
 		{Node: "n1", State: core.FenceFailed, Ordered: 25, Closed: 30},
 		{Node: "n1", State: core.FenceConfirmed, Ordered: 14, Closed: 15},
 	}}
-	told := opennebula.Told{At: 24, Down: 1}
+	told := opennebula.LastReport{At: 24, Down: 1}
 	for name, c := range map[string]struct {
 		isSilent bool
 		heard    core.Time
-		told     opennebula.Told
+		told     opennebula.LastReport
 	}{
 		"the silence lasts":   {true, 21, told},
-		"the silence is over": {false, 29, opennebula.Told{}},
+		"the silence is over": {false, 29, opennebula.LastReport{}},
 	} {
 		l := loss{machine: power.Machine{Name: "n1", State: power.Off, Down: 30, Heard: 29}}
 		l.Loss = opennebula.Loss{Open: c.isSilent, Times: opennebula.LossTimes{Heard: 21}, Told: told}
@@ -185,7 +185,7 @@ func TestWhenALossGetsAnEvent(t *testing.T) {
 	closed := func(l *loss) { l.Open = false }
 	up := func(l *loss) { l.machine.State = power.Up }
 	old := func(l *loss) { l.Down = longAgo }
-	told := func(told opennebula.Told) func(*loss) { return func(l *loss) { l.Told = told } }
+	told := func(told opennebula.LastReport) func(*loss) { return func(l *loss) { l.Told = told } }
 	type changes = []func(*loss)
 	for name, c := range map[string]struct {
 		changes changes
@@ -193,19 +193,19 @@ func TestWhenALossGetsAnEvent(t *testing.T) {
 	}{
 		"it had no VMs":                      {nil, false},
 		"its VM runs again":                  {changes{runs}, true},
-		"that was reported":                  {changes{runs, told(opennebula.Told{At: longAgo, Running: 1})}, false},
-		"it runs right after an event":       {changes{runs, up, told(opennebula.Told{At: recently, Down: 1})}, true},
+		"that was reported":                  {changes{runs, told(opennebula.LastReport{At: longAgo, Running: 1})}, false},
+		"it runs right after an event":       {changes{runs, up, told(opennebula.LastReport{At: recently, Down: 1})}, true},
 		"a VM is being started":              {changes{starts}, false},
 		"that takes too long":                {changes{starts, overdue}, true},
 		"a VM waits":                         {changes{waits}, true},
-		"it waits, after a recent event":     {changes{waits, told(opennebula.Told{At: recently, Down: 2})}, false},
-		"it waits, after an old event":       {changes{waits, told(opennebula.Told{At: longAgo, Down: 2})}, true},
+		"it waits, after a recent event":     {changes{waits, told(opennebula.LastReport{At: recently, Down: 2})}, false},
+		"it waits, after an old event":       {changes{waits, told(opennebula.LastReport{At: longAgo, Down: 2})}, true},
 		"it waits, its host has just booted": {changes{waits, up}, false},
 		"it waits long after the boot":       {changes{waits, up, old}, true},
 		"it waits, its host is in use":       {changes{waits, up, closed}, true},
-		"the VM that waited was deleted":     {changes{told(opennebula.Told{At: longAgo, Down: 1})}, true},
-		"an obstacle is gone":                {changes{told(opennebula.Told{At: longAgo, Obstacle: true})}, true},
-		"only its count of VMs has fallen":   {changes{told(opennebula.Told{At: longAgo, Running: 1})}, false},
+		"the VM that waited was deleted":     {changes{told(opennebula.LastReport{At: longAgo, Down: 1})}, true},
+		"an obstacle is gone":                {changes{told(opennebula.LastReport{At: longAgo, Obstacle: true})}, true},
+		"only its count of VMs has fallen":   {changes{told(opennebula.LastReport{At: longAgo, Running: 1})}, false},
 		"an obstacle without VMs":            {changes{blocked}, true},
 		"an obstacle to a start":             {changes{blocked, starts}, true},
 		"a fence is under way":               {changes{unproven, starts, overdue}, false},
@@ -215,7 +215,7 @@ func TestWhenALossGetsAnEvent(t *testing.T) {
 		for _, change := range c.changes {
 			change(&l)
 		}
-		if _, got := l.news(now); got != c.want {
+		if _, got := l.nextReport(now); got != c.want {
 			t.Errorf("%s: %t, want %t", name, got, c.want)
 		}
 	}

@@ -33,13 +33,13 @@ func (r *Restarter) pass(ctx context.Context) (pace, error) {
 
 // mayAct reports whether OpenNebula's state may be trusted, and keepone may change it.
 func (r *Restarter) mayAct(s *core.State) bool {
-	// I3: a volume that was turned back may have a VM on another host than the one that runs it.
+	// I3: after a rollback or restore, the database may list a VM on another host than the one that runs it.
 	return r.holds(s) && !s.Maintenance.On && !s.Services[r.Service].TurnedBack.Pending()
 }
 
 // handleLosses reads, decides, stores what it has decided, and only then sends the commands.
 func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
-	view, err := r.Cluster.LeaderView(ctx) // I3: only a leader knows whether a machine is heard again
+	view, err := r.Cluster.LeaderView(ctx) // I3: only a leader knows whether a machine sends heartbeats again
 	if err != nil {
 		return paceWatch, err
 	}
@@ -103,7 +103,7 @@ func (r *Restarter) forgetVMs(p plan) {
 	})
 }
 
-// decide returns the decisions about the VMs of all losses. It asks the hosts only if something depends on them.
+// decide returns the decisions about the VMs of all losses. It queries the hosts only if a decision depends on them.
 func (r *Restarter) decide(ctx context.Context, state *core.State, s *inventory, losses []*loss) (plan, error) {
 	isConcerned := func(vm oned.VM) bool {
 		isDue := s.stopped.Due != 0 && s.stopped.has(vm.ID)

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// plan has the decision about each VM.
+// plan contains the decision about each VM.
 type plan map[int]decision
 
 // inOrder returns the VMs of the plan, those with the highest priority first.

@@ -11,8 +11,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
-// This file is the policy of the automatic restart. The table in package vmstate has the next command for each
-// state. The policy decides whether that command is safe now, and otherwise what the VM waits for. It does no I/O.
+// This file is the policy of the automatic restart. The table in package vmstate gives the next command for each state. The
+// policy decides whether that command is safe now, and otherwise what the VM waits for. It does no I/O.
 
 // outcome is what becomes of a VM of a lost host.
 type outcome int
@@ -36,7 +36,7 @@ type decision struct {
 	target *host // chosen by place
 	// hangs means that a driver may be waiting for a host that is off.
 	hangs bool
-	// needsHosts means that the decision depends on what hosts run, and they have not been asked in this pass.
+	// needsHosts means that the decision depends on what the hosts run, and they have not been queried in this pass.
 	needsHosts bool
 	// isWatched means that a stopped VM may still be shutting down, so nothing can be done about it yet.
 	isWatched bool
@@ -160,8 +160,8 @@ func (c vmCase) withoutRefusedCommand(d decision) decision {
 	return instead
 }
 
-// finishOperation is for a VM that is not meant to run. It ends the operation that the loss has interrupted, so that
-// the VM does not keep its state, its disks and its capacity for ever. It never starts the VM.
+// finishOperation handles a VM that is not meant to run. It finishes the operation that the loss has interrupted, so that
+// the VM does not keep its state, its disks and its capacity forever. It never starts the VM.
 func (c vmCase) finishOperation() decision {
 	if !c.own.isOff() {
 		return c.finishShutdown()
@@ -221,7 +221,7 @@ func (c vmCase) restart() decision {
 	case c.own.domains == nil:
 		return waitFor(opennebula.ForOperator, "libvirt on %s does not respond: %s", c.own.Name, c.own.failure)
 	case !c.hasCurrentResponse(c.own):
-		return decision{} // a slow host is still being asked
+		return decision{} // a slow host is still being queried
 	}
 	return c.onLiveHost()
 }
@@ -237,7 +237,7 @@ func (c vmCase) unexpectedHost() *host {
 	return nil
 }
 
-// hasCurrentResponse reports whether a host was asked after the VM got its present state and its last command.
+// hasCurrentResponse reports whether a host was queried after the VM got its current state and its last command.
 func (c vmCase) hasCurrentResponse(h *host) bool {
 	return h.domains != nil && !h.askedAt.Before(c.record.since) && !h.askedAt.Before(c.record.commandAt)
 }
@@ -264,7 +264,7 @@ func (c vmCase) waitForOtherHosts() (decision, bool) {
 		case h.domains == nil:
 			return waitFor(opennebula.ForOperator, "since a migration it may run on %s, whose libvirt does not respond: %s", h.Name, h.failure), true
 		}
-		return decision{}, true // a slow host is still being asked
+		return decision{}, true // a slow host is still being queried
 	}
 	return decision{}, false
 }

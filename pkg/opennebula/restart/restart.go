@@ -89,13 +89,13 @@ type Cluster interface {
 
 // Machines reaches nodes and hosts. host is OpenNebula's name of one.
 type Machines interface {
-	// Domains asks a hypervisor for its VMs. node is empty for a host that does not run keeponed.
+	// Domains queries a hypervisor for its VMs. node is empty for a host that does not run keeponed.
 	Domains(ctx context.Context, node core.NodeName, host string) (libvirt.Domains, error)
 	// IsOff reads a BMC.
 	IsOff(context.Context, core.NodeName) (bool, error)
 	// Fence returns nil when the host is proven off, and otherwise why it is not.
 	Fence(ctx context.Context, host string) error
-	// EndLogins ends the SSH connections of OpenNebula's drivers to a host.
+	// EndLogins closes the SSH connections of OpenNebula's drivers to a host.
 	EndLogins(ctx context.Context, host string) error
 }
 
@@ -127,7 +127,7 @@ type Restarter struct {
 	StorageFencer StorageFencer
 
 	grant core.Grant
-	// started is the wall clock at which this run was ordered. It is computed once: cluster time stands still
+	// started is the wall-clock time at which this run was requested. It is computed once, because cluster time stands still
 	// without a leader, so a later result would be too late.
 	started time.Time
 	memory
@@ -135,7 +135,7 @@ type Restarter struct {
 
 // memory is what a Restarter keeps between passes. The next Restarter begins without it, which only repeats work.
 type memory struct {
-	swept    bool // a pass has looked for hosts that an earlier state of the volume has as lost
+	swept    bool // a pass has searched for hosts that an earlier state of the volume lists as lost
 	vms      map[int]*vmRecord
 	queries  map[queryKey]*queries
 	logins   map[int]loginRecord // by host
@@ -158,14 +158,14 @@ func newMemory() memory {
 }
 
 const (
-	// tick is how often a Restarter looks at what its own node knows. That costs no call.
+	// tick is how often a Restarter checks the local state of its node, which needs no remote call.
 	tick = 250 * time.Millisecond
 	// The times between two passes. restFactor times as long as a pass took is the least.
 	busyPause    = 100 * time.Millisecond // a command is about to have its effect
 	watchPause   = time.Second            // something outside has to change first
 	restingPause = 10 * time.Second       // that has lasted for watchFor
 	watchFor     = 2 * time.Minute
-	// passTimeout bounds one pass.
+	// passTimeout limits one pass.
 	passTimeout = 2 * time.Minute
 )
 
@@ -178,7 +178,7 @@ const (
 	paceBusy
 )
 
-// Run works until ctx ends, or until this node does not run the front-end any more as it does now.
+// Run works until ctx is canceled, or until the current run of the front-end on this node stops.
 func (r *Restarter) Run(ctx context.Context) {
 	state, _ := r.Cluster.Watch()
 	if g := state.Services[r.Service].Grant; g != nil {
@@ -212,7 +212,7 @@ func (r *Restarter) Run(ctx context.Context) {
 		if !next.IsZero() {
 			wait = min(wait, next.Sub(now))
 		}
-		if _, err := clock.Wait(ctx, wait, changed, r.power.News()); err != nil {
+		if _, err := clock.Wait(ctx, wait, changed, r.power.Changed()); err != nil {
 			return
 		}
 	}
@@ -227,7 +227,7 @@ func (r *Restarter) powerReader() *power.Reader {
 	return r.power
 }
 
-// holds reports whether the run of the front-end goes on, and keepone is to restart its virtual machines.
+// holds reports whether the run of the front-end continues, and keepone is configured to restart its virtual machines.
 func (r *Restarter) holds(s *core.State) bool {
 	g := s.Services[r.Service].Grant
 	if !IsNeeded(s, r.Service) || g == nil {
@@ -237,7 +237,7 @@ func (r *Restarter) holds(s *core.State) bool {
 	return isSameRun && g.Phase == core.PhaseRunning
 }
 
-// timedPass makes a pass, and returns when the next one is due. Zero: none is.
+// timedPass runs a pass, and returns when the next one is due, or zero if none is.
 func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
 	began := clock.Now(ctx)
 	bounded, cancel := clock.WithTimeout(ctx, passTimeout)
@@ -275,7 +275,7 @@ func (r *Restarter) logFailure(ctx context.Context, err error) {
 	r.failure = text
 }
 
-// localFacts returns a text that changes whenever a pass may be needed.
+// localFacts returns a string that changes whenever a pass may be needed.
 func (r *Restarter) localFacts(s *core.State) string {
 	var text strings.Builder
 	fmt.Fprint(&text, s.Maintenance.On, s.Services[r.Service].TurnedBack, s.Document.Version)
@@ -298,7 +298,7 @@ func (r *Restarter) localFacts(s *core.State) string {
 	return text.String()
 }
 
-// StartOrdered returns when the present run of a service was ordered. OpenNebula starts after that.
+// StartOrdered returns when the start of a service's current run was requested. OpenNebula starts after that.
 func StartOrdered(state core.State, service core.ServiceName) core.Time {
 	g := state.Services[service].Grant
 	if g == nil {

@@ -62,7 +62,7 @@ type fenceTry struct {
 func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
 	l.Pending = s.activeOn(l.host)
 	switch l.machine.State {
-	case power.Up, power.Off: // it is heard again, or its proof is older than the setup or the state of the volume
+	case power.Up, power.Off: // it sends heartbeats again, or its proof is older than the setup or the state of the volume
 		l.Loss, l.allClear = opennebula.Loss{Down: l.machine.Down}, l.Told.At != 0 && l.machine.State == power.Up
 		return paceNone
 	case power.Silent:
@@ -114,8 +114,8 @@ func (s *inventory) isLeaving(vm int, source *host) bool {
 	return isRead && vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == source.ID
 }
 
-// fenceIfDue asks for the fence of a silent machine, or enters why it does not. core and the front-end's checks may
-// still refuse it. A host whose BMC reports off is fenced at once: that only commits the proof.
+// fenceIfDue requests the fence of a silent machine, or records why it does not. core and the front-end's checks may still
+// refuse the request. A host whose BMC reports off is fenced immediately, because that only commits the proof.
 func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
 	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
@@ -155,7 +155,7 @@ func (l *loss) mayBeUnderMaintenance() bool {
 	return l.host.State == oned.HostDisabled
 }
 
-// noProof returns why a machine whose BMC does not answer can't be proven off, and what to do.
+// noProof returns why a machine whose BMC does not respond can't be proven off, and what to do.
 func noProof(state *core.State, m power.Machine) (obstacle, advice string) {
 	obstacle = fmt.Sprintf("%s is silent and may still run them: its BMC can't be read, and reports %s", m.Name, core.Truncate(m.BMC.Failure, maxReason))
 	switch spec := state.Spec.Machine(m.Name); {
@@ -188,7 +188,7 @@ func (r *Restarter) explainNoStorageFence(l *loss, obstacle opennebula.FenceObst
 	}
 }
 
-// slowBoot returns why the VMs of a machine wait that was switched on after its proof, and what to do.
+// slowBoot returns the obstacle and the advice for the VMs of a machine that was powered on after its proof.
 func slowBoot(m power.Machine) (obstacle, advice string) {
 	obstacle = fmt.Sprintf("%s was off, has been powered on again, and has not booted yet", m.Name)
 	if !m.IsNode {
@@ -197,7 +197,8 @@ func slowBoot(m power.Machine) (obstacle, advice string) {
 	return obstacle, fmt.Sprintf("If it does not boot, pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
 }
 
-// mostHostsHang reports whether several hosts with a guard are silent without being off, and more than are heard.
+// mostHostsHang reports whether several hosts with a guard are silent without being off, and outnumber those that send
+// heartbeats.
 func (s *inventory) mostHostsHang() bool {
 	silent, up := 0, 0
 	for _, h := range s.hosts {

@@ -27,7 +27,7 @@ const (
 type stoppedSet struct {
 	opennebula.Stopped
 	turn         core.Time // of the newest rollback or restore
-	isTurnedBack bool      // the front-end's volume was turned back after the shutdown
+	isTurnedBack bool      // the front-end's volume was rolled back or restored after the shutdown
 	driversEnded bool      // the front-end has restarted after the shutdown
 	mayMove      bool      // keepone restarts the VMs of lost hosts
 }
@@ -100,7 +100,7 @@ func (c vmCase) hasNoProcess() bool {
 	return c.own.isOff() || c.hasConfirmedAbsence(c.own)
 }
 
-// isConfirmedRunning reports whether the VM's host runs it as OpenNebula's present database says.
+// isConfirmedRunning reports whether the VM runs on the host that OpenNebula's current database lists.
 func (c vmCase) isConfirmedRunning() bool {
 	isListedByHost := c.hasCurrentResponse(c.own) && c.own.domains.Has(c.id)
 	return c.state.Phase == vmstate.Running && isListedByHost && !c.isUnconfirmed()

@@ -94,7 +94,8 @@ func (r *Restarter) needsStorageFence(state *core.State, m power.Machine) bool {
 	return (hasNoDevice || m.BMC.Failure != "") && !opennebula.ServiceFenceObstacle(state, r.Service).Exists()
 }
 
-// anyNeedsStorageFence also forgets the attempts for the machines that are heard again.
+// anyNeedsStorageFence reports whether a machine needs a storage fence. It also forgets the attempts for the machines that
+// send heartbeats again.
 func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Machine) bool {
 	for _, m := range machines {
 		if m.Physical().State == power.Up && !m.IsCutOff() {
@@ -280,7 +281,7 @@ func (s *inventory) hostFor(vm, id int) *host {
 	}
 	silent := *h
 	silent.machine = h.machine.Physical()
-	silent.machine.State = power.Silent // also if it is heard, because nothing can start there
+	silent.machine.State = power.Silent // even if it sends heartbeats, because nothing can start there
 	return &silent
 }
 

@@ -30,7 +30,7 @@ func TestFailedWatchIsAnError(t *testing.T) {
 	defer func() { _ = null.Close() }()
 	for says, change := range map[string]func(*started){
 		"watch process":          func(s *started) { s.PID = -1 },
-		"check standard input": func(s *started) { s.Input = null },
+		"check standard input":   func(s *started) { s.Input = null },
 		"record state of driver": func(s *started) { s.Records, s.Limits.Load = s.Records+"/missing", 0 },
 	} {
 		s := start(t, Records(t.TempDir()), works)

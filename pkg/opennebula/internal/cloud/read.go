@@ -23,14 +23,14 @@ type Source interface {
 	SharedDatastores(context.Context) (map[int]bool, error)
 }
 
-// versioned is a Source that can tell OpenNebula's version.
+// versioned is a Source that can report OpenNebula's version.
 type versioned interface {
 	Version(context.Context) (string, error)
 }
 
 var _ versioned = (*oned.Client)(nil)
 
-// Inventory is what OpenNebula's database says about its hosts and VMs.
+// Inventory contains the hosts and VMs from OpenNebula's database.
 type Inventory struct {
 	Hosts   []oned.Offer
 	VMs     []oned.VM
@@ -93,7 +93,8 @@ func (inv *Inventory) readStorage(ctx context.Context, source Source) error {
 	return nil
 }
 
-// isBeforeVersion7 also returns true for a Source that can't tell its version, which promises less.
+// isBeforeVersion7 reports whether OpenNebula is older than version 7. It also returns true for a Source that can't report
+// its version, because that is the cautious assumption.
 func isBeforeVersion7(ctx context.Context, source Source) (bool, error) {
 	api, can := source.(versioned)
 	if !can {

@@ -25,7 +25,7 @@ type locker interface {
 var _ locker = (*oned.Client)(nil)
 
 const (
-	// commitTimeout bounds one change of the table of removed locks.
+	// commitTimeout limits one change of the table of removed locks.
 	commitTimeout = 5 * time.Second
 	// relockDelay is how old the record of a removed lock must be before RestoreLocks acts on it. A newer one may
 	// belong to a command that is still being sent.

@@ -20,12 +20,12 @@ type State int
 
 // The values of State. Only Off lets the VMs of a machine start elsewhere.
 const (
-	// Unknown means that the machine may be booting, is heard although it was proven off, or that its BMC is being
+	// Unknown means that the machine may be booting, sends heartbeats although it was proven off, or that its BMC is being
 	// read again.
 	Unknown State = iota
 	Up
 	Silent // no heartbeats, and no proof that counts
-	Off    // proven for the whole machine, and neither heard nor seen on since; or see Machine.IsCutOff
+	Off    // proven for the whole machine, with no heartbeat or reading of "on" since; or see Machine.IsCutOff
 )
 
 // Machine is a node or a standalone host.
@@ -44,7 +44,7 @@ type Machine struct {
 	Fence    *opennebula.StorageFence
 	physical *Machine
 
-	mayBeBooting bool // a silent host, which was switched on after its proof
+	mayBeBooting bool // a silent host that was powered on after its proof
 	ignoresOn    bool // its devices report on also while it is off, see core.Spec.OnRefutes
 	timeBase     int  // of the Reader that has returned it
 }
@@ -55,8 +55,8 @@ type BMCReading struct {
 	Failure string
 }
 
-// OffValid is less than a machine needs from its power-on until it can start a VM. A machine may do that before its
-// guard is heard: a deployment that hangs in ssh goes on.
+// OffValid is shorter than the time from a machine's power-on until it can start a VM. A machine may start one before its
+// guard sends heartbeats, because a deployment that hangs in ssh continues.
 const OffValid = 15 * time.Second
 
 // OfNode returns what State and a leader's view say about a node. It does not read the BMC, so Off may rest on an old
@@ -73,7 +73,7 @@ func OfNode(s *core.State, v core.View, name core.NodeName, now core.Time) Machi
 	switch {
 	case seen.Live == core.LiveOnline && node.State == core.NodeOnline && seen.BootID == node.BootID:
 		m.State = Up
-	case seen.Live == core.LiveUnknown: // it may have booted, and a new leader has not heard it yet
+	case seen.Live == core.LiveUnknown: // it may have booted, and a new leader has not received its heartbeats yet
 	case fenced: // I3
 		m.State = Off
 		m.Proof, m.OffAt = proof.Kind, proof.At

@@ -44,7 +44,7 @@ type Reader struct {
 
 	running context.Context // of Start
 	polling clock.Group
-	news    chan struct{} // 1: changes has grown
+	changed chan struct{} // signaled when changes has grown; its capacity is 1
 
 	mu      sync.Mutex
 	polls   map[core.NodeName]*poll
@@ -60,7 +60,7 @@ type poll struct {
 	stop  context.CancelFunc
 
 	active bool
-	wanted core.Time // when its machine was last asked for
+	wanted core.Time // when its machine was last queried
 	last   reading
 }
 
@@ -70,11 +70,11 @@ type subject struct {
 	down  core.Time
 }
 
-// Start lets the Reader read BMCs until stop is called, which waits for the readings to end.
+// Start lets the Reader read BMCs until stop is called. stop waits for the readings to finish.
 func (r *Reader) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := clock.WithCancel(ctx)
 	r.running = ctx
-	r.news = make(chan struct{}, 1)
+	r.changed = make(chan struct{}, 1)
 	r.polls = map[core.NodeName]*poll{}
 	return func() {
 		cancel()
@@ -82,11 +82,11 @@ func (r *Reader) Start(ctx context.Context) (stop func()) {
 	}
 }
 
-// News returns a channel that has a value when a reading has changed Facts.
-func (r *Reader) News() <-chan struct{} { return r.news }
+// Changed returns a channel that receives a value when a reading has changed Facts.
+func (r *Reader) Changed() <-chan struct{} { return r.changed }
 
-// Facts returns a text that changes with the readings, the storage fences, the refuted proofs, and the heartbeats of
-// nodes with such a proof. State has none of these in the nodes' states.
+// Facts returns a string that changes with the readings, the storage fences, the refuted proofs, and the heartbeats of nodes
+// with such a proof. The node states in State contain none of these.
 func (r *Reader) Facts(s *core.State) string {
 	var text strings.Builder
 	r.mu.Lock()
@@ -128,14 +128,14 @@ func (r *Reader) Machines(ctx context.Context, s *core.State, v core.View) []Mac
 			continue
 		}
 		if seen := v.Hosts[host.Name]; seen.Live == core.LiveOnline && seen.BootID != guard.Boot {
-			r.noteBoot(ctx, host.Name, seen.BootID) // the next call has it
+			r.noteBoot(ctx, host.Name, seen.BootID) // the next call sees it
 		}
 		all = append(all, classify(ofGuardedHost(s, v, host.Name, guard, r.Cluster.Now())))
 	}
 	return all
 }
 
-// newestHostViews returns for each host the view of the node that has heard it last.
+// newestHostViews returns, for each host, the view of the node that received its latest heartbeat.
 func newestHostViews(own, leader map[core.NodeName]core.HostView) map[core.NodeName]core.HostView {
 	all := maps.Clone(own)
 	for name, seen := range own {
@@ -214,7 +214,7 @@ func (r *Reader) withReading(m Machine) Machine {
 // startPoll is called with the mutex held.
 func (r *Reader) startPoll(p *poll, m Machine) {
 	if m.State == Silent {
-		p.last = reading{} // the host may have been heard since
+		p.last = reading{} // the host may have sent a heartbeat since
 	}
 	ctx, cancel := clock.WithCancel(r.running)
 	p.active, p.stop = true, cancel
@@ -225,7 +225,7 @@ func (r *Reader) startPoll(p *poll, m Machine) {
 	})
 }
 
-// poll reads a BMC until nobody asks for its machine any more, or ctx ends.
+// poll reads a BMC until its machine is no longer queried, or ctx is canceled.
 func (r *Reader) poll(ctx context.Context, p *poll, m Machine, last reading) {
 	began := r.Cluster.Now()
 	due := max(m.OffAt, last.at).Add(readAgain)
@@ -279,12 +279,12 @@ func (r *Reader) keep(p *poll, m Machine, next reading) {
 	}
 	r.changes++
 	select {
-	case r.news <- struct{}{}:
+	case r.changed <- struct{}{}:
 	default:
 	}
 }
 
-// noteBoot stores that a host is heard with another boot.
+// noteBoot stores the new boot ID from a host's heartbeats.
 func (r *Reader) noteBoot(ctx context.Context, name core.NodeName, boot core.BootID) {
 	_, err := table.Commit(ctx, r.Cluster, func(s *core.State) (core.Command, error) {
 		row, has := opennebula.Guards.Get(s, string(name))

@@ -133,7 +133,7 @@ func TestOldProofIsReadAgain(t *testing.T) {
 				wantBoth(t, "before the response", cluster.watch(t, r, c.bmc.takes-100*time.Millisecond), Unknown)
 				facts := r.Facts(cluster.state)
 				wantBoth(t, "after it", cluster.watch(t, r, 200*time.Millisecond), c.want)
-				if announced := r.Facts(cluster.state) != facts && len(r.News()) == 1; announced != (c.want != Unknown) {
+				if announced := r.Facts(cluster.state) != facts && len(r.Changed()) == 1; announced != (c.want != Unknown) {
 					t.Errorf("announced is %t", announced)
 				}
 				for _, machine := range []core.NodeName{"n1", "h1"} {
@@ -224,7 +224,7 @@ func TestBMCOfASilentHost(t *testing.T) {
 				if m := cluster.watch(t, r, 0)[1]; m.State != Silent || m.BMC != (BMCReading{}) {
 					t.Errorf("before the response: %+v", m)
 				}
-				if m := cluster.watch(t, r, 10*time.Second)[1]; m.State != Silent || m.BMC != c.want || len(r.News()) != 1 {
+				if m := cluster.watch(t, r, 10*time.Second)[1]; m.State != Silent || m.BMC != c.want || len(r.Changed()) != 1 {
 					t.Errorf("after it: %+v", m)
 				}
 				cluster.view = viewOf(core.LiveOnline, "b")
@@ -468,7 +468,7 @@ func TestCancelledReadingIsNoFailureOfTheBMC(t *testing.T) {
 		c.watch(t, r, time.Second)
 		c.view = viewOf(core.LiveOnline, "b")
 		c.watch(t, r, time.Second)
-		if len(r.News()) > 0 {
+		if len(r.Changed()) > 0 {
 			t.Error("a failure was announced")
 		}
 	})

@@ -21,7 +21,7 @@ const (
 // IsOff reads a BMC, and waits as long as the machine's devices may take.
 type IsOff func(context.Context, core.NodeName) (bool, error)
 
-// reading is a call of a BMC that has ended.
+// reading is the result of a finished call to a BMC.
 type reading struct {
 	at  core.Time // 0: there was none
 	bmc BMCReading
@@ -66,8 +66,8 @@ func Read(ctx context.Context, s *core.State, v core.View, name core.NodeName, i
 	return m.confirmedBy(last, now())
 }
 
-// readUnguardedHost classifies a host that sends no heartbeats. Only its BMC can show that it was switched on, so
-// its proof counts only while the BMC reports off (I3).
+// readUnguardedHost classifies a host that sends no heartbeats. Only its BMC can show that it was powered on, so its proof
+// counts only while the BMC reports off (I3).
 func readUnguardedHost(ctx context.Context, s *core.State, v core.View, name core.NodeName, isOff IsOff, now func() core.Time) Machine {
 	m := Machine{Name: name}
 	proof, proven := s.LastProof(name)

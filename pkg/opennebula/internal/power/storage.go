@@ -43,7 +43,7 @@ func (m Machine) Physical() Machine {
 // IsCutOff reports whether the machine counts as Off only for the VMs that its storage fence covers.
 func (m Machine) IsCutOff() bool { return m.State == Off && m.Physical().State != Off }
 
-// IsBeingReleased reports whether the machine is heard again, and still has its storage fence.
+// IsBeingReleased reports whether the machine sends heartbeats again, and still has its storage fence.
 func (m Machine) IsBeingReleased() bool { return m.State == Unknown && m.Physical().State == Up }
 
 // isStillCutOff reports whether the fence of a machine that IsCutOff has not begun to be released.

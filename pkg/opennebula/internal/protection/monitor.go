@@ -40,7 +40,7 @@ type Monitor struct {
 	readings map[core.ServiceName]reading
 }
 
-// reading is the newest result for a front-end. The zero value is due at once.
+// reading is the newest result for a front-end. The zero value is due immediately.
 type reading struct {
 	report opennebula.ProtectionReport
 	basis  string
@@ -73,7 +73,7 @@ func NewMonitor(c Config) *Monitor {
 	return m
 }
 
-// Run makes the regular readings until ctx is canceled.
+// Run takes the regular readings until ctx is canceled.
 func (m *Monitor) Run(ctx context.Context) {
 	for clock.Pause(ctx, tick) == nil {
 		state, _ := m.Cluster.Watch()
@@ -158,7 +158,7 @@ func (m *Monitor) Report(ctx context.Context, service core.ServiceName) (openneb
 	isFresh := clock.Since(ctx, current.ended) < current.rest && current.basis == opennebula.ProtectionBasis(&state, service)
 	if !isFresh {
 		current = m.read(ctx, &state, service, current)
-		if err := ctx.Err(); err != nil { // a caller that gives up says nothing about OpenNebula
+		if err := ctx.Err(); err != nil { // a canceled request says nothing about OpenNebula
 			return opennebula.ProtectionReport{}, err
 		}
 		m.mu.Lock()

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// reportedVMs has a row for each front-end, so that its next holder reports no VM a second time.
+// reportedVMs contains a row for each front-end, so that its next holder reports no VM a second time.
 var reportedVMs = table.Table[reported]{Name: "unprotected-vms"}
 
 // reported lists the VMs that an event has reported, and that have not recovered since.

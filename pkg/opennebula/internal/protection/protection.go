@@ -138,7 +138,7 @@ func (in *Input) assessVM(vm VM, host *hostLoss) opennebula.VMProtection {
 		ifUnplugged = host.ifUnplugged
 	}
 	switch {
-	case host.Lost: // the status has the advice for a VM that may be down already
+	case host.Lost: // the status shows the advice for a VM that may be down already
 		out.Protection = opennebula.ProtectionNone
 		out.Reasons = host.always
 	case len(always) > 0:

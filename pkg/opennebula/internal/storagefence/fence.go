@@ -16,11 +16,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// Witness looks for signs of life outside of Ceph. Each method returns no obstacle only if it has looked and found none.
+// Witness checks for signs of life outside of Ceph. A method returns no obstacle only if it has completed its check and
+// found none.
 type Witness interface {
-	// Probe has the front-end log in to the machine, and every node read its fence devices.
+	// Probe makes the front-end log in to the machine, and every node read the machine's fence devices.
 	Probe(context.Context, core.NodeName) opennebula.FenceObstacle
-	// CheckSilence checks that no node has heard the machine for guests_after, and that the front-end may fence now.
+	// CheckSilence checks that no node has received a heartbeat from the machine for guests_after, and that the front-end
+	// may fence now.
 	CheckSilence(context.Context, core.NodeName) opennebula.FenceObstacle
 }
 

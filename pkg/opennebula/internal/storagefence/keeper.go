@@ -55,7 +55,7 @@ var (
 )
 
 const (
-	// The Keeper looks for due tasks after each change of State, and at these intervals.
+	// The Keeper checks for due tasks after each change of State, and at these intervals.
 	restingTick = 2 * time.Second
 	busyTick    = 500 * time.Millisecond
 	// lateEntryTime is how long after a release the blocklist is still checked.
@@ -76,7 +76,7 @@ type taskKey struct {
 // task is a job for one machine.
 type task struct {
 	taskKey
-	about string // the task runs at once if this changes
+	about string // the task runs immediately if this changes
 	run   func(context.Context) error
 }
 
@@ -192,7 +192,7 @@ func checkedService(state *core.State) core.ServiceName {
 	return ""
 }
 
-// checkSubject returns a text that changes when a machine has to be checked again.
+// checkSubject returns a string that changes when a machine has to be checked again.
 func checkSubject(state *core.State, machine core.NodeName) string {
 	guard := state.Rows(opennebula.Guards.Name)[string(machine)]
 	return fmt.Sprint(state.Nodes[machine].BootID, guard.Version, state.Document.Version)

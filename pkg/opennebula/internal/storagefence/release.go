@@ -117,7 +117,7 @@ func (k *Keeper) kill(ctx context.Context, machine core.NodeName, host Host, wri
 	return host.Kill(ctx, writers)
 }
 
-// noteFailure stores why a machine that is heard again can't be released.
+// noteFailure stores why a machine that sends heartbeats again can't be released.
 func (k *Keeper) noteFailure(ctx context.Context, machine core.NodeName, failure error) {
 	r := readRecord(k.Cluster, machine)
 	// A commit in the first step would count as a new command for Ceph.

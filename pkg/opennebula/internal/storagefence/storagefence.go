@@ -58,7 +58,7 @@ type Host interface {
 }
 
 const (
-	// cephTimeout bounds the commit of a step together with its call of Ceph. It is longer than the read lease of a lost
+	// cephTimeout limits the commit of a step together with its call of Ceph. It is longer than the read lease of a lost
 	// OSD.
 	cephTimeout = 25 * time.Second
 	// commandLifetime is how long after the commit of a step its command may still reach Ceph. The opposite command
@@ -79,7 +79,7 @@ type record struct {
 	opennebula.StorageFence
 	cluster Cluster
 	machine core.NodeName
-	state   core.State // that has the row
+	state   core.State // that contains the row
 }
 
 func readRecord(cluster Cluster, machine core.NodeName) *record {

@@ -103,8 +103,8 @@ func IsOlderThan(d oned.Details, t time.Time) bool {
 	return true
 }
 
-// IsUnconfirmed reports whether a VM is in the list of those that no host has confirmed since the front-end's volume was
-// turned back. Where the list is incomplete, it covers only VMs that were not started since.
+// IsUnconfirmed reports whether a VM is among those that no host has confirmed since the front-end's volume was rolled back
+// or restored. Where that list is incomplete, it covers only VMs that were not started since.
 func IsUnconfirmed(list opennebula.Unconfirmed, vm int, d oned.Details, turned time.Time) bool {
 	return slices.Contains(list.VMs, vm) || (list.Has(vm) && IsOlderThan(d, turned))
 }
@@ -120,8 +120,9 @@ type PossibleCopy struct {
 // the VM away from it without stopping the VM.
 func (c PossibleCopy) IsFailedMigration() bool { return c.started.IsZero() }
 
-// IsGoneAfter reports whether a proof or boot of the host at that time has ended the copy. For the target of a failed
-// migration only its own word or a present proof counts, because wall clocks can't order two events that close.
+// IsGoneAfter reports whether a proof or boot of the host at that time shows that the copy has stopped. For the target of a
+// failed migration, only the host's own response or a current proof counts, because wall clocks can't order two events that
+// are so close.
 func (c PossibleCopy) IsGoneAfter(down time.Time) bool {
 	return !c.IsFailedMigration() && down.After(c.started)
 }

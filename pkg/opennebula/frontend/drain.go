@@ -25,9 +25,9 @@ const (
 )
 
 const (
-	// guestsTimeout bounds what a drain without --guests, or an undrain, waits for OpenNebula.
+	// guestsTimeout is how long an undrain, or a drain without --guests, waits for OpenNebula.
 	guestsTimeout = 4 * time.Second
-	// guestsEvery is between two looks at the VMs that have to leave a node.
+	// guestsEvery is the interval between two checks of the VMs that have to leave a node.
 	guestsEvery = 2 * time.Second
 	// stuckGuests is how long VMs may wait for a host that can take them. It is more than ACTION_TIMEOUT
 	// of OpenNebula 7: for so long its scheduler moves no VM if one migration has failed.
@@ -37,8 +37,7 @@ const (
 	reachTimeout = 2 * time.Minute
 )
 
-// runningFrontEnds returns the OpenNebula front-ends that run and that keepone can log in to, with
-// their holders.
+// runningFrontEnds returns the running OpenNebula front-ends that keepone can log in to, with their holders.
 func (s *Server) runningFrontEnds() map[core.ServiceName]core.NodeName {
 	all := map[core.ServiceName]core.NodeName{}
 	state := s.Cluster.State()
@@ -82,8 +81,8 @@ func (s *Server) remark(ctx context.Context, c requests.Caller, ask op.Request) 
 	return nil
 }
 
-// countGuests begins to ask how many VMs OpenNebula runs on a node. The returned function waits for a
-// short time, and returns the answer as a text. A drain does not depend on it.
+// countGuests starts a query for the number of VMs that OpenNebula runs on a node. The returned function waits briefly, and
+// returns the result as a sentence. A drain does not depend on it.
 func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.NodeName) func() string {
 	frontEnds := s.runningFrontEnds()
 	ctx, cancel := clock.WithTimeout(ctx, guestsTimeout)
@@ -100,7 +99,7 @@ func (s *Server) countGuests(ctx context.Context, c requests.Caller, node core.N
 	}
 	return func() string {
 		defer cancel()
-		asked.Wait() // ctx ends it
+		asked.Wait() // ctx cancels the query
 		if silent {
 			return "OpenNebula has not reported how many virtual machines run there"
 		}
@@ -118,7 +117,7 @@ func virtualMachines(n int) string {
 	return fmt.Sprintf("%d virtual machines", n)
 }
 
-// moveGuests has every front-end migrate its VMs from a node. It ends with its caller.
+// moveGuests makes every front-end migrate its VMs from a node. It stops when its caller disconnects.
 func (s *Server) moveGuests(ctx context.Context, c requests.Caller, ask opennebula.Guests, send func(any) error) (opennebula.GuestsMoved, error) {
 	state := s.Cluster.State()
 	if _, member := state.Nodes[ask.Node]; !member {
@@ -257,8 +256,7 @@ type guest struct {
 	moving bool // OpenNebula is migrating it
 }
 
-// listGuests returns the VMs that need the node: those that run there, and those whose migration from it has
-// not ended.
+// listGuests returns the VMs that need the node: those that run there, and those whose migration from it has not finished.
 func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
 	host, known, err := e.server.hostOf(ctx, e.client, e.service, e.node)
 	if err != nil || !known {
@@ -295,8 +293,8 @@ func (e *evacuation) listGuests(ctx context.Context) ([]guest, error) {
 func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Duration, say func(string)) (opennebula.GuestsMoved, error) {
 	all := len(guests)
 	began := clock.Now(ctx)
-	reached := began       // when the front-end answered last
-	var took time.Duration // the last look
+	reached := began       // when the front-end last responded
+	var took time.Duration // duration of the last check
 	for round := 0; ; round++ {
 		now := clock.Now(ctx)
 		// A call that continues an earlier one gets its own time, in case the operator has removed the obstacle.
@@ -330,7 +328,7 @@ func (e *evacuation) follow(ctx context.Context, guests []guest, limit time.Dura
 	}
 }
 
-// resched asks the scheduler to move the VMs that run. It asks again if a migration has failed.
+// resched asks the scheduler to move the running VMs. It repeats the request if a migration has failed.
 func (e *evacuation) resched(ctx context.Context, guests []guest) {
 	for _, g := range guests {
 		e.noteOldMessage(ctx, g.ID)

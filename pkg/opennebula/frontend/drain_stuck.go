@@ -29,7 +29,7 @@ type evacuationRecord struct {
 	// oldMessage is the message that a VM had at the start of the evacuation. OpenNebula keeps a VM's last error until
 	// a user removes it. Each new message differs, because it begins with its time.
 	oldMessage map[int]string
-	paused     time.Time // when its last request ended
+	paused     time.Time // when its last request finished
 }
 
 type evacuationKey struct {
@@ -87,10 +87,10 @@ func (e *evacuation) noteOldMessage(ctx context.Context, vm int) {
 	}
 }
 
-// isHeldByLock reports whether a VM is locked, and OpenNebula has not accepted an order to move it.
+// isHeldByLock reports whether a VM is locked, and OpenNebula has not accepted a request to move it.
 func (g guest) isHeldByLock() bool { return g.Lock != oned.Unlocked && !g.Resched && !g.moving }
 
-// allLocked reports whether only an operator can make one of the VMs move.
+// allLocked reports whether none of the VMs can move without an operator.
 func allLocked(guests []guest) bool {
 	return !slices.ContainsFunc(guests, func(g guest) bool { return !g.isHeldByLock() })
 }

@@ -1,0 +1,6 @@
+package opennebula
+
+// Told is the former name of LastReport.
+//
+// Deprecated: Use LastReport.
+type Told = LastReport

@@ -1,0 +1,41 @@
+package opennebula
+
+import "github.com/keepone-ha/keepone/pkg/core"
+
+// MethodSwitchGuests powers the VMs of a front-end off or on, for a shutdown of the whole cluster: SwitchGuests → the IDs of
+// the VMs that are not yet in the wanted state. It sends the commands that are due, and does not wait for them.
+const MethodSwitchGuests = "opennebula-switch-guests"
+
+// SwitchGuests is one round of commands.
+type SwitchGuests struct {
+	Service core.ServiceName
+	Action  string // one of the following
+	VMs     []int
+	// Basis is the row on which the sender based its decision. The round is refused if that row has changed since, because a
+	// leader that was paused may send it long after its plan has finished.
+	Basis RowVersion `json:",omitzero"`
+}
+
+// RowVersion identifies one value of a row.
+type RowVersion struct {
+	Table   core.TableName
+	Key     string
+	Version uint64
+}
+
+// IsOutdated reports whether the row has a newer value. The zero RowVersion is never outdated.
+func (r RowVersion) IsOutdated(s *core.State) bool {
+	return s.Rows(r.Table)[r.Key].Version > r.Version
+}
+
+// The actions of SwitchGuests. All but the lists are those of OpenNebula.
+const (
+	// ListLocked changes nothing, and returns those of the VMs whose lock refuses the other actions. A holder of an older
+	// version returns none.
+	ListLocked = "list-locked"
+
+	ListRunning = "list" // changes nothing, and returns the active VMs, except those that are unconfirmed after a rollback
+	ShutDown    = "poweroff"
+	CutOff      = "poweroff-hard"
+	Start       = "resume"
+)
