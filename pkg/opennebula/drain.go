@@ -9,8 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// MethodGuests has OpenNebula migrate the VMs of a node to other hosts: Guests → Progress lines →
-// GuestsMoved.
+// MethodGuests makes OpenNebula migrate the VMs of a node to other hosts: Guests → Progress lines → GuestsMoved.
 const MethodGuests = "opennebula-guests"
 
 // Guests names the node whose VMs have to leave it.

@@ -211,7 +211,7 @@ func nameVMs(names []string, count int) string {
 	return text
 }
 
-// DownVMs returns the VMs that are to run again and do not, sorted.
+// DownVMs returns the VMs that should run again but are still down, sorted.
 func (l Loss) DownVMs() []int {
 	return SortedSet(slices.Concat(l.Pending, l.Unreachable, l.Remaining.VMs))
 }

@@ -18,7 +18,7 @@ const DriverAdvice = "in the container, set ONE_MAD_DEBUG=1 in /etc/one/defaultr
 const (
 	// OwnRepairs is what is left to repair.
 	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
-	// OwnDrivers has a sentence for each driver that can't start.
+	// OwnDrivers contains a sentence for each driver that can't start.
 	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
 	// OwnFailedUnits contains the units that have failed in the container of a front-end that is starting.
 	OwnFailedUnits op.Field[map[core.ServiceName][]string] = "FailedUnits"

@@ -58,7 +58,7 @@ func (s Stopped) All() []int {
 	return SortedSet(slices.Concat(s.VMs, slices.Concat(slices.Collect(maps.Values(s.OnNodes))...)))
 }
 
-// DoubtfulAfter returns the doubtful VMs. turn is the present core.TurnedBack.At of the front-end.
+// DoubtfulAfter returns the doubtful VMs. turn is the current core.TurnedBack.At of the front-end.
 func (s Stopped) DoubtfulAfter(turn core.Time) []int {
 	if s.Turn != turn {
 		return s.All()

@@ -230,7 +230,7 @@ func AddressOwners(s *core.State) map[netip.Addr][]core.NodeName {
 	return owners
 }
 
-// CephAddressesOf returns the addresses from which the present boot of a machine reaches Ceph, or nil.
+// CephAddressesOf returns the addresses from which the current boot of a machine reaches Ceph, or nil.
 func CephAddressesOf(s *core.State, machine core.NodeName) []netip.Addr {
 	row, _ := CephAddresses.Get(s, string(machine))
 	isCurrent := row.Value.Boot == BootOf(s, machine) && row.Value.Obstacle.Kind != FenceUnchecked

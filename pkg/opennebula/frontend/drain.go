@@ -197,7 +197,7 @@ func (s *Server) countGuestsHere(ctx context.Context, _ string, order guestOrder
 	return guestCount{len(guests)}, err
 }
 
-// evacuation has OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for it.
+// evacuation makes OpenNebula migrate the VMs of one node, as `onehost flush` does, and waits for the migrations.
 type evacuation struct {
 	server  *Server
 	client  *oned.Client

@@ -134,7 +134,8 @@ func (f *FrontEnd) putProgram(ctx context.Context, have files) (string, error) {
 	return "Updated the program " + program + ".", nil
 }
 
-// putScript keeps the present script as a backup, with its owner and mode.
+// putScript installs keepone's script, and returns a message about the change. It keeps the current script as a backup, with
+// its owner and mode.
 func (f *FrontEnd) putScript(ctx context.Context, have files) (string, error) {
 	if installed(have.script) {
 		return "", nil

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// holdEvery is between two attempts to disable OpenNebula's hosts. Its scheduler starts nothing in the first 10
-	// seconds: SCHED_INTERVAL of OpenNebula 6 and SCHED_MAX_WND_TIME of OpenNebula 7 are at least that by default.
+	// holdEvery is the interval between two attempts to disable OpenNebula's hosts. The scheduler starts nothing in the
+	// first 10 seconds: SCHED_INTERVAL of OpenNebula 6 and SCHED_MAX_WND_TIME of OpenNebula 7 are at least that by default.
 	holdEvery = 500 * time.Millisecond
 	// holdTimeout limits one attempt.
 	holdTimeout = 30 * time.Second
@@ -66,8 +66,8 @@ func (r *repairs) setHeld(service core.ServiceName, epoch core.Epoch) {
 	r.held[service] = epoch
 }
 
-// holdHostsOf returns an error until it has disabled every host. An enabled host with the mark of this turn
-// of the volume was enabled by an operator. The volume itself may have the marks of an earlier one.
+// holdHostsOf returns an error until it has disabled every host. An enabled host with the mark of this rollback or restore
+// was enabled by an operator. The volume itself may contain the marks of an earlier one.
 func (s *Server) holdHostsOf(ctx context.Context, service core.Service) error {
 	ctx, cancel := clock.WithTimeout(ctx, holdTimeout)
 	defer cancel()

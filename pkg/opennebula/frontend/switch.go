@@ -67,8 +67,9 @@ func (s *Server) orderEach(ctx context.Context, client *oned.Client, vms []int, 
 	}
 }
 
-// withoutUnconfirmed leaves out the VMs that only an earlier state of the database lists as running. An orderly stop
-// starts each VM that it has listed, and such a VM may have been deleted, or have lost a disk to another one (I3).
+// withoutUnconfirmed returns the VMs without those that only an earlier state of the database lists as running. After a
+// cluster shutdown keepone starts each VM that it has listed, and such a VM may have been deleted, or have lost a disk to
+// another VM (I3).
 func withoutUnconfirmed(state *core.State, service core.ServiceName, vms []int) ([]int, error) {
 	unconfirmed := opennebula.UnconfirmedOf(state, service)
 	if svc := state.Services[service]; svc.TurnedBack.Pending() && !svc.IsTurnedBack() { // it still runs as before that

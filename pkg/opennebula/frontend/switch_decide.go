@@ -71,7 +71,7 @@ func (c *stopCloud) find(vm int) *listedVM {
 	return nil
 }
 
-// decideDomains is for the VMs that have a process on a host. libvirt ignores OpenNebula's locks.
+// decideDomains handles the VMs that have a process on a host. libvirt ignores OpenNebula's locks.
 func (r *stopRound) decideDomains(h *stopHost) {
 	for _, vm := range slices.Sorted(maps.Keys(h.domains)) {
 		listed, isPaused := h.cloud.find(vm), h.domains[vm]
@@ -107,7 +107,7 @@ func (r *stopRound) decideWithTPM(h *stopHost, vm int, listed *listedVM) {
 	}
 }
 
-// decideStarting is for the VMs that are about to get a process on a host.
+// decideStarting handles the VMs that are about to get a process on a host.
 func (r *stopRound) decideStarting(h *stopHost) {
 	for _, vm := range r.meantToRun(h) {
 		phase := vm.state().Phase
@@ -135,7 +135,7 @@ func (r *stopRound) meantToRun(h *stopHost) []listedVM {
 	})
 }
 
-// decideUnread is for a host that does not respond. It gets no request by OpenNebula either, because the driver would wait
+// decideUnread handles a host that does not respond. It gets no request by OpenNebula either, because the driver would wait
 // for the host, and might stop the VM after its next start.
 func (r *stopRound) decideUnread(h *stopHost) {
 	vms := r.meantToRun(h)
@@ -163,7 +163,7 @@ func (r *stopRound) isLossHandled(h *stopHost) bool {
 	return restarts && h.HasLibvirt && sendsHeartbeats
 }
 
-// decideWithoutLibvirt is for a host with another hypervisor, such as LXC.
+// decideWithoutLibvirt handles a host with another hypervisor, such as LXC.
 func (r *stopRound) decideWithoutLibvirt(h *stopHost) {
 	meantToRun, stopped := r.meantToRun(h), opennebula.StoppedOf(&r.state, h.cloud.service)
 	for _, vm := range h.VMs {
@@ -240,7 +240,7 @@ func (r *stopRound) stopByOpenNebula(h *stopHost, vm listedVM) {
 	}
 }
 
-// add has a VM recorded, so that it is started again.
+// add marks a VM to be recorded, so that it is started again.
 func (r *stopRound) add(h *stopHost, vm int) {
 	if h.cloud != nil {
 		h.cloud.add.VMs = append(h.cloud.add.VMs, vm)

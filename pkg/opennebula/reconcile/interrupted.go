@@ -11,7 +11,7 @@ import (
 
 // This file is about VMs on a host that is up.
 
-// onLiveHost is for an active VM whose operation, if it has one, has not failed.
+// onLiveHost returns the findings for an active VM whose operation, if it has one, has not failed.
 func (c vmCase) onLiveHost() []Finding {
 	switch c.state.Phase {
 	case vmstate.Running:
@@ -45,7 +45,7 @@ func (c vmCase) ranBeforeReboot() bool {
 	return vmstate.RunsSince(c.details, c.details.Last()).Before(c.host.downSince)
 }
 
-// lostTrack is for a VM in UNKNOWN. OpenNebula corrects that state only if it monitors the host.
+// lostTrack returns the findings for a VM in UNKNOWN. OpenNebula corrects that state only if it monitors the host.
 func (c vmCase) lostTrack() []Finding {
 	switch {
 	case c.ranBeforeReboot():
@@ -56,7 +56,7 @@ func (c vmCase) lostTrack() []Finding {
 	return ifAbsent(c.operator("OpenNebula has lost track of it, and its host does not run it. Start it if it is meant to run", OrderResume))
 }
 
-// unfinishedShutdown is for a VM that is being shut down. OpenNebula does not record when that began.
+// unfinishedShutdown returns the findings for a VM that is being shut down. OpenNebula does not record when that began.
 func (c vmCase) unfinishedShutdown() []Finding {
 	if !c.host.f.settled(c.host.f.Started) && !c.ranBeforeReboot() {
 		return nil
@@ -64,7 +64,7 @@ func (c vmCase) unfinishedShutdown() []Finding {
 	return ifAbsent(c.order(orders[c.state.HostUp], "it was being shut down, and its host does not run it any more"))
 }
 
-// operationOfEarlierBoot is for an operation on a running VM whose beginning OpenNebula does not record.
+// operationOfEarlierBoot returns the findings for an operation on a running VM whose beginning OpenNebula does not record.
 func (c vmCase) operationOfEarlierBoot() []Finding {
 	if c.state.Phase != vmstate.Busy || !c.ranBeforeReboot() {
 		return nil
@@ -73,7 +73,7 @@ func (c vmCase) operationOfEarlierBoot() []Finding {
 		"If it stays in this state for long, finish the operation, and then start it with `onevm resume`", orders[c.state.HostUp]))
 }
 
-// interrupted is for an operation that has lost its driver.
+// interrupted returns the findings for an operation that has lost its driver.
 //
 // It repeats only what is safe to repeat. A retry can't start a VM twice, because the hypervisor refuses a second one
 // with the same name, and the earlier hosts are checked. The disks of a new VM are created from its images again. Moved
@@ -178,8 +178,8 @@ func (c vmCase) movedWhileOff() []Finding {
 	return nil
 }
 
-// afterReboot is for a VM in POWEROFF. If its host has rebooted, OpenNebula sets the VMs that ran there to that state,
-// and starts none of them.
+// afterReboot returns the findings for a VM in POWEROFF. If its host has rebooted, OpenNebula sets the VMs that ran there
+// to that state, and starts none of them.
 func (c vmCase) afterReboot() []Finding {
 	switch {
 	case !c.host.endedWith(c.details, c.details.Last()): // it was shut down before, or its guest has shut itself down

@@ -48,7 +48,7 @@ func (h host) offer() oned.Offer {
 	return offer
 }
 
-// onLostHost is for a VM whose host is proven off (I3).
+// onLostHost returns the findings for a VM whose host is proven off (I3).
 //
 // No command that is ordered here can destroy a disk that has data. Only OrderRecreate deletes disks, and only those of
 // a VM that is being prepared. The others end an operation or change OpenNebula's state.
@@ -98,8 +98,8 @@ func (c vmCase) endOnLostHost() []Finding {
 	return c.operator("the operation needs "+here+", which is off. Power that host on first", OrderRetry)
 }
 
-// offOnLostHost is for a VM in POWEROFF on a host that is proven off. It is moved like the others, although it is off,
-// and started after that.
+// offOnLostHost returns the findings for a VM in POWEROFF on a host that is proven off. It is moved like the others,
+// although it is off, and started after that.
 func (c vmCase) offOnLostHost() []Finding {
 	switch {
 	case !c.host.endedWith(c.details, c.details.Last()):

@@ -23,8 +23,8 @@ type Reach struct {
 	Holder core.NodeName // that runs the front-end
 	// CutOff is why the holder may have lost the front-end's network; empty: it has not.
 	CutOff string
-	// Heard has when the newest monitoring data of each host was stored, and with a lost host also of its VMs.
-	// OpenNebula can be set to store none.
+	// Heard contains the time at which the newest monitoring data of each host was stored, and for a lost host also that of
+	// its VMs. OpenNebula can be configured to store none.
 	Heard map[int]time.Time
 	Clock time.Time // now, by the clock of the front-end
 }

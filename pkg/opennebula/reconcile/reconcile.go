@@ -36,7 +36,7 @@ type Facts struct {
 	// Started is when the front-end was started last. Earlier operations have lost their driver.
 	Started time.Time
 	Settle  time.Duration
-	// Off has, for each machine with a proof, whether the proof still counts after a reading of its BMC. A host without
+	// Off records, for each machine with a proof, whether the proof still counts after a reading of its BMC. A host without
 	// a guard is off only with such a reading.
 	Off   map[core.NodeName]bool
 	Reach Reach

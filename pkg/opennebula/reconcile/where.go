@@ -154,8 +154,8 @@ func (f Finding) makesDisks() bool {
 	return f.Order == OrderRecreate || (f.Order == OrderRetry && vmstate.Named(f.State).Phase == vmstate.Preparing)
 }
 
-// outdated reports whether OpenNebula may be wrong about whether a VM is meant to run. A host that was lost
-// after the turn of the volume ran the VM until then, if it has confirmed the VM.
+// outdated reports whether OpenNebula may be wrong about whether a VM is meant to run. A host that was lost after the
+// rollback or restore ran the VM until then, if it has confirmed the VM.
 func (f Comparison) outdated(one Finding) bool {
 	at := slices.IndexFunc(f.Hosts, func(h oned.Host) bool { return h.ID == one.HostID })
 	wasLostLater := at >= 0 && f.host(f.Hosts[at]).downSince.After(f.turned())
@@ -167,7 +167,7 @@ func (f Comparison) outdated(one Finding) bool {
 	return f.beganBefore(one) && (!wasLostLater || stoppedBefore)
 }
 
-// beganBefore reports whether OpenNebula's record of a VM is older than the turn of the volume.
+// beganBefore reports whether OpenNebula's record of a VM is older than the rollback or restore.
 func (f Comparison) beganBefore(one Finding) bool {
 	turned := f.turned()
 	return !turned.IsZero() && vmstate.IsOlderThan(f.Details[one.VM], turned)

@@ -76,8 +76,8 @@ func (r *Restarter) unchanged(state *core.State, s *inventory) bool {
 	})
 }
 
-// reportLost has OpenNebula set the VMs of a host to UNKNOWN, if one of them has that command. On a host that is up, the
-// other VMs keep their state.
+// reportLost makes OpenNebula set the VMs of a host to UNKNOWN, if the plan has that command for one of them. On a host that
+// is up, the other VMs keep their state.
 func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p plan) error {
 	var others []int
 	isDue := false

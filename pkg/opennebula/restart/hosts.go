@@ -185,7 +185,7 @@ func (r *Restarter) checkHost(ctx context.Context, state *core.State, s *invento
 	return nil
 }
 
-// returnWithoutAgentStart is for a host that OpenNebula has monitored since its boot.
+// returnWithoutAgentStart handles a host that OpenNebula has monitored since its boot.
 func (r *Restarter) returnWithoutAgentStart(ctx context.Context, l *loss) error {
 	if l.host.State == oned.HostMonitored {
 		return r.finishReturn(ctx, l)
@@ -253,7 +253,7 @@ func (r *Restarter) awaitAgent(s *inventory, l *loss) {
 	}
 }
 
-// agentStartOf returns the attempt for the host's present boot. A new Restarter counts from its first pass.
+// agentStartOf returns the attempt for the host's current boot. A new Restarter counts from its first pass.
 func (r *Restarter) agentStartOf(s *inventory, l *loss) *agentStart {
 	attempt := r.agents[l.host.ID]
 	if attempt == nil || attempt.down != l.Down {

@@ -57,7 +57,7 @@ type query struct {
 	took     time.Duration
 }
 
-// collect takes the response of a query that has finished.
+// collect stores the response of a query that has finished.
 func (q *queries) collect(patience time.Duration) {
 	if q.running == nil {
 		return

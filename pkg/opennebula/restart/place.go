@@ -64,8 +64,8 @@ func (results requirementResults) meets(offer *oned.Offer, requirement string) (
 	return met, err
 }
 
-// place gives a host to each VM of the plan that needs one. A VM that can't start yet keeps its room from VMs with a
-// lower priority. place also takes the command from the VMs that would be more than atOnce starts on their host.
+// place assigns a host to each VM of the plan that needs one. A VM that can't start yet reserves its capacity against VMs
+// with a lower priority. place also withdraws the commands that would exceed atOnce starts on one host.
 func (s *inventory) place(p plan, records map[int]*vmRecord, atOnce int) {
 	s.placeWith(requirementResults{}, p, records, atOnce)
 }

@@ -206,7 +206,7 @@ func (c vmCase) afterDriver(d decision) decision {
 	return d
 }
 
-// restart is for a VM that is meant to run.
+// restart returns the decision for a VM that is meant to run.
 func (c vmCase) restart() decision {
 	if other := c.unexpectedHost(); other != nil { // I3
 		return waitFor(opennebula.ForOperator, "it runs on %s, but OpenNebula lists it on %s. Never start it in OpenNebula: shut it down there first", other.Name, c.own.Name)
@@ -269,7 +269,7 @@ func (c vmCase) waitForOtherHosts() (decision, bool) {
 	return decision{}, false
 }
 
-// onDeadHost is for a VM whose host is proven off (I3).
+// onDeadHost returns the decision for a VM whose host is proven off (I3).
 func (c vmCase) onDeadHost() decision {
 	if c.state.HostOff == vmstate.None {
 		d := c.waitForFiles()
@@ -365,8 +365,8 @@ func (c vmCase) isHostQuiet() bool {
 	return quiet.until.Sub(quiet.since) >= quietTime && quiet.until.Sub(c.record.since) >= quietTime
 }
 
-// onLiveHost is for a VM whose host has just said what it runs. Every start here is on that host, whose hypervisor
-// refuses a second copy.
+// onLiveHost returns the decision for a VM whose host has just said what it runs. Every start here is on that host, whose
+// hypervisor refuses a second copy.
 func (c vmCase) onLiveHost() decision {
 	runs := c.own.domains.Has(c.id)
 	isStarting := c.state.Phase == vmstate.Booting || c.state.Phase == vmstate.Restoring
@@ -409,7 +409,7 @@ func (c vmCase) isAboutToMoveHere() bool {
 	return hasNotStarted && acceptedByThisRun && isRecent
 }
 
-// finishMigration is for a VM that was being migrated to a host that is up.
+// finishMigration returns the decision for a VM that was being migrated to a host that is up.
 func (c vmCase) finishMigration() decision {
 	source := c.host(vmstate.Previous(c.details).HostID)
 	hasLeftSource := source.isOff() || c.hasConfirmedAbsence(source)

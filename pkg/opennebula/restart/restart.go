@@ -312,7 +312,7 @@ func StartOrdered(state core.State, service core.ServiceName) core.Time {
 	return g.Times.Granted
 }
 
-// precedesRun reports whether the present run of a grant began after every event of that kind. Pacemaker starts the
+// precedesRun reports whether the current run of a grant began after every event of that kind. Pacemaker starts the
 // container again within one grant, and that start has no event.
 func precedesRun(kind core.EventKind, g *core.Grant) bool {
 	switch kind {

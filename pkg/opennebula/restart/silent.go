@@ -58,7 +58,7 @@ type fenceTry struct {
 	pause   time.Duration
 }
 
-// updateSilent is for a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
+// updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
 func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inventory, l *loss) pace {
 	l.Pending = s.activeOn(l.host)
 	switch l.machine.State {
@@ -77,7 +77,7 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inve
 	return paceWatch
 }
 
-// updateSilentAgain is for a machine that is silent before its last loss is closed. VMs may have started there since that
+// updateSilentAgain handles a machine that is silent before its last loss is closed. VMs may have started there since that
 // loss, and the status has to name them if no fence follows.
 func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	r.fenceIfDue(ctx, state, s, l)

@@ -57,7 +57,7 @@ func (set stoppedSet) has(vm int) bool {
 	return found
 }
 
-// dueOn returns the stopped VMs of a host that are to run again now.
+// dueOn returns the stopped VMs of a host that are due to start now.
 func (s *inventory) dueOn(h *host) []int {
 	var vms []int
 	for _, vm := range s.VMs {
@@ -211,7 +211,8 @@ func (c vmCase) mayHaveDriver() bool {
 	return !began.Before(c.started) && !isSourceLost
 }
 
-// startWithoutLibvirt is for a host with another hypervisor, such as LXC. Only OpenNebula knows what runs there.
+// startWithoutLibvirt returns the decision for a host with another hypervisor, such as LXC. Only OpenNebula knows what
+// runs there.
 func (c vmCase) startWithoutLibvirt() decision {
 	switch {
 	case !c.own.isUp():

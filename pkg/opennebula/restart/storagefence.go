@@ -36,7 +36,7 @@ const (
 	resumeTime = 30 * time.Second
 )
 
-// storageAttempt is the newest attempt to cut off a machine during its present silence.
+// storageAttempt is the newest attempt to cut off a machine during its current silence.
 type storageAttempt struct {
 	bmcOnSince time.Time // zero: its BMC does not report on
 
@@ -223,8 +223,8 @@ func (r *Restarter) fenceCutOffHost(ctx context.Context, s *inventory, l *loss) 
 	}
 }
 
-// verifyStorageFences takes the command from each VM that is about to start, and whose old host may not be on the blocklist
-// any more (I3). An operator may have cleared the blocklist while the VM was waiting.
+// verifyStorageFences withdraws the command of each VM that is about to start, and whose old host may no longer be on the
+// blocklist (I3). An operator may have cleared the blocklist while the VM was waiting.
 func (r *Restarter) verifyStorageFences(ctx context.Context, s *inventory, p plan) {
 	for _, h := range s.hosts {
 		if !h.machine.IsCutOff() {
@@ -288,7 +288,7 @@ func (s *inventory) hostFor(vm, id int) *host {
 // host hides inventory.host from the policy, which must not take a storage fence for a proof of the whole machine.
 func (c vmCase) host(id int) *host { return c.hostFor(c.id, id) }
 
-// waitForOwnHost is for a VM whose host is neither up, nor off for this VM.
+// waitForOwnHost returns the decision for a VM whose host is neither up, nor off for this VM.
 func (c vmCase) waitForOwnHost() decision {
 	machine := c.inventory.host(c.own.ID).machine
 	obstacle := vmstate.Obstacle(c.details, c.own.Offer, c.Storage)

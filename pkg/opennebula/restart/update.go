@@ -14,8 +14,8 @@ import (
 
 // This file enters the decisions of a pass into the row of a loss.
 
-// update enters the decisions into a loss, and closes it once its host is back in use. It returns how soon the loss needs
-// the next pass.
+// update records the decisions in a loss, and closes the loss once its host is back in use. It returns how soon the loss
+// needs the next pass.
 func (r *Restarter) update(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) pace {
 	l.Obstacle, l.Advice = "", ""
 	l.NeedsConfirmation = false
@@ -38,7 +38,7 @@ func (r *Restarter) update(ctx context.Context, state *core.State, s *inventory,
 	return next
 }
 
-// updateRemaining is for the VMs that were still down when their loss was closed.
+// updateRemaining handles the VMs that were still down when their loss was closed.
 func (r *Restarter) updateRemaining(s *inventory, l *loss, p plan) pace {
 	down, isBusy := r.sortOut(s, l, p, l.remaining.VMs)
 	if len(down) == 0 {
@@ -58,7 +58,7 @@ func (s *inventory) hostsNamedLike(l *loss) []*host {
 	return slices.DeleteFunc(slices.Clone(s.hosts), func(h *host) bool { return h.sharesNameOf != l.machine.Name })
 }
 
-// updateWithoutHost is for a machine that is not, or not clearly, one host of OpenNebula.
+// updateWithoutHost handles a machine that is not, or not clearly, one host of OpenNebula.
 func updateWithoutHost(s *inventory, l *loss) pace {
 	var candidates []string
 	var vms []int
@@ -80,7 +80,7 @@ func updateWithoutHost(s *inventory, l *loss) pace {
 	return paceWatch
 }
 
-// updateProven is for a loss whose host was proven off, or has booted.
+// updateProven handles a loss whose host was proven off, or has booted.
 func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) pace {
 	down, isBusy := r.sortOut(s, l, p, l.Pending)
 	l.Pending = down

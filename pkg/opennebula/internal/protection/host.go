@@ -85,7 +85,7 @@ func (in *Input) whyNoRestart(h Host, shown opennebula.HostProtection) []openneb
 	return nil
 }
 
-// assessDevices enters the fence devices that work, or why none does.
+// assessDevices records the fence devices that work, or why none does.
 func (in *Input) assessDevices(loss *hostLoss, machine core.NodeName) {
 	state, view := &in.Snapshot.State, in.Snapshot.Facts.View
 	spec := state.Spec.Machine(machine)
@@ -107,7 +107,7 @@ func (in *Input) assessDevices(loss *hostLoss, machine core.NodeName) {
 	}
 }
 
-// assessPulledPlug enters whether the host could be fenced without its BMC.
+// assessPulledPlug records whether the host could be fenced without its BMC.
 func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.FenceObstacle) {
 	hasPDU := slices.Contains(loss.Fencing, opennebula.FenceByPDU)
 	isOutOfUse := h.State == oned.HostDisabled || h.State == oned.HostOffline
@@ -134,7 +134,7 @@ func (in *Input) assessPulledPlug(loss *hostLoss, h Host, obstacle opennebula.Fe
 	loss.ifUnplugged = because(kind, text, obstacle.Advice(in.Service))
 }
 
-// assessFrontEnd enters whether the cluster and the front-end would survive the loss of a node, as `keepone what-if`
+// assessFrontEnd records whether the cluster and the front-end would survive the loss of a node, as `keepone what-if`
 // predicts it. Without them no VM restarts.
 func (in *Input) assessFrontEnd(loss *hostLoss, node core.NodeName) error {
 	question := whatif.Loss{Node: node, Service: in.Service, Ceph: in.Ceph.Recovery(*in.Snapshot.State.Spec.Node(node))}

@@ -14,8 +14,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// settleTime is between the kill of the old writers and the listing that confirms it. It races a shell that has received a
-// deployment and has not started the driver's script yet.
+// settleTime is the delay between the kill of the old writers and the listing that confirms it. It races a shell that has
+// received a deployment and has not started the driver's script yet.
 const settleTime = 2 * time.Second
 
 // release destroys the old copies on a machine that responds again, and then removes its blocklist entries. A new boot is

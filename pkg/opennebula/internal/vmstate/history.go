@@ -19,7 +19,7 @@ const (
 	LongestBoot = 5 * time.Minute
 )
 
-// Previous returns the placement before the present one. Its HostID is -1 if there is none.
+// Previous returns the placement before the current one. Its HostID is -1 if there is none.
 func Previous(d oned.Details) oned.Placement {
 	if len(d.Placements) < 2 {
 		return oned.Placement{HostID: -1}
@@ -27,7 +27,7 @@ func Previous(d oned.Details) oned.Placement {
 	return d.Placements[len(d.Placements)-2]
 }
 
-// Began returns when the present operation began, or the zero time if OpenNebula does not record that.
+// Began returns when the current operation began, or the zero time if OpenNebula does not record that.
 func Began(d oned.Details) time.Time {
 	state, last := Of(d), d.Last()
 	switch {
@@ -50,7 +50,7 @@ func HasEverRun(d oned.Details) bool {
 	return slices.ContainsFunc(d.Placements, func(p oned.Placement) bool { return !p.Run.IsZero() })
 }
 
-// isFailedMigration reports whether a placement that is not the present one belongs to a migration that failed.
+// isFailedMigration reports whether a placement that is not the current one belongs to a migration that failed.
 // OpenNebula neither prepared disks nor recorded a start there.
 func isFailedMigration(p oned.Placement) bool {
 	return p.HostID >= 0 && p.Run.IsZero() && p.Prolog.IsZero()
@@ -92,7 +92,7 @@ func WasPoweredOffByUser(d oned.Details) bool {
 	return d.State == oned.StatePoweroff && (action == oned.ActionPoweroff || action == oned.ActionPoweroffHard)
 }
 
-// IsOlderThan reports whether all that OpenNebula knows of the VM's present placement began before t.
+// IsOlderThan reports whether all that OpenNebula knows of the VM's current placement began before t.
 func IsOlderThan(d oned.Details, t time.Time) bool {
 	last := d.Last()
 	for _, began := range []time.Time{last.Start, last.Prolog, last.Run, last.Epilog} {

@@ -30,7 +30,7 @@ func UsesDriver(d oned.Details, driver string) bool {
 	return d.Last().Driver == driver || slices.Contains(d.Needs.Drivers, driver)
 }
 
-// Obstacle returns why the VM can run only on its present host, or "" if it can start on another one.
+// Obstacle returns why the VM can run only on its current host, or "" if it can start on another one.
 func Obstacle(d oned.Details, host oned.Offer, storage Storage) string {
 	_, text := ClassifyObstacle(d, host, storage)
 	return text

@@ -39,7 +39,7 @@ const (
 	Deleting
 )
 
-// Command is what keepone tells OpenNebula about one VM.
+// Command is what keepone sends to OpenNebula about one VM.
 type Command string
 
 // The commands.
