@@ -16,6 +16,8 @@ type addressUse struct {
 
 func (u addressUse) String() string { return fmt.Sprintf("%s (line %d)", u.what, u.line) }
 
+func (u addressUse) withoutLines() any { return u.what }
+
 // addressUses maps the canonical form of each address to its first use.
 type addressUses map[netip.Addr]addressUse
 
@@ -51,8 +53,8 @@ func checkAddresses(r *reader, doc document) {
 			continue
 		}
 		if other, taken := used[canonicalAddr(addr)]; taken {
-			host.at.problem("host_name", fmt.Sprintf("%s is %s, which is %s: use OpenNebula's name for host %s",
-				host.at.fullKey("host_name"), host.HostName, other, host.Name))
+			r.add(host.at.position("host_name"), "%s is %s, which is %s: use OpenNebula's name for host %s",
+				host.at.fullKey("host_name"), host.HostName, other, host.Name)
 		}
 		used.add(addr, host.at.position("host_name"), "the address of host %s", host.Name)
 	}
@@ -121,17 +123,14 @@ func checkBMCAddress(at section, bmc core.BMCSpec, used addressUses) {
 		return // a name
 	}
 	other, taken := used[canonicalAddr(addr)]
-	problem := ""
+	key, withPort := at.fullKey("address"), net.JoinHostPort(bmc.Address, bmcPort)
+	const needsOwnAddress = "%s is %s, which is %s: a BMC needs its own address. If this one is correct, add the port: %q"
 	switch {
 	case addr.IsUnspecified(), addr.IsMulticast(), addr == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
-		at.problem("address", fmt.Sprintf("%s is %s, which is not a unicast address", at.fullKey("address"), addr))
+		at.problem("address", fmt.Sprintf("%s is %s, which is not a unicast address", key, addr))
 	case addr.IsLoopback():
-		problem = "which is a different machine on each node"
+		at.r.add(at.position("address"), needsOwnAddress, key, bmc.Address, "a different machine on each node", withPort)
 	case taken:
-		problem = "which is " + other.String()
-	}
-	if problem != "" {
-		at.problem("address", fmt.Sprintf("%s is %s, %s: a BMC needs its own address. If this one is correct, add the port: %q",
-			at.fullKey("address"), bmc.Address, problem, net.JoinHostPort(bmc.Address, bmcPort)))
+		at.r.add(at.position("address"), needsOwnAddress, key, bmc.Address, other, withPort)
 	}
 }

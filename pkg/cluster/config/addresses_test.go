@@ -90,3 +90,29 @@ func TestParseChange(t *testing.T) {
 		}
 	}
 }
+
+// TestParseChangeMovedLines: a known problem stays known if the lines that its message refers to have moved.
+func TestParseChangeMovedLines(t *testing.T) {
+	for name, edit := range map[string]*strings.Replacer{
+		"shared BMC":             strings.NewReplacer(`"10.0.9.1"`, `"10.0.9.2:623"`),
+		"BMC at a link":          strings.NewReplacer(`"10.0.9.1"`, `"10.0.1.2"`),
+		"host name of a link":    strings.NewReplacer(`"10.0.0.21"`, `"10.0.1.2"`),
+		"several placeholders":   strings.NewReplacer(`"secret-a"`, `"…"`, `'secret-b'`, `"…"`, `"secret-k"`, `"…"`),
+		"shared wake_on_lan MAC": strings.NewReplacer("links = [", "wake_on_lan = \"00:25:90:00:00:01\"\nlinks = ["),
+	} {
+		present := edit.Replace(documentWithHost(t))
+		_, known, err := ParseChange("# one more line\n"+present, present, Options{File: "c.toml"})
+		if err != nil || len(known) == 0 || !strings.Contains(known[0].Message, "line ") {
+			t.Errorf("%s: known %v, error %v", name, known, err)
+		}
+	}
+}
+
+// TestParseChangeQuotedValue: a value that looks like a line number is part of a problem's identity.
+func TestParseChangeQuotedValue(t *testing.T) {
+	present := strings.Replace(documentWithHost(t), `"10.0.0.21"`, `"line 1"`, 1)
+	changed := strings.Replace(present, `"line 1"`, `"line 2"`, 1)
+	if _, known, err := ParseChange(changed, present, Options{File: "c.toml"}); err == nil {
+		t.Errorf("another invalid host_name is accepted as known: %v", known)
+	}
+}

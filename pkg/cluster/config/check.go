@@ -65,7 +65,7 @@ type firstUse struct {
 // claim records that a value is used, and reports it if another part has used it before.
 func (t uniqueValues) claim(r *reader, what, key, by string, where position) {
 	if have, ok := t[what+key]; ok {
-		r.add(where, "%s %s of %s is already used by %s, line %d", what, key, by, have.by, have.line)
+		r.add(where, "%s %s of %s is already used by %s, line %d", what, key, by, have.by, lineNumber(have.line))
 		return
 	}
 	t[what+key] = firstUse{by, where}
@@ -76,7 +76,7 @@ func checkUnique(r *reader, doc document) {
 	used := uniqueValues{}
 	name := func(kind, name string, at section) {
 		if have, ok := used[kind+name]; ok {
-			r.add(at.position("name"), "two %ss have the name %s: the other one is on line %d", kind, name, have.line)
+			r.add(at.position("name"), "two %ss have the name %s: the other one is on line %d", kind, name, lineNumber(have.line))
 		}
 		used.claim(&reader{}, kind, name, "", at.position("name"))
 	}
@@ -110,7 +110,7 @@ func checkUnique(r *reader, doc document) {
 func checkUniqueGUID(r *reader, used uniqueValues, bmc core.BMCSpec, by string, where position) {
 	guid := strings.ToLower(bmc.GUID)
 	if have, ok := used["BMC GUID"+guid]; ok && guid != "" {
-		r.add(where, "BMC GUID %s of %s is already used by %s, line %d. If both BMCs report it, leave out guid for both", guid, by, have.by, have.line)
+		r.add(where, "BMC GUID %s of %s is already used by %s, line %d. If both BMCs report it, leave out guid for both", guid, by, have.by, lineNumber(have.line))
 		return
 	}
 	if guid != "" {

@@ -11,7 +11,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -38,6 +37,40 @@ type Problem struct {
 	Line    int
 	Column  int
 	Message string // what is wrong and what to write instead
+
+	// identity is Message without the line numbers that it refers to. It stays the same when an edit moves the lines.
+	identity string
+}
+
+// lineReference is an argument of a message that contains line numbers of the file.
+type lineReference interface {
+	// withoutLines returns a replacement that is the same for all line numbers, and fits the same formatting verb.
+	withoutLines() any
+}
+
+// lineNumber is the number of a line that a message refers to.
+type lineNumber int
+
+func (lineNumber) withoutLines() any { return 0 }
+
+// lineList is a formatted list of line numbers, such as "3, 17".
+type lineList string
+
+func (lineList) withoutLines() any { return "" }
+
+// newProblem formats a problem. Line numbers in args must be passed as a lineReference.
+func newProblem(file string, at position, format string, args ...any) Problem {
+	stableArgs := slices.Clone(args)
+	for i, arg := range args {
+		if reference, ok := arg.(lineReference); ok {
+			stableArgs[i] = reference.withoutLines()
+		}
+	}
+	return Problem{
+		File: file, Line: at.line, Column: at.column,
+		Message:  fmt.Sprintf(format, args...),
+		identity: fmt.Sprintf(format, stableArgs...),
+	}
 }
 
 func (p Problem) String() string {
@@ -143,13 +176,12 @@ func ParseChange(text, present string, opts Options) (spec core.Spec, known Prob
 	_, before := parse(present, opts)
 	tolerated := map[string]int{}
 	for _, p := range before {
-		tolerated[p.withoutLines()]++
+		tolerated[p.identity]++
 	}
 	var fresh Problems
 	for _, p := range problems {
-		message := p.withoutLines()
-		if tolerated[message] > 0 {
-			tolerated[message]--
+		if tolerated[p.identity] > 0 {
+			tolerated[p.identity]--
 			known = append(known, p)
 		} else {
 			fresh = append(fresh, p)
@@ -163,12 +195,6 @@ func ParseChange(text, present string, opts Options) (spec core.Spec, known Prob
 	spec, err = Parse(text, opts) // the rules for stored documents have no exception
 	return spec, known, err
 }
-
-// lineNumber matches the line numbers in a message.
-var lineNumber = regexp.MustCompile(`\bline [0-9]+(, [0-9]+)*`)
-
-// withoutLines returns the message without line numbers, so that it can be compared across files.
-func (p Problem) withoutLines() string { return lineNumber.ReplaceAllString(p.Message, "line") }
 
 // Digest returns a short hash of a document's text.
 func Digest(text string) string {

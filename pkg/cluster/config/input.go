@@ -85,8 +85,11 @@ func checkCopiedTexts(r *reader, doc document) {
 	case untouched:
 		r.add(doc.nodes[0].at.position("links"), "all addresses are those of the example: use your own. If these are yours, change the cluster's name %s",
 			example.cluster)
-	case len(dots) > 0:
-		r.add(dots[0].position, "%s is a placeholder, \"%s\"%s: write the real value", dots[0].path, strings.TrimSpace(dots[0].text), otherLines(dots))
+	case len(dots) == 1:
+		r.add(dots[0].position, "%s is a placeholder, %q: write the real value", dots[0].path, strings.TrimSpace(dots[0].text))
+	case len(dots) > 1:
+		r.add(dots[0].position, "%s is a placeholder, %q (also on line %s): write the real value",
+			dots[0].path, strings.TrimSpace(dots[0].text), lineNumbers(dots[1:]))
 	}
 }
 
@@ -144,20 +147,12 @@ func (t *table) texts(found []keyedString, path string) []keyedString {
 }
 
 // lineNumbers lists the lines of found, which is in the file's order.
-func lineNumbers(found []keyedString) string {
+func lineNumbers(found []keyedString) lineList {
 	var numbers []string
 	for _, f := range found {
 		numbers = append(numbers, strconv.Itoa(f.line))
 	}
-	return strings.Join(slices.Compact(numbers), ", ")
-}
-
-// otherLines returns the lines of all texts except the first.
-func otherLines(found []keyedString) string {
-	if len(found) < 2 {
-		return ""
-	}
-	return " (also on line " + lineNumbers(found[1:]) + ")"
+	return lineList(strings.Join(slices.Compact(numbers), ", "))
 }
 
 // untouchedExample reports whether the document has the name and all addresses of the example.
@@ -242,7 +237,7 @@ func checkSharedBMCs(r *reader, doc document) {
 		}
 		if other.BMC.Address != node.BMC.Address {
 			r.add(node.at.table("bmc").position("address"), "nodes %s and %s have the same BMC: %s is %s, line %d. Each node needs its own",
-				other.Name, node.Name, node.BMC.Address, other.BMC.Address, other.at.table("bmc").position("address").line)
+				other.Name, node.Name, node.BMC.Address, other.BMC.Address, lineNumber(other.at.table("bmc").position("address").line))
 		}
 	}
 }

@@ -162,7 +162,7 @@ func (r *reader) findCopiedCharacter(where position) (position, string) {
 }
 
 func (r *reader) add(at position, format string, args ...any) {
-	r.problems = append(r.problems, Problem{r.file, at.line, at.column, fmt.Sprintf(format, args...)})
+	r.problems = append(r.problems, newProblem(r.file, at, format, args...))
 }
 
 // startOf returns the position of a range. The parser's own method scans the text from its beginning for each call.
@@ -213,10 +213,10 @@ func (r *reader) open(in *table, array bool, name, path string, where position) 
 	case !ok:
 		have = in.child(name, where)
 	case have.value != nil || have.array != array:
-		r.add(where, "%s is already on line %d, with another type", path, have.line)
+		r.add(where, "%s is already on line %d, with another type", path, lineNumber(have.line))
 		return newTable(where)
 	case have.explicit && !array:
-		r.add(where, "[%s] is already on line %d: merge the two", path, have.line)
+		r.add(where, "[%s] is already on line %d: merge the two", path, lineNumber(have.line))
 		return have
 	}
 	if array {
@@ -259,7 +259,7 @@ func (r *reader) keyValue(in *table, expr *unstable.Node) {
 			continue
 		}
 		if have, ok := in.entries[name]; ok {
-			r.add(where, "%s is already set on line %d", path, have.line)
+			r.add(where, "%s is already set on line %d", path, lineNumber(have.line))
 			return
 		}
 		r.fill(in.child(name, where), expr.Value())
