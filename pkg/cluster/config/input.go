@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/pelletier/go-toml/v2/unstable"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // example contains the values by which an unchanged packaging/deb/cluster.toml is recognised.
@@ -41,9 +43,9 @@ func checkSize(r *reader, doc document) {
 func checkUserInput(r *reader, doc document) {
 	checkCopiedTexts(r, doc)
 	checkDevices(r, doc)
-	for _, node := range doc.nodes {
-		if node.BMC != nil {
-			checkBMC(node.at.table("bmc"), node)
+	for _, machine := range machinesOf(doc) {
+		if machine.bmc.Address != "" || machine.bmc.GUID != "" {
+			checkBMC(machine.at.table("bmc"), machine.bmc)
 		}
 	}
 	checkSharedBMCs(r, doc)
@@ -176,8 +178,9 @@ func untouchedExample(doc document) bool {
 	return slices.Equal(have, example.addresses)
 }
 
-func checkBMC(at section, node nodePart) {
-	address, full := node.BMC.Address, at.fullKey("address")
+// checkBMC reports an address or a GUID that can't be that of a BMC.
+func checkBMC(at section, bmc core.BMCSpec) {
+	address, full := bmc.Address, at.fullKey("address")
 	host, port := splitBMC(address)
 	number, err := strconv.Atoi(port)
 	_, notIP := netip.ParseAddr(host)
@@ -190,12 +193,12 @@ func checkBMC(at section, node nodePart) {
 	case err != nil || number < 1 || number > 65535:
 		at.problem("address", fmt.Sprintf("%s is %q: the port must be a number from 1 to 65535", full, address))
 	}
-	if guid := canonicalGUID(node.BMC.GUID); guid != "" && guid != "…" && guid != "..." {
+	if guid := canonicalGUID(bmc.GUID); guid != "" && guid != "…" && guid != "..." {
 		switch {
 		case len(guid) != 32 || strings.Trim(guid, "0123456789abcdef") != "":
-			at.problem("guid", fmt.Sprintf("%s is %q: a GUID has 32 hexadecimal digits. Leave it out if you don't know it", at.fullKey("guid"), node.BMC.GUID))
+			at.problem("guid", fmt.Sprintf("%s is %q: a GUID has 32 hexadecimal digits. Leave it out if you don't know it", at.fullKey("guid"), bmc.GUID))
 		case strings.Trim(guid, "0") == "" || strings.Trim(guid, "f") == "":
-			at.problem("guid", fmt.Sprintf("%s is %q, which many BMCs report: leave it out", at.fullKey("guid"), node.BMC.GUID))
+			at.problem("guid", fmt.Sprintf("%s is %q, which many BMCs report: leave it out", at.fullKey("guid"), bmc.GUID))
 		}
 	}
 }
@@ -215,29 +218,35 @@ func splitBMC(address string) (host, port string) {
 	return host, port
 }
 
-// checkSharedBMCs reports two nodes with the same BMC, also if its address is written in two ways.
-// checkUnique finds identical spellings. I3: such a BMC would prove one node off although only the other
+// canonicalBMC returns the same result for all spellings of a BMC's address.
+func canonicalBMC(address string) string {
+	host, port := splitBMC(address)
+	host = strings.ToLower(strings.TrimSuffix(host, "."))
+	if ip, err := netip.ParseAddr(host); err == nil {
+		host = ip.Unmap().String()
+	}
+	return net.JoinHostPort(host, strings.TrimLeft(port, "+0"))
+}
+
+// checkSharedBMCs reports two machines with the same BMC whose address is written in two ways.
+// checkUnique finds identical spellings. I3: such a BMC would prove one machine off although only the other
 // one is.
 func checkSharedBMCs(r *reader, doc document) {
-	seen := map[string]nodePart{}
-	for _, node := range doc.nodes {
-		if node.BMC == nil || node.BMC.Address == "" {
+	seen := map[string]machinePart{}
+	for _, machine := range machinesOf(doc) {
+		if machine.bmc.Address == "" {
 			continue
 		}
-		host, port := splitBMC(node.BMC.Address)
-		host = strings.ToLower(strings.TrimSuffix(host, "."))
-		if ip, err := netip.ParseAddr(host); err == nil {
-			host = ip.Unmap().String()
-		}
-		key := net.JoinHostPort(host, port)
+		key := canonicalBMC(machine.bmc.Address)
 		other, ok := seen[key]
 		if !ok {
-			seen[key] = node
+			seen[key] = machine
 			continue
 		}
-		if other.BMC.Address != node.BMC.Address {
-			r.add(node.at.table("bmc").position("address"), "nodes %s and %s have the same BMC: %s is %s, line %d. Each node needs its own",
-				other.Name, node.Name, node.BMC.Address, other.BMC.Address, lineNumber(other.at.table("bmc").position("address").line))
+		if other.bmc.Address != machine.bmc.Address {
+			otherLine := lineNumber(other.at.table("bmc").position("address").line)
+			r.add(machine.at.table("bmc").position("address"), "%s and %s have the same BMC: %s is %s, line %d. Each machine needs its own",
+				other.name, machine.name, machine.bmc.Address, other.bmc.Address, otherLine)
 		}
 	}
 }

@@ -24,8 +24,8 @@ var badInput = []struct {
 	{"no IPv4 address", `"10.0.9.1"`, `"10.0.9.999"`, true, `c.toml:11:1: node.bmc.address is "10.0.9.999": that is not an IPv4 address, which has four numbers from 0 to 255`},
 	{"no IPv4 address, port", `"10.0.9.1"`, `"10.0.9:623"`, true, `c.toml:11:1: node.bmc.address is "10.0.9:623": that is not an IPv4 address, which has four numbers from 0 to 255`},
 	{"no port", `"10.0.9.1"`, `"bmc-a:ipmi"`, true, `c.toml:11:1: node.bmc.address is "bmc-a:ipmi": the port must be a number from 1 to 65535`},
-	{"one BMC, port", `"10.0.9.1"`, `"10.0.9.2:623"`, true, `c.toml:18:9: nodes a and b have the same BMC: 10.0.9.2 is 10.0.9.2:623, line 11. Each node needs its own`},
-	{"one BMC, mapped", `"10.0.9.1"`, `"::ffff:10.0.9.2"`, true, `c.toml:18:9: nodes a and b have the same BMC: 10.0.9.2 is ::ffff:10.0.9.2, line 11. Each node needs its own`},
+	{"one BMC, port", `"10.0.9.1"`, `"10.0.9.2:623"`, true, `c.toml:18:9: node a and node b have the same BMC: 10.0.9.2 is 10.0.9.2:623, line 11. Each machine needs its own`},
+	{"one BMC, mapped", `"10.0.9.1"`, `"::ffff:10.0.9.2"`, true, `c.toml:18:9: node a and node b have the same BMC: 10.0.9.2 is ::ffff:10.0.9.2, line 11. Each machine needs its own`},
 	{"no nodes", `prefer = ["a"]`, `nodes = []`, true, `c.toml:27:1: nodes of service front is empty: name the nodes that may run it, or delete the line to allow all nodes except witnesses`},
 	{"no-break space", `"secret-a"`, "\"secret-a\u00a0\"", true, `c.toml:13:1: node.bmc.password: there is a no-break space (U+00A0): write a plain space. If you need it, write \u00A0`},
 	{
@@ -121,5 +121,39 @@ func TestUserInputExample(t *testing.T) {
 		if got != c.want {
 			t.Errorf("%s: got\n%s\nwant\n%s", c.name, got, c.want)
 		}
+	}
+}
+
+// TestBMCOfStandaloneHost: the BMC of a [[host]] is checked like that of a node, but only in new input.
+func TestBMCOfStandaloneHost(t *testing.T) {
+	const (
+		address    = `"10.0.9.21"`
+		secondHost = "\n[[host]]\nname = \"kvm2\"\n[host.bmc]\naddress = \"bmc.example.org\"\nuser = \"admin\"\npassword = \"secret-l\"\n"
+	)
+	good := documentWithHost(t) + secondHost
+	if _, err := Parse(good, Options{UserInput: true}); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ name, with, want string }{
+		{"a node's, with the port", `"10.0.9.1:623"`, "node a and host kvm1 have the same BMC: 10.0.9.1:623 is 10.0.9.1, line 11"},
+		{"a node's, with a padded port", `"10.0.9.1:0623"`, "node a and host kvm1 have the same BMC"},
+		{"a node's, mapped", `"::ffff:10.0.9.1"`, "node a and host kvm1 have the same BMC"},
+		{"another host's", `"BMC.example.org."`, "host kvm1 and host kvm2 have the same BMC"},
+		{"not an IPv4 address", `"10.0.9.999"`, `host.bmc.address is "10.0.9.999": that is not an IPv4 address`},
+		{"invalid port", `"10.0.9.21:ipmi"`, "the port must be a number from 1 to 65535"},
+		{"invalid GUID", address + "\nguid = \"kvm1\"", "a GUID has 32 hexadecimal digits"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			text := strings.Replace(good, address, c.with, 1)
+			if _, err := Parse(text, Options{UserInput: true}); err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("got %v, want %s", err, c.want)
+			}
+			if _, err := Parse(text, Options{}); err != nil {
+				t.Errorf("a stored document does not open: %v", err)
+			}
+			if _, known, err := ParseChange("# one more line\n"+text, text, Options{}); err != nil || len(known) != 1 {
+				t.Errorf("an unrelated change: known %v, error %v", known, err)
+			}
+		})
 	}
 }
