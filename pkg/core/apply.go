@@ -10,7 +10,7 @@ import (
 // Errors for refused commands. A refused command does not change State.
 var (
 	ErrStale       = errors.New("stale: the grant, fence or version has changed meanwhile")
-	ErrHeld        = errors.New("held: the last grant is neither vacated nor fenced")
+	ErrHeld        = errors.New("held: the last holder has neither released the service nor been fenced")
 	ErrUnproven    = errors.New("unproven: the fencing policy does not accept the proofs so far")
 	ErrMaintenance = errors.New("maintenance mode: no service is started or moved until it ends; `keepone maintenance off` ends it")
 	ErrUnknown     = errors.New("unknown name")

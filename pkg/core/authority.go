@@ -10,7 +10,7 @@ import (
 func Authority(s State, by NodeName, leader NodeName, c Command) error {
 	if _, member := s.Nodes[by]; !member && len(s.Nodes) > 0 {
 		// the connection may be older than the removal of the node
-		return fmt.Errorf("%s is no member: %w", by, ErrRefused)
+		return fmt.Errorf("%s is not a member: %w", by, ErrRefused)
 	}
 	c = commandValue(c)
 	if p, ok := c.(AddProof); ok && p.Proof.Kind == ProofHuman {

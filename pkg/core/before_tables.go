@@ -169,7 +169,7 @@ func (c NoteDelivery) apply(n *nextState) error {
 		}
 		d.Failure = c.Failure
 	case c.Event < d.Event:
-		return fmt.Errorf("target %q has got event %d already: %w", c.Target, d.Event, ErrStale)
+		return fmt.Errorf("target %q has already received event %d: %w", c.Target, d.Event, ErrStale)
 	case c.Skipped:
 		d.Event = c.Event
 	case c.Target == HeartbeatTarget:
@@ -282,7 +282,7 @@ func (c AddWebToken) apply(n *nextState) error {
 		return err
 	}
 	if c.Name == "" || c.Hash == "" || c.For <= 0 || !slices.Contains([]string{"view", "operate"}, c.Role) {
-		return fmt.Errorf("web token without name, hash, role or end: %w", ErrRefused)
+		return fmt.Errorf("web token without name, hash, role or expiry: %w", ErrRefused)
 	}
 	if _, had := n.WebTokens[c.Name]; had {
 		return fmt.Errorf("there is a web token %q already: revoke it first, or use another name: %w", c.Name, ErrRefused)

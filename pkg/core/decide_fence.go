@@ -82,7 +82,7 @@ func (d *decider) mayFenceLeaseless(svc Service, requested bool) bool {
 // leaselessReason returns why the service is blocked while its holder may run without a lease, and
 // what an operator can do.
 func (s *State) leaselessReason(svc Service) string {
-	why := fmt.Sprintf("%s does not know that maintenance mode has ended, and may still run the service: ", svc.Grant.Node)
+	why := fmt.Sprintf("%s does not know that maintenance mode is off, and may still run the service: ", svc.Grant.Node)
 	if !s.acceptsBMCAlone(svc) {
 		return why + fmt.Sprintf("make sure that it is off, then run `keepone fence confirm %s`; "+
 			"the fencing policy does not accept bmc-off alone", svc.Grant.Node)
@@ -148,7 +148,7 @@ func (d *decider) commitContained(f Fence) {
 		}
 		// I4: while the lease is valid, a restarted daemon could start the service again.
 		if d.leaseOver(t) && d.containedWithoutDaemon(d.s.Services[t.Service]) {
-			d.propose(Contained{Service: t.Service, Epoch: t.Epoch, BootID: g.BootID, Reason: "its guard reports that nothing of it runs"})
+			d.propose(Contained{Service: t.Service, Epoch: t.Epoch, BootID: g.BootID, Reason: "its guard reports that none of its processes are running"})
 		}
 	}
 }

@@ -201,8 +201,8 @@ func TestPowerOffVeto(t *testing.T) {
 		"a new boot is heard":       expect("rebooting", beatsAs("b", "b2")),
 		"proven off":                expect("rebooting", commit(offProofB), lost("b")),
 		"heard after its proof":     expect("", commit(offProofB), elapse(time.Minute)),
-		"a voter is away":           expect(reasonNoQuorum, lost("c")),
-		"a voter's daemon is away":  expect(reasonNoQuorum, noReport("c")),
+		"a voter is unavailable":           expect(reasonNoQuorum, lost("c")),
+		"a voter's daemon is unavailable":  expect(reasonNoQuorum, noReport("c")),
 		"the leader has no report":  expect("", noReport("a")),
 	})
 }
@@ -238,10 +238,10 @@ func TestNodeMayBootSlowly(t *testing.T) {
 func TestQuorumRiskNamesWhoIsAway(t *testing.T) {
 	checkTexts(t, func(x *situation) string { return "|" + QuorumRisk(x.s, x.v, x.s.Now, "b") + "|" }, variants[string]{
 		"nobody":              expect("||"),
-		"one":                 expect("|c is away", lost("c")),
-		"two":                 expect("|c, w are away", noQuorum),
-		"not the node itself": expect("|c is away", lost("b"), lost("c")),
-		"going down":          expect("|c is away", commit(powerOffC)),
+		"one":                 expect("|c is unavailable", lost("c")),
+		"two":                 expect("|c, w are unavailable", noQuorum),
+		"not the node itself": expect("|c is unavailable", lost("b"), lost("c")),
+		"going down":          expect("|c is unavailable", commit(powerOffC)),
 		"the leader is new":   expect("||", lost("c"), newLeader),
 		"it has no vote":      expect("||", noQuorum, func(x *situation) { x.v.Voters = []NodeName{"a", "c", "w"} }),
 		"a cluster of two":    expect("||", func(x *situation) { x.v.Voters = []NodeName{"a", "b"} }),

@@ -18,7 +18,7 @@ func (d *decider) superviseGrant(svc Service) {
 		}
 	case d.s.isFenceTarget(g.BootID, target): // updateFences continues the fence
 	case g.Phase == PhaseContained:
-		d.orderFence(svc, "contained, but not vacated", false)
+		d.orderFence(svc, "stopped, but the volume was not released", false)
 	case svc.failoverPending():
 		d.orderFence(svc, "failover requested", true)
 	case v.Live == LiveDown:
@@ -49,7 +49,7 @@ func (d *decider) directHolder(svc Service) {
 		return
 	}
 	if d.containedWithoutDaemon(svc) {
-		d.orderFence(svc, "the service does not run on the holder, and keeponed there does not answer", false)
+		d.orderFence(svc, "the service does not run on the holder, and keeponed there does not respond", false)
 		return
 	}
 	if !d.s.isFenceTarget(g.BootID, Target{Service: svc.Name, Epoch: g.Epoch}) { // otherwise explainFence has the reason

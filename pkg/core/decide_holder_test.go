@@ -29,7 +29,7 @@ func TestHolderIsFencedWhenItIsLost(t *testing.T) {
 		"suspect":                         expect("", seenAs("b", LiveSuspect), oneStopped),
 		"down":                            expect("holder silent for 60.0 s", lost("b")),
 		"down, with signs of life":        expect("s; corosync counts it", lost("b"), editView("b", func(v *NodeView) { v.SignsOfLife.Corosync = true })),
-		"contained":                       expect("contained, but not vacated", commit(contained)),
+		"contained":                       expect("stopped, but the volume was not released", commit(contained)),
 		"declared lost":                   expect("failover requested", commit(failoverOne)),
 		"rebooted, within the lease":      expect("", beatsAs("b", "b2"), oneStopped),
 		"rebooted, after the lease":       expect("has rebooted", beatsAs("b", "b2"), leaseExpired),
@@ -38,7 +38,7 @@ func TestHolderIsFencedWhenItIsLost(t *testing.T) {
 		"releasing":                       expect("", commit(release), elapse(30*time.Second)),
 		"releasing for too long":          expect("did not release", commit(release), elapse(31*time.Second)),
 		"running for long":                expect("", elapse(time.Hour)),
-		"only its guard is left":          expect("keeponed there does not answer", guardAlone),
+		"only its guard is left":          expect("keeponed there does not respond", guardAlone),
 		"down in maintenance":             expect("", inMaintenance, lost("b")),
 		"failed in maintenance":           expect("", commit(runFails), inMaintenance),
 		"stopped in maintenance":          expect("stopped by an operator", inMaintenance, oneStopped),
@@ -98,7 +98,7 @@ func TestFailedServiceRestartsOrMoves(t *testing.T) {
 func TestMoveWithoutDestinationIsRefused(t *testing.T) {
 	toC := AddRequest{RequestKind: RequestSwitchover, Service: "one", Node: "c"}
 	checkTexts(t, supervision, variants[string]{
-		"the destination is down":     expect("refused: no node can take over: c: not heard", commit(toC), lost("c")),
+		"the destination is down":     expect("refused: no node can take over: c: no heartbeats", commit(toC), lost("c")),
 		"the leader is new":           expect("", commit(toC), lost("c"), newLeader),
 		"any node may take it":        expect("switchover to a", commit(switchover), lost("c")),
 		"a failover has no candidate": expect("failover refused: no node can take over", commit(failoverOne), onlyBMayHold),

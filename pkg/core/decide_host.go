@@ -25,9 +25,9 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 	case d.s.Maintenance.On:
 		return refuseHostFence(r, "maintenance mode has begun")
 	case !d.v.Settled:
-		return RequestOpen, "waits: the leader is new and has not heard from every node yet"
+		return RequestOpen, "waits: the leader is new and has not received heartbeats from every node yet"
 	case d.v.Nodes[r.Node].Live != LiveDown:
-		return RequestOpen, fmt.Sprintf("waits until %s is down or is heard again", r.Node)
+		return RequestOpen, fmt.Sprintf("waits until %s is down or sends heartbeats again", r.Node)
 	case off && proof.At <= r.At && d.s.refutationOf(d.v, r.Node, proof, d.now) == RefutedByPower:
 		// I3: it may run virtual machines again, and its boot is not known
 		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. "+
@@ -47,10 +47,10 @@ func (d *decider) hostFenceCancelReason(f Fence) string {
 		return ""
 	}
 	if _, open := d.s.OpenHostFence(f.Node); !open {
-		return "the front-end's request has ended"
+		return "the front-end's request is no longer open"
 	}
 	if d.s.evidenceOfRunning(d.v, f.Node) != "" && !d.s.isGoingDown(f, d.now) {
-		return "the node is heard"
+		return "the node is running"
 	}
 	return ""
 }

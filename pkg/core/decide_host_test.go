@@ -123,13 +123,13 @@ func TestFenceForAFrontEndEnds(t *testing.T) {
 	forLast := func(x *situation) { editFence(func(f *Fence) { f.Request = newestRequest(x.s).ID })(x) }
 	checkTexts(t, func(x *situation) string { return x.decider().hostFenceCancelReason(x.fence()) }, variants[string]{
 		"silent":                           expect(""),
-		"heard":                            expect("the node is heard", heard),
+		"heard":                            expect("the node is running", heard),
 		"heard while it goes down":         expect("", heard, powerOffBegun),
-		"refused":                          expect("request has ended", refused),
-		"refused, with other requests":     expect("request has ended", refused, commit(hostFenceKVM7, AddRequest{RequestKind: RequestDrain, Node: "c"})),
+		"refused":                          expect("request is no longer open", refused),
+		"refused, with other requests":     expect("request is no longer open", refused, commit(hostFenceKVM7, AddRequest{RequestKind: RequestDrain, Node: "c"})),
 		"an operator wants it too":         expect("", heard, operator("c")),
-		"an operator wanted it":            expect("the node is heard", heard, operator("c"), lastRefused),
-		"an operator wants another node":   expect("the node is heard", heard, operator("w")),
+		"an operator wanted it":            expect("the node is running", heard, operator("c"), lastRefused),
+		"an operator wants another node":   expect("the node is running", heard, operator("w")),
 		"it was ordered for an operator":   expect("", heard, operator("c"), lastRefused, forLast),
 		"it was ordered for another cause": expect("", heard, commit(drainB), forLast),
 		"it is not for the whole node":     expect("", heard, editFence(func(f *Fence) { f.WholeNode = false })),

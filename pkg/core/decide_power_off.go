@@ -200,7 +200,7 @@ func QuorumRisk(s State, v View, now Time, node NodeName) string {
 	if len(away) > 1 {
 		verb = "are"
 	}
-	return fmt.Sprintf("%s %s away. If %s is rebooted or switched off before that has changed, "+
+	return fmt.Sprintf("%s %s unavailable. If %s is rebooted or powered off in the meantime, "+
 		"the cluster has no quorum, and every service stops",
 		strings.Join(away, ", "), verb, node)
 }

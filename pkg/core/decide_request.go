@@ -39,7 +39,7 @@ func (d *decider) answer(r Request) (RequestState, string) {
 		return d.answerRollback(r)
 	case RequestStop:
 		if d.s.Services[r.Service].Grant == nil {
-			return RequestDone, string(r.Service) + " is stopped and vacated"
+			return RequestDone, string(r.Service) + " is stopped and released"
 		}
 		return d.answerStop(r)
 	case RequestDrain:
@@ -126,7 +126,7 @@ func (d *decider) answerStart(r Request) (RequestState, string) {
 		return RequestOpen, "waits: " + svc.Blocked
 	}
 	if spec := d.s.Spec.Service(r.Service); spec == nil || d.waitTime(r) > spec.StopLimit+spec.StartLimit+moveMargin {
-		return RequestFailed, "does not answer in time; keepone keeps trying" + d.lastFailure(svc)
+		return RequestFailed, "did not respond in time; keepone keeps trying" + d.lastFailure(svc)
 	}
 	return RequestOpen, ""
 }
@@ -141,7 +141,7 @@ func (d *decider) answerDrain(r Request) (RequestState, string) {
 		}
 		text := string(name)
 		if found, why := d.candidates(svc, r.Node); len(found) == 0 {
-			text += ", which no other node can take: " + why
+			text += ", which no other node can take over: " + why
 		} else if d.s.managed() {
 			text += ", which the cluster manager has to move"
 		}
@@ -154,7 +154,7 @@ func (d *decider) answerDrain(r Request) (RequestState, string) {
 		return RequestDone, fmt.Sprintf("%s is empty and on standby", r.Node)
 	}
 	if d.s.Maintenance.On {
-		return RequestOpen, "waits until maintenance mode has ended; then for " + strings.Join(left, "; ")
+		return RequestOpen, "waits until maintenance mode is off; then for " + strings.Join(left, "; ")
 	}
 	return RequestOpen, "waits for " + strings.Join(left, "; ")
 }
@@ -179,7 +179,7 @@ func (d *decider) answerFence(r Request) (RequestState, string) {
 		// Pacemaker and OpenNebula have their own timeouts
 		return RequestFailed, fmt.Sprintf("%s is not powered off: %s; %s", r.Node, d.powerOffThrottled(r.Node), f.Note)
 	case !triedSinceRequest && d.now.Sub(r.At) > fenceOrderTimeout:
-		return RequestFailed, fmt.Sprintf("not ordered within %s: %s is the leader, and no other voter can lead",
+		return RequestFailed, fmt.Sprintf("not started within %s: %s is the leader, and no other voter can lead",
 			fenceOrderTimeout, d.v.Self)
 	case !triedSinceRequest && failed:
 		d.startAttempt(f) // a new request skips the retry delay
@@ -201,7 +201,7 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	p, off := d.s.lastNodeProof(r.BootID)
 	switch {
 	case off && p.At > r.At && d.heardAfterProof(r.Node, r.BootID):
-		return RequestFailed, fmt.Sprintf("%s is not fenced: it was heard after it was proven off. Check its BMC", r.Node)
+		return RequestFailed, fmt.Sprintf("%s is not fenced: it sent heartbeats after it was proven off. Check its BMC", r.Node)
 	case off && p.At > r.At:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, p.Reading)
 	case d.heardAfterProof(r.Node, r.BootID):
@@ -236,7 +236,7 @@ func (d *decider) fenceFor(r Request) (Fence, bool) {
 // answerMaintenance returns RequestDone once every holder that is not down has accepted maintenance mode.
 func (d *decider) answerMaintenance() (RequestState, string) {
 	if !d.s.Maintenance.On {
-		return RequestFailed, "ended meanwhile"
+		return RequestFailed, "turned off meanwhile"
 	}
 	var waits []string
 	done := "maintenance mode is on: every holder has accepted it"

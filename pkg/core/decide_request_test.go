@@ -27,7 +27,7 @@ func TestAnswerIsCommittedWhenItChanges(t *testing.T) {
 		"a reason":                expect("AnswerRequest", oneBlocked),
 		"the same reason":         expect("", oneBlocked, answered("waits: no room")),
 		"the last reason stays":   expect("", answered("waits: no room")),
-		"done, in the same words": expect("AnswerRequest", commit(vacate), answered("one is stopped and vacated")),
+		"done, in the same words": expect("AnswerRequest", commit(vacate), answered("one is stopped and released")),
 	}, commit(stopOne))
 }
 
@@ -75,7 +75,7 @@ func TestAnswerToAStart(t *testing.T) {
 		"it runs already":        expect("done: one answers on b", commit(startOne)),
 		"waiting":                expect(stillOpen, vacated, elapse(time.Minute)),
 		"blocked":                expect("open: waits: no room", vacated, oneBlocked, elapse(time.Hour)),
-		"too late":               expect("failed: does not answer in time", vacated, elapse(time.Minute+1)),
+		"too late":               expect("failed: did not respond in time", vacated, elapse(time.Minute+1)),
 		"removed":                expect("failed", vacated, oneRemoved),
 		"stopped":                expect("failed: stopped meanwhile", vacated, oneStopped),
 		"Pacemaker":              expect("done: the cluster manager may start", vacated, underPacemaker),
@@ -103,9 +103,9 @@ func TestAnswerToARollback(t *testing.T) {
 func TestAnswerToADrain(t *testing.T) {
 	checkTexts(t, firstAnswer, variants[string]{
 		"moving":           expect("open: waits for one."),
-		"no candidate":     expect("one, which no other node can take", onlyBMayHold),
+		"no candidate":     expect("one, which no other node can take over", onlyBMayHold),
 		"Pacemaker":        expect("one, which the cluster manager has to move", underPacemaker),
-		"maintenance mode": expect("open: waits until maintenance mode has ended", inMaintenance),
+		"maintenance mode": expect("open: waits until maintenance mode is off", inMaintenance),
 		"moved":            expect("done: b is empty", runsOnC),
 		"undrained":        expect("failed: undrained", commit(AddRequest{RequestKind: RequestUndrain, Node: "b"})),
 	}, commit(drainB))
@@ -120,7 +120,7 @@ func TestAnswerToMaintenance(t *testing.T) {
 		"accepted, but suspect":    expect(waits, accepted, seenAs("b", LiveSuspect)),
 		"accepted by another boot": expect(waits, accepted, beatsAs("b", "b2")),
 		"the holder is down":       expect("done: maintenance mode is on: every holder that is online", lost("b")),
-		"ended":                    expect("failed: ended meanwhile", commit(AddRequest{RequestKind: RequestMaintenanceOff})),
+		"ended":                    expect("failed: turned off meanwhile", commit(AddRequest{RequestKind: RequestMaintenanceOff})),
 	}, commit(maintain))
 }
 
@@ -141,10 +141,10 @@ func TestAnswerToAFence(t *testing.T) {
 		"the same for an operator":          expect("open: no response", operator, order, failed, powerOffLimitReached),
 		"the same before the request":       expect("open: no response", order, failed, pacemaker, powerOffLimitReached),
 		"the BMC is read above the limit":   expect(stillOpen, pacemaker, order, powerOffLimitReached),
-		"never ordered":                     expect("failed: not ordered within", operator, late),
-		"no attempt since the request":      expect("failed: not ordered within", order, operator, late),
+		"never ordered":                     expect("failed: not started within", operator, late),
+		"no attempt since the request":      expect("failed: not started within", order, operator, late),
 		"proven":                            expect("done: b is fenced", operator, commit(offProofB), lost("b")),
-		"heard after the proof":             expect("failed: b is not fenced: it was heard", operator, commit(offProofB), elapse(time.Second)),
+		"heard after the proof":             expect("failed: b is not fenced: it sent heartbeats", operator, commit(offProofB), elapse(time.Second)),
 		"proven before":                     expect("done: b was fenced already", commit(offProofB), operator, lost("b")),
 		"proven before, and heard":          expect(stillOpen, commit(offProofB), operator),
 		"proven before, and booting":        expect("failed: b has just rebooted", commit(offProofB), operator, beatsAs("b", "b2")),

@@ -112,13 +112,13 @@ func (d FenceDevice) effectOf(name string) (effect string, ignored bool) {
 	case name == "network_fencing":
 		return "reports a machine as off while it runs without a network", true
 	case name == "graceful":
-		return "asks for a shutdown, which a machine that hangs ignores", true
+		return "requests a shutdown, which a hung machine ignores", true
 	case name == "baremetalsolution":
 		return "always reports a machine as on, so no power-off is ever proven", false
 	case name == "privlvl" && (value == "user" || value == "callback"):
 		return "permits reading the power, but not switching it. That needs the privilege operator", false
 	case name == "power_wait" && options.PowerWait(0) >= d.Limit:
-		return fmt.Sprintf("makes each power-off sleep for %s, and the device's limit is %s", options.PowerWait(0), d.Limit), false
+		return fmt.Sprintf("makes each power-off sleep for %s, and the device's timeout (`limit`) is %s", options.PowerWait(0), d.Limit), false
 	}
 	return "", false
 }

@@ -128,7 +128,7 @@ func (n *nextState) checkVolumeChanges(spec Spec) error {
 		}
 		mayHaveWriters := svc.Grant != nil || len(svc.LostClients) > 0
 		if mayHaveWriters && old.Volume.location() != next.Volume.location() {
-			return fmt.Errorf("service %q: its volume can be changed only while it is stopped and vacated: %w", next.Name, ErrRefused)
+			return fmt.Errorf("service %q: its volume can be changed only after the service has stopped and released it: %w", next.Name, ErrRefused)
 		}
 	}
 	return nil

@@ -59,7 +59,7 @@ func TestStagedRunDoesNotResume(t *testing.T) {
 func TestCandidatesComeWithVetoes(t *testing.T) {
 	checkValues(t, func(x *situation) string { return fmt.Sprint(Candidates(x.s, x.v, x.s.Now, "one", "b")) }, variants[string]{
 		"all are fit":      expect("[c a] map[]"),
-		"one is down":      expect("[a] map[c:not heard]", lost("c")),
+		"one is down":      expect("[a] map[c:no heartbeats]", lost("c")),
 		"the one left out": expect("[c a] map[]", lost("b")),
 	})
 }

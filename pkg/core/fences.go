@@ -28,7 +28,7 @@ func (c OrderFence) apply(n *nextState) error {
 		return fmt.Errorf("node %q: %w", c.Node, ErrUnknown)
 	}
 	if c.BootID == "" {
-		return fmt.Errorf("node %q was never online, so that there is nothing to fence: %w", c.Node, ErrRefused)
+		return fmt.Errorf("node %q was never online, so there is nothing to fence: %w", c.Node, ErrRefused)
 	}
 	if open := n.openFence(c.BootID); open != nil {
 		// a node is never powered off twice for one boot

@@ -39,7 +39,7 @@ func (c GrantService) apply(n *nextState) error {
 	case n.openFence(c.BootID) != nil || n.provenOff(c.BootID):
 		return fmt.Errorf("node %q is being fenced, or is proven off: %w", c.Node, ErrRefused)
 	case !n.Spec.MayHold(c.Node, c.Service):
-		return fmt.Errorf("node %q may not hold service %q by the cluster document: %w", c.Node, c.Service, ErrRefused)
+		return fmt.Errorf("the cluster document does not permit node %q to run service %q: %w", c.Node, c.Service, ErrRefused)
 	case svc.Stopped:
 		return fmt.Errorf("service %q is stopped: %w", c.Service, ErrRefused)
 	}

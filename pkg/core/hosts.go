@@ -219,7 +219,7 @@ func (s *State) checkStillSilent(c StartPowerOff, v View) error {
 			return fmt.Errorf("%s, so %s runs: %w", sign, f.Node, ErrRefused)
 		}
 		if !v.Settled && !f.BootID.isStandaloneHost() {
-			return fmt.Errorf("the leader is new and has not heard from every node yet: %w", ErrRefused)
+			return fmt.Errorf("the leader is new and has not received heartbeats from every node yet: %w", ErrRefused)
 		}
 	}
 	return nil
@@ -272,7 +272,7 @@ func (n *nextState) beginHostFence(r Request) error {
 	case n.Maintenance.On:
 		return fmt.Errorf("%s is not fenced: %w", r.Node, ErrMaintenance)
 	case svc.Grant != nil && svc.Grant.Node == r.Node:
-		return fmt.Errorf("%s is not fenced, because it runs the front-end that asks: %w", r.Node, ErrRefused)
+		return fmt.Errorf("%s is not fenced, because it runs the front-end that requested the fence: %w", r.Node, ErrRefused)
 	}
 	if open, ok := n.OpenHostFence(r.Node); ok {
 		return fmt.Errorf("request %d to fence %s is open: %w", open.ID, r.Node, ErrRefused)

@@ -110,7 +110,7 @@ func (c Leave) checkQuorum(v View) error {
 	case all == 0:
 		return fmt.Errorf("%q has the only vote: add another node first, for example a witness: %w", c.Node, ErrRefused)
 	case live <= all/2 && !v.Settled:
-		return fmt.Errorf("the leader is new and has not heard from every node yet: try again in a few seconds: %w", ErrRefused)
+		return fmt.Errorf("the leader is new and has not received heartbeats from every node yet: try again in a few seconds: %w", ErrRefused)
 	case live <= all/2:
 		return fmt.Errorf("without %q the cluster would have no quorum: bring the other nodes back, "+
 			"or first remove those that are gone: %w", c.Node, ErrRefused)

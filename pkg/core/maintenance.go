@@ -18,7 +18,7 @@ func (n *nextState) beginMaintenance(r Request) error {
 	}
 	for _, name := range n.ServiceNames() {
 		if move := n.Services[name].Move; move != nil {
-			return fmt.Errorf("request %d is moving service %q: wait until it has ended: %w", move.Request, name, ErrRefused)
+			return fmt.Errorf("request %d is moving service %q: wait until it has finished: %w", move.Request, name, ErrRefused)
 		}
 	}
 	t, last := n.Spec.Timing, n.Maintenance

@@ -178,7 +178,7 @@ func (s *State) HolderEligibility(name ServiceName) Eligibility {
 	g := s.Services[name].Grant
 	switch {
 	case g == nil:
-		return Eligibility{Reason: "no node has its grant"}
+		return Eligibility{Reason: "it is not assigned to any node"}
 	case s.isFenceTarget(g.BootID, Target{Service: name, Epoch: g.Epoch}):
 		return Eligibility{Reason: "being fenced"}
 	case g.isEnding():

@@ -180,7 +180,7 @@ func TestPlaceForManager(t *testing.T) {
 		"in maintenance":         {[]Command{maintain}, func(v View) { claims(v, "", "b") }, GrantService{}, ""},
 		"what is left is in the way": {nil, func(v View) {
 			claims(v, "", "b").Nodes["b"].Report.Holds = []Target{{Service: "one", Epoch: 1}}
-		}, GrantService{}, "b: an earlier activation"},
+		}, GrantService{}, "b: an earlier start"},
 		"a claim of another boot": {nil, func(v View) { claims(v, "", "b").Nodes["b"].Report.BootID = "b0" }, GrantService{}, "b: its daemon"},
 	} {
 		t.Run(name, func(t *testing.T) {

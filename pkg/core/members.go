@@ -58,7 +58,7 @@ func (IssueToken) Kind() string { return "IssueToken" }
 func (c IssueToken) apply(n *nextState) error {
 	switch {
 	case c.ID == "" || c.Hash == "" || c.For <= 0:
-		return fmt.Errorf("token without id, hash or end: %w", ErrRefused)
+		return fmt.Errorf("token without id, hash or expiry: %w", ErrRefused)
 	case !c.Invites && n.Spec.Node(c.Node) == nil:
 		return fmt.Errorf("node %q is not in the cluster document: add it there first: %w", c.Node, ErrRefused)
 	}
@@ -160,12 +160,12 @@ func (s *State) checkToken(c Join) error {
 	t, ok := s.Tokens[c.TokenID]
 	switch {
 	case ok && t.used(s):
-		return fmt.Errorf("the token was used already, by node %q; `keepone node add` makes a new one: %w", t.Node, ErrRefused)
+		return fmt.Errorf("the token was used already, by node %q; `keepone node add` creates a new one: %w", t.Node, ErrRefused)
 	case !ok:
-		return fmt.Errorf("the token was used already, has expired, or is of another cluster; "+
-			"`keepone node add %s` makes a new one: %w", c.Node, ErrRefused)
+		return fmt.Errorf("the token was used already, has expired, or belongs to another cluster; "+
+			"`keepone node add %s` creates a new one: %w", c.Node, ErrRefused)
 	case t.Expires <= s.Now:
-		return fmt.Errorf("the token has expired; `keepone node add %s` makes a new one: %w", c.Node, ErrRefused)
+		return fmt.Errorf("the token has expired; `keepone node add %s` creates a new one: %w", c.Node, ErrRefused)
 	case t.Node == "" && s.Nodes[c.Node].Name != "":
 		return fmt.Errorf("node %[1]q is a member: if this machine replaces it, use what `keepone node add %[1]s` prints: %[2]w",
 			c.Node, ErrRefused)
@@ -217,7 +217,7 @@ func (c Leave) apply(n *nextState) error {
 func (s *State) checkNoOpenFence(node NodeName) error {
 	for _, f := range s.Fences {
 		if f.Open() && f.Node == node {
-			return fmt.Errorf("node %[2]q is being fenced: wait until that has ended, "+
+			return fmt.Errorf("node %[2]q is being fenced: wait until that has finished, "+
 				"or run `keepone fence confirm %[2]s` if it is certainly off; "+
 				"`keepone fence show %[1]d` shows what it waits for: %[3]w", f.ID, node, ErrRefused)
 		}

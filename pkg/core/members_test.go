@@ -21,7 +21,7 @@ func TestLeaderChecksATokenOnceItCan(t *testing.T) {
 func TestFirstNodeNeedsNoMembership(t *testing.T) {
 	checkTexts(t, func(x *situation) string { return errorText(Authority(x.s, "x", "x", Join{Node: "x"})) }, variants[string]{
 		"the first node": expect("", noMembers),
-		"a later one":    expect("x is no member"),
+		"a later one":    expect("x is not a member"),
 	})
 }
 

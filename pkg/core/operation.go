@@ -72,7 +72,7 @@ func (k OperationKind) progress() string {
 		OperationUpgrade:   "is being upgraded",
 		OperationSnapshot:  "is having a snapshot taken",
 		OperationBackup:    "is being backed up",
-		OperationGrow:      "is getting a larger volume",
+		OperationGrow:      "is having its volume enlarged",
 		OperationRehearsal: "is used by a rehearsal",
 		OperationRestore:   "is getting its volume",
 		OperationAdoption:  "is being adopted",
@@ -245,7 +245,7 @@ func ExcludedBy(running Operation, kind OperationKind) error {
 		return fmt.Errorf("the volume of %s is only partly rolled back: `keepone service start %[1]s` completes that first",
 			running.Service)
 	}
-	return fmt.Errorf("%s: the %s has to wait until that has ended", running, kind)
+	return fmt.Errorf("%s: the %s has to wait until that has finished", running, kind)
 }
 
 // checkOperations returns an error if a running operation excludes the request.

@@ -132,19 +132,19 @@ func (d *decider) ineligibleReason(svc Service, name NodeName) string {
 	}
 	switch {
 	case !d.s.Spec.MayHold(name, svc.Name):
-		return "not eligible by the cluster document"
+		return "not eligible according to the cluster document"
 	case !member:
 		return "has not joined"
 	case node.State == NodeFenced:
 		return "fenced; it has to reboot first"
 	case v.Live != LiveOnline || !node.State.isOnlineOrNew():
-		return "not heard" + stateSuffix(node.State)
+		return "no heartbeats" + stateSuffix(node.State)
 	case node.State != NodeOnline || v.BootID != node.BootID:
 		return "it has rebooted and not reported yet"
 	case node.Standby:
 		return "standby"
 	case !v.Daemon || v.Report == nil || v.Report.BootID != node.BootID:
-		return "its daemon does not answer"
+		return "its daemon does not respond"
 	case d.s.openFence(node.BootID) != nil:
 		return "being fenced"
 	case checked && !ready.OK:
@@ -153,7 +153,7 @@ func (d *decider) ineligibleReason(svc Service, name NodeName) string {
 		// empty: an older version does not report it
 		return "it still uses an older cluster document"
 	case v.Report.holds(svc.Name):
-		return "an earlier activation is not cleaned up" + prefixed(": ", v.Report.Leftovers[svc.Name])
+		return "an earlier start has not been cleaned up" + prefixed(": ", v.Report.Leftovers[svc.Name])
 	case !checked:
 		return "it has not checked the image yet"
 	}

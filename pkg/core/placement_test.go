@@ -28,30 +28,30 @@ func TestUnfitReason(t *testing.T) {
 		want   string
 	}{
 		"well":                     {func(*State, *NodeView) {}, ""},
-		"the document excludes it": {func(s *State, _ *NodeView) { s.Spec.Services[0].Nodes = []NodeName{"a", "b"} }, "not eligible by the cluster document"},
+		"the document excludes it": {func(s *State, _ *NodeView) { s.Spec.Services[0].Nodes = []NodeName{"a", "b"} }, "not eligible according to the cluster document"},
 		"no member":                {func(s *State, _ *NodeView) { delete(s.Nodes, "c") }, "has not joined"},
 		"fenced, and heard":        {state(NodeFenced), "fenced; it has to reboot first"},
-		"silent":                   {func(_ *State, v *NodeView) { v.Live = LiveSuspect }, "not heard"},
+		"silent":                   {func(_ *State, v *NodeView) { v.Live = LiveSuspect }, "no heartbeats"},
 		"silent since it joined": {func(s *State, v *NodeView) {
 			state(NodeNew)(s, v)
 			v.Live = LiveDown
-		}, "not heard"},
-		"down for State":              {state(NodeDown), "not heard, down"},
+		}, "no heartbeats"},
+		"down for State":              {state(NodeDown), "no heartbeats, down"},
 		"new":                         {state(NodeNew), "it has rebooted and not reported yet"},
 		"heard as another boot":       {func(_ *State, v *NodeView) { v.BootID = "c2" }, "it has rebooted and not reported yet"},
 		"drained":                     {func(s *State, _ *NodeView) { *s = apply(t, *s, AddRequest{RequestKind: RequestDrain, Node: "c"}) }, "standby"},
-		"its guard misses the daemon": {func(_ *State, v *NodeView) { v.Daemon = false }, "its daemon does not answer"},
-		"no report":                   {func(_ *State, v *NodeView) { v.Report = nil }, "its daemon does not answer"},
-		"a report of its last boot":   {report(func(r *Report) { r.BootID = "c0" }), "its daemon does not answer"},
+		"its guard misses the daemon": {func(_ *State, v *NodeView) { v.Daemon = false }, "its daemon does not respond"},
+		"no report":                   {func(_ *State, v *NodeView) { v.Report = nil }, "its daemon does not respond"},
+		"a report of its last boot":   {report(func(r *Report) { r.BootID = "c0" }), "its daemon does not respond"},
 		"being fenced":                {func(s *State, _ *NodeView) { *s = apply(t, *s, OrderFence{Node: "c", BootID: "c1"}) }, "being fenced"},
 		"it can't open the image":     {report(func(r *Report) { r.Ready = map[ServiceName]Ready{"one": {Reason: "Ceph does not answer"}} }), "Ceph does not answer"},
 		"it has not tried":            {report(func(r *Report) { r.Ready = nil }), "it has not checked the image yet"},
 		"an older document":           {report(func(r *Report) { r.DocumentDigest = "old" }), "it still uses an older cluster document"},
 		"the same document":           {report(func(r *Report) { r.DocumentDigest = "new" }), ""},
-		"leftovers":                   {report(func(r *Report) { r.Holds = []Target{{Service: "one"}} }), "an earlier activation is not cleaned up"},
+		"leftovers":                   {report(func(r *Report) { r.Holds = []Target{{Service: "one"}} }), "an earlier start has not been cleaned up"},
 		"leftovers, with their name": {report(func(r *Report) {
 			r.Holds, r.Leftovers = []Target{{Service: "one"}}, map[ServiceName]string{"one": "a mount"}
-		}), "an earlier activation is not cleaned up: a mount"},
+		}), "an earlier start has not been cleaned up: a mount"},
 		"it could not be fenced": {func(s *State, _ *NodeView) {
 			s.Spec.Fencing = policies["careful"]
 			s.Spec.Node("c").BMC = nil
@@ -88,7 +88,7 @@ func TestNoOtherNode(t *testing.T) {
 		t.Errorf("to the witness: could go to %v", got)
 	}
 	d.v.Nodes["a"], d.v.Nodes["c"] = NodeView{}, NodeView{}
-	if found, why := d.candidates(s.Services["one"], "b"); len(found) != 0 || why != "a, c: not heard" {
+	if found, why := d.candidates(s.Services["one"], "b"); len(found) != 0 || why != "a, c: no heartbeats" {
 		t.Errorf("the others are silent: %v, %q", found, why)
 	}
 	d.s.Spec.Nodes = d.s.Spec.Nodes[1:2]

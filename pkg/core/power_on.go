@@ -36,7 +36,7 @@ func (c PowerOn) apply(n *nextState) error {
 		return err
 	}
 	if why := n.powerOnVeto(f); why != "" {
-		return fmt.Errorf("%s is not switched on: %s: %w", f.Node, why, ErrRefused)
+		return fmt.Errorf("%s is not powered on: %s: %w", f.Node, why, ErrRefused)
 	}
 	on := PowerOnAttempt{By: c.By, Attempt: 1, At: n.Now}
 	if f.PowerOn != nil {
@@ -59,7 +59,7 @@ func (s *State) powerOnVeto(f Fence) string {
 	}
 	switch {
 	case !s.Spec.PowerOn || s.managed():
-		return "the cluster document does not ask for it"
+		return "the cluster document does not enable power_on"
 	case s.Maintenance.On:
 		return "maintenance"
 	case f.State != FenceConfirmed || node.BootID != f.BootID || node.State != NodeFenced:
@@ -71,7 +71,7 @@ func (s *State) powerOnVeto(f Fence) string {
 	case len(boots) > 1:
 		return "it was powered off twice within an hour"
 	case f.PowerOn != nil && (f.PowerOn.Attempt >= maxPowerOns || s.Now.Sub(f.PowerOn.At) < powerOnInterval):
-		return "that is ordered already"
+		return "a power-on was already requested"
 	}
 	return ""
 }

@@ -17,11 +17,11 @@ func TestQuorumRisk(t *testing.T) {
 		want   string // the nodes that are away; empty: no risk
 	}{
 		{"all are up", "a b c", "", "", "b", ""},
-		{"one reboots", "a b c", "a", "", "b", "a is away"},
+		{"one reboots", "a b c", "a", "", "b", "a is unavailable"},
 		{"the node itself reboots", "a b c", "b", "", "b", ""},
-		{"one was just powered off", "a b c", "", "a", "b", "a is away"},
+		{"one was just powered off", "a b c", "", "a", "b", "a is unavailable"},
 		{"five nodes, one away", "a b c d e", "a", "", "b", ""},
-		{"five nodes, two away", "a b c d e", "a c", "", "b", "a, c are away"},
+		{"five nodes, two away", "a b c d e", "a c", "", "b", "a, c are unavailable"},
 		{"no voter", "a b c", "a", "", "d", ""},
 		{"two nodes", "a b", "", "", "b", ""},
 	} {

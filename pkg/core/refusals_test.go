@@ -95,17 +95,17 @@ func TestAnswersToOpenRequests(t *testing.T) {
 	}{
 		"start waits":                 {[]Command{vacate, startOne}, 0, RequestOpen, ""},
 		"start is blocked":            {[]Command{vacate, startOne, blocked}, 0, RequestOpen, "waits: no node"},
-		"start takes too long":        {[]Command{vacate, startOne}, time.Hour, RequestFailed, "does not answer in time; keepone keeps trying"},
+		"start takes too long":        {[]Command{vacate, startOne}, time.Hour, RequestFailed, "did not respond in time; keepone keeps trying"},
 		"stopped after a start":       {[]Command{vacate, startOne, stopOne}, 0, RequestFailed, "stopped meanwhile"},
 		"stop waits":                  {[]Command{stopOne}, 0, RequestOpen, ""},
 		"stop is blocked":             {[]Command{stopOne, blocked}, 0, RequestOpen, "waits: no node"},
 		"stopped during a move":       {[]Command{switchover, stopOne}, 0, RequestFailed, "superseded"},
 		"undrained during a drain":    {[]Command{drainB, AddRequest{RequestKind: RequestUndrain, Node: "b"}}, 0, RequestFailed, "undrained meanwhile"},
-		"drain in maintenance mode":   {[]Command{drainB, maintain}, 0, RequestOpen, "waits until maintenance mode has ended; then for one"},
+		"drain in maintenance mode":   {[]Command{drainB, maintain}, 0, RequestOpen, "waits until maintenance mode is off; then for one"},
 		"host fence, and maintenance": {[]Command{hostFenceKVM7, maintain}, 0, RequestRefused, "kvm7 is not fenced: maintenance mode has begun"},
 		"node fence, and maintenance": {[]Command{hostFenceC, maintain}, 0, RequestRefused, "c is not fenced: maintenance mode has begun"},
 		"host fence is not ordered":   {[]Command{hostFenceKVM7}, time.Hour, RequestFailed, "other machines were being powered off for 1m0s"},
-		"node fence is not ordered":   {[]Command{hostFenceC}, time.Hour, RequestFailed, "not ordered within 1m0s: a is the leader, and no other voter can lead"},
+		"node fence is not ordered":   {[]Command{hostFenceC}, time.Hour, RequestFailed, "not started within 1m0s: a is the leader, and no other voter can lead"},
 	} {
 		s := hostState(t, c.commands...)
 		d := &decider{s: s, v: silentC(s), now: s.Now.Add(c.after)}

@@ -18,7 +18,7 @@ func (s *State) checkReplacement(node NodeName) error {
 		return err
 	}
 	if s.hasOpenFenceRequest(node) {
-		return fmt.Errorf("a fence of node %q was requested: wait until it has ended: %w", node, ErrRefused)
+		return fmt.Errorf("a fence of node %q was requested: wait until it has finished: %w", node, ErrRefused)
 	}
 	if name := s.possiblyRunning(node); name != "" {
 		return fmt.Errorf("the old machine of node %q may still run service %q: first %s: %w",
@@ -49,7 +49,7 @@ func (s *State) checkBMCChanges(spec Spec) error {
 			continue
 		}
 		if name := s.possiblyRunning(old.Name); name != "" {
-			return fmt.Errorf("node %q is not heard and may still run service %q, "+
+			return fmt.Errorf("node %q sends no heartbeats and may still run service %q, "+
 				"and the BMC of another machine can't show whether it is off: before you change the GUID, %s: %w",
 				old.Name, name, s.howToVacate(old.Name), ErrRefused)
 		}

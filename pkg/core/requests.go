@@ -71,7 +71,7 @@ func (n *nextState) supersede(r Request) {
 	for _, old := range n.Requests {
 		isSame := old.Kind == r.Kind && old.Service == r.Service && old.Node == r.Node
 		if old.State == RequestOpen && isSame {
-			n.putRequest(n.closeRequest(old, RequestFailed, fmt.Sprintf("replaced by request %d for the same", r.ID)))
+			n.putRequest(n.closeRequest(old, RequestFailed, fmt.Sprintf("replaced by request %d, which repeats it", r.ID)))
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (n *nextState) beginRequest(r Request) (answer string, err error) {
 			return "", fmt.Errorf("maintenance mode is off: %w", ErrRefused)
 		}
 		n.endMaintenance()
-		return "maintenance has ended", nil
+		return "maintenance mode is off", nil
 	}
 	return "", fmt.Errorf("request %q: %w", r.Kind, ErrUnknown)
 }
@@ -151,11 +151,11 @@ func (n *nextState) beginMove(r Request) error {
 	case svc.Stopped:
 		return fmt.Errorf("service %q is stopped; `keepone service start %s` starts it: %w", r.Service, r.Service, ErrRefused)
 	case svc.Grant == nil:
-		return fmt.Errorf("service %q is not running now; it starts as soon as a node can take it: %w", r.Service, ErrRefused)
+		return fmt.Errorf("service %q is not running now; it starts as soon as a node can run it: %w", r.Service, ErrRefused)
 	case svc.Grant.Node == r.Node:
 		return fmt.Errorf("service %q is on %s already: %w", r.Service, r.Node, ErrRefused)
 	case r.Node != "" && !n.Spec.MayHold(r.Node, r.Service):
-		return fmt.Errorf("node %q may not hold service %q by the cluster document: %w", r.Node, r.Service, ErrRefused)
+		return fmt.Errorf("the cluster document does not permit node %q to run service %q: %w", r.Node, r.Service, ErrRefused)
 	}
 	svc.Move = &Move{To: r.Node, From: svc.Grant.Node, Epoch: svc.Grant.Epoch, Request: r.ID, FenceHolder: r.Kind == RequestFailover}
 	n.putService(svc)
@@ -233,7 +233,7 @@ func (n *nextState) beginFence(r Request) error {
 	switch {
 	case n.fencesHost(r): // its BMC is in the cluster document
 	case node.BootID == "":
-		return fmt.Errorf("node %q was never online, so that there is nothing to fence: %w", r.Node, ErrRefused)
+		return fmt.Errorf("node %q was never online, so there is nothing to fence: %w", r.Node, ErrRefused)
 	case n.provenOff(node.BootID): // perhaps confirmed by an operator
 	case n.Level >= levelNoBMC && r.byManager() && n.acceptsClientScope():
 		// cutting off its storage clients may be enough

@@ -68,7 +68,7 @@ func (n *nextState) beginRollback(r Request) error {
 	case n.Maintenance.On:
 		return fmt.Errorf("service %q: %w", r.Service, ErrMaintenance)
 	case svc.Move != nil && !replacesFailover:
-		return fmt.Errorf("request %d is moving it: wait until it has ended: %w", svc.Move.Request, ErrRefused)
+		return fmt.Errorf("request %d is moving it: wait until it has finished: %w", svc.Move.Request, ErrRefused)
 	}
 	svc.enable()
 	svc.Move = &Move{Epoch: svc.Epoch, Request: r.ID}

@@ -22,7 +22,7 @@ func (s *State) SignsOfLife(v View, name NodeName) string {
 	signs := v.Nodes[name].SignsOfLife
 	var words []string
 	if by := s.heardBy(v, name); len(by) > 0 {
-		words = append(words, fmt.Sprintf("heard by %s", joinNames(by)))
+		words = append(words, fmt.Sprintf("its heartbeats reach %s", joinNames(by)))
 	}
 	if signs.Corosync {
 		words = append(words, "corosync counts it as a member")

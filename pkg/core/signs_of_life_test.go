@@ -77,7 +77,7 @@ func TestSignsOfLife(t *testing.T) {
 	n := v.Nodes["b"]
 	n.SignsOfLife = SignsOfLife{Power: "on", Watches: []ServiceName{"one"}, Corosync: true}
 	v.Nodes["b"], v.Nodes["c"].Report.HeartbeatsFrom = n, []NodeName{"b", "c"}
-	if got := s.SignsOfLife(v, "b"); got != "heard by c, corosync counts it as a member, its BMC reports on, its storage client still uses one" {
+	if got := s.SignsOfLife(v, "b"); got != "its heartbeats reach c, corosync counts it as a member, its BMC reports on, its storage client still uses one" {
 		t.Error(got)
 	}
 }

@@ -144,7 +144,7 @@ func (c SetRow) apply(n *nextState) error {
 func (c SetRow) checkLengths() error {
 	switch {
 	case !isName(string(c.Table)):
-		return fmt.Errorf("%q is no name for a table: use up to %d lower-case letters, digits and dashes: %w",
+		return fmt.Errorf("%q is not a valid table name: use up to %d lower-case letters, digits and dashes: %w",
 			Truncate(string(c.Table), maxKey), maxName, ErrRefused)
 	case c.Key == "" || len(c.Key) > maxKey:
 		return fmt.Errorf("a key of table %s has %d bytes: it must have 1 to %d: %w", c.Table, len(c.Key), maxKey, ErrRefused)

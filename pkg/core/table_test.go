@@ -50,7 +50,7 @@ func TestTableLimits(t *testing.T) {
 	s := testState(t)
 	long := func(n int) string { return strings.Repeat("x", n) }
 	for _, name := range []string{"", "Notes", "a b", long(maxName + 1)} {
-		mustRefuse(t, s, SetRow{Table: TableName(name), Key: "k"}, ErrRefused, "no name for a table")
+		mustRefuse(t, s, SetRow{Table: TableName(name), Key: "k"}, ErrRefused, "not a valid table name")
 	}
 	mustRefuse(t, s, SetRow{Table: "t"}, ErrRefused, "1 to 256")
 	mustRefuse(t, s, SetRow{Table: "t", Key: long(maxKey + 1)}, ErrRefused, "1 to 256")

@@ -39,7 +39,7 @@ func (s Service) IsTurnedBack() bool {
 // errNotCompared returns the refusal of a front-end's request to fence a host. After the fence, OpenNebula would
 // restart every VM that its outdated database places on that host, including VMs that run elsewhere (I3).
 func errNotCompared(service ServiceName) error {
-	return fmt.Errorf("the volume of %s has got another state, so OpenNebula may not know which virtual machines run where. "+
+	return fmt.Errorf("the volume of %s was reverted or replaced, so OpenNebula may not know which virtual machines run where. "+
 		"`keepone opennebula reconcile %[1]s` shows what has to be compared first: %w", service, ErrRefused)
 }
 

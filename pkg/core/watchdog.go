@@ -100,13 +100,13 @@ func (n *nextState) checkWatchdogProof(f Fence, p Proof) error {
 	_, mayBeLeaseless := n.Maintenance.Accepted[f.Node]
 	switch {
 	case i < 0:
-		why = "the grant is no target of the fence"
+		why = "the grant is not a target of the fence"
 	case node.BootID != f.BootID || node.Watchdog == 0:
 		why = "no watchdog was armed"
 	case node.State != NodeDown:
 		why = "the node is online and reports what runs there"
 	case mayBeLeaseless: // I5: it may run without a lease and without a guard
-		why = "it may not know that maintenance mode has ended"
+		why = "it may not know that maintenance mode is off"
 	case f.Targets[i].LeaseOverSince == 0 || n.Now.Sub(f.Targets[i].LeaseOverSince) < n.watchdogProofDelay(node):
 		why = "it may still run"
 	default:
@@ -121,7 +121,7 @@ func (d *decider) addWatchdogProofs(f Fence) {
 	for _, t := range f.Targets {
 		p := Proof{
 			Kind: ProofWatchdog, BootID: f.BootID, Service: t.Service, Epoch: t.Epoch, By: string(d.v.Self),
-			Reading: fmt.Sprintf("its watchdog of %s was armed, and its lease ended more than %.1f s ago",
+			Reading: fmt.Sprintf("its watchdog of %s was armed, and its lease expired more than %.1f s ago",
 				node.Watchdog, d.s.watchdogProofDelay(node).Seconds()),
 		}
 		committed := slices.ContainsFunc(d.s.proofs(f.BootID), func(q Proof) bool {
