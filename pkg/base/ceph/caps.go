@@ -65,10 +65,10 @@ var Rights = []Right{
 	{`allow command "osd down"`, "mark the OSDs of a lost node down", func(a Access) bool { return !a.MarksDown }},
 	{
 		`allow command "osd set-group" with flags=noout`,
-		"keep the data on the OSDs of a node that a roll or a low battery switches off",
+		"keep the data on the OSDs of a node that is powered off for a roll or a low battery",
 		nil,
 	},
-	{`allow command "osd unset-group" with flags=noout`, "end that", nil},
+	{`allow command "osd unset-group" with flags=noout`, "clear the noout flag again", nil},
 }
 
 // Caps are the caps of keepone's user.

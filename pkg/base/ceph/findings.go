@@ -25,7 +25,7 @@ func (s Survey) Findings(nodes []core.NodeSpec, user string) []Finding {
 		{"Ceph OSDs", s.hostProblem(nodes), "are reported as down if their node is lost"},
 	}
 	for _, p := range s.pools() {
-		found = append(found, Finding{"Ceph pool " + p.Name, s.poolProblem(p, nodes), "takes writes without any one node"})
+		found = append(found, Finding{"Ceph pool " + p.Name, s.poolProblem(p, nodes), "accepts writes without any one node"})
 	}
 	if f, ok := s.speed(nodes, user); ok {
 		found = append(found, f)
@@ -131,7 +131,7 @@ func (s Survey) speed(nodes []core.NodeSpec, user string) (f Finding, ok bool) {
 	f = Finding{What: "Ceph recovery", Fine: fmt.Sprintf("takes about %s once a node is proven to be off", round(helped))}
 	if refused {
 		f.Problem = fmt.Sprintf("takes about %s after the loss of a node, instead of %s: "+
-			"client.%s may not mark its OSDs down; `keepone ceph setup` prints the caps",
+			"client.%s is not permitted to mark its OSDs down; `keepone ceph setup` prints the caps",
 			round(alone), round(helped), user)
 	}
 	return f, alone > 0

@@ -43,7 +43,7 @@ func Parse(answers map[string][]byte) (Layout, error) {
 			continue
 		}
 		if err := json.Unmarshal(answer, into); err != nil {
-			return Layout{}, fmt.Errorf("read Ceph's answer to `%s`: %w", question, err)
+			return Layout{}, fmt.Errorf("read Ceph's response to `%s`: %w", question, err)
 		}
 	}
 	l := Layout{Monitors: quorum.monitors(hosts), OSDs: osds.osds(tree), Settings: map[string]string{}}

@@ -43,18 +43,18 @@ var settings = []Setting{
 	{
 		Section: "mon", Name: electionTimeout, Value: 2, Seconds: true,
 		Benefit: "Without the monitor of a lost node, the others elect a leader in 2 s. " +
-			"This counts if keepone can't prove that the node is off, for example because its BMC lost power too.",
+			"This matters if keepone can't prove that the node is off, for example because its BMC lost power too.",
 		Risk: "If messages between monitors take longer than 2 s, elections are repeated.",
 	},
 	{
 		Section: "mon", Name: lease, Value: 2, Seconds: true,
-		Benefit: "Monitors notice a lost one after 4 s instead of 10 s. This counts in the same case.",
+		Benefit: "Monitors notice a lost monitor after 4 s instead of 10 s. This matters in the same case.",
 		Risk: "A monitor that pauses for more than 4 s, for example because its disk is slow, causes an election. " +
 			"Ceph's maps can't change meanwhile.",
 	},
 	{
 		Section: "global", Name: heartbeatGrace, Value: 10, Seconds: true,
-		Benefit: "Ceph notices lost OSDs after 10 s instead of 20 s. This counts in the same case.",
+		Benefit: "Ceph notices lost OSDs after 10 s instead of 20 s. This matters in the same case.",
 		Risk:    "An OSD that pauses for more than 10 s, for example under heavy load, is marked down and has to recover.",
 	},
 	{

@@ -127,7 +127,7 @@ func keyProblem(text, entity string) string {
 	}
 	switch last := rows[len(rows)-1]; {
 	case last != "" && !strings.HasPrefix(strings.TrimSpace(last), "#"):
-		return fmt.Sprintf(":%d: the last line has no line end, without which Ceph can't read it", len(rows))
+		return fmt.Sprintf(":%d: the last line does not end with a newline, without which Ceph can't read it", len(rows))
 	case key != "":
 		return ""
 	case found > 0:
@@ -153,7 +153,7 @@ func lineProblem(row string) string {
 	case strings.HasPrefix(row, "["), row == "", name == "key", name == "auid", strings.HasPrefix(name, "caps "):
 		return ""
 	case strings.HasPrefix(name, "["):
-		return "a blank stands before ["
+		return "there is whitespace before ["
 	}
 	return "the line is neither [client.NAME] nor key = KEY" // the line is not printed: it may have a key
 }

@@ -32,11 +32,11 @@ var files = map[string]struct{ text, check, explain string }{
 	"incomplete key":      {text: strings.Replace(good, "FikJsg==", "", 1), explain: "FILE:2: the key of client.keepone is damaged or incomplete: AGAIN"},
 	"CR alone":            {text: strings.ReplaceAll(good, "\n", "\r")},
 	"Latin-1":             {text: "# Z\xfcrich\n" + good, explain: "FILE is not UTF-8: AGAIN"},
-	"blank before [":      {text: " " + good, explain: "FILE:1: a blank stands before [: AGAIN"},
-	"blanks at the end":   {text: good + "  ", explain: "FILE:4: the last line has no line end, without which Ceph can't read it: AGAIN"},
+	"blank before [":      {text: " " + good, explain: "FILE:1: there is whitespace before [: AGAIN"},
+	"blanks at the end":   {text: good + "  ", explain: "FILE:4: the last line does not end with a newline, without which Ceph can't read it: AGAIN"},
 	"misspelled":          {text: strings.Replace(good, "key", "Key", 1), explain: "FILE:2: the line is neither [client.NAME] nor key = KEY: AGAIN"},
 	"more than a keyring": {text: good + "exported keyring\n", explain: "FILE:4: the line is neither [client.NAME] nor key = KEY: AGAIN"},
-	"no end of last line": {text: strings.TrimSpace(good), explain: "FILE:3: the last line has no line end, without which Ceph can't read it: AGAIN"},
+	"no end of last line": {text: strings.TrimSpace(good), explain: "FILE:3: the last line does not end with a newline, without which Ceph can't read it: AGAIN"},
 }
 
 func TestFiles(t *testing.T) {

@@ -96,7 +96,7 @@ func (a Answer) Text() string { return a.payload.text() }
 func (a Answer) Int() (int, error) {
 	n, ok := a.payload.number()
 	if !ok {
-		return 0, errors.New("oned answered without a number")
+		return 0, errors.New("oned's response contains no number")
 	}
 	return n, nil
 }
@@ -106,18 +106,18 @@ func (a Answer) Int() (int, error) {
 func Parse(body []byte) (Answer, error) {
 	var response methodResponse
 	if err := xml.Unmarshal(replaceInvalidXML(body), &response); err != nil {
-		return Answer{}, fmt.Errorf("answer is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
+		return Answer{}, fmt.Errorf("response is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
 	}
 	if response.Fault != nil {
 		return Answer{}, fmt.Errorf("XML-RPC fault: %s", faultText(*response.Fault))
 	}
 	if len(response.Params) != 1 || len(response.Params[0].Array) < 2 {
-		return Answer{}, fmt.Errorf("answer is not OpenNebula's: %q", Excerpt(string(body)))
+		return Answer{}, fmt.Errorf("response is not from OpenNebula: %q", Excerpt(string(body)))
 	}
 	answer := response.Params[0].Array
 	switch ok := answer[0].Boolean; {
 	case ok == nil:
-		return Answer{}, fmt.Errorf("answer is not OpenNebula's: %q", Excerpt(string(body)))
+		return Answer{}, fmt.Errorf("response is not from OpenNebula: %q", Excerpt(string(body)))
 	case strings.TrimSpace(*ok) != "1":
 		refusal := &Refusal{Text: Excerpt(answer[1].text())}
 		if len(answer) > 2 {

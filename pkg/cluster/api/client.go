@@ -17,8 +17,8 @@ import (
 
 // Errors of the local client. They say what to do.
 var (
-	ErrNoDaemon = errors.New("keeponed does not answer on this node; see: systemctl status keeponed, journalctl -u keeponed")
-	ErrNoAccess = errors.New("only root may use keeponed's socket, and members of group keepone to look: try sudo, or join the group")
+	ErrNoDaemon = errors.New("keeponed does not respond on this node; see: systemctl status keeponed, journalctl -u keeponed")
+	ErrNoAccess = errors.New("only root may use keeponed's socket; members of group keepone have read-only access: try sudo, or join the group")
 )
 
 // CallLocal sends a request to the daemon behind the socket at path. It passes every line of the response but the
@@ -28,11 +28,11 @@ var (
 func CallLocal(ctx context.Context, path, method string, req any, onEvent func(json.RawMessage), resp any) error {
 	body, err := format1.Marshal(req)
 	if err != nil {
-		return fmt.Errorf("ask keeponed: encode: %w", err)
+		return fmt.Errorf("call keeponed: encode: %w", err)
 	}
 	text, err := json.Marshal(localRequest{Method: method, Body: body})
 	if err != nil {
-		return fmt.Errorf("ask keeponed: encode: %w", err)
+		return fmt.Errorf("call keeponed: encode: %w", err)
 	}
 	conn, err := dialLocal(ctx, path)
 	if err != nil {
@@ -52,7 +52,7 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 		}
 		var l line
 		if err := json.Unmarshal(text, &l); err != nil {
-			return fmt.Errorf("ask keeponed: decode answer: %w", err)
+			return fmt.Errorf("call keeponed: decode response: %w", err)
 		}
 		switch {
 		case l.Error != nil:
@@ -65,7 +65,7 @@ func CallLocal(ctx context.Context, path, method string, req any, onEvent func(j
 			return nil
 		default:
 			if err := format1.Unmarshal(l.Result, resp); err != nil {
-				return fmt.Errorf("ask keeponed: decode answer: %w", err)
+				return fmt.Errorf("call keeponed: decode response: %w", err)
 			}
 			return nil
 		}
@@ -96,6 +96,6 @@ func lostLocal(ctx context.Context, err error) error {
 	}
 	return &Error{
 		Code:    CodeUnknown,
-		Message: fmt.Sprintf("no answer from keeponed (%v); the request may still be in progress: see keepone status", err),
+		Message: fmt.Sprintf("no response from keeponed (%v); the request may still be in progress: see keepone status", err),
 	}
 }

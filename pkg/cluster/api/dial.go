@@ -96,7 +96,7 @@ func (d *Dialer) Dial(ctx context.Context, node core.NodeName, proto string) (ne
 	defer cancel()
 	addrs := d.order(node)
 	if len(addrs) == 0 {
-		return nil, &UnreachableError{Node: node, Err: errors.New("no address of it is known")}
+		return nil, &UnreachableError{Node: node, Err: errors.New("its address is unknown")}
 	}
 	conn, addr, err := race(ctx, addrs, func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
 		return d.open(ctx, node, addr, proto)

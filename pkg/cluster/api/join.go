@@ -25,7 +25,7 @@ const (
 
 const (
 	joinRefused  = "join refused"
-	newcomerLeft = "newcomer left before its answer"
+	newcomerLeft = "joining node disconnected before the response"
 )
 
 // Greet returns the hash of the new node's token in the State, and the new node's links in the
@@ -144,13 +144,13 @@ func greetCluster(conn *tls.Conn, addr netip.AddrPort, n *pki.Newcomer, asks boo
 	hello.Secret, hello.Node = "", nil // only for members
 	var answer greeted
 	if err := errors.Join(writeFrame(conn, hello), readFrame(conn, &answer)); err != nil {
-		return fmt.Errorf("ask %s: %w", addr, err)
+		return fmt.Errorf("query %s: %w", addr, err)
 	}
 	if answer.Error != nil {
 		return answer.Error
 	}
 	if err := n.CheckCluster(conn.ConnectionState(), answer.Proof); err != nil {
-		return fmt.Errorf("%s is no member of the cluster: %w", addr, err)
+		return fmt.Errorf("%s is not a member of the cluster: %w", addr, err)
 	}
 	if n.Links == nil {
 		return nil
@@ -206,18 +206,18 @@ func AskCluster(ctx context.Context, token pki.Token, name core.NodeName, addrs 
 	n := pki.NewInquirer(token, name)
 	conn, addr, err := dialCluster(ctx, n, true, addrs, dial)
 	if err != nil {
-		return pki.Introduction{}, fmt.Errorf("ask cluster: %w", err)
+		return pki.Introduction{}, fmt.Errorf("query cluster: %w", err)
 	}
 	defer conn.Close()
 	var reply introduced
 	asked := time.Now()
 	switch err := errors.Join(writeFrame(conn, n.Request), readFrame(conn, &reply)); {
 	case err != nil:
-		return pki.Introduction{}, fmt.Errorf("ask cluster: no answer from %s: %w", addr, err)
+		return pki.Introduction{}, fmt.Errorf("query cluster: no response from %s: %w", addr, err)
 	case reply.Error != nil:
-		return pki.Introduction{}, fmt.Errorf("ask cluster: %w", reply.Error)
+		return pki.Introduction{}, fmt.Errorf("query cluster: %w", reply.Error)
 	case reply.Introduction == nil:
-		return pki.Introduction{}, fmt.Errorf("ask cluster: %s sent an empty answer", addr)
+		return pki.Introduction{}, fmt.Errorf("query cluster: %s sent an empty response", addr)
 	}
 	if about := reply.Introduction; !about.Wall.IsZero() {
 		about.Clock = core.CompareClocks(asked, time.Now(), about.Wall)
@@ -236,7 +236,7 @@ func Join(ctx context.Context, n *pki.Newcomer, addrs []netip.AddrPort, dial Dia
 		return pki.JoinAnswer{}, fmt.Errorf("join cluster: %w", err)
 	}
 	defer conn.Close()
-	next := "make a new token and try again"
+	next := "create a new token and try again"
 	if n.Request.WantsCeph {
 		next = "run the same command again"
 	}
@@ -246,14 +246,14 @@ func Join(ctx context.Context, n *pki.Newcomer, addrs []netip.AddrPort, dial Dia
 	}
 	if err := errors.Join(writeFrame(conn, n.Request), readFrame(conn, &reply)); err != nil {
 		return pki.JoinAnswer{}, fmt.Errorf("join cluster: %w", &Error{
-			Code: CodeUnknown, Message: fmt.Sprintf("no answer from %s (%v): %s", addr, err, next),
+			Code: CodeUnknown, Message: fmt.Sprintf("no response from %s (%v): %s", addr, err, next),
 		})
 	}
 	if reply.Error != nil {
 		return pki.JoinAnswer{}, fmt.Errorf("join cluster: %w", reply.Error)
 	}
 	if reply.Answer == nil {
-		return pki.JoinAnswer{}, fmt.Errorf("join cluster: %s sent an empty answer", addr)
+		return pki.JoinAnswer{}, fmt.Errorf("join cluster: %s sent an empty response", addr)
 	}
 	return *reply.Answer, nil
 }

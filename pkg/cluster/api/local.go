@@ -135,7 +135,7 @@ func (s *Local) Handle(method string, need Access, h LocalHandler) {
 func (s *Local) Listen(path string) error {
 	if c, err := dialLocal(context.Background(), path); err == nil {
 		c.Close()
-		return fmt.Errorf("listen on %s: another keeponed answers there", path)
+		return fmt.Errorf("listen on %s: another keeponed is listening there", path)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("listen on %s: %w", path, err)
@@ -205,7 +205,7 @@ func (s *Local) serve(conn *net.UnixConn) {
 	write := func(l line) error {
 		text, err := json.Marshal(l)
 		if err != nil {
-			return fmt.Errorf("encode answer: %w", err)
+			return fmt.Errorf("encode response: %w", err)
 		}
 		writing.Lock()
 		defer writing.Unlock()
@@ -258,7 +258,7 @@ func (s *Local) run(ctx context.Context, conn *net.UnixConn, text []byte, send f
 	}
 	caller.Access = s.access(caller.UID)
 	if caller.Access < m.need {
-		return nil, Refuse("%s may not do this: only root may change the cluster; members of group %s may look", caller.Name(), Group)
+		return nil, Refuse("%s is not permitted to do this: only root may change the cluster; members of group %s have read-only access", caller.Name(), Group)
 	}
 	result, err := m.handle(ctx, caller, req.Body, send)
 	if err != nil {
@@ -270,17 +270,17 @@ func (s *Local) run(ctx context.Context, conn *net.UnixConn, text []byte, send f
 func callerOf(conn *net.UnixConn) (Caller, error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
-		return Caller{}, fmt.Errorf("ask who calls: %w", err)
+		return Caller{}, fmt.Errorf("identify caller: %w", err)
 	}
 	var cred *unix.Ucred
 	var inner error
 	if err := raw.Control(func(fd uintptr) {
 		cred, inner = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
 	}); err != nil {
-		return Caller{}, fmt.Errorf("ask who calls: %w", err)
+		return Caller{}, fmt.Errorf("identify caller: %w", err)
 	}
 	if inner != nil {
-		return Caller{}, fmt.Errorf("ask who calls: %w", inner)
+		return Caller{}, fmt.Errorf("identify caller: %w", inner)
 	}
 	return Caller{PID: int(cred.Pid), UID: cred.Uid, GID: cred.Gid}, nil
 }

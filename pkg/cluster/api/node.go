@@ -77,7 +77,7 @@ func (n *Node) Call(ctx context.Context, node core.NodeName, method string, req,
 		return nil
 	}
 	if err := format1.Unmarshal(answer.Body, resp); err != nil {
-		return fmt.Errorf("call %s on %s: decode answer: %w", method, node, err)
+		return fmt.Errorf("call %s on %s: decode response: %w", method, node, err)
 	}
 	return nil
 }

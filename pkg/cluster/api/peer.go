@@ -101,7 +101,7 @@ type client struct {
 	done    chan struct{} // closed at its end
 }
 
-var errConnEnded = errors.New("the connection ended before the answer")
+var errConnEnded = errors.New("the connection was closed before the response")
 
 // roundtrip sends one request and waits for its response, the connection's end, or ctx.
 func (c *client) roundtrip(ctx context.Context, method string, body json.RawMessage) (frame, error) {
@@ -157,7 +157,7 @@ func (c *client) send(req frame) error {
 }
 
 func (c *client) lost(err error) *Error {
-	return &Error{Code: CodeUnknown, Message: fmt.Sprintf("no answer from node %s: %v", c.node, err)}
+	return &Error{Code: CodeUnknown, Message: fmt.Sprintf("no response from node %s: %v", c.node, err)}
 }
 
 // read passes responses to the waiting calls until the connection is closed.

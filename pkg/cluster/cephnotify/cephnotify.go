@@ -116,11 +116,11 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	defer cancel()
 	log := n.Log.With("node", string(off.Name))
 	if err := n.Machine.LeaveMonitors(off.Addresses); err != nil {
-		log.Info("close connections with the Ceph monitor of a node that is off: they end after 30 s", "err", err)
+		log.Info("can't close the connections with the Ceph monitor of a node that is off: they time out after 30 s", "err", err)
 	}
 	defer clock.Go(ctx, func(ctx context.Context) {
 		if err := n.Machine.ReplaceQuorum(ctx, off.Addresses); err != nil {
-			log.Info("have Ceph's monitors elect a leader without a node that is off: they do so by their own timeouts", "err", err)
+			log.Info("can't start an election of Ceph's monitors without a node that is off: they start one after their own timeouts", "err", err)
 		}
 	})()
 	if !n.awaitDown(ctx, off, log) {
@@ -128,7 +128,7 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	}
 	// Clients ask for the new map of the OSDs when a connection is closed. Earlier there was none.
 	if err := n.Machine.LeaveOSDs(off.Addresses); err != nil {
-		log.Info("close connections with OSDs of a node that is off: their clients need up to 15 s to use others", "err", err)
+		log.Info("can't close the connections with the OSDs of a node that is off: their clients need up to 15 s to use others", "err", err)
 	}
 }
 
@@ -150,10 +150,10 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 			return true
 		case failure != nil && failure.Code == worker.CodeNoCap && marks:
 			allowed = false
-			log.Warn("Ceph's key of keepone may not mark OSDs down: "+
+			log.Warn("keepone's Ceph user is not permitted to mark OSDs down: "+
 				"Ceph needs about 30 s to notice that the node is off; see keepone ceph setup", "err", err)
 		case err != nil:
-			log.Debug("ask Ceph for the OSDs of a node that is off: trying again", "err", err)
+			log.Debug("query Ceph for the OSDs of a node that is off: trying again", "err", err)
 		}
 		_ = clock.Pause(ctx, pause)
 	}

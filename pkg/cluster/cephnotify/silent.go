@@ -75,7 +75,7 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 				log.Info("marked the OSDs of a silent node down", "osds", marked)
 				return true
 			case failure != nil && failure.Code == worker.CodeNoCap:
-				log.Warn("keepone's Ceph user may not mark OSDs down, "+
+				log.Warn("keepone's Ceph user is not permitted to mark OSDs down, "+
 					"so Ceph needs about 30 s to notice a lost node: see keepone ceph setup", "err", err)
 			case err != nil:
 				log.Info("can't mark the OSDs of a silent node down", "err", err)

@@ -86,7 +86,7 @@ func TestSealPlace(t *testing.T) {
 	}
 	other := parse(strings.Replace(withRestic, "hunter2", "hunter4", 1), false)
 	changes := fmt.Sprint(Diff(parse(withRestic, false), other))
-	if !strings.Contains(changes, "password of the place for backups changed") {
+	if !strings.Contains(changes, "password of the backup destination changed") {
 		t.Errorf("changes %s", changes)
 	}
 	for what, shown := range map[string]string{

@@ -280,7 +280,7 @@ func (d *differ) backup(old, changed core.BackupSpec) {
 	if old.Place.String() != changed.Place.String() {
 		return // a new destination implies new credentials
 	}
-	d.value("password of the place for backups", sensitive(old.Place.To), sensitive(changed.Place.To), EffectAtOnce, "")
+	d.value("password of the backup destination", sensitive(old.Place.To), sensitive(changed.Place.To), EffectAtOnce, "")
 	d.value("environment of restic", sensitive(old.Place.Environment), sensitive(changed.Place.Environment), EffectAtOnce, "")
 	backupSettings.diff(d, old, changed)
 }

@@ -44,7 +44,7 @@ func TestDevicesThatFailInAFence(t *testing.T) {
 		{"fence_azure_arm", `plug = "n2", msi = true`, ""},
 		{"fence_azure_arm", `plug = "n2", network_fencing = true`, "while it runs"},
 		{"fence_azure_arm", `plug = "n2", network-fencing = true`, "while it runs"},
-		{"fence_skalar", `ip = "10.0.9.2", graceful = true`, "asks for a shutdown"},
+		{"fence_skalar", `ip = "10.0.9.2", graceful = true`, "requests a shutdown"},
 		{"fence_gce", `plug = "n2", baremetalsolution = true`, "always reports"},
 		{"fence_crosslink", `crosscableip = "10.0.8.2"`, "does not cut"},
 		{"fence_redfish", `username = "u"`, "need the device's address"},

@@ -20,7 +20,7 @@ func TestOneProblemPerMistake(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"an empty file":       {"", "c.toml:1: the file is empty"},
 		"a mark and no text":  {"\ufeff\r\n", "c.toml:1: the file is empty"},
-		"a copy of Markdown":  {"```toml\n" + goodDocument(t), "c.toml:1:1: not valid TOML: this line was copied from a Markdown text: delete it"},
+		"a copy of Markdown":  {"```toml\n" + goodDocument(t), "c.toml:1:1: not valid TOML: this line was copied from a Markdown document: delete it"},
 		"a size with a blank": {swap("[service.network]", cache), `service.volume.cache.size: "20 GB" is not a size: write 20G`},
 	} {
 		_, err := Parse(c.text, Options{File: "c.toml", UserInput: true})

@@ -9,7 +9,7 @@ import (
 // maxSnapshots limits the snapshots of one schedule, because each snapshot enlarges Ceph's maps.
 const maxSnapshots = 200
 
-const snapshotsRemain = "existing ones of a kind that is set to 0 are left"
+const snapshotsRemain = "existing snapshots of a schedule that is set to 0 are kept"
 
 var snapshotSettings = settingTable[core.SnapshotSpec]{name: "service.volume", settings: []setting[core.SnapshotSpec]{
 	{

@@ -147,7 +147,7 @@ func (r *reader) findCopiedCharacter(where position) (position, string) {
 			return where, why
 		}
 		if strings.HasPrefix(rest, "```") {
-			return where, "this line was copied from a Markdown text: delete it"
+			return where, "this line was copied from a Markdown document: delete it"
 		}
 		if c >= utf8.RuneSelf && c != utf8.RuneError {
 			return where, fmt.Sprintf("%c must be inside quotes", c)

@@ -43,7 +43,7 @@ type attempt struct {
 
 func (a *attempt) run(parent context.Context) Result {
 	if a.state.Confirmed() {
-		return Result{Confirmed: true, Note: "proven already"}
+		return Result{Confirmed: true, Note: "already proven"}
 	}
 	ctx, cancel := clock.WithCancel(parent)
 	var methods clock.Group

@@ -67,18 +67,18 @@ func NewAttemptState(order Order, bmc, storage bool, now time.Time) *AttemptStat
 		began:   now,
 		end:     now.Add(order.Limit),
 	}
-	c.methods[bmcMethod] = method{stage: trying, since: now, note: "no answer yet"}
+	c.methods[bmcMethod] = method{stage: trying, since: now, note: "no response yet"}
 	if !bmc {
 		c.methods[bmcMethod] = method{stage: ended, since: now, note: "the node has none"}
 	}
 	for i, target := range order.Targets {
 		switch {
 		case !target.Policy.Uses(core.ProofStorage):
-			c.methods[i+1] = method{stage: ended, since: now, note: "the policy does not ask for it"}
+			c.methods[i+1] = method{stage: ended, since: now, note: "the policy does not use it"}
 		case !storage:
-			c.methods[i+1] = method{stage: ended, since: now, note: "not to be had here"}
+			c.methods[i+1] = method{stage: ended, since: now, note: "not available on this node"}
 		default:
-			c.methods[i+1] = method{stage: trying, since: now, note: "no answer yet"}
+			c.methods[i+1] = method{stage: trying, since: now, note: "no response yet"}
 		}
 	}
 	return c

@@ -154,7 +154,7 @@ func TestAttemptSaysWhyItEnded(t *testing.T) {
 		bmc   plainBMC
 		lasts time.Duration
 	}{
-		"proven already":         {Order{BootID: "b1", Proofs: []core.Proof{off}}, plainBMC{state: ipmi.On}, time.Minute},
+		"already proven":         {Order{BootID: "b1", Proofs: []core.Proof{off}}, plainBMC{state: ipmi.On}, time.Minute},
 		"given up":               {Order{}, plainBMC{state: ipmi.On}, time.Second / 2},
 		"not confirmed in 1s":    {Order{}, plainBMC{state: ipmi.On}, time.Minute},
 		"nothing is left to try": {Order{}, plainBMC{readErr: ipmi.ErrPassword}, time.Minute},

@@ -167,5 +167,5 @@ func (c *chain) switchAll(ctx context.Context, s *deviceLevel, on bool) error {
 	if len(unchanged) == 0 {
 		return nil
 	}
-	return oneLine([]error{fmt.Errorf("the order had no effect on %s", strings.Join(unchanged, " and ")), orderErr})
+	return oneLine([]error{fmt.Errorf("the command had no effect on %s", strings.Join(unchanged, " and ")), orderErr})
 }

@@ -143,7 +143,7 @@ func newChain(guid string, now func() boottime.Time) *chain {
 // take waits for exclusive use of the devices, and returns the function that releases them.
 func (c *chain) take(ctx context.Context) (release func(), err error) {
 	if _, _, err := clock.Receive(ctx, c.turn); err != nil {
-		return nil, fmt.Errorf("another call of the fence devices has not ended: %w", err)
+		return nil, fmt.Errorf("another call to the fence devices has not finished: %w", err)
 	}
 	return func() { c.turn <- struct{}{} }, nil
 }

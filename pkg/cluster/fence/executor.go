@@ -15,7 +15,7 @@ import (
 const ProposeTimeout = 3 * time.Second
 
 // ErrCosts is returned instead of a power-off that would make Ceph lose data or its quorum.
-var ErrCosts = errors.New("powering it off would cost more than the node")
+var ErrCosts = errors.New("powering it off would interrupt Ceph")
 
 // Replica is the replicated state as the executor's node knows it.
 type Replica interface {
@@ -130,7 +130,7 @@ func (x *Executor) attempt(ctx context.Context, order core.Fence) {
 		MayPowerOff: order.MayPowerOff, WholeNode: order.WholeNode, GUID: guid, Proofs: order.Proofs, LeaseEnded: over,
 		Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order), SlowLimit: state.SlowAttemptLimit(order),
 	}, parts)
-	log.Info("fencing ended", "confirmed", result.Confirmed, "note", result.Note)
+	log.Info("fencing finished", "confirmed", result.Confirmed, "note", result.Note)
 	if c, ok := Ended(x.cfg.Replica.State(), order, result); ok && ctx.Err() == nil {
 		x.reportEnd(ctx, c, 2*state.SlowAttemptLimit(order))
 	}

@@ -55,7 +55,7 @@ func checkIdentity(ctx context.Context, node core.NodeName, entry bmcEntry, repo
 	if report.Power.State == ipmi.Off {
 		if heardAfter(ctx, nodes, node) {
 			entry.check.comparedLive = true
-			entry.check.distrust = fmt.Errorf("%w: it says off while the node's heartbeats arrive", ErrIdentity)
+			entry.check.distrust = fmt.Errorf("%w: it reports off while the node's heartbeats arrive", ErrIdentity)
 		} else if entry.host && !entry.check.comparedLive {
 			return checkHostIdentity(ctx, node, entry, report, nodes)
 		}
@@ -275,7 +275,7 @@ func CheckNew(ctx context.Context, bmc Handle, node core.NodeSpec, machines map[
 	owner := ownerOf(report.GUID, machines)
 	switch want := node.BMC.GUID; {
 	case report.Power.State == ipmi.Off:
-		return "", fmt.Errorf("%w: it says off, and %s runs", ErrIdentity, node.Name)
+		return "", fmt.Errorf("%w: it reports off, and %s runs", ErrIdentity, node.Name)
 	case want != "" && !ipmi.SameGUID(report.GUID, want):
 		return "", fmt.Errorf("%w: its GUID is %s, and that of the node's own BMC is %s", ErrIdentity, report.GUID, want)
 	case owner != "" && owner != node.Name:

@@ -57,7 +57,7 @@ func Power(ctx context.Context, order Order, bmc BMC, co Coordinator) {
 			if !errors.Is(err, ErrNotPoweredOff) {
 				count++
 				taken = count == 1 && errors.Is(err, ErrOn)
-				orders = ", power-off ordered " + times(count)
+				orders = ", power-off requested " + times(count)
 			}
 		}
 		if isPermanent(err) {
@@ -107,7 +107,7 @@ func CutOff(ctx context.Context, order Order, i int, storage Storage, co Coordin
 	target, index := order.Targets[i], i+1
 	wait := firstRetry
 	// I8: a running service keeps its storage. With WholeNode it keeps it too, because power-off may fail.
-	if (order.WholeNode || !target.Stopped) && !untilLeaseEnded(ctx, co, index, "the lease has not ended") {
+	if (order.WholeNode || !target.Stopped) && !untilLeaseEnded(ctx, co, index, "the lease has not expired") {
 		return
 	}
 	for ctx.Err() == nil {
@@ -125,11 +125,11 @@ func CutOff(ctx context.Context, order Order, i int, storage Storage, co Coordin
 			_ = clock.Pause(ctx, wait)
 			wait = min(2*wait, lastRetry)
 		case !leaseOver:
-			untilLeaseEnded(ctx, co, index, describeCutOff(did)+", the lease has not ended")
+			untilLeaseEnded(ctx, co, index, describeCutOff(did)+", the lease has not expired")
 		default:
-			reading := describeCutOff(did) + ", no watcher of the old holder is left, its lease has ended"
+			reading := describeCutOff(did) + ", no watcher of the old holder is left, its lease has expired"
 			if did.Reserved != "" {
-				reading = describeCutOff(did) + ", the old holder's lease has ended"
+				reading = describeCutOff(did) + ", the old holder's lease has expired"
 			}
 			co.Tell(ctx, Event{method: index, stage: ended, note: reading, proof: &core.Proof{
 				Kind: core.ProofStorage, Service: target.Service, Epoch: target.Epoch, Reading: reading,
@@ -147,7 +147,7 @@ func untilLeaseEnded(ctx context.Context, co Coordinator, index int, note string
 	if !co.AwaitLease(ctx) {
 		return false
 	}
-	co.Tell(ctx, Event{method: index, stage: trying, note: note + ", then did"})
+	co.Tell(ctx, Event{method: index, stage: trying, note: note + ", then it expired"})
 	return true
 }
 

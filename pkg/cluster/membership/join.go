@@ -108,7 +108,7 @@ func (m *Members) welcome(ctx context.Context, req pki.JoinRequest) (pki.Welcome
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
 			return pki.Welcome{}, &api.Error{
 				Code:    api.CodeUnknown,
-				Message: "the node is a member now, but this member did not learn that in time: make a new token and try again",
+				Message: "the node is a member now, but this member did not learn that in time: create a new token and try again",
 			}
 		}
 	}

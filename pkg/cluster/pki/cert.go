@@ -35,7 +35,7 @@ func makeCA(pub crypto.PublicKey, key ed25519.PrivateKey) (*x509.Certificate, er
 	}
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, pub, key)
 	if err != nil {
-		return nil, fmt.Errorf("make CA certificate: %w", err)
+		return nil, fmt.Errorf("create CA certificate: %w", err)
 	}
 	return x509.ParseCertificate(der)
 }

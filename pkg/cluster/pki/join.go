@@ -49,7 +49,7 @@ func (t Token) Proven() bool { return strings.HasSuffix(t.Secret, proven) }
 func ParseToken(text string) (Token, error) {
 	parts := strings.Split(strings.TrimSpace(text), ".")
 	if !isToken(parts) {
-		return Token{}, fmt.Errorf("read token: not one that keepone made, or not copied whole: %w", ErrToken)
+		return Token{}, fmt.Errorf("read token: not created by keepone, or not copied completely: %w", ErrToken)
 	}
 	return Token{ID: parts[1], Secret: parts[2], Fingerprint: parts[3]}, nil
 }
@@ -139,7 +139,7 @@ func (id *Identity) Admit(ctx context.Context, req JoinRequest, redeem Redeem) (
 	}
 	pub, ok := csr.PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return JoinAnswer{}, fmt.Errorf("admit node %q: its key is no Ed25519 key: %w", req.Name, ErrPeer)
+		return JoinAnswer{}, fmt.Errorf("admit node %q: its key is not an Ed25519 key: %w", req.Name, ErrPeer)
 	}
 	req.Key = pub
 	welcome, err := redeem(ctx, req, HashSecret(req.TokenID, req.Secret))

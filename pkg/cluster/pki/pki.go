@@ -48,13 +48,13 @@ const (
 
 // Errors of this package.
 var (
-	ErrExists   = errors.New("this node has an identity already")
+	ErrExists   = errors.New("this node already has an identity")
 	ErrMissing  = errors.New("this node has no identity yet: run keepone init or keepone join")
 	ErrBadName  = errors.New("not a node name: lower case letters, digits and hyphens, at most 63, as in DNS")
 	ErrToken    = errors.New("join token not accepted")
 	ErrPeer     = errors.New("peer not accepted")
-	ErrSealed   = errors.New("sealed text can't be opened with this node's key")
-	errNoAnswer = errors.New("the answer lacks a part")
+	ErrSealed   = errors.New("sealed value can't be decrypted with this node's key")
+	errNoAnswer = errors.New("the response is incomplete")
 )
 
 // Identity is a node's name, certificate and keys. It does not change.
@@ -88,7 +88,7 @@ func Init(dataDir string, name core.NodeName) (*Identity, error) {
 	}
 	caPub, caKey, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("init identity: make CA key: %w", err)
+		return nil, fmt.Errorf("init identity: create CA key: %w", err)
 	}
 	ca, err := makeCA(caPub, caKey)
 	if err != nil {
@@ -96,7 +96,7 @@ func Init(dataDir string, name core.NodeName) (*Identity, error) {
 	}
 	pub, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("init identity: make node key: %w", err)
+		return nil, fmt.Errorf("init identity: create node key: %w", err)
 	}
 	leaf, err := issue(ca, caKey, name, pub, serial())
 	if err != nil {
@@ -104,7 +104,7 @@ func Init(dataDir string, name core.NodeName) (*Identity, error) {
 	}
 	hb, err := ecdh.X25519().GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("init identity: make heartbeat key: %w", err)
+		return nil, fmt.Errorf("init identity: create heartbeat key: %w", err)
 	}
 	seal := make([]byte, sealKeySize)
 	rand.Read(seal)

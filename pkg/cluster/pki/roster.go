@@ -33,7 +33,7 @@ type Roster struct {
 
 // Errors of Roster.Accepts.
 var (
-	errNoMember = errors.New("it is no member of this cluster")
+	errNoMember = errors.New("it is not a member of this cluster")
 	errOtherKey = errors.New("its certificate is not that of the member: the node has joined again since, or another one uses its name")
 )
 
@@ -137,7 +137,7 @@ func LoadRoster(dataDir string) (Roster, error) {
 		return r, fmt.Errorf("load members' keys: %w", err)
 	}
 	if err := json.Unmarshal(text, &r); err != nil {
-		return r, fmt.Errorf("load members' keys: %s: %w; remove it, keeponed writes it again once it hears the others", path, err)
+		return r, fmt.Errorf("load members' keys: %s: %w; remove it, keeponed writes it again once it reaches the other nodes", path, err)
 	}
 	return r, nil
 }

@@ -38,7 +38,7 @@ func (id *Identity) ServerConfig() *tls.Config {
 			return open, nil
 		}
 		if len(hello.SupportedProtos) == 0 {
-			return nil, fmt.Errorf("no protocol asked for: %w", ErrPeer)
+			return nil, fmt.Errorf("no protocol requested: %w", ErrPeer)
 		}
 		return mutual, nil
 	}

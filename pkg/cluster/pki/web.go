@@ -50,7 +50,7 @@ type PageCertificate struct {
 func (id *Identity) WebCA() ([]byte, error) {
 	ca, _, err := id.webCA()
 	if err != nil {
-		return nil, fmt.Errorf("make the CA of the web page: %w", err)
+		return nil, fmt.Errorf("create the CA of the web page: %w", err)
 	}
 	return pemBlock("CERTIFICATE", ca.Raw), nil
 }
@@ -61,7 +61,7 @@ func (id *Identity) WebCA() ([]byte, error) {
 func (id *Identity) PageCertificate(addresses []netip.Addr, now time.Time) (PageCertificate, error) {
 	ca, caKey, err := id.webCA()
 	if err != nil {
-		return PageCertificate{}, fmt.Errorf("make certificate of the web page: %w", err)
+		return PageCertificate{}, fmt.Errorf("create certificate of the web page: %w", err)
 	}
 	from := now.Truncate(webPeriod)
 	var ips []net.IP
@@ -76,7 +76,7 @@ func (id *Identity) PageCertificate(addresses []netip.Addr, now time.Time) (Page
 	}
 	key, err := id.derivedKey("page " + string(id.Name))
 	if err != nil {
-		return PageCertificate{}, fmt.Errorf("make certificate of the web page: %w", err)
+		return PageCertificate{}, fmt.Errorf("create certificate of the web page: %w", err)
 	}
 	about := sha256.Sum256(fmt.Append(nil, id.Name, from.Unix(), ips))
 	der, err := x509.CreateCertificate(nil, &x509.Certificate{
@@ -87,11 +87,11 @@ func (id *Identity) PageCertificate(addresses []netip.Addr, now time.Time) (Page
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, BasicConstraintsValid: true,
 	}, ca, key.Public(), caKey)
 	if err != nil {
-		return PageCertificate{}, fmt.Errorf("make certificate of the web page: %w", err)
+		return PageCertificate{}, fmt.Errorf("create certificate of the web page: %w", err)
 	}
 	pkcs8, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
-		return PageCertificate{}, fmt.Errorf("make certificate of the web page: %w", err)
+		return PageCertificate{}, fmt.Errorf("create certificate of the web page: %w", err)
 	}
 	chain := slices.Concat(pemBlock("CERTIFICATE", der), pemBlock("CERTIFICATE", ca.Raw))
 	return PageCertificate{Chain: chain, Key: pemBlock("PRIVATE KEY", pkcs8), Until: from.Add(webPeriod)}, nil

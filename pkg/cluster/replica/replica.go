@@ -31,10 +31,10 @@ var (
 	ErrDisk         = errors.New("the disk failed; this node has left the Raft group until keeponed is restarted")
 	ErrHalt         = errors.New("this version can't apply a committed command; install the version of the other nodes")
 	ErrNoLeader     = api.ErrNoLeader
-	ErrNotLeader    = errors.New("this node does not lead")
-	ErrNoQuorum     = errors.New("no quorum answered")
+	ErrNotLeader    = errors.New("this node is not the leader")
+	ErrNoQuorum     = errors.New("no quorum responded")
 	ErrRefused      = errors.New("refused")
-	ErrUnknown      = errors.New("outcome unknown: the leader was lost before it answered")
+	ErrUnknown      = errors.New("outcome unknown: the leader was lost before it responded")
 	ErrBootstrapped = errors.New("this node has a log of its cluster already")
 	ErrStopped      = errors.New("the replica was stopped")
 )
@@ -242,7 +242,7 @@ func withTimeout(what string, f func() error) error {
 	case err := <-ended:
 		return err
 	case <-time.After(closeTimeout):
-		return fmt.Errorf("%s: not done within %s; it ends with the process", what, closeTimeout)
+		return fmt.Errorf("%s: timed out after %s; it stops when the process exits", what, closeTimeout)
 	}
 }
 

@@ -72,7 +72,7 @@ func newTransport(opts Options, id raft.ServerID, disk *guardedDisk, logger hclo
 	}
 }
 
-var errDiskHangs = errors.New("a write to this node's disk hangs, so that another node may lead")
+var errDiskHangs = errors.New("a write to this node's disk hangs, so another node may become the leader")
 
 // AppendEntries also sends heartbeats. It sends nothing while the disk hangs, so that the followers
 // elect another leader.

@@ -201,7 +201,7 @@ func dereference(c core.Command) core.Command {
 func decodeStrict(b []byte, v any) error {
 	b = bytes.TrimLeft(b, " \t\r\n")
 	if len(b) == 0 || b[0] != '{' {
-		return fmt.Errorf("no JSON object: %w", ErrMalformed) // null would leave v unchanged
+		return fmt.Errorf("not a JSON object: %w", ErrMalformed) // null would leave v unchanged
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
