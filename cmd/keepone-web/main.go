@@ -28,7 +28,7 @@ func main() {
 		os.Exit(2)
 	}
 	if err != nil {
-		log.Error("the web page ends", "err", err)
+		log.Error("keepone-web failed", "err", err)
 		os.Exit(1)
 	}
 }

@@ -112,6 +112,7 @@ func showLocalStatus(ctx context.Context, c *console.Console, style terminal.Sty
 	}
 	local := report.LocalStatus{Schema: report.Schema, Node: string(node.Name), Services: []report.LocalService{}}
 	local.Daemon = cause.Error()
+	local.DaemonUnreachable = errors.Is(cause, api.ErrNoDaemon)
 	local.NoCluster = console.InNoCluster(node)
 	guardStatus, err := queryGuard(ctx, node.RunDir)
 	if err != nil {

@@ -88,7 +88,7 @@ func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.S
 	progress := requests.NewProgress(ctx, send)
 	return requests.Detach(ctx, s.Server, progress.Say, func(ctx context.Context, say func(string)) (op.Answer, error) {
 		if !s.drilling.TryLock() {
-			return op.Answer{}, api.Refuse("%s already carries out a drill: wait until it is complete", s.Node)
+			return op.Answer{}, api.Refuse("%s is already running a drill: wait until it is complete", s.Node)
 		}
 		defer s.drilling.Unlock()
 		plan, err := s.planDrill(ctx, service)

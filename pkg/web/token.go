@@ -104,9 +104,9 @@ func (s *Server) addWebToken(ctx context.Context, c requests.Caller, ask AddToke
 	}
 	switch {
 	case !webTokenName.MatchString(ask.Name):
-		return TokenMade{}, api.Refuse("%q is no name for a token: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
+		return TokenMade{}, api.Refuse("%q is not a valid token name: use up to 40 letters, digits and . _ @ + -", core.Truncate(ask.Name, 40))
 	case !slices.Contains(roles, ask.Role):
-		return TokenMade{}, api.Refuse("%q is no role: it must be view or operate", core.Truncate(string(ask.Role), 40))
+		return TokenMade{}, api.Refuse("%q is not a role: it must be view or operate", core.Truncate(string(ask.Role), 40))
 	case ask.For <= 0 || ask.For > maxWebTokenLife:
 		return TokenMade{}, api.Refuse("a token must expire, after 10 years at most: --for 90d")
 	}
@@ -171,7 +171,7 @@ func (s *Server) listWebTokens(context.Context, requests.Caller, struct{}, func(
 func (s *Server) webUser(token string) (User, error) {
 	state := s.Cluster.State()
 	if state.Spec.Cluster == "" {
-		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so that it knows no token: try another node"}
+		return User{}, &api.Error{Code: api.CodeNoQuorum, Message: string(s.Node) + " does not have the cluster's state yet, so it knows no tokens: try another node"}
 	}
 	user, valid := ownerOf(&state, token, s.Cluster.Now())
 	if !valid && !s.IsCurrent() {

@@ -39,12 +39,12 @@ func TestWebTokens(t *testing.T) {
 		}
 	}
 	for want, refused := range map[string]error{
-		"already":       second(add("ann", RoleView, time.Hour)),
-		"no name":       second(add("<b>", RoleView, time.Hour)),
-		"no role":       second(add("bob", "admin", time.Hour)),
-		"must expire":   second(add("bob", RoleView, 0)),
-		"10 years":      second(add("bob", RoleView, 1<<62)),
-		"there is no t": second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil)),
+		"already":                second(add("ann", RoleView, time.Hour)),
+		"not a valid token name": second(add("<b>", RoleView, time.Hour)),
+		"not a role":             second(add("bob", "admin", time.Hour)),
+		"must expire":            second(add("bob", RoleView, 0)),
+		"10 years":               second(add("bob", RoleView, 1<<62)),
+		"there is no t":          second(s.revokeWebToken(t.Context(), root, RevokeToken{Name: "bob"}, nil)),
 	} {
 		if api.CodeOf(refused) != api.CodeRefused || !strings.Contains(refused.Error(), want) {
 			t.Errorf("want %q, got %v", want, refused)

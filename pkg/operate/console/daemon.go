@@ -38,7 +38,7 @@ func (s localDaemon) Call(ctx context.Context, method string, request any, onLin
 type noClusterError struct{}
 
 func (noClusterError) Error() string {
-	return "this node is in no cluster: `keepone init` creates one, `keepone join` joins one"
+	return "this node is not in a cluster: `keepone init` creates one, `keepone join` joins one"
 }
 
 func (noClusterError) Is(target error) bool { return target == api.ErrNoDaemon }

@@ -80,7 +80,7 @@ func (c *Console) ReadNewDocument(ctx context.Context, path string) (string, cor
 	if err != nil {
 		return "", core.Spec{}, AsInvalidDocument(err)
 	}
-	c.Notice("The present cluster document has these problems too. They do not prevent other changes:")
+	c.Notice("The current cluster document has these problems too. They do not prevent other changes:")
 	for _, problem := range known {
 		c.Notice("  %v", problem)
 	}
@@ -117,7 +117,7 @@ func (c *Console) SealFile(path, was, sealed string) {
 		return
 	}
 	if err := replaceFile(path, was, sealed); err != nil {
-		c.Notice("%s still has plain-text passwords, because it could not be changed: %v. Remove it. "+
+		c.Notice("%s still contains plain-text passwords, because it could not be changed: %v. Remove it. "+
 			"`keepone config show --document` prints the document with sealed passwords.", path, err)
 		return
 	}

@@ -29,7 +29,7 @@ var (
 	ErrInProgress    = drill.ErrInProgress
 	ErrUnknown       = errors.New("outcome unknown")
 	ErrNoQuorum      = errors.New("no quorum")
-	ErrNoDaemon      = errors.New("keeponed does not answer on this node")
+	ErrNoDaemon      = errors.New("keeponed does not respond on this node")
 	ErrNotConfirmed  = errors.New("not confirmed")
 	ErrProblemsFound = errors.New("problems found") // the output has already listed them
 )

@@ -91,7 +91,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 	var off, poweredOn bool
 	ready := 0
 	reported := "" // the newest reason that was reported
-	f.sayf("waiting until %s can take services again, at most %.0f minutes", f.Node, bootTimeout.Minutes())
+	f.sayf("waiting until %s can run services again, at most %.0f minutes", f.Node, bootTimeout.Minutes())
 	err := f.waitFor(ctx, bootTimeout, "the return of "+string(f.Node), func(ctx context.Context, snapshot op.Snapshot) bool {
 		reason := f.notReadyReason(snapshot)
 		if reason != "" && reason != reported {
@@ -102,7 +102,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 			off, ready = true, 0
 			if !poweredOn && f.Cluster.PowerOn(ctx, f.Node) { // the next poll repeats a failed try
 				poweredOn = true
-				f.sayf("%s is powered on and boots", f.Node)
+				f.sayf("%s is powered on and booting", f.Node)
 			}
 			return false
 		}
@@ -117,7 +117,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 		return ready >= stablePolls
 	})
 	if err == nil {
-		f.sayf("%s can take services again", f.Node)
+		f.sayf("%s can run services again", f.Node)
 	}
 	return err
 }
@@ -132,7 +132,7 @@ func (f Follower) notReadyReason(snapshot op.Snapshot) string {
 		_, vetoes := core.Candidates(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, svc.Name, "")
 		isHolder := g != nil && g.Node == f.Node
 		if why := vetoes[f.Node]; why != "" && snapshot.State.Spec.MayHold(f.Node, svc.Name) && !isHolder {
-			return fmt.Sprintf("it can't take %s: %s", svc.Name, why)
+			return fmt.Sprintf("it can't run %s: %s", svc.Name, why)
 		}
 	}
 	return ""

@@ -67,8 +67,8 @@ func TestFollow(t *testing.T) {
 				t.Fatal(err)
 			}
 			want := []string{
-				"front answers again", "waiting until a can take services again, at most 20 minutes",
-				"a is not ready: it is fenced", "a is powered on and boots", "a is not ready: it can't take front: its pool is full", "a is online", "a can take services again",
+				"front responds again", "waiting until a can run services again, at most 20 minutes",
+				"a is not ready: it is fenced", "a is powered on and booting", "a is not ready: it can't run front: its pool is full", "a is online", "a can run services again",
 			}
 			if !off {
 				want = slices.DeleteFunc(want, func(text string) bool {

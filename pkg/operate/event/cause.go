@@ -47,9 +47,9 @@ func (c Cause) Clause() string {
 	case CauseDrain:
 		return fmt.Sprintf(", because %s is drained", c.Node)
 	case CauseManager:
-		return ", as Pacemaker ordered"
+		return ", as requested by Pacemaker"
 	case CauseFenceOrder:
-		return ", as ordered by " + Person(c.By)
+		return ", as requested by " + Person(c.By)
 	}
 	return " because " + c.statement()
 }
@@ -58,7 +58,7 @@ func (c Cause) Clause() string {
 func (c Cause) statement() string {
 	switch c.Kind {
 	case CauseFenceOrder:
-		return fmt.Sprintf("%s was fenced, as ordered by %s", c.Node, Person(c.By))
+		return fmt.Sprintf("%s was fenced, as requested by %s", c.Node, Person(c.By))
 	case CauseDisconnected:
 		return fmt.Sprintf("%s lost its connection to the cluster", c.Node)
 	case CauseNoMajority:
@@ -66,7 +66,7 @@ func (c Cause) statement() string {
 	case CauseReboot:
 		return fmt.Sprintf("%s rebooted", c.Node)
 	case CausePowerOff:
-		return fmt.Sprintf("%s did not answer, and keepone powered it off", c.Node)
+		return fmt.Sprintf("%s did not respond, and keepone powered it off", c.Node)
 	case CauseShutdown:
 		return fmt.Sprintf("%s was shut down", c.Node)
 	case CausePowerLoss:
@@ -74,7 +74,7 @@ func (c Cause) statement() string {
 	case CauseWatchdog:
 		return fmt.Sprintf("%s hung, and its watchdog reset it", c.Node)
 	case CauseSilence:
-		return fmt.Sprintf("%s stopped answering", c.Node)
+		return fmt.Sprintf("%s stopped responding", c.Node)
 	}
 	return c.Detail
 }

@@ -26,17 +26,17 @@ func (r Record) Text(service string) string {
 	case core.EventFailover, core.EventSwitchover, core.EventOutage:
 		return r.headline(service) + ": " + r.why()
 	case core.EventGrant:
-		return fmt.Sprintf("%s is granted to %s: %s%s", service, r.To, r.Reason, lastHolder(r.Event))
+		return fmt.Sprintf("%s is assigned to %s: %s%s", service, r.To, r.Reason, lastHolder(r.Event))
 	case core.EventStarted:
-		return fmt.Sprintf("%s answers on %s%s%s", service, cmp.Or(r.To, r.Node), took(r.Event, " after "), lastHolder(r.Event))
+		return fmt.Sprintf("%s responds on %s%s%s", service, cmp.Or(r.To, r.Node), took(r.Event, " after "), lastHolder(r.Event))
 	case core.EventFailed:
 		return fmt.Sprintf("%s failed on %s: %s", service, r.Node, r.Reason)
 	case core.EventRelease:
 		return fmt.Sprintf("%s is being stopped on %s: %s", service, r.Node, r.Reason)
 	case core.EventVacated:
-		return fmt.Sprintf("%s has vacated %s: its volume is released", service, r.Node)
+		return fmt.Sprintf("%s has stopped on %s: its volume is released", service, r.Node)
 	case core.EventContained:
-		return fmt.Sprintf("%s has ended on %s, but its volume is not released: %s", service, r.Node, r.Reason)
+		return fmt.Sprintf("%s has stopped on %s, but its volume is not released: %s", service, r.Node, r.Reason)
 	case core.EventBlocked:
 		return fmt.Sprintf("%s can't be started: %s", service, r.Reason)
 	case core.EventGuests, core.EventBlackout, core.EventRoll, core.EventPower, core.EventStorageFence:

@@ -25,19 +25,19 @@ func TestLine(t *testing.T) {
 		event core.Event
 		want  string
 	}{
-		{moved(core.EventGrant, "b", core.ProofHuman, "failover", nil), "one is granted to b: failover; it was on a (epoch 8, proof human)"},
-		{moved(core.EventStarted, "a", "", "answers on a", short), "one answers on a after 2.10 s (epoch 8)"},
+		{moved(core.EventGrant, "b", core.ProofHuman, "failover", nil), "one is assigned to b: failover; it was on a (epoch 8, proof human)"},
+		{moved(core.EventStarted, "a", "", "answers on a", short), "one responds on a after 2.10 s (epoch 8)"},
 		{
 			moved(core.EventFailover, "b", core.ProofBMCOff, "a was fenced; answers on b", short),
-			"one failed over from a to b in 2.10 s: a was fenced; one answers on b (epoch 8, proof bmc-off)",
+			"one failed over from a to b in 2.10 s: a was fenced; one responds on b (epoch 8, proof bmc-off)",
 		},
-		{moved(core.EventSwitchover, "b", "", "switchover: answers on b", short), "one moved from a to b in 2.10 s: switchover; one answers on b (epoch 8)"},
-		{moved(core.EventSwitchover, "a", "", "relocate: answers on a", short), "one was restarted on a in 2.10 s: relocate; one answers on a (epoch 8)"},
-		{outage, "one was down for 2 min 30 s because the cluster had no quorum: its guard stopped one; one answers on a (epoch 7)"},
+		{moved(core.EventSwitchover, "b", "", "switchover: answers on b", short), "one moved from a to b in 2.10 s: switchover; one responds on b (epoch 8)"},
+		{moved(core.EventSwitchover, "a", "", "relocate: answers on a", short), "one was restarted on a in 2.10 s: relocate; one responds on a (epoch 8)"},
+		{outage, "one was down for 2 min 30 s because the cluster had no quorum: its guard stopped one; one responds on a (epoch 7)"},
 		{held(core.EventFailed, "volume full"), "one failed on a: volume full (epoch 7)"},
 		{held(core.EventRelease, "a is drained"), "one is being stopped on a: a is drained (epoch 7)"},
-		{held(core.EventVacated, "vacated a"), "one has vacated a: its volume is released (epoch 7)"},
-		{held(core.EventContained, "unmount hangs"), "one has ended on a, but its volume is not released: unmount hangs (epoch 7)"},
+		{held(core.EventVacated, "vacated a"), "one has stopped on a: its volume is released (epoch 7)"},
+		{held(core.EventContained, "unmount hangs"), "one has stopped on a, but its volume is not released: unmount hangs (epoch 7)"},
 		{held("of a later version", "its reason"), "one on a: its reason (epoch 7)"},
 		{core.Event{Kind: core.EventBlocked, Service: "one", Reason: "no image"}, "one can't be started: no image"},
 		{ofNode(core.EventNode, "", "suspect → down: silent for 3.0 s"), "a is down: silent for 3.0 s"},

@@ -44,14 +44,14 @@ func WithoutQuorum(service, lasted string) string {
 func Why(e core.Event) string { return Decode(e).why() + details(e) }
 
 func (r Record) why() string {
-	answers := fmt.Sprintf("%s answers on %s", r.Service, cmp.Or(r.To, r.Node))
+	answers := fmt.Sprintf("%s responds on %s", r.Service, cmp.Or(r.To, r.Node))
 	switch r.What {
 	case FailoverAfterFence:
 		return fmt.Sprintf("%s was fenced; %s", r.From, answers)
 	case FailoverAfterReboot:
 		return fmt.Sprintf("%s has rebooted; %s", r.From, answers)
 	case FailoverAfterLease:
-		return fmt.Sprintf("%s stopped it when its lease ended; %s", r.From, answers)
+		return fmt.Sprintf("%s stopped it when its lease expired; %s", r.From, answers)
 	case SwitchedOver:
 		return fmt.Sprintf("%s; %s", r.Cause, answers)
 	case QuorumRestored:
@@ -82,7 +82,7 @@ func Proof(e core.Event) string {
 	if e.Proof == "" {
 		return ""
 	}
-	return fmt.Sprintf("Proof that %s could do no more harm: %s (%s).", cmp.Or(e.From, e.Node), e.Proof, ProofMeaning(e.Proof))
+	return fmt.Sprintf("Proof that %s could no longer write: %s (%s).", cmp.Or(e.From, e.Node), e.Proof, ProofMeaning(e.Proof))
 }
 
 // ProofMeaning returns what a kind of proof shows.
@@ -90,8 +90,8 @@ func ProofMeaning(kind core.ProofKind) string {
 	return map[core.ProofKind]string{
 		core.ProofBMCOff:   "its BMC reported twice that it is off",
 		core.ProofRebooted: "it has booted since, and runs no service",
-		core.ProofWatchdog: "its armed watchdog has certainly ended the service",
-		core.ProofStorage:  "its storage client was cut off after the end of its lease",
+		core.ProofWatchdog: "its armed watchdog has certainly stopped the service",
+		core.ProofStorage:  "its storage client was cut off after its lease had expired",
 		core.ProofHuman:    "an operator confirmed that it is off",
 	}[kind]
 }
@@ -116,9 +116,9 @@ func Phases(e core.Event) []Phase {
 			fence = "checks for signs of life, until it was cut off from Ceph"
 		}
 		return slices.DeleteFunc([]Phase{
-			{"detect", ph.Detect, "from the last heartbeat until the host was taken for lost"},
+			{"detect", ph.Detect, "from the last heartbeat until the host was considered lost"},
 			{"fence", ph.Fence, fence},
-			{"probe", ph.Probe, "until OpenNebula answered, and keepone was allowed to act"},
+			{"probe", ph.Probe, "until OpenNebula responded, and keepone was allowed to act"},
 			{"storage", ph.Storage, "host disabled, its clients cut off from the disks"},
 			{"start", ph.Start, "until the last virtual machine ran"},
 		}, short)
@@ -128,15 +128,15 @@ func Phases(e core.Event) []Phase {
 		detect = "no leader had a quorum"
 	}
 	if e.Kind == core.EventPower {
-		detect = "from the order to stop until everything ran again"
+		detect = "from the shutdown request until everything ran again"
 	}
 	return slices.DeleteFunc([]Phase{
 		{"detect", ph.Detect, detect},
-		{"fence", ph.Fence, "from the order to an accepted proof"},
+		{"fence", ph.Fence, "from the fence request to an accepted proof"},
 		{"stop", ph.Stop, "until the last holder had released the volume"},
-		{"decide", ph.Decide, "until the new grant was committed"},
+		{"decide", ph.Decide, "until the new holder was committed"},
 		{"storage", ph.Storage, "old clients cut off, image locked, mapped, checked, mounted"},
 		{"start", ph.Start, "until the container ran"},
-		{"probe", ph.Probe, "until the service answered"},
+		{"probe", ph.Probe, "until the service responded"},
 	}, short)
 }

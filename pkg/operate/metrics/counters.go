@@ -46,7 +46,7 @@ func loadCounters(dataDir string, log *slog.Logger) *counters {
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.saved = savedCounters{}
-		log.Warn("can't read the counters of the metrics: they start again with the failovers in the history", "err", err)
+		log.Warn("can't read the metric counters, so they restart from the failovers in the history", "err", err)
 	}
 	return c
 }
@@ -97,7 +97,7 @@ func (c *counters) run(ctx context.Context) {
 			return
 		}
 		if err := c.save(); err != nil {
-			c.log.Warn("can't save the counters of the metrics", "err", err)
+			c.log.Warn("can't save the metric counters", "err", err)
 		}
 	}
 }

@@ -52,7 +52,7 @@ func (p *Switch) OnAfterShutdown(ctx context.Context, node core.NodeName, known 
 	defer cancel()
 	cycled, err = devices.PowerOnAfterShutdown(ctx, node)
 	if cycled {
-		p.log.Info("switched a node's outlets off and on to start it", "node", string(node), "err", err)
+		p.log.Info("power-cycled a node's outlets to start it", "node", string(node), "err", err)
 	}
 	wakeErr := p.sendWake(machine) // last, because the outlets would cut a machine that the packet has started
 	return cycled, p.result(machine, err, wakeErr)

@@ -44,7 +44,7 @@ func New(state func() core.State, bmcs BMCs, log *slog.Logger) *Switch {
 // Do reads the power of a node, or switches it on.
 func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, error) {
 	if ask.On {
-		p.log.Info("switching a node on", "node", string(ask.Node), "by", by)
+		p.log.Info("powering a node on", "node", string(ask.Node), "by", by)
 		if ask.Later && p.OnLater(ask.Node) {
 			return op.Powered{}, nil
 		}
@@ -84,7 +84,7 @@ func (p *Switch) Run(ctx context.Context) {
 			return
 		}
 		if err := p.on(ctx, node); err != nil {
-			p.log.Warn("a fenced node was not switched on: switch it on yourself", "node", string(node), "err", err)
+			p.log.Warn("a fenced node was not powered on: power it on manually", "node", string(node), "err", err)
 		}
 	}
 }

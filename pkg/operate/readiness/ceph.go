@@ -97,7 +97,7 @@ func (c *Ceph) CutOff(ctx context.Context, order worker.CutOff) (worker.CutOffDi
 	return *answer.CutOff, nil
 }
 
-var errEmpty = errors.New("the storage helper sent an empty answer")
+var errEmpty = errors.New("the storage helper sent an empty response")
 
 // cutter returns the connection that cuts off clients of one image.
 func (c *Ceph) cutter(volume core.VolumeSpec) Connection {

@@ -181,9 +181,9 @@ func (e *examination) hears(name core.NodeName) {
 	}
 	problem := ""
 	if len(missing) > 0 {
-		problem = fmt.Sprintf("it gets no heartbeats from %s, which would count as lost if it became the leader: %s", strings.Join(missing, ", "), openPort)
+		problem = fmt.Sprintf("it receives no heartbeats from %s, which would count as lost if it became the leader: %s", strings.Join(missing, ", "), openPort)
 	}
-	e.add(name, "hears the others", problem, joinNames(report.HeartbeatsFrom))
+	e.add(name, "receives heartbeats from the others", problem, joinNames(report.HeartbeatsFrom))
 }
 
 // fencing checks whether the other nodes could fence a node for each service that it may hold.
@@ -204,12 +204,12 @@ func (e *examination) fencing(name core.NodeName) {
 func (e *examination) daemon(name core.NodeName) {
 	report := e.facts.View.Nodes[name].Report
 	if report == nil {
-		e.add(name, "daemon", "sends no report, so the node is no candidate: see journalctl -u keeponed there", "")
+		e.add(name, "daemon", "sends no report, so the node is not a candidate: see journalctl -u keeponed there", "")
 		return
 	}
 	digest := ""
 	if !e.state.UsesDocument(report, e.facts.Now) {
-		digest = "it uses another version, so it is no candidate: if this lasts, run systemctl restart keeponed there"
+		digest = "it uses another version, so it is not a candidate: if this persists, run systemctl restart keeponed there"
 	}
 	e.add(name, "cluster document", digest, fmt.Sprintf("uses version %d", e.state.Document.Version))
 	if spec := e.state.Spec.Node(name); spec != nil && spec.Witness {
@@ -242,13 +242,13 @@ func (e *examination) nextHolders() {
 		candidates, vetoes := core.Candidates(e.state, e.facts.View, e.facts.Now, name, grant.Node)
 		problem := ""
 		if len(candidates) == 0 {
-			list := []string{"no other node could take it now"}
+			list := []string{"no other node could run it now"}
 			for _, node := range slices.Sorted(maps.Keys(vetoes)) {
 				list = append(list, string(node)+": "+vetoes[node])
 			}
 			problem = strings.Join(list, "; ")
 		}
-		e.add("", "next holder of "+string(name), problem, joinNames(candidates)+" could take it")
+		e.add("", "next holder of "+string(name), problem, joinNames(candidates)+" could run it")
 	}
 }
 

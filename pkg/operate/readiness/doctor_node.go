@@ -151,7 +151,7 @@ func rebootProblem(ctx context.Context, self core.NodeName, state core.State) *s
 	problem := ""
 	switch {
 	case err != nil && ctx.Err() != nil: // the error names only the connection that was closed
-		problem = fmt.Sprintf("systemd has not answered within %s, perhaps because the node is busy: run `keepone doctor` again", shutdownTimeout)
+		problem = fmt.Sprintf("systemd has not responded within %s, perhaps because the node is busy: run `keepone doctor` again", shutdownTimeout)
 	case err != nil:
 		problem = err.Error()
 	case !active:
@@ -163,7 +163,7 @@ func rebootProblem(ctx context.Context, self core.NodeName, state core.State) *s
 func (e *examination) reboots() {
 	for _, name := range slices.Sorted(maps.Keys(e.found)) {
 		if problem := e.found[name].Reboot; problem != nil {
-			e.add(name, "orderly reboot", *problem, shutdownUnit+" is active")
+			e.add(name, "clean reboot", *problem, shutdownUnit+" is active")
 		}
 	}
 }

@@ -50,7 +50,7 @@ func TestDoctorNextHolders(t *testing.T) {
 			Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: &core.Grant{Node: "a", BootID: "a1"}}},
 		}}
 	}
-	for standby, want := range map[bool]string{false: "", true: "no other node could take it now; b: standby"} {
+	for standby, want := range map[bool]string{false: "", true: "no other node could run it now; b: standby"} {
 		e := cluster(standby)
 		e.nextHolders()
 		wantProblem(t, "one candidate", e, " next holder of one", want)
@@ -85,7 +85,7 @@ func TestDoctorHears(t *testing.T) {
 			facts: op.Facts{View: core.View{Nodes: map[core.NodeName]core.NodeView{"a": online("a", "b", "c"), "b": row.b, "c": row.c}}},
 		}
 		e.hears("b")
-		wantProblem(t, name, e, "b hears the others", row.want)
+		wantProblem(t, name, e, "b receives heartbeats from the others", row.want)
 	}
 }
 
@@ -161,7 +161,7 @@ func TestDoctorReboots(t *testing.T) {
 	fine, problem := "", "not active"
 	e := examination{found: map[core.NodeName]Findings{"a": {Reboot: &fine}, "b": {Reboot: &problem}, "older": {}}}
 	e.reboots()
-	if got, want := problems(e), map[string]string{"a orderly reboot": "", "b orderly reboot": problem}; !maps.Equal(got, want) {
+	if got, want := problems(e), map[string]string{"a clean reboot": "", "b clean reboot": problem}; !maps.Equal(got, want) {
 		t.Errorf("got %q", got)
 	}
 }

@@ -17,10 +17,10 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 	name := svc.Volume.Name()
 	switch {
 	case image.Adoption == worker.AdoptionUndone:
-		return fmt.Sprintf("image %s is that of an adoption that was undone, and the old front-end runs: `rbd rm %[1]s` removes it before another adoption. "+
+		return fmt.Sprintf("image %s is left over from an adoption that was undone, and the old front-end is running: `rbd rm %[1]s` removes it before another adoption. "+
 			"Without Ceph's admin key, add --id and keepone's Ceph user", name)
 	case image.Adoption != "":
-		return fmt.Sprintf("image %s is incomplete: an adoption of a running front-end fills it since %s. `keepone adopt` continues it, on the node where it began", name, image.Making)
+		return fmt.Sprintf("image %s is incomplete: an adoption of a running front-end has been filling it since %s. `keepone adopt` continues it, on the node where it began", name, image.Making)
 	case image.Making != "" && len(image.Watchers) > 0:
 		return fmt.Sprintf("image %s is being created since %s by %s: the service can start once that is done", name, image.Making, strings.Join(image.Watchers, ", "))
 	case image.Making != "":
@@ -39,7 +39,7 @@ func imageProblem(image worker.Image, state core.State, svc core.ServiceSpec) st
 			return fmt.Sprintf("image %s is locked by %s, which is not in this cluster: stop the client there, or run `keepone volume claim %s`", name, owner, svc.Name)
 		}
 		if service.Grant == nil && len(service.LostClients) == 0 {
-			return fmt.Sprintf("image %s is locked by %s, but no node holds the service: wait for a volume job to end there; "+
+			return fmt.Sprintf("image %s is locked by %s, but no node holds the service: wait for a volume job to finish there; "+
 				"otherwise `rbd device list` and `rbd device unmap` there; if nothing is mapped, `keepone volume claim %s`", name, owner, svc.Name)
 		}
 	}
@@ -98,6 +98,6 @@ func (e *examination) snapshots() {
 		if most > 0 {
 			problem = ceph.SnapshotWarning(svc.Volume.Name(), most)
 		}
-		e.add("", fmt.Sprintf("snapshots of %s", svc.Name), problem, "the image can have more")
+		e.add("", fmt.Sprintf("snapshots of %s", svc.Name), problem, "the image has room for more")
 	}
 }

@@ -33,7 +33,7 @@ func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) 
 	defer connection.Close()
 	answer, err := connection.Do(ctx, request)
 	if err != nil {
-		return ceph.Survey{}, fmt.Errorf("ask Ceph for its layout: %w", err)
+		return ceph.Survey{}, fmt.Errorf("query Ceph's layout: %w", err)
 	}
 	if answer.Survey == nil {
 		return ceph.Survey{}, errEmpty

@@ -65,7 +65,7 @@ func (m *Machines) Machines(ctx context.Context, node core.NodeName) map[core.No
 	for _, name := range []core.NodeName{m.self, node} {
 		var machine Machine
 		if err := m.call(ctx, name, MethodMachine, struct{}{}, &machine); err != nil { // an older version has no such method
-			m.log.Debug("ask for the system UUID", "node", string(name), "err", err)
+			m.log.Debug("query the system UUID", "node", string(name), "err", err)
 			continue
 		}
 		m.mu.Lock()

@@ -36,7 +36,7 @@ func lunProblem(lun worker.Image, _ core.State, _ core.ServiceSpec) string { ret
 
 func describeLUN(ready core.Ready) string {
 	if ready.CanCutOff {
-		return "the LUN answers, and its reservations outlast a power cut of the target"
+		return "the LUN responds, and its reservations survive a power failure of the target"
 	}
-	return "the LUN answers. Its target can't cut a holder off, so a failover needs the BMC"
+	return "the LUN responds. Its target can't cut a holder off, so a failover needs the BMC"
 }

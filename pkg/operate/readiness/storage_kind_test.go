@@ -19,11 +19,11 @@ func TestStorageKinds(t *testing.T) {
 		t.Errorf("a rule for RBD images applies to a LUN: %s", got)
 	}
 	for want, got := range map[string]string{
-		"foreign key":         lun.problem(worker.Image{Problem: "foreign key"}, core.State{}, onLUN),
-		"has size 0":          rbd.problem(worker.Image{}, core.State{}, inCeph),
-		"outlast a power cut": lun.describe(core.Ready{CanCutOff: true}),
-		"needs the BMC":       lun.describe(core.Ready{}),
-		"remove that entry":   rbd.describe(core.Ready{}),
+		"foreign key":             lun.problem(worker.Image{Problem: "foreign key"}, core.State{}, onLUN),
+		"has size 0":              rbd.problem(worker.Image{}, core.State{}, inCeph),
+		"survive a power failure": lun.describe(core.Ready{CanCutOff: true}),
+		"needs the BMC":           lun.describe(core.Ready{}),
+		"remove that entry":       rbd.describe(core.Ready{}),
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("expected %q in %q", want, got)

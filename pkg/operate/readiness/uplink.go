@@ -166,7 +166,7 @@ func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 		}
 	}
 	if problem == "" && l.gateway && l.silent >= silentRounds {
-		problem = fmt.Sprintf("the gateway %s does not answer on %s", network.Gateway, network.Bridge)
+		problem = fmt.Sprintf("the gateway %s does not respond on %s", network.Gateway, network.Bridge)
 	}
 	l.addService(found.service, now)
 	switch {

@@ -78,7 +78,7 @@ func watchUplinks(t *testing.T, network *fakeNetwork) (report func() core.Uplink
 
 // TestUplinks: a lost connection is reported within seconds, and counts as back after it was steady.
 func TestUplinks(t *testing.T) {
-	const silent = "the gateway 192.0.2.1 does not answer on br0"
+	const silent = "the gateway 192.0.2.1 does not respond on br0"
 	unplug := func(f *fakeNetwork) { f.noCarrier = "eno1 has no carrier" }
 	plug := func(f *fakeNetwork) { f.noCarrier = "" }
 	mute := func(f *fakeNetwork) { f.silent[testGateway] = true }

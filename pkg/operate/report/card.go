@@ -249,7 +249,7 @@ func drainedCards(s Status) []Card {
 	for _, n := range s.Nodes {
 		if n.Standby && n.State == string(core.NodeOnline) {
 			cards = append(cards, Card{
-				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: n.Name + " is drained, and takes no service", name: n.Name,
+				ID: CardID(KindDrained, n.Name), Severity: core.SeverityInfo, Title: n.Name + " is drained, and runs no services", name: n.Name,
 				Steps: []string{"When your work on it is done: `keepone undrain " + n.Name + "`."},
 			})
 		}

@@ -87,13 +87,13 @@ func TestCards(t *testing.T) {
 		cluster op.Snapshot
 		want    string
 	}{
-		"a failover that a person ordered": {ordered("root on b"), "fence/a wait=true Failover ordered by root []"},
-		"a drill":                          {ordered("anna (web page) on b" + core.DrillSuffix), "fence/a wait=true Drill ordered by anna []"},
+		"a failover that a person ordered": {ordered("root on b"), "fence/a wait=true Failover requested by root []"},
+		"a drill":                          {ordered("anna (web page) on b" + core.DrillSuffix), "fence/a wait=true Drill requested by anna []"},
 		"a holder that is silent":          {suspect, "lost/a wait=true Checking whether a has failed []"},
-		"a drained node":                   {drained, "drained/w wait=false w is drained, and takes no service [\"When your work on it is done: `keepone undrain w`.\"]"},
-		"a fence that is stuck": {stuck(), "lost/a wait=false Front-end is down: a stopped answering " +
+		"a drained node":                   {drained, "drained/w wait=false w is drained, and runs no services [\"When your work on it is done: `keepone undrain w`.\"]"},
+		"a fence that is stuck": {stuck(), "lost/a wait=false Front-end is down: a stopped responding " +
 			"[\"Go to a.\" \"Pull its power cord, or both if it has two.\" \"Only then, on another node: `keepone fence confirm a`.\"]\n" +
-			"storage/b wait=false b can't take front [\"Fix the cause. Until then it is not a candidate.\"]"},
+			"storage/b wait=false b can't run front [\"Fix the cause. Until then it is not a candidate.\"]"},
 	} {
 		if got := summary(c.cluster); got != c.want {
 			t.Errorf("%s:\n%s\nwant\n%s", name, got, c.want)

@@ -114,7 +114,7 @@ func printCards(p *terminal.Printer, s Status, l layout) {
 		text := terminal.Green.Paint("Nothing is wrong.")
 		for _, svc := range s.Services {
 			if svc.State != StateRunning && svc.State != StateStopped {
-				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not answer yet: it is " + svc.State + ".")
+				text = terminal.Yellow.Paint("Nothing is wrong, but " + svc.Name + " does not respond yet: it is " + svc.State + ".")
 			}
 		}
 		if len(s.Cards) == 0 {

@@ -44,7 +44,7 @@ func (b builder) caProblems() []Finding {
 				Kind: "certificate", Subject: AboutCluster(),
 				Title:  Fact("the certificate of its CA %s", text),
 				Effect: "The members continue to work after that, but no node can join or be replaced",
-				Steps:  []string{"plan a new cluster: only that has a new CA. The volumes in Ceph can move to it"},
+				Steps:  []string{"plan a new cluster: that is the only way to get a new CA. The volumes in Ceph can move to it"},
 			}}
 		}
 	}
@@ -58,7 +58,7 @@ func (b builder) certificateEndText(ends time.Time) string {
 	case ends.IsZero() || b.facts.At.IsZero() || left > certificateWarning:
 		return ""
 	case left > 0:
-		return "ends on " + day
+		return "expires on " + day
 	}
-	return "ended on " + day
+	return "expired on " + day
 }

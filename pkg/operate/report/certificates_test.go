@@ -23,9 +23,9 @@ func TestCertificateProblems(t *testing.T) {
 		"an old version": {},
 		"years left":     {now.Add(1000 * day), now.Add(9000 * day), "", ""},
 		"91 days left":   {now.Add(91 * day), now.Add(9000 * day), "", ""},
-		"89 days left":   {now.Add(89 * day), now.Add(9000 * day), "node b", "its certificate ends on " + now.Add(89*day).UTC().Format(time.DateOnly)},
-		"ended":          {now.Add(-day), now.Add(9000 * day), "node b", "its certificate ended on "},
-		"the CA's ends":  {now.Add(1000 * day), now.Add(day), "cluster", "the certificate of its CA ends on "},
+		"89 days left":   {now.Add(89 * day), now.Add(9000 * day), "node b", "its certificate expires on " + now.Add(89*day).UTC().Format(time.DateOnly)},
+		"ended":          {now.Add(-day), now.Add(9000 * day), "node b", "its certificate expired on "},
+		"the CA's ends":  {now.Add(1000 * day), now.Add(day), "cluster", "the certificate of its CA expires on "},
 		"the CA's ended": {now.Add(1000 * day), now.Add(-day), "cluster", "no node can join or be replaced"},
 	} {
 		snapshot.Facts.Own = map[core.NodeName]op.Own{"b": {Certificate: op.Validity{Node: row.node, CA: row.ca}}}

@@ -33,7 +33,7 @@ func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
 		if to == "" {
 			to = "another node" // Pacemaker chooses it
 		}
-		text += fmt.Sprintf(" %s is down until it answers on %s", o.Service, to)
+		text += fmt.Sprintf(" %s is down until it responds on %s", o.Service, to)
 		if o.Running && o.PastStarts > 0 {
 			text += fmt.Sprintf(", about %s", expectedDowntime(snapshot.State.Spec.Timing, plan, o.Phases).Round(100*time.Millisecond))
 		}
@@ -64,9 +64,9 @@ func DrillTimes(snapshot op.Snapshot, service core.ServiceName) string {
 	for i := len(events) - 1; i >= 0; i-- {
 		if e := events[i]; e.Phases != nil && e.To != "" {
 			p := e.Phases
-			return fmt.Sprintf("%s answers on %s. It was down for %.2f s (fence %.2f, decide %.2f, storage %.2f, start %.2f, probe %.2f): `keepone explain %d`",
+			return fmt.Sprintf("%s responds on %s. It was down for %.2f s (fence %.2f, decide %.2f, storage %.2f, start %.2f, probe %.2f): `keepone explain %d`",
 				service, e.To, p.Total, p.Fence, p.Decide, p.Storage, p.Start, p.Probe, e.ID)
 		}
 	}
-	return fmt.Sprintf("%s answers again", service)
+	return fmt.Sprintf("%s responds again", service)
 }

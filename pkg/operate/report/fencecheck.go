@@ -162,7 +162,7 @@ func FenceCheckText(w io.Writer, c FenceCheck, style terminal.Style) error {
 		name, can := terminal.Bold.Paint(node.Name), canBeFencedCell(node)
 		for _, by := range node.Results {
 			if by.Problem != "" {
-				t = append(t, []string{name, can, by.Node, terminal.Red.Paint("no answer"), terminal.Red.Paint("no answer")})
+				t = append(t, []string{name, can, by.Node, terminal.Red.Paint("no response"), terminal.Red.Paint("no response")})
 			} else {
 				t = append(t, []string{name, can, by.Node, okOrProblemCell(by.BMC, "ready", "none"), cutOffCell(by)})
 			}
@@ -220,7 +220,7 @@ func fenceCheckProblems(c FenceCheck) []string {
 		}
 		for _, by := range node.Results {
 			if by.Problem != "" {
-				problems.add(by.Node, "did not answer: "+by.Problem)
+				problems.add(by.Node, "did not respond: "+by.Problem)
 			} else if by.BMC != "ready" && by.BMC != "none" {
 				problems.add(by.Node, fmt.Sprintf("can't use the BMC of %s: %s", node.Name, by.BMC))
 			}

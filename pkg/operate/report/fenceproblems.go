@@ -18,7 +18,7 @@ func (b builder) fenceRank(f core.Fence, s Status) Rank {
 
 // fenceProblem reports an open fence.
 func (b builder) fenceProblem(fence core.Fence) Finding {
-	const repairBMC = "If it does not end, its BMC needs repair: `keepone fence check`"
+	const repairBMC = "If it does not finish, its BMC needs repair: `keepone fence check`"
 	attempt := fmt.Sprintf("(attempt %d)", max(fence.Attempt, 1))
 	f := Finding{Kind: kindFence, Subject: AboutNode(fence.Node), Title: It("is being fenced"), Cause: fence.Reason}
 	if fence.Note != "" {
@@ -31,12 +31,12 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 	switch {
 	case hanging != "":
 		f.Title, f.Cause = Fact("%s does not stop on this node", hanging), ""
-		f.Effect = fmt.Sprintf("The node itself answers, so keepone cuts off only the storage of %s %s", hanging, attempt)
+		f.Effect = fmt.Sprintf("The node itself responds, so keepone cuts off only the storage of %s %s", hanging, attempt)
 		if view.Report != nil && view.Report.Leftovers[hanging] != "" {
 			f.Effect += ". Still there: " + view.Report.Leftovers[hanging]
 		}
 		return b.waitUnlessStuck(f,
-			fmt.Sprintf("If it does not end, run on %s: `keepone service stop %s --local`. That shows what is left", fence.Node, hanging),
+			fmt.Sprintf("If it does not stop, run on %s: `keepone service stop %s --local`. That shows what is left", fence.Node, hanging),
 			fmt.Sprintf("If that does not help either: `keepone fence %s` powers it off with everything on it", fence.Node))
 	case b.state.Spec.Host(fence.Node) != nil:
 		f.Subject = AboutHost(fence.Node)
@@ -45,15 +45,15 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 	case isOnline && !fence.WholeNode && !fence.MayPowerOff:
 		f.Title, f.Cause = Fact("the storage client of a service on this node is not cut off yet %s", attempt), ""
 		f.Variant = "storage-client"
-		f.Effect = "The service waits for that. The node itself answers"
-		f.Steps = []string{"fix the cause, usually Ceph or the rights of keepone's key. The node can stay on"}
+		f.Effect = "The service waits for that. The node itself responds"
+		f.Steps = []string{"fix the cause, usually Ceph or the permissions of keepone's key. The node can stay on"}
 		return f
 	case isOnline:
 		f.Effect = noProof
 		return b.waitUnlessStuck(f, repairBMC)
 	}
 	f.Effect = noProof
-	f.Steps = append([]string{"wait, or fix what the last attempt names"}, confirmAdvice(string(fence.Node))...)
+	f.Steps = append([]string{"wait, or fix the error of the last attempt"}, confirmAdvice(string(fence.Node))...)
 	f.Wait = !b.isStuck(fence.Node)
 	f.NeedsConfirmation = true
 	return f

@@ -130,13 +130,13 @@ func (b builder) fenceTarget(f core.Fence, t core.Target) FenceTarget {
 	}
 	switch {
 	case v.Accepted && (v.AcceptedBy == core.ProofRebooted || v.AcceptedBy == core.ProofHuman):
-		out.Explanation = fmt.Sprintf("%s is enough under every policy, because it proves that this boot of the node has ended", v.AcceptedBy)
+		out.Explanation = fmt.Sprintf("%s is enough under every policy, because it proves that the node has been powered off or rebooted since", v.AcceptedBy)
 	case v.Accepted && policy.Require == core.RequireAll && len(v.Missing) == 0:
 		out.Explanation = "enough: its policy needs " + policyText(policy)
 	case v.Accepted && slices.Contains(policy.Proofs, v.AcceptedBy):
 		out.Explanation = fmt.Sprintf("%s is enough: its policy needs %s", v.AcceptedBy, policyText(policy))
 	case v.Accepted:
-		out.Explanation = fmt.Sprintf("%s is enough: the node itself has reported that the service ended", v.AcceptedBy)
+		out.Explanation = fmt.Sprintf("%s is enough: the node itself has reported that the service has stopped", v.AcceptedBy)
 	case v.Ended:
 		out.Explanation = "no proof is needed: the service has left the node in another way"
 	default:
@@ -152,7 +152,7 @@ func missingProofs(policy core.Policy, t core.Target, missing []string) string {
 		text = "still needs " + strings.Join(missing, " and ")
 	}
 	if slices.Contains(missing, string(core.ProofStorage)) && !t.LeaseOver {
-		text += ". storage counts only after the end of its lease, which is not certain yet"
+		text += ". storage counts only after its lease has expired, which is not certain yet"
 	}
 	return text
 }
@@ -204,7 +204,7 @@ func explainFence(f core.Fence, out Fence) string {
 		}
 	}
 	if len(missing) == 0 {
-		return "all proofs are there. The leader will close the fence"
+		return "all proofs are present. The leader will close the fence"
 	}
 	return "proofs are missing: " + strings.Join(missing, "; ")
 }
@@ -285,13 +285,13 @@ func FenceText(w io.Writer, f Fence, style terminal.Style) error {
 	p.Line("last heartbeat  %s", terminal.LocalTime(f.LastHeard))
 	by := "by the leader"
 	if f.RequestedBy != "" {
-		by = "on request of " + f.RequestedBy
+		by = "at the request of " + f.RequestedBy
 	}
-	p.Wrap("ordered         ", "                ", fmt.Sprintf("%s %s: %s", terminal.LocalTime(f.Ordered), by, f.Reason), 16)
+	p.Wrap("requested       ", "                ", fmt.Sprintf("%s %s: %s", terminal.LocalTime(f.Ordered), by, f.Reason), 16)
 	p.Wrap("allowed         ", "                ", allowedMeans(f), 16)
 	switch {
 	case f.Attempt == 0:
-		p.Wrap("attempts        ", "                ", "none: the proof was there before an order", 16)
+		p.Wrap("attempts        ", "                ", "none: the proof arrived before the first attempt", 16)
 	default:
 		text := fmt.Sprintf("%d, the last one by %s at %s", f.Attempt, terminal.Dash(f.Executor), terminal.LocalTime(f.Tried))
 		if f.Note != "" {

@@ -124,7 +124,7 @@ func (b builder) deviceProblems(machine Subject) []Problem {
 		if !d.Tested && i != spec.BMC.IdentifiedDevice() {
 			return append(list, Finding{
 				Kind: "identity", Subject: machine,
-				Title:  Its("%s can't prove whose power it cuts", d.Agent),
+				Title:  Its("%s can't prove which machine it powers off", d.Agent),
 				Effect: "A fence may power off another machine",
 				Steps: []string{
 					fmt.Sprintf("check once that it switches %s, and all of its power supplies. Then add `tested = true` to its [%s.fence]", name, table),

@@ -130,9 +130,9 @@ func (b builder) wordLoss(c *Card, s Status) {
 	c.variant = lossVariant(loss)
 	switch {
 	case b.wasShutDown(name):
-		c.Steps = []string{"When your work on " + c.name + " is done, power it on. It joins again by itself."}
+		c.Steps = []string{"When your work on " + c.name + " is done, power it on. It rejoins automatically."}
 	case b.state.Nodes[name].State == core.NodeFenced:
-		c.Steps = []string{"Repair " + c.name + ", and power it on. It joins again by itself."}
+		c.Steps = []string{"Repair " + c.name + ", and power it on. It rejoins automatically."}
 	default:
 		at := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })
 		c.Steps = b.steps(b.silentNode(s.Nodes[at]))
@@ -176,7 +176,7 @@ func (b builder) wordFence(c *Card, s Status) {
 	case b.state.Maintenance.On && len(down) > 0:
 		c.Text, c.Steps = "Nothing starts during maintenance mode.", []string{"When your work allows it: `keepone maintenance off`."}
 	case slices.ContainsFunc(down, b.waitsForPowerOff):
-		c.Text = "keepone has powered off too many nodes in the last hour, and waits for you."
+		c.Text = "keepone has powered off too many nodes in the last hour, and is waiting for you."
 		c.Steps = []string{
 			"Find out what " + terminal.Names(slices.Compact(slices.Sorted(slices.Values(append(b.state.RecentlyPoweredOff(b.facts.Now), c.name)))), "and") + " have in common: network, storage or power.",
 			fmt.Sprintf("To power %[1]s off anyway: `keepone fence %[1]s`.", name),
@@ -184,9 +184,9 @@ func (b builder) wordFence(c *Card, s Status) {
 	case b.isStuck(name):
 		c.Text, c.Steps = strings.TrimSpace(b.guestsText(*c)+" keepone can't prove that "+c.name+" is off, and needs you."), b.confirmSteps(name)
 	case len(down) == 0:
-		c.Wait, c.Text = true, "keepone makes sure that "+c.name+" is off."
+		c.Wait, c.Text = true, "keepone is making sure that "+c.name+" is off."
 	default:
-		c.Wait, c.Text = true, fmt.Sprintf("keepone makes sure that %s can't write any more. %s", name, b.thenText(down))
+		c.Wait, c.Text = true, fmt.Sprintf("keepone is making sure that %s can't write any more. %s", name, b.thenText(down))
 	}
 }
 
@@ -199,7 +199,7 @@ func orderText(r core.Request) string {
 	case r.Kind == core.RequestFence:
 		what = "Fence of " + string(r.Node)
 	}
-	return what + " ordered by " + event.Person(r.By)
+	return what + " requested by " + event.Person(r.By)
 }
 
 // thenText says where services start after the fence.
@@ -256,7 +256,7 @@ func (b builder) wordQuorum(c *Card, s Status) {
 		c.Title, c.Text = "Checking which nodes can elect a leader", ""
 		c.Wait = true
 		if missing <= 0 {
-			c.Steps = []string{"If this lasts for a minute: `journalctl -u keeponed` on the nodes that answer."}
+			c.Steps = []string{"If this persists for a minute: `journalctl -u keeponed` on the nodes that respond."}
 		}
 		return
 	}
@@ -267,8 +267,8 @@ func (b builder) wordQuorum(c *Card, s Status) {
 	missing -= len(noDaemon)
 	if missing > 0 {
 		c.Steps = append(c.Steps, powerOnText(silent, missing),
-			"If they are on, look at their status: they may work on without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
-		c.Manual = &Manual{When: "Only if they are destroyed for good", Page: "troubleshooting.md", Section: "Quorum lost for good"}
+			"If they are on, check their status: they may still be working without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
+		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost for good"}
 	}
 }
 

@@ -21,10 +21,10 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 		list = append(list, Finding{
 			Kind: "leftovers", Subject: AboutNode(name),
 			Title: Fact("%s can't be stopped on this node", service),
-			Cause: "a process or a network link does not end. The log of keepone-guard names it",
+			Cause: "a process or a network link can't be removed. The log of keepone-guard names it",
 			Wait:  true,
 			Steps: []string{
-				"wait: it may end once its storage is cut off. Otherwise only a reboot helps",
+				"wait: it may disappear once its storage is cut off. Otherwise only a reboot helps",
 				fmt.Sprintf("First move the other services away: `keepone drain %s`", name),
 				fmt.Sprintf("Then: `keepone fence %s`", name),
 			},
@@ -41,7 +41,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 			Kind: "leftovers", Subject: AboutNode(name),
 			Title:  Fact("a part of %s is left on this node", service),
 			Cause:  v.Report.Leftovers[service],
-			Effect: fmt.Sprintf("Until it is gone, the node can't take %s", service),
+			Effect: fmt.Sprintf("Until it is gone, the node can't run %s", service),
 			Wait:   true,
 			Steps: []string{
 				"wait a few seconds",

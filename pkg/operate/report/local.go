@@ -3,7 +3,6 @@ package report
 import (
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
@@ -24,6 +23,9 @@ type LocalStatus struct {
 	Services    []LocalService `json:"services"`
 
 	NoCluster bool `json:"-"` // the node has not joined a cluster
+	// DaemonUnreachable means that no connection to keeponed was possible. The text then omits
+	// Daemon, which would only repeat the headline.
+	DaemonUnreachable bool `json:"-"`
 }
 
 // LocalService is what a node knows about a service that was started on it.
@@ -42,22 +44,22 @@ type LocalService struct {
 func LocalStatusText(w io.Writer, l LocalStatus, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	if l.NoCluster {
-		p.Wrap("", "", terminal.Yellow.Paint("This node is in no cluster yet.")+" Create one or join one:", 0)
+		p.Wrap("", "", terminal.Yellow.Paint("This node is not in a cluster yet.")+" Create one or join one:", 0)
 		p.Wrap("  → ", "    ", "Create: `keepone init`", 4)
 		p.Wrap("  → ", "    ", "Join: run `keepone node add` on a member, and on this node the command that it prints.", 4)
 		return p.Print(w)
 	}
-	const noAnswer = "keeponed does not answer on this node"
+	const headline = "keeponed does not respond on this node"
 	reason := ""
-	if !strings.HasPrefix(l.Daemon, noAnswer) {
+	if !l.DaemonUnreachable {
 		reason = "Reason: " + l.Daemon
 	}
-	p.Problem(sentences(noAnswer, reason, "So the state of the cluster is not known here. Below is what "+terminal.Dash(l.Node)+" knows without it"),
+	p.Problem(sentences(headline, reason, "The state of the cluster is therefore unknown here. Below is what "+terminal.Dash(l.Node)+" knows without it"),
 		"start it: "+startUnits+". If it stops again: `journalctl -u keeponed`. For the state of the cluster, run `keepone status` on another node")
 	p.Line("")
 	switch {
 	case l.Guard != "answers":
-		p.Problem("keepone-guard does not answer either, so this node sends no heartbeats. Reason: "+l.Guard, "`systemctl status keepone-guard`")
+		p.Problem("keepone-guard does not respond either, so this node sends no heartbeats. Reason: "+l.Guard, "`systemctl status keepone-guard`")
 	case l.AckAge < 0:
 		p.Line("keepone-guard runs. No leader has acknowledged its heartbeats yet.")
 	default:
@@ -89,7 +91,7 @@ func leaseText(s LocalService) string {
 	case s.Guard == "":
 		return "-"
 	case s.Lease <= 0:
-		return "ended " + terminal.Duration(-s.Lease) + " ago"
+		return "expired " + terminal.Duration(-s.Lease) + " ago"
 	}
 	return terminal.Duration(s.Lease)
 }

@@ -78,9 +78,9 @@ func bmcProblem(machine Subject, reason string, refusesLogin bool, risk string) 
 }
 
 func (b builder) fencedNode(node Node) Finding {
-	step := "repair it, then power it on. It joins again without a command"
+	step := "repair it, then power it on. It rejoins automatically"
 	if b.wasShutDown(core.NodeName(node.Name)) {
-		step = "power it on. It joins again without a command"
+		step = "power it on. It rejoins automatically"
 	}
 	return Finding{
 		Kind: KindLost, Subject: AboutNode(node.Name),
@@ -106,7 +106,7 @@ func (b builder) silentNode(node Node) Finding {
 		f.Steps = []string{"let its heartbeats through (UDP port 7481 by default)", "Check the guard on it: `systemctl status keepone-guard`"}
 	}
 	if b.onlyStorageCutOff(node) {
-		f.Effect = sentences(f.Effect, "Its storage is cut off, but it may still have power, and may answer at the addresses of services that have moved")
+		f.Effect = sentences(f.Effect, "Its storage is cut off, but it may still have power, and may respond at the addresses of services that have moved")
 		f.Steps = append(f.Steps, "If it hangs: `keepone fence "+node.Name+"`")
 	}
 	return f
@@ -206,15 +206,15 @@ func (b builder) onlineProblems(node Node, s Status) []Finding {
 	case report == nil && isHeardByLeader && node.Daemon:
 		list = append(list, Finding{
 			Kind: kindDaemon, Subject: AboutNode(node.Name),
-			Title: Its("keeponed runs, but sends the leader no report, so it can't take a service"),
-			Steps: []string{"on " + node.Name + ": `journalctl -u keeponed`", "If it lasts: `systemctl restart keeponed`"},
+			Title: Its("keeponed runs, but sends the leader no report, so it can't run a service"),
+			Steps: []string{"on " + node.Name + ": `journalctl -u keeponed`", "If this persists: `systemctl restart keeponed`"},
 		})
 	case report != nil && !b.state.UsesDocument(report, b.facts.Now):
 		list = append(list, Finding{
 			Kind: kindDaemon, Subject: AboutNode(node.Name),
-			Title: It("uses another version of the cluster document, so it can't take a service"),
+			Title: It("uses another version of the cluster document, so it can't run a service"),
 			Wait:  true,
-			Steps: []string{"wait a few seconds", "If it lasts, run on " + node.Name + ": `systemctl restart keeponed`"},
+			Steps: []string{"wait a few seconds", "If this persists, run on " + node.Name + ": `systemctl restart keeponed`"},
 		})
 	}
 	return list
@@ -232,7 +232,7 @@ func (b builder) storageProblems(node Node, s Status) []Finding {
 		}
 		f := Finding{
 			Kind: KindStorage, Subject: AboutNode(node.Name),
-			Title: It("can't take %s", storage.Service),
+			Title: It("can't run %s", storage.Service),
 			Cause: storage.Reason,
 			Steps: []string{"fix the cause. Until then it is not a candidate"},
 		}

@@ -26,7 +26,7 @@ func TestProbeProblems(t *testing.T) {
 		change     func(snapshot *op.Snapshot)
 		text, next string // text: empty if there is no problem
 	}{
-		"dead":                {probe: refused, of: "a", text: dead, next: "wait: if it lasts, keepone restarts the service"},
+		"dead":                {probe: refused, of: "a", text: dead, next: "wait: if this persists, keepone restarts the service"},
 		"of another node":     {probe: refused, of: "b"},
 		"not running":         {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Services["front"].Grant.Phase = core.PhaseStarting }},
 		"during maintenance":  {probe: refused, of: "a", change: func(l *op.Snapshot) { l.State.Maintenance.On = true }, text: dead, next: "In maintenance mode keepone restarts nothing"},

@@ -95,7 +95,7 @@ func (b builder) quorumProblem(s Status) Finding {
 	f := Finding{
 		Kind: KindQuorum, Subject: AboutCluster(),
 		Title:  Fact("no quorum"),
-		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and running services stop when their leases end",
+		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and running services stop when their leases expire",
 	}
 	if len(noDaemon) > 0 {
 		f.Steps = append(f.Steps, "Start keeponed on "+strings.Join(noDaemon, ", ")+": `systemctl start keeponed`")
@@ -103,7 +103,7 @@ func (b builder) quorumProblem(s Status) Finding {
 	if len(silent) > 0 {
 		f.Steps = append(f.Steps,
 			"No heartbeat comes from "+strings.Join(silent, ", ")+". Power on enough of them, or repair their links",
-			"Only if a majority of the nodes is destroyed for good: `keepone recover`")
+			"Only if a majority of the nodes is permanently lost: `keepone recover`")
 	}
 	if len(f.Steps) == 0 {
 		f.Wait = true
@@ -169,7 +169,7 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 		return Finding{
 			Title: Its("volume is mapped on %s, but its container does not run", svc.Holder),
 			Cause: "it " + svc.Reason,
-			Steps: []string{"fix the cause. `crm_mon -1` shows whether Pacemaker tries again. `pcs resource cleanup` makes it try at once"},
+			Steps: []string{"fix the cause. `crm_mon -1` shows whether Pacemaker tries again. `pcs resource cleanup` makes it try immediately"},
 		}, svc.detail == detailContainerFailed
 	case StateFencing, StateLost:
 		return b.lostHolderProblem(svc)
@@ -197,7 +197,7 @@ func (b builder) lostHolderProblem(svc Service) (Finding, bool) {
 	case b.facts.FromFollower:
 		f.Wait, f.Steps = true, []string{"wait for the fence"}
 	case len(svc.Next) == 0:
-		f.Steps = []string{"no other node can take it now. Fix the problems of the other nodes"}
+		f.Steps = []string{"no other node can run it now. Fix the problems of the other nodes"}
 	default:
 		f.Wait, f.Steps = true, []string{"wait for the fence. The service then starts on " + svc.Next[0]}
 	}
@@ -261,7 +261,7 @@ func (b builder) noCandidateProblem(svc Service) Finding {
 	}
 	f := Finding{
 		Kind: kindCandidates, Subject: AboutService(svc.Name),
-		Title:  Fact("no other node can take it now"),
+		Title:  Fact("no other node can run it now"),
 		Effect: "If " + svc.Holder + " fails, " + svc.Name + " stays down",
 		Steps:  []string{"fix the problems of the other nodes"},
 	}
@@ -288,7 +288,7 @@ func (b builder) afterBlocked(svc Service) []string {
 			"If " + svc.Name + " has run here before, do neither: look for its image with `rbd trash ls`",
 		}
 	}
-	return []string{"fix the cause. The service then starts without a command"}
+	return []string{"fix the cause. The service then starts automatically"}
 }
 
 // anyNodeReports reports whether the facts of some node about itself match.
@@ -324,11 +324,11 @@ func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, w
 	case p.WarnOnly:
 		return []string{"repair it in the container. The service is not restarted for this probe"}, false
 	case b.state.Maintenance.On:
-		return []string{"repair it in the container. In maintenance mode keepone restarts nothing", "To end that: `keepone maintenance off`"}, false
+		return []string{"repair it in the container. In maintenance mode keepone restarts nothing", "To turn it off: `keepone maintenance off`"}, false
 	case p.WaitsForUnit != "":
 		return []string{"wait: the container is stopping or starting " + p.WaitsForUnit}, true
 	case b.state.Spec.Manager == core.ManagerPacemaker:
-		return []string{"wait: if it lasts, Pacemaker's monitor restarts the service"}, true
+		return []string{"wait: if this persists, Pacemaker's monitor restarts the service"}, true
 	}
-	return []string{"wait: if it lasts, keepone restarts the service"}, true
+	return []string{"wait: if this persists, keepone restarts the service"}, true
 }

@@ -42,7 +42,7 @@ func TestServiceDownProblems(t *testing.T) {
 			b.Standby = true
 			snapshot.State.Nodes["b"] = b
 			return snapshot
-		}(), StateRunning, "no other node can take it now: b is drained", "`keepone undrain b`"},
+		}(), StateRunning, "no other node can run it now: b is drained", "`keepone undrain b`"},
 	} {
 		status := NewStatus(row.snapshot, nil)
 		if got := status.Services[0].State; got != row.state {

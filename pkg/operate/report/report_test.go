@@ -310,7 +310,7 @@ func TestGolden(t *testing.T) {
 		"explain.txt": func(b *bytes.Buffer) error { return explainText(b, NewHistory(events(), "", 0), frontEnd, 37, style) },
 		"local.txt": func(b *bytes.Buffer) error {
 			return LocalStatusText(b, LocalStatus{
-				Node: "a", Daemon: "keeponed does not answer on this node", Guard: "answers", Leader: "b", AckAge: 4.2,
+				Node: "a", Daemon: "keeponed does not respond on this node", DaemonUnreachable: true, Guard: "answers", Leader: "b", AckAge: 4.2,
 				Watchdog: "arm /dev/watchdog0: no such watchdog: load its driver (modprobe)",
 				Services: []LocalService{{Name: "front", Epoch: 7, State: "not running", Since: "2026-03-14T02:51:00Z", Guard: "contained", Lease: -1.2}},
 			}, style)

@@ -50,7 +50,7 @@ func TestServiceStoppedByGuard(t *testing.T) {
 // TestStatusWhileStarting: the status says that a starting service does not answer yet.
 func TestStatusWhileStarting(t *testing.T) {
 	for phase, want := range map[core.Phase]string{
-		core.PhaseRunning: "Nothing is wrong.\n", core.PhaseStarting: "Nothing is wrong, but front does not answer yet: it is starting.\n",
+		core.PhaseRunning: "Nothing is wrong.\n", core.PhaseStarting: "Nothing is wrong, but front does not respond yet: it is starting.\n",
 	} {
 		snapshot := reporttest.Healthy()
 		snapshot.State.Services["front"].Grant.Phase = phase
@@ -250,7 +250,7 @@ func TestExplainOutage(t *testing.T) {
 	}, "", 0)
 	for id, want := range map[uint64][]string{
 		71: {"after 1.75 s", "Users waited 29.75 s: `keepone explain 72`"},
-		72: {"Phases of the 29.75 s", "detect    28.00 s  no leader had a quorum", "its lease has ended", "answers on a"},
+		72: {"Phases of the 29.75 s", "detect    28.00 s  no leader had a quorum", "its lease has ended", "responds on a"},
 	} {
 		var b bytes.Buffer
 		if err := explainText(&b, h, core.Spec{}, id, terminal.Style{Width: 200}); err != nil {

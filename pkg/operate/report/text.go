@@ -151,7 +151,7 @@ func printHead(p *terminal.Printer, s Status) {
 	p.Line("%s   %s   %s   managed by %s   %s", terminal.Bold.Paint(s.Cluster), quorum, leader, s.Manager,
 		terminal.Dim.Paint(s.Seen.At.Local().Format("15:04:05 MST")))
 	if !s.Seen.FromLeader {
-		p.Wrap("", "", terminal.Yellow.Paint("No leader answers.")+" This is what "+s.Seen.By+" knows. States with ? may have changed.", 0)
+		p.Wrap("", "", terminal.Yellow.Paint("No leader responds.")+" This is what "+s.Seen.By+" knows. States with ? may have changed.", 0)
 	}
 	if m := s.Maintenance; m != nil {
 		until := m.Until
@@ -184,7 +184,7 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 			nextCell(s.Next, l),
 		})
 	}
-	printRows(p, t, func(i int) bool { return status.Services[i].State == StateRunning && !status.Services[i].holderSilent }, "%d of %d services run.", l, "EPOCH", "ADDRESS")
+	printRows(p, t, func(i int) bool { return status.Services[i].State == StateRunning && !status.Services[i].holderSilent }, "%d of %d services are running.", l, "EPOCH", "ADDRESS")
 	if l.step >= stepNoRemarks {
 		return
 	}

@@ -48,7 +48,7 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 		f.Cause = lost.Problem
 		f.Steps = b.networkAdvice(svc, nodes)
 	case b.facts.View.MissesGateway(holder, name):
-		f.Title = Its("gateway has never answered %s, but answers other nodes", holder)
+		f.Title = Its("gateway has never responded to %s, but responds to other nodes", holder)
 	case core.Unreached(b.state, b.facts.View, b.facts.Now, name):
 		f.Title = Fact("no other node reaches its address %s, although %s has its network", strings.Join(svc.Addresses, ", "), holder)
 	default:
@@ -64,7 +64,7 @@ func (b builder) networkAdvice(svc Service, nodes []Node) []string {
 	case to == "" && allLost(nodes, svc.Name):
 		return []string{"repair the router or the switch. No node has the connection, so the service is neither moved nor restarted"}
 	case to == "":
-		return []string{"repair the connection of " + svc.Holder + ". No other node that could take the service has it"}
+		return []string{"repair the connection of " + svc.Holder + ". No other node that could run the service has it"}
 	case b.state.Maintenance.On:
 		return []string{fmt.Sprintf("repair the connection. %s has it, but nothing moves in maintenance mode", to)}
 	}
@@ -86,7 +86,7 @@ func (b builder) uplinkProblems(node Node, s Status) []Finding {
 	var list []Finding
 	for _, u := range node.Uplinks {
 		f := Finding{Kind: KindNetwork, Subject: AboutNode(node.Name)}
-		untilThen := ". Until then " + u.Service + " starts there only if no other node can take it"
+		untilThen := ". Until then " + u.Service + " starts there only if no other node can run it"
 		switch {
 		case isHolder(s, node.Name, u.Service): // a problem of the service
 			continue
@@ -94,7 +94,7 @@ func (b builder) uplinkProblems(node Node, s Status) []Finding {
 			f.Title, f.Cause = It("has lost the network of %s", u.Service), u.Reason
 			f.Steps = []string{"check the cable, the switch and the bridge" + untilThen}
 		case u.Connected && b.facts.View.MissesGateway(core.NodeName(node.Name), core.ServiceName(u.Service)):
-			f.Title = Fact("the gateway of %s has never answered it, but answers other nodes", u.Service)
+			f.Title = Fact("the gateway of %s has never responded to it, but responds to other nodes", u.Service)
 			f.Steps = []string{checkPort + untilThen}
 		default:
 			continue

@@ -44,9 +44,9 @@ func TestNetworkProblems(t *testing.T) {
 		"the holder":     {linked(uplinkLost, uplinkGood), "service front", "its network is lost on a for 50 s: eno1 has no carrier", "Otherwise the service moves to b in 3 min. To move it now: `keepone switchover front`"},
 		"maintenance":    {maintained, "service front", "its network is lost on a", "b has it, but nothing moves in maintenance mode"},
 		"every node":     {linked(uplinkLost, uplinkLost), "service front", "its network is lost on a", "the service is neither moved nor restarted"},
-		"another node":   {linked(uplinkGood, uplinkLost), "node b", "it has lost the network of front: eno1 has no carrier", "starts there only if no other node can take it"},
-		"wrong VLAN":     {linked(uplinkGood, otherNetwork), "node b", "the gateway of front has never answered it, but answers other nodes", "VLANs"},
-		"holder's VLAN":  {linked(otherNetwork, uplinkGood), "service front", "its gateway has never answered a, but answers other nodes", "`keepone switchover front`"},
+		"another node":   {linked(uplinkGood, uplinkLost), "node b", "it has lost the network of front: eno1 has no carrier", "starts there only if no other node can run it"},
+		"wrong VLAN":     {linked(uplinkGood, otherNetwork), "node b", "the gateway of front has never responded to it, but responds to other nodes", "VLANs"},
+		"holder's VLAN":  {linked(otherNetwork, uplinkGood), "service front", "its gateway has never responded to a, but responds to other nodes", "`keepone switchover front`"},
 		"the address":    {linked(uplinkGood, unreached), "service front", "no other node reaches its address 10.0.2.10, although a has its network", "`keepone switchover front`"},
 	} {
 		problems := slices.DeleteFunc(NewStatus(row.snapshot, nil).Problems, func(p Problem) bool {

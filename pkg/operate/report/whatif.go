@@ -226,7 +226,7 @@ func printWhatIfRemarks(p *terminal.Printer, s WhatIfService, a WhatIf) {
 		p.Problem(fmt.Sprintf("%s %s. Reason: %s", s.Name, how, s.Missing), "")
 	}
 	for _, veto := range s.Vetoes {
-		p.Problem(fmt.Sprintf("%s can't take %s: %s", veto.Node, s.Name, veto.Reason), "")
+		p.Problem(fmt.Sprintf("%s can't run %s: %s", veto.Node, s.Name, veto.Reason), "")
 	}
 	switch {
 	case s.Phases == nil:

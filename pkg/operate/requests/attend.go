@@ -29,7 +29,7 @@ type callerState struct {
 type jobKey struct{}
 
 // errCallerGone is the cause of a context that ended with the caller.
-var errCallerGone = errors.New("the command that asked for it was interrupted")
+var errCallerGone = errors.New("the command that requested it was interrupted")
 
 const (
 	callerPollInterval = 100 * time.Millisecond
@@ -140,7 +140,7 @@ func AskAttended[Out any](ctx context.Context, s *Server, c Caller, node core.No
 		defer cancel()
 		ask.Start, ask.Left = false, true
 		_, _ = s.callHolder(leaving, node, ask) // if it is lost, the work ends after holderSilence
-		return out, fmt.Errorf("%w, and ends on %s", errCallerGone, node)
+		return out, fmt.Errorf("%w, so it is cancelled on %s", errCallerGone, node)
 	}
 	return out, err
 }

@@ -116,7 +116,7 @@ func followHolder[Out any](ctx context.Context, s *Server, holder core.NodeName,
 			return out, refusal
 		case err != nil && clock.Since(ctx, heard) >= holderSilence:
 			return out, &api.Error{Code: api.CodeUnknown, Message: fmt.Sprintf(
-				"%s has not answered for %s, and may have done it: see `keepone status` and `keepone history`: %v", holder, holderSilence, err)}
+				"%s has not responded for %s, and may have done it: see `keepone status` and `keepone history`: %v", holder, holderSilence, err)}
 		case err != nil:
 			if err := clock.Pause(ctx, holderNews); err != nil {
 				return out, fmt.Errorf("the work may continue on %s: %w", holder, err)
@@ -134,7 +134,7 @@ func followHolder[Out any](ctx context.Context, s *Server, holder core.NodeName,
 		}
 		if answer.Ended {
 			if err := format1.Unmarshal(answer.Result, &out); err != nil {
-				return out, fmt.Errorf("read the answer of %s: %w", holder, err)
+				return out, fmt.Errorf("read the response of %s: %w", holder, err)
 			}
 			return out, nil
 		}
@@ -176,7 +176,7 @@ func (s *Server) answerWith(ctx context.Context, ask HolderAsk, works map[string
 			return answer, nil
 		}
 		if _, err := clock.Wait(ctx, left, news); err != nil {
-			return nil, fmt.Errorf("wait for news: %w", err)
+			return nil, fmt.Errorf("wait for progress: %w", err)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func TestAskHolderFails(t *testing.T) {
 		code  api.Code
 	}{
 		"the work fails":   {func(*holderTest, int) (bool, error) { return true, nil }, "no space", api.CodeRefused},
-		"never reached":    {func(*holderTest, int) (bool, error) { return false, unreachable }, "n1 has not answered for 30s", api.CodeUnknown},
+		"never reached":    {func(*holderTest, int) (bool, error) { return false, unreachable }, "n1 has not responded for 30s", api.CodeUnknown},
 		"another version":  {func(h *holderTest, _ int) (bool, error) { h.works = nil; return true, nil }, `does not know the request "work"`, api.CodeRefused},
 		"daemon restarted": {func(h *holderTest, _ int) (bool, error) { h.holds.jobs.all = nil; return true, nil }, "has restarted", api.CodeUnknown},
 	} {

@@ -38,7 +38,7 @@ func (s *Server) token(ctx context.Context, _ Caller, ask op.Token, _ func(any) 
 	if command.Invites {
 		members := membersLinks(s.Cluster.State())
 		if len(members) == 0 {
-			return op.TokenMade{}, api.Refuse("%s has no data of its cluster yet: ask another member, or try again in a moment", s.Node)
+			return op.TokenMade{}, api.Refuse("%s has no cluster data yet: use another member, or try again in a moment", s.Node)
 		}
 		made.Invitation = pki.Invitation{Members: members, Port: s.Port, Token: token}.String()
 	}

@@ -79,7 +79,7 @@ func TestTokenOfYoungMember(t *testing.T) {
 		t.Errorf("a node of the document: %+v, %v", made, err)
 	}
 	for _, name := range []core.NodeName{"", "n3"} {
-		if made, err := server.token(t.Context(), Caller{}, op.Token{Node: name}, nil); err == nil || !strings.Contains(err.Error(), "n1 has no data of its cluster yet") {
+		if made, err := server.token(t.Context(), Caller{}, op.Token{Node: name}, nil); err == nil || !strings.Contains(err.Error(), "n1 has no cluster data yet") {
 			t.Errorf("an invitation without the addresses of members: %+v, %v", made, err)
 		}
 	}

@@ -57,7 +57,7 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 		ctx, cancel := clock.WithTimeout(context.WithoutCancel(ctx), EventLimit)
 		defer cancel()
 		if _, err := s.Cluster.Propose(ctx, core.EndOperation{Token: order.Token}); err != nil && !errors.Is(err, core.ErrStale) {
-			s.Log.Warn("an operation has ended, and excludes others for up to "+core.OperationLease.String(), "service", string(service), "kind", string(kind), "err", err)
+			s.Log.Warn("an operation has finished, but blocks others for up to "+core.OperationLease.String(), "service", string(service), "kind", string(kind), "err", err)
 		}
 	}}, nil
 }

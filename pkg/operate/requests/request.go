@@ -193,7 +193,7 @@ func movedFrom(state core.State, node core.NodeName, held []core.ServiceName) (m
 		switch g := service.Grant; {
 		case service.Stopped || state.Spec.Service(name) == nil: // an operator stopped or removed it meanwhile
 		case g != nil && g.Node != node && g.Phase == core.PhaseRunning:
-			moved = append(moved, fmt.Sprintf("%s answers on %s", name, g.Node))
+			moved = append(moved, fmt.Sprintf("%s responds on %s", name, g.Node))
 		default:
 			waiting = append(waiting, WhereIs(state, name))
 		}
@@ -210,7 +210,7 @@ func WhereIs(state core.State, name core.ServiceName) string {
 	case service.Blocked != "":
 		return fmt.Sprintf("%s: %s", name, service.Blocked)
 	}
-	return fmt.Sprintf("%s runs on no node", name)
+	return fmt.Sprintf("%s is not running on any node", name)
 }
 
 // HeldBy returns the services that a node holds.

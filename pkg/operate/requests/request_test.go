@@ -58,7 +58,7 @@ func TestDrainWaitsForTheService(t *testing.T) {
 		all     bool
 		most    time.Duration
 	}{
-		{"it starts elsewhere", 3 * time.Second, false, "one answers on n2", true, 4 * time.Second},
+		{"it starts elsewhere", 3 * time.Second, false, "one responds on n2", true, 4 * time.Second},
 		{"it starts nowhere", 0, false, "one on n2: starting", false, 3 * time.Minute},
 		{"an operator stops it", 0, true, "", true, 0},
 	} {

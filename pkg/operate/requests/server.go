@@ -139,9 +139,9 @@ func (s *Server) Serve(ctx context.Context, c Caller, name string, body json.Raw
 	m, known := s.methods()[name]
 	switch {
 	case !known:
-		return nil, api.Refuse("unknown request %q: the program that asks and keeponed have different versions", name)
+		return nil, api.Refuse("unknown request %q: the client and keeponed have different versions", name)
 	case c.Access < m.needs:
-		return nil, api.Refuse("%s changes the cluster, and %s may only read: ask as root", name, c.Name)
+		return nil, api.Refuse("%s changes the cluster, and %s has read-only permission: run the command as root", name, c.Name)
 	}
 	if name != op.MethodSnapshot { // it waits for less, because it shows how old State is
 		s.AwaitCurrent(ctx)

@@ -24,7 +24,7 @@ func CheckShown(s core.State, ask op.Request) error {
 	if change == "" {
 		return nil
 	}
-	return api.Refuse("%s. Nothing was done: look at the new state first", change)
+	return api.Refuse("%s. Nothing was done: check the new state first", change)
 }
 
 func clockOf(e core.Event) string { return e.Wall.Local().Format("15:04") }
@@ -38,7 +38,7 @@ func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string 
 		}
 		did := map[core.RequestKind]string{
 			core.RequestDrain: "drained " + string(e.Node), core.RequestUndrain: "undrained " + string(e.Node),
-			core.RequestMaintenance: "started or extended maintenance mode", core.RequestMaintenanceOff: "ended maintenance mode",
+			core.RequestMaintenance: "started or extended maintenance mode", core.RequestMaintenanceOff: "turned maintenance mode off",
 		}[kind]
 		return fmt.Sprintf("%s %s at %s", event.Person(by), did, clockOf(e))
 	}
@@ -69,7 +69,7 @@ func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
 		case e.Service == name && event.Answers(e) && grant.ID != 0:
 			return fmt.Sprintf("keepone moved %s to %s at %s", name, holder, clockOf(grant))
 		case e.Service == name && event.Answers(e) && svc.Grant == nil:
-			return fmt.Sprintf("%s runs on no node now", name)
+			return fmt.Sprintf("%s is not running on any node now", name)
 		case asked && moves && grant.ID != 0:
 			return fmt.Sprintf("%s moved %s to %s at %s", event.Person(by), name, holder, clockOf(grant))
 		case asked && moves && svc.Grant == nil:

@@ -94,7 +94,7 @@ func (c *Collector) Best(ctx context.Context) op.Facts {
 // it.
 func (c *Collector) Serve(ctx context.Context) (op.Facts, error) {
 	if !c.Replica.Leads() {
-		return op.Facts{}, errors.New("this node does not lead")
+		return op.Facts{}, errors.New("this node is not the leader")
 	}
 	facts := c.here()
 	facts.Quorum = c.Replica.VerifyQuorum(ctx) == nil

@@ -15,7 +15,7 @@ const DrillPause = 10 * time.Minute
 
 // ErrDrillRefused is returned if a drill must not start now. The error has the reason and what to
 // do first.
-var ErrDrillRefused = errors.New("no drill now")
+var ErrDrillRefused = errors.New("can't run a drill now")
 
 // Drill is a rehearsal of the loss of a node. The node comes back afterwards.
 type Drill struct {
@@ -57,7 +57,7 @@ func PlanDrill(s core.State, v core.View, now core.Time, d Drill) (DrillPlan, er
 		loss.Ceph = d.Ceph.Recovery(*s.Spec.Node(node))
 	}
 	if loss.Ceph.Never != "" {
-		return DrillPlan{}, fmt.Errorf("%w: Ceph takes no writes without %s: %s; see `keepone doctor`", ErrDrillRefused, node, loss.Ceph.Never)
+		return DrillPlan{}, fmt.Errorf("%w: Ceph accepts no writes without %s: %s; see `keepone doctor`", ErrDrillRefused, node, loss.Ceph.Never)
 	}
 	a, err := Predict(s, v, now, loss)
 	if err != nil {
@@ -96,19 +96,19 @@ func unhealthyReason(s core.State, v core.View, now core.Time) string {
 	}
 	for _, f := range s.Fences {
 		if f.Open() {
-			return fmt.Sprintf("%s is being fenced: wait until that has ended, see `keepone fence show %d`", f.Node, f.ID)
+			return fmt.Sprintf("%s is being fenced: wait until that has finished, see `keepone fence show %d`", f.Node, f.ID)
 		}
 	}
 	for _, r := range s.Requests {
 		if r.State == core.RequestOpen {
-			return fmt.Sprintf("request %d (%s by %s) is still running: wait until it has ended, see `keepone status --watch`", r.ID, r.Kind, r.By)
+			return fmt.Sprintf("request %d (%s by %s) is still running: wait until it has finished, see `keepone status --watch`", r.ID, r.Kind, r.By)
 		}
 	}
 	for _, name := range s.NodeNames() {
 		n := v.Nodes[name]
 		isOnline := s.Nodes[name].State == core.NodeOnline && n.Live == core.LiveOnline
 		if !isOnline || !n.Daemon || n.Report == nil {
-			return fmt.Sprintf("%s is not healthy, so that two nodes would be missing: see `keepone status`", name)
+			return fmt.Sprintf("%s is not healthy, so two nodes would be missing: see `keepone status`", name)
 		}
 	}
 	for _, name := range services(s) {
@@ -150,19 +150,19 @@ func (d Drill) chooseNode(s core.State, v core.View) (node core.NodeName, why st
 	if len(idle) > 0 {
 		return idle[0], ""
 	}
-	return "", "no node without services can be switched off and on again from here: name a node, or run the drill on another node"
+	return "", "no node without services can be powered off and on again from here: name a node, or run the drill on another node"
 }
 
 // unfitReason returns why the node can't be switched off and on again from here, or "".
 func (d Drill) unfitReason(s core.State, v core.View, name core.NodeName) string {
 	if name == d.AskedOn {
-		return fmt.Sprintf("%s would be switched off, but the drill is controlled from there: run it on another node", name)
+		return fmt.Sprintf("%s would be powered off, but the drill is controlled from there: run it on another node", name)
 	}
 	if spec := s.Spec.Node(name); spec == nil || spec.BMC == nil {
-		return fmt.Sprintf("%s has no BMC in the cluster document to switch it on again", name)
+		return fmt.Sprintf("%s has no BMC in the cluster document to power it on again", name)
 	}
 	if why, _ := s.BMCProblem(v, name); why != "" {
-		return fmt.Sprintf("the BMC of %s could not switch it on again: %s; fix that, and check it with `keepone fence check`", name, why)
+		return fmt.Sprintf("the BMC of %s could not power it on again: %s; fix that, and check it with `keepone fence check`", name, why)
 	}
 	return ""
 }

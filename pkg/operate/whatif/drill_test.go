@@ -43,7 +43,7 @@ func TestPlanDrill(t *testing.T) {
 		"maintenance":                                      {well + "maintenance\n", nil, Drill{AskedOn: "a"}, "", "keepone maintenance off"},
 		"a request is open":                                {well + "standby a\n", nil, Drill{AskedOn: "a"}, "", "is still running"},
 		"a node is down":                                   {well + "silent c\n", nil, Drill{Service: "front", AskedOn: "b"}, "", "c is not healthy"},
-		"no way back":                                      {well + "bmc a login refused\n", nil, Drill{Service: "front", AskedOn: "b"}, "", "could not switch it on again"},
+		"no way back":                                      {well + "bmc a login refused\n", nil, Drill{Service: "front", AskedOn: "b"}, "", "could not power it on again"},
 		"no candidate":                                     {well + "cap b no cap\ncap c no cap\n", nil, Drill{Service: "front", AskedOn: "b"}, "", "front would stay down without a"},
 		"no quorum without it":                             {"nodes a b\nleads b\nholds front a\n", nil, Drill{Service: "front", AskedOn: "b"}, "", "without a there would be no quorum"},
 		"Pacemaker is stopped":                             {"nodes a b c\nmanager pacemaker\nleads b\nholds front a\n", nil, Drill{Service: "front", AskedOn: "b", ManagerExcludes: map[core.NodeName]string{"b": "off", "c": "off"}}, "", "front would stay down"},

@@ -175,7 +175,7 @@ func (w *simulation) cutOff(f core.Fence, t core.Target) string {
 	case !t.LeaseOver:
 		return "its lease may still be valid"
 	case w.waitsForCeph(t.Service):
-		return "Ceph does not answer yet"
+		return "Ceph does not respond yet"
 	case report == nil || !report.Ready[t.Service].MayCutOff():
 		why := "no client has been cut off with its key yet"
 		if report != nil && report.Ready[t.Service].Reason != "" {

@@ -71,7 +71,7 @@ var (
 	ErrNodeLost = errors.New("only a node that is online can be lost")
 	// ErrLeaderTooNew is returned if the leader does not have a report of every node yet. It would
 	// take the others for lost.
-	ErrLeaderTooNew = errors.New("the leader has not heard from every node yet; try again in a few seconds")
+	ErrLeaderTooNew = errors.New("the leader has not received heartbeats from every node yet; try again in a few seconds")
 )
 
 const (
@@ -217,7 +217,7 @@ func (w *simulation) endReason(halted string) string {
 }
 
 func (w *simulation) noCeph() string {
-	return fmt.Sprintf("Ceph, which takes no writes without %s: %s", w.loss.Node, w.loss.Ceph.Never)
+	return fmt.Sprintf("Ceph, which accepts no writes without %s: %s", w.loss.Node, w.loss.Ceph.Never)
 }
 
 // waitsFor returns what a service of the lost node would still wait for.
@@ -226,7 +226,7 @@ func (w *simulation) waitsFor(svc core.Service, halted string, o Outcome) string
 	case halted != "":
 		return halted
 	case w.state.Maintenance.On:
-		return "maintenance mode: nothing is started, moved or fenced until it ends"
+		return "maintenance mode: nothing is started, moved or fenced while it is on"
 	case svc.Stopped:
 		return "`keepone service start`, because an operator stopped it"
 	case svc.Blocked != "":
@@ -234,7 +234,7 @@ func (w *simulation) waitsFor(svc core.Service, halted string, o Outcome) string
 	case w.loss.Ceph.Never != "":
 		return w.noCeph()
 	case !w.ceph.over:
-		return fmt.Sprintf("Ceph, which takes no writes for about %s after the loss of %s", w.loss.Ceph.Alone, w.loss.Node)
+		return fmt.Sprintf("Ceph, which accepts no writes for about %s after the loss of %s", w.loss.Ceph.Alone, w.loss.Node)
 	case svc.Grant == nil && w.state.Spec.Manager == core.ManagerPacemaker:
 		return w.managerWaitsFor(o)
 	case svc.Grant == nil:
@@ -244,10 +244,10 @@ func (w *simulation) waitsFor(svc core.Service, halted string, o Outcome) string
 	}
 	for _, f := range w.state.Fences {
 		if f.Open() && f.BootID == svc.Grant.BootID {
-			return fmt.Sprintf("proof that %s is harmless; %d attempts failed: %s", w.loss.Node, f.Attempt, f.Note)
+			return fmt.Sprintf("proof that %s can't write; %d attempts failed: %s", w.loss.Node, f.Attempt, f.Note)
 		}
 	}
-	return fmt.Sprintf("the end of its grant on %s", w.loss.Node)
+	return fmt.Sprintf("the release of the service on %s", w.loss.Node)
 }
 
 // managerWaitsFor returns what the cluster manager would still wait for. It returns "" if the
@@ -282,7 +282,7 @@ func (w *simulation) haltReason() string {
 		}
 	}
 	if live <= len(w.view.Voters)/2 {
-		return fmt.Sprintf("no quorum: only %d of %d voters would be left; holders stop their services when their leases end", live, len(w.view.Voters))
+		return fmt.Sprintf("no quorum: only %d of %d voters would be left; holders stop their services when their leases expire", live, len(w.view.Voters))
 	}
 	return ""
 }

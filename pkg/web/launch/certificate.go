@@ -73,13 +73,13 @@ func (c *certificates) read(ctx context.Context) (certificate, error) {
 	if err != nil {
 		instead := "browsers get the last valid one"
 		if c.files.chain == nil {
-			instead = "browsers get one of the cluster's CA"
+			instead = "browsers get one issued by the cluster's CA"
 		}
 		problem = fmt.Sprintf("can't use the configured certificate, so %s: %v. keeponed tries again each minute", instead, err)
 	} else {
 		c.files = next
 		if time.Now().After(next.ends) {
-			problem = fmt.Sprintf("the configured certificate has expired on %s: renew %s", next.ends.Format(time.DateOnly), c.web.Certificate)
+			problem = fmt.Sprintf("the configured certificate expired on %s: renew %s", next.ends.Format(time.DateOnly), c.web.Certificate)
 		}
 	}
 	c.mu.Lock()
@@ -119,7 +119,7 @@ func (c *certificates) readFiles(ctx context.Context) (certificate, error) {
 		c.pending = nil
 		return r.certificate, r.err
 	case <-timer.C:
-		return certificate{}, errors.New("the disk does not answer")
+		return certificate{}, errors.New("the disk does not respond")
 	case <-ctx.Done():
 		return certificate{}, context.Cause(ctx)
 	}

@@ -62,7 +62,7 @@ func TestConfiguredCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(old.Chain, old.Key)
-	wants("with an expired certificate", old.Chain, "has expired on")
+	wants("with an expired certificate", old.Chain, "certificate expired on")
 }
 
 func TestAddresses(t *testing.T) {

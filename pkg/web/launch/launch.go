@@ -155,7 +155,7 @@ func (l *Launcher) renew(ctx context.Context, p *process, has certificate) error
 		case err != nil:
 			return err
 		case which != clock.None:
-			return fmt.Errorf("keepone-web ended: %w", p.err)
+			return fmt.Errorf("keepone-web exited: %w", p.err)
 		}
 		next, err := l.certificates.read(ctx)
 		if err != nil || next.equals(has) {

@@ -52,9 +52,9 @@ func (v View) Certificates() []field {
 			continue
 		}
 		left, day := ends.Sub(v.Now), ends.In(v.Now.Location()).Format("2 January 2006")
-		text := "ended on " + day
+		text := "expired on " + day
 		if left > 0 {
-			text = "ends on " + day
+			text = "expires on " + day
 			if days := int(left / (24 * time.Hour)); days < 2*365 {
 				text += ", in " + plural(days, "day", "days")
 			}

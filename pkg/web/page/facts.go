@@ -60,7 +60,7 @@ func (v View) Own() string {
 		return ""
 	}
 	by := v.Status.Seen.By
-	text := "No leader answers. This is only what " + by + " knows. States with ? may have changed."
+	text := "No leader responds. This is only what " + by + " knows. States with ? may have changed."
 	silent := -1.0
 	for _, n := range v.Status.Nodes {
 		isPeer := n.Name != by && n.State != "new"

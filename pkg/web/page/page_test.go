@@ -32,14 +32,14 @@ func pages(t testing.TB) map[string]func(io.Writer) error {
 	looks := view(t, healthy(), web.RoleView)
 	all["view"] = func(w io.Writer) error { return Document(w, looks) }
 	refused := view(t, healthy(), web.RoleOperate)
-	refused.Notice, refused.Refused = "Refused: no drill now: n2 is not healthy, so that two nodes would be missing: see `keepone status`", true
+	refused.Notice, refused.Refused = "Refused: can't run a drill now: n2 is not healthy, so two nodes would be missing: see `keepone status`", true
 	all["refused"] = func(w io.Writer) error { return Document(w, refused) }
 	for name, a := range map[string]Action{
 		"switchover":     {Kind: Switchover, Service: "one", Text: "one stops on n1, releases its volume, and starts on another node."},
 		"maintenance-on": {Kind: MaintenanceOn, Text: "Until its end nothing is started, moved or fenced. Running services continue."},
 		"drill-failover": {
 			Kind: DrillFailover, Service: "one", Type: "one", Problem: "You typed \"on\". Nothing was done.",
-			Text: "one will be taken from n1 as if n1 hung: the storage of one is cut off there. Virtual machines on n1 continue. n1 is powered off, and on again, only if the cut-off fails. one is down until it answers on n2, about 4.1s.",
+			Text: "one will be taken from n1 as if n1 hung: the storage of one is cut off there. Virtual machines on n1 continue. n1 is powered off, and on again, only if the cut-off fails. one is down until it responds on n2, about 4.1s.",
 		},
 	} {
 		all["confirm-"+name] = func(w io.Writer) error { return Confirm(w, refused, a) }

@@ -44,7 +44,7 @@ func (r *row) predict(w report.WhatIf) {
 		}
 		for _, veto := range s.Vetoes {
 			if s.Missing != "" || len(w.Services) == 1 { // otherwise each lost node would be named for each service
-				add(veto.Node, "can't take "+s.Name+": "+veto.Reason, true)
+				add(veto.Node, "can't run "+s.Name+": "+veto.Reason, true)
 			}
 		}
 	}

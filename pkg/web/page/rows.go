@@ -105,7 +105,7 @@ func (v View) Services() *rows {
 		r.Fields = v.serviceFields(s)
 		list = append(list, r)
 	}
-	return foldRows(list, "%d services run")
+	return foldRows(list, "%d services are running")
 }
 
 func serviceUrgency(state string) urgency {
@@ -141,7 +141,7 @@ func (v View) serviceFields(s report.Service) []field {
 	}
 	if c := s.Cache; c != nil {
 		if c.State == report.CacheWorking {
-			add("Cache", fmt.Sprintf("answers %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.FormatSize(c.Used), terminal.FormatSize(c.Size)), false)
+			add("Cache", fmt.Sprintf("serves %.0f%% of the reads, %s of %s used", 100*c.HitRate, terminal.FormatSize(c.Used), terminal.FormatSize(c.Size)), false)
 		} else {
 			add("Cache", c.State+": "+c.Reason, true)
 		}

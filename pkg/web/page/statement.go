@@ -77,9 +77,9 @@ func (v View) servicesText() string {
 		}
 	}
 	if running < len(services) {
-		return fmt.Sprintf("%d services run, %d are stopped", running, len(services)-running)
+		return fmt.Sprintf("%d services are running, %d are stopped", running, len(services)-running)
 	}
-	return fmt.Sprintf("All %d services run", running)
+	return fmt.Sprintf("All %d services are running", running)
 }
 
 // serviceText says whether a service runs, and where. The cards say why.

@@ -57,7 +57,7 @@ func TestStatement(t *testing.T) {
 		"maintenance mode":         {maintenance, "Front-end runs on n1", urgencySoon},
 		"two of 32 are down":       {large, "2 of 32 services are down: zone-4 and zone-19", urgencyWait},
 		"daemon has just started":  {func() op.Snapshot { return op.Snapshot{Facts: op.Facts{Self: "n2"}} }, "n2 does not know the cluster's state yet", urgencyWait},
-		"services on all nodes":    {func() op.Snapshot { return cluster(3, 3) }, "All 3 services run", urgencyNone},
+		"services on all nodes":    {func() op.Snapshot { return cluster(3, 3) }, "All 3 services are running", urgencyNone},
 		"cluster without services": {func() op.Snapshot { return cluster(3, 0) }, "There is no service yet", urgencyNone},
 	} {
 		if got := view(t, c.sample(), web.RoleView).Statement(); got.Text != c.text || got.Urgency != c.want || got.ToDo == "" {

@@ -63,7 +63,7 @@ func (s *Server) describe(ctx context.Context, who visitor, seen clusterView, a 
 		a.Text = "It is shown in full again, and notifications report it."
 		if a.Kind == page.Mute {
 			if !has {
-				return errors.New("this problem has ended")
+				return errors.New("this problem no longer exists")
 			}
 			a.Text = card.Title + ". While it is muted, it takes one line and sends no notification. It is shown again if it becomes critical."
 		}
@@ -169,7 +169,7 @@ func (s *Server) do(w http.ResponseWriter, r *http.Request) {
 		if a.Kind == page.MaintenanceOn || a.Kind == page.Mute {
 			var err error
 			if lasts, err = terminal.ParseDuration(a.For); err != nil || lasts <= 0 {
-				problem = "This needs an end, such as 2h."
+				problem = "This needs a duration, such as 2h."
 			}
 		}
 		if typed := strings.TrimSpace(r.PostFormValue("confirm")); a.Type != "" && typed != a.Type {

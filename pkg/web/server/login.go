@@ -215,6 +215,6 @@ func (s *Server) noAnswer(reason error) string {
 	if api.CodeOf(reason) == api.CodeNoQuorum { // keeponed has answered
 		return sentence(reason.Error())
 	}
-	s.log.Debug("no answer from keeponed", "err", reason)
-	return fmt.Sprintf("keeponed on %s does not answer. Try again in a minute, or open the page of another node.", s.node)
+	s.log.Debug("no response from keeponed", "err", reason)
+	return fmt.Sprintf("keeponed on %s does not respond. Try again in a minute, or open the page of another node.", s.node)
 }

@@ -311,7 +311,7 @@ func TestActions(t *testing.T) {
 	if answer, _ := s.ask(ann, "/do/switchover", url.Values{"service": {"one"}}); answer.StatusCode != http.StatusUnprocessableEntity {
 		t.Errorf("without a confirmation: %s", answer.Status)
 	}
-	if answer, text := s.ask(ann, "/do/maintenance-on", url.Values{"confirm": {"yes"}, "for": {"0"}}); !strings.Contains(text, "needs an end") {
+	if answer, text := s.ask(ann, "/do/maintenance-on", url.Values{"confirm": {"yes"}, "for": {"0"}}); !strings.Contains(text, "needs a duration") {
 		t.Errorf("without an end: %s %s", answer.Status, text)
 	}
 	s.ask(bob, "/do/switchover", move)

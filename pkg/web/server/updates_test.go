@@ -61,8 +61,8 @@ func TestNoAnswer(t *testing.T) {
 		want   string
 	}{
 		{&api.Error{Code: api.CodeNoQuorum, Message: "n1 does not have the cluster's state yet"}, "n1 does not have the cluster's state yet."},
-		{&api.Error{Code: api.CodeUnknown, Message: "the request may still be in progress"}, "keeponed on n1 does not answer."},
-		{api.ErrNoDaemon, "keeponed on n1 does not answer."},
+		{&api.Error{Code: api.CodeUnknown, Message: "the request may still be in progress"}, "keeponed on n1 does not respond."},
+		{api.ErrNoDaemon, "keeponed on n1 does not respond."},
 	} {
 		if got := s.noAnswer(c.reason); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%v: %q", c.reason, got)
