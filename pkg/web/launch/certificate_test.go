@@ -50,7 +50,7 @@ func TestConfiguredCertificate(t *testing.T) {
 		}
 	}
 	one, two := made("10.0.0.2"), made("10.0.0.3")
-	wants("without files", made("10.0.0.1").Chain, "one of the cluster's CA")
+	wants("without files", made("10.0.0.1").Chain, "one issued by the cluster's CA")
 	write(one.Chain, one.Key)
 	wants("with files", one.Chain, "")
 	write(two.Chain, two.Key)
