@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// pageTable has the address of each node's page. A node knows those of the others also without a leader.
+// pageTable contains the address of each node's page, so that a node knows the other pages even without a leader.
 var pageTable = table.Table[string]{Name: "web-pages"}
 
 // Pages returns the addresses of the pages of all members, such as https://10.0.0.1:7443.
@@ -39,7 +39,7 @@ func pageAddress(file config.NodeFile) string {
 	return "https://" + listen.String()
 }
 
-// announceEvery is between two attempts to store the address.
+// announceEvery is the interval between attempts to store the address.
 const announceEvery = 5 * time.Second
 
 // announce stores the address of this node's page, or removes it. It returns when that is done.

@@ -19,13 +19,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// notOnWebPage ends the refusal of what the web page can't do, whatever keepone-web sends.
+// notOnWebPage is the end of the message that refuses an action which the web page must not start, whatever
+// keepone-web sends.
 const notOnWebPage = "is not possible on the web page"
 
-// Web carries out a request of the web page. It trusts nothing but the token in it: the token decides
-// who asks, and what they may do.
+// Web carries out a request from the web page. It trusts only the token in the request, which determines the caller
+// and the caller's permissions.
 func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (any, error) {
-	s.AwaitCurrent(ctx) // State may lack this token, or its end
+	s.AwaitCurrent(ctx) // State may lack this token, or its revocation
 	user, err := s.webUser(ask.Token)
 	if err != nil {
 		return nil, err
@@ -78,8 +79,8 @@ func (s *Server) webRequest(ctx context.Context, c requests.Caller, ask op.Reque
 	return op.Answer{}, api.Refuse("%s %s: use the command line on a node", core.Truncate(string(ask.Kind), 40), notOnWebPage)
 }
 
-// webDrill rehearses the failover of a service, with the conditions of `keepone drill failover`. It continues
-// until the node can take services again, also if the caller hangs up: the node may have to be powered on.
+// webDrill rehearses the failover of a service, under the conditions of `keepone drill failover`. It continues
+// until the node can run services again even if the caller hangs up, because the node may have to be powered on.
 func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.ServiceName, shown op.Shown, send func(any) error) (op.Answer, error) {
 	if s.Cluster.State().Spec.Manager == core.ManagerPacemaker {
 		return op.Answer{}, api.Refuse("Pacemaker manages the cluster, so this drill powers the node off, which %s: run `keepone drill failover %s` on a node that does not run it",
@@ -105,17 +106,17 @@ func (s *Server) webDrill(ctx context.Context, c requests.Caller, service core.S
 			return answer, err
 		}
 		follower := drill.Follower{Cluster: drilledCluster{s}, Node: plan.Node, Say: say}
-		if followed := follower.Follow(ctx, plan); err == nil { // also after an error: the node may be off
+		if followed := follower.Follow(ctx, plan); err == nil { // even after an error, because the node may be off
 			err = followed
 		}
 		return answer, err
 	})
 }
 
-// planEvery is between two attempts to plan a drill while the leader is new.
+// planEvery is the interval between attempts to plan a drill while the leader is new.
 const planEvery = 500 * time.Millisecond
 
-// planDrill refuses a drill that must not start now.
+// planDrill returns the plan for a drill, or an error if the drill must not start now.
 func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whatif.DrillPlan, error) {
 	d := whatif.Drill{Service: service, AskedOn: s.Node}
 	found, err := s.Ceph(ctx)

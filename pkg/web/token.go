@@ -20,7 +20,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
-// Role is what the owner of a token may do on the web page.
+// Role determines the permissions of a token's owner on the web page.
 type Role string
 
 // The roles.
@@ -31,26 +31,26 @@ const (
 
 var roles = []Role{RoleView, RoleOperate}
 
-// tokenTable has the tokens by their names.
+// tokenTable contains the tokens by name.
 var tokenTable = table.Table[storedToken]{Name: "web-tokens", Secret: true}
 
 // storedToken gives a person access to the web page.
 type storedToken struct {
 	Hash string // of the secret, which is not stored
 	Role Role
-	For  time.Duration // from the time of its row, so that the leader's clock counts
+	For  time.Duration // counted from the time of the row, so that only the leader's clock matters
 }
 
 func expires(row table.Row[storedToken]) core.Time { return row.At.Add(row.Value.For) }
 
-// AddToken asks for a new token for the web page.
+// AddToken is a request for a new token for the web page.
 type AddToken struct {
 	Name string // of the person or display
 	Role Role
 	For  time.Duration
 }
 
-// TokenMade has a new token for the web page. It can't be shown again.
+// TokenMade contains a new token for the web page, which can't be shown again.
 type TokenMade struct {
 	Token string
 }
@@ -70,10 +70,10 @@ type Token struct {
 	Name    string
 	Role    Role
 	Created time.Time
-	Left    time.Duration // until it expires; negative: since then
+	Left    time.Duration // time until it expires; negative once it has expired
 }
 
-// CA has the certificate that browsers have to trust.
+// CA contains the certificate that browsers have to trust.
 type CA struct {
 	PEM string
 }
@@ -88,10 +88,10 @@ type User struct {
 // webTokenPrefix makes a token recognisable, for example if it was pasted into a public place.
 const webTokenPrefix = "keepone_web_"
 
-// maxWebTokens is as many rows as a table can have.
+// maxWebTokens is the maximum number of rows in a table.
 const maxWebTokens = 256
 
-// maxWebTokenLife is the longest life of a token for the web page.
+// maxWebTokenLife is the maximum lifetime of a token for the web page.
 const maxWebTokenLife = 10 * 365 * 24 * time.Hour
 
 // webTokenName matches the names of tokens. The history shows them.
@@ -166,8 +166,7 @@ func (s *Server) listWebTokens(context.Context, requests.Caller, struct{}, func(
 	return list, nil
 }
 
-// webUser returns the owner of a token. Hashes are compared, so that the duration reveals nothing about
-// a valid token.
+// webUser returns the owner of a token. It compares hashes, so that its timing reveals nothing about a valid token.
 func (s *Server) webUser(token string) (User, error) {
 	state := s.Cluster.State()
 	if state.Spec.Cluster == "" {
@@ -198,9 +197,9 @@ func ownerOf(s *core.State, secret string, now core.Time) (User, bool) {
 	return User{}, false
 }
 
-// passOf returns what lets the owner of a token view the page of another node. A browser sends its cookie
-// only to the node that has set it, so an open page takes the pass along when its node is lost. Scripts can
-// read it, and so it never has the role operate. It ends with its token.
+// passOf returns the pass that lets the owner of a token view the page of another node. A browser sends its cookie
+// only to the node that set it, so an open page takes the pass along when its node is lost. Scripts can read the
+// pass, so it never has the role operate. It expires with its token.
 func passOf(token storedToken) string {
 	return "keepone_pass_" + hashWebToken("pass " + token.Hash)[:32]
 }
@@ -215,7 +214,7 @@ func (s *Server) webCA(context.Context, requests.Caller, struct{}, func(any) err
 	return CA{PEM: string(text)}, err
 }
 
-// TokenList is `keepone web token list -o json`.
+// TokenList is the output of `keepone web token list -o json`.
 type TokenList struct {
 	Schema int           `json:"schema"`
 	Tokens []ListedToken `json:"tokens"` // by name

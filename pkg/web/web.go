@@ -40,9 +40,9 @@ type Request struct {
 type Server struct {
 	*requests.Server
 	CA func() ([]byte, error) // returns the certificate that browsers have to trust, as PEM
-	// Ceph returns what Ceph says about its layout.
+	// Ceph returns Ceph's layout.
 	Ceph func(context.Context) (op.Ceph, error)
-	// PowerOn switches a node on by its BMC. It returns true if the BMC has confirmed that.
+	// PowerOn powers a node on through its BMC. It returns true if the BMC has confirmed that.
 	PowerOn func(context.Context, core.NodeName) bool
 
 	drilling sync.Mutex // held during a drill
@@ -78,8 +78,8 @@ func (s *Server) handle() {
 	requests.Handle(s.Server, MethodCA, api.AccessRead, s.webCA)
 }
 
-// servePage runs keepone-web until ctx ends, and answers it on a socket that serves nothing but Method.
-// An error is logged: the daemon works without the page.
+// servePage runs keepone-web until ctx is cancelled, and serves it on a socket that accepts only Method. An error
+// is only logged, because the daemon can work without the page.
 func (s *Server) servePage(ctx context.Context, socket string, page *launch.Launcher) {
 	local := api.NewLocal(s.Log)
 	defer func() { _ = local.Close() }()

@@ -1,4 +1,4 @@
-// Package drill follows a drill from the fence of the node until that node can take services again.
+// Package drill follows a drill from the fence of the node until that node can run services again.
 package drill
 
 import (
@@ -22,14 +22,14 @@ const (
 	bootTimeout = 20 * time.Minute
 )
 
-// ErrInProgress is returned if a step did not end in time. It continues.
+// ErrInProgress is returned if a step did not finish in time. The step continues.
 var ErrInProgress = errors.New("still running")
 
 // Cluster is the cluster in which the drill takes place.
 type Cluster interface {
 	// Snapshot returns what the leader sees.
 	Snapshot(context.Context) (op.Snapshot, error)
-	// PowerOn switches a node on by its BMC. It returns true if the BMC has confirmed that.
+	// PowerOn powers a node on through its BMC. It returns true if the BMC has confirmed that.
 	PowerOn(context.Context, core.NodeName) bool
 }
 
@@ -37,13 +37,13 @@ type Cluster interface {
 type Follower struct {
 	Cluster Cluster
 	Node    core.NodeName
-	Say     func(text string) // gets the progress
+	Say     func(text string) // receives the progress messages
 }
 
 func (f Follower) sayf(format string, args ...any) { f.Say(fmt.Sprintf(format, args...)) }
 
-// Follow waits until the services of the node answer on other nodes. It then waits until the node can take
-// them again, and powers it on if it is off. It does the second part even if the first one fails.
+// Follow waits until the node's services respond on other nodes. It then waits until the node can run them again,
+// and powers it on if it is off. The second part runs even if the first one fails.
 func (f Follower) Follow(ctx context.Context, plan whatif.DrillPlan) error {
 	return errors.Join(f.waitForTakeover(ctx, plan), f.waitForNode(ctx))
 }
@@ -63,8 +63,7 @@ func (f Follower) waitFor(ctx context.Context, timeout time.Duration, what strin
 	}
 }
 
-// waitForTakeover waits until the services of the node answer on other nodes, and reports the times that
-// the history has.
+// waitForTakeover waits until the node's services respond on other nodes, and reports the times from the history.
 func (f Follower) waitForTakeover(ctx context.Context, plan whatif.DrillPlan) error {
 	for _, o := range plan.Prediction.Services {
 		if !o.Held {
@@ -85,7 +84,7 @@ func (f Follower) waitForTakeover(ctx context.Context, plan whatif.DrillPlan) er
 	return nil
 }
 
-// waitForNode powers the node on if it is off, and waits until it can take its services again.
+// waitForNode powers the node on if it is off, and waits until it can run its services again.
 func (f Follower) waitForNode(ctx context.Context) error {
 	const stablePolls = 4 // a report may be a second old
 	var off, poweredOn bool
@@ -100,7 +99,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 		}
 		if snapshot.State.Nodes[f.Node].State != core.NodeOnline {
 			off, ready = true, 0
-			if !poweredOn && f.Cluster.PowerOn(ctx, f.Node) { // the next poll repeats a failed try
+			if !poweredOn && f.Cluster.PowerOn(ctx, f.Node) { // the next poll retries after a failure
 				poweredOn = true
 				f.sayf("%s is powered on and booting", f.Node)
 			}
@@ -122,7 +121,7 @@ func (f Follower) waitForNode(ctx context.Context) error {
 	return err
 }
 
-// notReadyReason returns why the node can't take a service again yet. It returns "" if it can.
+// notReadyReason returns why the node can't run a service again yet, or "" if it can.
 func (f Follower) notReadyReason(snapshot op.Snapshot) string {
 	if node := snapshot.State.Nodes[f.Node]; node.State != core.NodeOnline {
 		return "it is " + string(node.State)

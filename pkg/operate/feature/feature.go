@@ -1,6 +1,6 @@
-// Package feature is the socket by which a feature plugs into keeponed. A feature has a function
-// Register(*Daemon), which cmd/keeponed/app/features.go lists. It takes what it needs from the Daemon, and
-// adds its requests, its work for holders, its loops and its checks. What it adds to a status is a
+// Package feature is the interface through which a feature plugs into keeponed. A feature has a function
+// Register(*Daemon), which cmd/keeponed/app/features.go lists. That function takes what it needs from the Daemon,
+// and adds the feature's requests, work for holders, loops and checks. What a feature adds to a status is a
 // report.Feature, because the command line and the web page need that too.
 package feature
 
@@ -51,29 +51,29 @@ type Node struct {
 type Services interface {
 	// Probe runs each probe of the service once, and returns the first failure.
 	Probe(context.Context, core.ServiceSpec) error
-	// ProbeClone does that in the container of a clone.
+	// ProbeClone does the same in the container of a clone.
 	ProbeClone(ctx context.Context, service core.ServiceSpec, exec container.Exec, initPID int) error
-	// Failed returns why a service has failed by its probes and their limits. probed is false if it was not
-	// probed yet.
+	// Failed returns why a service has failed, according to its probes and their limits. probed is false if it has
+	// not been probed yet.
 	Failed(core.ServiceName) (reason string, probed bool)
-	// Wake makes the agent look at a service now.
+	// Wake makes the agent check a service immediately.
 	Wake(core.ServiceName)
-	// GuardAnswers returns an error if keepone-guard does not answer.
+	// GuardAnswers returns an error if keepone-guard does not respond.
 	GuardAnswers(context.Context) error
 }
 
 // Cluster is the daemon as a member.
 type Cluster struct {
-	Requests *requests.Server // has State, and takes a feature's methods and work
+	Requests *requests.Server // provides State, and registers a feature's methods and work
 	Local    *api.Local       // for methods that must not wait until State is current
 	Peers    *api.Node        // for methods of the node protocol
 	Power    *power.Switch
 	Views    []report.Feature // of all features
 
-	Leads        func() bool                // this node leads, and has all that earlier leaders committed
+	Leads        func() bool                // this node is the leader, and has everything that earlier leaders committed
 	View         func(core.State) core.View // what this node sees of the others
 	VerifyQuorum func(context.Context) error
-	Survey       func(context.Context) (op.Ceph, error) // what Ceph says about its layout
+	Survey       func(context.Context) (op.Ceph, error) // queries Ceph's layout
 	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
 	DecideNow    func() // wakes the leader's loop
 	ReportNow    func() // sends this node's report to the leader
@@ -81,11 +81,11 @@ type Cluster struct {
 
 // Offers is what the features have added.
 type Offers struct {
-	// Loops run from the start of the daemon until their context ends. See WhenCurrent.
+	// Loops run from the start of the daemon until their context is cancelled. See WhenCurrent.
 	Loops []func(context.Context)
-	// Own adds members to what this node reports about itself. It is called every few seconds, and must not wait.
+	// Own adds members to what this node reports about itself. It is called every few seconds, and must not block.
 	Own []func(*op.Own)
-	// Checks are this node's further lines of `keepone doctor`.
+	// Checks are this node's additional checks for `keepone doctor`.
 	Checks []readiness.Check
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
 	PlannedWork []func(*core.State) bool
@@ -96,7 +96,7 @@ type Offers struct {
 	CephAddresses func(*core.State, core.NodeName) []netip.Addr
 }
 
-// WhenCurrent adds loops that begin once State has all that was committed before this daemon started.
+// WhenCurrent adds loops that start once State contains everything that was committed before this daemon started.
 func (d *Daemon) WhenCurrent(loops ...func(context.Context)) {
 	for _, loop := range loops {
 		d.Loops = append(d.Loops, func(ctx context.Context) {
@@ -107,19 +107,19 @@ func (d *Daemon) WhenCurrent(loops ...func(context.Context)) {
 	}
 }
 
-// Inspector finds faults of a service's software that its probes do not show. A new one fails an upgrade,
-// a rehearsal or a restore drill.
+// Inspector finds faults in a service's software that its probes do not show. A new fault fails an upgrade, a
+// rehearsal or a restore drill.
 type Inspector interface {
 	// Faults returns a sentence for each fault in a container on this node.
 	Faults(context.Context, container.Exec) ([]string, error)
-	// FaultsOf asks the holder of a service. known is false if there is no answer.
+	// FaultsOf returns the faults that the holder of a service reports. known is false if there is no response.
 	FaultsOf(context.Context, requests.Caller, core.ServiceName) (faults []string, known bool)
-	// Broken returns why a change has failed if after has a fault that before has not, and otherwise "".
+	// Broken returns why a change has failed if after contains a fault that before does not, and otherwise "".
 	Broken(before, after []string) string
 }
 
-// Manager is what the daemon asks of another cluster manager. Exactly one feature sets all of it. Each
-// function finds out by itself whether that manager runs the services now.
+// Manager is what the daemon needs from another cluster manager. Exactly one feature sets all of its fields. Each
+// function must check itself whether that manager currently runs the services.
 type Manager struct {
 	Claims Claims
 	// Adopt is called once State is current, before the agent starts or stops anything.
@@ -127,17 +127,17 @@ type Manager struct {
 	// Member reports whether the manager sees the node, and Quorate whether it has a quorum; nil: unknown.
 	Member  func(core.NodeName) bool
 	Quorate func() *bool
-	// Lead runs beside each term of this node as the leader.
+	// Lead runs in the background during each term in which this node is the leader.
 	Lead func(context.Context)
-	// Judge returns the leader's answer to the report of a member. Report sends the report of this node by
-	// send, and reads that answer.
+	// Judge returns the leader's response to the report of a member. Report sends the report of this node with
+	// send, and reads that response.
 	Judge  func(member core.NodeName) any
 	Report func(send func(answer any) error) error
 	// AddFacts adds the manager's state to the facts of this node. CorrectFacts is called with the leader's.
 	AddFacts, CorrectFacts func(*op.Facts, core.Spec)
 }
 
-// Claims has the services that the manager is starting on this node.
+// Claims tracks the services that the manager is starting on this node.
 type Claims interface {
 	agent.Claims
 	All() map[core.ServiceName]core.Stage

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// Names and labels are a public interface. The texts are also the table in docs/commands.md.
+// Names and labels are a public interface. The help strings are also the table in docs/commands.md.
 var (
 	descBuild       = describe("build_info", "Version of keepone on this node. Always 1.", "version", "commit")
 	descQuorum      = describe("quorum", "1 if the leader has confirmed its quorum for this scrape.")
@@ -44,7 +44,7 @@ func describe(name, help string, labels ...string) *prometheus.Desc {
 
 var nodeStates = []core.NodeState{core.NodeNew, core.NodeOnline, core.NodeSuspect, core.NodeDown, core.NodeFenced}
 
-// collector makes metrics of what `keepone status` shows.
+// collector exports what `keepone status` shows as metrics.
 type collector struct {
 	status   func() op.Snapshot
 	features []report.Feature
@@ -91,7 +91,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		}
 	}
 	for name, here := range snapshot.Facts.Guarded {
-		if g := state.Services[name].Grant; g != nil && g.Node == snapshot.Facts.Self && !here.Stopped { // a guard remembers old ones
+		if g := state.Services[name].Grant; g != nil && g.Node == snapshot.Facts.Self && !here.Stopped { // a guard also remembers old grants
 			gauge(descLease, here.Lease.Seconds(), string(name), string(snapshot.Facts.Self))
 		}
 	}
@@ -205,8 +205,8 @@ var (
 	statesWithoutHolder = []string{report.StateStopped, report.StateBlocked, report.StateWaiting}
 )
 
-// collectServiceStates sends a value for each state and each node that may run the service, and for
-// each state without a holder. So no series ends with a failover.
+// collectServiceStates sends a value for each state and each node that may run the service, and for each state
+// without a holder. That way a failover does not end any series.
 func collectServiceStates(s report.Service, candidates []string, gauge gauge) {
 	sent := false
 	send := func(state, holder string) {
@@ -222,7 +222,7 @@ func collectServiceStates(s report.Service, candidates []string, gauge gauge) {
 	for _, state := range statesWithoutHolder {
 		send(state, "")
 	}
-	if !sent { // the document does not allow the service on its holder any more
+	if !sent { // the document no longer allows the service on its holder
 		send(s.State, s.Holder)
 	}
 }

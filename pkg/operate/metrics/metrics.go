@@ -25,7 +25,7 @@ const (
 	maxScrapes    = 4               // at the same time
 	maxHeader     = 16 << 10
 
-	// Prometheus needs one connection, or two. One address must not be able to take them all.
+	// Prometheus needs one or two connections. A single address must not be able to use up all of them.
 	maxConnections     = 64
 	maxConnectionsFrom = 8
 )
@@ -33,7 +33,7 @@ const (
 // Options of a Server.
 type Options struct {
 	Address  string             // ADDRESS:PORT to listen on
-	DataDir  string             // keeps the counters
+	DataDir  string             // where the counters are saved
 	Status   func() op.Snapshot // is called for each scrape, and returns well within 5 s
 	Features []report.Feature
 	Log      *slog.Logger
@@ -65,7 +65,7 @@ func New(o Options) (*Server, error) {
 	}, nil
 }
 
-// handler serves a registry that has nothing but the metrics of keepone.
+// handler returns a handler for a registry that contains only keepone's metrics.
 func handler(status func() op.Snapshot, features []report.Feature, counters *counters) (http.Handler, error) {
 	registry := prometheus.NewRegistry()
 	if err := registry.Register(&collector{status: status, features: features, counters: counters}); err != nil {
@@ -74,7 +74,7 @@ func handler(status func() op.Snapshot, features []report.Feature, counters *cou
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes, Timeout: scrapeTimeout}), nil
 }
 
-// Run serves until ctx ends, and then waits a moment for scrapes in progress.
+// Run serves until ctx is cancelled, and then waits briefly for scrapes in progress.
 func (s *Server) Run(ctx context.Context) {
 	joinCounters := clock.Go(ctx, s.counters.run)
 	joinServer := clock.Go(ctx, s.serve)
@@ -88,8 +88,8 @@ func (s *Server) Run(ctx context.Context) {
 	joinCounters()
 }
 
-// serve listens until the server is shut down. While the address is not available it tries again, with
-// longer and longer pauses: the daemon does its work without metrics.
+// serve listens until the server is shut down. While the address is unavailable it retries with a back-off, because
+// the daemon can work without metrics.
 func (s *Server) serve(ctx context.Context) {
 	const first, longest = time.Second, time.Minute
 	for pause := first; ; pause = min(2*pause, longest) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Extra has the members that features add to a JSON object. They stand in the same object as the
-// fields of the type that has the Extra.
+// Extra contains the members that features add to a JSON object. They are encoded in the same object as the fields
+// of the enclosing type.
 type Extra map[string]any
 
 // Field is the name of one member of an Extra, with its type.
@@ -44,8 +44,8 @@ func (f Field[T]) Set(extra *Extra, value T) {
 // Member returns the name and the type, for the pages that list the fields.
 func (f Field[T]) Member() (name string, of reflect.Type) { return string(f), reflect.TypeFor[T]() }
 
-// Encode returns the fields of a struct and the members of e as one JSON object. The type of fields
-// must not have a method MarshalJSON.
+// Encode returns the fields of a struct and the members of e as one JSON object. The type of fields must not have a
+// MarshalJSON method.
 func (e Extra) Encode(fields any) ([]byte, error) {
 	var text bytes.Buffer
 	out := json.NewEncoder(&text)

@@ -1,5 +1,5 @@
-// Package op has the requests and answers between operators and keeponed. Those of a feature are in
-// its own package. pkg/cluster/api carries them over the local socket.
+// Package op defines the requests and responses between operators and keeponed. A feature defines its own in its
+// package. pkg/cluster/api carries them over the local socket.
 package op
 
 import (
@@ -28,12 +28,12 @@ const (
 	MethodShutdown    = "announce-shutdown" // → nothing
 )
 
-// Facts are what the leader sees now. State does not have them.
+// Facts are what the leader sees now. They are not part of State.
 type Facts struct {
 	Self         core.NodeName
 	Leader       core.NodeName // empty: none
-	Quorum       bool          // the leader verified it for this answer
-	FromFollower bool          // no leader answered, so these are Self's facts
+	Quorum       bool          // the leader verified its quorum for this response
+	FromFollower bool          // no leader responded, so these are Self's facts
 	View         core.View
 	BMC          map[core.NodeName]string                // problem with a node's BMC
 	Links        map[core.NodeName]map[int]time.Duration // time since the last heartbeat over each link
@@ -41,7 +41,7 @@ type Facts struct {
 	Clocks       map[core.NodeName]time.Duration         // how far a node's wall clock is ahead of the leader's
 	Failing      FailedProbes                            `json:",omitempty"`
 	Own          map[core.NodeName]Own                   `json:",omitempty"`
-	Guarded      map[core.ServiceName]Guarded            // services that Self's guard knows; nil: the guard does not answer
+	Guarded      map[core.ServiceName]Guarded            // services that Self's guard knows; nil if the guard does not respond
 	StateTime    core.Time                               `json:",omitempty"` // time of the newest command in the leader's State
 	Now          core.Time                               // cluster time of these facts
 	At           time.Time                               // wall clock of the node that collected them
@@ -57,10 +57,10 @@ type Snapshot struct {
 	Facts Facts
 }
 
-// Costs asks what Ceph would lose if a node were powered off now.
+// Costs queries what Ceph would lose if a node were powered off now.
 type Costs struct{ Node core.NodeName }
 
-// Cost is the answer to Costs. Reason is empty if Ceph would continue to work, or does not answer.
+// Cost is the response to Costs. Reason is empty if Ceph would continue to work, or does not respond.
 type Cost struct {
 	Reason string
 }
@@ -69,24 +69,23 @@ type Cost struct {
 type Ceph struct {
 	User    string // without "client."
 	Survey  ceph.Survey
-	Problem string // why Ceph did not say; empty: it did
+	Problem string // why the query failed; empty if it succeeded
 }
 
-// FenceCheck is the result of a test by every node: whether it could fence the others now. The View
-// in Look has the results, in the nodes' reports.
+// FenceCheck is the result of every node's test of whether it could fence the others now. The results are in the
+// nodes' reports, in the View of Look.
 type FenceCheck struct {
 	Look   Snapshot
-	Silent map[core.NodeName]string // why a node did not answer
+	Silent map[core.NodeName]string // why a node did not respond
 }
 
-// Request asks for a change of a service or a node. It is committed, and then followed until it is
-// answered.
+// Request is a request to change a service or a node. It is committed, and then followed until it has a result.
 type Request struct {
 	Kind    core.RequestKind
 	Service core.ServiceName
 	Node    core.NodeName
 	For     time.Duration
-	NoWait  bool  // answer as soon as the request is committed
+	NoWait  bool  // respond as soon as the request is committed
 	Drill   bool  `json:",omitempty"` // the failover or fence is a drill
 	Shown   Shown `json:",omitzero"`
 }
@@ -99,13 +98,13 @@ type Shown struct {
 	Event  uint64        `json:",omitempty"` // newest one in the history
 }
 
-// Mute asks to mute a card of the status.
+// Mute is a request to mute a card of the status.
 type Mute struct {
 	ID  string
-	For time.Duration // 0: it is shown again
+	For time.Duration // 0 unmutes the card
 }
 
-// Progress is one line about a request that is not answered yet.
+// Progress is one line about a request that has no result yet.
 type Progress struct {
 	Request uint64        `json:",omitempty"`
 	After   time.Duration // since the request was received
@@ -117,36 +116,35 @@ type Answer struct {
 	Request uint64
 	State   core.RequestState // open: the request continues
 	Text    string
-	Same    bool `json:",omitempty"` // nothing was done, because the cluster was as requested already
+	Same    bool `json:",omitempty"` // nothing was done, because the cluster was already as requested
 }
 
-// Config is a cluster document to check or to apply. It may have passwords in clear, which the
-// daemon seals.
+// Config is a cluster document to check or to apply. It may contain plain-text passwords, which the daemon seals.
 type Config struct {
 	Text   string
 	File   string // file name for error messages
-	Expect uint64 // version that it was made from; 0: the present one
+	Expect uint64 // version that the document is based on; 0 for the current one
 }
 
-// Changes are what a document changes. Version is the version that it became. If it was only
-// checked, it is the present version.
+// Changes lists what a document changes. Version is the document's new version, or the current version if the
+// document was only checked.
 type Changes struct {
 	Lines   []string
 	Version uint64
-	Refused string `json:",omitempty"` // only checked: why it can't be applied now, one reason a line
+	Refused string `json:",omitempty"` // after a check: why it can't be applied now, one reason per line
 }
 
-// Token asks for a join token. For a node that is not in the cluster document, or without a name, it
-// asks for an invitation.
+// Token is a request for a join token. Without a name, or for a node that is not in the cluster document, it
+// requests an invitation.
 type Token struct {
 	Node core.NodeName
 	For  time.Duration
 }
 
-// TokenMade has a new join token. It can't be shown again.
+// TokenMade contains a new join token, which can't be shown again.
 type TokenMade struct {
 	Token      string
-	Invitation string `json:",omitempty"` // argument of `keepone join`, see pki.Invitation; empty: it is none
+	Invitation string `json:",omitempty"` // argument of `keepone join`, see pki.Invitation; empty for a plain token
 }
 
 // Leave removes a member.
@@ -171,7 +169,7 @@ type Check struct {
 	What string
 	OK   bool
 	Text string // result; if not OK, also what to do
-	// Note: the check is OK, but an operator should read its text.
+	// Note means that the check is OK, but an operator should read its text.
 	Note bool `json:",omitempty"`
 	// Needs is set for a check that can't pass until a new cluster is complete.
 	Needs Prerequisite `json:",omitempty"`
@@ -189,14 +187,14 @@ const (
 // Output is a part of what a command printed.
 type Output struct{ Output string }
 
-// Power reads a node's power from its BMC, or switches the node on.
+// Power is a request to read a node's power state from its BMC, or to power the node on.
 type Power struct {
 	Node  core.NodeName
 	On    bool
-	Later bool // with On: the daemon answers first, then switches the node on
+	Later bool // with On: the daemon responds first, then powers the node on
 }
 
-// Powered is the power as the BMC reports it.
+// Powered is the power state that the BMC reports.
 type Powered struct {
 	On bool
 }

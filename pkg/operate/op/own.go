@@ -12,11 +12,11 @@ import (
 type Own struct {
 	Links       []netip.Addr                     `json:",omitempty"` // of its node file, in order
 	ClockSynced *bool                            `json:",omitempty"` // NTP synchronises its clock; nil: unknown
-	Ended       map[core.ServiceName]LeaseEnding `json:",omitempty"` // newest run of each service that ended with its lease
+	Ended       map[core.ServiceName]LeaseEnding `json:",omitempty"` // newest run of each service that was stopped because its lease expired
 	Certificate Validity                         `json:",omitzero"`
-	// Booting has the services whose container runs here, and that have not answered since its start.
+	// Booting lists the services whose container runs here, and that have not responded since its start.
 	Booting []core.ServiceName `json:",omitempty"`
-	// BMCFailing has, for each BMC that it can't use, how long ago the first test failed.
+	// BMCFailing contains, for each BMC that the node can't use, how long ago the first test failed.
 	BMCFailing map[core.NodeName]time.Duration `json:",omitempty"`
 	// BMCLoginRefused lists the machines whose BMC has refused the user or the password.
 	BMCLoginRefused []core.NodeName `json:",omitempty"`
@@ -24,18 +24,18 @@ type Own struct {
 	MissingImages []core.ServiceName `json:",omitempty"`
 	// Runs contains the state of each service that this node has run.
 	Runs map[core.ServiceName]core.RunState `json:",omitempty"`
-	// ShuttingDown: the machine shuts down, and its services stop or have stopped.
+	// ShuttingDown means that the machine is shutting down, and its services are stopping or have stopped.
 	ShuttingDown bool  `json:",omitempty"`
 	Extra        Extra `json:"-"`
 }
 
-// Validity says when certificates end, by the wall clock. A zero time is unknown.
+// Validity says when certificates expire, by the wall clock. A zero time means unknown.
 type Validity struct {
 	Node time.Time `json:",omitzero"` // certificate of the node
 	CA   time.Time `json:",omitzero"` // certificate of the cluster's CA
 }
 
-// LeaseEnding is a run that the node's guard stopped because its lease had ended.
+// LeaseEnding is a run that the node's guard stopped because its lease had expired.
 type LeaseEnding struct {
 	Epoch core.Epoch
 	Ago   time.Duration
@@ -46,5 +46,5 @@ type Guarded struct {
 	Epoch   core.Epoch
 	Attempt int
 	Stopped bool          // no process of it runs
-	Lease   time.Duration // time until the lease ends; negative: time since its end
+	Lease   time.Duration // time until the lease expires; negative once it has expired
 }

@@ -14,20 +14,21 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// WakeFunc sends a Wake-on-LAN packet for a network card into the networks of a node's links. netif.Wake is one.
+// WakeFunc sends a Wake-on-LAN packet for a network card into the networks of a node's links. netif.Wake implements
+// it.
 type WakeFunc func(card net.HardwareAddr, links []netip.Addr) error
 
-// WakeWith sets how Wake-on-LAN packets are sent. It is called before the Switch is used.
+// WakeWith sets how Wake-on-LAN packets are sent. It must be called before the Switch is used.
 func (p *Switch) WakeWith(wake WakeFunc) { p.wake = wake }
 
-// cycler starts a machine whose outlets are still on. *fence.Reader is one.
+// cycler starts a machine whose outlets are still on. *fence.Reader implements it.
 type cycler interface {
 	PowerOnAfterShutdown(context.Context, core.NodeName) (cycled bool, err error)
 }
 
-// On switches a node on: it sends a Wake-on-LAN packet if the node has an address for that, and switches on a BMC or
-// outlets that are off. It does no harm to a node that runs. nil does not mean that the node boots. known lists the
-// machines for a daemon that has no State with that node yet.
+// On powers a node on: it sends a Wake-on-LAN packet if the node has an address for that, and switches on a BMC or
+// outlets that are off. It is harmless for a running node. A nil error does not mean that the node boots. known
+// lists the machines for a daemon whose State does not contain the node yet.
 func (p *Switch) On(ctx context.Context, node core.NodeName, known []core.NodeSpec) error {
 	machine := p.find(node, known)
 	ctx, cancel := clock.WithTimeout(ctx, onTimeout(machine))
@@ -39,9 +40,9 @@ func (p *Switch) On(ctx context.Context, node core.NodeName, known []core.NodeSp
 // OnAfterShutdown is On for a node that is known to have shut down. If no BMC or similar device responds and the
 // node's outlets are still on, it switches them off for fence.DrainTime and on again.
 //
-// cycled reports that the outlets got the order to switch off, also with an error. The caller must then give the node
-// time to boot before it calls again. A call of On on another node shortens the drain. If ctx ends during the drain,
-// OnAfterShutdown switches the outlets on before it returns.
+// cycled reports that the command to switch the outlets off was sent, even if there is an error. The caller must
+// then give the node time to boot before it calls again. A call of On on another node shortens the drain. If ctx is
+// cancelled during the drain, OnAfterShutdown switches the outlets on before it returns.
 func (p *Switch) OnAfterShutdown(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error) {
 	devices, ok := p.bmcs.(cycler)
 	if !ok {
@@ -58,7 +59,8 @@ func (p *Switch) OnAfterShutdown(ctx context.Context, node core.NodeName, known 
 	return cycled, p.result(machine, err, wakeErr)
 }
 
-// find returns a machine, and passes the settings of all machines to the BMCs. An unknown machine has only its name.
+// find returns a machine, and passes the settings of all machines to the BMCs. For an unknown machine only the name
+// is set.
 func (p *Switch) find(name core.NodeName, known []core.NodeSpec) core.NodeSpec {
 	state := p.state()
 	if known == nil || state.Spec.Node(name) != nil {
@@ -72,7 +74,7 @@ func (p *Switch) find(name core.NodeName, known []core.NodeSpec) core.NodeSpec {
 	return known[at]
 }
 
-// onTimeout returns the time for a reading, an order and another reading.
+// onTimeout returns the time for a reading, a power-on command and another reading.
 func onTimeout(machine core.NodeSpec) time.Duration {
 	if machine.BMC == nil || len(machine.BMC.Devices) == 0 {
 		return fence.CallTimeout
@@ -88,7 +90,7 @@ func cycleTimeout(machine core.NodeSpec) time.Duration {
 	return 3*machine.BMC.CallTimeout() + fence.DrainTime
 }
 
-// sendWake returns nil for a machine without Wake-on-LAN.
+// sendWake sends the machine's Wake-on-LAN packet. It returns nil if the machine has no address for that.
 func (p *Switch) sendWake(machine core.NodeSpec) error {
 	if machine.WakeOnLAN == "" {
 		return nil
@@ -106,8 +108,8 @@ func (p *Switch) sendWake(machine core.NodeSpec) error {
 	return nil
 }
 
-// result combines the outcomes of the devices and of Wake-on-LAN. The devices decide if the machine has any, because
-// only they respond.
+// result returns the combined outcome of the devices and of Wake-on-LAN. The devices decide if the machine has any,
+// because only they respond.
 func (p *Switch) result(machine core.NodeSpec, devicesErr, wakeErr error) error {
 	var err error
 	switch {

@@ -1,5 +1,5 @@
-// Package power reads the power of machines and switches them on, for operators, drills and
-// fence_keepone. It powers off no machine that runs: only a fence does.
+// Package power reads the power state of machines and powers them on, for operators, drills and fence_keepone. It
+// never powers off a running machine: only a fence does that.
 package power
 
 import (
@@ -16,8 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// maxPowerOns is how many nodes may wait for Run to switch them on. A cluster document names no
-// more.
+// maxPowerOns is how many nodes may wait for Run to power them on. A cluster document can't contain more.
 const maxPowerOns = 15
 
 // BMCs read and switch the power of nodes.
@@ -27,21 +26,21 @@ type BMCs interface {
 	PowerOn(context.Context, core.NodeName) error
 }
 
-// Switch answers questions about power, and switches on nodes that were fenced.
+// Switch handles queries of the power state, and powers on nodes that were fenced.
 type Switch struct {
 	state   func() core.State
 	bmcs    BMCs
-	wake    WakeFunc // nil: no packet can be sent
+	wake    WakeFunc // nil if no packet can be sent
 	log     *slog.Logger
 	waiting chan core.NodeName
 }
 
-// New returns a Switch that switches nothing on later until Run is called.
+// New returns a Switch. Nodes queued with OnLater are not powered on until Run is called.
 func New(state func() core.State, bmcs BMCs, log *slog.Logger) *Switch {
 	return &Switch{state: state, bmcs: bmcs, log: log, waiting: make(chan core.NodeName, maxPowerOns)}
 }
 
-// Do reads the power of a node, or switches it on.
+// Do returns the power state of a node, or powers it on.
 func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, error) {
 	if ask.On {
 		p.log.Info("powering a node on", "node", string(ask.Node), "by", by)
@@ -65,7 +64,7 @@ func (p *Switch) Do(ctx context.Context, ask op.Power, by string) (op.Powered, e
 
 func (p *Switch) on(ctx context.Context, node core.NodeName) error { return p.On(ctx, node, nil) }
 
-// OnLater makes Run switch a node on. It returns false if too many nodes wait already.
+// OnLater queues a node for Run to power on. It returns false if too many nodes are already waiting.
 func (p *Switch) OnLater(node core.NodeName) bool {
 	select {
 	case p.waiting <- node:
@@ -75,8 +74,8 @@ func (p *Switch) OnLater(node core.NodeName) bool {
 	}
 }
 
-// Run switches on the nodes of OnLater until ctx ends. A BMC may need seconds for it, and a fence
-// need not wait for that.
+// Run powers on the nodes queued by OnLater until ctx is cancelled. A BMC may need seconds for that, and a fence
+// need not wait for it.
 func (p *Switch) Run(ctx context.Context) {
 	for {
 		node, _, err := clock.Receive(ctx, p.waiting)
@@ -89,13 +88,14 @@ func (p *Switch) Run(ctx context.Context) {
 	}
 }
 
-// offReader tells a machine that is on from one whose outlets alone report on. *fence.Reader is one.
+// offReader distinguishes a machine that is on from one for which only the outlets report "on". *fence.Reader
+// implements it.
 type offReader interface {
 	IsOff(context.Context, core.NodeName) (bool, error)
 }
 
-// IsOff reads the BMC of a node or host, and returns whether it reports off. It waits as long as the machine's
-// devices may take.
+// IsOff reports whether the BMC of a node or host reports "off". It waits as long as the machine's devices may
+// take.
 func (p *Switch) IsOff(ctx context.Context, name core.NodeName) (bool, error) {
 	state := p.state()
 	ctx, cancel := clock.WithTimeout(ctx, state.Spec.ReadTimeout(name))

@@ -11,22 +11,22 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// This file decides which problems have one cause. incident.go words the causes that have many. The status,
-// the web page and notifications show the same cards.
+// This file groups problems by their cause. incident.go writes the texts for causes that produce many problems. The
+// status, the web page and notifications show the same cards.
 
-// Card is one cause, with everything that follows from it.
+// Card describes one cause and all problems that follow from it.
 type Card struct {
 	ID       string        `json:"id"`       // such as "bmc/n2", or "bmc" for several nodes. For "keepone mute ID"
-	Severity core.Severity `json:"severity"` // of its worst problem
+	Severity core.Severity `json:"severity"` // the highest severity of its problems
 	Title    string        `json:"title"`    // the cause
-	Text     string        `json:"text"`     // what it means, or empty
-	Wait     bool          `json:"wait"`     // keepone is working on it, and an operator has nothing to do yet
+	Text     string        `json:"text"`     // the consequences, or empty
+	Wait     bool          `json:"wait"`     // keepone is working on the problem, and an operator does not have to act yet
 	Steps    []string      `json:"steps"`    // what to do, in order. Commands are in backquotes
 	// a section of the manual for a rare and dangerous step. Missing if there is none
 	Manual *Manual `json:"manual,omitempty"`
 	Muted  *Muted  `json:"muted,omitempty"` // missing if it is not muted
 
-	// Details are its problems, unless the card says all that they do.
+	// Details lists the card's problems. It is empty if they would only repeat the card.
 	Details []Problem `json:"-"`
 	// ServiceDown means that the title says which services are down.
 	ServiceDown bool `json:"-"`
@@ -49,22 +49,22 @@ type Manual struct {
 // The kinds of problem that other packages refer to.
 const (
 	KindQuorum  = "quorum"
-	KindLost    = "lost" // a node or host does not answer
+	KindLost    = "lost" // a node or host does not respond
 	KindBMC     = "bmc"
 	KindStorage = "storage"
 	KindNetwork = "network"
 	KindBackup  = "backup"
 	KindDrained = "drained"
 
-	KindDriver     = "driver"     // of OpenNebula
-	KindMonitoring = "monitoring" // of OpenNebula's hosts
+	KindDriver     = "driver"     // a driver of OpenNebula fails
+	KindMonitoring = "monitoring" // OpenNebula does not monitor a host
 )
 
 const (
 	kindDown       = "down"    // a service does not run
-	kindFence      = "fence"   // one is open
-	kindFencing    = "fencing" // one would not be possible
-	kindDevice     = "device"  // a fence device responds, and may fail in a fence
+	kindFence      = "fence"   // a fence is open
+	kindFencing    = "fencing" // a fence would not be possible
+	kindDevice     = "device"  // a fence device responds, but may fail during a fence
 	kindCandidates = "candidates"
 	kindDaemon     = "daemon"
 	kindPowerOffs  = "power-offs"
@@ -105,7 +105,7 @@ func (s Status) service(name string) Service {
 	return Service{}
 }
 
-// cards returns the cards of a status, and writes into each problem which one shows it.
+// cards returns the cards of a status, and records in each problem which card shows it.
 func (b builder) cards(s Status) []Card {
 	var order []string
 	members := map[string][]*Problem{}
@@ -140,7 +140,7 @@ func (b builder) cards(s Status) []Card {
 	return cards
 }
 
-// order is lower for a more urgent card.
+// order returns the card's sort key, which is lower for a more urgent card.
 func (c Card) order() int {
 	switch {
 	case c.Muted != nil:
@@ -182,7 +182,7 @@ func (b builder) causeOf(p Problem, s Status) string {
 	return id
 }
 
-// isLost reports whether a member has stopped to answer.
+// isLost reports whether a member has stopped responding.
 func (b builder) isLost(name core.NodeName) bool {
 	state := b.state.Nodes[name].State
 	return state == core.NodeSuspect || state == core.NodeDown || state == core.NodeFenced
@@ -212,7 +212,8 @@ func (b builder) waitsForPowerOff(svc Service) bool {
 	return errors.Is(b.state.MayPowerOff(fence, b.facts.Now), core.ErrPowerOffLimit)
 }
 
-// causeOfNoCandidate returns the card of the first problem that keeps another node from taking a service, or "".
+// causeOfNoCandidate returns the card of the first problem that prevents another node from running a service, or
+// "".
 func (b builder) causeOfNoCandidate(svc Service, s Status) string {
 	for _, p := range s.Problems {
 		subject := p.Finding().Subject
@@ -225,7 +226,7 @@ func (b builder) causeOfNoCandidate(svc Service, s Status) string {
 	return ""
 }
 
-// card returns the card for the problems of one cause, which have the worst first.
+// card returns the card for the problems of one cause, which must be sorted with the most severe first.
 func (b builder) card(id string, problems []Problem, s Status) Card {
 	kind, name, _ := strings.Cut(id, "/")
 	c := Card{ID: id, Severity: problems[0].Severity, Steps: []string{}, Details: problems, problems: problems, name: name}
@@ -243,7 +244,7 @@ func (b builder) card(id string, problems []Problem, s Status) Card {
 	return c
 }
 
-// drainedCards mention the nodes that are drained. That is no problem, but is easily forgotten.
+// drainedCards returns a reminder for each drained node. A drain is not a problem, but is easily forgotten.
 func drainedCards(s Status) []Card {
 	cards := []Card{}
 	for _, n := range s.Nodes {
@@ -257,10 +258,10 @@ func drainedCards(s Status) []Card {
 	return cards
 }
 
-// foldFrom is how many cards that differ only in their subjects become one.
+// foldFrom is the number of cards from which cards that differ only in their subjects are merged.
 const foldFrom = 3
 
-// fold joins cards of the same kind and variant, as after the loss of a switch or of Ceph.
+// fold returns the cards with those of the same kind and variant merged, as after the loss of a switch or of Ceph.
 func fold(cards []Card) []Card {
 	alike := map[string][]Card{}
 	for _, c := range cards {
@@ -285,8 +286,8 @@ func fold(cards []Card) []Card {
 	return folded
 }
 
-// likeness is equal for cards that can be folded. Those with steps that only an operator's hands can do for
-// one node are never alike. Nor are critical ones that can be muted, because that needs their own IDs.
+// likeness returns a key that is equal for cards that can be folded. A card with manual steps for one particular
+// node is never folded. Nor is a critical card that can be muted, because muting needs the card's own ID.
 func (c Card) likeness() string {
 	kind, _, _ := strings.Cut(c.ID, "/")
 	needsOwnID := kind == KindLost || kind == kindFence || c.CanBeMuted()

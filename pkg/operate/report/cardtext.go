@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
-// wordProblem gives a card the texts of the problem that is its cause.
+// wordProblem fills in a card's texts from the problem that is its cause.
 func (b builder) wordProblem(c *Card, s Status) {
 	kind, _, _ := strings.Cut(c.ID, "/")
 	isCause := func(p Problem) bool { return p.Kind == kind }
@@ -41,7 +41,7 @@ func (b builder) wordProblem(c *Card, s Status) {
 	}
 }
 
-// patience is how long a service may be down before keepone needs help.
+// patience is how long a service may be down before its card tells the operator to act.
 const patience = 5 * time.Minute
 
 // addWhatStartsIt completes the card of a service that is down.
@@ -82,7 +82,7 @@ func (b builder) title(f Finding) string {
 	}
 }
 
-// sentence returns a text with a full stop, and with a capital unless it begins with a name.
+// sentence returns the text with a full stop, capitalized unless it begins with a name.
 func (b builder) sentence(text string) string {
 	if text == "" {
 		return ""
@@ -172,7 +172,7 @@ func printCard(p *terminal.Printer, c Card, short, details bool) {
 	}
 }
 
-// shortTime returns a time of the next weeks.
+// shortTime formats an RFC 3339 time without the year, which suits times in the next few weeks.
 func shortTime(text string) string {
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {

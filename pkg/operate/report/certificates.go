@@ -6,12 +6,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// certificateWarning is how long before its end a certificate is a problem. `keepone doctor` warns
-// at the same time.
+// certificateWarning is how long before its expiry a certificate is reported. `keepone doctor` warns at the same
+// time.
 const certificateWarning = 90 * 24 * time.Hour
 
-// certificateEnds returns when the node's certificate ends as RFC 3339, or "" if the node has not
-// reported it.
+// certificateEnds returns the expiry time of the node's certificate as RFC 3339, or "" if the node has not reported
+// it.
 func (b builder) certificateEnds(node core.NodeName) string {
 	ends := b.facts.Own[node].Certificate.Node
 	if ends.IsZero() {
@@ -20,7 +20,7 @@ func (b builder) certificateEnds(node core.NodeName) string {
 	return ends.UTC().Format(time.RFC3339)
 }
 
-// certificateProblems reports a node's certificate that has ended or ends soon. It is never
+// certificateProblems returns a finding if the node's certificate has expired or expires soon. The finding is never
 // critical: members accept an expired certificate, so that a wrong clock can't separate them.
 func (b builder) certificateProblems(node Node) []Finding {
 	text := b.certificateEndText(b.facts.Own[core.NodeName(node.Name)].Certificate.Node)
@@ -36,7 +36,7 @@ func (b builder) certificateProblems(node Node) []Finding {
 	}}
 }
 
-// caProblems reports that the certificate of the cluster's CA has ended or ends soon.
+// caProblems returns a finding if the certificate of the cluster's CA has expired or expires soon.
 func (b builder) caProblems() []Finding {
 	for _, node := range b.state.NodeNames() {
 		if text := b.certificateEndText(b.facts.Own[node].Certificate.CA); text != "" {
@@ -51,7 +51,7 @@ func (b builder) caProblems() []Finding {
 	return nil
 }
 
-// certificateEndText returns "ends on DATE" or "ended on DATE", or "" if there is time left.
+// certificateEndText returns "expires on DATE" or "expired on DATE", or "" if the expiry is unknown or far off.
 func (b builder) certificateEndText(ends time.Time) string {
 	day := ends.UTC().Format(time.DateOnly)
 	switch left := ends.Sub(b.facts.At); {

@@ -6,7 +6,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// wallClock converts cluster time to wall time. It uses the events, which have both.
+// wallClock converts cluster time to wall time. It uses the events, which contain both.
 type wallClock struct{ marks []clockMark }
 
 type clockMark struct {

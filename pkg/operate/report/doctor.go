@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// DoctorReport is the answer of `keepone doctor -o json`.
+// DoctorReport is the output of `keepone doctor -o json`.
 type DoctorReport struct {
 	Schema int     `json:"schema"`
 	Bad    int     `json:"bad"` // number of failed checks
@@ -27,7 +27,7 @@ type Check struct {
 	Note bool `json:"note,omitempty"`
 }
 
-// NewDoctorReport returns the report for the answer of a daemon.
+// NewDoctorReport returns the report for a daemon's response.
 func NewDoctorReport(d op.Doctor) DoctorReport {
 	r := DoctorReport{Schema: Schema, Checks: []Check{}}
 	for _, check := range d.Checks {
@@ -39,8 +39,8 @@ func NewDoctorReport(d op.Doctor) DoctorReport {
 	return r
 }
 
-// DoctorText writes a DoctorReport as text. Equal findings of several nodes are one line. Problems
-// come first, then notes.
+// DoctorText writes a DoctorReport as text. Equal findings of several nodes share one line. Problems come first,
+// then notes.
 func DoctorText(w io.Writer, r DoctorReport, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	if r.Bad == 0 {

@@ -9,13 +9,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
-// PrepareDrill plans a drill from a daemon's snapshot.
+// PrepareDrill returns the plan for a drill, based on a daemon's snapshot.
 func PrepareDrill(snapshot op.Snapshot, features []Feature, d whatif.Drill) (whatif.DrillPlan, error) {
 	d.ManagerExcludes = excludedNodes(snapshot, features)
 	return whatif.PlanDrill(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, d)
 }
 
-// DrillText describes what a drill will do.
+// DrillText returns a description of what a drill will do.
 func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
 	node := plan.Node
 	text := fmt.Sprintf("%s will be powered off with everything that runs on it, virtual machines too, and then powered on again.", plan.Node)
@@ -48,8 +48,8 @@ func DrillText(snapshot op.Snapshot, plan whatif.DrillPlan) string {
 	return text
 }
 
-// expectedDowntime returns the downtime of a drill, which needs no detection. Without a power-off it includes the lease, because
-// the proof storage counts only after its end (I3).
+// expectedDowntime returns the downtime of a drill, which needs no detection. Without a power-off it includes the
+// lease, because a storage proof counts only after the lease has expired (I3).
 func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.Duration {
 	up := p.Storage + p.Start + p.Probe
 	if plan.PowerOff {
@@ -58,7 +58,7 @@ func expectedDowntime(t core.Timing, plan whatif.DrillPlan, p core.Phases) time.
 	return up + t.Lease + t.LeaseMargin
 }
 
-// DrillTimes describes where a service responds now, and how long its failover took.
+// DrillTimes returns a sentence about where a service responds now, and how long its failover took.
 func DrillTimes(snapshot op.Snapshot, service core.ServiceName) string {
 	events := NewHistory(snapshot.State.History, service, 0).Events
 	for i := len(events) - 1; i >= 0; i-- {

@@ -12,9 +12,9 @@ import (
 // Feature is what one feature adds to a status, on the command line, on the web page and in the metrics.
 // cmd/features lists them. Each field may be empty.
 type Feature struct {
-	// Fields and ServiceFields are the members that Describe may set in Status.Extra and Service.Extra.
+	// Fields and ServiceFields are the JSON members that Describe may set in Status.Extra and Service.Extra.
 	Fields, ServiceFields []Member
-	WhatIfFields          []Member // that `keepone what-if` may set in WhatIf.Extra
+	WhatIfFields          []Member // the JSON members that `keepone what-if` may set in WhatIf.Extra
 	Describe              func(op.Snapshot, *Status)
 	// Excludes returns the nodes on which no service would start, each with the reason.
 	Excludes func(op.Snapshot) map[core.NodeName]string
@@ -38,10 +38,10 @@ type Metric struct {
 	Collect func(op.Snapshot, Status, Gauge)
 }
 
-// Gauge takes one value of a Metric.
+// Gauge records one value of a Metric.
 type Gauge func(value float64, labels ...string)
 
-// Number returns the value of a gauge for a fact: 1 or 0.
+// Number returns the gauge value of a boolean: 1 or 0.
 func Number(fact bool) float64 {
 	if fact {
 		return 1
@@ -82,18 +82,18 @@ type Rank int
 // The ranks.
 const (
 	RankNoQuorum    Rank = iota // nothing can be started or moved
-	RankServiceDown             // a service is down, or this keeps it down
+	RankServiceDown             // a service is down, or this problem keeps it down
 	RankNodeLost                // a node is lost
 	RankAtRisk                  // the next failure would take a service down, or keep it down
-	RankMinor                   // the services can do without it
-	RankNotice                  // no problem yet
+	RankMinor                   // the services are not affected
+	RankNotice                  // not a problem yet
 	rankCount
 )
 
-// Problems has the problems of each rank, in the order in which they were added.
+// Problems contains the problems of each rank, in the order in which they were added.
 type Problems [rankCount][]Problem
 
-// Add adds problems. Their rank gives them a severity.
+// Add adds problems, and sets their severity from the rank.
 func (r *Problems) Add(at Rank, problems ...Problem) {
 	for _, p := range problems {
 		p.Severity = at.severity()

@@ -11,13 +11,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// FenceCheck is the answer of `keepone fence check -o json`. Every node has just tested what it
-// needs to fence the others.
+// FenceCheck is the output of `keepone fence check -o json`. Every node has just tested what it needs to fence the
+// others.
 type FenceCheck struct {
 	Schema int              `json:"schema"`
 	Bad    int              `json:"bad"` // number of nodes and hosts that can't be fenced
 	Nodes  []FenceCheckNode `json:"nodes"`
-	Hosts  []FenceCheckNode `json:"hosts"` // those that do not run keepone. Only their BMC counts
+	Hosts  []FenceCheckNode `json:"hosts"` // standalone hosts. Only their BMC counts
 }
 
 // FenceCheckNode is a node that may have to be fenced.
@@ -29,7 +29,7 @@ type FenceCheckNode struct {
 	Results     []FenceCheckResult `json:"by"`          // one entry for each other node
 	Fencing     []Fencing          `json:"fencing"`     // as in the status
 
-	table          string // in the cluster document
+	table          string // the machine's table in the cluster document
 	unverifiedGUID string // reported by a BMC whose identity is not checked
 	tellsIdentity  bool
 	devices        []Problem // see builder.deviceProblems
@@ -39,7 +39,7 @@ type FenceCheckNode struct {
 // FenceCheckResult is the result of one other node.
 type FenceCheckResult struct {
 	Node    string        `json:"node"`
-	Problem string        `json:"problem"` // why it could not be asked, or empty
+	Problem string        `json:"problem"` // why the node could not be queried, or empty
 	BMC     string        `json:"bmc"`     // "ready", "none", "not tried", or the problem
 	Storage []CutOffCheck `json:"storage"`
 }
@@ -51,10 +51,10 @@ type CutOffCheck struct {
 	Reason  string `json:"reason"`
 }
 
-// NewFenceCheck returns the FenceCheck for the answer of a daemon.
+// NewFenceCheck returns the FenceCheck for a daemon's response.
 func NewFenceCheck(c op.FenceCheck) FenceCheck {
 	b := builder{state: c.Look.State, facts: c.Look.Facts}
-	b.facts.FromFollower = false // every node was asked, also without a leader
+	b.facts.FromFollower = false // every node was queried, even without a leader
 	out := FenceCheck{Schema: Schema, Nodes: []FenceCheckNode{}, Hosts: []FenceCheckNode{}}
 	for _, name := range b.state.NodeNames() {
 		node := b.fenceCheckNode(name, c.Silent)
@@ -73,7 +73,7 @@ func NewFenceCheck(c op.FenceCheck) FenceCheck {
 	return out
 }
 
-// fenceCheckHost returns whether a host that does not run keepone can be fenced. Only its BMC counts.
+// fenceCheckHost returns whether a standalone host can be fenced. Only its BMC counts.
 func (b builder) fenceCheckHost(name core.NodeName, silent map[core.NodeName]string) FenceCheckNode {
 	host := FenceCheckNode{Name: string(name), BMC: "ready", Results: []FenceCheckResult{}, Fencing: []Fencing{}, table: "host"}
 	if problem, _ := b.state.BMCProblem(b.facts.View, name); problem != "" {
@@ -147,7 +147,7 @@ func (b builder) fenceCheckResult(by, name core.NodeName, hasBMC bool, problem s
 }
 
 // hasNoStorageProof reports whether a service is on a LUN whose target can't cut a holder off, under a policy that
-// does not need that.
+// does not require a storage proof.
 func (b builder) hasNoStorageProof(service core.ServiceName, ready core.Ready) bool {
 	spec := b.state.Spec.Service(service)
 	isOnLUN := spec != nil && spec.Volume.LUN != ""
@@ -208,8 +208,7 @@ func cutOffCell(by FenceCheckResult) string {
 	return "ready"
 }
 
-// fenceCheckProblems returns the problems, each one once. Nodes with the same problem are named
-// together.
+// fenceCheckProblems returns each distinct problem once, with the names of all nodes that have it.
 func fenceCheckProblems(c FenceCheck) []string {
 	var problems sharedProblems
 	for _, node := range slices.Concat(c.Nodes, c.Hosts) {

@@ -16,7 +16,7 @@ func (b builder) fenceRank(f core.Fence, s Status) Rank {
 	return RankNodeLost
 }
 
-// fenceProblem reports an open fence.
+// fenceProblem returns the finding for an open fence.
 func (b builder) fenceProblem(fence core.Fence) Finding {
 	const repairBMC = "If it does not finish, its BMC needs repair: `keepone fence check`"
 	attempt := fmt.Sprintf("(attempt %d)", max(fence.Attempt, 1))
@@ -59,7 +59,8 @@ func (b builder) fenceProblem(fence core.Fence) Finding {
 	return f
 }
 
-// waitUnlessStuck returns the problem of a fence with its steps. Waiting comes first, until the fence has taken too long.
+// waitUnlessStuck returns the finding of a fence with its steps. The first step is to wait, unless the fence has
+// already taken too long.
 func (b builder) waitUnlessStuck(f Finding, steps ...string) Finding {
 	f.Wait = !b.isStuck(core.NodeName(f.Subject.Name))
 	if f.Wait {
@@ -69,8 +70,8 @@ func (b builder) waitUnlessStuck(f Finding, steps ...string) Finding {
 	return f
 }
 
-// hangingService returns the service that a fence is for, if its node answers and only this service
-// does not stop. Otherwise it returns "".
+// hangingService returns the service that a fence is for, if its node responds and only this service fails to stop.
+// Otherwise it returns "".
 func (b builder) hangingService(f core.Fence) core.ServiceName {
 	v := b.facts.View.Nodes[f.Node]
 	isForOneService := !f.WholeNode && !f.MayPowerOff && len(f.Targets) == 1

@@ -13,47 +13,47 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// Fences is the answer of `keepone fence list -o json`, oldest first. That of `fence show` has one
+// Fences is the output of `keepone fence list -o json`, oldest first. The output of `fence show` contains one
 // fence.
 type Fences struct {
 	Schema int     `json:"schema"`
 	Fences []Fence `json:"fences"` // the open ones and the newest closed ones, the oldest first
 }
 
-// Fence is the order to make sure that one boot of a node can do no more harm.
+// Fence is the decision to make sure that one instance of a node, from one boot to the next, can no longer write.
 type Fence struct {
 	ID   uint64 `json:"id"`
 	Node string `json:"node"`
-	// the boot that is fenced. For a host that does not run keepone: "host:NAME:REQUEST", because
-	// its boots are not known
+	// the boot ID of the instance that is fenced. For a standalone host: "host:NAME:REQUEST", because its boot IDs
+	// are unknown
 	Instance string `json:"instance"`
 	// "requested", "failed" (the last attempt; it is tried again), "confirmed", or "moot" (not
 	// needed any more)
 	State       string        `json:"state"`
-	Reason      string        `json:"reason"`    // why it was ordered
-	RequestedBy string        `json:"by"`        // who requested it. Empty: the leader ordered it
+	Reason      string        `json:"reason"`    // why the fence was requested
+	RequestedBy string        `json:"by"`        // who requested it. Empty if the leader did
 	WholeNode   bool          `json:"wholeNode"` // only a proof for the whole node counts
 	MayPowerOff bool          `json:"powerOff"`  // the node may be powered off
-	LastHeard   string        `json:"heard"`     // time of the last heartbeat of this boot
-	Ordered     string        `json:"ordered"`   // a time
-	Closed      string        `json:"closed"`    // a time
-	Attempt     int           `json:"attempt"`   // number of attempts. 0: the proof was there before an order
-	Executor    string        `json:"executor"`  // node of the newest attempt
+	LastHeard   string        `json:"heard"`     // time of the instance's last heartbeat
+	Ordered     string        `json:"ordered"`   // when the fence was requested
+	Closed      string        `json:"closed"`    // when the fence was closed
+	Attempt     int           `json:"attempt"`   // number of attempts. 0 if the proof arrived before the first one
+	Executor    string        `json:"executor"`  // the node that made the newest attempt
 	Tried       string        `json:"tried"`     // start of the newest attempt
 	Note        string        `json:"note"`      // result of the newest attempt
-	Explanation string        `json:"why"`       // why the proofs are enough, or what is missing
-	Targets     []FenceTarget `json:"targets"`   // grants that it has to end
+	Explanation string        `json:"why"`       // why the proofs are sufficient, or what is missing
+	Targets     []FenceTarget `json:"targets"`   // the services that the fence must stop from writing
 	Proofs      []FenceProof  `json:"proofs"`
 	Steps       []Event       `json:"steps"` // its events, as in the history
 }
 
-// FenceTarget is a grant that a fence has to end.
+// FenceTarget is a service, at one epoch, that a fence must stop from writing.
 type FenceTarget struct {
 	Service     string   `json:"service"`
 	Epoch       uint64   `json:"epoch"`
-	LeaseOver   bool     `json:"leaseOver"` // its lease has certainly ended
-	Accepted    bool     `json:"accepted"`  // under the present policy
-	Missing     []string `json:"missing"`   // proofs
+	LeaseOver   bool     `json:"leaseOver"` // its lease has certainly expired
+	Accepted    bool     `json:"accepted"`  // the proofs satisfy the current policy
+	Missing     []string `json:"missing"`   // the proofs that are missing
 	Explanation string   `json:"why"`
 }
 
@@ -65,12 +65,12 @@ type FenceProof struct {
 	At       string `json:"at"`
 	Instance string `json:"instance"`
 	Service  string `json:"service"` // unless the scope is "node"
-	Epoch    uint64 `json:"epoch"`   // likewise
+	Epoch    uint64 `json:"epoch"`   // unless the scope is "node"
 	Reading  string `json:"reading"`
 	Meaning  string `json:"means"`
 }
 
-// ErrNoFence says that no fence with this ID is stored.
+// ErrNoFence is returned if no fence with this ID is stored.
 var ErrNoFence = errors.New("no such fence; `keepone fence list` shows all that are stored")
 
 // NewFences returns the fences of a state.
@@ -157,8 +157,8 @@ func missingProofs(policy core.Policy, t core.Target, missing []string) string {
 	return text
 }
 
-// proofAlternatives returns the proofs of which one is enough. The proof watchdog needs storage as
-// well, and then storage alone may not be enough.
+// proofAlternatives returns the proofs of which any one is sufficient. A watchdog proof needs a storage proof as
+// well, and in that case a storage proof alone may not be sufficient.
 func proofAlternatives(policy core.Policy, missing []string) []string {
 	alone := slices.Contains(policy.Proofs, core.ProofStorage)
 	left := slices.DeleteFunc(slices.Clone(missing), func(kind string) bool { return kind == string(core.ProofStorage) && !alone })
@@ -184,7 +184,7 @@ func policyText(p core.Policy) string {
 	return string(p.Require) + " of " + strings.Join(kinds, ", ")
 }
 
-// explainFence says why the proofs of a fence are enough, or what is missing.
+// explainFence returns why the proofs of a fence are sufficient, or what is missing.
 func explainFence(f core.Fence, out Fence) string {
 	node := slices.ContainsFunc(f.Proofs, func(p core.Proof) bool { return p.Kind.Scope() == core.ScopeNode })
 	switch {
@@ -277,7 +277,7 @@ func proofKinds(proofs []FenceProof) string {
 	return strings.Join(kinds, " ")
 }
 
-// FenceText writes one fence as text: its order, attempts, services and proofs.
+// FenceText writes one fence as text: its request, attempts, services and proofs.
 func FenceText(w io.Writer, f Fence, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	p.Wrap("", "", fmt.Sprintf("%s: %s. %s.", terminal.Bold.Paint(fmt.Sprintf("Fence %d of %s", f.ID, f.Node)), fenceColor(f.State).Paint(f.State), terminal.Capitalize(f.Explanation)), 0)

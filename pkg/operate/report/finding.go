@@ -34,7 +34,7 @@ type Finding struct {
 	Variant string
 }
 
-// Problem returns the finding as the JSON of a status has it. Problems.Add sets its severity.
+// Problem returns the finding in the form that the JSON of a status uses. Problems.Add sets its severity.
 func (f Finding) Problem() Problem {
 	return Problem{
 		About:   f.Subject.String(),

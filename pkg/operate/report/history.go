@@ -13,7 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
-// History is the answer of `keepone history -o json`, oldest first.
+// History is the output of `keepone history -o json`, oldest first.
 type History struct {
 	Schema int     `json:"schema"`
 	Events []Event `json:"events"` // the oldest first
@@ -21,20 +21,20 @@ type History struct {
 
 // Event is one decision or change.
 type Event struct {
-	ID uint64 `json:"id"` // rises with each event. For "keepone explain ID"
+	ID uint64 `json:"id"` // increases with each event. For "keepone explain ID"
 	At string `json:"at"` // wall clock of the leader
 	// "node", "grant", "started", "promoted", "failed", "restart", "release", "vacated",
 	// "contained", "fence", "failover", "switchover", "request", "maintenance", "config", "member",
-	// "blocked", "problem" (of a BMC, or of a running service's storage or network, for more than 5
-	// s), "mended" (its end), "volume", "upgrade" (it was finalized), "backup" (one by schedule
-	// failed, or they work again), "repair" (keepone ran a command of OpenNebula after a failure),
-	// "guests" (what has become of the virtual machines of a lost host), "storage-fence" (a host was cut off from
-	// Ceph, or may use it again),
-	// "outage" (a service was stopped because no leader renewed its lease), "blackout" (most nodes were
-	// off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a sleeping node, or an
-	// orderly stop), "driver-failed" (a driver of OpenNebula can't start), "driver-works" (the end of that),
-	// "unmonitored" (OpenNebula does not monitor an enabled host), "monitored" (the end of that),
-	// "unprotected" (VMs would not restart after the loss of their host), "protected" (the end of that)
+	// "blocked", "problem" (of a BMC, or of a running service's storage or network, for more than 5 s),
+	// "mended" (the problem is resolved), "volume", "upgrade" (it was finalized), "backup" (a scheduled backup
+	// failed, or backups work again), "repair" (keepone ran an OpenNebula command after a failure),
+	// "guests" (what happened to the virtual machines of a lost host), "storage-fence" (a host was cut off from
+	// Ceph, or may use it again), "outage" (a service was stopped because no leader renewed its lease),
+	// "blackout" (most nodes were off at the same time, for up to "phases.total"), "roll", "power" (a UPS, a node
+	// that is powered off to save the battery, or a cluster shutdown), "driver-failed" (an OpenNebula driver
+	// can't start), "driver-works" (it works again), "unmonitored" (OpenNebula does not monitor an enabled host),
+	// "monitored" (it does again), "unprotected" (VMs would not restart after the loss of their host),
+	// "protected" (they would again)
 	Kind    string `json:"kind"`
 	Service string `json:"service"`
 	Node    string `json:"node"`
@@ -45,8 +45,8 @@ type Event struct {
 	Proof   string `json:"proof"`
 	Request uint64 `json:"request"`
 	Fence   uint64 `json:"fence"`
-	Reason  string `json:"reason"` // text from outside is cut to 2 KiB
-	// seconds of a start, failover, switchover or outage. Otherwise null
+	Reason  string `json:"reason"` // text from external programs is truncated to 2 KiB
+	// durations of a start, failover, switchover or outage, in seconds. Otherwise null
 	Phases *Phases `json:"phases"`
 	Drill  bool    `json:"drill"` // it is a drill, or part of one
 
@@ -61,7 +61,7 @@ func (e Event) Line() string {
 	return event.Line(e.Stored)
 }
 
-// Phases are in seconds.
+// Phases contains the duration of each phase in seconds.
 type Phases struct {
 	Detect  float64 `json:"detect"` // of an outage: the time without a quorum
 	Decide  float64 `json:"decide"`
@@ -92,7 +92,7 @@ func NewHistory(events []core.Event, service core.ServiceName, limit int) Histor
 	return h
 }
 
-// openDrills are the drills that are in progress, by their requests.
+// openDrills contains the drills that are in progress, by request ID.
 type openDrills map[uint64]core.Event
 
 // includes reports whether an event belongs to a drill: it has the drill's request, or it is about
@@ -103,7 +103,7 @@ func (d openDrills) includes(e event.Record) bool {
 		return true
 	}
 	if _, ok := d[e.Request]; ok && e.Request != 0 {
-		if e.Kind == core.EventRequest { // the answer ends the drill
+		if e.Kind == core.EventRequest { // the request's result finishes the drill
 			delete(d, e.Request)
 		}
 		return true
@@ -156,18 +156,18 @@ func printEvents(p *terminal.Printer, events []Event) {
 	}
 }
 
-// ErrNoEvent says that the history has no event with this ID.
+// ErrNoEvent is returned if the history contains no event with this ID.
 var ErrNoEvent = errors.New("no such event in the history; `keepone history` shows the IDs")
 
-// Explanation is the answer of `keepone explain ID -o json`.
+// Explanation is the output of `keepone explain ID -o json`.
 type Explanation struct {
 	Schema int    `json:"schema"`
 	Event  Event  `json:"event"`
 	Text   string `json:"text"` // the event as a sentence
 	// the events of the same service, node, fence or request around it, the oldest first
 	Related []Event `json:"related"`
-	// the outage that ended with this start, and has the whole time that users waited. Missing if there
-	// is none
+	// the outage that ended with this start, which contains the total time that users waited. Missing if there is
+	// none
 	Outage *Event `json:"outage,omitempty"`
 
 	software string // see core.Spec.Software

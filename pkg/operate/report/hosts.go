@@ -5,19 +5,19 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Host is a KVM host that does not run keepone. keepone can fence it for a front-end.
+// Host is a standalone KVM host. keepone can fence it on behalf of a front-end.
 type Host struct {
 	Name     string `json:"name"`     // in the cluster document
 	HostName string `json:"hostName"` // in OpenNebula
 	// "online" or "silent" by the heartbeats of its guard, "not watched" without a guard, "off" if its BMC reports that, or "fenced"
 	State  string `json:"state"`
 	BMC    string `json:"bmc"`    // "ready" (a node can use it), "not tried", or the problem
-	Fenced bool   `json:"fenced"` // it is proven off, and its BMC has not reported on since
+	Fenced bool   `json:"fenced"` // the host is proven off, and its BMC has not reported "on" since
 	Since  string `json:"since"`  // when that was proven, or empty
 	Reason string `json:"reason"` // the proof
 
 	hasGuard     bool
-	refusesLogin bool // its BMC does
+	refusesLogin bool // its BMC refuses the user or the password
 }
 
 // The values of Host.State.
@@ -29,7 +29,7 @@ const (
 	HostFenced     = "fenced"
 )
 
-// HostStates has all values of Host.State.
+// HostStates lists all values of Host.State.
 var HostStates = []string{HostOnline, HostSilent, HostNotWatched, HostOff, HostFenced}
 
 func (b builder) host(spec core.HostSpec) Host {
@@ -57,7 +57,7 @@ func (b builder) host(spec core.HostSpec) Host {
 	return out
 }
 
-// problems reports a host without a guard that is off, and a BMC with which the host could not be fenced.
+// problems returns findings for a host that has no guard and is off, and for a BMC that could not fence the host.
 func (h Host) problems() []Finding {
 	if h.State != HostOff || h.hasGuard { // the feature that restarts VMs reports a silent guard
 		return h.bmcProblems()

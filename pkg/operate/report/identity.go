@@ -79,7 +79,8 @@ func equalGUIDs(a, b string) bool {
 	return plain(a) == plain(b)
 }
 
-// uncheckedIdentityProblem reports a BMC that may belong to another machine. shared lists the nodes with the same GUID.
+// uncheckedIdentityProblem returns the problem of a BMC that may belong to another machine. shared lists the nodes
+// with the same GUID.
 func uncheckedIdentityProblem(machine Subject, guid string, shared []string) Problem {
 	return Finding{
 		Kind: "identity", Subject: machine,
@@ -89,8 +90,8 @@ func uncheckedIdentityProblem(machine Subject, guid string, shared []string) Pro
 	}.Problem()
 }
 
-// identityAdvice returns how to verify a BMC. table is that of the machine in the cluster document, which can't contain
-// a GUID that several nodes share.
+// identityAdvice returns how to verify a BMC. table is the machine's table in the cluster document. The document
+// can't contain a GUID that several nodes share.
 func identityAdvice(table, guid string, shared []string) string {
 	const test = "test once, while it runs no service, that `keepone fence` powers off the right machine: "
 	switch {
@@ -102,7 +103,7 @@ func identityAdvice(table, guid string, shared []string) string {
 	return fmt.Sprintf("check that this GUID is that of the machine, then add it to its [%s.bmc]: `guid = %q`", table, guid)
 }
 
-// tellsIdentity reports whether a machine has a BMC or another device that can tell whose power it cuts.
+// tellsIdentity reports whether a machine has a BMC or another device that can identify the machine it powers off.
 func (b builder) tellsIdentity(name core.NodeName) bool {
 	m := b.state.Spec.Machine(name)
 	if m == nil || m.BMC == nil {
@@ -111,8 +112,8 @@ func (b builder) tellsIdentity(name core.NodeName) bool {
 	return len(m.BMC.Devices) == 0 || m.BMC.Address != "" || m.BMC.IdentifiedDevice() >= 0
 }
 
-// deviceProblems reports the fence devices of a node or host that do not work while another one does, and
-// those that can't prove whose power they cut.
+// deviceProblems returns problems for the fence devices of a node or host that fail while another one works, and
+// for those that can't prove which machine they power off.
 func (b builder) deviceProblems(machine Subject) []Problem {
 	table, name := string(machine.Kind), core.NodeName(machine.Name)
 	spec := b.state.Spec.Machine(name)

@@ -12,11 +12,12 @@ import (
 )
 
 const (
-	// stuckAfter is how long a fence may fail before an operator is asked. One that works takes seconds.
+	// stuckAfter is how long a fence may keep failing before the card asks an operator to help. A working fence
+	// takes seconds.
 	stuckAfter = 15 * time.Second
 	// slowFence is the same for a fence that has not reported an error.
 	slowFence = time.Minute
-	// electionTime is how long nodes may be silent before the loss of a quorum is more than an election.
+	// electionTime is how long nodes may be silent before a missing quorum can't be explained by an election.
 	electionTime = 5 * time.Second
 )
 
@@ -32,7 +33,7 @@ func (b builder) openFence(node core.NodeName) *core.Fence {
 	return nil
 }
 
-// orderOf returns the open request with which a person has a node fenced. Its By is empty if there is none.
+// orderOf returns a person's open request that fences the node. Its By field is empty if there is none.
 func (b builder) orderOf(node core.NodeName) core.Request {
 	for _, r := range b.state.Requests {
 		move := b.state.Services[r.Service].Move
@@ -80,7 +81,7 @@ func (b builder) lossOf(node core.NodeName) event.Loss {
 		for _, e := range b.state.History {
 			kind, by, asked := event.Requested(e)
 			ordered := asked && e.Request == f.Request && kind != core.RequestFenceConfirm && kind != core.RequestHostFence && event.IsPerson(by)
-			// A node that was silent before the order has failed by itself.
+			// A node that was silent before the request has failed on its own.
 			if silent := b.state.Nodes[node].LastHeartbeat; ordered && (silent == 0 || e.At.Sub(silent) < b.state.Spec.Timing.Down) {
 				loss.OrderedBy = by
 			}
@@ -112,7 +113,7 @@ func downText(down []Service) string {
 	return fmt.Sprintf("%d services are down", len(down))
 }
 
-// wordLoss words the card of a node that has stopped to answer.
+// wordLoss fills in the card of a node that has stopped responding.
 func (b builder) wordLoss(c *Card, s Status) {
 	name := core.NodeName(c.name)
 	down, running := heldBy(s, c.name)
@@ -143,13 +144,13 @@ func (b builder) wordLoss(c *Card, s Status) {
 	}
 }
 
-// lossVariant is equal for nodes that were lost in the same way.
+// lossVariant returns a key that is equal for nodes that were lost in the same way.
 func lossVariant(loss event.Loss) string {
 	loss.Node = ""
 	return loss.String()
 }
 
-// guestsText returns what features say about the virtual machines of a lost node.
+// guestsText returns what features report about the virtual machines of a lost node, or "".
 func (b builder) guestsText(c Card) string {
 	for _, p := range c.Details {
 		if f := p.Finding(); f.Subject.Kind == SubjectHost {
@@ -159,7 +160,7 @@ func (b builder) guestsText(c Card) string {
 	return ""
 }
 
-// wordFence words the card of a node for whose fence something waits.
+// wordFence fills in the card of a node whose fence is still pending.
 func (b builder) wordFence(c *Card, s Status) {
 	name, order := core.NodeName(c.name), b.orderOf(core.NodeName(c.name))
 	down, _ := heldBy(s, c.name)
@@ -190,7 +191,7 @@ func (b builder) wordFence(c *Card, s Status) {
 	}
 }
 
-// orderText returns "Failover ordered by root".
+// orderText returns a title such as "Failover requested by root".
 func orderText(r core.Request) string {
 	what := "Failover"
 	switch {
@@ -202,7 +203,7 @@ func orderText(r core.Request) string {
 	return what + " requested by " + event.Person(r.By)
 }
 
-// thenText says where services start after the fence.
+// thenText returns a sentence about where services start after the fence.
 func (b builder) thenText(down []Service) string {
 	switch {
 	case len(down) > 1 || b.facts.FromFollower:
@@ -213,7 +214,7 @@ func (b builder) thenText(down []Service) string {
 	return down[0].Next[0] + " then takes over."
 }
 
-// confirmSteps replace the proof that a node is off.
+// confirmSteps returns the steps by which an operator replaces the proof that a node is off.
 func (b builder) confirmSteps(node core.NodeName) []string {
 	steps := []string{"Go to " + string(node) + ".", "Pull its power cord, or both if it has two.", "Only then, on another node: " + confirmCommand(string(node)) + "."}
 	if b.state.NeedsHuman(node) != "" {
@@ -222,7 +223,7 @@ func (b builder) confirmSteps(node core.NodeName) []string {
 	return steps
 }
 
-// wordQuorum words the card of a node that reaches no leader.
+// wordQuorum fills in the card of a node that can't reach a leader.
 func (b builder) wordQuorum(c *Card, s Status) {
 	var silent, noDaemon []string
 	var down []Service

@@ -12,8 +12,8 @@ import (
 // recentlyBooted is how long after a boot the status explains why a node is not a candidate yet.
 const recentlyBooted = 5 * time.Minute
 
-// leftoverProblems reports what an earlier boot or a stop has left on an online node, and why a
-// node that has booted is not a candidate yet.
+// leftoverProblems returns findings for what an earlier boot or a stop has left on an online node, and for a node
+// that has booted but is not a candidate yet.
 func (b builder) leftoverProblems(name core.NodeName) []Finding {
 	v := b.facts.View.Nodes[name]
 	var list []Finding
@@ -35,7 +35,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 	}
 	for _, service := range slices.Sorted(maps.Keys(v.Report.Leftovers)) {
 		if b.holds(name, service) || slices.Contains(v.Stuck, service) {
-			continue // its stop is reported
+			continue // the pending stop is reported elsewhere
 		}
 		list = append(list, Finding{
 			Kind: "leftovers", Subject: AboutNode(name),
@@ -67,8 +67,8 @@ func (b builder) holds(node core.NodeName, service core.ServiceName) bool {
 	return g != nil && g.Node == node
 }
 
-// notEligibleReason returns why a node that has just booted is not a candidate for a service,
-// unless another problem says it.
+// notEligibleReason returns why a node that has just booted is not a candidate for a service, unless another
+// problem already explains that.
 func (b builder) notEligibleReason(name core.NodeName) string {
 	node, v := b.state.Nodes[name], b.facts.View.Nodes[name]
 	if node.Reason != core.ReasonBooted || node.Standby || b.facts.Now.Sub(node.Since) > recentlyBooted {

@@ -6,9 +6,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// LinkMismatches returns a sentence for each link on which a node uses another address than the
-// cluster document has. The other nodes send to the document's. A node of an older version does not
-// report its addresses: then uses is nil, and so is the result.
+// LinkMismatches returns a sentence for each link on which a node's address differs from the cluster document. The
+// other nodes send to the address in the document. An older version does not report its addresses, in which case
+// uses and the result are nil.
 func LinkMismatches(uses, wants []netip.Addr) []string {
 	var list []string
 	for _, f := range linkMismatches(Subject{}, uses, wants) {
@@ -48,8 +48,7 @@ func linkDiffers(uses, wants []netip.Addr, link int) bool {
 	return link >= len(uses) || uses[link] != wants[link]
 }
 
-// linkDiffers reports whether a node uses another address on a link than the cluster document has.
-// Links count from 0.
+// linkDiffers reports whether a node's address on a link differs from the cluster document. Links count from 0.
 func (b builder) linkDiffers(name core.NodeName, link int) bool {
 	spec := b.state.Spec.Node(name)
 	return spec != nil && linkDiffers(b.facts.Own[name].Links, spec.Links, link)
@@ -63,7 +62,7 @@ func (b builder) linkAddressProblems(node Node) []Finding {
 	return linkMismatches(AboutNode(node.Name), b.facts.Own[spec.Name].Links, spec.Links)
 }
 
-// silentLinkProblems reports the links that have lost their heartbeats while another link of the node works.
+// silentLinkProblems returns findings for the links that carry no heartbeats while another link of the node works.
 func (b builder) silentLinkProblems(node Node) []Finding {
 	var list []Finding
 	for i, link := range node.Links {

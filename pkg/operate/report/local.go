@@ -7,17 +7,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
-// LocalStatus is what one node knows without keeponed: the answer of `keepone status -o json` if
-// keeponed does not answer.
+// LocalStatus is the output of `keepone status -o json` if keeponed does not respond. It contains what one node
+// knows without the daemon.
 type LocalStatus struct {
 	Schema      int            `json:"schema"`
 	Quorum      bool           `json:"quorum"` // always false
 	Node        string         `json:"node"`
-	Daemon      string         `json:"daemon"`             // why keeponed does not answer
-	Guard       string         `json:"guard"`              // "answers", or why not
-	Leader      string         `json:"leader"`             // of the newest acknowledged heartbeat
-	AckAge      float64        `json:"ackAgeSeconds"`      // of that heartbeat. Negative: none
-	Maintenance float64        `json:"maintenanceSeconds"` // until the end of maintenance mode
+	Daemon      string         `json:"daemon"`             // why keeponed does not respond
+	Guard       string         `json:"guard"`              // "answers", or why the guard does not respond
+	Leader      string         `json:"leader"`             // the leader that acknowledged the newest heartbeat
+	AckAge      float64        `json:"ackAgeSeconds"`      // age of that heartbeat. Negative if there is none
+	Maintenance float64        `json:"maintenanceSeconds"` // time until maintenance mode expires
 	Watchdog    string         `json:"watchdog"`           // "armed", why not, or empty if none is configured
 	Problem     string         `json:"problem"`
 	Services    []LocalService `json:"services"`
@@ -34,10 +34,10 @@ type LocalService struct {
 	Epoch  uint64 `json:"epoch"`
 	State  string `json:"state"` // according to the kernel
 	Reason string `json:"reason"`
-	Since  string `json:"since"` // of its record
+	Since  string `json:"since"` // when its record was last changed
 	// according to the guard: "running", "contained", "stuck" or empty
 	Guard string  `json:"guard"`
-	Lease float64 `json:"leaseSeconds"` // negative: since its end
+	Lease float64 `json:"leaseSeconds"` // time until the lease expires. Negative once it has expired
 }
 
 // LocalStatusText writes a LocalStatus as text.

@@ -9,18 +9,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// MuteTable has a row for each card that an operator has muted, by its ID.
+// MuteTable contains a row for each card that an operator has muted, by card ID.
 var MuteTable = table.Table[StoredMute]{Name: "mutes"}
 
 // StoredMute is a row of MuteTable.
 type StoredMute struct {
-	For time.Duration // from the time of its row, so that the leader's clock counts
+	For time.Duration // counted from the time of the row, so that only the leader's clock matters
 	By  string
-	// Critical: the card was critical when it was muted. See Problem.Mutable.
+	// Critical means that the card was critical when it was muted. See Problem.Mutable.
 	Critical bool `json:",omitempty"`
 }
 
-// Muted says that an operator knows a problem.
+// Muted records that an operator has muted a known problem.
 type Muted struct {
 	ID    string `json:"id"` // for "keepone unmute ID"
 	Until string `json:"until"`
@@ -29,10 +29,10 @@ type Muted struct {
 	critical bool // see StoredMute.Critical
 }
 
-// MuteList has the mutes that have not ended, by the IDs of cards.
+// MuteList contains the mutes that have not expired, by card ID.
 type MuteList map[string]Muted
 
-// Mutes returns the mutes that have not ended.
+// Mutes returns the mutes that have not expired.
 func Mutes(s *core.State, now core.Time) MuteList {
 	list := MuteList{}
 	for id, row := range MuteTable.All(s) {
@@ -43,8 +43,8 @@ func Mutes(s *core.State, now core.Time) MuteList {
 	return list
 }
 
-// Of returns the mute of a card or of its whole kind, or nil. What is critical is never muted, so a known
-// problem that gets worse is shown again.
+// Of returns the mute of a card or of its whole kind, or nil. It returns nil for a critical problem, so that a
+// known problem is shown again if it gets worse.
 func (l MuteList) Of(id string, severity core.Severity) *Muted {
 	kind, _, _ := strings.Cut(id, "/")
 	for _, key := range []string{id, kind} {
@@ -55,7 +55,8 @@ func (l MuteList) Of(id string, severity core.Severity) *Muted {
 	return nil
 }
 
-// ofCard returns the mute of a card, or nil. A critical card is muted only by its own ID, and only if it was critical then.
+// ofCard returns the mute of a card, or nil. A critical card is muted only by its own ID, and only if it was
+// already critical when it was muted.
 func (l MuteList) ofCard(c Card) *Muted {
 	if c.Severity != core.SeverityCritical {
 		return l.Of(c.ID, c.Severity)

@@ -43,7 +43,7 @@ func (b builder) nodeProblems(node Node, s Status, list *Problems) {
 	}
 }
 
-// noBMCProblem reports a node that Pacemaker can't fence without an operator.
+// noBMCProblem returns the finding for a node that Pacemaker can't fence without an operator.
 func noBMCProblem(node Node) Finding {
 	f := Finding{
 		Kind: kindFencing, Subject: AboutNode(node.Name),
@@ -63,7 +63,7 @@ func (b builder) refusesLogin(machine core.NodeName) bool {
 	return b.anyNodeReports(func(own op.Own) bool { return slices.Contains(own.BMCLoginRefused, machine) })
 }
 
-// bmcProblem reports a BMC that no node can use. risk is what that means until the repair.
+// bmcProblem returns the finding for a BMC that no node can use. risk describes the consequence until the repair.
 func bmcProblem(machine Subject, reason string, refusesLogin bool, risk string) Finding {
 	repair := "repair the BMC or its settings"
 	if refusesLogin {
@@ -90,7 +90,7 @@ func (b builder) fencedNode(node Node) Finding {
 	}
 }
 
-// silentNode reports a node without heartbeats.
+// silentNode returns the finding for a node that sends no heartbeats.
 func (b builder) silentNode(node Node) Finding {
 	name := core.NodeName(node.Name)
 	f := Finding{
@@ -112,7 +112,7 @@ func (b builder) silentNode(node Node) Finding {
 	return f
 }
 
-// fencingProblems reports services for which the node could not be fenced if it were lost.
+// fencingProblems returns a finding for each service for which the node could not be fenced if it were lost.
 func (b builder) fencingProblems(node Node) []Finding {
 	var list []Finding
 	for _, fencing := range node.Fencing {
@@ -136,7 +136,7 @@ func (b builder) fencingProblems(node Node) []Finding {
 	return list
 }
 
-// identityProblems reports a BMC that may belong to another node, and one that only some nodes can use.
+// identityProblems returns problems for a BMC that may belong to another node, or that only some nodes can use.
 func (b builder) identityProblems(node Node) []Problem {
 	if node.BMC != "ready" {
 		return nil
@@ -157,8 +157,8 @@ func (b builder) identityProblems(node Node) []Problem {
 // bmcRound is longer than the time between two tests of a BMC by one node, see package readiness.
 const bmcRound = time.Minute
 
-// partialBMCProblem reports a BMC that one node can't use, and that worked in the newest test of another one.
-// That test may be older than the failure.
+// partialBMCProblem returns the finding for a BMC that one node can't use, but that passed another node's newest
+// test. That test may be older than the failure.
 func (b builder) partialBMCProblem(node, by core.NodeName, reason string) Finding {
 	f := Finding{Kind: KindBMC, Subject: AboutNode(node), Cause: reason}
 	if lasts, known := b.facts.Own[by].BMCFailing[node]; known && lasts < bmcRound {
@@ -186,7 +186,7 @@ func (b builder) onlyStorageCutOff(node Node) bool {
 	})
 }
 
-// onlineProblems reports what is wrong with a node that sends heartbeats.
+// onlineProblems returns what is wrong with a node that sends heartbeats.
 func (b builder) onlineProblems(node Node, s Status) []Finding {
 	var list []Finding
 	isHeardByLeader := s.Seen.FromLeader && node.Heard
@@ -220,14 +220,14 @@ func (b builder) onlineProblems(node Node, s Status) []Finding {
 	return list
 }
 
-// storageProblems reports the services whose storage the node can't use.
+// storageProblems returns findings for the services whose storage the node can't use.
 func (b builder) storageProblems(node Node, s Status) []Finding {
 	var list []Finding
 	for _, storage := range node.Storage {
 		if storage.Ready || storage.Reason == "" {
 			continue
 		}
-		if storage.Reason == b.sharedStorageReason(storage.Service) { // a problem of the service
+		if storage.Reason == b.sharedStorageReason(storage.Service) { // reported as a problem of the service
 			continue
 		}
 		f := Finding{

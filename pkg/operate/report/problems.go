@@ -9,7 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// startUnits starts keepone on a node.
+// startUnits is the command that starts keepone on a node.
 const startUnits = "`systemctl enable --now keepone-guard keeponed keepone-shutdown`"
 
 // problems returns everything that is wrong, the worst first.
@@ -54,7 +54,7 @@ func (b builder) problems(s Status) []Problem {
 	return slices.Concat(list[:]...)
 }
 
-// clusterProblems adds what limits the failover of all services.
+// clusterProblems adds the problems that limit the failover of all services.
 func (b builder) clusterProblems(s Status, list *Problems) {
 	if !s.Quorum {
 		list.Report(RankNoQuorum, b.quorumProblem(s))
@@ -112,7 +112,7 @@ func (b builder) quorumProblem(s Status) Finding {
 	return f
 }
 
-// serviceProblems reports why a service is down, or why it would stay down after the loss of its holder.
+// serviceProblems returns why a service is down, or why it would stay down after the loss of its holder.
 func (b builder) serviceProblems(svc Service) []Finding {
 	if svc.State != StateRunning {
 		f, isProblem := b.downProblem(svc)
@@ -183,8 +183,8 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	return Finding{}, false
 }
 
-// lostHolderProblem reports a service that waits for the fence of its holder. It returns false if the holder is online,
-// because the problem of the fence then says everything.
+// lostHolderProblem returns the finding for a service that waits for the fence of its holder. It returns false if
+// the holder is online, because the fence's own problem then explains everything.
 func (b builder) lostHolderProblem(svc Service) (Finding, bool) {
 	f := Finding{Title: It("is down")}
 	if obstacle := b.state.Services[core.ServiceName(svc.Name)].Blocked; obstacle != "" {
@@ -232,7 +232,7 @@ func confirmAdvice(node string) []string {
 	return []string{"If that is not possible, go to " + node + " and pull its power cord", "Only then: " + confirmCommand(node)}
 }
 
-// cacheProblems reports a volume that is used without its cache.
+// cacheProblems returns a finding if the volume is used without its cache.
 func (s Service) cacheProblems() []Finding {
 	if s.Cache == nil || s.Cache.State != CacheDegraded {
 		return nil
@@ -246,7 +246,7 @@ func (s Service) cacheProblems() []Finding {
 	}}
 }
 
-// noCandidateProblem says why no other node could take a running service.
+// noCandidateProblem returns why no other node could take over a running service.
 func (b builder) noCandidateProblem(svc Service) Finding {
 	var drained []string
 	others := 0
@@ -291,12 +291,12 @@ func (b builder) afterBlocked(svc Service) []string {
 	return []string{"fix the cause. The service then starts automatically"}
 }
 
-// anyNodeReports reports whether the facts of some node about itself match.
+// anyNodeReports reports whether any node's report about itself matches.
 func (b builder) anyNodeReports(matches func(op.Own) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(b.facts.Own)), matches)
 }
 
-// probeProblems adds the failing probes of a running service, also those that only warn.
+// probeProblems adds the failing probes of a running service, including those that only warn.
 func (b builder) probeProblems(svc Service, list *Problems) {
 	if svc.State != StateRunning {
 		return
@@ -316,7 +316,7 @@ func (b builder) probeProblems(svc Service, list *Problems) {
 	}
 }
 
-// probeAdvice returns what to do about a failing probe, and whether that is to wait.
+// probeAdvice returns the steps for a failing probe, and whether the operator should just wait.
 func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, wait bool) {
 	switch {
 	case p.Cause == core.ProbeLogin:

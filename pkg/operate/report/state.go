@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/event"
 )
 
-// serviceCondition is the present state of a service.
+// serviceCondition is the current state of a service.
 type serviceCondition struct {
 	state  string
 	reason string
@@ -35,7 +35,7 @@ func leaseExpired() serviceCondition {
 	return serviceCondition{state: StateWaiting, reason: stoppedWithoutLeader, detail: detailLeaseExpired}
 }
 
-// serviceState returns the present state of a service, and the reason.
+// serviceState returns the current state of a service, and the reason.
 func (b builder) serviceState(svc core.Service) serviceCondition {
 	g := svc.Grant
 	switch {
@@ -118,14 +118,14 @@ func (b builder) stoppedByGuard(svc core.Service) (since string, stopped bool) {
 		return "", false
 	}
 	here, known := b.facts.Guarded[svc.Name]
-	if !known { // if the guard answers, nothing of the service is left here
+	if !known { // if the guard responds, nothing of the service is left here
 		return "", b.facts.FromFollower && b.facts.Guarded != nil
 	}
 	return b.facts.At.Add(here.Lease).UTC().Format(time.RFC3339), here.Stopped && g.Epoch == here.Epoch && g.Run == here.Attempt
 }
 
-// localState returns the state that the agent of this node reports, because without a leader the newest committed
-// grant may be old. It returns false if the grant says more.
+// localState returns the state that this node's agent reports, because without a leader the newest committed grant
+// may be outdated. It returns false if the grant is more informative.
 func localState(run core.RunState) (serviceCondition, bool) {
 	switch run {
 	case core.RunRunning:
@@ -150,7 +150,7 @@ func (s Service) isDown() bool {
 // containerNotRunning is normal under Pacemaker, which starts the container after the volume.
 const containerNotRunning = "its volume is mapped, its container does not run"
 
-// lastFailure returns the newest failure since the service last answered.
+// lastFailure returns the newest failure since the service last responded.
 func (b builder) lastFailure(svc core.Service) string {
 	if len(svc.Failures) == 0 {
 		return ""
@@ -167,8 +167,8 @@ func (b builder) lastFailure(svc core.Service) string {
 	return "failed on " + string(f.Node) + ": " + f.Reason
 }
 
-// downSince returns when a service that should run has stopped to answer: at the last heartbeat of a lost
-// holder, at the order of a fence, or with the first event after its last answer.
+// downSince returns when a service that should run stopped responding: at the last heartbeat of a lost holder, at
+// the request of a fence, or at the first event after its last response.
 func (b builder) downSince(svc core.Service, state string) (since core.Time, down bool) {
 	if state == StateRunning || state == StateStopped {
 		return 0, false

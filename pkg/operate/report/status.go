@@ -1,5 +1,5 @@
-// Package report writes the answers of the command line: as JSON for scripts, and as text for
-// operators. It only renders its arguments. The answers of a feature are in its own package.
+// Package report renders the output of the command line: as JSON for scripts, and as text for operators. It depends
+// only on its arguments. A feature's output is in the feature's own package.
 package report
 
 import (
@@ -12,40 +12,40 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// Schema is the version of all JSON answers. Within a version, fields are only added.
+// Schema is the version of all JSON output. Within a version, fields are only added.
 const Schema = 1
 
-// Status is the answer of `keepone status -o json`.
+// Status is the output of `keepone status -o json`.
 type Status struct {
 	Schema      int          `json:"schema"`
 	Cluster     string       `json:"cluster"` // empty on a node that does not have the cluster's state yet
-	Quorum      bool         `json:"quorum"`  // the leader confirmed its quorum for this answer
-	Leader      string       `json:"leader"`  // empty: none
+	Quorum      bool         `json:"quorum"`  // the leader confirmed its quorum for this response
+	Leader      string       `json:"leader"`  // empty if there is none
 	Manager     string       `json:"manager"` // from the cluster document
 	Seen        Seen         `json:"seen"`
 	Maintenance *Maintenance `json:"maintenance,omitempty"` // missing if maintenance mode is off
 	Nodes       []Node       `json:"nodes"`
-	Hosts       []Host       `json:"hosts"` // KVM hosts that do not run keepone
+	Hosts       []Host       `json:"hosts"` // standalone KVM hosts
 	Services    []Service    `json:"services"`
-	Requests    []Request    `json:"requests"` // still running
-	// long ones still running, such as a backup. Missing if there are none
+	Requests    []Request    `json:"requests"` // requests that are still running
+	// long operations that are still running, such as a backup. Missing if there are none
 	Operations []Operation `json:"operations,omitempty"`
 	Problems   []Problem   `json:"problems"` // the worst first
-	Cards      []Card      `json:"cards"`    // the same by their causes, as people see them. The worst first
+	Cards      []Card      `json:"cards"`    // the same problems grouped by cause, as people see them. The worst first
 	Extra      op.Extra    `json:"-"`        // see Feature
 
 	features []Feature
 	survives bool
 }
 
-// Seen says which node saw this, and when.
+// Seen says which node collected the status, and when.
 type Seen struct {
-	By         string    `json:"by"` // the node that saw this
+	By         string    `json:"by"` // the node that collected the status
 	At         time.Time `json:"at"`
-	FromLeader bool      `json:"fromLeader"` // false: the view of one node, which may be old
+	FromLeader bool      `json:"fromLeader"` // false if this is the view of one node, which may be outdated
 }
 
-// Maintenance is the maintenance mode that is on.
+// Maintenance describes the active maintenance mode.
 type Maintenance struct {
 	Until  string `json:"until"`
 	Reason string `json:"reason"` // who started it
@@ -55,13 +55,13 @@ type Maintenance struct {
 type Node struct {
 	Name     string  `json:"name"`
 	State    string  `json:"state"`           // "new", "online", "suspect", "down" or "fenced"
-	Reason   string  `json:"reason"`          // of the state
-	Since    string  `json:"since"`           // of the state
+	Reason   string  `json:"reason"`          // why the node is in this state
+	Since    string  `json:"since"`           // when the node entered this state
 	Standby  bool    `json:"standby"`         // it is drained
 	Witness  bool    `json:"witness"`         // it votes, but runs no service
 	Voter    bool    `json:"voter"`           // it has a vote in Raft now
 	Heard    bool    `json:"heard"`           // a heartbeat arrived within "timing.suspect"
-	Silent   float64 `json:"silentSeconds"`   // since its last heartbeat
+	Silent   float64 `json:"silentSeconds"`   // time since its last heartbeat
 	Daemon   bool    `json:"daemon"`          // keeponed runs, according to its guard
 	Watchdog float64 `json:"watchdogSeconds"` // timeout of its armed watchdog. 0: none is armed
 	Links    []Link  `json:"links"`
@@ -70,13 +70,13 @@ type Node struct {
 	// whether the BMC certainly belongs to this node: "checked", "not checked", "not tried" or
 	// "none"
 	Identity string    `json:"bmcIdentity"`
-	Fencing  []Fencing `json:"fencing"` // for each service that may run on it, if a leader answers
+	Fencing  []Fencing `json:"fencing"` // for each service that may run on the node, if a leader responds
 	Storage  []Storage `json:"storage"` // for each service that may run on it
 	// its connection to the network of each such service. Empty if it does not report
 	Uplinks  []Uplink `json:"uplinks"`
-	Instance string   `json:"instance"` // its boot
+	Instance string   `json:"instance"` // its boot ID
 
-	CertificateEnds string `json:"certificateEnds"` // it works on after that
+	CertificateEnds string `json:"certificateEnds"` // when its certificate expires. The node keeps working after that
 }
 
 // Link is one of a node's links, as seen by its heartbeats.
@@ -90,14 +90,14 @@ type Link struct {
 type Fencing struct {
 	Service  string `json:"service"`
 	Possible bool   `json:"possible"` // the node could be fenced if it were lost now
-	Tried    bool   `json:"tried"`    // false: not tested yet
+	Tried    bool   `json:"tried"`    // false if not tested yet
 	Reason   string `json:"reason"`   // the proofs that are not possible
 }
 
-// Storage says whether a node could take a service now.
+// Storage says whether a node could run a service now.
 type Storage struct {
 	Service string `json:"service"`
-	Ready   bool   `json:"ready"` // it can take the service now
+	Ready   bool   `json:"ready"` // the node can run the service now
 	Reason  string `json:"reason"`
 }
 
@@ -108,25 +108,24 @@ type Service struct {
 	// "lost", "stopped" or "blocked"
 	State  string `json:"state"`
 	Holder string `json:"holder"` // the node that runs it. Empty: none
-	Epoch  uint64 `json:"epoch"`  // of the newest grant
-	Since  string `json:"since"`  // of the state
-	Reason string `json:"reason"` // of the state
-	// nodes that can take it now, the best first. Under Pacemaker only those on which Pacemaker
-	// would start it
+	Epoch  uint64 `json:"epoch"`  // number of its latest assignment to a node
+	Since  string `json:"since"`  // when the service entered this state
+	Reason string `json:"reason"` // why the service is in this state
+	// nodes that can take over now, the best first. Under Pacemaker only those on which Pacemaker would start the
+	// service
 	Next      []string `json:"next"`
 	Addresses []string `json:"addresses"`
-	// of its volume on the holder. Missing if there is none, or if the holder does not report
+	// the cache of its volume on the holder. Missing if there is none, or if the holder does not report
 	Cache *Cache `json:"cache,omitempty"`
 
 	// true while it is "starting" and its container runs already. Otherwise missing
 	Booting bool `json:"booting,omitempty"`
-	// the start after which it runs. Missing if it does not run, or if the history does not reach
-	// back to it
+	// its most recent start. Missing if the service does not run, or if the history does not reach back that far
 	LastStart *LastStart `json:"lastStart,omitempty"`
 	Extra     op.Extra   `json:"-"` // see Feature
 
 	Subject   string `json:"-"` // its name in a sentence
-	DownSince string `json:"-"` // when it last answered, if it should run and does not
+	DownSince string `json:"-"` // when it last responded, if it should run and does not
 
 	detail       stateDetail
 	holderSilent bool   // no heartbeat from its holder
@@ -137,7 +136,7 @@ type Service struct {
 type Cache struct {
 	State   string  `json:"state"` // "working", or "degraded": the volume is used without it
 	Reason  string  `json:"reason"`
-	HitRate float64 `json:"hitRate"` // share of the reads since the activation that it answered
+	HitRate float64 `json:"hitRate"` // share of the reads since the activation that the cache served
 	Used    uint64  `json:"usedBytes"`
 	Size    uint64  `json:"sizeBytes"`
 	Dirty   uint64  `json:"dirtyBytes"` // not in the image yet: always 0
@@ -158,7 +157,7 @@ const (
 	StatePromoted  = "promoted" // under Pacemaker: the volume is mapped, the container does not run
 	StateFailed    = "failed"   // it is started again
 	StateStopping  = "stopping"
-	StateContained = "contained" // its processes have ended, its storage client has yet to be cut off
+	StateContained = "contained" // its processes have exited, its storage client has yet to be cut off
 	StateFencing   = "fencing"   // its holder is lost and is being fenced
 	StateLost      = "lost"      // its holder is lost and is not being fenced, usually because of maintenance mode
 	StateStopped   = "stopped"   // by an operator
@@ -190,15 +189,15 @@ type Problem struct {
 	Card     string        `json:"card"`  // ID of the card that shows it
 	Muted    bool          `json:"muted"` // see "keepone mute"
 
-	Kind string `json:"-"` // a word for its cause, such as "bmc". Those of one subject share a card
-	// Mutable: an operator may mute it even if it is critical, because it can last for as long as the operator wants.
+	Kind string `json:"-"` // one word for the cause, such as "bmc". Problems with the same kind and subject share a card
+	// Mutable allows an operator to mute the problem even if it is critical, because it can last indefinitely.
 	Mutable bool `json:"-"`
 
 	finding *Finding // see Problem.Finding
 	cause   string   // see builder.causeOf
 }
 
-// NewStatus returns the status for the answer of a daemon.
+// NewStatus returns the status for a daemon's response.
 func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 	b := builder{state: snapshot.State, facts: snapshot.Facts, clock: newWallClock(snapshot.State.History)}
 	s := Status{
@@ -390,7 +389,7 @@ func requestText(r core.Request) string {
 	return text
 }
 
-// Seconds returns a duration as JSON answers have it: in seconds, to a millisecond.
+// Seconds returns a duration in the format of the JSON output: seconds, with millisecond precision.
 func Seconds(d time.Duration) float64 {
 	return float64(d.Round(time.Millisecond)) / float64(time.Second)
 }
@@ -399,12 +398,12 @@ func Seconds(d time.Duration) float64 {
 type Operation struct {
 	What    string `json:"what"`
 	Service string `json:"service"`
-	Node    string `json:"node"` // that carries it out
-	By      string `json:"by"`   // empty: it is a part of another one
+	Node    string `json:"node"` // the node that runs the operation
+	By      string `json:"by"`   // empty if it is part of another operation
 	Since   string `json:"since"`
 }
 
-// operations returns what runs on the services. Requests are listed apart.
+// operations returns the operations that are running on services. Requests are listed separately.
 func (b builder) operations() (all []Operation) {
 	for _, name := range b.services() {
 		for _, o := range b.state.RunningOperations(name) {

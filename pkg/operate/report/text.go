@@ -10,23 +10,23 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 )
 
-// layout says what a status leaves out to fit on a screen. Each step keeps those before it.
+// layout says what a status omits to fit on a screen. Each step includes the omissions of the steps before it.
 type layout struct {
 	step  int
-	short int // cards that have only their titles, from the last one
-	gone  int // cards that are only counted, from the last one
+	short int // number of cards, counted from the end, that show only their titles
+	gone  int // number of cards, counted from the end, that are only counted
 }
 
 const (
 	stepWhole         = iota // with the details of each card
-	stepNoDetails            // also if there is room
+	stepNoDetails            // the default, even if there is room for details
 	stepNoRemarks            // about the volume, the backup and the last start of each service
 	stepOnlyBadRows          // of long tables
 	stepShortSections        // of features
 	stepNoSections
 )
 
-// layouts returns the layouts of a status, from the longest.
+// layouts returns the layouts of a status, the longest first.
 func layouts(cards int) []layout {
 	var list []layout
 	for step := stepNoDetails; step <= stepShortSections; step++ {
@@ -58,7 +58,7 @@ func StatusText(w io.Writer, s Status, style terminal.Style) error {
 	return p.Print(w)
 }
 
-// Sorted returns the status with its nodes, hosts and services in the order in which people count.
+// Sorted returns the status with its nodes, hosts and services in natural order, such as n2 before n10.
 func (s Status) Sorted() Status {
 	s.Nodes = slices.SortedFunc(slices.Values(s.Nodes), func(a, b Node) int { return terminal.CompareNames(a.Name, b.Name) })
 	s.Hosts = slices.SortedFunc(slices.Values(s.Hosts), func(a, b Host) int { return terminal.CompareNames(a.Name, b.Name) })
@@ -91,7 +91,7 @@ func printStatus(s Status, style terminal.Style, l layout) *terminal.Printer {
 	return p
 }
 
-// printRows writes a table. Of a long one a short layout has the first rows that are not fine, and counts
+// printRows writes a table. In a short layout, a long table shows only the first rows with a problem, and counts
 // the others.
 func printRows(p *terminal.Printer, t terminal.Table, fine func(row int) bool, counted string, l layout, optional ...string) {
 	const most = 4
@@ -210,7 +210,7 @@ func nextCell(next []string, l layout) string {
 	return terminal.Dash(strings.Join(next, " "))
 }
 
-// stateCell marks a state with "?" if it may have changed.
+// stateCell returns the state, marked with "?" if it may have changed.
 func stateCell(text string, certain bool) string {
 	if !certain {
 		return terminal.Yellow.Paint(text + "?")
@@ -287,7 +287,8 @@ func (n Node) LinksText() string {
 	return fmt.Sprintf("%d of %d", up, len(n.Links))
 }
 
-// okOrProblemCell shows one of the good words, or "problem". The list of problems has the details.
+// okOrProblemCell returns the text if it is one of the good values, and otherwise "problem". The list of problems
+// shows the details.
 func okOrProblemCell(text string, good ...string) string {
 	for _, word := range good {
 		if text == word {
@@ -327,7 +328,7 @@ func remarks(n Node) string {
 	return strings.Join(list, ", ")
 }
 
-// printRunning writes the requests and operations that have not ended.
+// printRunning writes the requests and operations that have not finished.
 func printRunning(p *terminal.Printer, s Status) {
 	for _, r := range s.Requests {
 		p.Wrap("", "  ", fmt.Sprintf("Running: request %d, %s, from %s: %s", r.ID, r.What, r.By, terminal.Dash(r.Now)), 0)

@@ -13,8 +13,8 @@ import (
 type Uplink struct {
 	Service   string  `json:"service"`
 	Connected bool    `json:"connected"`
-	Reason    string  `json:"reason"`     // why not
-	For       float64 `json:"forSeconds"` // how long it has been so
+	Reason    string  `json:"reason"`     // why the node is not connected
+	For       float64 `json:"forSeconds"` // how long the node has been in this state
 }
 
 // uplinks returns the node's connections. Only the leader has the reports of other nodes.
@@ -31,7 +31,7 @@ func (b builder) uplinks(node core.NodeName) []Uplink {
 // checkPort is the advice for a node that is connected to a network, but perhaps not to the right one.
 const checkPort = "check its bridge, and the VLANs and allowed MAC addresses of its switch port"
 
-// networkProblems reports a running service that clients can't reach.
+// networkProblems adds a problem for a running service that clients can't reach.
 func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	if svc.State != StateRunning {
 		return
@@ -57,7 +57,7 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 	list.Report(RankServiceDown, f)
 }
 
-// networkAdvice returns what to do about a lost network, and says whether the service will move.
+// networkAdvice returns the steps for a lost network, which also say whether the service will move.
 func (b builder) networkAdvice(svc Service, nodes []Node) []string {
 	to, in := core.NetworkMove(b.state, b.facts.View, b.facts.Now, core.ServiceName(svc.Name))
 	switch {
@@ -81,14 +81,14 @@ func allLost(nodes []Node, service string) bool {
 	})
 }
 
-// uplinkProblems reports services that clients could not reach on the node, if they can elsewhere.
+// uplinkProblems returns findings for services that clients could not reach on this node, but could on another one.
 func (b builder) uplinkProblems(node Node, s Status) []Finding {
 	var list []Finding
 	for _, u := range node.Uplinks {
 		f := Finding{Kind: KindNetwork, Subject: AboutNode(node.Name)}
 		untilThen := ". Until then " + u.Service + " starts there only if no other node can run it"
 		switch {
-		case isHolder(s, node.Name, u.Service): // a problem of the service
+		case isHolder(s, node.Name, u.Service): // reported as a problem of the service
 			continue
 		case !u.Connected && !allLost(s.Nodes, u.Service):
 			f.Title, f.Cause = It("has lost the network of %s", u.Service), u.Reason

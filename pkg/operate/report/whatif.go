@@ -14,21 +14,21 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/whatif"
 )
 
-// WhatIf is the answer of `keepone what-if -o json`: a prediction.
+// WhatIf is the output of `keepone what-if -o json`: a prediction.
 type WhatIf struct {
 	Schema   int     `json:"schema"`
 	Lose     string  `json:"lose"`
 	BMCDead  bool    `json:"bmcDead"`
 	BMC      string  `json:"bmc"`             // why the node's BMC could not prove anything, or empty
-	Leader   string  `json:"leader"`          // after the loss. It may be another voter
-	Election float64 `json:"electionSeconds"` // about how long there would be none. 0: the leader stays
+	Leader   string  `json:"leader"`          // the leader after the loss. Another voter may be elected instead
+	Election float64 `json:"electionSeconds"` // approximate time without a leader. 0 if the leader stays
 	NoAction string  `json:"halted"`          // why keepone would do nothing (no quorum), or empty
-	// why the node would not be powered off if it hung: what Ceph would lose. Empty: nothing, or
-	// Ceph does not say
+	// why the node would not be powered off if it hung: what Ceph would lose. Empty if Ceph would lose nothing, or
+	// if that is unknown
 	NotPoweredOff string `json:"spared"`
 	State         string `json:"state"` // of the lost node at the end
-	// Ceph's monitors and OSDs that are lost with the node, such as "mon.n1" and "osd.0". Empty:
-	// none, or Ceph does not say
+	// Ceph's monitors and OSDs that are lost with the node, such as "mon.n1" and "osd.0". Empty if there are none,
+	// or if that is unknown
 	Ceph     []string        `json:"ceph"`
 	Services []WhatIfService `json:"services"`
 	Steps    []WhatIfStep    `json:"steps"` // like events of the history
@@ -46,7 +46,7 @@ type WhatIfUnplugged struct {
 // WhatIfService is the prediction for one service.
 type WhatIfService struct {
 	Name     string  `json:"name"`
-	From     string  `json:"from"` // empty: it runs on no node now
+	From     string  `json:"from"` // empty if the service is not running on any node now
 	To       string  `json:"to"`   // empty: no node, or under Pacemaker one of "next"
 	Running  bool    `json:"running"`
 	Affected bool    `json:"hit"` // it runs on the lost node
@@ -60,7 +60,7 @@ type WhatIfService struct {
 	Vetoes     []WhatIfVeto `json:"vetoes"`
 }
 
-// WhatIfVeto is why a node could not take a service.
+// WhatIfVeto is the reason why a node could not run a service.
 type WhatIfVeto struct {
 	Node   string `json:"node"`
 	Reason string `json:"reason"`
@@ -73,7 +73,7 @@ type WhatIfStep struct {
 	Text  string  `json:"text"`
 }
 
-// NewWhatIf answers a question about the cluster that a daemon saw.
+// NewWhatIf returns the prediction for a loss, based on a daemon's snapshot.
 func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf, error) {
 	q.ManagerExcludes = excludedNodes(snapshot, features)
 	a, err := whatif.Predict(snapshot.State, snapshot.Facts.View, snapshot.Facts.Now, q)
@@ -90,7 +90,7 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 	}
 	for _, s := range a.Steps {
 		e := s.Event
-		e.Phases = nil // the service has them
+		e.Phases = nil // the service's entry contains the phases
 		out.Steps = append(out.Steps, WhatIfStep{Seconds(s.After), string(e.Kind), event.Line(e)})
 	}
 	return out, nil

@@ -15,33 +15,33 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// Work on another node normally continues without its caller. Attended work, such as a command that
-// an operator runs, ends with the caller. It can also send a command's output.
+// Work on another node normally continues without its caller. Attended work, such as a command that an operator
+// runs, is cancelled when the caller disconnects. It can also send a command's output.
 
-// callerState is what a job knows of its caller.
+// callerState is what a job knows about its caller.
 type callerState struct {
-	last time.Time // when the caller asked last
-	left bool      // the caller has said that it goes
-	seen int       // number of texts that the caller has
+	last time.Time // when the caller last polled
+	left bool      // the caller has announced that it is disconnecting
+	seen int       // number of messages that the caller has received
 }
 
 // jobKey is the key of the job in the context of its work.
 type jobKey struct{}
 
-// errCallerGone is the cause of a context that ended with the caller.
+// errCallerGone is the cause of a context that was cancelled because the caller disconnected.
 var errCallerGone = errors.New("the command that requested it was interrupted")
 
 const (
 	callerPollInterval = 100 * time.Millisecond
-	// mostUnseen texts wait for the caller. A command that prints more waits too.
+	// mostUnseen is how many messages may be queued for the caller. A command that prints more is blocked.
 	mostUnseen = 64
-	// outputMark begins a text that is a command's output.
+	// outputMark is the prefix of a message that contains a command's output.
 	outputMark = "\x00"
-	// leaveTimeout bounds the call that ends the work.
+	// leaveTimeout is the timeout of the call that cancels the work.
 	leaveTimeout = 3 * time.Second
 )
 
-// asked notes that the caller is there. The texts that it has are not kept.
+// asked records that the caller has polled, and drops the messages that it has received.
 func (j *job) asked(now time.Time, ask HolderAsk) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -64,8 +64,8 @@ func (j *job) unseen() int {
 	return len(j.said) - j.caller.seen
 }
 
-// Attend returns a context that ends with the caller of the work or with the daemon. ctx is that of
-// the work.
+// Attend returns a context that is cancelled when the caller of the work disconnects or the daemon exits. ctx is
+// the context of the work.
 func Attend(ctx context.Context) (attended context.Context, end func()) {
 	j, _ := ctx.Value(jobKey{}).(*job)
 	attended, cancel := clock.WithCancelCause(ctx)
@@ -86,13 +86,13 @@ func Attend(ctx context.Context) (attended context.Context, end func()) {
 type output struct {
 	ctx  context.Context //nolint:containedctx // that of the command
 	say  func(string)
-	part []byte // the beginning of a character
+	part []byte // the first bytes of an incomplete character
 }
 
-// Output returns a writer for a command that runs in attended work. say is that of the work.
+// Output returns a writer for a command that runs in attended work. say is the work's progress function.
 func Output(ctx context.Context, say func(string)) io.Writer { return &output{ctx: ctx, say: say} }
 
-// Write waits while the caller has not read what was printed before.
+// Write blocks while the caller has not read the earlier output.
 func (o *output) Write(p []byte) (int, error) {
 	if j, _ := o.ctx.Value(jobKey{}).(*job); j != nil {
 		for j.unseen() > mostUnseen {
@@ -118,8 +118,8 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// AskAttended has a node do work that ends if ctx does. It sends the progress and the output of the
-// work to the caller.
+// AskAttended runs work on a node and returns its result. The work is cancelled if ctx is. Its progress and output
+// are sent to the caller.
 func AskAttended[Out any](ctx context.Context, s *Server, c Caller, node core.NodeName, method string, in any, send func(any) error) (Out, error) {
 	body, err := format1.Marshal(in)
 	if err != nil {
@@ -139,7 +139,7 @@ func AskAttended[Out any](ctx context.Context, s *Server, c Caller, node core.No
 		leaving, cancel := clock.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 		defer cancel()
 		ask.Start, ask.Left = false, true
-		_, _ = s.callHolder(leaving, node, ask) // if it is lost, the work ends after holderSilence
+		_, _ = s.callHolder(leaving, node, ask) // if this call is lost, the work is cancelled after holderSilence
 		return out, fmt.Errorf("%w, so it is cancelled on %s", errCallerGone, node)
 	}
 	return out, err

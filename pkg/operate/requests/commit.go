@@ -11,10 +11,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// commitTimeout bounds the commit of one command.
+// commitTimeout is the timeout for committing one command.
 const commitTimeout = 10 * time.Second
 
-// EventLimit bounds the commit of a record that tells how some work has ended.
+// EventLimit is the timeout for committing a record of how some work has finished.
 const EventLimit = 3 * time.Second
 
 // Commit commits a command. Its error tells the operator whether the command was refused, or may
@@ -53,12 +53,12 @@ func (s *Server) AddEvent(ctx context.Context, c core.AddEvent) {
 	}
 }
 
-// AwaitCurrent waits until State has all that was committed before this daemon started. Until then
-// State may lack services, tokens and the level of the cluster. Without a leader the wait ends soon
-// after the start of the daemon.
+// AwaitCurrent waits until State contains everything that was committed before this daemon started. Until then
+// State may lack services, tokens and the level of the cluster. Without a leader the wait times out soon after the
+// daemon's start.
 func (s *Server) AwaitCurrent(ctx context.Context) {
 	if left := leaderTimeout + stateTimeout - clock.Since(ctx, s.Started); left > 0 && !s.IsCurrent() {
-		_, _ = clock.Wait(ctx, left, s.Current) // the request itself reports that ctx has ended
+		_, _ = clock.Wait(ctx, left, s.Current) // the request itself reports that ctx is cancelled
 	}
 }
 

@@ -12,13 +12,13 @@ import (
 type steps struct {
 	mu    sync.Mutex
 	texts []string
-	news  chan struct{} // 1
+	news  chan struct{} // capacity 1
 }
 
 func (s *steps) add(text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	const most = 100 // the caller may have gone
+	const most = 100 // the caller may have disconnected
 	if len(s.texts) < most {
 		s.texts = append(s.texts, text)
 	}
@@ -36,8 +36,8 @@ func (s *steps) take() []string {
 	return texts
 }
 
-// Detach runs work until it ends or the daemon does. It returns the result of work, or an error if
-// the caller hangs up first: the work then continues.
+// Detach runs work and returns its result, or an error if the caller hangs up first. The work then continues until
+// it finishes or the daemon exits.
 func Detach[T any](ctx context.Context, s *Server, say func(string), work func(ctx context.Context, say func(string)) (T, error)) (T, error) {
 	var result T
 	var failed error
@@ -62,8 +62,8 @@ func Detach[T any](ctx context.Context, s *Server, say func(string), work func(c
 	}
 }
 
-// DetachSending is Detach for work that sends more than progress. What it sends after the caller
-// has gone is dropped.
+// DetachSending is Detach for work that sends more than progress. Anything sent after the caller has hung up is
+// dropped.
 func DetachSending[T any](ctx context.Context, s *Server, send func(any) error, work func(daemon context.Context, send func(any) error) (T, error)) (T, error) {
 	var mu sync.Mutex
 	gone := false

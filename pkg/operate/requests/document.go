@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// document returns the cluster document. A caller that may only read gets it without secrets.
+// document returns the cluster document. A read-only caller gets it without secrets.
 func (s *Server) document(_ context.Context, c Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 	document := s.Cluster.State().Document
 	if c.Access >= api.AccessChange || document.Text == "" {
@@ -65,7 +65,7 @@ func (s *Server) applyDocument(ctx context.Context, _ Caller, ask op.Config, _ f
 	return d.changes, nil
 }
 
-// checkWithFeatures returns the refusal of a feature that could not work with a new document.
+// checkWithFeatures returns an error if a feature could not work with the new document.
 func (s *Server) checkWithFeatures(ctx context.Context, ask op.Config) error {
 	spec, err := config.Parse(ask.Text, config.Options{File: ask.File, Growing: true})
 	if err != nil {
@@ -83,11 +83,11 @@ func (s *Server) checkWithFeatures(ctx context.Context, ask op.Config) error {
 type newDocument struct {
 	command  core.Configure
 	changes  op.Changes
-	problems string // why it can't be applied now, one a line; empty: it can
+	problems string // why it can't be applied now, one reason per line; empty if it can
 }
 
-// readDocument reads a document, seals its secrets, and compares it with the present one. growing
-// allows two nodes.
+// readDocument parses a document, seals its secrets, and returns it with its differences from the current one.
+// growing allows two nodes.
 func (s *Server) readDocument(ask op.Config, growing bool) (newDocument, error) {
 	if _, _, err := config.ParseChange(ask.Text, s.Cluster.State().Document.Text, config.Options{File: ask.File, Growing: growing}); err != nil {
 		return newDocument{}, api.Refuse("%v", err)
@@ -109,8 +109,8 @@ func (s *Server) readDocument(ask op.Config, growing bool) (newDocument, error) 
 	return compare(s.Cluster.State(), spec, text, ask.Expect), nil
 }
 
-// compare returns what a document would change. expect is the version that the document was made
-// from; 0: the present one.
+// compare returns what a document would change. expect is the version that the document is based on, or 0 for the
+// current one.
 func compare(state core.State, spec core.Spec, text string, expect uint64) newDocument {
 	if expect == 0 {
 		expect = state.Document.Version
@@ -131,9 +131,9 @@ func compare(state core.State, spec core.Spec, text string, expect uint64) newDo
 	return d
 }
 
-// changeProblem returns why a change can't be applied now, and what to do first. It is empty if the
-// change can be applied. This tells the operator early. core checks again what safety needs,
-// because State may change before the commit.
+// changeProblem returns why a change can't be applied now and what to do first, or "" if it can be applied. This
+// check only informs the operator early. core repeats the checks that safety needs, because State may change before
+// the commit.
 func changeProblem(state core.State, c config.Change) string {
 	if _, member := state.Nodes[c.Node]; member {
 		return fmt.Sprintf("it is still a member: `keepone node remove %s` first", c.Node)

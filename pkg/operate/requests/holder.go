@@ -14,11 +14,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// MethodHolder is the node protocol's method by which any node has a service's holder do work.
+// MethodHolder is the method of the node protocol by which any node runs work on a service's holder.
 const MethodHolder = "holder"
 
 const (
-	// CallLimit bounds one call to the holder. The holder answers after holderNews at the latest.
+	// CallLimit is the timeout of one call to the holder. The holder responds after holderNews at the latest.
 	CallLimit  = 5 * time.Second
 	holderNews = time.Second
 	// holderSilence is how long the holder may be unreachable before the caller gives up.
@@ -27,8 +27,8 @@ const (
 	holderKeeps = 10 * time.Minute
 )
 
-// holderWork is work that only the holder of a service can do, such as growing its volume. by names
-// who asked, for the history. It continues if the caller hangs up, and ends with the daemon.
+// holderWork is work that only the holder of a service can do, such as growing its volume. by names the requester,
+// for the history. The work continues if the caller hangs up, and is cancelled when the daemon exits.
 type holderWork func(ctx context.Context, by string, body json.RawMessage, say func(string)) (any, error)
 
 // onHolder decodes the request before it calls work.
@@ -42,8 +42,8 @@ func onHolder[In, Out any](work func(ctx context.Context, by string, in In, say 
 	}
 }
 
-// HandleWork adds work that other nodes may order with Ask or AskAttended. It must be called before the
-// first request. The name is sent between nodes of different versions. It panics if the name is taken.
+// HandleWork registers work that other nodes may request with Ask or AskAttended. It must be called before the
+// first request. The name is sent between nodes of different versions. It panics if the name is already registered.
 func HandleWork[In, Out any](s *Server, name string, work func(ctx context.Context, by string, in In, say func(string)) (Out, error)) {
 	if s.works[name] != nil {
 		panic("two handlers for the work " + name)
@@ -54,45 +54,44 @@ func HandleWork[In, Out any](s *Server, name string, work func(ctx context.Conte
 	s.works[name] = onHolder(work)
 }
 
-// HolderAsk starts work on the holder, or asks for news of it.
+// HolderAsk starts work on the holder, or polls its progress.
 type HolderAsk struct {
 	Token  string // identifies the work, so that a repeated call does not start it twice
-	Start  bool   // false: the holder has confirmed the start
+	Start  bool   // false once the holder has confirmed the start
 	Method string
 	By     string
 	Body   json.RawMessage
-	Seen   int // number of progress texts that the caller has
-	// Left: the caller has gone. Attended work ends then, see Attend.
+	Seen   int // number of progress messages that the caller has received
+	// Left means that the caller has disconnected, which cancels attended work. See Attend.
 	Left bool `json:",omitempty"`
 }
 
-// HolderAnswer is the news of the work.
+// HolderAnswer reports the progress and the result of the work.
 type HolderAnswer struct {
-	Said   []string // progress texts since HolderAsk.Seen
+	Said   []string // progress messages since HolderAsk.Seen
 	Ended  bool
 	Result json.RawMessage
 	Error  *api.Error
 }
 
-// job is work that runs on this node, or has ended.
+// job is work that runs on this node, or has finished.
 type job struct {
 	mu     sync.Mutex
 	said   []string
-	news   chan struct{} // closed and replaced with each news
+	news   chan struct{} // closed and replaced with each update
 	ended  time.Time
 	result json.RawMessage
 	err    *api.Error
 	caller callerState
 }
 
-// jobs has the work of this node by token.
+// jobs contains the work of this node by token.
 type jobs struct {
 	mu  sync.Mutex
 	all map[string]*job
 }
 
-// Ask has the holder of a service do work, and returns the result. The holder continues if the
-// caller hangs up.
+// Ask runs work on the holder of a service, and returns the result. The holder continues if the caller hangs up.
 func Ask[Out any](ctx context.Context, s *Server, c Caller, holder core.NodeName, method string, in any, say func(string)) (Out, error) {
 	var out Out
 	body, err := format1.Marshal(in)
@@ -149,8 +148,8 @@ func (s *Server) callHolder(ctx context.Context, holder core.NodeName, ask Holde
 	return answer, err
 }
 
-// ServeHolder answers other nodes, and this one. It starts work that is new, and returns when there
-// is news of it.
+// ServeHolder handles MethodHolder for all nodes, including this one. It starts the work if it is new, and returns
+// when there is an update.
 func (s *Server) ServeHolder(ctx context.Context, _ core.NodeName, body json.RawMessage) (any, error) {
 	var ask HolderAsk
 	if err := format1.Unmarshal(body, &ask); err != nil {
@@ -181,8 +180,8 @@ func (s *Server) answerWith(ctx context.Context, ask HolderAsk, works map[string
 	}
 }
 
-// jobOf returns the job that is asked about. It starts one that is new. It returns nil if the job was
-// lost with an earlier daemon.
+// jobOf returns the requested job, and starts it if it is new. It returns nil if the job was lost in a restart of
+// the daemon.
 func (s *Server) jobOf(ctx context.Context, ask HolderAsk, work holderWork) (*job, error) {
 	s.jobs.mu.Lock()
 	defer s.jobs.mu.Unlock()
@@ -234,14 +233,14 @@ func (j *job) end(now time.Time, result any, err error) {
 	})
 }
 
-// over reports whether the result was kept for long enough.
+// over reports whether the result has been kept long enough to be dropped.
 func (j *job) over(now time.Time) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !j.ended.IsZero() && now.Sub(j.ended) > holderKeeps
 }
 
-// answer returns the news after the first `seen` texts, and a channel that is closed with the next.
+// answer returns the updates after the first `seen` messages, and a channel that is closed at the next update.
 func (j *job) answer(seen int) (HolderAnswer, <-chan struct{}) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -252,8 +251,8 @@ func (j *job) answer(seen int) (HolderAnswer, <-chan struct{}) {
 	return a, j.news
 }
 
-// HolderOf returns the node that holds a service; empty: none does. It refuses a service whose
-// holder is down, because that node may still write to the volume.
+// HolderOf returns the node that holds a service, or "" if none does. It returns an error if the holder is down,
+// because that node may still write to the volume.
 func (s *Server) HolderOf(service core.ServiceName) (core.NodeName, error) {
 	state := s.Cluster.State()
 	if state.Spec.Service(service) == nil {

@@ -13,11 +13,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// tokenLasts is how long a join token is valid if the operator does not say it.
+// tokenLasts is the default lifetime of a join token.
 const tokenLasts = 24 * time.Hour
 
-// token makes a join token. Only its hash is committed. It is an invitation if the cluster document
-// does not have the node. The leader knows that: a new member may not have the document yet.
+// token creates and returns a join token. Only its hash is committed. The token is an invitation if the node is not
+// in the cluster document. The leader decides that, because a new member may not have the document yet.
 func (s *Server) token(ctx context.Context, _ Caller, ask op.Token, _ func(any) error) (op.TokenMade, error) {
 	if ask.For <= 0 {
 		ask.For = tokenLasts
@@ -71,7 +71,7 @@ func (s *Server) NewNode(node core.NodeSpec) (core.Configure, error) {
 	return d.command, err
 }
 
-// leave removes a member. It succeeds for a node that is in the cluster document and not a member.
+// leave removes a member. It also succeeds for a node that is in the cluster document but is not a member.
 func (s *Server) leave(ctx context.Context, _ Caller, ask op.Leave, _ func(any) error) (struct{}, error) {
 	err := s.Commit(ctx, core.Leave{Node: ask.Node})
 	state := s.Cluster.State()

@@ -14,10 +14,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// longestMute keeps a problem from being forgotten.
+// longestMute limits the duration of a mute, so that a problem is not forgotten.
 const longestMute = 30 * 24 * time.Hour
 
-// Mute mutes a card of the status, or ends that.
+// Mute mutes or unmutes a card of the status.
 func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) error) (op.Answer, error) {
 	if err := s.CheckLevel(core.SetRow{}); err != nil {
 		return op.Answer{}, err
@@ -49,7 +49,7 @@ func (s *Server) Mute(ctx context.Context, c Caller, ask op.Mute, _ func(any) er
 	return op.Answer{State: core.RequestDone, Text: text}, err
 }
 
-// checkMute refuses an ID that the status does not show, and one that can't be muted.
+// checkMute returns an error if the status does not show the ID, or if its card can't be muted.
 func checkMute(status report.Status, id string) error {
 	var ids []string
 	for _, card := range status.Cards {
@@ -96,7 +96,7 @@ func (s *Server) unmute(ctx context.Context, id, by string) (op.Answer, error) {
 	return answer, err
 }
 
-// removeEndedMutes keeps the table small. A row that stays does no harm.
+// removeEndedMutes deletes expired mutes to keep the table small. A remaining row is harmless.
 func (s *Server) removeEndedMutes(ctx context.Context) {
 	state := s.Cluster.State()
 	current := report.Mutes(&state, s.Cluster.Now())

@@ -13,20 +13,20 @@ import (
 const (
 	// renewEvery is how often a running operation is renewed: several times within core.OperationLease.
 	renewEvery = 30 * time.Second
-	// briefTimeout is how long an operation waits for one that ends soon.
+	// briefTimeout is how long an operation waits for another one that finishes soon.
 	briefTimeout = 40 * time.Second
 )
 
-// Operation is a long operation of this node on a service. State has it, so that no node begins
-// another one that would spoil it.
+// Operation is a long operation of this node on a service. It is recorded in State, so that no node begins a
+// conflicting one.
 type Operation struct {
-	Token string // empty below the level that has operations in State
+	Token string // empty if the cluster's level is too low to record operations in State
 	End   func()
 }
 
-// Begin records an operation in State, until its End is called. It refuses one that another operation
-// excludes, see core.OperationKind. within is the operation that this one is a part of. Below the level
-// that has operations in State, only what State shows anyway excludes it.
+// Begin returns an operation that is recorded in State until its End is called. It returns an error if another
+// operation excludes this one, see core.OperationKind. within is the enclosing operation. If the cluster's level is
+// too low to record operations, only activities that State shows anyway can exclude it.
 func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, service core.ServiceName, within string) (Operation, error) {
 	for began := clock.Now(ctx); ; {
 		state := s.Cluster.State()
@@ -69,11 +69,11 @@ func endsSoon(running core.Operation, next core.OperationKind) bool {
 	return running.Kind == core.OperationSnapshot || bothAdopt
 }
 
-// renew keeps the operation until ctx ends.
+// renew renews the operation until ctx is cancelled.
 func (s *Server) renew(ctx context.Context, token string) {
 	for clock.Pause(ctx, renewEvery) == nil {
 		attempt, cancel := clock.WithTimeout(ctx, renewEvery)
-		_, _ = s.Cluster.Propose(attempt, core.RenewOperation{Token: token}) // the next one follows soon
+		_, _ = s.Cluster.Propose(attempt, core.RenewOperation{Token: token}) // the next renewal follows soon
 		cancel()
 	}
 }

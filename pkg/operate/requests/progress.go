@@ -9,12 +9,12 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// Progress sends the caller what happens to one request.
+// Progress sends the progress of one request to the caller.
 type Progress struct {
 	send    func(text string, request uint64)
 	seen    uint64 // newest event that was sent
-	last    string // text that was sent last
-	waiting string // reason for which the request waited when that was last sent
+	last    string // the last message that was sent
+	waiting string // the last reason for waiting that was sent
 }
 
 // NewProgress returns a progress that counts time from now.
@@ -26,12 +26,12 @@ func NewProgress(ctx context.Context, send func(any) error) *Progress {
 	}}
 }
 
-// ProgressTo returns a progress that passes its texts to say.
+// ProgressTo returns a progress that passes its messages to say.
 func ProgressTo(say func(string)) *Progress {
 	return &Progress{send: func(text string, _ uint64) { say(text) }}
 }
 
-// Say sends a text, unless it was the last one too.
+// Say sends a message, unless it repeats the previous one.
 func (p *Progress) Say(text string) { p.say(0, text) }
 
 func (p *Progress) say(request uint64, text string) {
@@ -41,8 +41,8 @@ func (p *Progress) say(request uint64, text string) {
 	}
 }
 
-// Look sends what is new about the request with the token, and returns the request. It returns
-// false while State does not have the request.
+// Look returns the request with the token, and sends any updates about it. It returns false while State does not
+// contain the request.
 func (p *Progress) Look(state core.State, token string) (core.Request, bool) {
 	for _, r := range state.Requests {
 		if r.Token == token {
@@ -66,13 +66,13 @@ func (p *Progress) events(state core.State, r core.Request) {
 			continue
 		}
 		p.seen = e.ID
-		if answer := e.Kind == core.EventRequest && e.At == r.Closed; !answer { // the answer is returned at the end
+		if answer := e.Kind == core.EventRequest && e.At == r.Closed; !answer { // the result is returned at the end
 			p.say(r.ID, event.Line(e))
 		}
 	}
 }
 
-// TimedFrom makes the progress of several steps count time from now.
+// TimedFrom returns a send function that makes the progress of several steps count time from now.
 func TimedFrom(ctx context.Context, send func(any) error) func(any) error {
 	began := clock.Now(ctx)
 	return func(v any) error {

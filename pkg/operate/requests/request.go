@@ -18,8 +18,8 @@ type Request struct {
 	op.Request
 	Server   *Server
 	By       string // for the history
-	Token    string // finds the request in State
-	Within   string // token of the operation that it is a part of
+	Token    string // identifies the request in State
+	Within   string // token of the enclosing operation
 	Progress *Progress
 }
 
@@ -96,7 +96,7 @@ func (r Request) CommitAndFollow(ctx context.Context) (op.Answer, error) {
 // Commit adds the request to State. The leader carries it out.
 func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
 	add := core.AddRequest{RequestKind: kind, Service: r.Service, Node: r.Node, For: r.For, Token: r.Token, By: r.By, Operation: r.Within}
-	// This node's State may be behind, so the leader compares again. Older members know no such field.
+	// This node's State may be behind, so the leader compares again. Older members don't know this field.
 	if state := r.Server.Cluster.State(); state.HasTables() && (r.Shown.Holder != "" || r.Shown.Epoch != 0) {
 		if err := CheckShown(state, r.Request); err != nil {
 			return err
@@ -106,7 +106,7 @@ func (r Request) Commit(ctx context.Context, kind core.RequestKind) error {
 	return r.Server.Commit(ctx, add)
 }
 
-// Follow waits for the answer to a request that was committed.
+// Follow waits for the result of a committed request, and returns it.
 func (r Request) Follow(ctx context.Context) (op.Answer, error) {
 	for {
 		state, changed := r.Server.Cluster.Watch()
@@ -124,8 +124,8 @@ func (r Request) Follow(ctx context.Context) (op.Answer, error) {
 	}
 }
 
-// alreadyDone returns the answer to a request that was refused because the cluster is as the
-// request wants it. A script can then ask for a state without a look at the present one.
+// alreadyDone returns a successful result for a request that was refused because the cluster is already in the
+// requested state. A script can therefore request a state without checking the current one.
 func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
 	text := ""
 	switch ask.Kind {
@@ -145,17 +145,17 @@ func alreadyDone(state core.State, ask op.Request) (op.Answer, bool) {
 			text = fmt.Sprintf("%s is on %s", ask.Service, ask.Node)
 		}
 	case core.RequestFailover, core.RequestDrain, core.RequestMaintenance, core.RequestFence, core.RequestFenceConfirm, core.RequestStart,
-		core.RequestStop, core.RequestRestart, core.RequestRollback: // these succeed when they are repeated, or ask for more than a state
+		core.RequestStop, core.RequestRestart, core.RequestRollback: // these succeed when they are repeated, or request more than a state
 	}
 	return op.Answer{State: core.RequestDone, Text: text + ": nothing to do", Same: true}, text != ""
 }
 
-// moveSlack is added to a service's start limit after a drain: a fence may come first, or a second
+// moveSlack is added to a service's start timeout after a drain, because a fence may come first, or a second
 // attempt on another node.
 const moveSlack = 30 * time.Second
 
-// awaitMoved waits until each service that a drained node held answers on another node, and adds
-// that to the answer.
+// awaitMoved waits until each service that a drained node held responds on another node, and returns the result
+// with that added.
 func (r Request) awaitMoved(ctx context.Context, answer op.Answer, held []core.ServiceName) (op.Answer, error) {
 	state, changed := r.Server.Cluster.Watch()
 	limit := moveSlack
@@ -186,7 +186,7 @@ func (r Request) awaitMoved(ctx context.Context, answer op.Answer, held []core.S
 	}
 }
 
-// movedFrom says where services answer that a node held, and what the others wait for.
+// movedFrom returns where the services that a node held respond now, and what the others are waiting for.
 func movedFrom(state core.State, node core.NodeName, held []core.ServiceName) (moved, waiting []string) {
 	for _, name := range held {
 		service := state.Services[name]
@@ -201,7 +201,7 @@ func movedFrom(state core.State, node core.NodeName, held []core.ServiceName) (m
 	return moved, waiting
 }
 
-// WhereIs says which node has a service, or why none has it.
+// WhereIs returns a sentence that says which node holds a service, or why none does.
 func WhereIs(state core.State, name core.ServiceName) string {
 	service := state.Services[name]
 	switch g := service.Grant; {
@@ -221,7 +221,7 @@ func HeldBy(state core.State, node core.NodeName) []core.ServiceName {
 	})
 }
 
-// NoService is the refusal of a request for a service that does not exist.
+// NoService returns the error that refuses a request for a service that does not exist.
 func NoService(name core.ServiceName) error {
 	return api.Refuse("the cluster document has no service %q: `keepone service list` shows them", name)
 }

@@ -1,9 +1,9 @@
-// Package requests carries out what operators ask for. A source, such as the local socket, passes a
-// request and its caller to the Server. The Server checks the request, commits it, follows it in
-// State until it is answered, and reports progress meanwhile.
+// Package requests carries out the requests of operators. A source, such as the local socket, passes a request and
+// its caller to the Server. The Server checks the request, commits it, follows it in State until it has a result,
+// and reports progress meanwhile.
 //
-// request.go is the path of every request for a service or a node. holder.go has another node do
-// work. Features add their own methods and work with Handle and HandleWork.
+// request.go is the path of every request for a service or a node. holder.go runs work on another node. Features
+// add their own methods and work with Handle and HandleWork.
 package requests
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
-// FollowEvery is how often a request that waits looks at State again even if it has not changed.
+// FollowEvery is how often a waiting request checks State even if it has not changed.
 const FollowEvery = time.Second
 
 // Cluster is the replicated State, and the way to change it.
@@ -33,7 +33,7 @@ type Cluster interface {
 	Propose(context.Context, core.Command) (core.Outcome, error)
 }
 
-// Keys seal the secrets of a cluster document and make join tokens.
+// Keys seals the secrets of a cluster document and creates join tokens.
 type Keys interface {
 	Seal(text string) (string, error)
 	Unseal(sealed string) (string, error)
@@ -50,22 +50,22 @@ type Server struct {
 	Views []report.Feature // of all features
 	Port  uint16           // of the members' node protocol, for invitations
 
-	// Started is when this daemon started. Current is closed once State has all that was committed
-	// before that. Nil: it has.
+	// Started is when this daemon started. Current is closed once State contains everything that was committed
+	// before that. A nil channel means that State is already current.
 	Started time.Time
 	Current <-chan struct{}
-	// Facts returns what the leader sees now, or what this node sees if no leader answers.
+	// Facts returns what the leader sees now, or what this node sees if no leader responds.
 	Facts func(context.Context) op.Facts
 	// AddLocal adds to the facts what only this node can tell.
 	AddLocal func(context.Context, *op.Facts, core.Spec)
-	// Token makes the mark by which a request is found in State. It must differ each time.
+	// Token returns the token that identifies a request in State. It must differ each time.
 	Token func() string
-	// Go runs f beside its caller, until f returns or the daemon ends.
+	// Go runs f in the background, until f returns or the daemon exits.
 	Go func(f func(daemon context.Context))
 	// Call sends a request to a node by the node protocol.
 	Call func(ctx context.Context, node core.NodeName, method string, req, resp any) error
 
-	// Manager carries out requests while another cluster manager than keepone runs the services.
+	// Manager carries out requests while a cluster manager other than keepone runs the services.
 	Manager func(context.Context, Request) (op.Answer, error)
 	// Remarks are called before each request. Each returns nil, or a function that is called after the
 	// request with its error, and returns a sentence for the answer or "".
@@ -78,14 +78,14 @@ type Server struct {
 	jobs  jobs // work that this node does for others
 }
 
-// Caller is the person or program that asks.
+// Caller is the person or program that makes a request.
 type Caller struct {
 	Name   string // for the history
 	Access api.Access
 }
 
-// Handler answers one method. It may send any number of progress lines before it returns the
-// answer. ctx ends when the caller hangs up or the daemon ends.
+// Handler handles one method. It may send any number of progress lines before it returns the response. ctx is
+// cancelled when the caller hangs up or the daemon exits.
 type Handler func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error)
 
 // method is one kind of request.
@@ -110,8 +110,8 @@ func (s *Server) methods() map[string]method {
 	return all
 }
 
-// Handle adds a method for callers with at least the given access. It must be called before the first
-// request. It panics if the name is taken.
+// Handle registers a method for callers with at least the given access. It must be called before the first request.
+// It panics if the name is already registered.
 func Handle[In, Out any](s *Server, name string, needs api.Access, h func(context.Context, Caller, In, func(any) error) (Out, error)) {
 	if _, taken := s.methods()[name]; taken {
 		panic("two handlers for the request " + name)
@@ -122,7 +122,7 @@ func Handle[In, Out any](s *Server, name string, needs api.Access, h func(contex
 	s.added[name] = method{needs, Typed(h)}
 }
 
-// Typed decodes the request before it calls h.
+// Typed returns a Handler that decodes the request and calls h.
 func Typed[In, Out any](h func(context.Context, Caller, In, func(any) error) (Out, error)) Handler {
 	return func(ctx context.Context, c Caller, body json.RawMessage, send func(any) error) (any, error) {
 		var in In
@@ -133,8 +133,8 @@ func Typed[In, Out any](h func(context.Context, Caller, In, func(any) error) (Ou
 	}
 }
 
-// Serve answers one request of any source. It refuses a caller without the access that the method
-// needs. After a start of the daemon it first waits for the newest State.
+// Serve returns the response to one request from any source. It refuses a caller without the access that the method
+// needs. After the daemon has started, it first waits for the newest State.
 func (s *Server) Serve(ctx context.Context, c Caller, name string, body json.RawMessage, send func(any) error) (any, error) {
 	m, known := s.methods()[name]
 	switch {
@@ -143,7 +143,7 @@ func (s *Server) Serve(ctx context.Context, c Caller, name string, body json.Raw
 	case c.Access < m.needs:
 		return nil, api.Refuse("%s changes the cluster, and %s has read-only permission: run the command as root", name, c.Name)
 	}
-	if name != op.MethodSnapshot { // it waits for less, because it shows how old State is
+	if name != op.MethodSnapshot { // a snapshot has a shorter wait, because it shows how old State is
 		s.AwaitCurrent(ctx)
 	}
 	return m.handle(ctx, c, body, send)

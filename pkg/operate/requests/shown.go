@@ -10,7 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// CheckShown refuses a request whose author saw an older state. The error says who changed it.
+// CheckShown returns an error if the author of a request saw an older state. The error says who changed the state.
 func CheckShown(s core.State, ask op.Request) error {
 	change := ""
 	switch ask.Kind {
@@ -45,7 +45,8 @@ func requestSince(s core.State, shown uint64, kinds ...core.RequestKind) string 
 	return ""
 }
 
-// moveSince says who has moved a service that has another holder or epoch than was shown, or returns "".
+// moveSince returns a sentence about who has moved a service whose holder or epoch differs from what was shown, or
+// "".
 func moveSince(s core.State, name core.ServiceName, shown op.Shown) string {
 	svc, known := s.Services[name]
 	holder := core.NodeName("no node")

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// leaderTimeout is how long a daemon that just started may not know its leader. Raft calls a
-	// member that was away only after some seconds.
+	// leaderTimeout is how long a daemon that has just started may need to learn its leader. Raft takes some
+	// seconds to contact a member that was offline.
 	leaderTimeout = 5 * time.Second
 	// stateTimeout is the time that a node which has just booted needs to read its log. Other members
 	// are milliseconds behind.
@@ -38,8 +38,8 @@ func (s *Server) awaitLeader(ctx context.Context) {
 	}
 }
 
-// AwaitState waits until State is as new as the facts. A node that has just booted hears the leader
-// before it has the leader's State. After stateTimeout it returns the State that there is.
+// AwaitState returns State once it is as new as the facts. A node that has just booted reaches the leader before it
+// has the leader's State. After stateTimeout it returns the current State anyway.
 func (s *Server) AwaitState(ctx context.Context, facts core.Time) core.State {
 	ctx, cancel := clock.WithTimeout(ctx, stateTimeout)
 	defer cancel()
@@ -95,7 +95,7 @@ func WithoutSecrets(state core.State) core.State {
 	return state
 }
 
-// hideInHistory removes the passwords in addresses that older versions have recorded.
+// hideInHistory removes the passwords from addresses that older versions have recorded.
 func hideInHistory(state *core.State) {
 	cloned := false
 	for i, event := range state.History {
@@ -113,8 +113,8 @@ func hideInHistory(state *core.State) {
 // SettleLimit is the time for an election, and for the first reports to a new leader.
 const SettleLimit = 5 * time.Second
 
-// SettledFacts returns the facts of a leader that has heard every live node. A new leader may take
-// healthy nodes for dead.
+// SettledFacts returns the facts of a leader that has received heartbeats from every live node. A new leader may
+// mistake healthy nodes for dead ones.
 func (s *Server) SettledFacts(ctx context.Context) op.Facts {
 	for began := clock.Now(ctx); ; {
 		seen := s.Facts(ctx)

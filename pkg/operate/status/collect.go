@@ -16,19 +16,19 @@ import (
 // Method is the method of the node protocol that returns the leader's facts to a member.
 const Method = "facts"
 
-// Limit bounds the call to the leader in Best.
+// Limit is the timeout of the call to the leader in Best.
 const Limit = 1500 * time.Millisecond
 
 // Replica is this node's copy of State, and its place in the Raft group.
 type Replica interface {
 	State() core.State
 	Leader() core.NodeName // empty: none is known
-	Leads() bool           // this node
+	Leads() bool           // reports whether this node is the leader
 	Now() core.Time
 	VerifyQuorum(context.Context) error
 }
 
-// Observer has what this node sees of the others.
+// Observer provides what this node sees of the others.
 type Observer interface {
 	View(state core.State, now boottime.Time, voters []core.NodeName) core.View
 	Links(node core.NodeName, now boottime.Time) map[int]time.Duration
@@ -51,10 +51,10 @@ type Collector struct {
 	Voters      func() []core.NodeName
 	BMCProblems func([]core.NodeSpec) map[core.NodeName]string // that this node has found
 	ClockSynced func() *bool
-	Leaving     func() bool                                                            // this machine shuts down
+	Leaving     func() bool                                                            // reports whether this machine is shutting down
 	Certificate op.Validity                                                            // of this node
 	Booting     func() []core.ServiceName                                              // see op.Own
-	AskLeader   func(ctx context.Context, leader core.NodeName, facts *op.Facts) error // by Method
+	AskLeader   func(ctx context.Context, leader core.NodeName, facts *op.Facts) error // calls Method on the leader
 	AddOwn      []func(*op.Own)                                                        // of features
 	AddFacts    func(*op.Facts, core.Spec)                                             // of another cluster manager
 
@@ -74,7 +74,7 @@ func (c *Collector) Own() op.Own {
 	return own
 }
 
-// Best returns the leader's facts, or this node's own if no leader answers.
+// Best returns the leader's facts, or this node's own if no leader responds.
 func (c *Collector) Best(ctx context.Context) op.Facts {
 	ctx, cancel := context.WithTimeout(ctx, Limit)
 	defer cancel()
@@ -90,8 +90,7 @@ func (c *Collector) Best(ctx context.Context) op.Facts {
 	return facts
 }
 
-// Serve returns the leader's facts to a member. They have Quorum only if the leader has verified
-// it.
+// Serve returns the leader's facts to a member. Quorum is set only if the leader has verified it.
 func (c *Collector) Serve(ctx context.Context) (op.Facts, error) {
 	if !c.Replica.Leads() {
 		return op.Facts{}, errors.New("this node is not the leader")
@@ -119,7 +118,7 @@ func (c *Collector) here() op.Facts {
 	for _, machine := range state.Spec.Machines() {
 		problem, tried := state.BMCProblem(f.View, machine.Name)
 		if !tried {
-			problem = own[machine.Name] // a node that does not lead gets no reports
+			problem = own[machine.Name] // only the leader receives reports
 		}
 		if problem != "" {
 			f.BMC[machine.Name] = problem

@@ -13,9 +13,9 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// EndedLeases keeps when the guard stopped a service of this node because its lease had ended. The
-// next run of the service replaces the record that shows it, often before a leader has received a
-// report. The zero value is ready for use.
+// EndedLeases remembers when the guard stopped a service on this node because its lease had expired. The next run
+// of the service replaces the record that shows this, often before a leader has received a report. The zero value
+// is ready for use.
 type EndedLeases struct {
 	mu   sync.Mutex
 	ends map[core.ServiceName]leaseEnd
@@ -26,9 +26,9 @@ type leaseEnd struct {
 	at    time.Time
 }
 
-// Read looks for such stops in the records of this boot. A stop by the guard writes the first line
-// for its run into the tombstone, so that file has the time of the stop. Most services have none, and
-// then their records need not be read.
+// Read searches the records of this boot for such stops. A stop by the guard writes the first line for its run into
+// the tombstone, so that file shows the time of the stop. Most services have no tombstone, and their records then
+// need not be read.
 func (e *EndedLeases) Read(runDir string, now time.Time) {
 	services, _ := os.ReadDir(release.ServicesDir(runDir))
 	for _, entry := range services {
@@ -61,7 +61,7 @@ func (e *EndedLeases) keep(runDir string, r release.Record, written, now time.Ti
 	e.ends[r.Service] = leaseEnd{r.Epoch, at}
 }
 
-// All returns the newest end of each service.
+// All returns the newest lease expiry of each service.
 func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -72,11 +72,10 @@ func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
 	return all
 }
 
-// guardTimeout bounds the call to this node's guard.
+// guardTimeout is the timeout of the call to this node's guard.
 const guardTimeout = time.Second
 
-// Guarded returns the services that this node's guard knows. It returns nil if the guard does not
-// answer.
+// Guarded returns the services that this node's guard knows, or nil if the guard does not respond.
 func Guarded(ctx context.Context, runDir string) map[core.ServiceName]op.Guarded {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()

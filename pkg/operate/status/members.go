@@ -13,7 +13,7 @@ import (
 type Reported struct {
 	Own        op.Own
 	Probes     map[core.ServiceName][]core.FailedProbe // failing probes
-	ClockAhead *time.Duration                          // of this node's wall clock; nil: an older version does not report it
+	ClockAhead *time.Duration                          // relative to this node's wall clock; nil from an older version
 }
 
 // Members keeps the newest report of each node. The zero value is ready for use.
@@ -27,7 +27,7 @@ type received struct {
 	at boottime.Time
 }
 
-// Set takes the report of a node.
+// Set stores the report of a node.
 func (m *Members) Set(name core.NodeName, r Reported, now boottime.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -37,7 +37,7 @@ func (m *Members) Set(name core.NodeName, r Reported, now boottime.Time) {
 	m.newest[name] = received{r, now}
 }
 
-// LeaseEnds returns the ends of leases that nodes have reported, in cluster time.
+// LeaseEnds returns the lease expiries that nodes have reported, in cluster time.
 func (m *Members) LeaseEnds(now boottime.Time, cluster core.Time) []core.LeaseEnd {
 	m.mu.Lock()
 	defer m.mu.Unlock()

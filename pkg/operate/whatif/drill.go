@@ -13,15 +13,14 @@ import (
 // DrillPause is the minimum time between two drills if the second one interrupts a service.
 const DrillPause = 10 * time.Minute
 
-// ErrDrillRefused is returned if a drill must not start now. The error has the reason and what to
-// do first.
+// ErrDrillRefused is returned if a drill must not start now. The error contains the reason and what to do first.
 var ErrDrillRefused = errors.New("can't run a drill now")
 
 // Drill is a rehearsal of the loss of a node. The node comes back afterwards.
 type Drill struct {
 	Service core.ServiceName // lose its holder; empty: lose Node
 	Node    core.NodeName    // empty: the best node without a grant
-	// the node on which the operator asked; it controls the drill until its end
+	// the node on which the operator requested the drill; it controls the drill until the end
 	AskedOn         core.NodeName
 	ManagerExcludes map[core.NodeName]string // see Loss
 	Ceph            ceph.Survey              // the zero value: not known
@@ -30,8 +29,8 @@ type Drill struct {
 // DrillPlan describes what a drill would do.
 type DrillPlan struct {
 	Node core.NodeName
-	// PowerOff: the node is powered off. Otherwise only the service's storage is cut off there, if
-	// that works.
+	// PowerOff means that the node is powered off. Otherwise only the service's storage is cut off there, if that
+	// works.
 	PowerOff   bool
 	Prediction Prediction
 }
@@ -153,7 +152,7 @@ func (d Drill) chooseNode(s core.State, v core.View) (node core.NodeName, why st
 	return "", "no node without services can be powered off and on again from here: name a node, or run the drill on another node"
 }
 
-// unfitReason returns why the node can't be switched off and on again from here, or "".
+// unfitReason returns why the node can't be powered off and on again from here, or "".
 func (d Drill) unfitReason(s core.State, v core.View, name core.NodeName) string {
 	if name == d.AskedOn {
 		return fmt.Sprintf("%s would be powered off, but the drill is controlled from there: run it on another node", name)

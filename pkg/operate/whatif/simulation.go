@@ -13,7 +13,7 @@ import (
 // Duration of a fence attempt on healthy hardware, see pkg/cluster/fence.
 const (
 	cutOffTime  = 150 * time.Millisecond // until clients are cut off and checked
-	attemptTime = 4 * time.Second        // until an attempt without a proof ends
+	attemptTime = 4 * time.Second        // until an attempt without a proof gives up
 	patientTime = 12 * time.Second       // the same if it waits for Ceph
 )
 
@@ -63,7 +63,7 @@ func (w *simulation) elect(leader core.NodeName, after time.Duration) {
 	}
 }
 
-// run simulates until only outside events would change anything, or until maxSimulated.
+// run simulates until only external events would change anything, or until maxSimulated.
 func (w *simulation) run() {
 	for end := w.started.Add(maxSimulated); w.now < end; w.now = w.now.Add(tick) {
 		w.updateView()
@@ -237,7 +237,7 @@ func (w *simulation) isStable() bool {
 	return true
 }
 
-// cephOutage is the time in which Ceph does not answer because it lost monitors or OSDs with the node.
+// cephOutage is the time in which Ceph does not respond because it lost monitors or OSDs with the node.
 type cephOutage struct {
 	over    bool
 	overAt  core.Time

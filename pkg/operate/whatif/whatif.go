@@ -1,7 +1,6 @@
-// Package whatif predicts what the cluster would do if a node were lost. It runs core.Decide and
-// core.Apply on copies of the State and View, in virtual time. It simulates what they wait for:
-// silence, BMC readings, the end of leases, fence attempts and container starts. It has no effect
-// on the cluster.
+// Package whatif predicts what the cluster would do if a node were lost. It runs core.Decide and core.Apply on
+// copies of the State and View, in virtual time. It simulates what they wait for: missed heartbeats, BMC readings,
+// the expiry of leases, fence attempts and container starts. It has no effect on the cluster.
 package whatif
 
 import (
@@ -16,17 +15,18 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// Loss describes the node or standalone host that is lost. It loses its power, and sends no heartbeat any more.
+// Loss describes the node or standalone host that is lost. The machine loses power and stops sending heartbeats.
 type Loss struct {
 	Node    core.NodeName
 	BMCDead bool // its BMC fails with it, and so do its other fence devices
 	// Unplugged means that its power supply fails. Its BMC fails with it, and switched outlets still respond.
 	Unplugged bool
 	Service   core.ServiceName // only this service; empty: all
-	// ManagerExcludes has the nodes on which the cluster manager would start nothing, with the
-	// reason. keepone can't know that from its own State.
+	// ManagerExcludes lists the nodes on which the cluster manager would start nothing, with the reason. keepone
+	// can't know that from its own State.
 	ManagerExcludes map[core.NodeName]string
-	// Ceph is how Ceph survives the loss. The zero value: it is not interrupted, or that is not known.
+	// Ceph describes how Ceph survives the loss. The zero value means that Ceph is not interrupted, or that this is
+	// unknown.
 	Ceph ceph.Recovery
 }
 
@@ -35,7 +35,7 @@ type Prediction struct {
 	BMC       string         // why its BMC could not prove it off; empty if it could
 	Leader    core.NodeName  // the next leader
 	Election  time.Duration  // time without a leader; 0: the leader stays
-	Halted    string         // why the cluster would do nothing at all; empty if it would
+	Halted    string         // why the cluster would do nothing at all; empty if it would act
 	NodeState core.NodeState // state of the lost node at the end
 	Services  []Outcome
 	Steps     []Step
@@ -48,15 +48,15 @@ type Outcome struct {
 	Held    bool // the lost node has its grant
 	// at the end; empty: none, or one of Candidates that the cluster manager chooses
 	Holder  core.NodeName
-	Running bool // it answers on Holder
+	Running bool // it responds on Holder
 	Proof   core.ProofKind
 	Phases  core.Phases // phases of the failover
-	// CephWait is the part of the failover in which Ceph does not answer yet.
+	// CephWait is the part of the failover in which Ceph does not respond yet.
 	CephWait   time.Duration
 	PastStarts int    // number of past starts in the medians for storage, start and probe
 	Missing    string // what it would still wait for; for a service on another node why it would stop there
 	Candidates []core.NodeName
-	Vetoes     map[core.NodeName]string // nodes that can't take it now, with the reason
+	Vetoes     map[core.NodeName]string // nodes that can't run it now, with the reason
 }
 
 // Step is one event that would be committed.
@@ -69,8 +69,8 @@ type Step struct {
 var (
 	ErrUnknown  = errors.New("unknown name")
 	ErrNodeLost = errors.New("only a node that is online can be lost")
-	// ErrLeaderTooNew is returned if the leader does not have a report of every node yet. It would
-	// take the others for lost.
+	// ErrLeaderTooNew is returned if the leader does not have a report from every node yet. It would consider the
+	// others lost.
 	ErrLeaderTooNew = errors.New("the leader has not received heartbeats from every node yet; try again in a few seconds")
 )
 
@@ -96,7 +96,7 @@ func Predict(s core.State, v core.View, now core.Time, loss Loss) (Prediction, e
 		w.view.Self = ""
 		a.Leader = w.nextLeader()
 		if a.Leader != "" {
-			// Raft's election timeout is random between one and two of them
+			// Raft's election timeout is random, between one and two times RaftElection.
 			a.Election = 2 * s.Spec.Timing.RaftElection
 		}
 	}
@@ -179,7 +179,7 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 		e := step.Event
 		isGrant := e.Service == name && e.Kind == core.EventGrant
 		provesLoss := e.Node == w.loss.Node && e.Proof != ""
-		waitsForPacemaker := managed && o.Held // Pacemaker orders the grant, so the simulation ends with the proof
+		waitsForPacemaker := managed && o.Held // Pacemaker requests the grant, so the simulation ends with the proof
 		if e.Service == name && e.Kind == core.EventFailover && e.Phases != nil {
 			o.Proof, o.Phases = e.Proof, *e.Phases
 		} else if isGrant || (waitsForPacemaker && provesLoss) {
@@ -205,7 +205,7 @@ func (w *simulation) outcome(was core.State, v core.View, name core.ServiceName,
 	return o
 }
 
-// endReason returns why a service on another node than the lost one would go down, or "".
+// endReason returns why a service on a node other than the lost one would go down, or "".
 func (w *simulation) endReason(halted string) string {
 	switch {
 	case halted != "" && !w.state.Maintenance.On: // in maintenance mode holders continue without leases

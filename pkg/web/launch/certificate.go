@@ -18,10 +18,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 )
 
-// readTimeout is for files on a disk that may hang.
+// readTimeout is the timeout for reading files from a disk that may hang.
 const readTimeout = 5 * time.Second
 
-// Keys makes a certificate of the cluster's CA.
+// Keys issues a certificate from the cluster's CA.
 type Keys interface {
 	PageCertificate(addresses []netip.Addr, now time.Time) (pki.PageCertificate, error)
 }
@@ -29,7 +29,7 @@ type Keys interface {
 // certificate is a certificate and its key in PEM.
 type certificate struct {
 	chain, key []byte
-	ends       time.Time // of a configured one
+	ends       time.Time // expiry of a configured certificate
 }
 
 func (c certificate) equals(other certificate) bool {
@@ -43,11 +43,11 @@ type certificates struct {
 	links []netip.Addr
 	keys  Keys
 
-	files   certificate // the newest valid ones
-	pending chan result // of a read that hangs
+	files   certificate // the newest valid content of the configured files
+	pending chan result // result of a read that hangs
 
 	mu      sync.Mutex
-	problem string // with the configured files
+	problem string // what is wrong with the configured files
 }
 
 type result struct {
@@ -61,9 +61,8 @@ func (c *certificates) problemNow() string {
 	return c.problem
 }
 
-// read returns the configured certificate. If it can't be read, the last valid one remains. Without one,
-// the page is served with a certificate of the cluster's CA, because a warning of the browser is better than
-// no page.
+// read returns the configured certificate, or the last valid one if it can't be read. If there is none, it returns
+// a certificate from the cluster's CA, because a browser warning is better than no page.
 func (c *certificates) read(ctx context.Context) (certificate, error) {
 	if c.web.Certificate == "" {
 		return c.ofCA()
@@ -91,13 +90,13 @@ func (c *certificates) read(ctx context.Context) (certificate, error) {
 	return c.ofCA()
 }
 
-// readFiles returns after readTimeout even if the disk hangs. A second read begins only after the first one
-// has ended.
+// readFiles returns the certificate in the configured files, or an error after readTimeout if the disk hangs. A
+// second read begins only after the first one has finished.
 func (c *certificates) readFiles(ctx context.Context) (certificate, error) {
 	if c.pending == nil {
 		answer := make(chan result, 1)
 		c.pending = answer
-		go func() { // returns when the disk answers
+		go func() { // returns when the disk responds
 			chain, err := os.ReadFile(c.web.Certificate)
 			key, keyErr := os.ReadFile(c.web.Key)
 			if err = errors.Join(err, keyErr); err != nil {
@@ -125,13 +124,13 @@ func (c *certificates) readFiles(ctx context.Context) (certificate, error) {
 	}
 }
 
-// ofCA returns a certificate of the cluster's CA for the addresses of the page.
+// ofCA returns a certificate from the cluster's CA for the addresses of the page.
 func (c *certificates) ofCA() (certificate, error) {
 	made, err := c.keys.PageCertificate(c.addresses(), time.Now())
 	return certificate{chain: made.Chain, key: made.Key}, err
 }
 
-// addresses returns those at which browsers reach the page.
+// addresses returns the addresses at which browsers reach the page.
 func (c *certificates) addresses() []netip.Addr {
 	if listen, err := netip.ParseAddrPort(c.web.Listen); err == nil && !listen.Addr().IsUnspecified() {
 		return []netip.Addr{listen.Addr()}

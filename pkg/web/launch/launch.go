@@ -31,7 +31,7 @@ const (
 	startTimeout = 10 * time.Second
 	certifyEvery = time.Minute
 	stopTimeout  = 2 * time.Second
-	// memoryLimit is where Go's garbage collector tries to keep the program. It needs a tenth of it.
+	// memoryLimit is the soft limit for Go's garbage collector. The program needs a tenth of it.
 	memoryLimit = "128MiB"
 )
 
@@ -56,7 +56,7 @@ type Launcher struct {
 	certificates certificates
 
 	mu      sync.Mutex
-	problem string // why the page is not served; empty: it is
+	problem string // why the page is not served; empty if it is
 }
 
 // New returns a Launcher. Run starts the program.
@@ -66,8 +66,8 @@ func New(o Options) *Launcher {
 	return l
 }
 
-// Problem returns why the page is not served, or is served with another certificate than the configured
-// one. It is empty if all is well.
+// Problem returns why the page is not served, or why it is not served with the configured certificate. It returns
+// "" if all is well.
 func (l *Launcher) Problem() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -83,8 +83,8 @@ func (l *Launcher) note(problem string) {
 	l.problem = problem
 }
 
-// Run serves the page until ctx ends. After an error it tries again, with longer and longer pauses: the
-// daemon does its work without the page.
+// Run serves the page until ctx is cancelled. After an error it retries with a back-off, because the daemon can
+// work without the page.
 func (l *Launcher) Run(ctx context.Context) {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		began := time.Now()
@@ -140,7 +140,7 @@ func (l *Launcher) setup(c certificate) Setup {
 	return Setup{Node: l.o.Node, Socket: l.o.Socket, Certificate: string(c.chain), Key: string(c.key)}
 }
 
-// renew passes each new certificate to the program, until it ends.
+// renew passes each new certificate to the program, until the program exits.
 func (l *Launcher) renew(ctx context.Context, p *process, has certificate) error {
 	reported := ""
 	for {
@@ -202,7 +202,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 		return nil, fmt.Errorf("start keepone-web: %w", err)
 	}
 	p := &process{cmd: cmd, stdin: stdin, ended: make(chan struct{})}
-	go func() { // returns when the program ends
+	go func() { // returns when the program exits
 		defer close(p.ended)
 		p.err = cmd.Wait()
 		if p.err == nil {
@@ -212,7 +212,7 @@ func (l *Launcher) start(ctx context.Context, listener *os.File) (*process, erro
 	return p, nil
 }
 
-// send writes one line. It is much smaller than the pipe, so that it does not wait for the program.
+// send writes one line. The line is much smaller than the pipe's buffer, so the write does not block.
 func (p *process) send(setup Setup) error {
 	if err := json.NewEncoder(p.stdin).Encode(setup); err != nil {
 		return fmt.Errorf("pass settings to keepone-web: %w", err)
@@ -220,8 +220,7 @@ func (p *process) send(setup Setup) error {
 	return nil
 }
 
-// end ends the program. It waits a moment for its end, which a program that hangs in the kernel does not
-// reach.
+// end stops the program. It waits only briefly, because a program that hangs in the kernel never exits.
 func (p *process) end() {
 	_ = p.stdin.Close()
 	_ = p.cmd.Process.Kill()
@@ -231,7 +230,7 @@ func (p *process) end() {
 	}
 }
 
-// OpenSocket lets the program connect to the socket with this path, and no other user but root.
+// OpenSocket permits the program's user, and no other user but root, to connect to the socket at this path.
 func OpenSocket(path string) error {
 	if os.Geteuid() != 0 {
 		return nil

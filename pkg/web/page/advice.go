@@ -18,7 +18,7 @@ type card struct {
 	Link    string // to Manual
 }
 
-// part is a text, or a command that can be copied. The page has a button for some commands.
+// part is a piece of text, or a command that can be copied. The page shows a button for some commands.
 type part struct {
 	Text    string
 	Command bool

@@ -37,10 +37,10 @@ func (v View) Backups() []field {
 	return list
 }
 
-// certificateWarning is how long before its end a certificate is marked, as in the problems.
+// certificateWarning is how long before its expiry a certificate is marked, as in the problems.
 const certificateWarning = 90 * 24 * time.Hour
 
-// Certificates returns the certificates of the nodes that end first.
+// Certificates returns the node certificates that expire first.
 func (v View) Certificates() []field {
 	nodes := slices.DeleteFunc(slices.Clone(v.Status.Nodes), func(n report.Node) bool { return n.CertificateEnds == "" })
 	slices.SortStableFunc(nodes, func(a, b report.Node) int { return cmp.Compare(a.CertificateEnds, b.CertificateEnds) })

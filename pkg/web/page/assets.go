@@ -15,7 +15,7 @@ var assetFiles embed.FS
 
 // asset is a file that pages load.
 type asset struct {
-	path    string // has a hash of the content, so browsers need not ask for it again
+	path    string // contains a hash of the content, so browsers can cache the file
 	kind    string
 	content []byte
 }
@@ -31,7 +31,7 @@ var assetKinds = map[string]string{
 func readAssets() map[string]asset {
 	files, err := assetFiles.ReadDir("assets")
 	if err != nil {
-		panic(err) // it is in the binary
+		panic(err) // the file is embedded in the binary
 	}
 	all := map[string]asset{}
 	for _, file := range files {
@@ -70,6 +70,6 @@ func Assets() http.Handler {
 		}
 		w.Header().Set("Content-Type", a.kind)
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
-		_, _ = w.Write(a.content) // an error means that the browser has gone
+		_, _ = w.Write(a.content) // an error means that the browser has disconnected
 	})
 }

@@ -11,10 +11,10 @@ type confirmation struct {
 // choice is an option of a list.
 type choice struct{ Value, Text string }
 
-// Title is the title of the window.
+// Title returns the title of the window.
 func (c confirmation) Title() string { return c.Question() + " - keepone" }
 
-// Question is the heading.
+// Question returns the heading.
 func (c confirmation) Question() string {
 	switch c.Action.Kind {
 	case Switchover:
@@ -46,7 +46,7 @@ func (c confirmation) maintenance() string {
 	return "Start maintenance mode"
 }
 
-// Button is the text of the button. It names the action, so that it can't be mistaken for another.
+// Button returns the label of the button. The label names the action, so that it can't be mistaken for another.
 func (c confirmation) Button() string {
 	switch c.Action.Kind {
 	case Switchover:
@@ -89,7 +89,7 @@ func (c confirmation) Targets() []choice {
 	return nil
 }
 
-// Durations returns how long maintenance mode or a mute can last.
+// Durations returns the choices for how long maintenance mode or a mute lasts.
 func (c confirmation) Durations() []choice {
 	list := []choice{{"30m", "30 minutes"}, {"1h", "1 hour"}, {"2h", "2 hours"}, {"4h", "4 hours"}, {"8h", "8 hours"}, {"24h", "1 day"}}
 	if c.Action.Kind == Mute {

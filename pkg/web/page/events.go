@@ -19,7 +19,7 @@ const (
 // move is a failover, a switchover or an outage with the timeline of its phases.
 type move struct {
 	report.Event
-	Open   bool // at first
+	Open   bool // expanded initially
 	Title  string
 	Why    string
 	Phases []bar
@@ -58,7 +58,7 @@ func bars(e report.Event) []bar {
 	var list []bar
 	start := 0.0
 	for _, phase := range event.Phases(e.Stored) {
-		const visible = 0.8 // a short phase is still seen
+		const visible = 0.8 // keeps a short phase visible
 		length := 100 * phase.Took.Seconds() / e.Phases.Total
 		list = append(list, bar{phase, fmt.Sprintf("%.1f", min(start, 100-visible)), fmt.Sprintf("%.1f", max(length, visible))})
 		start += length
@@ -77,7 +77,7 @@ func (v View) Recent() *move {
 	return nil
 }
 
-// day has the events of one day, the newest first.
+// day contains the events of one day, the newest first.
 type day struct {
 	Date   string
 	Events []dayEvent
@@ -91,7 +91,7 @@ type dayEvent struct {
 
 var toneUrgencies = map[event.Tone]urgency{event.Bad: urgencyNow, event.Notable: urgencyWait, event.Neutral: urgencyWait, event.Good: urgencyNone}
 
-// Newest returns the events that are shown at once, and Older those that are folded.
+// Newest returns the events that are shown initially. The older ones are folded.
 func (v View) Newest() []day { return v.days(0, shownEvents) }
 
 // Older returns the events that follow those of Newest.

@@ -10,10 +10,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker"
 )
 
-// Title is the title of the window.
+// Title returns the title of the window.
 func (v View) Title() string { return v.Statement().Text + " - keepone" }
 
-// Zone is the time zone of all times.
+// Zone returns the time zone of all times on the page.
 func (v View) Zone() string { return "the time zone of " + v.Node + " (" + v.Now.Format("MST") + ")" }
 
 // Seen returns the time of the state.
@@ -40,7 +40,7 @@ func (v View) Facts() string {
 	return fmt.Sprintf("Cluster %s: %s, %s, managed by %s.", v.Status.Cluster, quorum, leader, v.Status.Manager)
 }
 
-// DownFor says how long services have been down, or "".
+// DownFor returns how long services have been down, or "".
 func (v View) DownFor() string {
 	var longest time.Duration
 	for _, s := range v.Status.Services {
@@ -54,7 +54,8 @@ func (v View) DownFor() string {
 	return "Down for " + terminal.Duration(longest.Seconds()) + "."
 }
 
-// Own says whose view this is if no leader answers, and how old its knowledge of other nodes is.
+// Own returns, if no leader responds, a notice that says whose view this is, and how old its knowledge of other
+// nodes is.
 func (v View) Own() string {
 	if v.Status.Seen.FromLeader || v.Status.Cluster == "" {
 		return ""
@@ -77,7 +78,7 @@ func (v View) Own() string {
 // peer is the page of another node.
 type peer struct{ Name, URL string }
 
-// Peers returns the pages of the other nodes, those that answer first.
+// Peers returns the pages of the other nodes, the responding nodes first.
 func (v View) Peers() []peer {
 	var heard, silent []peer
 	for _, n := range v.Status.Nodes {

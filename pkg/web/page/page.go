@@ -27,11 +27,11 @@ type User struct {
 
 // View is what the page shows.
 type View struct {
-	Node    string // that serves the page
+	Node    string // the node that serves the page
 	Status  report.Status
 	History report.History  // oldest first
-	WhatIf  []report.WhatIf // one for each node, if a leader answers
-	// Drills has the services for which a failover drill would not be refused.
+	WhatIf  []report.WhatIf // one for each node, if a leader responds
+	// Drills contains the services for which a failover drill would not be refused.
 	Drills  map[string]bool
 	Pages   map[core.NodeName]string // address of each node's page
 	User    User
@@ -40,7 +40,7 @@ type View struct {
 	Refused bool   // Notice is a refusal
 }
 
-// Action is one that an operator may start on the page.
+// Action is an action that an operator may start on the page.
 type Action struct {
 	Kind    string // one of Actions
 	Service string
@@ -48,10 +48,10 @@ type Action struct {
 	For     string // duration of maintenance mode
 	Reason  string
 	Text    string   // what will happen, in the words of the command line
-	Type    string   // word to type to confirm; empty: a button is enough
+	Type    string   // word to type to confirm; empty if a button is enough
 	Problem string   // why the last attempt to confirm was not accepted
 	ID      string   // of the card that is muted
-	Shown   op.Shown // the state that the form was made for
+	Shown   op.Shown // the state that the form was rendered for
 }
 
 // The kinds of Action.
@@ -92,17 +92,17 @@ func Login(w io.Writer, problem string) error { return render(w, "login.html", p
 
 // Confirm writes the page that says what an action will do, and asks for a confirmation.
 func Confirm(w io.Writer, v View, a Action) error {
-	a.For = cmp.Or(a.For, map[string]string{MaintenanceOn: "1h", Mute: "24h"}[a.Kind]) // selected at first
+	a.For = cmp.Or(a.For, map[string]string{MaintenanceOn: "1h", Mute: "24h"}[a.Kind]) // the initial selection
 	return render(w, "confirm.html", confirmation{v, a})
 }
 
-// render writes nothing if the template fails.
+// render executes a template, and writes nothing if that fails.
 func render(w io.Writer, name string, data any) error {
 	var b bytes.Buffer
 	if err := templates.ExecuteTemplate(&b, name, data); err != nil {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
-	// Names and reasons may have characters that change the direction of writing.
+	// Names and reasons may contain characters that change the text direction.
 	_, err := io.WriteString(w, terminal.Printable(b.String()))
 	return err
 }

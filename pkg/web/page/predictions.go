@@ -82,7 +82,7 @@ func (r *row) predict(w report.WhatIf) {
 	}
 }
 
-// moveText says where a service would go, and for how long it would be down.
+// moveText returns where a service would move, and for how long it would be down.
 func moveText(s report.WhatIfService) string {
 	to := s.To
 	if to == "" {

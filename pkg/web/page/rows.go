@@ -14,14 +14,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/volume"
 )
 
-// row is a service, node or prediction: one line that opens to its details.
+// row is a service, node or prediction: one line that expands to show its details.
 type row struct {
 	Key     string // identifies the row when the page is updated
 	Urgency urgency
 	State   string
 	Name    string
 	Text    string
-	Open    bool // at first
+	Open    bool // expanded initially
 	Plain   bool // its state is neither good nor bad, and has no colour
 	Fields  []field
 	Offers  []offer
@@ -34,16 +34,16 @@ type field struct {
 	Bad  bool
 }
 
-// rows is a list whose rows that are fine are folded if there are many.
+// rows is a list in which the healthy rows are folded if there are many.
 type rows struct {
 	Shown  []row
 	Folded []row
 	Fine   string // says what is folded
-	// NotWatched is true if keepone does not know of some folded rows that they are fine.
+	// NotWatched is true if the health of some folded rows is unknown.
 	NotWatched bool
 }
 
-// foldRows sorts the worst first. what has %d for the number of rows that are fine.
+// foldRows returns the rows sorted with the worst first. what contains %d for the number of healthy rows.
 func foldRows(list []row, what string) *rows {
 	const most = 6
 	if len(list) == 0 {
@@ -58,7 +58,7 @@ func foldRows(list []row, what string) *rows {
 	return &rows{Shown: list[:fine], Folded: list[fine:], Fine: fmt.Sprintf(what, len(list)-fine)}
 }
 
-// Hosts returns the KVM hosts that are no nodes.
+// Hosts returns the standalone KVM hosts.
 func (v View) Hosts() *rows {
 	var list []row
 	notWatched := false
@@ -125,7 +125,7 @@ func (v View) serviceFields(s report.Service) []field {
 			list = append(list, field{name, text, bad})
 		}
 	}
-	if s.State != report.StateFencing { // its card has that in its details
+	if s.State != report.StateFencing { // the details of its card show that
 		add("Reason", s.Reason, isDown(s))
 	}
 	add("Address", strings.Join(s.Addresses, ", "), false)
@@ -252,7 +252,7 @@ func (v View) nodeFields(n report.Node) []field {
 	return list
 }
 
-// ago returns how long ago a time of a report was.
+// ago returns how long ago a time in a report was.
 func (v View) ago(text string) string {
 	at, known := parseTime(text)
 	if !known {
@@ -261,7 +261,8 @@ func (v View) ago(text string) string {
 	return terminal.Duration(max(0, v.Now.Sub(at).Seconds()))
 }
 
-// Clock returns a time of a report in the time zone of the node. It has a date unless it is of today.
+// Clock returns a time in a report, formatted in the time zone of the node. It includes the date unless that is
+// today.
 func (v View) Clock(text string) string {
 	at, known := parseTime(text)
 	if !known {

@@ -27,7 +27,7 @@ type statement struct {
 	ToDo    string
 }
 
-// Statement returns the main statement. It has no times, because a screen reader reads each change.
+// Statement returns the main statement. It contains no times, because a screen reader announces each change.
 func (v View) Statement() statement {
 	if v.Status.Cluster == "" {
 		return statement{urgencyWait, v.Node + " does not know the cluster's state yet", "Wait: keeponed has just started, or waits for the other nodes."}
@@ -37,7 +37,7 @@ func (v View) Statement() statement {
 	return s
 }
 
-// servicesText says which services run.
+// servicesText returns a sentence about which services are running.
 func (v View) servicesText() string {
 	services := v.Status.Services
 	if len(services) == 0 {
@@ -82,7 +82,7 @@ func (v View) servicesText() string {
 	return fmt.Sprintf("All %d services are running", running)
 }
 
-// serviceText says whether a service runs, and where. The cards say why.
+// serviceText returns a sentence about whether a service runs, and where. The cards explain why.
 func (v View) serviceText(s report.Service) string {
 	switch {
 	case !v.certain(s):
@@ -93,14 +93,14 @@ func (v View) serviceText(s report.Service) string {
 		return s.Subject + " is " + s.State + " on " + s.Holder
 	case s.State == report.StateStopped:
 		return s.Subject + " is stopped"
-	case !v.Status.Seen.FromLeader: // other nodes may have taken it
+	case !v.Status.Seen.FromLeader: // another node may have taken over
 		return s.Subject + " is down on " + s.Holder
 	}
 	return s.Subject + " is down"
 }
 
-// certain reports whether the state of a service is known. A node without a leader knows only what
-// it has stopped itself: what still runs there is about to stop.
+// certain reports whether the state of a service is known. A node without a leader knows only what it has stopped
+// itself, and whatever still runs there is about to stop.
 func (v View) certain(s report.Service) bool {
 	if !v.Status.Seen.FromLeader {
 		return s.Holder == v.Status.Seen.By && (isDown(s) || v.Status.Maintenance != nil)
@@ -109,7 +109,7 @@ func (v View) certain(s report.Service) bool {
 	return s.State != report.StateRunning || holder < 0 || v.Status.Nodes[holder].Heard
 }
 
-// toDo says whether an operator has to act.
+// toDo returns whether an operator has to act, as an urgency and a sentence.
 func (v View) toDo() (urgency, string) {
 	var shown []report.Card
 	count := map[core.Severity]int{}
@@ -159,7 +159,7 @@ func (v View) silence(node string) (silent time.Duration, lost bool) {
 	return 0, false
 }
 
-// parseTime reads a time of a report. Some of them are empty.
+// parseTime parses a time in a report. known is false if the time is empty.
 func parseTime(text string) (at time.Time, known bool) {
 	at, err := time.Parse(time.RFC3339, text)
 	return at, err == nil

@@ -28,13 +28,13 @@ import (
 const (
 	maxActions    = 16               // in progress
 	actionTimeout = 30 * time.Minute // a drill may wait 20 minutes for the node
-	answerWait    = 2 * time.Second  // an action that ends within it is answered with its result
+	answerWait    = 2 * time.Second  // if an action finishes within this time, the response contains its result
 	noticeLife    = 10 * time.Minute
-	refusalLife   = 20 * time.Second // to read it, whatever changes
+	refusalLife   = 20 * time.Second // time to read a refusal, even if the state changes
 	maxForm       = 16 << 10
 )
 
-// errNoSuch is returned for an action on something that the cluster does not have.
+// errNoSuch is returned for an action on a service or node that does not exist.
 var errNoSuch = errors.New("there is no such service or node: reload the page")
 
 // describe completes an action with what it will do. It returns an error if the action would be refused.
@@ -96,7 +96,7 @@ func (s *Server) describe(ctx context.Context, who visitor, seen clusterView, a 
 	return nil
 }
 
-// shownOf returns what a form is made for.
+// shownOf returns the state that a form is rendered for.
 func shownOf(state core.State, service core.ServiceName) op.Shown {
 	var shown op.Shown
 	if last := len(state.History) - 1; last >= 0 {
@@ -184,7 +184,7 @@ func (s *Server) do(w http.ResponseWriter, r *http.Request) {
 		}
 		done, free := s.actions.start(who.token, notice{text: "In progress: " + titleOf(a)}, func(say func(string)) notice {
 			result := s.carryOut(who.token, a, lasts, func(text string) { say("In progress: " + titleOf(a) + ": " + sentence(text)) })
-			after, _ := s.watcher.pollAfter(s.ctx, who.token, time.Now()) // without it the result ends with the next look
+			after, _ := s.watcher.pollAfter(s.ctx, who.token, time.Now()) // without it, the next poll would clear the result
 			result.outline = after.outline()
 			return result
 		})
@@ -256,7 +256,7 @@ func failure(err error) notice {
 	return notice{text: "It is not known whether this was done: " + sentence(err.Error()) + " The history shows it.", refused: true}
 }
 
-// sentence ends a text with a full stop.
+// sentence returns the text with a full stop.
 func sentence(text string) string {
 	text = strings.TrimSpace(text)
 	if text == "" || strings.HasSuffix(text, ".") {

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// shownState has the lines of the state that an open page has.
+// shownState contains the lines of the state that an open page has received.
 type shownState struct{ lines []string }
 
-// next returns the event that gives the page a new state: the whole one at first, and then only what has
-// changed. A page that gets no event for some seconds says that it has no connection.
+// next returns the event that sends the page a new state: the whole state at first, and then only the changes. A
+// page that receives no event for some seconds reports that it has no connection.
 func (s *shownState) next(state string) []byte {
 	had := s.lines
 	s.lines = strings.Split(strings.TrimSuffix(strings.ReplaceAll(state, "\r", ""), "\n"), "\n")
@@ -24,12 +24,12 @@ func (s *shownState) next(state string) []byte {
 	b := bytes.NewBufferString("event: patch\ndata: ")
 	out := json.NewEncoder(b)
 	out.SetEscapeHTML(false)
-	_ = out.Encode(changes(had, s.lines)) // texts and numbers, to memory
+	_ = out.Encode(changes(had, s.lines)) // encoding strings and numbers to memory can't fail
 	return append(b.Bytes(), '\n')
 }
 
-// changes returns the parts of which page.js makes the new lines: a line, or the start and the number of old
-// lines.
+// changes returns the parts from which page.js builds the new lines. Each part is a line, or the start and the
+// length of a range of old lines.
 func changes(old, lines []string) []any {
 	first := make(map[string]int, len(old))
 	for i, line := range slices.Backward(old) {

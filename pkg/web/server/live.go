@@ -16,34 +16,34 @@ import (
 
 const (
 	maxStreams     = 48 // open pages
-	maxStreamsFrom = 24 // of one address: people behind a router share one
+	maxStreamsFrom = 24 // per address: people behind a router share one
 	updateEvery    = time.Second
 	eventTimeout   = 10 * time.Second // for one event to a slow network
 )
 
-// reload makes an open page load itself again: it has another version than the page. A page whose token
-// is no longer valid then shows the login.
+// reload makes an open page reload itself, because its version differs from the page's. A page whose token is no
+// longer valid then shows the login.
 const reload = `<main id="live"></main>`
 
 // stream is one open page.
 type stream struct {
 	from   netip.Prefix
-	states chan string // 1: the newest one that is not sent yet
+	states chan string // capacity 1: the newest state that has not been sent yet
 	ended  bool        // nothing follows reload
 }
 
-// streams has the open pages by token. They share one loop, which runs while there is a page.
+// streams contains the open pages by token. They share one loop, which runs while any page is open.
 type streams struct {
 	server *Server
 	slots  slots
 
 	mu   sync.Mutex
 	open map[string]map[*stream]bool
-	stop context.CancelFunc // of the loop; nil: it does not run
+	stop context.CancelFunc // stops the loop; nil if it is not running
 	wait sync.WaitGroup
 }
 
-// add returns false if there are too many open pages.
+// add registers an open page. It returns false if there are too many.
 func (l *streams) add(token string, from netip.Prefix) (*stream, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -87,7 +87,7 @@ func (l *streams) tokens() []string {
 	return list
 }
 
-// run updates all open pages until ctx ends.
+// run updates all open pages until ctx is cancelled.
 func (l *streams) run(ctx context.Context) {
 	for {
 		for _, token := range l.tokens() {
@@ -99,7 +99,7 @@ func (l *streams) run(ctx context.Context) {
 	}
 }
 
-// update sends the pages of one token what has changed. It ends them if the token is no longer valid.
+// update sends the changes to the pages of one token. It closes their streams if the token is no longer valid.
 func (l *streams) update(ctx context.Context, token string) {
 	limited, cancel := context.WithTimeout(ctx, userTimeout)
 	defer cancel()
@@ -176,7 +176,7 @@ func (s *Server) live(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.streams.remove(who.token, one)
-	if control.SetReadDeadline(time.Time{}) != nil { // otherwise the request would end with the time for its header
+	if control.SetReadDeadline(time.Time{}) != nil { // otherwise the header's timeout would cancel the request
 		return
 	}
 	for {

@@ -22,12 +22,12 @@ const (
 	cookieName = "__Host-keepone"
 	cookieLife = 30 * 24 * time.Hour // a token may expire earlier
 	maxToken   = 200                 // bytes
-	// userTimeout is for the check of a token. After its start keeponed waits up to 8 s for the newest
+	// userTimeout is the timeout for checking a token. After its start keeponed waits up to 8 s for the newest
 	// tokens.
 	userTimeout = 10 * time.Second
 )
 
-// guests limits failed logins. A token has 130 random bits, so that the limits only save work.
+// guests limits the rate of failed logins. A token has 130 random bits, so the limits only save work.
 type guests struct {
 	mu     sync.Mutex
 	began  time.Time
@@ -45,14 +45,14 @@ type known struct {
 const (
 	guestPeriod   = time.Minute
 	maxFailed     = 300 // in one period
-	maxFailedFrom = 10  // of one address
+	maxFailedFrom = 10  // per address
 	maxKnown      = 1000
-	// checkedFor is how long an answer of keeponed counts for pages, so that many requests do not reach it.
-	// keeponed checks the token of an action itself.
+	// checkedFor is how long keeponed's check of a token is cached for pages, so that a flood of requests does not
+	// reach keeponed. keeponed itself checks the token of each action.
 	checkedFor = time.Second
 )
 
-// wait returns how long an address has to wait until its next login. 0: it may log in now.
+// wait returns how long an address has to wait until its next login, or 0 if it may log in now.
 func (g *guests) wait(from netip.Prefix, token string, now time.Time) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -94,8 +94,8 @@ func (g *guests) accepted(token string, user web.User, now time.Time) {
 	g.known[sha256.Sum256([]byte(token))] = known{user, now}
 }
 
-// addressOf returns the visitor's address. The addresses of an IPv6 network are one: a host may have any
-// number of them.
+// addressOf returns the visitor's address. All addresses of an IPv6 network count as one, because a host may have
+// any number of them.
 func addressOf(r *http.Request) netip.Prefix {
 	host, _, _ := net.SplitHostPort(r.RemoteAddr)
 	address, err := netip.ParseAddr(host)
@@ -185,12 +185,12 @@ func (s *Server) logIn(w http.ResponseWriter, r *http.Request) {
 	http.Redirect(w, r, "/", http.StatusSeeOther)
 }
 
-// logOut has the browser remove its cookie. All open pages of the token then load themselves again: those
-// of this browser show the login.
+// logOut makes the browser remove its cookie. All open pages of the token then reload, and those in this browser
+// show the login.
 func (s *Server) logOut(w http.ResponseWriter, r *http.Request) {
 	setCookie(w, "", -time.Second)
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
-	_ = http.NewResponseController(w).Flush() // the cookie is gone before another page asks with it
+	_ = http.NewResponseController(w).Flush() // the cookie must be gone before another page sends it
 	if cookie, err := r.Cookie(cookieName); err == nil {
 		s.streams.send(cookie.Value, reload)
 	}
@@ -203,16 +203,16 @@ func (s *Server) refuseVisitor(w http.ResponseWriter, r *http.Request, reason er
 		status, problem = http.StatusUnauthorized, string(why)
 	}
 	if problem == "" && r.Header.Get("Sec-Fetch-Site") == "cross-site" {
-		// A link on another site, such as in a mail: browsers leave the cookie out, but not when the page
-		// itself loads the next one.
+		// The visitor followed a link from another site, such as in an email. Browsers omit the cookie then, but
+		// send it when the page itself loads the next one.
 		w.Header().Set("Refresh", "0")
 	}
 	s.write(w, status, func(w io.Writer) error { return page.Login(w, problem) })
 }
 
-// noAnswer says why keeponed did not answer a visitor, and what the visitor can do.
+// noAnswer returns a message that says why keeponed did not respond, and what the visitor can do.
 func (s *Server) noAnswer(reason error) string {
-	if api.CodeOf(reason) == api.CodeNoQuorum { // keeponed has answered
+	if api.CodeOf(reason) == api.CodeNoQuorum { // keeponed did respond
 		return sentence(reason.Error())
 	}
 	s.log.Debug("no response from keeponed", "err", reason)

@@ -9,11 +9,11 @@ import (
 type notice struct {
 	text    string
 	refused bool
-	ended   time.Time // zero: it is in progress
-	outline string    // of the state at its end
+	ended   time.Time // zero while the action is in progress
+	outline string    // outline of the state when the action finished
 }
 
-// isOver reports whether a result is too old, or would stand beside a newer state.
+// isOver reports whether a result is too old, or would be shown beside a newer state.
 func (n notice) isOver(seen clusterView) bool {
 	if n.ended.IsZero() {
 		return false
@@ -24,7 +24,7 @@ func (n notice) isOver(seen clusterView) bool {
 	return age > noticeLife || (changed && !isRecentRefusal)
 }
 
-// actions has the newest action of each visitor, by token.
+// actions contains the newest action of each visitor, by token.
 type actions struct {
 	mu      sync.Mutex
 	newest  map[string]*notice
@@ -63,8 +63,8 @@ func (a *actions) change(n *notice, to notice) {
 	*n = to
 }
 
-// start carries out an action beside its caller. It returns a channel that is closed at the end of the
-// action, or false if too many are in progress.
+// start runs an action in the background. It returns a channel that is closed when the action finishes, or false if
+// too many are in progress.
 func (a *actions) start(token string, n notice, work func(say func(string)) notice) (<-chan struct{}, bool) {
 	a.mu.Lock()
 	if a.running >= maxActions {

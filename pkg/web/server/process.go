@@ -29,13 +29,13 @@ var ErrAlone = errors.New("keeponed starts this program if node.toml has `listen
 
 // Process is keepone-web as keeponed starts it.
 type Process struct {
-	Setup    io.Reader // lines of launch.Setup, until keeponed ends
+	Setup    io.Reader // lines of launch.Setup, until keeponed exits
 	Listener *os.File
 	Views    []report.Feature // of all features
 	Log      *slog.Logger
 }
 
-// Run serves the web page until ctx or keeponed ends.
+// Run serves the web page until ctx is cancelled or keeponed exits.
 func (p Process) Run(ctx context.Context) error {
 	pki.Conceal() // the certificate's key and visitors' tokens
 	l, err := net.FileListener(p.Listener)
@@ -62,7 +62,7 @@ func (p Process) Run(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { // returns when keeponed ends, or with this program
+	go func() { // returns when keeponed or this program exits
 		defer cancel()
 		for {
 			if _, err := next(); err != nil {
@@ -75,10 +75,11 @@ func (p Process) Run(ctx context.Context) error {
 	return s.Serve(ctx, l)
 }
 
-// Yield lets the node's other programs go first. An error only means that they get less of an advantage.
+// Yield lowers this program's priority below that of the node's other programs. An error only means that they get
+// less of an advantage.
 func Yield() {
 	const niceness = 15
-	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("800"), 0o644) // if memory runs out, the kernel ends this program first
+	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("800"), 0o644) // if memory runs out, the kernel kills this program first
 	for range 2 {                                                      // a thread that starts meanwhile may have the old priority
 		threads, _ := os.ReadDir("/proc/self/task")
 		for _, thread := range threads {

@@ -24,9 +24,9 @@ import (
 // Limits for a port that any host on the network may connect to.
 const (
 	maxConnections     = 128
-	maxConnectionsFrom = 32 // of one address: people behind a router share one
+	maxConnectionsFrom = 32 // per address: people behind a router share one
 	maxRequests        = 64 // at the same time, without open pages
-	maxRequestsFrom    = 16 // of one address: its slow requests leave places for the others
+	maxRequestsFrom    = 16 // per address, so that its slow requests leave slots for the others
 	maxStreamsPerConn  = 32 // of HTTP/2
 	maxHeader          = 16 << 10
 	readTimeout        = 10 * time.Second
@@ -35,8 +35,8 @@ const (
 	closeTimeout       = time.Second
 )
 
-// contentPolicy lets pages load only what this server has, and run no script of a name or reason. They
-// may ask other nodes whether they are alive.
+// contentPolicy lets pages load only this server's resources, and prevents a script in a name or reason from
+// running. Pages may check whether other nodes are alive.
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self' https:; form-action 'self'; " +
 	"frame-ancestors 'none'; base-uri 'none'"
 
@@ -56,7 +56,7 @@ type Server struct {
 	daemon  Daemon
 	log     *slog.Logger
 	http    *http.Server
-	ctx     context.Context //nolint:containedctx // ends with the server: open pages and actions need it
+	ctx     context.Context //nolint:containedctx // cancelled when the server stops: open pages and actions need it
 	stop    context.CancelFunc
 	slots   slots
 	guests  guests
@@ -98,7 +98,7 @@ func (s *Server) handler() http.Handler {
 	return withHeaders(http.NewCrossOriginProtection().Handler(limited))
 }
 
-// limit refuses a request while too many others are served.
+// limit returns a handler that refuses a request while too many others are in progress.
 func (s *Server) limit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		from := addressOf(r)
@@ -130,7 +130,7 @@ func withHeaders(next http.Handler) http.Handler {
 	})
 }
 
-// alive answers the page of another node that has lost its connection.
+// alive responds to the page of another node that has lost its connection.
 func alive(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Cross-Origin-Resource-Policy", "cross-origin")
 	w.WriteHeader(http.StatusNoContent)
@@ -169,10 +169,10 @@ func (s *Server) write(w http.ResponseWriter, status int, render func(io.Writer)
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = complete.WriteTo(w) // an error means that the browser has gone
+	_, _ = complete.WriteTo(w) // an error means that the browser has disconnected
 }
 
-// Serve serves the connections of a listener until ctx ends. Requests to keeponed that have begun
+// Serve serves the connections of a listener until ctx is cancelled. Requests that have already reached keeponed
 // continue there.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() {

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// slots limits what is served at the same time: in total, and for one address.
+// slots limits the number of concurrent requests, in total and per address.
 type slots struct {
 	most, mostFrom int
 
@@ -14,7 +14,7 @@ type slots struct {
 	taken map[netip.Prefix]int
 }
 
-// take returns false if there is no free slot for the address.
+// take acquires a slot. It returns false if none is free for the address.
 func (s *slots) take(from netip.Prefix) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

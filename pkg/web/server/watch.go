@@ -34,19 +34,19 @@ type clusterView struct {
 	view     page.View // without a user
 }
 
-// watcher asks keeponed what the page shows, once for all visitors.
+// watcher polls keeponed for what the page shows, once for all visitors.
 type watcher struct {
 	daemon Daemon
 	views  []report.Feature
 	node   core.NodeName
 	log    *slog.Logger
-	turn   chan struct{} // 1: held by the visitor that asks keeponed
+	turn   chan struct{} // capacity 1: held by the visitor that polls keeponed
 
 	mu        sync.Mutex
 	latest    clusterView
 	predicted time.Time
 	ceph      ceph.Survey
-	surveyed  time.Time // begin of the newest survey
+	surveyed  time.Time // start of the newest survey
 	surveying chan struct{}
 	surveys   sync.WaitGroup
 }
@@ -55,7 +55,7 @@ func newWatcher(daemon Daemon, views []report.Feature, node core.NodeName, log *
 	return &watcher{daemon: daemon, views: views, node: node, log: log, turn: make(chan struct{}, 1)}
 }
 
-// poll returns what keeponed sees, at most freshFor old. It asks with the visitor's token.
+// poll returns what keeponed sees, at most freshFor old. It queries keeponed with the visitor's token.
 func (w *watcher) poll(ctx context.Context, token string) (clusterView, error) {
 	return w.pollAfter(ctx, token, time.Now().Add(-freshFor))
 }
@@ -91,7 +91,8 @@ func (w *watcher) pollAfter(ctx context.Context, token string, at time.Time) (cl
 	return next, nil
 }
 
-// predict returns what would happen if each node were lost now, and which drills are possible. Only a leader sees what that needs.
+// predict returns what would happen if each node were lost now, and which drills are possible. Only a leader has
+// the necessary facts.
 func (w *watcher) predict(ctx context.Context, token string, last clusterView, now op.Snapshot) ([]report.WhatIf, map[string]bool) {
 	if !now.Facts.Quorum || now.Facts.FromFollower {
 		return nil, nil
@@ -116,8 +117,8 @@ func (w *watcher) predict(ctx context.Context, token string, last clusterView, n
 	return all, w.drills(now, survey)
 }
 
-// drills returns the services whose failover drill would not be refused. One plan answers for all services
-// with the same holder and policy, so that the work grows no faster than that for the predictions.
+// drills returns the services whose failover drill would not be refused. One plan covers all services with the same
+// holder and policy, so that this work grows no faster than that for the predictions.
 func (w *watcher) drills(now op.Snapshot, survey ceph.Survey) map[string]bool {
 	possible, planned := map[string]bool{}, map[string]bool{}
 	for name, svc := range now.State.Services {
@@ -134,7 +135,7 @@ func (w *watcher) drills(now op.Snapshot, survey ceph.Survey) map[string]bool {
 	return possible
 }
 
-// outline returns a text that changes when a service, a node or maintenance mode does.
+// outline returns a string that changes when a service, a node or maintenance mode does.
 func (l clusterView) outline() string {
 	var b strings.Builder
 	for _, s := range l.view.Status.Services {
@@ -164,8 +165,8 @@ func sameHolders(a, b core.State) bool {
 	return true
 }
 
-// survey returns what Ceph said last about its layout. It starts a new survey each minute, and waits only
-// for the first one.
+// survey returns the newest survey of Ceph's layout. It starts a new survey each minute, and waits only for the
+// first one.
 func (w *watcher) survey(ctx context.Context, token string) ceph.Survey {
 	w.mu.Lock()
 	first := w.surveyed.IsZero()
