@@ -190,7 +190,7 @@ func TestCreateWithoutEnd(t *testing.T) {
 	defer cancel()
 	err := volume.RunJob(ctx, helpers(t), job, func(p volume.JobProgress) {
 		t.Log(p.Step)
-		if strings.HasPrefix(p.Step, "make file system") {
+		if strings.HasPrefix(p.Step, "create file system") {
 			if err := cluster.Signal(unix.SIGSTOP); err != nil {
 				t.Error(err)
 			}

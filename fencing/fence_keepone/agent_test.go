@@ -254,7 +254,7 @@ func TestWithoutDaemon(t *testing.T) {
 		"alone, reboot":          {call: "action=reboot plug=n2", says: "by this node alone", orders: "off on"},
 		"alone, off already":     {call: "action=off plug=n2", change: func(r *rig) { r.server.off = true }, says: "read off twice"},
 		"alone, not quorate":     {call: "action=off plug=n2", change: func(r *rig) { r.quorate = errNotQuorate }, code: 1, says: "not quorate"},
-		"alone, BMC dead":        {call: "action=off plug=n2", change: func(r *rig) { r.server.dead = true }, code: 1, says: "no answer in time"},
+		"alone, BMC dead":        {call: "action=off plug=n2", change: func(r *rig) { r.server.dead = true }, code: 1, says: "no response in time"},
 		"alone, takes no effect": {call: "action=off plug=n2", change: func(r *rig) { r.server.noOff = true }, code: 1, says: "power is on", orders: "off, again and again"},
 		"alone, itself":          {call: "action=off plug=n1", code: 1, says: "it is this node"},
 		"alone, unknown node":    {call: "action=off plug=n9", code: 1, says: "no node of this name"},
@@ -263,11 +263,11 @@ func TestWithoutDaemon(t *testing.T) {
 		"alone, no time":         {call: "action=off plug=n2 power_timeout=6", code: 1, says: "alone_delay"},
 		"status":                 {call: "action=status plug=n2", says: "ON"},
 		"status off":             {call: "action=status plug=n2", change: func(r *rig) { r.server.off = true }, code: 2, says: "OFF"},
-		"status unknown":         {call: "action=status plug=n2", change: func(r *rig) { r.server.dead = true }, code: 1, says: "no answer in time"},
+		"status unknown":         {call: "action=status plug=n2", change: func(r *rig) { r.server.dead = true }, code: 1, says: "no response in time"},
 		"on":                     {call: "action=on plug=n2", change: func(r *rig) { r.server.off = true }, orders: "on"},
 		"list":                   {call: "action=list", says: "n1,\nn2,\nn3,\n"},
 		"monitor":                {call: "action=monitor"},
-		"monitor, no settings":   {call: "action=monitor", change: func(r *rig) { r.settings = false }, code: 1, says: "keeponed does not answer"},
+		"monitor, no settings":   {call: "action=monitor", change: func(r *rig) { r.settings = false }, code: 1, says: "keeponed does not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t)

@@ -282,7 +282,7 @@ func withLostN3(events ...core.Event) core.State {
 
 func TestTimeIsNotRepeated(t *testing.T) {
 	m, _ := nextOf(withLostN3(poolFull), notify.Delivery{})
-	if !strings.Contains(m.Text, "\nAt 00:00 UTC n3 stopped answering.") {
+	if !strings.Contains(m.Text, "\nAt 00:00 UTC n3 stopped responding.") {
 		t.Errorf("%s", m.Text)
 	}
 }

@@ -236,7 +236,7 @@ func (s *adoptSite) tooSmall(ctx context.Context) error {
 	if err == nil {
 		return errors.New("400 MB fit into a volume of 300")
 	}
-	if err := contains("keepone adopt", out, []string{"the volume of one is full. The old front-end runs", "keepone adopt --undo"}); err != nil {
+	if err := contains("keepone adopt", out, []string{"the volume of one is full. The old front-end is still running", "keepone adopt --undo"}); err != nil {
 		return err
 	}
 	if _, err := s.users.AwaitAck(ctx, time.Now(), time.Second); err != nil {

@@ -28,12 +28,12 @@ type moment struct {
 }
 
 var moments = []moment{
-	{name: "image is created", says: "make image", old: true},
+	{name: "image is created", says: "create image", old: true},
 	{name: "files are copied", says: "  at most ", old: true},
 	{name: "last copy", says: "stop the old front-end", old: true},
 	{name: "switch", says: "all data is in the volume"},
 	{name: "old one is off", says: "the old front-end is off", ours: true},
-	{name: "service starts", says: "granted to", ours: true},
+	{name: "service starts", says: "is assigned to", ours: true},
 }
 
 // cutPower cuts the power of either side at each of the moments. Afterwards exactly one front-end

@@ -64,10 +64,10 @@ func backupSchedule(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := awaitLogged(ctx, saidBound, c.named(s.Leader), lab.Daemon, "backup by schedule is done"); err != nil {
+	if err := awaitLogged(ctx, saidBound, c.named(s.Leader), lab.Daemon, "scheduled backup finished"); err != nil {
 		return err
 	}
-	if awaitLogged(ctx, time.Second, c.named(s.Leader), lab.Daemon, "backup by schedule is done", "node="+holder.Name+" ") == nil {
+	if awaitLogged(ctx, time.Second, c.named(s.Leader), lab.Daemon, "scheduled backup finished", "node="+holder.Name+" ") == nil {
 		return errors.New("the holder made the backup")
 	}
 	if _, err := c.keepone(ctx, holder, "drill", "restore", service); err != nil { // from the place in the document
@@ -84,7 +84,7 @@ func backupCut(ctx context.Context, c *cluster) error {
 		return err
 	}
 	from := c.anyUp(holder)
-	if err := c.backUp(ctx, from, "has a full backup", "--init"); err != nil {
+	if err := c.backUp(ctx, from, "contains a full backup", "--init"); err != nil {
 		return err
 	}
 	_, written, err := c.writing(ctx)
@@ -110,7 +110,7 @@ func backupCut(ctx context.Context, c *cluster) error {
 	if err := c.oneSnapshot(ctx); err != nil {
 		return err
 	}
-	return errors.Join(c.backUp(ctx, from, "has the changes since the last backup"), c.oneSnapshot(ctx))
+	return errors.Join(c.backUp(ctx, from, "contains the changes since the last backup"), c.oneSnapshot(ctx))
 }
 
 // duringBackup makes a backup, and does something while its process is suspended and reads the image.
@@ -153,7 +153,7 @@ func restoreCut(ctx context.Context, c *cluster) error {
 	}
 	defer client.Stop()
 	first, second := c.Node(1), c.Node(2)
-	if err := errors.Join(written(), c.backUp(ctx, first, "has a full backup", "--init")); err != nil {
+	if err := errors.Join(written(), c.backUp(ctx, first, "contains a full backup", "--init")); err != nil {
 		return err
 	}
 	if _, err := c.keepone(ctx, first, "service", "stop", service, "--yes"); err != nil {

@@ -40,7 +40,7 @@ func measureBackup(ctx context.Context, c *cluster) (sample, error) {
 		return sample{}, err
 	}
 	began := time.Now()
-	if err := c.backUp(ctx, c.anyUp(holder), "has the changes since the last backup"); err != nil {
+	if err := c.backUp(ctx, c.anyUp(holder), "contains the changes since the last backup"); err != nil {
 		return sample{}, err
 	}
 	took := time.Since(began)
@@ -73,7 +73,7 @@ func (c *cluster) fillLargeVolume(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.writeRandom(ctx, holder, benchData, 0), c.backUp(ctx, ask, "has a full backup", "--init"))
+	return errors.Join(c.writeRandom(ctx, holder, benchData, 0), c.backUp(ctx, ask, "contains a full backup", "--init"))
 }
 
 // writeRandom writes to a file in the container.

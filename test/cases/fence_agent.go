@@ -92,7 +92,7 @@ func withIPMILan(ctx context.Context, c *cluster) error {
 	}
 	return inTurn(
 		devices("hush", ""), c.checks(ctx, "3 of 3 nodes can't be fenced", "read power from fence_ipmilan"),
-		devices("", ""), c.checks(ctx, canBeFenced, "its fence_ipmilan can't prove whose power it cuts"),
+		devices("", ""), c.checks(ctx, canBeFenced, "its fence_ipmilan can't prove which machine it powers off"),
 		devices("", "tested = true\n"), c.checks(ctx, canBeFenced),
 		func() error { return c.awaitSaid(ctx, deviceBound, c.anyUp(), []string{"status"}, "Nothing is wrong.") },
 		c.poweredOffBy(ctx, func(*lab.Node) {}, "fence_ipmilan", "checked) read off twice"),

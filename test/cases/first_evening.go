@@ -52,7 +52,7 @@ func firstEvening(ctx context.Context, l *lab.Lab) error {
 	l.Logf("the terminal of %s:\n%s", n.Name, screen)
 	if err == nil {
 		err = contains("keepone init", screen, []string{
-			"Ceph answers", "service one " + lab.ServiceAddress(1) + "/24 on svc0", "client.keepone can use the pool rbd", "Next steps", "keepone volume create one",
+			"Ceph responds", "service one " + lab.ServiceAddress(1) + "/24 on svc0", "client.keepone can use the pool rbd", "Next steps", "keepone volume create one",
 		})
 	}
 	if err != nil {
@@ -75,10 +75,10 @@ func anotherEvening(ctx context.Context, c *cluster, n *lab.Node, key string) er
 	text := fmt.Sprintf("cluster = \"another\"\nbridge = \"svc0\"\nceph-monitors = %q\nceph-admin-key = %q\n", lab.LabAddress, key)
 	if err := errors.Join(
 		write(n, answers, text),
-		c.refused(ctx, n, []string{"member of a cluster already"}, "init", "--answers", answers),
+		c.refused(ctx, n, []string{"already a member of a cluster"}, "init", "--answers", answers),
 		c.says(ctx, n, []string{"service", "stop", service}, "Done"),
 		n.Stop(ctx, lab.Daemon), n.Stop(ctx, lab.Guard),
-		c.says(ctx, n, []string{"reset", "--yes"}, "is in no cluster"),
+		c.says(ctx, n, []string{"reset", "--yes"}, "is not in a cluster"),
 		os.Remove(n.Path(clusterFile)), os.Remove(n.Path(lab.ClientConf)), os.Remove(n.Path(lab.ClientKeyring)), os.Remove(n.Path(adminKeyring)),
 		c.refused(ctx, n, []string{"Address of the front-end", "Set address in the file of --answers"}, "init", "--answers", answers),
 		write(n, answers, text+fmt.Sprintf("address = %q\n", c.address)),

@@ -106,7 +106,7 @@ func hostOfGuestsDies(ctx context.Context, s *estate) error {
 		func() error { return s.awaitRestart(ctx, ids, n) },
 		func() error { return s.awaitOutput(ctx, "status", "1 VM of "+n.Name+" runs again on n") },
 		func() error {
-			return s.explained(ctx, "until the host was taken for lost", "until the last virtual machine ran")
+			return s.explained(ctx, "until the host was considered lost", "until the last virtual machine ran")
 		},
 		func() error { return s.cutOffForYears(ctx, n) },
 		func() error { return s.expectHost(ctx, n, hostDisabled) },

@@ -40,7 +40,7 @@ func addEstate(ctx context.Context, c *cluster, real bool, driver string) (*esta
 
 // Output of `keepone opennebula setup`.
 const (
-	enabledRestarts     = "Switched on the restart of the VMs"
+	enabledRestarts     = "the restart of the VMs" // older versions print "Switched on" instead of "Enabled" before it
 	enabledStorageFence = "Enabled the storage fence"
 )
 

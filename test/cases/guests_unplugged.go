@@ -232,7 +232,7 @@ func permissionIsMissing(ctx context.Context, s *estate) error {
 	}
 	const (
 		osdCaps = "profile rbd pool=rbd, profile rbd-read-only pool=" + lab.GuestPool
-		cause   = "client.keepone may not remove entries from Ceph's blocklist"
+		cause   = "client.keepone is not permitted to remove entries from Ceph's blocklist"
 	)
 	return steps(
 		func() error { return s.awaitOutput(ctx, "doctor", "is cut off from Ceph, and its VMs start elsewhere") },
@@ -322,7 +322,7 @@ func convergedHolderIsUnplugged(ctx context.Context, s *estate) error {
 		func() error { return s.awaitOSDServes(ctx, n.Index-1) },
 		func() error { return s.keepsWriting(ctx, ids[0]) },
 		func() error {
-			return s.awaitOutput(ctx, "status", "keepone can't release it", "may not remove entries")
+			return s.awaitOutput(ctx, "status", "keepone can't release it", "is not permitted to remove entries")
 		},
 		func() error {
 			return errors.Join(s.awaitBlocked(ctx, n.Address(0), true), s.expectHost(ctx, n, hostDisabled))

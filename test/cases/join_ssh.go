@@ -80,7 +80,7 @@ func joinOverSSH(ctx context.Context, l *lab.Lab) error {
 		return err
 	}
 	// Again for a member. The other one is reached by a name of ssh's configuration.
-	if err := c.says(ctx, first, add(n2, "root@second"), "n2 is a member already", "Done: n2 is online"); err != nil {
+	if err := c.says(ctx, first, add(n2, "root@second"), "n2 is already a member", "Done: n2 is online"); err != nil {
 		return err
 	}
 	if err := c.addAtTerminal(ctx, first, n3); err != nil {

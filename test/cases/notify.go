@@ -209,11 +209,11 @@ func trueCauses(ctx context.Context, c *cluster) error {
 	err = inTurn(
 		func() error { return c.recover(ctx) },
 		func() error { _, err := c.keepone(ctx, c.anyUp(), "failover", service, "--yes"); return err },
-		gets(`Front-end moved from n. to n. in .*, as ordered by root\.`),
+		gets(`Front-end moved from n. to n. in .*, as requested by root\.`),
 		cut(true), gets(`Front-end was down for [1-4]\d s because the cluster had no quorum`),
 		cut(false), gets(`Most nodes were off at the same time, for up to \d\d+ s`),
 	)
-	for _, wrong := range []string{"lost its connection", "away for 0."} {
+	for _, wrong := range []string{"lost its connection", "unreachable for 0."} {
 		if messages, _ := p.got(wrong); messages > 0 {
 			err = errors.Join(err, fmt.Errorf("a message says %q", wrong))
 		}

@@ -82,7 +82,7 @@ func otherRequestsRefused(ctx context.Context, o *cloud) error {
 		`{"action":"drain","host":"n1"}`:                                "only fence, state and list are possible",
 		`{"action":"fence","host":"n1; reboot"}`:                        "no valid host name",
 		`{"action":"fence","host":"stranger"}`:                          "does not know the host",
-		`{"action":"fence","host":"` + holder.Name + `"}`:               "runs the front-end that asks",
+		`{"action":"fence","host":"` + holder.Name + `"}`:               "runs the front-end that requested the fence",
 		`{"action":"fence","host":"` + strings.Repeat("n", 5000) + `"}`: "one line of at most",
 	} {
 		out, err := o.within(ctx, holder, "/usr/bin/"+lab.FrontendProgram, "say", "/dev/keepone/keepone.sock", line)

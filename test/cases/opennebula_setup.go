@@ -24,20 +24,20 @@ func frontEndSetup(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := c.says(ctx, ask, []string{"opennebula", "setup", service}, "Installed the script", "Created the hook", "OpenNebula can have its hosts fenced"); err != nil {
+	if err := c.says(ctx, ask, []string{"opennebula", "setup", service}, "Installed the script", "Created the hook", "keepone can fence OpenNebula's hosts"); err != nil {
 		return err
 	}
-	if err := c.says(ctx, ask, []string{"opennebula", "setup", service}, "Everything is installed already"); err != nil {
+	if err := c.says(ctx, ask, []string{"opennebula", "setup", service}, "Everything is already installed"); err != nil {
 		return err
 	}
-	if err := c.says(ctx, ask, []string{"opennebula", "setup", service, "--check"}, "the container can ask keepone"); err != nil {
+	if err := c.says(ctx, ask, []string{"opennebula", "setup", service, "--check"}, "the container can reach keepone"); err != nil {
 		return err
 	}
 	now, err := c.insideWith(ctx, holder, `stat -c '%a %u %g' $0; $0 </dev/null; echo ended with $?`, fenceScript)
 	if err := errors.Join(err, contains("the script", now, []string{"750 9869 9869", "standard input", "ended with 2"})); err != nil {
 		return err
 	}
-	if err := c.says(ctx, ask, []string{"opennebula", "setup", service, "--remove"}, "Removed the hook", "Restored the former script", "Removed the program"); err != nil {
+	if err := c.says(ctx, ask, []string{"opennebula", "setup", service, "--remove"}, "Removed the hook", "Restored the previous script", "Removed the program"); err != nil {
 		return err
 	}
 	is, err := c.insideWith(ctx, holder, `stat -c '%a %u %g' $0; sha256sum $0; ls ${0%/*} /usr/local/lib`, fenceScript)

@@ -21,7 +21,7 @@ func fenceAlone(ctx context.Context, m *managed) error {
 		if err := m.withoutDaemons(ctx, holder); err != nil {
 			return err
 		}
-		if err := m.fenceBy(ctx, holder, m.last(holder), 1, "not powering it off alone", "not quorate"); err != nil {
+		if err := m.fenceBy(ctx, holder, m.last(holder), 1, "not powering it off without a keepone leader", "not quorate"); err != nil {
 			return err
 		}
 		return m.shotAndBack(ctx, holder)
@@ -44,7 +44,7 @@ func fenceLevelTwo(ctx context.Context, m *managed) error {
 		if err := m.withoutDaemons(ctx, holder); err != nil {
 			return err
 		}
-		if err := m.fenceBy(ctx, m.last(holder), holder, 1, "alone nothing can be done"); err != nil {
+		if err := m.fenceBy(ctx, m.last(holder), holder, 1, "this node can't fence without a leader"); err != nil {
 			return err
 		}
 		return m.shotAndBack(ctx, holder)

@@ -115,7 +115,7 @@ func daemonStoppedElsewhere(ctx context.Context, m *managed) error {
 		if err := hang(ctx, holder); err != nil {
 			return err
 		}
-		return m.fenceBy(ctx, dead, holder, 0, "asking through", "is fenced, proof bmc-off of node scope")
+		return m.fenceBy(ctx, dead, holder, 0, "sending the request through", "is fenced, proof bmc-off of node scope")
 	})
 	return errors.Join(err, m.shotOnce(holder))
 }

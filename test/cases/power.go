@@ -117,8 +117,8 @@ func backInTheMiddle(p *plant) error {
 	}
 	return inTurn(
 		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"), p.battery("OL", 90),
-		p.shows(planBound, "history --all", "the stop is taken back"),
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "shutting down the virtual machines"), p.battery("OL", 90),
+		p.shows(planBound, "history --all", "the shutdown is cancelled"),
 		func() error { _ = holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT); return nil }, // it may have been killed
 		p.shows(planBound, "power status", runsAgain), p.boots(0, 0, 0),
 	)
@@ -139,7 +139,7 @@ func hangingInTheStop(p *plant) error {
 	p.staysOff = true
 	return inTurn(
 		p.addUPS(noLowDelay), func() error { return holder.SignalProgram(lab.FrontendProgram, syscall.SIGSTOP) },
-		p.battery("OB LB", 10), p.shows(planBound, "power status", "the virtual machines shut down"),
+		p.battery("OB LB", 10), p.shows(planBound, "power status", "shutting down the virtual machines"),
 		func() error {
 			return errors.Join(hangs.Pause(p.ctx), holder.SignalProgram(lab.FrontendProgram, syscall.SIGCONT))
 		},
@@ -159,7 +159,7 @@ func shedding(p *plant) error {
 	shed := []string{holder.Name, others[3].Name, others[2].Name, others[1].Name}
 	return inTurn(
 		p.addUPS("shed_after = \"2s\"\nshed = [\""+strings.Join(shed, `", "`)+"\"]"), p.battery("OB", 90),
-		p.onlyOn(planBound, holder, others[0], others[1]), p.shows(planBound, "status", "Asleep: "),
+		p.onlyOn(planBound, holder, others[0], others[1]), p.shows(planBound, "status", "Powered off to save the battery: "),
 		func() error { return pass(p.ctx, 8*time.Second) }, p.onlyOn(time.Second, holder, others[0], others[1]),
 		p.battery("OL", 90), p.shows(planBound, "status", "Nothing is wrong."), p.onlyOn(time.Second, p.Nodes()...),
 		func() error { return p.staysAt(p.ctx, holder, epoch) },
@@ -174,9 +174,9 @@ func offByHand(p *plant) error {
 	}
 	return inTurn(
 		p.allowFlags, func() error { _, err := p.Ceph(p.ctx, "osd", "set-group", "noout", "osd.1"); return err },
-		p.prints(holder, "drill power --yes", true, "the services stop", "Done: the drill of the orderly stop is complete"), p.boots(0, 0, 0), p.flagged(1),
+		p.prints(holder, "drill power --yes", true, "stopping the services", "Done: the drill of the orderly stop is complete"), p.boots(0, 0, 0), p.flagged(1),
 		func() error { holder, _, err = p.holder(p.ctx, p.Node(1)); return err },
-		func() error { return p.prints(holder, "power off --yes", true, "the nodes switch themselves off")() }, p.onlyOn(planBound),
+		func() error { return p.prints(holder, "power off --yes", true, "the nodes are powering off")() }, p.onlyOn(planBound),
 		p.switchOn(p.Node(3)), p.shows(2*planBound, "power status", runsAgain), p.flagged(1), p.boots(1, 1, 1),
 	)
 }
@@ -187,7 +187,7 @@ func upsStaysAway(p *plant) error {
 		p.ups.Stop()
 		return nil
 	}
-	powerOn := func() error { return p.prints(p.anyUp(), "power on", true, "keepone switches n")() }
+	powerOn := func() error { return p.prints(p.anyUp(), "power on", true, "keepone is powering on n")() }
 	return inTurn(
 		p.addUPS(""), p.battery("OB", 100), p.shows(planBound, "status", "has no mains"), stopUPS,
 		p.shows(planBound, "status", "start waits for the battery", "does not respond", "keepone power on"), p.awaitOneIsOn,

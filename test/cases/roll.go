@@ -176,7 +176,7 @@ func rollOfFive(p *plant) error {
 			})
 		},
 		p.prints(asker, "roll --reboot --yes --no-wait", true, "Accepted."),
-		p.prints(p.anyUp(asker), "roll --reboot --yes", false, "has not ended: node 1 of 5"),
+		p.prints(p.anyUp(asker), "roll --reboot --yes", false, "has not finished: node 1 of 5"),
 		p.shows(4*planBound, "history --all", "the roll is complete: reboot on 5 nodes"),
 		p.boots(1, 1, 1, 1, 1), p.flagged(0), p.prints(asker, "roll --reboot --dry-run", true, "REBOOT", " s "),
 		func() error {
@@ -248,6 +248,6 @@ func rollWithoutReturn(p *plant) error {
 		p.prints(holder, "roll --reboot --yes --timeout 10s", false, "at "+p.broken.Name+": the step reboot has not finished within 10 s: the node is not back"),
 		p.shows(planBound, "status --all", "keepone roll stop", p.broken.Name), p.boots(want...),
 		p.prints(holder, "roll stop", true, "after 0 of 3 nodes", "stays drained until"),
-		p.prints(holder, "roll --reboot --yes", false, "no roll now: "+p.broken.Name+" is not online"),
+		p.prints(holder, "roll --reboot --yes", false, "can't start a roll now: "+p.broken.Name+" is not online"),
 	)
 }

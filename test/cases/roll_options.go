@@ -54,7 +54,7 @@ func rollWithUnmovableVMs(p *plant) error {
 	return inTurn(
 		func() error { _, err := s.oned(p.ctx, "one.vm.action", "poweroff", off); return err },
 		p.prints(holder, "roll --reboot --dry-run", false, n.Name+" "+strconv.Itoa(pinned), "it has a PCI device of "+n.Name, "--unmovable stop"),
-		p.prints(holder, "roll --reboot --yes", false, "refused: no roll, because the VM"),
+		p.prints(holder, "roll --reboot --yes", false, "refused: can't start a roll, because the VM"),
 		p.prints(holder, "roll --reboot --dry-run --unmovable stop -o json", true, `"action": "stop"`, `"refusal": ""`),
 		p.prints(holder, "service stop one --yes", true),
 		p.prints(holder, "roll --reboot --yes --unmovable stop", false, "one-"+strconv.Itoa(ordinary), "the front-end is stopped"),

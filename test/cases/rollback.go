@@ -70,7 +70,7 @@ func (c *cluster) rollBack(ctx context.Context, n *lab.Node, to string) (string,
 	if err != nil {
 		return "", err
 	}
-	_, saved, found := strings.Cut(out, "The state before is in snapshot ")
+	_, saved, found := strings.Cut(out, " is in snapshot ")
 	if !found {
 		return "", fmt.Errorf("the answer names no saved state: %s", out)
 	}

@@ -56,7 +56,7 @@ func (c *cluster) takeSnapshot(ctx context.Context, n *lab.Node, name string) (t
 	if err != nil {
 		return 0, err
 	}
-	_, text, _ := strings.Cut(out, "its writes waited for ")
+	_, text, _ := strings.Cut(strings.Replace(out, "its writes waited", "writes were paused", 1), "writes were paused for ") // older versions print the former
 	text, _, _ = strings.Cut(text, " ms.")
 	ms, err := strconv.Atoi(text)
 	if err != nil {

@@ -44,10 +44,10 @@ func (u *upgrade) useFeatures(ctx context.Context) (err error) {
 	if u.made.states, err = u.snapshotBetween(ctx); err != nil {
 		return err
 	}
-	return u.backUp(ctx, u.anyUp(), "has a full backup", "--init")
+	return u.backUp(ctx, u.anyUp(), " a full backup of ", "--init")
 }
 
-const changesOnly = "has the changes since the last backup"
+const changesOnly = " the changes since the last backup of "
 
 // askOtherVersion takes a snapshot, makes a backup and rolls the volume back, from a node that does
 // not have the holder's version.

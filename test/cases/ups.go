@@ -53,7 +53,7 @@ func unfitUPS(p *plant) error {
 		upsmon, err = second.Launch(running, "env", "PATH=/nonexistent", "NUT_CONFPATH=/etc/keepone", "/lib/nut/upsmon", "-F", "-p")
 		return err
 	}
-	findings := []string{"stays at 0% although it has mains", "refuses the user keepone", "upsmon runs on n2.", "needs a new battery"}
+	findings := []string{"stays at 0% although it has mains", "refuses the user keepone", "upsmon is running on n2.", "needs a new battery"}
 	return inTurn(
 		p.addUPS(""), p.shows(planBound, "doctor --all", "is ready for an outage"), p.shows(planBound, "status", "Nothing is wrong."),
 		p.battery("OL RB", 0), p.shows(planBound, "power status", "mains 0%"), startUpsmon,
@@ -92,7 +92,7 @@ func upsmonWaits(p *plant) error {
 		// A node logs out when its keeponed exits, a moment before it is off. The last node has commanded the UPS by then.
 		return errors.Join(p.cutRequests(1)(), p.onlyOn(10*time.Second)())
 	}
-	onlyUpsmon := []string{"upsmon is logged in at the UPS", "from " + lab.LabAddress + ". At a low battery a primary upsmon waits"}
+	onlyUpsmon := []string{"upsmon is logged in to the UPS", "from " + lab.LabAddress + ". At a low battery a primary upsmon waits"}
 	return inTurn(
 		p.shows(planBound, "doctor", onlyUpsmon...),
 		p.battery("OB", 90), areLoggedIn, p.shows(planBound, "doctor", onlyUpsmon...),

@@ -108,7 +108,7 @@ func (network ownNetwork) begin(ctx context.Context, n *lab.Node) error {
 
 func bridgeDeaf(ctx context.Context, n *lab.Node, network ownNetwork) error {
 	const deaf = "nft 'add table bridge deaf; add chain bridge deaf in { type filter hook input priority 0; policy drop; }'"
-	return undone(ctx, n, network, deaf+" && ! "+createBridge+" 2>&1 && nft delete table bridge deaf", "does not answer on br0")
+	return undone(ctx, n, network, deaf+" && ! "+createBridge+" 2>&1 && nft delete table bridge deaf", "does not respond on br0")
 }
 
 func bridgeKilled(ctx context.Context, n *lab.Node, network ownNetwork) error {

@@ -92,9 +92,9 @@ func containsItself(ctx context.Context, c *cluster) error {
 
 // guardContained returns an error unless the node's guard reports the service as contained.
 func (c *cluster) guardContained(ctx context.Context, n *lab.Node) error {
-	out, err := sh(ctx, n, "journalctl --no-pager -u keepone-guard | grep 'lease has ended' -A3")
+	out, err := sh(ctx, n, "journalctl --no-pager -u keepone-guard | grep 'lease has expired' -A3")
 	c.Logf("%s: %s", n.Name, out)
-	return errors.Join(err, contains("the guard", out, []string{": contained "}))
+	return errors.Join(err, contains("the guard", out, []string{": stopped the service"}))
 }
 
 // written has the front-end acknowledge a record and then stay idle: a process that waits for a

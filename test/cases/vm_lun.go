@@ -113,7 +113,7 @@ func (s *san) form() error {
 	first := s.Node(1)
 	s.beforeVolume = func() error {
 		return inTurn(
-			s.on(first, "pvcreate -q "+s.lun), s.prints(first, "volume create one --size 256M --from /root/front-end.tar", false, "has other data (LVM2_member)"),
+			s.on(first, "pvcreate -q "+s.lun), s.prints(first, "volume create one --size 256M --from /root/front-end.tar", false, "contains other data (LVM2_member)"),
 			s.on(first, "wipefs --all "+s.lun), s.prints(first, "volume create one --size 400M --from /root/front-end.tar", false, "has 300 MiB, and the volume needs 400 MiB"),
 		)
 	}
@@ -130,7 +130,7 @@ func (s *san) formWith(keys string) error {
 func (s *san) looks() error {
 	first := s.Node(1)
 	return inTurn(
-		s.shows(vmStep, "doctor --all", "its reservations outlast a power cut of the target"), s.shows(vmStep, "fence check", canBeFenced),
+		s.shows(vmStep, "doctor --all", "its reservations survive a power failure of the target"), s.shows(vmStep, "fence check", canBeFenced),
 		s.prints(first, "what-if --lose n2", true), s.prints(first, "volume snapshot one", false, "one is on a LUN without `thin = true`"), s.ownKeys,
 		s.on(first, "systemctl show --property After keepone-shutdown.service | grep -w open-iscsi.service"),
 		s.on(first, "dd if="+s.lun+` bs=512 count=1 iflag=direct | grep -a '"Owner":"[^"]*/one"'`),
@@ -369,7 +369,7 @@ func (s *san) withoutReservations() error {
 	}
 	return inTurn(
 		s.prints(n, "service stop one --yes", true),
-		s.on(n, "sg_turs /dev/sda; sg_persist -n --out --register-ignore --param-sark=0xbeef /dev/sda"), s.shows(vmStep, "doctor --all", "the key 0xbeef, which is not of this service"),
+		s.on(n, "sg_turs /dev/sda; sg_persist -n --out --register-ignore --param-sark=0xbeef /dev/sda"), s.shows(vmStep, "doctor --all", "the key 0xbeef, which does not belong to this service"),
 		s.prints(s.Node(2), "volume claim one --yes", true), s.refusedWrite(n),
 		s.on(s.target, "echo 0 >"+emulatePR), s.shows(vmStep, "doctor --all", "the target has no persistent reservations", `proofs = ["bmc-off"]`),
 		s.applies(n, s.document+"[service.fencing]\nproofs = [\"bmc-off\"]\n"), s.shows(vmStep, "doctor --all", "so a failover needs the BMC"),

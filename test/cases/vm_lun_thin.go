@@ -105,7 +105,7 @@ func (s *san) rehearsals() error {
 func (s *san) upgradeUndone() error {
 	return s.withHolder(func(_, other *lab.Node) error {
 		return s.afterWriting(
-			s.prints(other, "service upgrade one --auto-rollback -- rm /usr/bin/keepone-frontend", false, "one runs again as before the upgrade"),
+			s.prints(other, "service upgrade one --auto-rollback -- rm /usr/bin/keepone-frontend", false, "one is running again in its state before the upgrade"),
 			s.whole, s.prints(other, "volume snapshot list one", true, "before-upgrade-", "before-rollback-"),
 			s.removeSnapshots(other),
 		)

@@ -83,7 +83,7 @@ func containsWithSlowModprobe(ctx context.Context, c *cluster) error {
 	if daemon != was[1] {
 		err = errors.Join(err, fmt.Errorf("keeponed was restarted: it was %s, is %s", was[1], daemon))
 	}
-	again, logErr := sh(ctx, n, "journalctl --no-pager -u keepone-guard | grep \"can't be contained\" || true")
+	again, logErr := sh(ctx, n, "journalctl --no-pager -u keepone-guard | grep \"the service can't be stopped\" || true")
 	if again != "" {
 		err = errors.Join(err, errors.New(again))
 	}

@@ -158,7 +158,7 @@ func orderedFailover(ctx context.Context, n night) error {
 		n.visit(n.holder), n.sees(`document.getElementById("what-if") && !`+drill),
 		n.visit(n.other), n.sees(drill),
 		n.runs(ctx, n.other, "failover", service, "--yes"), n.sees(has("h1", "Front-end runs on")),
-		n.hasSaid("Failover ordered by root. Wait.", "You have to act"),
+		n.hasSaid("Failover requested by root. Wait.", "You have to act"),
 	)
 }
 
@@ -208,7 +208,7 @@ func lostQuorum(ctx context.Context, n night) error {
 	last := n.anyUp(n.holder, n.other)
 	return inTurn(
 		n.visit(n.holder), func() error { return errors.Join(n.other.PowerCut(ctx), last.PowerCut(ctx)) },
-		n.sees(has("#live", "No leader answers. This is only what "+n.holder.Name+" knows.")), n.sees(has("h1", "Front-end is down")),
+		n.sees(has("#live", "No leader responds. This is only what "+n.holder.Name+" knows.")), n.sees(has("h1", "Front-end is down")),
 		n.sees(has(".steps li", "Power on "+n.other.Name+" or "+last.Name)),
 		n.sees(`!document.body.innerText.includes("keepone recover") && !document.querySelector('a[href^="/do/"]') && `+has(".manual a", "Quorum lost for good")),
 		n.isAccessible, n.pictures("no-quorum"), n.logOut, func() error { return n.of(n.holder).logIn(n.token) },
@@ -236,7 +236,7 @@ func lostConnection(ctx context.Context, n night) error {
 		n.sees(`document.title.startsWith("No connection to `+n.holder.Name+`") && !document.body.innerText.includes("Nothing is wrong")`),
 		n.sees(has("#connection:not([hidden])", "Last known at")), n.pictures("lost-connection"),
 		func() error {
-			return n.await(3*pageLimit, has("#moved:not([hidden])", "The page of "+n.holder.Name+" did not answer"))
+			return n.await(3*pageLimit, has("#moved:not([hidden])", "The page of "+n.holder.Name+" did not respond"))
 		},
 		n.sees(has("h1", "Front-end runs on")+` && !location.hash && !document.querySelector('a[href^="/do/"]')`), n.pictures("moved-on"),
 	)

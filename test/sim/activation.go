@@ -168,7 +168,7 @@ func (t parts) Unmap(ctx context.Context, _ worker.Plan, mapped worker.Mapped) e
 	switch {
 	case cl == nil || cl.address != mapped.Address || !cl.alive && cl.img.owner != cl.address: // a stop has done it
 	case t.h.faulty(unmountFails) || !t.h.flush(processOf(ctx)):
-		return errors.New("the mapper did not end cleanly")
+		return errors.New("the mapper did not exit cleanly")
 	default:
 		cl.close()
 	}
@@ -276,7 +276,7 @@ func (t parts) Start(ctx context.Context, _ worker.Plan) (init release.Process, 
 	}
 	p.sleep(p.w.between(50*time.Millisecond, 300*time.Millisecond))
 	if !t.h.running || t.h.turn != turn {
-		return init, 0, broken(worker.CodeContainerStart, "the container's init ended at once")
+		return init, 0, broken(worker.CodeContainerStart, "the container's init exited immediately")
 	}
 	return release.Process{PID: int(turn)}, 0, nil
 }

@@ -47,6 +47,6 @@ at 400s outlets-lie n3 for 6s
 at 402s power-cut n3
 at 15m ask-confirm n3
 run 16m`)
-	p.wantEvent("guests", "n3 was off, has been switched on again")
+	p.wantEvent("guests", "n3 was off, has been powered on again")
 	p.wantEvent("guests", "2 VMs of n3 run again on n1 and n2")
 }

@@ -51,6 +51,6 @@ at 20s power-cut holder
 at 60s ask-failover one
 at 61s container-dies holder
 run 70s`)
-	p.wantEvent("failed", "the container ended")
+	p.wantEvent("failed", "the container exited")
 	p.wantServed()
 }

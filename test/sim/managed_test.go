@@ -179,7 +179,7 @@ func TestStartLimitSurvivesTheDaemon(t *testing.T) {
 			w.at(59*time.Second, func() { w.ceph.images[0].spoilt = true })
 		}
 		p := play(t, "manager pacemaker\n"+style+"at 60s ask-restart one\nat 65s crash holder\nrun 100s", spoil)
-		if failed := p.wantEvent("failed", "does not answer within its start limit"); failed.At > 100*time.Second {
+		if failed := p.wantEvent("failed", "does not respond within its start limit"); failed.At > 100*time.Second {
 			t.Errorf("the start has failed only at %s", failed.At)
 		}
 	}

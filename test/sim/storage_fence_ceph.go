@@ -122,7 +122,7 @@ func (f fenceCeph) CheckPermissions(ctx context.Context, pools []string) error {
 		return err
 	}
 	if !f.mayBlock() || f.c.w.ceph.keeps {
-		return broken(worker.CodeNoCap, "client.keepone may not remove entries from Ceph's blocklist")
+		return broken(worker.CodeNoCap, "client.keepone is not permitted to remove entries from Ceph's blocklist")
 	}
 	if len(pools) == 0 {
 		return nil

@@ -83,7 +83,7 @@ func scenes() map[string]scene {
 		"no storage here":                   {policy: anyOf, machine: on(), noCeph: true, want: "bmc-off", orders: 1, atMost: time.Second},
 		"bmc only":                          {policy: bmcOnly, machine: on(), storage: works(), want: "bmc-off", orders: 1, atMost: time.Second},
 		"bmc only, no power-off":            {policy: bmcOnly, machine: on(), storage: works(), noShoot: true, fails: true, atLeast: 15 * time.Second},
-		"bmc only, dead":                    {policy: bmcOnly, machine: dead, storage: works(), fails: true, atLeast: 15 * time.Second, noteSays: "no answer in time"},
+		"bmc only, dead":                    {policy: bmcOnly, machine: dead, storage: works(), fails: true, atLeast: 15 * time.Second, noteSays: "no response in time"},
 		"storage only, never power-off":     {policy: ceph, machine: on(), storage: gives(fails(worker.CodeNoCap)), fails: true, atLeast: 15 * time.Second},
 		"all, on":                           {policy: allOf, machine: on(), storage: works(), want: "storage bmc-off", orders: 1, atMost: time.Second},
 		"all, off":                          {policy: allOf, machine: off(), storage: works(), want: "storage bmc-off", atMost: time.Second},

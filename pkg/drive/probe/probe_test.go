@@ -59,7 +59,7 @@ func TestHTTPKinds(t *testing.T) {
 		"fault":                  {kind: "opennebula", status: 200, body: fault, want: core.ProbeWrongAnswer, says: "-506 Method 'one.x' not defined"},
 		"not XML":                {kind: "opennebula", status: 200, body: "<html><body>hi", want: core.ProbeWrongAnswer, says: "not XML-RPC"},
 		"cut off":                {kind: "opennebula", status: 200, body: answered(1, "6.8.0", 0)[:150], want: core.ProbeWrongAnswer, says: "not XML-RPC"},
-		"another service's":      {kind: "opennebula", status: 200, body: `<methodResponse><params><param><value>x</value></param></params></methodResponse>`, want: core.ProbeWrongAnswer, says: "not OpenNebula's"},
+		"another service's":      {kind: "opennebula", status: 200, body: `<methodResponse><params><param><value>x</value></param></params></methodResponse>`, want: core.ProbeWrongAnswer, says: "not from OpenNebula"},
 		"endless":                {kind: "opennebula", status: 200, body: strings.Repeat("<a>", 1<<20), want: core.ProbeWrongAnswer, says: "not XML-RPC"},
 		"XML-RPC 500":            {kind: "opennebula", status: 500, want: core.ProbeWrongAnswer, says: "500"},
 		"solo":                   {kind: "raftstatus", status: 200, body: raft(0), user: "oneadmin"},

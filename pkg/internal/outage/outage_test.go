@@ -93,11 +93,11 @@ func TestRules(t *testing.T) {
 		},
 		"a suspected outage has a cause, but does not count yet": {
 			events: events{suspect},
-			want:   " because n1 stopped answering",
+			want:   " because n1 stopped responding",
 		},
 		"a confirmed outage begins when the holder fell silent": {
 			events: events{suspect, failed, heard, started},
-			want:   "down 10-40 because n1 stopped answering",
+			want:   "down 10-40 because n1 stopped responding",
 		},
 		"a move is planned until its first fault": {
 			events: events{ofService(core.EventRelease, "n1 is drained"), vacated, blocked, grant(core.CauseSwitchover, "n2"), movedOver},
@@ -118,12 +118,12 @@ func TestRules(t *testing.T) {
 		"a release for Pacemaker is planned": {
 			manager: core.ManagerPacemaker,
 			events:  events{ofService(core.EventRelease, "the cluster manager starts it on another node, and no container runs on n1"), movedOver},
-			want:    "planned 10-20, as Pacemaker ordered",
+			want:    "planned 10-20, as requested by Pacemaker",
 		},
 		"a brief block is part of Pacemaker's move": {
 			manager: core.ManagerPacemaker,
 			events:  events{vacated, blocked, grant(core.CauseStart, "n1"), started},
-			want:    "planned 10-40, as Pacemaker ordered",
+			want:    "planned 10-40, as requested by Pacemaker",
 		},
 		"a long block is not": {
 			manager: core.ManagerPacemaker,
@@ -136,7 +136,7 @@ func TestRules(t *testing.T) {
 		},
 		"also if the holder is lost, and never vacates": {
 			events: events{suspect, ofRequest("one", "", "stop requested by root"), ofRequest("one", "", "stop done: one is stopped")},
-			want:   "down 10-30 planned 30- because n1 stopped answering",
+			want:   "down 10-30 planned 30- because n1 stopped responding",
 		},
 		"a refused stop does not": {
 			events: events{ofRequest("one", "", "stop requested by root"), ofRequest("one", "", "stop refused: no"), failed, vacated},
@@ -155,14 +155,14 @@ func TestRules(t *testing.T) {
 				ofRequest("", "n1", "fence requested by root on n2, as a drill"), ofNode(core.EventFence, "power-off ordered by n2"), suspect,
 				ofRequest("", "n1", "fence done: n1 is off"), grant(core.CauseFailover, "n2"), failedOver,
 			},
-			want: "planned 30-60, as ordered by root",
+			want: "planned 30-60, as requested by root",
 		},
 		"a drill is down from the first failure on the next holder": {
 			events: events{
 				ofRequest("one", "", "failover requested by root, as a drill"), ofService(core.EventFailed, "stopped: its lease has ended"),
 				grant(core.CauseFailover, "n2"), failed, failedOver,
 			},
-			want: "planned 20-40 down 40-50, as ordered by root",
+			want: "planned 20-40 down 40-50, as requested by root",
 		},
 		"a refused drill excuses no later failover": {
 			events: events{
@@ -179,7 +179,7 @@ func TestRules(t *testing.T) {
 			events: events{
 				ofRequest("", "n1", "fence requested by fence_keepone (root on n2)"), ofNode(core.EventFence, "power-off ordered by n2"), suspect, failedOver,
 			},
-			want: "down 30-40 because n1 did not answer, and keepone powered it off",
+			want: "down 30-40 because n1 did not respond, and keepone powered it off",
 		},
 		"a restart does not bring the network back": {
 			events: events{networkLost, failed, started, networkBack},

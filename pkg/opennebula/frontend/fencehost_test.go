@@ -107,7 +107,7 @@ func TestFenceHostAnswers(t *testing.T) {
 		"outside, dead BMC":       {"kvm7.example.org", func(l *led) { l.DeadBMCs = true }, core.RequestFailed, "kvm7 is not fenced: bmc: no answer. Its virtual machines stay as they are. Fix the cause, then"},
 		"outside":                 {"kvm7.example.org", nil, core.RequestDone, "kvm7 is fenced: off twice"},
 		"unknown":                 {"kvm8", nil, "", `does not know the host "kvm8"`},
-		"the front-end's node":    {"b", func(l *led) { l.Silent["b"] = true }, "", "b is not fenced, because it runs the front-end that asks"},
+		"the front-end's node":    {"b", func(l *led) { l.Silent["b"] = true }, "", "b is not fenced, because it runs the front-end that requested the fence"},
 		"in maintenance mode":     {"c", func(l *led) { l.Apply(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Hour}) }, "", "maintenance mode"},
 		"the service has left":    {"c", func(l *led) { g := *l.Has.Services["one"].Grant; g.Node = "a"; l.grant(&g) }, "", "one is leaving b"},
 		"the upgrade is not done": {"c", func(l *led) { l.Has.Level = 12 }, "", "keepone upgrade finalize"},

@@ -110,7 +110,7 @@ func TestDrainNamesQuorumRisk(t *testing.T) {
 	up := core.NodeView{Live: core.LiveOnline, Report: &core.Report{}}
 	view := core.View{Self: "n1", Settled: true, Voters: []core.NodeName{"n1", "n2", "n3"}, Nodes: map[core.NodeName]core.NodeView{"n1": up, "n2": up, "n3": up}}
 	s.Facts = func(context.Context) op.Facts { return op.Facts{View: view} }
-	for _, risk := range []string{"", "n3 is away"} {
+	for _, risk := range []string{"", "n3 is unavailable"} {
 		answer, err := s.Do(t.Context(), Caller{Name: "root"}, op.Request{Kind: core.RequestDrain, Node: "n2"}, func(any) error { return nil })
 		if err != nil || answer.State != core.RequestDone || strings.Contains(answer.Text, "no quorum") != (risk != "") || !strings.Contains(answer.Text, risk) {
 			t.Errorf("%q: %+v, %v", risk, answer, err)

@@ -119,7 +119,7 @@ func TestReturnHostWaitsForTheFrontEnd(t *testing.T) {
 	}{
 		{func(*rolltest.Cluster) {}, ""},
 		{(*rolltest.Cluster).StopFrontEnd, ""},
-		{func(c *rolltest.Cluster) { c.Grant("", "") }, "one runs on no node"},
+		{func(c *rolltest.Cluster) { c.Grant("", "") }, "one is not running on any node"},
 		{func(c *rolltest.Cluster) { c.Grant("a", core.PhaseStarting) }, "one on a: starting"},
 		{func(c *rolltest.Cluster) { c.Fails[opennebula.MethodReturnHost] = true }, "opennebula-return-host fails"},
 		{ // it has never run, so it has disabled no host

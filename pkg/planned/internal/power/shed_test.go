@@ -76,7 +76,7 @@ func (l *leader) onlyCanHold(node core.NodeName) {
 // distrusts has b report a problem with the fence device of a node.
 func (l *leader) distrusts(node core.NodeName) {
 	l.ChangeFacts = func(f *op.Facts) {
-		f.View.Nodes["b"].Report.BMCs = map[core.NodeName]string{node: "it says off while the node's heartbeats arrive"}
+		f.View.Nodes["b"].Report.BMCs = map[core.NodeName]string{node: "it reports off while the node's heartbeats arrive"}
 	}
 }
 
