@@ -193,17 +193,17 @@ func TestPowerOffIsOnlyForTheTargetsGrant(t *testing.T) {
 
 func TestPowerOffVeto(t *testing.T) {
 	checkTexts(t, func(x *situation) string { return x.decider().powerOffVeto("b", "b1") }, variants[string]{
-		"online":                    expect(""),
-		"not heard by a new leader": expect("", seenAs("b", LiveUnknown), beatsAs("b", "")),
-		"no BMC":                    expect(reasonNoBMC, lacksBMC("b")),
-		"not in the document":       expect(reasonNoBMC, editSpec(func(s *Spec) { s.Nodes = s.Nodes[:1] })),
-		"a new boot is committed":   expect("rebooting", rebooted("b", "b2"), lost("b")),
-		"a new boot is heard":       expect("rebooting", beatsAs("b", "b2")),
-		"proven off":                expect("rebooting", commit(offProofB), lost("b")),
-		"heard after its proof":     expect("", commit(offProofB), elapse(time.Minute)),
-		"a voter is unavailable":           expect(reasonNoQuorum, lost("c")),
-		"a voter's daemon is unavailable":  expect(reasonNoQuorum, noReport("c")),
-		"the leader has no report":  expect("", noReport("a")),
+		"online":                          expect(""),
+		"not heard by a new leader":       expect("", seenAs("b", LiveUnknown), beatsAs("b", "")),
+		"no BMC":                          expect(reasonNoBMC, lacksBMC("b")),
+		"not in the document":             expect(reasonNoBMC, editSpec(func(s *Spec) { s.Nodes = s.Nodes[:1] })),
+		"a new boot is committed":         expect("rebooting", rebooted("b", "b2"), lost("b")),
+		"a new boot is heard":             expect("rebooting", beatsAs("b", "b2")),
+		"proven off":                      expect("rebooting", commit(offProofB), lost("b")),
+		"heard after its proof":           expect("", commit(offProofB), elapse(time.Minute)),
+		"a voter is unavailable":          expect(reasonNoQuorum, lost("c")),
+		"a voter's daemon is unavailable": expect(reasonNoQuorum, noReport("c")),
+		"the leader has no report":        expect("", noReport("a")),
 	})
 }
 

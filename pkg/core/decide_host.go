@@ -20,7 +20,7 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 	goingDown := ordered && d.s.isGoingDown(f, d.now)
 	switch {
 	case sign != "" && !goingDown:
-		return refuseHostFence(r, sign+", so the node runs. Only OpenNebula's monitoring of it has failed: `onehost show` has the error")
+		return refuseHostFence(r, sign+", so the node runs. Only OpenNebula's monitoring of it has failed: `onehost show` shows the error")
 	case ordered && d.s.powerOffStarted(f): // too late to stop it
 	case d.s.Maintenance.On:
 		return refuseHostFence(r, "maintenance mode has begun")

@@ -85,7 +85,7 @@ func (d *decider) answerMove(r Request) (RequestState, string) {
 	}
 	g := svc.Grant
 	if d.isServing(g) && g.Since > r.At {
-		on := fmt.Sprintf("%s answers on %s", r.Service, g.Node)
+		on := fmt.Sprintf("%s responds on %s", r.Service, g.Node)
 		if g.Node == svc.Move.From || (svc.Move.To != "" && g.Node != svc.Move.To) {
 			return RequestFailed, on + ", not on the requested node" + d.lastFailure(svc)
 		}
@@ -121,7 +121,7 @@ func (d *decider) answerStart(r Request) (RequestState, string) {
 	case d.s.managed():
 		return RequestDone, fmt.Sprintf("the cluster manager may start %s again", r.Service)
 	case d.isServing(g) && (g.Since > r.At || r.Kind == RequestStart):
-		return RequestDone, fmt.Sprintf("%s answers on %s", r.Service, g.Node)
+		return RequestDone, fmt.Sprintf("%s responds on %s", r.Service, g.Node)
 	case g == nil && svc.Blocked != "":
 		return RequestOpen, "waits: " + svc.Blocked
 	}

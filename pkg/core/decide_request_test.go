@@ -56,9 +56,9 @@ func TestAnswerToAMove(t *testing.T) {
 		"still on the old node":       expect(stillOpen, elapse(80*time.Second)),
 		"without a grant":             expect(stillOpen, commit(vacate)),
 		"starting":                    expect(stillOpen, commit(vacate, grantToC)),
-		"moved":                       expect("done: one answers on c", runsOnC),
-		"moved as requested":          expect("done: one answers on c", to("c"), runsOnC),
-		"moved to another node":       expect("failed: one answers on c, not on the requested node.", to("a"), runsOnC),
+		"moved":                       expect("done: one responds on c", runsOnC),
+		"moved as requested":          expect("done: one responds on c", to("c"), runsOnC),
+		"moved to another node":       expect("failed: one responds on c, not on the requested node.", to("a"), runsOnC),
 		"returned":                    expect("not on the requested node (b: oned exited).", commit(runFails), runsOnBAgain),
 		"the new holder is suspect":   expect(stillOpen, runsOnC, seenAs("c", LiveSuspect)),
 		"the new holder has rebooted": expect(stillOpen, runsOnC, beatsAs("c", "c2")),
@@ -72,7 +72,7 @@ func TestAnswerToAMove(t *testing.T) {
 func TestAnswerToAStart(t *testing.T) {
 	vacated := commit(vacate, startOne)
 	checkTexts(t, firstAnswer, variants[string]{
-		"it runs already":        expect("done: one answers on b", commit(startOne)),
+		"it runs already":        expect("done: one responds on b", commit(startOne)),
 		"waiting":                expect(stillOpen, vacated, elapse(time.Minute)),
 		"blocked":                expect("open: waits: no room", vacated, oneBlocked, elapse(time.Hour)),
 		"too late":               expect("failed: did not respond in time", vacated, elapse(time.Minute+1)),
@@ -81,7 +81,7 @@ func TestAnswerToAStart(t *testing.T) {
 		"Pacemaker":              expect("done: the cluster manager may start", vacated, underPacemaker),
 		"restarting":             expect(stillOpen, commit(restartOne), oneBlocked),
 		"the run before answers": expect(stillOpen, commit(restartOne), inPhase(PhaseRunning)),
-		"restarted":              expect("done: one answers on b", commit(restartOne, Started{Service: "one", Epoch: 1, BootID: "b1", Run: 2})),
+		"restarted":              expect("done: one responds on b", commit(restartOne, Started{Service: "one", Epoch: 1, BootID: "b1", Run: 2})),
 	})
 }
 
@@ -91,7 +91,7 @@ func TestAnswerToARollback(t *testing.T) {
 		"vacated":               expect(stillOpen, commit(vacate)),
 		"blocked":               expect("open: waits: no room", commit(vacate), oneBlocked),
 		"starting":              expect(stillOpen, commit(vacate, grantToC)),
-		"a new grant answers":   expect("done: one answers on b", runsOnBAgain),
+		"a new grant answers":   expect("done: one responds on b", runsOnBAgain),
 		"too late":              expect("failed: not finished in time", elapse(81*time.Second)),
 		"progress is not known": expect(stillOpen, elapse(rollbackTimeout), atLevel(levelHosts)),
 		"stopped":               expect("failed: superseded", commit(stopOne)),

@@ -147,7 +147,7 @@ func (d *decider) answerRollback(r Request) (RequestState, string) {
 	case svc.Move == nil || svc.Move.Request != r.ID || spec == nil:
 		return RequestFailed, "superseded"
 	case d.isServing(g) && g.Epoch > svc.Move.Epoch:
-		return RequestDone, fmt.Sprintf("%s answers on %s", r.Service, g.Node)
+		return RequestDone, fmt.Sprintf("%s responds on %s", r.Service, g.Node)
 	case d.waitTime(r) > spec.StopLimit+releaseMargin+spec.StartLimit+d.s.unreportedRollback()+moveMargin:
 		return RequestFailed, "not finished in time; see `keepone status`" + d.lastFailure(svc)
 	case g == nil && svc.Blocked != "":

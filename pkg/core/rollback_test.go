@@ -28,7 +28,7 @@ func TestRollback(t *testing.T) {
 	}
 	s = apply(t, s, Started{Service: "one", Epoch: 2, BootID: "b1", Run: 1})
 	answers := decided[AnswerRequest](s, online(s, "a"))
-	if len(answers) != 1 || answers[0].State != RequestDone || !strings.Contains(answers[0].Answer, "answers on b") {
+	if len(answers) != 1 || answers[0].State != RequestDone || !strings.Contains(answers[0].Answer, "responds on b") {
 		t.Fatalf("answered %+v", answers)
 	}
 	if s = apply(t, s, answers[0]); s.RollsBack("one") {

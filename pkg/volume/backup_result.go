@@ -24,7 +24,7 @@ type backupResult struct {
 // noteBackup records a backup that was read back, or an attempt by the schedule that failed. Below the level that
 // introduced these records, it does nothing.
 func (s *Server) noteBackup(ctx context.Context, service core.ServiceName, result backupResult) {
-	ctx, cancel := clock.WithTimeout(ctx, requests.EventLimit)
+	ctx, cancel := clock.WithTimeout(ctx, requests.EventTimeout)
 	defer cancel()
 	_, err := table.Commit(ctx, s.Cluster, func(state *core.State) (core.Command, error) { return result.command(state, service) })
 	if err != nil && !errors.Is(err, core.ErrLevel) {

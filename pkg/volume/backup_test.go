@@ -57,7 +57,7 @@ func TestBackupLeavesOneSnapshot(t *testing.T) {
 			_ = each(BackupNews{Remove: []string{"new"}})
 			return &worker.Failure{Code: worker.CodeBackupTarget, Message: "full"}
 		}},
-		{name: "helper killed", left: "old", text: "no answer", helper: func(job BackupJob, each func(BackupNews) error) error {
+		{name: "helper killed", left: "old", text: "did not respond", helper: func(job BackupJob, each func(BackupNews) error) error {
 			if job.TidyOnly {
 				return each(BackupNews{Remove: []string{"new"}})
 			}

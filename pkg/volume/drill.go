@@ -69,12 +69,12 @@ func (s *Server) drillRestore(ctx context.Context, c requests.Caller, request Dr
 	}
 	send = requests.TimedFrom(ctx, send)
 	requests.NewProgress(ctx, send).Say(fmt.Sprintf("restore the newest backup from %s on %s", request.From, node))
-	return requests.AskAttended[RestoreDrilled](ctx, s.Server, c, node, workDrillRestore, request, send)
+	return requests.AskCancellable[RestoreDrilled](ctx, s.Server, c, node, workDrillRestore, request, send)
 }
 
 // drillRestoreHere is the work on the chosen node.
 func (s *Server) drillRestoreHere(daemon context.Context, by string, request DrillRequest, say func(string)) (RestoreDrilled, error) {
-	ctx, end := requests.Attend(daemon)
+	ctx, end := requests.CancelWithCaller(daemon)
 	defer end()
 	state := s.Cluster.State()
 	spec := state.Spec.Service(request.Service)

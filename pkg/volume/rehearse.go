@@ -63,7 +63,7 @@ func (s *Server) rehearse(ctx context.Context, c requests.Caller, request Rehear
 	}
 	send = requests.TimedFrom(ctx, send)
 	requests.NewProgress(ctx, send).Say(fmt.Sprintf("rehearse on %s", node))
-	return requests.AskAttended[Rehearsed](ctx, s.Server, c, node, workRehearse, request, send)
+	return requests.AskCancellable[Rehearsed](ctx, s.Server, c, node, workRehearse, request, send)
 }
 
 // rehearsalNode returns this node if it may run the service and does not. Otherwise it returns the
@@ -102,7 +102,7 @@ func (s *Server) rehearsalNode(ctx context.Context, service core.ServiceName) (c
 
 // rehearseHere is the work on the chosen node.
 func (s *Server) rehearseHere(daemon context.Context, by string, request RehearseRequest, say func(string)) (Rehearsed, error) {
-	ctx, end := requests.Attend(daemon)
+	ctx, end := requests.CancelWithCaller(daemon)
 	defer end()
 	state := s.Cluster.State()
 	spec := state.Spec.Service(request.Service)

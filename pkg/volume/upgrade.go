@@ -67,7 +67,7 @@ func (s *Server) commandHere(daemon context.Context, by string, order commandOrd
 	if holder, err := s.HolderOf(order.Service); err != nil || holder != s.Node {
 		return -1, errors.Join(api.Refuse("%s has just moved away from %s: repeat the command", order.Service, s.Node), err)
 	}
-	ctx, end := requests.Attend(daemon)
+	ctx, end := requests.CancelWithCaller(daemon)
 	defer end()
 	ctx, cancel := clock.WithTimeout(ctx, commandTimeout)
 	defer cancel()
@@ -139,7 +139,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	}
 	progress.Say(fmt.Sprintf("run the command in the container on %s", holder))
 	ran := s.runOf(request.Service)
-	exit, err := requests.AskAttended[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
+	exit, err := requests.AskCancellable[int](ctx, s.Server, c, holder, workCommand, commandOrder{request.Service, request.Command}, send)
 	if api.IsRefused(err) { // nothing was changed, so that there is nothing to roll back
 		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)
 		return Upgraded{}, fmt.Errorf("the command was not run: %w", err)

@@ -129,7 +129,7 @@ func (s *Server) planDrill(ctx context.Context, service core.ServiceName) (whati
 			return whatif.DrillPlan{}, err
 		}
 		plan, err := report.PrepareDrill(snapshot, s.Views, d)
-		if !errors.Is(err, whatif.ErrLeaderTooNew) || clock.Since(ctx, began) >= requests.SettleLimit {
+		if !errors.Is(err, whatif.ErrLeaderTooNew) || clock.Since(ctx, began) >= requests.SettleTimeout {
 			if err != nil {
 				err = api.Refuse("%v", err)
 			}

@@ -210,7 +210,7 @@ func lostQuorum(ctx context.Context, n night) error {
 		n.visit(n.holder), func() error { return errors.Join(n.other.PowerCut(ctx), last.PowerCut(ctx)) },
 		n.sees(has("#live", "No leader responds. This is only what "+n.holder.Name+" knows.")), n.sees(has("h1", "Front-end is down")),
 		n.sees(has(".steps li", "Power on "+n.other.Name+" or "+last.Name)),
-		n.sees(`!document.body.innerText.includes("keepone recover") && !document.querySelector('a[href^="/do/"]') && `+has(".manual a", "Quorum lost for good")),
+		n.sees(`!document.body.innerText.includes("keepone recover") && !document.querySelector('a[href^="/do/"]') && `+has(".manual a", "Quorum lost permanently")),
 		n.isAccessible, n.pictures("no-quorum"), n.logOut, func() error { return n.of(n.holder).logIn(n.token) },
 	)
 }

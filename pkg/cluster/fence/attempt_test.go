@@ -93,7 +93,7 @@ func scenes() map[string]scene {
 		"slow bmc":                          {policy: bmcOnly, machine: with(on(), func(m *machine) { m.slow = 900 * time.Millisecond }), want: "bmc-off", orders: 1, atMost: 10 * time.Second},
 		"slow login and answers":            {policy: bmcOnly, machine: with(on(), func(m *machine) { m.slow, m.login = 1600*time.Millisecond, 6400*time.Millisecond }), want: "bmc-off", orders: 1, atLeast: 15 * time.Second, atMost: 21 * time.Second},
 		"slow bmc that lies":                {policy: bmcOnly, machine: with(on(), func(m *machine) { m.slow, m.login, m.lies = 1600*time.Millisecond, 6400*time.Millisecond, true }), fails: true, orders: 2, atLeast: 22 * time.Second, atMost: 23 * time.Second, noteSays: "not confirmed in 23s"},
-		"lying bmc":                         {policy: bmcOnly, machine: with(on(), func(m *machine) { m.lies = true }), fails: true, orders: 8, atLeast: 15 * time.Second, noteSays: "power is on, power-off requested 8 times"},
+		"lying bmc":                         {policy: bmcOnly, machine: with(on(), func(m *machine) { m.lies = true }), fails: true, orders: 8, atLeast: 15 * time.Second, noteSays: "power is on, power-off sent 8 times"},
 		"refuses the order":                 {policy: bmcOnly, machine: with(on(), func(m *machine) { m.noOff = ipmi.ErrRefused }), fails: true, atLeast: 15 * time.Second},
 		"flapping":                          {policy: bmcOnly, machine: with(off(), func(m *machine) { m.flaps = gap }), noShoot: true, fails: true, atLeast: 15 * time.Second},
 		"frozen reading":                    {policy: bmcOnly, machine: with(off(), func(m *machine) { m.frozen = true }), noShoot: true, fails: true, atLeast: 15 * time.Second, noteSays: "contradict"},

@@ -57,7 +57,7 @@ func Power(ctx context.Context, order Order, bmc BMC, co Coordinator) {
 			if !errors.Is(err, ErrNotPoweredOff) {
 				count++
 				taken = count == 1 && errors.Is(err, ErrOn)
-				orders = ", power-off requested " + times(count)
+				orders = ", power-off sent " + times(count)
 			}
 		}
 		if isPermanent(err) {

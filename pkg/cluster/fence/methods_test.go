@@ -84,9 +84,9 @@ func TestOrdersToAMachineThatStaysOn(t *testing.T) {
 		orders, taken int
 		note          string
 	}{
-		"one order":           {plainBMC{}, time.Second, 1, 1, "power is on, power-off requested once"},
-		"it is repeated":      {plainBMC{}, 3 * time.Second, 2, 1, "power is on, power-off requested 2 times"},
-		"the BMC is busy":     {plainBMC{orderErr: busy}, time.Second, 1, 0, "power is on, power-off requested once"},
+		"one order":           {plainBMC{}, time.Second, 1, 1, "power is on, power-off sent once"},
+		"it is repeated":      {plainBMC{}, 3 * time.Second, 2, 1, "power is on, power-off sent 2 times"},
+		"the BMC is busy":     {plainBMC{orderErr: busy}, time.Second, 1, 0, "power is on, power-off sent once"},
 		"it is not permitted": {plainBMC{orderErr: ErrNotPoweredOff}, time.Millisecond, 1, 0, "not powered off"},
 		"a wrong password":    {plainBMC{readErr: ipmi.ErrPassword}, time.Second, 0, 0, "first reading: " + ipmi.ErrPassword.Error()},
 	} {
@@ -171,9 +171,9 @@ func (f cutOffFunc) CutOff(context.Context, worker.CutOff) (worker.CutOffDid, er
 func TestStorageProofSaysWhatWasDone(t *testing.T) {
 	for want, did := range map[string]worker.CutOffDid{
 		"blocklisted x, osdmap epoch 7, no watcher of the old holder is left, its lease has expired": {Blocklisted: []string{"x"}, OSDMapEpoch: 7},
-		"blocklisted x, broke the lock of y, osdmap epoch 7":                                       {Blocklisted: []string{"x"}, Broken: []string{"y"}, OSDMapEpoch: 7},
+		"blocklisted x, broke the lock of y, osdmap epoch 7":                                         {Blocklisted: []string{"x"}, Broken: []string{"y"}, OSDMapEpoch: 7},
 		"only the key k is left on each path, the old holder's lease has expired":                    {Reserved: "k"},
-		"preempted j, only the key k is left on each path":                                         {Reserved: "k", Preempted: []string{"j"}},
+		"preempted j, only the key k is left on each path":                                           {Reserved: "k", Preempted: []string{"j"}},
 	} {
 		g := &recorder{leaseEnded: true}
 		CutOff(t.Context(), orderWith(onlyStorage), 0, cutOffFunc(func() (worker.CutOffDid, error) { return did, nil }), g)

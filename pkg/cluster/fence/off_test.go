@@ -130,8 +130,8 @@ func TestBooked(t *testing.T) {
 		orders int
 		note   string
 	}{
-		"allowed":      {[]error{nil}, 1, "power-off requested once"},
-		"must wait":    {[]error{core.ErrOtherPowerOff, nil}, 1, "power-off requested once"},
+		"allowed":      {[]error{nil}, 1, "power-off sent once"},
+		"must wait":    {[]error{core.ErrOtherPowerOff, nil}, 1, "power-off sent once"},
 		"not any more": {[]error{core.ErrPowerOffLimit}, 0, "not powered off: " + core.ErrPowerOffLimit.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {

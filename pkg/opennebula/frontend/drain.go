@@ -152,7 +152,7 @@ func (s *Server) moveGuestsOf(ctx context.Context, c requests.Caller, order gues
 		if holder == "" {
 			progress.Say(fmt.Sprintf("waiting until %s runs again: the migration continues then", order.Service))
 		} else {
-			moved, err = requests.AskAttended[opennebula.GuestsMoved](ctx, s.Server, c, holder, workMoveGuests, order, send)
+			moved, err = requests.AskCancellable[opennebula.GuestsMoved](ctx, s.Server, c, holder, workMoveGuests, order, send)
 		}
 		if err == nil || ctx.Err() != nil {
 			return moved, err
@@ -211,7 +211,7 @@ type evacuation struct {
 // moveGuestsHere disables the host first, so that OpenNebula places no VM on it. A VM whose host is not
 // known to run is not moved: it could then run twice (I3).
 func (s *Server) moveGuestsHere(ctx context.Context, _ string, order guestOrder, say func(string)) (opennebula.GuestsMoved, error) {
-	ctx, end := requests.Attend(ctx)
+	ctx, end := requests.CancelWithCaller(ctx)
 	defer end()
 	client, err := s.frontEnd(order.Service)
 	if err != nil {

@@ -44,12 +44,12 @@ func (s *Server) reconcile(ctx context.Context, c requests.Caller, ask opennebul
 	if err != nil {
 		return opennebula.Reconciled{}, err
 	}
-	return requests.AskAttended[opennebula.Reconciled](ctx, s.Server, c, holder, workReconcile, ask, send)
+	return requests.AskCancellable[opennebula.Reconciled](ctx, s.Server, c, holder, workReconcile, ask, send)
 }
 
 // reconcileHere is the holder's part.
 func (s *Server) reconcileHere(ctx context.Context, by string, ask opennebula.Reconcile, say func(string)) (opennebula.Reconciled, error) {
-	ctx, end := requests.Attend(ctx)
+	ctx, end := requests.CancelWithCaller(ctx)
 	defer end()
 	r, err := s.newRepair(ask.Service, by, say)
 	if err != nil {

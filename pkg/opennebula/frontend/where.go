@@ -35,7 +35,7 @@ func (s *Server) listVMsHere(ctx context.Context, _ string, _ struct{}, _ func(s
 
 const (
 	// placeTimeout limits the query to one machine. A node needs up to libvirt.Limit.
-	placeTimeout = libvirt.Limit + requests.CallLimit
+	placeTimeout = libvirt.Limit + requests.CallTimeout
 	// placesAtOnce is how many machines are queried concurrently.
 	placesAtOnce = 32
 )

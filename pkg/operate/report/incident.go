@@ -269,7 +269,7 @@ func (b builder) wordQuorum(c *Card, s Status) {
 	if missing > 0 {
 		c.Steps = append(c.Steps, powerOnText(silent, missing),
 			"If they are on, check their status: they may still be working without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
-		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost for good"}
+		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost permanently"}
 	}
 }
 

@@ -23,9 +23,8 @@ type serviceCondition struct {
 type stateDetail int
 
 const (
-	detailNone stateDetail = iota
 	// detailLeaseExpired: the guard of this node has stopped the service.
-	detailLeaseExpired
+	detailLeaseExpired stateDetail = iota + 1
 	// detailContainerFailed: the volume is mapped for Pacemaker, and the container has failed under this grant.
 	detailContainerFailed
 )

@@ -14,8 +14,8 @@ import (
 // commitTimeout is the timeout for committing one command.
 const commitTimeout = 10 * time.Second
 
-// EventLimit is the timeout for committing a record of how some work has finished.
-const EventLimit = 3 * time.Second
+// EventTimeout is the timeout for committing a record of how some work has finished.
+const EventTimeout = 3 * time.Second
 
 // Commit commits a command. Its error tells the operator whether the command was refused, or may
 // have been done.
@@ -46,7 +46,7 @@ func commitError(outcome core.Outcome, err error) error {
 
 // AddEvent adds an event to the history. A failure is only logged.
 func (s *Server) AddEvent(ctx context.Context, c core.AddEvent) {
-	ctx, cancel := clock.WithTimeout(ctx, EventLimit)
+	ctx, cancel := clock.WithTimeout(ctx, EventTimeout)
 	defer cancel()
 	if _, err := s.Cluster.Propose(ctx, c); err != nil {
 		s.Log.Warn("an event is missing in the history", "kind", string(c.EventKind), "service", string(c.Service), "reason", c.Reason, "err", err)

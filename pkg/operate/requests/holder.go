@@ -18,9 +18,9 @@ import (
 const MethodHolder = "holder"
 
 const (
-	// CallLimit is the timeout of one call to the holder. The holder responds after holderNews at the latest.
-	CallLimit  = 5 * time.Second
-	holderNews = time.Second
+	// CallTimeout is the timeout of one call to the holder. The holder responds after holderNews at the latest.
+	CallTimeout = 5 * time.Second
+	holderNews  = time.Second
 	// holderSilence is how long the holder may be unreachable before the caller gives up.
 	holderSilence = 30 * time.Second
 	// holderKeeps is how long the holder keeps a result for a caller that has lost its connection.
@@ -42,7 +42,7 @@ func onHolder[In, Out any](work func(ctx context.Context, by string, in In, say 
 	}
 }
 
-// HandleWork registers work that other nodes may request with Ask or AskAttended. It must be called before the
+// HandleWork registers work that other nodes may request with Ask or AskCancellable. It must be called before the
 // first request. The name is sent between nodes of different versions. It panics if the name is already registered.
 func HandleWork[In, Out any](s *Server, name string, work func(ctx context.Context, by string, in In, say func(string)) (Out, error)) {
 	if s.works[name] != nil {
@@ -62,7 +62,7 @@ type HolderAsk struct {
 	By     string
 	Body   json.RawMessage
 	Seen   int // number of progress messages that the caller has received
-	// Left means that the caller has disconnected, which cancels attended work. See Attend.
+	// Left means that the caller has disconnected, which cancels cancellable work. See Attend.
 	Left bool `json:",omitempty"`
 }
 
@@ -141,7 +141,7 @@ func followHolder[Out any](ctx context.Context, s *Server, holder core.NodeName,
 }
 
 func (s *Server) callHolder(ctx context.Context, holder core.NodeName, ask HolderAsk) (HolderAnswer, error) {
-	ctx, cancel := clock.WithTimeout(ctx, CallLimit)
+	ctx, cancel := clock.WithTimeout(ctx, CallTimeout)
 	defer cancel()
 	var answer HolderAnswer
 	err := s.Call(ctx, holder, MethodHolder, ask, &answer)

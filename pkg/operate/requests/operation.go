@@ -54,7 +54,7 @@ func (s *Server) Begin(ctx context.Context, by string, kind core.OperationKind, 
 	return Operation{Token: order.Token, End: func() {
 		cancel()
 		join()
-		ctx, cancel := clock.WithTimeout(context.WithoutCancel(ctx), EventLimit)
+		ctx, cancel := clock.WithTimeout(context.WithoutCancel(ctx), EventTimeout)
 		defer cancel()
 		if _, err := s.Cluster.Propose(ctx, core.EndOperation{Token: order.Token}); err != nil && !errors.Is(err, core.ErrStale) {
 			s.Log.Warn("an operation has finished, but blocks others for up to "+core.OperationLease.String(), "service", string(service), "kind", string(kind), "err", err)

@@ -110,15 +110,15 @@ func hideInHistory(state *core.State) {
 	}
 }
 
-// SettleLimit is the time for an election, and for the first reports to a new leader.
-const SettleLimit = 5 * time.Second
+// SettleTimeout is the time for an election, and for the first reports to a new leader.
+const SettleTimeout = 5 * time.Second
 
 // SettledFacts returns the facts of a leader that has received heartbeats from every live node. A new leader may
 // mistake healthy nodes for dead ones.
 func (s *Server) SettledFacts(ctx context.Context) op.Facts {
 	for began := clock.Now(ctx); ; {
 		seen := s.Facts(ctx)
-		if seen.View.Settled || clock.Since(ctx, began) >= SettleLimit || clock.Pause(ctx, 100*time.Millisecond) != nil {
+		if seen.View.Settled || clock.Since(ctx, began) >= SettleTimeout || clock.Pause(ctx, 100*time.Millisecond) != nil {
 			return seen
 		}
 	}

@@ -9,12 +9,12 @@ set -e
 # - release a host from its storage fence, and replace a blocklist entry that
 #   would expire too soon
 # - mark the OSDs of a lost node down
-# - keep the data on the OSDs of a node that a roll or a low battery switches
-#   off
-# - end that
+# - keep the data on the OSDs of a node that is powered off for a roll or a low
+#   battery
+# - clear the noout flag again
 # - use the pools of the volumes
 # - check whether data would become unavailable, before a power-off
-# Only the pools in the cluster document are known: Ceph was not asked. If an
+# Only the pools in the cluster document are known: Ceph was not queried. If an
 # image has its data in another pool, or was cloned from one, add --pool POOL.
 umask 077
 ceph auth get-or-create client.keepone > /etc/ceph/ceph.client.keepone.keyring.new
@@ -38,21 +38,21 @@ mv /etc/ceph/ceph.client.keepone.keyring.new /etc/ceph/ceph.client.keepone.keyri
 
 # mon_election_timeout: 2 s instead of 5 s.
 #   Benefit: Without the monitor of a lost node, the others elect a leader in
-#            2 s. This counts if keepone can't prove that the node is off, for
+#            2 s. This matters if keepone can't prove that the node is off, for
 #            example because its BMC lost power too.
 #   Risk: If messages between monitors take longer than 2 s, elections are
 #         repeated.
 # ceph config set mon mon_election_timeout 2
 
 # mon_lease: 2 s instead of 5 s.
-#   Benefit: Monitors notice a lost one after 4 s instead of 10 s. This counts
-#            in the same case.
+#   Benefit: Monitors notice a lost monitor after 4 s instead of 10 s. This
+#            matters in the same case.
 #   Risk: A monitor that pauses for more than 4 s, for example because its disk
 #         is slow, causes an election. Ceph's maps can't change meanwhile.
 # ceph config set mon mon_lease 2
 
 # osd_heartbeat_grace: 10 s instead of 20 s.
-#   Benefit: Ceph notices lost OSDs after 10 s instead of 20 s. This counts in
+#   Benefit: Ceph notices lost OSDs after 10 s instead of 20 s. This matters in
 #            the same case.
 #   Risk: An OSD that pauses for more than 10 s, for example under heavy load,
 #         is marked down and has to recover.

@@ -13,10 +13,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// attendedWork runs until its caller has gone, and tells when and why it ended.
-func attendedWork(ended chan<- error) holderWork {
+// cancellableWork runs until its caller has gone, and tells when and why it ended.
+func cancellableWork(ended chan<- error) holderWork {
 	return onHolder(func(daemon context.Context, _ string, _ int, _ func(string)) (int, error) {
-		ctx, end := Attend(daemon)
+		ctx, end := CancelWithCaller(daemon)
 		defer end()
 		err := clock.Pause(ctx, time.Hour)
 		ended <- context.Cause(ctx)
@@ -24,13 +24,13 @@ func attendedWork(ended chan<- error) holderWork {
 	})
 }
 
-// TestAttendedWorkEnds: the work ends with its caller, also if the caller's node is lost.
-func TestAttendedWorkEnds(t *testing.T) {
+// TestCancellableWorkEnds: the work ends with its caller, also if the caller's node is lost.
+func TestCancellableWorkEnds(t *testing.T) {
 	for name, lost := range map[string]bool{"Ctrl-C": false, "the caller's node is lost": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ended := make(chan error, 1)
-				h := newHolderTest(t, attendedWork(ended))
+				h := newHolderTest(t, cancellableWork(ended))
 				ctx, interrupt := context.WithTimeout(t.Context(), 2*holderSilence)
 				defer interrupt()
 				began := time.Now()
@@ -40,7 +40,7 @@ func TestAttendedWorkEnds(t *testing.T) {
 					}
 					return true, nil
 				}
-				_, err := AskAttended[int](ctx, h.asks, Caller{Name: "root"}, "n1", "work", 1, func(any) error { return nil })
+				_, err := AskCancellable[int](ctx, h.asks, Caller{Name: "root"}, "n1", "work", 1, func(any) error { return nil })
 				if !errors.Is(err, errCallerGone) {
 					t.Errorf("the caller got %v", err)
 				}
@@ -63,7 +63,7 @@ func TestOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := strings.Repeat("Prüfung → fertig\n", 2000)
 		h := newHolderTest(t, onHolder(func(daemon context.Context, _ string, _ int, say func(string)) (int, error) {
-			ctx, end := Attend(daemon)
+			ctx, end := CancelWithCaller(daemon)
 			defer end()
 			out := &output{ctx: ctx, say: say}
 			for text := want; text != ""; {
@@ -76,7 +76,7 @@ func TestOutput(t *testing.T) {
 			return 3, nil
 		}))
 		var got strings.Builder
-		result, err := AskAttended[int](t.Context(), h.asks, Caller{Name: "root"}, "n1", "work", 1, func(v any) error {
+		result, err := AskCancellable[int](t.Context(), h.asks, Caller{Name: "root"}, "n1", "work", 1, func(v any) error {
 			if printed, ok := v.(op.Output); ok {
 				got.WriteString(printed.Output)
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// Work on another node normally continues without its caller. Attended work, such as a command that an operator
+// Work on another node normally continues without its caller. Cancellable work, such as a command that an operator
 // runs, is cancelled when the caller disconnects. It can also send a command's output.
 
 // callerState is what a job knows about its caller.
@@ -64,22 +64,22 @@ func (j *job) unseen() int {
 	return len(j.said) - j.caller.seen
 }
 
-// Attend returns a context that is cancelled when the caller of the work disconnects or the daemon exits. ctx is
+// CancelWithCaller returns a context that is cancelled when the caller of the work disconnects or the daemon exits. ctx is
 // the context of the work.
-func Attend(ctx context.Context) (attended context.Context, end func()) {
+func CancelWithCaller(ctx context.Context) (cancellable context.Context, end func()) {
 	j, _ := ctx.Value(jobKey{}).(*job)
-	attended, cancel := clock.WithCancelCause(ctx)
+	cancellable, cancel := clock.WithCancelCause(ctx)
 	if j == nil {
-		return attended, func() { cancel(nil) }
+		return cancellable, func() { cancel(nil) }
 	}
-	join := clock.Go(attended, func(ctx context.Context) {
+	join := clock.Go(cancellable, func(ctx context.Context) {
 		for clock.Pause(ctx, callerPollInterval) == nil {
 			if j.callerGone(clock.Now(ctx)) {
 				cancel(errCallerGone)
 			}
 		}
 	})
-	return attended, func() { cancel(nil); join() }
+	return cancellable, func() { cancel(nil); join() }
 }
 
 // output sends what a command prints to the caller, in whole characters.
@@ -89,7 +89,7 @@ type output struct {
 	part []byte // the first bytes of an incomplete character
 }
 
-// Output returns a writer for a command that runs in attended work. say is the work's progress function.
+// Output returns a writer for a command that runs in cancellable work. say is the work's progress function.
 func Output(ctx context.Context, say func(string)) io.Writer { return &output{ctx: ctx, say: say} }
 
 // Write blocks while the caller has not read the earlier output.
@@ -118,9 +118,9 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// AskAttended runs work on a node and returns its result. The work is cancelled if ctx is. Its progress and output
+// AskCancellable runs work on a node and returns its result. The work is cancelled if ctx is. Its progress and output
 // are sent to the caller.
-func AskAttended[Out any](ctx context.Context, s *Server, c Caller, node core.NodeName, method string, in any, send func(any) error) (Out, error) {
+func AskCancellable[Out any](ctx context.Context, s *Server, c Caller, node core.NodeName, method string, in any, send func(any) error) (Out, error) {
 	body, err := format1.Marshal(in)
 	if err != nil {
 		var none Out
