@@ -102,7 +102,7 @@ func systemdInside(ctx context.Context, c *cluster) error {
 		return err
 	}
 	stopped, err := sh(ctx, n, "journalctl --no-pager -u keeponed | grep 'stopped service=one' | tail -n 1")
-	if err != nil || strings.Contains(stopped, "by itself") {
+	if err != nil || strings.Contains(stopped, "did not shut down") {
 		return errors.Join(err, fmt.Errorf("its init did not shut down when it was asked to: %s", stopped))
 	}
 	events, err := c.history(ctx, n)

@@ -24,7 +24,7 @@ func TestStopDuringAnUpgrade(t *testing.T) {
 	if started, _ := p.first(80*time.Second, eventAnswers, "one n"); requested.At == 0 || started.At < requested.At {
 		t.Errorf("the half upgraded service was started: %s", started)
 	}
-	if _, has := p.first(0, "power", "has interrupted an upgrade of one, which is rolled back"); !has {
+	if _, has := p.first(0, "power", "The shutdown interrupted an upgrade of one, which is rolled back"); !has {
 		t.Error("the report does not mention the upgrade")
 	}
 }
