@@ -72,7 +72,7 @@ func takeSnapshot(ctx context.Context, img *rbd.Image, order volume.SnapshotJob,
 			return frozen, err
 		}
 		if time.Since(began) >= snapshotRetryTimeout {
-			return frozen, fmt.Errorf("Ceph was too slow in each of %d attempts: %w", try, err)
+			return frozen, fmt.Errorf("all %d attempts failed because Ceph was too slow: %w", try, err)
 		}
 		step("attempt %d: the service's writes would have been paused for too long: %v", try, err)
 		if !pause(ctx, time.Duration(try)*snapshotPause) {
