@@ -181,7 +181,7 @@ func stuckFence(ctx context.Context, n night) error {
 	)
 }
 
-// fitOnAScreen runs the commands of a night. Each must print at most 24 lines of 80 columns.
+// fitOnAScreen runs the commands of a night in a terminal. Each must print at most 24 lines of 80 columns.
 func (n night) fitOnAScreen(ctx context.Context) error {
 	events, err := n.history(ctx, n.other)
 	if err != nil {
@@ -191,7 +191,13 @@ func (n night) fitOnAScreen(ctx context.Context) error {
 		"status", "history", "history --summary", fmt.Sprint("explain ", events[len(events)-1].ID), "doctor", "what-if --lose " + n.other.Name, "fence list",
 		"fence check", "service list", "node list",
 	} {
-		out, _ := n.keepone(ctx, n.other, strings.Fields(command)...) // some report problems by their exit code
+		noAnswer := func(_, _ string) string { return "" }
+		// On a terminal, stderr would also show progress, which scrolls away before the report.
+		line := fmt.Sprintf("stty cols 80; %s %s 2>/run/stderr; cat /run/stderr", n.program(), command)
+		out, _, err := runInTerminal(ctx, n.other, line, noAnswer) // some report problems by their exit code
+		if err != nil {
+			return err
+		}
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		for _, line := range lines {
 			if len(lines) < 2 || len(lines) > 24 || utf8.RuneCountInString(line) > 80 {
