@@ -13,6 +13,8 @@ LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMM
 PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
 SINGLE := %/pkg/core %/test/sim %/test/scenario
+# These run with and without the race detector: their tests that replay all scenarios have the build tag !race.
+REPLAY := %/pkg/notify %/pkg/availability
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
 N ?= 3
@@ -42,7 +44,7 @@ check: ## format, vet, staticcheck, import rules, exported API, fast tests with 
 	@CGO_ENABLED=0 go vet -tags lab $(PURE)
 	@CGO_ENABLED=0 $(TOOL) staticcheck -tags lab $(PURE)
 	@$(MAKE) --no-print-directory apidiff
-	@CGO_ENABLED=0 go test -vet=off $(filter $(SINGLE),$(PURE))
+	@CGO_ENABLED=0 go test -vet=off $(filter $(SINGLE) $(REPLAY),$(PURE))
 	@GORACE=atexit_sleep_ms=0 go test -vet=off -p $$(($$(nproc) + 1)) -race $(filter-out $(SINGLE),$(PURE)) # one more at once than processors: many tests only wait
 	@cd test/lab/frontend && CGO_ENABLED=0 go vet . && CGO_ENABLED=0 go test -vet=off . # SQLite takes minutes more for staticcheck and -race
 	@cd test/browser && CGO_ENABLED=0 go vet .
