@@ -12,8 +12,8 @@ LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMM
 # Packages that bind Ceph or LXC: tested in `make test`, and linted by test/run.sh in CI.
 PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
-SINGLE := %/pkg/core %/test/sim %/test/scenario
-# These run with and without the race detector: their tests that replay all scenarios have the build tag !race.
+SINGLE := %/pkg/core %/test/sim %/test/scenario %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
+# These run with and without the race detector: their tests that replay scenarios have the build tag !race.
 REPLAY := %/pkg/notify %/pkg/availability
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
@@ -150,6 +150,8 @@ test-deb: deps ## install, upgrade, remove and purge the package in a root of it
 # The packages are unpacked in the guests: an emulated processor takes a minute for xz.
 vm-build: export DPKG_DEB_COMPRESSOR_TYPE := gzip
 vm-build: deps binaries deb
+	@# The guests would install the package of an earlier version if it were still there.
+	@find build -maxdepth 1 -name 'keepone_*.deb' ! -name 'keepone_$(VERSION)_*' ! -name 'keepone_$(VERSION).1_*' -delete
 
 vmlab: vm-build ## keep N=3 virtual machines with the package installed up for a person, Ceph and BMCs beside them
 	@build/keepone-lab machines -bin build -work build/vmlab -n $(N)
