@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -179,6 +180,8 @@ func TestRestoreVolume(t *testing.T) {
 	}
 	was := digest(t, b.job.Volume)
 	b.change("seq")
+	// A backup's time is in whole seconds, and the test selects the first backup by its time.
+	time.Sleep(time.Until(first.Time.Add(time.Second)))
 	if _, err := b.run(); err != nil {
 		t.Fatal(err)
 	}
