@@ -138,13 +138,13 @@ func (e *examination) links(name core.NodeName) {
 			problem += "check its power, links and keepone-guard"
 		}
 	}
-	e.add(name, "heartbeats", problem, "heard")
+	e.add(name, "heartbeats", problem, "received")
 	for _, link := range slices.Sorted(maps.Keys(e.facts.Links[name])) {
 		problem, silent := "", e.facts.Links[name][link]
 		if silent > e.state.Spec.Timing.Suspect {
 			problem = fmt.Sprintf("no heartbeat for %s: check cable, switch and address", silent.Round(time.Second))
 		}
-		e.add(name, fmt.Sprintf("link %d", link+1), problem, "heard")
+		e.add(name, fmt.Sprintf("link %d", link+1), problem, "heartbeats received")
 	}
 }
 
