@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -135,6 +136,29 @@ func TestAdopt(t *testing.T) {
 			t.Error("the daemon's end took the container with it")
 		}
 	})
+}
+
+// TestRunStatesFollowTheService: the status uses these states instead of the description of the activity.
+func TestRunStatesFollowTheService(t *testing.T) {
+	for phase, want := range map[core.Phase]core.RunState{
+		core.PhaseRunning:   core.RunRunning,
+		core.PhaseReleasing: "", // the node has vacated the service, and is idle
+	} {
+		bubble(t, func(t *testing.T) {
+			b := newTestNode(t, in(phase, 5, 1))
+			b.runs(5, 1)
+			ctx, cancel := context.WithCancel(t.Context())
+			agent := b.agent()
+			exited := b.work(ctx, agent)
+			time.Sleep(3 * time.Second)
+			states := slices.Collect(maps.Values(agent.RunStates()))
+			if !slices.Equal(states, []core.RunState{want}) {
+				t.Errorf("in phase %s the states are %q, want %q", phase, states, want)
+			}
+			cancel()
+			<-exited
+		})
+	}
 }
 
 // TestAdoptContested: the next daemon also announces against an old holder's kernel.

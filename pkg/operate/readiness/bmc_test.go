@@ -2,11 +2,14 @@ package readiness
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
 // TestBMCProblems: a BMC that was not checked yet differs from one without a problem, and a node that
@@ -34,6 +37,27 @@ func TestBMCProblems(t *testing.T) {
 	}
 	if got, want := b.Problems(nodes), map[core.NodeName]string{"a": "", "b": "wrong password"}; !maps.Equal(got, want) {
 		t.Errorf("found %q, want %q", got, want)
+	}
+}
+
+// TestRefusedLoginIsReported: only the latest result of a BMC decides whether its login counts as refused.
+func TestRefusedLoginIsReported(t *testing.T) {
+	b := NewBMCs("x", nil, nil, nil, nil)
+	refused := fmt.Errorf("read the power state: %w", ipmi.ErrPassword)
+	for _, name := range []core.NodeName{"refuses", "repaired", "unreachable"} {
+		b.keep(name, refused)
+	}
+	b.keep("repaired", nil)
+	b.keep("unreachable", errors.New("no response"))
+
+	var own op.Own
+	b.AddFailing(&own)
+	if want := []core.NodeName{"refuses"}; !slices.Equal(own.BMCLoginRefused, want) {
+		t.Errorf("refused: %v, want %v", own.BMCLoginRefused, want)
+	}
+	failing := slices.Sorted(maps.Keys(own.BMCFailing))
+	if want := []core.NodeName{"refuses", "unreachable"}; !slices.Equal(failing, want) {
+		t.Errorf("failing: %v, want %v", failing, want)
 	}
 }
 
