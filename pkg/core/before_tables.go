@@ -281,7 +281,8 @@ func (c AddWebToken) apply(n *nextState) error {
 	if err := n.checkBeforeTables(levelNotifications); err != nil {
 		return err
 	}
-	if c.Name == "" || c.Hash == "" || c.For <= 0 || !slices.Contains([]string{"view", "operate"}, c.Role) {
+	isComplete := c.Name != "" && c.Hash != "" && c.For > 0
+	if !isComplete || !slices.Contains([]string{"view", "operate"}, c.Role) {
 		return fmt.Errorf("web token without name, hash, role or expiry: %w", ErrRefused)
 	}
 	if _, had := n.WebTokens[c.Name]; had {

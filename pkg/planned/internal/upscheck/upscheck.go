@@ -199,10 +199,12 @@ func (c *Checker) inspect(ctx context.Context, ups core.UPSSpec) (nut.Inspection
 }
 
 func factsOf(found nut.Inspection) planned.UPSFacts {
+	// A UPS that calibrates or discharges drains its battery, although it may still report OL.
+	drainsBattery := found.HasFlag("CAL") || found.HasFlag("DISCHRG")
 	return planned.UPSFacts{
 		Source:          found.Local,
 		IsLocal:         found.Local == found.Remote,
-		OnMains:         found.HasFlag("OL") && !found.HasFlag("CAL") && !found.HasFlag("DISCHRG"),
+		OnMains:         found.HasFlag("OL") && !drainsBattery,
 		Charging:        found.HasFlag("CHRG"),
 		LowFlag:         found.HasFlag("LB"),
 		OutletsOff:      found.HasFlag("OFF") && !found.HasFlag("BYPASS"),
