@@ -85,10 +85,9 @@ func (h *host) checkVolume(ctx context.Context, r Record) (problem string, certa
 }
 
 // checkDeviceReads marks the volume dirty if a write-back has failed, or if its device refuses reads. After
-// a failed write, a
-// kernel mapping refuses all requests (I8). The file system may hide that: before Linux 5.17, a
-// sync of an XFS that has shut down succeeds, and on all kernels its unmount does. A mapper in user
-// space reports errors when it exits.
+// a failed write, a kernel mapping refuses all requests (I8). The file system may hide that: before Linux 5.17, a
+// sync of an XFS that has shut down succeeds, and on all kernels its unmount does. A mapper in user space reports
+// errors when it exits.
 func (t *teardown) checkDeviceReads(ctx context.Context) {
 	// I8: the kernel reported the error to the write-back, and does not repeat it.
 	if reason, err := lostWrite(t.runDir, t.record.Service, t.record.Epoch); (err != nil || reason != "") && !t.dirty {
