@@ -6,7 +6,7 @@ import "reflect"
 // version would halt at something that this one may commit: a command, a field of a command, a
 // setting, or a field of State. A feature is not used until State.Level shows that every member
 // supports it.
-const Level = levelStorageFence + ahead
+const Level = levelHostSettings + ahead
 
 // The level that introduced each feature. Features of the same release share a number. The numbers
 // are stored, so they never change.
@@ -64,6 +64,8 @@ const (
 	levelNeverSuspended    = 16
 
 	levelStorageFence = 17 // of KVM hosts
+
+	levelHostSettings = 18 // VLANs, shares, the choice of the mapper by each node, and the rotation of the Ceph key
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -77,6 +79,9 @@ const LevelUnfinishedUpgrades = levelUpgradeRollback
 
 // LevelStorageFence is the lowest State.Level at which every node removes its own storage fence when it is back.
 const LevelStorageFence = levelStorageFence
+
+// LevelHostSettings is the lowest State.Level at which every node supports VLANs, shares, MapperAuto and the rotation of the Ceph key.
+const LevelHostSettings = levelHostSettings
 
 // settingLevels lists every field of Spec and of the types in it, with the level that introduced the field. A document
 // needs that level if the field is set, because an older member halts at a log entry with an unknown field. The default
@@ -208,6 +213,7 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"MAC":       levelInitial,
 		"Addresses": levelInitial,
 		"Gateway":   levelInitial,
+		"VLAN":      levelHostSettings,
 	},
 	reflect.TypeFor[ProbeSpec](): {
 		"Kind":     levelInitial,
@@ -257,6 +263,7 @@ func levelOfSpec(s Spec) int {
 		levelIf(s.UsesWatchdogProof(), levelWatchdog),
 		levelIf(s.sealsPlaces(), levelBackupSecrets),
 		levelIf(s.usesSCSINames(), levelSCSINames),
+		levelIf(s.usesAutoMapper(), levelHostSettings),
 	)
 }
 

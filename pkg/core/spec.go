@@ -208,13 +208,24 @@ type VolumeSpec struct {
 	Namespace string
 	Image     string
 	FS        string       // ext4 or xfs
-	Mapper    string       // krbd or librbd
+	Mapper    string       // MapperKernel, MapperLibrary or MapperAuto
 	Cache     CacheSpec    `json:",omitzero"`
 	Snapshots SnapshotSpec `json:",omitzero"`
 	// LUN begins with LUNPrefix or SCSIPrefix. A volume on it has only FS and Owner, and if it is Thin, Snapshots.
 	LUN   string `json:",omitempty"`
 	Owner string `json:",omitempty"` // cluster/service, for the keys of its reservations
 	Thin  bool   `json:",omitempty"` // a new volume is a thin volume of LVM
+}
+
+// The clients that can map an RBD image.
+const (
+	MapperKernel  = "krbd"
+	MapperLibrary = "librbd"
+	MapperAuto    = "auto" // each node uses its kernel's client if that works there, and otherwise the library
+)
+
+func (s *Spec) usesAutoMapper() bool {
+	return slices.ContainsFunc(s.Services, func(svc ServiceSpec) bool { return svc.Volume.Mapper == MapperAuto })
 }
 
 // HasSnapshots is false for a plain volume on a LUN.
@@ -279,6 +290,8 @@ type NetworkSpec struct {
 	MAC       string
 	Addresses []netip.Prefix
 	Gateway   netip.Addr
+	// VLAN is the ID with which the bridge tags the container's frames. 0: the bridge's default for a new port.
+	VLAN int `json:",omitempty"`
 }
 
 // ProbeSpec describes a health check of a service.

@@ -151,6 +151,9 @@ func ServiceSection(s core.ServiceSpec) string {
 	w.text("mapper", s.Volume.Mapper)
 	w.line("[service.network]")
 	w.text("bridge", s.Network.Bridge)
+	if s.Network.VLAN != 0 {
+		w.line("vlan = %d", s.Network.VLAN)
+	}
 	w.texts("addresses", stringers(s.Network.Addresses))
 	if s.Network.Gateway.IsValid() {
 		w.text("gateway", s.Network.Gateway.String())

@@ -19,6 +19,13 @@ var networkSettings = settingTable[core.ServiceSpec]{name: "service.network", se
 		effect: EffectNextStart,
 	},
 	{
+		key: "vlan", kind: kindNumber, byDefault: isNone, example: `20`,
+		about:    "VLAN ID of the container's port, on a VLAN-aware Linux bridge or an Open vSwitch bridge",
+		value:    func(s core.ServiceSpec) any { return s.Network.VLAN },
+		omitZero: true,
+		effect:   EffectNextStart, label: "VLAN",
+	},
+	{
 		key: "mac", kind: kindString, byDefault: "derived from the names", example: `"02:00:5e:10:00:01"`,
 		about:  "MAC address, the same on every node",
 		value:  func(s core.ServiceSpec) any { return s.Network.MAC },
@@ -46,11 +53,15 @@ var networkSettings = settingTable[core.ServiceSpec]{name: "service.network", se
 	},
 }}
 
+// highestVLAN is the last ID that IEEE 802.1Q does not reserve.
+const highestVLAN = 4094
+
 func readNetwork(s section, cluster, service string) core.NetworkSpec {
 	network := core.NetworkSpec{Bridge: s.required("bridge", "br0"), MAC: deriveMAC(cluster, service)}
 	if len(network.Bridge) > 15 || strings.ContainsAny(network.Bridge, "/ \t\n\x00") {
 		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid interface name", s.fullKey("bridge"), network.Bridge))
 	}
+	network.VLAN = s.number("vlan", 0, 1, highestVLAN)
 	if text := s.str("mac", network.MAC); text != network.MAC {
 		network.MAC = readMAC(s, "mac", text)
 	}
