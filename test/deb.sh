@@ -8,10 +8,7 @@ for tool in mmdebstrap lintian; do
 done
 lintian --allow-root --fail-on error "$deb"
 # Since Debian 13 a package may have nothing in /lib, which is a link there.
-case $(. /etc/os-release && echo "${VERSION_CODENAME:-}") in
-bookworm) ;;
-*) ! dpkg-deb -c "$deb" | grep ' \./lib/' || { echo "deb: the package has files in /lib" >&2; exit 1; } ;;
-esac
+! dpkg-deb -c "$deb" | grep ' \./lib/' || { echo "deb: the package has files in /lib" >&2; exit 1; }
 
 root=$(mktemp -d)
 cleanup() { rm -rf --one-file-system "$root"; }
@@ -36,22 +33,21 @@ mmdebstrap --quiet --variant=apt --mode=root --skip=check/empty --include="$depe
 before=$(files)
 
 # The first version comes from a signed repository, as on a node.
-codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
-mkdir -p "$root/new/$codename"
-cp "$deb" "$root/new/$codename/"
-PACKAGES=$root/new XDG_DATA_HOME=$root/key packaging/apt/repo.sh "$root/repository" file:/repository '' "$codename" >/dev/null
-cp "$root/repository/$codename.sources" "$root/etc/apt/sources.list.d/keepone.sources"
+mkdir "$root/new"
+cp "$deb" "$root/new/"
+PACKAGES=$root/new XDG_DATA_HOME=$root/key packaging/apt/repo.sh "$root/repository" file:/repository '' "$(dpkg-deb -f "$deb" Version)" >/dev/null
+cp "$root/repository/stable.sources" "$root/etc/apt/sources.list.d/keepone.sources"
 from=(-o Dir::Etc::sourcelist=sources.list.d/keepone.sources -o Dir::Etc::sourceparts=-)
 said=$(within apt-get "${from[@]}" update 2>&1) && ! grep -E '^[WE]:' <<<"$said" || fail "apt does not accept the repository: $said"
 within apt-get "${from[@]}" install -q -y --no-install-recommends keepone >/dev/null 2>&1 || fail "apt can't install keepone from the repository"
 rm -rf "$root"/{new,repository,key,etc/apt/sources.list.d/keepone.sources} "$root"/var/lib/apt/lists/{_repository*,auxfiles}
 for path in usr/sbin/{keeponed,keepone,keepone-guard,keepone-web,keepone-notify,keepone-host,fence_keepone} usr/lib/ocf/resource.d/keepone/{rbd,container,controller} \
-	lib/systemd/system/{keeponed,keepone-guard,keepone-shutdown}.service etc/default/keepone usr/lib/sysusers.d/keepone.conf \
+	etc/needrestart/conf.d/keepone.conf usr/lib/systemd/system/{keeponed,keepone-guard,keepone-shutdown}.service etc/default/keepone usr/lib/sysusers.d/keepone.conf \
 	usr/share/bash-completion/completions/keepone usr/share/keepone/monitoring/keepone.{rules.yml,dashboard.json}; do
 	[ -e "$root/$path" ] || fail "/$path is missing"
 done
 for unit in rbdmap blk-availability lxcfs; do
-	grep -qE "^After=(.* )?$unit\.service( |$)" "$root/lib/systemd/system/keepone-shutdown.service" || fail "at shutdown $unit does not wait for the container's stop"
+	grep -qE "^After=(.* )?$unit\.service( |$)" "$root/usr/lib/systemd/system/keepone-shutdown.service" || fail "at shutdown $unit does not wait for the container's stop"
 done
 for text in "github.com/hashicorp/raft@" "Mozilla Public License, version 2.0"; do
 	grep -qF "$text" <(zcat "$root/usr/share/doc/keepone/third-party-notices.txt.gz") || fail "the notices of what the programs contain lack $text"
@@ -67,6 +63,17 @@ within getent group keepone >/dev/null || fail "there is no group keepone"
 for program in "keeponed --version" "keepone --version" "fence_keepone -o metadata" "/usr/lib/ocf/resource.d/keepone/rbd meta-data"; do
 	within $program >/dev/null || fail "$program does not run"
 done
+
+# The packages for Debian 12 up to 0.2.0 had the units in /lib. That is the same directory under another name, and the
+# upgrade below must not remove them as obsolete.
+earlier=$root/packages/earlier
+dpkg-deb --raw-extract "$deb" "$earlier"
+mkdir "$earlier/lib"
+mv "$earlier/usr/lib/systemd" "$earlier/lib/"
+sed -i 's|  usr/lib/systemd/|  lib/systemd/|' "$earlier/DEBIAN/md5sums"
+dpkg-deb -Znone --build "$earlier" "$earlier.deb" >/dev/null
+within dpkg -i /packages/earlier.deb >/dev/null
+rm -r "$earlier" "$earlier.deb"
 
 # Upgrade where the daemon runs: what an administrator chose stays, and systemd is told of the new units before a restart is advised.
 within systemctl enable keeponed.service >/dev/null 2>&1 || fail "keeponed.service can't be enabled"
@@ -87,6 +94,10 @@ grep -q "systemctl restart keepone-guard keeponed" <<<"$said" || fail "the upgra
 within keepone --version | grep -q "$(installed)" || fail "the program is not of version $(installed)"
 [ "$(cat "$root/etc/default/keepone")" = "$edited" ] || fail "the upgrade changed /etc/default/keepone"
 [ -e "$root/etc/keepone/node.toml" ] || fail "the upgrade removed the node file"
+for unit in keeponed keepone-guard keepone-shutdown; do
+	[ -f "$root/usr/lib/systemd/system/$unit.service" ] || fail "the upgrade removed $unit.service"
+done
+within test -e "$(enabled | head -1 | sed "s|^$root||")" || fail "after the upgrade the link that enables keeponed leads nowhere"
 [ "$(enabled | wc -l)" = 1 ] || fail "after the upgrade this is enabled: $(enabled)"
 
 # After an upgrade was finalized, an older package is refused before any file is replaced.

@@ -61,15 +61,9 @@ level=$("$sbin/keeponed" --version | sed -n 's/.*, level \([0-9]*\)$/\1/p')
 sed -i "s/@LEVEL@/${level:?keeponed does not say its level}/" "$debian/keepone.preinst"
 cp packaging/deb/default "$debian/keepone.default"
 cp packaging/systemd/keepone.sysusers "$debian/keepone.sysusers"
-# The package has three units, so debhelper can't name them after it. Up to Debian 12 units belong
-# in /lib. Later releases allow no files there.
-case $(. /etc/os-release && echo "${VERSION_CODENAME:-}") in
-bookworm) units=lib/systemd/system ;;
-*) units=usr/lib/systemd/system ;;
-esac
-for unit in keepone-guard keeponed keepone-shutdown; do
-	install -D -m 644 "packaging/systemd/$unit.service" "$root/$units/$unit.service"
-done
+# The package has three units, so debhelper can't name them after it. The file rules moves them to /usr/lib.
+install -D -m 644 -t "$root/lib/systemd/system" packaging/systemd/{keepone-guard,keeponed,keepone-shutdown}.service
+install -D -m 644 packaging/deb/needrestart.conf "$root/etc/needrestart/conf.d/keepone.conf"
 (cd "$work" && ls pages/*.[78]) >"$debian/keepone.manpages"
 if [ "$version" != "$(dpkg-parsechangelog -l packaging/deb/changelog -S Version)" ]; then
 	printf 'keepone (%s) unstable; urgency=medium\n\n  * Built from %s.\n\n -- keepone maintainers <maintainers@keepone.invalid>  %s\n\n' \
