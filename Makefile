@@ -62,19 +62,23 @@ deb-deps: ## install only what make deb needs: a C compiler, the headers of Ceph
 build: deps ## all programs of the package, and the lab, in build/
 	@$(MAKE) --no-print-directory binaries
 
-.PHONY: ceph-tag pure-packages
+.PHONY: ceph-tag pure-packages version
+version:
+	@echo $(VERSION)
 ceph-tag:
 	@echo $(CEPH_TAG)
 pure-packages:
 	@echo $(PURE)
 
-.PHONY: binaries
-binaries:
-	@mkdir -p build
+.PHONY: binaries lab-programs
+binaries: lab-programs
 	CGO_ENABLED=1 go build -tags $(CEPH_TAG) -ldflags '$(LDFLAGS)' -o build/keeponed ./cmd/keeponed
 	CGO_ENABLED=0 go build -ldflags '$(LDFLAGS)' -o build/ ./cmd/keepone ./cmd/keepone-guard ./cmd/keepone-web ./cmd/keepone-notify ./cmd/keepone-host ./fencing/fence_keepone
 	@mkdir -p build/ocf
 	CGO_ENABLED=0 go build -ldflags '$(LDFLAGS)' -o build/ocf/ ./resource-agents/rbd ./resource-agents/container ./resource-agents/controller
+
+lab-programs:
+	@mkdir -p build
 	CGO_ENABLED=0 go build -ldflags '$(LDFLAGS)' -o build/ ./test/lab/cmd/keepone-lab
 	CGO_ENABLED=0 go -C test/lab/frontend build -ldflags '$(LDFLAGS)' -o $(CURDIR)/build/keepone-frontend .
 	CGO_ENABLED=0 go -C test/browser build -o $(CURDIR)/build/keepone-browser .
@@ -83,12 +87,11 @@ binaries:
 MAIN_CASES := lab/pacemaker power-cut i6/stopped-holder i5/lease-end-contained fence/bmc operator/day \
 	pcmk/conformance pcmk/power-cut-promotable pcmk/manager-changed-promotable pcmk/operator-one pcmk/fence-level-2 pcmk/host-names
 
-test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 15 minutes; FOR=ci adds make check and the upgrades, ALL=1 runs everything, CASE=name one case, RELEASE=trixie runs cases in a clean root of that release
+test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 15 minutes; FOR=ci adds make check and the upgrades, ALL=1 runs everything, CASE=name one case, RELEASE=trixie or forky runs cases with the Debian 12 package in a clean root of that release
 ifeq ($(RELEASE),)
 	@test/run.sh '$(if $(filter ci,$(FOR)),--ci,$(CASE))'
 else
-	@mkdir -p build && CGO_ENABLED=0 go build -o build/keepone-lab ./test/lab/cmd/keepone-lab
-	@build/keepone-lab release '$(RELEASE)' make --no-print-directory test RELEASE= COMMIT='$(COMMIT)' CASE='$(or $(CASE),$(MAIN_CASES))'
+	@test/release.sh '$(RELEASE)' '$(or $(CASE),$(MAIN_CASES))' '$(DEB)'
 endif
 
 test-others: ## what make test leaves out and has not passed on this code, for MINUTES=30 (0: until it is done); ONLY=namespaces, vm or parts
@@ -130,17 +133,15 @@ lab: build ## keep a cluster of N=3 nodes up for a person; MANAGER=pacemaker has
 deb: deb-deps ## build/keepone_VERSION_ARCH.deb: VERSION=0.2.1 makes it of another version
 	@packaging/deb/build.sh '$(VERSION)' '$(CEPH_TAG)' '$(COMMIT)'
 
-RELEASES ?= bookworm trixie
-debian_bookworm := 12
-debian_trixie := 13
-packages: ## a package for each of RELEASES="bookworm trixie", made in a clean root of that release: build/RELEASE/*.deb
+# Programs run with newer libraries than those they were linked against, so the package is built on the oldest release.
+TARGET := deb
+packages: ## the package for all supported systems, made in a clean root of Debian 12: build/bookworm/*.deb
 	@mkdir -p build && CGO_ENABLED=0 go build -o build/keepone-lab ./test/lab/cmd/keepone-lab
-	@set -e; $(foreach release,$(RELEASES),build/keepone-lab release $(release) \
-		make --no-print-directory deb COMMIT='$(COMMIT)' VERSION='$(VERSION)+deb$(debian_$(release))';)
+	@build/keepone-lab release bookworm make --no-print-directory $(TARGET) RELEASE= COMMIT='$(COMMIT)' VERSION='$(VERSION)'
 
 REPO ?= build/apt
-apt-repo: ## a signed apt repository of those packages for any web server: URL=https://… REPO=directory KEY=name of a gpg key
-	@packaging/apt/repo.sh '$(REPO)' '$(URL)' '$(KEY)' $(RELEASES)
+apt-repo: ## a signed apt repository of that package for any web server: URL=https://… REPO=directory KEY=name of a gpg key
+	@packaging/apt/repo.sh '$(REPO)' '$(URL)' '$(KEY)' '$(VERSION)'
 
 test-deb: deps ## install, upgrade, remove and purge the package in a root of its own
 	@packaging/deb/build.sh '$(VERSION)' '$(CEPH_TAG)' '$(COMMIT)'

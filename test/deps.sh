@@ -29,19 +29,24 @@ lab=(
 	corosync pacemaker pacemaker-cli-utils crmsh pcs      # the stock stack on the lab's nodes
 	"${fence_agents[@]}" psmisc kmod rbd-fuse             # its agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
-	lintian apt-utils gpg                                 # the checks of the package, and its repository
 )
+package_checks=(lintian apt-utils gpg) # the checks of the package, and its repository
 guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
 # Chromium opens the web page, promtool tests the alert rules, and tgt is an iSCSI target.
 full_test=(chromium prometheus tgt)
 case ${1:-} in
 --deb) packages=("${building[@]}") ;;
-'') packages=("${building[@]}" "${lab[@]}") ;;
---guests) packages=("${building[@]}" "${lab[@]}" "${guests[@]}") ;;
---test) packages=("${building[@]}" "${lab[@]}" "${guests[@]}" "${full_test[@]}") ;;
+'') packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}") ;;
+--guests) packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}" "${guests[@]}") ;;
+--test) packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}" "${guests[@]}" "${full_test[@]}") ;;
 --list)
-	printf '%s\n' "${building[@]}" "${lab[@]}" "${guests[@]}" make ca-certificates procps
+	# The package is built on Debian 12 and only installed on other releases. Its libraries are not named here, so
+	# that the installation shows whether the release has them under the names that the package asks for.
+	read -ra depends < <(sed -n 's/^Depends: //p' packaging/deb/control | sed -E 's/\$\{[^}]*\}|\([^)]*\)|\|[^,]*//g; s/,/ /g')
+	packages=("${depends[@]}" "${lab[@]}" "${guests[@]}" make ca-certificates procps)
+	[ "$release" != bookworm ] || packages+=("${building[@]}" "${package_checks[@]}")
+	printf '%s\n' "${packages[@]}" | LC_ALL=C sort -u
 	exit 0
 	;;
 *)

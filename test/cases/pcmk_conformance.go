@@ -96,7 +96,7 @@ func (m *managed) readMetadata(ctx context.Context) error {
 		}
 		errs = append(errs,
 			m.says(ctx, words, "crm_resource", "--show-metadata", name),
-			m.says(ctx, "", "crm_resource", "--validate", "--class", "ocf", "--provider", "keepone", "--agent", agent, "--option", option),
+			m.says(ctx, "", withSystemBus("crm_resource", "--validate", "--class", "ocf", "--provider", "keepone", "--agent", agent, "--option", option)...),
 			m.says(ctx, words, "pcs", "resource", "describe", name),
 			m.says(ctx, words, "crm", "ra", "info", name),
 			m.schemas(ctx, []string{agentFolder + agent, "meta-data"}, "--valid",
@@ -109,6 +109,12 @@ func (m *managed) readMetadata(ctx context.Context) error {
 		m.says(ctx, words, "crm", "ra", "info", "stonith:fence_keepone"),
 		m.schemas(ctx, []string{"/usr/sbin/fence_keepone", "-o", "metadata"}, "--relaxng /usr/share/cluster/relaxng/metadata.rng"))
 	return errors.Join(errs...)
+}
+
+// withSystemBus returns a command that runs a program with a system bus of its own. The lab's nodes
+// have none, and the crm_resource of Debian's testing release aborts without one.
+func withSystemBus(argv ...string) []string {
+	return append([]string{"dbus-run-session", "--", "sh", "-c", `DBUS_SYSTEM_BUS_ADDRESS=$DBUS_SESSION_BUS_ADDRESS exec "$@"`, "sh"}, argv...)
 }
 
 // schemas checks a program's output with each schema.

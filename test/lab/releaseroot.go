@@ -88,17 +88,6 @@ func codename() string {
 	return ""
 }
 
-// aptSources returns the machine's apt sources, changed to another release.
-func aptSources(name string) (string, error) {
-	own := codename()
-	for _, path := range []string{"/etc/apt/sources.list.d/debian.sources", "/etc/apt/sources.list"} {
-		if text, err := os.ReadFile(path); err == nil && own != "" && strings.Contains(string(text), own) {
-			return strings.ReplaceAll(string(text), own, name), nil
-		}
-	}
-	return "", fmt.Errorf("%w: no Debian release or no apt sources found in /etc", ErrUnsupported)
-}
-
 // makeRelease installs the release below base.
 func makeRelease(ctx context.Context, name, base string, packages []string, sources string) error {
 	ctx, cancel := context.WithTimeout(ctx, releaseBound)
