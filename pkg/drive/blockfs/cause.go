@@ -28,6 +28,11 @@ const headSize = 4096 // bytes that identify a file system
 func readHead(ctx context.Context, device string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readTimeout)
 	defer cancel()
+	return readFirstBlock(ctx, device)
+}
+
+// readFirstBlock is readHead with the caller's deadline.
+func readFirstBlock(ctx context.Context, device string) ([]byte, error) {
 	buffer := make([]byte, 2*headSize) // O_DIRECT needs an aligned buffer
 	skip := headSize - int(uintptr(unsafe.Pointer(&buffer[0]))%headSize)
 	block := buffer[skip : skip+headSize]

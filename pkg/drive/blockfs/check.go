@@ -30,23 +30,22 @@ func Check(ctx context.Context, device, fs string) error {
 	return checkError(device, ctx.Err() == nil, err, block, readErr)
 }
 
-// Format creates an empty file system. It refuses a device that has one.
+// Format creates an empty file system that all supported systems can mount. It refuses a device that has one.
 func Format(ctx context.Context, device, fs string) error {
-	var argv []string
-	switch fs {
-	case "ext4":
-		argv = []string{"mkfs.ext4", "-q", "-E", "nodiscard", device}
-	case "xfs":
-		// With sectors of 512 bytes, a backup could not be restored to a LUN with sectors of 4096.
-		argv = []string{"mkfs.xfs", "-q", "-K", "-s", "size=4096", device}
-	default:
+	pkg, supported := map[string]string{"ext4": "e2fsprogs", "xfs": "xfsprogs"}[fs]
+	if !supported {
 		return fail(fault.CodeFileSystem, "file system %q is not supported: use ext4 or xfs", fs)
 	}
-	if _, err := exec.LookPath(argv[0]); err != nil {
-		packages := map[string]string{"ext4": "e2fsprogs", "xfs": "xfsprogs"}
-		return fail(fault.CodeFileSystem, "the program %s is missing on this node: run `apt install %s` on every node", argv[0], packages[fs])
+	if _, err := exec.LookPath("mkfs." + fs); err != nil {
+		return fail(fault.CodeFileSystem, "the program mkfs.%s is missing on this node: run `apt install %s` on every node", fs, pkg)
 	}
-	if _, err := drive.Run(ctx, argv...); err != nil {
+	var err error
+	if fs == "xfs" {
+		err = formatXFS(ctx, device)
+	} else {
+		_, err = drive.Run(ctx, "mkfs.ext4", "-q", "-E", "nodiscard", "-O", ext4Features, device)
+	}
+	if err != nil {
 		return fmt.Errorf("create file system: %w", err)
 	}
 	return nil
