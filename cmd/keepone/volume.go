@@ -66,19 +66,15 @@ func volumeCreateCommand(c *console.Console) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&size, "size", "", "`size` of the image, such as 20G")
 	cmd.Flags().StringVar(&from, "from", "", "tar `file` or directory on this node with the container's config and rootfs")
-	cmd.Flags().StringVar(&release, "debian", "", "`name` of the release for a new Debian container, such as bookworm (default: this node's release)")
+	cmd.Flags().StringVar(&release, "debian", "", "`name` of the release for a new Debian container, such as trixie (default: this node's release on Debian 12 and 13, otherwise bookworm)")
 	return cmd
 }
 
-// debianRelease checks the release of a new container. It returns this node's release if none is given.
+// debianRelease checks the release of a new container. It returns the default for this node if none is given.
 func debianRelease(release string) (string, error) {
 	if release == "" {
-		text, _ := os.ReadFile("/etc/os-release")
-		own, ok := debian.Release(string(text))
-		if !ok {
-			return "", errors.New("this node does not run a release of Debian: use --debian RELEASE, or --from with an existing container")
-		}
-		return own, nil
+		text, _ := os.ReadFile("/etc/os-release") // without it the node is not known to run Debian
+		return debian.DefaultRelease(string(text)), nil
 	}
 	if strings.Trim(release, "abcdefghijklmnopqrstuvwxyz") != "" {
 		return "", fmt.Errorf("%q is not the code name of a Debian release, such as bookworm", release)

@@ -53,12 +53,16 @@ func Make(ctx context.Context, dir string, c Container) error {
 	if _, err := exec.LookPath("mmdebstrap"); err != nil {
 		return errors.New("the program mmdebstrap is missing on this node: run `apt install mmdebstrap`")
 	}
+	sources, err := aptSources("/", c.Release)
+	if err != nil {
+		return err
+	}
 	root := filepath.Join(dir, "rootfs")
 	argv := []string{
 		"mmdebstrap", "--quiet", "--mode=root", "--variant=minbase", "--include=" + strings.Join(included, ","),
 		`--aptopt=Apt::Install-Recommends "false"`, "--dpkgopt=force-unsafe-io", c.Release, root,
 	}
-	if _, err := drive.Run(ctx, append(argv, aptSources("/etc/apt", c.Release)...)...); err != nil {
+	if _, err := drive.Run(ctx, append(argv, sources...)...); err != nil {
 		return fmt.Errorf("install Debian %s: %w", c.Release, err)
 	}
 	// Its options were for the installation: without them apt installs recommended packages, and dpkg
@@ -69,18 +73,6 @@ func Make(ctx context.Context, dir string, c Container) error {
 		}
 	}
 	return c.configure(dir, root)
-}
-
-// aptSources returns the node's own sources if they are for this release. Otherwise mmdebstrap uses
-// Debian's servers.
-func aptSources(dir, release string) []string {
-	for _, name := range []string{"sources.list.d/debian.sources", "sources.list"} {
-		path := filepath.Join(dir, name)
-		if text, err := os.ReadFile(path); err == nil && strings.Contains(string(text), release) {
-			return []string{path}
-		}
-	}
-	return nil
 }
 
 // configure writes what differs from a machine.

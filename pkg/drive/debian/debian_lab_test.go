@@ -19,10 +19,7 @@ func TestMake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	release, ok := Release(string(text))
-	if !ok {
-		t.Skip("this machine has no release of Debian")
-	}
+	release := DefaultRelease(string(text))
 	dir := t.TempDir()
 	if err := Make(t.Context(), dir, Container{Release: release, HostName: "one", ResolvConf: "nameserver 10.0.0.254\n"}); err != nil {
 		t.Fatal(err)
@@ -38,6 +35,7 @@ func TestMake(t *testing.T) {
 	for _, argv := range [][]string{
 		{"systemctl", "--root=" + root, "is-enabled", "ssh.service"},
 		{"chroot", root, "apt-get", "check"},
+		{"test", "-r", filepath.Join(root, archiveKeyring)},
 	} {
 		if out, err := exec.Command(argv[0], argv[1:]...).CombinedOutput(); err != nil {
 			t.Errorf("%v: %v: %s", argv, err, out)

@@ -2,7 +2,6 @@ package debian
 
 import (
 	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -46,19 +45,5 @@ func TestConfigure(t *testing.T) {
 		if text, err := os.ReadFile(dir + "/rootfs" + file.Path); err != nil || !slices.Equal(text, file.Text) {
 			t.Errorf("%s: %q, %v", file.Path, text, err)
 		}
-	}
-}
-
-func TestAptSources(t *testing.T) {
-	dir := t.TempDir()
-	path := filepath.Join(dir, "sources.list")
-	if err := os.WriteFile(path, []byte("deb http://deb.debian.org/debian bookworm main\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if got := aptSources(dir, "bookworm"); !slices.Equal(got, []string{path}) {
-		t.Errorf("its own release: %v", got)
-	}
-	if got := aptSources(dir, "trixie"); got != nil {
-		t.Errorf("another release: %v", got)
 	}
 }
