@@ -136,7 +136,7 @@ func canRepeat(err error) bool {
 	return false
 }
 
-// install copies the package of this node, and installs it with the dependencies that Debian has.
+// install copies the package of this node, and installs it with the dependencies from the other node's release.
 func (a *adder) install(ctx context.Context, node sshNode) error {
 	if a.deb == "" {
 		done := a.showProgress("packing keepone " + a.here.version + ", as it is installed here")
@@ -184,11 +184,12 @@ func (a *adder) showProgress(what string) (done func()) {
 
 // installScript reads the package from standard input. It prints the end of apt's output if that
 // fails. A new machine often installs its first updates by itself, so it waits for that.
+// Ubuntu's needrestart would restart the daemons of a host that is in use, so it may only list them.
 const installScript = `set -eu
 dir=$(mktemp -d /var/tmp/keepone.XXXXXX)
 trap 'rm -rf "$dir"' EXIT
 cat >"$dir/keepone.deb"
-export DEBIAN_FRONTEND=noninteractive LC_ALL=C
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l LC_ALL=C
 apt() { apt-get -q -y -o DPkg::Lock::Timeout=600 "$@" </dev/null; }
 install() { apt install -o Dpkg::Options::=--force-confold "$dir/keepone.deb" >"$dir/log" 2>&1; }
 install || { apt update >/dev/null 2>&1 && install; } || { tail -n 15 "$dir/log"; exit 1; }`
@@ -217,51 +218,6 @@ func (a *adder) join(ctx context.Context, node sshNode, line string) error {
 	}
 	if err := node.runInteractive(ctx, dialogTimeout, a.c, joinScript, args...); err != nil {
 		return fmt.Errorf("`keepone join` did not succeed there: %w", err)
-	}
-	return nil
-}
-
-// machineFacts contains the properties that all nodes must share, and whether a node is a member.
-type machineFacts struct {
-	release, architecture, version string // version is that of keepone; empty: not installed
-	root, member                   bool
-}
-
-const factsScript = `PATH=$PATH:/usr/sbin:/sbin
-[ ! -r /etc/os-release ] || . /etc/os-release
-echo "release ${VERSION_CODENAME:-${ID:-unknown}}"
-echo "architecture $(dpkg --print-architecture)"
-echo "user $(id -u)"
-[ ! -e /var/lib/keepone/pki ] || echo "member yes"
-version=$(keepone --version 2>/dev/null) && echo "version $version" || true`
-
-func parseFacts(text string) machineFacts {
-	var f machineFacts
-	for line := range strings.Lines(text) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		switch key {
-		case "release":
-			f.release = value
-		case "architecture":
-			f.architecture = value
-		case "version":
-			f.version = strings.TrimPrefix(value, "keepone version ")
-		case "user":
-			f.root = value == "0"
-		case "member":
-			f.member = value == "yes"
-		}
-	}
-	return f
-}
-
-// accepts returns an error if the package of this node can't be used on the other one.
-func (f machineFacts) accepts(there machineFacts) error {
-	switch {
-	case !there.root:
-		return errors.New("the user is not root, and only root can install keepone")
-	case f.release != there.release || f.architecture != there.architecture:
-		return fmt.Errorf("it runs %s (%s), and this node %s (%s): all nodes need the same release of Debian", there.release, there.architecture, f.release, f.architecture)
 	}
 	return nil
 }

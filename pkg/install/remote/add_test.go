@@ -162,19 +162,3 @@ func TestLostBeforeSecrets(t *testing.T) {
 		t.Errorf("%v, want %v", err, errLostSSH)
 	}
 }
-
-func TestMachineFacts(t *testing.T) {
-	here := parseFacts("release bookworm\narchitecture amd64\nuser 0\nversion keepone version 0.1.0 (abc)\n")
-	if here != (machineFacts{release: "bookworm", architecture: "amd64", version: "0.1.0 (abc)", root: true}) {
-		t.Errorf("%+v", here)
-	}
-	for text, words := range map[string]string{
-		"release bookworm\narchitecture amd64\nuser 0\nmember yes\n": "", "release trixie\narchitecture amd64\nuser 0": "it runs trixie",
-		"release bookworm\narchitecture arm64\nuser 0": "(arm64)", "release bookworm\narchitecture amd64\nuser 1000": "not root",
-	} {
-		err := here.accepts(parseFacts(text))
-		if (err == nil) != (words == "") || err != nil && !strings.Contains(err.Error(), words) {
-			t.Errorf("%q: %v", text, err)
-		}
-	}
-}
