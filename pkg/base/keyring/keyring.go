@@ -37,22 +37,28 @@ func Check(conf, keyring, user string) error {
 // Explain returns an error that says why Ceph finds no key for the user in the keyring, or nil if it finds one. Call
 // it only after a connection has failed, because a cluster may need no key.
 func Explain(keyring, user string) error {
+	_, err := Key(keyring, user)
+	return err
+}
+
+// Key returns the user's key in base64, or the reason why Ceph finds none in the keyring.
+func Key(keyring, user string) (string, error) {
 	data, err := os.ReadFile(keyring)
 	if err != nil {
-		return fmt.Errorf("read keyring: %w", err)
+		return "", fmt.Errorf("read keyring: %w", err)
 	}
 	text := string(data)
 	if !strings.Contains(text, "\n") {
 		text = strings.ReplaceAll(text, "\r", "\n")
 	}
-	problem := keyProblem(text, "client."+user)
+	key, problem := findKey(text, "client."+user)
 	if !utf8.ValidString(text) {
 		problem = " is not UTF-8"
 	}
 	if problem != "" {
-		return fmt.Errorf("%s%s: %s", keyring, problem, rewriteHint(keyring, user))
+		return "", fmt.Errorf("%s%s: %s", keyring, problem, rewriteHint(keyring, user))
 	}
-	return nil
+	return key, nil
 }
 
 // rewriteHint returns the command that writes a correct keyring.
@@ -94,20 +100,19 @@ func nonASCII(text string) (line int, character string) {
 	return 0, ""
 }
 
-// keyProblem returns why text has no key of the entity, with the line number if there is one. It
-// returns "" if there is a key.
-func keyProblem(text, entity string) string {
+// findKey returns the entity's key, or why text has none, with the line number if there is one.
+func findKey(text, entity string) (key, problem string) {
 	if strings.TrimSpace(text) == "" {
-		return " is empty"
+		return "", " is empty"
 	}
-	var section, key string
+	var section string
 	var others []string // sections of other entities
 	found := 0          // line of the entity's section
 	rows := strings.Split(text, "\n")
 	for i, row := range rows {
 		row = withoutComment(row)
 		if problem := lineProblem(row); problem != "" {
-			return fmt.Sprintf(":%d: %s", i+1, problem)
+			return "", fmt.Sprintf(":%d: %s", i+1, problem)
 		}
 		name, value, _ := strings.Cut(row, "=")
 		switch {
@@ -121,21 +126,21 @@ func keyProblem(text, entity string) string {
 		case section == entity && strings.TrimSpace(name) == "key":
 			key = strings.Trim(strings.TrimSpace(value), `"'`)
 			if !isKey(key) {
-				return fmt.Sprintf(":%d: the key of %s is damaged or incomplete", i+1, entity)
+				return "", fmt.Sprintf(":%d: the key of %s is damaged or incomplete", i+1, entity)
 			}
 		}
 	}
 	switch last := rows[len(rows)-1]; {
 	case last != "" && !strings.HasPrefix(strings.TrimSpace(last), "#"):
-		return fmt.Sprintf(":%d: the last line does not end with a newline, without which Ceph can't read it", len(rows))
+		return "", fmt.Sprintf(":%d: the last line does not end with a newline, without which Ceph can't read it", len(rows))
 	case key != "":
-		return ""
+		return key, ""
 	case found > 0:
-		return fmt.Sprintf(":%d: %s has no key there", found, entity)
+		return "", fmt.Sprintf(":%d: %s has no key there", found, entity)
 	case len(others) > 0:
-		return fmt.Sprintf(" has no key of %s, only of %s", entity, strings.Join(others, ", "))
+		return "", fmt.Sprintf(" has no key of %s, only of %s", entity, strings.Join(others, ", "))
 	}
-	return fmt.Sprintf(" has no [%s] with its key", entity)
+	return "", fmt.Sprintf(" has no [%s] with its key", entity)
 }
 
 // withoutComment returns a line without its comment and trailing blanks.
