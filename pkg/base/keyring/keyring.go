@@ -61,6 +61,26 @@ func Key(keyring, user string) (string, error) {
 	return key, nil
 }
 
+// Keys returns the keys in a keyring by entity, such as "client.admin". Unlike Key it skips what it does not
+// understand, and returns nothing for a file that it can't read.
+func Keys(keyring string) map[string]string {
+	data, _ := os.ReadFile(keyring)
+	keys := map[string]string{}
+	section := ""
+	for _, row := range strings.FieldsFunc(string(data), func(r rune) bool { return r == '\n' || r == '\r' }) {
+		row = strings.TrimSpace(withoutComment(row))
+		name, value, _ := strings.Cut(row, "=")
+		switch {
+		case strings.HasPrefix(row, "["):
+			section, _, _ = strings.Cut(row[1:], "]")
+			section = strings.TrimSpace(section)
+		case strings.TrimSpace(name) == "key":
+			keys[section] = strings.Trim(strings.TrimSpace(value), `"'`)
+		}
+	}
+	return keys
+}
+
 // rewriteHint returns the command that writes a correct keyring.
 func rewriteHint(keyring, user string) string {
 	return fmt.Sprintf("write it again with `ceph auth get client.%s -o %s`", user, keyring)

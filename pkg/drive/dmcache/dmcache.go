@@ -61,7 +61,7 @@ func CheckKernel(ctx context.Context, run Run) error {
 	c := Cache{Run: run}
 	for _, needs := range [][]string{{"dmsetup", "--version"}, {"modprobe", "--all", "rbd", "dm-multipath", "dm-round-robin"}} {
 		if _, err := c.run(ctx, needs...); err != nil {
-			return fmt.Errorf("mapper = \"krbd\" needs the kernel modules rbd and dm-multipath, and dmsetup: %w", err)
+			return fmt.Errorf("krbd needs the kernel modules rbd and dm-multipath, and dmsetup: %w", err)
 		}
 	}
 	return nil

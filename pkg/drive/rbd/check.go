@@ -192,7 +192,7 @@ func (c *Conn) checkSettings(volume core.VolumeSpec, img *rbd.Image) error {
 	if err := refuseUnsafe(places); err != nil {
 		return err
 	}
-	if volume.Mapper == "librbd" { // krbd has no such cache
+	if volume.Mapper == core.MapperLibrary || volume.Mapper == core.MapperAuto { // krbd has no such cache
 		return cached(places[1:])
 	}
 	return nil

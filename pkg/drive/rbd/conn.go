@@ -23,6 +23,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
@@ -126,6 +127,11 @@ func dial(ceph storage.Ceph, options map[string]string) (*Conn, error) {
 func notConnected(err error, ceph storage.Ceph) error {
 	if ceph.Keyring != "" && errno(err) != unix.ETIMEDOUT {
 		if cause := keyring.Explain(ceph.Keyring, ceph.User); cause != nil {
+			return fail(fault.CodeCephConfig, "%v", cause)
+		}
+	}
+	if errno(err) == unix.EIO {
+		if cause := cephkey.ExplainLibrary(ceph.Keyring); cause != nil {
 			return fail(fault.CodeCephConfig, "%v", cause)
 		}
 	}

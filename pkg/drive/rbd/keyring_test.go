@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
@@ -59,5 +60,21 @@ func TestNotConnected(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		})
+	}
+}
+
+// TestKeyTooNewForLibrary uses the type 3, which no version of Ceph knows. The library fails before it connects.
+func TestKeyTooNewForLibrary(t *testing.T) {
+	dir := t.TempDir()
+	future := "Aw" + cephkey.Sample(cephkey.AES256K)[2:]
+	ceph := storage.Ceph{Conf: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"), User: "ha"}
+	if err := errors.Join(os.WriteFile(ceph.Conf, []byte("[global]\nmon_host = 127.0.0.1:1\n"), 0o600),
+		os.WriteFile(ceph.Keyring, []byte(goodKeyring+"[client.admin]\n\tkey = "+future+"\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Control(ceph)
+	var failure *fault.Failure
+	if !errors.As(err, &failure) || failure.Code != fault.CodeCephConfig || !strings.Contains(failure.Message, "client.admin has the type 3: upgrade") {
+		t.Errorf("%v", err)
 	}
 }

@@ -11,6 +11,9 @@ import (
 // ErrNoClient is returned if the kernel has no Ceph client, or if its module is not loaded.
 var ErrNoClient = errors.New("the kernel's Ceph client (module libceph) is not loaded")
 
+// KernelAdvice says what to do if a service requires the kernel's client, and that can't use the key.
+const KernelAdvice = `set mapper = "auto" in [service.volume], or boot a kernel that supports the type (aes256k: Linux 7.0 or later)`
+
 // errNotSupported is ENOTSUPP, a number that the kernel means to keep internal, but libceph returns.
 const errNotSupported = unix.Errno(524)
 
@@ -22,9 +25,9 @@ type UnsupportedError struct {
 
 func (e *UnsupportedError) Error() string {
 	if !e.Type.Known() {
-		return fmt.Sprintf("keepone does not know Ceph keys of type %s, and can't check whether Linux %s supports them", e.Type, e.Kernel)
+		return fmt.Sprintf("keepone can't check whether Linux %s supports a Ceph key of the unknown type %s", e.Kernel, e.Type)
 	}
-	return fmt.Sprintf("Linux %s can't use Ceph keys of type %s", e.Kernel, e.Type)
+	return fmt.Sprintf("Linux %s can't use a Ceph key of type %s", e.Kernel, e.Type)
 }
 
 // CheckKernel returns nil if the running kernel's Ceph client supports keys of the type. It returns an

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
@@ -74,6 +75,9 @@ func Map(ctx context.Context, v storage.Volume, from Cluster) (device, address s
 func (k kernel) mapImage(ctx context.Context, v storage.Volume, from Cluster) (device, address string, err error) {
 	out, err := drive.Run(ctx, argv(v, from)...)
 	if err != nil {
+		if failure := keyFailure(cephkey.CheckKeyring(v.Ceph.Keyring, v.Ceph.User)); failure != nil {
+			return "", "", failure
+		}
 		return "", "", mapFailure(ctx, err)
 	}
 	lines := strings.Fields(string(out))
@@ -92,6 +96,16 @@ func (k kernel) mapImage(ctx context.Context, v storage.Volume, from Cluster) (d
 	return device, address, nil
 }
 
+// keyFailure returns the failure of a mapping whose key the kernel refuses, and nil for any other result of the
+// key's check. rbd prints only an error number in that case.
+func keyFailure(checked error) error {
+	unsupported, isRefused := errors.AsType[*cephkey.UnsupportedError](checked)
+	if !isRefused || !unsupported.Type.Known() {
+		return nil
+	}
+	return &fault.Failure{Code: fault.CodeCephConfig, Message: fmt.Sprintf("%v: %s", unsupported, cephkey.KernelAdvice)}
+}
+
 func mapFailure(ctx context.Context, err error) error {
 	code := fault.CodeUnknown
 	var ran *drive.Error
@@ -103,7 +117,7 @@ func mapFailure(ctx context.Context, err error) error {
 		case strings.Contains(ran.Output, "Read-only file system"), ran.Code == int(unix.EROFS):
 			code, hint = fault.CodeImageStranger, ": a running client has its lock"
 		case strings.Contains(ran.Output, "modinfo"), strings.Contains(ran.Output, "modprobe"):
-			code, hint = fault.CodeCephConfig, `: this kernel has no rbd; set mapper = "librbd"`
+			code, hint = fault.CodeCephConfig, `: this kernel has no rbd; set mapper = "auto"`
 		}
 	}
 	return &fault.Failure{Code: code, Message: err.Error() + hint}

@@ -1,0 +1,44 @@
+package cephkey
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/keepone-ha/keepone/pkg/base/keyring"
+)
+
+// NewType returns the type of a user's key in a keyring file, and whether some clients lack support for that type.
+// isNew is false for AES, and if the file has no key of the user: a cluster may need none, and otherwise no client can
+// connect.
+func NewType(path, user string) (t Type, isNew bool) {
+	t, err := TypeOf(keyring.Keys(path)["client."+user])
+	return t, err == nil && t != AES
+}
+
+// CheckKeyring is CheckKernel for a user's key in a keyring file.
+func CheckKeyring(path, user string) error {
+	if t, isNew := NewType(path, user); isNew {
+		return CheckKernel(t)
+	}
+	return nil
+}
+
+// ExplainLibrary returns the likely reason why Ceph's library has failed to load a keyring file that is well-formed,
+// or nil if it knows none. A library that does not know the type of one key rejects the whole file with EIO.
+func ExplainLibrary(path string) error {
+	keys := keyring.Keys(path)
+	for _, entity := range slices.Sorted(maps.Keys(keys)) {
+		t, err := TypeOf(keys[entity])
+		if err != nil || t == AES {
+			continue
+		}
+		versions := "the version that the Ceph cluster runs"
+		if t == AES256K {
+			versions = "Ceph 19.2.6, 20.2.4 or later"
+		}
+		return fmt.Errorf("this node's Ceph library can't read %s, because the key of %s has the type %s: upgrade ceph-common, librados2 and librbd1 to %s",
+			path, entity, t, versions)
+	}
+	return nil
+}
