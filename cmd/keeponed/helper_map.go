@@ -79,7 +79,7 @@ func kernelMapper(spec core.VolumeSpec) func(context.Context, worker.Plan) (work
 	switch {
 	case spec.LUN != "":
 		return mapLUN
-	case spec.Mapper == "krbd":
+	case spec.Mapper == core.MapperKernel:
 		return mapKernel
 	}
 	return nil
@@ -214,9 +214,11 @@ func (m *mapped) serve() (worker.Mapped, error) {
 	if err := m.saveMapper(release.Mapper{Connection: connection}); err != nil {
 		return worker.Mapped{}, err
 	}
-	return worker.Mapped{
-		PID: os.Getpid(), Address: m.holder.Address(), File: m.server.Path(), Connection: connection,
-	}, nil
+	answer := worker.Mapped{PID: os.Getpid(), Address: m.holder.Address(), File: m.server.Path(), Connection: connection}
+	if m.plan.Volume.Spec.Cache != (core.CacheSpec{}) {
+		answer.NoCache = "this node maps the image with librbd, and a cache needs krbd; `keepone doctor --all` shows why"
+	}
+	return answer, nil
 }
 
 // end releases the volume and records the result. Only with that record does the volume count as

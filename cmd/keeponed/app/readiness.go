@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
@@ -16,6 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
 	"github.com/keepone-ha/keepone/pkg/drive/firewall"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -54,6 +57,7 @@ func newChecks(a *App) *checks {
 	}
 	heard := func(name core.NodeName) boottime.Time { return a.observer.LastHeard(name) }
 	c.storage = readiness.NewStorage(c.ceph, a.file.Links, host{a})
+	c.storage.FollowKey(func() (name, keyring string) { return a.file.Ceph.User, a.file.Ceph.Keyring })
 	c.machines = readiness.NewMachines(a.file.Name, heard, call, a.log)
 	a.bmcs.Know(c.machines)
 	c.bmcs = readiness.NewBMCs(
@@ -69,6 +73,23 @@ func newChecks(a *App) *checks {
 		CephConf: a.file.Ceph.Conf, Monitors: cephOf(a.file).Monitors, Watchdog: a.file.Watchdog.Device,
 	}
 	return c
+}
+
+// mapperChooser is an agent.Starter that replaces the mapper "auto" in each plan with this node's choice. The
+// activation writes that choice into the record, from which a stop works (I7).
+type mapperChooser struct {
+	agent.Starter
+	storage *readiness.Storage
+	log     *slog.Logger
+}
+
+func (m mapperChooser) Start(ctx context.Context, plan worker.Plan) (agent.Activation, error) {
+	if plan.Volume.Spec.Mapper == core.MapperAuto && !plan.Restart { // a restart in place keeps its mapping
+		mapper := m.storage.Mapper(ctx, plan.Volume.Spec)
+		m.log.Info("chose the mapper", "service", string(plan.Service), "mapper", mapper.Name, "reason", mapper.Reason)
+		plan.Volume.Spec.Mapper = mapper.Name
+	}
+	return m.Starter.Start(ctx, plan)
 }
 
 // storageHelper responds to queries about Ceph's daemons itself if the cluster has no Ceph.
@@ -174,6 +195,19 @@ func (host) HasBridge(name string) bool {
 }
 
 func (host) MapsVolumes(ctx context.Context) error { return dmcache.CheckKernel(ctx, nil) }
+
+var _ readiness.LibraryHost = host{}
+
+// HasLibraryDevices needs no modprobe: systemd creates both files for modules that are installed, and the kernel
+// loads a module when its file is opened.
+func (host) HasLibraryDevices() error {
+	for _, device := range []string{"/dev/fuse", "/dev/loop-control"} {
+		if _, err := os.Stat(device); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 func (h host) VolumeFull(ctx context.Context, service core.ServiceName) bool {
 	return h.app.volumeFull(ctx, service)

@@ -62,8 +62,8 @@ func readCache(s section, mapper string) core.CacheSpec {
 	} else {
 		s.oneOf("mode", cacheModeWriteThrough, cacheModeWriteThrough)
 	}
-	if mapper != "krbd" {
-		s.problem("", fmt.Sprintf("%s needs mapper = \"krbd\", and mapper is %q", s.path, mapper))
+	if mapper != core.MapperKernel && mapper != core.MapperAuto {
+		s.problem("", fmt.Sprintf("%s needs mapper = \"krbd\" or \"auto\", and mapper is %q", s.path, mapper))
 	}
 	return cache
 }

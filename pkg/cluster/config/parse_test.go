@@ -138,7 +138,7 @@ var badDocuments = []struct {
 	},
 	{"no image", `image = "frontend"`, ``, `c.toml:29:10: service.volume.image is missing: image = "frontend"`},
 	{"odd image", `image = "frontend"`, `image = "a/b@c"`, `c.toml:31:1: service.volume.image is "a/b@c": it must not contain /, @ or whitespace`},
-	{"mapper", `image = "frontend"`, "image = \"f\"\nmapper = \"nbd\"", `c.toml:32:1: service.volume.mapper is "nbd": it must be one of krbd, librbd`},
+	{"mapper", `image = "frontend"`, "image = \"f\"\nmapper = \"nbd\"", `c.toml:32:1: service.volume.mapper is "nbd": it must be one of krbd, librbd, auto`},
 	{"file system", `image = "frontend"`, "image = \"f\"\nfs = \"btrfs\"", `c.toml:32:1: service.volume.fs is "btrfs": it must be one of ext4, xfs`},
 	{
 		"cache that loses writes", `image = "frontend"`, "image = \"f\"\n[service.volume.cache]\nvolume_group = \"ssd\"\nsize = \"20G\"\nmode = \"writeback\"",
@@ -152,7 +152,7 @@ var badDocuments = []struct {
 	},
 	{
 		"cache over librbd", `image = "frontend"`, "image = \"f\"\nmapper = \"librbd\"\n[service.volume.cache]\nvolume_group = \"ssd\"\nsize = \"20G\"",
-		`c.toml:33:17: service.volume.cache needs mapper = "krbd", and mapper is "librbd"`,
+		`c.toml:33:17: service.volume.cache needs mapper = "krbd" or "auto", and mapper is "librbd"`,
 	},
 	{
 		"cache without a size", `image = "frontend"`, "image = \"f\"\n[service.volume.cache]\nvolume_group = \"/dev/sdb\"\nmode = \"fast\"",

@@ -47,10 +47,10 @@ var volumeSettings = settingTable[core.VolumeSpec]{name: "service.volume", setti
 		effect: EffectStopped, label: "file system",
 	},
 	{
-		key: "mapper", kind: kindString, example: `"librbd"`,
-		about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client, for kernels without the rbd module",
+		key: "mapper", kind: kindString, example: `"auto"`,
+		about:  "`\"krbd\"`: the kernel's RBD client. `\"librbd\"`: a user-space client. `\"auto\"`: each node uses `krbd` if its kernel has the module and supports the Ceph key, and otherwise `librbd`",
 		value:  func(v core.VolumeSpec) any { return v.Mapper },
-		effect: EffectStopped,
+		effect: EffectNextStart, consequence: "a restart on the same node keeps the present client",
 	},
 }}
 
@@ -102,7 +102,7 @@ func readVolume(s section, owner string) core.VolumeSpec {
 		Namespace: s.str("namespace", ""),
 		Image:     s.required("image", "frontend"),
 		FS:        s.oneOf("fs", "ext4", "ext4", "xfs"),
-		Mapper:    s.oneOf("mapper", "krbd", "krbd", "librbd"),
+		Mapper:    s.oneOf("mapper", core.MapperKernel, core.MapperKernel, core.MapperLibrary, core.MapperAuto),
 	}
 	volume.Snapshots = readSnapshots(s)
 	if s.has("cache") {

@@ -34,6 +34,8 @@ type Findings struct {
 	Monitors *string `json:",omitempty"`
 	// MissingImages lists the services whose RBD image, or its pool, does not exist.
 	MissingImages []core.ServiceName `json:",omitempty"`
+	// Mappers contains the member's choice for each service whose mapper is core.MapperAuto.
+	Mappers map[core.ServiceName]Mapper `json:",omitempty"`
 
 	// As in the member's report. A leader that was just elected has no report yet.
 	Version, Guard, Digest string
@@ -76,7 +78,10 @@ func (c *Checker) Findings(ctx context.Context) Findings {
 	state := c.State()
 	f := Findings{Version: version.Build(), Guard: c.GuardVersion(), Digest: state.Document.Digest}
 	var checks sync.WaitGroup
-	checks.Go(func() { f.Ready = c.Storage.CheckNow(ctx, state) })
+	checks.Go(func() {
+		f.Ready = c.Storage.CheckNow(ctx, state)
+		f.Mappers = c.Storage.chosenMappers(ctx, state)
+	})
 	checks.Go(func() { f.BMCs = c.BMCs.CheckNow(ctx) })
 	checks.Go(func() { f.HostNames = resolveHosts(ctx, state.Spec.Nodes, c.CephConf) })
 	checks.Go(func() { f.Reboot = rebootProblem(ctx, c.Self, state) })

@@ -8,11 +8,11 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -42,7 +42,7 @@ type Storage struct {
 	links []netip.Addr // this node's
 	host  Host
 
-	mapsVolumes atomic.Bool // the kernel can map volumes, so this is not checked again
+	kernel *kernelClient
 
 	mu      sync.Mutex
 	ready   map[core.ServiceName]core.Ready
@@ -53,13 +53,14 @@ type Storage struct {
 
 type successfulCheck struct {
 	worker.Checked
-	at time.Time
+	at     time.Time
+	mapper string // for which it was made
 }
 
 // NewStorage returns a Storage that has no results until Watch runs.
 func NewStorage(ceph *Ceph, links []netip.Addr, host Host) *Storage {
 	return &Storage{
-		ceph: ceph, links: links, host: host,
+		ceph: ceph, links: links, host: host, kernel: &kernelClient{host: host, checkType: cephkey.CheckKernel},
 		ready: map[core.ServiceName]core.Ready{}, checked: map[core.ServiceName]successfulCheck{},
 		missing: map[core.ServiceName]bool{},
 	}
@@ -120,7 +121,6 @@ func (s *Storage) Ready(now time.Time) map[core.ServiceName]core.Ready {
 // CheckNow runs the full check of every service, regardless of when it last ran.
 func (s *Storage) CheckNow(ctx context.Context, state core.State) map[core.ServiceName]core.Ready {
 	s.forgetChecks()
-	s.mapsVolumes.Store(false)
 	all := map[core.ServiceName]core.Ready{}
 	for _, svc := range state.Spec.Services {
 		all[svc.Name] = s.check(ctx, state, svc)
@@ -129,8 +129,9 @@ func (s *Storage) CheckNow(ctx context.Context, state core.State) map[core.Servi
 	return all
 }
 
-// forgetChecks makes the next check of each service try again what a start needs of Ceph.
+// forgetChecks makes the next check of each service try again what a start needs of Ceph and of the kernel.
 func (s *Storage) forgetChecks() {
+	s.kernel.forget()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.checked)
@@ -140,6 +141,11 @@ func (s *Storage) forgetChecks() {
 func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceSpec) core.Ready {
 	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
 	defer cancel()
+	if s.kernel.keyringChanged() { // the open connections prove nothing about the new key
+		s.forgetChecks()
+	}
+	mapper, kernelErr := s.kernel.choose(ctx, svc.Volume)
+	svc.Volume.Mapper = mapper.Name // some checks depend on the client
 	image, err := s.ceph.inspect(ctx, svc.Volume)
 	s.recordMissing(svc, err)
 	if err != nil {
@@ -154,12 +160,11 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 	if checked.NoCutOff != "" && state.Spec.PolicyOf(svc.Name).Uses(core.ProofStorage) {
 		ready.Reason = checked.NoCutOff + `, so it can't cut a holder off: set proofs = ["bmc-off"] in [service.fencing]`
 	}
-	if err == nil && svc.Volume.Mapper == "krbd" && !s.mapsVolumes.Load() {
-		err := s.host.MapsVolumes(ctx)
-		s.mapsVolumes.Store(err == nil)
-		if err != nil {
-			ready.Reason = err.Error() // it can cut off others nevertheless
-		}
+	switch {
+	case err == nil && kernelErr != nil:
+		ready.Reason = kernelErr.Error() // it can cut off others nevertheless
+	case isUnsupported(kernelErr): // a node that is too old for the key often needs a new library and a new kernel
+		ready.Reason += ". Also, " + kernelErr.Error()
 	}
 	volumeProblem := storageOf(svc.Volume).problem(image, state, svc)
 	if reason := cmp.Or(volumeProblem, checked.Waits(), addressProblem(image.By, s.links), s.bridgeProblem(svc)); reason != "" {
@@ -203,7 +208,8 @@ func (s *Storage) checkCeph(ctx context.Context, svc core.ServiceSpec) (worker.C
 	last := s.checked[svc.Name]
 	s.mu.Unlock()
 	age := clock.Since(ctx, last.at)
-	if age <= checkEvery && (last.Waits() == "" || age <= waitingEvery) {
+	isRecent := age <= checkEvery && (last.Waits() == "" || age <= waitingEvery)
+	if isRecent && last.mapper == svc.Volume.Mapper {
 		return last.Checked, nil
 	}
 	checked, err := s.ceph.check(ctx, svc.Volume)
@@ -215,7 +221,7 @@ func (s *Storage) checkCeph(ctx context.Context, svc core.ServiceSpec) (worker.C
 		s.checked[svc.Name] = last
 		return last.Checked, err
 	}
-	s.checked[svc.Name] = successfulCheck{checked, clock.Now(ctx)}
+	s.checked[svc.Name] = successfulCheck{checked, clock.Now(ctx), svc.Volume.Mapper}
 	return checked, nil
 }
 
