@@ -9,9 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -30,17 +28,6 @@ const (
 	electionWaitTimeout = 3 * time.Second
 	pollEvery           = 50 * time.Millisecond
 )
-
-// Sockets returns the admin sockets of the monitors on this machine. run is /run/ceph. Ceph in
-// containers has a folder for each cluster there.
-func Sockets(run string) []string {
-	var all []string
-	for _, pattern := range []string{"*-mon.*.asok", "*/*-mon.*.asok"} {
-		found, _ := filepath.Glob(filepath.Join(run, pattern)) // the patterns are valid
-		all = append(all, found...)
-	}
-	return all
-}
 
 // Monitor is a monitor on this machine.
 type Monitor struct{ Socket string }
@@ -170,7 +157,7 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "unix", m.Socket)
+	conn, err := dial(ctx, m.Socket)
 	if err != nil {
 		return nil, err
 	}

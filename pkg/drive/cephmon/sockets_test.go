@@ -1,0 +1,39 @@
+package cephmon
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestMonitorOfEachDeployment: the monitor is found, and follows a request.
+func TestMonitorOfEachDeployment(t *testing.T) {
+	const fsid = "11111111-2222-3333-4444-555555555555"
+	for name, socket := range map[string]string{
+		"packages":             "run/ceph/ceph-mon.n1.asok",
+		"cephadm":              "run/ceph/" + fsid + "/ceph-mon.n1.asok",
+		"cephadm, a long name": "run/ceph/" + fsid + "/ceph-mon." + strings.Repeat("n", 60) + ".asok",
+		"MicroCeph":            "var/snap/microceph/current/run/ceph-mon.n1.asok",
+	} {
+		root := t.TempDir()
+		path := filepath.Join(root, socket)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		f := &fakeMonitor{state: "peon", quorum: "[0,1,2]", timeout: "5.000000"}
+		if err := os.Rename(f.listen(t).Socket, path); err != nil { // as a mount shows it at another path
+			t.Fatal(err)
+		}
+		found := socketsBelow(root)
+		if len(found) != 1 {
+			t.Errorf("%s: found %v", name, found)
+			continue
+		}
+		elected, err := Monitor{Socket: found[0]}.ReplaceQuorum(t.Context(), []netip.Addr{netip.MustParseAddr("10.77.0.3")})
+		if !elected || err != nil {
+			t.Errorf("%s: elected %v, error %v", name, elected, err)
+		}
+	}
+}
