@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -62,16 +63,19 @@ func (f *firstNode) askCeph(ctx context.Context) error {
 	if err := f.cephKey(ctx, conf); err != nil {
 		return err
 	}
-	if f.ceph.pools, err = f.ceph.asked.Pools(ctx); err == nil {
-		f.reportMonitors(ctx)
+	if f.ceph.pools, err = f.ceph.asked.Pools(ctx); err != nil {
+		return explainLibrary(ctx, err, f.ceph.asked)
 	}
-	return err
+	f.reportMonitors(ctx)
+	return nil
 }
 
 // offerRetry lets the operator correct a problem. It returns nil if Ceph should be queried again.
 func (f *firstNode) offerRetry(ctx context.Context, problem error) error {
 	advice := "Check Ceph's configuration and key"
 	switch {
+	case errors.Is(problem, errOldLibrary):
+		advice = "If the distribution has no such version, use Ceph's own package repository"
 	case errors.Is(problem, cephcli.ErrSilent):
 		advice = "Check the addresses of the monitors, and the network to them"
 	case errors.Is(problem, cephcli.ErrDenied):
@@ -96,12 +100,13 @@ func (f *firstNode) cephConf(ctx context.Context) (string, error) {
 	if isFile(path) {
 		return path, nil
 	}
-	if f.a.Asks {
+	managed := findManagedCeph("/")
+	if f.a.Asks && managed.conf == "" {
 		f.c.Notice("\nThis node has no %s. Copy it from a machine that uses Ceph, in another shell, and press Enter:", path)
 		f.c.Show("  scp root@MONITOR:/etc/ceph/ceph.conf root@MONITOR:/etc/ceph/ceph.client.admin.keyring %s/\n", filepath.Dir(path))
 		f.c.Notice("Or type the addresses of Ceph's monitors. To connect Ceph later, type later.")
 	}
-	answer, err := f.a.Text(ctx, dialogue.Question{Key: "ceph-monitors", Text: "Ceph's monitors, with commas", Check: func(answer string) error {
+	q := dialogue.Question{Key: "ceph-monitors", Text: "Ceph's monitors, with commas", Check: func(answer string) error {
 		switch {
 		case answer == "" && isFile(path), answer == dialogue.Later:
 			return nil
@@ -110,7 +115,11 @@ func (f *firstNode) cephConf(ctx context.Context) (string, error) {
 		}
 		_, err := monitorHosts(answer)
 		return err
-	}})
+	}}
+	if managed.conf != "" {
+		q.Proposal, q.Source = managed.monitors, "found in "+managed.conf
+	}
+	answer, err := f.a.Text(ctx, q)
 	switch {
 	case err != nil:
 		return "", err
@@ -150,10 +159,12 @@ func monitorHosts(text string) ([]string, error) {
 func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	own := f.node.Ceph.Keyring
 	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
+	text, _ := os.ReadFile(conf) // Ceph's programs report an error
 	use := func() bool {
+		found := cmp.Or(adminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
 		switch {
-		case isFile(admin):
-			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: admin, User: "admin"}, true
+		case found != "":
+			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: found, User: "admin"}, true
 		case isFile(own):
 			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: own, User: f.node.Ceph.User}, false
 		default:
@@ -166,7 +177,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	}
 	if f.a.Asks {
 		f.c.Notice("\nkeepone needs a Ceph user of its own. To create it, keepone uses the administrator's key once and does not store it. "+
-			"Copy %s here and press Enter, or type the key. `ceph auth get-key client.admin` prints it on a monitor. To create the user yourself later, type later.", admin)
+			"Copy %s here and press Enter, or type the key. `ceph auth get-key client.admin` prints it on a monitor, with cephadm in `cephadm shell`. To create the user yourself later, type later.", admin)
 	}
 	key, err := f.a.Password(ctx, dialogue.Question{Key: "ceph-admin-key", Text: "Key of client.admin", Check: func(key string) error {
 		if key == "" && !use() {
@@ -176,7 +187,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 			return nil
 		}
 		if data, err := base64.StdEncoding.DecodeString(key); err != nil || len(data) < shortestKey {
-			return errors.New("that is not a complete key: it has about 40 letters and digits, such as AQCQ...Jsg==")
+			return errors.New("that is not a complete key: it has 40 or 60 letters and digits, such as AQCQ...Jsg==")
 		}
 		return nil
 	}})
@@ -328,7 +339,7 @@ func (f *firstNode) prepareCeph(ctx context.Context) error {
 	}
 	own := cephcli.Client{Conf: settings.Conf, Keyring: settings.Keyring, User: settings.User}
 	if err := own.CheckPool(ctx, pool); err != nil {
-		return fmt.Errorf("%w: the new user does not work: %w", console.ErrFailed, err)
+		return fmt.Errorf("%w: the new user does not work: %w", console.ErrFailed, explainLibrary(ctx, err, own))
 	}
 	f.c.Notice("Ceph's user client.%s can use the pool %s. Its key is in %s.", settings.User, pool, settings.Keyring)
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
 )
 
@@ -33,7 +34,11 @@ func (f *firstNode) showSummary() {
 			gateway = "gateway " + s.Network.Gateway.String()
 		}
 		line("service "+string(s.Name), fmt.Sprintf("%s on %s, %s", s.Network.Addresses[0], s.Network.Bridge, gateway))
-		line("", cmp.Or(s.Volume.LUN, fmt.Sprintf("image %s/%s, mapped with %s", s.Volume.Pool, s.Volume.Image, s.Volume.Mapper)))
+		mapper := s.Volume.Mapper
+		if mapper == core.MapperAuto {
+			mapper = "krbd or librbd"
+		}
+		line("", cmp.Or(s.Volume.LUN, fmt.Sprintf("image %s/%s, mapped with %s", s.Volume.Pool, s.Volume.Image, mapper)))
 	} else {
 		line("no service", "you add it later")
 	}
@@ -82,6 +87,9 @@ func (f *firstNode) create(ctx context.Context, text string) error {
 	}
 	if err := f.prepareCeph(ctx); err != nil {
 		return err
+	}
+	if f.plan.service != nil { // only now is the key's type known, because Ceph chooses it
+		reportMapper(ctx, f.c, f.node.Ceph, *f.plan.service)
 	}
 	sealed, err := createCluster(f.c, f.node, f.created, text)
 	if err != nil {

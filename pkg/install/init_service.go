@@ -7,15 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
@@ -73,7 +70,7 @@ func (f *firstNode) describeImage(ctx context.Context, service string, volume *c
 	if volume.Image, err = f.a.Detected(dialogue.Question{Key: "image", Text: "Name of the image", Proposal: service, Source: "name of the service"}); err != nil {
 		return err
 	}
-	volume.Mapper, err = f.a.Detected(mapperQuestion(ctx))
+	volume.Mapper, err = f.a.Detected(mapperQuestion())
 	return err
 }
 
@@ -118,24 +115,18 @@ func checkPassword(password string) error {
 	return nil
 }
 
-// mapperQuestion proposes the kernel's RBD client if this node's kernel has it.
-func mapperQuestion(ctx context.Context) dialogue.Question {
-	const limit = 5 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	q := dialogue.Question{Key: "mapper", Text: "Client that maps the image", Proposal: "krbd", Source: "this kernel has the module rbd", Check: func(name string) error {
-		if name != "krbd" && name != "librbd" {
-			return errors.New("it must be krbd or librbd")
-		}
-		return nil
-	}}
-	if _, err := os.Stat("/sys/module/rbd"); err == nil {
-		return q
+// mapperQuestion proposes that each node chooses its client, because the other nodes may have other kernels, and the
+// key's type may change.
+func mapperQuestion() dialogue.Question {
+	return dialogue.Question{
+		Key: "mapper", Text: "Client that maps the image", Proposal: core.MapperAuto, Source: "each node uses krbd if it can, otherwise librbd",
+		Check: func(name string) error {
+			if !slices.Contains([]string{core.MapperAuto, core.MapperKernel, core.MapperLibrary}, name) {
+				return errors.New("it must be auto, krbd or librbd")
+			}
+			return nil
+		},
 	}
-	if _, err := drive.Run(ctx, "modprobe", "--dry-run", "rbd"); err != nil {
-		q.Proposal, q.Source = "librbd", "this kernel has no module rbd"
-	}
-	return q
 }
 
 // describeNetwork asks for the bridge, the front-end's address and its gateway.

@@ -1,0 +1,78 @@
+package install
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/keyring"
+	"github.com/keepone-ha/keepone/pkg/base/monhost"
+)
+
+// managedConfs are the patterns of the places where cephadm and MicroCeph keep a ceph.conf. Neither needs one in
+// /etc/ceph.
+var managedConfs = []string{
+	"/var/snap/microceph/current/conf/ceph.conf",
+	"/var/lib/ceph/*/config/ceph.conf", // cephadm, on hosts with the label _admin
+	"/var/lib/ceph/*/mon.*/config",     // cephadm, for each container
+	"/var/lib/ceph/*/osd.*/config",
+}
+
+// managedCeph is a Ceph cluster whose daemons cephadm or MicroCeph runs on this machine.
+type managedCeph struct {
+	conf     string // path; empty if there is no such cluster
+	fsid     string
+	monitors string // addresses with commas
+}
+
+// findManagedCeph returns the cluster that has a configuration below root. It returns none if there are several
+// clusters, because only the operator knows which one is meant.
+func findManagedCeph(root string) managedCeph {
+	var found managedCeph
+	for _, pattern := range managedConfs {
+		paths, _ := filepath.Glob(filepath.Join(root, pattern)) // the patterns are valid
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			hosts := monhost.Hosts(monhost.Setting(string(text)))
+			if err != nil || len(hosts) == 0 {
+				continue
+			}
+			fsid := fsidOf(string(text))
+			if found.conf == "" {
+				found = managedCeph{conf: path, fsid: fsid, monitors: strings.Join(hosts, ",")}
+			}
+			if fsid != found.fsid {
+				return managedCeph{}
+			}
+		}
+	}
+	return found
+}
+
+func fsidOf(conf string) string { return cephValues(conf)["[global] fsid"] }
+
+// adminKeyring returns the keyring beside a ceph.conf that has the key of client.admin, or "" if there is none.
+// MicroCeph writes ceph.client.admin.keyring only on its first node, and ceph.keyring on all.
+func adminKeyring(conf string) string {
+	dir := filepath.Dir(conf)
+	if usual := filepath.Join(dir, "ceph.client.admin.keyring"); isFile(usual) {
+		return usual
+	}
+	if shared := filepath.Join(dir, "ceph.keyring"); keyring.Keys(shared)["client.admin"] != "" {
+		return shared
+	}
+	return ""
+}
+
+// adminKeyringFor returns the cluster's keyring with the key of client.admin if the text of a ceph.conf means that
+// cluster, and otherwise "".
+func (m managedCeph) adminKeyringFor(conf string) string {
+	isSame := m.conf != "" && monhost.Setting(conf) == m.monitors
+	if fsid := fsidOf(conf); fsid != "" {
+		isSame = fsid == m.fsid
+	}
+	if !isSame {
+		return ""
+	}
+	return adminKeyring(m.conf)
+}
