@@ -16,7 +16,8 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
-// modulesTimeout is the timeout for loading the kernel's modules before a start. They are normally loaded by then.
+// modulesTimeout is the timeout for loading the kernel's modules. It is separate from Ceph's timeouts, so that a node
+// whose modprobe is slow can still cut off a holder.
 const modulesTimeout = 10 * time.Second
 
 // Mapper is the client with which a node would map an image. Its JSON keys are part of the node protocol.
@@ -72,6 +73,8 @@ func (k *kernelClient) check(ctx context.Context, isNeeded bool) error {
 	if last.isCurrent(keyType, clock.Since(ctx, last.at), isNeeded) {
 		return last.err
 	}
+	ctx, cancel := clock.WithTimeout(ctx, modulesTimeout)
+	defer cancel()
 	err := k.host.MapsVolumes(ctx)
 	if err == nil && isNew {
 		err = k.checkType(keyType)
@@ -159,6 +162,15 @@ func withMapperAdvice(err error) error {
 	return fmt.Errorf(`%w; with mapper = "auto" in [service.volume] this node would use librbd`, err)
 }
 
+// withKeyProblem returns the text of an error of Ceph, followed by the kernel's refusal of the key if there is one. A
+// node that is too old for a key often needs both a new library and a new kernel.
+func withKeyProblem(cephErr, kernelErr error) string {
+	if isUnsupported(kernelErr) {
+		return fmt.Sprintf("%v. Also, %v", cephErr, kernelErr)
+	}
+	return cephErr.Error()
+}
+
 // FollowKey makes the checks follow the key of keepone's Ceph user. user returns its current name, without "client.",
 // and the path of its keyring. Call FollowKey before Watch.
 func (s *Storage) FollowKey(user func() (name, keyring string)) { s.kernel.user = user }
@@ -169,8 +181,6 @@ func (s *Storage) Mapper(ctx context.Context, volume core.VolumeSpec) Mapper {
 	if volume.Mapper != core.MapperAuto {
 		return Mapper{Name: volume.Mapper}
 	}
-	ctx, cancel := clock.WithTimeout(ctx, modulesTimeout)
-	defer cancel()
 	mapper, _ := s.kernel.choose(ctx, volume) // the start reports a missing device itself
 	return mapper
 }

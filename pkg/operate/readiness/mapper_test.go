@@ -25,12 +25,17 @@ type keyedNode struct {
 
 	modules, fuse   error
 	isNewKernel     bool
+	modprobeHangs   bool
 	loads, keyTests int
 	checkedWith     []string // the mapper in each check of Ceph
 }
 
-func (n *keyedNode) MapsVolumes(context.Context) error {
+func (n *keyedNode) MapsVolumes(ctx context.Context) error {
 	n.loads++
+	if n.modprobeHangs {
+		<-ctx.Done()
+		return ctx.Err()
+	}
 	return n.modules
 }
 
@@ -43,6 +48,9 @@ type recordingConnection struct {
 }
 
 func (c recordingConnection) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+	if err := ctx.Err(); err != nil {
+		return worker.Response{}, err
+	}
 	if r.Check != nil {
 		c.node.checkedWith = append(c.node.checkedWith, r.Check.Volume.Mapper)
 	}
@@ -171,6 +179,21 @@ func TestFallbackIsChecked(t *testing.T) {
 		ready := n.round(t.Context(), "auto")
 		if ready.OK || strings.Join(n.checkedWith, " ") != "librbd krbd" {
 			t.Errorf("krbd with too many snapshots, checked for %v: %+v", n.checkedWith, ready)
+		}
+	})
+}
+
+// TestSlowModprobe: the node can still cut off a holder, and the timeout is not taken for the kernel's response.
+func TestSlowModprobe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newKeyedNode(t, cephkey.AES)
+		n.modprobeHangs = true
+		if ready := n.round(t.Context(), "krbd"); ready.OK || !ready.CanCutOff {
+			t.Errorf("%+v", ready)
+		}
+		n.modprobeHangs = false
+		if mapper := n.storage.Mapper(t.Context(), core.VolumeSpec{Mapper: "auto"}); mapper.Name != "krbd" {
+			t.Errorf("afterwards: %+v", mapper)
 		}
 	})
 }

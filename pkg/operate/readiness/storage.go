@@ -22,8 +22,8 @@ const (
 	checkEvery   = 5 * time.Minute  // for the operations of a start in Ceph, which cost more
 	waitingEvery = 30 * time.Second // the same while Ceph blocks writes
 	warmEvery    = 15               // rounds, so that the connections for fences stay open
-	// staleAfter is the age at which a result expires. The check of one service finishes within half of it, unless
-	// it hangs in the kernel.
+	// staleAfter is the age at which a result expires. The check of one service finishes within two thirds of it,
+	// unless it hangs in the kernel.
 	staleAfter = time.Minute
 )
 
@@ -139,32 +139,29 @@ func (s *Storage) forgetChecks() {
 
 // check opens the image, and every few minutes tries what a start needs of Ceph.
 func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceSpec) core.Ready {
-	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
-	defer cancel()
 	if s.kernel.keyringChanged() { // the open connections prove nothing about the new key
 		s.forgetChecks()
 	}
 	mapper, kernelErr := s.kernel.choose(ctx, svc.Volume)
 	svc.Volume.Mapper = mapper.Name // some checks depend on the client
+	ctx, cancel := clock.WithTimeout(ctx, maxInspectTimeout+maxCheckTimeout)
+	defer cancel()
 	image, err := s.ceph.inspect(ctx, svc.Volume)
 	s.recordMissing(svc, err)
 	if err != nil {
-		return core.Ready{Reason: err.Error()}
+		return core.Ready{Reason: withKeyProblem(err, kernelErr)}
 	}
 	ready := core.Ready{ImageEpoch: image.Epoch, Snapshots: manySnapshots(image)}
 	checked, err := s.checkCeph(ctx, svc)
 	if err != nil {
-		ready.Reason = err.Error()
+		ready.Reason = withKeyProblem(err, kernelErr)
 	}
 	ready.CanCutOff = err == nil && checked.NoCutOff == ""
 	if checked.NoCutOff != "" && state.Spec.PolicyOf(svc.Name).Uses(core.ProofStorage) {
 		ready.Reason = checked.NoCutOff + `, so it can't cut a holder off: set proofs = ["bmc-off"] in [service.fencing]`
 	}
-	switch {
-	case err == nil && kernelErr != nil:
+	if err == nil && kernelErr != nil {
 		ready.Reason = kernelErr.Error() // it can cut off others nevertheless
-	case isUnsupported(kernelErr): // a node that is too old for the key often needs a new library and a new kernel
-		ready.Reason += ". Also, " + kernelErr.Error()
 	}
 	volumeProblem := storageOf(svc.Volume).problem(image, state, svc)
 	if reason := cmp.Or(volumeProblem, checked.Waits(), addressProblem(image.By, s.links), s.bridgeProblem(svc)); reason != "" {
