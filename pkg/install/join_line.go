@@ -72,6 +72,7 @@ func joinInvited(ctx context.Context, c *console.Console, invitation pki.Invitat
 		return err
 	}
 	c.Printf("%s is a member of the cluster %s.\n", node.file.Name, cluster.Spec.Cluster)
+	reportMemberKey(ctx, c, node.file, cluster.Spec)
 	return startMember(ctx, c, node.file.Name)
 }
 

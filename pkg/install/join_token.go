@@ -39,6 +39,7 @@ func prepareDocumented(ctx context.Context, c *console.Console, answersFile stri
 		}
 		here.UseWatchdog(node, created)
 	}
+	reportMemberKey(ctx, c, *node, cluster.Spec)
 	return nil
 }
 

@@ -46,6 +46,7 @@ var features = map[string][]string{
 // internal maps each package of pkg/internal to the folders that may import it.
 var internal = map[string][]string{
 	"bootfiles":     {"drive/debian", "opennebula/faststart"},
+	"cephkey":       {"drive", "node", "cluster", "operate", "install"},
 	"containerspec": {"drive", "node", "opennebula"},
 	"fault":         {"internal", "drive", "node"},
 	"outage":        {"internal/outage", "operate/report", "notify", "availability"},

@@ -293,7 +293,7 @@ func (a *App) newAgent() *agent.Agent {
 			Run: a.file.RunDir, Volumes: a.file.VolumesDir, Cgroups: a.file.CgroupRoot, Ceph: cephOf(a.file),
 		},
 		Replica:      a.replica,
-		Starter:      starter{a.helpers, a.checks.ceph.Timeout},
+		Starter:      mapperChooser{starter{a.helpers, a.checks.ceph.Timeout}, a.checks.storage, a.log},
 		Node:         Node(a.file.RunDir, func() { wake(a.reportNow) }),
 		Net:          Network(func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,

@@ -94,9 +94,6 @@ func (a *App) newCephNotifier() cephnotify.Notifier {
 // cephMachine implements cephnotify.Machine.
 type cephMachine struct{}
 
-// cephSockets is where Ceph's daemons have their admin sockets.
-const cephSockets = "/run/ceph"
-
 func (cephMachine) LeaveMonitors(off []netip.Addr) error {
 	_, err := netif.Disconnect(off, cephmon.IsMonitorPort)
 	return err
@@ -109,7 +106,7 @@ func (cephMachine) LeaveOSDs(off []netip.Addr) error {
 
 func (cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error {
 	var errs []error
-	for _, socket := range cephmon.Sockets(cephSockets) {
+	for _, socket := range cephmon.LocalSockets() {
 		_, err := cephmon.Monitor{Socket: socket}.ReplaceQuorum(ctx, off)
 		errs = append(errs, err)
 	}
@@ -124,7 +121,7 @@ func (cephMachine) MonitorResponds(ctx context.Context, at []netip.Addr) bool {
 
 func (cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {
 	var errs []error
-	for _, socket := range cephmon.Sockets(cephSockets) {
+	for _, socket := range cephmon.LocalSockets() {
 		errs = append(errs, cephmon.Monitor{Socket: socket}.CallElection(ctx, at))
 	}
 	return errors.Join(errs...)

@@ -35,7 +35,7 @@ func (m *Members) Introduce(_ context.Context, req pki.JoinRequest, secretHash s
 	}, nil
 }
 
-// withoutSecrets returns the cluster, the nodes and the networks of the services. The rest has
+// withoutSecrets returns the cluster, the nodes, and the networks and mappers of the services. The rest has
 // passwords, or does not concern a new node.
 func withoutSecrets(spec core.Spec) core.Spec {
 	about := core.Spec{Cluster: spec.Cluster, Manager: spec.Manager, Timing: spec.Timing, Fencing: spec.Fencing}
@@ -48,7 +48,9 @@ func withoutSecrets(spec core.Spec) core.Spec {
 		about.Nodes = append(about.Nodes, node)
 	}
 	for _, service := range spec.Services {
-		about.Services = append(about.Services, core.ServiceSpec{Name: service.Name, Nodes: service.Nodes, Network: service.Network})
+		about.Services = append(about.Services, core.ServiceSpec{
+			Name: service.Name, Nodes: service.Nodes, Network: service.Network, Volume: core.VolumeSpec{Mapper: service.Volume.Mapper},
+		})
 	}
 	return about
 }

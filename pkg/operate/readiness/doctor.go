@@ -78,6 +78,7 @@ func (c *Checker) Doctor(ctx context.Context) op.Doctor {
 	e.drill()
 	e.hostNames()
 	if e.state.Spec.UsesCeph() {
+		e.mappers()
 		e.monitors()
 		e.layout(c.Self, layout)
 	}
