@@ -9,11 +9,11 @@ import (
 	"syscall"
 )
 
-// Control runs `helper blocklist` as one process, which is restarted when it exits or does not respond in time. It
-// is safe for concurrent use. Each call is bounded by its context.
+// Control runs `helper blocklist` as one process, which is restarted when it exits or does not respond in time, and
+// when the node has switched to another Ceph user. It is safe for concurrent use. Each call is bounded by its context.
 type Control struct {
 	helpers Helpers
-	args    []string
+	ceph    Ceph
 
 	mu      sync.Mutex
 	process *controlProcess
@@ -30,7 +30,7 @@ var ErrControl = errors.New("storage process did not respond")
 
 // NewControl returns a control client. Its process starts with the first call.
 func NewControl(h Helpers, c Ceph) *Control {
-	return &Control{helpers: h, args: []string{"blocklist", "--conf", c.Conf, "--keyring", c.Keyring, "--user", c.User, "--monitors", c.Monitors}}
+	return &Control{helpers: h, ceph: c}
 }
 
 // Do sends a request and waits for the response. A Failure is returned as the error. After any other error the
@@ -40,6 +40,7 @@ func (c *Control) Do(ctx context.Context, r Request) (Response, error) {
 	if err != nil {
 		return Response{}, err
 	}
+	defer c.release(p)
 	r.ID = id
 	answer, err := p.call(ctx, r)
 	if err != nil {
@@ -70,23 +71,29 @@ func (c *Control) end(p *controlProcess) {
 	}
 }
 
-// started returns the running helper, which it starts if necessary, and the next request's ID.
+// started returns the running helper, which it starts if necessary, and the next request's ID. The caller
+// must release the helper.
 func (c *Control) started(ctx context.Context) (*controlProcess, uint64, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nextID++
 	if c.process != nil && !c.process.ended() {
+		c.process.calls++
 		return c.process, c.nextID, nil
 	}
 	c.killed = slices.DeleteFunc(c.killed, (*controlProcess).ended)
 	if n := len(c.killed); n >= maxKilled {
 		return nil, 0, fmt.Errorf("%w: %d earlier ones were killed and hang in the kernel", ErrControl, n)
 	}
-	p, err := startControl(ctx, c.helpers, c.args)
+	replaced := c.ceph.UserReplaced() // before Current, so that no switch is missed
+	ceph := c.ceph.Current()
+	p, err := startControl(ctx, c.helpers, []string{"blocklist", "--conf", ceph.Conf, "--keyring", ceph.Keyring, "--user", ceph.User, "--monitors", ceph.Monitors})
 	if err != nil {
 		return nil, 0, err
 	}
+	p.calls = 1
 	c.process = p
+	go c.retireAfter(replaced, p)
 	return p, c.nextID, nil
 }
 
@@ -100,6 +107,10 @@ func (c *Control) drop(p *controlProcess) {
 type controlProcess struct {
 	*Process[Response]
 	done chan struct{}
+
+	// The lock of the Control protects these two fields.
+	calls    int  // in progress
+	outdated bool // it is connected as a Ceph user that the node has stopped using
 
 	mu      sync.Mutex
 	waiting map[uint64]chan Response
