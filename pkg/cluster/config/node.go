@@ -43,6 +43,7 @@ type NodeFile struct {
 	Web        Web
 	Watchdog   Watchdog
 	Log        slog.Level
+	Path       string `json:"-"` // of the file from which LoadNode has read these settings
 }
 
 // Web configures this node's web page.
@@ -102,7 +103,9 @@ func LoadNode(path string) (NodeFile, error) {
 	if err != nil {
 		return NodeFile{}, err
 	}
-	return ParseNode(text, path)
+	node, err := ParseNode(text, path)
+	node.Path = path
+	return node, err
 }
 
 // DefaultNode returns the default settings, without a name and links.
