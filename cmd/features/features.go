@@ -4,6 +4,7 @@ package features
 
 import (
 	"github.com/keepone-ha/keepone/pkg/availability"
+	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/notify"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -21,4 +22,5 @@ var Views = []report.Feature{
 	notify.Status,
 	availability.Status,
 	planned.Status,
+	cephsetup.Status,
 }

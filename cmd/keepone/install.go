@@ -150,7 +150,30 @@ func bridgeCommand(c *console.Console) *cobra.Command {
 }
 
 func cephCommand(c *console.Console) *cobra.Command {
-	return commandGroup("ceph", "Configure Ceph for keepone", "keepone ceph setup --check", cephSetupCommand(c))
+	return commandGroup("ceph", "Configure Ceph for keepone", "keepone ceph setup --check", cephSetupCommand(c), cephRotateKeyCommand(c))
+}
+
+func cephRotateKeyCommand(c *console.Console) *cobra.Command {
+	var o cephsetup.RotateOptions
+	cmd := &cobra.Command{
+		Use:   "rotate-key",
+		Short: "Replace keepone's Ceph key on all nodes",
+		Long: "Creates a new Ceph user with the caps of the current one. Every node tests the new key, and then all nodes switch to it " +
+			"without a restart. Services keep running.\n\n" +
+			"A mapped volume keeps the key with which it was mapped. The command lists these services and exits with 4. After their " +
+			"next switchover, run it again to delete the old user. Also run it again after an interruption, on any node.\n\n" +
+			"The command uses Ceph's admin key on this node only. Without that key it prints the commands to run on another machine.",
+		Example: "keepone ceph rotate-key\nkeepone ceph rotate-key --key-type aes256k\nkeepone ceph rotate-key --cancel",
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cephsetup.RotateKey(cmd.Context(), c, o) }
+	flags := cmd.Flags()
+	flags.StringVar(&o.KeyType, "key-type", "", "`type` of the new key: aes or aes256k (default: the type that Ceph prefers)")
+	flags.StringVar(&o.AdminKeyring, "admin-keyring", "", "`file` with the key of client.admin (default: ceph.client.admin.keyring beside ceph.conf)")
+	flags.StringVar(&o.NewKeyring, "new-keyring", "", "`file` with the key of the new user, if it was created on another machine")
+	flags.BoolVar(&o.AllowDown, "allow-down", false, "continue without nodes that are down; they switch when they return")
+	flags.BoolVar(&o.KeepOldUser, "keep-old-user", false, "finish without deleting the old user, because other programs use it")
+	flags.BoolVar(&o.Cancel, "cancel", false, "cancel a rotation before the nodes have switched, and delete the new user")
+	return cmd
 }
 
 func cephSetupCommand(c *console.Console) *cobra.Command {

@@ -65,6 +65,7 @@ type App struct {
 	replica    *replica.Replica
 	observer   *observe.Observer
 	helpers    worker.Helpers
+	cephUser   *worker.CephUser
 	bmcs       *fence.Reader
 	checks     *checks
 	containers *container.Containers
@@ -116,9 +117,10 @@ func New(o Options) (*App, error) {
 	}
 	a := &App{
 		file: o.File, log: o.Log, id: id, instance: instance,
-		helpers: worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
-		bmcs:    fence.NewReader(openBMC(id.Unseal)),
-		current: make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
+		helpers:  worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
+		cephUser: worker.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
+		bmcs:     fence.NewReader(openBMC(id.Unseal)),
+		current:  make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
 	}
 	a.turn = o.Turn
 	if a.turn == nil {
@@ -131,7 +133,7 @@ func New(o Options) (*App, error) {
 		},
 		Commit:  func(ctx context.Context, c core.Command) error { return a.requests.Commit(ctx, c) },
 		AddNode: func(node core.NodeSpec) (core.Configure, error) { return a.requests.NewNode(node) }, CheckBMC: a.checkNewBMC,
-		Ports: pki.Ports(o.File.Ports), Ceph: pki.Ceph(o.File.Ceph),
+		Ports: pki.Ports(o.File.Ports), Ceph: pki.Ceph(o.File.Ceph), CephUser: a.cephUser.Get,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("start keeponed: %w", err)
@@ -150,8 +152,22 @@ func New(o Options) (*App, error) {
 	return a, nil
 }
 
-func cephOf(f config.NodeFile) worker.Ceph {
-	return worker.Ceph{Conf: f.Ceph.Conf, Keyring: f.Ceph.Keyring, User: f.Ceph.User, Monitors: filepath.Join(f.DataDir, monhost.File)}
+// ceph returns the settings for helpers. They follow a rotation of the key.
+func (a *App) ceph() worker.Ceph {
+	return worker.Ceph{Conf: a.file.Ceph.Conf, Monitors: filepath.Join(a.file.DataDir, monhost.File)}.Following(a.cephUser)
+}
+
+// preparedStarter passes each plan to the features before it starts the activation.
+type preparedStarter struct {
+	agent.Starter
+	before []func(*worker.Plan)
+}
+
+func (s preparedStarter) Start(ctx context.Context, plan worker.Plan) (agent.Activation, error) {
+	for _, prepare := range s.before {
+		prepare(&plan)
+	}
+	return s.Starter.Start(ctx, plan)
 }
 
 // wake wakes a loop that waits on c.
@@ -290,10 +306,10 @@ func (a *App) newAgent() *agent.Agent {
 	return agent.New(agent.Config{
 		Self: a.file.Name, BootID: a.instance,
 		Paths: agent.Paths{
-			Run: a.file.RunDir, Volumes: a.file.VolumesDir, Cgroups: a.file.CgroupRoot, Ceph: cephOf(a.file),
+			Run: a.file.RunDir, Volumes: a.file.VolumesDir, Cgroups: a.file.CgroupRoot, Ceph: a.ceph(),
 		},
 		Replica:      a.replica,
-		Starter:      mapperChooser{starter{a.helpers, a.checks.ceph.Timeout}, a.checks.storage, a.log},
+		Starter:      preparedStarter{mapperChooser{starter{a.helpers, a.checks.ceph.Timeout}, a.checks.storage, a.log}, a.offers.BeforeStart},
 		Node:         Node(a.file.RunDir, func() { wake(a.reportNow) }),
 		Net:          Network(func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,

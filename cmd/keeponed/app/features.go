@@ -7,6 +7,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/install/cephsetup"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/prober"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -29,6 +30,7 @@ var registered = []func(*feature.Daemon){
 	web.Register,
 	availability.Register,
 	steward.Register,
+	cephsetup.Register,
 }
 
 // register lets each feature add its part. The replica and the request server must exist.
@@ -36,7 +38,7 @@ func (a *App) register() feature.Offers {
 	d := &feature.Daemon{
 		Node: feature.Node{
 			File: a.file, BootID: a.instance, Keys: a.id, Programs: a.programs, Log: a.log, Stderr: a.helpers.Log,
-			Helpers: a.helpers, Ceph: cephOf(a.file), Containers: a.containers, Services: services{a.prober, a},
+			Helpers: a.helpers, Ceph: a.ceph(), CephUser: a.cephUser, Containers: a.containers, Services: services{a.prober, a},
 		},
 		Cluster: feature.Cluster{
 			Requests: a.requests, Local: a.local, Peers: a.peers, Power: a.power, Views: features.Views,

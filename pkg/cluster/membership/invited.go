@@ -31,7 +31,7 @@ func (m *Members) Introduce(_ context.Context, req pki.JoinRequest, secretHash s
 	}
 	return &pki.Introduction{
 		Name: token.Node, Spec: withoutSecrets(state.Spec), Members: state.NodeNames(),
-		Ports: m.cfg.Ports, Ceph: m.cfg.Ceph, Wall: time.Now(),
+		Ports: m.cfg.Ports, Ceph: m.ceph(), Wall: time.Now(),
 	}, nil
 }
 
@@ -110,10 +110,20 @@ func (m *Members) checkedBMC(ctx context.Context, node core.NodeSpec, machine st
 	return &bmc, nil
 }
 
+// ceph returns the settings of this node's Ceph client, with the user that it currently has.
+func (m *Members) ceph() pki.Ceph {
+	ceph := m.cfg.Ceph
+	if m.cfg.CephUser != nil {
+		ceph.User, ceph.Keyring = m.cfg.CephUser()
+	}
+	return ceph
+}
+
 // cephFiles reads the files of this node's Ceph client.
 func (m *Members) cephFiles() *pki.CephFiles {
 	var files pki.CephFiles
-	for path, text := range map[string]*[]byte{m.cfg.Ceph.Conf: &files.Conf, m.cfg.Ceph.Keyring: &files.Keyring} {
+	ceph := m.ceph()
+	for path, text := range map[string]*[]byte{ceph.Conf: &files.Conf, ceph.Keyring: &files.Keyring} {
 		var err error
 		if *text, err = os.ReadFile(path); err != nil {
 			files.Problem = fmt.Sprintf("%s can't read %s: %v", m.cfg.Self, path, errors.Unwrap(err))

@@ -1,5 +1,5 @@
 // Package cephsetup writes the shell script that creates keepone's Ceph user and recommends
-// settings, and checks a Ceph cluster against it. pkg/base/ceph decides the caps and the settings.
+// settings, checks a Ceph cluster against it, and rotates the user's key. pkg/base/ceph decides the caps and the settings.
 package cephsetup
 
 import (

@@ -1,0 +1,97 @@
+package rotation
+
+import (
+	"fmt"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
+)
+
+// ownReport is part of a node's report while it has something to say about a rotation.
+var ownReport op.Field[*Report] = "CephKey"
+
+func (n *node) addOwn(own *op.Own) {
+	user, _ := n.user.Get()
+	if found := n.report(user); found.Problem != "" || len(found.OldMappings) > 0 {
+		ownReport.Set(&own.Extra, &found)
+	}
+}
+
+// Status is the rotation's part of a status.
+var Status = report.Feature{Problems: func(snapshot op.Snapshot, _ report.Status, problems *report.Problems) {
+	problems.Report(report.RankAtRisk, failedSwitches(snapshot)...)
+	problems.Report(report.RankNotice, unfinished(snapshot)...)
+}}
+
+// doctorChecks returns the same findings as lines of `keepone doctor`.
+func doctorChecks(snapshot op.Snapshot) []op.Check {
+	const what = "Ceph key"
+	var checks []op.Check
+	for _, finding := range failedSwitches(snapshot) {
+		problem := finding.Problem()
+		checks = append(checks, op.Check{Node: core.NodeName(finding.Subject.Name), What: what, Text: problem.Text + ": " + problem.Next})
+	}
+	for _, finding := range unfinished(snapshot) {
+		problem := finding.Problem()
+		checks = append(checks, op.Check{What: what, OK: true, Note: true, Text: problem.Text + ": " + problem.Next})
+	}
+	return checks
+}
+
+func failedSwitches(snapshot op.Snapshot) []report.Finding {
+	r := load(&snapshot.State)
+	var findings []report.Finding
+	for _, name := range snapshot.State.NodeNames() {
+		found := ownReport.Of(snapshot.Facts.Own[name].Extra)
+		if found == nil || found.Problem == "" {
+			continue
+		}
+		findings = append(findings, report.Finding{
+			Kind: "ceph-user", Subject: report.AboutNode(name),
+			Title: report.It("can't switch to Ceph's user client.%s", r.Current), Cause: found.Problem,
+			Effect: "The node can't take over a service with the old key once the old user is deleted",
+			Steps:  []string{"correct the cause, and the node switches by itself"},
+		})
+	}
+	return findings
+}
+
+// unfinished returns a finding while a rotation is in progress. No step of a rotation runs without an operator.
+func unfinished(snapshot op.Snapshot) []report.Finding {
+	r := load(&snapshot.State)
+	finding := report.Finding{
+		Kind: "ceph-key-rotation", Subject: report.AboutCluster(), Title: report.Complete("the rotation of the Ceph key is unfinished"),
+	}
+	switch r.Phase {
+	case phaseNone:
+		return nil
+	case phasePreparing:
+		finding.Cause = fmt.Sprintf("the nodes have not switched from client.%s to client.%s", r.From, r.To)
+		finding.Steps = []string{"run `keepone ceph rotate-key` again, or cancel it with `keepone ceph rotate-key --cancel`"}
+	case phaseCancelling:
+		finding.Cause = fmt.Sprintf("it was cancelled, but the unused client.%s may still exist", r.To)
+		finding.Steps = []string{"run `keepone ceph rotate-key --cancel` again"}
+	case phaseSwitched, phaseRetiring:
+		finding.Cause = fmt.Sprintf("Ceph may still accept the old key of client.%s", r.From)
+		finding.Steps = []string{finishAdvice(snapshot, r)}
+	}
+	return []report.Finding{finding}
+}
+
+func finishAdvice(snapshot op.Snapshot, r Rotation) string {
+	advice := ""
+	for _, name := range snapshot.State.NodeNames() {
+		found := ownReport.Of(snapshot.Facts.Own[name].Extra)
+		if found == nil {
+			continue
+		}
+		for _, service := range found.OldMappings {
+			advice += fmt.Sprintf("%s, because its volume is mapped with that key; ", remapAdvice(&snapshot.State, service))
+		}
+	}
+	if advice != "" {
+		advice += "then "
+	}
+	return advice + fmt.Sprintf("run `keepone ceph rotate-key` to delete client.%s", r.From)
+}

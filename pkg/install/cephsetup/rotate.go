@@ -1,0 +1,24 @@
+package cephsetup
+
+import (
+	"context"
+
+	"github.com/keepone-ha/keepone/pkg/install/cephsetup/internal/rotation"
+	"github.com/keepone-ha/keepone/pkg/operate/console"
+	"github.com/keepone-ha/keepone/pkg/operate/feature"
+)
+
+// RotateOptions are the options of `keepone ceph rotate-key`.
+type RotateOptions = rotation.Options
+
+// RotateKey starts a rotation of keepone's Ceph key, or continues the one in progress. It returns
+// console.ErrInProgress if the operator must act before the rotation can finish.
+func RotateKey(ctx context.Context, c *console.Console, o RotateOptions) error {
+	return rotation.Run(ctx, c, o)
+}
+
+// Register adds the rotation of the key to keeponed.
+func Register(d *feature.Daemon) { rotation.Register(d) }
+
+// Status reports an unfinished rotation, and nodes that can't switch to the new key.
+var Status = rotation.Status
