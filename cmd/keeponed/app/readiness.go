@@ -48,7 +48,7 @@ type checks struct {
 // newChecks connects the checks. They use the other parts of a when they run.
 func newChecks(a *App) *checks {
 	c := &checks{startFailed: make(chan struct{}, 1), ceph: readiness.NewCeph(func() readiness.Connection {
-		return storageHelper{worker.NewControl(a.helpers, cephOf(a.file)), a}
+		return storageHelper{worker.NewControl(a.helpers, a.ceph()), a}
 	})}
 	state := func() core.State { return a.replica.State() }
 	report := func() { wake(a.reportNow) }
@@ -67,10 +67,10 @@ func newChecks(a *App) *checks {
 	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
 	c.uplinks = readiness.NewUplinks(a.file.Name, &bridges{})
 	c.checker = readiness.Checker{
-		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.file.Ceph.User) },
+		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.ceph().User) },
 		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
-		CephConf: a.file.Ceph.Conf, Monitors: cephOf(a.file).Monitors, Watchdog: a.file.Watchdog.Device,
+		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device,
 	}
 	return c
 }

@@ -44,6 +44,8 @@ type Config struct {
 	CheckBMC func(ctx context.Context, node core.NodeSpec, machine string) (core.BMCSpec, error)
 	Ports    pki.Ports
 	Ceph     pki.Ceph
+	// CephUser returns the user and the keyring that replace those in Ceph after a key rotation. It may be nil.
+	CephUser func() (name, keyring string)
 	Log      *slog.Logger
 }
 

@@ -23,6 +23,8 @@ type Ceph struct {
 	Monitors string `json:",omitempty"`
 	// Timeout is for one request on a control connection. It is at least CephTimeout.
 	Timeout time.Duration `json:",omitempty"`
+
+	follows *CephUser // see Following
 }
 
 // Volume is a service's RBD image, with its mount point on this node.

@@ -42,7 +42,8 @@ type Node struct {
 	Stderr   io.Writer // for other programs
 
 	Helpers    worker.Helpers
-	Ceph       worker.Ceph // for helpers
+	Ceph       worker.Ceph // for helpers; it follows CephUser
+	CephUser   *worker.CephUser
 	Containers *container.Containers
 	Services   Services
 }
@@ -87,6 +88,8 @@ type Offers struct {
 	Own []func(*op.Own)
 	// Checks are this node's additional checks for `keepone doctor`.
 	Checks []readiness.Check
+	// BeforeStart lists functions that may change the plan of an activation. A failover waits for them.
+	BeforeStart []func(*worker.Plan)
 	// PlannedWork lists functions that report whether a feature has taken machines out of use on purpose.
 	PlannedWork []func(*core.State) bool
 	// Inspector is set by the feature that knows the software in the containers.
