@@ -1,6 +1,7 @@
 package firewall
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,9 +42,19 @@ type Forwards struct {
 // Drops returns which chain drops every new TCP connection to an IPv4 address behind the bridge, or "".
 // A rule with a condition that keepone does not know may let some pass, so that it counts as open.
 func (f *Forwards) Drops(ctx context.Context, bridge string, to netip.Addr) (string, error) {
+	return f.drops(ctx, bridge, to, f.filtersBridge(bridge))
+}
+
+// DropsTagged is like Drops, for packets that arrive at a VLAN-aware bridge with a tag. br_netfilter ignores those by
+// default.
+func (f *Forwards) DropsTagged(ctx context.Context, bridge string, to netip.Addr) (string, error) {
+	filtersTagged := isEnabled(filepath.Join(cmp.Or(f.Proc, "/proc"), "sys/net/bridge/bridge-nf-filter-vlan-tagged"))
+	return f.drops(ctx, bridge, to, filtersTagged && f.filtersBridge(bridge))
+}
+
+func (f *Forwards) drops(ctx context.Context, bridge string, to netip.Addr, asRouted bool) (string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	asRouted := f.filtersBridge(bridge)
 	lacksRoutedRules := asRouted && !f.all
 	if time.Since(f.read) >= forwardEvery || lacksRoutedRules {
 		list := []string{"nft", "-j", "list", "ruleset"}
@@ -74,19 +85,14 @@ func (h Host) rules(ctx context.Context, list ...string) (ruleset, error) {
 // filtersBridge reports whether br_netfilter passes a bridge's IPv4 packets through the rules for routed
 // ones.
 func (f *Forwards) filtersBridge(bridge string) bool {
-	sys, proc := f.Sys, f.Proc
-	if sys == "" {
-		sys, proc = "/sys", "/proc"
-	}
-	for _, path := range []string{
-		filepath.Join(proc, "sys/net/bridge/bridge-nf-call-iptables"),
-		filepath.Join(sys, "class/net", bridge, "bridge/nf_call_iptables"),
-	} {
-		if text, err := os.ReadFile(path); err == nil && strings.TrimSpace(string(text)) == "1" {
-			return true
-		}
-	}
-	return false
+	return isEnabled(filepath.Join(cmp.Or(f.Proc, "/proc"), "sys/net/bridge/bridge-nf-call-iptables")) ||
+		isEnabled(filepath.Join(cmp.Or(f.Sys, "/sys"), "class/net", bridge, "bridge/nf_call_iptables"))
+}
+
+// isEnabled reports whether a setting of the kernel exists and is 1.
+func isEnabled(path string) bool {
+	text, err := os.ReadFile(path)
+	return err == nil && strings.TrimSpace(string(text)) == "1"
 }
 
 // bridged is the first IPv4 packet of a TCP connection that crosses a bridge. Its source and port may be

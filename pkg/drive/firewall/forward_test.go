@@ -65,3 +65,24 @@ func TestForwards(t *testing.T) {
 		}
 	}
 }
+
+// TestForwardsTagged: Docker's policy applies to tagged packets only if br_netfilter is configured to filter them.
+func TestForwardsTagged(t *testing.T) {
+	for filtersTagged, want := range map[string]string{"0": "", "1": "chain FORWARD of table ip filter"} {
+		proc := t.TempDir()
+		dir := filepath.Join(proc, "sys/net/bridge")
+		err := errors.Join(
+			os.MkdirAll(dir, 0o755),
+			os.WriteFile(filepath.Join(dir, "bridge-nf-call-iptables"), []byte("1\n"), 0o600),
+			os.WriteFile(filepath.Join(dir, "bridge-nf-filter-vlan-tagged"), []byte(filtersTagged+"\n"), 0o600),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := func(context.Context, ...string) ([]byte, error) { return os.ReadFile("testdata/docker.json") }
+		f := Forwards{Host: Host{Run: run}, Sys: proc, Proc: proc}
+		if got, err := f.DropsTagged(t.Context(), "br0", netip.MustParseAddr("10.0.0.50")); got != want || err != nil {
+			t.Errorf("bridge-nf-filter-vlan-tagged = %s: %q, %v", filtersTagged, got, err)
+		}
+	}
+}

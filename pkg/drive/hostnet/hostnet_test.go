@@ -107,3 +107,22 @@ func TestNetwork(t *testing.T) {
 		t.Errorf("there is no br2: %v", own)
 	}
 }
+
+// TestOpenVSwitch: the addresses of internal ports serve for heartbeats, and a card of Open vSwitch gets no new bridge.
+func TestOpenVSwitch(t *testing.T) {
+	host := Host{Interfaces: []Interface{
+		{Name: "eno1", Kind: "device", Index: 2, Master: 3, Up: true},
+		{Name: "ovs-system", Kind: "openvswitch", Index: 3},
+		{Name: "br0", Kind: "openvswitch", Index: 4},
+		{Name: "storage", Kind: "openvswitch", Index: 5, Up: true, Addresses: prefixes("10.1.0.1/24")},
+		{Name: "mgmt", Kind: "openvswitch", Index: 6, Up: true, Addresses: prefixes("10.0.0.1/24")},
+		{Name: "kp-0a1b2c3d", Kind: "openvswitch", Index: 7, Up: true},
+	}, Gateways: []Gateway{{Interface: 6}}}
+	want := []Link{{"mgmt", netip.MustParseAddr("10.0.0.1")}, {"storage", netip.MustParseAddr("10.1.0.1")}}
+	if got := host.Links(); !slices.Equal(got, want) {
+		t.Errorf("links %v", got)
+	}
+	if up := host.Uplink(); up != nil {
+		t.Errorf("uplink %+v", up)
+	}
+}

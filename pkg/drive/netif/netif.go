@@ -9,6 +9,7 @@ import (
 	"iter"
 	"net"
 	"net/netip"
+	"os"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -76,11 +77,39 @@ type Announcement struct {
 // also unknown while the guard restarts. It passes errors to failed and continues. It returns early when ctx is
 // done.
 func Announce(ctx context.Context, a Announcement, good func() bool, failed func(error)) {
-	pauses := announcePauses
+	announce(ctx, a.pauses(), good, failed, func() error { return send(a) })
+}
+
+// AnnounceInside is like Announce, but sends from the container's end of the veth pair whose host end is port. The frames
+// then get the port's VLAN, and the bridge learns the MAC on the right port. Open vSwitch would otherwise learn it on
+// the port from which the host sends. namespace opens the container's /proc/PID/ns/net for each announcement, because an open file
+// would keep the namespace of a container that has exited.
+func AnnounceInside(ctx context.Context, a Announcement, port string, namespace func() (*os.File, error), good func() bool, failed func(error)) {
+	announce(ctx, a.pauses(), good, failed, func() error {
+		hostEnd, err := find(port)
+		if err != nil {
+			return fmt.Errorf("find link %s: %w", port, err)
+		}
+		file, err := namespace()
+		if err != nil {
+			return err
+		}
+		defer func() { _ = file.Close() }()
+		return inside(file, func() error {
+			link, err := net.InterfaceByIndex(hostEnd.Attrs().ParentIndex)
+			if err != nil {
+				return fmt.Errorf("find the container's end of %s: %w", port, err)
+			}
+			return sendOn(link, a)
+		})
+	})
+}
+
+func (a Announcement) pauses() iter.Seq[time.Duration] {
 	if a.Contested {
-		pauses = contested
+		return contested
 	}
-	announce(ctx, pauses, good, failed, func() error { return send(a) })
+	return announcePauses
 }
 
 // announcePauses yields the pauses between announcements. They are short while a switch may still be learning, and

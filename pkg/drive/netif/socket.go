@@ -25,7 +25,12 @@ const errNoDevice = unix.ENODEV
 // has the bridge's hardware address as its source, so that no switch learns that of the container too early. A
 // response from the container's own hardware address counts as well: another container has it.
 func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.HardwareAddr, error) {
-	return findClaimant(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	return OnBridge(bridge).FindDuplicate(ctx, addr)
+}
+
+// FindDuplicate is like the function FindDuplicate, for the endpoint's network.
+func (e Endpoint) FindDuplicate(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
+	return e.findClaimant(ctx, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpProbe(link.HardwareAddr, addr)
 		}
@@ -40,9 +45,14 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 // give up its address. Only a node without an IPv4 address there has no other way. Few hosts detect
 // duplicates of an IPv4 address, and many switches send such requests too.
 func Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
-	mac, err := findClaimant(ctx, bridge, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	return OnBridge(bridge).Reaches(ctx, addr)
+}
+
+// Reaches is like the function Reaches, for the endpoint's network.
+func (e Endpoint) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
+	mac, err := e.findClaimant(ctx, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
-			return arp(link.HardwareAddr, link.HardwareAddr, ownAddress(link, addr), addr)
+			return arp(link.HardwareAddr, link.HardwareAddr, e.sourceAddress(link, addr), addr)
 		}
 		return neighbourRequest(link.HardwareAddr, addr)
 	})
@@ -60,29 +70,25 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 	return netip.IPv4Unspecified()
 }
 
-// findClaimant sends a request on the bridge up to three times, and returns the hardware address of the first host
+// findClaimant sends a request up to three times, and returns the hardware address of the first host
 // that responds for addr, or nil.
-func findClaimant(
-	ctx context.Context, bridge string, addr netip.Addr, request func(*net.Interface, netip.Addr) []byte,
+func (e Endpoint) findClaimant(
+	ctx context.Context, addr netip.Addr, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
-	link, err := net.InterfaceByName(bridge)
+	link, err := net.InterfaceByName(e.link)
 	if err != nil {
-		return nil, fmt.Errorf("probe %s on %s: %w", addr, bridge, err)
+		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
-	kind, filter := etherIPv6, onlyAdvertisements
-	if addr.Is4() {
-		kind, filter = etherARP, nil
-	}
-	conn, err := packet.Listen(link, packet.Raw, kind, &packet.Config{Filter: filter})
+	conn, err := e.listen(link, addr)
 	if err != nil {
-		return nil, fmt.Errorf("probe %s on %s: open socket: %w", addr, bridge, err)
+		return nil, fmt.Errorf("probe %s on %s: open socket: %w", addr, e.link, err)
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	who, err := probe(ctx, conn, request(link, addr), addr)
+	who, err := probe(ctx, conn, e.tagged(request(link, addr)), addr)
 	if err != nil {
-		return nil, fmt.Errorf("probe %s on %s: %w", addr, bridge, err)
+		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
 	return who, nil
 }
@@ -90,13 +96,13 @@ func findClaimant(
 // onlyAdvertisements is a filter for neighbour advertisements. Without it, the kernel would copy all
 // IPv6 traffic of the bridge to the socket.
 var onlyAdvertisements = func() []bpf.RawInstruction {
-	const nextHeader, icmpType, whole = 14 + 6, 14 + 40, 2048
+	const nextHeader, icmpType = 14 + 6, 14 + 40
 	filter, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: nextHeader, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_ICMPV6, SkipTrue: 3},
 		bpf.LoadAbsolute{Off: icmpType, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: icmpAdvertisement, SkipTrue: 1},
-		bpf.RetConstant{Val: whole},
+		bpf.RetConstant{Val: maxFrame},
 		bpf.RetConstant{Val: 0},
 	})
 	if err != nil {
@@ -106,6 +112,7 @@ var onlyAdvertisements = func() []bpf.RawInstruction {
 }()
 
 const (
+	maxFrame  = 2048
 	probes    = 3
 	probeWait = 100 * time.Millisecond // after each request; a host on the same Ethernet responds within a few ms
 )
@@ -129,7 +136,7 @@ func receive(ctx context.Context, conn *packet.Conn, addr netip.Addr, until time
 	if err := conn.SetReadDeadline(until); err != nil {
 		return nil, fmt.Errorf("set deadline: %w", err)
 	}
-	buffer := make([]byte, 2048)
+	buffer := make([]byte, maxFrame)
 	for {
 		if err := ctx.Err(); err != nil {
 			return nil, err
@@ -153,9 +160,13 @@ func send(a Announcement) error {
 	if err != nil {
 		return fmt.Errorf("find bridge %s: %w", a.Bridge, err)
 	}
+	return sendOn(link, a)
+}
+
+func sendOn(link *net.Interface, a Announcement) error {
 	conn, err := packet.Listen(link, packet.Raw, etherARP, nil)
 	if err != nil {
-		return fmt.Errorf("open socket on %s: %w", a.Bridge, err)
+		return fmt.Errorf("open socket on %s: %w", link.Name, err)
 	}
 	defer conn.Close()
 	for _, addr := range a.Addresses {
@@ -164,7 +175,7 @@ func send(a Announcement) error {
 			frame = garp(a.MAC, addr.Unmap())
 		}
 		if _, err := conn.WriteTo(frame, &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:6])}); err != nil {
-			return fmt.Errorf("announce %s on %s: %w", addr, a.Bridge, err)
+			return fmt.Errorf("announce %s on %s: %w", addr, link.Name, err)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package netif
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -69,8 +70,20 @@ func (c connection) isStillUp() bool {
 	return err == nil && port.Attrs().MasterIndex == c.bridge && port.Attrs().RawFlags&unix.IFF_LOWER_UP != 0
 }
 
+// dump repeats a request for a list if a new or removed link has interrupted it, as happens while VMs start.
+func dump[T any](request func() ([]T, error)) (list []T, err error) {
+	const attempts = 5
+	for range attempts {
+		list, err = request()
+		if !errors.Is(err, netlink.ErrDumpInterrupted) {
+			break
+		}
+	}
+	return list, err
+}
+
 func listLinks() (links, error) {
-	list, err := netlink.LinkList()
+	list, err := dump(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list links: %w", err)
 	}
@@ -81,6 +94,9 @@ func listLinks() (links, error) {
 			name: a.Name, kind: l.Type(), index: a.Index, master: a.MasterIndex, parent: a.ParentIndex,
 			up: a.RawFlags&unix.IFF_UP != 0, carrier: a.RawFlags&unix.IFF_LOWER_UP != 0,
 		}
+		if device, ok := l.(*netlink.Vlan); ok {
+			all[i].vlan = device.VlanId
+		}
 	}
 	return all, nil
 }
@@ -89,6 +105,7 @@ func listLinks() (links, error) {
 type link struct {
 	name, kind            string
 	index, master, parent int // parent: the device below a VLAN
+	vlan                  int // of a VLAN device
 	up, carrier           bool
 }
 
@@ -96,6 +113,9 @@ type links []link
 
 // ownPort matches the ports to keepone's containers, see containerspec.HostLinks.
 var ownPort = regexp.MustCompile(`^k[o123]-`)
+
+// IsContainerPort reports whether a link with this name leads to one of keepone's containers.
+func IsContainerPort(name string) bool { return ownPort.MatchString(name) }
 
 // connection returns how the bridge is connected, or why it is not. A bridge that does not exist has
 // the number 0.
@@ -126,7 +146,7 @@ func (all links) uplinks(bridge int) []link {
 	var outside, pairs []link
 	for _, l := range all {
 		switch {
-		case l.master != bridge || l.kind == "tuntap" || ownPort.MatchString(l.name):
+		case l.master != bridge || l.kind == "tuntap" || IsContainerPort(l.name):
 		case l.kind == "veth":
 			pairs = append(pairs, l)
 		default:

@@ -25,10 +25,11 @@ const (
 // Peer is a host in a network namespace of its own, with one link, eth0.
 type Peer struct{ pid string }
 
-// Bridge makes a bridge in the namespace that the test is in already, with a host behind it. Both go with the test.
-func Bridge(t *testing.T) Peer {
+// NewPeer makes a host behind a veth pair, whose end in the test's namespace has the name port and is up. Both go with
+// the test.
+func NewPeer(t *testing.T, port string) Peer {
 	t.Helper()
-	host := exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep 60") //nolint:noctx // it ends with the test
+	host := exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep 300") //nolint:noctx // it ends with the test
 	host.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}
 	said, err := host.StdoutPipe()
 	if err == nil {
@@ -42,19 +43,36 @@ func Bridge(t *testing.T) Peer {
 		t.Fatalf("the peer has no network namespace of its own: %v", err)
 	}
 	p := Peer{pid: strconv.Itoa(host.Process.Pid)}
-	Command(t, "ip", "link", "add", BridgeName, "address", "02:00:00:00:00:01", "type", "bridge")
-	t.Cleanup(func() {
-		for _, name := range []string{PortName, BridgeName} {
-			_ = exec.Command("ip", "link", "del", name).Run() //nolint:noctx // it is short, and the namespace ends anyway
-		}
-	})
-	Command(t, "ip", "link", "add", PortName, "type", "veth", "peer", "name", "eth0", "netns", p.pid)
-	for _, line := range [][]string{{PortName, "master", BridgeName}, {PortName, "up"}, {BridgeName, "up"}} {
-		Command(t, "ip", append([]string{"link", "set"}, line...)...)
-	}
-	p.ip(t, "link", "set", "eth0", "up")
+	AddLink(t, port, "up", "type", "veth", "peer", "name", "eth0", "netns", p.pid)
+	p.SetLink(t, "up")
+	return p
+}
+
+// AddLink runs `ip link add`, and removes the link at the end of the test.
+func AddLink(t *testing.T, name string, args ...string) {
+	t.Helper()
+	Command(t, "ip", append([]string{"link", "add", name}, args...)...)
+	t.Cleanup(func() { _ = exec.Command("ip", "link", "del", name).Run() }) //nolint:noctx // it is short, and the namespace ends anyway
+}
+
+// Bridge makes a bridge in the namespace that the test is in already, with a host behind it. Both go with the test.
+func Bridge(t *testing.T) Peer {
+	t.Helper()
+	AddLink(t, BridgeName, "address", "02:00:00:00:00:01", "type", "bridge")
+	p := NewPeer(t, PortName)
+	Command(t, "ip", "link", "set", PortName, "master", BridgeName)
+	Command(t, "ip", "link", "set", BridgeName, "up")
 	awaitCarrier(t)
 	return p
+}
+
+// Namespace returns the path of the host's network namespace.
+func (p Peer) Namespace() string { return "/proc/" + p.pid + "/ns/net" }
+
+// SetLink sets the host's link "up" or "down". The other end then has or lacks a carrier.
+func (p Peer) SetLink(t *testing.T, state string) {
+	t.Helper()
+	p.ip(t, "link", "set", "eth0", state)
 }
 
 // awaitCarrier waits until the bridge forwards: the kernel notices a carrier up to a second late, and drops frames before.
@@ -86,7 +104,7 @@ func (p Peer) Claim(t *testing.T, addr netip.Prefix) func() (has, failed bool) {
 	t.Helper()
 	p.ip(t, "addr", "add", addr.String(), "dev", "eth0")
 	return func() (has, failed bool) {
-		out, err := exec.CommandContext(t.Context(), "nsenter", "--net=/proc/"+p.pid+"/ns/net", "ip", "-o", "addr", "show", "to", addr.Addr().String()).Output()
+		out, err := exec.CommandContext(t.Context(), "nsenter", "--net="+p.Namespace(), "ip", "-o", "addr", "show", "to", addr.Addr().String()).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -97,7 +115,7 @@ func (p Peer) Claim(t *testing.T, addr netip.Prefix) func() (has, failed bool) {
 // ip configures the host's network.
 func (p Peer) ip(t *testing.T, line ...string) {
 	t.Helper()
-	Command(t, "nsenter", append([]string{"--net=/proc/" + p.pid + "/ns/net", "ip"}, line...)...)
+	Command(t, "nsenter", append([]string{"--net=" + p.Namespace(), "ip"}, line...)...)
 }
 
 // Command runs a program, and fails the test if it does.
