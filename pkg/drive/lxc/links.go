@@ -21,7 +21,8 @@ func linkItems(c *golxc.Container, o Options) ([][2]string, error) {
 		return nil, fmt.Errorf("clear container's link: %w", err)
 	}
 	hosts := containerspec.HostLinks(o.Link)
-	more, err := moreLinks(func(key string) string { return strings.Join(c.ConfigItem(key), "\n") }, o.name(), hosts)
+	get := func(key string) string { return strings.Join(c.ConfigItem(key), "\n") }
+	more, err := moreLinks(get, o.name(), hosts)
 	if err != nil {
 		return nil, err
 	}
@@ -29,6 +30,13 @@ func linkItems(c *golxc.Container, o Options) ([][2]string, error) {
 		if err := removeLinks(hosts[1:]); err != nil { // the first was removed before this start
 			return nil, err
 		}
+	}
+	bridges := []string{o.Network.Bridge}
+	for i := 1; i < len(hosts); i++ {
+		bridges = append(bridges, get(fmt.Sprintf("lxc.net.%d.link", i)))
+	}
+	if err := removeStalePorts(hosts, bridges); err != nil {
+		return nil, err
 	}
 	return append(network(o.Network, o.Link), more...), nil
 }

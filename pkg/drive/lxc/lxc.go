@@ -207,6 +207,9 @@ func network(n core.NetworkSpec, link string) [][2]string {
 	if link != "" {
 		items = append(items, [2]string{"lxc.net.0.veth.pair", link})
 	}
+	if n.VLAN != 0 {
+		items = append(items, vlanItem(readBridge(sysNet, n.Bridge), link, n.VLAN))
+	}
 	if n.MAC != "" {
 		items = append(items, [2]string{"lxc.net.0.hwaddr", n.MAC})
 	}
