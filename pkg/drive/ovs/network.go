@@ -83,7 +83,8 @@ func (s Switch) InternalPorts(n Network) []string {
 	var names []string
 	for _, p := range s.ports {
 		tag, carries := p.egress(n.VLAN)
-		if p.bridge == n.Bridge && p.class() == classInternal && carries && tag == 0 {
+		isUntagged := carries && tag == 0
+		if p.bridge == n.Bridge && p.class() == classInternal && isUntagged {
 			names = append(names, p.name)
 		}
 	}

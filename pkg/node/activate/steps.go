@@ -75,7 +75,7 @@ func (r *run) newRecord(before release.Record) release.Record {
 		},
 		Network: release.Network{
 			Links: worker.HostLinks(p.Container.Link), Bridge: p.Container.Network.Bridge, MAC: p.Container.Network.MAC,
-			Addresses: p.Container.Network.Addresses,
+			VLAN: p.Container.Network.VLAN, Addresses: p.Container.Network.Addresses,
 		},
 	}
 	if p.Volume.Spec.Mapper == "krbd" {

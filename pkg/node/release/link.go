@@ -38,7 +38,8 @@ func (netLinks) Find(name string) (int, error) {
 // Down implements linkTable.
 func (netLinks) Down(index int) error { return setLink(downRequest(index)) }
 
-// LeaveBridge implements linkTable. It adds the attribute IFLA_MASTER with the index 0.
+// LeaveBridge implements linkTable. It adds the attribute IFLA_MASTER with the index 0. The kernel refuses that for
+// a port of Open vSwitch, which has no static entry for the container and learns the next holder by itself.
 func (netLinks) LeaveBridge(index int) error {
 	order := binary.NativeEndian
 	b := order.AppendUint16(downRequest(index), unix.SizeofRtAttr+4)

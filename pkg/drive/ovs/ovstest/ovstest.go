@@ -71,7 +71,8 @@ func Await(t *testing.T, want string, check func() string) {
 	t.Helper()
 	var got string
 	for limit := time.Now().Add(20 * time.Second); time.Now().Before(limit); time.Sleep(20 * time.Millisecond) {
-		if got = check(); got == want {
+		got = check()
+		if got == want {
 			return
 		}
 	}
