@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,11 +17,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/pace"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/segment"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
 
@@ -77,7 +78,11 @@ func (k kernel) Inspect(name core.ServiceName) (agent.LocalService, error) {
 
 func (k kernel) Stop(ctx context.Context, r release.Record, graceful time.Duration) release.Result {
 	defer k.stopped()
-	return release.Stop(ctx, k.runDir, r, stopOptions(r, graceful))
+	result := release.Stop(ctx, k.runDir, r, stopOptions(r, graceful))
+	if result.Contained {
+		_ = segment.RemoveContainerPorts(ctx, r.Network.Links) // the next start removes them too
+	}
+	return result
 }
 
 // stopOptions gives a slow volume more time, unless the guard has stopped its service: then the lease has expired,
@@ -156,11 +161,16 @@ func hasEnded(fd uintptr) bool {
 	return n > 0
 }
 
-// network implements agent.Net with pkg/drive/netif.
-type network struct{ warn func(string, error) }
+// network implements agent.Net with pkg/node/segment.
+type network struct {
+	runDir string
+	warn   func(string, error)
+}
 
-// Network returns this machine's network. Non-fatal errors are passed to warn.
-func Network(warn func(what string, err error)) agent.Net { return network{warn} }
+// Network returns this machine's network, for the services with records below runDir. Non-fatal errors are passed to warn.
+func Network(runDir string, warn func(what string, err error)) agent.Net {
+	return network{runDir, warn}
+}
 
 func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.AddressOwner, error) {
 	var found agent.AddressOwner
@@ -169,7 +179,7 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 		return found, nil
 	}
 	for _, prefix := range spec.Addresses {
-		who, err := netif.FindDuplicate(ctx, spec.Bridge, prefix.Addr())
+		who, err := segment.Of(spec).FindDuplicate(ctx, prefix.Addr())
 		if err != nil {
 			return found, fmt.Errorf("check for a duplicate of address %s: %w", prefix.Addr(), err)
 		}
@@ -199,12 +209,30 @@ func (n network) Announce(ctx context.Context, a agent.Announcement, good func()
 	for _, prefix := range spec.Addresses {
 		addrs = append(addrs, prefix.Addr())
 	}
-	failed := func(err error) { n.warn("announce addresses", err) }
-	if err := netif.PinAddress(a.Link, mac); err != nil { // other kinds of bridges may not support it
-		failed(err)
+	where := segment.Of(spec)
+	if r, err := n.recordOf(a.Link); err == nil {
+		where = container.SegmentOf(r)
 	}
-	what := netif.Announcement{Bridge: spec.Bridge, MAC: mac, Addresses: addrs, Contested: a.Contested}
-	netif.Announce(ctx, what, good, failed)
+	namespace := func() (*os.File, error) {
+		r, err := n.recordOf(a.Link) // after a reboot it has another init
+		if err != nil {
+			return nil, err
+		}
+		return container.OpenNetwork(r)
+	}
+	what := segment.Container{Port: a.Link, MAC: mac, Addresses: addrs, Contested: a.Contested, Namespace: namespace}
+	where.Announce(ctx, what, good, func(err error) { n.warn("announce addresses", err) })
+}
+
+// recordOf returns the record of the run that has the link.
+func (n network) recordOf(link string) (release.Record, error) {
+	records, err := release.List(n.runDir)
+	for _, r := range records {
+		if slices.Contains(r.Network.Links, link) {
+			return r, nil
+		}
+	}
+	return release.Record{}, errors.Join(fmt.Errorf("no container has the link %s", link), err)
 }
 
 func (k kernel) Services() ([]core.ServiceName, error) {

@@ -33,10 +33,32 @@ type Network interface {
 	Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error)
 }
 
+// NetworkFunc returns the Network in which all checks apply to one VLAN of the bridge. VLAN 0 is the bridge's default. ctx
+// applies to the checks that have no context of their own.
+type NetworkFunc func(ctx context.Context, vlan int) Network
+
+// NetworkChecker is a Host that can check more of a service's network than the existence of its bridge.
+type NetworkChecker interface {
+	// CheckNetwork returns an error if a container could not be connected to the network on this node.
+	CheckNetwork(ctx context.Context, network core.NetworkSpec) error
+}
+
+// networkProblem returns why the container could not use its bridge here, or "".
+func (s *Storage) networkProblem(ctx context.Context, svc core.ServiceSpec) string {
+	checker, ok := s.host.(NetworkChecker)
+	if missing := s.bridgeProblem(svc); missing != "" || !ok || svc.Network.Bridge == "" {
+		return missing
+	}
+	if err := checker.CheckNetwork(ctx, svc.Network); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // Uplinks checks this node's connection to the network of each service that it may run.
 type Uplinks struct {
 	self    core.NodeName
-	network Network
+	network NetworkFunc
 
 	mu    sync.Mutex
 	known map[core.ServiceName]*uplink
@@ -44,6 +66,11 @@ type Uplinks struct {
 
 // NewUplinks returns an Uplinks that has no results until Watch runs.
 func NewUplinks(self core.NodeName, network Network) *Uplinks {
+	return NewUplinksByVLAN(self, func(context.Context, int) Network { return network })
+}
+
+// NewUplinksByVLAN is like NewUplinks, for a node whose bridges may have VLANs.
+func NewUplinksByVLAN(self core.NodeName, network NetworkFunc) *Uplinks {
 	return &Uplinks{self: self, network: network, known: map[core.ServiceName]*uplink{}}
 }
 
@@ -90,7 +117,7 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	is := u.known[svc.Name]
-	if where := fmt.Sprint(svc.Network.Bridge, svc.Network.Gateway); is == nil || is.where != where {
+	if where := fmt.Sprintln(svc.Network.Bridge, svc.Network.VLAN, svc.Network.Gateway); is == nil || is.where != where {
 		is = &uplink{where: where, since: now}
 		u.known[svc.Name] = is
 	}
@@ -102,32 +129,33 @@ func (u *Uplinks) check(ctx context.Context, st core.State, svc core.ServiceSpec
 // look checks the carrier, the firewall, the gateway and the service's address once.
 func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec) (found finding, err error) {
 	network := svc.Network
-	found.pathProblem, err = u.network.CarrierProblem(network.Bridge)
+	checks := u.network(ctx, network.VLAN)
+	found.pathProblem, err = checks.CarrierProblem(network.Bridge)
 	if err != nil || found.pathProblem != "" {
 		return found, err
 	}
 	// A firewall that drops bridged IPv4 packets lets ARP pass, so the check of the gateway would miss it.
 	if i := slices.IndexFunc(network.Addresses, func(p netip.Prefix) bool { return p.Addr().Is4() }); i >= 0 {
-		found.pathProblem, _ = u.network.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr())
+		found.pathProblem, _ = checks.DropProblem(ctx, network.Bridge, network.Addresses[i].Addr())
 		if found.pathProblem != "" {
 			return found, nil
 		}
 	}
-	found.gateway = u.ask(ctx, network.Bridge, network.Gateway)
+	found.gateway = askAddress(ctx, checks, network.Bridge, network.Gateway)
 	g := st.Services[svc.Name].Grant
 	runsElsewhere := g != nil && g.Node != u.self && g.Phase == core.PhaseRunning
 	if runsElsewhere && len(network.Addresses) > 0 {
-		found.service = u.ask(ctx, network.Bridge, network.Addresses[0].Addr())
+		found.service = askAddress(ctx, checks, network.Bridge, network.Addresses[0].Addr())
 	}
 	return found, nil
 }
 
-// ask reports whether an address responds. It returns nil if there is no address, or if the check failed.
-func (u *Uplinks) ask(ctx context.Context, bridge string, addr netip.Addr) *bool {
+// askAddress reports whether an address responds. It returns nil if there is no address, or if the check failed.
+func askAddress(ctx context.Context, network Network, bridge string, addr netip.Addr) *bool {
 	if !addr.IsValid() {
 		return nil
 	}
-	answers, err := u.network.Reaches(ctx, bridge, addr)
+	answers, err := network.Reaches(ctx, bridge, addr)
 	if err != nil {
 		return nil
 	}
@@ -143,7 +171,7 @@ type finding struct {
 
 // uplink is the connection to the network of one service.
 type uplink struct {
-	where   string // bridge and gateway
+	where   string // bridge, VLAN and gateway
 	problem string
 	since   time.Time // since when there is a problem, or none
 	back    time.Time // first good check after a problem; zero: none yet
@@ -167,6 +195,9 @@ func (l *uplink) add(found finding, network core.NetworkSpec, now time.Time) {
 	}
 	if problem == "" && l.gateway && l.silent >= silentRounds {
 		problem = fmt.Sprintf("the gateway %s does not respond on %s", network.Gateway, network.Bridge)
+		if network.VLAN != 0 {
+			problem += fmt.Sprintf(" (VLAN %d)", network.VLAN)
+		}
 	}
 	l.addService(found.service, now)
 	switch {
