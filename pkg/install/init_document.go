@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"reflect"
+	"strconv"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
@@ -57,7 +58,7 @@ func (p plan) document(sources map[string]string) string {
 	b.WriteString("\n# The front-end: a container that runs on one node at a time.\n")
 	b.WriteString(commented(config.ServiceSection(*p.service), map[string]string{
 		"name": sources["service"], "pool": sources["ceph-pool"], "image": sources["image"], "mapper": sources["mapper"], "thin": sources["thin"],
-		"bridge": sources["bridge"], "addresses": sources["address"], "gateway": sources["gateway"],
+		"bridge": sources["bridge"], "vlan": sources["vlan"], "addresses": sources["address"], "gateway": sources["gateway"],
 		"action": "a failure is only reported",
 	}))
 	if p.service.Probes[0].Kind == "tcp" {
@@ -108,6 +109,9 @@ func (p plan) answers() map[string]string {
 			}
 		}
 		all["bridge"] = s.Network.Bridge
+		if s.Network.VLAN != 0 {
+			all["vlan"] = strconv.Itoa(s.Network.VLAN)
+		}
 		all["address"] = s.Network.Addresses[0].String()
 		all["gateway"] = noGateway
 		if s.Network.Gateway.IsValid() {

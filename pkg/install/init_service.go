@@ -13,11 +13,11 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
+
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/node/segment"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -29,7 +29,8 @@ const (
 
 // serviceKeys are the answers that describeService may need.
 var serviceKeys = []string{
-	"service", "lun", "thin", "image", "mapper", "bridge", "create-bridge", "bridge-port", "address", "address-taken", "gateway", "oneadmin-password",
+	"service", "lun", "thin", "image", "mapper", "bridge", "create-bridge", "bridge-port", "vlan",
+	"address", "address-taken", "gateway", "oneadmin-password",
 	"ceph-monitors", "ceph-admin-key", "ceph-pool", "ceph-create-pool", "ceph-user",
 }
 
@@ -129,19 +130,24 @@ func mapperQuestion() dialogue.Question {
 	}
 }
 
-// describeNetwork asks for the bridge, the front-end's address and its gateway.
+// describeNetwork asks for the bridge, the VLAN, the front-end's address and its gateway.
 func (f *firstNode) describeNetwork(ctx context.Context) (core.NetworkSpec, error) {
 	var network core.NetworkSpec
 	var err error
 	if network.Bridge, err = bridge.Choose(ctx, f.a); err != nil {
 		return network, err
 	}
-	host, err := hostnet.Read()
-	if err != nil {
-		f.c.Notice("The network of %s is not known: %v.", network.Bridge, err)
+	if network.VLAN, err = bridge.ChooseVLAN(ctx, f.a, network.Bridge); err != nil {
+		return network, err
 	}
-	own, gateway := host.Network(network.Bridge)
-	address, err := f.frontendAddress(ctx, network.Bridge, own, gateway)
+	where := segment.Of(network)
+	// The check of the address adds a port to Open vSwitch, and the operator may still cancel. keeponed adds its own.
+	defer func() { _ = segment.RemoveProbePorts(context.WithoutCancel(ctx), nil) }()
+	own, gateway, err := bridge.OwnNetwork(ctx, where)
+	if err != nil {
+		f.c.Notice("The network of %s is not known: %v.", where, err)
+	}
+	address, err := f.frontendAddress(ctx, where, own, gateway)
 	if err != nil {
 		return network, err
 	}
@@ -152,7 +158,7 @@ func (f *firstNode) describeNetwork(ctx context.Context) (core.NetworkSpec, erro
 
 // frontendAddress asks for the front-end's address until it is a free one. An address that is in
 // use is accepted if it is that of a front-end which this cluster will replace.
-func (f *firstNode) frontendAddress(ctx context.Context, bridge string, own []netip.Prefix, gateway netip.Addr) (netip.Prefix, error) {
+func (f *firstNode) frontendAddress(ctx context.Context, where segment.Segment, own []netip.Prefix, gateway netip.Addr) (netip.Prefix, error) {
 	q := dialogue.Question{Key: "address", Text: "Address of the front-end, where its users reach it", Check: func(text string) error {
 		address, err := withPrefix(text, own)
 		if err != nil {
@@ -161,7 +167,7 @@ func (f *firstNode) frontendAddress(ctx context.Context, bridge string, own []ne
 		return f.addressProblem(address, own, gateway)
 	}}
 	if len(own) > 0 {
-		q.Source = fmt.Sprintf("a free one in the network of %s, %s", bridge, own[0].Masked())
+		q.Source = fmt.Sprintf("a free one in the network of %s, %s", where, own[0].Masked())
 	}
 	f.monitors = f.cephMonitors(ctx)
 	for {
@@ -173,11 +179,11 @@ func (f *firstNode) frontendAddress(ctx context.Context, bridge string, own []ne
 		if err != nil {
 			return address, err
 		}
-		if !hasBridge(bridge) { // the missing bridge has been reported
+		if !hasBridge(where.Bridge) { // the missing bridge has been reported
 			f.c.Notice("Make sure that no other machine has the address %s. keepone can't check that without the bridge.", address.Addr())
 			return address, nil
 		}
-		owner, err := netif.FindDuplicate(ctx, bridge, address.Addr())
+		owner, err := where.FindDuplicate(ctx, address.Addr())
 		if err != nil {
 			f.c.Notice("keepone could not check whether %s is free: %v.", address.Addr(), err)
 		}

@@ -53,15 +53,15 @@ var networkSettings = settingTable[core.ServiceSpec]{name: "service.network", se
 	},
 }}
 
-// highestVLAN is the last ID that IEEE 802.1Q does not reserve.
-const highestVLAN = 4094
+// HighestVLAN is the last ID that IEEE 802.1Q does not reserve.
+const HighestVLAN = 4094
 
 func readNetwork(s section, cluster, service string) core.NetworkSpec {
 	network := core.NetworkSpec{Bridge: s.required("bridge", "br0"), MAC: deriveMAC(cluster, service)}
 	if len(network.Bridge) > 15 || strings.ContainsAny(network.Bridge, "/ \t\n\x00") {
 		s.problem("bridge", fmt.Sprintf("%s is %q: that is not a valid interface name", s.fullKey("bridge"), network.Bridge))
 	}
-	network.VLAN = s.number("vlan", 0, 1, highestVLAN)
+	network.VLAN = s.number("vlan", 0, 1, HighestVLAN)
 	if text := s.str("mac", network.MAC); text != network.MAC {
 		network.MAC = readMAC(s, "mac", text)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/node/segment"
 )
 
 // Choose asks for the bridge into the front-end's network. If this machine has none, it offers to
@@ -22,7 +23,11 @@ func Choose(ctx context.Context, a *dialogue.Answers) (string, error) {
 			if err != nil {
 				return "", err
 			}
-			if names := host.Bridges(); len(names) > 0 {
+			switches, err := segment.SwitchBridges(ctx)
+			if err != nil {
+				a.Console.Notice("The bridges of Open vSwitch are not known: %v.", err)
+			}
+			if names := proposals(host, switches); len(names) > 0 {
 				q.Proposal, q.Source = names[0], "bridges of this machine: "+strings.Join(names, ", ")
 			} else {
 				q.Proposal, q.Source = DefaultName, "this machine has no bridge to an external network yet"
