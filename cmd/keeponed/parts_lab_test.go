@@ -87,7 +87,7 @@ func TestRealNet(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = heard.Close() })
 		return agenttest.Link{
-			Net:       app.Network(func(what string, err error) { t.Log(what, err) }),
+			Net:       app.Network(t.TempDir(), func(what string, err error) { t.Log(what, err) }),
 			Network:   core.NetworkSpec{Bridge: nstest.BridgeName, MAC: own.String(), Addresses: []netip.Prefix{addr}},
 			Port:      nstest.PortName,
 			Stranger:  func() { peer.Bear(t, others, addr) },

@@ -20,6 +20,7 @@
 //	nstest     gives lab tests namespaces of their own; no program links it
 //	nut        reads a UPS from upsd
 //	oned       calls OpenNebula's API
+//	ovs        reads the bridges of Open vSwitch, and adds and removes keepone's ports
 //	probe      checks whether a service responds
 //	pulse      sends systemd a program's state without waiting for it
 //	rbd        Ceph's images: epoch, lock, clients, snapshots; krbd and imagefs map one

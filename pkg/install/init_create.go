@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
+	"github.com/keepone-ha/keepone/pkg/node/segment"
 )
 
 // showSummary prints what will be created.
@@ -33,7 +34,7 @@ func (f *firstNode) showSummary() {
 		if s.Network.Gateway.IsValid() {
 			gateway = "gateway " + s.Network.Gateway.String()
 		}
-		line("service "+string(s.Name), fmt.Sprintf("%s on %s, %s", s.Network.Addresses[0], s.Network.Bridge, gateway))
+		line("service "+string(s.Name), fmt.Sprintf("%s on %s, %s", s.Network.Addresses[0], segment.Of(s.Network), gateway))
 		mapper := s.Volume.Mapper
 		if mapper == core.MapperAuto {
 			mapper = "krbd or librbd"

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"time"
 
@@ -16,8 +15,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/dmcache"
-	"github.com/keepone-ha/keepone/pkg/drive/firewall"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -65,7 +62,7 @@ func newChecks(a *App) *checks {
 		func() (core.State, <-chan struct{}) { return a.replica.Watch() }, report,
 	)
 	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
-	c.uplinks = readiness.NewUplinks(a.file.Name, &bridges{})
+	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, segmentChecks())
 	c.checker = readiness.Checker{
 		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.ceph().User) },
 		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
@@ -118,7 +115,7 @@ func (c *checks) serve(peers *api.Node) {
 // loops returns what runs as long as the daemon.
 func (c *checks) loops(a *App) []func(context.Context) {
 	return []func(context.Context){
-		c.bmcs.Watch, c.caches.Watch,
+		c.bmcs.Watch, c.caches.Watch, a.removeUnusedProbePorts,
 		func(ctx context.Context) {
 			c.storage.Watch(ctx, c.startFailed, a.replica.State, func() { wake(a.reportNow) })
 		},
@@ -163,27 +160,6 @@ func (c *checks) opCeph(ctx context.Context, _ api.Caller, _ json.RawMessage, _ 
 // opCosts returns what Ceph would lose if a node were powered off.
 func (a *App) opCosts(ctx context.Context, _ api.Caller, in op.Costs, _ func(any) error) (any, error) {
 	return a.checks.costs.do(ctx, in.Node, func(ctx context.Context) op.Cost { return op.Cost{Reason: a.costs(ctx, in.Node)} })
-}
-
-// bridges implements readiness.Network with pkg/drive/netif and pkg/drive/firewall.
-type bridges struct {
-	carriers netif.Carriers
-	forwards firewall.Forwards
-}
-
-func (b *bridges) CarrierProblem(bridge string) (string, error) { return b.carriers.Problem(bridge) }
-
-func (b *bridges) DropProblem(ctx context.Context, bridge string, addr netip.Addr) (string, error) {
-	chain, err := b.forwards.Drops(ctx, bridge, addr)
-	if chain == "" || err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("the node's firewall drops all connections that cross %s (%s): with Docker run `iptables -I DOCKER-USER -i %[1]s -o %[1]s -j ACCEPT`, "+
-		"otherwise allow them in that chain", bridge, chain), nil
-}
-
-func (*bridges) Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) {
-	return netif.Reaches(ctx, bridge, addr)
 }
 
 // host implements readiness.Host.

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/node/release"
+	"github.com/keepone-ha/keepone/pkg/node/segment"
 )
 
 // Dial connects to a service from within its container's network namespace. The node may have no address in the
@@ -22,19 +22,16 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	if err != nil {
 		return nil, err
 	}
-	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", r.Init.PID))
+	namespace, err := OpenNetwork(r)
 	if err != nil {
-		return nil, fmt.Errorf("the container's init has exited: %w", err)
+		return nil, err
 	}
 	defer func() { _ = namespace.Close() }()
-	if alive, err := r.Init.Alive(); err != nil || !alive { // another process may have its PID
-		return nil, fmt.Errorf("the container's init, process %d, has exited", r.Init.PID)
-	}
 	conn, err := netif.DialInside(ctx, namespace, network, address)
 	if err != nil {
 		return nil, err
 	}
-	if err := answersOnBridge(ctx, r.Network.Bridge, address); err != nil {
+	if err := answersOnBridge(ctx, SegmentOf(r), address); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
@@ -42,14 +39,14 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 }
 
 // answersOnBridge returns an error if the address, with a port, does not respond on the bridge.
-func answersOnBridge(ctx context.Context, bridge, address string) error {
+func answersOnBridge(ctx context.Context, s segment.Segment, address string) error {
 	at, err := netip.ParseAddrPort(address)
-	if err != nil || bridge == "" {
+	if err != nil || s.Bridge == "" {
 		return err
 	}
-	answers, err := netif.Reaches(ctx, bridge, at.Addr())
+	answers, err := s.Reaches(ctx, at.Addr())
 	if err == nil && !answers {
-		err = fmt.Errorf("the container does not respond on bridge %s: %w", bridge, unix.EHOSTUNREACH)
+		err = fmt.Errorf("the container does not respond on bridge %s: %w", s, unix.EHOSTUNREACH)
 	}
 	return err
 }

@@ -72,6 +72,7 @@ type Storage struct {
 type Network struct {
 	Links     []string // host ends
 	Bridge    string
+	VLAN      int `json:",omitempty"`
 	MAC       string
 	Addresses []netip.Prefix
 }

@@ -115,6 +115,7 @@ type Service struct {
 	// service
 	Next      []string `json:"next"`
 	Addresses []string `json:"addresses"`
+	VLAN      int      `json:"vlan,omitempty"` // of its addresses. Missing if none is configured
 	// the cache of its volume on the holder. Missing if there is none, or if the holder does not report
 	Cache *Cache `json:"cache,omitempty"`
 
@@ -351,6 +352,7 @@ func (b builder) service(svc core.Service) Service {
 		for _, prefix := range spec.Network.Addresses {
 			out.Addresses = append(out.Addresses, prefix.Addr().String())
 		}
+		out.VLAN = spec.Network.VLAN
 		found, _ := core.Candidates(b.state, b.facts.View, b.facts.Now, spec.Name, core.NodeName(out.Holder))
 		for _, name := range found {
 			out.Next = append(out.Next, string(name))

@@ -180,7 +180,7 @@ func printServices(p *terminal.Printer, status Status, l layout) {
 			terminal.Dash(s.Holder),
 			p.Style.Ago(s.Since),
 			fmt.Sprint(s.Epoch),
-			terminal.Dash(strings.Join(s.Addresses, " ")),
+			addressCell(s),
 			nextCell(s.Next, l),
 		})
 	}
