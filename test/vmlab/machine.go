@@ -70,7 +70,7 @@ func (m *machine) path(name string) string { return filepath.Join(m.dir, name) }
 func (m *machine) argv() []string {
 	n := m.node
 	line := "console=ttyS0 root=/dev/vda rw quiet net.ifnames=0 mitigations=off random.trust_cpu=on systemd.show_status=0 " +
-		"audit=0 apparmor=0 selinux=0 nowatchdog panic=0 systemd.unified_cgroup_hierarchy=1 " +
+		"selinux=0 nowatchdog panic=0 systemd.unified_cgroup_hierarchy=1 " +
 		fmt.Sprintf("lab.name=%s lab.link1=%s/24", n.Name, n.Address(1))
 	// With random addresses the emulator would translate the shared libraries again for each process.
 	line += " norandmaps"
