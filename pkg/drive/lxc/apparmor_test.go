@@ -1,0 +1,115 @@
+package lxc
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	golxc "github.com/lxc/go-lxc"
+)
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func skipWithoutAppArmor(t *testing.T) {
+	t.Helper()
+	accepts, err := AcceptsAppArmor()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !accepts {
+		t.Skip("this LXC was built without AppArmor")
+	}
+}
+
+func TestPreparedProfile(t *testing.T) {
+	skipWithoutAppArmor(t)
+	for _, c := range []struct {
+		profile, prepared string
+		wantHook          bool
+	}{
+		{"generated", "/source", true},
+		{"generated", "", false},
+		{"unconfined", "/source", false},
+		{"lxc-container-default", "/source", false},
+	} {
+		o := Options{Dir: filepath.Join(t.TempDir(), "one"), Profile: c.prepared}
+		writeFile(t, filepath.Join(o.Dir, "config"), "lxc.apparmor.profile = "+c.profile+"\n")
+		writeFile(t, sourcePath(o.Dir), "") // as after a power cut
+		container, err := golxc.NewContainer("one", filepath.Dir(o.Dir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		hooks := preparedProfile(container, o)
+		_ = container.Release()
+		if (len(hooks) > 0) != c.wantHook {
+			t.Errorf("%+v: hooks %q", c, hooks)
+		}
+		if _, err := os.Stat(sourcePath(o.Dir)); err == nil && c.profile == generated {
+			t.Errorf("%+v: the source of an earlier start is left", c)
+		}
+	}
+}
+
+func TestCopyHook(t *testing.T) {
+	from, to := filepath.Join(t.TempDir(), "it's <$HOME>"), sourcePath(filepath.Join(t.TempDir(), "a b", "one"))
+	run := func() {
+		t.Helper()
+		// LXC appends three words, and passes the line to a shell.
+		if out, err := exec.Command("sh", "-c", "exec "+copyHook(from, to)+" one lxc pre-start").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	run() // a missing source does not prevent the start
+	old := time.Unix(1e9, 0)
+	writeFile(t, from, "profile")
+	if err := os.Chtimes(from, old, old); err != nil {
+		t.Fatal(err)
+	}
+	run()
+	if info, err := os.Stat(to); err != nil || !info.ModTime().Equal(old) {
+		t.Errorf("the copy: %v, %v", info, err)
+	}
+}
+
+func TestFitConfig(t *testing.T) {
+	skipWithoutAppArmor(t)
+	const rest = "# lxc.apparmor.profile\nlxc.uts.name = one\n"
+	const config = "lxc.apparmor.profile = generated\n  lxc.apparmor.allow_nesting=1\r\n" + rest
+	dir := t.TempDir()
+	path := filepath.Join(dir, "config")
+	if err := removeAppArmorKeys(path); err != nil {
+		t.Errorf("an adoption that has not written its config yet: %v", err)
+	}
+	writeFile(t, path, config)
+	err := FitConfig(dir)
+	if got, _ := os.ReadFile(path); err != nil || string(got) != config || appArmorAdvice(dir) != "" {
+		t.Errorf("for an LXC with AppArmor: %q, %v, %q", got, err, appArmorAdvice(dir))
+	}
+	err = removeAppArmorKeys(path)
+	if got, _ := os.ReadFile(path); err != nil || string(got) != rest {
+		t.Errorf("for an LXC without AppArmor: %q, %v", got, err)
+	}
+}
+
+func TestProfileSource(t *testing.T) {
+	const written = "profile \"lxc-p_</tmp/x>\" {\n  change_profile -> \":lxc-p_<-tmp-x>:*\",\n" + invalidRule + "\n}\n"
+	const want = "profile \"lxc-one_</srv/v>\" {\n  change_profile -> \":lxc-one_<-srv-v>:*\",\n}\n"
+	text, found := withoutInvalidRule(written)
+	if got := string(ProfileSource{dir: "/tmp/x/p", text: text}.For("/srv/v/one")); !found || got != want {
+		t.Errorf("got %q, %t", got, found)
+	}
+	if _, found := withoutInvalidRule(strings.TrimSuffix(written, "}\n")); found {
+		t.Error("an incomplete profile is accepted")
+	}
+}
