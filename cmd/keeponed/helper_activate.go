@@ -44,6 +44,7 @@ func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Pro
 		Dir: plan.Volume.Mount, RunDir: plan.Volume.RunDir,
 		Network: plan.Container.Network, Link: plan.Container.Link, Cgroup: plan.Cgroup,
 		Console: release.ConsoleLog(plan.Run, plan.Service), HostSocket: hosts,
+		Profile: installProfile(plan.Volume.Mount),
 	})
 	if err == nil {
 		init, err = activate.InitOf(started.InitPID)
