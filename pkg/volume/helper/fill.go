@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -35,7 +36,7 @@ func fillUntil(ctx context.Context, in io.Reader, v worker.Volume, order volume.
 		return fillVolume(ctx, v, order, report.step, func(mount string) error {
 			report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
 			<-ctx.Done()
-			return nil
+			return lxc.FitConfig(mount) // the command line has written the config, and can't ask LXC
 		})
 	})
 }
