@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/systemd"
 	"github.com/keepone-ha/keepone/pkg/node/release"
@@ -113,6 +114,7 @@ func (r clone) clean() error {
 	if err := r.kill(ctx); err != nil {
 		return err
 	}
+	r.removeProfiles()
 	left, err := os.ReadDir(r.Volume.RunDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("find mounts of a rehearsal: %w", err)
@@ -125,6 +127,20 @@ func (r clone) clean() error {
 	_ = os.RemoveAll(r.log())
 	_ = os.Remove(r.Volume.RunDir) // a directory that stays does no harm
 	return backendFor(r.Volume.Spec).removeClone(ctx, r)
+}
+
+// removeProfiles removes the AppArmor profiles of the clones in mounts, and of all others that are still loaded. Each
+// clone has a path and thus a profile of its own, which its killed monitor leaves in the kernel and in LXC's cache. The
+// containers must have been killed. A profile that stays only uses memory.
+func (r clone) removeProfiles(mounts ...string) {
+	node := apparmor.Local()
+	loaded, err := node.LoadedBelow(r.Volume.RunDir)
+	for _, dir := range append(loaded, mounts...) {
+		err = errors.Join(err, node.Remove(dir))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "the AppArmor profile of a rehearsal is left:", err)
+	}
 }
 
 func (r clone) kill(ctx context.Context) error {
@@ -149,7 +165,9 @@ func (r clone) keepRunning(ctx context.Context, mount string) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), undoTimeout)
 		defer cancel()
-		_ = r.kill(ctx) // clean repeats it, and reports an error
+		if r.kill(ctx) == nil { // otherwise clean repeats it, and reports an error
+			r.removeProfiles(mount)
+		}
 	}()
 	for first := true; ; first = false {
 		started, err := r.start(ctx, mount)
@@ -197,8 +215,9 @@ type isolatedStarted struct {
 	Failure *worker.Failure `json:",omitempty"`
 }
 
-// cloneStartTimeout is the timeout for LXC's part of a start. The init's own start is not in it.
-const cloneStartTimeout = time.Minute
+// cloneStartTimeout is the timeout for LXC's part of a start. It includes the compilation of the clone's
+// AppArmor profile at a low priority, but not the init's own start.
+const cloneStartTimeout = 3 * time.Minute
 
 // start starts the container in a new cgroup.
 func (r clone) start(ctx context.Context, mount string) (lxc.Started, error) {
