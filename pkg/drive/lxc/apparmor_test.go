@@ -113,3 +113,25 @@ func TestProfileSource(t *testing.T) {
 		t.Error("an incomplete profile is accepted")
 	}
 }
+
+func TestLXCWithoutAppArmor(t *testing.T) {
+	if accepts, err := AcceptsAppArmor(); accepts || err != nil {
+		t.Skipf("needs an LXC that was built with -Dapparmor=false (%v)", err)
+	}
+	o := Options{Dir: filepath.Join(t.TempDir(), "one"), RunDir: t.TempDir()}
+	writeFile(t, filepath.Join(o.Dir, "config"), "lxc.uts.name = one\nlxc.apparmor.profile = generated\n")
+	if _, err := load(o); err == nil || !strings.Contains(err.Error(), "remove the lines that begin with lxc.apparmor.") {
+		t.Errorf("with the keys: %v", err)
+	}
+	if err := FitConfig(o.Dir); err != nil {
+		t.Fatal(err)
+	}
+	c, err := load(o)
+	if err != nil {
+		t.Fatalf("without the keys: %v", err)
+	}
+	defer func() { _ = c.Release() }()
+	if generatesProfile(c) {
+		t.Error("it expects a generated profile")
+	}
+}
