@@ -132,7 +132,11 @@ func (b *builder) image(ctx context.Context) (image, error) {
 		inputs = append(inputs, string(text))
 	}
 	base := filepath.Join(b.cache, "base-"+digest(inputs...))
-	layer := filepath.Join(b.cache, "image-"+digest(base, string(packed), guestFile("init"), guestFile("masked.txt"), guestFile("ready.service")))
+	furnishing := []string{base, string(packed)}
+	for _, name := range []string{"init", "masked.txt", "ready.service", "unused-profiles.txt"} {
+		furnishing = append(furnishing, guestFile(name))
+	}
+	layer := filepath.Join(b.cache, "image-"+digest(furnishing...))
 	im := image{filepath.Join(layer, "vmlinuz"), filepath.Join(layer, "initrd"), filepath.Join(layer, "disk"), filepath.Join(layer, "id")}
 	if _, err := os.Stat(filepath.Join(layer, "done")); err == nil {
 		return im, nil
@@ -306,6 +310,11 @@ func furnish(root, publicKey string) error {
 	}
 	for _, unit := range strings.Fields(guestFile("masked.txt")) {
 		links[unit] = "/dev/null"
+	}
+	// An emulated machine would spend half of its first boot on compiling these AppArmor profiles. A container
+	// with a generated profile uses none of them.
+	for _, profile := range strings.Fields(guestFile("unused-profiles.txt")) {
+		links["../../apparmor.d/disable/"+profile] = "../" + profile
 	}
 	// Debian's packages start both at boot. In the lab an operator enables them after their
 	// configuration.
