@@ -222,6 +222,9 @@ func (c *cluster) formMachines(ctx context.Context, usual bool, edits ...edit) (
 	if err := put(ctx, first, "/root/front-end.tar", string(text)); err != nil {
 		return err
 	}
+	if err := c.awaitProfiles(ctx); err != nil {
+		return err
+	}
 	if c.beforeVolume != nil {
 		if err := c.beforeVolume(); err != nil {
 			return err

@@ -50,10 +50,20 @@ func (c *cluster) firstEvening(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := c.awaitProfiles(ctx); err != nil {
+		return err
+	}
 	if _, err := c.keepone(ctx, first, "volume", "create", service, "--size", "256M", "--from", "/root/front-end.tar"); err != nil {
 		return err
 	}
 	if err := errors.Join(c.awaitRunning(ctx, vmFormLimit), c.awaitCandidates(ctx, vmFormLimit)); err != nil {
+		return err
+	}
+	holder, _, err := c.holder(ctx, first)
+	if err != nil {
+		return err
+	}
+	if err := confinedAtOnce(ctx, holder); err != nil {
 		return err
 	}
 	return await(ctx, vmFormLimit, "a cluster without a problem", func() error {

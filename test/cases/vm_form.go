@@ -35,7 +35,7 @@ func formed(ctx context.Context, c *cluster) error {
 			errs = append(errs, fmt.Errorf("the mapping is not exclusive and noshare: %q", text))
 		}
 	}
-	return errors.Join(append(errs, c.examined(ctx, holder))...)
+	return errors.Join(append(errs, confinedAtOnce(ctx, holder), c.examined(ctx, holder))...)
 }
 
 // examined returns an error if doctor finds a problem. On a single node it reports that no other
@@ -80,7 +80,7 @@ func (c *cluster) expectKernelTakeover(ctx context.Context, proof string, bad fu
 	if err == nil && !strings.Contains(text, " one ") {
 		err = fmt.Errorf("%w: %q", errNotMapped, text)
 	}
-	return errors.Join(err, nothingLost(t.Verdict), named(t, proof))
+	return errors.Join(err, nothingLost(t.Verdict), named(t, proof), confinedAtOnce(ctx, t.To))
 }
 
 // failOverMachine is failOver for machines on which an answer may take a second. It tells the new

@@ -118,7 +118,7 @@ func (c *cluster) expectBack(ctx context.Context, bad func(context.Context, *lab
 		err = fmt.Errorf("epoch %d after %d", now, epoch)
 	}
 	verdict, verifyErr := client.Verify(ctx)
-	return errors.Join(err, verifyErr, nothingLost(verdict))
+	return errors.Join(err, verifyErr, nothingLost(verdict), confinedAtOnce(ctx, n))
 }
 
 // guardHangsAlone suspends the guard of the only node. The watchdog resets the node (I5).

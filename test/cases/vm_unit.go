@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/drive/debian"
 )
 
 func init() {
@@ -22,7 +24,7 @@ const (
 )
 
 // debianInside gives the container systemd as its init, from the node's own /usr. The front-end is a unit
-// in it.
+// in it. Apart from that mount, the container has the configuration that keepone writes.
 const debianInside = `set -e
 cd ` + kernelVolume + `
 mkdir new && cd new
@@ -44,11 +46,7 @@ for unit in getty.target console-getty.service systemd-networkd.service; do ln -
 cd ..
 mv rootfs busybox && mv new rootfs
 cat >config <<END
-lxc.init.cmd = /lib/systemd/systemd
-lxc.tty.max = 0
-lxc.mount.auto = proc:mixed sys:mixed cgroup:rw:force
-lxc.mount.entry = /usr usr none bind,ro 0 0
-lxc.apparmor.profile = unconfined
+` + debian.ContainerConfig + `lxc.mount.entry = /usr usr none bind,ro 0 0
 END
 `
 
@@ -66,6 +64,9 @@ func systemdInside(ctx context.Context, c *cluster) error {
 		return err
 	}
 	if _, err := c.keepone(ctx, n, "service", "restart", service, "--yes"); err != nil {
+		return err
+	}
+	if err := confinedAtOnce(ctx, n); err != nil {
 		return err
 	}
 	payload := scopeOfOne + "/lxc.payload.one"
@@ -146,6 +147,12 @@ func rehearsedWithSystemd(ctx context.Context, c *cluster) error {
 	if !slices.Contains(strings.Fields(limits), "20") || strings.Contains(limits, "infinity") {
 		return fmt.Errorf("the clone's scope has no limits: %s", limits)
 	}
+	if err := await(ctx, vmFormLimit, "the clone's AppArmor profile", func() error {
+		_, err := sh(ctx, n, "sleep 5; grep 'rehearsals.* (enforce)' /sys/kernel/security/apparmor/profiles")
+		return err
+	}); err != nil {
+		return err
+	}
 	out := ""
 	if err := await(ctx, 2*vmFormLimit, "the end of the rehearsal", func() (err error) {
 		// Each login takes processor time from the clone, which has a low priority.
@@ -159,6 +166,9 @@ func rehearsedWithSystemd(ctx context.Context, c *cluster) error {
 	}
 	if strings.Contains(out, "/sys/fs/cgroup") {
 		return fmt.Errorf("the clone's cgroup is left: %s", out)
+	}
+	if err := noProfileOfClone(ctx, n); err != nil {
+		return err
 	}
 	_, err := c.keepone(ctx, n, "service", "start", service)
 	return err
@@ -284,5 +294,5 @@ func systemdRebootsInside(ctx context.Context, c *cluster) error {
 	if err == nil && len(after) != len(before) {
 		err = fmt.Errorf("the reboots added events to the history: %+v", after[len(before):])
 	}
-	return errors.Join(err, c.staysAt(ctx, n, epoch))
+	return errors.Join(err, c.staysAt(ctx, n, epoch), confinedAtOnce(ctx, n))
 }

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/drive/debian"
 )
 
 // FrontendProgram is the program that represents the front-end. It is in BinDir or beside the lab
@@ -28,19 +30,24 @@ type Payload struct {
 	System  string
 	MariaDB bool              // with System: it has the records, instead of SQLite
 	Files   map[string][]byte // more files, by their path in the container
+
+	onMachines bool // the container gets the configuration that keepone writes
 }
 
-// containerConfig has no cgroup keys. The caller adds the network. Its init halts on SIGUSR1.
-const containerConfig = `lxc.uts.name = %s
-lxc.init.cmd = /sbin/init
-lxc.signal.halt = SIGUSR1
-lxc.signal.reboot = SIGTERM
+// namespaceConfig is for nodes in namespaces, which have neither cgroup controllers nor AppArmor of their own.
+// The caller adds the network.
+const namespaceConfig = `lxc.init.cmd = /sbin/init
 lxc.tty.max = 0
 lxc.pty.max = 16
 lxc.mount.auto = proc:mixed sys:ro
+lxc.apparmor.profile = unconfined
+`
+
+// initConfig is what initScript needs, and systemd does not: its signals, and the mounts that systemd would make.
+const initConfig = `lxc.signal.halt = SIGUSR1
+lxc.signal.reboot = SIGTERM
 lxc.mount.entry = tmpfs run tmpfs rw,nodev,mode=755 0 0
 lxc.mount.entry = tmpfs tmp tmpfs rw,nodev,mode=1777 0 0
-lxc.apparmor.profile = unconfined
 `
 
 // initScript is the container's init. It keeps the front-end running and halts on SIGUSR1. The init
@@ -85,6 +92,7 @@ func (l *Lab) Tarball(path string, p Payload) (err error) {
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 	t := &tarWriter{w: tar.NewWriter(f)}
+	p.onMachines = l.opts.Machines && p.Rootfs == "" // keepone sets the path itself, so the others are not its containers
 	p.write(t)
 	t.file("rootfs/etc/hosts", l.hostNames(), 0o644)
 	t.copy("rootfs/usr/bin/"+FrontendProgram, frontend)
@@ -130,9 +138,17 @@ func (p Payload) write(t *tarWriter) {
 	}
 }
 
-// config returns the container's configuration from a template that has a place for its name.
-func (p Payload) config(template, name string) string {
-	config := fmt.Sprintf(template, name)
+// config returns the container's configuration. On virtual machines that of `keepone volume create` and
+// `keepone adopt` replaces inNamespaces.
+func (p Payload) config(inNamespaces, name string) string {
+	config := inNamespaces
+	if p.onMachines {
+		config = debian.ContainerConfig
+	}
+	config += "lxc.uts.name = " + name + "\n"
+	if p.System == "" {
+		config += initConfig
+	}
 	if p.Rootfs != "" {
 		config += "lxc.rootfs.path = " + p.Rootfs + "\n"
 	}
@@ -141,7 +157,7 @@ func (p Payload) config(template, name string) string {
 
 // writeBusybox writes a small system in which a script keeps the front-end running.
 func (p Payload) writeBusybox(t *tarWriter, name string) {
-	t.file("config", p.config(containerConfig, name), 0o644)
+	t.file("config", p.config(namespaceConfig, name), 0o644)
 	for _, dir := range []string{
 		"", "bin", "sbin", "usr", "usr/bin", "etc", "dev", "proc", "sys", "run", "tmp", "root", "var", "var/lib", "var/lib/one",
 		"var/lib/one/.one", "var/lib/one/remotes", "var/lib/one/remotes/hooks", "var/lib/one/remotes/hooks/ft", "var/log",

@@ -10,9 +10,8 @@ import (
 	"strings"
 )
 
-// systemConfig is LXC's configuration of a container with systemd. The caller adds the network.
-const systemConfig = `lxc.uts.name = %s
-lxc.mount.auto = proc:mixed sys:mixed cgroup:rw:force
+// systemConfig is namespaceConfig for a container with systemd.
+const systemConfig = `lxc.mount.auto = proc:mixed sys:mixed cgroup:rw:force
 lxc.tty.max = 0
 lxc.pty.max = 64
 lxc.apparmor.profile = unconfined
