@@ -1,5 +1,6 @@
 // Package drive runs other programs. Below it is one driver for each outside program or device.
 //
+//	apparmor   compiles a container's AppArmor profile ahead of its start
 //	blockfs    attaches, checks, mounts and grows the file system of a volume
 //	cephcli    queries and prepares Ceph with Ceph's own programs, before keepone has a key
 //	cephmon    talks to this machine's Ceph monitors through their admin sockets

@@ -18,6 +18,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -25,6 +26,7 @@ import (
 var registered = []func(*feature.Daemon){
 	frontend.Register,
 	volume.Register,
+	confinement.Register,
 	daemon.Register,
 	sender.Register,
 	web.Register,

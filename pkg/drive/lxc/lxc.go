@@ -37,6 +37,7 @@ type Options struct {
 	// loopback device. Network and Link are not used then.
 	Isolated bool
 	HostName string // if the container's config has none; empty: the container's name
+	Profile  string // source of a prepared AppArmor profile, see apparmor.Node.Install; empty: none
 }
 
 // Started describes a container whose init runs.
@@ -118,7 +119,7 @@ func load(o Options) (*golxc.Container, error) {
 	}
 	c, err := golxc.NewContainer(o.name(), filepath.Dir(o.Dir))
 	if err != nil {
-		return nil, fail(fault.CodeContainerConfig, "the container's config is invalid: %s", configError(o, err))
+		return nil, fail(fault.CodeContainerConfig, "the container's config is invalid: %s%s", configError(o, err), appArmorAdvice(o.Dir))
 	}
 	if err := errors.Join(c.SetLogFile(logFile(o.RunDir)), c.SetLogLevel(golxc.WARN)); err != nil {
 		return nil, errors.Join(fmt.Errorf("set lxc log: %w", err), c.Release())
@@ -168,6 +169,7 @@ func configure(c *golxc.Container, o Options) (omitted []string, err error) {
 		return nil, err
 	}
 	items = append(items, connections...)
+	items = append(items, preparedProfile(c, o)...)
 	for _, item := range items {
 		if err := c.SetConfigItem(item[0], item[1]); err != nil {
 			return nil, fail(fault.CodeContainerConfig, "LXC refuses %s = %s: %s", item[0], item[1], startErrors(o.RunDir, err))

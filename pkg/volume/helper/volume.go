@@ -22,6 +22,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
+	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/drive/rbd/imagefs"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
@@ -277,7 +278,10 @@ func installDebian(ctx context.Context, order volume.NewDebian, mount string, st
 	if err != nil {
 		return err
 	}
-	return debian.Make(ctx, mount, debian.Container{Release: order.Release, HostName: order.HostName, ResolvConf: resolvConf})
+	if err := debian.Make(ctx, mount, debian.Container{Release: order.Release, HostName: order.HostName, ResolvConf: resolvConf}); err != nil {
+		return err
+	}
+	return lxc.FitConfig(mount)
 }
 
 // closeServer closes the image's file when all its data is in Ceph.
