@@ -4,6 +4,9 @@
 // again by itself if this node stays silent or the old machine reboots. The switch is one file on
 // the old machine, after which its front-end does not start any more. Only then may keepone start
 // its own. See docs/dev/decisions/0036-adopt.md.
+//
+// In an HA zone of OpenNebula, every server takes these steps, and the leader is copied. See
+// docs/dev/decisions/0051-adopt-zone.md.
 package adopt
 
 import (
@@ -12,6 +15,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -64,13 +68,11 @@ type Adoption struct {
 	Report  func(Progress)
 	// Confirm asks the operator whether to stop the old front-end. It is called after the copy.
 	Confirm func(ctx context.Context) error
-	Checked []string // hosts that an undo skips, because an operator has checked them
+	Checked []string // hosts and unreachable servers that are skipped, because an operator has checked them
 
 	volume   *os.File // the mounted volume
 	reliable bool     // the volume contains everything that earlier passes wrote
 }
-
-func (a *Adoption) machine() Machine { return Machine{Target: a.Target, Dir: a.Dir} }
 
 func (a *Adoption) enter(step Step) error {
 	a.Step = step
@@ -80,13 +82,12 @@ func (a *Adoption) enter(step Step) error {
 // Run adopts the front-end, or continues its adoption. When it fails before the switch, the old
 // front-end runs.
 func (a *Adoption) Run(ctx context.Context, front Front, plan Plan) error {
-	m := a.machine()
-	defer m.Close()
+	defer a.disconnect()
 	if a.Step == Copying {
-		if err := m.installKey(ctx, a.ID); err != nil {
+		if err := a.follow(front, plan); err != nil {
 			return err
 		}
-		if err := m.install(ctx, a.ID, plan); err != nil {
+		if err := a.install(ctx, plan); err != nil {
 			return err
 		}
 		if err := a.Cluster.Stop(ctx); err != nil { // nothing starts before the switch
@@ -97,6 +98,45 @@ func (a *Adoption) Run(ctx context.Context, front Front, plan Plan) error {
 		}
 	}
 	return a.Continue(ctx)
+}
+
+// follow updates the record from the latest inspection. The leader of a zone may have changed since the last one.
+func (a *Adoption) follow(front Front, plan Plan) error {
+	if (a.Zone == nil) != (plan.zone == nil) {
+		return errServersChanged
+	}
+	if a.Zone != nil {
+		if !slices.EqualFunc(a.Zone.Servers, plan.zone.Servers, func(was, is Server) bool { return was.ID == is.ID }) {
+			return errServersChanged
+		}
+		if a.Zone.Source != plan.zone.Source {
+			a.Changed = time.Time{} // I8: files of two machines may differ although their size and time are equal
+		}
+	}
+	a.Zone = plan.zone
+	a.Database = ""
+	if front.hasRemoteDatabase() {
+		a.Database = front.Database.Server
+	}
+	return a.save(a.Dir)
+}
+
+// install prepares each old machine for the switch.
+func (a *Adoption) install(ctx context.Context, plan Plan) error {
+	for i, m := range a.machines() {
+		own := plan
+		if a.Zone != nil {
+			own = plan.members[i].plan
+		}
+		err := m.installKey(ctx, a.ID)
+		if err == nil {
+			err = m.install(ctx, a.ID, own)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", m.Target, err)
+		}
+	}
+	return nil
 }
 
 // fill copies the old machine into the mounted volume. On success the old front-end is stopped, all data is in the
@@ -131,6 +171,11 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 	if err := writeContainerFiles(mount, front, plan); err != nil {
 		return err
 	}
+	if a.Zone != nil { // a trial, so that an error causes no downtime
+		if err := makeSingle(mount, plan.Enable); err != nil {
+			return err
+		}
+	}
 	began := time.Now()
 	if err := a.Confirm(ctx); err != nil {
 		return err
@@ -140,7 +185,7 @@ func (a *Adoption) fill(ctx context.Context, mount string, front Front, plan Pla
 			return err
 		}
 	}
-	return a.copyStopped(ctx, c, mount)
+	return a.copyStopped(ctx, c, mount, plan)
 }
 
 // copyRunning copies until a pass is short, or no shorter than the one before it.

@@ -15,8 +15,17 @@ func Describe(f Front, p Plan) string {
 	}
 	row("Machine", "%s, %s", f.Host, f.Release)
 	row("OpenNebula", "%s", cmp.Or(f.Version, "does not respond"))
+	for _, m := range p.members {
+		role := "follower"
+		if m.ID == p.zone.Source {
+			role = "leader"
+		}
+		row(fmt.Sprint("Server ", m.ID), "%s, %s, %s", m.Name, m.Target, role)
+	}
 	row("Database", "%s", databaseText(f))
-	row("To copy", "%s", sizeText(p.Bytes))
+	if p.Bytes > 0 { // unknown if a zone is refused before its leader is found
+		row("To copy", "%s", sizeText(p.Bytes))
+	}
 	for _, store := range f.Stores {
 		row("Datastore", "%s, %s", store.Path, sizeText(store.Bytes))
 	}
@@ -29,7 +38,9 @@ func Describe(f Front, p Plan) string {
 	}
 	row("Addresses", "%s", strings.Join(addresses, ", "))
 	row("TCP ports", "%s", strings.Join(ports, ", "))
-	row("Moves", "%s", strings.Join(p.Stop, ", "))
+	if len(p.Stop) > 0 {
+		row("Moves", "%s", strings.Join(p.Stop, ", "))
+	}
 	row("Left out", "kernel, boot loader, fstab, network configuration, udev, getty, time service")
 	for _, note := range p.Notes {
 		fmt.Fprintf(&b, "\n%s\n", note)
@@ -44,6 +55,9 @@ func databaseText(f Front) string {
 	name := map[string]string{"mysql": "MariaDB or MySQL", "sqlite": "SQLite"}[f.Database.Backend]
 	if name == "" {
 		name = "unknown"
+	}
+	if f.hasRemoteDatabase() {
+		return name + " on " + f.Database.Server + ", not copied"
 	}
 	for _, d := range f.Databases {
 		if strings.HasSuffix(d.Path, ".db") == (f.Database.Backend == "sqlite") {

@@ -26,8 +26,11 @@ type Options struct {
 	Answers    string // file with the answers
 	SkipStores bool   // leave out the images of the datastores
 
+	// Servers contains SSH destinations for servers of a zone, by name or ID. See ParseServers.
+	Servers map[string]string
+
 	Check, Undo, Commit, Resume bool     // at most one is set
-	Checked                     []string // with Undo: hosts whose VMs are not checked
+	Checked                     []string // with Undo: hosts whose VMs are not checked; with Undo or Commit: servers that may be unreachable
 }
 
 // Run is `keepone adopt`. It begins, continues, undoes or commits the adoption for a service,
@@ -48,6 +51,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	defer unlock()
 	a.Record, err = Load(a.Dir)
 	begun := err == nil
+	a.Checked = o.Checked
 	needsRecord := o.Undo || o.Commit || o.Resume
 	switch {
 	case err != nil && !errors.Is(err, ErrNone):
@@ -55,7 +59,6 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	case !begun && needsRecord:
 		return fmt.Errorf("%w: %w. Run this command on the node where the adoption began", console.ErrRefused, err)
 	case o.Undo:
-		a.Checked = o.Checked
 		return undoAdoption(ctx, c, a, spec)
 	case o.Commit:
 		return commitAdoption(ctx, c, a)
@@ -64,6 +67,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	case begun && o.Target != "" && o.Target != a.Target:
 		return fmt.Errorf("%w: the adoption of %s is in progress. Undo it first: keepone adopt --undo", console.ErrRefused, a.Target)
 	case begun && a.Step != Copying:
+		defer a.disconnect()
 		return finishAdoption(ctx, c, a)
 	case service.Grant != nil && !o.Check:
 		return fmt.Errorf("%w: service %s is already running on %s", console.ErrRefused, spec.Name, service.Grant.Node)
@@ -119,7 +123,8 @@ func beginAdoption(ctx context.Context, c *console.Console, a *Adoption, spec co
 			return err
 		}
 	}
-	front, plan, err := inspectOld(ctx, c, Machine{Target: target, Dir: a.Dir}, spec, o.SkipStores)
+	named := Machine{Target: target, Dir: a.Dir}
+	front, plan, err := inspectOld(ctx, c, named, a.Zone, spec, o)
 	if err != nil || o.Check {
 		return err
 	}
@@ -131,21 +136,32 @@ func beginAdoption(ctx context.Context, c *console.Console, a *Adoption, spec co
 		return err
 	}
 	if a.ID == "" {
-		a.Record = Record{ID: newAdoptionID(), Target: target, Service: spec.Name, Size: size}
+		a.Record = Record{ID: newAdoptionID(), Target: target, Service: spec.Name, Size: size, Zone: plan.zone}
 		if err := a.Begin(); err != nil {
 			return err
 		}
 	}
-	a.Confirm = func(ctx context.Context) error { return confirmSwitch(ctx, c, answers, front) }
-	if err := a.Run(ctx, front, plan); err != nil {
+	a.Confirm = func(ctx context.Context) error { return confirmSwitch(ctx, c, answers, front, a.Zone) }
+	err = a.Run(ctx, front, plan)
+	for n := 1; n <= maxLeaderChanges && errors.Is(err, errLeaderChanged); n++ {
+		a.Say("%v, so the copy continues from there", err)
+		if front, plan, err = inspectOld(ctx, c, named, a.Zone, spec, o); err != nil {
+			return err
+		}
+		err = a.Run(ctx, front, plan)
+	}
+	if err != nil {
 		return explainAdoption(err, a)
 	}
 	return adoptionDone(c, a)
 }
 
-// inspectOld prints what is on the old machine. It returns an error if its front-end can't be
-// adopted.
-func inspectOld(ctx context.Context, c *console.Console, machine Machine, spec core.ServiceSpec, skipStores bool) (Front, Plan, error) {
+// maxLeaderChanges is how often one command follows a new leader of a zone.
+const maxLeaderChanges = 2
+
+// inspectOld prints what is on the old machine, or on the leader of its zone. It returns an error if the front-end
+// can't be adopted. known is the zone of an adoption that has begun.
+func inspectOld(ctx context.Context, c *console.Console, machine Machine, known *Zone, spec core.ServiceSpec, o Options) (Front, Plan, error) {
 	if err := CheckPrograms(); err != nil {
 		return Front{}, Plan{}, fmt.Errorf("%w: %w", console.ErrRefused, err)
 	}
@@ -154,7 +170,19 @@ func inspectOld(ctx context.Context, c *console.Console, machine Machine, spec c
 	if err != nil {
 		return front, Plan{}, err
 	}
-	plan := MakePlan(front, spec, skipStores)
+	var plan Plan
+	switch {
+	case front.ServerID >= 0 && front.User == "0":
+		s, err := surveyZone(ctx, machine, front, o.Servers, known)
+		if err != nil {
+			return front, Plan{}, err
+		}
+		front, plan = s.plan(front, spec, o.SkipStores)
+	case front.ServerID < 0 && len(o.Servers) > 0:
+		return front, Plan{}, fmt.Errorf("%w: --server applies to an HA zone, and %s is a single front-end", console.ErrUsage, front.Host)
+	default:
+		plan = MakePlan(front, spec, o.SkipStores)
+	}
 	c.Printf("%s", terminal.Wrap(Describe(front, plan), console.DefaultWidth))
 	if len(plan.Refusals) > 0 {
 		err = fmt.Errorf("%w: the front-end on %s can't be adopted yet. It was not changed", console.ErrRefused, front.Host)
@@ -197,11 +225,15 @@ func newAdoptionID() string {
 	return hex.EncodeToString(id)
 }
 
-func confirmSwitch(ctx context.Context, c *console.Console, answers *dialogue.Answers, front Front) error {
+func confirmSwitch(ctx context.Context, c *console.Console, answers *dialogue.Answers, front Front, zone *Zone) error {
 	if c.Yes {
 		return nil
 	}
-	agreed, err := answers.Agree(ctx, "switch", fmt.Sprintf("The copy is complete except for the latest changes. Stop the front-end on %s now, copy the rest, and start the service?", front.Host))
+	hosts := front.Host
+	if zone != nil {
+		hosts = zone.names()
+	}
+	agreed, err := answers.Agree(ctx, "switch", fmt.Sprintf("The copy is complete except for the latest changes. Stop the front-end on %s now, copy the rest, and start the service?", hosts))
 	if err == nil && !agreed {
 		err = fmt.Errorf("%w: the old front-end keeps running. The same command continues from here; --yes confirms the switch", console.ErrNotConfirmed)
 	}
@@ -215,6 +247,11 @@ func explainAdoption(err error, a *Adoption) error {
 		return err
 	case errors.Is(err, ErrFull):
 		return fmt.Errorf("%w: the volume of %s is full. The old front-end is still running. Run `keepone adopt --undo`, then start again with a larger --size", console.ErrFailed, a.Service)
+	case errors.Is(err, errServersChanged):
+		return fmt.Errorf("%w: %w", console.ErrRefused, err)
+	case a.Step == Restoring:
+		return fmt.Errorf("%w: %w. The service was not started. The other servers run again, and the zone works if they are a majority. "+
+			"Repeat the command when all servers are reachable", console.ErrFailed, err)
 	case a.Step == Copying:
 		return fmt.Errorf("%w: %w. The old front-end is running, or restarts automatically within two minutes. The same command continues the copy", console.ErrFailed, err)
 	case a.Step == Switching:
@@ -231,20 +268,23 @@ func finishAdoption(ctx context.Context, c *console.Console, a *Adoption) error 
 }
 
 func adoptionDone(c *console.Console, a *Adoption) error {
-	c.Printf("Done: keepone runs the front-end of %s as service %s. `keepone adopt --undo` starts the old one again, and loses what changed since. "+
-		"`keepone adopt --commit` makes the adoption permanent.\n", a.Target, a.Service)
+	loss := "what changed since"
+	if a.Database != "" {
+		loss = "what changed since outside of the database"
+	}
+	c.Printf("Done: keepone runs the front-end of %s as service %s. `keepone adopt --undo` starts the old one again, and loses %s. "+
+		"`keepone adopt --commit` makes the adoption permanent.\n", a.oldName(), a.Service, loss)
 	return nil
 }
 
 func undoAdoption(ctx context.Context, c *console.Console, a *Adoption, spec core.ServiceSpec) error {
 	before := a.Step
 	if before != Copying {
-		if err := c.Confirm(ctx, fmt.Sprintf("Service %s stops, and the old front-end of %s starts again. Changes since the switch are lost there. "+
-			"It does not know about virtual machines that were created or moved since, and could start them a second time. keepone checks the hosts first, and does nothing while such a VM is running.", spec.Name, a.Target)); err != nil {
+		if err := c.Confirm(ctx, undoQuestion(a)); err != nil {
 			return err
 		}
 	}
-	target := a.Target
+	target := a.oldName()
 	if err := a.Undo(ctx); errors.Is(err, ErrGuests) {
 		return fmt.Errorf("%w: %w", console.ErrRefused, err)
 	} else if err != nil {
@@ -258,18 +298,40 @@ func undoAdoption(ctx context.Context, c *console.Console, a *Adoption, spec cor
 	return nil
 }
 
+// undoQuestion returns what an undo after the switch means.
+func undoQuestion(a *Adoption) string {
+	effect := "Changes since the switch are lost there. It does not know about virtual machines that were created or moved since, and could start them a second time."
+	if a.Database != "" {
+		effect = fmt.Sprintf("The database on %s keeps its changes since the switch, but changes to files are lost, such as new images. "+
+			"If the service has since moved to another database, the old front-end could start new or moved virtual machines a second time.", a.Database)
+	}
+	return fmt.Sprintf("Service %s stops, and the old front-end of %s starts again. %s keepone checks the hosts first, and does nothing while such a VM is running.",
+		a.Service, a.oldName(), effect)
+}
+
+// oldName returns the old machine, or the servers of the zone, for a message.
+func (a *Adoption) oldName() string {
+	if a.Zone != nil {
+		return a.Zone.names()
+	}
+	return a.Target
+}
+
 func commitAdoption(ctx context.Context, c *console.Console, a *Adoption) error {
 	if a.Step != Running {
 		return fmt.Errorf("%w: the adoption is not complete. `keepone adopt` continues it", console.ErrRefused)
 	}
-	if err := c.Confirm(ctx, fmt.Sprintf("keepone will no longer be able to start the front-end on %s.", a.Target)); err != nil {
+	if err := c.Confirm(ctx, fmt.Sprintf("keepone will no longer be able to start the front-end on %s.", a.oldName())); err != nil {
 		return err
 	}
-	target := a.Target
 	if err := a.Commit(ctx); err != nil {
 		return err
 	}
-	c.Printf("Done: the old machine %s is no longer needed. Its front-end stays off.\n", target)
+	if a.Zone != nil {
+		c.Printf("Done: the old servers %s are no longer needed. Their front-ends stay off.\n", a.oldName())
+		return nil
+	}
+	c.Printf("Done: the old machine %s is no longer needed. Its front-end stays off.\n", a.Target)
 	return nil
 }
 

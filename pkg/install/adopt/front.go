@@ -39,6 +39,12 @@ type Front struct {
 	Backups        []string // programs that run
 	Stores         []Size   // datastores of OpenNebula
 	Databases      []Size
+
+	unitFiles map[string]string // state of each installed unit of OpenNebula, such as "disabled"
+	inZone    bool              // oned reports that it is a server of a zone
+	probe     databaseProbe     // if oned.conf names a host for the database
+	surveyed  bool              // all servers of its zone were inspected
+	floating  []netip.Addr      // addresses that the leader of its zone has
 }
 
 // Address is an address of the old machine.
@@ -130,6 +136,11 @@ func parseFront(text string) (Front, error) {
 				f.Mounts[i].Used = size.Bytes
 			}
 		}
+	}
+	f.unitFiles = map[string]string{}
+	for _, line := range s["unit files"] {
+		unit, state, _ := strings.Cut(line, " ")
+		f.unitFiles[unit] = state
 	}
 	f.Database, f.ServerID = parseOned(strings.Join(s["oned"], "\n"))
 	return f, nil
@@ -231,10 +242,10 @@ func parsePorts(lines []string) []int {
 }
 
 var (
-	databaseSection = regexp.MustCompile(`(?s)\bDB\s*=\s*\[(.*?)\]`)
-	backendValue    = regexp.MustCompile(`(?i)\bBACKEND\s*=\s*"([^"]*)"`)
-	serverValue     = regexp.MustCompile(`(?i)\bSERVER\s*=\s*"([^"]*)"`)
-	serverID        = regexp.MustCompile(`\bSERVER_ID\s*=\s*(-?\d+)`)
+	databaseSection = regexp.MustCompile(`(?is)\bDB\s*=\s*\[(.*?)\]`)
+	backendValue    = regexp.MustCompile(`(?i)\bBACKEND\s*=\s*"?([^"\s,]*)`)
+	serverValue     = regexp.MustCompile(`(?i)\bSERVER\s*=\s*"?([^"\s,]*)`)
+	serverID        = regexp.MustCompile(`(?i)\bSERVER_ID\s*=\s*"?(-?\d+)`)
 )
 
 // parseOned reads the database and the server's number from oned.conf.

@@ -36,6 +36,8 @@ echo "== swap"
 cat /proc/swaps
 echo "== units"
 systemctl list-units --type=service,socket,timer --state=active,activating --no-legend --plain | awk '{ print $1 }'
+echo "== unit files"
+systemctl list-unit-files --no-legend 'opennebula*' | awk '{ print $1, $2 }'
 echo "== ports"
 ss -H -l -t -n 2>/dev/null | awk '{ print $4 }'
 echo "== oned"

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"os"
 	"os/exec"
 	"strconv"
@@ -61,23 +62,32 @@ func (m Machine) Inspect(ctx context.Context) (Front, error) {
 			return f, err
 		}
 	}
-	if f.User == "0" {
-		f.Version = m.version(ctx)
+	if f.User != "0" {
+		return f, nil
 	}
-	return f, nil
+	f.Version, f.inZone = m.version(ctx)
+	if f.namesDatabaseHost() {
+		f.probe, err = m.probeDatabase(ctx, f.Database.Server)
+	}
+	return f, err
 }
 
-// version returns OpenNebula's version, or "" if oned does not respond.
-func (m Machine) version(ctx context.Context) string {
+// version returns OpenNebula's version, or "" if oned does not respond, and whether oned reports that it is a server
+// of a zone.
+func (m Machine) version(ctx context.Context) (version string, inZone bool) {
 	session, err := m.session(ctx)
 	if err != nil {
-		return ""
+		return "", false
 	}
-	version, err := call(ctx, m.dial, "one.system.version", session, nil)
-	if err != nil {
-		return ""
-	}
-	return version
+	version, _ = call(ctx, m.dial, "one.system.version", session, nil) // empty after an error
+	status, err := m.raftStatus(ctx, session)
+	return version, err == nil && status.state != raftSolo
+}
+
+// pause stops the front-end, which restarts by itself unless the pause is renewed.
+func (m Machine) pause(ctx context.Context) error {
+	_, err := m.runScript(ctx, "pause", fmt.Sprint(int(silenceTimeout.Seconds())))
+	return err
 }
 
 // runScript runs a command of old.sh on the old machine.
@@ -139,9 +149,15 @@ func (m Machine) install(ctx context.Context, id string, p Plan) error {
 		return fmt.Errorf("prepare the old machine: %w", err)
 	}
 	argv := append([]string{"install", id}, p.Stop...)
-	argv = append(argv, "--")
-	for _, address := range p.Yield {
-		argv = append(argv, address.String())
+	lists := [][]netip.Addr{p.Yield}
+	if p.isServer {
+		lists = append(lists, p.floating)
+	}
+	for _, addresses := range lists {
+		argv = append(argv, "--")
+		for _, address := range addresses {
+			argv = append(argv, address.String())
+		}
 	}
 	_, err := m.runScript(ctx, argv...)
 	return err

@@ -2,6 +2,7 @@
 # The part of `keepone adopt` on the machine with the old front-end. It stops the front-end for the
 # last copy, starts it again if keepone stays silent or this machine reboots, and keeps it off once
 # it has moved. `sh old.sh undo` starts it again by hand: first make sure that keepone's is stopped.
+# In an HA zone of OpenNebula, each server has this script.
 #
 # Exit codes: 0 done, 1 failed, 6 not in the state that the command needs.
 set -eu
@@ -34,6 +35,7 @@ write() {
 }
 
 boot() { cat /proc/sys/kernel/random/boot_id; }
+in_zone() { [ -e "$dir/floating" ]; }
 moved() { [ -e "$dir/moved" ]; }
 # paused is true only in the boot in which the front-end was stopped.
 paused() { [ -e "$run/paused" ] && [ "$(cat "$dir/paused" 2>/dev/null)" = "$(boot)" ]; }
@@ -78,15 +80,15 @@ announce() {
 	ip link set dev "$1" address "$(cat "/sys/class/net/$1/address")" || true
 }
 
-# taken prints the addresses of the front-end that this machine still has: device and prefix.
-taken() {
+# taken prints the addresses of a list that this machine still has: device and prefix.
+taken() { # addresses or floating
 	while read -r address; do
 		[ -z "$address" ] || ip -o address show to "$address" | awk '{ print $2, $4 }'
-	done <"$dir/addresses"
+	done <"$dir/$1"
 }
 
 case ${1:-} in
-install) # ID, then unit names, then -- and addresses to give away
+install) # ID, unit names, -- and addresses to give away, and in a zone -- and those that a Raft hook adds
 	shift
 	lock
 	if moved; then fail 6 "the front-end of this machine has already moved"; fi
@@ -106,7 +108,17 @@ install) # ID, then unit names, then -- and addresses to give away
 	done
 	mv "$dir/units.new" "$dir/units"
 	[ $# -eq 0 ] || shift
-	printf '%s\n' "$@" | write "$dir/addresses"
+	addresses=
+	while [ $# -gt 0 ] && [ "$1" != -- ]; do
+		addresses="$addresses $1"
+		shift
+	done
+	# shellcheck disable=SC2086 # one address on each line
+	printf '%s\n' $addresses | write "$dir/addresses"
+	if [ $# -gt 0 ]; then
+		shift
+		printf '%s\n' "$@" | write "$dir/floating"
+	fi
 	write "$systemd/keepone-adopt.service" <<-END
 		[Unit]
 		Description=Start the front-end again if its adoption was interrupted
@@ -155,6 +167,8 @@ pause) # seconds without an order of keepone after which the front-end starts ag
 	with "$dir/units" systemctl stop
 	left=$(active "$dir/units")
 	[ -z "$left" ] || fail 1 "these units did not stop: $left"
+	# A leader that was killed has not run its hook, and the next leader may be another server.
+	if in_zone; then sh "$0" drop floating; fi
 	;;
 renew)
 	lock
@@ -175,7 +189,7 @@ move) # the switch: from now on the front-end does not start on this machine
 		enable keepone-adopt-address.service sysinit.target
 		systemctl start keepone-adopt-address.service
 		for _ in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20; do
-			left=$(taken)
+			left=$(taken addresses)
 			[ -n "$left" ] || break
 			sleep 0.2
 		done
@@ -183,9 +197,12 @@ move) # the switch: from now on the front-end does not start on this machine
 	fi
 	say moved
 	;;
-drop) # remove the addresses, and remember where they were
-	taken | while read -r device prefix; do
-		grep -qxF "$device $prefix" "$dir/taken" 2>/dev/null || printf '%s\n' "$device $prefix" >>"$dir/taken"
+drop) # remove the addresses of a list, and remember where they were
+	taken "${2:-addresses}" | while read -r device prefix; do
+		# An undo leaves a floating address to the hook of the next leader.
+		if ! grep -qsxF "${prefix%/*}" "$dir/floating" && ! grep -qsxF "$device $prefix" "$dir/taken"; then
+			printf '%s\n' "$device $prefix" >>"$dir/taken"
+		fi
 		routes=$(ip route show default)
 		# Otherwise the kernel removes the other addresses of the same network too.
 		echo 1 >"/proc/sys/net/ipv4/conf/$device/promote_secondaries" || true
@@ -227,7 +244,8 @@ recover | undo)
 	fi
 	rm -f "$run/paused"
 	if [ -e "$dir/started" ]; then
-		if [ "$1" = recover ]; then
+		# In a zone, oned starts as a follower. Its hook cancels the start of OneFlow and others, which is no failure.
+		if [ "$1" = recover ] || in_zone; then
 			with "$dir/started" systemctl start --no-block
 		else
 			with "$dir/started" systemctl start
@@ -246,7 +264,15 @@ commit)
 	forget_key
 	;;
 state)
-	if moved; then say moved; elif paused; then say paused; else say running; fi
+	if [ -e "$dir/committed" ]; then
+		say committed
+	elif moved; then
+		say moved
+	elif paused; then
+		say paused
+	else
+		say running
+	fi
 	;;
 remove) # after an adoption that was given up
 	lock

@@ -23,8 +23,14 @@ type Plan struct {
 	Mask     []string // units that do not start in the container
 	Exclude  []string // rsync's filter rules
 	Yield    []netip.Addr
-	Bind     []Mount // folders of the copy that are mounted at a second place of the container
-	Bytes    uint64  // to copy
+	Bind     []Mount  // folders of the copy that are mounted at a second place of the container
+	Bytes    uint64   // to copy
+	Enable   []string // units that are disabled on the old machine, and start in the container
+
+	zone     *Zone        // nil for a single front-end
+	members  []member     // in the order of zone.Servers
+	isServer bool         // the plan is that of a member
+	floating []netip.Addr // those of Yield that a hook adds, and that an undo therefore does not
 }
 
 // Units of the old machine, by what happens to them. A unit that matches no pattern stays on the old machine only,
@@ -67,6 +73,7 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 	var p Plan
 	p.Refusals = append(refuseMachine(f), refuseFront(f)...)
 	p.addresses(f, service)
+	p.database(f, service)
 	if f.Resolver == "" {
 		p.refuse("%s uses only a local name server, which the container would not have, and this node has no usable one either. Add one to "+
 			"/etc/resolv.conf of either machine, such as: nameserver 10.0.0.1", f.Host)
@@ -134,14 +141,11 @@ func refuseFront(f Front) []string {
 	if !f.HasOned {
 		p.refuse("%s has no OpenNebula front-end: /etc/one/oned.conf is missing or empty", f.Host)
 	}
-	if f.ServerID >= 0 {
-		p.refuse("%s is server %d of an OpenNebula HA zone: adopt a single front-end. OpenNebula's manual describes how to remove the other servers", f.Host, f.ServerID)
+	if f.ServerID >= 0 && !f.surveyed {
+		p.refuse("%s is server %d of an OpenNebula HA zone, whose other servers were not inspected", f.Host, f.ServerID)
 	}
-	at := f.Database.Server
-	isLocalServer := at == "" || at == "localhost" || isLoopback(at)
-	if f.Database.Backend == "mysql" && !isLocalServer {
-		p.refuse("the database of OpenNebula is on another host, %s: keepone adopt copies only a local one. Move it to %s first, or move the front-end "+
-			"as described in installation.md", at, f.Host)
+	if f.ServerID < 0 && f.inZone {
+		p.refuse("oned on %s runs as a server of an HA zone, but %s has no SERVER_ID. Restore the SERVER_ID to adopt the zone, or restart OpenNebula", f.Host, onedConfPath)
 	}
 	if len(f.Backups) > 0 {
 		p.refuse("a database backup is running on %s: %s. Wait until it finishes", f.Host, strings.Join(f.Backups, ", "))
@@ -159,9 +163,14 @@ func (p *Plan) addresses(f Front, service core.ServiceSpec) {
 	var own []netip.Addr
 	for _, prefix := range service.Network.Addresses {
 		own = append(own, prefix.Addr())
-		if f.has(prefix.Addr()) {
+		if f.has(prefix.Addr()) || slices.Contains(f.floating, prefix.Addr()) {
 			p.Yield = append(p.Yield, prefix.Addr())
 		}
+	}
+	if slices.Contains(f.floating, f.SSH) {
+		p.refuse("the SSH connection uses %s, the floating address of the zone: connect to an address of %s itself, such as %s",
+			f.SSH, f.Host, strings.Join(f.OtherAddresses(f.floating), " or "))
+		return
 	}
 	if len(p.Yield) == 0 {
 		p.note("The front-end gets a new address: %s. Hosts, guests and users that use the address of %s must be changed.", join(own), f.Host)

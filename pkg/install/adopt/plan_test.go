@@ -105,7 +105,6 @@ func TestRefusals(t *testing.T) {
 		{"no rsync", []string{"== missing", "== missing\nrsync"}, "install on old: rsync"},
 		{"no OpenNebula", []string{"opennebula.service", "other.service"}, "no OpenNebula unit is active"},
 		{"HA zone", []string{"SERVER_ID     = -1", "SERVER_ID     = 2"}, "server 2 of an OpenNebula HA zone"},
-		{"remote database", []string{`"localhost"`, `"db1"`}, "on another host, db1"},
 		{"running backup", []string{"== backups", "== backups\nmysqldump"}, "a database backup is running on old: mysqldump"},
 		{"SSH over the address", []string{"10.77.0.60 22", "10.77.0.51 22"}, "connect to another address of old, such as 10.77.0.60"},
 		{

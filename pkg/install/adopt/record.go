@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -26,6 +27,7 @@ const (
 	Starting  Step = "starting"  // the volume is complete, and keepone starts its front-end
 	Running   Step = "running"   // keepone runs the front-end, and an undo is possible
 	Undoing   Step = "undoing"   // keepone's front-end stops, then the old one starts
+	Restoring Step = "restoring" // only some servers of a zone confirmed the switch, so all are started again
 )
 
 // Record is what this node knows about an adoption. The old machine has its own record.
@@ -41,6 +43,9 @@ type Record struct {
 	Changed time.Time    // old machine's time when the last pass of the copy began
 	Written time.Time    // this node's time of the last sync of the volume
 	Exact   bool         // no file has an old end that an update in place left: see canUpdateInPlace
+
+	Zone     *Zone  `json:",omitempty"` // nil for a single front-end
+	Database string `json:",omitempty"` // the other machine on which the database stays
 }
 
 // ErrNone is returned if there is no adoption of a service on this node.
@@ -61,17 +66,28 @@ func Lock(dir string) (unlock func(), err error) {
 	return func() { _ = file.Close() }, nil
 }
 
-const recordFile = "record.json"
+// The record of a zone has its own name. A version of keepone that knows no zones would otherwise continue the
+// adoption with one server, and leave the others running.
+const (
+	recordFile     = "record.json"
+	zoneRecordFile = "zone.json"
+)
 
 // Load reads the record in an adoption's directory.
 func Load(dir string) (Record, error) {
 	var r Record
-	text, err := os.ReadFile(filepath.Join(dir, recordFile))
+	text, err := os.ReadFile(filepath.Join(dir, zoneRecordFile))
+	if errors.Is(err, os.ErrNotExist) {
+		text, err = os.ReadFile(filepath.Join(dir, recordFile))
+	}
 	if errors.Is(err, os.ErrNotExist) {
 		return r, ErrNone
 	}
 	if err == nil {
 		err = json.Unmarshal(text, &r)
+	}
+	if err == nil && r.Zone != nil && !slices.ContainsFunc(r.Zone.Servers, func(s Server) bool { return s.ID == r.Zone.Source }) {
+		err = fmt.Errorf("%s in %s does not list the server that is copied", zoneRecordFile, dir)
 	}
 	if err != nil {
 		return r, fmt.Errorf("read adoption: %w", err)
@@ -81,9 +97,13 @@ func Load(dir string) (Record, error) {
 
 // save returns when the record is on disk.
 func (r Record) save(dir string) error {
+	name := recordFile
+	if r.Zone != nil {
+		name = zoneRecordFile
+	}
 	text, err := json.MarshalIndent(r, "", "  ")
 	if err == nil {
-		err = atomicfile.Write(filepath.Join(dir, recordFile), append(text, '\n'), 0o600)
+		err = atomicfile.Write(filepath.Join(dir, name), append(text, '\n'), 0o600)
 	}
 	if err != nil {
 		return fmt.Errorf("write adoption: %w", err)
@@ -94,8 +114,10 @@ func (r Record) save(dir string) error {
 // forget removes the adoption's directory. It removes the record first, so that an interruption leaves no record
 // without its keys.
 func forget(dir string) error {
-	if err := os.Remove(filepath.Join(dir, recordFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("remove adoption: %w", err)
+	for _, name := range []string{recordFile, zoneRecordFile} {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return fmt.Errorf("remove adoption: %w", err)
+		}
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("remove adoption: %w", err)

@@ -11,11 +11,18 @@ import (
 
 // copyStopped stops the old front-end and copies the rest. After an error the old front-end is
 // started again, by this node or by itself.
-func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err error) {
+func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string, plan Plan) (err error) {
 	m := a.machine()
 	session, err := m.session(ctx)
 	if err != nil {
 		return err
+	}
+	var term int64
+	if a.Zone != nil {
+		// A new leader refuses to list the VMs until it has applied its log, so the term is read first.
+		if term, err = a.leaderTerm(ctx, session); err != nil {
+			return err
+		}
 	}
 	if a.Before, err = ask(ctx, m.dial, session); err != nil {
 		return fmt.Errorf("list the objects of the old front-end: %w", err)
@@ -32,10 +39,15 @@ func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err
 			err = errors.Join(err, a.startOld(context.WithoutCancel(ctx)))
 		}
 	}()
-	if _, err := m.runScript(ctx, "pause", fmt.Sprint(int(silenceTimeout.Seconds()))); err != nil {
+	if a.Zone != nil {
+		err = a.pauseZone(ctx, session, term)
+	} else {
+		err = m.pause(ctx)
+	}
+	if err != nil {
 		return err
 	}
-	if err := a.copyRest(ctx, c, mount); err != nil {
+	if err := a.copyRest(ctx, c, mount, plan); err != nil {
 		return err
 	}
 	if err := a.enter(Switching); err != nil {
@@ -46,14 +58,13 @@ func (a *Adoption) copyStopped(ctx context.Context, c copier, mount string) (err
 }
 
 // copyRest is the last copy. It fails if the old front-end is started meanwhile.
-func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
+func (a *Adoption) copyRest(ctx context.Context, c copier, mount string, plan Plan) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, lastCopyTimeout, fmt.Errorf("the last copy took longer than %s", lastCopyTimeout))
 	defer cancel()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
-	m := a.machine()
 	stop := runPeriodically(renewEvery, func() error {
-		_, err := m.runScript(ctx, "renew")
+		err := a.runOnAll(ctx, "renew")
 		if errors.Is(err, ErrState) {
 			abort(err)
 			return err
@@ -61,6 +72,9 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
 		return nil // the next renewal repeats a lost one, and the old machine decides at the switch
 	})
 	err := c.pass(ctx, filepath.Join(mount, "rootfs"), true)
+	if err == nil && a.Zone != nil {
+		err = makeSingle(mount, plan.Enable)
+	}
 	if err == nil {
 		err = errors.Join(forgetKey(mount, a.ID), syncAll(a.volume))
 	}
@@ -70,7 +84,7 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string) error {
 // startOld starts the old front-end after a last copy that was interrupted. It would do that by
 // itself too, but later.
 func (a *Adoption) startOld(ctx context.Context) error {
-	if _, err := a.machine().runScript(ctx, "recover"); err != nil && !errors.Is(err, errNotInstalled) {
+	if err := errors.Join(a.runWhereInstalled(ctx, "recover")...); err != nil {
 		a.Say("the old front-end restarts automatically within %s: %v", silenceTimeout, err)
 		return nil
 	}
@@ -87,6 +101,8 @@ func (a *Adoption) Continue(ctx context.Context) error {
 		return a.startOld(ctx)
 	case Undoing:
 		return a.Undo(ctx)
+	case Restoring:
+		return a.restoreZone(ctx)
 	case Switching:
 		if err := a.move(ctx); err != nil {
 			return err
@@ -102,19 +118,21 @@ func (a *Adoption) Continue(ctx context.Context) error {
 	return err
 }
 
-// move repeats the handover command until the old machine responds. Only that response decides whether the switch
+// move repeats the handover command until each old machine responds. Only these responses decide whether the switch
 // has happened.
 func (a *Adoption) move(ctx context.Context) error {
-	m := a.machine()
 	for end := time.Now().Add(silenceTimeout); ; {
-		_, err := m.runScript(ctx, "move")
+		err := a.runOnAll(ctx, "move")
+		givesUp := ctx.Err() != nil || time.Now().After(end)
 		switch {
 		case err == nil:
 			a.Say("the old front-end is off, and will not start again")
 			return a.enter(Moved)
+		case a.Zone != nil && (errors.Is(err, ErrState) || givesUp):
+			return errors.Join(err, a.restoreZone(context.WithoutCancel(ctx)))
 		case errors.Is(err, ErrState):
 			return errors.Join(err, a.enter(Copying), a.Cluster.Resume(ctx, false))
-		case ctx.Err() != nil || time.Now().After(end):
+		case givesUp:
 			return fmt.Errorf("the old machine did not confirm that its front-end is disabled, so keepone does not start the new one: %w", err)
 		}
 		a.Say("retrying the command on the old machine: %v", err)
@@ -153,6 +171,9 @@ func (a *Adoption) start(ctx context.Context) error {
 		return fmt.Errorf("%w: %s", ErrMissing, strings.Join(missing, ", "))
 	}
 	a.Say("the new front-end has all %s", a.Before)
+	if a.Zone != nil {
+		return a.forgetServers(ctx, session)
+	}
 	return nil
 }
 
@@ -176,10 +197,8 @@ func (a *Adoption) awaitAnswers(ctx context.Context, session string) (Answers, e
 
 // Undo stops keepone's front-end and starts the old one. Changes since the switch are lost.
 func (a *Adoption) Undo(ctx context.Context) error {
-	m := a.machine()
-	defer m.Close()
-	// Check the old machine first. If it is unreachable, the running front-end must not be stopped.
-	if _, err := m.runScript(ctx, "state"); err != nil && !errors.Is(err, errNotInstalled) {
+	defer a.disconnect()
+	if err := a.checkUndo(ctx); err != nil {
 		return err
 	}
 	if a.Step == Starting || a.Step == Running { // keepone's front-end may have started VMs
@@ -195,12 +214,47 @@ func (a *Adoption) Undo(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, command := range []string{"undo", "remove"} {
-		if _, err := m.runScript(ctx, command); err != nil && !errors.Is(err, errNotInstalled) {
+	if err := a.exceptChecked(a.runWhereInstalled(ctx, "undo")); err != nil {
+		return err
+	}
+	if a.Zone != nil && a.Step == Undoing {
+		if err := a.awaitLeader(ctx); err != nil {
 			return err
 		}
 	}
+	if err := a.exceptChecked(a.runWhereInstalled(ctx, "remove")); err != nil { // last, because it removes the adoption's key
+		return err
+	}
 	return errors.Join(forget(a.Dir), a.Cluster.Resume(ctx, false))
+}
+
+// errCommitted is returned for an undo after a commit that was interrupted.
+var errCommitted = errors.New("the adoption was committed there: finish that with `keepone adopt --commit`")
+
+// checkUndo returns an error if the old front-end could not be started. The running one must not be stopped then. A
+// zone needs a majority of its servers.
+func (a *Adoption) checkUndo(ctx context.Context) error {
+	results := a.onEach(func(m Machine) error {
+		state, err := m.runScript(ctx, "state")
+		switch {
+		case state == "committed":
+			return errCommitted
+		case errors.Is(err, errNotInstalled):
+			return nil
+		}
+		return err
+	})
+	failures := errors.Join(results...)
+	var ready int
+	for _, err := range results {
+		if err == nil {
+			ready++
+		}
+	}
+	if a.Zone != nil && ready >= a.Zone.majority() && !errors.Is(failures, errCommitted) {
+		return nil
+	}
+	return failures
 }
 
 // stopNew stops keepone's front-end permanently. Afterwards the old one may start.
@@ -219,9 +273,8 @@ func (a *Adoption) stopNew(ctx context.Context) error {
 
 // Commit makes the adoption final, so that it can't be undone. The old front-end stays disabled.
 func (a *Adoption) Commit(ctx context.Context) error {
-	m := a.machine()
-	defer m.Close()
-	if _, err := m.runScript(ctx, "commit"); err != nil {
+	defer a.disconnect()
+	if err := a.exceptChecked(a.runOnEach(ctx, "commit")); err != nil {
 		return err
 	}
 	return forget(a.Dir)
