@@ -41,6 +41,8 @@ type oned struct {
 	credentials string // file with "user:password"; if it is missing, no password is needed
 	objects     string // file with a line "IMAGE 0 name" for each object that only has a name; it may be missing
 	cloud       *cloud
+	servers     serverPool
+	zone        *raft // nil for a single front-end
 }
 
 // methodCall is an XML-RPC request.
@@ -123,7 +125,11 @@ func noObject(what string, id int) error {
 }
 
 func (o *oned) answer(call methodCall) string {
-	do, known := o.methods()[call.Method]
+	methods := o.methods()
+	if o.zone != nil {
+		methods = o.zone.zoneMethods(methods)
+	}
+	do, known := methods[call.Method]
 	switch {
 	case !known:
 		return fault(-506, fmt.Sprintf("Method '%s' not defined", call.Method))
@@ -151,6 +157,8 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 	return map[string]func(methodCall) (any, error){
 		"one.system.version":      func(methodCall) (any, error) { return Version, nil },
 		"one.zone.raftstatus":     func(methodCall) (any, error) { return raftStatus(), nil },
+		"one.zone.info":           o.servers.info,
+		"one.zone.delserver":      o.servers.delete,
 		"one.system.config":       func(methodCall) (any, error) { return configuration, nil },
 		"one.datastorepool.info":  func(methodCall) (any, error) { return datastores, nil },
 		"one.userpool.info":       func(methodCall) (any, error) { return o.pool("USER", ""), nil },

@@ -24,6 +24,7 @@ type records struct {
 	db     *sql.DB
 	broken error         // the first write with an unclear result; memory and disk may differ, so nothing is answered after it
 	ended  chan struct{} // closed when broken is set
+	zone   *raft         // nil for a single front-end
 }
 
 // schema also sets the time to wait for a lock to that of oned, in milliseconds.
@@ -46,6 +47,9 @@ func (r *records) close() { _ = r.db.Close() }
 
 // append commits a number. It returns when SQLite reports that the number is on disk (I8).
 func (r *records) append(n int64) error {
+	if r.zone != nil {
+		return r.zone.commit(n)
+	}
 	return r.write("INSERT INTO records (number) VALUES (?)", n)
 }
 

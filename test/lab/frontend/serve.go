@@ -19,6 +19,12 @@ func serve(ctx context.Context, dir string) error {
 		return err
 	}
 	defer log.close()
+	zone, leave, err := joinZone(ctx, log, dir)
+	if err != nil {
+		return err
+	}
+	defer leave()
+	log.zone = zone
 	records, err := net.Listen("tcp", ":2634")
 	if err != nil {
 		return fmt.Errorf("listen for records: %w", err)
@@ -39,7 +45,13 @@ func serve(ctx context.Context, dir string) error {
 	defer reports.Close()
 	go cloud.serveReports(reports)
 	pages := http.NewServeMux()
-	pages.Handle("/", &oned{credentials: filepath.Join(dir, ".one", "one_auth"), objects: filepath.Join(dir, "objects"), cloud: cloud})
+	pages.Handle("/", &oned{
+		credentials: filepath.Join(dir, ".one", "one_auth"), objects: filepath.Join(dir, "objects"), cloud: cloud,
+		servers: serverPool(filepath.Join(dir, "servers")), zone: zone,
+	})
+	if zone != nil {
+		pages.Handle("POST /raft", zone)
+	}
 	pages.HandleFunc("GET /well", well)
 	server := &http.Server{Handler: pages, ReadHeaderTimeout: 5 * time.Second}
 	ended := make(chan error, 3)
