@@ -33,6 +33,8 @@ const (
 	// would not reduce the downtime.
 	maxPasses = 6
 	shortPass = 15 * time.Second
+	// maxLeaderChanges is how often one command follows a new leader of a zone.
+	maxLeaderChanges = 2
 	// margin allows for an adjustment of this node's clock. clockStep allows for the old machine's file times,
 	// which lag slightly behind its clock.
 	margin    = time.Minute
@@ -70,6 +72,8 @@ type Adoption struct {
 	Confirm func(ctx context.Context) error
 	Checked []string // hosts and unreachable servers that are skipped, because an operator has checked them
 
+	inspect func(ctx context.Context) (Front, Plan, error) // finds the new leader of a zone
+
 	volume   *os.File // the mounted volume
 	reliable bool     // the volume contains everything that earlier passes wrote
 }
@@ -84,16 +88,13 @@ func (a *Adoption) enter(step Step) error {
 func (a *Adoption) Run(ctx context.Context, front Front, plan Plan) error {
 	defer a.disconnect()
 	if a.Step == Copying {
-		if err := a.follow(front, plan); err != nil {
-			return err
-		}
-		if err := a.install(ctx, plan); err != nil {
+		if err := a.install(ctx, front, plan); err != nil {
 			return err
 		}
 		if err := a.Cluster.Stop(ctx); err != nil { // nothing starts before the switch
 			return err
 		}
-		if err := a.Cluster.Mount(ctx, a.ID, a.Size, func(ctx context.Context, mount string) error { return a.fill(ctx, mount, front, plan) }); err != nil {
+		if err := a.Cluster.Mount(ctx, a.ID, a.Size, func(ctx context.Context, mount string) error { return a.fillFromLeader(ctx, mount, front, plan) }); err != nil {
 			return err
 		}
 	}
@@ -121,8 +122,11 @@ func (a *Adoption) follow(front Front, plan Plan) error {
 	return a.save(a.Dir)
 }
 
-// install prepares each old machine for the switch.
-func (a *Adoption) install(ctx context.Context, plan Plan) error {
+// install records an inspection, and prepares each old machine for the switch.
+func (a *Adoption) install(ctx context.Context, front Front, plan Plan) error {
+	if err := a.follow(front, plan); err != nil {
+		return err
+	}
 	for i, m := range a.machines() {
 		own := plan
 		if a.Zone != nil {
@@ -137,6 +141,23 @@ func (a *Adoption) install(ctx context.Context, plan Plan) error {
 		}
 	}
 	return nil
+}
+
+// fillFromLeader is fill that continues from the new leader if a zone has elected one during the copy.
+func (a *Adoption) fillFromLeader(ctx context.Context, mount string, front Front, plan Plan) error {
+	for changes := 0; ; changes++ {
+		err := a.fill(ctx, mount, front, plan)
+		if !errors.Is(err, errLeaderChanged) || changes == maxLeaderChanges {
+			return err
+		}
+		a.Say("%v, so the copy continues from there", err)
+		if front, plan, err = a.inspect(ctx); err != nil {
+			return err
+		}
+		if err := a.install(ctx, front, plan); err != nil {
+			return err
+		}
+	}
 }
 
 // fill copies the old machine into the mounted volume. On success the old front-end is stopped, all data is in the

@@ -142,22 +142,12 @@ func beginAdoption(ctx context.Context, c *console.Console, a *Adoption, spec co
 		}
 	}
 	a.Confirm = func(ctx context.Context) error { return confirmSwitch(ctx, c, answers, front, a.Zone) }
-	err = a.Run(ctx, front, plan)
-	for n := 1; n <= maxLeaderChanges && errors.Is(err, errLeaderChanged); n++ {
-		a.Say("%v, so the copy continues from there", err)
-		if front, plan, err = inspectOld(ctx, c, named, a.Zone, spec, o); err != nil {
-			return err
-		}
-		err = a.Run(ctx, front, plan)
-	}
-	if err != nil {
+	a.inspect = func(ctx context.Context) (Front, Plan, error) { return inspectOld(ctx, c, named, a.Zone, spec, o) }
+	if err := a.Run(ctx, front, plan); err != nil {
 		return explainAdoption(err, a)
 	}
 	return adoptionDone(c, a)
 }
-
-// maxLeaderChanges is how often one command follows a new leader of a zone.
-const maxLeaderChanges = 2
 
 // inspectOld prints what is on the old machine, or on the leader of its zone. It returns an error if the front-end
 // can't be adopted. known is the zone of an adoption that has begun.
