@@ -25,10 +25,15 @@ const adoptLimit = 30 * time.Minute
 // addAdopt registers a case with a machine whose front-end is adopted. The first one installs that
 // machine, which takes minutes.
 func addAdopt(name string, run func(ctx context.Context, s *adoptSite) error) {
+	addAdoptOf(name, (*adoptSite).startOld, run)
+}
+
+// addAdoptOf is addAdopt for the old machines that start creates.
+func addAdoptOf(name string, start func(*adoptSite, context.Context) error, run func(ctx context.Context, s *adoptSite) error) {
 	lab.Register(lab.Case{
 		Name: name, Nodes: 2, Limit: adoptLimit, Takes: 4 * time.Minute, Needs: []string{"keeponed"}, Prepare: prepareOld,
 		Run: func(ctx context.Context, t *lab.T) error {
-			s, err := openSite(ctx, t)
+			s, err := openSite(ctx, t, start)
 			if err != nil {
 				return err
 			}
@@ -40,8 +45,9 @@ func addAdopt(name string, run func(ctx context.Context, s *adoptSite) error) {
 
 const (
 	oldAddress = "10.77.0.60" // of the old machine, besides the front-end's
-	oldFolder  = "/var/lib/lxc/old"
 	target     = "root@" + oldAddress
+
+	machinesFolder = "/var/lib/lxc/"
 )
 
 // prepareOld makes the Debian system from which the old machine is copied.
@@ -66,8 +72,8 @@ type adoptSite struct {
 }
 
 // oldConfig makes a container that is a machine of its own: its systemd sees no other one.
-const oldConfig = `lxc.uts.name = old
-lxc.rootfs.path = dir:/var/lib/lxc/old/rootfs
+const oldConfig = `lxc.uts.name = %[1]s
+lxc.rootfs.path = dir:/var/lib/lxc/%[1]s/rootfs
 lxc.mount.auto = proc:mixed sys:mixed cgroup:rw:force
 lxc.tty.max = 0
 lxc.pty.max = 64
@@ -76,7 +82,7 @@ lxc.net.0.type = veth
 lxc.net.0.link = svc0
 lxc.net.0.name = eth0
 lxc.net.0.flags = up
-lxc.net.0.hwaddr = 02:00:00:00:01:60
+lxc.net.0.hwaddr = 02:00:00:00:01:%[2]d
 `
 
 // oldFiles are the files of the old machine that differ from a fresh Debian.
@@ -93,9 +99,18 @@ func oldFiles(address string) map[string]string {
 	}
 }
 
-// buildOld writes the old machine's disk.
-func (s *adoptSite) buildOld(ctx context.Context) error {
-	root := s.host.Path(oldFolder + "/rootfs")
+// startOld creates the old machine, and switches it on.
+func (s *adoptSite) startOld(ctx context.Context) error {
+	if err := s.buildMachine(ctx, "old", 60, oldFiles(s.address)); err != nil {
+		return err
+	}
+	return s.bootOld(ctx)
+}
+
+// buildMachine writes the disk of a machine. The number is the end of its hardware address. Scripts among the
+// files are executable.
+func (s *adoptSite) buildMachine(ctx context.Context, name string, number int, files map[string]string) error {
+	root := s.host.Path(machinesFolder + name + "/rootfs")
 	if err := os.MkdirAll(filepath.Dir(root), 0o755); err != nil {
 		return fmt.Errorf("make old machine: %w", err)
 	}
@@ -106,12 +121,16 @@ func (s *adoptSite) buildOld(ctx context.Context) error {
 	if _, err := lab.RunTool(ctx, "cp", "-a", system, root); err != nil {
 		return err
 	}
-	for path, text := range oldFiles(s.address) {
+	for path, text := range files {
 		full := filepath.Join(root, path)
 		if err := os.MkdirAll(filepath.Dir(full), 0o755); err != nil {
 			return fmt.Errorf("make old machine: %w", err)
 		}
-		if err := os.WriteFile(full, []byte(text), 0o644); err != nil {
+		mode := os.FileMode(0o644)
+		if strings.HasPrefix(text, "#!") {
+			mode = 0o755
+		}
+		if err := os.WriteFile(full, []byte(text), mode); err != nil {
 			return fmt.Errorf("make old machine: %w", err)
 		}
 	}
@@ -122,8 +141,10 @@ func (s *adoptSite) buildOld(ctx context.Context) error {
 		return err
 	}
 	key := filepath.Join(s.Work, "operator")
-	if _, err := lab.RunTool(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key); err != nil {
-		return err
+	if !exists(key) {
+		if _, err := lab.RunTool(ctx, "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key); err != nil {
+			return err
+		}
 	}
 	if err := os.MkdirAll(filepath.Join(root, "root/.ssh"), 0o700); err != nil {
 		return fmt.Errorf("make old machine: %w", err)
@@ -131,12 +152,16 @@ func (s *adoptSite) buildOld(ctx context.Context) error {
 	if _, err := lab.RunTool(ctx, "install", "-m", "600", key+".pub", filepath.Join(root, "root/.ssh/authorized_keys")); err != nil {
 		return err
 	}
-	return write(s.host, oldFolder+"/config", oldConfig)
+	return write(s.host, machinesFolder+name+"/config", fmt.Sprintf(oldConfig, name, number))
 }
 
 // bootOld switches the old machine on.
 func (s *adoptSite) bootOld(ctx context.Context) error {
-	_, err := s.host.Exec(ctx, "lxc-start", "-n", "old", "-l", "INFO", "-o", "/var/log/old.log")
+	return s.bootMachine(ctx, "old")
+}
+
+func (s *adoptSite) bootMachine(ctx context.Context, name string) error {
+	_, err := s.host.Exec(ctx, "lxc-start", "-n", name, "-l", "INFO", "-o", "/var/log/"+name+".log")
 	return err
 }
 
@@ -151,7 +176,7 @@ func (s *adoptSite) giveKey(ctx context.Context) error {
 }
 
 // openSite forms the cluster and starts the old machine with its front-end under load.
-func openSite(ctx context.Context, t *lab.T) (*adoptSite, error) {
+func openSite(ctx context.Context, t *lab.T, start func(*adoptSite, context.Context) error) (*adoptSite, error) {
 	s := &adoptSite{t: t, node: t.Node(1), host: t.Node(2)}
 	var err error
 	if s.cluster, err = found(ctx, t.Lab, func(c *cluster) {
@@ -161,7 +186,7 @@ func openSite(ctx context.Context, t *lab.T) (*adoptSite, error) {
 	}); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(s.buildOld(ctx), s.bootOld(ctx), s.giveKey(ctx)); err != nil {
+	if err := errors.Join(start(s, ctx), s.giveKey(ctx)); err != nil {
 		return nil, err
 	}
 	if _, err := lab.AwaitAnswer(ctx, s.address, session, time.Minute); err != nil {
@@ -307,13 +332,20 @@ func (s *adoptSite) rebootOld(ctx context.Context) error {
 
 // inOld runs a shell command on the old machine.
 func (s *adoptSite) inOld(ctx context.Context, line string) (string, error) {
-	return s.host.Exec(ctx, "lxc-attach", "-n", "old", "--", "sh", "-c", line+"; true")
+	return s.inMachine(ctx, "old", line+"; true")
+}
+
+// inMachine runs a shell command on a machine.
+func (s *adoptSite) inMachine(ctx context.Context, name, line string) (string, error) {
+	return s.host.Exec(ctx, "lxc-attach", "-n", name, "--", "sh", "-c", line)
 }
 
 // awaitOld waits until systemd of the old machine has started all units.
-func (s *adoptSite) awaitOld(ctx context.Context) error {
-	return await(ctx, time.Minute, "the old machine's boot", func() error {
-		out, err := s.inOld(ctx, "systemctl is-system-running")
+func (s *adoptSite) awaitOld(ctx context.Context) error { return s.awaitMachine(ctx, "old") }
+
+func (s *adoptSite) awaitMachine(ctx context.Context, name string) error {
+	return await(ctx, time.Minute, "the boot of "+name, func() error {
+		out, err := s.inMachine(ctx, name, "systemctl is-system-running; true")
 		if err == nil && !strings.Contains(out, "running") && !strings.Contains(out, "degraded") {
 			err = fmt.Errorf("it is %s", strings.TrimSpace(out))
 		}
