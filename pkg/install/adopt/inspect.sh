@@ -41,8 +41,8 @@ systemctl list-unit-files --no-legend 'opennebula*' | awk '{ print $1, $2 }'
 echo "== ports"
 ss -H -l -t -n 2>/dev/null | awk '{ print $4 }'
 echo "== oned"
-# Without comments and passwords.
-sed -e 's/#.*//' -e 's/PASSWD *= *"[^"]*"//' /etc/one/oned.conf 2>/dev/null
+# Without passwords and comments. A password may contain #.
+sed -e 's/PASSWD *= *"[^"]*"//' -e 's/#.*//' /etc/one/oned.conf 2>/dev/null
 echo "== backups"
 # A stop of the database would break them. Programs that copy files are not disturbed.
 cat /proc/[0-9]*/comm 2>/dev/null | grep -xE 'mysqldump|mariadb-dump|mariabackup|mariadb-backup|xtrabackup|onedb|sqlite3'
