@@ -71,6 +71,7 @@ func nodeFlags(cmd *cobra.Command, o *install.NodeOptions) {
 
 func adoptCommand(c *console.Console) *cobra.Command {
 	var o adopt.Options
+	var servers []string
 	cmd := &cobra.Command{
 		Use:   "adopt [USER@HOST]",
 		Short: "Migrate an existing front-end into a service",
@@ -78,6 +79,8 @@ func adoptCommand(c *console.Console) *cobra.Command {
 			"command stops the old front-end, copies the remaining changes, and starts the service. The front-end is unavailable " +
 			"only during this switch, and VMs keep running. If the copy is interrupted, the old front-end is unchanged, and the " +
 			"same command resumes the copy.\n\n" +
+			"For an HA zone of OpenNebula, name any one server. The command stops all servers, and turns a copy of the leader " +
+			"into a single front-end with the floating address.\n\n" +
 			"After the switch, the front-end on the old machine stays disabled, even after a reboot. `keepone adopt --undo` starts " +
 			"it again. `keepone adopt --commit` makes the migration final.",
 		Args:    cobra.MaximumNArgs(1),
@@ -88,13 +91,17 @@ func adoptCommand(c *console.Console) *cobra.Command {
 		if err := atMostOneFlag(cmd, "check", "undo", "commit", "resume"); err != nil {
 			return err
 		}
-		if len(o.Checked) > 0 && !o.Undo {
-			return console.WrongUsage(errors.New("--checked needs --undo"))
+		if len(o.Checked) > 0 && !o.Undo && !o.Commit {
+			return console.WrongUsage(errors.New("--checked needs --undo or --commit"))
 		}
 		if o.Target != "" {
 			if err := adopt.CheckTarget(o.Target); err != nil {
 				return console.WrongUsage(err)
 			}
+		}
+		var err error
+		if o.Servers, err = adopt.ParseServers(servers); err != nil {
+			return console.WrongUsage(err)
 		}
 		return adopt.Run(cmd.Context(), c, o)
 	}
@@ -103,10 +110,12 @@ func adoptCommand(c *console.Console) *cobra.Command {
 	f.StringVar(&o.Size, "size", "", "`size` of the service's image, such as 40G")
 	f.StringVar(&o.Bandwidth, "bandwidth", "", "maximum `size` to copy per second, such as 50M")
 	f.StringVar(&o.Answers, "answers", "", "TOML `file` with the answers to all questions: old, size, switch")
+	f.StringArrayVar(&servers, "server", nil, "SSH destination of another server of an HA zone, as `NAME=USER@HOST` (default: root at the host of its endpoint)")
 	f.BoolVar(&o.SkipStores, "skip-datastores", false, "do not copy the images in /var/lib/one/datastores")
 	f.BoolVar(&o.Check, "check", false, "only report what would be done")
 	f.BoolVar(&o.Undo, "undo", false, "stop the service and start the old front-end again")
-	f.StringSliceVar(&o.Checked, "checked", nil, "with --undo: do not query this `host`, because you have verified that it runs only VMs that it ran at the switch")
+	f.StringSliceVar(&o.Checked, "checked", nil, "with --undo: do not query this `host`, because you have verified that it runs only VMs that it ran at the switch. "+
+		"With --undo or --commit: skip this server of an HA zone if it is unreachable")
 	f.BoolVar(&o.Commit, "commit", false, "make the migration final, which disables --undo")
 	f.BoolVar(&o.Resume, "resume", false, "complete an interrupted switch (done automatically at boot)")
 	return cmd
