@@ -186,6 +186,14 @@ var settingLevels = map[reflect.Type]map[string]int{
 		"Backup":     levelBackups,
 		"Reconcile":  levelHosts,
 		"Guests":     levelGuests,
+		"Shares":     levelHostSettings,
+	},
+	reflect.TypeFor[ShareSpec](): {
+		"Mount":    levelHostSettings,
+		"Path":     levelHostSettings,
+		"Source":   levelHostSettings,
+		"ReadOnly": levelHostSettings,
+		"Optional": levelHostSettings,
 	},
 	reflect.TypeFor[VolumeSpec](): {
 		"Pool":      levelInitial,

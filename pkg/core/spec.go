@@ -198,8 +198,9 @@ type ServiceSpec struct {
 	Backup    BackupSpec    `json:",omitzero"`
 	// Reconcile: ReconcileAuto, or empty if keepone only reports what to repair in OpenNebula after a
 	// failover.
-	Reconcile string     `json:",omitempty"`
-	Guests    GuestsSpec `json:",omitzero"`
+	Reconcile string      `json:",omitempty"`
+	Guests    GuestsSpec  `json:",omitzero"`
+	Shares    []ShareSpec `json:",omitempty"`
 }
 
 // VolumeSpec describes the RBD image or the LUN with a service's container.

@@ -247,6 +247,7 @@ func (d *differ) oneService(old, changed core.ServiceSpec) {
 	d.volume(old.Volume, changed.Volume)
 	networkSettings.diff(d, old, changed)
 	d.probes(old.Probes, changed.Probes)
+	d.shares(old.Shares, changed.Shares)
 	placement.diff(d, old, changed)
 	d.policy(old.Policy, changed.Policy)
 	d.backup(old.Backup, changed.Backup)

@@ -166,5 +166,6 @@ func ServiceSection(s core.ServiceSpec) string {
 		w.text("password", probe.Password)
 		w.text("action", probe.Action)
 	}
+	w.shares(s.Shares)
 	return w.b.String()
 }

@@ -69,6 +69,7 @@ func readService(s section, cluster string) servicePart {
 	for _, probe := range s.list("probe") {
 		part.Probes = append(part.Probes, readProbe(probe))
 	}
+	part.Shares = readShares(s)
 	part.Nodes = nodeNames(s.strings("nodes"))
 	part.Prefer = nodeNames(s.strings("prefer"))
 	if s.has("fencing") {
