@@ -71,7 +71,11 @@ func isSocket(path string) bool {
 func (o Options) connections(c *golxc.Container) (items [][2]string, omitted []string, err error) {
 	if !o.Isolated {
 		links, err := linkItems(c, o)
-		return slices.Concat(links, hooks(o), hostSocket(o.HostSocket)), nil, err
+		if err != nil {
+			return nil, nil, err
+		}
+		shares, err := shareItems(o.Shares, checkShares(o.Shares))
+		return slices.Concat(links, hooks(o), hostSocket(o.HostSocket), shares), nil, err
 	}
 	items, omitted, err = isolate(c)
 	if err != nil {

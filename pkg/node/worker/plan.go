@@ -65,7 +65,8 @@ type Mapped struct {
 type Container struct {
 	Name    string
 	Network core.NetworkSpec
-	Link    string // name of the host's end of its veth pair; at most 15 bytes
+	Link    string           // name of the host's end of its veth pair; at most 15 bytes
+	Shares  []core.ShareSpec `json:",omitempty"`
 }
 
 // Step is a step of an activation.
