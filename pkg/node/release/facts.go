@@ -49,6 +49,9 @@ func (h *host) readFacts(runDir string, r Record) (Facts, error) {
 	var f Facts
 	var errs [4]error
 	f.InitAlive, errs[0] = r.Init.Alive()
+	if f.InitAlive && r.Marks.Contained && r.Init.isStuck() {
+		f.InitAlive = false // it never runs again. HasProcesses shows that it has not exited
+	}
 	f.HasProcesses, errs[1] = h.cgroups.Populated(r.Cgroups.Container)
 	f.MapperHasProcesses, errs[2] = h.cgroups.Populated(r.Cgroups.Mapper)
 	mounts, err := h.mounts.List()

@@ -17,6 +17,8 @@ type teardown struct {
 	options Options
 	result  Result
 	dirty   bool // a step failed, timed out or could not be checked: the volume is not vacated
+	// hasStuckProcesses: killed processes wait for something other than the volume, see containStuck.
+	hasStuckProcesses bool
 }
 
 // step runs one step of the stop within its timeout. It returns false after an error.
@@ -41,7 +43,7 @@ func (h *host) stopContainer(ctx context.Context, runDir string, r Record, o Opt
 	t := &teardown{host: h.sparingLaterRuns(runDir, r), runDir: runDir, record: r, options: o}
 	t.shutDown(ctx)
 	t.contain(ctx)
-	if o.UnmountFollows && (!t.result.Contained || !t.step(ctx, "sync", o.SyncTimeout, t.sync)) {
+	if o.UnmountFollows && !t.prepareUnmount(ctx) {
 		t.markDirty()
 		t.step(context.WithoutCancel(ctx), "cut", schedulingMargin, t.cutStorage) // I7: neither a process nor the unmount may wait for the storage
 		if !t.result.Contained {
@@ -49,6 +51,14 @@ func (h *host) stopContainer(ctx context.Context, runDir string, r Record, o Opt
 		}
 	}
 	return t.result
+}
+
+// prepareUnmount reports whether the container is contained and its volume is written back.
+func (t *teardown) prepareUnmount(ctx context.Context) bool {
+	if !t.result.Contained && !t.cgroups.AllDying(t.record.Cgroups.Container) {
+		return false
+	}
+	return t.step(ctx, "sync", t.options.SyncTimeout, t.syncAndContainStuck) && t.result.Contained
 }
 
 func (h *host) stop(ctx context.Context, runDir string, r Record, o Options) Result {
@@ -93,6 +103,9 @@ func (t *teardown) shutDown(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, t.options.ShutdownTimeout)
 	defer cancel()
 	t.record = t.withCurrentInit(t.runDir, t.record) // it may have rebooted since the record was read
+	if t.record.Init.isStuck() {                     // it was killed earlier, so it can't react
+		return
+	}
 	_ = t.mark(MarkShutdownRequested)
 	err := t.record.Init.ShutDown(ctx, t.record.HaltSignal)
 	t.result.Steps = append(t.result.Steps, Step{Name: "halt", Took: time.Since(started)})
@@ -178,9 +191,9 @@ func (t *teardown) releaseStorage(ctx context.Context) bool {
 		limit *time.Duration
 		do    func(context.Context) error
 	}{
-		{"sync", &o.SyncTimeout, t.sync},
+		{"sync", &o.SyncTimeout, t.syncAndContainStuck},
 		{"unmount", &o.UnmountTimeout, t.unmount},
-		{"unmap", &o.UnmapTimeout, t.unmap},
+		{"unmap", &o.UnmapTimeout, t.unmapUnlessStuck},
 		{"mapper", &o.MapperTimeout, t.stopMapper},
 	} {
 		*s.limit += left
@@ -350,7 +363,8 @@ func (t *teardown) verify(ctx context.Context) {
 		if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 			return err
 		}
-		if running {
+		isStillStuck := t.hasStuckProcesses && t.cgroups.AllDying(t.record.Cgroups.Container)
+		if running && !isStillStuck {
 			t.result.Contained = false
 		}
 		// I7: any of these could still write to the volume, so the service is not vacated.
