@@ -132,8 +132,6 @@ func (s *Server) volumeJob(request CreateRequest) (Job, error) {
 		return Job{}, api.Refuse("service %q is held by %[2]s, which sends no heartbeats: `keepone fence %[2]s` first", request.Service, g.Node)
 	case g != nil:
 		return Job{}, api.Refuse("service %q is held by %s: `keepone service stop %s` first", request.Service, g.Node, request.Service)
-	case request.Adoption != "" && spec.Volume.LUN != "":
-		return Job{}, api.Refuse("keepone can't adopt a front-end into a LUN: use `keepone volume create --from`")
 	case request.Adoption != "" && !service.Stopped:
 		return Job{}, api.Refuse("service %q would start during its adoption: `keepone service stop %[1]s` first", request.Service)
 	case isCreate && (!hasSource || request.Size == 0):

@@ -29,12 +29,15 @@ func TestVolumeJob(t *testing.T) {
 		{"restore", free, CreateRequest{Restore: &core.BackupPlace{To: "/x"}}, "restore"},
 		{"restore a running service", held, CreateRequest{Restore: &core.BackupPlace{To: "/x"}}, "keepone service stop one"},
 		{"adoption", stopped, CreateRequest{Adoption: "1a", Size: 1}, "fill"},
+		{"adoption into a LUN", stopped, CreateRequest{Service: "lun", Adoption: "1a", Size: 1}, "fill"},
+		{"adoption into the LUN of a running service", held, CreateRequest{Service: "lun", Adoption: "1a"}, "is held by n1"},
 		{"adoption ends", stopped, CreateRequest{Adoption: "1a"}, "complete"},
 		{"adoption of a service that may start", free, CreateRequest{Adoption: "1a", Size: 1}, "keepone service stop one"},
 		{"adoption of a running service", held, CreateRequest{Adoption: "1a", Size: 1}, "is held by n1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			state := core.State{Spec: core.Spec{Services: []core.ServiceSpec{{Name: "one"}, {Name: "xfs", Volume: core.VolumeSpec{FS: "xfs"}}}}, Services: map[core.ServiceName]core.Service{"one": c.service}}
+			specs := []core.ServiceSpec{{Name: "one"}, {Name: "xfs", Volume: core.VolumeSpec{FS: "xfs"}}, {Name: "lun", Volume: core.VolumeSpec{LUN: core.LUNPrefix + "6001"}}}
+			state := core.State{Spec: core.Spec{Services: specs}, Services: map[core.ServiceName]core.Service{"one": c.service, "lun": c.service}}
 			c.request.Service = cmp.Or(c.request.Service, "one")
 			job, err := (handled(&Server{Server: &requests.Server{Cluster: requeststest.Fixed{Has: state}}})).volumeJob(c.request)
 			got := ""

@@ -70,7 +70,7 @@ func (u *Unit) Volume(ctx context.Context) (Header, error) {
 	case h == nil:
 		return Header{}, u.fail(fault.CodeImageMissing, "is empty. If it had a volume, check its target. Otherwise run `keepone volume create` or `keepone volume restore`")
 	case h.Making != "":
-		return *h, u.fail(fault.CodeImageUnfinished, "is incomplete: a job began to fill it at %s. If that was interrupted, repeat its command", h.Making)
+		return *h, u.incomplete(*h)
 	case h.WWN != u.id:
 		return *h, u.fail(fault.CodeImageCopy, "is a copy of %s, and may be older. To use it, run `keepone volume claim`", describeID(h.WWN))
 	default:

@@ -29,6 +29,8 @@ type Header struct {
 	// Started is the epoch of the newest holder. Fences and jobs raise only Epoch.
 	Started core.Epoch
 	Making  string `json:",omitempty"` // when a job began that has not completed the volume
+	// Adoption is set with Making: the adoption that can continue the file system, or storage.AdoptionUndone.
+	Adoption string `json:",omitempty"`
 
 	// A thin volume also has a volume group, a size, and possibly a rollback request.
 	Group    string `json:",omitempty"`

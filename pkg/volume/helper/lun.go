@@ -32,13 +32,17 @@ type lunJob struct {
 	step func(string, ...any)
 }
 
-func (lunBackend) runJob(ctx context.Context, job volume.Job, _ io.Reader, report jobReporter) (last volume.JobProgress, err error) {
+func (lunBackend) runJob(ctx context.Context, job volume.Job, in io.Reader, report jobReporter) (last volume.JobProgress, err error) {
 	err = withLUN(ctx, job.Volume.Spec, func(u *lun.Unit) (err error) {
 		u.NodeNumber = job.NodeNumber
 		j := lunJob{Job: job, unit: u, step: report.step}
 		switch {
 		case job.Create != nil:
 			err = j.create(ctx)
+		case job.Fill != nil:
+			err = j.fillUntil(ctx, in, report)
+		case job.Complete != nil:
+			err = j.endAdoption(ctx)
 		case job.Restore != nil:
 			err = j.restore(ctx)
 		case job.Claim != nil:
@@ -57,6 +61,9 @@ func (lunBackend) runJob(ctx context.Context, job volume.Job, _ io.Reader, repor
 
 // borrow gives this node the reservation while the service is stopped.
 func (j lunJob) borrow(ctx context.Context) error {
+	if err := j.unmountAdoption(ctx); err != nil {
+		return err
+	}
 	storage, err := j.unit.Storage(ctx)
 	if err != nil {
 		return err
@@ -75,8 +82,8 @@ func (j lunJob) tryTakeover(ctx context.Context) error {
 	return err
 }
 
-// fill creates a new volume for a file system of the given size. Until write has succeeded it is marked as incomplete.
-func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
+// beginVolume takes the LUN, and writes the header of an incomplete volume for a file system of the given size.
+func (j lunJob) beginVolume(ctx context.Context, size uint64) (lun.Header, error) {
 	h := lun.Header{Size: lun.Area + size}
 	fits := j.unit.Fits(h.Size)
 	if j.Volume.Spec.Thin {
@@ -85,21 +92,25 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 	h = j.unit.Own(h)
 	h.Epoch, h.Making = j.Epoch, time.Now().UTC().Format(time.RFC3339)
 	isEmpty := func() error {
-		h, err := j.unit.Content(ctx)
-		if h != nil && h.Making == "" {
-			return &worker.Failure{Code: worker.CodeImageExists, Message: fmt.Sprintf(
-				"LUN %s has a volume already. To replace it, give the service another LUN, or see /usr/share/doc/keepone/volumes.md, Volumes on a LUN", j.Volume.Spec.Name())}
+		if err := j.unit.CheckReplaceable(ctx); err != nil {
+			return err
 		}
-		return errors.Join(err, fits)
+		return fits
 	}
 	borrow := func() error { return j.borrow(ctx) }
 	tryTakeover := func() error { return j.tryTakeover(ctx) }
 	// The second check is for a job on another node that was faster.
 	for _, step := range []func() error{isEmpty, borrow, tryTakeover, borrow, isEmpty, func() error { return j.unit.SetHeader(h) }} {
 		if err := step(); err != nil {
-			return err
+			return h, err
 		}
 	}
+	return h, nil
+}
+
+// emptyDevice returns the device for the file system of a volume that was just begun. The caller must remove the
+// job's device, also after an error.
+func (j lunJob) emptyDevice(ctx context.Context, h lun.Header) (string, error) {
 	device, err := j.unit.Attach(ctx, j.unit.JobDevice(), h.Size)
 	if err == nil {
 		err = zeroDevice(device, lun.Area)
@@ -108,6 +119,16 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 		j.step("create a thin pool of %s", terminal.Size(h.Size))
 		device, err = j.unit.Thin(h, j.unit.JobDevice(), device).Make(ctx)
 	}
+	return device, err
+}
+
+// fill creates a new volume for a file system of the given size. Until write has succeeded it is marked as incomplete.
+func (j lunJob) fill(ctx context.Context, size uint64, write func(device string) error) error {
+	h, err := j.beginVolume(ctx, size)
+	if err != nil {
+		return err
+	}
+	device, err := j.emptyDevice(ctx, h)
 	if err == nil {
 		err = write(device)
 	}
@@ -120,17 +141,26 @@ func (j lunJob) fill(ctx context.Context, size uint64, write func(device string)
 	return j.unit.SetHeader(h)
 }
 
+// fileSystemSize returns the size of the file system in a new volume of the requested size.
+func (j lunJob) fileSystemSize(requested uint64) (uint64, error) {
+	if requested < 2*lun.Area {
+		return 0, &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
+	}
+	size := requested &^ (lun.Area - 1)
+	if !j.Volume.Spec.Thin { // so that the size of the LUN can be given
+		size -= lun.Area
+	}
+	return size, nil
+}
+
 func (j lunJob) create(ctx context.Context) error {
 	order, fs := *j.Create, j.Volume.Spec.FS
 	if _, err := os.Stat(order.From); err != nil && order.Debian == nil {
 		return &worker.Failure{Code: worker.CodeContainerConfig, Message: "read the container's directory: " + err.Error()}
 	}
-	if order.Size < 2*lun.Area {
-		return &worker.Failure{Code: worker.CodeVolumeFull, Message: "the container's directory does not fit: use a larger --size"}
-	}
-	size := order.Size &^ (lun.Area - 1)
-	if !j.Volume.Spec.Thin { // so that the size of the LUN can be given
-		size -= lun.Area
+	size, err := j.fileSystemSize(order.Size)
+	if err != nil {
+		return err
 	}
 	return j.fill(ctx, size, func(device string) error {
 		j.step("create file system %s", fs)
