@@ -1,9 +1,6 @@
 package core
 
-import (
-	"path"
-	"strings"
-)
+import "strings"
 
 // ShareSpec describes a network file system that each node mounts, and that the service's container gets.
 type ShareSpec struct {
@@ -29,5 +26,6 @@ func canonicalSource(source string) string {
 	if !found {
 		return source
 	}
-	return strings.ToLower(server) + ":" + path.Clean("/"+folder)
+	names := strings.FieldsFunc(folder, func(r rune) bool { return r == '/' })
+	return strings.ToLower(server) + ":/" + strings.Join(names, "/")
 }

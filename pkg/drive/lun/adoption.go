@@ -15,7 +15,8 @@ import (
 // IsBegunBy reports whether the LUN has a file system that this adoption has begun to fill. A copy of such a LUN does
 // not count, because it may lack files that the adoption has recorded as written.
 func (u *Unit) IsBegunBy(h *Header, adoption string) bool {
-	return h != nil && h.Making != "" && h.Adoption == adoption && h.WWN == u.id
+	isIncomplete := h != nil && h.Making != ""
+	return isIncomplete && h.Adoption == adoption && h.WWN == u.id
 }
 
 // CheckReplaceable refuses a LUN on which no new volume may be created: one with other data, with a complete volume,

@@ -34,7 +34,8 @@ func parseSharing(s sections) Sharing {
 var localFUSETypes = []string{"fuse.lxcfs", "fuse.snapfuse", "fuse.squashfuse", "fuse.gvfsd-fuse", "fuse.portal", "fuse.vmware-vmblock"}
 
 func isShare(m Mount) bool {
-	return netTypes.MatchString(m.Type) && !slices.Contains(localFUSETypes, m.Type) && m.Path != "/" && !isNeverCopied(m.Path)
+	isRemote := netTypes.MatchString(m.Type) && !slices.Contains(localFUSETypes, m.Type)
+	return isRemote && m.Path != "/" && !isNeverCopied(m.Path)
 }
 
 // shares refuses a front-end that would not find its datastores in the container, or would find a copy of them.
