@@ -73,13 +73,16 @@ func (s *san) applies(n *lab.Node, document string) func() error {
 	}
 }
 
-func (s *san) connect() error {
+func (s *san) connect() error { return s.connectTo("echo 614400 >/root/sectors; " + backing) }
+
+// connectTo takes the script that creates the device /dev/mapper/back on the target.
+func (s *san) connectTo(makeBacking string) error {
 	setup := fmt.Sprintf("/backstores/block create one /dev/mapper/back\n/iscsi create %[1]s\ncd /iscsi/%[1]s/tpg1\nluns/ create /backstores/block/one\n", targetName)
 	for _, n := range s.Nodes() {
 		setup += "acls/ create iqn.2026-01.test.lab:" + n.Name + "\n"
 	}
 	if err := errors.Join(put(s.ctx, s.target, "/root/setup", setup+"cd /\nsaveconfig\nexit\n"),
-		s.on(s.target, "echo 614400 >/root/sectors; "+backing+"; targetcli </root/setup; mkdir -p $(cat /sys/kernel/config/target/dbroot)/pr; sync -f /root")()); err != nil {
+		s.on(s.target, makeBacking+"; targetcli </root/setup; mkdir -p $(cat /sys/kernel/config/target/dbroot)/pr; sync -f /root")()); err != nil {
 		return err
 	}
 	login := `echo InitiatorName=iqn.2026-01.test.lab:$(hostname) >/etc/iscsi/initiatorname.iscsi

@@ -43,7 +43,7 @@ func (p *Problem) Error() string {
 	case NotMounted:
 		return fmt.Sprintf("the share %s is not mounted at %s: mount it, and add it to /etc/fstab", s.Source, s.Mount)
 	case WrongSource:
-		return fmt.Sprintf("%s is mounted at %s instead of the share %s: mount the share, or correct source in [[service.share]]", p.Detail, s.Mount, s.Source)
+		return fmt.Sprintf("the mount at %s is %s instead of the share %s: mount the share, or correct source in [[service.share]]", s.Mount, p.Detail, s.Source)
 	case ReadOnly:
 		return fmt.Sprintf("the share %s is mounted read-only at %s: mount it read-write, or set read_only = true in [[service.share]]", s.Source, s.Mount)
 	case Failing:
