@@ -43,7 +43,7 @@ func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Pro
 	started, err := lxc.Start(ctx, lxc.Options{
 		Dir: plan.Volume.Mount, RunDir: plan.Volume.RunDir,
 		Network: plan.Container.Network, Link: plan.Container.Link, Cgroup: plan.Cgroup,
-		Console: release.ConsoleLog(plan.Run, plan.Service), HostSocket: hosts,
+		Console: release.ConsoleLog(plan.Run, plan.Service), HostSocket: hosts, Shares: plan.Container.Shares,
 		Profile: installProfile(plan.Volume.Mount),
 	})
 	if err == nil {

@@ -63,6 +63,7 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 		list.Report(report.RankMinor, backupProblems(svc)...)
 		list.Report(report.RankMinor, spaceProblems(svc)...)
 		list.Report(report.RankAtRisk, snapshotProblems(snapshot, svc)...)
+		list.Report(report.RankAtRisk, shareProblems(snapshot, svc)...)
 	}
 }
 

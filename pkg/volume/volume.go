@@ -40,6 +40,7 @@ func Register(d *feature.Daemon) {
 	use := &usage{runDir: d.File.RunDir, log: d.Log}
 	snapshots := &snapshotKeeper{Self: s.Node, State: s.Cluster.State, Volumes: s, Log: d.Log}
 	d.Loops = append(d.Loops, use.watch, s.thaw)
+	watchShares(d, s.Cluster.State)
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
 	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }

@@ -51,6 +51,7 @@ var internal = map[string][]string{
 	"fault":         {"internal", "drive", "node"},
 	"outage":        {"internal/outage", "operate/report", "notify", "availability"},
 	"rollback":      {"drive", "node"},
+	"share":         {"drive/lxc", "operate/readiness", "volume"},
 	"shell":         append(foldersAboveCore(), "internal"),
 	"ssh":           {"install"},
 	"storage":       {"internal", "drive", "node"},

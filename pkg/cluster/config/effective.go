@@ -173,6 +173,7 @@ func (w *documentWriter) service(s core.ServiceSpec) {
 		w.line("[[service.probe]]")
 		probeSettings.show(w, probe)
 	}
+	w.shares(s.Shares)
 }
 
 // FormatDuration returns a duration as it is written in the files: 10m, not 10m0s.

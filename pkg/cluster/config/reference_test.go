@@ -59,6 +59,7 @@ func documentReference() []tableReference {
 		referenceOf(networkSettings),
 		referenceOf(openNebulaSettings),
 		referenceOf(restartSettings),
+		referenceOf(shareSettings),
 		referenceOf(probeSettings),
 	}
 }
@@ -233,7 +234,7 @@ func TestReferenceKeys(t *testing.T) {
 		"[timing]", "[fencing]", "[pacemaker]", "[power]", "[[power.ups]]", "[[notify]]",
 		"[[node]]", "[node.bmc]", "[[node.fence]]", "[[host]]", "[host.bmc]", "[[host.fence]]",
 		"[[service]]", "[service.volume]", "[service.volume.cache]", "[service.network]", "[service.backup]",
-		"[service.restart]", "[service.opennebula]", "[service.fencing]", "[[service.probe]]",
+		"[service.restart]", "[service.opennebula]", "[service.fencing]", "[[service.probe]]", "[[service.share]]",
 	}, "\n"))
 	checkSameKeys(t, documentReference(), knownKeys(readDocument(r).root))
 

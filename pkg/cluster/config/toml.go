@@ -58,7 +58,7 @@ func newTable(at position) *table { return &table{position: at, entries: map[str
 
 // newDocumentReader reads a cluster document.
 func newDocumentReader(file, text string) *reader {
-	return newReader(file, text, "node", "service", "service.probe")
+	return newReader(file, text, "node", "service", "service.probe", "service.share")
 }
 
 // newReader reads a file. A syntax error sets unparsable. Duplicate keys and tables are ordinary

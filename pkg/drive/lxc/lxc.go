@@ -33,6 +33,8 @@ type Options struct {
 	// HostSocket is the directory that the container gets as containerspec.HostSocketDir. Empty: none. An isolated
 	// container does not get it.
 	HostSocket string
+	// Shares are bound into the container. An isolated container does not get them.
+	Shares []core.ShareSpec
 	// Isolated replaces the links, hooks and host directories of the container's config by a
 	// loopback device. Network and Link are not used then.
 	Isolated bool

@@ -56,8 +56,8 @@ type Cluster interface {
 	Resume(ctx context.Context, on bool) error
 }
 
-// ErrStorage is returned if a request to Ceph failed.
-var ErrStorage = errors.New("the volume was not changed because of a Ceph error")
+// ErrStorage is returned if a request to Ceph or to the LUN failed.
+var ErrStorage = errors.New("the volume was not changed because of a storage error")
 
 // Adoption is one adoption on this node.
 type Adoption struct {

@@ -173,6 +173,11 @@ func inspectOld(ctx context.Context, c *console.Console, machine Machine, known 
 	default:
 		plan = MakePlan(front, spec, o.SkipStores)
 	}
+	snapshot, err := c.Snapshot(ctx)
+	if err != nil {
+		return front, Plan{}, err
+	}
+	plan.Refusals = append(plan.Refusals, unusableShares(snapshot, spec)...)
 	c.Printf("%s", terminal.Wrap(Describe(front, plan), console.DefaultWidth))
 	if len(plan.Refusals) > 0 {
 		err = fmt.Errorf("%w: the front-end on %s can't be adopted yet. It was not changed", console.ErrRefused, front.Host)
@@ -283,7 +288,7 @@ func undoAdoption(ctx context.Context, c *console.Console, a *Adoption, spec cor
 	c.Printf("Done: the old front-end on %s runs. Service %s stays stopped.\n", target, spec.Name)
 	if before != Copying { // otherwise the next adoption replaces it
 		node, _ := c.NodeSettingsOrDefaults()
-		c.Printf("Before another adoption, remove its volume: rbd --id %s rm %s\n", node.Ceph.User, spec.Volume.Name())
+		c.Printf("Before another adoption, remove its volume: %s\n", removeVolumeCommand(spec.Volume, node.Ceph.User))
 	}
 	return nil
 }

@@ -39,6 +39,7 @@ type Front struct {
 	Backups        []string // programs that run
 	Stores         []Size   // datastores of OpenNebula
 	Databases      []Size
+	Sharing        Sharing
 
 	unitFiles map[string]string // state of each installed unit of OpenNebula, such as "disabled"
 	inZone    bool              // oned reports that it is a server of a zone
@@ -60,6 +61,7 @@ type Mount struct {
 	SameAs             string // other folder of the machine that has the same files
 
 	device, root string // as in /proc/self/mountinfo
+	readOnly     bool
 }
 
 // Size is the size of a directory or file in bytes.
@@ -142,6 +144,7 @@ func parseFront(text string) (Front, error) {
 		unit, state, _ := strings.Cut(line, " ")
 		f.unitFiles[unit] = state
 	}
+	f.Sharing = parseSharing(s)
 	f.Database, f.ServerID = parseOned(strings.Join(s["oned"], "\n"))
 	return f, nil
 }
@@ -191,6 +194,7 @@ func parseMounts(mounts, sizes []string) []Mount {
 		at := unescape(from[4])
 		list = slices.DeleteFunc(list, func(m Mount) bool { return m.Path == at })
 		list = append(list, Mount{Source: unescape(of[1]), Path: at, Type: of[0], Used: used[at], device: from[2], root: unescape(from[3])})
+		list[len(list)-1].readOnly = len(from) > 5 && strings.HasPrefix(from[5], "ro")
 	}
 	for i := range list {
 		list[i].SameAs = sameFolder(list, i)

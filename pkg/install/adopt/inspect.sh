@@ -25,6 +25,13 @@ echo "== resolver"
 resolver=/etc/resolv.conf
 if grep -qs '^nameserver 127\.0\.0\.5[34]' $resolver && [ -e /run/systemd/resolve/resolv.conf ]; then resolver=/run/systemd/resolve/resolv.conf; fi
 cat $resolver
+echo "== stores"
+# Before the mounts, because stat makes an automounter mount the datastore.
+for store in /var/lib/one/datastores /var/lib/one/datastores/*; do timeout 20 stat -f "$store" >/dev/null 2>&1; timeout 20 readlink -m "$store"; done
+echo "== exports"
+cat /var/lib/nfs/etab 2>/dev/null
+echo "== auto-nfs"
+ONE_AUTH=/var/lib/one/.one/one_auth timeout 20 onedatastore list --xml 2>/dev/null </dev/null | grep -ioE '<NFS_AUTO_ENABLE>(<!\[CDATA\[)?yes'
 echo "== mounts"
 cat /proc/self/mountinfo
 echo "== sizes"

@@ -98,6 +98,7 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 		p.note("These services stay on %s and do not start in the container: %s.", f.Host, strings.Join(alone, ", "))
 	}
 	p.files(f, skipStores)
+	p.shares(f, service)
 	return p
 }
 
@@ -239,10 +240,6 @@ func (p *Plan) files(f Front, skipStores bool) {
 			continue
 		}
 		p.Exclude = append(p.Exclude, "- "+wildcards.ReplaceAllString(m.Path, `\$0`)+"/*")
-		if netTypes.MatchString(m.Type) {
-			p.note("%s (%s) is not copied. Mount it on every node, for example at /mnt/shared, and add this line to the container's config: "+
-				"lxc.mount.entry = /mnt/shared %s none bind,create=dir 0 0", m.Path, m.Source, strings.TrimPrefix(m.Path, "/"))
-		}
 	}
 	if skipStores {
 		for _, store := range f.Stores {

@@ -56,7 +56,7 @@ func TestParseFront(t *testing.T) {
 }
 
 func serviceAt(address string) core.ServiceSpec {
-	return core.ServiceSpec{Name: "one", Network: core.NetworkSpec{Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}}
+	return core.ServiceSpec{Name: "one", Network: core.NetworkSpec{Addresses: []netip.Prefix{netip.MustParsePrefix(address)}}, Shares: []core.ShareSpec{imagesShare}}
 }
 
 func TestPlan(t *testing.T) {
@@ -82,7 +82,7 @@ func TestPlan(t *testing.T) {
 		t.Errorf("%d bytes to copy", p.Bytes)
 	}
 	if !slices.ContainsFunc(p.Notes, func(note string) bool {
-		return strings.Contains(note, "nas:/images") && strings.Contains(note, "lxc.mount.entry")
+		return strings.Contains(note, "nas:/images") && strings.Contains(note, "gets that share")
 	}) {
 		t.Errorf("no note tells how to mount the datastore: %q", p.Notes)
 	}

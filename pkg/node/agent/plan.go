@@ -153,7 +153,7 @@ func (r *runner) plan(s core.State, g core.Grant) (worker.Plan, bool) {
 			Mount: filepath.Join(p.Volumes, string(r.name)), RunDir: release.Dir(p.Run, r.name),
 		},
 		Takeover:  Takeover(s, r.name, g.Epoch),
-		Container: worker.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name)},
+		Container: worker.Container{Name: string(r.name), Network: spec.Network, Link: linkName(r.name), Shares: spec.Shares},
 		Cgroup:    filepath.Join(cgroup, "run"), MapCgroup: filepath.Join(cgroup, "map"),
 		Limit: spec.StartLimit, Rollback: s.RollsBack(r.name), StopLimit: spec.StopLimit, Stage: g.Stage,
 		CephPatience: min(cephPatience(s), spec.StartLimit/2), // the start itself needs time too

@@ -38,9 +38,10 @@ type Host interface {
 
 // Storage periodically checks whether this node could take each service.
 type Storage struct {
-	ceph  *Ceph
-	links []netip.Addr // this node's
-	host  Host
+	ceph   *Ceph
+	links  []netip.Addr // this node's
+	host   Host
+	shares shares
 
 	kernel *kernelClient
 
@@ -164,7 +165,8 @@ func (s *Storage) check(ctx context.Context, state core.State, svc core.ServiceS
 		ready.Reason = kernelErr.Error() // it can cut off others nevertheless
 	}
 	volumeProblem := storageOf(svc.Volume).problem(image, state, svc)
-	if reason := cmp.Or(volumeProblem, checked.Waits(), addressProblem(image.By, s.links), s.networkProblem(ctx, svc)); reason != "" {
+	reason := cmp.Or(volumeProblem, checked.Waits(), addressProblem(image.By, s.links), s.networkProblem(ctx, svc), s.shares.problem(ctx, svc))
+	if reason != "" {
 		ready.Reason = reason
 	} else if s.host.VolumeFull(ctx, svc.Name) {
 		ready.Reason = fmt.Sprintf("the volume of %s is full: free space in its container, or `keepone volume grow %[1]s --size +10G`", svc.Name)
