@@ -70,6 +70,7 @@ func (d *decider) directHolder(svc Service) {
 		d.propose(Release{Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, Reason: "its storage clients were cut off"})
 	case d.s.runsCommand(svc.Name) && g.Phase == PhaseRunning: // it moves after the command
 	case node.Standby && d.drainHolder(svc):
+	case d.superviseRepair(svc):
 	case g.Phase == PhaseFailed:
 		d.restartOrRelocate(svc)
 	case g.Phase == PhaseStarting && age > spec.startTimeout(g.Run)+d.s.rollbackTime(svc.Name):

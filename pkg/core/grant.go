@@ -130,6 +130,7 @@ func (c Started) apply(n *nextState) error {
 		return fmt.Errorf("run %d is %s: %w", g.Run, g.Phase, ErrStale)
 	}
 	g.Phase, g.Since = PhaseRunning, n.Now
+	g.Wait, svc.StartTimeouts = RepairWait{}, nil
 	svc.LastHolder = g.Node
 	svc.Rollback = svc.Rollback.completed()
 	event := Event{
@@ -195,13 +196,15 @@ func durationBetween(a, b Time) time.Duration {
 	return b.Sub(a)
 }
 
-// RunFailed reports that a run of the service has exited or failed its probes, while its holder is up.
+// RunFailed reports that a run of the service has exited or failed its probes, while its holder is up. For a
+// run that awaits a repair already, it only replaces Wait.
 type RunFailed struct {
 	Service ServiceName
 	Epoch   Epoch
 	BootID  BootID
 	Run     int
 	Reason  string
+	Wait    RepairWait `json:",omitzero"`
 }
 
 // Kind implements Command.
@@ -213,10 +216,19 @@ func (c RunFailed) apply(n *nextState) error {
 		return err
 	}
 	g := svc.Grant
+	if g.Run == c.Run && g.AwaitsRepair() {
+		g.Wait = c.Wait // Since stays, so that the wait remains bounded
+		n.putService(svc)
+		return nil
+	}
 	if g.Run != c.Run || (g.Phase != PhaseStarting && g.Phase != PhaseRunning) {
 		return fmt.Errorf("run %d is %s: %w", g.Run, g.Phase, ErrStale)
 	}
 	g.Phase, g.Since = PhaseFailed, n.Now
+	g.Wait = c.Wait
+	if c.Wait.StartTimedOut {
+		svc = svc.addStartTimeout(g.Node)
+	}
 	svc = n.addFailure(svc, g.Node, c.Reason)
 	n.putService(svc)
 	return nil

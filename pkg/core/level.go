@@ -47,6 +47,8 @@ func LevelOf(c Command) int {
 		return levelTables
 	case Release:
 		return levelIf(c.To != "", levelNextHolder)
+	case RunFailed:
+		return levelIf(c.Wait != RepairWait{}, levelHostSettings)
 	case Contained:
 		return levelIf(c.Failure != "", levelContainedFailure)
 	case OrderFence:

@@ -98,6 +98,8 @@ type Service struct {
 	Backup     LastBackup `json:",omitzero"` // only below level 15, see before_tables.go
 	Rollback   Rollback   `json:",omitzero"` // newest one of its volume
 	TurnedBack TurnedBack `json:",omitzero"`
+	// StartTimeouts has the node of each start that has timed out since the service last responded, oldest first.
+	StartTimeouts []NodeName `json:",omitempty"`
 }
 
 // Grant is the committed permission for one boot of a node to run the service at one epoch (I1).
@@ -115,7 +117,8 @@ type Grant struct {
 	Staged        bool   // the cluster manager starts and stops volume and container separately
 	ReleaseReason string // set when the release was ordered
 	Times         Times
-	Since         Time // of Phase
+	Since         Time       // of Phase
+	Wait          RepairWait `json:",omitzero"` // in PhaseFailed
 }
 
 // Phase is the progress of a grant.

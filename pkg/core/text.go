@@ -30,6 +30,7 @@ func TruncateTexts(c Command) Command {
 		return c
 	case RunFailed:
 		cut(&c.Reason)
+		cut(&c.Wait.Work.Name)
 		return c
 	case Restart:
 		cut(&c.Reason)

@@ -111,18 +111,20 @@ func (d *decider) betterConnected(svc Service, from NodeName) []NodeName {
 }
 
 // leaveLostNetwork orders the holder to release the service if clients can't reach it there, and
-// could elsewhere.
-func (d *decider) leaveLostNetwork(svc Service) {
+// could elsewhere. It reports whether it has.
+func (d *decider) leaveLostNetwork(svc Service) (moves bool) {
 	g := svc.Grant
-	if g.Phase != PhaseRunning {
-		return
+	if g.Phase != PhaseRunning && !g.AwaitsRepair() {
+		return false
 	}
-	if found := d.betterConnected(svc, g.Node); len(found) > 0 {
-		d.propose(Release{
-			Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found),
-			Reason: d.networkReason(svc, g.Node, found[0]),
-		})
+	found := d.betterConnected(svc, g.Node)
+	if len(found) == 0 {
+		return false
 	}
+	return d.propose(Release{
+		Service: svc.Name, Epoch: g.Epoch, Cause: CauseRelocate, To: d.nextHolder(found),
+		Reason: d.networkReason(svc, g.Node, found[0]),
+	})
 }
 
 func (d *decider) networkReason(svc Service, from, to NodeName) string {
