@@ -20,7 +20,7 @@ const (
 	OwnRepairs op.Field[map[core.ServiceName]RepairsLeft] = "Repairs"
 	// OwnDrivers contains a sentence for each driver that can't start.
 	OwnDrivers op.Field[map[core.ServiceName][]string] = "Drivers"
-	// OwnFailedUnits contains the units that have failed in the container of a front-end that is starting.
+	// OwnFailedUnits contains the units that have failed in the container of a front-end that is starting, or awaits a repair.
 	OwnFailedUnits op.Field[map[core.ServiceName][]string] = "FailedUnits"
 	// OwnUnconnected lists the front-ends whose containers were started by a version without a host socket. They can't
 	// request host fencing.
@@ -53,8 +53,13 @@ func problems(snapshot op.Snapshot, s report.Status, list *report.Problems) {
 		if svc.State == report.StateRunning {
 			OwnUnmonitored.Of(own)[name].addProblem(svc.Name, list)
 		}
-		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && svc.State == report.StateStarting {
-			list.Report(report.RankServiceDown, failedUnitProblem(svc, units))
+		awaitsRepair := snapshot.State.Services[name].Grant.AwaitsRepair()
+		if units := OwnFailedUnits.Of(own)[name]; len(units) > 0 && (svc.State == report.StateStarting || awaitsRepair) {
+			problem := failedUnitProblem(svc, units)
+			if awaitsRepair {
+				problem.Effect = "" // the service's own problem says what follows
+			}
+			list.Report(report.RankServiceDown, problem)
 		}
 		if slices.Contains(OwnUnconnected.Of(own), name) {
 			list.Report(report.RankNotice, report.Finding{
@@ -87,7 +92,7 @@ func failedUnitProblem(svc report.Service, units []string) report.Finding {
 	return report.Finding{
 		Kind: "unit", Subject: report.AboutService(svc.Name),
 		Title:  report.It("does not start, because %s %s failed in its container", terminal.Names(units, "and"), plural(len(units), "has", "have")),
-		Effect: "When the start times out, keepone stops the container and tries again",
+		Effect: "When the start times out, keepone tries again",
 		Steps:  []string{fmt.Sprintf("in the container on %s, `journalctl -u %s` and /var/log/one/oned.log show the cause", svc.Holder, units[0])},
 	}
 }

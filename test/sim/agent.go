@@ -22,6 +22,7 @@ func (d *daemon) newAgent() *agent.Agent {
 	c := agent.Config{
 		Self: d.n.name, BootID: d.n.life, Replica: h, Starter: h, Node: h, Net: h, Prober: h, Leased: d.n.leased,
 		Suspended:   func(name core.ServiceName) bool { return d.commands[name] },
+		FindWork:    h.findWork,
 		StartFailed: func() { nudge(d.checkNow); d.stir() },
 		Paths:       agent.Paths{Run: "/run/keepone", Volumes: "/var/lib/keepone/volumes", Cgroups: "/sys/fs/cgroup/keepone"},
 		Log:         slog.New(traceHandler{d.n}),
@@ -130,6 +131,14 @@ func (h agentParts) Probe(ctx context.Context, svc core.ServiceSpec) error {
 		is.works()
 	}
 	return ctx.Err()
+}
+
+// findWork implements agent.FindWork.
+func (h agentParts) findWork(_ context.Context, name core.ServiceName) core.Work {
+	if !h.d.n.wrong.container.attended || !h.d.n.holding(name).running {
+		return core.Work{}
+	}
+	return core.Work{Kind: core.WorkShell, Name: "bash"}
 }
 
 // answers reports whether the service answers. One that can't write soon stops answering. One that

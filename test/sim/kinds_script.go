@@ -37,6 +37,7 @@ var scriptCommands = []command{
 	{name: "upgrade-fails", begin: upgradesFail},
 	{name: "image-epoch", begin: imageEpoch},
 	{name: "ask-host-fence", begin: askHostFence},
+	{name: "operator-works", begin: ofNode(func(f *wrongs, on bool) { f.container.attended = on })},
 	{name: stopHangs, begin: ofService},
 	{name: runFails, begin: ofService},
 	{name: mountFails, begin: ofService},

@@ -103,6 +103,7 @@ var manual = []struct {
 		{"stop-hangs", "NODE SERVICE", "The service can't be stopped on the node until its storage client is cut off"},
 		{"start-fails", "NODE", "A container's start fails half way on the node"},
 		{"front-end-sick", "NODE", "Services do not answer on the node"},
+		{"operator-works", "NODE", "An operator uses a shell in the containers on the node"},
 		{"run-fails", "NODE SERVICE", "The service's container ends soon after each start on the node"},
 		{"mount-fails", "NODE SERVICE", "The service's file system can't be mounted on the node"},
 		{"unmount-fails", "NODE SERVICE", "The service's file system can't be unmounted on the node"},

@@ -91,6 +91,7 @@ type containerFault struct {
 	undying  bool // a kill does not end it
 	failing  bool // its start fails
 	sick     bool // it does not answer
+	attended bool // an operator uses a shell in it
 }
 
 // localClock is CLOCK_BOOTTIME. It also runs during pauses, and may be a little fast or slow.

@@ -90,6 +90,8 @@ func (w *World) obstacle(i int) string {
 		return "keepone may have reached its limit of power-offs"
 	case w.faults.ofService(service(i)):
 		return "the script has a fault of the service"
+	case w.awaitsRepair(s.Services[service(i)]):
+		return "its container is kept for a repair"
 	case w.managed() && !w.ring.well():
 		return "Pacemaker is not well, or was told otherwise"
 	case w.managed() && w.awaitsAnotherSpoiltService(i):
@@ -116,6 +118,15 @@ func (w *World) obstacle(i int) string {
 		return "there is no quorum"
 	}
 	return ""
+}
+
+// awaitsRepair reports whether keepone may still wait for an operator, or after several starts that have timed out.
+func (w *World) awaitsRepair(svc core.Service) bool {
+	g := svc.Grant
+	if !g.AwaitsRepair() || !w.where(string(g.Node)).wrong.container.sick || w.clusterNow().Sub(g.Since) >= g.Wait.Timeout() {
+		return false
+	}
+	return g.Wait.Work != core.Work{} || len(svc.StartTimeouts) > 1
 }
 
 // awaitsAnotherSpoiltService reports whether Pacemaker has a pending action for the container of another service that an

@@ -60,6 +60,15 @@ func (r *runner) recordProbe(ctx context.Context, err error, unit, over string) 
 	r.logProbe(was, r.probed.restarting)
 }
 
+// recordWork adds to the last result of the probes that the restart waits for an operator's work.
+func (r *runner) recordWork(work core.Work) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.probed.restarting != nil {
+		r.probed.restarting.WaitsForWork = work
+	}
+}
+
 // logProbe logs when a probe becomes a problem, and when it passes again.
 func (r *runner) logProbe(was, is *failingProbe) {
 	switch {
@@ -77,6 +86,7 @@ func (r *runner) resetProbes() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.probed, r.warner.probes = probeState{}, nil
+	r.repair = repairState{}
 }
 
 // failedProbes lists the probes that do not pass.

@@ -35,6 +35,7 @@ type runner struct {
 	adopted     adoptedStart
 	heldStop    heldStop
 	warner      warner
+	repair      repairState
 	recheck     chan struct{}
 
 	mu       sync.Mutex
@@ -192,6 +193,9 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 		r.report(ctx, core.Vacated{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Failure: failure})
 		return retryShort
 	case StepWait:
+		if grant.AwaitsRepair() {
+			return r.endWaitAfterExit(ctx, grant, here)
+		}
 	}
 	r.setActivity("")
 	return recheckInterval

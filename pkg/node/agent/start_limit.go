@@ -17,9 +17,12 @@ type adoptedStart struct {
 	since time.Time // its first failed probe under this daemon
 }
 
+// codeNoResponse marks a start whose container runs, but has not passed its probes in time. No helper reports it.
+const codeNoResponse worker.Code = "no-response"
+
 func startLimitFailure(spec core.ServiceSpec, lastProbe error) *worker.Failure {
 	message := fmt.Sprintf("does not respond within its start limit of %s: %v", spec.StartLimit, lastProbe)
-	return &worker.Failure{Code: worker.CodeUnknown, Message: message}
+	return &worker.Failure{Code: codeNoResponse, Message: message}
 }
 
 // isAdoptedStartLate reports whether an adopted run has failed its probes for a whole start timeout under

@@ -99,8 +99,15 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			r.reportStarted(ctx, grant)
 			continue
 		}
+		_, current := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name)
+		if current.AwaitsRepair() && current.Run == grant.Run {
+			r.recordProbe(ctx, err, "", "")
+			r.setActivity("running; it does not respond, and waits for a repair")
+			r.updateWait(ctx, current, *spec)
+			continue
+		}
 		// A run that was adopted after a restart of the daemon, and has not responded yet, gets its full start timeout.
-		if _, g := dutyOf(r.cfg.Replica.State(), r.cfg.Self, r.cfg.BootID, r.name); g.Phase == core.PhaseStarting {
+		if current.Phase == core.PhaseStarting {
 			if r.isAdoptedStartLate(ctx, grant, *spec) {
 				return r.failAdoptedStart(ctx, now, grant, startLimitFailure(*spec, err))
 			}
@@ -129,7 +136,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			return retryShort // the next step tells a reboot from an end
 		}
 		if why != "" && ctx.Err() == nil {
-			r.report(ctx, core.RunFailed{Service: r.name, Epoch: grant.Epoch, BootID: grant.BootID, Run: grant.Run, Reason: why})
+			r.reportFailure(ctx, grant, *spec, why, false)
 			return retryShort
 		}
 	}
@@ -139,15 +146,21 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 func (r *runner) countFailure(ctx context.Context, spec core.ServiceSpec, found *streak, err error) (over string) {
 	found.add(err, clock.Now(ctx))
 	r.killSuspended(spec, found)
+	var work core.Work
 	if found.exceeds(spec, clock.Now(ctx)) {
 		found.unit = r.busyUnit(ctx, found)
 		if found.unit == "" {
-			over = fmt.Sprintf("%d probes failed in a row: %v", found.total, err)
-		} else {
+			work = r.delayingWork(ctx, spec, found)
+		}
+		switch {
+		case found.unit != "":
 			found.reset()
+		case work == core.Work{}:
+			over = fmt.Sprintf("%d probes failed in a row: %v", found.total, err)
 		}
 	}
 	r.recordProbe(ctx, err, found.unit, over)
+	r.recordWork(work)
 	r.setState(core.RunRunning, fmt.Sprintf("running; its probes fail: %v", err))
 	return over
 }

@@ -28,6 +28,10 @@ type Prober struct {
 	dial func(ctx context.Context, service core.ServiceName, network, address string) (net.Conn, error)
 	log  *slog.Logger
 
+	// work searches the processes of a container. If it is nil, they are unknown.
+	work     func(core.ServiceName) (core.Work, error)
+	searches sync.Map // has a key for each service whose processes are being searched
+
 	databases databases
 
 	mu     sync.Mutex
@@ -37,7 +41,7 @@ type Prober struct {
 // New returns the Prober of the services in containers. unseal decrypts the passwords of probes.
 func New(containers *container.Containers, unseal func(string) (string, error), log *slog.Logger) *Prober {
 	return &Prober{
-		unseal: unseal, dial: containers.Dial, log: log,
+		unseal: unseal, dial: containers.Dial, log: log, work: containers.Work,
 		exec: func(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
 			return containers.In(containers.Dir(service))(ctx, argv)
 		},

@@ -53,14 +53,17 @@ func (w *unitWatch) list() map[core.ServiceName][]string {
 	return maps.Clone(w.failed)
 }
 
-// watchUnits checks the front-ends whose start on this node takes long, until ctx is canceled.
+// watchUnits checks the front-ends on this node whose start takes long, or that await a repair, until ctx is canceled.
 func (s *Server) watchUnits(ctx context.Context) {
 	for clock.Pause(ctx, unitsEvery) == nil {
 		state, failed := s.Cluster.State(), map[core.ServiceName][]string{}
 		for _, spec := range state.Spec.Services {
 			g := state.Services[spec.Name].Grant
-			startsHere := g != nil && g.Node == s.Node && g.Phase == core.PhaseStarting
-			if !spec.IsFrontEnd() || !startsHere || s.Cluster.Now().Sub(g.Since) < unitsAfter {
+			if !spec.IsFrontEnd() || g == nil || g.Node != s.Node {
+				continue
+			}
+			startsSlowly := g.Phase == core.PhaseStarting && s.Cluster.Now().Sub(g.Since) >= unitsAfter
+			if !startsSlowly && !g.AwaitsRepair() {
 				continue
 			}
 			units, _ := failedUnits(ctx, s.execIn(spec.Name)) // it fails until the container runs

@@ -159,6 +159,9 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 					"Otherwise it starts as soon as there is a quorum"},
 			}, true
 		}
+		if b.state.Services[core.ServiceName(svc.Name)].Grant.AwaitsRepair() {
+			return b.repairWaitProblem(svc), true
+		}
 		return Finding{
 			Title: It("is not running"),
 			Cause: "it " + svc.Reason,
@@ -325,6 +328,8 @@ func (b builder) probeAdvice(svc Service, p core.FailedProbe) (steps []string, w
 		return []string{"repair it in the container. The service is not restarted for this probe"}, false
 	case b.state.Maintenance.On:
 		return []string{"repair it in the container. In maintenance mode keepone restarts nothing", "To turn it off: `keepone maintenance off`"}, false
+	case p.WaitsForWork != core.Work{}:
+		return workAdvice(p.WaitsForWork), false
 	case p.WaitsForUnit != "":
 		return []string{"wait: the container is stopping or starting " + p.WaitsForUnit}, true
 	case b.state.Spec.Manager == core.ManagerPacemaker:
