@@ -32,7 +32,7 @@ func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "setup SERVICE",
 		Short: "Enable VM restarts, the host hook and the fast start",
-		Long: "Run it once the front-end is running, and again after each upgrade of OpenNebula. It configures three things.\n\n" +
+		Long: "Run it once the front-end is running, and again after each upgrade of OpenNebula. It configures four things.\n\n" +
 			"VM restarts: when a node is proven to be off, keepone starts its VMs on other hosts within seconds. keepone powers off " +
 			"a node with VMs that has been silent for guests_after. With restart_by = \"hook\" in the cluster document, both are " +
 			"left to OpenNebula. If this node has Ceph's admin key, the command also permits keepone to read the pools of the " +
@@ -44,7 +44,10 @@ func openNebulaSetupCommand(c *console.Console) *cobra.Command {
 			"nothing if the host comes back.\n\n" +
 			"Fast start: systemd drop-ins in the container start oned first and load its drivers in parallel, so that OpenNebula " +
 			"responds sooner after a failover. They take effect at the next start, and change none of OpenNebula's files.\n\n" +
-			"With --check nothing is changed. The command verifies the installation, and compares OpenNebula's hosts with the nodes " +
+			"OpenNebula's settings: the command enables units that run, adds nodes to /etc/hosts, and sets HOSTNAME, MONITOR_ADDRESS, " +
+			"OneGate's addresses, BRIDGE_LIST and keep_empty_bridge where they are missing or their default can't work. It keeps " +
+			"the values that you have chosen, restarts nothing, and prints what needs a restart. --remove does not undo these changes.\n\n" +
+			"With --check nothing is changed. The command verifies the installation and the settings, and compares OpenNebula's hosts with the nodes " +
 			"and standalone hosts in the cluster document. The exit code is 1 if something is missing.",
 		Args:    cobra.ExactArgs(1),
 		Example: "keepone opennebula setup one\nkeepone opennebula setup one --check",

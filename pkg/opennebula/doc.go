@@ -10,7 +10,8 @@
 //	hostsocket  the socket in the container, through which OpenNebula's hook requests a fence
 //	faststart   files for the container's systemd, and keepone-host's part in the start of a driver
 //
-// Package internal/protection predicts for each VM whether it would restart.
+// Package internal/protection predicts for each VM whether it would restart. Package internal/siteconfig checks and
+// corrects OpenNebula's own settings.
 //
 // No virtual machine may run twice. Nothing here starts or moves one unless its host is proven off or
 // has reported that the VM does not run there. A change to that rule needs a test in reconcile or restart,

@@ -44,7 +44,9 @@ type SetupChecks struct {
 	Service string `json:"service"`
 	Bad     int    `json:"bad"` // number of failed checks
 	// their "node" runs the service. "what" is "level", "program", "script", "hook", "socket",
-	// "start", "drivers", "restart", "pools", "hosts" (OpenNebula has none, or they can't be checked), "host NAME", "monitoring NAME" or "login NAME"
+	// "start", "drivers", "restart", "pools", "hosts" (OpenNebula has none, or they can't be checked), "host NAME", "monitoring NAME", "login NAME",
+	// "oned.conf", "database", "units", "unit NAME", "hostname", "monitor address", "onegate", "onegate endpoint", "onegate address",
+	// "datastores", "datastore NAME", "names", "name NAME" or "bridge"
 	Checks []report.Check `json:"checks"`
 }
 
@@ -52,7 +54,7 @@ type SetupChecks struct {
 func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
 	r := SetupChecks{Schema: report.Schema, Service: string(service), Checks: []report.Check{}}
 	for _, check := range done.Checks {
-		r.Checks = append(r.Checks, report.Check{Node: string(done.Node), Name: check.What, OK: check.OK, Text: check.Text})
+		r.Checks = append(r.Checks, report.Check{Node: string(done.Node), Name: check.What, OK: check.OK, Text: check.Text, Note: check.Note})
 		if !check.OK {
 			r.Bad++
 		}
@@ -64,8 +66,13 @@ func NewSetupChecks(service core.ServiceName, done SetupDone) SetupChecks {
 func SetupText(w io.Writer, r SetupChecks, style terminal.Style) error {
 	p := terminal.Printer{Style: style}
 	for _, c := range r.Checks {
-		if c.OK {
+		if c.OK && !c.Note {
 			p.Wrap(terminal.Green.Paint("ok ")+"  ", "     ", c.Name+": "+c.Text, 5)
+		}
+	}
+	for _, c := range r.Checks {
+		if c.OK && c.Note {
+			p.Wrap(terminal.Yellow.Paint("note")+" ", "     ", c.Name+": "+c.Text, 5)
 		}
 	}
 	for _, c := range r.Checks {

@@ -5,9 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/test/lab"
 )
+
+func init() {
+	add("opennebula/settings", kind{system: &system{mariaDB: true}}, settingsOfOpenNebula)
+}
 
 const fenceScript = "/var/lib/one/remotes/hooks/ft/fence_host.sh"
 
@@ -52,6 +58,67 @@ func frontEndSetup(ctx context.Context, c *cluster) error {
 		return errors.New("--check succeeds after the removal")
 	}
 	return nil
+}
+
+const (
+	// installByHand leaves what the packages leave, with OneGate and the database started but not enabled. A virtual network
+	// uses the service's bridge. oned.conf is as long as the real one.
+	installByHand = `set -e
+printf '[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n' >/usr/lib/systemd/system/opennebula-gate.service
+systemctl disable mariadb
+systemctl start opennebula-gate
+cd /etc/one
+yes '# HOSTNAME = "one-hostname"' | head -n 3000 >>oned.conf
+printf ':host: 127.0.0.1 # address\r\n:port: 5030\r\n' >onegate-server.conf
+mkdir -p ${0%/*}
+echo ':keep_empty_bridge: false' >$0
+chown -R oneadmin: ${0%/*}
+chown root:oneadmin oned.conf onegate-server.conf
+chmod 640 oned.conf onegate-server.conf $0
+echo '<VNET><ID>0</ID><NAME>public</NAME><VN_MAD>bridge</VN_MAD><BRIDGE>svc0</BRIDGE><PHYDEV>eth0</PHYDEV></VNET>' >/var/lib/one/networks.xml`
+	networkConf   = "/var/lib/one/remotes/etc/vnm/OpenNebulaNetwork.conf"
+	settingsFiles = " /etc/one/oned.conf /etc/one/onegate-server.conf $0"
+)
+
+// settingsOfOpenNebula checks and corrects an installation by hand, which then survives a power cut with all its units.
+func settingsOfOpenNebula(ctx context.Context, c *cluster) error {
+	if err := errors.Join(
+		c.AddGuestPool(ctx),
+		c.SetCaps(ctx, lab.CephUser, "mon", ceph.NewCaps(nil).Mon, "osd", "profile rbd"),
+		c.inHolder(ctx, installByHand, networkConf),
+		c.inHolder(ctx, `sha256sum`+settingsFiles+` >/run/sums; stat -c '%a %u %g'`+settingsFiles+` >/run/owners; systemctl show -p MainPID opennebula >/run/pid`, networkConf),
+	); err != nil {
+		return err
+	}
+	ask, setup := c.anyUp(), []string{"opennebula", "setup", service}
+	const deletes = "OpenNebula deletes the bridge svc0"
+	out, err := c.keepone(ctx, ask, "opennebula", "setup", service, "--check")
+	if err == nil {
+		return fmt.Errorf("--check succeeds before the setup: %s", out)
+	}
+	if err := errors.Join(
+		contains("--check", out, []string{
+			"BAD  hostname", "BAD  unit opennebula-gate.service", "BAD  unit mariadb.service", "BAD  onegate endpoint", "BAD  onegate address",
+			"BAD  bridge: " + deletes, "ok   monitor address", "ok   database",
+		}),
+		c.inHolder(ctx, `sha256sum -c $0 && ! systemctl is-enabled opennebula-gate`, "/run/sums"),
+		c.awaitSaid(ctx, time.Minute, ask, []string{"doctor"}, "bridge of "+service, deletes),
+		c.says(ctx, ask, setup, "Enabled opennebula-gate.service", "Enabled mariadb.service", "Set HOSTNAME", "Set ONEGATE_ENDPOINT", "Set :host to 0.0.0.0",
+			"systemctl restart opennebula-gate", "onehost sync --force"),
+		c.says(ctx, ask, setup, "Everything is already installed"),
+		c.inHolder(ctx, `stat -c '%a %u %g'`+settingsFiles+` | cmp - /run/owners && systemctl show -p MainPID opennebula | cmp - /run/pid`, networkConf),
+		c.inHolder(ctx, `grep -x "HOSTNAME = \"$0\"" /etc/one/oned.conf && sync -f /etc/one`, c.address),
+		c.awaitSettled(ctx),
+	); err != nil {
+		return err
+	}
+	if out, _ := c.keepone(ctx, ask, "doctor"); strings.Contains(out, "bridge of "+service) {
+		return fmt.Errorf("doctor warns of the bridge after the setup: %s", out)
+	}
+	if _, err := c.failOver(ctx, 2*time.Minute, powerCut); err != nil {
+		return err
+	}
+	return c.inHolder(ctx, `systemctl is-system-running --wait; systemctl is-active $0`, "opennebula-gate")
 }
 
 // insideWith runs a shell script in the container, with its only argument as $0.

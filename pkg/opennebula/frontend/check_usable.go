@@ -139,12 +139,14 @@ func (s *Server) checkUsableHere(ctx context.Context, _ string, service core.Ser
 	return result, err
 }
 
-// doctor returns the lines of `keepone doctor` about the hosts of each front-end that runs and has been set up.
+// doctor returns the lines of `keepone doctor` about the hosts of each front-end that runs and has been set up, and
+// about the bridges of all front-ends.
 func (s *Server) doctor(ctx context.Context) []op.Check {
 	ctx, cancel := clock.WithTimeout(ctx, usableTimeout+2*time.Second)
 	defer cancel()
 	state, holders := s.Cluster.State(), s.runningFrontEnds()
-	var all []op.Check
+	var all, ofBridges []op.Check
+	join := clock.Go(ctx, func(ctx context.Context) { ofBridges = s.doctorBridges(ctx) })
 	for _, service := range state.ServiceNames() {
 		_, isSetUp := opennebula.Setups.Get(&state, string(service))
 		if !isSetUp || holders[service] == "" {
@@ -154,7 +156,8 @@ func (s *Server) doctor(ctx context.Context) []op.Check {
 		all = append(all, summarizeUsable(service, result, err)...)
 		all = append(all, result.StorageFence...)
 	}
-	return all
+	join()
+	return append(all, ofBridges...)
 }
 
 // summarizeUsable returns the checks that have failed, or one line if none has. A cloud may have hundreds of hosts.

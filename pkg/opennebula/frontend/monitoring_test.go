@@ -188,7 +188,7 @@ func TestCheckLogsIn(t *testing.T) {
 			t.Errorf("%q, %v", failed, err)
 		}
 		m.cloud.mute = true
-		if lines := m.doctor(t.Context()); len(lines) != 1 || lines[0].OK || !strings.Contains(lines[0].Text, "can't be checked") {
+		if lines := m.doctor(t.Context()); len(lines) != 2 || lines[0].OK || !strings.Contains(lines[0].Text, "can't be checked") || !lines[1].Note {
 			t.Errorf("without a response of OpenNebula the doctor has %+v", lines)
 		}
 	})

@@ -31,6 +31,7 @@ type fakeOned struct {
 	mu         sync.Mutex
 	hosts      []*onedHost
 	vms        []*onedVM
+	networks   string   // <VNET> elements
 	orders     []string // every call that changes something
 	mute       bool     // it accepts connections, and does not answer
 	storesNone bool     // of the monitoring data
@@ -230,6 +231,8 @@ func (o *fakeOned) answer(method string, arguments []string) (payload, refusal s
 		return "<VM_POOL>" + payload + "</VM_POOL>", ""
 	case "one.clusterpool.info":
 		return "<CLUSTER_POOL></CLUSTER_POOL>", ""
+	case "one.vnpool.info":
+		return "<VNET_POOL>" + o.networks + "</VNET_POOL>", ""
 	case "one.datastorepool.info":
 		if o.cephPool != "" {
 			payload = "<DATASTORE><ID>101</ID><TM_MAD>ceph</TM_MAD><TEMPLATE><POOL_NAME>" + o.cephPool + "</POOL_NAME></TEMPLATE></DATASTORE>"

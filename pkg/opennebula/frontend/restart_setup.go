@@ -103,12 +103,21 @@ func (s *Server) endRestarts(ctx context.Context, f *FrontEnd) (string, error) {
 	return did, nil
 }
 
-// checkAll adds the checks of the container and of the restarts.
+// checkAll adds the checks of the container, of OpenNebula's settings and of the restarts.
 func (s *Server) checkAll(ctx context.Context, f *FrontEnd, done opennebula.SetupDone) (opennebula.SetupDone, error) {
 	var err error
 	if done.Checks, err = f.Check(ctx, s.machines(ctx)); err != nil {
 		return done, err
 	}
+	site, err := s.site(f.Service)
+	if err != nil {
+		return done, err
+	}
+	ofSettings, err := site.Check(ctx)
+	if err != nil {
+		return done, err
+	}
+	done.Checks = append(done.Checks, ofSettings...)
 	usable, err := s.checkUsable(ctx, f.Service)
 	if err != nil {
 		usable.Checks = []op.Check{{What: "hosts", Text: "their monitoring can't be checked: " + err.Error()}}

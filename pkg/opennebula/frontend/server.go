@@ -123,6 +123,7 @@ func (s *Server) Handle() {
 	requests.HandleWork(s.Server, workFrontEndSetup, s.setUpFrontEndHere)
 	requests.HandleWork(s.Server, workFrontEndCheck, s.checkFrontEndHere)
 	requests.HandleWork(s.Server, workCheckUsable, s.checkUsableHere)
+	requests.HandleWork(s.Server, workCheckBridge, s.checkBridgeHere)
 	requests.HandleWork(s.Server, workDrivers, s.driversHere)
 	requests.HandleWork(s.Server, workReconcile, s.reconcileHere)
 	requests.HandleWork(s.Server, workListVMs, s.listVMsHere)

@@ -23,7 +23,7 @@ const (
 	workFrontEndCheck = "opennebula-check"
 )
 
-// frontEndTimeout limits a setup: about ten commands in the container, and calls to oned that may take seconds.
+// frontEndTimeout limits a setup: some dozens of commands in the container, and calls to oned that may take seconds.
 const frontEndTimeout = 2 * time.Minute
 
 // frontEnd returns a client for the OpenNebula that runs in a service on this node.
@@ -107,6 +107,9 @@ func (s *Server) setUpFrontEndHere(ctx context.Context, by string, ask opennebul
 		}
 	} else if done.Did, err = f.Setup(ctx, ask.Pause); err == nil {
 		done.Did, err = carryOut(done.Did, func() (string, error) { return s.beginRestarts(ctx, f) })
+	}
+	if err == nil && !ask.Remove {
+		done.Did, err = s.fixSite(ctx, ask.Service, done.Did)
 	}
 	s.Log.Info("set up OpenNebula's host hook", "service", string(ask.Service), "remove", ask.Remove, "by", by, "did", done.Did, "err", err)
 	if err == nil && !ask.Remove {

@@ -64,6 +64,7 @@ func commandName(argv []string) string {
 		{endLogins, "end logins"},
 		{"runuser", "ssh"},
 		{"mktemp", "put"},
+		{"dd if=", "read"},
 		{"sha256sum", "stat"},
 		{"mkdir", "mkdir"},
 		{"rmdir", "rmdir"},
