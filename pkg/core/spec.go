@@ -357,6 +357,8 @@ type FailedProbe struct {
 	WarnOnly bool          `json:",omitempty"` // the service is not restarted for it
 	// unit that the container's init is starting or stopping; the restart waits for it
 	WaitsForUnit string `json:",omitempty"`
+	// an operator's work in the container; the restart waits for it
+	WaitsForWork Work `json:",omitzero"`
 }
 
 // RestartSpec limits restarts on the same node.

@@ -76,7 +76,7 @@ func (p Payload) writeSystem(t *tarWriter, name string) {
 			"CREATE USER IF NOT EXISTS oneadmin@localhost IDENTIFIED VIA unix_socket;\nGRANT ALL ON opennebula.* TO oneadmin@localhost;\n", 0o644)
 	}
 	t.file("rootfs/etc/one/oned.conf", fmt.Sprintf("DB = [ BACKEND = %q ]\n", backend)+t.drivers(onedDrivers), 0o644)
-	t.file("rootfs/etc/one/monitord.conf", t.drivers(monitordDrivers), 0o644)
+	t.file("rootfs/etc/one/monitord.conf", "NETWORK = [ MONITOR_ADDRESS = \"auto\" ]\n"+t.drivers(monitordDrivers), 0o644)
 }
 
 // drivers writes the program of each driver, and returns their entries for a configuration file.

@@ -314,6 +314,7 @@ func (a *App) newAgent() *agent.Agent {
 		Net:          Network(a.file.RunDir, func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,
 		PendingUnit:  a.prober.PendingUnit,
+		FindWork:     a.prober.FindWork,
 		Claims:       a.offers.Manager.Claims,
 		Leased:       a.guard.leased,
 		StartFailed:  func() { wake(a.checks.startFailed) },

@@ -85,6 +85,8 @@ func (r *runner) activate(ctx context.Context, state core.State, grant core.Gran
 	case failure == nil:
 	case !r.wanted(r.cfg.Replica.State(), grant):
 		return r.abandonStart(ctx, state, grant, failure)
+	case r.keepsContainer(failure):
+		return r.reportStartTimeout(ctx, grant, spec, failure)
 	case mounted || failure == errVolumeHasSpace:
 		return r.reportFailedRestart(ctx, state, grant, failure)
 	default:

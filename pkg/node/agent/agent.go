@@ -141,6 +141,7 @@ type Config struct {
 	ShuttingDown func(release.Record) bool                    // whether the container's init is about to exit; nil if unknown
 	Suspended    func(core.ServiceName) bool                  // whether failing probes have no consequence now; nil: never
 	EndStopped   EndStopped                                   // nil: stopped processes are not detected
+	FindWork     FindWork                                     // nil: an operator's work is not detected
 	Log          *slog.Logger
 
 	// BusyUnit is used if PendingUnit is nil.

@@ -54,6 +54,7 @@ type streak struct {
 	unit         string    // the restart waits for this unit of the container's init
 	waitingSince time.Time // start of that wait; zero if no wait
 	stopping     bool      // the unit was being stopped during that wait, so its start follows
+	overdueSince time.Time // when the limits were first exceeded, see delayingWork
 }
 
 func (s *streak) add(err error, now time.Time) {

@@ -161,6 +161,7 @@ func (o *oned) methods() map[string]func(methodCall) (any, error) {
 		"one.zone.delserver":      o.servers.delete,
 		"one.system.config":       func(methodCall) (any, error) { return configuration, nil },
 		"one.datastorepool.info":  func(methodCall) (any, error) { return datastores, nil },
+		"one.vnpool.info":         networkPool,
 		"one.userpool.info":       func(methodCall) (any, error) { return o.pool("USER", ""), nil },
 		"one.user.info":           func(methodCall) (any, error) { return admin, nil },
 		"one.imagepool.info":      func(methodCall) (any, error) { return o.pool("IMAGE", ""), nil },
