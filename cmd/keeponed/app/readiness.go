@@ -3,7 +3,6 @@ package app
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"net"
 	"os"
@@ -54,7 +53,7 @@ func newChecks(a *App) *checks {
 	}
 	heard := func(name core.NodeName) boottime.Time { return a.observer.LastHeard(name) }
 	c.storage = readiness.NewStorage(c.ceph, a.file.Links, host{a})
-	c.storage.FollowKey(func() (name, keyring string) { return a.file.Ceph.User, a.file.Ceph.Keyring })
+	c.storage.FollowKey(a.cephUser.Get)
 	c.machines = readiness.NewMachines(a.file.Name, heard, call, a.log)
 	a.bmcs.Know(c.machines)
 	c.bmcs = readiness.NewBMCs(

@@ -6,7 +6,7 @@
 // its own. See docs/dev/decisions/0036-adopt.md.
 //
 // In an HA zone of OpenNebula, every server takes these steps, and the leader is copied. See
-// docs/dev/decisions/0051-adopt-zone.md.
+// docs/dev/decisions/0045-adopt-zone.md.
 package adopt
 
 import (

@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
 
-// Zone is an OpenNebula HA zone that is adopted. See docs/dev/decisions/0051-adopt-zone.md.
+// Zone is an OpenNebula HA zone that is adopted. See docs/dev/decisions/0045-adopt-zone.md.
 type Zone struct {
 	ID      int
 	Servers []Server // ordered by ID

@@ -11,6 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/drive/blockfs"
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
+	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
@@ -48,7 +49,8 @@ func (j lunJob) fillUntil(ctx context.Context, in io.Reader, report jobReporter)
 		err = mounted(ctx, device, j.adoptionDir(), j.Volume.Spec.FS, func(mount string) error {
 			report(volume.JobProgress{Step: "the volume is mounted", Mount: mount})
 			<-ctx.Done()
-			return syncWithin(mount, writeBackTimeout)
+			// The command line has written the config, and can't ask LXC.
+			return errors.Join(lxc.FitConfig(mount), syncWithin(mount, writeBackTimeout))
 		})
 	}
 	return errors.Join(err, lun.Remove(context.WithoutCancel(ctx), j.unit.JobDevice()))
