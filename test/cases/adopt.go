@@ -301,6 +301,9 @@ func adoptUnderLoad(ctx context.Context, s *adoptSite) error {
 	if _, err := s.keepone(ctx, s.node, "adopt", target, "--size", "2G", "--yes"); err != nil {
 		return err
 	}
+	if err := s.refused(ctx, s.node, []string{"there is nothing to check"}, "adopt", "--check", target); err != nil {
+		return err
+	}
 	if _, err := s.keepone(ctx, s.node, "adopt", "--commit", "--yes"); err != nil {
 		return err
 	}

@@ -66,6 +66,9 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return a.Continue(ctx)
 	case begun && o.Target != "" && o.Target != a.Target:
 		return fmt.Errorf("%w: the adoption of %s is in progress. Undo it first: keepone adopt --undo", console.ErrRefused, a.Target)
+	case begun && a.Step != Copying && o.Check: // a check must not continue the adoption
+		return fmt.Errorf("%w: the adoption of %s is past its copy, so there is nothing to check. Run `keepone adopt` without --check to continue it",
+			console.ErrRefused, a.Target)
 	case begun && a.Step != Copying:
 		defer a.disconnect()
 		return finishAdoption(ctx, c, a)
