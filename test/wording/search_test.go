@@ -28,7 +28,7 @@ var readOtherText = map[string]string{
 	"pkg/drive":                         "the output of other programs, and files of the kernel",
 	"pkg/install/adopt":                 "the output of rsync and systemctl",
 	"pkg/install/bridge/ifupdown.go":    "/etc/network/interfaces",
-	"pkg/install/remote/add.go":         "the output of keepone --version on another machine",
+	"pkg/install/remote/facts.go":       "the output of keepone --version on another machine",
 	"pkg/node/guard/client.go":          "the guard's line protocol",
 	"pkg/node/release/cgroup.go":        "cgroup.events",
 	"pkg/node/worker/cgroup.go":         "cgroup.events",
