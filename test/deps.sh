@@ -27,7 +27,7 @@ lab=(
 	nut-server ceph-mgr                                   # a UPS, and who tells a roll that Ceph has caught up
 	busybox-static e2fsprogs iproute2 nftables xfsprogs   # containers, file systems and networks of the lab
 	openvswitch-switch                                    # the other kind of bridge
-	apparmor                                              # its parser, for the tests of pkg/drive/apparmor
+	apparmor                                              # its parser, for the tests of pkg/internal/apparmor
 	corosync pacemaker pacemaker-cli-utils crmsh pcs      # the stock stack on the lab's nodes
 	"${fence_agents[@]}" psmisc kmod rbd-fuse             # its agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines

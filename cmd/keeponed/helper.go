@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
-	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 	"github.com/keepone-ha/keepone/pkg/volume/helper"
 )
 
@@ -29,7 +28,6 @@ var helperSets = []map[string]worker.Helper{
 		"exec":      {Run: helperExec, Inherited: true},
 	},
 	helper.Helpers,
-	{confinement.Helper: {Run: worker.WithoutArguments(helperAppArmor)}},
 	{frontend.LocksHelper: {Run: worker.WithoutArguments(helperLocks)}},
 	{frontend.FenceHelper: {Run: worker.WithoutArguments(helperStorageFence)}},
 }

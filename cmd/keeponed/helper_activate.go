@@ -3,7 +3,9 @@ package main
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
+	"os"
 
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
@@ -40,11 +42,15 @@ func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Pro
 	}
 	hosts := release.HostsDir(plan.Run, plan.Service)
 	_ = hostsocket.MakeDir(hosts) // without it the container starts too, but can't request fences
+	profile, err := lxc.InstallProfile(plan.Volume.Mount)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "the prepared AppArmor profile can't be used, so LXC compiles it:", err)
+	}
 	started, err := lxc.Start(ctx, lxc.Options{
 		Dir: plan.Volume.Mount, RunDir: plan.Volume.RunDir,
 		Network: plan.Container.Network, Link: plan.Container.Link, Cgroup: plan.Cgroup,
 		Console: release.ConsoleLog(plan.Run, plan.Service), HostSocket: hosts, Shares: plan.Container.Shares,
-		Profile: installProfile(plan.Volume.Mount),
+		Profile: profile,
 	})
 	if err == nil {
 		init, err = activate.InitOf(started.InitPID)

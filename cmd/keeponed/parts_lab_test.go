@@ -24,6 +24,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/activate/activatetest"
 	"github.com/keepone-ha/keepone/pkg/node/agent/agenttest"
+	"github.com/keepone-ha/keepone/pkg/node/container"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 )
@@ -87,7 +88,7 @@ func TestRealNet(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = heard.Close() })
 		return agenttest.Link{
-			Net:       app.Network(t.TempDir(), func(what string, err error) { t.Log(what, err) }),
+			Net:       container.Network(t.TempDir(), func(what string, err error) { t.Log(what, err) }),
 			Network:   core.NetworkSpec{Bridge: nstest.BridgeName, MAC: own.String(), Addresses: []netip.Prefix{addr}},
 			Port:      nstest.PortName,
 			Stranger:  func() { peer.Bear(t, others, addr) },

@@ -1,6 +1,5 @@
 // Package drive runs other programs. Below it is one driver for each outside program or device.
 //
-//	apparmor   compiles a container's AppArmor profile ahead of its start
 //	blockfs    attaches, checks, mounts and grows the file system of a volume
 //	cephcli    queries and prepares Ceph with Ceph's own programs, before keepone has a key
 //	cephmon    talks to this machine's Ceph monitors through their admin sockets
@@ -21,7 +20,6 @@
 //	nstest     gives lab tests namespaces of their own; no program links it
 //	nut        reads a UPS from upsd
 //	oned       calls OpenNebula's API
-//	ovs        reads the bridges of Open vSwitch, and adds and removes keepone's ports
 //	probe      checks whether a service responds
 //	pulse      sends systemd a program's state without waiting for it
 //	rbd        Ceph's images: epoch, lock, clients, snapshots; krbd and imagefs map one

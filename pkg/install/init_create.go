@@ -12,7 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/install/machine"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 )
 
 // showSummary prints what will be created.

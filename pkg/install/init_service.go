@@ -17,7 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/lun"
 	"github.com/keepone-ha/keepone/pkg/install/bridge"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 

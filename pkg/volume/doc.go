@@ -4,10 +4,11 @@
 //
 //	helper       the part of each job that calls Ceph and LXC, in a helper process
 //	backup       chains of backups, and the places that keep them
-//	confinement  the compiled AppArmor profile of each container, on each node that may run it
 //	rehearsal    the steps of a rehearsal and of a restore drill
 //
 // Nothing here starts or moves a service: it submits a request, and core decides. Work that takes time is an
 // operation in State, which excludes others (requests.Server.Begin). A change of the order of steps in a rollback,
 // a backup or an upgrade needs a scenario in test/scenario.
+//
+// internal/confinement keeps the AppArmor profile of each container compiled on each node that may run it.
 package volume

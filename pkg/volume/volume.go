@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/feature"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
 
 // Server executes this feature's requests and work on one node.
@@ -41,6 +42,7 @@ func Register(d *feature.Daemon) {
 	snapshots := &snapshotKeeper{Self: s.Node, State: s.Cluster.State, Volumes: s, Log: d.Log}
 	d.Loops = append(d.Loops, use.watch, s.thaw)
 	watchShares(d, s.Cluster.State)
+	confinement.Register(d)
 	d.WhenCurrent(snapshots.Run, s.KeepBackups, rehearsals.KeepClean)
 	d.Own = append(d.Own, func(own *op.Own) { OwnUse.Set(&own.Extra, use.newest()) })
 }

@@ -45,12 +45,15 @@ var features = map[string][]string{
 
 // internal maps each package of pkg/internal to the folders that may import it.
 var internal = map[string][]string{
+	"apparmor":      {"drive/lxc", "volume"},
 	"bootfiles":     {"drive/debian", "opennebula/faststart"},
 	"cephkey":       {"drive", "node", "cluster", "operate", "install"},
-	"containerspec": {"drive", "node", "opennebula"},
+	"containerspec": {"internal/apparmor", "drive", "node", "opennebula"},
 	"fault":         {"internal", "drive", "node"},
 	"outage":        {"internal/outage", "operate/report", "notify", "availability"},
+	"ovs":           {"internal/segment"},
 	"rollback":      {"drive", "node"},
+	"segment":       {"node/container", "operate/readiness", "install"},
 	"share":         {"drive/lxc", "operate/readiness", "volume"},
 	"shell":         append(foldersAboveCore(), "internal"),
 	"ssh":           {"install"},
@@ -141,9 +144,9 @@ func lowerFolders(name string) ([]string, bool) {
 	if folder == "internal" {
 		shared, _, _ := strings.Cut(rest, "/")
 		_, known := internal[shared]
-		// These packages are below the drivers, except for ssh, which runs a program with package drive.
-		if shared == "ssh" {
-			return []string{"core", "base", "drive", "internal/ssh"}, known
+		// These packages are below the drivers, except for those that run a program with package drive, or combine drivers.
+		if slices.Contains([]string{"ssh", "apparmor", "ovs", "segment"}, shared) {
+			return []string{"core", "base", "drive", "internal/" + shared}, known
 		}
 		return []string{"core", "base", "internal/" + shared}, known
 	}

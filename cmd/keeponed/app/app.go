@@ -311,7 +311,7 @@ func (a *App) newAgent() *agent.Agent {
 		Replica:      a.replica,
 		Starter:      preparedStarter{mapperChooser{starter{a.helpers, a.checks.ceph.Timeout}, a.checks.storage, a.log}, a.offers.BeforeStart},
 		Node:         Node(a.file.RunDir, func() { wake(a.reportNow) }),
-		Net:          Network(a.file.RunDir, func(what string, err error) { a.log.Warn(what, "err", err) }),
+		Net:          container.Network(a.file.RunDir, func(what string, err error) { a.log.Warn(what, "err", err) }),
 		Prober:       a.prober,
 		PendingUnit:  a.prober.PendingUnit,
 		FindWork:     a.prober.FindWork,

@@ -18,7 +18,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/pacemaker/daemon"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 	"github.com/keepone-ha/keepone/pkg/volume"
-	"github.com/keepone-ha/keepone/pkg/volume/confinement"
 	"github.com/keepone-ha/keepone/pkg/web"
 )
 
@@ -26,7 +25,6 @@ import (
 var registered = []func(*feature.Daemon){
 	frontend.Register,
 	volume.Register,
-	confinement.Register,
 	daemon.Register,
 	sender.Register,
 	web.Register,

@@ -61,7 +61,7 @@ func newChecks(a *App) *checks {
 		func() (core.State, <-chan struct{}) { return a.replica.Watch() }, report,
 	)
 	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
-	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, segmentChecks())
+	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, readiness.LocalNetwork())
 	c.checker = readiness.Checker{
 		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.ceph().User) },
 		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,

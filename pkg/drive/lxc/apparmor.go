@@ -10,6 +10,7 @@ import (
 
 	golxc "github.com/lxc/go-lxc"
 
+	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
 	"github.com/keepone-ha/keepone/pkg/internal/containerspec"
 	"github.com/keepone-ha/keepone/pkg/internal/shell"
 )
@@ -42,6 +43,12 @@ func preparedProfile(c *golxc.Container, o Options) [][2]string {
 		return nil
 	}
 	return [][2]string{{"lxc.hook.pre-start", copyHook(o.Profile, sourcePath(o.Dir))}}
+}
+
+// InstallProfile puts the prepared profile of the container in dir into LXC's cache, and returns Options.Profile. After
+// an error the container can still start, but LXC compiles the profile.
+func InstallProfile(dir string) (string, error) {
+	return apparmor.Local().Install(dir)
 }
 
 // copyHook returns a hook that copies a file with its modification time. It never fails, and leaves no partial copy.

@@ -39,7 +39,7 @@ type Options struct {
 	// loopback device. Network and Link are not used then.
 	Isolated bool
 	HostName string // if the container's config has none; empty: the container's name
-	Profile  string // source of a prepared AppArmor profile, see apparmor.Node.Install; empty: none
+	Profile  string // source of a prepared AppArmor profile, see InstallProfile; empty: none
 }
 
 // Started describes a container whose init runs.

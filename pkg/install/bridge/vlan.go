@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 )
 
 // NoVLAN is the answer for a container whose port gets the bridge's default.

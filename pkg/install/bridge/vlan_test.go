@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/keepone-ha/keepone/pkg/drive/hostnet"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 )
 
 // surveyOfSite describes a plain bridge, a bridge whose uplink carries the default VLAN and 20, and one with only 20.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
 )
 
 // Dial connects to a service from within its container's network namespace. The node may have no address in the
@@ -22,7 +22,7 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	if err != nil {
 		return nil, err
 	}
-	namespace, err := OpenNetwork(r)
+	namespace, err := openNetwork(r)
 	if err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	if err != nil {
 		return nil, err
 	}
-	if err := answersOnBridge(ctx, SegmentOf(r), address); err != nil {
+	if err := answersOnBridge(ctx, segmentOf(r), address); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}

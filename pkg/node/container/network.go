@@ -1,20 +1,22 @@
 package container
 
 import (
+	"context"
 	"fmt"
 	"os"
 
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/internal/segment"
 	"github.com/keepone-ha/keepone/pkg/node/release"
-	"github.com/keepone-ha/keepone/pkg/node/segment"
 )
 
-// SegmentOf returns the segment on which a run was started. A change of the cluster document applies at the next start.
-func SegmentOf(r release.Record) segment.Segment {
+// segmentOf returns the segment on which a run was started. A change of the cluster document applies at the next start.
+func segmentOf(r release.Record) segment.Segment {
 	return segment.Segment{Bridge: r.Network.Bridge, VLAN: r.Network.VLAN}
 }
 
-// OpenNetwork opens the network namespace of a run's container.
-func OpenNetwork(r release.Record) (*os.File, error) {
+// openNetwork opens the network namespace of a run's container.
+func openNetwork(r release.Record) (*os.File, error) {
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", r.Init.PID))
 	if err != nil {
 		return nil, fmt.Errorf("the container's init has exited: %w", err)
@@ -24,4 +26,26 @@ func OpenNetwork(r release.Record) (*os.File, error) {
 		return nil, fmt.Errorf("the container's init, process %d, has exited", r.Init.PID)
 	}
 	return namespace, nil
+}
+
+// RemovePorts removes the ports of a stopped run from Open vSwitch, whose database outlives the links.
+func RemovePorts(ctx context.Context, r release.Record) error {
+	return segment.RemoveContainerPorts(ctx, r.Network.Links)
+}
+
+// RemoveUnusedProbePorts removes the ports for network checks that neither one of the services nor a run with a record
+// below runDir needs.
+func RemoveUnusedProbePorts(ctx context.Context, runDir string, services []core.ServiceSpec) error {
+	records, err := release.List(runDir)
+	if err != nil {
+		return err
+	}
+	var used []segment.Segment
+	for _, r := range records {
+		used = append(used, segmentOf(r))
+	}
+	for _, svc := range services {
+		used = append(used, segment.Of(svc.Network))
+	}
+	return segment.RemoveProbePorts(ctx, used)
 }

@@ -29,15 +29,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/volume"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
 
 // Helpers maps NAME in `keeponed helper NAME` to the helper process.
 var Helpers = map[string]worker.Helper{
-	"volume":         {Run: worker.WithoutArguments(runVolume)},
-	"backup":         {Run: worker.WithoutArguments(runBackup)},
-	"rehearse":       {Run: worker.WithoutArguments(runRehearse)},
-	"rehearse-start": {Run: worker.WithoutArguments(runRehearseStart), Inherited: true},
-	"resume":         {Run: runResume},
+	"volume":           {Run: worker.WithoutArguments(runVolume)},
+	"backup":           {Run: worker.WithoutArguments(runBackup)},
+	"rehearse":         {Run: worker.WithoutArguments(runRehearse)},
+	"rehearse-start":   {Run: worker.WithoutArguments(runRehearseStart), Inherited: true},
+	"resume":           {Run: runResume},
+	confinement.Helper: {Run: worker.WithoutArguments(runAppArmor)},
 }
 
 const (

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/apparmor"
+	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
 )
 
 const compileTime = 10 * time.Second

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
-	"github.com/keepone-ha/keepone/pkg/drive/ovs"
+	"github.com/keepone-ha/keepone/pkg/internal/ovs"
 )
 
 // Survey is what an installation needs to know about a segment. Finding it changes nothing.

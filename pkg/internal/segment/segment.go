@@ -18,7 +18,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
-	"github.com/keepone-ha/keepone/pkg/drive/ovs"
+	"github.com/keepone-ha/keepone/pkg/internal/ovs"
 )
 
 // Segment is a bridge of this node, or one VLAN of it.

@@ -1,24 +1,22 @@
-package main
+package helper
 
 import (
 	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 
-	"github.com/keepone-ha/keepone/pkg/drive/apparmor"
 	"github.com/keepone-ha/keepone/pkg/drive/debian"
 	"github.com/keepone-ha/keepone/pkg/drive/lxc"
+	"github.com/keepone-ha/keepone/pkg/internal/apparmor"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
-	"github.com/keepone-ha/keepone/pkg/volume/confinement"
+	"github.com/keepone-ha/keepone/pkg/volume/internal/confinement"
 )
 
-// helperAppArmor executes a confinement.Job. It stops when the daemon closes its input.
-func helperAppArmor(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+// runAppArmor executes a confinement.Job. It stops when the daemon closes its input.
+func runAppArmor(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in := bufio.NewReader(stdin)
 	var job confinement.Job
 	if err := worker.ReadOrder(in, &job); err != nil {
@@ -68,13 +66,4 @@ func prepareProfiles(ctx context.Context, node apparmor.Node, job confinement.Jo
 		}
 	}
 	return result, errors.Join(errs...)
-}
-
-// installProfile returns lxc.Options.Profile for the container in dir. A failure only slows the start down.
-func installProfile(dir string) string {
-	source, err := apparmor.Local().Install(dir)
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "the prepared AppArmor profile can't be used, so LXC compiles it:", err)
-	}
-	return source
 }
