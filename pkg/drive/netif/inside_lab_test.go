@@ -15,6 +15,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
 )
 
+// The tests move their threads into other namespaces. None may get the main thread, because that thread does not
+// exit with its goroutine, and /proc/self would show its namespace afterwards.
+func init() { runtime.LockOSThread() }
+
 // listenApart listens on addr4 and addr6 in a new network namespace, which it returns.
 func listenApart(t *testing.T) (namespace *os.File, addresses []string) {
 	t.Helper()
