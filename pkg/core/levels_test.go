@@ -66,3 +66,13 @@ func TestEmptyListNeedsNoLevel(t *testing.T) {
 		t.Errorf("got level %d", got)
 	}
 }
+
+// TestAutoMapperNeedsItsLevel: the field is old, but an older member does not know the value.
+func TestAutoMapperNeedsItsLevel(t *testing.T) {
+	for mapper, want := range map[string]int{MapperKernel: levelInitial, MapperLibrary: levelInitial, MapperAuto: levelHostSettings} {
+		spec := Spec{Services: []ServiceSpec{{Volume: VolumeSpec{Mapper: mapper}}}}
+		if got := levelOfSpec(spec); got != want {
+			t.Errorf("mapper %s needs level %d, want %d", mapper, got, want)
+		}
+	}
+}
