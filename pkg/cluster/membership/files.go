@@ -112,11 +112,14 @@ func CheckLevel(dataDir string) error {
 }
 
 // Keep saves the cluster's level and the members' keys whenever they change, until ctx is done.
-func (m *Members) Keep(ctx context.Context) {
+func (m *Members) Keep(ctx context.Context) { m.keep(ctx, m.replica.Load().Watch) }
+
+func (m *Members) keep(ctx context.Context, watch func() (core.State, <-chan struct{})) {
 	const retry = 5 * time.Second
 	level, saved := 0, m.saved
 	for ctx.Err() == nil {
-		state, changed := m.replica.Load().Watch()
+		isCurrent := m.current() // first, because it says nothing about a State that was read earlier
+		state, changed := watch()
 		wait := clock.Ever
 		if state.Level != level {
 			if err := atomicfile.Write(filepath.Join(m.cfg.DataDir, levelFile), []byte(strconv.Itoa(state.Level)+"\n"), 0o600); err != nil {
@@ -127,7 +130,7 @@ func (m *Members) Keep(ctx context.Context) {
 			}
 		}
 		// Until this node is current, State is older than the file. A former member could use that.
-		if r := Roster(state); m.current() && r.Whole() && !reflect.DeepEqual(r.Members, saved.Members) {
+		if r := Roster(state); isCurrent && r.Whole() && !reflect.DeepEqual(r.Members, saved.Members) {
 			if err := pki.SaveRoster(m.cfg.DataDir, r); err != nil {
 				m.cfg.Log.Error("save the members' keys: after a restart this node may accept a former member", "err", err)
 				wait = retry
@@ -136,7 +139,7 @@ func (m *Members) Keep(ctx context.Context) {
 			}
 		}
 		current := m.cfg.Current
-		if m.current() {
+		if isCurrent {
 			current = nil
 		}
 		_, _ = clock.Wait(ctx, wait, changed, current)

@@ -1,6 +1,9 @@
 package membership
 
 import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -8,8 +11,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -68,5 +73,37 @@ func TestCheckLevel(t *testing.T) {
 		if err := CheckLevel(dir); !errors.Is(err, want) {
 			t.Errorf("%q: %v", level, err)
 		}
+	}
+}
+
+// The node catches up right after it has read an old State. That State lists a former member, and must not be saved.
+func TestKeepSavesNoOutdatedRoster(t *testing.T) {
+	member := core.Node{PublicKey: bytes.Repeat([]byte{1}, 2*ed25519.PublicKeySize)}
+	outdated := core.State{Nodes: map[core.NodeName]core.Node{"n1": member, "former": member}}
+	newest := core.State{Nodes: map[core.NodeName]core.Node{"n1": member}}
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, "pki"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		current := make(chan struct{})
+		m, err := Load(Config{DataDir: dir, Current: current})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go m.keep(ctx, func() (core.State, <-chan struct{}) {
+			if m.current() {
+				return newest, nil
+			}
+			close(current)
+			return outdated, nil
+		})
+		synctest.Wait()
+	})
+	saved, err := pki.LoadRoster(dir)
+	if err != nil || len(saved.Members) != 1 {
+		t.Errorf("saved %d members, expected only n1: %v", len(saved.Members), err)
 	}
 }

@@ -97,8 +97,9 @@ func (m *Members) Admit(peer pki.Peer) error {
 	if r == nil {
 		return nil
 	}
+	isCurrent := m.current() // first, because it says nothing about a State that was read earlier
 	state, roster := r.State(), &m.saved
-	if m.current() || state.NextID >= m.saved.Seen { // else State is older than the file: Raft's log is being read
+	if isCurrent || state.NextID >= m.saved.Seen { // else State is older than the file: Raft's log is being read
 		if key := state.Nodes[peer.Name].CertificateKey(); len(key) > 0 && bytes.Equal(key, peer.Key) {
 			return nil // the usual case, without the cost of a roster
 		}
