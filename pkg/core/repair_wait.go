@@ -77,7 +77,10 @@ func (g *Grant) AwaitsRepair() bool {
 // decides about failed runs itself.
 func (s *State) MayAwaitRepair(name ServiceName) bool {
 	spec := s.Spec.Service(name)
-	return spec != nil && spec.IsFrontEnd() && s.Level >= levelHostSettings && !s.managed()
+	if spec == nil || !spec.IsFrontEnd() {
+		return false
+	}
+	return s.Level >= levelHostSettings && !s.managed()
 }
 
 // addStartTimeout returns the service with one more start that has timed out on the node.
@@ -85,6 +88,17 @@ func (svc Service) addStartTimeout(node NodeName) Service {
 	all := append(slices.Clone(svc.StartTimeouts), node)
 	svc.StartTimeouts = all[max(0, len(all)-maxTimeouts):]
 	return svc
+}
+
+// startTimeoutsOn returns how many starts have timed out on the node since the service last responded.
+func (svc Service) startTimeoutsOn(node NodeName) int {
+	count := 0
+	for _, name := range svc.StartTimeouts {
+		if name == node {
+			count++
+		}
+	}
+	return count
 }
 
 // UnresponsiveNodes returns the nodes on which a start has timed out since the service last responded, sorted by name.
@@ -117,7 +131,9 @@ func (d *decider) superviseRepair(svc Service) bool {
 	if isOnVolume && waited < unattendedTimeout {
 		return true
 	}
-	mayRestartHere := g.Run > 1 && !isOnVolume
+	// The window of the restart policy is not enough here, because it may be shorter than a few start timeouts.
+	hasTriesLeft := svc.startTimeoutsOn(g.Node) < d.s.Spec.Service(svc.Name).Restart.Failures
+	mayRestartHere := g.Run > 1 && hasTriesLeft && !isOnVolume
 	if mayRestartHere || len(found) == 0 {
 		return false
 	}

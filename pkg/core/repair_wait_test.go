@@ -64,6 +64,15 @@ func TestWaitAfterStartTimeouts(t *testing.T) {
 	})
 }
 
+// With a long start_limit, earlier failures have left the window of the restart policy before the next start times out.
+func TestSlowRestartsInPlaceAreLimited(t *testing.T) {
+	restartTimedOut := together(failsWith(RepairWait{StartTimedOut: true}), func(x *situation) { x.one().Grant.Run = 4 })
+	checkTexts(t, supervision, variants[string]{
+		"the second timeout": expect("restart in place", timedOutBefore("b"), restartTimedOut),
+		"the third timeout":  expect("the start on b failed", timedOutBefore("b", "b"), restartTimedOut),
+	})
+}
+
 func TestNextTryIsOnTheNodeWithTheOldestTimeout(t *testing.T) {
 	next := func(x *situation) NodeName {
 		return x.after(func(d *decider) { d.superviseGrant(x.one()) }).one().LastGrant.NextHolder
