@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 )
 
 // managedConfs are the patterns of the places where cephadm and MicroCeph keep a ceph.conf. Neither needs one in
@@ -51,19 +51,6 @@ func findManagedCeph(root string) managedCeph {
 
 func fsidOf(conf string) string { return cephValues(conf)["[global] fsid"] }
 
-// adminKeyring returns the keyring beside a ceph.conf that has the key of client.admin, or "" if there is none.
-// MicroCeph writes ceph.client.admin.keyring only on its first node, and ceph.keyring on all.
-func adminKeyring(conf string) string {
-	dir := filepath.Dir(conf)
-	if usual := filepath.Join(dir, "ceph.client.admin.keyring"); isFile(usual) {
-		return usual
-	}
-	if shared := filepath.Join(dir, "ceph.keyring"); keyring.Keys(shared)["client.admin"] != "" {
-		return shared
-	}
-	return ""
-}
-
 // adminKeyringFor returns the cluster's keyring with the key of client.admin if the text of a ceph.conf means that
 // cluster, and otherwise "".
 func (m managedCeph) adminKeyringFor(conf string) string {
@@ -74,5 +61,5 @@ func (m managedCeph) adminKeyringFor(conf string) string {
 	if !isSame {
 		return ""
 	}
-	return adminKeyring(m.conf)
+	return cephkey.AdminKeyring(m.conf)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
 	"github.com/keepone-ha/keepone/pkg/install/dialogue"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 )
 
@@ -161,7 +162,7 @@ func (f *firstNode) cephKey(ctx context.Context, conf string) error {
 	admin := filepath.Join(filepath.Dir(f.node.Ceph.Conf), "ceph.client.admin.keyring")
 	text, _ := os.ReadFile(conf) // Ceph's programs report an error
 	use := func() bool {
-		found := cmp.Or(adminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
+		found := cmp.Or(cephkey.AdminKeyring(f.node.Ceph.Conf), findManagedCeph("/").adminKeyringFor(string(text)))
 		switch {
 		case found != "":
 			f.ceph.asked, f.ceph.isAdmin = cephcli.Client{Conf: conf, Keyring: found, User: "admin"}, true

@@ -6,12 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
+	"github.com/keepone-ha/keepone/pkg/internal/cephkey"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
@@ -105,8 +104,8 @@ func AllowReading(ctx context.Context, c *console.Console, pools []string) (bool
 	if err != nil {
 		return false, err
 	}
-	admin := cephcli.Client{Conf: node.Ceph.Conf, Keyring: filepath.Join(filepath.Dir(node.Ceph.Conf), "ceph.client.admin.keyring"), User: "admin"}
-	if _, err := os.Stat(admin.Keyring); err != nil {
+	admin := cephcli.Client{Conf: node.Ceph.Conf, Keyring: cephkey.AdminKeyring(node.Ceph.Conf), User: "admin"}
+	if admin.Keyring == "" {
 		return false, nil
 	}
 	caps := ceph.NewCaps(readOnly(pools))

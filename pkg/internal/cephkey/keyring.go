@@ -3,6 +3,8 @@ package cephkey
 import (
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
@@ -41,4 +43,18 @@ func ExplainLibrary(path string) error {
 			path, entity, t, versions)
 	}
 	return nil
+}
+
+// AdminKeyring returns the keyring beside a ceph.conf that has the key of client.admin, or "" if there is none.
+// MicroCeph writes ceph.client.admin.keyring only on its first node, and ceph.keyring on all.
+func AdminKeyring(conf string) string {
+	usual := filepath.Join(filepath.Dir(conf), "ceph.client.admin.keyring")
+	if info, err := os.Stat(usual); err == nil && !info.IsDir() {
+		return usual
+	}
+	shared := filepath.Join(filepath.Dir(conf), "ceph.keyring")
+	if keyring.Keys(shared)["client.admin"] != "" {
+		return shared
+	}
+	return ""
 }

@@ -21,7 +21,7 @@ import (
 // Options are the options of `keepone ceph rotate-key`.
 type Options struct {
 	KeyType      string // "aes" or "aes256k"; empty: the type that Ceph prefers
-	AdminKeyring string // empty: ceph.client.admin.keyring beside ceph.conf, if it exists
+	AdminKeyring string // empty: the administrator's keyring beside ceph.conf, if there is one
 	NewKeyring   string // contains the key of the new user, which was created on another machine
 	AllowDown    bool
 	KeepOldUser  bool
@@ -63,7 +63,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 		return client(user, keyring).IsRejected(ctx)
 	}}
 	cmd.currentType, _ = cephkey.TypeInKeyring(node.Ceph.Keyring, node.Ceph.User) // a damaged key may be why it is rotated
-	adminKeyring := cmp.Or(o.AdminKeyring, filepath.Join(filepath.Dir(node.Ceph.Conf), "ceph.client.admin.keyring"))
+	adminKeyring := cmp.Or(o.AdminKeyring, cephkey.AdminKeyring(node.Ceph.Conf))
 	if _, err := os.Stat(adminKeyring); err == nil {
 		cmd.admin = client("admin", adminKeyring)
 	} else if o.AdminKeyring != "" {
