@@ -56,7 +56,8 @@ func (c *Conf) parseAttribute(s *confScanner) error {
 	}
 	_, isRepeated := c.vectors[name]
 	begin := s.at
-	if s.skip(); s.take(closingBracket) {
+	s.skip()
+	if s.take(closingBracket) {
 		return nil
 	}
 	if !isRepeated {
@@ -74,7 +75,8 @@ func (c *Conf) parseAttribute(s *confScanner) error {
 		if !isRepeated {
 			c.add(confKey{name, inner}, value)
 		}
-		if s.skip(); s.take(closingBracket) {
+		s.skip()
+		if s.take(closingBracket) {
 			return nil
 		}
 		if !s.take(comma) {

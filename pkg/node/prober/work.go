@@ -59,5 +59,6 @@ func wasStopped(output string) bool {
 		return ok && since != "0"
 	})
 	hasNoJob := slices.Contains(lines, "Job=") || slices.Contains(lines, "Job=0")
-	return hasRun && hasNoJob && slices.Contains(lines, "ActiveState=inactive") && slices.Contains(lines, "Result=success")
+	isStopped := slices.Contains(lines, "ActiveState=inactive") && slices.Contains(lines, "Result=success")
+	return hasRun && hasNoJob && isStopped
 }
