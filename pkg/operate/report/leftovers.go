@@ -44,7 +44,7 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 			Effect: fmt.Sprintf("Until it is gone, the node can't run %s", service),
 			Wait:   true,
 			Steps: []string{
-				"wait a few seconds",
+				b.waitForLeftovers(service),
 				fmt.Sprintf("If it stays, run on %s: `keepone service stop %s --local`. If that fails, reboot %[1]s", name, service),
 			},
 		})
@@ -59,6 +59,15 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 		})
 	}
 	return list
+}
+
+// waitForLeftovers returns the first step for what a stop has left. A killed process can't exit while its share hangs, and
+// a reboot would needlessly interrupt the node's VMs.
+func (b builder) waitForLeftovers(service core.ServiceName) string {
+	if spec := b.state.Spec.Service(service); spec != nil && len(spec.Shares) > 0 {
+		return "wait a few seconds. If a share does not respond, repair that first: processes that use it exit when its server is back"
+	}
+	return "wait a few seconds"
 }
 
 // holds reports whether a node has the grant for a service.

@@ -42,6 +42,10 @@ func TestNodeAfterBoot(t *testing.T) {
 		"something is left": {func(_ *op.Snapshot, b *core.NodeView) {
 			b.Report.Holds, b.Report.Leftovers = []core.Target{{Service: "front"}}, map[core.ServiceName]string{"front": "mount /v/front"}
 		}, "a part of front is left on this node: mount /v/front", "keepone service stop front --local"},
+		"something is left of a service with a share": {func(snapshot *op.Snapshot, b *core.NodeView) {
+			snapshot.State.Spec.Services[0].Shares = []core.ShareSpec{{Mount: "/mnt/one", Source: "nas:/one", Path: "/var/lib/one/datastores"}}
+			b.Report.Holds, b.Report.Leftovers = []core.Target{{Service: "front"}}, map[core.ServiceName]string{"front": "processes"}
+		}, "a part of front is left on this node: processes", "If a share does not respond, repair that first"},
 		"it hangs": {func(_ *op.Snapshot, b *core.NodeView) { b.Stuck = []core.ServiceName{"front"} }, "front can't be stopped on this node", "only a reboot helps"},
 	} {
 		snapshot := reporttest.Healthy()
