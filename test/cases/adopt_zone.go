@@ -274,6 +274,9 @@ func adoptZone(ctx context.Context, s *adoptSite) error {
 	if err := s.adoptWithNewLeader(ctx, leader); err != nil {
 		return err
 	}
+	if err := s.onServers(ctx, "! journalctl --unit opennebula | grep 'timed out'", oldServers...); err != nil {
+		return fmt.Errorf("the switch has waited until systemd killed a server: %w", err)
+	}
 	if out, err := s.inAdopted(ctx, "! grep RAFT_ /etc/one/oned.conf && ! grep . /var/lib/one/servers"); err != nil {
 		return fmt.Errorf("the container still knows the zone: %w: %s", err, out)
 	}

@@ -90,6 +90,12 @@ func (m Machine) pause(ctx context.Context) error {
 	return err
 }
 
+// pauseAndKill is like pause, but does not wait for oned to shut down.
+func (m Machine) pauseAndKill(ctx context.Context) error {
+	_, err := m.runScript(ctx, "pause", fmt.Sprint(int(silenceTimeout.Seconds())), "kill")
+	return err
+}
+
 // runScript runs a command of old.sh on the old machine.
 func (m Machine) runScript(ctx context.Context, argv ...string) (string, error) {
 	const run = `[ -e "$0" ] || exit 7; exec sh "$0" "$@"`

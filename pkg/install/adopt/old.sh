@@ -148,7 +148,7 @@ install) # ID, unit names, -- and addresses to give away, and in a zone -- and t
 	sync "$systemd" "$root/etc"
 	systemctl daemon-reload
 	;;
-pause) # seconds without an order of keepone after which the front-end starts again
+pause) # seconds without an order of keepone after which the front-end starts again, and "kill" to end oned at once
 	lock
 	if moved; then fail 6 "the front-end of this machine has already moved"; fi
 	write "$systemd/keepone-adopt.timer" <<-END
@@ -164,6 +164,11 @@ pause) # seconds without an order of keepone after which the front-end starts ag
 	boot | write "$dir/paused"
 	systemctl restart keepone-adopt.timer
 	: >"$run/paused"
+	if [ "${3:-}" = kill ]; then
+		# The stop comes first, because systemd would otherwise try to restart oned. It may have exited since.
+		with "$dir/units" systemctl stop --no-block
+		systemctl kill --kill-who=main --signal=KILL opennebula.service 2>/dev/null || true
+	fi
 	with "$dir/units" systemctl stop
 	left=$(active "$dir/units")
 	[ -z "$left" ] || fail 1 "these units did not stop: $left"

@@ -19,11 +19,12 @@ for word in "$@"; do
 	-*) ;;
 	show) command=show ;;
 	ActiveState) ;;
-	start | stop | restart | enable | disable | daemon-reload) [ "$command" ] || command=$word ;;
+	start | stop | kill | restart | enable | disable | daemon-reload) [ "$command" ] || command=$word ;;
 	*)
 		case $command in
 		show) if [ -e "$state/$word" ]; then echo ActiveState=active; else echo ActiveState=inactive; fi ;;
 		start | restart) [ -e "$FAKE/etc/keepone-adopt/moved" ] || [ -e "$FAKE/run/keepone-adopt/paused" ] || : >"$state/$word" ;;
+		kill) : >"$FAKE/killed" ;;
 		stop) rm -f "$state/$word" ;;
 		enable) mkdir -p "$FAKE/etc/systemd/system/multi-user.target.wants" ;;
 		esac

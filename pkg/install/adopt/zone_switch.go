@@ -60,7 +60,12 @@ func (a *Adoption) pauseZone(ctx context.Context, session string, term int64) er
 			}
 		}
 		a.Say("stop %s", s)
-		if err := m.pause(ctx); err != nil {
+		pause := m.pause
+		if slices.Contains(order[:i], a.Zone.source()) {
+			// Without a majority, oned repeats its election forever, and ignores SIGTERM. systemd would kill it after 90 s.
+			pause = m.pauseAndKill
+		}
+		if err := pause(ctx); err != nil {
 			return fmt.Errorf("%s: %w", s, err)
 		}
 		for _, stopped := range order[:i] { // their timers run while this server stops

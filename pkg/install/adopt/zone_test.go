@@ -333,6 +333,18 @@ func TestPauseZone(t *testing.T) {
 			}
 		})
 	}
+	t.Run("only the follower that stops after the leader is killed", func(t *testing.T) {
+		z := newFakeZone(t)
+		a, _ := z.adoption(Copying)
+		if err := a.pauseZone(t.Context(), "", 5); err != nil {
+			t.Fatal(err)
+		}
+		for id, want := range []bool{false, false, true} {
+			if got := z.servers[id].has("killed"); got != want {
+				t.Errorf("server %d was killed: %v, want %v", id, got, want)
+			}
+		}
+	})
 	t.Run("the last follower does not respond", func(t *testing.T) {
 		z := newFakeZone(t)
 		a, _ := z.adoption(Copying)

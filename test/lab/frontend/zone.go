@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
 const onedConf = "/etc/one/oned.conf"
@@ -149,7 +150,22 @@ func joinZone(ctx context.Context, log *records, dir string) (r *raft, leave fun
 	return r, func() {
 		cancel()
 		running.Wait()
+		r.delayExit()
 	}, nil
+}
+
+// delayExit takes as long as oned needs to stop. The followers of a leader begin an election before it has exited, and a
+// candidate that no other server votes for never exits.
+func (r *raft) delayExit() {
+	r.mu.Lock()
+	state := r.state
+	r.mu.Unlock()
+	switch state {
+	case stateLeader:
+		time.Sleep(2 * electionTimeout)
+	case stateCandidate:
+		time.Sleep(time.Hour)
+	}
 }
 
 // zoneMethods returns the calls of a server of a zone. Only the leader handles more than these three. oned would
