@@ -28,13 +28,26 @@ const (
 type release struct {
 	name, commit string
 	features     bool // it has snapshots, backups, notifications and the web page
+	// addUnknown adds a setting to a document at which the release's members would halt.
+	addUnknown func(document string) string
 }
 
 var releases = []release{
-	{name: "first", commit: firstCommit},
-	{name: "second", commit: "092d305", features: true},
-	{name: "third", commit: "a4b27073", features: true},
-	{name: "fourth", commit: fourthCommit, features: true},
+	{name: "first", commit: firstCommit, addUnknown: withWakeOnLAN},
+	{name: "second", commit: "092d305", features: true, addUnknown: withWakeOnLAN},
+	{name: "third", commit: "a4b27073", features: true, addUnknown: withWakeOnLAN},
+	{name: "fourth", commit: fourthCommit, features: true, addUnknown: withWakeOnLAN},
+	{name: "0.2.0", commit: "eed8db74", features: true, addUnknown: withAutoMapper},
+}
+
+// withWakeOnLAN adds a setting of level 16.
+func withWakeOnLAN(document string) string {
+	return strings.Replace(document, "[[node]]\n", "[[node]]\nwake_on_lan = \"02:00:00:00:00:01\"\n", 1)
+}
+
+// withAutoMapper adds a setting of level 18.
+func withAutoMapper(document string) string {
+	return strings.Replace(document, `mapper = "librbd"`, `mapper = "auto"`, 1)
 }
 
 func init() {
@@ -115,14 +128,14 @@ func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
 		{"upgrade the node that waits", false, u.upgradeIdle},
 		{"this version leads the release", false, u.leadOlder},
 		{"upgrade the holder under its running container", false, u.upgradeHolder},
-		{"a setting of level 16 is refused", false, u.refuseNewSetting},
+		{"a new setting is refused", false, u.refuseNewSetting},
 		{"finalize", false, u.finalize},
 		{"what was stored", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
 		{"start all nodes from their disks", false, u.coldStart},
 		{"what was stored, after the start", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
 		{"what the client wrote", false, func(context.Context) error { return u.written() }},
 		{"what the features stored", true, u.featuresWork},
-		{"a setting of level 16 is accepted", false, u.applyNewSetting},
+		{"a new setting is accepted", false, u.applyNewSetting},
 	} {
 		if step.features && !u.from.features {
 			continue
@@ -411,13 +424,10 @@ func (u *upgrade) powerCycleAll(ctx context.Context) error {
 	return u.awaitWhole(ctx)
 }
 
-// applyNewSetting applies a document with a key at which members of every release would halt.
+// applyNewSetting applies a document with a setting that the release does not know.
 func (u *upgrade) applyNewSetting(ctx context.Context) error {
-	const file = "/tmp/level16.toml"
-	withWake := func(text string) string {
-		return strings.Replace(text, "[[node]]\n", "[[node]]\nwake_on_lan = \"02:00:00:00:00:01\"\n", 1)
-	}
-	if err := u.edit(ctx, u.Node(1), file, withWake); err != nil {
+	const file = "/tmp/new-setting.toml"
+	if err := u.edit(ctx, u.Node(1), file, u.from.addUnknown); err != nil {
 		return err
 	}
 	out, err := u.keepone(ctx, u.Node(1), "config", "apply", "--yes", file)
