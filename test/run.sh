@@ -27,6 +27,7 @@ case ${1:-} in
 	[[ ${2:-} =~ ^(0|[1-9][0-9]*)$ ]] || refuse "MINUTES is '${2:-}', expected a whole number"
 	[[ ${3:-} =~ ^(parts|namespaces|vm)?$ ]] || refuse "ONLY is '$3', expected parts, namespaces or vm"
 	;;
+"adopt/*") ;; # see adoptions
 vm/*) exec make --no-print-directory test-vm CASE="$1" ;;
 *)
 	more=
@@ -152,6 +153,10 @@ all() {
 	part lab test/lab.sh '*' -skip '^TestLab$/^vm$'
 	part vm make test-vm
 }
+adoptions() { # a LUN needs virtual machines
+	part lab test/lab.sh 'adopt/*'
+	part vm make test-vm CASE='vm/adopt/*'
+}
 
 # make test-others. $code is the fingerprint from before the build, and $end the deadline in $SECONDS, if there is one.
 has_time() { [ -z "$end" ] || [ $SECONDS -lt "$end" ]; }
@@ -219,6 +224,8 @@ if [ "${1:-}" = --others ]; then
 	others "$2" "${3:-}"
 elif [ "${1:-}" = --ci ]; then
 	ci
+elif [ "${1:-}" = 'adopt/*' ]; then
+	adoptions
 elif [ -n "${ALL:-}" ]; then
 	all
 else

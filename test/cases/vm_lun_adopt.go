@@ -14,8 +14,8 @@ import (
 // A LUN needs the device mapper and SCSI devices, which only the virtual machines have. The target's machine is also
 // the old front-end.
 func init() {
-	addSAN("vm/adopt-lun", func(s *san) error { return s.adopts("") })
-	addSAN("vm/adopt-lun-thin", func(s *san) error { return s.adopts("\nthin = true") })
+	addSAN("vm/adopt/lun", func(s *san) error { return s.adopts("") })
+	addSAN("vm/adopt/lun-thin", func(s *san) error { return s.adopts("\nthin = true") })
 }
 
 // largeBacking has room for the target's own system. An adoption does not copy /tmp.

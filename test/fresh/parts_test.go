@@ -85,3 +85,8 @@ func TestOthersCanBeRestricted(t *testing.T) {
 	m.write("broken-vm-packages", "")
 	m.expectParts("--others 30 vm", false, "package")
 }
+
+func TestAdoptionsIncludeTheLUN(t *testing.T) {
+	m := newWorkingMachine(t)
+	m.expect(m.expectParts("adopt/*", true, "lab vm"), "lab adopt/*\n", "\n3 passed, 0 failed, 0 skipped\n")
+}
