@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"syscall"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -63,7 +64,11 @@ func (w *network) tap(node int) error {
 			LinkAttrs: netlink.LinkAttrs{Name: name, MasterIndex: bridge.Attrs().Index},
 			Mode:      netlink.TUNTAP_MODE_TAP, Flags: unix.IFF_NO_PI | unix.IFF_TAP,
 		}
-		if err := netlink.LinkAdd(tap); err != nil {
+		// LinkAdd opens the device briefly. A child that is forked meanwhile would keep it busy until its exec.
+		syscall.ForkLock.RLock()
+		err = netlink.LinkAdd(tap)
+		syscall.ForkLock.RUnlock()
+		if err != nil {
 			return fmt.Errorf("make tap %s: %w", name, err)
 		}
 		// A tap device that a program has left persists, and LinkAdd ignores the bridge.
