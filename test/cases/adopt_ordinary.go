@@ -11,14 +11,17 @@ import (
 func init() { addAdopt("adopt/ordinary", adoptOrdinary) }
 
 // ordinary gives the old machine what many front-ends have: a search domain for the short names of its
-// hosts, and a folder with images that is mounted at a second place.
+// hosts, the files of systemd-resolved, and a folder with images that is mounted at a second place.
 const ordinary = `set -e
-printf 'search lab.example\nnameserver 10.77.0.254\noptions timeout:1\n' >/etc/resolv.conf
+mkdir -p /run/systemd/resolve
+printf 'search lab.example\nnameserver 10.77.0.254\noptions timeout:1\n' >/run/systemd/resolve/resolv.conf
+echo nameserver 127.0.0.53 >/etc/resolv.conf
+echo 127.0.0.1 localhost >/etc/hosts
 mkdir -p /srv/images /var/lib/one/datastores/1
 head -c 60M /dev/urandom >/srv/images/debian.qcow2
 mount --bind /srv/images /var/lib/one/datastores/1`
 
-// adoptOrdinary: the container resolves the same short names, and has the images once, at both places.
+// adoptOrdinary: the container resolves the same short names and its own, and has the images once, at both places.
 // A login shell that prints is refused, with its text.
 func adoptOrdinary(ctx context.Context, s *adoptSite) error {
 	if out, err := s.inOld(ctx, "("+ordinary+") && echo 'echo Welcome to old' >>/root/.bashrc"); err != nil {
@@ -35,6 +38,7 @@ func adoptOrdinary(ctx context.Context, s *adoptSite) error {
 	}
 	const look = `set -e
 cat /etc/resolv.conf
+getent ahosts "$(hostname)"
 touch /srv/images/new
 ls /var/lib/one/datastores/1`
 	out, err := s.node.Exec(ctx, "lxc-attach", "-P", "/var/lib/keepone/volumes", "-n", "one", "--", "sh", "-c", look)

@@ -106,5 +106,26 @@ func forgetKey(volume, id string) error {
 	return root.WriteFile(path, []byte(kept.String()), 0o600)
 }
 
+// addOwnName adds the container's name to the copy of /etc/hosts, unless the name is empty. oned does not start if that
+// name can't be resolved, and the container does not query the old machine's local name server. The next pass of the copy
+// reverts the change.
+func addOwnName(volume, name string) error {
+	if name == "" {
+		return nil
+	}
+	root, err := os.OpenRoot(volume)
+	if err != nil {
+		return fmt.Errorf("prepare container: %w", err)
+	}
+	defer root.Close()
+	const path = "rootfs/etc/hosts"
+	text, err := root.ReadFile(path)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("add %s to the container's /etc/hosts: %w. Add it to that file on the old machine instead", name, err)
+	}
+	text = fmt.Appendf(text, "\n# Added by keepone adopt, because oned must be able to resolve its own name.\n127.0.1.1 %s\n", name)
+	return root.WriteFile(path, text, 0o644)
+}
+
 // keyComment marks the adoption's key on the old machine.
 func keyComment(id string) string { return "keepone-adopt-" + id }

@@ -228,3 +228,25 @@ func TestFurnish(t *testing.T) {
 		t.Errorf("the network configuration is not masked: %q, %v", to, err)
 	}
 }
+
+// A cloud image of Ubuntu has its own name only from systemd-resolved.
+func TestUnlistedNameIsAddedToHosts(t *testing.T) {
+	const before = "127.0.0.1 localhost"
+	for section, want := range map[string]string{
+		"== unlisted name\n":      before,
+		"== unlisted name\nold\n": before + "\n# Added by keepone adopt, because oned must be able to resolve its own name.\n127.0.1.1 old\n",
+	} {
+		volume := t.TempDir()
+		hosts := filepath.Join(volume, "rootfs/etc/hosts")
+		if err := errors.Join(os.MkdirAll(filepath.Dir(hosts), 0o755), os.WriteFile(hosts, []byte(before), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+		f := readFront(t, "== resolver\n", section+"== resolver\n")
+		if err := addOwnName(volume, MakePlan(f, serviceAt("10.77.0.51/24"), false).ownName); err != nil {
+			t.Fatal(err)
+		}
+		if text, err := os.ReadFile(hosts); err != nil || string(text) != want {
+			t.Errorf("%q: /etc/hosts is %q, want %q: %v", section, text, want, err)
+		}
+	}
+}

@@ -41,6 +41,9 @@ type Front struct {
 	Databases      []Size
 	Sharing        Sharing
 
+	// unlistedName is the machine's name if /etc/hosts lacks it, and the machine queries a local name server.
+	unlistedName string
+
 	unitFiles map[string]string // state of each installed unit of OpenNebula, such as "disabled"
 	inZone    bool              // oned reports that it is a server of a zone
 	probe     databaseProbe     // if oned.conf names a host for the database
@@ -144,6 +147,7 @@ func parseFront(text string) (Front, error) {
 		unit, state, _ := strings.Cut(line, " ")
 		f.unitFiles[unit] = state
 	}
+	f.unlistedName = s.first("unlisted name")
 	f.Sharing = parseSharing(s)
 	f.Database, f.ServerID = parseOned(strings.Join(s["oned"], "\n"))
 	return f, nil

@@ -25,6 +25,9 @@ echo "== resolver"
 resolver=/etc/resolv.conf
 if grep -qs '^nameserver 127\.0\.0\.5[34]' $resolver && [ -e /run/systemd/resolve/resolv.conf ]; then resolver=/run/systemd/resolve/resolv.conf; fi
 cat $resolver
+echo "== unlisted name"
+# A name server on this machine, such as systemd-resolved, may be all that knows the machine's own name.
+grep -qsE '^nameserver[[:space:]]+(127\.|::1)' /etc/resolv.conf && ! getent -s files hosts "$(hostname)" >/dev/null && hostname
 echo "== stores"
 # Before the mounts, because stat makes an automounter mount the datastore.
 for store in /var/lib/one/datastores /var/lib/one/datastores/*; do timeout 20 stat -f "$store" >/dev/null 2>&1; timeout 20 readlink -m "$store"; done

@@ -27,6 +27,8 @@ type Plan struct {
 	Bytes    uint64   // to copy
 	Enable   []string // units that are disabled on the old machine, and start in the container
 
+	ownName string // to add to /etc/hosts in the container; empty: none
+
 	zone     *Zone        // nil for a single front-end
 	members  []member     // in the order of zone.Servers
 	isServer bool         // the plan is that of a member
@@ -81,6 +83,7 @@ func MakePlan(f Front, service core.ServiceSpec, skipStores bool) Plan {
 		p.note("%s uses only a local name server. The container will use the name servers of this node: %s. Names that only the local server resolves must be in %[1]s's /etc/hosts.",
 			f.Host, strings.Join(strings.Fields(strings.ReplaceAll(f.Resolver, "nameserver", "")), ", "))
 	}
+	p.ownName = f.unlistedName
 	var alone []string
 	for _, unit := range f.Units {
 		switch {

@@ -76,7 +76,7 @@ func (a *Adoption) copyRest(ctx context.Context, c copier, mount string, plan Pl
 		err = makeSingle(mount, plan.Enable)
 	}
 	if err == nil {
-		err = errors.Join(forgetKey(mount, a.ID), syncAll(a.volume))
+		err = errors.Join(forgetKey(mount, a.ID), addOwnName(mount, plan.ownName), syncAll(a.volume))
 	}
 	return errors.Join(err, stop())
 }
