@@ -245,6 +245,9 @@ func ExcludedBy(running Operation, kind OperationKind) error {
 		return fmt.Errorf("the volume of %s is only partly rolled back: `keepone service start %[1]s` completes that first",
 			running.Service)
 	}
+	if kind == OperationRestore { // `keepone volume create` has this kind too
+		return fmt.Errorf("%s: the creation of the volume has to wait until that has finished", running)
+	}
 	return fmt.Errorf("%s: the %s has to wait until that has finished", running, kind)
 }
 
