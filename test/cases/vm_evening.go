@@ -13,17 +13,38 @@ import (
 )
 
 func init() {
+	addEvening("first-evening", false, func(ctx context.Context, c *cluster) error { return c.firstEvening(ctx) })
+	for _, b := range []trunkBridge{switchBridge, usualVLANBridge} {
+		addEvening("first-evening-"+b.name, true, b.firstEvening)
+	}
+}
+
+// addEvening registers a case on three machines that have no cluster yet, and ends it with a rehearsal.
+func addEvening(name string, bonds bool, install func(context.Context, *cluster) error) {
 	lab.Register(lab.Case{
-		Name: "vm/first-evening", Nodes: 3, Machines: true, Takes: 8 * time.Minute, Limit: vmEveningLimit,
+		Name: "vm/" + name, Nodes: 3, Machines: true, Bonds: bonds, Takes: 8 * time.Minute, Limit: vmEveningLimit,
 		Run: func(ctx context.Context, t *lab.T) error {
 			c := &cluster{Lab: t.Lab, address: lab.ServiceAddress(1), cli: "/usr/sbin/keepone"}
-			err := c.firstEvening(ctx)
-			if err != nil || lab.KeepsLogs() {
-				c.keepJournals(ctx, "first-evening")
-			}
-			return err
+			return c.withJournals(ctx, name, func(ctx context.Context, c *cluster) error {
+				if err := install(ctx, c); err != nil {
+					return err
+				}
+				return c.rehearsesAlone(ctx)
+			})
 		},
 	})
+}
+
+// rehearsesAlone returns an error unless a clone of the service responds, and has no link to the service's network.
+func (c *cluster) rehearsesAlone(ctx context.Context) error {
+	out, err := c.keepone(ctx, c.Node(1), "service", "rehearse", service, "--", "sh", "-c", "echo links: $(ls /sys/class/net).")
+	if err != nil {
+		return err
+	}
+	if err := contains("the rehearsal", out, []string{"links: lo.", "Done: the command succeeded in a clone of one"}); err != nil {
+		return err
+	}
+	return each(c.Nodes(), func(n *lab.Node) error { return noProfileOfClone(ctx, n) })
 }
 
 // vmEveningLimit includes the installation of packages on three emulated machines.
@@ -31,8 +52,9 @@ const vmEveningLimit = 25 * time.Minute
 
 // firstEvening installs a cluster on three machines without keepone, as a person does who has the
 // package, Ceph's configuration with the administrator's key, and root's password on the other nodes.
-// There are three commands on the first node, none on the others, and no edited file.
-func (c *cluster) firstEvening(ctx context.Context) error {
+// There are three commands on the first node, none on the others, and no edited file. more has the
+// answers that differ from keepone's proposals.
+func (c *cluster) firstEvening(ctx context.Context, more ...typed) error {
 	first := c.Node(1)
 	if err := c.bare(ctx); err != nil {
 		return fmt.Errorf("prepare: %w", err)
@@ -40,12 +62,12 @@ func (c *cluster) firstEvening(ctx context.Context) error {
 	if _, err := sh(ctx, first, "apt-get install -q -y --no-install-recommends /root/keepone.deb 2>&1"); err != nil {
 		return err
 	}
-	screen, err := c.typeAtTerminal(ctx, first, "keepone init", []typed{
+	screen, err := c.typeAtTerminal(ctx, first, "keepone init", append([]typed{
 		{"Address of the front-end", lab.ServiceAddress(1)},
 		{"Type yes", "yes"},
 		{"continue connecting", "yes"},
 		{"Other nodes", "root@" + c.Node(2).Address(0) + " root@" + c.Node(3).Address(0)},
-	})
+	}, more...))
 	c.Logf("the terminal of %s:\n%s", first.Name, screen)
 	if err != nil {
 		return err

@@ -25,8 +25,8 @@ func init() {
 	}
 }
 
-// trunkBridge is a kind of bridge br0 on an active-backup bond of both cables. The node's own address is on the port
-// host0, so the bridge itself is no member of the VLAN.
+// trunkBridge is a kind of bridge br0 on an active-backup bond of both cables. The node's own address is on
+// host0. If that is a port, the bridge itself is no member of the VLAN.
 type trunkBridge struct {
 	name string
 	// install runs once, and boot at each boot. $VLAN is the VLAN's ID, and $NODE the node's number.
@@ -39,7 +39,7 @@ type trunkBridge struct {
 
 var switchBridge = trunkBridge{
 	name: "ovs",
-	install: `systemctl unmask --quiet openvswitch-switch ovsdb-server ovs-vswitchd
+	install: `systemctl unmask --quiet openvswitch-switch ovsdb-server ovs-vswitchd ovs-record-hostname
 		systemctl enable --quiet --now openvswitch-switch
 		ovs-vsctl --timeout=60 add-br br0 -- add-bond br0 bond0 eth0 eth2 bond_mode=active-backup trunks=$VLAN \
 			-- add-port br0 host0 tag=$VLAN -- set Interface host0 type=internal`,
@@ -63,6 +63,20 @@ var vlanAwareBridge = trunkBridge{
 		ip link set br0 up`,
 	showPort: "bridge vlan show dev ko-one | tail -n +2", wantPort: fmt.Sprintf("ko-one %d PVID Egress Untagged", vlanID),
 	beforeCut: "true", afterCut: "true",
+}
+
+// usualVLANBridge has the node's address on a VLAN device, from which `keepone init` takes its proposals.
+var usualVLANBridge = trunkBridge{
+	name: vlanAwareBridge.name,
+	boot: `ip link add br0 type bridge vlan_filtering 1 forward_delay 0 mcast_snooping 0
+		ip link add bond0 type bond mode active-backup miimon 100
+		for cable in eth0 eth2; do ip link set $cable down; ip link set $cable master bond0; done
+		ip link set bond0 master br0 up
+		bridge vlan add dev bond0 vid $VLAN
+		bridge vlan add dev br0 vid $VLAN self
+		ip link set br0 up
+		ip link add link br0 name host0 type vlan id $VLAN`,
+	showPort: vlanAwareBridge.showPort, wantPort: vlanAwareBridge.wantPort,
 }
 
 const trunkUnit = `[Unit]
@@ -104,6 +118,17 @@ func (b trunkBridge) form(ctx context.Context, t *lab.T) (any, error) {
 	return formEdited(ctx, t, func(c *cluster) {
 		c.document = strings.Replace(c.document, `bridge = "br0"`, fmt.Sprintf("bridge = \"br0\"\nvlan = %d\nmove_after = \"30s\"", vlanID), 1)
 	})
+}
+
+// firstEvening installs a cluster with the dialogue of `keepone init`, which must propose the bridge.
+func (b trunkBridge) firstEvening(ctx context.Context, c *cluster) error {
+	if err := each(c.Nodes(), func(n *lab.Node) error { return b.connect(ctx, n) }); err != nil {
+		return err
+	}
+	if err := c.firstEvening(ctx, typed{"VLAN of the front-end", fmt.Sprint(vlanID)}); err != nil {
+		return err
+	}
+	return b.checkPort(ctx, c)
 }
 
 func beginOnTrunk(ctx context.Context, formed any) error {

@@ -19,6 +19,7 @@ type Case struct {
 	CephTiming CephTiming
 	LogWriters bool
 	Machines   bool          // the nodes are virtual machines
+	Bonds      bool          // each machine has two cables to the switch of link 0
 	Limit      time.Duration // 0 means a minute
 	Group      *Group        // the cluster that it shares with other cases; nil: it has a lab of its own
 	Takes      time.Duration // roughly, on two cores; needed only if it is far above half a minute, or 90 s with Machines

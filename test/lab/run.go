@@ -145,7 +145,8 @@ func move(from, to string) error {
 func runCase(ctx context.Context, ns *Namespaces, args []string) error {
 	return ns.logged(args, func(c Case, log io.Writer) (err error) {
 		l, err := New(ctx, ns, Options{
-			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephTiming: c.CephTiming, LogWriters: c.LogWriters, Machines: c.Machines, Programs: c.Programs, Log: log,
+			Nodes: c.Nodes, NoCeph: c.NoCeph, CephSpread: c.CephSpread, CephTiming: c.CephTiming, LogWriters: c.LogWriters,
+			Machines: c.Machines, Bonds: c.Bonds, Programs: c.Programs, Log: log,
 		})
 		if err != nil {
 			return err
