@@ -139,7 +139,8 @@ func beginOnTrunk(ctx context.Context, formed any) error {
 }
 
 func (b trunkBridge) run(ctx context.Context, c *cluster) error {
-	for _, step := range []func(context.Context, *cluster) error{b.checkPort, b.powerCutAndBack, addressTakenInVLAN, cablesOfTrunkLost} {
+	// The address conflict comes last, because a lost network moves no service to a node on which it has just failed.
+	for _, step := range []func(context.Context, *cluster) error{b.checkPort, b.powerCutAndBack, cablesOfTrunkLost, addressTakenInVLAN} {
 		if err := step(ctx, c); err != nil {
 			return err
 		}
@@ -251,5 +252,5 @@ func cablesOfTrunkLost(ctx context.Context, c *cluster) error {
 	}
 	client.Stop()
 	verdict, err := client.Verify(ctx)
-	return errors.Join(err, nothingLost(verdict), lab.PlugAll(ctx, true, holder), c.awaitOnline(ctx, vmStep))
+	return errors.Join(err, nothingLost(verdict), lab.PlugAll(ctx, true, holder), c.awaitOnline(ctx, vmStep), c.awaitCandidates(ctx, vmFormLimit))
 }

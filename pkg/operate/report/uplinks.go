@@ -69,7 +69,13 @@ func (b builder) networkProblems(svc Service, nodes []Node, list *Problems) {
 // networkAdvice returns the steps for a lost network, which also say whether the service will move.
 func (b builder) networkAdvice(svc Service, nodes []Node) []string {
 	to, in := core.NetworkMove(b.state, b.facts.View, b.facts.Now, core.ServiceName(svc.Name))
+	avoided := b.connectedButAvoided(svc)
 	switch {
+	case to == "" && avoided != "":
+		return []string{
+			fmt.Sprintf("repair the connection of %s. %s has it, but the service has failed there recently, so it does not move there yet", svc.Holder, avoided),
+			fmt.Sprintf("To move it now: `keepone switchover %s --to %s`", svc.Name, avoided),
+		}
 	case to == "" && allLost(nodes, svc.Name):
 		return []string{"repair the router or the switch. No node has the connection, so the service is neither moved nor restarted"}
 	case to == "":
@@ -81,6 +87,21 @@ func (b builder) networkAdvice(svc Service, nodes []Node) []string {
 		fmt.Sprintf("repair the connection of %s. Otherwise the service moves to %s in %s", svc.Holder, to, terminal.Duration(in.Seconds())),
 		fmt.Sprintf("To move it now: `keepone switchover %s`", svc.Name),
 	}
+}
+
+// connectedButAvoided returns a candidate that has the service's network, but is avoided after a failure. It returns ""
+// if there is none.
+func (b builder) connectedButAvoided(svc Service) core.NodeName {
+	name := core.ServiceName(svc.Name)
+	for _, next := range svc.Next {
+		node := core.NodeName(next)
+		uplink := b.facts.View.UplinkOf(node, name)
+		isConnected := uplink.For > 0 && uplink.Problem == ""
+		if isConnected && b.state.Services[name].AvoidUntil[node] > b.facts.Now {
+			return node
+		}
+	}
+	return ""
 }
 
 // allLost reports whether each node that reports a connection to the service's network has lost it.

@@ -35,6 +35,10 @@ func TestNetworkProblems(t *testing.T) {
 	unreached.Unreached = time.Minute
 	maintained := linked(uplinkLost, uplinkGood)
 	maintained.State.Maintenance.On = true
+	failedOnB := linked(uplinkLost, uplinkGood)
+	front := failedOnB.State.Services["front"]
+	front.AvoidUntil = map[core.NodeName]core.Time{"b": failedOnB.Facts.Now.Add(time.Minute)}
+	failedOnB.State.Services["front"] = front
 	for name, row := range map[string]struct {
 		snapshot          op.Snapshot
 		about, text, next string // about: empty if there is no problem
@@ -43,6 +47,7 @@ func TestNetworkProblems(t *testing.T) {
 		"an old version": {linked(core.Uplink{}, core.Uplink{}), "", "", ""},
 		"the holder":     {linked(uplinkLost, uplinkGood), "service front", "its network is lost on a for 50 s: eno1 has no carrier", "Otherwise the service moves to b in 3 min. To move it now: `keepone switchover front`"},
 		"maintenance":    {maintained, "service front", "its network is lost on a", "b has it, but nothing moves in maintenance mode"},
+		"a failure":      {failedOnB, "service front", "its network is lost on a", "has failed there recently, so it does not move there yet. To move it now: `keepone switchover front --to b`"},
 		"every node":     {linked(uplinkLost, uplinkLost), "service front", "its network is lost on a", "the service is neither moved nor restarted"},
 		"another node":   {linked(uplinkGood, uplinkLost), "node b", "it has lost the network of front: eno1 has no carrier", "starts there only if no other node can run it"},
 		"wrong VLAN":     {linked(uplinkGood, otherNetwork), "node b", "the gateway of front has never responded to it, but responds to other nodes", "VLANs"},
