@@ -22,6 +22,10 @@ func init() {
 const largeBacking = `modprobe --all dm-mod loop; truncate -s 2600M /tmp/lun
 	dmsetup create back --table "0 5324800 linear $(losetup --find --show /tmp/lun) 0"`
 
+// shrinkSystem removes what the target does not need once it exports the LUN. Emulated machines copy 2 MB per second.
+const shrinkSystem = `cd /usr && rm -rf lib/python3* lib/ocf lib/udev/hwdb* lib/*/gconv lib/*/perl* lib/*/rados-classes share/perl share/misc bin/lxc-* sbin/keepone*
+	find bin sbin lib/*-linux-gnu -type f -size +2M ! -name 'libcrypto*' ! -name 'libsystemd*' ! -name 'libstdc++*' -delete`
+
 // adopts moves a front-end into the LUN, with an interruption and a killed job, and undoes that.
 func (s *san) adopts(volumeKeys string) error {
 	node := s.Node(1)
@@ -32,7 +36,7 @@ func (s *san) adopts(volumeKeys string) error {
 		func() error { return s.formWith(volumeKeys) },
 		s.withHolder(func(holder, _ *lab.Node) error {
 			return inTurn(
-				s.prints(node, "service stop one --yes", true), s.startOldFrontEnd,
+				s.prints(node, "service stop one --yes", true), s.on(s.target, shrinkSystem), s.startOldFrontEnd,
 				s.prints(node, adopt, false, "has a volume already"),
 				s.on(holder, fmt.Sprintf(erase, s.lun)),
 			)
@@ -89,7 +93,7 @@ func (s *san) killsAdoptionJob(node *lab.Node, adopt string) error {
 		func() error {
 			return await(s.ctx, vmLimit, "the first copied files", s.on(node, "sleep 5; test -s "+mount+"/rootfs/etc/passwd"))
 		},
-		s.prints(s.Node(2), "volume create one --size 256M --from /etc", false, "adoption"),
+		s.prints(s.Node(2), "volume create one --size 256M --from /etc", false, "one is being adopted", "the creation of the volume has to wait"),
 		s.on(node, "kill -KILL $(fuser /run/keepone-lun-*.lock 2>/dev/null)"),
 	)
 	return errors.Join(err, <-ended)
