@@ -37,11 +37,11 @@ func addEvening(name string, bonds bool, install func(context.Context, *cluster)
 
 // rehearsesAlone returns an error unless a clone of the service responds, and has no link to the service's network.
 func (c *cluster) rehearsesAlone(ctx context.Context) error {
-	out, err := c.keepone(ctx, c.Node(1), "service", "rehearse", service, "--", "sh", "-c", "echo links: $(ls /sys/class/net).")
+	out, err := c.keepone(ctx, c.Node(1), "service", "rehearse", service, "--", "sh", "-c", "cd /sys/class/net; echo links: */ end")
 	if err != nil {
 		return err
 	}
-	if err := contains("the rehearsal", out, []string{"links: lo.", "Done: the command succeeded in a clone of one"}); err != nil {
+	if err := contains("the rehearsal", out, []string{"links: lo/ end", "Done: the command succeeded in a clone of one"}); err != nil {
 		return err
 	}
 	return each(c.Nodes(), func(n *lab.Node) error { return noProfileOfClone(ctx, n) })
