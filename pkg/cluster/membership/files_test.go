@@ -94,6 +94,9 @@ func TestKeepSavesNoOutdatedRoster(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go m.keep(ctx, func() (core.State, <-chan struct{}) {
+			if saved, _ := pki.LoadRoster(dir); saved.Members["former"] != nil {
+				t.Error("the outdated roster was saved")
+			}
 			if m.current() {
 				return newest, nil
 			}
