@@ -79,7 +79,7 @@ func profileDamaged(ctx context.Context, c *cluster) error {
 	if err := c.restartAfter(ctx, n, "echo 'lxc.apparmor.raw = deny /etc/hostname w,' >>"+kernelVolume+"/config"); err != nil {
 		return err
 	}
-	const write = inside + "/bin/touch /etc/hostname"
+	const write = inside + `/bin/sh -c ": >>/etc/hostname"` // AppArmor does not mediate touch on an existing file
 	if _, err := sh(ctx, n, "! "+write); err != nil {
 		return fmt.Errorf("lxc.apparmor.raw has no effect: %w", err)
 	}
