@@ -107,7 +107,7 @@ func mixedMappers(ctx context.Context, c *cluster) error {
 	if err := errors.Join(first.PowerOn(ctx), first.AwaitReady(ctx), c.awaitCandidates(ctx, vmFormLimit)); err != nil {
 		return err
 	}
-	if err := awaitWords(ctx, t.To, "keepone doctor --all", "has the module rbd and can use the Ceph key (n1, n2, n3)"); err != nil {
+	if err := awaitWords(ctx, t.To, "keepone doctor --all", "has the module rbd and can use the Ceph key (all nodes)"); err != nil {
 		return err
 	}
 	if err := c.expectKernelTakeover(ctx, "", powerCut); err != nil {
