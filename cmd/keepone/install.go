@@ -177,7 +177,7 @@ func cephRotateKeyCommand(c *console.Console) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cephsetup.RotateKey(cmd.Context(), c, o) }
 	flags := cmd.Flags()
 	flags.StringVar(&o.KeyType, "key-type", "", "`name` of the new key's type: aes or aes256k (default: the type that Ceph prefers)")
-	flags.StringVar(&o.AdminKeyring, "admin-keyring", "", "`file` with the key of client.admin (default: ceph.client.admin.keyring beside ceph.conf)")
+	flags.StringVar(&o.AdminKeyring, "admin-keyring", "", "`file` with the key of client.admin (default: ceph.client.admin.keyring or ceph.keyring beside ceph.conf)")
 	flags.StringVar(&o.NewKeyring, "new-keyring", "", "`file` with the key of the new user, if it was created on another machine")
 	flags.BoolVar(&o.AllowDown, "allow-down", false, "continue without nodes that are down; they switch when they return")
 	flags.BoolVar(&o.KeepOldUser, "keep-old-user", false, "finish without deleting the old user, because other programs use it")

@@ -51,3 +51,38 @@ func TestExplainLibrary(t *testing.T) {
 		t.Errorf("a new key of another user: %v", err)
 	}
 }
+
+func TestAdminKeyring(t *testing.T) {
+	const (
+		usual  = "ceph.client.admin.keyring"
+		shared = "ceph.keyring"
+	)
+	admin := "[client.admin]\n\tkey = " + oldKey + "\n"
+	other := "[client.ha]\n\tkey = " + oldKey + "\n"
+	for name, c := range map[string]struct {
+		files map[string]string
+		want  string
+	}{
+		"no keyring":                  {nil, ""},
+		"Ceph's usual file":           {map[string]string{usual: admin}, usual},
+		"MicroCeph's first node":      {map[string]string{usual: admin, shared: admin}, usual},
+		"MicroCeph's other nodes":     {map[string]string{shared: admin}, shared},
+		"shared file of another user": {map[string]string{shared: other}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for file, text := range c.files {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			want := ""
+			if c.want != "" {
+				want = filepath.Join(dir, c.want)
+			}
+			if got := AdminKeyring(filepath.Join(dir, "ceph.conf")); got != want {
+				t.Errorf("AdminKeyring = %q, want %q", got, want)
+			}
+		})
+	}
+}
