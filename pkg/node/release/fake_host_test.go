@@ -26,6 +26,7 @@ type fakeHost struct {
 	waitingForLinks        atomic.Int32  // calls that wait for that lock
 	mounted                bool
 	fuse                   bool
+	otherMounts            []Mount
 	mapped                 bool
 	findErr                error // another device can't be identified
 	hangSync               bool
@@ -123,7 +124,7 @@ func (f fakeMounts) List() ([]Mount, error) {
 	if f.w.mounted {
 		m = append(m, Mount{Major: 7, Minor: 3, Path: "/m", Type: "ext4", Source: "/dev/loop3"})
 	}
-	return m, nil
+	return append(m, f.w.otherMounts...), nil
 }
 
 func (f fakeMounts) Sync(ctx context.Context, _ Mount) error {

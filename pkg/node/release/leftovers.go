@@ -104,7 +104,7 @@ func (h *host) findCgroups(root string, records []Record, add leftoverFunc) {
 	}
 }
 
-// findMounts lists mounted volumes with their devices, and the FUSE mounts of mappers.
+// findMounts lists mounted volumes with their devices, the FUSE mounts of mappers, and the mounts of jobs that fill a volume.
 func (h *host) findMounts(at Paths, add leftoverFunc) {
 	mounts, err := h.mounts.List()
 	if err != nil {
@@ -119,7 +119,11 @@ func (h *host) findMounts(at Paths, add leftoverFunc) {
 				add(serviceInPath(m.Path, at.Volumes), LeftoverDevice, m.Source)
 			}
 		case m.Path != services && m.Under(services):
-			add(serviceInPath(m.Path, services), LeftoverFuse, m.Path)
+			kind := LeftoverFuse
+			if m.Major != 0 {
+				kind = LeftoverMount
+			}
+			add(serviceInPath(m.Path, services), kind, m.Path)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package release
 import (
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -36,6 +37,21 @@ func TestLeftovers(t *testing.T) {
 	*w = fakeHost{cgroupsUnreadable: true}
 	if left := w.host().leftovers(at); len(left) == 0 || left[0].Kind != LeftoverUnknown {
 		t.Errorf("an unreadable cgroup counts as empty: %+v", left)
+	}
+}
+
+// TestLeftoversOfJob: a job that fills a volume mounts it in the service's directory, beside the mapper's FUSE mount.
+func TestLeftoversOfJob(t *testing.T) {
+	dir := t.TempDir()
+	mapper, volume := FuseDir(dir, "one"), filepath.Join(Dir(dir, "one"), "adopt-lun", "mnt")
+	w := &fakeHost{otherMounts: []Mount{
+		{Minor: 45, Path: mapper, Type: "fuse.keepone"},
+		{Major: 253, Minor: 1, Path: volume, Type: "ext4"},
+	}}
+	left := w.host().leftovers(Paths{RunDir: dir, CgroupRoot: filepath.Join(dir, "none")})
+	want := []Leftover{{"one", LeftoverFuse, mapper}, {"one", LeftoverMount, volume}}
+	if !slices.Equal(left, want) {
+		t.Errorf("got %+v, want %+v", left, want)
 	}
 }
 

@@ -61,9 +61,12 @@ func (b builder) leftoverProblems(name core.NodeName) []Finding {
 	return list
 }
 
-// waitForLeftovers returns the first step for what a stop has left. A killed process can't exit while its share hangs, and
-// a reboot would needlessly interrupt the node's VMs.
+// waitForLeftovers returns the first step for what is left of a service. It names the causes for which a reboot would
+// needlessly interrupt the node's VMs.
 func (b builder) waitForLeftovers(service core.ServiceName) string {
+	if b.state.Services[service].Epoch == 0 { // it has never started, so a job has mounted its volume
+		return "wait if `keepone adopt` or `keepone volume create` is running on that node. Repeat an interrupted `keepone adopt` there"
+	}
 	if spec := b.state.Spec.Service(service); spec != nil && len(spec.Shares) > 0 {
 		return "wait a few seconds. If a share does not respond, repair that first: processes that use it exit when its server is back"
 	}
