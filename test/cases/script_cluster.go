@@ -96,6 +96,9 @@ func (s *script) condition(name string) (bool, error) {
 	case "ext4-grows": // Linux grows a mounted ext4 only with this capability
 		allowed, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_SYS_RESOURCE, 0, 0, 0)
 		return allowed != 0, err
+	case "aes256k": // a Ceph that has keys of this type generates them by default
+		key, err := lab.RunTool(s.ctx, "ceph-authtool", "--gen-print-key")
+		return strings.HasPrefix(key, "Ag"), err
 	}
 	return false, errors.New("unknown")
 }
