@@ -95,11 +95,15 @@ func (s Setup) Removal() string {
 		p.command([]string{"resource", "delete", c.ID})
 	}
 	for _, m := range s.CIB.Resources.Primitives {
-		kind := "resource"
-		if m.Class == "stonith" {
-			kind = "stonith"
+		if m.Class != "stonith" {
+			p.command([]string{"resource", "delete", m.ID})
 		}
-		p.command([]string{kind, "delete", m.ID})
+	}
+	p.comment("Recent versions of pcs need --force for the last fence device. If you keep resources of your own, add another device first.")
+	for _, m := range s.CIB.Resources.Primitives {
+		if m.Class == "stonith" {
+			p.command([]string{"stonith", "delete", m.ID, "--force"})
+		}
 	}
 	p.raw("pcs cluster cib-push " + cibFile + " diff-against=" + cibFile + ".before")
 	p.raw("pcs resource refresh")

@@ -73,6 +73,7 @@ func TestGolden(t *testing.T) {
 		golden(t, name+".xml", s.XML())
 		golden(t, name+".pcs", s.PCS())
 	}
+	golden(t, "per-node-removal.pcs", setups()["per-node"].Removal())
 	golden(t, "garage.conf", New(garage(), options(StyleOne)).Corosync.Text())
 	golden(t, "barn.conf", New(barn(), options(StyleOne)).Corosync.Text())
 }
