@@ -136,10 +136,20 @@ func notConnected(err error, ceph storage.Ceph) error {
 		}
 	}
 	if isRefusal(err) {
-		return fail(fault.CodeNoCap, "Ceph refuses to connect client.%s: its key differs from the one in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`",
-			ceph.User, cmp.Or(ceph.Keyring, "its keyring"))
+		return fail(fault.CodeNoCap, "Ceph refuses to connect client.%s: its key differs from the one in Ceph, or it lacks mon 'profile rbd'; compare %s with `ceph auth get client.%[1]s`%[3]s",
+			ceph.User, cmp.Or(ceph.Keyring, "its keyring"), keyTypeHint(ceph))
 	}
 	return classify(err, "connect to Ceph as client."+ceph.User)
+}
+
+// keyTypeHint returns another possible cause of a refusal, or "" if the key has the type that every library knows. The
+// library of Ceph 20 does not fail on an unknown type, but connects without a key.
+func keyTypeHint(ceph storage.Ceph) string {
+	keyType, isNew := cephkey.NewType(ceph.Keyring, ceph.User)
+	if !isNew {
+		return ""
+	}
+	return fmt.Sprintf(". If `ceph-authtool --list` can't read that file, upgrade this node's Ceph packages, because the key has the type %s", keyType)
 }
 
 // ownSettings keeps librbd from blocklisting by itself when a lock is broken. It would replace our

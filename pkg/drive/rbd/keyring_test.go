@@ -47,6 +47,7 @@ func TestNotConnected(t *testing.T) {
 		"empty":                {"", unix.EACCES, fault.CodeCephConfig, "keyring is empty: "},
 		"cut short":            {strings.Replace(goodKeyring, "Jsg==", "", 1), unix.EIO, fault.CodeCephConfig, "keyring:2: the key of client.ha is damaged"},
 		"few caps":             {goodKeyring, unix.EACCES, fault.CodeNoCap, "mon 'profile rbd'"},
+		"key of the new type":  {"[client.ha]\n\tkey = " + cephkey.Sample(cephkey.AES256K) + "\n", unix.EACCES, fault.CodeNoCap, "the key has the type aes256k"},
 		"empty, and Ceph away": {"", unix.ETIMEDOUT, fault.CodeCephAway, "Ceph did not respond"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,21 +61,5 @@ func TestNotConnected(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		})
-	}
-}
-
-// TestKeyTooNewForLibrary uses the type 3, which no version of Ceph knows. The library fails before it connects.
-func TestKeyTooNewForLibrary(t *testing.T) {
-	dir := t.TempDir()
-	future := "Aw" + cephkey.Sample(cephkey.AES256K)[2:]
-	ceph := storage.Ceph{Conf: filepath.Join(dir, "ceph.conf"), Keyring: filepath.Join(dir, "keyring"), User: "ha"}
-	if err := errors.Join(os.WriteFile(ceph.Conf, []byte("[global]\nmon_host = 127.0.0.1:1\n"), 0o600),
-		os.WriteFile(ceph.Keyring, []byte(goodKeyring+"[client.admin]\n\tkey = "+future+"\n"), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	_, err := Control(ceph)
-	var failure *fault.Failure
-	if !errors.As(err, &failure) || failure.Code != fault.CodeCephConfig || !strings.Contains(failure.Message, "client.admin has the type 3: upgrade") {
-		t.Errorf("%v", err)
 	}
 }
