@@ -104,6 +104,13 @@ func (k *acks) take() []guard.Arrival {
 	return all
 }
 
+// markAllOverdue makes the next heartbeat of every node urgent.
+func (k *acks) markAllOverdue() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	clear(k.taken)
+}
+
 // again queues a node's newest heartbeat once more, so that a new grant gets its lease now and
 // not after the next heartbeat.
 func (k *acks) again(name core.NodeName) {

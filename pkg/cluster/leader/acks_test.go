@@ -8,6 +8,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
@@ -97,6 +98,29 @@ func TestAckAfterSilence(t *testing.T) {
 			t.Errorf("the node waits for its acknowledgement: %+v", f.acks)
 		}
 		cancel()
+		join()
+	})
+}
+
+// TestAckAfterTheBarrier: a heartbeat arrives between the election and the barrier, and gets no acknowledgement. The next
+// one does not wait for the regular check, because the lease has been running out since the last leader's acknowledgement.
+func TestAckAfterTheBarrier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake(t)
+		l := f.leader()
+		f.term++
+		ctx, cancel := clock.WithCancel(t.Context())
+		join := clock.Go(ctx, l.acknowledge)
+		l.Heard(heartbeat("b1", 1))
+		synctest.Wait()
+		end := l.begin(ctx, replica.Leadership{Term: f.term, BarrierPassed: arrived}, f.state)
+		l.Heard(heartbeat("b1", 2))
+		synctest.Wait()
+		if len(f.acks) != 1 || f.acks[0].Seq != 2 {
+			t.Errorf("acknowledgements right after the barrier: %+v", f.acks)
+		}
+		cancel()
+		end()
 		join()
 	})
 }

@@ -43,6 +43,7 @@ func (l *Leader) lead(ctx context.Context, leadership replica.Leadership) {
 func (l *Leader) begin(ctx context.Context, leadership replica.Leadership, state core.State) (end func()) {
 	l.cfg.Observer.BeginTerm(leadership.Term, leadership.BarrierPassed, state.Spec.Timing)
 	l.cfg.Observer.TrustPredecessor(state, leadership.BarrierPassed)
+	l.acks.markAllOverdue() // heartbeats that were taken before the barrier got no acknowledgement
 	l.leading.Store(leadership.Term)
 	ctx, cancel := clock.WithCancel(ctx)
 	join := clock.Go(ctx, func(ctx context.Context) {
