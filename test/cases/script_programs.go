@@ -258,6 +258,8 @@ func (s *script) show(args []string) (string, error) {
 		return strconv.Itoa(n.BMC().PowerReads()), nil
 	case "init":
 		return initLife(n)
+	case "bmc-password":
+		return n.BMC().Password, nil
 	case "disk":
 		return n.Path("/"), nil
 	}
