@@ -322,10 +322,22 @@ func (s *adoptSite) rebootOld(ctx context.Context) error {
 	if err := errors.Join(s.host.Reset(ctx), s.bootOld(ctx), s.awaitOld(ctx)); err != nil {
 		return err
 	}
-	out, err := s.inOld(ctx, "systemctl is-active opennebula.service; ip -o address show dev eth0")
-	if strings.Contains(out, s.address+"/") || !strings.Contains(out, "inactive") {
+	out, err := s.inOld(ctx, "systemctl is-active opennebula.service; true")
+	if !strings.Contains(out, "inactive") {
 		err = errors.Join(err, fmt.Errorf("the old front-end came back: %s", out))
 	}
+	if err != nil {
+		return err
+	}
+	// The machine's network configuration adds both addresses, and keepone-adopt-address.service then removes one.
+	err = await(ctx, 3*time.Second, "the old machine's release of the service's address", func() error {
+		out, err := s.inOld(ctx, "ip -o address show dev eth0")
+		isReleased := strings.Contains(out, oldAddress+"/") && !strings.Contains(out, s.address+"/")
+		if err == nil && !isReleased {
+			err = fmt.Errorf("its addresses are: %s", out)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
