@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ type ReceiverConf struct {
 	Node    core.NodeName
 	Links   []netip.AddrPort // own addresses. One that is missing is used as soon as it exists
 	Peers   []Peer           // all nodes, with the addresses of their guards
-	Deliver func(Arrival)    // called by one goroutine for each link. It must not block
+	Deliver func(Arrival)    // called by several goroutines. It must not block
 	Log     *slog.Logger
 }
 
@@ -35,9 +36,20 @@ type ReceiverConf struct {
 type Receiver struct {
 	conf  ReceiverConf
 	links []*os.File
-	mu    sync.Mutex
-	peers map[core.NodeName]Peer
-	seen  map[seenKey]uint64 // highest sequence number
+	// batches has the second socket of each link, see batch.go. Go's poller must not know them, or it would wake up.
+	batches      []int
+	hasHosts     chan struct{} // closed when the first standalone host is a peer
+	hasHostsOnce sync.Once
+	isAwake      chan struct{} // see offerBatch
+	mu           sync.Mutex
+	peers        map[core.NodeName]Peer
+	seen         map[seenKey]uint64                  // highest sequence number
+	verified     map[core.NodeName]verifiedHeartbeat // the newest one of each peer
+}
+
+type verifiedHeartbeat struct {
+	datagram  []byte
+	heartbeat Heartbeat
 }
 
 type seenKey struct {
@@ -56,16 +68,18 @@ var ErrNoPeer = errors.New("no such peer on this link")
 
 // NewReceiver opens the sockets. Run closes them.
 func NewReceiver(conf ReceiverConf) (*Receiver, error) {
-	r := &Receiver{conf: conf, seen: map[seenKey]uint64{}}
-	r.SetPeers(conf.Peers)
+	r := &Receiver{conf: conf, seen: map[seenKey]uint64{}, hasHosts: make(chan struct{}), isAwake: make(chan struct{})}
 	for _, link := range conf.Links {
-		fd, err := openSocket(link)
+		fd, batch, err := openPair(link)
 		if err != nil {
 			r.close()
+			r.closeBatches()
 			return nil, fmt.Errorf("receive heartbeats: %w", err)
 		}
 		r.links = append(r.links, os.NewFile(uintptr(fd), "udp "+link.String()))
+		r.batches = append(r.batches, batch)
 	}
+	r.SetPeers(conf.Peers)
 	return r, nil
 }
 
@@ -74,6 +88,12 @@ func (r *Receiver) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, r.close)
 	defer stop()
 	defer r.close()
+	defer r.closeBatches()
+	batching, stopBatching := context.WithCancel(ctx)
+	var batches sync.WaitGroup
+	defer batches.Wait()
+	defer stopBatching()
+	batches.Go(func() { r.receiveBatches(batching) })
 	errs := make([]error, len(r.links))
 	var work sync.WaitGroup
 	for link, file := range r.links {
@@ -113,6 +133,7 @@ func (r *Receiver) receive(ctx context.Context, link int, file *os.File) error {
 		if h, ok := r.verify(link, buf[:n]); ok {
 			r.conf.Deliver(Arrival{Link: link, At: boottime.Now(), Heartbeat: h})
 		}
+		r.offerBatch()
 	}
 	return nil
 }
@@ -130,7 +151,7 @@ func (r *Receiver) verify(link int, datagram []byte) (Heartbeat, bool) {
 	if !known {
 		return Heartbeat{}, false
 	}
-	h, err := DecodeHeartbeat(datagram, &peer.Key)
+	h, err := r.decode(datagram, peer)
 	if err != nil || h.Cluster != r.conf.Cluster {
 		return Heartbeat{}, false
 	}
@@ -145,6 +166,19 @@ func (r *Receiver) verify(link int, datagram []byte) (Heartbeat, bool) {
 	return h, true
 }
 
+// decode is DecodeHeartbeat. A heartbeat arrives once on each link, and its signature is checked only once. It needs r.mu.
+func (r *Receiver) decode(datagram []byte, peer Peer) (Heartbeat, error) {
+	last := r.verified[peer.Node]
+	if bytes.Equal(datagram, last.datagram) {
+		return last.heartbeat, nil
+	}
+	h, err := DecodeHeartbeat(datagram, &peer.Key)
+	if err == nil {
+		r.verified[peer.Node] = verifiedHeartbeat{append(last.datagram[:0], datagram...), h}
+	}
+	return h, err
+}
+
 // SetPeers replaces the peers. The daemon calls it when the members of the cluster change.
 func (r *Receiver) SetPeers(peers []Peer) {
 	m := make(map[core.NodeName]Peer, len(peers))
@@ -154,6 +188,8 @@ func (r *Receiver) SetPeers(peers []Peer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.peers = m
+	r.verified = map[core.NodeName]verifiedHeartbeat{} // a key may have been revoked
+	r.steerAll()
 }
 
 // SendAck sends an acknowledgement to a node's guard on every link, because a link may work in one

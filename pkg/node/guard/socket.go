@@ -13,7 +13,12 @@ import (
 // exist. While it is missing, sending fails: the kernel refuses to send from an address that is not
 // local, so no packet leaves over another link. The socket works again as soon as the address is
 // back.
-func openSocket(addr netip.AddrPort) (int, error) {
+func openSocket(addr netip.AddrPort) (int, error) { return bindSocket(addr, false) }
+
+// openSharedSocket is openSocket for an address that further sockets of the same user may have.
+func openSharedSocket(addr netip.AddrPort) (int, error) { return bindSocket(addr, true) }
+
+func bindSocket(addr netip.AddrPort, shared bool) (int, error) {
 	domain := unix.AF_INET
 	freebind := unix.IP_FREEBIND
 	level := unix.IPPROTO_IP
@@ -28,7 +33,11 @@ func openSocket(addr netip.AddrPort) (int, error) {
 	}
 	// Not SO_REUSEADDR: with it, any user could bind a socket to the same address and receive the
 	// datagrams (socket(7)).
-	if err = unix.SetsockoptInt(fd, level, freebind, 1); err == nil {
+	err = unix.SetsockoptInt(fd, level, freebind, 1)
+	if err == nil && shared {
+		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1)
+	}
+	if err == nil {
 		err = unix.Bind(fd, sockaddr(addr))
 	}
 	if err != nil {
