@@ -48,6 +48,9 @@ func Serve(dir string, dev Device) (*Server, error) {
 	server, err := fuse.NewServer(&files{RawFileSystem: fuse.NewDefaultRawFileSystem(), v: &s.volume}, dir, &fuse.MountOptions{
 		FsName: "keepone", Name: "keepone", DirectMountStrict: true, MaxWrite: maxWrite, MaxBackground: 64, DisableXAttrs: true,
 		DisableReadDirPlus: true,
+		// Without this the loop device waits for each request before it sends the next one. I8: a flush covers the writes that
+		// have completed before it, as on any disk, and a write completes only when the OSDs have acknowledged it.
+		ExtraCapabilities: fuse.CAP_ASYNC_DIO,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("mount fuse at %s: %w", dir, err)
