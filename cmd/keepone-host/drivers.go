@@ -17,12 +17,15 @@ var (
 	errDriversFailed = errors.New("drivers can't start") // they were printed
 )
 
-// runForDrivers carries out a command about OpenNebula's drivers. Two of them are not for people:
+// runForDrivers carries out a command about OpenNebula's drivers. Three of them are not for people:
 // a driver's script runs "start-driver PID PROGRAM ARGUMENTS", and that starts "watch-driver" with
-// the same arguments.
+// the same arguments. A script of the transfer driver runs "lcm-state VM".
 func runForDrivers(ctx context.Context, records driver.Records, args []string, in *os.File, out io.Writer) error {
 	if len(args) == 1 && args[0] == "drivers" {
 		return printFailed(ctx, records, out)
+	}
+	if len(args) == 2 && args[0] == "lcm-state" {
+		return printLCMState(ctx, args[1], out)
 	}
 	if len(args) < 3 || (args[0] != "start-driver" && args[0] != "watch-driver") {
 		return errOtherCommand
@@ -35,13 +38,34 @@ func runForDrivers(ctx context.Context, records driver.Records, args []string, i
 	if args[0] == "watch-driver" {
 		return d.Watch(ctx)
 	}
-	return d.Answer(ctx, out, func() error {
+	err = d.Answer(ctx, out, func() error {
 		// The watcher outlives this process. It does not get the driver's standard output: oned
 		// notices the end of a driver when that is closed.
 		watcher := exec.Command("/proc/self/exe", append([]string{"watch-driver"}, args[1:]...)...) //nolint:noctx
 		watcher.Args[0], watcher.Stdin = "keepone-host", in
 		return watcher.Start()
 	})
+	if err != nil {
+		return err
+	}
+	return d.AwaitTurn(ctx)
+}
+
+func printLCMState(ctx context.Context, id string, out io.Writer) error {
+	vm, err := strconv.Atoi(id)
+	if err != nil {
+		return fmt.Errorf("%w: %q is not the ID of a VM", errUsage, id)
+	}
+	session, err := driver.LocalSession(os.Getenv)
+	if err != nil {
+		return err
+	}
+	state, err := driver.LCMState(ctx, driver.LocalOned, session, vm)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(out, state)
+	return err
 }
 
 func printFailed(ctx context.Context, records driver.Records, out io.Writer) error {

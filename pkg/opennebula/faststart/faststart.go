@@ -30,12 +30,13 @@ func Boot() []File {
 	return files
 }
 
-// Drivers returns the files with which OpenNebula's drivers load at the same time. They need
-// keepone-host beside the script, see package driver.
+// Drivers returns the files with which OpenNebula's drivers load at the same time, and move a VM with less work. They
+// need keepone-host beside the scripts, see package driver.
 func Drivers() []File {
 	return []File{
 		file("/usr/local/lib/keepone/start-driver.sh", "start-driver.sh"),
 		file(units+"opennebula.service.d/keepone-drivers.conf", "drivers.conf"),
+		file("/usr/local/lib/keepone/transfer.sh", "transfer.sh"),
 	}
 }
 

@@ -77,3 +77,40 @@ func TestMariaDBIsLeftOut(t *testing.T) {
 		}
 	}
 }
+
+// TestStateForTransferScripts: the script that moves a VM gets its state from keepone-host, and otherwise from its own function.
+func TestStateForTransferScripts(t *testing.T) {
+	const (
+		common = "function helper { :; }\nfunction lcm_state\n{\n\techo \"own ${1:-$VMID}\"\n}\n"
+		script = "#!/bin/bash\nVMID=7\n. ${0%/*/*}/common.sh\nSTATE=$(lcm_state)\necho $STATE, $(lcm_state 8)\ntrap -p DEBUG\n"
+		works  = "#!/bin/sh\n[ $1 = lcm-state ] && echo fast $2\n"
+	)
+	sh, err := exec.LookPath("sh")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct{ script, host, want string }{
+		"mv":                  {"mv", works, "fast 7, fast 8\n"},
+		"another script":      {"clone", works, "own 7, own 8\n"},
+		"keepone-host fails":  {"mv", "#!/bin/sh\necho no >&2; exit 1\n", "own 7, own 8\n"},
+		"no keepone-host yet": {"mv", "", "own 7, own 8\n"},
+	} {
+		dir := t.TempDir()
+		for _, file := range Drivers() {
+			write(t, filepath.Join(dir, filepath.Base(file.Path)), string(file.Text))
+		}
+		write(t, dir+"/remotes/tm/common.sh", common)
+		write(t, dir+"/remotes/tm/ceph/"+c.script, script)
+		write(t, dir+"/one_tm", "#!/bin/bash\n${0%/*}/remotes/tm/ceph/"+c.script+"\n")
+		if c.host != "" {
+			write(t, dir+"/keepone-host", c.host)
+		}
+		if err := os.Symlink(sh, dir+"/oned"); err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), dir+"/oned", "-c", `BASH_ENV=$0/start-driver.sh $0/one_tm; exit`, dir)
+		if out, err := cmd.CombinedOutput(); err != nil || string(out) != c.want {
+			t.Errorf("%s: %q, %v", name, out, err)
+		}
+	}
+}

@@ -4,7 +4,11 @@
 read -r keepone_parent 2>/dev/null <"/proc/$PPID/comm"
 if [[ $keepone_parent == oned || $keepone_parent == onemonitord ]]; then
 	keepone_host=${BASH_ENV%/*}/keepone-host
+	keepone_transfer=${BASH_ENV%/*}/transfer.sh
 	unset BASH_ENV # not for the scripts that the driver runs
 	"$keepone_host" start-driver $$ "$0" "$@" 2>/dev/null
+	if [[ $0 == */one_tm ]]; then
+		export BASH_ENV=$keepone_transfer
+	fi
 fi
-unset keepone_parent keepone_host
+unset keepone_parent keepone_host keepone_transfer
