@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/activate"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -27,6 +28,8 @@ var helperSets = []map[string]worker.Helper{
 		"blocklist": {Run: helperBlocklist},
 		"exec":      {Run: helperExec, Inherited: true},
 	},
+	{activate.ReadAheadHelper: {Run: activate.HelpReadAhead}},
+	{"restore-monitors": {Run: helperRestoreMonitors}},
 	helper.Helpers,
 	{frontend.LocksHelper: {Run: worker.WithoutArguments(helperLocks)}},
 	{frontend.FenceHelper: {Run: worker.WithoutArguments(helperStorageFence)}},

@@ -27,18 +27,22 @@ func helperActivate(ctx context.Context, stdin io.Reader, stdout io.Writer) erro
 		Lease:     guardLease{plan.Run},
 		Mapper:    activate.Spawner{Binary: worker.Self},
 		Disk:      activate.KernelDisk{},
-		Container: containers{},
+		Container: &containers{},
 		Caller:    activate.NewStream(in, stdout),
 	})
 	return nil
 }
 
-type containers struct{}
+type containers struct{ readAhead *activate.ReadAhead }
 
-func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error) {
+func (c *containers) Start(ctx context.Context, plan worker.Plan) (init release.Process, haltSignal int, err error) {
 	// The last container's link may still exist: the kernel removes a dead network namespace later.
 	if err := netif.Remove(plan.Container.Link); err != nil {
 		return init, 0, err
+	}
+	c.readAhead, err = activate.StartReadAhead(worker.Self, plan)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "the container's files are not read ahead:", err)
 	}
 	hosts := release.HostsDir(plan.Run, plan.Service)
 	_ = hostsocket.MakeDir(hosts) // without it the container starts too, but can't request fences
@@ -55,9 +59,16 @@ func (containers) Start(ctx context.Context, plan worker.Plan) (init release.Pro
 	if err == nil {
 		init, err = activate.InitOf(started.InitPID)
 	}
-	return init, started.HaltSignal, err
+	if err != nil {
+		c.readAhead.Cancel(ctx)
+		return init, started.HaltSignal, err
+	}
+	c.readAhead.Follow(init.PID)
+	return init, started.HaltSignal, nil
 }
 
-func (containers) Kill(ctx context.Context, init release.Process) error {
-	return activate.KillInit(ctx, init)
+func (c *containers) Kill(ctx context.Context, init release.Process) error {
+	err := activate.KillInit(ctx, init)
+	c.readAhead.Cancel(ctx) // its open files would keep the volume mounted
+	return err
 }

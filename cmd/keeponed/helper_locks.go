@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/drive/rbd"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
@@ -32,12 +34,37 @@ func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]
 	if err != nil {
 		return err
 	}
+	defer conn.FollowMaps()() // the lost host may have had OSDs
+	if len(job.CutOffAt) > 0 {
+		return cutOffMachine(ctx, conn, job, owners)
+	}
 	for _, pool := range job.Pools {
 		failed = cmp.Or(failed, conn.CheckReadable(pool))
 	}
-	for _, image := range job.Images {
-		owners[image], err = conn.LockOwners(image)
-		failed = cmp.Or(failed, err)
-	}
+	found, err := conn.AllLockOwners(job.Images)
+	maps.Copy(owners, found)
+	failed = cmp.Or(failed, err)
 	return cmp.Or(failed, conn.BlocklistAll(ctx, job.Blocklist))
+}
+
+// cutOffMachine blocklists the clients of one machine's VMs, and then adds them to owners.
+func cutOffMachine(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owners map[string][]string) error {
+	all := map[string][]string{}
+	var clients []string
+	for _, pool := range job.Pools {
+		found, err := conn.GuestLocksAt(ctx, pool, job.CutOffAt)
+		if err != nil {
+			return err
+		}
+		for image, ofImage := range found {
+			all[image] = ofImage
+			clients = append(clients, ofImage...)
+		}
+	}
+	slices.Sort(clients)
+	if err := conn.BlocklistAll(ctx, slices.Compact(clients)); err != nil {
+		return err
+	}
+	maps.Copy(owners, all)
+	return nil
 }

@@ -156,6 +156,9 @@ func (m *mapped) acquire(ctx context.Context) error {
 	if err := prepare(ctx, control, m.plan, m.rollsBack, m.holder.Address()); err != nil {
 		return err
 	}
+	if err := own.conn.CatchUp(ctx, control); err != nil {
+		return err
+	}
 	// If the process dies with the lock, its client is known.
 	if err := m.saveMapper(release.Mapper{}); err != nil {
 		return err

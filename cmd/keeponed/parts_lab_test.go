@@ -39,7 +39,7 @@ func TestRealParts(t *testing.T) {
 		}
 		t.Cleanup(func() { clearAway(t, plan) })
 		return activatetest.World{
-			Mapper: activate.Spawner{Binary: worker.Self}, Disk: activate.KernelDisk{}, Container: containers{}, Plan: plan,
+			Mapper: activate.Spawner{Binary: worker.Self}, Disk: activate.KernelDisk{}, Container: &containers{}, Plan: plan,
 			Up: func() []string { return upHere(t, plan) },
 			Taken: func() {
 				other := newNode(t)

@@ -21,7 +21,8 @@ const (
 // requested is true if an operator has declared the holder lost.
 //
 // The first attempt powers the node off only if the fencing policy can't be met without that.
-// Otherwise it cuts off the storage clients only. The next attempt may do both, see powerOffHelps.
+// Otherwise it cuts off the storage clients only. A later attempt may do both: after a failure, or while Ceph waits for
+// the node. See powerOffHelps.
 func (d *decider) orderFence(svc Service, reason string, requested bool) {
 	g := *svc.Grant
 	contained := g.Phase == PhaseContained
@@ -201,7 +202,8 @@ func (d *decider) powerOffDecisionChanged(f Fence) bool {
 	if f.MayPowerOff {
 		return d.shouldCancelPowerOff(f)
 	}
-	return (f.WholeNode || d.needsPowerOff(d.attemptTargets(f))) && d.attemptPowersOff(f)
+	isUrgent := f.WholeNode || d.needsPowerOff(d.attemptTargets(f)) || d.attemptSkipsCutOff(f)
+	return isUrgent && d.attemptPowersOff(f)
 }
 
 // shouldCancelPowerOff reports whether the reason for which the current attempt may power off its node is gone.
@@ -331,12 +333,14 @@ func (d *decider) startAttempt(f Fence) {
 	if len(executors) == 0 {
 		return
 	}
+	powersOff := d.attemptPowersOff(f)
 	d.propose(AssignFence{
 		Fence:           f.ID,
 		Attempt:         f.Attempt,
 		Executor:        executors[f.Attempt%len(executors)],
 		Targets:         d.markLeasesOver(d.attemptTargets(f)),
-		MayPowerOff:     d.attemptPowersOff(f),
+		MayPowerOff:     powersOff,
+		CephWaits:       powersOff && d.attemptSkipsCutOff(f),
 		RecordsPowerOff: d.recordsPowerOff(),
 	})
 }

@@ -36,16 +36,28 @@ func (d *decider) attemptPowersOff(f Fence) bool {
 // and a candidate for the service.
 func (d *decider) powerOffHelps(f Fence) bool {
 	targets := d.attemptTargets(f)
+	if d.attemptSkipsCutOff(f) {
+		return true
+	}
 	if !d.needsPowerOff(targets) && (f.State != FenceFailed || d.s.isDrillFence(f)) {
 		return false // a drill does only what its preview announced
 	}
-	return slices.ContainsFunc(targets, func(t Target) bool {
-		if !d.needsMoreThanCutOff(t) || !slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofBMCOff) {
-			return false
-		}
-		found, _ := d.candidates(d.s.Services[t.Service], f.Node)
-		return len(found) > 0
-	})
+	return slices.ContainsFunc(targets, func(t Target) bool { return d.gainsFromPowerOff(t, f.Node) })
+}
+
+// gainsFromPowerOff reports whether a power-off of the target's holder would let its service start elsewhere.
+func (d *decider) gainsFromPowerOff(t Target, holder NodeName) bool {
+	if !d.needsMoreThanCutOff(t) || !slices.Contains(d.s.Spec.PolicyOf(t.Service).Proofs, ProofBMCOff) {
+		return false
+	}
+	found, _ := d.candidates(d.s.Services[t.Service], holder)
+	return len(found) > 0
+}
+
+// attemptSkipsCutOff reports whether the next attempt should not wait for a cut-off. A drill does only what its preview
+// announced.
+func (d *decider) attemptSkipsCutOff(f Fence) bool {
+	return !d.s.isDrillFence(f) && d.cephWaitsFor(f.Node, d.attemptTargets(f))
 }
 
 // needsPowerOff reports whether the policy of a target can't be met without a power-off.

@@ -72,6 +72,7 @@ type AssignFence struct {
 	WholeNode       bool
 	Request         uint64 // with WholeNode: the request that needs it
 	RecordsPowerOff bool   `json:",omitempty"`
+	CephWaits       bool   `json:",omitempty"`
 }
 
 // Kind implements Command.
@@ -92,6 +93,7 @@ func (c AssignFence) apply(n *nextState) error {
 	f.MayPowerOff = c.MayPowerOff
 	f.AttemptStarted = n.Now
 	f.RecordsPowerOff = c.RecordsPowerOff
+	f.CephWaits = c.CephWaits
 	if c.WholeNode && !f.WholeNode {
 		f.WholeNode, f.Request = true, c.Request
 		n.addEvent(Event{Kind: EventFence, Node: f.Node, Fence: f.ID, Request: f.Request, Reason: "the fence is now for the whole node"})

@@ -84,7 +84,7 @@ const ReconcileAuto = "auto"
 type GuestsSpec struct {
 	ByHook        bool          `json:",omitempty"` // keepone leaves that to OpenNebula's host hook
 	After         time.Duration `json:",omitempty"` // silence after which a host with virtual machines is powered off
-	StartsPerHost int           `json:",omitempty"` // at the same time
+	StartsPerHost int           `json:",omitempty"` // at the same time; the restart derives its default from each host's size
 	// NoStorageFence means that the VMs of a host whose fence devices do not respond wait for an operator.
 	NoStorageFence bool `json:",omitempty"`
 }

@@ -54,7 +54,7 @@ func LevelOf(c Command) int {
 	case OrderFence:
 		return levelIf(c.RecordsPowerOff, levelPowerOffs)
 	case AssignFence:
-		return levelIf(c.RecordsPowerOff, levelPowerOffs)
+		return max(levelIf(c.RecordsPowerOff, levelPowerOffs), levelIf(c.CephWaits, levelHangs))
 	case Configure:
 		return levelOfSpec(c.Spec)
 	}

@@ -6,7 +6,7 @@ import "reflect"
 // version would halt at something that this one may commit: a command, a field of a command, a
 // setting, or a field of State. A feature is not used until State.Level shows that every member
 // supports it.
-const Level = levelHostSettings + ahead
+const Level = levelHangs + ahead
 
 // The level that introduced each feature. Features of the same release share a number. The numbers
 // are stored, so they never change.
@@ -66,6 +66,8 @@ const (
 	levelStorageFence = 17 // of KVM hosts
 
 	levelHostSettings = 18 // VLANs, shares, the choice of the mapper by each node, and the rotation of the Ceph key
+
+	levelHangs = 19 // a holder is powered off at once if Ceph waits for it
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.

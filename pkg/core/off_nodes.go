@@ -26,7 +26,7 @@ func (s *State) OffNodes() []OffNode {
 		proof, ok := s.lastNodeProof(node.BootID)
 		showsPowerOff := proof.Kind == ProofBMCOff || proof.Kind == ProofHuman
 		if ok && proof.BootID == node.BootID && showsPowerOff {
-			off = append(off, OffNode{Name: name, BootID: node.BootID, Since: proof.At, Addresses: s.addressesOf(name)})
+			off = append(off, OffNode{Name: name, BootID: node.BootID, Since: proof.At, Addresses: s.AddressesOf(name)})
 		}
 	}
 	return off
@@ -37,15 +37,15 @@ func (s *State) DownNodes() []OffNode {
 	var down []OffNode
 	for _, name := range s.NodeNames() {
 		if node := s.Nodes[name]; node.State == NodeDown {
-			down = append(down, OffNode{Name: name, BootID: node.BootID, Since: node.Since, Addresses: s.addressesOf(name)})
+			down = append(down, OffNode{Name: name, BootID: node.BootID, Since: node.Since, Addresses: s.AddressesOf(name)})
 		}
 	}
 	return down
 }
 
-// addressesOf returns the addresses of a node's links, and of the storage clients that State records for the node.
+// AddressesOf returns the addresses of a node's links, and of the storage clients that State records for the node.
 // The two differ if Ceph has a network of its own.
-func (s *State) addressesOf(name NodeName) []netip.Addr {
+func (s *State) AddressesOf(name NodeName) []netip.Addr {
 	var all []netip.Addr
 	if node := s.Spec.Node(name); node != nil {
 		all = slices.Clone(node.Links)

@@ -89,6 +89,9 @@ func (s *State) powerOffReason(f Fence) string {
 			return fmt.Sprintf("the fencing policy of %s needs it", t.Service)
 		}
 	}
+	if f.CephWaits {
+		return "Ceph waits for it, so its storage can't be cut off"
+	}
 	return fmt.Sprintf("cutting off its storage clients was not enough in attempt %d", f.Attempt-1)
 }
 

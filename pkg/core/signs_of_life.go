@@ -6,13 +6,18 @@ import (
 	"strings"
 )
 
-// SignsOfLife are other observations of a node that fell silent. They are shown to operators and
-// prove nothing.
+// SignsOfLife are other observations of a node that fell silent. They are shown to operators, may
+// hasten a power-off, and prove nothing.
 type SignsOfLife struct {
 	Power    string        // response of its BMC: on, off, or an error; empty: not read yet
 	Watches  []ServiceName // services whose image still has a watcher on the node
 	Corosync bool          // corosync counts the node as a member
+	// CephWaits means that Ceph has not responded, or that it has counted on daemons of the node which do not respond.
+	CephWaits bool `json:",omitempty"`
 }
+
+// PowerReadsOn is SignsOfLife.Power of a BMC that reports on.
+const PowerReadsOn = "on"
 
 // PowerPending is SignsOfLife.Power of a BMC that has not responded quickly. Its own timeout has not expired.
 const PowerPending = "nothing yet"

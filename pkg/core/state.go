@@ -229,6 +229,8 @@ type Fence struct {
 	Closed          Time
 	Request         uint64
 	PowerOn         *PowerOnAttempt `json:",omitempty"` // last order to switch the node on again
+	// CephWaits means that the attempt powers the node off without waiting for a cut-off, because Ceph waits for the node.
+	CephWaits bool `json:",omitempty"`
 }
 
 // Target is one grant that a fence has to cut off.

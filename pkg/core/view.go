@@ -11,7 +11,7 @@ type View struct {
 	Nodes  map[NodeName]NodeView
 	Hosts  map[NodeName]HostView `json:",omitempty"` // standalone hosts
 	Voters []NodeName            // Raft's voters, sorted
-	// Settled: this leader has led for long enough to have a report from each node that is up.
+	// Settled: this leader has a report from each node that is up, or has led for long enough to have one.
 	// Before that a missing report means nothing, and no service or request is blocked or refused
 	// for it.
 	Settled bool
@@ -69,6 +69,8 @@ type NodeView struct {
 	// services of which nothing has run there for longer than a stop takes, in its newest heartbeat
 	Contained   []ServiceName
 	SignsOfLife SignsOfLife // other observations while it is silent
+	// NoGuests means that it is silent, and that it ran no VM by its last report.
+	NoGuests bool `json:",omitempty"`
 	// bmc-off proof for this boot, read since it fell silent; nil: none
 	OffProof *Proof
 	Report   *Report // the newest report of its daemon; nil: none or too old
@@ -161,6 +163,8 @@ type Report struct {
 	Caches map[ServiceName]Cache `json:",omitempty"`
 	// Uplinks has the node's connection to the network of each service that it may run.
 	Uplinks map[ServiceName]Uplink `json:",omitempty"`
+	// NoGuests means that libvirt runs no VM on the node. It is false if that is not known.
+	NoGuests bool `json:",omitempty"`
 }
 
 // Cache is the state of a volume's cache on its holder.

@@ -15,7 +15,7 @@ import (
 // What State has about the restart of virtual machines. A front-end's next holder continues with it.
 var (
 	// Setups contains a row for each service for which `keepone opennebula setup` has been run.
-	Setups = table.Table[Setup]{Name: "opennebula-setups"}
+	Setups = table.Table[Setup]{Name: core.TableOpenNebulaSetups}
 	// Guards contains a row for each [[host]] on which `keepone host add` has installed keepone-guard.
 	Guards = table.Table[Guard]{Name: "host-guards"}
 	// Losses contains the newest loss of each machine, by LossKey.

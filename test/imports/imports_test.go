@@ -52,6 +52,7 @@ var internal = map[string][]string{
 	"fault":         {"internal", "drive", "node"},
 	"outage":        {"internal/outage", "operate/report", "notify", "availability"},
 	"ovs":           {"internal/segment"},
+	"readahead":     {"node/activate"},
 	"rollback":      {"drive", "node"},
 	"segment":       {"node/container", "operate/readiness", "install"},
 	"share":         {"drive/lxc", "operate/readiness", "volume"},

@@ -54,6 +54,11 @@ func (o onedOf) Offers(ctx context.Context) (all []oned.Offer, err error) {
 	return all, err
 }
 
+func (o onedOf) VMSet(ctx context.Context, ids []int) ([]oned.VM, error) {
+	all, err := o.VMs(ctx)
+	return slices.DeleteFunc(all, func(vm oned.VM) bool { return !slices.Contains(ids, vm.ID) }), err
+}
+
 func (o onedOf) VMs(ctx context.Context) (all []oned.VM, err error) {
 	err = o.run(ctx, func() {
 		for _, g := range o.c.vms {

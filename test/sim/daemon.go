@@ -325,6 +325,7 @@ func (d *daemon) says() core.Report {
 		}
 	}
 	if !d.n.older {
+		r.NoGuests = d.n.runsNoGuest()
 		r.Uplinks = d.uplinks.Report(time.Unix(0, 0).Add(d.n.w.now))
 	}
 	return r

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/node/activate/takeover"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/frontend"
@@ -372,6 +374,22 @@ func (l guestLocks) Owners(ctx context.Context, images []string) (map[string][]s
 	return owners, nil
 }
 
+// CutOffMachine implements restart.MachineLocks.
+func (l guestLocks) CutOffMachine(ctx context.Context, _ []string, at []netip.Addr) (map[string][]string, error) {
+	if err := errors.Join(l.ask(ctx), spanOf(ctx).Err()); err != nil {
+		return nil, err
+	}
+	found := map[string][]string{}
+	var clients []string
+	for name, disk := range l.c.disks {
+		if address, isValid := takeover.ParseAddress(disk.owner); isValid && slices.Contains(at, address.IP) {
+			found[name] = []string{disk.owner}
+			clients = append(clients, disk.owner)
+		}
+	}
+	return found, l.Blocklist(ctx, clients)
+}
+
 func (l guestLocks) Blocklist(ctx context.Context, addresses []string) error {
 	for _, g := range l.c.vms {
 		for _, p := range g.copies {
@@ -389,4 +407,10 @@ func (l guestLocks) Blocklist(ctx context.Context, addresses []string) error {
 		}
 	}
 	return nil
+}
+
+// runsNoGuest reports whether libvirt has no domain on a node.
+func (n *node) runsNoGuest() bool {
+	c := n.w.cloud
+	return c == nil || !slices.ContainsFunc(c.vms, func(g *guest) bool { return g.copyOn(n) != nil })
 }

@@ -23,9 +23,17 @@ func (d *daemon) newLeader() *leader.Leader {
 	return leader.New(leader.Config{
 		Self: d.n.name, Replica: m, Raft: m, Members: m, BMCs: d.devices.reader, Observer: d.observer, BootTime: d.n.read, Wake: d.wake,
 		SendAck: d.sendAck, CorosyncQuorate: d.corosyncQuorate,
-		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds,
+		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds, CephWaits: d.cephWaits,
 		Log: slog.New(traceHandler{d.n}),
 	})
+}
+
+// cephWaits reports whether Ceph does not respond to this node. The simulated Ceph has no daemons on the nodes.
+func (d *daemon) cephWaits(ctx context.Context, _ core.State, _ core.NodeName) bool {
+	const timeout = 1800 * time.Millisecond
+	w := d.n.w
+	isAway := func() bool { return w.ceph.away || !w.net.reachesCeph(d.n) }
+	return isAway() && clock.Pause(ctx, timeout) == nil && isAway()
 }
 
 // leaseEnds returns what the nodes that run would report. Only a test that reads the history needs it.

@@ -25,6 +25,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
 	"github.com/keepone-ha/keepone/pkg/node/agent"
 	"github.com/keepone-ha/keepone/pkg/node/container"
@@ -67,6 +68,7 @@ type App struct {
 	helpers    worker.Helpers
 	cephUser   *worker.CephUser
 	bmcs       *fence.Reader
+	overrides  *cephmon.Overrides
 	checks     *checks
 	containers *container.Containers
 	prober     *prober.Prober
@@ -117,10 +119,11 @@ func New(o Options) (*App, error) {
 	}
 	a := &App{
 		file: o.File, log: o.Log, id: id, instance: instance,
-		helpers:  worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
-		cephUser: worker.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
-		bmcs:     fence.NewReader(openBMC(id.Unseal)),
-		current:  make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
+		helpers:   worker.Helpers{Binary: o.Binary, Log: o.Stderr, Scope: scopes(o.File, o.Log)},
+		cephUser:  worker.NewCephUser(o.File.Ceph.User, o.File.Ceph.Keyring),
+		bmcs:      fence.NewReader(openBMC(id.Unseal)),
+		overrides: MonitorOverrides(o.File.RunDir),
+		current:   make(chan struct{}), decideNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1),
 	}
 	a.turn = o.Turn
 	if a.turn == nil {
@@ -330,7 +333,7 @@ func (a *App) newAgent() *agent.Agent {
 func (a *App) work(ctx context.Context) {
 	loops := []func(context.Context){
 		a.guard.run, a.members.Keep, a.newReporter().Run, a.newExecutor().Run, a.leader.Run, a.closeRemoved, a.power.Run,
-		a.followLeaderTime,
+		a.followLeaderTime, a.restoreMonitors,
 		func(ctx context.Context) { a.containers.CopyConsoles(ctx, a.log) },
 		func(ctx context.Context) {
 			if a.catchUp(ctx) == nil {

@@ -4,17 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/netip"
 	"path/filepath"
 
 	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
-	"github.com/keepone-ha/keepone/pkg/base/ceph"
-	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/drive/ipmi"
-	"github.com/keepone-ha/keepone/pkg/drive/netif"
 )
 
 // newExecutor connects the execution of fences with this daemon.
@@ -81,48 +76,4 @@ func (a *App) saveFencing(state core.State) error {
 		return fmt.Errorf("save fencing settings: %w", err)
 	}
 	return nil
-}
-
-// newCephNotifier creates the notifier that informs Ceph about lost nodes.
-func (a *App) newCephNotifier() cephnotify.Notifier {
-	return cephnotify.Notifier{
-		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
-		MoreAddresses: a.offers.CephAddresses,
-	}
-}
-
-// cephMachine implements cephnotify.Machine.
-type cephMachine struct{}
-
-func (cephMachine) LeaveMonitors(off []netip.Addr) error {
-	_, err := netif.Disconnect(off, cephmon.IsMonitorPort)
-	return err
-}
-
-func (cephMachine) LeaveOSDs(off []netip.Addr) error {
-	_, err := netif.Disconnect(off, cephmon.IsOSDPort)
-	return err
-}
-
-func (cephMachine) ReplaceQuorum(ctx context.Context, off []netip.Addr) error {
-	var errs []error
-	for _, socket := range cephmon.LocalSockets() {
-		_, err := cephmon.Monitor{Socket: socket}.ReplaceQuorum(ctx, off)
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
-}
-
-var _ cephnotify.SilentMachine = cephMachine{}
-
-func (cephMachine) MonitorResponds(ctx context.Context, at []netip.Addr) bool {
-	return ceph.AnyResponds(ctx, cephmon.MonitorAddresses(at))
-}
-
-func (cephMachine) CallElection(ctx context.Context, at []netip.Addr) error {
-	var errs []error
-	for _, socket := range cephmon.LocalSockets() {
-		errs = append(errs, cephmon.Monitor{Socket: socket}.CallElection(ctx, at))
-	}
-	return errors.Join(errs...)
 }

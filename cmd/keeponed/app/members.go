@@ -154,6 +154,7 @@ func (a *App) newLeader() *leader.Leader {
 		Signs: func(ctx context.Context, state core.State, node core.NodeName) ([]core.ServiceName, bool) {
 			return a.checks.ceph.WatchedBy(ctx, state, node), a.offers.Manager.Member(node)
 		},
+		CephWaits:       a.cephWaits,
 		LeaseEnds:       func() []core.LeaseEnd { return a.status.Members.LeaseEnds(boottime.Now(), a.replica.Now()) },
 		CorosyncQuorate: func() *bool { return a.offers.Manager.Quorate() },
 		Idle:            a.replica.SetIdle,

@@ -11,6 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
@@ -59,6 +60,7 @@ func (a *App) report() sentReport {
 		Level:          core.Level,
 		Caches:         a.checks.caches.Status(),
 		Uplinks:        a.checks.uplinks.Report(time.Now()),
+		NoGuests:       libvirt.RunsNothing(libvirt.RunDir),
 		HeartbeatsFrom: a.observer.Hears(state, boottime.Now()),
 	}
 	return sentReport{r, time.Now(), a.status.Own(), a.agent.Probes()}

@@ -3,8 +3,8 @@
 // half a minute.
 //
 // Each node closes its connections with the lost node's daemons, so that no client waits for them.
-// Each node with a monitor has the monitors elect a leader. The leader of this cluster marks the OSDs
-// of the lost node down and dead.
+// Each node with a monitor has the monitors elect a leader, and commit without delay for some seconds. The
+// leader of this cluster marks the OSDs of the lost node down and dead, and blocklists its storage clients.
 //
 // That needs a proof that the whole node is off, because Ceph then serves data without waiting for the lost
 // OSDs. If such an OSD still ran, its clients might read old data for some seconds. silent.go has the steps
@@ -32,6 +32,12 @@ const (
 	// node sends them, and Ceph may need half a minute.
 	firstPause = 200 * time.Millisecond
 	lastPause  = 2 * time.Second
+	// For quickPollsFor after a proof the pause is quickPause, because Ceph then needs only some tenths of a second.
+	quickPause    = 50 * time.Millisecond
+	quickPollsFor = time.Second
+	// shortCommitsFor is how long the monitors commit without delay after a proof. It covers the peering of the OSDs, and
+	// the locks that the lost node's VMs take when they start elsewhere.
+	shortCommitsFor = 20 * time.Second
 )
 
 // Machine contains the operations that work without a quorum of Ceph's monitors.
@@ -43,6 +49,20 @@ type Machine interface {
 	// ReplaceQuorum has the monitors elect a leader if one at the addresses is in their quorum. It
 	// does nothing on a node without a monitor.
 	ReplaceQuorum(ctx context.Context, off []netip.Addr) error
+}
+
+// CommitShortener is an optional part of Machine.
+type CommitShortener interface {
+	// ShortenCommits makes the monitors on this node commit each change of their maps at once, until restore is called.
+	// It returns restore also with an error.
+	ShortenCommits(ctx context.Context) (restore func() error, err error)
+}
+
+// ClientBlocker is an optional part of OSDs.
+type ClientBlocker interface {
+	// MarkDead is Up with markDown. If it marks an OSD, it also adds the clients to the blocklist, in the same change of
+	// Ceph's map.
+	MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error)
 }
 
 // OSDs is a new connection with Ceph.
@@ -63,6 +83,8 @@ type Notifier struct {
 	Log     *slog.Logger
 	// MoreAddresses returns the addresses of a node in Ceph's own network. It may be nil.
 	MoreAddresses func(*core.State, core.NodeName) []netip.Addr
+	// Placement is kept up to date by Run. If it is nil, Ceph is queried at once after each proof.
+	Placement *Placement
 }
 
 // Run notifies Ceph of lost nodes until ctx is done. State must be up to date when it starts. It ignores nodes that are
@@ -80,6 +102,9 @@ func (n Notifier) Run(ctx context.Context) {
 	machine, handlesSilence := n.Machine.(SilentMachine)
 	var group clock.Group
 	defer group.Wait()
+	if n.Placement != nil {
+		group.Go(ctx, func(ctx context.Context) { n.Placement.survey(ctx, n) })
+	}
 	for ctx.Err() == nil {
 		state, changed := n.Watch()
 		for _, off := range state.OffNodes() {
@@ -118,11 +143,10 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	if err := n.Machine.LeaveMonitors(off.Addresses); err != nil {
 		log.Info("can't close the connections with the Ceph monitor of a node that is off: they time out after 30 s", "err", err)
 	}
-	defer clock.Go(ctx, func(ctx context.Context) {
-		if err := n.Machine.ReplaceQuorum(ctx, off.Addresses); err != nil {
-			log.Info("can't start an election of Ceph's monitors without a node that is off: they start one after their own timeouts", "err", err)
-		}
-	})()
+	defer clock.Go(ctx, func(ctx context.Context) { n.hurryMonitors(ctx, off, log) })()
+	if n.Placement.mayPostpone() {
+		_ = clock.Pause(ctx, apartDelay)
+	}
 	if !n.awaitDown(ctx, off, log) {
 		return
 	}
@@ -132,15 +156,44 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 	}
 }
 
+// hurryMonitors starts an election without the lost node's monitor, and shortens the monitors' commits for some seconds.
+func (n Notifier) hurryMonitors(ctx context.Context, off core.OffNode, log *slog.Logger) {
+	shortener, shortens := n.Machine.(CommitShortener)
+	if shortens {
+		restore, err := shortener.ShortenCommits(ctx)
+		if err != nil {
+			log.Info("can't shorten the commits of Ceph's monitor: each change of its maps takes up to a second", "err", err)
+		}
+		defer func() {
+			if err := restore(); err != nil {
+				log.Warn("can't restore the settings of Ceph's monitor: trying again later", "err", err)
+			}
+		}()
+	}
+	if err := n.Machine.ReplaceQuorum(ctx, off.Addresses); err != nil {
+		log.Info("can't speed up the election of Ceph's monitors without a node that is off: they use their own timeouts", "err", err)
+	}
+	if shortens {
+		_ = clock.Pause(ctx, shortCommitsFor)
+	}
+}
+
 // awaitDown returns true once no OSD of the lost node is up for Ceph. On the leader it marks them down.
 // The leadership may move here meanwhile.
 func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Logger) bool {
 	osds := n.Connect()
 	defer osds.Close()
+	began := clock.Now(ctx)
 	pause := firstPause
-	for allowed := true; ctx.Err() == nil && n.stillOff(off); pause = min(2*pause, lastPause) {
-		marks := allowed && n.Leads()
-		up, err := osds.Up(ctx, off.Addresses, marks)
+	allowed := true
+	for ctx.Err() == nil && n.stillOff(off) {
+		up, err := osds.Up(ctx, off.Addresses, false)
+		// Check the node again, because the query has waited for the monitors' election. An OSD that is down already is
+		// marked too: without a proof it was not marked dead.
+		marks := err == nil && allowed && n.Leads() && n.stillOff(off)
+		if marks {
+			up, err = n.markDead(ctx, osds, off)
+		}
 		failure, _ := errors.AsType[*worker.Failure](err)
 		switch {
 		case err == nil && len(up) == 0:
@@ -155,9 +208,39 @@ func (n Notifier) awaitDown(ctx context.Context, off core.OffNode, log *slog.Log
 		case err != nil:
 			log.Debug("query Ceph for the OSDs of a node that is off: trying again", "err", err)
 		}
+		if err == nil && clock.Since(ctx, began) < quickPollsFor {
+			_ = clock.Pause(ctx, quickPause)
+			continue
+		}
 		_ = clock.Pause(ctx, pause)
+		pause = min(2*pause, lastPause)
 	}
 	return false
+}
+
+// markDead marks the node's OSDs down and dead, and blocklists the clients that the next holders would blocklist a moment later.
+func (n Notifier) markDead(ctx context.Context, osds OSDs, off core.OffNode) ([]string, error) {
+	blocker, blocks := osds.(ClientBlocker)
+	if !blocks {
+		return osds.Up(ctx, off.Addresses, true)
+	}
+	state, _ := n.Watch()
+	return blocker.MarkDead(ctx, off.Addresses, lostClients(&state, off.BootID))
+}
+
+// lostClients returns the Ceph clients of the grants that a boot has lost.
+//
+// I8: a client whose grant continues is left alone. The fencing policy may not trust the BMC, and the service may still run.
+func lostClients(state *core.State, boot core.BootID) []string {
+	var all []string
+	for _, spec := range state.Spec.Services {
+		for _, client := range state.Services[spec.Name].LostClients {
+			if client.BootID == boot && spec.Volume.LUN == "" {
+				all = append(all, client.Addresses...)
+			}
+		}
+	}
+	return all
 }
 
 // stillOff reports whether the node has not booted since the proof.

@@ -182,3 +182,120 @@ func TestOffBefore(t *testing.T) {
 		}
 	})
 }
+
+// hurried is a cluster whose Ceph has the optional parts.
+type hurried struct {
+	*cluster
+	short      []time.Duration // when the commits were shortened and restored
+	blocked    []string
+	afterQuery func()
+}
+
+func (h *hurried) ShortenCommits(context.Context) (func() error, error) {
+	h.short = append(h.short, time.Since(h.began))
+	return func() error {
+		h.short = append(h.short, time.Since(h.began))
+		return nil
+	}, nil
+}
+
+func (h *hurried) Up(ctx context.Context, at []netip.Addr, markDown bool) ([]string, error) {
+	defer h.afterQuery()
+	return h.cluster.Up(ctx, at, markDown)
+}
+
+func (h *hurried) MarkDead(ctx context.Context, at []netip.Addr, clients []string) ([]string, error) {
+	h.blocked = clients
+	return h.cluster.Up(ctx, at, true)
+}
+
+// lose proves node b off, and runs a Notifier for some time. afterQuery runs when Ceph has responded.
+func lose(t *testing.T, long time.Duration, afterQuery func(*cluster)) *hurried {
+	h := &hurried{cluster: newCluster()}
+	h.afterQuery = func() { afterQuery(h.cluster) }
+	n := h.notifier()
+	n.Machine = h
+	n.Connect = func() OSDs { return h }
+	ctx, stop := context.WithTimeout(t.Context(), long)
+	defer stop()
+	time.AfterFunc(time.Second, func() { h.set(off, core.ProofBMCOff) })
+	n.Run(ctx)
+	return h
+}
+
+func TestCommitsAreShortForSomeSeconds(t *testing.T) {
+	for daemonRuns, restored := range map[time.Duration]time.Duration{time.Hour: time.Second + shortCommitsFor, 3 * time.Second: 3 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			if h := lose(t, daemonRuns, func(*cluster) {}); !slices.Equal(h.short, []time.Duration{time.Second, restored}) {
+				t.Errorf("the commits were shortened and restored at %v", h.short)
+			}
+		})
+	}
+}
+
+func TestOnlyClientsOfLostGrantsAreBlocklisted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := lose(t, time.Minute, func(c *cluster) {
+			defer c.lock()()
+			c.state.Spec.Services = []core.ServiceSpec{{Name: "lost"}, {Name: "held"}, {Name: "lun", Volume: core.VolumeSpec{LUN: "wwn"}}}
+			c.state.Services = map[core.ServiceName]core.Service{
+				"lost": {LostClients: []core.Client{{BootID: "a1", Addresses: []string{"of another node"}}, {BootID: "b1", Addresses: []string{"lost"}}}},
+				"held": {Grant: &core.Grant{Node: "b", BootID: "b1", Clients: []string{"has its grant"}}},
+				"lun":  {LostClients: []core.Client{{BootID: "b1", Addresses: []string{"a key"}}}},
+			}
+		})
+		if !slices.Equal(h.blocked, []string{"lost"}) {
+			t.Errorf("blocklisted %q", h.blocked)
+		}
+	})
+}
+
+func TestNodeThatIsBackAfterTheElectionKeepsItsOSDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := lose(t, time.Minute, func(c *cluster) { c.set(core.Node{Name: "b", BootID: "b2", State: core.NodeOnline}, core.ProofBMCOff) })
+		if slices.Contains(h.did, "mark down") {
+			t.Errorf("did %q", h.did)
+		}
+	})
+}
+
+func TestQueryIsPostponedWhereCephHasNoOSDsOnTheNodes(t *testing.T) {
+	for name, c := range map[string]struct {
+		given func(*cluster)
+		want  time.Duration
+	}{
+		"OSDs on the nodes":      {func(*cluster) {}, 0},
+		"Ceph has not responded": {func(c *cluster) { c.away = 1 }, 0},
+		"the OSD is new":         {func(c *cluster) { c.up = false }, apartDelay},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			is := newCluster()
+			is.state.Spec.Services = []core.ServiceSpec{{Name: "one", Volume: core.VolumeSpec{Pool: "rbd", Image: "one"}}}
+			c.given(is)
+			n := is.notifier()
+			n.Placement = &Placement{}
+			ctx, stop := context.WithCancel(t.Context())
+			var running sync.WaitGroup
+			defer running.Wait()
+			defer stop()
+			running.Go(func() { n.Run(ctx) })
+			time.Sleep(time.Second)
+			unlock := is.lock()
+			is.up = true
+			unlock()
+			is.set(off, core.ProofBMCOff)
+			isMarked := func() bool {
+				synctest.Wait()
+				defer is.lock()()
+				return slices.Contains(is.did, "mark down")
+			}
+			proven := time.Now()
+			for !isMarked() && time.Since(proven) < window {
+				time.Sleep(time.Second)
+			}
+			if got := time.Since(proven); got != c.want {
+				t.Errorf("%s: the OSD was marked down after %v", name, got)
+			}
+		})
+	}
+}

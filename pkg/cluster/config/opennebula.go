@@ -29,10 +29,12 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 		effect: EffectAtOnce,
 	},
 	{
-		key: "starts_per_host", kind: kindNumber, example: "8",
-		about:  "VMs of failed hosts that start on one host at the same time",
-		value:  func(s core.ServiceSpec) any { return s.Guests.WithDefaults().StartsPerHost },
-		effect: EffectAtOnce,
+		key: "starts_per_host", kind: kindNumber, byDefault: "by the host's size", example: "8",
+		about: "VMs that start on one host at the same time. The default is half of the host's cores, but from 4 to 15. " +
+			"After a power outage it is 4",
+		value:    func(s core.ServiceSpec) any { return s.Guests.StartsPerHost },
+		omitZero: true,
+		effect:   EffectAtOnce,
 	},
 	{
 		key: "storage_fence", kind: kindBool, example: "false",
@@ -84,9 +86,7 @@ func readGuests(s section) (g core.GuestsSpec) {
 	} else if after != core.DefaultGuestsAfter {
 		g.After = after
 	}
-	if starts := s.number("starts_per_host", core.DefaultStartsPerHost, 1, maxStartsPerHost); starts != core.DefaultStartsPerHost {
-		g.StartsPerHost = starts
-	}
+	g.StartsPerHost = s.number("starts_per_host", 0, 1, maxStartsPerHost)
 	g.NoStorageFence = !s.booleanOr("storage_fence", true)
 	return g
 }

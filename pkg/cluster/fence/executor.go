@@ -128,12 +128,20 @@ func (x *Executor) attempt(ctx context.Context, order core.Fence) {
 	result := Attempt(ctx, Order{
 		Node: order.Node, BootID: order.BootID, By: string(x.cfg.Self), Targets: targets,
 		MayPowerOff: order.MayPowerOff, WholeNode: order.WholeNode, GUID: guid, Proofs: order.Proofs, LeaseEnded: over,
-		Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order), SlowLimit: state.SlowAttemptLimit(order),
+		Patience: patienceOf(order), Gap: state.Spec.Timing.OffReadings, Limit: state.AttemptLimit(order), SlowLimit: state.SlowAttemptLimit(order),
 	}, parts)
 	log.Info("fencing finished", "confirmed", result.Confirmed, "note", result.Note)
 	if c, ok := Ended(x.cfg.Replica.State(), order, result); ok && ctx.Err() == nil {
 		x.reportEnd(ctx, c, 2*state.SlowAttemptLimit(order))
 	}
+}
+
+// patienceOf returns how long an attempt waits for a cut-off before it powers the node off.
+func patienceOf(order core.Fence) time.Duration {
+	if order.CephWaits {
+		return time.Millisecond // 0 would select the default
+	}
+	return DefaultPatience
 }
 
 // reportRetry is the pause between two proposals of the end of an attempt.

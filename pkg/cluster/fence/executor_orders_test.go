@@ -212,3 +212,12 @@ func TestWholeNodeKeepsThePolicy(t *testing.T) {
 		t.Errorf("got %+v", policy)
 	}
 }
+
+func TestPowerOffDoesNotWaitForACutOffWhileCephWaits(t *testing.T) {
+	if got := patienceOf(core.Fence{CephWaits: true}); got <= 0 || got >= DefaultPatience/10 {
+		t.Errorf("while Ceph waits, the patience is %v", got)
+	}
+	if got := patienceOf(core.Fence{}); got != DefaultPatience {
+		t.Errorf("otherwise it is %v", got)
+	}
+}

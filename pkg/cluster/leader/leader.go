@@ -70,6 +70,8 @@ type Config struct {
 	// Signs returns which services' volumes a silent node still uses, and whether corosync still
 	// counts it as a member. Operators see them; they prove nothing. Nil: not known.
 	Signs func(context.Context, core.State, core.NodeName) (volumes []core.ServiceName, corosync bool)
+	// CephWaits reports whether Ceph does not respond, or counts on daemons of a silent node that do not. Nil: not known.
+	CephWaits func(context.Context, core.State, core.NodeName) bool
 	// LeaseEnds returns the ends of leases that nodes reported. Nil: none.
 	LeaseEnds func() []core.LeaseEnd
 	// CorosyncQuorate returns whether corosync's partition here is quorate. Nil: not known.

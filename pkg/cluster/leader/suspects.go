@@ -20,9 +20,17 @@ const signsEvery = 2 * time.Second
 // query identifies a query about a silent node. The BMC and the other signs of life are separate queries, because
 // Ceph may take long to respond and must not delay the reading of the BMC.
 type query struct {
-	node  core.NodeName
-	signs bool // false: the power state
+	node core.NodeName
+	kind queryKind
 }
+
+type queryKind int
+
+const (
+	powerQuery queryKind = iota
+	signsQuery
+	cephQuery
+)
 
 // queries tracks the running queries. There is at most one of each kind for each node. A query of an
 // earlier term counts too, and the next term does not wait for it.
@@ -69,10 +77,13 @@ func (l *Leader) querySuspects(ctx context.Context, state core.State) {
 			continue
 		}
 		if !l.usesFenceDevices(state, name) {
-			l.queries.begin(ctx, query{node: name}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
+			l.queries.begin(ctx, query{node: name, kind: powerQuery}, func(ctx context.Context) { l.readPower(ctx, state, name, boot) })
 		}
 		if l.cfg.Signs != nil && !fenced {
-			l.queries.begin(ctx, query{node: name, signs: true}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
+			l.queries.begin(ctx, query{node: name, kind: signsQuery}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
+		}
+		if l.cfg.CephWaits != nil && !fenced && holdsImage(state, name) {
+			l.queries.begin(ctx, query{node: name, kind: cephQuery}, func(ctx context.Context) { l.checkCeph(ctx, state, name) })
 		}
 	}
 }
@@ -94,6 +105,24 @@ func (l *Leader) readSigns(ctx context.Context, state core.State, name core.Node
 	began := l.cfg.BootTime()
 	volumes, corosync := l.cfg.Signs(ctx, state, name)
 	l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Watches, s.Corosync = volumes, corosync })
+	_ = clock.Pause(ctx, signsEvery)
+}
+
+// holdsImage reports whether the node has the grant of a service whose volume is on Ceph.
+func holdsImage(state core.State, name core.NodeName) bool {
+	return slices.ContainsFunc(state.Spec.Services, func(spec core.ServiceSpec) bool {
+		g := state.Services[spec.Name].Grant
+		return g != nil && g.Node == name && spec.Volume.LUN == ""
+	})
+}
+
+// checkCeph records that Ceph waits for a silent holder. That stays on record until the node is heard, because Ceph still waits
+// for the read leases of OSDs that it has marked down.
+func (l *Leader) checkCeph(ctx context.Context, state core.State, name core.NodeName) {
+	began := l.cfg.BootTime()
+	if l.cfg.CephWaits(ctx, state, name) && ctx.Err() == nil {
+		l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.CephWaits = true })
+	}
 	_ = clock.Pause(ctx, signsEvery)
 }
 
@@ -133,7 +162,7 @@ func describePower(err error) string {
 	case err == nil:
 		return "off"
 	case errors.Is(err, fence.ErrOn):
-		return "on"
+		return core.PowerReadsOn
 	case errors.Is(err, fence.ErrNoBMC):
 		return ""
 	}

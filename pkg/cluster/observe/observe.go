@@ -31,6 +31,7 @@ type Observer struct {
 	leases       *guard.LeaderLeases // nil while this node does not lead
 	term         uint64              // of leases
 	termBegan    boottime.Time
+	settledEarly bool   // all reports were there before settleAfter
 	changed      func() // called without the lock when a decision may change
 }
 
@@ -218,12 +219,15 @@ func (o *Observer) Hears(state core.State, now boottime.Time) []core.NodeName {
 	var heard []core.NodeName
 	for _, name := range state.NodeNames() {
 		s, ok := o.nodes[name]
-		if ok && s.heard != 0 && now.Sub(s.heard) < state.Spec.Timing.Suspect/2 {
+		if ok && s.heard != 0 && now.Sub(s.heard) < heardWithin(state.Spec.Timing) {
 			heard = append(heard, name)
 		}
 	}
 	return heard
 }
+
+// heardWithin returns for how long after its last heartbeat a report lists a node as heard.
+func heardWithin(t core.Timing) time.Duration { return t.Suspect / 2 }
 
 // Reported records a node's report about itself.
 func (o *Observer) Reported(name core.NodeName, now boottime.Time, r core.Report) {
@@ -255,6 +259,7 @@ func (o *Observer) BeginTerm(term uint64, barrier boottime.Time, t core.Timing) 
 	o.leases = guard.NewLeaderLeases(barrier, t.Lease, t.LeaseMargin)
 	o.term = term
 	o.termBegan = barrier
+	o.settledEarly = false
 }
 
 // ChangeTiming counts leases by another timing from now on, if this node still leads in the term.

@@ -11,6 +11,10 @@ import (
 // reportTimeout is the timeout for sending one report.
 const reportTimeout = time.Second
 
+// reportAfterProofEvery replaces ReportEvery while a report may still list a node as heard that has just been proven off. The
+// VMs of that node wait until no report does.
+const reportAfterProofEvery = 50 * time.Millisecond
+
 // Reporter sends reports about this node to the leader: one every ReportEvery, and one at once when
 // something has changed. The successor of a leader gets one with its first commit: it grants nothing to a
 // node that has not reported to it.
@@ -24,23 +28,53 @@ type Reporter struct {
 
 // Run reports until ctx is done. It waits by the clock of ctx.
 func (r Reporter) Run(ctx context.Context) {
+	state, _ := r.Watch()
+	proofs := proofWatch{newest: newestProof(&state)}
+	hasReported := false
 	for ctx.Err() == nil {
 		r.Each()
-		_, changed := r.Watch()
+		state, changed := r.Watch()
+		proofs.note(ctx, &state)
 		leader := r.Leader()
 		if leader != "" {
 			call, cancel := clock.WithTimeout(ctx, reportTimeout)
 			r.Send(call, leader)
 			cancel()
+			hasReported = true
 		}
-		r.wait(ctx, leader, changed)
+		r.wait(ctx, leader, hasReported, changed, proofs)
 	}
 }
 
-// wait returns when the next report is due. leader got the last one.
-func (r Reporter) wait(ctx context.Context, leader core.NodeName, changed <-chan struct{}) {
+// proofWatch tracks the proofs that nodes are off.
+type proofWatch struct {
+	newest core.Time
+	until  time.Time // the node of the newest proof may count as heard until then
+}
+
+func (p *proofWatch) note(ctx context.Context, state *core.State) {
+	if newest := newestProof(state); newest > p.newest {
+		p.newest = newest
+		p.until = clock.Now(ctx).Add(heardWithin(state.Spec.Timing))
+	}
+}
+
+func newestProof(state *core.State) core.Time {
+	var newest core.Time
+	for _, off := range state.OffNodes() {
+		newest = max(newest, off.Since)
+	}
+	return newest
+}
+
+// wait returns when the next report is due. leader got the last one, and is empty during an election. The first
+// leader after this daemon's start gets no early report, because the node is still checking what it can run.
+func (r Reporter) wait(ctx context.Context, leader core.NodeName, hasReported bool, changed <-chan struct{}, proofs proofWatch) {
 	const byCommit = 1
 	due := clock.Now(ctx).Add(ReportEvery)
+	if clock.Now(ctx).Before(proofs.until) {
+		due = clock.Now(ctx).Add(reportAfterProofEvery)
+	}
 	for ctx.Err() == nil {
 		which, _ := clock.Wait(ctx, -clock.Since(ctx, due), r.Now, changed)
 		if which != byCommit {
@@ -51,7 +85,10 @@ func (r Reporter) wait(ctx context.Context, leader core.NodeName, changed <-chan
 		if state.Spec.Manager == core.ManagerPacemaker {
 			return // a commit may change which services Pacemaker may run here
 		}
-		if leader != "" && r.Leader() != leader {
+		if now := r.Leader(); hasReported && now != "" && now != leader {
+			return
+		}
+		if newestProof(&state) > proofs.newest {
 			return
 		}
 	}

@@ -16,6 +16,8 @@ const (
 	// settleAfter is when a new leader has all reports that it will get. Each daemon sends one
 	// within ReportEvery, and may lose one to the change of leaders.
 	settleAfter = 2 * time.Second
+	// settleEarlyAfter is how long a node must have heard the others, so that it can be settled sooner as a leader.
+	settleEarlyAfter = 10 * time.Second
 	// stopTimeout is how long a stop may take after its container has ended. Until then it writes
 	// back, unmounts and unmaps, and its storage client must not be cut off.
 	stopTimeout = 35 * time.Second
@@ -27,10 +29,10 @@ func (o *Observer) View(state core.State, now boottime.Time, voters []core.NodeN
 	defer o.mu.Unlock()
 	v := core.View{Self: o.self, Voters: voters, Nodes: map[core.NodeName]core.NodeView{}, LeaseOver: map[core.ServiceName]core.Epoch{}}
 	v.Hosts = o.hostViews(state.Spec, now)
-	v.Settled = o.leases != nil && now.Sub(o.termBegan) >= settleAfter
 	for name := range state.Nodes {
 		v.Nodes[name] = o.node(name, now, state.Spec.Timing)
 	}
+	v.Settled = o.isSettled(&state, v, now)
 	for name, svc := range state.Services {
 		// I5: as long as State lets the lease be renewed, an acknowledgement may be under way that
 		// is not recorded here yet. After that it is recorded before it is sent, and not sent if
@@ -43,6 +45,40 @@ func (o *Observer) View(state core.State, now boottime.Time, voters []core.NodeN
 		}
 	}
 	return v
+}
+
+// isSettled reports whether this node leads, and has all reports that it will get.
+func (o *Observer) isSettled(state *core.State, v core.View, now boottime.Time) bool {
+	if o.leases == nil {
+		return false
+	}
+	if now.Sub(o.termBegan) >= settleAfter || o.settledEarly {
+		return true
+	}
+	// After a common boot the first reports arrive before the nodes have checked what they can run.
+	if now.Sub(o.since) < settleEarlyAfter || !hasAllReportsAfterLoss(state, v) {
+		return false
+	}
+	o.settledEarly = true
+	return true
+}
+
+// hasAllReportsAfterLoss reports whether a node is proven off, and every other one is online and has reported. The VMs of
+// that node wait for a settled leader. Without a loss nothing does.
+func hasAllReportsAfterLoss(state *core.State, v core.View) bool {
+	off := map[core.NodeName]bool{}
+	for _, node := range state.OffNodes() {
+		off[node.Name] = true
+	}
+	for name, seen := range v.Nodes {
+		isOnline := seen.Live == core.LiveOnline
+		hasReported := isOnline && seen.Report != nil && seen.Report.BootID == seen.BootID
+		// I3: the missing report might show that the lost node is still heard.
+		if !hasReported && (isOnline || !off[name]) {
+			return false
+		}
+	}
+	return len(off) > 0
 }
 
 // node returns the view of one node.
@@ -68,6 +104,7 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 	}
 	if v.Live != core.LiveOnline {
 		v.SignsOfLife = s.signs
+		v.NoGuests = s.hadNoGuests()
 	}
 	for _, held := range s.last.Services {
 		if held.State == guard.ServiceStuck {
@@ -90,6 +127,15 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 		v.OnlyReports = v.Live != core.LiveOnline && reportsOutlastHeartbeats
 	}
 	return v
+}
+
+// hadNoGuests reports whether the node is known to have run no VM when it fell silent.
+func (s *nodeRecord) hadNoGuests() bool {
+	if s.report == nil || s.report.BootID != s.last.BootID {
+		return false
+	}
+	// An older report says nothing, because VMs may have started while the daemon was down.
+	return s.report.NoGuests && s.heard.Sub(s.reported) < reportValid
 }
 
 // liveness returns the state of a node, for how long it has been silent, and whether it was heard.

@@ -11,8 +11,9 @@ import (
 	"io"
 	"net/netip"
 	"slices"
-	"strconv"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 )
 
 const (
@@ -20,17 +21,59 @@ const (
 	callTimeout = 2 * time.Second
 	// maxResponseSize bounds the memory for a response. A monitor's status has a few kilobytes.
 	maxResponseSize = 4 << 20
-	// electionTimeout is how long monitors wait for the vote of one that is off. Ceph's default is 5 s. The others
-	// respond within milliseconds.
-	electionTimeout = 1.0
-	// electionWaitTimeout is how long the short timeout stays set. If the monitors have no quorum then, they
+	// shortElection is how long monitors first wait for the vote of one that is off, in seconds. Ceph's default is 5 s. The
+	// others respond within milliseconds, but write to their disks first.
+	shortElection = 0.1
+	// electionRounds is how many elections may fail before that timeout doubles.
+	electionRounds = 3
+	// electionWaitTimeout is how long a short timeout stays set. If the monitors have no quorum then, they
 	// are too slow for it, and continue with their own.
 	electionWaitTimeout = 3 * time.Second
-	pollEvery           = 50 * time.Millisecond
+	pollEvery           = 20 * time.Millisecond
+	// shortCommit is how long monitors collect changes of their maps before they commit them, in seconds.
+	shortCommit = 0.02
 )
 
+// electionSetting is how long the winner of an election waits for missing votes.
+const electionSetting = "mon_election_timeout"
+
+// commitSettings delay a commit until 1 s after the last one, and by at least 0.05 s, with Ceph's defaults.
+var commitSettings = []string{"paxos_propose_interval", "paxos_min_wait"}
+
 // Monitor is a monitor on this machine.
-type Monitor struct{ Socket string }
+type Monitor struct {
+	Socket string
+	// Overrides tracks the changes of its settings. If it is nil, they stay if this process dies.
+	Overrides *Overrides
+}
+
+func (m Monitor) overrides() *Overrides {
+	if m.Overrides == nil {
+		return &Overrides{}
+	}
+	return m.Overrides
+}
+
+// ShortenCommits makes the monitor commit each change of its maps at once, until restore is called. The loss of a node
+// needs several changes, one after the other. The settings only batch commits, so no guarantee of Ceph depends on them.
+func (m Monitor) ShortenCommits(ctx context.Context) (restore func() error, err error) {
+	var releases []func() error
+	restore = func() error {
+		var errs []error
+		for _, release := range releases {
+			errs = append(errs, release())
+		}
+		return errors.Join(errs...)
+	}
+	for _, setting := range commitSettings {
+		_, release, err := m.overrides().lower(ctx, m, setting, shortCommit)
+		if err != nil {
+			return nil, errors.Join(err, restore())
+		}
+		releases = append(releases, release)
+	}
+	return restore, nil
+}
 
 // ReplaceQuorum has the monitors elect a leader at once if their quorum includes a monitor at one of
 // the addresses, which must be off. Without it they would first wait for its lease, and then for its
@@ -40,25 +83,48 @@ func (m Monitor) ReplaceQuorum(ctx context.Context, off []netip.Addr) (bool, err
 	if err != nil || status.settledWithout(off) || !status.votes() {
 		return false, err
 	}
-	restore, err := m.shortenElection(ctx)
-	if err != nil {
-		return false, err
+	// I6: the winner of an election takes the votes that it has when the timeout expires. A slow monitor that is left out
+	// serves its old maps until its lease expires, and only Ceph's own timeout outlasts that lease.
+	if !status.needsAllBut(off) {
+		if status.State == "electing" {
+			return false, nil // the election would begin again
+		}
+		return true, m.request(ctx, nil, "quorum enter")
 	}
-	defer restore()
+	own, release, err := m.overrides().lower(ctx, m, electionSetting, shortElection)
+	if err != nil {
+		return true, errors.Join(err, m.request(ctx, nil, "quorum enter"))
+	}
+	err = m.elect(ctx, off, own)
+	return true, errors.Join(err, release())
+}
+
+// elect starts an election, and waits for a quorum without the monitors at the addresses. While there is none, it doubles the
+// short timeout, up to the monitor's own.
+func (m Monitor) elect(ctx context.Context, off []netip.Addr, own float64) error {
 	if err := m.request(ctx, nil, "quorum enter"); err != nil {
-		return false, err
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, electionWaitTimeout)
 	defer cancel()
+	timeout := shortElection
+	changed := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
-			return true, fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
+			return fmt.Errorf("the monitors have no quorum within %v: %w", electionWaitTimeout, ctx.Err())
 		case <-time.After(pollEvery):
 		}
-		status, err = m.status(ctx)
+		status, err := m.status(ctx)
 		if err == nil && status.settledWithout(off) {
-			return true, nil
+			return nil
+		}
+		if timeout < own && time.Since(changed).Seconds() > electionRounds*timeout {
+			timeout = min(2*timeout, own)
+			changed = time.Now()
+			if err := m.set(ctx, electionSetting, formatSeconds(timeout)); err != nil {
+				return err
+			}
 		}
 	}
 }
@@ -75,24 +141,6 @@ func (m Monitor) CallElection(ctx context.Context, silent []netip.Addr) error {
 		return nil
 	}
 	return m.request(ctx, nil, "quorum enter")
-}
-
-// shortenElection sets a short timeout for elections until restore is called. It is not stored: a
-// monitor that restarts has its own again.
-func (m Monitor) shortenElection(ctx context.Context) (restore func(), err error) {
-	const setting = "mon_election_timeout"
-	var is map[string]string
-	if err := m.request(ctx, &is, "config get", "var", setting); err != nil {
-		return nil, err
-	}
-	if seconds, err := strconv.ParseFloat(is[setting], 64); err == nil && seconds <= electionTimeout {
-		return func() {}, nil
-	}
-	value := []string{strconv.FormatFloat(electionTimeout, 'f', -1, 64)}
-	if err := m.request(ctx, nil, "config set", "var", setting, "val", value); err != nil {
-		return nil, err
-	}
-	return func() { _ = m.request(context.WithoutCancel(ctx), nil, "config unset", "var", setting) }, nil
 }
 
 // status is a part of a monitor's response to mon_status.
@@ -126,15 +174,28 @@ func (s status) settledWithout(off []netip.Addr) bool {
 	if s.State != "leader" && s.State != "peon" {
 		return false
 	}
+	return !slices.ContainsFunc(s.ranksAt(off), func(rank int) bool { return slices.Contains(s.Quorum, rank) })
+}
+
+// needsAllBut reports whether a quorum needs every monitor except those at the addresses, as with two of three.
+func (s status) needsAllBut(off []netip.Addr) bool {
+	all := len(s.Monmap.Mons)
+	return all-len(s.ranksAt(off)) == all/2+1
+}
+
+// ranksAt returns the monitors that listen at one of the addresses.
+func (s status) ranksAt(addresses []netip.Addr) []int {
+	var ranks []int
 	for _, mon := range s.Monmap.Mons {
 		for _, one := range mon.Address.List {
 			at, err := netip.ParseAddrPort(one.Addr)
-			if err == nil && slices.Contains(off, at.Addr().Unmap()) && slices.Contains(s.Quorum, mon.Rank) {
-				return false
+			if err == nil && slices.Contains(addresses, at.Addr().Unmap()) {
+				ranks = append(ranks, mon.Rank)
+				break
 			}
 		}
 	}
-	return true
+	return ranks
 }
 
 // request sends a command with pairs of arguments, and decodes the response into result unless that is nil.
@@ -183,19 +244,11 @@ func (m Monitor) call(ctx context.Context, order map[string]any) ([]byte, error)
 }
 
 // IsMonitorPort reports whether Ceph's monitors listen on the port.
-func IsMonitorPort(port uint16) bool { return slices.Contains(monitorPorts, port) }
-
-var monitorPorts = []uint16{3300, 6789}
+func IsMonitorPort(port uint16) bool { return ceph.IsMonitorPort(port) }
 
 // MonitorAddresses returns where a monitor on a machine with these addresses would listen.
 func MonitorAddresses(machine []netip.Addr) []netip.AddrPort {
-	var all []netip.AddrPort
-	for _, address := range machine {
-		for _, port := range monitorPorts {
-			all = append(all, netip.AddrPortFrom(address, port))
-		}
-	}
-	return all
+	return ceph.MonitorEndpoints(machine)
 }
 
 // IsOSDPort reports whether Ceph's OSDs listen on ports of this range by default.

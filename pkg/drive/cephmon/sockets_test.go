@@ -22,7 +22,7 @@ func TestMonitorOfEachDeployment(t *testing.T) {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		f := &fakeMonitor{state: "peon", quorum: "[0,1,2]", timeout: "5.000000"}
+		f := &fakeMonitor{state: "peon", quorum: "[0,1,2]"}
 		if err := os.Rename(f.listen(t).Socket, path); err != nil { // as a mount shows it at another path
 			t.Fatal(err)
 		}

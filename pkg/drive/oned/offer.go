@@ -17,6 +17,7 @@ type Offer struct {
 	Driver  string // VM_MAD, such as "kvm"
 	Cluster int
 	Free    Size
+	Cores   int  // of its processors, with hyperthreads; 0 until it was monitored
 	Lost    bool // it has the mark of MarkLost
 	Held    bool // it has a mark of HoldHost
 	// RestartsAgent means that it has the mark of MarkAgentRestart.
@@ -108,6 +109,9 @@ func parseOffers(hosts, clusters string, monitoring map[int]element) ([]Offer, e
 	return all, err
 }
 
+// cpuPerCore is what OpenNebula counts for one core.
+const cpuPerCore = 100
+
 func offerOf(host element) Offer {
 	share := host.child("HOST_SHARE")
 	o := Offer{
@@ -115,6 +119,7 @@ func offerOf(host element) Offer {
 		Driver:        host.child("VM_MAD").Text,
 		Cluster:       int(host.number("CLUSTER_ID")),
 		Free:          Size{share.number("MAX_MEM") - share.number("MEM_USAGE"), share.number("MAX_CPU") - share.number("CPU_USAGE")},
+		Cores:         int(share.number("TOTAL_CPU") / cpuPerCore),
 		Lost:          host.child("TEMPLATE", lostMark).Text == "yes",
 		Held:          host.child("TEMPLATE", heldMark).Text != "",
 		RestartsAgent: host.child("TEMPLATE", agentRestartMark).Text == "yes",

@@ -143,6 +143,30 @@ func TestPages(t *testing.T) {
 	}
 }
 
+func TestVMSet(t *testing.T) {
+	calls := 0
+	client := connect(t, answers{"one.vmpool.infoset": func(arguments []string) any {
+		calls++
+		pool := ""
+		for id := range strings.SplitSeq(arguments[0], ",") {
+			state := oned.StateActive
+			if id == "3" {
+				state = oned.StateDone
+			}
+			pool = fmt.Sprintf("<VM><ID>%s</ID><STATE>%d</STATE></VM>", id, state) + pool
+		}
+		return "<VM_POOL>" + pool + "</VM_POOL>"
+	}}, "pa<ss&")
+	ids := make([]int, 600)
+	for i := range ids {
+		ids[i] = i
+	}
+	vms, err := client.VMSet(t.Context(), ids)
+	if err != nil || calls != 2 || len(vms) != 599 || vms[3].ID != 4 || vms[598].ID != 599 {
+		t.Errorf("%d calls returned %d VMs, %v", calls, len(vms), err)
+	}
+}
+
 func TestChanges(t *testing.T) {
 	var got []string
 	note := func(method string, result any) func([]string) any {

@@ -1,8 +1,12 @@
 package oned
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
@@ -74,6 +78,29 @@ func (c *Client) VMs(ctx context.Context) ([]VM, error) {
 		}
 	}
 	return nil, errors.New("one.vmpool.info: more VMs than keepone reads")
+}
+
+// VMSet returns some VMs in the order of their IDs, without those that are done or that the user may not see.
+func (c *Client) VMSet(ctx context.Context, ids []int) ([]VM, error) {
+	const extended = false
+	var all []VM
+	for page := range slices.Chunk(ids, vmPage) {
+		list := make([]string, len(page))
+		for i, id := range page {
+			list[i] = strconv.Itoa(id)
+		}
+		answer, err := c.call(ctx, "one.vmpool.infoset", xmlrpc.String(strings.Join(list, ",")), xmlrpc.Bool(extended))
+		if err != nil {
+			return nil, err
+		}
+		vms, err := parseVMs(answer.Text())
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(vms, func(vm VM) bool { return vm.State == StateDone })...)
+	}
+	slices.SortFunc(all, func(a, b VM) int { return cmp.Compare(a.ID, b.ID) })
+	return all, nil
 }
 
 func parseVMs(payload string) ([]VM, error) {

@@ -231,6 +231,31 @@ func (c *Conn) osdmapEpoch() (uint64, error) {
 	return stat.Epoch, nil
 }
 
+// CatchUp returns when this client's monitor has the osdmap that the monitor of another client has now.
+//
+// I6: two clients may use different monitors. One that was left out of an election reports an old osdmap as the latest
+// until its lease expires, so Barrier alone could miss a blocklist entry that the other client has seen.
+func (c *Conn) CatchUp(ctx context.Context, other *Conn) error {
+	known, err := other.osdmapEpoch()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- takeover.AwaitOSDMap(ctx, known, c.osdmapEpoch) }() // a data connection has no timeout
+	select {
+	case err = <-done:
+	case <-ctx.Done():
+		c.hung = true
+		err = ctx.Err()
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fail(fault.CodeCephAway, "timed out waiting for osdmap %d from Ceph's monitors", known)
+	}
+	return err
+}
+
 // Settle returns the epoch of an osdmap that includes all earlier commits, once the OSD of the image's header has
 // it too. The kernel's client learns of it there.
 func (c *Conn) Settle(ctx context.Context, volume core.VolumeSpec) (epoch uint64, err error) {

@@ -1,11 +1,13 @@
 package rbd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/ceph/go-ceph/rados"
 	"github.com/ceph/go-ceph/rbd"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -20,6 +22,35 @@ func (c *Conn) LockOwners(image string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	return c.lockOwnersIn(ioctx, pool, name)
+}
+
+// AllLockOwners is LockOwners for many images at the same time. With an error it returns the owners that it has found.
+func (c *Conn) AllLockOwners(names []string) (map[string][]string, error) {
+	var images []*guestImage
+	var failed error
+	for _, full := range names {
+		pool, name, _ := strings.Cut(full, "/")
+		ioctx, err := c.pool(core.VolumeSpec{Pool: pool})
+		if err != nil {
+			failed = cmp.Or(failed, err)
+			continue
+		}
+		images = append(images, &guestImage{pool: pool, name: name, ioctx: ioctx})
+	}
+	err := inParallel(images, func(i *guestImage) (err error) {
+		i.Owners, err = c.lockOwnersIn(i.ioctx, i.pool, i.name)
+		return err
+	})
+	owners := map[string][]string{}
+	for _, i := range images {
+		owners[i.pool+"/"+i.name] = i.Owners
+	}
+	return owners, cmp.Or(failed, err)
+}
+
+func (c *Conn) lockOwnersIn(ioctx *rados.IOContext, pool, name string) ([]string, error) {
+	image := pool + "/" + name
 	img, err := rbd.OpenImageReadOnly(ioctx, name, rbd.NoSnapshot)
 	switch {
 	case errors.Is(err, rbd.ErrNotFound):

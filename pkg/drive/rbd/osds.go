@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
@@ -13,8 +14,13 @@ import (
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
 
-// mapEvery is how often a client requests the newest map of the OSDs while it waits for one of them.
-const mapEvery = 250 * time.Millisecond
+// A client that waits for an OSD requests the newest map every quickMapEvery at first, because Ceph recovers from a proven
+// loss within a second. After quickMapsFor it continues with mapEvery.
+const (
+	quickMapEvery = 40 * time.Millisecond
+	quickMapsFor  = 2 * time.Second
+	mapEvery      = 250 * time.Millisecond
+)
 
 // OSDsUp returns the OSDs at a machine's addresses that are up, and marks them down and dead if the request
 // includes that. "Definitely dead" means that they serve no reads either. Without it the remaining OSDs wait for
@@ -24,8 +30,10 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case r.MarkDown: // one that was marked down without a proof still has its lease
-		err = c.markDown(slices.Concat(osds.up, osds.down), true)
+	case r.Probe:
+		return c.probeDaemons(r.At, osds)
+	case r.MarkDown:
+		err = c.markDead(osds, r.Clients)
 	case r.MarkSilentDown && ceph.AnyResponds(context.Background(), osds.listening):
 		return &storage.Up{}, nil
 	case r.MarkSilentDown:
@@ -35,6 +43,31 @@ func (c *Conn) OSDsUp(r storage.OSDs) (*storage.Up, error) {
 		return nil, err
 	}
 	return &storage.Up{OSDs: osds.up}, nil
+}
+
+// probeDaemons checks whether the daemons respond that Ceph counts on at a machine's addresses.
+func (c *Conn) probeDaemons(at []netip.Addr, osds machineOSDs) (*storage.Up, error) {
+	monitors, err := c.monsAt(at)
+	if err != nil {
+		return nil, err
+	}
+	listening := osds.listening
+	if len(monitors) > 0 {
+		listening = slices.Concat(listening, ceph.MonitorEndpoints(at))
+	}
+	hang := len(listening) > 0 && !ceph.AnyResponds(context.Background(), listening)
+	return &storage.Up{OSDs: osds.up, Hang: hang}, nil
+}
+
+// markDead marks a machine's OSDs down and dead. The blocklist entries are sent at the same time, so that they share the commit.
+func (c *Conn) markDead(osds machineOSDs, clients []string) error {
+	var adding sync.WaitGroup
+	defer adding.Wait()
+	if len(osds.up) > 0 {
+		// A failure only costs time: the next holder checks the blocklist, and adds what is missing (I6).
+		adding.Go(func() { _ = c.BlocklistAll(context.Background(), clients) })
+	}
+	return c.markDown(slices.Concat(osds.up, osds.down), true) // one that was marked down without a proof still has its lease
 }
 
 func (c *Conn) markDown(osds []string, dead bool) error {
@@ -96,11 +129,16 @@ func (c *Conn) FollowMaps() (stop func()) {
 	quit, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
+		began := time.Now()
 		for {
+			pause := mapEvery
+			if time.Since(began) < quickMapsFor {
+				pause = quickMapEvery
+			}
 			select {
 			case <-quit:
 				return
-			case <-time.After(mapEvery):
+			case <-time.After(pause):
 				_ = c.conn.WaitForLatestOSDMap() // the request that waits has the error
 			}
 		}

@@ -56,6 +56,8 @@ const (
 	// watchPause is the polling interval of a new holder that waits for a watch to disappear. The OSD drops it
 	// immediately, or after 30 s.
 	watchPause = 500 * time.Millisecond
+	// osdmapPause is the polling interval for a monitor that is behind the others.
+	osdmapPause = 20 * time.Millisecond
 )
 
 // CutOff makes sure that no client of the old holder can write (I6). The order is essential: raise the epoch;
@@ -151,6 +153,22 @@ func cutRound(ctx context.Context, img Image, committed, owners []string, done m
 		did.Broken = append(did.Broken, owner)
 	}
 	return nil
+}
+
+// AwaitOSDMap polls a client's monitor until it reports an osdmap epoch of at least known (I6).
+func AwaitOSDMap(ctx context.Context, known uint64, current func() (uint64, error)) error {
+	for {
+		epoch, err := current()
+		if err != nil {
+			return err
+		}
+		if epoch >= known {
+			return nil
+		}
+		if err := clock.Pause(ctx, osdmapPause); err != nil {
+			return err
+		}
+	}
 }
 
 // Acquire takes the image for the new holder after CutOff: barrier, lock, and then a second check

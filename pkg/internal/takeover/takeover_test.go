@@ -141,3 +141,28 @@ func FuzzParseAddress(f *testing.F) {
 		}
 	})
 }
+
+// I6: a monitor that was left out of an election reports its old osdmap until its lease expires.
+func TestAwaitOSDMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lease = 5 * time.Second
+		began := time.Now()
+		leftOut := func() (uint64, error) {
+			if time.Since(began) < lease {
+				return 6, nil
+			}
+			return 7, nil
+		}
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if takeover.AwaitOSDMap(short, 7, leftOut) == nil {
+			t.Error("an old osdmap was accepted at the timeout")
+		}
+		if err := takeover.AwaitOSDMap(t.Context(), 7, leftOut); err != nil || time.Since(began) < lease {
+			t.Errorf("returned %v after %v", err, time.Since(began))
+		}
+		if takeover.AwaitOSDMap(t.Context(), 7, func() (uint64, error) { return 7, context.Canceled }) == nil {
+			t.Error("a failed query was accepted")
+		}
+	})
+}

@@ -2,8 +2,10 @@ package frontend
 
 import (
 	"context"
+	"net/netip"
 
 	"github.com/keepone-ha/keepone/pkg/node/worker"
+	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
 )
 
 // LocksHelper is the name of the helper process that inspects the disks of virtual machines.
@@ -15,6 +17,9 @@ type LocksJob struct {
 	Pools     []string `json:",omitempty"` // check the permission to read them
 	Images    []string `json:",omitempty"` // list the owners of their locks
 	Blocklist []string `json:",omitempty"` // addresses of clients
+	// CutOffAt replaces the check of Pools: the clients at these addresses that have locks there are blocklisted, and
+	// returned as Owners.
+	CutOffAt []netip.Addr `json:",omitempty"`
 }
 
 // LocksDone is the response. With a Failure, Owners has those that were found.
@@ -44,6 +49,12 @@ func (h helperLocks) Owners(ctx context.Context, images []string) (map[string][]
 func (h helperLocks) Blocklist(ctx context.Context, addresses []string) error {
 	_, err := h.run(ctx, LocksJob{Blocklist: addresses})
 	return err
+}
+
+var _ restart.MachineLocks = helperLocks{}
+
+func (h helperLocks) CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error) {
+	return h.run(ctx, LocksJob{Pools: pools, CutOffAt: at})
 }
 
 func (h helperLocks) Check(ctx context.Context, pools []string) error {

@@ -66,7 +66,8 @@ func (s *Server) KeepReconciled(ctx context.Context) {
 			left[spec.Name] = was
 			recent := s.Cluster.Now().Sub(lastFailure(state, spec.Name)) < reconcileFor || state.Services[spec.Name].IsTurnedBack()
 			isFinished := looked && !recent && was.Count == 0 && opennebula.UnconfirmedOf(&state, spec.Name).IsEmpty()
-			if isFinished || clock.Now(ctx).Before(next[spec.Name]) {
+			isDue := !isFinished && !clock.Now(ctx).Before(next[spec.Name])
+			if !isDue || opennebula.IsRestarting(&state, spec.Name, s.Cluster.Now()) {
 				continue
 			}
 			began := clock.Now(ctx)

@@ -28,32 +28,23 @@ const (
 // forecastTimeout limits a forecast, which reads each VM of the node.
 const forecastTimeout = 15 * time.Second
 
-// KeepRestarting runs a restart.Restarter for each run of a front-end on this node, until ctx is canceled.
+// KeepRestarting runs a restart.Preparer for each grant of a front-end on this node, and a restart.Restarter for each of its
+// runs, until ctx is canceled.
 func (s *Server) KeepRestarting(ctx context.Context) {
-	type run struct {
-		key  string
-		stop context.CancelFunc
-		join func()
-	}
-	runs := map[core.ServiceName]run{}
-	end := func(name core.ServiceName) {
-		runs[name].stop()
-		runs[name].join()
-		delete(runs, name)
-	}
-	defer func() {
-		for _, name := range slices.Sorted(maps.Keys(runs)) {
-			end(name)
-		}
-	}()
+	preparing, restarting := tasks{}, tasks{}
+	defer preparing.stopAll()
+	defer restarting.stopAll()
+	preparers := map[core.ServiceName]*restart.Preparer{}
 	for {
 		state, changed := s.Cluster.Watch()
 		for _, name := range state.ServiceNames() {
-			key := s.runKey(&state, name)
-			if was, has := runs[name]; has && was.key != key {
-				end(name)
+			if key := s.grantKey(&state, name); preparing.needsNew(name, key) {
+				parts := restartParts{s, name}
+				preparers[name] = &restart.Preparer{Node: s.Node, Service: name, Cluster: parts, Machines: parts, Locks: s.Locks, Log: s.Log}
+				preparing.start(ctx, name, key, preparers[name].Run)
 			}
-			if _, has := runs[name]; has || key == "" {
+			key := s.runKey(&state, name)
+			if !restarting.needsNew(name, key) {
 				continue
 			}
 			r, err := s.newRestarter(name)
@@ -61,13 +52,58 @@ func (s *Server) KeepRestarting(ctx context.Context) {
 				s.Log.Warn("the virtual machines of lost hosts are not restarted", "service", string(name), "err", err)
 				continue
 			}
-			own, stop := clock.WithCancel(ctx)
-			runs[name] = run{key, stop, clock.Go(own, r.Run)}
+			r.Preparer = preparers[name]
+			restarting.start(ctx, name, key, r.Run)
 		}
 		if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
 			return
 		}
 	}
+}
+
+// tasks contains at most one goroutine for each service.
+type tasks map[core.ServiceName]task
+
+type task struct {
+	key  string // what it was started for
+	stop context.CancelFunc
+	join func()
+}
+
+// needsNew stops a task that was started for another key, and reports whether one has to be started. An empty key needs none.
+func (t tasks) needsNew(name core.ServiceName, key string) bool {
+	if running, has := t[name]; has && running.key != key {
+		t.stop(name)
+	}
+	_, has := t[name]
+	return !has && key != ""
+}
+
+func (t tasks) start(ctx context.Context, name core.ServiceName, key string, run func(context.Context)) {
+	own, stop := clock.WithCancel(ctx)
+	t[name] = task{key, stop, clock.Go(own, run)}
+}
+
+func (t tasks) stop(name core.ServiceName) {
+	t[name].stop()
+	t[name].join()
+	delete(t, name)
+}
+
+func (t tasks) stopAll() {
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		t.stop(name)
+	}
+}
+
+// grantKey returns a string that changes when a front-end on this node needs a new Preparer. It is empty if it needs none.
+func (s *Server) grantKey(state *core.State, service core.ServiceName) string {
+	_, restarts := opennebula.Restarts(state, service)
+	g := state.Services[service].Grant
+	if !restarts || g == nil || g.Node != s.Node {
+		return ""
+	}
+	return fmt.Sprint(g.Epoch)
 }
 
 // runKey returns a string that changes when a front-end on this node needs a new Restarter. It is empty if the front-end

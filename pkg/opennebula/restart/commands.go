@@ -10,6 +10,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/xmlrpc"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/cloud"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
@@ -21,6 +22,8 @@ const (
 	repeatAfter = 2 * time.Second
 	// retryAfter is the least time between two starts of a VM on a host that is up.
 	retryAfter = 10 * time.Second
+	// commandsAtOnce is about half of the connections that oned serves by default (MAX_CONN), which leaves some for its drivers.
+	commandsAtOnce = 8
 )
 
 // errOutdated stops a pass whose facts about the machines are outdated. The next pass reads them again.
@@ -41,17 +44,21 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 	}
 	r.verifyStorageFences(ctx, s, p)
 	r.cutOff(ctx, state, s, losses, p)
-	for _, vm := range s.inOrder(p) {
-		command := p[vm].command
-		if command == vmstate.None || command == vmstate.ReportLost {
-			continue
+	for _, batch := range s.batches(p) {
+		results := make([]error, len(batch))
+		var sending clock.Group
+		for i, vm := range batch {
+			record := r.trackVM(s, vm)
+			sending.Go(ctx, func(ctx context.Context) { results[i] = r.send(ctx, state, s, vm, record, p[vm]) })
 		}
-		err := r.send(ctx, state, s, vm, p[vm])
-		if errors.Is(err, errOutdated) {
-			return err
-		}
-		if err != nil {
-			failures = append(failures, fmt.Errorf("%s VM %d: %w", command, vm, err))
+		sending.Wait()
+		for i, vm := range batch {
+			if errors.Is(results[i], errOutdated) {
+				return results[i]
+			}
+			if results[i] != nil {
+				failures = append(failures, fmt.Errorf("%s VM %d: %w", p[vm].command, vm, results[i]))
+			}
 		}
 	}
 	// This comes after the commands, because an operation whose connection is closed fails, and its VM is RUNNING again.
@@ -59,6 +66,30 @@ func (r *Restarter) carryOut(ctx context.Context, state *core.State, s *inventor
 		failures = append(failures, r.endLogins(ctx, s, h, p))
 	}
 	return errors.Join(failures...)
+}
+
+// batches returns the VMs that get a command of their own, in groups that are sent at the same time. A group has one priority,
+// so that the VMs with a higher one are ahead in the queues of OpenNebula's drivers. A locked VM is alone, because the locks that
+// keepone removes are recorded in one row.
+func (s *inventory) batches(p plan) [][]int {
+	var all [][]int
+	for _, vm := range s.inOrder(p) {
+		if command := p[vm].command; command == vmstate.None || command == vmstate.ReportLost {
+			continue
+		}
+		if len(all) > 0 && s.mayJoin(all[len(all)-1], vm) {
+			all[len(all)-1] = append(all[len(all)-1], vm)
+		} else {
+			all = append(all, []int{vm})
+		}
+	}
+	return all
+}
+
+func (s *inventory) mayJoin(batch []int, vm int) bool {
+	first, next := s.Details[batch[0]], s.Details[vm]
+	areUnlocked := first.Lock == oned.Unlocked && next.Lock == oned.Unlocked
+	return len(batch) < commandsAtOnce && areUnlocked && first.Needs.Priority == next.Needs.Priority
 }
 
 // unchanged reports whether the inventory's facts about the machines still hold (I3). They hold if no machine has resumed
@@ -90,7 +121,8 @@ func (r *Restarter) reportLost(ctx context.Context, s *inventory, h *host, p pla
 			others = append(others, vm.ID)
 		}
 	}
-	if !isDue {
+	// The report would set the VMs to UNKNOWN that a partial list omits. The next pass lists all.
+	if !isDue || (s.isPartial && !h.isOff()) {
 		return nil
 	}
 	return r.Cloud.ReportLost(ctx, h.ID, others)
@@ -111,8 +143,8 @@ func (v *vmRecord) isTooSoon(command vmstate.Command, now time.Time) bool {
 }
 
 // send sends one command, unless the VM or a machine has changed since the inventory.
-func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, vm int, decided decision) error {
-	record, d := r.trackVM(s, vm), s.Details[vm]
+func (r *Restarter) send(ctx context.Context, state *core.State, s *inventory, vm int, record *vmRecord, decided decision) error {
+	d := s.Details[vm]
 	if record.isTooSoon(decided.command, clock.Now(ctx)) {
 		return nil
 	}

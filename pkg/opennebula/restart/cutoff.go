@@ -52,11 +52,19 @@ func (r *Restarter) cutOff(ctx context.Context, state *core.State, s *inventory,
 }
 
 func (r *Restarter) cutOffClients(ctx context.Context, state *core.State, s *inventory, lost *host, vms []int) error {
+	if lost.machine.IsCutOff() { // a storage fence includes the lock owners
+		return nil
+	}
+	cutEarlier := r.Preparer.cutClients(ctx, lost.machine)
 	var images []string
 	for _, vm := range vms {
-		images = append(images, s.Details[vm].Needs.Images...)
+		for _, image := range s.Details[vm].Needs.Images {
+			if len(cutEarlier[image]) == 0 {
+				images = append(images, image)
+			}
+		}
 	}
-	if len(images) == 0 || lost.machine.IsCutOff() { // a storage fence includes the lock owners
+	if len(images) == 0 {
 		return nil
 	}
 	ctx, cancel := clock.WithTimeout(ctx, cutTimeout)

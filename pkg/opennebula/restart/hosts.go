@@ -179,7 +179,7 @@ func (r *Restarter) checkHost(ctx context.Context, state *core.State, s *invento
 	}
 	// OpenNebula starts the agent over SSH, and a failure sets the host to "err". The test of the login may be wrong, so
 	// it only delays this.
-	if r.hasLoggedIn(ctx, s, h) || s.at.Sub(l.Down) >= bootTime {
+	if r.hasLoggedIn(s, h) || s.at.Sub(l.Down) >= bootTime {
 		l.Return = opennebula.ReturnAgentDue
 	}
 	return nil

@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,7 @@ type queries struct {
 
 // query is one call of a hypervisor. Its response may be read once done is closed.
 type query struct {
+	askedAt  time.Time
 	done     chan struct{}
 	response response
 	took     time.Duration
@@ -82,30 +84,45 @@ func (r *Restarter) queriesOf(key queryKey, patience time.Duration) *queries {
 	return q
 }
 
-// startQuery queries a host in the background, unless a query is already running.
-func (r *Restarter) startQuery(ctx context.Context, q *queries, h *host, byLogin bool) {
-	if q.running != nil {
-		return
-	}
-	var node core.NodeName
+// routeTo returns the way by which a host is queried.
+func routeTo(h *host, byLogin bool) route {
 	if h.machine.IsNode && !byLogin {
-		node = h.machine.Name
+		return route{node: h.machine.Name}
 	}
-	started := &query{done: make(chan struct{})}
-	q.running = started
-	name, askedAt := h.Name, clock.Now(ctx)
-	r.querying.Go(r.running, func(ctx context.Context) {
-		defer close(started.done)
-		started.response = r.askHypervisor(ctx, node, name)
-		started.response.askedAt = askedAt
-		started.took = clock.Since(ctx, askedAt)
-	})
+	return route{host: h.Name}
 }
 
-func (r *Restarter) askHypervisor(ctx context.Context, node core.NodeName, host string) response {
+// adoptEarlyQuery takes over the Preparer's query, unless this Restarter has a newer one.
+func (r *Restarter) adoptEarlyQuery(q *queries, by route, patience time.Duration) {
+	early := r.Preparer.takeQuery(by)
+	if early != nil && q.running == nil && early.askedAt.After(q.last.askedAt) {
+		q.running = early
+		q.collect(patience)
+	}
+}
+
+// startQuery queries a host in the background, unless a query is already running.
+func (r *Restarter) startQuery(q *queries, by route) {
+	if q.running == nil {
+		q.running = startQuery(r.running, &r.querying, r.Machines, by)
+	}
+}
+
+func startQuery(ctx context.Context, querying *clock.Group, machines Machines, by route) *query {
+	started := &query{askedAt: clock.Now(ctx), done: make(chan struct{})}
+	querying.Go(ctx, func(ctx context.Context) {
+		defer close(started.done)
+		started.response = askHypervisor(ctx, machines, by)
+		started.response.askedAt = started.askedAt
+		started.took = clock.Since(ctx, started.askedAt)
+	})
+	return started
+}
+
+func askHypervisor(ctx context.Context, machines Machines, by route) response {
 	ctx, cancel := clock.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	domains, err := r.Machines.Domains(ctx, node, host)
+	domains, err := machines.Domains(ctx, by.node, cmp.Or(by.host, string(by.node)))
 	switch {
 	case err == nil && domains == nil:
 		return response{domains: libvirt.Domains{}}
@@ -157,13 +174,17 @@ func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, 
 			continue
 		}
 		direct[i] = r.queriesOf(queryKey{host: h.ID}, queryWait)
+		if !needed[h.ID] {
+			r.adoptEarlyQuery(direct[i], routeTo(h, false), queryWait)
+		}
 		if needed[h.ID] || s.isDue(h, direct[i], queryAgain) {
-			r.startQuery(ctx, direct[i], h, false)
+			r.startQuery(direct[i], routeTo(h, false))
 		}
 		if testLogins && h.machine.IsNode && h.State == oned.HostMonitored { // other hosts are queried through a login anyway
 			logins[i] = r.queriesOf(queryKey{host: h.ID, byLogin: true}, loginWait)
+			r.adoptEarlyQuery(logins[i], routeTo(h, true), loginWait)
 			if s.isDue(h, logins[i], loginAgain) {
-				r.startQuery(ctx, logins[i], h, true)
+				r.startQuery(logins[i], routeTo(h, true))
 			}
 		}
 	}
@@ -181,7 +202,7 @@ func (r *Restarter) ask(ctx context.Context, s *inventory, needed map[int]bool, 
 }
 
 // hasLoggedIn reports whether the front-end has logged in to a host since its boot. If not, it starts another test.
-func (r *Restarter) hasLoggedIn(ctx context.Context, s *inventory, h *host) bool {
+func (r *Restarter) hasLoggedIn(s *inventory, h *host) bool {
 	if !h.machine.IsNode {
 		return h.domains != nil
 	}
@@ -189,6 +210,6 @@ func (r *Restarter) hasLoggedIn(ctx context.Context, s *inventory, h *host) bool
 	if s.responseOf(h, q).domains != nil {
 		return true
 	}
-	r.startQuery(ctx, q, h, true)
+	r.startQuery(q, routeTo(h, true))
 	return false
 }

@@ -145,8 +145,7 @@ func TestEmptyHostIsToldFromOneThatDoesNotRespond(t *testing.T) {
 		}, timeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := Restarter{Machines: hypervisor{respond: c.respond}}
-			if got := r.askHypervisor(t.Context(), "n1", "n1"); got.failure != c.failure || (got.domains != nil) != (c.failure == "") {
+			if got := askHypervisor(t.Context(), hypervisor{respond: c.respond}, route{node: "n1"}); got.failure != c.failure || (got.domains != nil) != (c.failure == "") {
 				t.Errorf("%s: %+v", name, got)
 			}
 		})
@@ -155,7 +154,7 @@ func TestEmptyHostIsToldFromOneThatDoesNotRespond(t *testing.T) {
 
 func TestResponseOfAStandaloneHostProvesItsLogin(t *testing.T) {
 	s, r := newSurvey(), Restarter{}
-	if !r.hasLoggedIn(t.Context(), s, s.hosts[1]) || r.hasLoggedIn(t.Context(), s, s.hosts[0]) {
+	if !r.hasLoggedIn(s, s.hosts[1]) || r.hasLoggedIn(s, s.hosts[0]) {
 		t.Error("the login does not follow the response")
 	}
 }

@@ -27,6 +27,10 @@ type inventory struct {
 	hosts   []*host
 	rules   map[int]oned.Rules
 	asked   bool // the hosts have been queried for their running VMs
+	// isPartial means that VMs contains only those that concern the losses.
+	isPartial   bool
+	isReused    map[int]bool // VMs whose details are those of an earlier pass
+	readingTook time.Duration
 
 	turned      time.Time // when the front-end's volume was last rolled back, restored or claimed; zero: never
 	unconfirmed opennebula.Unconfirmed
@@ -84,8 +88,8 @@ func (s *inventory) hostOf(name core.NodeName) *host {
 	return nil
 }
 
-// read returns OpenNebula's hosts and the short form of its VMs.
-func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine) (*inventory, error) {
+// read returns OpenNebula's hosts and the short form of its VMs. With losses it may leave out the VMs that they don't concern.
+func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine, losses ...*loss) (*inventory, error) {
 	s := &inventory{
 		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
@@ -93,17 +97,22 @@ func (r *Restarter) read(ctx context.Context, state *core.State, machines []powe
 	if turn := state.Services[r.Service].TurnedBack; turn.Cause != "" {
 		s.turned = s.wall(turn.At)
 	}
-	var err error
-	if s.Inventory, err = cloud.Read(ctx, r.Cloud); err != nil {
+	offers, err := r.Cloud.Offers(ctx)
+	if err != nil {
 		return nil, err
 	}
+	s.Inventory = cloud.Inventory{Hosts: offers, Details: map[int]oned.Details{}}
 	s.hosts = matchHosts(&state.Spec, s.Hosts, machines)
+	if err := r.listVMs(ctx, state, s, losses); err != nil {
+		return nil, err
+	}
+	s.readingTook = clock.Since(ctx, s.now)
 	for _, h := range s.hosts {
 		h.quiet = r.logins[h.ID].quietPeriodOf(h)
 		h.loginsEndedAt = r.logins[h.ID].endedAt
 	}
 	s.stopped = r.readStopped(state, s)
-	s.driversAreBusy = r.countOperations(s) >= busyDrivers
+	s.driversAreBusy = s.isPartial || r.countOperations(s) >= busyDrivers
 	return s, nil
 }
 
@@ -146,23 +155,4 @@ func (r *Restarter) countOperations(s *inventory) int {
 		}
 	}
 	return count
-}
-
-// readDetails reads the VMs for which wanted returns true, and what their placement depends on.
-func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(oned.VM) bool) error {
-	var vms []int
-	for _, vm := range s.VMs {
-		if wanted(vm) {
-			vms = append(vms, vm.ID)
-		}
-	}
-	if len(vms) == 0 {
-		return nil
-	}
-	if err := s.ReadDetails(ctx, r.Cloud, vms); err != nil {
-		return err
-	}
-	var err error
-	s.rules, err = r.Cloud.GroupRules(ctx)
-	return err
 }

@@ -55,9 +55,10 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	hasWork := len(losses) > 0 || needsFence || opennebula.StoppedOf(&state, r.Service).IsDue()
 	if r.swept && !hasWork {
 		clear(r.vms)
+		r.selection = selection{}
 		return next, nil
 	}
-	s, err := r.read(ctx, &state, machines)
+	s, err := r.read(ctx, &state, machines, losses...)
 	if err != nil {
 		return paceWatch, err
 	}
@@ -92,7 +93,18 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	}
 	err = r.carryOut(ctx, &state, s, losses, p)
 	r.forgetVMs(p)
-	return max(next, forStopped), err
+	r.busyRest = s.restAfter(p)
+	return r.planNextReading(s, p, max(next, forStopped)), err
+}
+
+// restAfter returns the pause between this pass and the next one, if VMs are about to change.
+func (s *inventory) restAfter(p plan) time.Duration {
+	for _, decided := range p {
+		if decided.command == vmstate.ReportLost && decided.target != nil {
+			return quickPause // the VM can start as soon as OpenNebula has handled the report
+		}
+	}
+	return min(max(busyPause, s.readingTook), watchPause) // the daemon has one processor, which also serves Raft
 }
 
 // forgetVMs drops the records of the VMs that run again, or that no loss concerns any more.
@@ -184,7 +196,7 @@ func (r *Restarter) planFor(state *core.State, s *inventory, losses []*loss) pla
 		}
 	}
 	r.planStopped(s, p)
-	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.WithDefaults().StartsPerHost)
+	s.place(p, r.vms, state.Spec.Service(r.Service).Guests.StartsPerHost)
 	return p
 }
 

@@ -143,6 +143,10 @@ func TestPassesSlowDownWhenNothingChanges(t *testing.T) {
 		w.addVM("RUNNING", n1)
 		w.cutPower(n1)
 	}
+	booting := func(w *world) {
+		w.addVM("UNKNOWN", n1)
+		w.cutPower(n1)
+	}
 	failing := func(w *world) {
 		starting(w)
 		w.broken["lose"] = true
@@ -156,7 +160,8 @@ func TestPassesSlowDownWhenNothingChanges(t *testing.T) {
 		quiet, want time.Duration // want is 0 if no pass is due
 	}{
 		"nothing is lost":                    {nothing, 0, 0},
-		"a VM is being started":              {starting, 0, busyPause},
+		"a VM is about to start":             {starting, 0, quickPause},
+		"a VM is being started":              {booting, 0, busyPause},
 		"that has lasted for minutes":        {starting, watchFor + 1, watchPause},
 		"a node is not heard yet":            {unknown, 0, watchPause},
 		"it has not been heard for minutes":  {unknown, watchFor + 1, restingPause},

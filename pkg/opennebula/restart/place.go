@@ -65,7 +65,8 @@ func (results requirementResults) meets(offer *oned.Offer, requirement string) (
 }
 
 // place assigns a host to each VM of the plan that needs one. A VM that can't start yet reserves its capacity against VMs
-// with a lower priority. place also withdraws the commands that would exceed atOnce starts on one host.
+// with a lower priority. place also withdraws the commands that would exceed atOnce starts on one host. If atOnce is 0, the
+// limit follows from each host's size.
 func (s *inventory) place(p plan, records map[int]*vmRecord, atOnce int) {
 	s.placeWith(requirementResults{}, p, records, atOnce)
 }
@@ -96,13 +97,25 @@ func (s *inventory) placeWith(results requirementResults, p plan, records map[in
 		}
 		if d.command.Starts() {
 			starting[destination]++
-			if starting[destination] > atOnce {
+			if starting[destination] > cmp.Or(atOnce, s.host(destination).startsAtOnce()) {
 				d.command = vmstate.None
 			}
 		}
 		p[vm] = d
 	}
 	return placing.ranks
+}
+
+// A host starts one VM at a time for every coresPerStart of its processor cores, because a start keeps about that many busy.
+// OpenNebula's drivers have 15 threads by default, so more than maxStartsAtOnce would only wait there.
+const (
+	coresPerStart   = 2
+	maxStartsAtOnce = 15
+)
+
+// startsAtOnce returns how many VMs may start on the host at the same time, unless the cluster document sets a number.
+func (h *host) startsAtOnce() int {
+	return min(max(h.Cores/coresPerStart, core.DefaultStartsPerHost), maxStartsAtOnce)
 }
 
 func newPlacer(s *inventory, p plan, records map[int]*vmRecord, results requirementResults) placer {

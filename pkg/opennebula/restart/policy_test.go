@@ -252,7 +252,7 @@ func TestChangeDuringAPass(t *testing.T) {
 			want = nil
 		}
 		r := Restarter{Node: "n2", Service: "one", Cluster: o, Cloud: o, Locks: o, Log: slog.New(slog.DiscardHandler), memory: newMemory()}
-		err := errors.Join(r.cutOffClients(t.Context(), &state, s, s.hosts[0], []int{vm}), r.send(t.Context(), &state, s, vm, s.planned(4)[vm]))
+		err := errors.Join(r.cutOffClients(t.Context(), &state, s, s.hosts[0], []int{vm}), r.send(t.Context(), &state, s, vm, r.trackVM(s, vm), s.planned(4)[vm]))
 		if !slices.Equal(o.changed, want) || err != nil && !errors.Is(err, errOutdated) {
 			t.Errorf("%s: %v, %v", name, o.changed, err)
 		}

@@ -5,7 +5,9 @@
 //	restart.go      the loop, and what it works with
 //	pass.go         one pass: read, decide, store, send
 //	loss.go         finds the lost machines, and stores their rows
-//	inventory.go       what a pass knows about OpenNebula
+//	prepare.go      queries the hosts and cuts off the lost clients while the front-end starts
+//	inventory.go    what a pass knows about OpenNebula
+//	selection.go    selects the VMs that a pass reads
 //	hypervisors.go  asks the hosts which VMs they run
 //	policy.go       decides about one VM, from the table in package vmstate; does no I/O
 //	place.go        chooses the hosts; does no I/O
@@ -125,6 +127,8 @@ type Restarter struct {
 	Log      *slog.Logger
 	// StorageFencer is nil if storage fences are unavailable.
 	StorageFencer StorageFencer
+	// Preparer may be nil.
+	Preparer *Preparer
 
 	grant core.Grant
 	// started is the wall-clock time at which this run was requested. It is computed once, because cluster time stands still
@@ -135,18 +139,20 @@ type Restarter struct {
 
 // memory is what a Restarter keeps between passes. The next Restarter begins without it, which only repeats work.
 type memory struct {
-	swept    bool // a pass has searched for hosts that an earlier state of the volume lists as lost
-	vms      map[int]*vmRecord
-	queries  map[queryKey]*queries
-	logins   map[int]loginRecord // by host
-	agents   map[int]*agentStart // by host
-	fences   map[core.NodeName]*fenceTry
-	storage  map[core.NodeName]*storageAttempt
-	power    *power.Reader
-	fencing  clock.Group
-	querying clock.Group
-	running  context.Context // of Run, because queries and requests for a fence outlast their pass
-	failure  string          // of the last pass
+	swept     bool // a pass has searched for hosts that an earlier state of the volume lists as lost
+	vms       map[int]*vmRecord
+	queries   map[queryKey]*queries
+	logins    map[int]loginRecord // by host
+	agents    map[int]*agentStart // by host
+	fences    map[core.NodeName]*fenceTry
+	storage   map[core.NodeName]*storageAttempt
+	power     *power.Reader
+	fencing   clock.Group
+	querying  clock.Group
+	running   context.Context // of Run, because queries and requests for a fence outlast their pass
+	failure   string          // of the last pass
+	selection selection
+	busyRest  time.Duration // the pause that the last pass needs if it has returned paceBusy
 }
 
 // newMemory returns the memory of a Restarter that has made no pass.
@@ -160,7 +166,9 @@ func newMemory() memory {
 const (
 	// tick is how often a Restarter checks the local state of its node, which needs no remote call.
 	tick = 250 * time.Millisecond
-	// The times between two passes. restFactor times as long as a pass took is the least.
+	// The times between two passes. They grow with the time that a pass takes.
+	quickPause   = 25 * time.Millisecond // a report is on its way, within quickFor after the loss
+	quickFor     = 15 * time.Second
 	busyPause    = 100 * time.Millisecond // a command is about to have its effect
 	watchPause   = time.Second            // something outside has to change first
 	restingPause = 10 * time.Second       // that has lasted for watchFor
@@ -203,6 +211,7 @@ func (r *Restarter) Run(ctx context.Context) {
 		if facts := r.localFacts(&state) + r.power.Facts(&state); facts != seen {
 			seen = facts
 			news, next = now, now
+			r.selection.needsAll = false
 		}
 		if !next.IsZero() && !now.Before(next) {
 			next = r.timedPass(ctx, news)
@@ -240,6 +249,7 @@ func (r *Restarter) holds(s *core.State) bool {
 // timedPass runs a pass, and returns when the next one is due, or zero if none is.
 func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
 	began := clock.Now(ctx)
+	r.busyRest = quickPause // if the pass does not read OpenNebula
 	bounded, cancel := clock.WithTimeout(ctx, passTimeout)
 	next, err := r.pass(bounded)
 	cancel()
@@ -257,8 +267,10 @@ func (r *Restarter) timedPass(ctx context.Context, news time.Time) time.Time {
 		return now.Add(max(watchPause, took))
 	case next == paceWatch:
 		return now.Add(watchPause)
+	case now.Sub(news) > quickFor:
+		return now.Add(max(busyPause, r.busyRest))
 	}
-	return now.Add(busyPause)
+	return now.Add(r.busyRest)
 }
 
 const restFactor = 4

@@ -18,15 +18,17 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
 // world is what a Restarter on n2 works with: keepone's cluster, OpenNebula, and the nodes n1, n2 and n3, which are
 // the hosts 0, 1 and 2. It is meant for single rules. The simulator has the timing of whole clusters.
 type world struct {
-	t      *testing.T
-	epoch  time.Time // cluster time 0
-	stop   func()    // of the running Restarter
-	fencer StorageFencer
+	t        *testing.T
+	epoch    time.Time // cluster time 0
+	stop     func()    // of the running Restarter
+	fencer   StorageFencer
+	preparer *Preparer
 
 	mu      sync.Mutex
 	state   core.State
@@ -36,10 +38,12 @@ type world struct {
 	sent    []string          // everything that was changed in OpenNebula or Ceph
 	refuses map[string]string // the text with which OpenNebula refuses a command, by its first word
 	// broken has the methods and the commands that fail with errBroken, by name and by first word.
-	broken   map[string]bool
-	fenceLag time.Duration
-	prepared []core.NodeName // for a fence
-	passes   int
+	broken    map[string]bool
+	fenceLag  time.Duration
+	cutLag    time.Duration
+	prepared  []core.NodeName // for a fence
+	passes    int
+	fullLists int // of all VMs
 	// afterUnlock is called once, with the mutex held.
 	afterUnlock func()
 }
@@ -68,6 +72,9 @@ type worldVM struct {
 	name      string
 	runsOn    []int
 	bootFails bool
+	hasNoLock bool // when the Preparer looks
+	unlisted  bool // missing in its host's list, as in a damaged database
+	reads     int  // of its details
 }
 
 // inWorld runs a test in virtual time, an hour after the front-end's start.
@@ -110,7 +117,7 @@ func (w *world) start() {
 }
 
 func (w *world) restarter() *Restarter {
-	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Log: slog.New(slog.DiscardHandler)}
+	return &Restarter{Node: "n2", Service: "one", Cluster: w, Cloud: w, Machines: w, Locks: w, StorageFencer: w.fencer, Preparer: w.preparer, Log: slog.New(slog.DiscardHandler)}
 }
 
 // idleRestarter returns a Restarter that makes only the passes that the test calls. It reads no BMC.
@@ -448,6 +455,9 @@ func (w *world) Blocklist(ctx context.Context, addresses []string) error {
 
 // send records a command and carries it out, unless OpenNebula refuses it. vm is nil if no lock can do that.
 func (w *world) send(ctx context.Context, vm *worldVM, command string, do func()) error {
+	if vm != nil {
+		time.Sleep(time.Duration(slices.Index(w.vms, vm))) // commands that are sent at the same time arrive in the order of their VMs
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := ctx.Err(); err != nil {
@@ -476,7 +486,9 @@ func (w *world) Offers(context.Context) (all []oned.Offer, _ error) {
 	defer w.mu.Unlock()
 	w.passes++
 	for _, h := range w.hosts {
-		all = append(all, h.Offer)
+		offer := h.Offer
+		offer.VMs = w.listedOn(h.ID)
+		all = append(all, offer)
 		if h.State == oned.HostInit && !h.agentFails {
 			h.State = oned.HostMonitored
 		}
@@ -484,20 +496,43 @@ func (w *world) Offers(context.Context) (all []oned.Offer, _ error) {
 	return all, w.failure("Offers")
 }
 
-func (w *world) VMs(context.Context) (all []oned.VM, _ error) {
+// listedOn returns the VMs that OpenNebula counts on a host. The caller holds the mutex.
+func (w *world) listedOn(host int) (ids []int) {
+	for id, vm := range w.vms {
+		isLeaving := vmstate.Of(vm.Details).Phase == vmstate.Migrating && vmstate.Previous(vm.Details).HostID == host
+		if vm.State != oned.StateDone && !vm.unlisted && (vm.Last().HostID == host || isLeaving) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (w *world) VMs(context.Context) ([]oned.VM, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.fullLists++
+	return w.list(func(int) bool { return true }), nil
+}
+
+func (w *world) VMSet(_ context.Context, ids []int) ([]oned.VM, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.list(func(id int) bool { return slices.Contains(ids, id) }), w.failure("VMSet")
+}
+
+func (w *world) list(wanted func(id int) bool) (all []oned.VM) {
 	for id, vm := range w.vms {
-		if last := vm.Last(); vm.State != oned.StateDone {
+		if last := vm.Last(); vm.State != oned.StateDone && wanted(id) {
 			all = append(all, oned.VM{ID: id, Name: vm.name, State: vm.State, LCM: vm.LCM, Host: last.Host, HostID: last.HostID, Action: last.Action})
 		}
 	}
-	return all, nil
+	return all
 }
 
 func (w *world) Details(_ context.Context, vm int) (oned.Details, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.vms[vm].reads++
 	return w.vms[vm].Details, w.failure("Details")
 }
 

@@ -118,7 +118,7 @@ const SettleTimeout = 5 * time.Second
 func (s *Server) SettledFacts(ctx context.Context) op.Facts {
 	for began := clock.Now(ctx); ; {
 		seen := s.Facts(ctx)
-		if seen.View.Settled || clock.Since(ctx, began) >= SettleTimeout || clock.Pause(ctx, 100*time.Millisecond) != nil {
+		if seen.View.Settled || clock.Since(ctx, began) >= SettleTimeout || clock.Pause(ctx, 50*time.Millisecond) != nil {
 			return seen
 		}
 	}

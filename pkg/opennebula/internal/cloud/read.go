@@ -75,10 +75,11 @@ func (inv *Inventory) ReadDetails(ctx context.Context, source Source, vms []int)
 			inv.Details[vm] = details[i]
 		}
 	}
-	return inv.readStorage(ctx, source)
+	return inv.ReadStorage(ctx, source)
 }
 
-func (inv *Inventory) readStorage(ctx context.Context, source Source) error {
+// ReadStorage reads the storage that the VMs in Details use.
+func (inv *Inventory) ReadStorage(ctx context.Context, source Source) error {
 	shared, err := source.SharedDatastores(ctx)
 	if err != nil {
 		return err

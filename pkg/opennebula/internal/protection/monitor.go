@@ -80,10 +80,28 @@ func (m *Monitor) Run(ctx context.Context) {
 		m.forgetOthers(&state)
 		for _, service := range state.ServiceNames() {
 			if m.isDue(ctx, &state, service) {
-				_, _ = m.Report(ctx, service) // it fails only if ctx is canceled
+				m.readUnlessRestarting(ctx, service)
 			}
 		}
 	}
+}
+
+// readUnlessRestarting takes a regular reading, and gives it up if a host is lost meanwhile. The reading is then still due.
+func (m *Monitor) readUnlessRestarting(ctx context.Context, service core.ServiceName) {
+	ctx, cancel := clock.WithCancel(ctx)
+	defer clock.Go(ctx, func(ctx context.Context) {
+		for {
+			state, changed := m.Cluster.Watch()
+			if opennebula.IsRestarting(&state, service, m.Cluster.Now()) {
+				cancel()
+			}
+			if _, err := clock.Wait(ctx, clock.Ever, changed); err != nil {
+				return
+			}
+		}
+	})()
+	defer cancel()
+	_, _ = m.Report(ctx, service) // it fails only if ctx is canceled
 }
 
 func (m *Monitor) holds(state *core.State, service core.ServiceName) bool {
@@ -112,18 +130,7 @@ func (m *Monitor) isDue(ctx context.Context, state *core.State, service core.Ser
 	last := m.last(service)
 	age := clock.Since(ctx, last.ended)
 	isOutdated := age >= last.interval || last.basis != opennebula.ProtectionBasis(state, service)
-	return isOutdated && age >= last.rest && !isRestarting(state, m.Cluster.Now())
-}
-
-// isRestarting reports whether the VMs of a lost host are being started. A reading would compete with that for oned and
-// for this daemon's processor. A restart that makes no progress does not count.
-func isRestarting(state *core.State, now core.Time) bool {
-	for _, row := range opennebula.Losses.All(state) {
-		if len(row.Value.StartingVMs()) > 0 && now.Sub(row.At) < opennebula.SlowStart {
-			return true
-		}
-	}
-	return false
+	return isOutdated && age >= last.rest && !opennebula.IsRestarting(state, service, m.Cluster.Now())
 }
 
 func (m *Monitor) last(service core.ServiceName) reading {

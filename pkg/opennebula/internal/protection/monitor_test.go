@@ -272,3 +272,41 @@ func TestRequestsShareAReadingAndGetNoOldResult(t *testing.T) {
 		}
 	})
 }
+
+// changingCluster is a fixture that announces a change of its State.
+type changingCluster struct {
+	*fixture
+	changed chan struct{}
+}
+
+func (c changingCluster) Watch() (core.State, <-chan struct{}) {
+	state, _ := c.fixture.Watch()
+	return state, c.changed
+}
+
+func TestRegularReadingIsCancelledWhenVMsStart(t *testing.T) {
+	inFixture(t, func(f *fixture) {
+		f.stop()
+		cluster := changingCluster{f, make(chan struct{})}
+		slowRead := func(ctx context.Context, _ core.ServiceName) (opennebula.ProtectionReport, error) {
+			<-ctx.Done()
+			return opennebula.ProtectionReport{}, ctx.Err()
+		}
+		m := NewMonitor(Config{Node: "a", Cluster: cluster, Read: slowRead, HasPlan: f.isPlanActive, Log: slog.New(slog.DiscardHandler)})
+		var reading sync.WaitGroup
+		reading.Go(func() { m.readUnlessRestarting(f.t.Context(), "front") })
+		synctest.Wait()
+		f.change(0, func() {
+			f.state.Tables[opennebula.Losses.Name] = map[string]core.Row{"front/b": {Value: `{"Pending":[3]}`, At: f.Now()}}
+		})
+		began := time.Now()
+		cluster.changed <- struct{}{}
+		reading.Wait()
+		if took := time.Since(began); took > 0 {
+			f.t.Errorf("the reading continued for %v", took)
+		}
+		if last := m.last("front"); !last.ended.IsZero() {
+			f.t.Errorf("the cancelled reading counts: %+v", last)
+		}
+	})
+}

@@ -1,0 +1,44 @@
+package readahead
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// readers is the number of files that are opened at the same time. Each open waits for directories and for the inode.
+	readers = 16
+	// adviceSize is the smallest read-ahead window of a block device. The kernel reads no more than one window for each call.
+	adviceSize = 128 << 10
+)
+
+// prefetch starts reading the parts of the files into the page cache. It does not wait for the data.
+func prefetch(ctx context.Context, root int, files list) {
+	var next atomic.Int64
+	var reading sync.WaitGroup
+	for range readers {
+		reading.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(files)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				prefetchFile(ctx, root, files[i])
+			}
+		})
+	}
+	reading.Wait()
+}
+
+func prefetchFile(ctx context.Context, root int, f file) {
+	fd, _, err := openFile(root, f.Path)
+	if err != nil {
+		return // it was removed since the last start
+	}
+	defer func() { _ = unix.Close(fd) }()
+	for _, p := range f.Parts {
+		offset, length := p[0], p[1]
+		for done := int64(0); done < length && ctx.Err() == nil; done += adviceSize {
+			_ = unix.Fadvise(fd, offset+done, min(adviceSize, length-done), unix.FADV_WILLNEED)
+		}
+	}
+}
