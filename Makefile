@@ -102,7 +102,8 @@ sim: ## play SEEDS=n seeds of whole clusters in virtual time, from SEED=n (0: fr
 	CGO_ENABLED=0 go build -o build/sim ./test/sim/cmd/sim
 	@build/sim -seeds $(SEEDS) -first $(SEED) -jobs $(shell nproc) -save build
 
-chaos: $(if $(filter vm,$(LAB)),vm-build,build) ## faults on real parts for DURATION=15m by SEED=n (0: a fresh one), then a verdict; LAB=vm strikes virtual machines, MANAGER=pacemaker has Pacemaker order
+chaos: $(if $(filter vm,$(LAB)),vm-build,build) ## faults on real parts for DURATION=15m by SEED=n (0: a fresh one), then a verdict; LAB=cloud has Ceph and VMs on the nodes, LAB=vm strikes virtual machines, MANAGER=pacemaker has Pacemaker order
+	@$(if $(filter cloud,$(LAB)),test/deps.sh --guests)
 	@build/keepone-lab chaos -bin build -json build/chaos.json -lab $(LAB) -duration $(DURATION) -seed $(SEED) -manager $(MANAGER)
 
 mutants: ## take each safety check out, one at a time, and see a test fail; CASE=part of an id. SAMPLE=60 SEED=n IN='core planned' changes random conditions instead, MUTANT=id replays one

@@ -67,6 +67,9 @@ func inOwnLab(ctx context.Context, host *lab.Host, command string, b benchCase, 
 	if err != nil {
 		return nil, fmt.Errorf("read figures: %w", err)
 	}
+	if os.Getenv("KEEP") != "" {
+		keepWork(host, command+"-"+b.name, work)
+	}
 	return text, nil
 }
 

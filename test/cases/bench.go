@@ -76,7 +76,7 @@ var benches = append([]benchCase{
 	},
 	{
 		name: "converged", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}, run: lose(powerCut),
-		mark: mark{Median: 8, Max: 16}, ratioMark: 4, stock: stockLose(powerCut), note: "the lost node also runs a monitor and an OSD",
+		mark: mark{Median: 1.6, Max: 3.2}, ratioMark: 15, stock: stockLose(powerCut), note: "the lost node also runs a monitor and an OSD",
 	},
 	{
 		name: "converged-tuned", unit: "s", nodes: 3, opts: lab.Options{CephSpread: true, CephTiming: lab.CephRecommended, SlowBoot: true}, run: lose(powerCut),

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -13,7 +12,8 @@ import (
 // These measure how long a real virtual machine is down. Ceph has its default timing.
 func init() {
 	for _, b := range []benchCase{
-		{name: "guests", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut}.measure},
+		{name: "guests", mark: mark{Median: 2.3, Max: 4.6}, run: guestLoss{bad: powerCut}.measure},
+		{name: "guests-leader", mark: mark{Median: 3.5, Max: 7}, run: guestLoss{bad: powerCut, ofLeader: true}.measure, note: "the lost host is also keepone's leader"},
 		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
 		{name: "guests-hang", mark: mark{Median: 30, Max: 40}, run: guestLoss{bad: hang}.measure},
 		{name: "guests-unplugged", mark: mark{Median: 20, Max: 20}, run: guestLoss{bad: cutWithBMC}.measure, note: "host and BMC die together"},
@@ -33,6 +33,7 @@ func init() {
 type guestLoss struct {
 	bad      func(context.Context, *lab.Node) error
 	ofHolder bool // the node runs the front-end too
+	ofLeader bool // the node is the leader
 }
 
 // measure returns the time until the process of the virtual machine runs on another node. The phase written ends
@@ -67,8 +68,17 @@ func (l guestLoss) measure(ctx context.Context, c *cluster) (sample, error) {
 	return sample{Value: runs.Sub(began).Seconds(), Phases: phases}, errors.Join(err, s.awaitRestart(ctx, s.all, n))
 }
 
-// realProlog gives the stand-in's prolog the processor time of OpenNebula's driver for Ceph. Lab cases use a fraction.
-const realProlog = "LAB_PROLOG = 800ms"
+// realProlog gives the stand-in's prolog the processor time of OpenNebula's driver for Ceph after `keepone opennebula setup`.
+const realProlog = "LAB_PROLOG = 100ms"
+
+func (s *estate) useRealProlog(ctx context.Context) error {
+	for _, n := range s.Lab.Nodes() {
+		if _, err := s.oned(ctx, "one.host.update", n.Index-1, realProlog, 1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // begin makes the cloud with one virtual machine.
 func (l guestLoss) begin(ctx context.Context, c *cluster) (err error) {
@@ -76,12 +86,7 @@ func (l guestLoss) begin(ctx context.Context, c *cluster) (err error) {
 		return err
 	}
 	s := c.estate
-	for _, n := range s.Lab.Nodes() {
-		if _, err := s.oned(ctx, "one.host.update", n.Index-1, realProlog, 1); err != nil {
-			return err
-		}
-	}
-	if err := s.AddGuestDisk(ctx, 0); err != nil {
+	if err := errors.Join(s.useRealProlog(ctx), s.AddGuestDisk(ctx, 0)); err != nil {
 		return err
 	}
 	if _, err := s.deploy(ctx, "0", ""); err != nil {
@@ -109,7 +114,7 @@ func (s *estate) timeBoot(ctx context.Context, before int) (runs, written time.T
 	return runs, written, err
 }
 
-// arrange moves the front-end to the node of the virtual machine, or away from it, and returns that node.
+// arrange moves the front-end and the leadership to the node of the virtual machine, or away from it, and returns that node.
 func (l guestLoss) arrange(ctx context.Context, s *estate) (*lab.Node, error) {
 	if err := s.awaitBack(ctx, s.Node(1)); err != nil {
 		return nil, err
@@ -122,14 +127,29 @@ func (l guestLoss) arrange(ctx context.Context, s *estate) (*lab.Node, error) {
 		return nil, err
 	}
 	n := s.named(starts[len(starts)-1])
-	nodes, err := s.bystanders(ctx)
-	switch isHolder := !slices.Contains(nodes, n); {
-	case err != nil || isHolder == l.ofHolder:
-		return n, err
-	case l.ofHolder:
-		_, err = s.keepone(ctx, n, "switchover", service, "--to", n.Name, "--yes")
-	default:
-		_, err = s.keepone(ctx, n, "switchover", service, "--to", nodes[0].Name, "--yes")
+	// The leadership leaves a node that gets the front-end, so each move of the front-end to the leader chooses another one.
+	const maxMoves = 8
+	for range maxMoves {
+		now, err := s.status(ctx, n)
+		if err != nil {
+			return nil, err
+		}
+		holder, leader := s.named(now.Services[0].Holder), s.named(now.Leader)
+		to := leader
+		switch {
+		case (holder == n) == l.ofHolder && (leader == n) == l.ofLeader:
+			return n, nil
+		case l.ofHolder:
+			to = n
+		case holder == n:
+			to = s.anyUp(n, leader)
+		}
+		if _, err := s.keepone(ctx, n, "switchover", service, "--to", to.Name, "--yes"); err != nil {
+			return nil, err
+		}
+		if err := s.recover(ctx); err != nil {
+			return nil, err
+		}
 	}
-	return n, errors.Join(err, s.recover(ctx))
+	return nil, fmt.Errorf("%s does not have the wanted roles after %d moves of the front-end", n.Name, maxMoves)
 }

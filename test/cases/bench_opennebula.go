@@ -15,12 +15,28 @@ func init() {
 	fast := &system{mariaDB: true, fast: true}
 	for _, b := range []benchCase{
 		{name: "opennebula-apart", opts: apart, system: fast, mark: mark{Median: 8, Max: 16}, stock: stockLose(powerCut)},
-		{name: "opennebula-converged", opts: converged, system: fast, mark: mark{Median: 11, Max: 22}, stock: stockLose(powerCut)},
+		{name: "opennebula-converged", opts: converged, system: fast, mark: mark{Median: 6.5, Max: 13}, stock: stockLose(powerCut)},
 		{name: "opennebula-no-setup", opts: apart, system: &system{mariaDB: true}, note: "as opennebula-apart, without keepone opennebula setup"},
 	} {
 		b.unit, b.nodes, b.edit, b.run = "s", 3, probesByDefault, withOwnPart(lose(powerCut))
 		b.views = []view{{name: b.name + "-keepone", phase: "keepone"}}
 		benches = append(benches, b)
+	}
+	benches = append(benches, benchCase{
+		name: "opennebula-slow-ceph", unit: "s", nodes: 3, opts: apart, system: fast, edit: probesByDefault, mark: mark{Median: 7.5, Max: 15},
+		run: withOwnPart(withSlowCeph(lose(powerCut))), note: "as opennebula-apart, and each response of an OSD takes 1 ms longer on average",
+	})
+}
+
+// withSlowCeph makes keepone's clients delay the messages of the OSDs at random, by up to 2 ms.
+func withSlowCeph(run func(context.Context, *cluster) (sample, error)) func(context.Context, *cluster) (sample, error) {
+	return func(ctx context.Context, c *cluster) (sample, error) {
+		for _, setting := range [][2]string{{"type", "osd"}, {"max", "0.002"}, {"probability", "1"}} {
+			if _, err := c.Ceph(ctx, "config", "set", "client.keepone", "ms_inject_delay_"+setting[0], setting[1]); err != nil {
+				return sample{}, err
+			}
+		}
+		return run(ctx, c)
 	}
 }
 

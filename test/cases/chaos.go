@@ -15,7 +15,7 @@ import (
 )
 
 func init() {
-	lab.Handle(lab.Command{Name: "chaos", Help: "chaos [-lab namespaces|vm] [-duration 15m] [-seed 1] [-manager keepone] [-json file]: faults, one after another, then a verdict", OnHost: chaosVerb})
+	lab.Handle(lab.Command{Name: "chaos", Help: "chaos [-lab namespaces|cloud|vm] [-duration 15m] [-seed 1] [-manager keepone] [-json file]: faults, one after another, then a verdict", OnHost: chaosVerb})
 	lab.Handle(lab.Command{Name: "chaos-inside", Help: "chaos-inside ORDERS: chaos in its own lab (used by chaos)", InLab: chaosInside})
 	for _, fixed := range []chaosOrders{
 		{Lab: "namespaces", Manager: "keepone", Seed: 1, Faults: 14, Duration: 2 * time.Minute},
@@ -49,7 +49,7 @@ func chaosVerb(ctx context.Context, host *lab.Host, args []string) error {
 	var o chaosOrders
 	flags.DurationVar(&o.Duration, "duration", 15*time.Minute, "how long faults strike")
 	flags.Uint64Var(&o.Seed, "seed", 1, "of the plan of faults; 0: a fresh one")
-	flags.StringVar(&o.Lab, "lab", "namespaces", "what nodes are made of: namespaces, or vm for virtual machines")
+	flags.StringVar(&o.Lab, "lab", "namespaces", "what nodes are made of: namespaces; cloud for namespaces with Ceph and guests on them; vm for virtual machines")
 	flags.StringVar(&o.Manager, "manager", "keepone", "who orders the service: keepone, or pacemaker with corosync")
 	file := flags.String("json", "", "write the figures to this file")
 	if err := flags.Parse(args); err != nil {
@@ -78,6 +78,11 @@ func (o chaosOrders) run(ctx context.Context, host *lab.Host, file string) error
 		return fmt.Errorf("make work folder: %w", err)
 	}
 	defer func() { _ = os.RemoveAll(work) }()
+	if o.site().cloud {
+		if err := lab.PrepareGuests(ctx, work); err != nil {
+			return err
+		}
+	}
 	text, err := json.Marshal(o)
 	if err != nil {
 		return fmt.Errorf("encode orders: %w", err)
@@ -99,8 +104,8 @@ func (o chaosOrders) run(ctx context.Context, host *lab.Host, file string) error
 		err = errors.Join(err, v.write(file))
 	}
 	name := "chaos-" + o.Manager
-	if o.site().machines {
-		name = "chaos-vm"
+	if o.Lab != "namespaces" {
+		name = "chaos-" + o.Lab
 	}
 	if err != nil {
 		return keepLogs(host, name, work, err)
@@ -126,7 +131,7 @@ func chaosInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
 	defer func() { _ = log.Close() }()
 	tell := teller{out: ns.Stdio.Out, began: time.Now()}
 	tell.say("chaos with seed %d: making 3 nodes (%s) with two links and an IPMI BMC each, and a Ceph cluster; %s orders the service", o.Seed, at.says, o.Manager)
-	l, err := lab.New(ctx, ns, lab.Options{Nodes: 3, LogWriters: true, Machines: at.machines, Log: log})
+	l, err := lab.New(ctx, ns, at.options(log))
 	if err != nil {
 		return err
 	}

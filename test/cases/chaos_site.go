@@ -3,6 +3,7 @@ package cases
 import (
 	"context"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -12,6 +13,7 @@ import (
 type site struct {
 	says     string
 	machines bool // nodes are virtual machines
+	cloud    bool // the nodes also run Ceph with its default timing, and virtual machines
 	kinds    []*faultKind
 	stretch  int           // factor for the duration of faults that both sites have
 	users    int           // clients outside the cluster
@@ -38,6 +40,13 @@ var sites = map[string]*site{
 		ask: 5 * second, order: 5 * second, strike: 40 * second, help: 40 * second, well: 2 * time.Minute, rest: 90 * second,
 		phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
 	},
+	// An OSD needs some seconds to start, and Ceph up to half a minute to notice a daemon that hangs.
+	"cloud": {
+		says: "namespaces, with Ceph's daemons and virtual machines on them", cloud: true, kinds: sharedFaults, stretch: 1, users: 2,
+		perFault: time.Minute, grace: 10 * time.Minute,
+		ask: 10 * second, order: 5 * second, strike: 40 * second, help: 80 * second, well: 3 * time.Minute, rest: 90 * second,
+		phasesSlack: 5 * second, arrived: 3 * second, down: 2800 * time.Millisecond,
+	},
 	// Virtual machines without KVM boot in half a minute. slowTiming has the cluster's timing
 	// there.
 	"vm": {
@@ -51,6 +60,9 @@ var sites = map[string]*site{
 func (o chaosOrders) formTroupe(ctx context.Context, l *lab.Lab) (troupe, error) {
 	if o.site().machines {
 		return formVM(ctx, l)
+	}
+	if o.site().cloud {
+		return formCloud(ctx, l)
 	}
 	return plays[o.Manager].form(ctx, l)
 }
@@ -75,9 +87,20 @@ func (o chaosOrders) valid() error {
 	_, site := sites[o.Lab]
 	switch {
 	case !manager || !site || o.Duration <= 0:
-		return fmt.Errorf("%w: -lab is namespaces or vm, -manager is keepone or pacemaker, -duration above 0", lab.ErrUsage)
-	case o.site().machines && o.Manager != "keepone":
-		return fmt.Errorf("%w: on virtual machines the manager is keepone", lab.ErrUsage)
+		return fmt.Errorf("%w: -lab is namespaces, cloud or vm, -manager is keepone or pacemaker, -duration above 0", lab.ErrUsage)
+	case o.Lab != "namespaces" && o.Manager != "keepone":
+		return fmt.Errorf("%w: with -lab %s the manager is keepone", lab.ErrUsage, o.Lab)
 	}
 	return nil
+}
+
+// options returns the lab of the site.
+func (s *site) options(log io.Writer) lab.Options {
+	options := lab.Options{Nodes: 3, LogWriters: true, Machines: s.machines, Log: log}
+	if s.cloud {
+		options.CephSpread = true
+		options.CephOnDisk = true
+		options.CephTiming = lab.CephDefaults
+	}
+	return options
 }

@@ -36,6 +36,8 @@ type storm struct {
 	unexplained []string // errors in the history
 	explained   []explanation
 
+	guestsAtRepair map[int]guestProgress // by virtual machine
+
 	diskHangs map[*lab.Node]bool
 	full      bool // the pool refuses writes
 	clocksSet bool // since the last fault
@@ -193,6 +195,7 @@ func (s *storm) later(args ...string) { s.undo = append(s.undo, args) }
 // wrong at the end.
 func (s *storm) awaitWell(ctx context.Context, repaired time.Time) error {
 	helped := false
+	s.guestsAtRepair = map[int]guestProgress{}
 	for {
 		began := time.Now()
 		s.repair(ctx)
@@ -314,6 +317,9 @@ func (s *storm) unhealthy(ctx context.Context, repaired time.Time) error {
 	}
 	if !s.users.AckedAfter(repaired) {
 		return errors.New("no user's record was acknowledged yet")
+	}
+	if s.site.cloud {
+		return s.cloudUnhealthy(ctx)
 	}
 	if s.managed != nil {
 		return s.managed.ofOneMind(ctx, now.Services[0].Holder)

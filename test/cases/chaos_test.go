@@ -45,6 +45,7 @@ func TestFaultsThatObstructEachOther(t *testing.T) {
 	const insideMachine = "busy container-killed daemon-killed daemon-stopped guard-killed guard-stopped"
 	want := map[string]map[string]string{
 		"namespaces": {"pause": inside},
+		"cloud":      {"pause": inside},
 		"vm": {
 			"pause": insideMachine, "disk-hangs": insideMachine, "panic": insideMachine, "reboot": insideMachine,
 			"cut-off": insideMachine + " reset", "deaf": insideMachine + " reset", "mute": insideMachine + " reset",

@@ -200,8 +200,16 @@ func cpuTime(ctx context.Context, n *lab.Node, pid string) (own, children time.D
 	if err != nil {
 		return 0, 0, err
 	}
+	return parseCPUTime(text)
+}
+
+// parseCPUTime is cpuTime for the content of /proc/PID/stat.
+func parseCPUTime(text string) (own, children time.Duration, err error) {
 	const tick = time.Second / 100
 	fields := strings.Fields(text[strings.LastIndex(text, ")")+1:])
+	if len(fields) < 15 {
+		return 0, 0, fmt.Errorf("%q is not the status of a process", text)
+	}
 	times := make([]time.Duration, 4) // user, system, children's user, children's system
 	for i := range times {
 		n, parseErr := strconv.Atoi(fields[11+i])

@@ -142,6 +142,9 @@ memstore_device_bytes = 4294967296
 osd_memory_target = 1073741824
 osd_class_update_on_start = true
 `, dir, size, minSize, c.monTiming(), socket)
+	if c.lab.opts.CephOnDisk {
+		text.WriteString("osd_objectstore = bluestore\nbluestore_block_create = true\nbluestore_block_size = 4294967296\n")
+	}
 	if c.lab.writers != nil {
 		text.WriteString(writersConf)
 	}

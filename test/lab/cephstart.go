@@ -195,7 +195,7 @@ func (c *ceph) startWith(kind, id, dir string, n *Node) error {
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attr
 	cmd.Dir = "/" // Debian 13 has a relative osd_class_dir, and an OSD without its classes rejects RBD images
 	if watched {
-		cmd.Stderr = &lineReader{writers: c.lab.writers, rest: log}
+		cmd.Stderr = &lineReader{osd: name, writers: c.lab.writers, rest: log}
 	}
 	if err := cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start %s: %w", name, err), log.Close())
@@ -227,7 +227,7 @@ func (c *ceph) nodeBooted(ctx context.Context, n *Node) error {
 	if err := c.startDaemon("mon", monName(i), n); err != nil {
 		return err
 	}
-	if os.Remove(c.savedMark(i)) != nil {
+	if !c.lab.opts.CephOnDisk && os.Remove(c.savedMark(i)) != nil {
 		if err := c.makeStore(ctx, i); err != nil {
 			return err
 		}

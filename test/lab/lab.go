@@ -25,6 +25,7 @@ type Options struct {
 	Bonds        bool       // each machine has two cables to the switch of link 0
 	DefaultPaxos bool       // keep Ceph's default timing of proposals
 	CephTiming   CephTiming // with CephSpread: how soon Ceph notices a lost node
+	CephOnDisk   bool       // the OSDs use BlueStore on a file, so their data survives a power cut of all nodes
 	// SlowBoot: a node that its BMC switches on does not boot until PowerOn is called. Real nodes take
 	// minutes, and the lab's only milliseconds: with its OSD and monitor back so early, Ceph would
 	// recover sooner than it can.
@@ -60,8 +61,8 @@ func New(ctx context.Context, ns *Namespaces, opts Options) (*Lab, error) {
 	if opts.Nodes < 1 || opts.Nodes > MaxNodes || (opts.CephSpread && opts.Nodes < 3) {
 		return nil, fmt.Errorf("make lab: %d nodes: 1 to %d are possible, 3 at least with Ceph spread over them", opts.Nodes, MaxNodes)
 	}
-	if opts.LogWriters && (opts.CephSpread || opts.NoCeph) {
-		return nil, errors.New("make lab: LogWriters needs Ceph with a single OSD")
+	if opts.LogWriters && opts.NoCeph {
+		return nil, errors.New("make lab: LogWriters needs Ceph")
 	}
 	l := &Lab{Work: ns.Work, BinDir: ns.BinDir, ns: ns, opts: opts, began: time.Now()}
 	for i := 1; i <= opts.Nodes; i++ {

@@ -15,7 +15,7 @@ import (
 const writersConf = "debug_ms = 1/1\nlog_to_stderr = true\nerr_to_stderr = true\nlog_file =\n"
 
 // Writers records which Ceph clients write to the data of images. An OSD's answer to a write names
-// the client's address. The order is certain only with a single OSD.
+// the client's address. The order is certain only within one OSD, so each OSD is judged by itself.
 type Writers struct {
 	mu    sync.Mutex
 	turns []WriteSpan
@@ -26,6 +26,7 @@ type Writers struct {
 type WriteSpan struct {
 	Image  string // Ceph's id of the image
 	Client string // IP:0/NONCE
+	OSD    string
 	From   time.Time
 	To     time.Time
 	Writes int
@@ -47,7 +48,7 @@ var reply = regexp.MustCompile(`--> (?:\[?v\d:)?([0-9a-f.:]+/\d+)[^ ]* -- osd_op
 var writes = []string{"write ", "writefull ", "writesame ", "zero ", "truncate ", "delete", "append ", "create"}
 
 // note reads one line of an OSD's log, and reports whether it is a message.
-func (w *Writers) note(line []byte, now time.Time) bool {
+func (w *Writers) note(osd string, line []byte, now time.Time) bool {
 	if !bytes.Contains(line, []byte(" 1 --")) {
 		return false
 	}
@@ -60,19 +61,19 @@ func (w *Writers) note(line []byte, now time.Time) bool {
 	}
 	for _, op := range writes {
 		if strings.Contains(string(m[3]), op) {
-			w.wrote(string(m[2]), string(m[1]), now)
+			w.wrote(osd, string(m[2]), string(m[1]), now)
 			break
 		}
 	}
 	return true
 }
 
-func (w *Writers) wrote(image, client string, now time.Time) {
+func (w *Writers) wrote(osd, image, client string, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := len(w.turns) - 1; i >= 0; i-- {
 		last := &w.turns[i]
-		if last.Image != image {
+		if last.Image != image || last.OSD != osd {
 			continue
 		}
 		if last.Client == client {
@@ -82,9 +83,9 @@ func (w *Writers) wrote(image, client string, now time.Time) {
 		}
 		break
 	}
-	turn := WriteSpan{Image: image, Client: client, From: now, To: now, Writes: 1}
+	turn := WriteSpan{Image: image, Client: client, OSD: osd, From: now, To: now, Writes: 1}
 	for _, t := range w.turns {
-		if t.Image == image && t.Client == client {
+		if t.Image == image && t.OSD == osd && t.Client == client {
 			w.twice = append(w.twice, turn)
 			break
 		}
@@ -95,6 +96,7 @@ func (w *Writers) wrote(image, client string, now time.Time) {
 // lineReader reads an OSD's standard error. Lines that are no messages are written to rest, the
 // OSD's log.
 type lineReader struct {
+	osd     string
 	writers *Writers
 	rest    io.Writer
 	part    []byte
@@ -107,7 +109,7 @@ func (r *lineReader) Write(p []byte) (int, error) {
 		if !found {
 			return len(p), nil
 		}
-		if !r.writers.note(line, time.Now()) {
+		if !r.writers.note(r.osd, line, time.Now()) {
 			fmt.Fprintf(r.rest, "%s\n", line)
 		}
 		r.part = rest

@@ -67,7 +67,8 @@ func (c *cloud) shareXML(h *host) string {
 	if !h.HasCapacity {
 		all, cpu = 0, 0
 	}
-	return fmt.Sprintf("<MAX_MEM>%d</MAX_MEM><MEM_USAGE>%d</MEM_USAGE><MAX_CPU>%d</MAX_CPU><CPU_USAGE>0</CPU_USAGE>", all<<10, used<<10, cpu)
+	return fmt.Sprintf("<MAX_MEM>%d</MAX_MEM><MEM_USAGE>%d</MEM_USAGE><MAX_CPU>%d</MAX_CPU><TOTAL_CPU>%[3]d</TOTAL_CPU><CPU_USAGE>0</CPU_USAGE>",
+		all<<10, used<<10, cpu)
 }
 
 func (c *cloud) groups() string {

@@ -7,16 +7,21 @@ import (
 
 // crowd is a number of hosts and VMs that only appear in one.hostpool.info and one.vmpool.infoextended, with records of
 // a realistic size. They form a cluster of their own, and are not stored.
-type crowd struct{ hosts, vms int }
+type crowd struct {
+	hosts, vms int
+	// isListed means that the VMs appear in one.vmpool.info too, and that the records of all guests have a realistic size.
+	isListed bool
+}
 
 const (
 	firstCrowdID = 100_000
 	// The sizes of a host, and of a VM with two disks, a network interface and a context, in OpenNebula's responses.
-	crowdHostBytes = 12 << 10
-	crowdVMBytes   = 9 << 10
+	crowdHostBytes  = 12 << 10
+	crowdVMBytes    = 9 << 10
+	crowdShortBytes = 2200 // that VM in one.vmpool.info
 )
 
-// setCrowd is no call of OpenNebula. Its arguments are the numbers of hosts and VMs.
+// setCrowd is no call of OpenNebula. Its arguments are the numbers of hosts and VMs, and optionally 1 for isListed.
 func (c *cloud) setCrowd(call methodCall) (any, error) {
 	hosts, err := call.number(1)
 	if err != nil {
@@ -26,12 +31,13 @@ func (c *cloud) setCrowd(call methodCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if hosts < 1 {
+	listed, _ := call.number(3) // it is optional
+	if hosts < 1 && vms > 0 {
 		return nil, refusal{codeAction, -1, "a crowd needs a host"}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.crowd = crowd{hosts, vms}
+	c.crowd = crowd{hosts: hosts, vms: vms, isListed: listed == 1}
 	return vms, nil
 }
 
@@ -42,6 +48,14 @@ func padded(record string, size int) string {
 		fmt.Fprintf(&filler, "<SETTING_%d><![CDATA[value-%[1]d]]></SETTING_%[1]d>", i)
 	}
 	return strings.Replace(record, "</TEMPLATE>", filler.String()+"</TEMPLATE>", 1)
+}
+
+// sized pads the record of a real guest if the crowd is listed.
+func (c crowd) sized(record string, size int) string {
+	if !c.isListed {
+		return record
+	}
+	return padded(record, size)
 }
 
 func (c crowd) hostList() string {
@@ -59,27 +73,32 @@ func (c crowd) hostList() string {
 	return all.String()
 }
 
-func (c crowd) vmXML(number int) string {
+func (c crowd) vmXML(number, size int) string {
 	host := number % c.hosts
 	g := guest{
 		ID: firstCrowdID + number, Name: fmt.Sprint("crowd-vm", number), State: stateActive, LCM: lcmRunning,
 		Places: []place{{Host: firstCrowdID + host, Name: fmt.Sprint("crowd", host), Datastore: sharedDatastore, Start: 1, Run: 1}},
 	}
-	return padded(strings.Replace(g.xml(0), "CLUSTER_ID = 0", "CLUSTER_ID = 1", 1), crowdVMBytes)
+	return padded(strings.Replace(g.xml(0), "CLUSTER_ID = 0", "CLUSTER_ID = 1", 1), size)
 }
 
-// extendedGuestList responds to one.vmpool.infoextended. As in OpenNebula, each VM has only the last record of its
-// history, and an end below -1 is the size of a page whose offset is the start.
+// extendedGuestList responds to one.vmpool.infoextended.
 func (c *cloud) extendedGuestList(call methodCall) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return c.page(call, c.crowd.vms, crowdVMBytes)
+}
+
+// page returns the guests and some VMs of the crowd. As in OpenNebula, each VM has only the last record of its history, and
+// an end below -1 is the size of a page whose offset is the start. It needs c.mu.
+func (c *cloud) page(call methodCall, others, size int) string {
 	var listed []*guest
 	for _, g := range c.guests {
 		if g.State != stateDone {
 			listed = append(listed, g)
 		}
 	}
-	from, to := 0, len(listed)+c.crowd.vms
+	from, to := 0, len(listed)+others
 	start, _ := call.number(2) // without a range the call returns all
 	end, _ := call.number(3)
 	if end < -1 {
@@ -89,9 +108,9 @@ func (c *cloud) extendedGuestList(call methodCall) string {
 	var page strings.Builder
 	for i := from; i < to; i++ {
 		if i < len(listed) {
-			page.WriteString(listed[i].xml(len(listed[i].Places) - 1))
+			page.WriteString(c.crowd.sized(listed[i].xml(len(listed[i].Places)-1), size))
 		} else {
-			page.WriteString(c.crowd.vmXML(i - len(listed)))
+			page.WriteString(c.crowd.vmXML(i-len(listed), size))
 		}
 	}
 	return page.String()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -137,16 +138,29 @@ func (g *guest) xml(from int) string {
 		"%s%s<MONITORING/><HISTORY_RECORDS>%s</HISTORY_RECORDS></VM>", g.ID, escape(g.Name), polled, g.State, g.LCM, resched, deployID, g.lockXML(), g.templates(), history)
 }
 
-func (c *cloud) guestList() string {
+// guestList responds to one.vmpool.info.
+func (c *cloud) guestList(call methodCall) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	others := 0
+	if c.crowd.isListed {
+		others = c.crowd.vms
+	}
+	return c.page(call, others, crowdShortBytes)
+}
+
+// guestSet responds to one.vmpool.infoset. As in OpenNebula, it includes the guests that are done, and skips unknown IDs.
+func (c *cloud) guestSet(call methodCall) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all strings.Builder
-	for _, g := range c.guests {
-		if g.State != stateDone {
-			all.WriteString(g.xml(len(g.Places) - 1))
+	for word := range strings.SplitSeq(call.text(1), ",") {
+		if id, err := strconv.Atoi(word); err == nil && id >= 0 && id < len(c.guests) {
+			g := c.guests[id]
+			all.WriteString(c.crowd.sized(g.xml(len(g.Places)-1), crowdShortBytes))
 		}
 	}
-	return all.String()
+	return "<VM_POOL>" + all.String() + "</VM_POOL>", nil
 }
 
 // guest returns the guest that a call names. It needs c.mu.
@@ -168,7 +182,7 @@ func (c *cloud) guestInfo(call methodCall) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return g.xml(0), nil
+	return c.crowd.sized(g.xml(0), crowdVMBytes), nil
 }
 
 // allocateGuest creates a guest from a template with NAME, and COPY for the time that its disks take.

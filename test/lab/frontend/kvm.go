@@ -194,6 +194,9 @@ func guestsHere() map[int]int {
 	return found
 }
 
+// statusFolder is where libvirt keeps a file for each domain that runs.
+const statusFolder = "/run/libvirt/qemu"
+
 // startGuest starts the process of a guest, and returns when it has its file.
 func startGuest(id string) error {
 	cmd := exec.Command(os.Args[0], "guest", id)
@@ -206,7 +209,14 @@ func startGuest(id string) error {
 		return err
 	}
 	_, err = bufio.NewReader(ready).ReadString('\n')
-	go func() { _ = cmd.Wait() }() // a guest ends by a kill
+	status := filepath.Join(statusFolder, "one-"+id+".xml")
+	err = errors.Join(err, os.MkdirAll(statusFolder, 0o755), os.WriteFile(status, nil, 0o600))
+	go func() {
+		_ = cmd.Wait() // a guest ends by a kill
+		if number, _ := strconv.Atoi(id); guestsHere()[number] == 0 {
+			_ = os.Remove(status)
+		}
+	}()
 	return err
 }
 

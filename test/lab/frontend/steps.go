@@ -41,7 +41,7 @@ func (c *cloud) sleep(d time.Duration) error {
 }
 
 // folderScript is the processor time of the transfer script for a guest's folder, unless the target host has
-// LAB_PROLOG. That of OpenNebula's driver for Ceph needs 0.8 s, because it starts Ruby twice to read the guest's state.
+// LAB_PROLOG. That of OpenNebula's driver for Ceph needs 0.1 s after `keepone opennebula setup`, and 0.8 s without it.
 const folderScript = 20 * time.Millisecond
 
 // moveDisks runs a script for each disk and one for the folder, even if nothing is to be moved. The script for a disk
