@@ -45,6 +45,7 @@ type Server struct {
 	repairs    repairs
 	settingUp  sync.Mutex // held while this node changes a front-end's setup
 	hostFences hostFences // requested by front-ends here
+	loginPacer loginPacer
 
 	evacuations evacuationRecords
 	undrains    undrains

@@ -1,0 +1,44 @@
+package frontend
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
+)
+
+// A restart queries every host, and each login starts several processes. A hundred at once would keep this daemon from
+// responding to Raft for seconds, and the front-end's lease would expire. With these values they start within 3 s, which is
+// less than a pass waits for them.
+const (
+	loginBurst   = 8
+	loginSpacing = 30 * time.Millisecond
+)
+
+// loginPacer spreads the starts of logins. It does not limit how many run, so hosts that hang delay no other host.
+type loginPacer struct {
+	mu   sync.Mutex
+	next time.Time // the earliest start of the next login
+}
+
+// wait returns when a login may start, or with the error of ctx.
+func (p *loginPacer) wait(ctx context.Context) error {
+	delay := p.reserve(clock.Now(ctx))
+	if delay <= 0 {
+		return nil
+	}
+	return clock.Pause(ctx, delay)
+}
+
+// reserve takes the next turn, and returns how long after now it is.
+func (p *loginPacer) reserve(now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	turn := p.next
+	if earliest := now.Add(-(loginBurst - 1) * loginSpacing); turn.Before(earliest) {
+		turn = earliest
+	}
+	p.next = turn.Add(loginSpacing)
+	return turn.Sub(now)
+}
