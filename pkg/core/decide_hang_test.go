@@ -75,3 +75,14 @@ func TestPowerOffForCephNamesItsReason(t *testing.T) {
 		t.Errorf("the command has level %d", level)
 	}
 }
+
+func TestCutOffIsNotSkippedWhileAMemberHasAnOlderVersion(t *testing.T) {
+	for level, want := range map[int]bool{levelHangs - 1: false, levelHangs: true} {
+		x := newSituation(t, hangsFor(3*time.Second), atLevel(level)).decideTwice()
+		x.after(func(d *decider) {
+			if got := d.attemptSkipsCutOff(x.fence()); got != want {
+				t.Errorf("at level %d: %t", level, got)
+			}
+		})
+	}
+}

@@ -83,8 +83,8 @@ func TestPassSendsNothingMoreOnceAMachineHasChanged(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
-				for _, state := range c.vms {
-					w.addVM(state, n1)
+				for i, state := range c.vms {
+					w.addVM(state, n1).Needs.Priority = -i // VMs of one priority get their commands at the same time
 				}
 				w.hosts[n1].State = c.n1
 				w.cutPower(n1)

@@ -106,8 +106,9 @@ func TestClientsAreCutOffEarlyOnlyIfTheirVMsWillBeRestarted(t *testing.T) {
 		"restart_by hook": func(w *world) {
 			w.state.Spec.Services = []core.ServiceSpec{{Name: "one", Guests: core.GuestsSpec{ByHook: true}}}
 		},
-		"the node is heard": func(w *world) { w.hosts[n1].live = core.LiveOnline },
-		"no leader":         func(w *world) { w.broken["LeaderView"] = true },
+		"the node is heard":     func(w *world) { w.hosts[n1].live = core.LiveOnline },
+		"another node hears it": func(w *world) { w.n3HearsN1 = true },
+		"no leader":             func(w *world) { w.broken["LeaderView"] = true },
 		"its address is that of another node too": func(w *world) {
 			w.state.Spec.Nodes = []core.NodeSpec{w.state.Spec.Nodes[n1], w.state.Spec.Nodes[n2], {Name: "n3", Links: w.state.Spec.Nodes[n1].Links}}
 		},
@@ -135,7 +136,14 @@ func TestRestartCutsOffWhatThePreparationHasNot(t *testing.T) {
 	}{
 		"it has failed":             {func(w *world) { w.broken["cut"] = true }, "failed: cut one at 10.0.0.1; " + restart},
 		"it has not found the lock": {func(w *world) { w.vms[0].hasNoLock = true }, "cut one at 10.0.0.1; " + restart},
-		"it takes too long":         {func(w *world) { w.cutLag = time.Hour }, restart},
+		"it has found only another VM's lock": {
+			func(w *world) {
+				w.vms[0].hasNoLock = true
+				w.addVM("RUNNING", n1)
+			},
+			"cut one at 10.0.0.1; " + restart + "; migrate vm1 to n3",
+		},
+		"it takes too long": {func(w *world) { w.cutLag = time.Hour }, restart},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {

@@ -41,6 +41,7 @@ type world struct {
 	broken    map[string]bool
 	fenceLag  time.Duration
 	cutLag    time.Duration
+	n3HearsN1 bool
 	prepared  []core.NodeName // for a fence
 	passes    int
 	fullLists int // of all VMs
@@ -348,6 +349,11 @@ func (w *world) OwnView(s core.State) core.View {
 	for id, name := range []core.NodeName{"n1", "n2", "n3"} {
 		h := w.hosts[id]
 		view.Nodes[name] = core.NodeView{Live: h.live, BootID: s.Nodes[name].BootID, Silent: h.silent(), SignsOfLife: core.SignsOfLife{Power: h.power}}
+	}
+	if w.n3HearsN1 {
+		seen := view.Nodes["n3"]
+		seen.Report = &core.Report{BootID: seen.BootID, HeartbeatsFrom: []core.NodeName{"n1"}}
+		view.Nodes["n3"] = seen
 	}
 	view.Hosts = map[core.NodeName]core.HostView{}
 	for _, h := range w.hosts {
