@@ -241,6 +241,9 @@ func benchInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
 		if err := recover(ctx); err != nil {
 			return fmt.Errorf("after run %d: %w", i+1, err)
 		}
+		if err := l.AwaitCephAtRest(ctx); err != nil {
+			return fmt.Errorf("after run %d: %w", i+1, err)
+		}
 	}
 	text, err := json.Marshal(f)
 	if err != nil {

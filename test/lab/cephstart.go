@@ -40,8 +40,13 @@ func (c *ceph) start(ctx context.Context) error {
 // become active.
 func (c *ceph) makePool(ctx context.Context) error {
 	for i := range c.count() {
+		name := fmt.Sprintf("osd.%d.log", i)
+		log := c.hostPath(i, name)
+		if c.lab.writers != nil { // the lab writes that log
+			log = filepath.Join(c.dir, name)
+		}
 		booted := func() bool {
-			text, err := os.ReadFile(c.hostPath(i, fmt.Sprintf("osd.%d.log", i)))
+			text, err := os.ReadFile(log)
 			return err == nil && strings.Contains(string(text), "booting -> active")
 		}
 		if err := poll(ctx, cephBound, fmt.Sprintf("osd.%d", i), booted); err != nil {
