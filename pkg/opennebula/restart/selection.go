@@ -70,7 +70,10 @@ func (r *Restarter) listVMs(ctx context.Context, state *core.State, s *inventory
 // maySelect reports whether the pass has nothing to do but to start the VMs of hosts that are off.
 func (r *Restarter) maySelect(state *core.State, s *inventory, losses []*loss) bool {
 	isOverdue := !r.selection.since.IsZero() && s.now.Sub(r.selection.since) > selectFor
-	if r.selection.needsAll || isOverdue || len(losses) == 0 || opennebula.StoppedOf(state, r.Service).IsDue() {
+	if r.selection.needsAll || isOverdue {
+		return false
+	}
+	if len(losses) == 0 || opennebula.StoppedOf(state, r.Service).IsDue() {
 		return false
 	}
 	// I3: a host that is back is checked for VMs that OpenNebula lists elsewhere, and a storage fence for any sign of life.
