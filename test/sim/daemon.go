@@ -42,21 +42,22 @@ type daemon struct {
 	log       []*entry
 	wall      time.Duration // error of the wall clock
 
-	leader    *leader.Leader
-	wake      chan struct{} // 1: wakes the leader
-	reportNow chan struct{} // 1: send a report now
-	storage   *readiness.Storage
-	uplinks   *readiness.Uplinks
-	checkNow  chan struct{} // 1: check the storage now
-	devices   fenceDevices
-	agent     *agent.Agent
-	newer     chan struct{} // closed when there is a newer State; nil: nothing waits for it
-	helpers   program       // its helper processes also run while it hangs, and end with it
-	requests  *requests.Server
-	frontEnd  *frontend.Server
-	commands  map[core.ServiceName]bool // of operators that run in containers here
-	current   chan struct{}             // closed once the daemon has caught up
-	duties                              // for Pacemaker
+	leader        *leader.Leader
+	wake          chan struct{} // 1: wakes the leader
+	reportNow     chan struct{} // 1: send a report now
+	leaderChanged chan struct{} // 1: hint has changed
+	storage       *readiness.Storage
+	uplinks       *readiness.Uplinks
+	checkNow      chan struct{} // 1: check the storage now
+	devices       fenceDevices
+	agent         *agent.Agent
+	newer         chan struct{} // closed when there is a newer State; nil: nothing waits for it
+	helpers       program       // its helper processes also run while it hangs, and end with it
+	requests      *requests.Server
+	frontEnd      *frontend.Server
+	commands      map[core.ServiceName]bool // of operators that run in containers here
+	current       chan struct{}             // closed once the daemon has caught up
+	duties                                  // for Pacemaker
 }
 
 // startDaemon starts keeponed. It has its log, and finds the services that run here.
@@ -68,6 +69,7 @@ func (n *node) startDaemon() {
 	d := &daemon{
 		program: program{n: n}, wall: n.wall, startedAt: n.w.now,
 		wake: make(chan struct{}, 1), checkNow: make(chan struct{}, 1), reportNow: make(chan struct{}, 1), endTerm: func() {},
+		leaderChanged: make(chan struct{}, 1),
 	}
 	d.helpers.n = n
 	d.applied = max(r.first, n.disk.stored-min(n.disk.stored, n.w.rng.Uint64N(20)))
@@ -269,7 +271,7 @@ func (d *daemon) forward(p *process, s *span, l *node, c core.Command) (outcome 
 // newReporter returns the real loop that reports to the leader.
 func (d *daemon) newReporter() observe.Reporter {
 	return observe.Reporter{
-		Watch: agentParts{d}.Watch, Send: d.sendReport, Now: d.reportNow, Each: func() {},
+		Watch: agentParts{d}.Watch, Send: d.sendReport, Now: d.reportNow, Each: func() {}, LeaderChanged: d.leaderChanged,
 		Leader: func() core.NodeName {
 			if d.hint == nil {
 				return ""
@@ -387,4 +389,12 @@ func (r *raft) voterNames() []core.NodeName {
 		names[i] = v.name
 	}
 	return names
+}
+
+func (d *daemon) learnLeader(leader *node) {
+	if d.hint != leader {
+		d.hint = leader
+		nudge(d.leaderChanged)
+		d.stir()
+	}
 }

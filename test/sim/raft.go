@@ -222,7 +222,8 @@ func (r *raft) crown(n *node) {
 		r.w.say("%s leads in term %d", n.name, r.term)
 	}
 	d := n.daemon
-	d.leads, d.term, d.hint = true, r.term, n
+	d.leads, d.term = true, r.term
+	d.learnLeader(n)
 	doubt := r.doubt
 	r.doubt = nil
 	term := r.term
@@ -354,7 +355,7 @@ func (r *raft) tell(n *node, d time.Duration) {
 		if n.daemon != m || l == nil || l.daemon == nil || !l.daemon.leads || !r.w.net.connected(l, n) {
 			return
 		}
-		m.hint = l
+		m.learnLeader(l)
 		if m.leads && l != n {
 			m.follow()
 		}

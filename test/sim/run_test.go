@@ -122,7 +122,7 @@ func TestManual(t *testing.T) {
 
 // mixedSeed has VMs, plans and levels of fence devices, and lunSeed has LUNs.
 const (
-	mixedSeed = 29158
+	mixedSeed = 358
 	lunSeed   = 7
 )
 

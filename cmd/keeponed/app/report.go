@@ -24,6 +24,7 @@ const methodReport = "report"
 func (a *App) newReporter() observe.Reporter {
 	return observe.Reporter{
 		Watch: a.replica.Watch, Leader: a.replica.Leader, Send: a.sendReport, Now: a.reportNow,
+		LeaderChanged: a.replica.LeaderChanged(),
 		Each: func() {
 			a.status.EndedLeases.Read(a.file.RunDir, time.Now())
 			a.turn()

@@ -56,3 +56,31 @@ func TestReporter(t *testing.T) {
 		})
 	}
 }
+
+// A transfer of the leadership commits nothing. Until the first report, the successor knows nothing of this node's VMs.
+func TestNewLeaderGetsAReportWithoutACommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var leader, reportedTo atomic.Value
+		leader.Store(core.NodeName("a"))
+		leaderChanged := make(chan struct{})
+		r := Reporter{
+			Watch:  func() (core.State, <-chan struct{}) { return core.State{}, nil },
+			Leader: func() core.NodeName { return leader.Load().(core.NodeName) },
+			Send:   func(_ context.Context, to core.NodeName) { reportedTo.Store(to) },
+			Each:   func() {}, LeaderChanged: leaderChanged,
+		}
+		go r.Run(t.Context())
+		for _, next := range []core.NodeName{"", "b"} {
+			synctest.Wait()
+			leader.Store(next)
+			select {
+			case leaderChanged <- struct{}{}:
+			default:
+			}
+		}
+		synctest.Wait()
+		if got := reportedTo.Load(); got != core.NodeName("b") {
+			t.Errorf("the last report went to %v", got)
+		}
+	})
+}

@@ -158,6 +158,22 @@ func TestTransferLeadership(t *testing.T) {
 	})
 }
 
+func TestFormerLeaderIsToldOfItsSuccessor(t *testing.T) {
+	run(t, 3, func(t *testing.T, c *cluster) {
+		old, to := c.leader(), c.follower()
+		if err := old.TransferLeadership(t.Context(), to.opts.Self); err != nil {
+			t.Fatal(err)
+		}
+		for known := core.NodeName(""); known != to.opts.Self; known = old.Leader() {
+			select {
+			case <-old.LeaderChanged():
+			case <-time.After(time.Second):
+				t.Fatalf("the last notification was about %q", known)
+			}
+		}
+	})
+}
+
 // TestSetElectionTimeout: followers use the new timeout while they run.
 func TestSetElectionTimeout(t *testing.T) {
 	run(t, 3, func(t *testing.T, c *cluster) {

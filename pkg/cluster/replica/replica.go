@@ -102,6 +102,7 @@ type Replica struct {
 	passed    atomic.Uint64 // newest term whose barrier this node has passed as the leader
 	quorum    quorum
 	committed chan struct{} // see notifyFollowers
+	newLeader chan struct{} // capacity 1, see LeaderChanged
 	fatal     chan error    // capacity 1
 
 	failed    chan struct{} // closed after the first fatal error
@@ -129,7 +130,7 @@ func New(opts Options) (*Replica, error) {
 		lease: opts.ElectionTimeout,
 		opts:  opts, id: serverID(opts.Self, opts.Incarnation), fsm: newFSM(opts),
 		timeoutChanged: make(chan struct{}, 1), heartbeat: time.NewTimer(time.Hour),
-		committed: make(chan struct{}, 1), fatal: make(chan error, 1),
+		committed: make(chan struct{}, 1), newLeader: make(chan struct{}, 1), fatal: make(chan error, 1),
 		failed: make(chan struct{}), stopping: make(chan struct{}),
 	}
 	r.election.Store(int64(opts.ElectionTimeout))
@@ -152,7 +153,8 @@ func New(opts Options) (*Replica, error) {
 		return nil, errors.Join(fmt.Errorf("start replica: %w", err), r.trans.Close(), closeDisk())
 	}
 	r.fsm.started.Store(true)
-	r.wait.Add(4)
+	r.wait.Add(5)
+	go r.announceLeaders(r.observeLeaders())
 	go r.sendIdleHeartbeats()
 	go r.watchLeadership(notify)
 	go r.notifyFollowers()
