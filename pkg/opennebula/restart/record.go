@@ -18,6 +18,8 @@ type vmRecord struct {
 	downAfter core.Time // opennebula.Stopped.Since of the shutdown after which it was seen without a process
 	// ranAfter is core.TurnedBack.At of the rollback or restore after which its host has confirmed that it runs.
 	ranAfter core.Time
+	// onSourceSince is when a VM whose migration has lost its driver was first seen running on its source alone.
+	onSourceSince time.Time
 
 	commandAt time.Time // of its last command
 	started   bool      // this Restarter has requested its present start
@@ -55,6 +57,7 @@ func (r *Restarter) trackVM(s *inventory, vm int) *vmRecord {
 		record.host = own.ID
 		record.placed = d.Last().Start
 		record.since = s.now
+		record.onSourceSince = time.Time{}
 		record.refusedCommand = refusal{}
 		record.unanswered = false
 	}

@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,6 +22,9 @@ const (
 	// still be starting.
 	maxTriesAfterStop = 10
 	slowRetryAfter    = time.Minute
+	// transferLag is more than a source needs to begin the transfer of a VM, if it had received the command before the
+	// front-end stopped.
+	transferLag = 30 * time.Second
 )
 
 // stoppedSet is the row of the front-end during one pass. VMs also has those of OnNodes that belong to this front-end.
@@ -82,6 +86,7 @@ func (r *Restarter) planStopped(s *inventory, p plan) {
 			if s.caseOf(vm, *record).isConfirmedRunning() {
 				record.ranAfter = s.stopped.turn
 			}
+			record.onSourceSince = s.caseOf(vm, *record).staysOnSourceSince()
 			p[vm] = s.caseOf(vm, *record).decideStopped()
 		case isOfLoss:
 			p[vm] = waitFor(opennebula.ForHost, "keepone has shut it down, and starts it when the power is back")
@@ -104,6 +109,35 @@ func (c vmCase) hasNoProcess() bool {
 func (c vmCase) isConfirmedRunning() bool {
 	isListedByHost := c.hasCurrentResponse(c.own) && c.own.domains.Has(c.id)
 	return c.state.Phase == vmstate.Running && isListedByHost && !c.isUnconfirmed()
+}
+
+// staysOnSourceSince returns since when a VM has run only on the source of a live migration that has lost its driver with the
+// front-end. It returns the zero time for any other VM.
+func (c vmCase) staysOnSourceSince() time.Time {
+	hasLostDriver := c.state.Name == "MIGRATE" && vmstate.Began(c.details).Before(c.started)
+	if !hasLostDriver {
+		return time.Time{}
+	}
+	if !c.asked {
+		return c.record.onSourceSince
+	}
+	source := c.host(vmstate.Previous(c.details).HostID)
+	isPaused, exists := source.domains[c.id]
+	runsOnSource := c.hasCurrentResponse(source) && exists && !isPaused
+	if !runsOnSource || !c.hasConfirmedAbsence(c.own) {
+		return time.Time{}
+	}
+	return cmp.Or(c.record.onSourceSince, c.now)
+}
+
+// hasStayedOnSource reports whether both hosts have confirmed, for transferLag, that such a migration does not continue.
+func (c vmCase) hasStayedOnSource() bool {
+	if !c.asked || c.record.onSourceSince.IsZero() {
+		return false
+	}
+	due := c.record.onSourceSince.Add(transferLag)
+	source := c.host(vmstate.Previous(c.details).HostID)
+	return source.askedAt.After(due) && c.own.askedAt.After(due)
 }
 
 // decideStopped returns what to do with a stopped VM that is due.
@@ -163,6 +197,8 @@ func (c vmCase) startStopped() decision {
 		return c.waitForOperation()
 	case !c.own.HasLibvirt():
 		d = c.startWithoutLibvirt()
+	case c.hasStayedOnSource(): // the shutdown has stopped its driver, and OpenNebula would keep the state forever
+		d = decision{command: vmstate.Fail}
 	default:
 		d = c.restart()
 	}

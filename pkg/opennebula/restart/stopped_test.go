@@ -177,6 +177,38 @@ func TestStoppedVMThatWasBeingMigrated(t *testing.T) {
 	}
 }
 
+// The source did not respond during the shutdown, so the VM has never stopped.
+func TestMigrationThatHasLostItsDriverReturnsToItsSource(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasDriver bool
+		runsOn    []int
+		wait      time.Duration
+		want      string
+	}{
+		"only the source runs it":     {false, []int{n1}, time.Minute, "RUNNING"},
+		"the transfer may yet begin":  {false, []int{n1}, transferLag - time.Second, "MIGRATE"},
+		"the transfer is in progress": {false, []int{n1, n3}, time.Minute, "MIGRATE"},
+		"its driver may work":         {true, []int{n1}, 2 * driverTime, "MIGRATE"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				vm := w.addVM("RUNNING", n1)
+				w.beginMigration(vm, n3)
+				vm.runsOn = c.runsOn
+				if !c.hasDriver {
+					vm.Placements[1].Start = w.epoch
+				}
+				w.putStopped(w.due(0))
+				w.start()
+				w.pass(c.wait)
+				if vm.state() != c.want {
+					t.Errorf("the VM is %s, want %s. Sent: %q", vm.state(), c.want, w.sent)
+				}
+			})
+		})
+	}
+}
+
 func TestLossDoesNotStartAStoppedVM(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.addStopped("RUNNING", n1)
