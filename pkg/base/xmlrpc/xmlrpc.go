@@ -104,6 +104,13 @@ func (a Answer) Int() (int, error) {
 // Parse parses OpenNebula's [success, payload, error code, …]. A fault is an error with the service's
 // message, and a refused call is a *Refusal.
 func Parse(body []byte) (Answer, error) {
+	if answer, ok := parseLongString(body); ok {
+		return answer, nil
+	}
+	return parseXML(body)
+}
+
+func parseXML(body []byte) (Answer, error) {
 	var response methodResponse
 	if err := xml.Unmarshal(replaceInvalidXML(body), &response); err != nil {
 		return Answer{}, fmt.Errorf("response is not XML-RPC (%s): %q", SyntaxError(err), Excerpt(string(body)))
