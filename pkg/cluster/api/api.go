@@ -8,6 +8,7 @@
 package api
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -114,6 +115,9 @@ func writeFrame(w io.Writer, v any) error {
 	return nil
 }
 
+// usualFrame is more than the report of a node with a hundred standalone hosts.
+const usualFrame = 64 << 10
+
 func readFrame(r io.Reader, v any) error {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -123,14 +127,17 @@ func readFrame(r io.Reader, v any) error {
 	if size > maxFrame {
 		return fmt.Errorf("read frame: %d bytes are too many", size)
 	}
-	body, err := io.ReadAll(io.LimitReader(r, int64(size))) // allocates only what arrives, not the announced size
-	if err == nil && len(body) < int(size) {
+	// A peer that announces a large frame and sends nothing gets little memory.
+	var body bytes.Buffer
+	body.Grow(int(min(size, usualFrame)) + bytes.MinRead)
+	_, err := io.CopyN(&body, r, int64(size))
+	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
 		return fmt.Errorf("read frame: %w", err)
 	}
-	if err := format1.Unmarshal(body, v); err != nil {
+	if err := format1.Unmarshal(body.Bytes(), v); err != nil {
 		return fmt.Errorf("read frame: %w", err)
 	}
 	return nil

@@ -30,7 +30,13 @@ func Marshal(v any) ([]byte, error) {
 }
 
 // Unmarshal is json.Unmarshal for text with the names of format 1. It ignores unknown members.
-func Unmarshal(text []byte, v any) error { return json.Unmarshal(WithGoNames(text, v), v) }
+func Unmarshal(text []byte, v any) error {
+	// json.Unmarshal validates the text anyway, and the translation repairs no error.
+	if s := decoding.shapeOf(v); s != nil {
+		text = s.translate(text)
+	}
+	return json.Unmarshal(text, v)
+}
 
 // WithGoNames returns text of format 1 with the names that encoding/json needs to decode it into v.
 // A member that is unknown in format 1 stays unknown, even if it has the Go name of a field. Text
@@ -75,7 +81,7 @@ type member struct {
 	shape  *shape
 }
 
-// translate returns a copy of text with the members renamed. text must be valid JSON.
+// translate returns text with the members renamed. If text is not valid JSON, neither is the result.
 func (s *shape) translate(text []byte) []byte {
 	out := make([]byte, 0, len(text)+len(text)/8)
 	copied := 0
@@ -87,12 +93,19 @@ func (s *shape) translate(text []byte) []byte {
 			open = append(open, next)
 			next = next.ofElement()
 		case ',':
+			if len(open) == 0 {
+				return text
+			}
 			next = open[len(open)-1].ofElement()
 		case '}', ']':
+			if len(open) == 0 {
+				return text
+			}
 			open = open[:len(open)-1]
 		case '"':
 			end := endOfString(text, at)
-			if isName := bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":")); isName {
+			isName := bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":"))
+			if isName && len(open) > 0 {
 				m := open[len(open)-1].member(text[at:end])
 				if next = m.shape; m.quoted != "" {
 					out = append(append(out, text[copied:at]...), m.quoted...)
@@ -105,15 +118,19 @@ func (s *shape) translate(text []byte) []byte {
 	return append(out, text[copied:]...)
 }
 
-// endOfString returns the position after the JSON string that begins at start.
+// endOfString returns the position after the JSON string that begins at start, or the end of the text.
 func endOfString(text []byte, start int) int {
-	at := start + 1
-	for ; text[at] != '"'; at++ {
-		if text[at] == '\\' {
-			at++
+	for at := start + 1; ; at++ {
+		quote := bytes.IndexByte(text[at:], '"')
+		if quote < 0 {
+			return len(text)
+		}
+		at += quote
+		backslashes := at - len(bytes.TrimRight(text[:at], `\`))
+		if backslashes%2 == 0 {
+			return at + 1
 		}
 	}
-	return at + 1
 }
 
 func (s *shape) ofElement() *shape {

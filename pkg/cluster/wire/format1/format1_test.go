@@ -106,6 +106,7 @@ func FuzzLikeTags(f *testing.F) {
 		`{"a":[{"Sure":true}]}`, `{"a":[{"Verified":true}]}`, `{"a":[{"verified":true}]}`, `{"a":[{"sURE" : true}]}`,
 		`{"a":[{"\u0053ure":true}]}`, `{"a":[{"New":{"Sure":[]},"Sure":true}]}`, `{"a":[{"Sure":true,"Sure":false}]}`,
 		`{"a":{"Sure":true}}`, `[{"Sure":true}]`, `{"a":[{"Sure":1}]}`, `{"a":[{"Sure`, `{}}`, `"Sure"`, `null`, ``,
+		`1,2`, `"Sure":1`, `{"a\`, `{"a\\":[{"Sure":true}]}`, `{"a\":":[{"Sure":true}]}`,
 	} {
 		f.Add([]byte(text))
 	}
