@@ -138,7 +138,7 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 	if _, err := r.executor().RestoreLocks(ctx); err != nil {
 		s.Log.Warn("can't lock a VM again that keepone has unlocked", "service", string(spec.Name), "err", err)
 	}
-	found, err := r.inspect(ctx)
+	found, err := r.inspectUntilRestart(ctx)
 	if err != nil {
 		return opennebula.RepairsLeft{}, err
 	}
@@ -161,6 +161,24 @@ func (s *Server) reconcileOnce(ctx context.Context, spec core.ServiceSpec) (open
 		}
 	}
 	return left, nil
+}
+
+// inspectUntilRestart cancels the inspection when a restart of VMs begins, because the two would compete for oned and for
+// the daemon's one processor.
+func (r *repair) inspectUntilRestart(ctx context.Context) ([]reconcile.Finding, error) {
+	ctx, cancel := clock.WithCancel(ctx)
+	join := clock.Go(ctx, func(ctx context.Context) {
+		for ctx.Err() == nil {
+			state, changed := r.server.Cluster.Watch()
+			if opennebula.IsRestarting(&state, r.service, r.server.Cluster.Now()) {
+				cancel()
+			}
+			_, _ = clock.Wait(ctx, clock.Ever, changed)
+		}
+	})
+	defer join()
+	defer cancel()
+	return r.inspect(ctx)
 }
 
 // runDue runs the safe commands that were not run a short time ago.

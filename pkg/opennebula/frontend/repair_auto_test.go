@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/reconcile"
+	"github.com/keepone-ha/keepone/pkg/operate/requests"
 )
 
 // oncePerReading is a call that each reading of a repair makes once.
@@ -230,4 +231,38 @@ func TestWhenAFenceIsNotRepeated(t *testing.T) {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
+}
+
+// notifyingCluster reports a change of its State when the test sends to changed.
+type notifyingCluster struct {
+	requests.Cluster
+	changed chan struct{}
+}
+
+func (c notifyingCluster) Watch() (core.State, <-chan struct{}) { return c.State(), c.changed }
+
+func TestInspectionYieldsToARestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cluster, cloud := newRestartingCloud(t)
+		changed := make(chan struct{}, 1)
+		s.Cluster = notifyingCluster{s.Cluster, changed}
+		intercept(s, cloud, func(step string) error {
+			switch step {
+			case oncePerReading:
+				cluster.Change(func(state *core.State) {
+					fenced(state, "n1", cluster.Now())
+					state.Fences[0].Proofs[0].At = cluster.Now()
+				})
+				changed <- struct{}{}
+				time.Sleep(time.Second)
+			case "one.vmpool.info":
+				t.Error("all VMs are read during a restart")
+			}
+			return nil
+		})
+		if _, err := reconcileNow(t, s); err == nil {
+			t.Error("the inspection has a result")
+		}
+		time.Sleep(time.Second) // the slow call returns
+	})
 }

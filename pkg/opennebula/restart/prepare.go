@@ -95,7 +95,9 @@ func (p *Preparer) mayAct(s *core.State) bool {
 	_, restarts := opennebula.Restarts(s, p.Service)
 	svc := s.Services[p.Service]
 	holds := svc.Grant != nil && svc.Grant.Node == p.Node
-	return restarts && holds && !s.Maintenance.On && !svc.TurnedBack.Pending()
+	// I3: after a rollback or restore, the database may list a VM on another host than the one that runs it.
+	isSuspended := s.Maintenance.On || svc.TurnedBack.Pending()
+	return restarts && holds && !isSuspended
 }
 
 func (p *Preparer) beginCut(off core.OffNode) *earlyCut {
