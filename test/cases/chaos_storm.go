@@ -237,17 +237,24 @@ func (s *storm) repair(ctx context.Context) {
 		err = s.setClocks(ctx)
 		s.clocksSet = err == nil
 	}
-	for len(s.undo) > 0 && err == nil {
-		_, undoErr := s.keepone(ctx, s.anyUp(), s.undo[0]...)
-		if undoErr != nil {
-			s.Logf("not yet: %v", undoErr)
-			break
-		}
-		s.undo = s.undo[1:]
-	}
 	if err != nil {
 		s.Logf("repair: %v", err)
+		return
 	}
+	s.runUndoCommands(ctx)
+}
+
+// runUndoCommands tries each command of later, and keeps those that fail. One may need a later one: a service can't be
+// started before maintenance mode is off.
+func (s *storm) runUndoCommands(ctx context.Context) {
+	var left [][]string
+	for _, args := range s.undo {
+		if _, err := s.keepone(ctx, s.anyUp(), args...); err != nil {
+			s.Logf("not yet: %v", err)
+			left = append(left, args)
+		}
+	}
+	s.undo = left
 }
 
 func (s *storm) repairNode(ctx context.Context, n *lab.Node) error {
