@@ -199,6 +199,9 @@ func (c *ceph) startWith(kind, id, dir string, n *Node) error {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attr
 	cmd.Dir = "/" // Debian 13 has a relative osd_class_dir, and an OSD without its classes rejects RBD images
+	// As with cephadm. An OSD's address otherwise contains its PID, which a node of the lab often repeats after a reboot. The
+	// monitors then ignore the OSD's boot if they have not marked it down, and its placement groups never become active.
+	cmd.Env = append(os.Environ(), "CEPH_USE_RANDOM_NONCE=1")
 	if watched {
 		cmd.Stderr = &lineReader{osd: name, writers: c.lab.writers, rest: log}
 	}
