@@ -262,6 +262,9 @@ func (c *cloud) prolog(g *guest) {
 // OpenNebula takes the migration for failed, and lists the VM on a host that does not run it.
 func (c *cloud) migrateLive(g *guest, to *cloudHost) {
 	from := c.hostOf(g)
+	if p := g.copyOn(from.n); p != nil && !p.hasLostDisks() {
+		g.lostWithHost = false // its restart is over, even if a host that is cut off still has the old copy
+	}
 	c.moveTo(g, to.n)
 	g.set(lcmMigrate)
 	turn := g.turn

@@ -87,10 +87,12 @@ func (c *cloud) writerOf(disk string, except *guest) *guest {
 	return nil
 }
 
-// checkCutOff checks that a process that is about to be blocklisted does not run.
+// checkCutOff checks that a process that is about to be blocklisted does not run. The old copy on a machine with a storage
+// fence has nothing to lose. It still owns the lock if the VM's new host is lost before the first write.
 func (c *cloud) checkCutOff(g *guest, p *guestCopy) {
 	c.excuseByLie(g)
-	if p.runs() && !p.disowned {
+	isOldCopy := c.w.ceph.blocksMachine(p.n) && c.hostOf(g).n != p.n
+	if p.runs() && !p.disowned && !isOldCopy {
 		c.w.checks.breaks("%s runs on %s, and is cut off from its disk", g.name(), p.n.name)
 	}
 }

@@ -61,6 +61,8 @@ func (w *World) hindrance(i int) string {
 	switch img := w.ceph.images[i]; {
 	case img.needsOperator():
 		return "an upgrade has spoilt it, and has ended without a rollback"
+	case img.awaitsSilentUpgrade():
+		return "an upgrade has spoilt it, and the node of that command does not respond"
 	case img.awaitsRollback():
 		return "its volume is being rolled back"
 	}

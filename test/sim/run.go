@@ -266,6 +266,8 @@ func (w *World) unsettled() string {
 		return "there is no leader"
 	case w.plan() != "":
 		return w.plan()
+	case w.plant.ups.cutsSoon:
+		return "the UPS is about to cut its outlets"
 	case !w.allServed():
 		for i := range w.ceph.images {
 			if w.listed(i) && !w.serves(i) {

@@ -84,6 +84,11 @@ func (img *image) needsOperator() bool {
 	return img.spoilt && !img.isLeftToTheStart() && !slices.ContainsFunc(img.past.runs, func(run *upgradeRun) bool { return !run.p.gone })
 }
 
+// awaitsSilentUpgrade reports whether the volume is spoilt, and the node that would roll it back does not work.
+func (img *image) awaitsSilentUpgrade() bool {
+	return img.spoilt && slices.ContainsFunc(img.past.runs, func(run *upgradeRun) bool { return !run.p.gone && !run.p.n.answers() })
+}
+
 // mend is an operator who repairs what an upgrade has left spoilt.
 func (img *image) mend() {
 	if !img.needsOperator() || img.awaitsRollback() {
