@@ -64,7 +64,7 @@ func Obstacle(state *core.State) string {
 	for _, name := range state.ServiceNames() {
 		for _, o := range state.RunningOperations(name) {
 			if o.Token != "" {
-				return fmt.Sprintf("a %s of %s is in progress", o.Kind, name)
+				return o.String()
 			}
 		}
 	}
