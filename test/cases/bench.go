@@ -265,6 +265,11 @@ func (b benchCase) begin(ctx context.Context, l *lab.Lab) (run func(context.Cont
 		edits = append(edits, b.edit)
 	}
 	c, err := form(ctx, l, edits...)
+	if err == nil {
+		// A leader reads a late node's BMC early only if it has identified that BMC. By itself it does so within 30 s of its start.
+		// The check fails in the cases whose BMCs do not respond.
+		_, _ = c.keepone(ctx, c.anyUp(), fenceCheck...)
+	}
 	return func(ctx context.Context) (sample, error) { return b.run(ctx, c) },
 		func(ctx context.Context) error { return c.recover(ctx) }, err
 }

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -32,6 +33,8 @@ func init() {
 const (
 	manyHosts  = 100
 	manyGuests = 5000
+	// guestsPerWait is how many VMs must start within restartLimit.
+	guestsPerWait = 50
 )
 
 // lostOfMany is the number of VMs that are lost with their host. The other VMs and hosts exist only in OpenNebula's lists.
@@ -60,19 +63,25 @@ func (count lostOfMany) measure(ctx context.Context, c *cluster) (sample, error)
 	if _, err := s.oned(ctx, "lab.crowd", manyHosts-len(c.Nodes()), manyGuests-len(ids), 1); err != nil {
 		return sample{}, err
 	}
-	result, err := s.timeRestart(ctx, holder, n, ids)
+	result, err := s.timeFirstOrder(ctx, holder, n)
 	if err != nil {
 		return sample{}, err
 	}
+	// Only two hosts have room, so 500 VMs need 17 rounds. With the crowd, each would begin with a hundred logins.
 	if _, err := s.oned(ctx, "lab.crowd", 0, 0); err != nil {
 		return sample{}, err
+	}
+	for some := range slices.Chunk(ids, guestsPerWait) {
+		if _, _, err := s.timeSecondStarts(ctx, some); err != nil {
+			return sample{}, err
+		}
 	}
 	return result, s.finishRun(ctx, n, ids, nil)
 }
 
-// timeRestart cuts the power of a node, and returns the holder's processor time until the first VM moves. The phase "all" is
-// that time until the last one runs. The phase "logins" is the time of its child processes until then, which query the hosts.
-func (s *estate) timeRestart(ctx context.Context, holder, lost *lab.Node, ids []int) (sample, error) {
+// timeFirstOrder cuts the power of a node, and returns the holder's processor time until the first VM moves. The phase
+// "logins" is the time of its child processes until then, which query the hosts.
+func (s *estate) timeFirstOrder(ctx context.Context, holder, lost *lab.Node) (sample, error) {
 	// No process is started for the measurement, because that would take long while VMs start.
 	stat, err := holder.LivePath(fmt.Sprintf("/proc/%d/stat", holder.PID(ctx, lab.Daemon)))
 	if err != nil {
@@ -105,12 +114,8 @@ func (s *estate) timeRestart(ctx context.Context, holder, lost *lab.Node, ids []
 		}
 	}
 	elapsed := time.Since(began)
-	atFirst, _ := used()
-	if _, _, err := s.timeSecondStarts(ctx, ids); err != nil {
-		return sample{}, err
-	}
-	atLast, children := used()
-	phases := map[string]float64{"elapsed": elapsed.Seconds(), "all": (atLast - before).Seconds(), "logins": (children - childrenBefore).Seconds()}
+	atFirst, children := used()
+	phases := map[string]float64{"elapsed": elapsed.Seconds(), "logins": (children - childrenBefore).Seconds()}
 	return sample{Value: (atFirst - before).Seconds(), Phases: phases}, failed
 }
 

@@ -64,7 +64,7 @@ func loseBystander(ctx context.Context, c *cluster) (sample, error) {
 	}
 	client.Stop()
 	v, err := client.Verify(ctx)
-	return sample{Value: client.GapAround(began.Add(time.Second)).Length().Seconds()},
+	return sample{Value: client.GapAround(began).Length().Seconds()},
 		errors.Join(err, nothingLost(v), n.PowerOn(ctx), c.awaitOnline(ctx, formLimit))
 }
 
