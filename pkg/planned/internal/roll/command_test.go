@@ -18,6 +18,8 @@ func testRunner(t *testing.T) Runner {
 	m := NewRunner(dir, dir)
 	m.rebootMark, m.bootDir, m.systemd = filepath.Join(dir, "reboot"), dir, false
 	m.bootTime = func() (time.Time, error) { return time.Now().Add(-time.Hour), nil }
+	// A surplus wrapper may start late. It must not create its mark while the directory is being removed.
+	t.Cleanup(func() { _ = os.Rename(m.runs, m.runs+".done") })
 	return m
 }
 
