@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	pkgceph "github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
@@ -129,4 +130,57 @@ func TestDriverBelongsToTheNewestFrontEnd(t *testing.T) {
 		t.Errorf("the front-end of %s is used", front.n.name)
 	}
 	*old = before
+}
+
+// Only a process that has lost its disks to a storage fence, and that OpenNebula has given up, may be blocklisted while it runs.
+func TestNoticesARunningVMThatIsCutOff(t *testing.T) {
+	for name, c := range map[string]struct {
+		isFenced, hasMoved, isAllowed bool
+	}{
+		"on a healthy host":               {},
+		"on a fenced host":                {isFenced: true},
+		"the old copy, on a healthy host": {hasMoved: true},
+		"the old copy, on a fenced host":  {isFenced: true, hasMoved: true, isAllowed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := guestWorld(t, "", 10*time.Second)
+			g, host := w.cloud.vms[4], w.names["n3"]
+			if c.isFenced {
+				w.cloud.block(pkgceph.HostBlock{Addresses: addressesOf(host)})
+			}
+			if c.hasMoved {
+				w.cloud.moveTo(g, w.names["n1"])
+			}
+			w.cloud.checkCutOff(g, g.copyOn(host))
+			if !c.isAllowed {
+				wantBroken(t, w, "vm4 runs on n3, and is cut off from its disk")
+			} else if w.checks.failed() {
+				t.Errorf("broken: %v", w.checks.broken)
+			}
+		})
+	}
+}
+
+// A migration that loses its driver is left to the operator only if the VM had recovered from the loss of its host.
+func TestLostDriverExcusesOnlyARecoveredVM(t *testing.T) {
+	for name, c := range map[string]struct {
+		harm func(*World, *guest)
+		want handwork
+	}{
+		"it runs":               {func(*World, *guest) {}, afterLostDriver},
+		"it does not run":       {func(w *World, g *guest) { w.cloud.endCopy(g, w.names["n3"]) }, noHandwork},
+		"it has lost its disks": {func(w *World, g *guest) { g.copyOn(w.names["n3"]).hasIOErrors = true }, noHandwork},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := guestWorld(t, "", 10*time.Second)
+			g := w.cloud.vms[4]
+			g.lostWithHost = true
+			c.harm(w, g)
+			w.cloud.migrateLive(g, w.cloud.hosts[0])
+			w.cloud.driverLost(g)
+			if g.byHand != c.want {
+				t.Errorf("the reason for an operator is %d, expected %d", g.byHand, c.want)
+			}
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -40,4 +41,23 @@ func TestDrainDuringAnUpgrade(t *testing.T) {
 
 func TestFailoverDuringAnUpgrade(t *testing.T) {
 	play(t, "prefer one n2\nat 10s upgrade-fails\nat 20s ask-upgrade one\nat 21s ask-failover one\nrun 3m").wantRollback()
+}
+
+// A failed upgrade excuses an outage only while the node that has to roll it back does not respond.
+func TestSilentUpgradeExcusesOnlyWhileItIsSilent(t *testing.T) {
+	w := play(t, "run 20s").World
+	img := w.ceph.images[0]
+	askUpgrade(w, img, service(0), Act{})
+	w.Run(w.now + 500*time.Millisecond)
+	if len(img.past.runs) != 1 {
+		t.Fatal("no upgrade is running")
+	}
+	img.spoilt = true
+	if why := w.hindrance(0); why != "" {
+		t.Errorf("excused although its node responds: %s", why)
+	}
+	img.past.runs[0].p.n.pause()
+	if why := w.hindrance(0); !strings.Contains(why, "does not respond") {
+		t.Errorf("with its node paused: %q", why)
+	}
 }
