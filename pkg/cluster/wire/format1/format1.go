@@ -107,7 +107,8 @@ func (s *shape) translate(text []byte) []byte {
 			isName := bytes.HasPrefix(bytes.TrimLeft(text[end:], " \t\r\n"), []byte(":"))
 			if isName && len(open) > 0 {
 				m := open[len(open)-1].member(text[at:end])
-				if next = m.shape; m.quoted != "" {
+				next = m.shape
+				if m.quoted != "" {
 					out = append(append(out, text[copied:at]...), m.quoted...)
 					copied = end
 				}
@@ -197,7 +198,8 @@ func (d *direction) build(t reflect.Type, begun map[reflect.Type]*shape) *shape 
 	begun[t] = s
 	switch t.Kind() {
 	case reflect.Slice, reflect.Array, reflect.Map:
-		if s.element = d.build(t.Elem(), begun); s.element != nil {
+		s.element = d.build(t.Elem(), begun)
+		if s.element != nil {
 			return s
 		}
 	case reflect.Struct:
