@@ -14,6 +14,9 @@ const moveMargin = 30 * time.Second
 // until leadership has left the node, or until an open fence has ended.
 const fenceOrderTimeout = time.Minute
 
+// reportLag is more than the age of a report that the leader uses, including its time on the network.
+const reportLag = 6 * time.Second
+
 // requests updates the answers to open requests.
 func (d *decider) requests() {
 	for _, r := range d.s.Requests {
@@ -202,6 +205,8 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	switch {
 	case off && p.At > r.At && d.heardAfterProof(r.Node, r.BootID):
 		return RequestFailed, fmt.Sprintf("%s is not fenced: it sent heartbeats after it was proven off. Check its BMC", r.Node)
+	case off && p.At > r.At && p.Kind == ProofRebooted && r.byManager():
+		return d.answerManagerAfterReboot(r, p)
 	case off && p.At > r.At:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, p.Reading)
 	case d.heardAfterProof(r.Node, r.BootID):
@@ -216,6 +221,22 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 		return RequestFailed, fmt.Sprintf("%s has rebooted", r.Node)
 	}
 	return RequestOpen, ""
+}
+
+// answerManagerAfterReboot returns the state of Pacemaker's request if the node is back with another boot. The request names
+// the last boot that keepone knew, but the node may have rebooted unheard long before. Pacemaker may then mean the
+// present boot, and may have started resources there.
+func (d *decider) answerManagerAfterReboot(r Request, p Proof) (RequestState, string) {
+	v := d.v.Nodes[r.Node]
+	switch {
+	case d.awaitsFirstReport(r.Node):
+		return RequestOpen, ""
+	case !v.hasReportOfBoot():
+		return RequestFailed, fmt.Sprintf("%s has rebooted, but its keeponed does not report since when: request it again", r.Node)
+	case v.Report.ManagerUptime > 0 && v.Report.ManagerUptime+reportLag > d.now.Sub(r.At): // I3
+		return RequestFailed, fmt.Sprintf("%s has rebooted, but Pacemaker may have run there again before the request: request it again", r.Node)
+	}
+	return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, p.Reading)
 }
 
 // fenceFor returns the fence of the whole node that answers the request: one that is open, or that

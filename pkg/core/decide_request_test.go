@@ -157,6 +157,26 @@ func TestAnswerToAFence(t *testing.T) {
 	})
 }
 
+// A reboot answers Pacemaker only if it has ended all that Pacemaker ran on the node at the time of the request (I3).
+func TestRebootBeforePacemakersRequest(t *testing.T) {
+	operator, pacemaker := commit(requestFenceB), commit(pacemakerWants)
+	back := together(elapse(30*time.Second), rebooted("b", "b2"))
+	proven := commit(AddProof{Node: "b", Proof: Proof{Kind: ProofRebooted, BootID: "b1"}})
+	runsFor := func(uptime time.Duration) step {
+		return editReport("b", func(r *Report) { r.ManagerUptime = uptime })
+	}
+	const tooEarly = "failed: b has rebooted, but Pacemaker may have run there again"
+	checkTexts(t, firstAnswer, variants[string]{
+		"Pacemaker has not started":  expect("done: b is fenced", pacemaker, back),
+		"started after the request":  expect("done: b is fenced", pacemaker, back, runsFor(10*time.Second)),
+		"started before the request": expect(tooEarly, pacemaker, back, runsFor(40*time.Second)),
+		"the report may be too old":  expect(tooEarly, pacemaker, back, runsFor(28*time.Second)),
+		"requested by an operator":   expect("done: b is fenced", operator, back, runsFor(40*time.Second)),
+		"a new leader has no report": expect(stillOpen, pacemaker, back, proven, noReport("b")),
+		"the node is lost again":     expect("failed: b has rebooted, but its keeponed", pacemaker, back, proven, lost("b")),
+	})
+}
+
 func TestRequestOrdersOnlyWhatIsMissing(t *testing.T) {
 	operator, order := commit(requestFenceB), commit(wholeB)
 	closed := func(x *situation) { commit(CloseFence{Fence: x.fence().ID})(x) }

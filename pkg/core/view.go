@@ -165,6 +165,9 @@ type Report struct {
 	Uplinks map[ServiceName]Uplink `json:",omitempty"`
 	// NoGuests means that libvirt runs no VM on the node. It is false if that is not known.
 	NoGuests bool `json:",omitempty"`
+	// ManagerUptime is the time since Pacemaker started in this boot. 0: it has not started, it does not manage the
+	// cluster, or an older version does not report it.
+	ManagerUptime time.Duration `json:",omitempty"`
 }
 
 // Cache is the state of a volume's cache on its holder.

@@ -14,6 +14,7 @@ func init() {
 	addBothStyles("bmc-dead", managedKind{edit: clientScope}, clientScopeEnough)
 	addManaged("bmc-dead-with-others", managedKind{style: styleOne, more: dummy, cib: besideService, edit: clientScope}, clientScopeNotEnough)
 	addManaged("double-fence", managedKind{style: stylePromotable}, doubleFence)
+	addManaged("rebooted-unheard", managedKind{style: styleOne}, rebootedUnheard)
 }
 
 // clientScope allows fences of keepone's storage client alone to count as a fence for Pacemaker.
@@ -168,6 +169,47 @@ func doubleFence(ctx context.Context, m *managed) error {
 		return err
 	}
 	return m.shotOnce(before.node)
+}
+
+// rebootedUnheard: a node reboots while it is isolated, and starts Pacemaker again. That reboot is no fence for a later
+// request.
+func rebootedUnheard(ctx context.Context, m *managed) error {
+	holder, _, err := m.holder(ctx, m.anyUp())
+	if err != nil {
+		return err
+	}
+	lost := m.anyUp(holder)
+	lost.BMC().StopAnswering()
+	err = steps(
+		func() error { return lost.Isolate(ctx, lab.AllLinks, lab.BothWays) },
+		func() error { return lost.Reset(ctx) },
+		func() error { return lost.StartPacemaker(ctx) },
+	)
+	if err != nil {
+		return err
+	}
+	// Without a leader the agent fails at once, and the lost node may have been the leader.
+	err = await(ctx, formLimit, "a leader that misses "+lost.Name, func() error {
+		now, err := m.status(ctx, holder)
+		if err == nil && (now.Leader == "" || now.Nodes[lost.Index-1].State != "down") {
+			err = fmt.Errorf("the leader is %q, and the nodes are %+v", now.Leader, now.Nodes)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	agent, err := holder.Launch(ctx, "fence_keepone", "-v", "-o", "off", "-n", lost.Name)
+	if err != nil {
+		return err
+	}
+	requested := await(ctx, formLimit, "the request", func() error { return contains("fence_keepone", agent.Output(), []string{"requested"}) })
+	healed := lost.EndIsolation(ctx)
+	code, err := agent.Wait(managedBound)
+	if err == nil && code != 1 {
+		err = fmt.Errorf("fence_keepone exited with %d, expected 1: %s", code, agent.Output())
+	}
+	return errors.Join(requested, healed, err, contains("fence_keepone", agent.Output(), []string{"Pacemaker may have run there again"}))
 }
 
 // shotOnce returns an error unless one node was powered off, once.

@@ -42,6 +42,8 @@ type daemon struct {
 	log       []*entry
 	wall      time.Duration // error of the wall clock
 
+	managerStart boottime.Time // 0: it has not seen Pacemaker on its node
+
 	leader        *leader.Leader
 	wake          chan struct{} // 1: wakes the leader
 	reportNow     chan struct{} // 1: send a report now
@@ -305,6 +307,17 @@ func (d *daemon) sendReport(ctx context.Context, leader core.NodeName) {
 	})
 }
 
+// managerUptime returns the time since the start of the first Pacemaker that this daemon has seen, or 0.
+func (d *daemon) managerUptime() time.Duration {
+	if d.managerStart == 0 && d.n.pcmk != nil {
+		d.managerStart = max(d.n.pcmk.started, 1)
+	}
+	if d.managerStart == 0 {
+		return 0
+	}
+	return max(d.n.read().Sub(d.managerStart), 1)
+}
+
 func (d *daemon) says() core.Report {
 	r := core.Report{BootID: d.n.life, Ready: map[core.ServiceName]core.Ready{}, Version: "sim", Level: core.Level, Uptime: d.observer.Up(0, d.n.read()), HeartbeatsFrom: d.observer.Hears(*d.state(), d.n.read())}
 	if d.n.older {
@@ -328,6 +341,7 @@ func (d *daemon) says() core.Report {
 	}
 	if !d.n.older {
 		r.NoGuests = d.n.runsNoGuest()
+		r.ManagerUptime = d.managerUptime()
 		r.Uplinks = d.uplinks.Report(time.Unix(0, 0).Add(d.n.w.now))
 	}
 	return r

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/pacemaker/ocf"
 )
@@ -19,6 +20,7 @@ const (
 type pacemakerd struct {
 	n       *node
 	brain   program // its work as DC, which ends with an election
+	started boottime.Time
 	leads   bool
 	dc      *node // that it follows; nil: none yet
 	away    bool  // its controller has crashed and is not back yet
@@ -63,6 +65,7 @@ func (n *node) startPacemaker() {
 		attrs: map[core.NodeName]attributeSet{n.name: {}}, pending: map[string]bool{},
 	}
 	n.pcmk.brain.n = n
+	n.pcmk.started = n.read()
 	for _, m := range n.w.nodes {
 		n.pcmk.members[m.name] = &member{expected: true}
 	}

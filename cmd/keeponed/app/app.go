@@ -87,6 +87,8 @@ type App struct {
 	power    *power.Switch
 	offers   feature.Offers
 
+	managerStart managerStart
+
 	decideNow chan struct{} // 1: wakes the leader
 	reportNow chan struct{} // 1: wakes the report loop
 

@@ -3,6 +3,7 @@ package app
 import (
 	"context"
 	"encoding/json"
+	"os"
 	"strings"
 	"time"
 
@@ -64,18 +65,16 @@ func (a *App) report() sentReport {
 		NoGuests:       libvirt.RunsNothing(libvirt.RunDir),
 		HeartbeatsFrom: a.observer.Hears(state, boottime.Now()),
 	}
+	if state.Spec.Manager == core.ManagerPacemaker {
+		r.ManagerUptime = a.managerStart.uptime(os.DirFS("/proc"), boottime.Now())
+	}
 	return sentReport{r, time.Now(), a.status.Own(), a.agent.Probes()}
 }
 
 // booted returns when the first process of this node started. A node may also be a container or a
 // namespace.
 func booted() boottime.Time {
-	const tick = boottime.Time(time.Second / 100) // unit of start times in /proc
-	first, err := release.ProcessOf(1)
-	if err != nil {
-		return 0
-	}
-	return boottime.Time(first.Start) * tick
+	return startOf(1)
 }
 
 // ready returns the services for which this node is a candidate. There are none while it shuts down.

@@ -242,13 +242,13 @@ func (o *Observer) Reported(name core.NodeName, now boottime.Time, r core.Report
 	}
 }
 
-// sameReport reports whether two reports of a node say the same. Its uptime, and the times of its
+// sameReport reports whether two reports of a node say the same. Its uptimes, and the times of its
 // connections, always grow.
 func sameReport(a, b core.Report) bool {
 	if !maps.EqualFunc(a.Uplinks, b.Uplinks, core.Uplink.Same) {
 		return false
 	}
-	a.Uptime, a.Uplinks = b.Uptime, b.Uplinks
+	a.Uptime, a.ManagerUptime, a.Uplinks = b.Uptime, b.ManagerUptime, b.Uplinks
 	return reflect.DeepEqual(a, b)
 }
 

@@ -237,7 +237,7 @@ func TestReportGoesStale(t *testing.T) {
 	if *news != 1 {
 		t.Error("a report changed nothing")
 	}
-	o.Reported("b", 1000*ms, core.Report{BootID: "b1", Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}, Uptime: time.Second})
+	o.Reported("b", 1000*ms, core.Report{BootID: "b1", Ready: map[core.ServiceName]core.Ready{"one": {OK: true}}, Uptime: time.Second, ManagerUptime: time.Second})
 	if *news != 1 {
 		t.Error("the same report changed something")
 	}
