@@ -25,7 +25,7 @@ func init() {
 		"returns":        {nodes: 3, real: true, run: hostReturnsBetween},
 		"two-hosts":      {nodes: 5, real: true, run: twoHostsDie},
 		"guard":          {nodes: 4, real: true, run: hostWithGuard, guard: true},
-		"hundred":        {nodes: 3, run: hundredGuests},
+		"hundred":        {nodes: 3, edits: []edit{withFourStartsPerHost}, run: hundredGuests},
 		"placement":      {nodes: 3, run: placementOfGuests},
 		"states":         {nodes: 3, run: guestsInEachState},
 	} {
@@ -37,12 +37,13 @@ type guestCase struct {
 	nodes int
 	real  bool // see estate
 	guard bool // the last node is a host without keeponed
+	edits []edit
 	run   func(context.Context, *estate) error
 }
 
 func (g guestCase) labCase(name string) lab.Case {
 	c := lab.Case{Name: name, Nodes: g.nodes, Limit: 2 * caseLimit, Needs: needs, Run: func(ctx context.Context, t *lab.T) error {
-		var edits []edit
+		edits := slices.Clone(g.edits)
 		if g.guard {
 			edits = append(edits, withKVMHost)
 		}

@@ -19,6 +19,9 @@ const (
 	guestMoves   = 60 // PROLOG_MIGRATE_UNKNOWN
 )
 
+// withFourStartsPerHost sets a limit that the stand-in's quick starts reach. Its hosts would get 15 by default.
+func withFourStartsPerHost(c *cluster) { c.document += "\n[service.opennebula]\nstarts_per_host = 4\n" }
+
 // hundredGuests checks the order and the number of starts too. The last ten virtual machines have a priority.
 func hundredGuests(ctx context.Context, s *estate) error {
 	templates := slices.Concat(slices.Repeat([]string{""}, 90), slices.Repeat([]string{"KEEPONE_PRIORITY = 5"}, 10))
