@@ -39,7 +39,9 @@ func managedVolumeFull(ctx context.Context, m *managed) error {
 		return err
 	}
 	defer client.Stop()
-	const more = "lxc.mount.entry = tmpfs needed tmpfs defaults,create=dir 0 0"
+	// The start needs many inodes, because some of the records' journals may be free again by then. While the files of a
+	// start are recorded, a deleted file keeps its inode for a moment.
+	more := "lxc.mount.entry = tmpfs " + strings.Repeat("needed/", 20) + "here tmpfs defaults,create=dir 0 0"
 	script := fmt.Sprintf("echo '%s' >>/var/lib/keepone/volumes/%s/config", more, service)
 	if err := m.crm(ctx, before.node, "sh", "-c", script); err != nil {
 		return err
