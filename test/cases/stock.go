@@ -43,13 +43,14 @@ func formStock(ctx context.Context, l *lab.Lab, totem string, inside *system) (*
 	if err := s.createVolume(ctx, inside); err != nil {
 		return nil, err
 	}
-	resources := s.group()
+	resources, constraints := s.group(), ""
 	for _, n := range l.Nodes() {
 		resources += n.BMC().FenceDevice()
+		constraints += n.BMC().FenceLocation()
 	}
 	options := map[string]string{"dc-deadtime": "2s", "stonith-enabled": "true"}
 	// A node of the lab boots in milliseconds. If it joined during a failover, it would disturb it.
-	p := lab.Pacemaker{Totem: totem, CIB: lab.SeedCIB(options, resources, ""), Manual: true}
+	p := lab.Pacemaker{Totem: totem, CIB: lab.SeedCIB(options, resources, constraints), Manual: true}
 	if err := l.StartPacemaker(ctx, p); err != nil {
 		return nil, err
 	}

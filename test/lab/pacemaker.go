@@ -66,7 +66,8 @@ func NVPair(id, name, value string) string {
 	return fmt.Sprintf("<nvpair id=%q name=%q value=\"%s\"/>", id, name, escaped.String())
 }
 
-// FenceDevice returns the stock fence agent for a node's BMC as a resource for SeedCIB.
+// FenceDevice returns the stock fence agent for a node's BMC as a resource for SeedCIB. The resource is sticky, because
+// Pacemaker 3 would move it after a loss, and then find no device for the fence. See also FenceLocation.
 func (b *BMC) FenceDevice() string {
 	id := "fence-" + b.node.Name
 	var params strings.Builder
@@ -82,9 +83,15 @@ func (b *BMC) FenceDevice() string {
 	}
 	return fmt.Sprintf(`<primitive id=%[1]q class="stonith" type="fence_ipmilan">
 <instance_attributes id="%[1]s-params">%[2]s</instance_attributes>
+<meta_attributes id="%[1]s-meta">%[3]s</meta_attributes>
 <operations><op id="%[1]s-monitor" name="monitor" interval="60s" timeout="30s"/></operations>
 </primitive>
-`, id, params.String())
+`, id, params.String(), NVPair(id+"-stickiness", "resource-stickiness", "100"))
+}
+
+// FenceLocation returns a constraint for SeedCIB that keeps the resource of FenceDevice off the node that it fences.
+func (b *BMC) FenceLocation() string {
+	return fmt.Sprintf(`<rsc_location id="fence-%[1]s-elsewhere" rsc="fence-%[1]s" node="%[1]s" score="-INFINITY"/>`+"\n", b.node.Name)
 }
 
 // StartPacemaker configures corosync and Pacemaker on all nodes, and starts them on those that are
