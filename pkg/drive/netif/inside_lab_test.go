@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/keepone-ha/keepone/pkg/drive/nstest"
@@ -18,6 +19,20 @@ import (
 // The tests move their threads into other namespaces. None may get the main thread, because that thread does not
 // exit with its goroutine, and /proc/self would show its namespace afterwards.
 func init() { runtime.LockOSThread() }
+
+// awaitLocal waits until the kernel delivers packets for addr locally. Even on lo, a kernel worker enables a new IPv6 address
+// after the command has returned. That worker waits while any other namespace changes its network.
+func awaitLocal(t *testing.T, addr net.IP) {
+	t.Helper()
+	const timeout = 10 * time.Second
+	for began := time.Now(); time.Since(began) < timeout; time.Sleep(10 * time.Millisecond) {
+		routes, err := netlink.RouteGet(addr)
+		if err == nil && len(routes) > 0 && routes[0].Type == unix.RTN_LOCAL {
+			return
+		}
+	}
+	t.Fatalf("%s is no local address after %s", addr, timeout)
+}
 
 // listenApart listens on addr4 and addr6 in a new network namespace, which it returns.
 func listenApart(t *testing.T) (namespace *os.File, addresses []string) {
@@ -30,6 +45,7 @@ func listenApart(t *testing.T) (namespace *os.File, addresses []string) {
 	for _, prefix := range []string{addr4.String() + "/24", addr6.String() + "/64"} {
 		nstest.Command(t, "ip", "addr", "add", prefix, "dev", "lo")
 		addr, _, _ := net.ParseCIDR(prefix)
+		awaitLocal(t, addr)
 		l, err := net.Listen("tcp", net.JoinHostPort(addr.String(), "0")) //nolint:noctx // it ends with the test
 		if err != nil {
 			t.Fatal(err)
