@@ -202,12 +202,13 @@ func (d *decider) isThrottled(r Request) bool {
 func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 	node, v := d.s.Nodes[r.Node], d.v.Nodes[r.Node]
 	p, off := d.s.lastNodeProof(r.BootID)
+	provenSinceRequest := off && p.At > r.At
 	switch {
-	case off && p.At > r.At && d.heardAfterProof(r.Node, r.BootID):
+	case provenSinceRequest && d.heardAfterProof(r.Node, r.BootID):
 		return RequestFailed, fmt.Sprintf("%s is not fenced: it sent heartbeats after it was proven off. Check its BMC", r.Node)
-	case off && p.At > r.At && p.Kind == ProofRebooted && r.byManager():
+	case provenSinceRequest && p.Kind == ProofRebooted && r.byManager():
 		return d.answerManagerAfterReboot(r, p)
-	case off && p.At > r.At:
+	case provenSinceRequest:
 		return RequestDone, fmt.Sprintf("%s is fenced: %s", r.Node, p.Reading)
 	case d.heardAfterProof(r.Node, r.BootID):
 		// I3: otherwise Pacemaker would start elsewhere what still runs there
@@ -224,15 +225,15 @@ func (d *decider) answerFromProofs(r Request) (RequestState, string) {
 }
 
 // answerManagerAfterReboot returns the state of Pacemaker's request if the node is back with another boot. The request names
-// the last boot that keepone knew, but the node may have rebooted unheard long before. Pacemaker may then mean the
-// present boot, and may have started resources there.
+// the last boot that keepone knew, but the node may have rebooted long before, while keepone could not reach it. Pacemaker
+// may then mean the present boot, and may have started resources there.
 func (d *decider) answerManagerAfterReboot(r Request, p Proof) (RequestState, string) {
 	v := d.v.Nodes[r.Node]
 	switch {
 	case d.awaitsFirstReport(r.Node):
 		return RequestOpen, ""
 	case !v.hasReportOfBoot():
-		return RequestFailed, fmt.Sprintf("%s has rebooted, but its keeponed does not report since when: request it again", r.Node)
+		return RequestFailed, fmt.Sprintf("%s has rebooted, but its keeponed has not reported whether Pacemaker runs there: request it again", r.Node)
 	case v.Report.ManagerUptime > 0 && v.Report.ManagerUptime+reportLag > d.now.Sub(r.At): // I3
 		return RequestFailed, fmt.Sprintf("%s has rebooted, but Pacemaker may have run there again before the request: request it again", r.Node)
 	}

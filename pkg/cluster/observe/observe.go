@@ -248,7 +248,9 @@ func sameReport(a, b core.Report) bool {
 	if !maps.EqualFunc(a.Uplinks, b.Uplinks, core.Uplink.Same) {
 		return false
 	}
-	a.Uptime, a.ManagerUptime, a.Uplinks = b.Uptime, b.ManagerUptime, b.Uplinks
+	a.Uptime = b.Uptime
+	a.ManagerUptime = b.ManagerUptime
+	a.Uplinks = b.Uplinks
 	return reflect.DeepEqual(a, b)
 }
 
