@@ -35,6 +35,7 @@ func (r *stopRound) decide() {
 		}
 	}
 	for _, h := range r.hosts {
+		r.forgetStopped(h)
 		switch {
 		case !h.isRead:
 			r.decideUnread(h)
@@ -182,6 +183,28 @@ func (r *stopRound) recordOf(h *stopHost, vm int) *stopRecord {
 		r.memory.vms[key] = &stopRecord{}
 	}
 	return r.memory.vms[key]
+}
+
+// forgetStopped forgets the shutdown requests of the VMs that have stopped on a host. If a user starts such a VM again, its
+// guest knows nothing of them.
+func (r *stopRound) forgetStopped(h *stopHost) {
+	if !h.isRead {
+		return
+	}
+	for key, record := range r.memory.vms {
+		if key.host == h.key() && !h.runs(key.vm) {
+			record.first = time.Time{}
+			record.next = time.Time{}
+		}
+	}
+}
+
+// runs reports whether a host that was read has a process of the VM. Without libvirt only OpenNebula knows that.
+func (h *stopHost) runs(vm int) bool {
+	if h.HasLibvirt {
+		return h.domains.Has(vm)
+	}
+	return slices.ContainsFunc(h.VMs, func(listed listedVM) bool { return listed.ID == vm })
 }
 
 // stopRequest is what a VM gets in a round.

@@ -164,6 +164,35 @@ func TestShutdownRequestsAreRepeatedUntilThePowerOff(t *testing.T) {
 	})
 }
 
+func TestVMThatIsStartedAgainGetsANewShutdownRequest(t *testing.T) {
+	inBubble(t, "with libvirt", func(t *testing.T) {
+		r := newStopRig(t)
+		r.add(2, running, "accepted")
+		r.add(3, running, "accepted")
+		r.round(0, gently, "n2 shutdown one-1; n3 shutdown one-2", "Running:[1 2]")
+		delete(r.domains["n2"], 1)
+		n3 := r.domains["n3"]
+		delete(r.domains, "n3") // a host that does not respond may still run its VM
+		r.round(leastShutdownTime, gently, "", "AwaitedHosts:[n3]")
+		r.domains["n2"][1] = "accepted"
+		r.domains["n3"] = n3
+		r.round(0, hard, "n2 shutdown one-1; ssh n3 destroy one-2", "Running:[1 2] PoweredOff:[2]")
+		delete(n3, 2)
+		r.round(leastShutdownTime, hard, "n2 destroy one-1", "Running:[1] PoweredOff:[1 2]")
+	})
+	inBubble(t, "a container", func(t *testing.T) {
+		r := newStopRig(t)
+		r.cloud.host(3).driver = "lxc"
+		vm := r.add(3, running, "")
+		active := vm.state
+		r.round(0, gently, "vm.action poweroff 1", "Running:[1]")
+		vm.state, vm.lcm, vm.then = oned.StatePoweroff, 0, nil
+		r.round(leastShutdownTime, gently, "", "")
+		vm.state, vm.lcm = active, running
+		r.round(0, hard, "vm.action poweroff 1", "Running:[1]")
+	})
+}
+
 func TestUndeliveredShutdownRequestDoesNotCount(t *testing.T) {
 	for name, fail := range map[string]func(*stopRig) error{
 		"the quorum is lost": func(*stopRig) error { return errors.New("no leader") },
