@@ -67,9 +67,24 @@ const maxOutput = 64 << 10
 // ExecAs runs a command in a service's container as a user, with a standard input. It returns the exit code and
 // the first 64 KiB of the output.
 func (c *Containers) ExecAs(ctx context.Context, service core.ServiceName, uid, gid int, argv []string, in io.Reader) (int, string, error) {
-	full := c.enter(c.Dir(service), argv, "--streamed", "--uid", strconv.Itoa(uid), "--gid", strconv.Itoa(gid))
+	helper := c.enter(c.Dir(service), argv, "--streamed", "--uid", strconv.Itoa(uid), "--gid", strconv.Itoa(gid))
+	return runHelper(ctx, helper, in)
+}
+
+// lowPriority is the nice value of ExecLowPriority. OpenNebula's drivers have 19, so they don't delay such a command.
+const lowPriority = 15
+
+// ExecLowPriority is like ExecAs for root and without an input, but the command and its helper yield the CPU to the caller.
+func (c *Containers) ExecLowPriority(ctx context.Context, service core.ServiceName, argv []string) (int, string, error) {
+	// The helper can't lower its own priority soon enough, because most of its work is to load its libraries.
+	nice := []string{"nice", "-n", strconv.Itoa(lowPriority)}
+	return runHelper(ctx, append(nice, c.enter(c.Dir(service), argv, "--streamed")...), nil)
+}
+
+// runHelper runs a command line that enters a container, and returns the exit code and output of the command inside.
+func runHelper(ctx context.Context, helper []string, in io.Reader) (int, string, error) {
 	out := &prefixBuffer{limit: maxOutput}
-	err := drive.Stream(ctx, in, out, full...)
+	err := drive.Stream(ctx, in, out, helper...)
 	var failed *drive.Error
 	switch {
 	case err == nil:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // A restart queries every host, and each login starts several processes. A hundred at once would keep this daemon from
@@ -22,13 +23,13 @@ type loginPacer struct {
 	next time.Time // the earliest start of the next login
 }
 
-// wait returns when a login may start, or with the error of ctx.
-func (p *loginPacer) wait(ctx context.Context) error {
+// wait returns when a login may start, or with the error of ctx. It reports whether the login had to wait.
+func (p *loginPacer) wait(ctx context.Context) (bool, error) {
 	delay := p.reserve(clock.Now(ctx))
 	if delay <= 0 {
-		return nil
+		return false, nil
 	}
-	return clock.Pause(ctx, delay)
+	return true, clock.Pause(ctx, delay)
 }
 
 // reserve takes the next turn, and returns how long after now it is.
@@ -41,4 +42,13 @@ func (p *loginPacer) reserve(now time.Time) time.Duration {
 	}
 	p.next = turn.Add(loginSpacing)
 	return turn.Sub(now)
+}
+
+// loginLowPriority is login for those that had to wait. On a slow or busy node they start faster than they finish, and
+// would then take the CPU from this daemon.
+func (s *Server) loginLowPriority(ctx context.Context, service core.ServiceName, host, script string) ([]byte, error) {
+	if s.FrontEnds.RunLowPriority == nil {
+		return s.login(ctx, service, host, script)
+	}
+	return loginResult(s.FrontEnds.RunLowPriority(ctx, service, loginCommand(host, script)))
 }

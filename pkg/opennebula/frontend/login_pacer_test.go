@@ -1,8 +1,15 @@
 package frontend
 
 import (
+	"context"
+	"io"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/drive/oned"
 )
 
 func TestOnlyManyLoginsAreSpread(t *testing.T) {
@@ -16,4 +23,32 @@ func TestOnlyManyLoginsAreSpread(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestLoginsThatHadToWaitHaveALowPriority(t *testing.T) {
+	inBubble(t, "", func(t *testing.T) {
+		const hosts, listing = 100, "keepone-paused\none-7\n"
+		var usual, low atomic.Int32
+		s := &Server{}
+		s.FrontEnds.Run = func(context.Context, core.ServiceName, oned.User, []string, io.Reader) (int, string, error) {
+			usual.Add(1)
+			return 0, listing, nil
+		}
+		s.FrontEnds.RunLowPriority = func(context.Context, core.ServiceName, []string) (int, string, error) {
+			low.Add(1)
+			return 0, listing, nil
+		}
+		var queries sync.WaitGroup
+		for range hosts {
+			queries.Go(func() {
+				if domains, err := (restartParts{s, "one"}).Domains(t.Context(), "", "kvm"); err != nil || !domains.Has(7) {
+					t.Errorf("the host runs %v, %v", domains, err)
+				}
+			})
+		}
+		queries.Wait()
+		if usual.Load() != loginBurst || low.Load() != hosts-loginBurst {
+			t.Errorf("%d logins had the usual priority and %d a low one, expected %d with the usual one", usual.Load(), low.Load(), loginBurst)
+		}
+	})
 }

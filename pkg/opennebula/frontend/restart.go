@@ -174,11 +174,16 @@ func (p restartParts) Domains(ctx context.Context, node core.NodeName, host stri
 	if node != "" {
 		return requests.Ask[libvirt.Domains](ctx, p.server.Server, requests.Caller{Name: "keepone"}, node, workDomains, struct{}{}, func(string) {})
 	}
-	if err := p.server.loginPacer.wait(ctx); err != nil {
+	isOneOfMany, err := p.server.loginPacer.wait(ctx)
+	if err != nil {
 		return nil, err
 	}
+	login := p.server.login
+	if isOneOfMany {
+		login = p.server.loginLowPriority
+	}
 	return libvirt.List(ctx, libvirt.Remote(func(ctx context.Context, script string) ([]byte, error) {
-		return p.server.login(ctx, p.service, host, script)
+		return login(ctx, p.service, host, script)
 	}))
 }
 

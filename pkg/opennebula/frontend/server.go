@@ -28,6 +28,8 @@ type FrontEnds struct {
 	Client func(core.ServiceSpec, core.ProbeSpec) (*oned.Client, error)
 	// Run runs a command in the container of a service.
 	Run func(ctx context.Context, service core.ServiceName, as oned.User, argv []string, in io.Reader) (code int, output string, err error)
+	// RunLowPriority is like Run for root, with a low CPU priority. If it is nil, Run is used.
+	RunLowPriority func(ctx context.Context, service core.ServiceName, argv []string) (code int, output string, err error)
 	// Program returns the keepone-host of this node, which runs in the container.
 	Program func() ([]byte, error)
 }
@@ -152,7 +154,8 @@ func frontEndsOf(d *feature.Daemon) FrontEnds {
 		Run: func(ctx context.Context, service core.ServiceName, as oned.User, argv []string, in io.Reader) (int, string, error) {
 			return d.Containers.ExecAs(ctx, service, as.UID, as.GID, argv, in)
 		},
-		Program: func() ([]byte, error) { return os.ReadFile(filepath.Join(d.Programs, "keepone-host")) },
+		RunLowPriority: d.Containers.ExecLowPriority,
+		Program:        func() ([]byte, error) { return os.ReadFile(filepath.Join(d.Programs, "keepone-host")) },
 	}
 }
 

@@ -165,9 +165,17 @@ func (e loginNotTried) Unwrap() error { return e.error }
 
 // login runs a command on a host of OpenNebula, from the front-end's container.
 func (s *Server) login(ctx context.Context, service core.ServiceName, host, script string) ([]byte, error) {
-	code, out, err := s.FrontEnds.Run(ctx, service, oned.User{}, []string{
+	return loginResult(s.FrontEnds.Run(ctx, service, oned.User{}, loginCommand(host, script), nil))
+}
+
+func loginCommand(host, script string) []string {
+	return []string{
 		"runuser", "-u", "oneadmin", "--", "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5", "-o", "LogLevel=ERROR", "--", host, script,
-	}, nil)
+	}
+}
+
+// loginResult returns the output of a loginCommand, and an error unless it has succeeded.
+func loginResult(code int, out string, err error) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, loginNotTried{err}
