@@ -32,7 +32,7 @@ const saved = "formed"
 type machine struct {
 	node        *lab.Node
 	image       image
-	accel       string
+	accelArgs   []string
 	dir         string
 	restoreNext atomic.Bool // the next start restores the saved state
 	restored    atomic.Bool // this start has restored it, so the console will not report that the guest is ready
@@ -50,7 +50,7 @@ func newMachine(n *lab.Node) (lab.Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &machine{node: n, image: p.Image, accel: p.Accel, dir: filepath.Join(n.State, "vm"), unwatch: func() {}}
+	m := &machine{node: n, image: p.Image, accelArgs: p.accelArgs(), dir: filepath.Join(n.State, "vm"), unwatch: func() {}}
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make folder: %w", err)
 	}
@@ -101,7 +101,7 @@ func (m *machine) argv() []string {
 	} else {
 		argv = slices.Concat(argv, m.linkArgs(0), m.linkArgs(1))
 	}
-	return append(argv, accelArgs(m.accel)...)
+	return append(argv, m.accelArgs...)
 }
 
 // linkArgs returns qemu's arguments for a link with a single cable.

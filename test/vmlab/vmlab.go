@@ -8,12 +8,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -37,8 +34,9 @@ const (
 
 // prepared is passed to each lab.
 type prepared struct {
-	Image image
-	Accel string
+	Image       image
+	Accel       string
+	CodeCacheMB int // of each emulator
 }
 
 func readPrepared(text string) (prepared, error) {
@@ -69,7 +67,12 @@ func prepare(ctx context.Context, host *lab.Host) (string, error) {
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
 		return "", fmt.Errorf("%w: virtual machines need /dev/net/tun: modprobe tun", lab.ErrUnsupported)
 	}
-	if err := enoughMemory("/proc/meminfo", "/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"); err != nil {
+	free, err := freeMemory("/proc/meminfo", "/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")
+	if err != nil {
+		return "", err
+	}
+	cacheMB, err := codeCacheMB(free)
+	if err != nil {
 		return "", err
 	}
 	deb, err := newest(host.BinDir)
@@ -84,37 +87,8 @@ func prepare(ctx context.Context, host *lab.Host) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("make the guests' image: %w", err)
 	}
-	text, err := json.Marshal(prepared{Image: im, Accel: accelOf(ctx, im)})
+	text, err := json.Marshal(prepared{Image: im, Accel: accelOf(ctx, im), CodeCacheMB: cacheMB})
 	return string(text), err
-}
-
-// enough is for three guests, with qemu's own memory, and Ceph.
-const enough = 4 << 30
-
-// enoughMemory returns an error if the machine, or the container around this process, has less free
-// memory.
-func enoughMemory(meminfo string, limits ...string) error {
-	text, err := os.ReadFile(meminfo)
-	if err != nil {
-		return fmt.Errorf("read free memory: %w", err)
-	}
-	have := math.MaxInt
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > 1 && f[0] == "MemAvailable:" {
-			kb, _ := strconv.Atoi(f[1])
-			have = kb << 10
-		}
-	}
-	for _, path := range limits {
-		text, _ := os.ReadFile(path) // "max" or missing: no limit
-		if limit, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
-			have = min(have, limit)
-		}
-	}
-	if have < enough {
-		return fmt.Errorf("%w: three virtual machines need %d MB of free memory, %d are there", lab.ErrUnsupported, enough>>20, have>>20)
-	}
-	return nil
 }
 
 // newest returns the latest package, but not one that was built for an upgrade.
@@ -132,12 +106,13 @@ func newest(dir string) (string, error) {
 	return first, nil
 }
 
-func accelArgs(accel string) []string {
-	if accel == kvm {
+// accelArgs returns qemu's arguments for KVM or for the emulator.
+func (p prepared) accelArgs() []string {
+	if p.Accel == kvm {
 		return []string{"-accel", "kvm", "-cpu", "host"}
 	}
 	// Five levels of page tables (la57) and copying by "rep movsb" (erms) are slow to emulate.
-	return []string{"-accel", "tcg,thread=multi,tb-size=192", "-cpu", "max,la57=off,erms=off"}
+	return []string{"-accel", fmt.Sprint("tcg,thread=multi,tb-size=", p.CodeCacheMB), "-cpu", "max,la57=off,erms=off"}
 }
 
 // tryBound is much longer than the 0.2 s in which a kernel prints its first line with KVM. In some
@@ -154,7 +129,7 @@ func accelOf(ctx context.Context, im image) string {
 	args := append([]string{
 		"-nodefaults", "-no-user-config", "-machine", "pc", "-m", "256", "-display", "none", "-serial", "stdio", "-no-reboot",
 		"-kernel", im.Kernel, "-append", "console=ttyS0 earlyprintk=ttyS0 panic=-1",
-	}, accelArgs(kvm)...)
+	}, prepared{Accel: kvm}.accelArgs()...)
 	cmd := exec.CommandContext(ctx, "qemu-system-x86_64", args...)
 	cmd.WaitDelay = time.Second
 	// Without a root file system the kernel panics after its start, and qemu ends.

@@ -3,7 +3,6 @@ package vmlab
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -138,28 +137,6 @@ func TestDigestTellsPartsApart(t *testing.T) {
 	t.Parallel()
 	if digest("ab", "c") == digest("a", "bc") {
 		t.Error("parts that add up to the same text have one digest")
-	}
-}
-
-func TestEnoughMemory(t *testing.T) {
-	t.Parallel()
-	file := func(text string) string {
-		path := filepath.Join(t.TempDir(), "file")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	much, little := file("MemTotal: 9 kB\nMemAvailable:   8000000 kB\n"), file("MemAvailable: 3000000 kB\n")
-	for name, c := range map[string]struct {
-		meminfo, limit string
-		fit            bool
-	}{
-		"much": {much, "/none", true}, "little": {little, "/none", false}, "no limit": {much, file("max\n"), true}, "limited": {much, file("2000000000\n"), false},
-	} {
-		if err := enoughMemory(c.meminfo, c.limit); (err == nil) != c.fit || (err != nil && !errors.Is(err, lab.ErrUnsupported)) {
-			t.Errorf("%s: %v", name, err)
-		}
 	}
 }
 

@@ -1,0 +1,56 @@
+package vmlab
+
+import (
+	"fmt"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// enough is the free memory for three guests with the smallest code cache, qemu's own memory, and Ceph.
+const enough = 4 << 30
+
+// The emulator caches the code that it has translated, and discards the whole cache when it is full. The guest then stalls
+// for seconds, and may lose its lease. A node that starts the service runs about 450 MB of translated code.
+const (
+	minCodeCacheMB = 192
+	maxCodeCacheMB = 1024
+)
+
+// mostGuests is the number of machines in the largest case.
+const mostGuests = 4
+
+// freeMemory returns the free bytes of the machine, or the limit of the container around this process if that is lower.
+func freeMemory(meminfo string, limits ...string) (int, error) {
+	text, err := os.ReadFile(meminfo)
+	if err != nil {
+		return 0, fmt.Errorf("read free memory: %w", err)
+	}
+	free := math.MaxInt
+	for line := range strings.Lines(string(text)) {
+		if f := strings.Fields(line); len(f) > 1 && f[0] == "MemAvailable:" {
+			kb, _ := strconv.Atoi(f[1])
+			free = kb << 10
+		}
+	}
+	for _, path := range limits {
+		text, _ := os.ReadFile(path) // "max" or missing: no limit
+		if limit, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
+			free = min(free, limit)
+		}
+	}
+	return free, nil
+}
+
+// codeCacheMB returns the size of each emulator's code cache that the free bytes allow. It returns an error if they are too few
+// for the guests.
+func codeCacheMB(free int) (int, error) {
+	if free < enough {
+		return 0, fmt.Errorf("%w: three virtual machines need %d MB of free memory, %d are there", lab.ErrUnsupported, enough>>20, free>>20)
+	}
+	spareMB := (free - enough) >> 20
+	return min(minCodeCacheMB+spareMB/mostGuests, maxCodeCacheMB), nil
+}
