@@ -20,7 +20,7 @@ import (
 // ReadAheadHelper is the name of the helper process that reads a container's files ahead, see HelpReadAhead.
 const ReadAheadHelper = "read-ahead"
 
-// ReadAhead is that helper, as the activation sees it. It runs in the service's cgroup, so a stop kills it with the
+// ReadAhead is that helper, as the activation sees it. It runs below the service's cgroup, so a stop kills it with the
 // container (I7). Its methods accept nil.
 type ReadAhead struct {
 	cmd   *exec.Cmd
@@ -29,9 +29,20 @@ type ReadAhead struct {
 
 // StartReadAhead starts the helper for a mounted volume. The caller must call Follow or Cancel.
 func StartReadAhead(binary string, plan worker.Plan) (*ReadAhead, error) {
+	// The helper needs a cgroup of its own. While a process is in the service's cgroup itself, the kernel enables no
+	// controllers below it, and a container with limits does not start.
+	group, err := worker.FreshCgroup(filepath.Join(plan.Cgroup, ReadAheadHelper))
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = group.Close() }()
 	cmd := worker.Command(binary, ReadAheadHelper)
 	cmd.Args = append(cmd.Args, plan.Volume.Mount)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // it outlives the activation
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Setsid:      true, // it outlives the activation
+		UseCgroupFD: true,
+		CgroupFD:    int(group.Fd()),
+	}
 	log, err := os.OpenFile(filepath.Join(plan.Volume.RunDir, "read-ahead.log"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, err
