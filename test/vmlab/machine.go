@@ -18,7 +18,6 @@ import (
 
 const (
 	ssdSize = "512M" // size of the second disk, for a cache
-	memory  = "640"  // MB; for systemd, keeponed, the container and Ceph's client
 	// readyBound limits a boot without KVM, while two other machines are busy.
 	readyBound = 8 * time.Minute
 	// sshBound limits the connection to a guest, in seconds. The caller limits the program.
@@ -33,6 +32,7 @@ type machine struct {
 	node        *lab.Node
 	image       image
 	accelArgs   []string
+	memoryMB    int
 	dir         string
 	restoreNext atomic.Bool // the next start restores the saved state
 	restored    atomic.Bool // this start has restored it, so the console will not report that the guest is ready
@@ -50,7 +50,10 @@ func newMachine(n *lab.Node) (lab.Backend, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &machine{node: n, image: p.Image, accelArgs: p.accelArgs(), dir: filepath.Join(n.State, "vm"), unwatch: func() {}}
+	m := &machine{
+		node: n, image: p.Image, accelArgs: p.accelArgs(), memoryMB: p.Memory.GuestMB,
+		dir: filepath.Join(n.State, "vm"), unwatch: func() {},
+	}
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("make folder: %w", err)
 	}
@@ -78,7 +81,7 @@ func (m *machine) argv() []string {
 		line += fmt.Sprintf(" lab.link0=%s/24", n.Address(0))
 	}
 	argv := []string{
-		"qemu-system-x86_64", "-name", n.Name, "-nodefaults", "-no-user-config", "-machine", "pc", "-m", memory, "-smp", "1", "-display", "none",
+		"qemu-system-x86_64", "-name", n.Name, "-nodefaults", "-no-user-config", "-machine", "pc", "-m", fmt.Sprint(m.memoryMB), "-smp", "1", "-display", "none",
 		"-serial", "file:" + m.path("console"), "-qmp", "unix:" + m.path("qmp") + ",server=on,wait=off",
 		"-qmp", "unix:" + m.path("events") + ",server=on,wait=off",
 		"-kernel", m.image.Kernel, "-initrd", m.image.Initrd, "-append", line,

@@ -10,8 +10,14 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// enough is the free memory for three guests with the smallest code cache, qemu's own memory, and Ceph.
+// enough is the free memory for three guests of the smallest size, qemu's own memory, and Ceph.
 const enough = 4 << 30
+
+// The smallest guest has room for systemd, keeponed, the container and Ceph's client. Pacemaker and corosync need more.
+const (
+	minGuestMB = 640
+	maxGuestMB = 1024
+)
 
 // The emulator caches the code that it has translated, and discards the whole cache when it is full. The guest then stalls
 // for seconds, and may lose its lease. A node that starts the service runs about 450 MB of translated code.
@@ -45,12 +51,20 @@ func freeMemory(meminfo string, limits ...string) (int, error) {
 	return free, nil
 }
 
-// codeCacheMB returns the size of each emulator's code cache that the free bytes allow. It returns an error if they are too few
-// for the guests.
-func codeCacheMB(free int) (int, error) {
+// memorySizes are those of one machine.
+type memorySizes struct {
+	GuestMB     int
+	CodeCacheMB int
+}
+
+// sizesFor returns the sizes that the free bytes allow, or an error if they are too few for the guests.
+func sizesFor(free int) (memorySizes, error) {
 	if free < enough {
-		return 0, fmt.Errorf("%w: three virtual machines need %d MB of free memory, %d are there", lab.ErrUnsupported, enough>>20, free>>20)
+		return memorySizes{}, fmt.Errorf("%w: three virtual machines need %d MB of free memory, %d are there", lab.ErrUnsupported, enough>>20, free>>20)
 	}
-	spareMB := (free - enough) >> 20
-	return min(minCodeCacheMB+spareMB/mostGuests, maxCodeCacheMB), nil
+	spareMB := ((free - enough) >> 20) / mostGuests
+	return memorySizes{
+		GuestMB:     min(minGuestMB+spareMB/2, maxGuestMB),
+		CodeCacheMB: min(minCodeCacheMB+spareMB/2, maxCodeCacheMB),
+	}, nil
 }

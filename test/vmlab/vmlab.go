@@ -34,9 +34,9 @@ const (
 
 // prepared is passed to each lab.
 type prepared struct {
-	Image       image
-	Accel       string
-	CodeCacheMB int // of each emulator
+	Image  image
+	Accel  string
+	Memory memorySizes
 }
 
 func readPrepared(text string) (prepared, error) {
@@ -71,7 +71,7 @@ func prepare(ctx context.Context, host *lab.Host) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	cacheMB, err := codeCacheMB(free)
+	sizes, err := sizesFor(free)
 	if err != nil {
 		return "", err
 	}
@@ -87,7 +87,7 @@ func prepare(ctx context.Context, host *lab.Host) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("make the guests' image: %w", err)
 	}
-	text, err := json.Marshal(prepared{Image: im, Accel: accelOf(ctx, im), CodeCacheMB: cacheMB})
+	text, err := json.Marshal(prepared{Image: im, Accel: accelOf(ctx, im), Memory: sizes})
 	return string(text), err
 }
 
@@ -112,7 +112,7 @@ func (p prepared) accelArgs() []string {
 		return []string{"-accel", "kvm", "-cpu", "host"}
 	}
 	// Five levels of page tables (la57) and copying by "rep movsb" (erms) are slow to emulate.
-	return []string{"-accel", fmt.Sprint("tcg,thread=multi,tb-size=", p.CodeCacheMB), "-cpu", "max,la57=off,erms=off"}
+	return []string{"-accel", fmt.Sprint("tcg,thread=multi,tb-size=", p.Memory.CodeCacheMB), "-cpu", "max,la57=off,erms=off"}
 }
 
 // tryBound is much longer than the 0.2 s in which a kernel prints its first line with KVM. In some
