@@ -133,7 +133,7 @@ func upHere(t *testing.T, plan worker.Plan) []string {
 		{activatetest.Mapper, holds("populated 1")(filepath.Join(plan.MapCgroup, "cgroup.events"))},
 		{activatetest.Loop, slices.ContainsFunc(loops, holds(image))},
 		{activatetest.Mount, strings.Contains(string(mounts), " "+plan.Volume.Mount+" ")},
-		{activatetest.Container, len(payloads()) > 0},
+		{activatetest.Container, len(payloads(plan)) > 0},
 	} {
 		if part.is {
 			up = append(up, part.name)
@@ -157,14 +157,14 @@ func crashMapper(t *testing.T, plan worker.Plan) {
 	})
 }
 
-// payloads returns the processes of containers that this process started. Those of helpers are in
-// the cgroups of their nodes.
-func payloads() []int {
+// payloads returns the processes of the plan's container, which must be below the plan's cgroup.
+func payloads(plan worker.Plan) []int {
+	payload := strings.TrimPrefix(plan.Cgroup, nstest.CgroupRoot) + "/lxc.payload"
 	var pids []int
 	groups, _ := filepath.Glob("/proc/[0-9]*/cgroup")
 	for _, path := range groups {
 		text, _ := os.ReadFile(path)
-		if !strings.Contains(string(text), "lxc.payload") || strings.Contains(string(text), "/node") {
+		if !strings.Contains(string(text), payload) {
 			continue
 		}
 		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(path)))
@@ -180,7 +180,7 @@ func payloads() []int {
 // process from ending.
 func clearAway(t *testing.T, plan worker.Plan) {
 	t.Helper()
-	for _, pid := range payloads() {
+	for _, pid := range payloads(plan) {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
 	release.Stop(context.WithoutCancel(t.Context()), plan.Run, release.Record{
