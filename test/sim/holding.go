@@ -21,6 +21,7 @@ type holding struct {
 	running      bool // the container is running
 	startedAt    time.Duration
 	withoutInit  bool          // its init is unknown, or it is rebooting and has none
+	firstInit    int           // process ID of the init with which the run has started
 	exited       chan struct{} // closed when the init exits
 	tombstone    tombstone
 	stopReason   string     // the reason of the first tombstone for the run
@@ -69,6 +70,7 @@ func (h *holding) start() {
 	h.withoutInit = false
 	h.running, h.startedAt, h.exited = true, h.n.w.now, make(chan struct{})
 	h.turn++
+	h.firstInit = int(h.turn)
 	h.spoilt = h.client != nil && h.client.img.spoilt
 	h.n.w.checks.dirty = true
 	h.n.w.checks.started(h)
@@ -82,6 +84,7 @@ func (h *holding) reboot() {
 	w := h.n.w
 	close(h.exited)
 	h.exited, h.withoutInit = make(chan struct{}), true
+	h.record.Init.PID = h.firstInit // release.Load returns the stored init while no other one runs
 	h.turn++
 	turn := h.turn
 	h.n.stir()

@@ -18,10 +18,11 @@ func TestContainerReboots(t *testing.T) {
 				w.ask(core.AddRequest{RequestKind: core.RequestMaintenance, For: time.Minute})
 			}
 			w.at(5*time.Second, holder.here[0].reboot)
+			w.at(20*time.Second, holder.here[0].reboot)
 			if maintained {
 				w.at(6*time.Second, func() { w.ask(core.AddRequest{RequestKind: core.RequestMaintenanceOff}) })
 			}
-			w.Run(w.now + 30*time.Second)
+			w.Run(w.now + 45*time.Second)
 			svc := w.raft.newest().Services["one"]
 			if g := svc.Grant; g == nil || g.Epoch != before.Epoch || g.Run != before.Run || len(svc.Failures) > 0 || !holder.here[0].answers() {
 				t.Errorf("grant %+v, failures %+v", svc.Grant, svc.Failures)

@@ -379,6 +379,7 @@ func (r *runner) awaitHealthy(ctx context.Context, spec core.ServiceSpec, plan w
 		if err != nil || here.Record == nil {
 			continue
 		}
+		r.reboots.observe(here)
 		if !here.Facts.InitAlive {
 			if failure := stopFailure(here, plan); failure != nil {
 				return failure

@@ -29,6 +29,14 @@ type reboots struct {
 	missingSince time.Time       // when that was first seen
 }
 
+// observe restarts the timeout of a reboot once an init runs. The record can't tell two reboots of a run apart, because it
+// names the run's first init whenever none is running.
+func (b *reboots) observe(here LocalService) {
+	if here.Facts.InitAlive {
+		b.missingInit = release.Process{}
+	}
+}
+
 // rebooting reports whether LXC may be about to start the container's next init. LXC gets release.RebootLimit to do so.
 func (r *runner) rebooting(ctx context.Context, here LocalService) bool {
 	if here.Stopped || !here.Record.Rebooting(here.Facts) {

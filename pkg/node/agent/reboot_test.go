@@ -12,11 +12,14 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
+// firstInit is the process ID of the init with which a run starts.
+const firstInit = 1
+
 // rebootable is a node with a running container whose init is known.
 func rebootable(t *testing.T, g core.Grant) *testNode {
 	b := newTestNode(t, g)
 	b.runs(g.Epoch, g.Run)
-	b.here.Record.Init = release.Process{PID: 1}
+	b.here.Record.Init = release.Process{PID: firstInit}
 	return b
 }
 
@@ -24,6 +27,8 @@ func rebootable(t *testing.T, g core.Grant) *testNode {
 // service answers again after quiet.
 func (b *testNode) reboot(gap, quiet time.Duration) {
 	b.mu.Lock()
+	next := b.here.Record.Init.PID + 1
+	b.here.Record.Init.PID = firstInit // the stored record names the first init, and no other one runs
 	b.here.Facts.InitAlive, b.health = false, errAway
 	if b.exited != nil {
 		close(b.exited)
@@ -36,7 +41,7 @@ func (b *testNode) reboot(gap, quiet time.Duration) {
 	time.Sleep(gap)
 	b.mu.Lock()
 	b.here.Facts.InitAlive = b.here.Facts.HasProcesses
-	b.here.Record.Init.PID++
+	b.here.Record.Init.PID = next
 	b.mu.Unlock()
 	time.Sleep(quiet)
 	b.mu.Lock()
@@ -104,7 +109,7 @@ func TestRebootDuringStart(t *testing.T) {
 			go func() {
 				time.Sleep(3 * time.Second)
 				b.mu.Lock()
-				b.here.Record.Init, b.here.Facts.HasProcesses = release.Process{PID: 1}, true
+				b.here.Record.Init, b.here.Facts.HasProcesses = release.Process{PID: firstInit}, true
 				b.mu.Unlock()
 				b.reboot(100*time.Millisecond, quiet)
 			}()
@@ -114,6 +119,27 @@ func TestRebootDuringStart(t *testing.T) {
 			time.Sleep(2 * time.Hour)
 		})
 	}
+}
+
+// TestTwoRebootsDuringStart: LXC gets its full time for each reboot.
+func TestTwoRebootsDuringStart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		b := newTestNode(t, starts(1))
+		b.health = errAway
+		go func() {
+			time.Sleep(3 * time.Second)
+			b.mu.Lock()
+			b.here.Record.Init, b.here.Facts.HasProcesses = release.Process{PID: firstInit}, true
+			b.mu.Unlock()
+			go b.reboot(time.Second, time.Hour)
+			time.Sleep(2 * release.RebootLimit)
+			b.reboot(time.Second, time.Second)
+		}()
+		if events := b.run(30 * time.Second); !slices.Contains(events, "started 1/1") {
+			t.Errorf("events %v", events)
+		}
+		time.Sleep(2 * time.Hour)
+	})
 }
 
 // TestAnswersAfterMaintenance: a run that was reported as failed and answers again is not

@@ -156,6 +156,7 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 		r.log.Error("can't read the state of the service on this node; trying again", "err", err)
 		return recheckInterval // unreadable does not mean absent
 	}
+	r.reboots.observe(here)
 	step, grant := nextStep(state, r.cfg.Self, r.cfg.BootID, r.name, here, r.claimed(state))
 	switch step {
 	case StepActivate:
