@@ -45,6 +45,23 @@ func preparedProfile(c *golxc.Container, o Options) [][2]string {
 	return [][2]string{{"lxc.hook.pre-start", copyHook(o.Profile, sourcePath(o.Dir))}}
 }
 
+// quickUnload returns the hook that shortens a reboot of the container. Between the two inits LXC unloads a generated
+// profile with apparmor_parser. The parser compiles the whole source for that, although the kernel needs only the profile's name.
+func quickUnload(c *golxc.Container, o Options) [][2]string {
+	if !generatesProfile(c) {
+		return nil
+	}
+	return [][2]string{{"lxc.hook.stop", emptyProfileHook(o.Dir)}}
+}
+
+// emptyProfileHook returns a hook that replaces the source of the container's profile with one that has no rules. LXC deletes
+// the source right afterwards, and never loads it. The hook never fails, and creates no file. It does nothing at a stop, where
+// keepone kills LXC's monitor instead of waiting for it.
+func emptyProfileHook(dir string) string {
+	empty := `profile "` + containerspec.ProfileName(dir) + `" {}`
+	return shell.Join("/bin/sh", "-c", `[ "$LXC_TARGET" = reboot ] && [ -f "$0" ] && printf '%s\n' "$1" >"$0"; :`, sourcePath(dir), empty)
+}
+
 // InstallProfile puts the prepared profile of the container in dir into LXC's cache, and returns Options.Profile. After
 // an error the container can still start, but LXC compiles the profile.
 func InstallProfile(dir string) (string, error) {

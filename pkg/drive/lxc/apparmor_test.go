@@ -82,6 +82,36 @@ func TestCopyHook(t *testing.T) {
 	}
 }
 
+func TestEmptyProfileHook(t *testing.T) {
+	parent := filepath.Join(t.TempDir(), "it's 100% $HOME")
+	dir := filepath.Join(parent, "one")
+	run := func(target string) {
+		t.Helper()
+		t.Setenv("LXC_TARGET", target)
+		if out, err := exec.Command("sh", "-c", "exec "+emptyProfileHook(dir)+" one lxc stop mnt:/proc/1/fd/9").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	if err := os.MkdirAll(filepath.Dir(sourcePath(dir)), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	run("reboot") // LXC writes no source if the kernel has AppArmor disabled
+	if _, err := os.Stat(sourcePath(dir)); err == nil {
+		t.Error("the hook has created a source, which LXC would not delete")
+	}
+	full := strings.Repeat("  deny /proc/sys/** w,\n", 100)
+	writeFile(t, sourcePath(dir), full)
+	run("stop")
+	if got, err := os.ReadFile(sourcePath(dir)); err != nil || string(got) != full {
+		t.Errorf("a stop has changed the source to %q, %v", got, err)
+	}
+	run("reboot")
+	want := `profile "lxc-one_<` + parent + `>" {}` + "\n"
+	if got, err := os.ReadFile(sourcePath(dir)); err != nil || string(got) != want {
+		t.Errorf("the source is %q, %v; expected %q", got, err, want)
+	}
+}
+
 func TestFitConfig(t *testing.T) {
 	skipWithoutAppArmor(t)
 	const rest = "# lxc.apparmor.profile\nlxc.uts.name = one\n"

@@ -172,6 +172,7 @@ func configure(c *golxc.Container, o Options) (omitted []string, err error) {
 	}
 	items = append(items, connections...)
 	items = append(items, preparedProfile(c, o)...)
+	items = append(items, quickUnload(c, o)...)
 	for _, item := range items {
 		if err := c.SetConfigItem(item[0], item[1]); err != nil {
 			return nil, fail(fault.CodeContainerConfig, "LXC refuses %s = %s: %s", item[0], item[1], startErrors(o.RunDir, err))

@@ -68,7 +68,8 @@ func InitShuttingDown(r Record) bool {
 	return err == nil && strings.TrimSpace(string(name)) == "systemd-shutdow" // the kernel keeps 15 bytes of the name
 }
 
-// RebootLimit is a hundred times what LXC needs between two inits.
+// RebootLimit is a hundred times what LXC needs between two inits. It also leaves time to compile an AppArmor profile
+// that the node has not prepared.
 const RebootLimit = 5 * time.Second
 
 // ReadFactsAfterReboot is ReadFacts for a caller that does not check again. While the container may
