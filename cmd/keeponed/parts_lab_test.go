@@ -37,6 +37,9 @@ func TestRealParts(t *testing.T) {
 		if err := os.MkdirAll(plan.Volume.RunDir, 0o700); err != nil {
 			t.Fatal(err)
 		}
+		if err := os.MkdirAll(plan.Cgroup, 0o755); err != nil { // in production the worker creates it
+			t.Fatal(err)
+		}
 		t.Cleanup(func() { clearAway(t, plan) })
 		return activatetest.World{
 			Mapper: activate.Spawner{Binary: worker.Self}, Disk: activate.KernelDisk{}, Container: &containers{}, Plan: plan,

@@ -27,7 +27,8 @@ type ReadAhead struct {
 	input io.WriteCloser
 }
 
-// StartReadAhead starts the helper for a mounted volume. The caller must call Follow or Cancel.
+// StartReadAhead starts the helper for a mounted volume, in a new cgroup below plan.Cgroup. The caller must call Follow or
+// Cancel. After an error the container can still start.
 func StartReadAhead(binary string, plan worker.Plan) (*ReadAhead, error) {
 	// The helper needs a cgroup of its own. While a process is in the service's cgroup itself, the kernel enables no
 	// controllers below it, and a container with limits does not start.
