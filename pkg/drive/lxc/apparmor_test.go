@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -109,6 +110,27 @@ func TestEmptyProfileHook(t *testing.T) {
 	want := `profile "lxc-one_<` + parent + `>" {}` + "\n"
 	if got, err := os.ReadFile(sourcePath(dir)); err != nil || string(got) != want {
 		t.Errorf("the source is %q, %v; expected %q", got, err, want)
+	}
+}
+
+func TestConfigureAddsStopHook(t *testing.T) {
+	skipWithoutAppArmor(t)
+	for profile, wantHook := range map[string]bool{"generated": true, "unconfined": false} {
+		o := Options{Dir: filepath.Join(t.TempDir(), "one"), RunDir: t.TempDir()}
+		writeFile(t, filepath.Join(o.Dir, "config"), "lxc.apparmor.profile = "+profile+"\n")
+		c, err := load(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = configure(c, o)
+		hooks := c.ConfigItem("lxc.hook.stop")
+		_ = c.Release()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if slices.Contains(hooks, emptyProfileHook(o.Dir)) != wantHook {
+			t.Errorf("with the profile %s, the stop hooks are %q", profile, hooks)
+		}
 	}
 }
 
