@@ -29,7 +29,7 @@ type reboots struct {
 	missingSince time.Time       // when that was first seen
 }
 
-// observe restarts the timeout of a reboot once an init runs. The record can't tell two reboots of a run apart, because it
+// observe clears the timeout of a reboot once an init runs. The record can't tell two reboots of a run apart, because it
 // names the run's first init whenever none is running.
 func (b *reboots) observe(here LocalService) {
 	if here.Facts.InitAlive {
