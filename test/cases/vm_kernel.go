@@ -42,9 +42,9 @@ func init() {
 const groupsOfOne = "find /sys/fs/cgroup/keepone/one /sys/fs/cgroup/keepone.slice -name cgroup.procs 2>/dev/null"
 
 // serviceIdentity returns what must not change while the service continues: the container's processes and the
-// kernel's mapping.
+// kernel's mapping. The read-ahead helper is omitted, because it exits by itself some time after the start.
 func serviceIdentity(ctx context.Context, n *lab.Node) (string, error) {
-	pids, err := sh(ctx, n, "cat $("+groupsOfOne+" | sort) | sort -n | tr '\\n' ' '")
+	pids, err := sh(ctx, n, "cat $("+groupsOfOne+" | grep -v /read-ahead/ | sort) | sort -n | tr '\\n' ' '")
 	if err != nil {
 		return "", err
 	}
