@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
 // raftMember is a daemon's part of the Raft group. It implements what the real leader needs.
@@ -29,8 +30,9 @@ func (d *daemon) newLeader() *leader.Leader {
 }
 
 // cephWaits reports whether Ceph does not respond to this node. The simulated Ceph has no daemons on the nodes.
-func (d *daemon) cephWaits(ctx context.Context, _ core.State, _ core.NodeName) bool {
-	const timeout = 1800 * time.Millisecond
+// The timeout is the shorter one of a leader that has not found that out yet, which leads to more power-offs.
+func (d *daemon) cephWaits(ctx context.Context, state core.State, _ core.NodeName) bool {
+	timeout := readiness.WaitsTimeout(state.Spec.Timing, false)
 	w := d.n.w
 	isAway := func() bool { return w.ceph.away || !w.net.reachesCeph(d.n) }
 	return isAway() && clock.Pause(ctx, timeout) == nil && isAway()

@@ -17,6 +17,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
 	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/cluster/leader"
@@ -69,6 +70,7 @@ type App struct {
 	cephUser   *worker.CephUser
 	bmcs       *fence.Reader
 	overrides  *cephmon.Overrides
+	placement  cephnotify.Placement
 	checks     *checks
 	containers *container.Containers
 	prober     *prober.Prober

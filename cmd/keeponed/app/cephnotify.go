@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
+	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
 // restoreEvery is how often the daemon retries to restore the settings of a monitor that did not respond.
@@ -43,7 +44,7 @@ func (a *App) restoreMonitors(ctx context.Context) {
 func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{a.overrides}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
-		MoreAddresses: a.offers.CephAddresses, Placement: &cephnotify.Placement{},
+		MoreAddresses: a.offers.CephAddresses, Placement: &a.placement,
 	}
 }
 
@@ -53,7 +54,7 @@ func (a *App) cephWaits(ctx context.Context, state core.State, name core.NodeNam
 	if a.offers.CephAddresses != nil {
 		addresses = slices.Concat(addresses, a.offers.CephAddresses(&state, name))
 	}
-	return a.checks.ceph.WaitsFor(ctx, addresses)
+	return a.checks.ceph.WaitsForNode(ctx, addresses, readiness.WaitsTimeout(state.Spec.Timing, a.placement.IsApart()))
 }
 
 // cephMachine implements cephnotify.Machine.

@@ -144,7 +144,7 @@ func (n Notifier) notifyOff(ctx context.Context, off core.OffNode) {
 		log.Info("can't close the connections with the Ceph monitor of a node that is off: they time out after 30 s", "err", err)
 	}
 	defer clock.Go(ctx, func(ctx context.Context) { n.hurryMonitors(ctx, off, log) })()
-	if n.Placement.mayPostpone() {
+	if n.Placement.IsApart() {
 		_ = clock.Pause(ctx, apartDelay)
 	}
 	if !n.awaitDown(ctx, off, log) {

@@ -39,8 +39,8 @@ func (p *Placement) survey(ctx context.Context, n Notifier) {
 	}
 }
 
-// mayPostpone reports whether the last survey has found no OSD on any node. p may be nil.
-func (p *Placement) mayPostpone() bool { return p != nil && p.isApart.Load() }
+// IsApart reports whether the last survey has found no OSD on any node. p may be nil.
+func (p *Placement) IsApart() bool { return p != nil && p.isApart.Load() }
 
 var errNoVolume = errors.New("no service has a volume in Ceph")
 

@@ -25,9 +25,6 @@ const (
 
 	costTimeout = time.Second // a power-off waits for the answer
 	osdsTimeout = 10 * time.Second
-	// waitsTimeout allows a second for Ceph, and half a second for the banners of a node's daemons. It ends before the node
-	// counts as down with the default timing.
-	waitsTimeout = 1800 * time.Millisecond
 )
 
 // Connection is a connection to Ceph. *worker.Control implements it with a helper process, which may hang.
@@ -151,20 +148,6 @@ func costsOf(machine core.NodeSpec) *worker.Costs {
 		names = append(names, machine.HostName)
 	}
 	return &worker.Costs{Names: names}
-}
-
-// WaitsFor reports whether Ceph does not respond, or counts on daemons at the addresses that do not. Any other failure, such as
-// a missing permission, says nothing about that.
-func (c *Ceph) WaitsFor(ctx context.Context, at []netip.Addr) bool {
-	conn := c.connect() // the other connections may be waiting for a lost daemon of another node
-	defer conn.Close()
-	bounded, cancel := clock.WithTimeout(ctx, waitsTimeout)
-	defer cancel()
-	answer, err := conn.Do(bounded, worker.Request{Limit: osdsTimeout, OSDs: &worker.OSDs{At: at, Probe: true}})
-	if err != nil {
-		return bounded.Err() != nil && ctx.Err() == nil
-	}
-	return answer.Up != nil && answer.Up.Hang
 }
 
 // LostOSDs opens a separate connection to query the OSDs of a lost node, because the other connections may be

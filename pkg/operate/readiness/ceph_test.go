@@ -64,39 +64,3 @@ func TestCostsOf(t *testing.T) {
 		t.Errorf("a host: %+v", q)
 	}
 }
-
-// probedCeph gives one response after some time.
-type probedCeph struct {
-	after time.Duration
-	up    *worker.Up
-	err   error
-}
-
-func (p probedCeph) Do(ctx context.Context, _ worker.Request) (worker.Response, error) {
-	select {
-	case <-time.After(p.after):
-		return worker.Response{Up: p.up}, p.err
-	case <-ctx.Done():
-		return worker.Response{}, ctx.Err()
-	}
-}
-
-func (probedCeph) Close() {}
-
-func TestCephWaitsForANode(t *testing.T) {
-	for name, c := range map[string]struct {
-		ceph probedCeph
-		want bool
-	}{
-		"its daemons hang":      {probedCeph{up: &worker.Up{Hang: true}}, true},
-		"Ceph does not respond": {probedCeph{after: time.Hour}, true},
-		"it has no daemons":     {probedCeph{after: time.Second, up: &worker.Up{}}, false},
-		"no permission":         {probedCeph{err: &worker.Failure{Code: worker.CodeNoCap}}, false},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			if got := NewCeph(func() Connection { return c.ceph }).WaitsFor(t.Context(), nil); got != c.want {
-				t.Errorf("%s: %t", name, got)
-			}
-		})
-	}
-}
