@@ -23,6 +23,10 @@ const (
 	vmTakeover  = 3 * time.Minute
 	vmStep      = 2 * time.Minute
 
+	// An emulated node needs up to a minute to receive the package, and up to two more to install it.
+	vmInstall      = 4 * time.Minute
+	vmUpgradeLimit = 20 * time.Minute
+
 	vmAloneTakes = 3 * time.Minute // a case that boots a machine of its own
 
 	watchdogTimeout = 15 * time.Second
@@ -50,8 +54,12 @@ var (
 
 // addVM registers a case on a formed cluster of virtual machines.
 func addVM(name string, group *lab.Group, run func(ctx context.Context, c *cluster) error) {
+	addVMWithLimit(name, group, vmCaseLimit, run)
+}
+
+func addVMWithLimit(name string, group *lab.Group, limit time.Duration, run func(ctx context.Context, c *cluster) error) {
 	lab.Register(lab.Case{
-		Name: "vm/" + name, Nodes: group.Nodes, Machines: true, Limit: vmCaseLimit, Group: group,
+		Name: "vm/" + name, Nodes: group.Nodes, Machines: true, Limit: limit, Group: group,
 		Run: func(ctx context.Context, t *lab.T) error {
 			// The machines are restored before each case, so a case's changes to the document must not
 			// reach the next one. It gets a copy of the result of formShared.
@@ -287,7 +295,12 @@ func enable(ctx context.Context, n *lab.Node) error {
 
 // sh runs a shell command on a node.
 func sh(ctx context.Context, n *lab.Node, line string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, vmStep)
+	return shWithin(ctx, n, vmStep, line)
+}
+
+// shWithin is sh with another timeout.
+func shWithin(ctx context.Context, n *lab.Node, timeout time.Duration, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out, err := n.Exec(ctx, "sh", "-c", line)
 	if err != nil {

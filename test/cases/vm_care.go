@@ -14,7 +14,7 @@ import (
 // Maintenance of a healthy cluster.
 func init() {
 	addVM("reboot-in-turn", vmThree, rebootInTurn)
-	addVM("upgrade", vmThree, upgradeInTurn)
+	addVMWithLimit("upgrade", vmThree, vmUpgradeLimit, upgradeInTurn)
 }
 
 // rebootInTurn drains, reboots and undrains each node. The service is interrupted only for the
@@ -87,7 +87,7 @@ func upgradeInTurn(ctx context.Context, c *cluster) error {
 		if err := put(ctx, n, "/root/newer.deb", newer); err != nil {
 			return err
 		}
-		if _, err := sh(ctx, n, "dpkg -i /root/newer.deb && systemctl restart keepone-guard keeponed"); err != nil {
+		if _, err := shWithin(ctx, n, vmInstall, "dpkg -i /root/newer.deb && systemctl restart keepone-guard keeponed"); err != nil {
 			return err
 		}
 		if err := errors.Join(c.awaitOnline(ctx, vmFormLimit), c.awaitRunning(ctx, vmFormLimit)); err != nil {
