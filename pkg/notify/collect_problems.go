@@ -59,7 +59,8 @@ func (c *collector) addVMs(r event.Record) {
 // reportsVMsDown reports whether a note says that VMs of a node are down. That note also explains the loss of the node.
 func (c *collector) reportsVMsDown(node core.NodeName) bool {
 	for key, p := range c.problems {
-		if key.kind == core.EventGuests && key.node == node && p.newest.What == event.VMsStillDown && !c.hasReceived(p.newest) {
+		isAboutItsVMs := key.kind == core.EventGuests && key.node == node
+		if isAboutItsVMs && p.newest.What == event.VMsStillDown && !c.hasReceived(p.newest) {
 			_, hasCard := c.write.cardOfVMs(node)
 			return hasCard
 		}

@@ -79,7 +79,8 @@ func (g *grouping) addRequest(r event.Record) {
 	case isDrain && r.RequestState == core.RequestDone:
 		i = g.begin(IncidentPlanned, fmt.Sprintf("%s was %sed by %s", r.Node, r.RequestKind, cmp.Or(event.Person(made.By), "an operator")), r)
 	case isFence && made.ByPerson:
-		if i = g.ofLostNode(r.Node, r.Wall, r.Wall); i != nil {
+		i = g.ofLostNode(r.Node, r.Wall, r.Wall)
+		if i != nil {
 			i.addLine(r, n.what)
 		}
 	}

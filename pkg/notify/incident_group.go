@@ -196,7 +196,8 @@ func (g *grouping) addAbsence(a *outage.Absence) {
 	}
 	g.ofAbsence[a] = i
 	isOfNode := func(r event.Record) bool {
-		return r.Node == node && (r.Kind == core.EventNode || r.Kind == core.EventFence || r.Kind == core.EventStorageFence)
+		isAboutPresence := r.Kind == core.EventNode || r.Kind == core.EventFence || r.Kind == core.EventStorageFence
+		return r.Node == node && isAboutPresence
 	}
 	g.addEvents(i, a.First, a.End, isOfNode)
 	_, isMember := g.write.Nodes[node]
@@ -238,7 +239,8 @@ func (g *grouping) isFirstBoot(boot event.Record) bool {
 func (g *grouping) wasDrained(node core.NodeName, id uint64) bool {
 	for _, r := range slices.Backward(g.records) {
 		isDrainOrUndrain := r.RequestKind == core.RequestDrain || r.RequestKind == core.RequestUndrain
-		if r.ID < id && r.Node == node && isDrainOrUndrain && r.RequestState == core.RequestDone {
+		hasChangedNode := r.Node == node && isDrainOrUndrain && r.RequestState == core.RequestDone
+		if r.ID < id && hasChangedNode {
 			return r.RequestKind == core.RequestDrain
 		}
 	}

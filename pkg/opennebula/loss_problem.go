@@ -17,7 +17,9 @@ func (h LostHost) addProblems(now core.Time, list *report.Problems) {
 		list.Report(report.RankServiceDown, h.downProblem(now))
 	case h.Obstacle != "":
 		f := h.newFinding()
-		f.Title, f.Cause, f.Steps = report.Its("recovery is blocked"), h.Obstacle, []string{h.loss.Advice}
+		f.Title = report.Its("recovery is blocked")
+		f.Cause = h.Obstacle
+		f.Steps = []string{h.loss.Advice}
 		f.NeedsConfirmation = h.loss.NeedsConfirmation
 		list.Report(report.RankMinor, f)
 	}

@@ -7,10 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/lab"
@@ -38,17 +39,15 @@ type browserOrder struct {
 }
 
 // openBrowser starts Chromium. It ends with ctx.
-func (c *cluster) openBrowser(ctx context.Context) (*browser, error) { return c.openBrowserAt(ctx, 0) }
-
-// openBrowserAt is openBrowser with a niceness.
-func (c *cluster) openBrowserAt(ctx context.Context, niceness int) (*browser, error) {
+func (c *cluster) openBrowser(ctx context.Context) (*browser, error) {
 	if err := os.MkdirAll(filepath.Join(c.Work, lab.ResultFolder), 0o755); err != nil {
 		return nil, fmt.Errorf("make a folder for pictures: %w", err)
 	}
-	b := &browser{log: c.Logf, cmd: exec.CommandContext(ctx, "nice", "-n", strconv.Itoa(niceness), filepath.Join(c.BinDir, browserProgram))}
+	b := &browser{log: c.Logf, cmd: exec.CommandContext(ctx, filepath.Join(c.BinDir, browserProgram))}
 	b.cmd.Cancel = func() error { return b.cmd.Process.Signal(os.Interrupt) } // it then ends Chromium
 	b.cmd.WaitDelay = 5 * time.Second
 	b.cmd.Stderr = os.Stderr
+	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}             // see raisePriority
 	b.cmd.Env = append(os.Environ(), "TMPDIR="+c.Work, "HOME="+c.Work) // the rest of the machine's files are read-only
 	out, err := b.cmd.StdoutPipe()
 	if err != nil {
@@ -62,6 +61,20 @@ func (c *cluster) openBrowserAt(ctx context.Context, niceness int) (*browser, er
 		return nil, fmt.Errorf("start the browser: %w", err)
 	}
 	return b, nil
+}
+
+// raisePriority lets the browser run before the nodes. The kernel divides the processors among sessions first, so the niceness
+// of a process would have no effect.
+func (b *browser) raisePriority() error {
+	err := os.WriteFile(fmt.Sprintf("/proc/%d/autogroup", b.cmd.Process.Pid), []byte("-15"), 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		b.log("browser: its priority stays the same, because this kernel has no autogroups")
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("raise the priority of the browser: %w", err)
+	}
+	return nil
 }
 
 func (b *browser) close() error {

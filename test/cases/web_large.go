@@ -15,7 +15,7 @@ func init() {
 	add("web/large-cloud", kind{nodes: lab.MaxNodes, edit: onSharedCores, takes: 3 * time.Minute}, largeCloudOnThePage)
 	benches = append(benches, benchCase{
 		name: "web-large", unit: "s", nodes: lab.MaxNodes, mark: mark{Median: 1, Max: 1}, edit: onSharedCores, run: measureLargePage,
-		note: "Chromium loads the page of 15 nodes, 100 hosts and 5,000 VMs, beside all of them. The phases have the size of the page and of its updates",
+		note: "Chromium loads the page of 15 nodes, 100 hosts and 5,000 VMs, beside all of them. The phases include the time for the login page, and the size of the page and of its updates",
 	})
 }
 
@@ -44,8 +44,7 @@ func withLargeSite(ctx context.Context, c *cluster, visit func(largeSite) error)
 		return err
 	}
 	defer stopGuards()
-	const beforeTheNodes = -15 // a visitor has processors of their own, and the nodes keep this machine busy
-	b, err := c.openBrowserAt(ctx, beforeTheNodes)
+	b, err := c.openBrowser(ctx)
 	if err != nil {
 		return err
 	}
@@ -98,12 +97,14 @@ func prepareLargeSite(ctx context.Context, c *cluster) (err error) {
 }
 
 func largeCloudOnThePage(ctx context.Context, c *cluster) error {
+	hasAllTiles := fmt.Sprintf(`document.querySelectorAll(".tile").length >= %d`, lab.MaxNodes+manyHosts)
 	return withLargeSite(ctx, c, func(s largeSite) error {
 		return inTurn(
 			s.sees(`[...document.querySelectorAll(".tile")].filter((e) => e.checkVisibility()).length < 30`),
-			s.sees(`document.body.textContent.indexOf("kvm9 ") < document.body.textContent.indexOf("kvm10 ")`),
 			s.isAccessible, s.pictures("large-cloud"),
-			s.orders(browserOrder{Do: "type", In: "#q", Text: "vm4999"}), s.sees(has("#vm-count", "1 of 5000 VMs")),
+			s.orders(browserOrder{Do: "click", In: "#more-hosts a"}), s.sees(has("#more-hosts", "Show fewer hosts")), s.sees(hasAllTiles),
+			s.sees(`document.body.textContent.indexOf("kvm9 ") < document.body.textContent.indexOf("kvm10 ")`),
+			s.orders(browserOrder{Do: "type", In: "#q", Text: "vm4999"}), s.sees(has("#vm-count", "1 of 5000 VMs")), s.sees(hasAllTiles),
 			func() error {
 				first, rest, err := s.bytesOfUpdates(ctx, 10)
 				if err == nil && rest > first/10 {
@@ -116,23 +117,46 @@ func largeCloudOnThePage(ctx context.Context, c *cluster) error {
 	})
 }
 
+// pageLoad contains the browser's timing of a page, in milliseconds since the start of the navigation.
+type pageLoad struct {
+	RequestStart, ResponseEnd, LoadEventEnd float64
+	DecodedBodySize                         float64 // bytes
+}
+
+// load opens a page in place of an empty one.
+func (s largeSite) load(url string, timing *pageLoad) func() error {
+	const navigation = `performance.getEntriesByType("navigation")[0]`
+	return func() error {
+		return inTurn(
+			s.orders(browserOrder{Do: "open", In: url}),
+			s.sees(navigation+".loadEventEnd > 0"),
+			func() error { return s.evaluate(navigation+".toJSON()", timing) },
+		)
+	}
+}
+
 func measureLargePage(ctx context.Context, c *cluster) (sample, error) {
 	const updates = 20
-	const timing = `(({responseEnd, loadEventEnd, decodedBodySize}) => [responseEnd, loadEventEnd, decodedBodySize])(performance.getEntriesByType("navigation")[0])`
 	var result sample
 	err := withLargeSite(ctx, c, func(s largeSite) error {
-		var times [3]float64
+		var login, cloud pageLoad
 		var rest int
+		leave := s.orders(browserOrder{Do: "open", In: "about:blank"})
 		err := inTurn(
-			s.orders(browserOrder{Do: "window", Size: desktop}, browserOrder{Do: "open", In: "about:blank"}),
-			func() error { return pause(ctx, 15*time.Second) }, // keepone-web then has nothing ready
-			s.orders(browserOrder{Do: "open", In: s.url}),
-			s.sees(`performance.getEntriesByType("navigation")[0].loadEventEnd > 0`), s.sees(has("#vm-count", "5000 VMs")),
-			func() error { return s.evaluate(timing, &times) },
+			s.orders(browserOrder{Do: "window", Size: desktop}),
+			leave, func() error { return pause(ctx, 15*time.Second) }, // keepone-web then has nothing ready
+			s.raisePriority, // a visitor has processors of their own
+			s.load(s.url+"/login", &login),
+			leave, func() error { return pause(ctx, 3*time.Second) },
+			s.load(s.url, &cloud), s.sees(has("#vm-count", "5000 VMs")),
 			func() (err error) { _, rest, err = s.bytesOfUpdates(ctx, updates); return err },
 		)
-		result = sample{Value: times[1] / 1000, Phases: map[string]float64{
-			"response": times[0] / 1000, "page-kb": times[2] / 1000, "update-bytes": float64(rest) / updates,
+		result = sample{Value: cloud.LoadEventEnd / 1000, Phases: map[string]float64{
+			"node":         (cloud.ResponseEnd - cloud.RequestStart) / 1000,
+			"browser":      (cloud.LoadEventEnd - cloud.ResponseEnd + cloud.RequestStart) / 1000,
+			"login-page":   login.LoadEventEnd / 1000,
+			"page-kb":      cloud.DecodedBodySize / 1000,
+			"update-bytes": float64(rest) / updates,
 		}}
 		return err
 	})

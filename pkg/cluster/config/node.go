@@ -200,15 +200,23 @@ func readWeb(s section) Web {
 		}
 	}
 	web.OpenNebulaURL = s.str("opennebula_url", "")
-	if web.OpenNebulaURL != "" {
-		if u, err := url.Parse(web.OpenNebulaURL); err != nil || u.Hostname() == "" || u.User != nil || (u.Scheme != "https" && u.Scheme != "http") {
-			s.problem("opennebula_url", fmt.Sprintf(`%s must be a web address without a password, such as "https://cloud.example.org/"`, s.fullKey("opennebula_url")))
-		}
+	if web.OpenNebulaURL != "" && !isWebAddress(web.OpenNebulaURL) {
+		s.problem("opennebula_url", fmt.Sprintf(`%s must be a web address without a password, such as "https://cloud.example.org/"`, s.fullKey("opennebula_url")))
 	}
 	if (web.Certificate == "") != (web.Key == "") {
 		s.problem("certificate", fmt.Sprintf("%s needs both certificate and key, or neither", s.path))
 	}
 	return web
+}
+
+// isWebAddress reports whether text is an HTTP or HTTPS URL with a host and without a login.
+func isWebAddress(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	isHTTP := u.Scheme == "https" || u.Scheme == "http"
+	return isHTTP && u.Hostname() != "" && u.User == nil
 }
 
 func readWatchdog(s section) Watchdog {

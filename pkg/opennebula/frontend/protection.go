@@ -119,7 +119,9 @@ func (p *protectionServer) reportHere(ctx context.Context, request opennebula.Pr
 		found.VMs = nil
 	}
 	if request.Has.Contains(request.Service, found.At) {
-		found.Hosts, found.VMs, found.Unchanged = nil, nil, true
+		found.Hosts = nil
+		found.VMs = nil
+		found.Unchanged = true
 	}
 	return found, err
 }

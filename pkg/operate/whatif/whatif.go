@@ -290,7 +290,8 @@ func (w *simulation) haltReason() string {
 func (w *simulation) canVote(name core.NodeName) bool {
 	n := w.view.Nodes[name]
 	isFenced := w.state.Nodes[name].State == core.NodeFenced // a BMC can prove that before the missing heartbeats show it
-	return n.Live == core.LiveOnline && n.Daemon && n.Report != nil && !isFenced
+	isReporting := n.Live == core.LiveOnline && n.Daemon && n.Report != nil
+	return isReporting && !isFenced
 }
 
 // nextLeader returns the voter that would probably be elected. Raft may elect any voter. This is

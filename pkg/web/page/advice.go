@@ -61,7 +61,8 @@ func (v View) Cards() []card {
 		case c.Muted != nil:
 			out.Urgency, out.Word = "muted", "Muted by "+event.Person(c.Muted.By)+" until "+v.Clock(c.Muted.Until)
 		case c.Severity == core.SeverityInfo && (c.StopsCluster || c.ID == planned.KindRoll):
-			out.Urgency, out.Word, out.Offers = urgencyWait, "Planned work", nil
+			out.Urgency, out.Word = urgencyWait, "Planned work"
+			out.Offers = nil
 		case c.Severity == core.SeverityInfo:
 			out.Urgency, out.Word = urgencyNone, "Notice"
 		case c.Wait:

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/html"
 
+	"github.com/keepone-ha/keepone/pkg/availability"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -213,6 +214,37 @@ func TestOnlyTheWorstOfManyHostsAreUnfolded(t *testing.T) {
 	hosts := machines.Shown[len(v.Status.Nodes):]
 	if len(hosts) != 9 || hosts[0].State != "off" || hosts[8].Name != "kvm50" || machines.Fold != "91 more standalone hosts, 91 with a problem" {
 		t.Errorf("%d hosts are shown, the first is %s, and the rest are %q", len(hosts), hosts[0].Name, machines.Fold)
+	}
+}
+
+func TestLinkShowsAllHostsAndKeepsTheSearch(t *testing.T) {
+	v := largeCloud(t).view(t, Query{Search: "db"})
+	folded := v.Machines()
+	address, err := url.Parse(folded.Toggle.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	v.Query = ParseQuery(address.Query())
+	all := v.Machines()
+	if want := len(v.Status.Nodes) + len(v.Status.Hosts); len(all.Shown) != want || all.Fold != "" {
+		t.Errorf("%d of %d machines are shown, and the rest are %q", len(all.Shown), want, all.Fold)
+	}
+	if all.Toggle.URL != "/?q=db#machines" {
+		t.Errorf("the link back is %s", all.Toggle.URL)
+	}
+}
+
+func TestDayNamesPlannedDowntimeWithoutAlarm(t *testing.T) {
+	date := time.Date(2026, time.March, 2, 0, 0, 0, 0, time.UTC)
+	for want, day := range map[label]availability.Day{
+		{"2 March: no outage, 3.0 s of planned downtime", urgencyNone}:      {Planned: 3 * time.Second},
+		{"2 March: down for 2.0 s, 3.0 s of planned downtime", urgencySoon}: {Down: 2 * time.Second, Planned: 3 * time.Second},
+		{"2 March: down for 5 min", urgencyNow}:                             {Down: 5 * time.Minute},
+	} {
+		day.Date, day.IsKnown = date, true
+		if got := dayLabel(day); got != want {
+			t.Errorf("got %v, want %v", got, want)
+		}
 	}
 }
 

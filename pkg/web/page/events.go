@@ -22,7 +22,7 @@ type day struct {
 type dayEvent struct {
 	report.Event
 	Time    string
-	Urgency urgency
+	Urgency urgency // no template uses it, but it is a part of the released Go API
 }
 
 var toneUrgencies = map[event.Tone]urgency{event.Bad: urgencyNow, event.Notable: urgencyWait, event.Neutral: urgencyWait, event.Good: urgencyNone}

@@ -209,13 +209,18 @@ func (v View) Uptimes() []uptime {
 func dayLabel(d availability.Day) label {
 	const long = 5 * time.Minute
 	date := d.Date.Format("2 January")
-	switch {
-	case !d.IsKnown:
+	if !d.IsKnown {
 		return label{Text: date + ": no data"}
-	case d.Down >= long:
-		return label{date + ": down for " + terminal.Duration(d.Down.Seconds()), urgencyNow}
-	case d.Down > 0:
-		return label{date + ": down for " + terminal.Duration(d.Down.Seconds()), urgencySoon}
 	}
-	return label{date + ": no outage", urgencyNone}
+	day := label{date + ": no outage", urgencyNone}
+	if d.Down > 0 {
+		day = label{date + ": down for " + terminal.Duration(d.Down.Seconds()), urgencySoon}
+	}
+	if d.Down >= long {
+		day.Urgency = urgencyNow
+	}
+	if d.Planned > 0 {
+		day.Text += ", " + terminal.Duration(d.Planned.Seconds()) + " of planned downtime"
+	}
+	return day
 }

@@ -37,8 +37,9 @@ type gauge struct {
 // tiles is the section about machines.
 type tiles struct {
 	Shown  []tile
-	Folded []tile // standalone hosts, if there are many
-	Fold   string // says what is folded
+	Folded []tile // the standalone hosts that are left out
+	Fold   string // describes them
+	Toggle link   // shows or hides them. Empty if there are only a few hosts
 }
 
 // Machines returns the nodes, and then the standalone hosts.
@@ -61,22 +62,31 @@ func (v View) Machines() *tiles {
 			hosts = append(hosts, v.tile(r, nil, true))
 		}
 	}
-	all.addHosts(hosts)
+	all.addHosts(hosts, v.Query)
 	if len(all.Shown) == 0 {
 		return nil
 	}
 	return &all
 }
 
-// addHosts adds the standalone hosts. Of many hosts, only the worst ones and the selected one are shown.
-func (all *tiles) addHosts(hosts []tile) {
+// addHosts adds the standalone hosts. Of many hosts, only the worst ones and the selected one are shown unless the visitor asks
+// for all, because 100 tiles would be most of the page, which the browser parses again after each change.
+func (all *tiles) addHosts(hosts []tile, q Query) {
 	const mostHosts = 8
 	if len(hosts) <= mostHosts {
 		all.Shown = append(all.Shown, hosts...)
 		return
 	}
 	slices.SortStableFunc(hosts, func(a, b tile) int { return slices.Index(urgencies, a.Urgency) - slices.Index(urgencies, b.Urgency) })
-	withProblem, atRisk := 0, 0
+	toggled := q
+	toggled.AllHosts = !q.AllHosts
+	if q.AllHosts {
+		all.Shown = append(all.Shown, hosts...)
+		all.Toggle = link{Text: "Show fewer hosts", URL: toggled.linkTo("machines")}
+		return
+	}
+	all.Toggle = link{Text: "Show all hosts", URL: toggled.linkTo("machines")}
+	var withProblem, atRisk int
 	for i, t := range hosts {
 		hasProblem := t.Urgency != urgencyNone
 		if t.Selected || (hasProblem && i < mostHosts) {
@@ -102,7 +112,7 @@ func (all *tiles) addHosts(hosts []tile) {
 
 func (v View) tile(r row, roles []label, isUp bool) tile {
 	const mostVMs = 6
-	t := tile{row: r, Link: Query{Host: r.Name}.Link(), Selected: v.Query.Host == r.Name, Roles: roles}
+	t := tile{row: r, Link: Query{Host: r.Name, AllHosts: v.Query.AllHosts}.Link(), Selected: v.Query.Host == r.Name, Roles: roles}
 	if daemons := v.CephDaemons[r.Name]; daemons != (CephDaemons{}) {
 		t.Roles = append(t.Roles, label{Text: "Ceph: " + daemons.text()})
 	}
@@ -115,7 +125,8 @@ func (v View) tile(r row, roles []label, isUp bool) tile {
 			Text:    fmt.Sprintf("Memory: %s of %s allocated", terminal.FormatSize(uint64(used)), terminal.FormatSize(uint64(host.Memory))),
 		}
 	}
-	running, down, mayRun := 0, 0, true
+	var running, down int
+	mayRun := true
 	for _, m := range index.byMachine[r.Name] {
 		name := label{Text: m.Name}
 		switch {
@@ -197,7 +208,9 @@ func (v View) plannedWorkOn(n report.Node) string {
 	if power := planned.PowerOf.Of(v.Status.Extra); power != nil && slices.Contains(power.Asleep, n.Name) {
 		return "saves the battery"
 	}
-	if roll := planned.RollOf.Of(v.Status.Extra); roll != nil && roll.Node == n.Name && roll.Halted == "" && roll.Step != string(planned.StepCheck) {
+	roll := planned.RollOf.Of(v.Status.Extra)
+	isRolling := roll != nil && roll.Halted == "" && roll.Step != string(planned.StepCheck)
+	if isRolling && roll.Node == n.Name {
 		return "its turn in the roll"
 	}
 	isAbsent := !n.Heard || n.State != string(core.NodeOnline)

@@ -59,7 +59,8 @@ func (v View) muteOffers(c report.Card) []offer {
 
 // mayAct reports whether the page offers actions: to an operator, while a leader can carry them out.
 func (v View) mayAct() bool {
-	return v.User.Role == web.RoleOperate && v.Status.Seen.FromLeader && v.Status.Quorum && !v.isShuttingDown()
+	hasLeader := v.Status.Seen.FromLeader && v.Status.Quorum
+	return v.User.Role == web.RoleOperate && hasLeader && !v.isShuttingDown()
 }
 
 // isShuttingDown reports whether the cluster is shutting down, or starting after that. Any action would work against it.
@@ -97,8 +98,9 @@ func (v View) calm() bool {
 
 // NodeOffers returns the actions for a node that make sense now.
 func (v View) NodeOffers(n report.Node) []offer {
+	isInPlannedWork := v.Roll != nil || v.plannedWorkOn(n) != ""
 	switch {
-	case !v.mayAct() || n.Witness || v.Roll != nil || v.plannedWorkOn(n) != "":
+	case !v.mayAct() || n.Witness || isInPlannedWork:
 		return nil
 	case n.Standby:
 		return []offer{{Undrain, "", n.Name, "Undrain " + n.Name, n.Name}}

@@ -15,6 +15,8 @@ type Query struct {
 	Host   string // a node or host. The page also shows what its loss would mean
 	Show   string // one of the filters, or empty
 	Page   int    // counted from 0
+	// AllHosts shows a tile for each standalone host, even if there are many.
+	AllHosts bool
 }
 
 // The values of Query.Show.
@@ -37,11 +39,15 @@ func ParseQuery(values url.Values) Query {
 	if page, err := strconv.Atoi(values.Get("page")); err == nil && page > 0 {
 		q.Page = page - 1
 	}
+	q.AllHosts = values.Get("hosts") == "all"
 	return q
 }
 
 // Link returns the address of the list of VMs with this selection.
-func (q Query) Link() string {
+func (q Query) Link() string { return q.linkTo("vms") }
+
+// linkTo returns the address of a section of the page with this selection.
+func (q Query) linkTo(section string) string {
 	values := url.Values{}
 	for name, value := range map[string]string{"q": q.Search, "host": q.Host, "show": q.Show} {
 		if value != "" {
@@ -51,5 +57,14 @@ func (q Query) Link() string {
 	if q.Page > 0 {
 		values.Set("page", strconv.Itoa(q.Page+1))
 	}
-	return "/?" + values.Encode() + "#vms"
+	if q.AllHosts {
+		values.Set("hosts", "all")
+	}
+	return "/?" + values.Encode() + "#" + section
+}
+
+// onPage returns the selection with another page of VMs.
+func (q Query) onPage(page int) Query {
+	q.Page = page
+	return q
 }

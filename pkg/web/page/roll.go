@@ -62,8 +62,10 @@ func (v View) RollTable() *rollTable {
 		t.What = "reboots each node"
 	}
 	steps := slices.DeleteFunc(slices.Clone(rollSteps), func(s rollStep) bool {
-		isForUnmovable := s.step == planned.StepStopGuests || s.step == planned.StepStartGuests
-		return (isForUnmovable && r.Unmovable != planned.UnmovableStop) || (s.step == planned.StepCommand && r.Command == "")
+		if s.step == planned.StepStopGuests || s.step == planned.StepStartGuests {
+			return r.Unmovable != planned.UnmovableStop
+		}
+		return s.step == planned.StepCommand && r.Command == ""
 	})
 	for _, s := range steps {
 		t.Steps = append(t.Steps, s.name)

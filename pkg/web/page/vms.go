@@ -79,10 +79,10 @@ func (v View) VMs() *vmTable {
 		t.Count += fmt.Sprintf(", showing %d to %d", first+1, end)
 	}
 	if first > 0 {
-		t.Previous = Query{q.Search, q.Host, q.Show, q.Page - 1}.Link()
+		t.Previous = q.onPage(q.Page - 1).Link()
 	}
 	if end < len(found) {
-		t.Next = Query{q.Search, q.Host, q.Show, q.Page + 1}.Link()
+		t.Next = q.onPage(q.Page + 1).Link()
 	}
 	return t
 }

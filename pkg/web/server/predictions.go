@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/report"
@@ -17,6 +18,8 @@ const (
 	predictEvery = 5 * time.Second
 	// predictionLife is how long predictions are shown while newer ones are being computed.
 	predictionLife = 2 * predictEvery
+	// renderTime delays a slow computation until the page that has caused it is sent, because both share one thread.
+	renderTime = 500 * time.Millisecond
 )
 
 // predictions says what would happen if each node were lost. A large cluster needs a third of a second for that, so it is
@@ -25,6 +28,7 @@ type predictions struct {
 	holders string // see holdersOf
 	losses  []report.WhatIf
 	drills  map[string]bool // the services whose failover drill would not be refused
+	isSlow  bool            // the computation took longer than a poll waits
 }
 
 // currentPredictions returns the predictions for a snapshot. It returns none if they are not ready when ctx is done, or if no
@@ -35,14 +39,22 @@ func (w *watcher) currentPredictions(ctx context.Context, now op.Snapshot) predi
 	}
 	holders := holdersOf(&now.State)
 	survey, surveyed := w.survey.newest()
-	w.predictions.refresh(w.ctx, &w.background, fmt.Sprint(holders, surveyed), func(context.Context, predictions) (predictions, error) {
-		return predictions{holders: holders, losses: w.predictLosses(now, survey), drills: w.possibleDrills(now, survey)}, nil
+	w.predictions.refresh(w.ctx, &w.background, fmt.Sprint(holders, surveyed), func(ctx context.Context, last predictions) (predictions, error) {
+		if last.isSlow {
+			if err := clock.Pause(ctx, renderTime); err != nil {
+				return last, err
+			}
+		}
+		began := time.Now()
+		next := predictions{holders: holders, losses: w.predictLosses(now, survey), drills: w.possibleDrills(now, survey)}
+		next.isSlow = time.Since(began) > sourceWait
+		return next, nil
 	})
 	current := func() (predictions, bool) {
 		found, computed := w.predictions.newest()
 		return found, found.holders == holders && time.Since(computed) < predictionLife
 	}
-	if _, isCurrent := current(); !isCurrent {
+	if last, isCurrent := current(); !isCurrent && !last.isSlow {
 		w.predictions.await(ctx)
 	}
 	if found, isCurrent := current(); isCurrent {

@@ -40,3 +40,24 @@ func TestOutdatedPredictionsAreNotShownWhileNewOnesAreComputed(t *testing.T) {
 		})
 	}
 }
+
+func TestPageDoesNotWaitForSlowPredictions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWatcher(t.Context(), Options{Node: "b", Log: slog.New(slog.DiscardHandler)})
+		w.predictions.value.isSlow = true
+		snapshot := reporttest.Healthy()
+		snapshot.Facts.View.Settled = true
+		began := time.Now()
+		got := w.currentPredictions(t.Context(), snapshot)
+		if len(got.losses) > 0 || time.Since(began) > 0 {
+			t.Errorf("the page has waited %s for %d predictions", time.Since(began), len(got.losses))
+		}
+		w.background.Wait()
+		if time.Since(began) != renderTime {
+			t.Errorf("the computation began after %s", time.Since(began))
+		}
+		if got := w.currentPredictions(t.Context(), snapshot); len(got.losses) == 0 {
+			t.Error("the next update has no predictions")
+		}
+	})
+}

@@ -23,6 +23,8 @@ const (
 	pauseAfter = 10 * time.Second
 	// surveyWait is how long the plan of a drill waits for Ceph's layout.
 	surveyWait = time.Second
+	// maxAwaitedVMs is the size of the largest cloud for whose reading a page waits.
+	maxAwaitedVMs = 1000
 )
 
 // sources contains what the page shows besides keeponed's snapshot.
@@ -77,11 +79,18 @@ func (s *sources) refresh(token string, now op.Snapshot) {
 // awaitOutdated waits for the fetches, until ctx is done, if no visitor has polled for a while. Only one caller may run at a time.
 func (s *sources) awaitOutdated(ctx context.Context) {
 	if time.Since(s.awaited) > pauseAfter {
-		s.cloud.await(ctx)
+		if cloud, _ := s.cloud.newest(); !isLarge(cloud) {
+			s.cloud.await(ctx)
+		}
 		s.survey.await(ctx)
 		s.health.await(ctx)
 	}
 	s.awaited = time.Now()
+}
+
+// isLarge reports whether a cloud has so many VMs that a new reading would not arrive while a poll waits.
+func isLarge(cloud page.Cloud) bool {
+	return slices.ContainsFunc(cloud.Readings, func(r page.Reading) bool { return len(r.Report.VMs) > maxAwaitedVMs })
 }
 
 // awaitSurvey returns Ceph's layout. It waits for a moment if that is being fetched.

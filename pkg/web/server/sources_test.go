@@ -81,3 +81,20 @@ func TestListOfVMsOutlastsAFailureAndIsNotSentTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestFirstPageWaitsOnlyForTheReadingOfASmallCloud(t *testing.T) {
+	for vms, want := range map[int]time.Duration{maxAwaitedVMs: sourceWait, maxAwaitedVMs + 1: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSources(t.Context(), nil)
+			s.cloud.value.Readings = []page.Reading{{Report: opennebula.ProtectionReport{VMs: make([]opennebula.VMProtection, vms)}}}
+			s.cloud.running = make(chan struct{}) // the next reading is slow
+			ctx, cancel := context.WithTimeout(t.Context(), sourceWait)
+			defer cancel()
+			began := time.Now()
+			s.awaitOutdated(ctx)
+			if waited := time.Since(began); waited != want {
+				t.Errorf("%d VMs: the page has waited %s, want %s", vms, waited, want)
+			}
+		})
+	}
+}
