@@ -288,6 +288,6 @@ func fifteenNodes(ctx context.Context, c *cluster) (err error) {
 	return inTurn(
 		w.orders(browserOrder{Do: "open", In: w.url}), w.pictures("fifteen-nodes"),
 		w.sees(`[...document.querySelectorAll(".tile, .rows > li")].filter((e) => e.checkVisibility()).length < 25`),
-		w.sees(`document.body.textContent.indexOf("kvm9 ") < document.body.textContent.indexOf("kvm10 ")`), w.isAccessible,
+		w.sees(has("#more-hosts", "99 standalone hosts")), w.isAccessible,
 	)
 }
