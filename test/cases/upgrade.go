@@ -28,7 +28,8 @@ const (
 type release struct {
 	name, commit string
 	features     bool // it has snapshots, backups, notifications and the web page
-	// addUnknown adds a setting to a document at which the release's members would halt.
+	// addUnknown adds a setting to a document at which the release's members would halt. It is nil if this version has no
+	// such setting.
 	addUnknown func(document string) string
 }
 
@@ -38,6 +39,7 @@ var releases = []release{
 	{name: "third", commit: "a4b27073", features: true, addUnknown: withWakeOnLAN},
 	{name: "fourth", commit: fourthCommit, features: true, addUnknown: withWakeOnLAN},
 	{name: "0.2.0", commit: "eed8db74", features: true, addUnknown: withAutoMapper},
+	{name: "0.3.0", commit: "bf3d6f3b", features: true},
 }
 
 // withWakeOnLAN adds a setting of level 16.
@@ -112,32 +114,34 @@ func (u *upgrade) run(ctx context.Context, l *lab.Lab) error {
 		}
 	}()
 	var before stored
+	hasFeatures := u.from.features
+	lacksSetting := u.from.addUnknown != nil
 	for _, step := range []struct {
-		name     string
-		features bool // only for a release that has them
-		do       func(context.Context) error
+		name    string
+		applies bool
+		do      func(context.Context) error
 	}{
-		{"use the features of the release", true, u.useFeatures},
-		{"read what is stored", false, func(ctx context.Context) (err error) { before, err = u.stored(ctx); return err }},
-		{"start the client", false, u.write},
-		{"upgrade the node that would take over", false, u.upgradeNext},
-		{"this version works with the volume of an older holder", true, u.askOtherVersion},
-		{"failover from the release to this version", false, func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
-		{"the release works with the volume of a newer holder", true, u.askOtherVersion},
-		{"failover from this version to the release", false, func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
-		{"upgrade the node that waits", false, u.upgradeIdle},
-		{"this version leads the release", false, u.leadOlder},
-		{"upgrade the holder under its running container", false, u.upgradeHolder},
-		{"a new setting is refused", false, u.refuseNewSetting},
-		{"finalize", false, u.finalize},
-		{"what was stored", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
-		{"start all nodes from their disks", false, u.coldStart},
-		{"what was stored, after the start", false, func(ctx context.Context) error { return u.kept(ctx, before) }},
-		{"what the client wrote", false, func(context.Context) error { return u.written() }},
-		{"what the features stored", true, u.featuresWork},
-		{"a new setting is accepted", false, u.applyNewSetting},
+		{"use the features of the release", hasFeatures, u.useFeatures},
+		{"read what is stored", true, func(ctx context.Context) (err error) { before, err = u.stored(ctx); return err }},
+		{"start the client", true, u.write},
+		{"upgrade the node that would take over", true, u.upgradeNext},
+		{"this version works with the volume of an older holder", hasFeatures, u.askOtherVersion},
+		{"failover from the release to this version", true, func(ctx context.Context) error { return u.failOverTo(ctx, true) }},
+		{"the release works with the volume of a newer holder", hasFeatures, u.askOtherVersion},
+		{"failover from this version to the release", true, func(ctx context.Context) error { return u.failOverTo(ctx, false) }},
+		{"upgrade the node that waits", true, u.upgradeIdle},
+		{"this version leads the release", true, u.leadOlder},
+		{"upgrade the holder under its running container", true, u.upgradeHolder},
+		{"a new setting is refused", lacksSetting, u.refuseNewSetting},
+		{"finalize", true, u.finalize},
+		{"what was stored", true, func(ctx context.Context) error { return u.kept(ctx, before) }},
+		{"start all nodes from their disks", true, u.coldStart},
+		{"what was stored, after the start", true, func(ctx context.Context) error { return u.kept(ctx, before) }},
+		{"what the client wrote", true, func(context.Context) error { return u.written() }},
+		{"what the features stored", hasFeatures, u.featuresWork},
+		{"a new setting is accepted", lacksSetting, u.applyNewSetting},
 	} {
-		if step.features && !u.from.features {
+		if !step.applies {
 			continue
 		}
 		u.Logf("== %s", step.name)
