@@ -107,7 +107,8 @@ func TestHasRoom(t *testing.T) {
 	if err := img.HasRoom(1 << 20); err != nil {
 		t.Errorf("without a manager: %v", err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	// Beside an emulated machine and the race detector, ceph-mgr can need more than a minute to start.
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	stop, err := cluster.Manager(ctx)
 	if errors.Is(err, exec.ErrNotFound) {
