@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -58,7 +59,11 @@ func (s *sources) refresh(token string, now op.Snapshot) {
 	if state.Spec.Cluster == "" {
 		return
 	}
+	start := time.Now().Add(s.fetchDelay())
 	call := func(ctx context.Context, method string, request, answer any) error {
+		if err := clock.Pause(ctx, time.Until(start)); err != nil {
+			return err
+		}
 		return s.daemon.Call(ctx, token, method, request, nil, answer)
 	}
 	if usesCeph(state) {
@@ -76,20 +81,32 @@ func (s *sources) refresh(token string, now op.Snapshot) {
 	})
 }
 
-// awaitOutdated waits for the fetches, until ctx is done, if no visitor has polled for a while. Only one caller may run at a time.
+// fetchDelay returns how long new fetches wait. After a pause all of them are due at once, and those of a large cloud would
+// take the processor from the page that the visitor is waiting for.
+func (s *sources) fetchDelay() time.Duration {
+	if s.areOutdated() && s.isCloudLarge() {
+		return renderTime
+	}
+	return 0
+}
+
+// awaitOutdated waits for the fetches of a small cloud, until ctx is done, if no visitor has polled for a while. Only one caller
+// may run at a time.
 func (s *sources) awaitOutdated(ctx context.Context) {
-	if time.Since(s.awaited) > pauseAfter {
-		if cloud, _ := s.cloud.newest(); !isLarge(cloud) {
-			s.cloud.await(ctx)
-		}
+	if s.areOutdated() && !s.isCloudLarge() {
+		s.cloud.await(ctx)
 		s.survey.await(ctx)
 		s.health.await(ctx)
 	}
 	s.awaited = time.Now()
 }
 
-// isLarge reports whether a cloud has so many VMs that a new reading would not arrive while a poll waits.
-func isLarge(cloud page.Cloud) bool {
+// areOutdated reports whether no visitor has polled for a while.
+func (s *sources) areOutdated() bool { return time.Since(s.awaited) > pauseAfter }
+
+// isCloudLarge reports whether the cloud has so many VMs that a new reading would not arrive while a poll waits.
+func (s *sources) isCloudLarge() bool {
+	cloud, _ := s.cloud.newest()
 	return slices.ContainsFunc(cloud.Readings, func(r page.Reading) bool { return len(r.Report.VMs) > maxAwaitedVMs })
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/report/reporttest"
 	"github.com/keepone-ha/keepone/pkg/web/page"
 )
 
@@ -94,6 +96,53 @@ func TestFirstPageWaitsOnlyForTheReadingOfASmallCloud(t *testing.T) {
 			s.awaitOutdated(ctx)
 			if waited := time.Since(began); waited != want {
 				t.Errorf("%d VMs: the page has waited %s, want %s", vms, waited, want)
+			}
+		})
+	}
+}
+
+// callRecorder is a Daemon that records the time of each call.
+type callRecorder struct {
+	mu    sync.Mutex
+	times []time.Time
+}
+
+func (r *callRecorder) Call(context.Context, string, string, any, func(json.RawMessage), any) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.times = append(r.times, time.Now())
+	return nil
+}
+
+func TestFetchesOfALargeCloudStartAfterTheFirstPage(t *testing.T) {
+	for name, c := range map[string]struct {
+		vms       int
+		lastPoll  time.Duration // ago
+		wantDelay time.Duration
+	}{
+		"large cloud after a pause":     {maxAwaitedVMs + 1, time.Minute, renderTime},
+		"large cloud with an open page": {maxAwaitedVMs + 1, updateEvery, 0},
+		"small cloud after a pause":     {maxAwaitedVMs, time.Minute, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var daemon callRecorder
+			began := time.Now()
+			s := newSources(t.Context(), &daemon)
+			s.cloud.value.Readings = []page.Reading{{Report: opennebula.ProtectionReport{VMs: make([]opennebula.VMProtection, c.vms)}}}
+			s.awaited = began.Add(-c.lastPoll)
+			s.refresh("token", reporttest.Healthy())
+			s.awaitOutdated(t.Context())
+			if waited := time.Since(began); waited > 0 {
+				t.Errorf("%s: the page has waited %s", name, waited)
+			}
+			s.background.Wait()
+			if len(daemon.times) == 0 {
+				t.Errorf("%s: nothing was fetched", name)
+			}
+			for _, at := range daemon.times {
+				if delay := at.Sub(began); delay != c.wantDelay {
+					t.Errorf("%s: a fetch started after %s, want %s", name, delay, c.wantDelay)
+				}
 			}
 		})
 	}
