@@ -24,7 +24,7 @@ var (
 // CallLocal sends a request to the daemon behind the socket at path. It passes every line of the response but the
 // last to onEvent, and decodes the last one into resp. Both may be nil. The only timeout is that of ctx, and the
 // operation continues in the daemon when ctx is done. Errors are ErrNoDaemon, ErrNoAccess, or an *Error with the
-// handler's code. The code is CodeUnknown if the daemon exited before the last line.
+// handler's code. The code is CodeUnknown if the daemon exited, or the deadline passed, before the last line.
 func CallLocal(ctx context.Context, path, method string, req any, onEvent func(json.RawMessage), resp any) error {
 	body, err := format1.Marshal(req)
 	if err != nil {
@@ -83,9 +83,15 @@ func dialError(path string, err error) error {
 		return fmt.Errorf("open %s: %w", path, ErrNoAccess)
 	}
 	notListening := errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED)
-	notAccepting := os.IsTimeout(err) || errors.Is(err, unix.EAGAIN)
+	notAccepting := errors.Is(err, unix.EAGAIN)
 	if notListening || notAccepting {
 		return fmt.Errorf("%w (%w)", ErrNoDaemon, err)
+	}
+	if os.IsTimeout(err) { // the caller's own deadline says nothing about the daemon
+		return &Error{
+			Code:    CodeUnknown,
+			Message: "the request timed out before it was sent to keeponed; this node may be overloaded: try again",
+		}
 	}
 	return fmt.Errorf("open %s: %w", path, err)
 }

@@ -160,7 +160,22 @@ func TestNoDaemonSaysWhatToDo(t *testing.T) {
 	s.Close()
 }
 
-// The only test with real sockets: freebind, ALPN, a call and its answer.
+// A caller on a busy node can miss its deadline before it connects.
+func TestLateCallerDoesNotReportTheDaemonAsDead(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	s := NewLocal(quiet)
+	if err := s.Listen(path); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	err := CallLocal(expired, path, "status", nil, nil, nil)
+	if errors.Is(err, ErrNoDaemon) || CodeOf(err) != CodeUnknown {
+		t.Errorf("got %v, want an error with the code %q", err, CodeUnknown)
+	}
+}
+
 // A daemon that hangs accepts no connection. When its queue is full, a caller does not wait.
 func TestFullQueueIsRefusedAtOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
@@ -182,6 +197,7 @@ func TestFullQueueIsRefusedAtOnce(t *testing.T) {
 	}
 }
 
+// The only test with real TCP sockets: freebind, ALPN, a call and its response.
 func TestRealTCP(t *testing.T) {
 	ida, idb := twoNodes(t)
 	l, err := Listen(t.Context(), netip.MustParseAddrPort("127.0.0.1:0"))
