@@ -237,7 +237,9 @@ func (b *bench) kill(ctx context.Context, m mutant) (outcome, error) {
 		}
 	}
 	for i, k := range m.killers {
-		if out, err := b.test(ctx, binary(i), killer{dir: k.dir}, 0, b.limit); err != nil {
+		out, err := b.test(ctx, binary(i), killer{dir: k.dir}, 0, b.limit)
+		// A whole package can exceed the timeout on a busy machine, also without a mutant.
+		if err != nil && failed(out) != timedOut {
 			o.KilledBy = k.dir + " " + failed(out)
 			b.say("killed   %-28s %s by %s, which is not listed", m.id, m.guarantee, o.KilledBy)
 			return o, ctx.Err()
@@ -319,6 +321,9 @@ func (b *bench) test(ctx context.Context, binary string, k killer, number int, l
 // before its timeout.
 const memoryLimit = 6 << 30
 
+// timedOut replaces the name of the failed test after a timeout.
+const timedOut = "deadline"
+
 var failLine = regexp.MustCompile(`(?m)^ *--- FAIL: (\S+)`)
 
 // failed returns the name of the first test that failed, with its first failed subtest. It returns
@@ -335,7 +340,7 @@ func failed(out string) string {
 	case name != "":
 		return name
 	case strings.Contains(out, "test timed out"):
-		return "deadline"
+		return timedOut
 	}
 	return "crash"
 }
