@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 )
 
 // banner starts a file of `rbd export-diff`. Ceph documents the format in doc/dev/rbd-diff.
@@ -89,7 +90,7 @@ func (d *decoder) record() (bool, error) {
 	case tagTo:
 		d.diff.To, err = d.name()
 	case tagSize:
-		d.diff.Size, err = d.number()
+		d.diff.Size, err = d.size()
 		if err == nil && d.image != nil {
 			err = d.image.Resize(d.diff.Size)
 		}
@@ -113,6 +114,18 @@ func (d *decoder) number() (uint64, error) {
 		return 0, fmt.Errorf("%w: it ends too early", orCause(err))
 	}
 	return binary.LittleEndian.Uint64(b[:]), nil
+}
+
+// size reads the size of the image. It must fit an int64, because the offsets of an Image have that type.
+func (d *decoder) size() (uint64, error) {
+	size, err := d.number()
+	if err != nil {
+		return 0, err
+	}
+	if size > math.MaxInt64 {
+		return 0, fmt.Errorf("%w: an image can't have %d bytes", ErrDamaged, size)
+	}
+	return size, nil
 }
 
 func (d *decoder) name() (string, error) {
