@@ -290,7 +290,11 @@ func TestLabDetachSparesOtherVolumes(t *testing.T) {
 			t.Errorf("%s: detached, %v", name, err)
 		}
 	}
-	if err := devices.Detach(t.Context(), l.record.Storage.Device, ours); err != nil || attached() {
+	if err := devices.Detach(t.Context(), l.record.Storage.Device, ours); err != nil {
+		t.Fatal(err)
+	}
+	// The kernel detaches a device at its last close, and another program that scans loop devices may have it open.
+	if err := waitFor(t.Context(), 10*time.Second, func() (bool, error) { return !attached(), nil }); err != nil {
 		t.Errorf("the volume's own device is still attached, %v", err)
 	}
 }
