@@ -40,17 +40,24 @@ func (s *State) hasMachine(name NodeName) bool {
 func (s *Spec) Machines() []NodeSpec {
 	all := slices.Clone(s.Nodes)
 	for _, host := range s.Hosts {
-		all = append(all, NodeSpec{Name: host.Name, HostName: host.HostName, BMC: host.BMC})
+		all = append(all, host.asMachine())
 	}
 	return all
 }
 
-// Machine returns the node or host, or nil.
+func (h HostSpec) asMachine() NodeSpec {
+	return NodeSpec{Name: h.Name, HostName: h.HostName, BMC: h.BMC}
+}
+
+// Machine returns a copy of the node or host, or nil.
 func (s *Spec) Machine(name NodeName) *NodeSpec {
-	for _, m := range s.Machines() {
-		if m.Name == name {
-			return &m
-		}
+	if node := s.Node(name); node != nil {
+		machine := *node
+		return &machine
+	}
+	if host := s.Host(name); host != nil {
+		machine := host.asMachine()
+		return &machine
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -172,5 +173,25 @@ func TestWWN(t *testing.T) {
 		if got := (VolumeSpec{LUN: lun}).WWN(); got != want {
 			t.Errorf("%q has the WWN %q, want %q", lun, got, want)
 		}
+	}
+}
+
+// Callers look up each machine in turn, so a lookup that copies all machines makes their work quadratic.
+func TestMachineCopiesOnlyItsResult(t *testing.T) {
+	spec := Spec{Nodes: []NodeSpec{{Name: "n1"}}}
+	for i := range 100 {
+		spec.Hosts = append(spec.Hosts, HostSpec{Name: NodeName(fmt.Sprint("kvm", i)), HostName: fmt.Sprint("host", i)})
+	}
+	var found *NodeSpec
+	allocations := testing.AllocsPerRun(10, func() { found = spec.Machine("kvm99") })
+	if found == nil || found.HostName != "host99" || allocations > 1 {
+		t.Errorf("found %+v with %.0f allocations", found, allocations)
+	}
+	spec.Machine("n1").HostName = "changed"
+	if spec.Nodes[0].HostName != "" {
+		t.Error("a change of the result has changed the spec")
+	}
+	if unknown := spec.Machine("n2"); unknown != nil {
+		t.Errorf("found %+v for an unknown name", unknown)
 	}
 }

@@ -32,8 +32,11 @@ type part struct {
 
 const manual = "https://github.com/keepone-ha/keepone/blob/main/docs/"
 
-// allCards returns the cards of the status and that about unprotected VMs, the worst first.
+// allCards returns the cards of the status and that about unprotected VMs, the worst first. Document and Live compute them once.
 func (v View) allCards() []report.Card {
+	if v.cards != nil {
+		return v.cards
+	}
 	protection, hasCard := v.protectionCard()
 	if !hasCard {
 		return v.Status.Cards

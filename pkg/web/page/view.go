@@ -41,7 +41,8 @@ type View struct {
 	Volumes     []Volume
 	Query       Query
 
-	vms *vmIndex // see index
+	vms   *vmIndex      // see index
+	cards []report.Card // see allCards
 }
 
 // Cloud is what is known about the VMs of all front-ends.

@@ -203,8 +203,8 @@ func (m *vm) targetLabel(target string) label {
 func (v View) protectionCard() (report.Card, bool) {
 	const maxGroups = 3
 	index := v.index()
-	var lacking []opennebula.VMProtection
-	var names []string
+	lacking := make([]opennebula.VMProtection, 0, index.counts.Unprotected)
+	names := make([]string, 0, index.counts.Unprotected)
 	for _, m := range index.all {
 		if m.isLacking() && m.Protection != opennebula.ProtectionUnknown {
 			lacking = append(lacking, *m.VMProtection)
