@@ -49,7 +49,7 @@ func stopForShutdown(ctx context.Context, c *console.Console) error {
 	var wait sync.WaitGroup
 	for i, r := range records {
 		wait.Go(func() {
-			results[i] = release.Stop(ctx, node.RunDir, r, release.Options{Reason: "this node shuts down", ShutdownTimeout: r.ShutdownTimeout})
+			results[i] = release.Stop(ctx, node.RunDir, r, release.Options{Reason: release.NodeShutsDown, ShutdownTimeout: r.ShutdownTimeout})
 		})
 	}
 	wait.Wait()

@@ -344,5 +344,22 @@ func (g *grouping) ofCause(o *outage.Outage) *incident {
 		plan, _ := g.outages.Expecting(cause.Node, o.First.ID)
 		return g.ofPlan[plan]
 	}
+	if cause.Kind == event.CauseShutdown && o.Loss.Node == "" {
+		return g.ofShutdown(cause.Node, o.First)
+	}
 	return g.ofLostNode(o.Loss.Node, o.Began(), g.endOf(o.End))
+}
+
+// restOfShutdown is how long a node may still send heartbeats after its shutdown has stopped a service.
+const restOfShutdown = 5 * time.Minute
+
+// ofShutdown returns the incident of a node's first absence after its shutdown has stopped a service, or nil.
+func (g *grouping) ofShutdown(node core.NodeName, stop event.Record) *incident {
+	for _, a := range g.outages.Absences {
+		follows := a.First.ID > stop.ID && a.First.At.Sub(stop.At) < restOfShutdown
+		if a.Loss.Node == node && follows {
+			return g.ofAbsence[a]
+		}
+	}
+	return nil
 }

@@ -128,6 +128,14 @@ func TestTexts(t *testing.T) {
 			0, core.SeverityWarning,
 			"Front-end: restore drill from /mnt/nas, requested by root: failed: no answer. The newest backup may be useless. Fix the cause, and repeat the drill.",
 		},
+		"the holder is rebooted": {
+			[]core.Event{
+				problem(core.EventFailed, "one", "n1", "stopped: this node shuts down"),
+				{Kind: core.EventStarted, Service: "one", From: "n1", To: "n2", Epoch: 2, Phases: &core.Phases{Start: 2 * time.Second}},
+			},
+			0, core.SeverityInfo,
+			"Front-end moved from n1 to n2 in 2.0 s because n1 was shut down.",
+		},
 		"outage without quorum": {
 			[]core.Event{
 				problem(core.EventFailed, "one", "n2", "stopped: its lease has ended"),

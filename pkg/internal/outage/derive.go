@@ -138,7 +138,7 @@ func (t *tracker) add(r event.Record) {
 			o.Answer = answer.ID
 		}
 	case r.Kind == core.EventBlackout:
-		t.addEnded(Blackout, "", r)
+		t.addBlackout(r)
 	case r.Kind == core.EventRoll:
 		t.addRollEvent(r)
 	case r.Kind == core.EventPower:

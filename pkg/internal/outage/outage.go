@@ -104,6 +104,8 @@ func (o *Outage) Cause(wasShutDown bool) event.Cause {
 		return event.Cause{Kind: event.CauseNoMajority, Node: o.Failure.Node}
 	case o.release.ID != 0:
 		return event.Cause{Kind: event.CauseRelease, Detail: o.release.Reason}
+	case o.Failure.What == event.StoppedForShutdown:
+		return event.Cause{Kind: event.CauseShutdown, Node: o.Failure.Node}
 	case o.Failure.ID != 0:
 		return event.Cause{Kind: event.CauseFailure, Detail: o.Failure.Reason}
 	}

@@ -34,6 +34,7 @@ var (
 	suspect     = ofNode(core.EventNode, "online → suspect: silent for 1.0 s on every link")
 	heard       = ofNode(core.EventNode, "suspect → online: heard")
 	failed      = ofService(core.EventFailed, "the container ended")
+	shutDown    = ofService(core.EventFailed, "stopped: this node shuts down")
 	vacated     = ofService(core.EventVacated, "vacated n1")
 	blocked     = ofService(core.EventBlocked, "n1: standby")
 	started     = ofService(core.EventStarted, "answers on n1")
@@ -102,6 +103,22 @@ func TestRules(t *testing.T) {
 		"a move is planned until its first fault": {
 			events: events{ofService(core.EventRelease, "n1 is drained"), vacated, blocked, grant(core.CauseSwitchover, "n2"), movedOver},
 			want:   "planned 10-30 down 30-50, because n1 is drained",
+		},
+		"the shutdown of the holder is a planned move": {
+			events: events{shutDown, vacated, grant(core.CauseStart, "n2"), answer(core.EventStarted, "n2", "")},
+			want:   "planned 10-40 because n1 was shut down",
+		},
+		"until it is clear that no node can take over": {
+			events: events{shutDown, vacated, blocked, grant(core.CauseStart, "n1"), started},
+			want:   "planned 10-30 down 30-50 because n1 was shut down",
+		},
+		"the shutdown of all nodes is not planned": {
+			events: events{shutDown, vacated, {Kind: core.EventBlackout, Phases: &core.Phases{Detect: 5 * time.Second}}, started},
+			want:   "down 10-40 down 25-30 because n1 was shut down",
+		},
+		"a shutdown does not excuse an earlier failure": {
+			events: events{failed, shutDown, vacated, movedOver},
+			want:   "down 10-40 because n1 was shut down",
 		},
 		"a release because of a problem is not planned": {
 			events: events{ofService(core.EventRelease, "its storage clients were cut off"), vacated, movedOver},

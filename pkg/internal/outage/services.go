@@ -56,6 +56,10 @@ func (t *tracker) addInterruption(r event.Record) {
 			o.addFault(r)
 		}
 	case core.EventFailed, core.EventContained:
+		if isFirst && r.What == event.StoppedForShutdown {
+			o.order = event.Cause{Kind: event.CauseShutdown, Node: r.Node}
+			return
+		}
 		o.Failure = r
 		o.addFault(r)
 		if o.isGranted && o.startFault == nil {
@@ -73,6 +77,17 @@ func (t *tracker) addInterruption(r event.Record) {
 	case core.EventVacated:
 		if _, isStopping := t.stoppingBy[r.Service]; isStopping {
 			t.stop(r)
+		}
+	}
+}
+
+// addBlackout records a blackout. If a holder had shut down before it, that was not a planned move: the other nodes
+// have shut down too, as they do when a UPS runs low.
+func (t *tracker) addBlackout(r event.Record) {
+	t.addEnded(Blackout, "", r)
+	for _, o := range t.interrupted {
+		if o.order.Kind == event.CauseShutdown {
+			o.addFault(o.First)
 		}
 	}
 }

@@ -177,6 +177,9 @@ func appendLine(runDir string, service core.ServiceName, name string, epoch core
 // LeaseEnded is the reason in the guard's tombstones. Other versions read those, so it must not change.
 const LeaseEnded = "lease has ended"
 
+// NodeShutsDown is the reason of a stop during the node's shutdown. The history stores it, so it must not change.
+const NodeShutsDown = "this node shuts down"
+
 // WriteTombstone stops all runs of a service up to the given epoch and run: a starter that finds
 // the tombstone does nothing more. Later runs are not affected.
 func WriteTombstone(runDir string, service core.ServiceName, epoch core.Epoch, run int, reason string) error {

@@ -61,6 +61,7 @@ var forms = map[core.EventKind][]form{
 	},
 	core.EventFailed: {
 		{LeaseEnded, "stopped: its lease has ended"},
+		{StoppedForShutdown, "stopped: this node shuts down"},
 		anyText,
 	},
 	core.EventRelease: {

@@ -37,8 +37,9 @@ var examples = map[core.EventKind]map[string]Record{
 	},
 	core.EventGrant: {"failover": {What: Granted, Cause: core.CauseFailover}, "start": {What: Granted, Cause: core.CauseStart}},
 	core.EventFailed: {
-		"stopped: its lease has ended": {What: LeaseEnded},
-		"the container ended":          {What: FreeText, Detail: "the container ended"},
+		"stopped: its lease has ended":  {What: LeaseEnded},
+		"stopped: this node shuts down": {What: StoppedForShutdown},
+		"the container ended":           {What: FreeText, Detail: "the container ended"},
 	},
 	core.EventRelease: {
 		"stopped by an operator":    {What: ReleasedByOperator, RequestKind: core.RequestStop},

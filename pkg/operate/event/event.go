@@ -30,6 +30,9 @@ func (r Record) Text(service string) string {
 	case core.EventStarted:
 		return fmt.Sprintf("%s responds on %s%s%s", service, cmp.Or(r.To, r.Node), took(r.Event, " after "), lastHolder(r.Event))
 	case core.EventFailed:
+		if r.What == StoppedForShutdown {
+			return fmt.Sprintf("%s was stopped because %s is shutting down", service, r.Node)
+		}
 		return fmt.Sprintf("%s failed on %s: %s", service, r.Node, r.Reason)
 	case core.EventRelease:
 		if r.RequestKind == core.RequestStop { // the request's own event names its author

@@ -70,6 +70,8 @@ const (
 const (
 	Granted    What = "granted"
 	LeaseEnded What = "lease-ended" // the guard has stopped the service
+	// StoppedForShutdown is stored as a failure, but is part of an orderly shutdown or reboot of the holder.
+	StoppedForShutdown What = "stopped-for-shutdown"
 
 	ReleasedByOperator  What = "released-by-operator" // for a stop, a switchover or a rollback
 	ReleasedForDrain    What = "released-for-drain"

@@ -60,6 +60,9 @@ func (e Event) Tone() event.Tone {
 	if e.isBeforeFirstRun && e.Stored.Kind == core.EventBlocked {
 		return event.Neutral
 	}
+	if e.Stored.Kind == core.EventFailed && isShutdown(e.Stored.Reason) {
+		return event.Neutral
+	}
 	return event.ToneOf(e.Stored.Kind)
 }
 

@@ -34,3 +34,22 @@ func TestNodeThatWasShutDownDidNotLosePower(t *testing.T) {
 		}
 	}
 }
+
+func TestShutdownOfTheHolderIsNotAFailure(t *testing.T) {
+	shutdown := core.Failure{At: reporttest.At(7200), Node: "a", Reason: "stopped: this node shuts down"}
+	crash := core.Failure{At: reporttest.At(7190), Node: "a", Reason: "the container exited"}
+	startingAfter := func(failures ...core.Failure) Status {
+		s := reporttest.Healthy()
+		front := s.State.Services["front"]
+		front.Grant.Phase = core.PhaseStarting
+		front.Failures = failures
+		s.State.Services["front"] = front
+		return NewStatus(s, nil)
+	}
+	if card, hasCard := startingAfter(shutdown).CardOf("front"); hasCard {
+		t.Errorf("a start after a shutdown has the card %+v", card)
+	}
+	if card, _ := startingAfter(crash, shutdown).CardOf("front"); !strings.Contains(card.Text, crash.Reason) {
+		t.Errorf("the card does not name the failure before the shutdown: %+v", card)
+	}
+}

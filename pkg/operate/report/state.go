@@ -149,12 +149,18 @@ func (s Service) isDown() bool {
 // containerNotRunning is normal under Pacemaker, which starts the container after the volume.
 const containerNotRunning = "its volume is mapped, its container does not run"
 
+// isShutdown reports whether the stored reason of a failure is only the orderly shutdown of the holder.
+func isShutdown(reason string) bool {
+	return event.Decode(core.Event{Kind: core.EventFailed, Reason: reason}).What == event.StoppedForShutdown
+}
+
 // lastFailure returns the newest failure since the service last responded.
 func (b builder) lastFailure(svc core.Service) string {
-	if len(svc.Failures) == 0 {
+	failures := slices.DeleteFunc(slices.Clone(svc.Failures), func(f core.Failure) bool { return isShutdown(f.Reason) })
+	if len(failures) == 0 {
 		return ""
 	}
-	f := svc.Failures[len(svc.Failures)-1]
+	f := failures[len(failures)-1]
 	for _, e := range slices.Backward(b.state.History) {
 		if e.Service == svc.Name && event.Answers(e) {
 			if e.At > f.At {
