@@ -37,7 +37,7 @@ func (u *upgrade) stored(ctx context.Context) (s stored, err error) {
 			if len(found) == 0 {
 				return s, fmt.Errorf("%s has no %s", n.Name, pattern)
 			}
-			paths = append(paths, found...)
+			paths = append(paths, slices.DeleteFunc(found, isTemporaryMemberList)...)
 		}
 		for _, path := range paths {
 			text, err := os.ReadFile(path)
@@ -58,6 +58,11 @@ func (u *upgrade) stored(ctx context.Context) (s stored, err error) {
 	}
 	s.epoch, err = u.imageEpoch(ctx)
 	return s, err
+}
+
+// isTemporaryMemberList reports whether the file is one that a running daemon is about to rename to members.json.
+func isTemporaryMemberList(path string) bool {
+	return strings.HasPrefix(filepath.Base(path), ".members.json")
 }
 
 // kept returns an error unless everything stored earlier is there: files unchanged, the document
