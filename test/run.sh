@@ -119,19 +119,15 @@ simulate() { # first seed, seeds, time for new ones. Only the fixed seeds can fa
 	return $fixed
 }
 
-# Among compilers and tests with the same priority, qemu gets a fifth of a processor, and the guest misses its timeouts.
-emulated_machine() {
-	renice --priority -10 --pid $BASHPID >/dev/null 2>&1 || echo "the priority of the virtual machine can't be raised, so it may be slow"
-	make test-vm DAILY=1
-}
-
-# The emulated machine takes one processor, and the drivers mostly wait. The lab needs the machine for itself.
+# The drivers mostly wait, so they run beside the compilers. The emulated machine must not: it stalls there until its ssh
+# connection breaks, and a higher priority does not help where the kernel schedules by session (autogroup). It shares the
+# machine with the simulator, which leaves one processor free. The lab needs the machine for itself.
 short() { # the function with the parts that need Go alone
-	begin vm emulated_machine
 	begin drivers drivers Test -short -skip "$slow"
 	"$1"
-	part sim simulate 1 60
 	finish drivers
+	begin vm make test-vm DAILY=1
+	part sim simulate 1 60
 	finish vm
 	part lab test/lab.sh '*' -skip '^TestLab$/^vm$' -short
 }

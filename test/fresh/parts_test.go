@@ -59,11 +59,30 @@ func (m machine) expectParts(args string, passes bool, want string) string {
 
 func TestCIAddsChecksAndUpgradesToMakeTest(t *testing.T) {
 	m := newWorkingMachine(t)
-	m.expectParts("", true, "fast sim drivers vm lab")
-	const parts = "check bindings wording sim drivers vm lab upgrades"
+	m.expectParts("", true, "fast drivers sim vm lab")
+	const parts = "check bindings wording drivers sim vm lab upgrades"
 	m.expect(m.expectParts("--ci", true, parts), "lab upgrade/from-*\n", "\n5 passed, 0 failed, 0 skipped\n")
 	m.write("broken-check", "")
 	m.expect(m.expectParts("--ci", false, parts), "failed parts: check\n5 passed, 1 failed, 0 skipped\n")
+}
+
+func TestEmulatedMachineStartsAfterTheCompilers(t *testing.T) {
+	m := newWorkingMachine(t)
+	m.write("bin/go", `#!/bin/sh
+if [ "$1" = build ]; then cp /bin/true "$3"; else echo go "$1" >>commands; fi
+`)
+	m.write("bin/make", `#!/bin/sh
+echo make "$2" >>commands
+[ "$2" != test-vm ] || echo vm: scenarios=1 passed=1 failed=0 skipped=0 accel=tcg
+`)
+	m.expectParts("--ci", true, "check bindings wording drivers sim vm lab upgrades")
+	commands, err := os.ReadFile(filepath.Join(m.dir, "commands"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasSuffix(string(commands), "\nmake test-vm\n") {
+		t.Errorf("make test-vm is not the last of these commands:\n%s", commands)
+	}
 }
 
 func TestOthersRepeatOnlyPartsThatHaveNotPassed(t *testing.T) {
