@@ -32,6 +32,7 @@ type machine struct {
 	node        *lab.Node
 	image       image
 	accelArgs   []string
+	isEmulated  bool
 	memoryMB    int
 	dir         string
 	restoreNext atomic.Bool // the next start restores the saved state
@@ -51,7 +52,7 @@ func newMachine(n *lab.Node) (lab.Backend, error) {
 		return nil, err
 	}
 	m := &machine{
-		node: n, image: p.Image, accelArgs: p.accelArgs(), memoryMB: p.Memory.GuestMB,
+		node: n, image: p.Image, accelArgs: p.accelArgs(), isEmulated: p.Accel != kvm, memoryMB: p.Memory.GuestMB,
 		dir: filepath.Join(n.State, "vm"), unwatch: func() {},
 	}
 	if err := os.MkdirAll(m.dir, 0o700); err != nil {
@@ -77,6 +78,11 @@ func (m *machine) argv() []string {
 		fmt.Sprintf("lab.name=%s lab.link1=%s/24", n.Name, n.Address(1))
 	// With random addresses the emulator would translate the shared libraries again for each process.
 	line += " norandmaps"
+	if m.isEmulated {
+		// While a Go program is busy, its runtime wakes a monitor thread after as little as 20 µs. The emulator needs
+		// longer than that for a context switch. Without high-resolution timers, the thread sleeps until the next tick.
+		line += " highres=off"
+	}
 	if !n.HasBond() { // otherwise the guest has its own configuration of link 0
 		line += fmt.Sprintf(" lab.link0=%s/24", n.Address(0))
 	}
