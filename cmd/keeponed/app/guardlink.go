@@ -10,6 +10,7 @@ import (
 
 	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/fence"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
@@ -34,22 +35,72 @@ func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
 // run keeps guard.conf up to date, and reports to the guard that this daemon is healthy.
 func (g *guardLink) run(ctx context.Context) {
 	defer clock.Go(ctx, g.reportHealthy)()
-	var version uint64
-	var members int
+	g.follow(ctx, g.app.replica.Watch)
+}
+
+// revision identifies the inputs of the files that follow writes.
+type revision struct {
+	document  uint64
+	members   int
+	isCurrent bool
+}
+
+// follow updates the files that are derived from State, until ctx is done.
+//
+// A daemon starts with the State of its last snapshot, which may be months old, and applies the rest of its log only
+// when there is a leader. Until it is current, the files of the previous daemon may be newer than State.
+func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan struct{})) {
+	previous := g.readPreviousFiles()
+	var written revision
 	for ctx.Err() == nil {
+		current := g.app.current
+		select { // before State is read, because being current says nothing about an earlier State
+		case <-current:
+			current = nil
+			previous = previousFiles{}
+		default:
+		}
+		state, changed := watch()
+		wanted := revision{document: state.Document.Version, members: memberSum(state), isCurrent: current == nil}
 		wait := clock.Ever
-		state, changed := g.app.replica.Watch()
-		if state.Cluster != "" && (state.Document.Version != version || memberSum(state) != members) {
-			g.app.replica.SetElectionTimeout(state.Spec.Timing.RaftElection)
-			if err := errors.Join(g.configure(ctx, state), g.app.members.SaveAddresses(state.Spec), g.app.saveFencing(state)); err != nil {
+		if state.Cluster != "" && wanted != written {
+			if err := errors.Join(g.configure(ctx, state, previous.guard), g.useDocument(state, previous.document)); err != nil {
 				g.app.log.Error("configure guard", "err", err)
 				wait = pokeEvery
 			} else {
-				version, members = state.Document.Version, memberSum(state)
+				written = wanted
 			}
 		}
-		_, _ = clock.Wait(ctx, wait, changed)
+		_, _ = clock.Wait(ctx, wait, changed, current)
 	}
+}
+
+// previousFiles describes what the previous daemon of this node has written.
+type previousFiles struct {
+	guard    guard.Conf // empty after a boot
+	document uint64     // version of the cluster document from which the addresses and the fencing settings were saved
+}
+
+// readPreviousFiles ignores missing and damaged files, so that the first State replaces them.
+func (g *guardLink) readPreviousFiles() previousFiles {
+	var previous previousFiles
+	if conf, err := guard.ReadConf(g.app.file.RunDir); err == nil {
+		previous.guard = conf
+	}
+	if settings, err := fence.LoadSettings(g.app.file.DataDir); err == nil {
+		previous.document = settings.Version
+	}
+	return previous
+}
+
+// useDocument sets the election timeout, and saves the addresses and the fencing settings. It does nothing if the
+// cluster document of state is older than savedVersion.
+func (g *guardLink) useDocument(state core.State, savedVersion uint64) error {
+	if state.Document.Version < savedVersion {
+		return nil
+	}
+	g.app.replica.SetElectionTimeout(state.Spec.Timing.RaftElection)
+	return errors.Join(g.app.members.SaveAddresses(state.Spec), g.app.saveFencing(state))
 }
 
 // memberSum changes when a node joins or leaves, or when a node or host has another key.
@@ -66,8 +117,9 @@ func memberSum(s core.State) int {
 	return sum
 }
 
-// configure writes guard.conf, and starts or updates the receiver of heartbeats.
-func (g *guardLink) configure(ctx context.Context, state core.State) error {
+// configure writes guard.conf, and starts or updates the receiver of heartbeats. If previous belongs to this cluster,
+// its peers and its timing are kept, because a guard whose heartbeats don't reach the leader loses its leases.
+func (g *guardLink) configure(ctx context.Context, state core.State, previous guard.Conf) error {
 	f := g.app.file
 	conf := guard.Conf{
 		Cluster: state.Cluster, Node: f.Name,
@@ -96,6 +148,11 @@ func (g *guardLink) configure(ctx context.Context, state core.State) error {
 			return err
 		}
 		guards = append(guards, guard.Peer{Node: host.Name, Key: guard.Key(key)})
+	}
+	if previous.Cluster == state.Cluster {
+		conf.Peers = previous.Peers
+		conf.Heartbeat = previous.Heartbeat
+		conf.Lease = previous.Lease
 	}
 	if err := guard.WriteConf(f.RunDir, conf); err != nil {
 		return err

@@ -51,15 +51,22 @@ func (m *Members) loadAddresses() error {
 	return nil
 }
 
-// Links returns the addresses of a node: those of State, or before there is any, those on disk.
-func (m *Members) Links(name core.NodeName) []netip.Addr {
-	state := m.state()
+// Links returns the addresses of a node. Until this node is current, the saved addresses take precedence, because
+// State may be that of an old snapshot.
+func (m *Members) Links(name core.NodeName) []netip.Addr { return m.linksIn(m.state, name) }
+
+func (m *Members) linksIn(readState func() core.State, name core.NodeName) []netip.Addr {
+	m.mu.Lock()
+	saved := m.links[name]
+	m.mu.Unlock()
+	if len(saved) > 0 && !m.current() {
+		return saved
+	}
+	state := readState()
 	if spec := state.Spec.Node(name); spec != nil {
 		return spec.Links
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.links[name]
+	return saved
 }
 
 // ElectionTimeout returns the last known timeout of Raft's elections. 0: none is known.
@@ -93,17 +100,9 @@ func (m *Members) SaveAddresses(spec core.Spec) error {
 // CheckLevel returns replica.ErrHalt if the cluster was finalised for a newer version than this
 // one.
 func CheckLevel(dataDir string) error {
-	path := filepath.Join(dataDir, levelFile)
-	text, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
+	level, err := readLevel(dataDir)
 	if err != nil {
-		return fmt.Errorf("read the cluster's level: %w", err)
-	}
-	level, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err != nil {
-		return fmt.Errorf("read the cluster's level: %s: %w; remove the file, keeponed writes it again", path, err)
+		return err
 	}
 	if err := core.CheckLevel(level); err != nil {
 		return fmt.Errorf("%w: %w", replica.ErrHalt, err)
@@ -111,17 +110,36 @@ func CheckLevel(dataDir string) error {
 	return nil
 }
 
+// readLevel returns the saved level, or 0 if there is none.
+func readLevel(dataDir string) (int, error) {
+	path := filepath.Join(dataDir, levelFile)
+	text, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, fmt.Errorf("read the cluster's level: %w", err)
+	}
+	level, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	if err != nil {
+		return 0, fmt.Errorf("read the cluster's level: %s: %w; remove the file, keeponed writes it again", path, err)
+	}
+	return level, nil
+}
+
 // Keep saves the cluster's level and the members' keys whenever they change, until ctx is done.
 func (m *Members) Keep(ctx context.Context) { m.keep(ctx, m.replica.Load().Watch) }
 
 func (m *Members) keep(ctx context.Context, watch func() (core.State, <-chan struct{})) {
 	const retry = 5 * time.Second
-	level, saved := 0, m.saved
+	level, _ := readLevel(m.cfg.DataDir) // a damaged file is replaced
+	saved := m.saved
 	for ctx.Err() == nil {
 		isCurrent := m.current() // first, because it says nothing about a State that was read earlier
 		state, changed := watch()
 		wait := clock.Ever
-		if state.Level != level {
+		// The level of an old snapshot would allow a downgrade to a version that can't read the log.
+		if state.Level > level || (isCurrent && state.Level != level) {
 			if err := atomicfile.Write(filepath.Join(m.cfg.DataDir, levelFile), []byte(strconv.Itoa(state.Level)+"\n"), 0o600); err != nil {
 				m.cfg.Log.Error("save the cluster's level: until then an older package can be installed here", "err", err)
 				wait = retry

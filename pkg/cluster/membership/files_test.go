@@ -110,3 +110,61 @@ func TestKeepSavesNoOutdatedRoster(t *testing.T) {
 		t.Errorf("saved %d members, expected only n1: %v", len(saved.Members), err)
 	}
 }
+
+func TestSavedLinksPrecedeAnOldState(t *testing.T) {
+	nodeAt := func(name core.NodeName, address string) core.NodeSpec {
+		return core.NodeSpec{Name: name, Links: []netip.Addr{netip.MustParseAddr(address)}}
+	}
+	current := make(chan struct{})
+	m, err := Load(Config{DataDir: t.TempDir(), Current: current})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := m.SaveAddresses(core.Spec{Nodes: []core.NodeSpec{nodeAt("n1", "10.9.0.1")}}); err != nil {
+		t.Fatal(err)
+	}
+	state := func() core.State {
+		return core.State{Spec: core.Spec{Nodes: []core.NodeSpec{nodeAt("n1", "10.0.0.1"), nodeAt("n2", "10.0.0.2")}}}
+	}
+	if got := fmt.Sprint(m.linksIn(state, "n1"), m.linksIn(state, "n2")); got != "[10.9.0.1] [10.0.0.2]" {
+		t.Errorf("before the node is current: %s, expected the saved address of n1 and that in State for n2", got)
+	}
+	close(current)
+	if got := fmt.Sprint(m.linksIn(state, "n1")); got != "[10.0.0.1]" {
+		t.Errorf("when the node is current: %s, expected the address in State", got)
+	}
+}
+
+func TestKeepSavesNoOutdatedLevel(t *testing.T) {
+	for name, c := range map[string]struct {
+		inState   int
+		isCurrent bool
+		want      int
+	}{
+		"empty State":   {inState: 0, want: 5},
+		"old snapshot":  {inState: 4, want: 5},
+		"newer State":   {inState: 6, want: 6},
+		"current State": {inState: 4, isCurrent: true, want: 4},
+	} {
+		dir := t.TempDir()
+		if err := os.WriteFile(filepath.Join(dir, levelFile), []byte("5\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		current := make(chan struct{})
+		if c.isCurrent {
+			close(current)
+		}
+		m, err := Load(Config{DataDir: dir, Current: current})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		m.keep(ctx, func() (core.State, <-chan struct{}) {
+			stop() // after this round
+			return core.State{Level: c.inState}, nil
+		})
+		if got, err := readLevel(dir); err != nil || got != c.want {
+			t.Errorf("%s: level %d, expected %d: %v", name, got, c.want, err)
+		}
+	}
+}

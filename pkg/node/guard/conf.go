@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -48,6 +49,15 @@ func WriteConf(runDir string, c Conf) error {
 		return fmt.Errorf("write guard.conf: %w", err)
 	}
 	return nil
+}
+
+// ReadConf returns the content of guard.conf in the run directory.
+func ReadConf(runDir string) (Conf, error) {
+	text, err := os.ReadFile(filepath.Join(runDir, confName))
+	if err != nil {
+		return Conf{}, fmt.Errorf("read guard.conf: %w", err)
+	}
+	return ParseConf(text)
 }
 
 // Marshal returns the content of guard.conf. Each line is "KEY VALUE". The last one is "end", so that half a file
