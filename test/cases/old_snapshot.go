@@ -36,7 +36,30 @@ func oldSnapshot(ctx context.Context, l *lab.Lab) error {
 	if err := each(c.others(first), func(n *lab.Node) error { return n.Start(ctx, lab.Daemon) }); err != nil {
 		return err
 	}
-	return errors.Join(filesErr, c.awaitOnline(ctx, formLimit))
+	if err := errors.Join(filesErr, c.awaitOnline(ctx, formLimit)); err != nil {
+		return err
+	}
+	return c.restartWithoutFenceCache(ctx)
+}
+
+// restartWithoutFenceCache restarts all daemons without the file that tells the age of their saved addresses.
+func (c *cluster) restartWithoutFenceCache(ctx context.Context) error {
+	const cache = dataDir + "/fence-cache.json"
+	for _, n := range c.Nodes() {
+		if err := n.Stop(ctx, lab.Daemon); err != nil {
+			return err
+		}
+		if _, err := sh(ctx, n, "rm "+cache); err != nil {
+			return err
+		}
+	}
+	if err := each(c.Nodes(), func(n *lab.Node) error { return n.Start(ctx, lab.Daemon) }); err != nil {
+		return err
+	}
+	if err := c.awaitOnline(ctx, formLimit); err != nil {
+		return fmt.Errorf("restart without %s: %w", cache, err)
+	}
+	return nil
 }
 
 // formFromSnapshot forms a cluster in which every node has a snapshot with only the first member. Raft would take a

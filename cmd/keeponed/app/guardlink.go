@@ -35,7 +35,7 @@ func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
 // run keeps guard.conf up to date, and reports to the guard that this daemon is healthy.
 func (g *guardLink) run(ctx context.Context) {
 	defer clock.Go(ctx, g.reportHealthy)()
-	g.follow(ctx, g.app.replica.Watch)
+	g.follow(ctx, g.app.replica.Watch, g.app.replica.Leader)
 }
 
 // revision identifies the inputs of the files that follow writes.
@@ -43,13 +43,14 @@ type revision struct {
 	document  uint64
 	members   int
 	isCurrent bool
+	isInDoubt bool // the saved addresses differ from those in State, and it is unknown which are newer
 }
 
 // follow updates the files that are derived from State, until ctx is done.
 //
 // A daemon starts with the State of its last snapshot, which may be months old, and applies the rest of its log only
 // when there is a leader. Until it is current, the files of the previous daemon may be newer than State.
-func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan struct{})) {
+func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan struct{}), leader func() core.NodeName) {
 	previous := g.readPreviousFiles()
 	var written revision
 	for ctx.Err() == nil {
@@ -63,8 +64,18 @@ func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan
 		state, changed := watch()
 		wanted := revision{document: state.Document.Version, members: memberSum(state), isCurrent: current == nil}
 		wait := clock.Ever
+		// Addresses of unknown age are kept only until there is a leader. To become current, this node has to call
+		// the leader, whose address may be in State alone.
+		if !wanted.isCurrent && previous.document == 0 && leader() == "" && g.app.members.HasOtherAddresses(state.Spec) {
+			wanted.isInDoubt = true
+			wait = pokeEvery // a new leader need not change State
+		}
 		if state.Cluster != "" && wanted != written {
-			if err := errors.Join(g.configure(ctx, state, previous.guard), g.useDocument(state, previous.document)); err != nil {
+			err := g.configure(ctx, state, previous.guard)
+			if !wanted.isInDoubt {
+				err = errors.Join(err, g.useDocument(state, previous.document))
+			}
+			if err != nil {
 				g.app.log.Error("configure guard", "err", err)
 				wait = pokeEvery
 			} else {
@@ -78,10 +89,10 @@ func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan
 // previousFiles describes what the previous daemon of this node has written.
 type previousFiles struct {
 	guard    guard.Conf // empty after a boot
-	document uint64     // version of the cluster document from which the addresses and the fencing settings were saved
+	document uint64     // version of the cluster document from which the addresses and the fencing settings were saved; 0 if unknown
 }
 
-// readPreviousFiles ignores missing and damaged files, so that the first State replaces them.
+// readPreviousFiles ignores missing and damaged files.
 func (g *guardLink) readPreviousFiles() previousFiles {
 	var previous previousFiles
 	if conf, err := guard.ReadConf(g.app.file.RunDir); err == nil {

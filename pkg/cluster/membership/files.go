@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -76,12 +78,24 @@ func (m *Members) ElectionTimeout() time.Duration {
 	return m.election
 }
 
-// SaveAddresses saves the addresses of a cluster document for the next start.
-func (m *Members) SaveAddresses(spec core.Spec) error {
+// HasOtherAddresses reports whether addresses are saved that differ from those of a cluster document.
+func (m *Members) HasOtherAddresses(spec core.Spec) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.links) > 0 && !maps.EqualFunc(m.links, addressesOf(spec), slices.Equal)
+}
+
+func addressesOf(spec core.Spec) map[core.NodeName][]netip.Addr {
 	links := map[core.NodeName][]netip.Addr{}
 	for _, n := range spec.Nodes {
 		links[n.Name] = n.Links
 	}
+	return links
+}
+
+// SaveAddresses saves the addresses of a cluster document for the next start.
+func (m *Members) SaveAddresses(spec core.Spec) error {
+	links := addressesOf(spec)
 	text, err := json.Marshal(links)
 	if err != nil {
 		return fmt.Errorf("encode members' addresses: %w", err)
