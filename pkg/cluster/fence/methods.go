@@ -168,6 +168,9 @@ func describeCutOff(did worker.CutOffDid) string {
 	if did.Reserved != "" {
 		return fmt.Sprintf("only the key %s is left on each path", did.Reserved)
 	}
+	if len(did.Blocklisted) == 0 && len(did.Broken) == 0 {
+		return "found no client to blocklist"
+	}
 	broke := ""
 	if len(did.Broken) > 0 {
 		broke = "broke the lock of " + strings.Join(did.Broken, " ") + ", "

@@ -172,6 +172,7 @@ func TestStorageProofSaysWhatWasDone(t *testing.T) {
 	for want, did := range map[string]worker.CutOffDid{
 		"blocklisted x, osdmap epoch 7, no watcher of the old holder is left, its lease has expired": {Blocklisted: []string{"x"}, OSDMapEpoch: 7},
 		"blocklisted x, broke the lock of y, osdmap epoch 7":                                         {Blocklisted: []string{"x"}, Broken: []string{"y"}, OSDMapEpoch: 7},
+		"found no client to blocklist, no watcher of the old holder is left":                         {},
 		"only the key k is left on each path, the old holder's lease has expired":                    {Reserved: "k"},
 		"preempted j, only the key k is left on each path":                                           {Reserved: "k", Preempted: []string{"j"}},
 	} {
