@@ -66,7 +66,8 @@ func (g *guardLink) follow(ctx context.Context, watch func() (core.State, <-chan
 		wait := clock.Ever
 		// Addresses of unknown age are kept only until there is a leader. To become current, this node has to call
 		// the leader, whose address may be in State alone.
-		if !wanted.isCurrent && previous.document == 0 && leader() == "" && g.app.members.HasOtherAddresses(state.Spec) {
+		isAgeUnknown := !wanted.isCurrent && previous.document == 0
+		if isAgeUnknown && leader() == "" && g.app.members.HasOtherAddresses(state.Spec) {
 			wanted.isInDoubt = true
 			wait = pokeEvery // a new leader need not change State
 		}
