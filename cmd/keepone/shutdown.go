@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // releaseTimeout is how long the cluster may take to record the stop: a report from keeponed, one
@@ -171,16 +172,38 @@ func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
 	if hasWaited && !hasLeaderView {
 		return pending{"no leader knows which nodes have stopped their services", noLeaderTimeout}
 	}
-	isShuttingDown := func(name core.NodeName) bool {
-		return s.Facts.Own[name].ShuttingDown && s.Facts.View.Nodes[name].Silent < recentShutdown
+	// This comes before the wait for the leader. If the leader has shut down first, its successors can need longer
+	// than announceTimeout to collect the reports.
+	if wait := pendingServices(s, self); wait.reason != "" {
+		return wait
 	}
-	if !isShuttingDown(self) || !s.Facts.View.Settled {
+	if !isShuttingDown(s, self) || !s.Facts.View.Settled {
 		// Two nodes that begin at the same time must not both miss the other.
 		return pending{"the leader does not know yet that this node is shutting down", announceTimeout}
 	}
+	return pending{}
+}
+
+// isShuttingDown reports whether a node is shutting down, or has done so recently.
+func isShuttingDown(s op.Snapshot, name core.NodeName) bool {
+	seen := s.Facts.View.Nodes[name]
+	switch {
+	case seen.Silent >= recentShutdown:
+		return false
+	case s.Facts.Own[name].ShuttingDown:
+		return true
+	case seen.Report != nil:
+		return false // an announcement remains after a cancelled shutdown, so a current report overrides it
+	}
+	// Reports are lost with the leader that received them. Announcements are replicated.
+	return report.WasShutDown(&s.State, name, s.Facts.Now.Add(-seen.Silent))
+}
+
+// pendingServices returns the wait for the services on other nodes. There is none unless another node shuts down too.
+func pendingServices(s op.Snapshot, self core.NodeName) pending {
 	var others, stopping, running []string
 	for _, name := range s.State.NodeNames() {
-		if name != self && isShuttingDown(name) {
+		if name != self && isShuttingDown(s, name) {
 			others = append(others, string(name))
 		}
 	}
@@ -191,7 +214,7 @@ func pendingHolders(s op.Snapshot, self core.NodeName, hasWaited bool) pending {
 		g := s.State.Services[name].Grant
 		switch {
 		case g == nil || g.Node == self:
-		case isShuttingDown(g.Node):
+		case isShuttingDown(s, g.Node):
 			stopping = append(stopping, fmt.Sprintf("%s on %s", name, g.Node))
 		default:
 			running = append(running, fmt.Sprintf("%s on %s", name, g.Node))

@@ -14,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // TestShutdownUnitTimeout: systemd must wait longer than a stop can take.
@@ -85,7 +86,8 @@ func TestWaitForHolders(t *testing.T) {
 		says     string
 	}{
 		"reboot of this node alone":                {leaving: silent{"c": 0}, holder: "a"},
-		"not announced yet":                        {leaving: silent{"a": 0}, holder: "a", want: announceTimeout, says: "does not know yet"},
+		"not announced yet":                        {holder: "a", want: announceTimeout, says: "does not know yet"},
+		"not announced yet, and the holder stops":  {leaving: silent{"a": 0}, holder: "a", want: shutdownTimeout, says: "front on a"},
 		"all at once":                              {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "a", want: shutdownTimeout, says: "front on a"},
 		"the holder has stopped":                   {leaving: silent{"a": 0, "b": 0, "c": 0}},
 		"this node is the holder":                  {leaving: silent{"a": 0, "b": 0, "c": 0}, holder: "c"},
@@ -110,6 +112,51 @@ func TestWaitForHolders(t *testing.T) {
 		}
 		got := pendingHolders(s, "c", tt.noQuorum)
 		if got.limit != tt.want || (got.reason == "") != (tt.want == 0) || !strings.Contains(got.reason, tt.says) {
+			t.Errorf("%s: %+v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+// TestWaitForHoldersWithNewLeader: the leader b has shut down, and its reports are lost. Node c shuts down next,
+// and a is the holder.
+func TestWaitForHoldersWithNewLeader(t *testing.T) {
+	now := core.Time(0).Add(24 * time.Hour)
+	announce := func(s *op.Snapshot, node string, ago time.Duration) {
+		s.State.Tables[report.ShutdownTable.Name][node] = core.Row{Value: "{}", At: now.Add(-ago)}
+	}
+	for name, tt := range map[string]struct {
+		change func(*op.Snapshot)
+		want   time.Duration
+	}{
+		"the holder may follow": {func(*op.Snapshot) {}, lateShutdownTimeout},
+		"the holder stops, and the leader has no reports yet": {func(s *op.Snapshot) {
+			announce(s, "a", time.Second)
+			s.Facts.View.Settled = false
+			s.Facts.Own = nil
+		}, shutdownTimeout},
+		"b has lost power, long after its last shutdown": {func(s *op.Snapshot) { announce(s, "b", time.Hour) }, 0},
+		"b has been off for minutes": {func(s *op.Snapshot) {
+			announce(s, "b", 5*time.Minute)
+			s.Facts.View.Nodes["b"] = core.NodeView{Silent: 4 * time.Minute}
+		}, 0},
+		"b has cancelled its shutdown": {func(s *op.Snapshot) {
+			s.Facts.View.Nodes["b"] = core.NodeView{Report: &core.Report{}}
+		}, 0},
+	} {
+		s := op.Snapshot{
+			State: core.State{
+				Nodes:    map[core.NodeName]core.Node{"a": {Name: "a"}, "b": {Name: "b"}, "c": {Name: "c"}},
+				Services: map[core.ServiceName]core.Service{"front": {Name: "front", Grant: &core.Grant{Node: "a"}}},
+				Tables:   map[core.TableName]map[string]core.Row{report.ShutdownTable.Name: {}},
+			},
+			Facts: op.Facts{
+				Now: now, Quorum: true, Own: map[core.NodeName]op.Own{"c": {ShuttingDown: true}},
+				View: core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{"b": {Silent: 3 * time.Second}}},
+			},
+		}
+		announce(&s, "b", 5*time.Second)
+		tt.change(&s)
+		if got := pendingHolders(s, "c", false); got.limit != tt.want {
 			t.Errorf("%s: %+v, want %v", name, got, tt.want)
 		}
 	}

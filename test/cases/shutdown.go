@@ -13,6 +13,7 @@ import (
 
 func init() {
 	add("shutdown-all", kind{spread: true}, shutdownOfAll)
+	add("shutdown-leader-first", kind{spread: true}, shutdownWithLeaderFirst)
 }
 
 // neverFenced returns an error if the history has a fence or a failover.
@@ -45,16 +46,60 @@ func shutdownOfAll(ctx context.Context, c *cluster) error {
 	errs := make([]error, len(c.Nodes()))
 	var all sync.WaitGroup
 	for i, n := range c.Nodes() {
-		all.Go(func() {
-			began := time.Now()
-			out, err := c.keepone(ctx, n, "service", "stop", "--shutdown", "--yes")
-			c.Logf("%s: the stop took %s: %s", n.Name, time.Since(began), out)
-			if n == holder {
-				err = errors.Join(err, contains("the stop", out, []string{"is stopped on this node, and its volume is released"}))
-			}
-			errs[i] = errors.Join(err, n.Stop(ctx, lab.Daemon), n.Stop(ctx, lab.Guard), n.PowerCut(ctx))
-		})
+		all.Go(func() { errs[i] = c.shutDownLikeSystemd(ctx, n, holder) })
 	}
 	all.Wait()
 	return errors.Join(append(errs, <-continued)...)
+}
+
+// shutdownWithLeaderFirst shuts the nodes down a few seconds apart, as happens when each one polls the UPS. The
+// leader is first, and does not wait because it seems to reboot alone. The next leader has no report of that
+// shutdown, but the second node must still wait for the holder.
+func shutdownWithLeaderFirst(ctx context.Context, c *cluster) error {
+	holder, client, err := c.busyHolder(ctx)
+	if err != nil {
+		return err
+	}
+	defer client.Stop()
+	var leader *lab.Node
+	err = await(ctx, takeoverBound, "a leader other than the holder", func() error {
+		now, err := c.status(ctx, holder)
+		if err != nil {
+			return err
+		}
+		if now.Leader == "" || now.Leader == holder.Name {
+			return fmt.Errorf("the leader is %q", now.Leader)
+		}
+		leader = c.named(now.Leader)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	second := c.anyUp(holder, leader)
+	if err := c.shutDownLikeSystemd(ctx, leader, holder); err != nil {
+		return err
+	}
+	secondDone := make(chan error, 1)
+	go func() { secondDone <- c.shutDownLikeSystemd(ctx, second, holder) }()
+	const holderDelay = 8 * time.Second // longer than a node waits for a leader, and shorter than it waits for a holder
+	select {
+	case err := <-secondDone:
+		return errors.Join(err, fmt.Errorf("%s did not wait for the holder %s", second.Name, holder.Name))
+	case <-time.After(holderDelay):
+	}
+	err = c.shutDownLikeSystemd(ctx, holder, holder)
+	return errors.Join(err, <-secondDone)
+}
+
+// shutDownLikeSystemd stops the units of n in their order, and powers it off. It returns an error if n is the
+// holder and has not released its volume.
+func (c *cluster) shutDownLikeSystemd(ctx context.Context, n, holder *lab.Node) error {
+	began := time.Now()
+	out, err := c.keepone(ctx, n, "service", "stop", "--shutdown", "--yes")
+	c.Logf("%s: the stop took %s: %s", n.Name, time.Since(began), out)
+	if n == holder {
+		err = errors.Join(err, contains("the stop", out, []string{"is stopped on this node, and its volume is released"}))
+	}
+	return errors.Join(err, n.Stop(ctx, lab.Daemon), n.Stop(ctx, lab.Guard), n.PowerCut(ctx))
 }

@@ -10,7 +10,7 @@ import (
 
 // ShutdownTable contains a row for each node that has announced a shutdown. The time of the row is that of the last
 // announcement. Messages use it, because a BMC can't tell a shutdown from a loss of power. A roll also waits for
-// such a node.
+// such a node, and so do the nodes that shut down with it.
 var ShutdownTable = table.Table[struct{}]{Name: "shutdowns"}
 
 const (
