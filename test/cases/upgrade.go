@@ -41,6 +41,7 @@ var releases = []release{
 	{name: "0.2.0", commit: "eed8db74", features: true, addUnknown: withAutoMapper},
 	{name: "0.3.0", commit: "bf3d6f3b", features: true},
 	{name: "0.4.0", commit: "cb692c23", features: true},
+	{name: "0.4.1", commit: "76802933", features: true},
 }
 
 // withWakeOnLAN adds a setting of level 16.
