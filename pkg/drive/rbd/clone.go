@@ -3,6 +3,7 @@ package rbd
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/ceph/go-ceph/rados"
@@ -77,7 +78,10 @@ func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name str
 
 func removeClone(ioctx *rados.IOContext, parent core.VolumeSpec, name string) error {
 	img, err := rbd.OpenImageReadOnly(ioctx, name, rbd.NoSnapshot)
-	if errors.Is(err, rbd.ErrNotFound) { // an earlier call may have been interrupted
+	if errors.Is(err, rbd.ErrNotFound) { // its creation or an earlier call may have been interrupted
+		if err := removeDanglingName(ioctx, name); err != nil {
+			return err
+		}
 		return emptyTrash(ioctx, name, func(img *rbd.Image) (bool, error) { return belongsTo(img, parent) })
 	}
 	if err != nil {
@@ -95,6 +99,22 @@ func removeClone(ioctx *rados.IOContext, parent core.VolumeSpec, name string) er
 		return classify(err, "remove clone "+name)
 	}
 	return emptyTrash(ioctx, name, func(img *rbd.Image) (bool, error) { return belongsTo(img, parent) })
+}
+
+// removeDanglingName removes a clone that can't be opened from the pool's directory. librbd adds the name there
+// before it writes the header, so a power cut can leave the name alone. No new image could have that name.
+func removeDanglingName(ioctx *rados.IOContext, name string) error {
+	names, err := rbd.GetImageNames(ioctx)
+	if err != nil {
+		return classify(err, "list the pool's images")
+	}
+	if !slices.Contains(names, name) {
+		return nil
+	}
+	if err := rbd.RemoveImage(ioctx, name); err != nil && errno(err) != unix.ENOENT {
+		return classify(err, "remove incomplete clone "+name)
+	}
+	return nil
 }
 
 // emptyTrash deletes the images of a name that Ceph has moved to the pool's trash instead of removing

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/ceph/go-ceph/rados"
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
@@ -36,10 +37,24 @@ func (c *Conn) Create(volume core.VolumeSpec) error {
 	}
 	err = rbd.CreateImage(ioctx, volume.Image, 0, options)
 	if errno(err) == unix.EEXIST {
-		return fail(fault.CodeImageExists, "image %s already exists: if it is the service's volume, there is nothing to create; otherwise name another image in the cluster document",
-			volume.Name())
+		return nameTaken(ioctx, volume)
 	}
 	return classify(err, "create image "+volume.Name())
+}
+
+// nameTaken returns the error for an image whose name is already in the pool's directory. An image that has
+// lost its header looks like an interrupted creation but still has data, so the operator must decide.
+func nameTaken(ioctx *rados.IOContext, volume core.VolumeSpec) error {
+	img, err := rbd.OpenImageReadOnly(ioctx, volume.Image, rbd.NoSnapshot)
+	if errors.Is(err, rbd.ErrNotFound) {
+		return fail(fault.CodeImageUnfinished, "Ceph lists image %s but can't open it. If its creation was interrupted, run `rbd rm %[1]s` and try again",
+			volume.Name())
+	}
+	if err == nil {
+		_ = img.Close()
+	}
+	return fail(fault.CodeImageExists, "image %s already exists: if it is the service's volume, there is nothing to create; otherwise name another image in the cluster document",
+		volume.Name())
 }
 
 // Remove deletes an unused image that Create made.
