@@ -42,6 +42,7 @@ var releases = []release{
 	{name: "0.3.0", commit: "bf3d6f3b", features: true},
 	{name: "0.4.0", commit: "cb692c23", features: true},
 	{name: "0.4.1", commit: "76802933", features: true},
+	{name: "0.4.2", commit: "eea83367", features: true},
 }
 
 // withWakeOnLAN adds a setting of level 16.

@@ -7,7 +7,7 @@ import (
 )
 
 // Version is the number of this release, or of the next one. `make deb VERSION=…` overrides it at link time.
-var Version = "0.4.2"
+var Version = "0.4.3"
 
 const unknown = "unknown"
 
