@@ -19,8 +19,9 @@ func init() {
 // hot is a file on the volume that is read often.
 const hot = kernelVolume + "/hot"
 
-// cacheLosesItsDisk fills a cache and then removes its disk below the running service, which
-// continues. When the service is stopped nothing of the cache stays, and the next start has none.
+// cacheLosesItsDisk starts the service while the cache's volume group is inactive, as it is early in a
+// boot. It fills the cache and then removes its disk below the running service, which continues. When the
+// service is stopped nothing of the cache stays, and the next start has none.
 func cacheLosesItsDisk(ctx context.Context, c *cluster) error {
 	if err := c.wantCache(ctx); err != nil {
 		return err
@@ -98,7 +99,7 @@ func (c *cluster) restarted(ctx context.Context, n *lab.Node, state string) erro
 		return errors.Join(err, fmt.Errorf("after a stop there is still %q", left))
 	}
 	if state == "working" {
-		if err := awaitPlace(ctx, n); err != nil {
+		if err := deactivateCache(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -106,6 +107,15 @@ func (c *cluster) restarted(ctx context.Context, n *lab.Node, state string) erro
 		return err
 	}
 	return errors.Join(c.awaitRunning(ctx, vmFormLimit), c.awaitCache(ctx, n, state))
+}
+
+// deactivateCache deactivates the cache's logical volumes after the daemon has created them.
+func deactivateCache(ctx context.Context, n *lab.Node) error {
+	if err := awaitPlace(ctx, n); err != nil {
+		return err
+	}
+	_, err := sh(ctx, n, "udevadm settle && vgchange --activate n ssd && test ! -e /dev/ssd/keepone-one-meta")
+	return err
 }
 
 // awaitPlace waits until the daemon has created the cache's logical volumes.

@@ -45,6 +45,23 @@ func TestFullPoolWaits(t *testing.T) {
 	}
 }
 
+// TestMayBeOpen: an unknown state counts as closed only for an inactive volume (I6).
+func TestMayBeOpen(t *testing.T) {
+	for v, want := range map[lv]bool{
+		{Active: "1", Open: "0"}:   false,
+		{Active: "0", Open: "-1"}:  false,
+		{Active: "1", Open: "1"}:   true,
+		{Active: "0", Open: "1"}:   true,
+		{Active: "1", Open: "-1"}:  true,
+		{Active: "-1", Open: "-1"}: true,
+		{}:                         true,
+	} {
+		if got := v.mayBeOpen(); got != want {
+			t.Errorf("active %q, open %q: got %t", v.Active, v.Open, got)
+		}
+	}
+}
+
 // The lines are from Linux 6.1.
 func TestParseStatus(t *testing.T) {
 	const (

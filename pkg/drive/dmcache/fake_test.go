@@ -31,7 +31,13 @@ type fakeVolume struct {
 	mib    int
 	tags   []string
 	cached string
+
+	inactive     bool
+	unlinked     bool // active, but without its link in /dev
+	openedByUdev bool // until the next report
 }
+
+func (v *fakeVolume) hasLink() bool { return v != nil && !v.inactive && !v.unlinked }
 
 const fakeGroupSize = 400 // MiB
 
@@ -48,6 +54,15 @@ func (f *fake) Write(text string)   { f.image = text }
 func (f *fake) Enlarge()            { f.sectors *= 2 }
 func (f *fake) BreakDisk()          { f.broken = true }
 func (f *fake) Foreign(name string) { f.volumes[name] = &fakeVolume{mib: 4} }
+
+func (f *fake) OpenBriefly(name string) { f.volumes[name].openedByUdev = true }
+func (f *fake) Unlink(name string)      { f.volumes[name].unlinked = true }
+
+func (f *fake) Deactivate() {
+	for _, v := range f.volumes {
+		v.inactive = true
+	}
+}
 
 func (f *fake) Volumes() map[string]int {
 	all := map[string]int{}
@@ -85,7 +100,7 @@ func (f *fake) Run(_ context.Context, argv ...string) ([]byte, error) {
 	}
 	switch argv[0] {
 	case "lvs":
-		return f.report()
+		return f.report(strings.Split(flag("--options"), ","), slices.Contains(argv, "--binary"))
 	case "lvcreate":
 		size, _ := strconv.Atoi(strings.TrimSuffix(flag("--size"), "b"))
 		v := &fakeVolume{mib: (size + 4<<20 - 1) >> 22 << 2, tags: []string{flag("--addtag")}}
@@ -100,9 +115,19 @@ func (f *fake) Run(_ context.Context, argv ...string) ([]byte, error) {
 	case "lvremove":
 		delete(f.volumes, name)
 	case "lvchange":
-		f.volumes[name].tags = append(f.volumes[name].tags, flag("--addtag"))
+		if flag("--activate") == "y" {
+			f.volumes[name].inactive = false
+		}
+		if tag := flag("--addtag"); tag != "" {
+			f.volumes[name].tags = append(f.volumes[name].tags, tag)
+		}
 	case "dd":
-		f.volumes["keepone-one-meta"].cached = ""
+		meta := f.volumes["keepone-one-meta"]
+		if meta.hasLink() {
+			meta.cached = ""
+		} else if strings.Contains(strings.Join(argv, " "), "nocreat") {
+			return nil, failed("dd", "No such file or directory")
+		}
 	case "blockdev":
 		return fmt.Appendln(nil, f.sectors), nil
 	case "dmsetup":
@@ -113,25 +138,56 @@ func (f *fake) Run(_ context.Context, argv ...string) ([]byte, error) {
 	return nil, nil
 }
 
-func (f *fake) report() ([]byte, error) {
-	var list []lv
-	for name, v := range f.volumes {
-		is := lv{Name: name, Size: strconv.Itoa(v.mib << 20), Tags: strings.Join(v.tags, ","), Active: "active", Extent: strconv.Itoa(4 << 20)}
-		for _, table := range f.devices {
-			if strings.Contains(table, name) {
-				is.Open = "open"
-			}
+// report returns the requested fields as LVM 2.03 prints them.
+func (f *fake) report(fields []string, binary bool) ([]byte, error) {
+	value := func(word, number string) string {
+		if binary {
+			return number
 		}
-		list = append(list, is)
+		return word
+	}
+	var list []map[string]string
+	for name, v := range f.volumes {
+		all := map[string]string{
+			"lv_name": name, "lv_size": strconv.Itoa(v.mib << 20), "lv_tags": strings.Join(v.tags, ","),
+			"lv_active_locally": value("active locally", "1"), "lv_device_open": value("", "0"),
+			"vg_extent_size": strconv.Itoa(4 << 20),
+		}
+		if v.inactive {
+			all["lv_active_locally"] = value("", "0")
+			all["lv_device_open"] = value("unknown", "-1")
+		}
+		if v.openedByUdev || f.isBelowDevice(name) {
+			all["lv_device_open"] = value("open", "1")
+		}
+		v.openedByUdev = false
+		row := map[string]string{}
+		for _, field := range fields {
+			text, ok := all[field]
+			if !ok {
+				return nil, failed("lvs", "Unrecognised field: "+field)
+			}
+			row[field] = text
+		}
+		list = append(list, row)
 	}
 	return json.Marshal(map[string]any{"report": []any{map[string]any{"lv": list}}})
+}
+
+func (f *fake) isBelowDevice(volume string) bool {
+	for _, table := range f.devices {
+		if strings.Contains(table, volume) {
+			return true
+		}
+	}
+	return false
 }
 
 func (f *fake) dmsetup(argv []string, name, table string) ([]byte, error) {
 	switch argv[0] {
 	case "create":
 		for _, word := range strings.Fields(table) {
-			if volume, ours := strings.CutPrefix(word, "/dev/ssd/"); ours && f.volumes[volume] == nil {
+			if volume, ours := strings.CutPrefix(word, "/dev/ssd/"); ours && !f.volumes[volume].hasLink() {
 				return nil, failed("dmsetup", "Invalid argument")
 			}
 		}

@@ -18,6 +18,7 @@ import (
 type real struct {
 	t           *testing.T
 	disk, image string
+	opened      *os.File // see OpenBriefly
 }
 
 func TestReal(t *testing.T) {
@@ -58,7 +59,28 @@ func (r *real) loop(name string, size int64) string {
 }
 
 func (r *real) Run(ctx context.Context, argv ...string) ([]byte, error) {
-	return drive.Output(ctx, argv...)
+	out, err := drive.Output(ctx, argv...)
+	if argv[0] == "lvs" && r.opened != nil {
+		_ = r.opened.Close()
+		r.opened = nil
+	}
+	return out, err
+}
+
+func (r *real) Deactivate() { r.must("vgchange", "--activate", "n", r.Group()) }
+
+func (r *real) OpenBriefly(name string) {
+	file, err := os.Open(filepath.Join("/dev", r.Group(), name))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.opened = file
+}
+
+func (r *real) Unlink(name string) {
+	if err := os.Remove(filepath.Join("/dev", r.Group(), name)); err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 func (r *real) Enlarge() {

@@ -23,6 +23,9 @@ type testNode interface {
 	Foreign(name string)     // creates a logical volume that was not created by keepone
 	Volumes() map[string]int // size in MiB of each logical volume
 	Enlarge()                // doubles the image's size
+	Deactivate()             // leaves the volume group as it is early in a boot
+	OpenBriefly(name string) // opens a logical volume until lvs has reported it once, as udev may
+	Unlink(name string)      // removes the link in /dev of an active logical volume
 }
 
 func cacheOn(w testNode, epoch core.Epoch, size uint64) Cache {
@@ -141,6 +144,46 @@ func testTable(t *testing.T, fresh func(*testing.T) testNode) {
 			c := cacheOn(w, 2, small)
 			if err := c.Prepare(t.Context()); err == nil || !strings.Contains(err.Error(), "in use") {
 				t.Errorf("two caches on one disk: %v", err)
+			}
+		},
+		"inactive after a boot": func(t *testing.T, w testNode) { // I6
+			w.Write("old")
+			c, device := up(t, w, 1)
+			warm(t, w, c, device)
+			if err := c.Remove(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.Deactivate()
+			w.Write("new")
+			if _, device = up(t, w, 2); w.Read(device) != "new" {
+				t.Errorf("an older cache hides what another node wrote: %q", w.Read(device))
+			}
+		},
+		"inactive with another size": func(t *testing.T, w testNode) {
+			if err := cacheOn(w, 1, 2*small).CreateVolumes(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.Deactivate()
+			up(t, w, 1)
+			if got := w.Volumes(); got["keepone-one-data"] != small>>20 {
+				t.Errorf("asked for %d MiB: %v", small>>20, got)
+			}
+		},
+		"opened by udev": func(t *testing.T, w testNode) {
+			if err := cacheOn(w, 1, small).CreateVolumes(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.OpenBriefly("keepone-one-data")
+			up(t, w, 1)
+		},
+		"its link is missing": func(t *testing.T, w testNode) { // I6
+			c := cacheOn(w, 1, small)
+			if err := c.CreateVolumes(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.Unlink("keepone-one-meta")
+			if err := c.Prepare(t.Context()); err == nil || !strings.Contains(err.Error(), "No such file") {
+				t.Errorf("the cache can't have been emptied: %v", err)
 			}
 		},
 		"grows": func(t *testing.T, w testNode) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
 
@@ -17,6 +18,10 @@ const (
 	sector = 512
 	// removeTimeout is the timeout for two removals. Each is repeated while udev still reads the device.
 	removeTimeout = 5 * time.Second
+	// udev opens a logical volume briefly after its activation and after each write. An open volume therefore counts
+	// as in use only after openPolls further reports.
+	openPolls    = 4
+	openInterval = 250 * time.Millisecond
 )
 
 // Logical volumes of a cache.
@@ -53,17 +58,32 @@ func (c Cache) volume(part string) string { return "keepone-" + string(c.Service
 
 func (c Cache) path(part string) string { return "/dev/" + c.Spec.Group + "/" + c.volume(part) }
 
+// Values of a binary field in the report of lvs --binary. The third value is -1, for unknown.
+const (
+	binaryNo  = "0"
+	binaryYes = "1"
+)
+
 // lv is a logical volume in the report of lvs(8).
 type lv struct {
 	Name   string `json:"lv_name"`
 	Size   string `json:"lv_size"`
 	Tags   string `json:"lv_tags"`
-	Active string `json:"lv_active"`
+	Active string `json:"lv_active_locally"`
 	Open   string `json:"lv_device_open"`
 	Extent string `json:"vg_extent_size"`
 }
 
 func (v lv) tags() []string { return strings.Split(v.Tags, ",") }
+
+// mayBeOpen reports whether a program or another device may be using the volume. An inactive volume has no device,
+// and lvs reports as unknown whether it is open.
+func (v lv) mayBeOpen() bool {
+	if v.Active == binaryNo {
+		return v.Open == binaryYes
+	}
+	return v.Open != binaryNo
+}
 
 // fits reports whether the volume has the size that LVM gives to a request for want bytes.
 func (v lv) fits(want uint64) bool {
@@ -105,14 +125,40 @@ func (c Cache) CreateVolumes(ctx context.Context) error {
 	return err
 }
 
-// createBoth returns the logical volumes that existed before.
-func (c Cache) createBoth(ctx context.Context) ([]lv, error) {
-	out, err := c.lvm(ctx, "lvs", "--reportformat", "json", "--units", "b", "--nosuffix",
-		"--options", "lv_name,lv_size,lv_tags,lv_active,lv_device_open,vg_extent_size", c.Spec.Group)
+// listVolumes returns the logical volumes of the group. Without --binary, lvm.conf would decide whether lvs prints
+// words or numbers.
+func (c Cache) listVolumes(ctx context.Context) ([]lv, error) {
+	out, err := c.lvm(ctx, "lvs", "--reportformat", "json", "--binary", "--units", "b", "--nosuffix",
+		"--options", "lv_name,lv_size,lv_tags,lv_active_locally,lv_device_open,vg_extent_size", c.Spec.Group)
 	if err != nil {
 		return nil, fmt.Errorf("inspect volume group %s: %w", c.Spec.Group, err)
 	}
-	have, err := parseVolumes([]byte(out))
+	return parseVolumes([]byte(out))
+}
+
+// listAfterUdev is like listVolumes, but waits briefly while a volume of this cache is open.
+func (c Cache) listAfterUdev(ctx context.Context) ([]lv, error) {
+	isOursAndOpen := func(v lv) bool {
+		isOurs := v.Name == c.volume(partMeta) || v.Name == c.volume(partData)
+		return isOurs && v.mayBeOpen()
+	}
+	for polls := 0; ; polls++ {
+		have, err := c.listVolumes(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if polls == openPolls || !slices.ContainsFunc(have, isOursAndOpen) {
+			return have, nil
+		}
+		if err := clock.Pause(ctx, openInterval); err != nil {
+			return have, nil // the caller's error names the open volume, which says more than a timeout
+		}
+	}
+}
+
+// createBoth returns the logical volumes that existed before.
+func (c Cache) createBoth(ctx context.Context) ([]lv, error) {
+	have, err := c.listAfterUdev(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +176,8 @@ func (c Cache) Prepare(ctx context.Context) error {
 		return err
 	}
 	// I6: the kernel uses any cache that it finds, and that may be older than the image. Zeroed metadata contains
-	// no cache.
-	if _, err := c.run(ctx, "dd", "if=/dev/zero", "of="+c.path(partMeta), "bs=1M", "count=1", "oflag=direct", "conv=fsync,notrunc", "status=none"); err != nil {
+	// no cache. Without nocreat, dd would write to a new file if udev has not created the volume's link.
+	if _, err := c.run(ctx, "dd", "if=/dev/zero", "of="+c.path(partMeta), "bs=1M", "count=1", "oflag=direct", "conv=fsync,notrunc,nocreat", "status=none"); err != nil {
 		return fmt.Errorf("empty the cache: %w", err)
 	}
 	return c.setEpochTag(ctx, have)
@@ -153,13 +199,16 @@ func (c Cache) createVolume(ctx context.Context, have []lv, part string, size ui
 		switch v := have[i]; {
 		case !slices.Contains(v.tags(), tagKeepone):
 			return fmt.Errorf("logical volume %s was not created by keepone, since it lacks the tag %s: rename it, or use another volume group", name, tagKeepone)
-		case v.Open != "":
+		case v.mayBeOpen():
 			return fmt.Errorf("logical volume %s is in use: dmsetup ls --tree shows by what", name)
-		case v.fits(size) && v.Active != "":
+		case v.fits(size) && v.Active == binaryYes:
 			return nil
 		case v.fits(size):
-			_, err := c.lvm(ctx, "lvchange", "--activate", "y", name)
-			return err
+			// After a boot, a service can start before LVM has activated the group.
+			if _, err := c.lvm(ctx, "lvchange", "--activate", "y", name); err != nil {
+				return fmt.Errorf("activate logical volume %s: %w", name, err)
+			}
+			return nil
 		}
 		if _, err := c.lvm(ctx, "lvremove", "--yes", name); err != nil {
 			return fmt.Errorf("remove %s, which has a different size: %w", name, err)
