@@ -32,6 +32,7 @@ type checks struct {
 	caches      *readiness.Caches
 	uplinks     *readiness.Uplinks
 	checker     readiness.Checker
+	survey      func(context.Context) op.Ceph
 	startFailed chan struct{} // 1: check storage now
 
 	findings    shared[core.NodeName, readiness.Findings] // by this node's name, like the next three
@@ -61,9 +62,10 @@ func newChecks(a *App) *checks {
 		func() (core.State, <-chan struct{}) { return a.replica.Watch() }, report,
 	)
 	c.caches = readiness.NewCaches(a.file.Name, a.file.RunDir, state, a.tell, a.log)
+	c.survey = surveyWith(c.ceph.Survey, a)
 	c.uplinks = readiness.NewUplinksByVLAN(a.file.Name, readiness.LocalNetwork())
 	c.checker = readiness.Checker{
-		Self: a.file.Name, State: state, Ceph: func(ctx context.Context) op.Ceph { return c.survey(ctx, state().Spec, a.ceph().User) },
+		Self: a.file.Name, State: state, Ceph: surveyWith(c.ceph.SurveyForDoctor, a),
 		Facts: func(ctx context.Context) op.Facts { return a.status.Best(ctx) }, Call: call, Heard: heard, Storage: c.storage, BMCs: c.bmcs,
 		GuardVersion: a.guard.version, Certificate: func() string { return a.id.Warning(time.Now()) },
 		CephConf: a.file.Ceph.Conf, Monitors: a.ceph().Monitors, Watchdog: a.file.Watchdog.Device,
@@ -142,18 +144,20 @@ func (c *checks) opFenceCheck(ctx context.Context, _ api.Caller, _ json.RawMessa
 	})
 }
 
-// survey queries Ceph's layout and the permissions of this node's key.
-func (c *checks) survey(ctx context.Context, spec core.Spec, user string) op.Ceph {
-	found, err := c.ceph.Survey(ctx, spec)
-	answer := op.Ceph{User: user, Survey: found}
-	if err != nil {
-		answer.Problem = err.Error()
+// surveyWith returns a function that queries Ceph's layout and the permissions of this node's key.
+func surveyWith(survey func(context.Context, core.Spec) (ceph.Survey, error), a *App) func(context.Context) op.Ceph {
+	return func(ctx context.Context) op.Ceph {
+		found, err := survey(ctx, a.replica.State().Spec)
+		response := op.Ceph{User: a.ceph().User, Survey: found}
+		if err != nil {
+			response.Problem = err.Error()
+		}
+		return response
 	}
-	return answer
 }
 
 func (c *checks) opCeph(ctx context.Context, _ api.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
-	return c.surveys.do(ctx, c.checker.Self, c.checker.Ceph)
+	return c.surveys.do(ctx, c.checker.Self, c.survey)
 }
 
 // opCosts returns what Ceph would lose if a node were powered off.

@@ -100,11 +100,7 @@ func (c *Checker) checkCluster(ctx context.Context) []op.Check {
 
 // checkSelf adds the checks that only the node that runs doctor can make.
 func (c *Checker) checkSelf(ctx context.Context, e *examination) {
-	guard := ""
-	if boottime.Now().Sub(c.Heard(c.Self)) > time.Second {
-		guard = "no heartbeats arrive from it, and without them this node counts as lost: see systemctl status keepone-guard"
-	}
-	e.add(c.Self, "guard", guard, "its heartbeats arrive")
+	e.guard(c.Self, boottime.Now().Sub(c.Heard(c.Self)))
 	e.add(c.Self, "certificates", c.Certificate(), "none expires soon")
 	if c.Watchdog != "" {
 		e.watchdog(c.Self, c.Watchdog)
@@ -115,6 +111,16 @@ func (c *Checker) checkSelf(ctx context.Context, e *examination) {
 		}
 	}
 	e.caches(ctx, c.Self, func(ctx context.Context, group string) error { return dmcache.HasGroup(ctx, nil, group) })
+}
+
+// guard checks the time since the last heartbeat of this node's guard. A cluster with slow timing can have more than
+// a second between two heartbeats.
+func (e *examination) guard(self core.NodeName, silent time.Duration) {
+	problem := ""
+	if silent > max(time.Second, e.state.Spec.Timing.Suspect) {
+		problem = "no heartbeats arrive from it, and without them this node counts as lost: see systemctl status keepone-guard"
+	}
+	e.add(self, "guard", problem, "its heartbeats arrive")
 }
 
 func (e *examination) quorum() {

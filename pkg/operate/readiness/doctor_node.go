@@ -134,8 +134,9 @@ func (e *examination) caches(ctx context.Context, self core.NodeName, hasGroup f
 }
 
 const (
-	shutdownUnit    = "keepone-shutdown.service"
-	shutdownTimeout = 2 * time.Second // for systemd's answer
+	shutdownUnit = "keepone-shutdown.service"
+	// shutdownTimeout applies to systemd's response on a busy node. It is below the timeout of all the node's checks.
+	shutdownTimeout = 15 * time.Second
 )
 
 // rebootProblem returns why an orderly reboot of this node would count as its loss, empty if its

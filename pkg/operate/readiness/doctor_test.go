@@ -234,3 +234,24 @@ func TestDoctorFenceDevices(t *testing.T) {
 	wantProblem(t, "a node", e, "b fence devices", "it is slow: replace it")
 	wantProblem(t, "a host", e, "kvm7 fence devices", "an outlet is off")
 }
+
+// TestDoctorGuard: the pause between two heartbeats is no problem, whatever the cluster's timing is.
+func TestDoctorGuard(t *testing.T) {
+	for _, c := range []struct {
+		suspect, silent time.Duration
+		ok              bool
+	}{
+		{suspect: time.Second, silent: 200 * time.Millisecond, ok: true},
+		{suspect: time.Second, silent: 2 * time.Second},
+		{suspect: 300 * time.Millisecond, silent: 500 * time.Millisecond, ok: true},
+		{suspect: 6 * time.Second, silent: 2 * time.Second, ok: true},
+		{suspect: 6 * time.Second, silent: 7 * time.Second},
+	} {
+		var e examination
+		e.state.Spec.Timing.Suspect = c.suspect
+		e.guard("a", c.silent)
+		if got := e.checks[0]; got.OK != c.ok {
+			t.Errorf("silent for %s with suspect = %s: %+v", c.silent, c.suspect, got)
+		}
+	}
+}

@@ -12,18 +12,33 @@ import (
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-const surveyTimeout = 8 * time.Second // connect, some commands, and the images
+// A survey starts a process, connects to Ceph, runs some commands, and opens the images.
+const (
+	// surveyTimeout is below the 10 s for which a command waits for a query.
+	surveyTimeout = 8 * time.Second
+	// doctorSurveyTimeout is as long as the members' checks, which run at the same time and compete with the survey.
+	doctorSurveyTimeout = bmcTimeout
+)
 
 // Survey queries where Ceph's daemons and the services' data are, and which permissions this node's key has. It
 // opens its own connection, because Ceph applies changed caps to new connections only. Only operators' commands
 // call it.
 func (c *Ceph) Survey(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
+	return c.survey(ctx, spec, surveyTimeout)
+}
+
+// SurveyForDoctor is like Survey, with a longer timeout for a busy node.
+func (c *Ceph) SurveyForDoctor(ctx context.Context, spec core.Spec) (ceph.Survey, error) {
+	return c.survey(ctx, spec, doctorSurveyTimeout)
+}
+
+func (c *Ceph) survey(ctx context.Context, spec core.Spec, timeout time.Duration) (ceph.Survey, error) {
 	if !spec.UsesCeph() {
 		return ceph.Survey{}, nil
 	}
-	ctx, cancel := clock.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := clock.WithTimeout(ctx, timeout)
 	defer cancel()
-	request := worker.Request{Limit: surveyTimeout, Survey: &worker.Survey{}}
+	request := worker.Request{Limit: timeout, Survey: &worker.Survey{}}
 	for _, svc := range spec.Services {
 		if storageOf(svc.Volume).inCeph {
 			request.Survey.Volumes = append(request.Survey.Volumes, svc.Volume)

@@ -1,11 +1,16 @@
 package readiness
 
 import (
+	"context"
+	"errors"
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -30,6 +35,36 @@ func TestSurveyUsesPresentCaps(t *testing.T) {
 	if _, err := c.Survey(t.Context(), oneState.Spec); err == nil {
 		t.Error("an empty answer is no error")
 	}
+}
+
+// slowSurvey is a connection that needs delay for each response.
+type slowSurvey struct {
+	Connection
+	delay time.Duration
+}
+
+func (s slowSurvey) Do(ctx context.Context, r worker.Request) (worker.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.Limit)
+	defer cancel()
+	if err := clock.Pause(ctx, s.delay); err != nil {
+		return worker.Response{}, err
+	}
+	return worker.Response{Survey: &ceph.Survey{}}, nil
+}
+
+// TestSurveyOnBusyNode: doctor waits for a slow survey, while a query must fail before its caller gives up.
+func TestSurveyOnBusyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fake := &fakeCeph{}
+		c := NewCeph(func() Connection { return slowSurvey{Connection: fake.connect(), delay: 12 * time.Second} })
+		defer c.Close()
+		if _, err := c.SurveyForDoctor(t.Context(), oneState.Spec); err != nil {
+			t.Errorf("doctor: %v", err)
+		}
+		if _, err := c.Survey(t.Context(), oneState.Spec); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a query: got %v, want a timeout", err)
+		}
+	})
 }
 
 func TestDoctorLayout(t *testing.T) {
