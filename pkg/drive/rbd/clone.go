@@ -57,7 +57,8 @@ func (c *Conn) Clone(parent core.VolumeSpec, snapshot, name string) error {
 }
 
 // RemoveClone deletes a clone of the parent or an image from CreateTemporary, once it has no client. Ceph lists a
-// dead client for half a minute. It refuses any other image, and returns nil if there is none.
+// dead client for half a minute. It refuses any other image, and returns nil if there is none. An image without a
+// header has no owner to check, so only its name identifies it as a clone.
 func (c *Conn) RemoveClone(ctx context.Context, parent core.VolumeSpec, name string) error {
 	ioctx, err := c.pool(parent)
 	if err != nil {

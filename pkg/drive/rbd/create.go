@@ -37,18 +37,19 @@ func (c *Conn) Create(volume core.VolumeSpec) error {
 	}
 	err = rbd.CreateImage(ioctx, volume.Image, 0, options)
 	if errno(err) == unix.EEXIST {
-		return nameTaken(ioctx, volume)
+		return c.nameTaken(ioctx, volume)
 	}
 	return classify(err, "create image "+volume.Name())
 }
 
 // nameTaken returns the error for an image whose name is already in the pool's directory. An image that has
 // lost its header looks like an interrupted creation but still has data, so the operator must decide.
-func nameTaken(ioctx *rados.IOContext, volume core.VolumeSpec) error {
+func (c *Conn) nameTaken(ioctx *rados.IOContext, volume core.VolumeSpec) error {
 	img, err := rbd.OpenImageReadOnly(ioctx, volume.Image, rbd.NoSnapshot)
 	if errors.Is(err, rbd.ErrNotFound) {
-		return fail(fault.CodeImageUnfinished, "Ceph lists image %s but can't open it. If its creation was interrupted, run `rbd rm %[1]s` and try again",
-			volume.Name())
+		return fail(fault.CodeImageUnfinished, "Ceph lists image %s but can't open it. If a service has ever run on it, it may still contain data: "+
+			"keep it, and name another image in the cluster document. If its creation was interrupted, run `rbd --id %s rm %[1]s` and try again",
+			volume.Name(), c.user)
 	}
 	if err == nil {
 		_ = img.Close()

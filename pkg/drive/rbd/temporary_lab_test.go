@@ -98,7 +98,7 @@ func TestCreateKeepsImageWithoutHeader(t *testing.T) {
 
 	err := img.conn.Create(volume)
 	wantCode(t, err, fault.CodeImageUnfinished)
-	if advice := "`rbd rm " + volume.Name() + "`"; err == nil || !strings.Contains(err.Error(), advice) {
+	if advice := "`rbd --id " + img.conn.user + " rm " + volume.Name() + "`"; err == nil || !strings.Contains(err.Error(), advice) {
 		t.Errorf("got %v, want the advice %s", err, advice)
 	}
 	tool(t, "rbd", "rm", "--no-progress", volume.Name())
