@@ -35,7 +35,12 @@ func formed(ctx context.Context, c *cluster) error {
 			errs = append(errs, fmt.Errorf("the mapping is not exclusive and noshare: %q", text))
 		}
 	}
-	return errors.Join(append(errs, confinedAtOnce(ctx, holder), c.examined(ctx, holder))...)
+	errs = append(errs, confinedAtOnce(ctx, holder))
+	// After a restore each clock is behind by a different amount, which doctor reports.
+	if err := c.setClocks(ctx); err != nil {
+		return errors.Join(append(errs, err)...)
+	}
+	return errors.Join(append(errs, c.examined(ctx, holder))...)
 }
 
 // examined returns an error if doctor finds a problem. On a single node it reports that no other
