@@ -90,7 +90,9 @@ func (s *san) rehearsals() error {
 		return s.afterWriting(
 			s.prints(other, "service rehearse one --snapshot x -- touch /rehearsed", true), s.on(holder, "[ ! -e "+kernelVolume+"/rootfs/rehearsed ]"),
 			func() error {
-				go func() { ended <- s.prints(other, "service rehearse one -- sleep 600", false, "leaves "+holder.Name)() }()
+				go func() {
+					ended <- s.prints(other, "service rehearse one -- sleep 600", false, "is leaving "+holder.Name)()
+				}()
 				return nil
 			},
 			s.on(holder, "until pgrep -x sleep -a | grep -q 600; do sleep 2; done"), s.move, func() error { return <-ended },
