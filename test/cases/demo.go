@@ -310,12 +310,23 @@ func (c *cluster) timeline(ctx context.Context, t teller, cut takeover, steps []
 	}
 	events, err := c.history(ctx, cut.To)
 	if err == nil {
-		sort.Slice(events, func(i, j int) bool { return events[i].ID < events[j].ID })
-		for _, e := range events[max(0, len(events)-9):] {
+		for _, e := range eventsSince(events, cut.Began) {
 			fmt.Fprintf(t.out, "        %-10s %s\n", e.Kind, e.Reason)
 		}
 	}
 	fmt.Fprintln(t.out)
+}
+
+// eventsSince returns the events that are not older than start, in the order in which they were committed.
+func eventsSince(events []event, start time.Time) []event {
+	var recent []event
+	for _, e := range events {
+		if !e.At.Before(start) {
+			recent = append(recent, e)
+		}
+	}
+	sort.Slice(recent, func(i, j int) bool { return recent[i].ID < recent[j].ID })
+	return recent
 }
 
 // lateWriter suspends the holder while a process writes there, waits for the failover, continues
