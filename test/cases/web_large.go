@@ -163,7 +163,8 @@ func measureLargePage(ctx context.Context, c *cluster) (sample, error) {
 	return result, err
 }
 
-// bytesOfUpdates opens a stream, and returns the size of its first state and that of some updates after it.
+// bytesOfUpdates opens a stream, and returns the size of its first state and that of some updates after it. It logs the
+// updates, because their size alone does not say what has changed.
 func (s largeSite) bytesOfUpdates(ctx context.Context, updates int) (first, rest int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pageLimit+time.Duration(2*updates)*time.Second)
 	defer cancel()
@@ -186,6 +187,9 @@ func (s largeSite) bytesOfUpdates(ctx context.Context, updates int) (first, rest
 			return first, rest, nil
 		case events > 1:
 			rest += len(line)
+			if data, isData := strings.CutPrefix(line, "data: "); isData {
+				s.Logf("update %d has %d bytes: %s", events-1, len(line), strings.TrimSpace(data))
+			}
 		default:
 			first += len(line)
 		}
