@@ -87,7 +87,7 @@ lab-programs:
 MAIN_CASES := lab/pacemaker power-cut i6/stopped-holder i5/lease-end-contained fence/bmc operator/day ceph/rotate-key-type \
 	pcmk/conformance pcmk/power-cut-promotable pcmk/manager-changed-promotable pcmk/operator-one pcmk/fence-level-2 pcmk/host-names
 
-test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 20 minutes; FOR=ci adds make check and the upgrades, ALL=1 runs everything, CASE=name one case, RELEASE=trixie or forky runs cases with the Debian 12 package in a clean root of that release
+test: ## fast tests, simulator, drivers and a lab case for each guarantee and feature, in 20 to 30 minutes; FOR=ci adds make check and the upgrades, ALL=1 runs everything, CASE=name one case, RELEASE=trixie or forky runs cases with the Debian 12 package in a clean root of that release
 ifeq ($(RELEASE),)
 	@test/run.sh '$(if $(filter ci,$(FOR)),--ci,$(CASE))'
 else

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs tests, and prints how long each part took.
-#   run.sh                    what `make test` runs: about 20 minutes on two cores. With ALL=1 everything
+#   run.sh                    what `make test` runs: 20 to 30 minutes on two cores. With ALL=1 everything
 #   run.sh 'GLOB …'           only the lab cases that match
 #   run.sh --ci               `make test`, `make check` and the upgrades from the released commits
 #   run.sh --others MINUTES [parts|namespaces|vm]
