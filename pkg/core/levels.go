@@ -6,7 +6,7 @@ import "reflect"
 // version would halt at something that this one may commit: a command, a field of a command, a
 // setting, or a field of State. A feature is not used until State.Level shows that every member
 // supports it.
-const Level = levelHangs + ahead
+const Level = levelPatience + ahead
 
 // The level that introduced each feature. Features of the same release share a number. The numbers
 // are stored, so they never change.
@@ -68,6 +68,8 @@ const (
 	levelHostSettings = 18 // VLANs, shares, the choice of the mapper by each node, and the rotation of the Ceph key
 
 	levelHangs = 19 // a holder is powered off at once if Ceph waits for it
+
+	levelPatience = 20 // silent machines get time to return, and an expired lease pauses a service
 )
 
 // LevelFormat2 is the lowest State.Level at which log entries and snapshots are written in format 2.
@@ -84,6 +86,9 @@ const LevelStorageFence = levelStorageFence
 
 // LevelHostSettings is the lowest State.Level at which every node supports VLANs, shares, MapperAuto and the rotation of the Ceph key.
 const LevelHostSettings = levelHostSettings
+
+// LevelPatience is the lowest State.Level at which every node supports the features of version 0.5.
+const LevelPatience = levelPatience
 
 // settingLevels lists every field of Spec and of the types in it, with the level that introduced the field. A document
 // needs that level if the field is set, because an older member halts at a log entry with an unknown field. The default
