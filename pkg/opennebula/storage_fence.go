@@ -42,8 +42,10 @@ type StorageFence struct {
 	Released  core.Time `json:",omitempty"` // when the entries were removed
 	// VMs lists the VMs that may start elsewhere, sorted. All their writable disks were found in keepone's Ceph cluster.
 	VMs []int `json:",omitempty"`
-	// Foreign lists the VMs with an RBD image that was not found there.
+	// Foreign lists the VMs with an RBD image that was not found there. It includes Missed, which an older holder does not read.
 	Foreign []int `json:",omitempty"`
+	// Missed lists the VMs whose old copies may reach Ceph from an address that is not blocked.
+	Missed []int `json:",omitempty"`
 	// LeftRunning lists the VMs that had lost their disks, and that the release has not destroyed because they have a TPM.
 	LeftRunning []int `json:",omitempty"`
 	// Failure is why the last attempt to release the machine has failed.

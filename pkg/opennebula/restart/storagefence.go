@@ -164,10 +164,25 @@ func mayRunOn(d oned.Details, h *host) bool {
 	return d.Last().HostID == h.ID
 }
 
+// machinesOf returns the machines on which a VM may have a process now, and all machines of its history.
+func (s *inventory) machinesOf(d oned.Details) (mayRun, ran []core.NodeName) {
+	for _, h := range s.hosts {
+		isSource := vmstate.Of(d).Phase == vmstate.Migrating && vmstate.Previous(d).HostID == h.ID
+		if isSource || mayRunOn(d, h) {
+			mayRun = append(mayRun, h.machine.Name)
+		}
+		if slices.ContainsFunc(d.Placements, func(p oned.Placement) bool { return p.HostID == h.ID }) {
+			ran = append(ran, h.machine.Name)
+		}
+	}
+	return mayRun, ran
+}
+
 func (s *inventory) fenceVM(vm int, h *host) storagefence.VM {
 	d := s.Details[vm]
+	mayRun, ran := s.machinesOf(d)
 	return storagefence.VM{
-		ID: vm, Images: d.Needs.WritableImages(),
+		ID: vm, Images: d.Needs.WritableImages(), MayRunOn: mayRun, RanOn: ran,
 		CanMove: vmstate.WritesOnlyToCeph(d, h.Offer) && vmstate.Obstacle(d, h.Offer, s.Storage) == "",
 		IsNew:   vmstate.Of(d).Phase == vmstate.Preparing && !vmstate.HasEverRun(d),
 	}
@@ -299,6 +314,8 @@ func (c vmCase) waitForOwnHost() decision {
 		return waitFor(opennebula.ForHost, "%s sends no heartbeats and is not proven off", c.own.Name)
 	case obstacle != "":
 		return waitFor(opennebula.ForHost, "%s", obstacle)
+	case slices.Contains(machine.Fence.Missed, c.id):
+		return waitFor(opennebula.ForProof, "it may still run on %s, and reach Ceph from an address that is not blocked", c.own.Name)
 	case !vmstate.WritesOnlyToCeph(c.details, c.own.Offer), slices.Contains(machine.Fence.Foreign, c.id):
 		return waitFor(opennebula.ForProof, "it may still run on %s, and its data is not all on keepone's Ceph cluster", c.own.Name)
 	}

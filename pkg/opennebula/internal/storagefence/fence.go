@@ -51,6 +51,11 @@ type VM struct {
 	CanMove bool
 	// IsNew means that OpenNebula is still creating its images, and has never started it.
 	IsNew bool
+	// MayRunOn lists the machines on which it may have a process now, as during a migration. The restart rules each of them
+	// out before it starts the VM.
+	MayRunOn []core.NodeName
+	// RanOn lists all machines of its history.
+	RanOn []core.NodeName
 }
 
 // evidenceValid is how long after their start the checks for signs of life count. It races a pause of this node.
@@ -131,10 +136,7 @@ func (f Fencer) checkLifeless(ctx context.Context, r *record, vms []VM) (map[str
 	if obstacle := judgeClients(clients, r.Addresses, opennebula.AddressOwners(&r.state)); obstacle.Exists() {
 		return nil, obstacle
 	}
-	if !slices.ContainsFunc(vms, func(vm VM) bool { return vm.CanMove && vm.isInCluster(clients) }) {
-		return nil, opennebula.FenceObstacle{Kind: opennebula.FenceOtherCluster, Detail: "images"}
-	}
-	return clients, opennebula.FenceObstacle{}
+	return clients, coverageOf(r, vms, clients).obstacle()
 }
 
 // judgeClients returns an obstacle if a client of the machine responds. A client at the address of no known machine is
@@ -196,35 +198,19 @@ func (f Fencer) extend(ctx context.Context, r *record, vms []VM) error {
 
 // block adds the blocklist entries, and then commits the VMs that may start elsewhere.
 func (f Fencer) block(ctx context.Context, r *record, vms []VM, clients map[string]ceph.ImageClients) error {
-	block := ceph.HostBlock{Addresses: r.Addresses}
-	covered, foreign := slices.Clone(r.VMs), slices.Clone(r.Foreign)
-	for _, vm := range vms {
-		switch {
-		case !vm.CanMove:
-		case vm.isInCluster(clients):
-			covered = append(covered, vm.ID)
-			block.Images = append(block.Images, vm.Images...)
-		default:
-			foreign = append(foreign, vm.ID)
-		}
-	}
-	for _, image := range block.Images {
-		block.Clients = append(block.Clients, clientsAt(r.Addresses, slices.Concat(clients[image].Watchers, clients[image].Owners))...)
-	}
-	slices.Sort(block.Clients)
-	block.Clients = slices.Compact(block.Clients)
-
+	c := coverageOf(r, vms, clients)
 	bounded, cancel := clock.WithTimeout(ctx, cephTimeout)
 	defer cancel()
 	// Without this commit, a holder that dies now would leave entries that nobody removes.
 	if err := r.commit(bounded, opennebula.FenceBlocking, ""); err != nil {
 		return err
 	}
-	if err := f.Ceph.Block(bounded, block); err != nil {
+	if err := f.Ceph.Block(bounded, c.block); err != nil {
 		return err
 	}
-	r.VMs = opennebula.SortedSet(covered)
-	r.Foreign = opennebula.SortedSet(foreign)
+	r.VMs = opennebula.SortedSet(slices.Concat(r.VMs, c.covered))
+	r.Foreign = opennebula.SortedSet(slices.Concat(r.Foreign, c.foreign, c.missed))
+	r.Missed = opennebula.SortedSet(slices.Concat(r.Missed, c.missed))
 	event := ""
 	if r.Proven == 0 {
 		r.Proven = f.Cluster.Now()

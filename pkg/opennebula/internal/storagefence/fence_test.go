@@ -27,7 +27,7 @@ func TestFenceCoversOnlyVMsInThisCeph(t *testing.T) {
 			VM{ID: 2, Images: []string{"one/pci"}},
 			VM{ID: 3, Images: []string{"one/a", "far/b"}, CanMove: true},
 			VM{ID: 4, Images: []string{"one/new"}, CanMove: true, IsNew: true},
-			VM{ID: 5, Images: []string{"one/migrating"}, CanMove: true})
+			VM{ID: 5, Images: []string{"one/migrating"}, CanMove: true, MayRunOn: onN2})
 		w.wantDid("blocking: block [198.51.100.1] [198.51.100.1:0/7] [one/a one/new one/migrating]", opennebula.FenceBlocked)
 		fence := w.fence()
 		if obstacle.Exists() || !slices.Equal(fence.VMs, []int{1, 4, 5}) || !slices.Equal(fence.Foreign, []int{3}) || fence.Proven != due {
