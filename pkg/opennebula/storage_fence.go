@@ -250,3 +250,18 @@ func BootOf(s *core.State, machine core.NodeName) core.BootID {
 	guard, _ := Guards.Get(s, string(machine))
 	return guard.Value.Boot
 }
+
+// ReassignedAddresses returns the addresses of a machine's newest storage fence that another machine has got since, each with
+// that machine.
+func ReassignedAddresses(s *core.State, machine core.NodeName) map[netip.Addr]core.NodeName {
+	reassigned := map[netip.Addr]core.NodeName{}
+	owners := AddressOwners(s)
+	for _, address := range StorageFenceOf(s, machine).Addresses {
+		for _, owner := range owners[address] {
+			if owner != machine {
+				reassigned[address] = owner
+			}
+		}
+	}
+	return reassigned
+}

@@ -47,6 +47,7 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 		f := report.Finding{Kind: "storage-fence", Subject: report.AboutHost(name), Mutable: true}
 		node, isNode := snapshot.State.Nodes[name]
 		hasJustReturned := isNode && snapshot.Facts.Now.Sub(node.Since) < slowRelease
+		reassignedAddressProblems(&snapshot.State, name, list)
 		switch {
 		case snapshot.State.Spec.Machine(name) == nil:
 			var commands []string
@@ -65,6 +66,26 @@ func storageFenceProblems(snapshot op.Snapshot, s report.Status, list *report.Pr
 			}
 			list.Report(report.RankAtRisk, f)
 		}
+	}
+}
+
+// reassignedAddressProblems names the machines that have got an address of a host that is cut off.
+func reassignedAddressProblems(state *core.State, fenced core.NodeName, list *report.Problems) {
+	reassigned := ReassignedAddresses(state, fenced)
+	for _, address := range StorageFenceOf(state, fenced).Addresses {
+		owner, isReassigned := reassigned[address]
+		if !isReassigned {
+			continue
+		}
+		list.Report(report.RankAtRisk, report.Finding{
+			Kind: "storage-fence", Subject: report.AboutHost(owner), Mutable: true,
+			Title: report.It("has the address %s of %s, which is cut off from Ceph", address, fenced),
+			Cause: fmt.Sprintf("%s can't use Ceph while that address is on the blocklist, and no more VMs of %s are restarted", owner, fenced),
+			Steps: []string{
+				fmt.Sprintf("give %s another, fixed address", owner),
+				fmt.Sprintf("Or make sure that %s is off, and only then run `ceph osd blocklist rm %s`", fenced, ceph.AllClientsAt(address)),
+			},
+		})
 	}
 }
 

@@ -51,3 +51,18 @@ func TestVMThatWaitsForAProofMayBeDown(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestStatusNamesTheNextOwnerOfAFencedAddress(t *testing.T) {
+	addresses := []netip.Addr{netip.MustParseAddr("192.0.2.7")}
+	snapshot := withRow(t, func(s *core.State) (core.SetRow, error) {
+		return StorageFences.Put(s, "b", StorageFence{Step: FenceBlocked, Addresses: addresses})
+	}, 0)
+	snapshot.State.Spec.Nodes[0].Links = addresses
+	var texts string
+	for _, problem := range report.NewStatus(snapshot, []report.Feature{Status}).Problems {
+		texts += problem.Text
+	}
+	if !strings.Contains(texts, "has the address 192.0.2.7 of b, which is cut off from Ceph") {
+		t.Error(texts)
+	}
+}

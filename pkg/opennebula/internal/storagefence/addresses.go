@@ -69,6 +69,10 @@ func (k *Keeper) findAddresses(ctx context.Context, state *core.State, machine c
 	if node := state.Spec.Node(machine); node != nil { // its route may change to another link when one fails
 		found.Addresses = addressSet(found.Addresses, node.Links)
 	}
+	if inherited := inheritedFence(state, machine, found.Addresses); inherited.Exists() { // Ceph refuses this machine
+		found.Obstacle = inherited
+		return found, nil
+	}
 	var watching []netip.Addr
 	err = k.Ceph.CheckPermissions(ctx, opennebula.Pools(state))
 	if err == nil {

@@ -24,7 +24,7 @@ type coverage struct {
 // A client at another machine's address may still be the VM's old copy, because that machine may masquerade the host. The
 // host's other VMs are then covered only if Ceph shows them at a blocked address.
 func coverageOf(r *record, vms []VM, clients map[string]ceph.ImageClients) coverage {
-	c := coverage{block: ceph.HostBlock{Addresses: r.Addresses}}
+	c := coverage{block: ceph.HostBlock{Addresses: r.ownAddresses()}}
 	owners := opennebula.AddressOwners(&r.state)
 	uses := map[int]diskUse{}
 	for _, vm := range vms {

@@ -64,6 +64,9 @@ const evidenceValid = cephTimeout + 5*time.Second
 // Fence cuts a machine off unless something shows life. If the machine is cut off already, it adds the VMs to that fence.
 func (f Fencer) Fence(ctx context.Context, request Request) opennebula.FenceObstacle {
 	r := readRecord(f.Cluster, request.Machine)
+	if conflict := r.addressConflict(); conflict.Exists() {
+		return conflict
+	}
 	if r.IsProven() {
 		return obstacleOf(f.extend(ctx, r, request.VMs))
 	}
@@ -226,19 +229,28 @@ func (f Fencer) Verify(ctx context.Context, machine core.NodeName, vms []VM) err
 	if !r.IsProven() {
 		return errOvertaken
 	}
+	if reassigned := r.addressConflict(); reassigned.Exists() {
+		return errors.Join(errors.New(reassigned.Text()), f.restore(ctx, r, nil))
+	}
+	return f.restore(ctx, r, vms)
+}
+
+// restore adds the missing entries of a proven fence.
+func (f Fencer) restore(ctx context.Context, r *record, vms []VM) error {
+	addresses := r.ownAddresses()
 	bounded, cancel := clock.WithTimeout(ctx, cephTimeout)
 	defer cancel()
-	blocked, err := f.Ceph.Blocked(bounded, r.Addresses)
+	blocked, err := f.Ceph.Blocked(bounded, addresses)
 	if err != nil {
 		return err
 	}
-	isMissing := len(blocked) < len(r.Addresses)
+	isMissing := len(blocked) < len(addresses)
 	if !isMissing && r.Step == opennebula.FenceBlocked {
 		return nil
 	}
 	err = f.extend(ctx, r, vms)
 	if isMissing && err == nil {
-		f.Log.Warn("a host that is cut off was missing from Ceph's blocklist, and was added again", "host", string(machine))
+		f.Log.Warn("a host that is cut off was missing from Ceph's blocklist, and was added again", "host", string(r.machine))
 	}
 	return err
 }

@@ -159,6 +159,7 @@ func (k *Keeper) findLateEntry(ctx context.Context, machine core.NodeName) error
 	if r.Step != opennebula.FenceReleased {
 		return nil
 	}
+	r.Addresses = r.ownAddresses() // I3: another entry belongs to the fence of the address's next owner
 	isBlocked, err := k.isBlocked(ctx, r.StorageFence)
 	if err != nil || !isBlocked {
 		return err
