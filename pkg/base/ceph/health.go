@@ -2,7 +2,6 @@ package ceph
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -65,10 +64,10 @@ func ParseHealth(status, dump []byte, layout Layout, nodes []core.NodeSpec) (Hea
 			State  []string
 		}
 	}
-	if err := json.Unmarshal(status, &s); err != nil {
+	if err := Unmarshal(status, &s); err != nil {
 		return Health{}, fmt.Errorf("read Ceph's status: %w", err)
 	}
-	if err := json.Unmarshal(dump, &d); err != nil {
+	if err := Unmarshal(dump, &d); err != nil {
 		return Health{}, fmt.Errorf("read Ceph's OSDs: %w", err)
 	}
 	h := Health{Manager: s.MgrMap.Available, Status: s.Health.Status}

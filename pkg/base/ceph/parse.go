@@ -1,7 +1,6 @@
 package ceph
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -42,7 +41,7 @@ func Parse(answers map[string][]byte) (Layout, error) {
 		if !ok && slices.Contains(Questions, Question{question, true}) {
 			continue
 		}
-		if err := json.Unmarshal(answer, into); err != nil {
+		if err := Unmarshal(answer, into); err != nil {
 			return Layout{}, fmt.Errorf("read Ceph's response to `%s`: %w", question, err)
 		}
 	}

@@ -3,10 +3,10 @@ package cephcli
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
@@ -36,7 +36,7 @@ func (c Client) Snapshots(ctx context.Context, image string) ([]string, error) {
 
 func parseSnapshots(data []byte) ([]string, error) {
 	var found []struct{ Name string }
-	if err := json.Unmarshal(data, &found); err != nil {
+	if err := ceph.Unmarshal(data, &found); err != nil {
 		return nil, fmt.Errorf("read Ceph's list of snapshots: %w", err)
 	}
 	names := make([]string, 0, len(found))
@@ -60,7 +60,7 @@ func parseMetadata(data []byte) (map[string]string, error) {
 	if len(bytes.TrimSpace(data)) == 0 { // there is none
 		return found, nil
 	}
-	if err := json.Unmarshal(data, &found); err != nil {
+	if err := ceph.Unmarshal(data, &found); err != nil {
 		return nil, fmt.Errorf("read Ceph's list of metadata: %w", err)
 	}
 	return found, nil

@@ -1,12 +1,13 @@
 package cephcli
 
 import (
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 )
 
 // Pool is one of Ceph's pools.
@@ -38,7 +39,7 @@ func parsePools(data []byte) ([]Pool, error) {
 		Type         int
 		Applications map[string]any `json:"application_metadata"`
 	}
-	if err := json.Unmarshal(data, &found); err != nil {
+	if err := ceph.Unmarshal(data, &found); err != nil {
 		return nil, fmt.Errorf("read Ceph's list of pools: %w", err)
 	}
 	pools := make([]Pool, 0, len(found))
@@ -55,7 +56,7 @@ func parseMonitors(data []byte) ([]string, error) {
 			Addr string // such as 10.0.0.1:6789/0
 		}
 	}
-	if err := json.Unmarshal(data, &found); err != nil {
+	if err := ceph.Unmarshal(data, &found); err != nil {
 		return nil, fmt.Errorf("read Ceph's list of monitors: %w", err)
 	}
 	var list []string
@@ -78,7 +79,7 @@ type user struct {
 
 func parseUser(data []byte) (user, error) {
 	var found []user
-	if err := json.Unmarshal(data, &found); err != nil {
+	if err := ceph.Unmarshal(data, &found); err != nil {
 		return user{}, fmt.Errorf("read Ceph's response about a user: %w", err)
 	}
 	if len(found) != 1 {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/keyring"
 	"github.com/keepone-ha/keepone/pkg/drive"
 )
@@ -79,7 +80,7 @@ func (c Client) HasKeyTypes(ctx context.Context) (bool, error) {
 	var monitorMap struct {
 		Preferred json.RawMessage `json:"auth_preferred_cipher"`
 	}
-	if err := json.Unmarshal(out, &monitorMap); err != nil {
+	if err := ceph.Unmarshal(out, &monitorMap); err != nil {
 		return false, fmt.Errorf("read Ceph's list of monitors: %w", err)
 	}
 	return monitorMap.Preferred != nil, nil
@@ -95,7 +96,7 @@ func (c Client) ClientsOf(ctx context.Context, name string) ([]string, error) {
 	var quorum struct {
 		Monitors []string `json:"quorum_names"`
 	}
-	if err := json.Unmarshal(out, &quorum); err != nil {
+	if err := ceph.Unmarshal(out, &quorum); err != nil {
 		return nil, fmt.Errorf("read Ceph's quorum: %w", err)
 	}
 	if len(quorum.Monitors) == 0 {
@@ -125,7 +126,7 @@ func parseSessions(data []byte, entity string) ([]string, error) {
 			Addr string
 		} `json:"socket_addr"`
 	}
-	if err := json.Unmarshal(data, &sessions); err != nil {
+	if err := ceph.Unmarshal(data, &sessions); err != nil {
 		return nil, err
 	}
 	var addresses []string

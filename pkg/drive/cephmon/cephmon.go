@@ -206,7 +206,7 @@ func (m Monitor) request(ctx context.Context, result any, command string, args .
 	}
 	answer, err := m.call(ctx, order)
 	if err == nil && result != nil {
-		err = json.Unmarshal(answer, result)
+		err = ceph.Unmarshal(answer, result)
 	}
 	if err != nil {
 		return fmt.Errorf("query the monitor at %s for %q: %w", m.Socket, command, err)

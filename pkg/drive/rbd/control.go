@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/takeover"
@@ -198,7 +198,7 @@ func (c *Conn) blocklisted() (map[string]time.Time, error) {
 
 func parseBlocklist(out []byte) (map[string]time.Time, error) {
 	var entries []struct{ Addr, Until string }
-	if err := json.NewDecoder(strings.NewReader(string(out))).Decode(&entries); err != nil {
+	if err := ceph.UnmarshalFirst(out, &entries); err != nil {
 		return nil, fmt.Errorf("read Ceph's blocklist: %w", err)
 	}
 	listed := map[string]time.Time{}
@@ -225,7 +225,7 @@ func (c *Conn) osdmapEpoch() (uint64, error) {
 		return 0, classify(err, "read osdmap epoch")
 	}
 	var stat struct{ Epoch uint64 }
-	if err := json.Unmarshal(out, &stat); err != nil {
+	if err := ceph.Unmarshal(out, &stat); err != nil {
 		return 0, fmt.Errorf("read osdmap epoch: %w", err)
 	}
 	return stat.Epoch, nil

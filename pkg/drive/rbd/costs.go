@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
 )
@@ -66,7 +67,7 @@ func groups(out []byte) string {
 	var answer struct {
 		Bad int `json:"num_not_ok_pgs"`
 	}
-	if json.Unmarshal(out, &answer) != nil || answer.Bad == 0 {
+	if ceph.Unmarshal(out, &answer) != nil || answer.Bad == 0 {
 		return "placement groups of Ceph's"
 	}
 	return fmt.Sprintf("%d placement groups of Ceph's", answer.Bad)
@@ -87,7 +88,7 @@ func (c *Conn) monsAt(at []netip.Addr) ([]string, error) {
 			}
 		}
 	}
-	if err := json.Unmarshal(out, &status); err != nil {
+	if err := ceph.Unmarshal(out, &status); err != nil {
 		return nil, fmt.Errorf("read the quorum of Ceph's monitors: %w", err)
 	}
 	var found []string

@@ -3,11 +3,11 @@ package rbd
 import (
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"fmt"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
 
@@ -78,7 +78,7 @@ func poolFree(df []byte, pool string) (free uint64, known bool) {
 			}
 		}
 	}
-	if json.Unmarshal(df, &all) != nil {
+	if ceph.Unmarshal(df, &all) != nil {
 		return 0, false
 	}
 	for _, p := range all.Pools {

@@ -2,7 +2,6 @@ package rbd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -136,7 +135,7 @@ func (c *Conn) query(command map[string]any, result any) error {
 	command["format"] = "json"
 	out, err := c.command(command)
 	if err == nil {
-		err = json.Unmarshal(out, result)
+		err = ceph.Unmarshal(out, result)
 	}
 	return classify(err, fmt.Sprintf("run `ceph %s`", command["prefix"]))
 }

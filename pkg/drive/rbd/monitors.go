@@ -2,11 +2,11 @@ package rbd
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/monhost"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 )
@@ -71,7 +71,7 @@ func parseMonitors(out []byte) (all, quorum []string, err error) {
 			}
 		}
 	}
-	if err := json.Unmarshal(out, &status); err != nil {
+	if err := ceph.Unmarshal(out, &status); err != nil {
 		return nil, nil, fmt.Errorf("read the quorum of Ceph's monitors: %w", err)
 	}
 	for _, m := range status.Monmap.Mons {

@@ -1,7 +1,6 @@
 package rbd
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/ceph/go-ceph/rbd"
 	"golang.org/x/sys/unix"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/internal/fault"
 	"github.com/keepone-ha/keepone/pkg/internal/storage"
@@ -182,7 +182,7 @@ type poolStates struct {
 func (c *Conn) poolStates() poolStates {
 	var s poolStates
 	if out, err := c.command(map[string]any{"prefix": "osd dump", "format": "json"}); err == nil {
-		_ = json.Unmarshal(out, &s)
+		_ = ceph.Unmarshal(out, &s)
 	}
 	return s
 }

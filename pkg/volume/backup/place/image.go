@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive"
 	"github.com/keepone-ha/keepone/pkg/drive/cephcli"
@@ -220,7 +221,7 @@ func (i image) empty(ctx context.Context) error {
 		return err
 	}
 	var info struct{ Size uint64 }
-	if err := json.Unmarshal(text, &info); err != nil || info.Size == 0 { // Ceph refuses the same size
+	if err := ceph.Unmarshal(text, &info); err != nil || info.Size == 0 { // Ceph refuses the same size
 		return err
 	}
 	_, err = i.ceph.RBD(ctx, "resize", "--no-progress", "--size", "0", "--allow-shrink", i.name)
