@@ -54,6 +54,7 @@ RuntimeDirectoryPreserve=yes
 Restart=always
 RestartSec=100ms
 WatchdogSec=10
+TimeoutStartSec=15
 OOMScoreAdjust=-1000
 LimitMEMLOCK=infinity
 NoNewPrivileges=yes
