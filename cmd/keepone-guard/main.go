@@ -44,6 +44,9 @@ func run(ctx context.Context, runDir, conf string, log *slog.Logger, reportLost 
 	if err != nil {
 		return err
 	}
+	if conf != "" {
+		return p.RunOnHost(ctx)
+	}
 	return p.Run(ctx)
 }
 

@@ -1,0 +1,62 @@
+package guard
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// HostShuttingDown is the flag with which the guard of a standalone host announces that it is being stopped. All bits are
+// taken, but such a host gets no acknowledgements, so it never accepts maintenance mode. Older daemons ignore the flags of
+// a host.
+const HostShuttingDown = MaintenanceAccepted
+
+const (
+	// announcements is how many heartbeats have HostShuttingDown, because a datagram may be lost.
+	announcements = 3
+	// announceTimeout limits the delay of the shutdown if the guard sends few heartbeats, or none.
+	announceTimeout = 3 * time.Second
+)
+
+// RunOnHost is Run for a standalone host. When ctx is done, its last heartbeats announce the shutdown, so that the cluster
+// gives the host time to reboot.
+func (p *Process) RunOnHost(ctx context.Context) error {
+	running, stop := context.WithCancel(context.WithoutCancel(ctx))
+	var timeout sync.WaitGroup
+	defer timeout.Wait()
+	defer stop()
+	timeout.Go(func() {
+		select {
+		case <-ctx.Done():
+		case <-running.Done():
+		}
+		select {
+		case <-time.After(announceTimeout):
+			stop()
+		case <-running.Done():
+		}
+	})
+	p.guard.Links = &announcingLinks{Links: p.guard.Links, shutdown: ctx.Done(), announced: stop}
+	return p.Run(running)
+}
+
+// announcingLinks adds HostShuttingDown to the heartbeats once shutdown is closed.
+type announcingLinks struct {
+	Links
+	shutdown  <-chan struct{}
+	announced func() // called with the last announcement
+	sent      int
+}
+
+func (l *announcingLinks) SendHeartbeat(h Heartbeat) {
+	select {
+	case <-l.shutdown:
+		h.Flags |= HostShuttingDown
+		l.sent++
+	default:
+	}
+	l.Links.SendHeartbeat(h)
+	if l.sent == announcements {
+		l.announced()
+	}
+}
