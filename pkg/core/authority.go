@@ -34,11 +34,13 @@ func Authority(s State, by NodeName, leader NodeName, c Command) error {
 
 // forAnyMember reports whether every member may propose the command.
 func forAnyMember(c Command) bool {
-	switch c.(type) {
+	switch c := c.(type) {
 	case AddRequest, Configure, Leave, IssueToken, AddWebToken, RevokeWebToken, Finalize: // an operator may use any node
 	case RaiseEpoch: // an operator may claim a volume on any node; Apply refuses it while the service has a grant
 	case NoteBackup, TurnBack: // any node may make a backup, or restore one
 	case Join: // any member may forward a join, because Apply checks the token and removes it
+	case AddEvent:
+		return c.isPowerOn() // an operator may use any node
 	default:
 		return false
 	}

@@ -10,7 +10,7 @@ import (
 func LevelOf(c Command) int {
 	switch c := commandValue(c).(type) {
 	case AddEvent:
-		return max(levelEvents, levelIf(c.EventKind == EventRepair, levelHosts))
+		return max(levelEvents, levelIf(c.EventKind == EventRepair, levelHosts), levelIf(c.isPowerOn(), levelPatience))
 	case StartPowerOff, Finalize:
 		return levelPowerOffs
 	case PowerOn:

@@ -279,6 +279,7 @@ func levelOfSpec(s Spec) int {
 		levelIf(s.sealsPlaces(), levelBackupSecrets),
 		levelIf(s.usesSCSINames(), levelSCSINames),
 		levelIf(s.usesAutoMapper(), levelHostSettings),
+		levelIf(s.PowerOn && s.Manager == ManagerPacemaker, levelPatience),
 	)
 }
 

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -74,5 +75,68 @@ func TestShouldStayOff(t *testing.T) {
 		if got := decided[PowerOn](s, v); len(got) != c.want {
 			t.Errorf("%s: %+v, want %d", name, got, c.want)
 		}
+	}
+}
+
+// provenOffByBMC commits the proof of the newest fence.
+func provenOffByBMC(x *situation) {
+	commit(AddProof{Fence: x.fence().ID, Proof: Proof{Kind: ProofBMCOff, BootID: x.fence().BootID, By: "a"}})(x)
+}
+
+func requestsHandled(x *situation) { x.s = x.after((*decider).requests).s }
+
+func TestPowerOnAfterARequest(t *testing.T) {
+	for _, request := range []AddRequest{hostFenceC, hostFenceKVM7} {
+		name := request.Node
+		byOperator := AddRequest{RequestKind: RequestFence, Node: name, By: "op"}
+		poweredOff := func(r AddRequest) step {
+			return together(commit(r), requestsHandled, powerOffBegun, provenOffByBMC, requestsHandled)
+		}
+		off := poweredOff(request)
+		inUse := func(x *situation) { x.v.ProofsInUse = []NodeName{name} }
+		wasOn := commit(SetRow{Table: TableRefutedProofs, Key: string(name), Value: RefutedByPower.rowValue()})
+		forgotten := func(x *situation) { x.s.Requests = nil }
+		ordersPowerOn := func(x *situation) bool {
+			after := x.after((*decider).powerOnNodes).s
+			return slices.ContainsFunc(after.Fences, func(f Fence) bool { return after.ShouldPowerOn("a", f, after.Now) })
+		}
+		t.Run(string(name), func(t *testing.T) {
+			checkValues(t, ordersPowerOn, variants[bool]{
+				"of a front-end":              expect(true, off),
+				"of an operator":              expect(false, poweredOff(byOperator)),
+				"an operator follows":         expect(false, off, commit(byOperator)),
+				"its author is forgotten":     expect(false, off, forgotten),
+				"it was off already":          expect(false, commit(request), requestsHandled, provenOffByBMC, requestsHandled),
+				"its VMs need the proof":      expect(false, off, inUse, elapse(maxProofUse-time.Minute)),
+				"they need it for too long":   expect(true, off, inUse, elapse(maxProofUse)),
+				"the front-end asks again":    expect(false, off, commit(request)),
+				"it has been on since":        expect(false, off, wasOn),
+				"before the upgrade is final": expect(false, off, atLevel(levelHangs)),
+				"under Pacemaker":             expect(false, off, underPacemaker),
+			}, lost("c"), editSpec(func(s *Spec) { s.PowerOn = true }))
+		})
+	}
+}
+
+// Members of an older version refuse these commands, so all members have to.
+func TestPowerOnNeedsItsLevel(t *testing.T) {
+	x := newSituation(t, editSpec(func(s *Spec) { s.PowerOn = true }), commit(hostFenceKVM7), requestsHandled, powerOffBegun, provenOffByBMC)
+	for _, c := range []Command{PowerOn{Fence: x.fence().ID, By: "a"}, PowerOnEvent("kvm7", "op")} {
+		for _, level := range []int{levelHangs, levelPatience} {
+			x.s.Level = level
+			if _, err := Apply(x.s, Entry{At: x.s.Now, Command: c}); (err == nil) != (level == levelPatience) {
+				t.Errorf("%s at level %d: %v", c.Kind(), level, err)
+			}
+		}
+	}
+}
+
+func TestAnyMemberRecordsAPowerOn(t *testing.T) {
+	s := testState(t)
+	if err := Authority(s, "b", "a", PowerOnEvent("c", "op")); err != nil {
+		t.Error(err)
+	}
+	if Authority(s, "b", "a", AddEvent{EventKind: EventFence, Node: "c", Reason: "fence closed"}) == nil {
+		t.Error("a member may add any event about a fence")
 	}
 }

@@ -8,9 +8,9 @@ import (
 )
 
 // AddEvent adds an event to the history and changes nothing else. The event is a problem that the
-// next failover would have, the end of such a problem, or the result of a job on a volume.
+// next failover would have, the end of such a problem, the result of a job on a volume, or a PowerOnEvent.
 type AddEvent struct {
-	EventKind EventKind // EventProblem, EventResolved, EventVolume or EventRepair
+	EventKind EventKind // EventProblem, EventResolved, EventVolume, EventRepair or EventFence
 	Service   ServiceName
 	Node      NodeName
 	Reason    string
@@ -20,7 +20,9 @@ type AddEvent struct {
 func (AddEvent) Kind() string { return "AddEvent" }
 
 func (c AddEvent) apply(n *nextState) error {
-	if !slices.Contains([]EventKind{EventProblem, EventResolved, EventVolume, EventRepair}, c.EventKind) || c.Reason == "" {
+	isKnown := slices.Contains([]EventKind{EventProblem, EventResolved, EventVolume, EventRepair}, c.EventKind) ||
+		(c.isPowerOn() && n.Level >= levelPatience)
+	if !isKnown || c.Reason == "" {
 		return fmt.Errorf("add event %q: %w", c.EventKind, ErrRefused)
 	}
 	n.addEvent(Event{Kind: c.EventKind, Service: c.Service, Node: c.Node, Reason: c.Reason})

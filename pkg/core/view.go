@@ -21,6 +21,8 @@ type View struct {
 	LeaseOver map[ServiceName]Epoch
 	// CorosyncQuorate is whether corosync on this node has a quorum. nil: not used or not known.
 	CorosyncQuorate *bool
+	// ProofsInUse lists the machines that keepone has powered off, and whose VMs may still have to start elsewhere.
+	ProofsInUse []NodeName `json:",omitempty"`
 }
 
 // CanVote reports whether the node can vote in Raft now. Heartbeats alone do not show that: the guard sends them,

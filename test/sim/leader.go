@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
@@ -23,7 +24,7 @@ func (d *daemon) newLeader() *leader.Leader {
 	m := raftMember{agentParts{d}}
 	return leader.New(leader.Config{
 		Self: d.n.name, Replica: m, Raft: m, Members: m, BMCs: d.devices.reader, Observer: d.observer, BootTime: d.n.read, Wake: d.wake,
-		SendAck: d.sendAck, CorosyncQuorate: d.corosyncQuorate,
+		SendAck: d.sendAck, CorosyncQuorate: d.corosyncQuorate, ProofsInUse: opennebula.ProofsInUse,
 		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds, CephWaits: d.cephWaits,
 		Log: slog.New(traceHandler{d.n}),
 	})

@@ -37,6 +37,7 @@ func Draw(seed uint64) Plan {
 		shape.Guests, shape.Hosts = 2, int(seed%3)
 	}
 	shape.Plans = seed%6 == 4
+	shape.PowerOn = seed%11 < 4 && seed%4 != 1 // not in a cluster of an older version
 	shape.WakeOnLAN = seed%18 == 4
 	if shape.Guests > 0 && shape.Plans {
 		shape.Nodes = min(shape.Nodes, 5) // a roll of more nodes with VMs takes long, and shows nothing new

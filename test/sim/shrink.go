@@ -80,6 +80,7 @@ func calmer(p Plan, try func(Plan) bool) bool {
 		func(s *Shape) { s.Policy = "default" },
 		func(s *Shape) { s.Devices = onlyBMC },
 		func(s *Shape) { s.WakeOnLAN = false },
+		func(s *Shape) { s.PowerOn = false },
 		func(s *Shape) { s.Witness = false },
 		func(s *Shape) { s.Converged = false },
 	} {

@@ -157,6 +157,7 @@ func (a *App) newLeader() *leader.Leader {
 		CephWaits:       a.cephWaits,
 		LeaseEnds:       func() []core.LeaseEnd { return a.status.Members.LeaseEnds(boottime.Now(), a.replica.Now()) },
 		CorosyncQuorate: func() *bool { return a.offers.Manager.Quorate() },
+		ProofsInUse:     func(state *core.State) []core.NodeName { return a.offers.ProofsInUse(state) },
 		Idle:            a.replica.SetIdle,
 		TermBegins: func(ctx context.Context) {
 			a.wait.Go(func() { a.offers.Manager.Lead(ctx) }) // the next term does not wait for it

@@ -76,6 +76,8 @@ type Config struct {
 	LeaseEnds func() []core.LeaseEnd
 	// CorosyncQuorate returns whether corosync's partition here is quorate. Nil: not known.
 	CorosyncQuorate func() *bool
+	// ProofsInUse returns the value of core.View.ProofsInUse. Nil: no proof is in use.
+	ProofsInUse func(*core.State) []core.NodeName
 	// Idle is called with whether nothing is under way in the cluster. Nil: not needed.
 	Idle func(bool)
 	// TermBegins is called at the beginning of each term. It must not wait. Nil: not needed.

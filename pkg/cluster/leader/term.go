@@ -71,6 +71,9 @@ func (t *term) poll(ctx context.Context) time.Duration {
 	if t.cfg.CorosyncQuorate != nil {
 		view.CorosyncQuorate = t.cfg.CorosyncQuorate()
 	}
+	if t.cfg.ProofsInUse != nil && state.Spec.PowerOn {
+		view.ProofsInUse = t.cfg.ProofsInUse(&state)
+	}
 	if t.cfg.Idle != nil {
 		t.cfg.Idle(observe.Idle(state, view))
 	}

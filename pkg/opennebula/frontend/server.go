@@ -91,6 +91,7 @@ func Register(d *feature.Daemon) {
 	s.Fences = StorageFences{Ceph: helperFence{d.Helpers, d.Ceph}, Local: libvirt.Host{Run: libvirt.Here}, Remote: s.hostOverSSH}
 	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
 	d.CephAddresses = opennebula.CephAddressesOf
+	d.ProofsInUse = opennebula.ProofsInUse
 	s.Handle()
 	sockets := &hostSockets{
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},

@@ -97,6 +97,8 @@ type Offers struct {
 	Manager   Manager
 	// CephAddresses returns the addresses from which a machine reaches Ceph, as far as they are known.
 	CephAddresses func(*core.State, core.NodeName) []netip.Addr
+	// ProofsInUse returns the machines that must not be powered on yet, because their VMs still have to start elsewhere.
+	ProofsInUse func(*core.State) []core.NodeName
 }
 
 // WhenCurrent adds loops that start once State contains everything that was committed before this daemon started.
