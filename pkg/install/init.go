@@ -86,7 +86,7 @@ func firstDocument(ctx context.Context, c *console.Console, node config.NodeFile
 	for i, link := range node.Links {
 		links[i] = fmt.Sprintf("%q", link)
 	}
-	text := fmt.Sprintf("cluster = %q\n\n[[node]]\nname = %q\nlinks = [%s]\n", cluster, node.Name, strings.Join(links, ", "))
+	text := fmt.Sprintf("cluster = %q\npower_on = true\n\n[[node]]\nname = %q\nlinks = [%s]\n", cluster, node.Name, strings.Join(links, ", "))
 	if _, err := config.Parse(text, config.Options{File: "cluster document"}); err != nil {
 		return "", nil, console.WrongUsage(err)
 	}

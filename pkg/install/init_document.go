@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"reflect"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -47,7 +48,9 @@ func (p plan) document(sources map[string]string) string {
 		"#   keepone config show --document > cluster.toml     then edit the file\n" +
 		"#   keepone config apply cluster.toml\n" +
 		"# /usr/share/doc/keepone/settings.md explains every key.\n" + sealedNote)
-	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\n", p.cluster, core.ManagerKeepone), map[string]string{"cluster": sources["cluster"]}))
+	b.WriteString(commented(fmt.Sprintf("cluster = %q\nmanager = %q\npower_on = true\n", p.cluster, core.ManagerKeepone), map[string]string{
+		"cluster": sources["cluster"], "power_on": "once, after keepone has powered off a silent machine",
+	}))
 	b.WriteString("\n# Each node has a section like this. links are its addresses for heartbeats.\n")
 	b.WriteString(commented(config.NodeSection(p.node), map[string]string{
 		"name": sources["name"], "links": sources["links"], "address": sources["bmc-address"], "user": sources["bmc-user"],
@@ -143,6 +146,9 @@ func earlierAnswers(path string) (map[string]string, error) {
 		if len(spec.Services) == 1 {
 			earlier.service = &spec.Services[0]
 		}
+		if !powerOnKey.Match(text) { // an older version has written the document
+			spec.PowerOn = true
+		}
 		if earlier.describes(spec) {
 			return earlier.answers(), nil
 		}
@@ -150,6 +156,8 @@ func earlierAnswers(path string) (map[string]string, error) {
 	return nil, fmt.Errorf("%w: the cluster document %s already exists. To create the cluster from it, run `keepone init --name NODE --config %[2]s`. "+
 		"To answer questions instead, move it away first", console.ErrRefused, path)
 }
+
+var powerOnKey = regexp.MustCompile(`(?m)^\s*power_on\s*=`)
 
 // describes reports whether the plan's document contains everything in spec.
 func (p plan) describes(spec core.Spec) bool {

@@ -43,6 +43,7 @@ func eveningPlan() plan {
 
 const eveningDocument = `cluster = "evening"                # your answer
 manager = "keepone"
+power_on = true                    # once, after keepone has powered off a silent machine
 
 # Each node has a section like this. links are its addresses for heartbeats.
 [[node]]

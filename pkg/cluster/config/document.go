@@ -40,10 +40,11 @@ var topSettings = settingTable[core.Spec]{name: "", settings: []setting[core.Spe
 	},
 	{
 		key: "power_on", kind: kindBool, example: "true",
-		about:     "Power a node on again after it was powered off automatically. Not supported with Pacemaker",
+		about: "Power a node or standalone host on again, once, after it was powered off automatically. " +
+			"`keepone init` writes `true`. No effect with Pacemaker",
 		value:     func(s core.Spec) any { return s.PowerOn },
 		commented: true,
-		effect:    EffectAtOnce, consequence: "for nodes that keepone powers off automatically",
+		effect:    EffectAtOnce, consequence: "for machines that keepone powers off automatically",
 	},
 	{
 		key: "heartbeat_url", kind: kindString, byDefault: isNone, example: `"https://hc.example.org/ping/1234"`,
@@ -123,9 +124,6 @@ func readDocument(r *reader) document {
 		doc.powerOffsPerHour = root.number("shots_per_hour", core.DefaultPowerOffLimit, 1, 100)
 	}
 	doc.powerOn = root.boolean("power_on")
-	if doc.powerOn && doc.manager == core.ManagerPacemaker {
-		root.problem("power_on", `power_on can't be used with manager = "pacemaker": leave it out. Pacemaker's stonith-action decides whether a fenced node is powered on`)
-	}
 	if root.has("fencing") {
 		doc.fencing = readPolicy(root.table("fencing"))
 	}

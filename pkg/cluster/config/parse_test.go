@@ -87,10 +87,6 @@ var badDocuments = []struct {
 		`c.toml:6:11: fencing.proofs: unknown proof "power": it must be bmc-off, storage or watchdog`,
 	},
 	{
-		"power_on under Pacemaker", `cluster = "demo"`, "cluster = \"demo\"\nmanager = \"pacemaker\"\npower_on = true",
-		`c.toml:4:1: power_on can't be used with manager = "pacemaker": leave it out. Pacemaker's stonith-action decides whether a fenced node is powered on`,
-	},
-	{
 		"human", `[timing]`, "[fencing]\nproofs = [\"storage\", \"human\"]\n[timing]",
 		`c.toml:5:22: fencing.proofs: human always counts, so leave it out`,
 	},

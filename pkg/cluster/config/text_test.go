@@ -130,7 +130,7 @@ func TestDiff(t *testing.T) {
 			"strict", `[timing]`, "[fencing]\npolicy = \"strict\"\n[timing]",
 			"fencing any of bmc-off, storage → any of bmc-off, watchdog (at once): also for fences that are open now",
 		},
-		{"power_on", `cluster = "demo"`, "cluster = \"demo\"\npower_on = true", "power_on false → true (at once): for nodes that keepone powers off automatically"},
+		{"power_on", `cluster = "demo"`, "cluster = \"demo\"\npower_on = true", "power_on false → true (at once): for machines that keepone powers off automatically"},
 		{
 			"node goes", "\n[[node]]\nname = \"w\"\nlinks = [\"10.0.0.3\", \"10.0.1.3\"]\nwitness = true",
 			"\n[[node]]\nname = \"c\"\nlinks = [\"10.0.0.3\", \"10.0.1.3\"]",
