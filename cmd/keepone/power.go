@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/base/terminal"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/console"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/planned"
@@ -65,13 +66,20 @@ func powerCommand(c *console.Console) *cobra.Command {
 		},
 	}
 	on := &cobra.Command{
-		Use:   "on",
-		Short: "Start the cluster now, whatever the UPS reports",
-		Long: "Cancels a shutdown that is in progress, and powers the other nodes on. It works without a quorum. The outlets of nodes " +
+		Use:   "on [NODE]",
+		Short: "Power on a machine, or start the whole cluster now",
+		Long: "With NODE, powers on that node or standalone host through its BMC, fence device or Wake-on-LAN. It works without a " +
+			"quorum. VMs of the machine that have not restarted elsewhere yet then wait until it has booted.\n\n" +
+			"Without NODE, cancels a shutdown that is in progress, and powers the other nodes on, also without a quorum. The outlets of nodes " +
 			"that have shut down are switched off and on again. keepone then ignores each UPS until its state changes.\n\n" +
-			"Use it if the cluster is waiting for the battery to charge and you accept the risk, or if a UPS reports a wrong state.",
-		Example: "keepone power on",
-		RunE: func(cmd *cobra.Command, _ []string) error {
+			"Use that if the cluster is waiting for the battery to charge and you accept the risk, or if a UPS reports a wrong state.",
+		Example:     "keepone power on n2\nkeepone power on",
+		Args:        cobra.MaximumNArgs(1),
+		Annotations: map[string]string{acceptsHosts: "yes"},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				return powerOnMachine(cmd.Context(), c, core.NodeName(args[0]))
+			}
 			var text string
 			if err := c.CallAndFollow(cmd.Context(), planned.MethodPowerOn, struct{}{}, &text); err != nil {
 				return err
@@ -80,7 +88,19 @@ func powerCommand(c *console.Console) *cobra.Command {
 			return nil
 		},
 	}
-	return commandGroup("power", "Show UPS status, and shut down or start the whole cluster", "keepone power status", status, off, on)
+	return commandGroup("power", "Power on a machine, stop or start the cluster, show the UPS", "keepone power status", status, off, on)
+}
+
+func powerOnMachine(ctx context.Context, c *console.Console, name core.NodeName) error {
+	var response op.Answer
+	if err := c.CallAndFollow(ctx, op.MethodPowerOn, op.PowerOn{Machine: name}, &response); err != nil {
+		return err
+	}
+	if response.State != core.RequestDone {
+		return fmt.Errorf("%w: %s", console.ErrFailed, response.Text)
+	}
+	c.Printf("%s.\n", response.Text)
+	return nil
 }
 
 func drillPowerCommand(c *console.Console) *cobra.Command {

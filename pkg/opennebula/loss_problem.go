@@ -136,19 +136,20 @@ func (h LostHost) waitsFor(kind WaitsFor) bool {
 func (h LostHost) waitAdvice() []string {
 	var steps []string
 	them := itOrThem(h.Down)
+	powerOn := report.WithPowerOn("power "+h.Name+" on", h.Name, h.canPowerOn)
 	switch {
-	case h.waitsFor(ForProof):
+	case h.waitsFor(ForProof): // its devices do not respond, so keepone can't power it on
 		byHand := "`onevm resched` for " + them
 		if h.isNode {
 			byHand = fmt.Sprintf("`keepone fence confirm %s`", h.Name)
 		}
 		steps = append(steps, fmt.Sprintf("power %s on, or make sure that it is off and run %s. A switched PDU as a second fence device would protect such VMs", h.Name, byHand))
 	case h.waitsFor(ForHost) && h.waitsFor(ForCapacity):
-		steps = append(steps, fmt.Sprintf("power %s on. keepone then starts them", h.Name), "If that is not possible, make room on another host for the VMs that lack capacity")
+		steps = append(steps, powerOn+". keepone then starts them", "If that is not possible, make room on another host for the VMs that lack capacity")
 	case h.waitsFor(ForHost):
-		steps = append(steps, fmt.Sprintf("power %s on. keepone then starts %s there", h.Name, them))
+		steps = append(steps, fmt.Sprintf("%s. keepone then starts %s there", powerOn, them))
 	case h.waitsFor(ForCapacity):
-		steps = append(steps, fmt.Sprintf("make room on another host, or power %s on. keepone then starts %s", h.Name, them))
+		steps = append(steps, fmt.Sprintf("make room on another host, or %s. keepone then starts %s", powerOn, them))
 	}
 	needsOperator := func(w Wait) bool { return w.For != ForProof && w.For != ForHost && w.For != ForCapacity }
 	if at := slices.IndexFunc(h.Waits, needsOperator); at >= 0 {

@@ -36,8 +36,9 @@ type LostHost struct {
 	// why keepone can do nothing about the whole host, or empty
 	Obstacle string `json:"obstacle"`
 
-	loss   Loss
-	isNode bool
+	loss       Loss
+	isNode     bool
+	canPowerOn bool
 }
 
 // GuardedHost is a KVM host that runs keepone-guard alone.
@@ -68,6 +69,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 			Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.DownVMs()),
 			Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
 		}
+		one.canPowerOn = snapshot.State.CanPowerOn(core.NodeName(machine))
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]
 		one.Running, _ = l.Counts()
 		if one.Running > 0 {

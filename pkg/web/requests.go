@@ -37,15 +37,16 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		return nil, err
 	}
 	c := requests.Caller{Name: user.Name + " (web page)", Access: api.AccessRead}
+	serve := func(ctx context.Context, c requests.Caller, body json.RawMessage, send func(any) error) (any, error) {
+		return s.Serve(ctx, c, ask.Method, body, send)
+	}
 	var handle requests.Handler
 	needs := RoleOperate
 	switch ask.Method {
 	case MethodUser:
 		return user, nil
 	case op.MethodSnapshot, volume.MethodListSnapshots, volume.MethodListBackups:
-		needs, handle = RoleView, func(ctx context.Context, c requests.Caller, body json.RawMessage, send func(any) error) (any, error) {
-			return s.Serve(ctx, c, ask.Method, body, send)
-		}
+		needs, handle = RoleView, serve
 	case op.MethodCeph:
 		needs, handle = RoleView, func(ctx context.Context, _ requests.Caller, _ json.RawMessage, _ func(any) error) (any, error) {
 			return s.Ceph(ctx)
@@ -58,6 +59,8 @@ func (s *Server) Web(ctx context.Context, ask Request, send func(any) error) (an
 		needs, handle = RoleView, requests.Typed(s.webProtection)
 	case op.MethodRequest:
 		handle = requests.Typed(s.webRequest)
+	case op.MethodPowerOn:
+		handle = serve
 	case op.MethodMute:
 		handle = requests.Typed(s.Mute)
 	case volume.MethodDrillRestore:

@@ -32,7 +32,7 @@ const never Role = "never"
 var webMethods = map[string]Role{
 	op.MethodSnapshot: RoleView, op.MethodCeph: RoleView, MethodUser: RoleView, MethodCephHealth: RoleView,
 	volume.MethodListSnapshots: RoleView, volume.MethodListBackups: RoleView, opennebula.MethodProtection: RoleView,
-	op.MethodRequest: RoleOperate, op.MethodMute: RoleOperate, volume.MethodDrillRestore: RoleOperate,
+	op.MethodRequest: RoleOperate, op.MethodMute: RoleOperate, op.MethodPowerOn: RoleOperate, volume.MethodDrillRestore: RoleOperate,
 
 	op.MethodConfig: never, op.MethodConfigCheck: never, op.MethodConfigApply: never, op.MethodToken: never, op.MethodLeave: never, op.MethodShutdown: never,
 	volume.MethodCreate: never, volume.MethodBackup: never, volume.MethodGrow: never, op.MethodDoctor: never, op.MethodFenceCheck: never,

@@ -33,6 +33,7 @@ func (a *App) newRequests(daemon context.Context) *requests.Server {
 // openLocal serves the socket for operators and programs on this node.
 func (a *App) openLocal() error {
 	local := a.local
+	a.power.Handle(a.requests)
 	a.requests.ServeLocal(local)
 	local.Handle(op.MethodPower, api.AccessChange, api.Typed(func(ctx context.Context, c api.Caller, ask op.Power, _ func(any) error) (any, error) {
 		return a.power.Do(ctx, ask, c.Name())

@@ -24,7 +24,7 @@ import (
 // reaching are methods that would make the daemon connect to an address in the input, or to
 // Ceph or Pacemaker of this machine.
 var reaching = []string{
-	op.MethodConfigApply, pacemaker.MethodFence, op.MethodPower, volume.MethodCreate, op.MethodDoctor, pacemaker.MethodPublish,
+	op.MethodConfigApply, pacemaker.MethodFence, op.MethodPower, op.MethodPowerOn, volume.MethodCreate, op.MethodDoctor, pacemaker.MethodPublish,
 	volume.MethodTakeSnapshot, volume.MethodListSnapshots, volume.MethodRollback, volume.MethodRehearse, volume.MethodUpgrade, volume.MethodDrillRestore,
 }
 

@@ -25,6 +25,7 @@ const (
 	MethodCeph        = "ceph"              // → Ceph
 	MethodMute        = "mute"              // Mute → Answer
 	MethodPower       = "power"             // Power → Powered
+	MethodPowerOn     = "power-on-machine"  // PowerOn → Answer
 	MethodShutdown    = "announce-shutdown" // → nothing
 )
 
@@ -192,6 +193,11 @@ type Power struct {
 	Node  core.NodeName
 	On    bool
 	Later bool // with On: the daemon responds first, then powers the node on
+}
+
+// PowerOn is an operator's request to power on a node or standalone host.
+type PowerOn struct {
+	Machine core.NodeName
 }
 
 // Powered is the power state that the BMC reports.

@@ -16,8 +16,12 @@ type Host struct {
 	Since  string `json:"since"`  // when that was proven, or empty
 	Reason string `json:"reason"` // the proof
 
-	hasGuard     bool
-	refusesLogin bool // its BMC refuses the user or the password
+	// CanPowerOn means that keepone has a device that starts the host if it is off.
+	CanPowerOn bool `json:"-"`
+
+	pendingPowerOn string // a step that says when keepone powers it on, or empty
+	hasGuard       bool
+	refusesLogin   bool // its BMC refuses the user or the password
 }
 
 // The values of Host.State.
@@ -54,11 +58,18 @@ func (b builder) host(spec core.HostSpec) Host {
 	default:
 		out.State = HostNotWatched
 	}
+	out.CanPowerOn = out.State == HostOff || b.state.CanPowerOn(spec.Name)
+	out.pendingPowerOn = b.pendingPowerOnStep(spec.Name)
 	return out
 }
 
-// problems returns findings for a host that has no guard and is off, and for a BMC that could not fence the host.
+// problems returns findings for a host that waits for its power-on, for one that has no guard and is off, and for a BMC
+// that could not fence the host.
 func (h Host) problems() []Finding {
+	if h.pendingPowerOn != "" {
+		fenced := Finding{Kind: KindLost, Subject: AboutHost(h.Name), Title: It("was silent, and keepone has powered it off"), Steps: []string{h.pendingPowerOn}}
+		return append([]Finding{fenced}, h.bmcProblems()...)
+	}
 	if h.State != HostOff || h.hasGuard { // the feature that restarts VMs reports a silent guard
 		return h.bmcProblems()
 	}
@@ -66,7 +77,10 @@ func (h Host) problems() []Finding {
 		Kind: KindLost, Subject: AboutHost(h.Name),
 		Title: Its("BMC reports off"),
 		Cause: "it has no keepone-guard, so keepone does not restart its virtual machines",
-		Steps: []string{"if that is not intended, power it on, or wait for OpenNebula's host hook. `keepone host add root@" + h.HostName + "` installs the guard"},
+		Steps: []string{
+			WithPowerOn("if that is not intended, wait for OpenNebula's host hook, or power it on", h.Name, h.CanPowerOn),
+			"`keepone host add root@" + h.HostName + "` installs the guard",
+		},
 	}
 	return append([]Finding{off}, h.bmcProblems()...)
 }

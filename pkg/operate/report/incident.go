@@ -131,9 +131,9 @@ func (b builder) wordLoss(c *Card, s Status) {
 	c.variant = lossVariant(loss)
 	switch {
 	case b.wasShutDown(name):
-		c.Steps = []string{"When your work on " + c.name + " is done, power it on. It rejoins automatically."}
+		c.Steps = []string{b.powerOnStep(name, "When your work on "+c.name+" is done, power it on") + "."}
 	case b.state.Nodes[name].State == core.NodeFenced:
-		c.Steps = []string{"Repair " + c.name + ", and power it on. It rejoins automatically."}
+		c.Steps = []string{b.powerOnStep(name, "Repair "+c.name+", and power it on") + "."}
 	default:
 		at := slices.IndexFunc(s.Nodes, func(n Node) bool { return n.Name == c.name })
 		c.Steps = b.steps(b.silentNode(s.Nodes[at]))
@@ -270,10 +270,20 @@ func (b builder) wordQuorum(c *Card, s Status) {
 	}
 	missing -= len(noDaemon)
 	if missing > 0 {
-		c.Steps = append(c.Steps, powerOnText(silent, missing),
+		c.Steps = append(c.Steps, powerOnText(silent, missing)+b.powerOnExample(silent),
 			"If they are on, check their status: they may still be working without "+s.Seen.By+".", "Then check the cables and the switch of "+s.Seen.By+".")
 		c.Manual = &Manual{When: "Only if they are permanently lost", Page: "troubleshooting.md", Section: "Quorum lost permanently"}
 	}
+}
+
+// powerOnExample returns a sentence with the command for the first of the nodes that keepone can power on, or "".
+func (b builder) powerOnExample(nodes []string) string {
+	for _, node := range nodes {
+		if b.state.CanPowerOn(core.NodeName(node)) {
+			return WithPowerOn(" For "+node, node, true) + "."
+		}
+	}
+	return ""
 }
 
 func powerOnText(silent []string, needed int) string {

@@ -78,15 +78,15 @@ func bmcProblem(machine Subject, reason string, refusesLogin bool, risk string) 
 }
 
 func (b builder) fencedNode(node Node) Finding {
-	step := "repair it, then power it on. It rejoins automatically"
+	step := "repair it, then power it on"
 	if b.wasShutDown(core.NodeName(node.Name)) {
-		step = "power it on. It rejoins automatically"
+		step = "power it on"
 	}
 	return Finding{
 		Kind: KindLost, Subject: AboutNode(node.Name),
 		Title:  It("is fenced and runs no service"),
 		Effect: "Reason: " + node.Reason,
-		Steps:  []string{step},
+		Steps:  []string{b.powerOnStep(core.NodeName(node.Name), step)},
 	}
 }
 

@@ -79,6 +79,9 @@ type Node struct {
 	Instance string   `json:"instance"` // its boot ID
 
 	CertificateEnds string `json:"certificateEnds"` // when its certificate expires. The node keeps working after that
+
+	// CanPowerOn means that keepone has a device that starts the node if it is off.
+	CanPowerOn bool `json:"-"`
 }
 
 // Link is one of a node's links, as seen by its heartbeats.
@@ -277,6 +280,7 @@ func (b builder) node(node core.Node) Node {
 		return out
 	}
 	out.Witness = spec.Witness
+	out.CanPowerOn = b.state.CanPowerOn(node.Name)
 	out.CertificateEnds = b.certificateEnds(node.Name)
 	out.Voter = slices.Contains(b.facts.View.Voters, node.Name)
 	for i, address := range spec.Links {

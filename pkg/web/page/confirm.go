@@ -23,6 +23,8 @@ func (c confirmation) Question() string {
 		return "Drain " + c.Action.Node + "?"
 	case Undrain:
 		return "Let " + c.Action.Node + " run services again?"
+	case PowerOn:
+		return "Power on " + c.Action.Node + "?"
 	case MaintenanceOn:
 		return c.maintenance() + "?"
 	case MaintenanceOff:
@@ -55,6 +57,8 @@ func (c confirmation) Button() string {
 		return "Drain " + c.Action.Node
 	case Undrain:
 		return "Undrain " + c.Action.Node
+	case PowerOn:
+		return "Power on " + c.Action.Node
 	case MaintenanceOn:
 		return c.maintenance()
 	case MaintenanceOff:

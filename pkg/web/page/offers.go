@@ -42,6 +42,9 @@ func (v View) commandOffers(command string) []offer {
 	for _, n := range v.Status.Nodes {
 		all = append(all, v.NodeOffers(n)...)
 	}
+	for _, h := range v.Status.Hosts {
+		all = append(all, v.hostOffers(h)...)
+	}
 	return slices.DeleteFunc(all, func(o offer) bool {
 		return command != strings.TrimSpace("keepone "+strings.ReplaceAll(o.Kind, "-", " ")+" "+o.About)
 	})
@@ -98,6 +101,27 @@ func (v View) calm() bool {
 
 // NodeOffers returns the actions for a node that make sense now.
 func (v View) NodeOffers(n report.Node) []offer {
+	isLost := n.State == string(core.NodeDown) || n.State == string(core.NodeFenced)
+	if v.mayAct() && isLost && !n.Heard && n.CanPowerOn && v.plannedWorkOn(n) == "" {
+		return append(powerOnOffers(n.Name), v.drainOffers(n)...)
+	}
+	return v.drainOffers(n)
+}
+
+// hostOffers returns the actions for a standalone host that make sense now.
+func (v View) hostOffers(h report.Host) []offer {
+	mayBeOff := h.State != report.HostOnline && h.State != report.HostNotWatched
+	if !v.mayAct() || !mayBeOff || !h.CanPowerOn {
+		return nil
+	}
+	return powerOnOffers(h.Name)
+}
+
+func powerOnOffers(machine string) []offer {
+	return []offer{{Kind: PowerOn, Node: machine, Text: "Power on " + machine, About: machine}}
+}
+
+func (v View) drainOffers(n report.Node) []offer {
 	isInPlannedWork := v.Roll != nil || v.plannedWorkOn(n) != ""
 	switch {
 	case !v.mayAct() || n.Witness || isInPlannedWork:

@@ -49,10 +49,11 @@ const (
 	DrillRestore   = "drill-restore"
 	Mute           = "mute"
 	Unmute         = "unmute"
+	PowerOn        = "power-on"
 )
 
 // Actions lists the kinds of Action.
-var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore, Mute, Unmute}
+var Actions = []string{Switchover, Drain, Undrain, MaintenanceOn, MaintenanceOff, DrillFailover, DrillRestore, Mute, Unmute, PowerOn}
 
 //go:embed templates
 var templateFiles embed.FS

@@ -60,7 +60,7 @@ func foldRows(list []row, what string) *rows {
 
 // hostRow returns the state of a standalone host.
 func (v View) hostRow(h report.Host) row {
-	r := row{Key: "host " + h.Name, Urgency: urgencyNone, State: h.State, Name: h.Name}
+	r := row{Key: "host " + h.Name, Urgency: urgencyNone, State: h.State, Name: h.Name, Offers: v.hostOffers(h)}
 	r.Fields = []field{{"In OpenNebula", h.HostName, false}, {"BMC", h.BMC, h.BMC != "ready" && h.BMC != "not tried"}}
 	switch {
 	case h.Fenced:

@@ -87,7 +87,7 @@ func TestOffers(t *testing.T) {
 		"no leader":             {alone, web.RoleOperate, nil},
 		"maintenance":           {maintenance, web.RoleOperate, []string{MaintenanceOff, MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
 		"a drained node":        {drained, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillFailover, DrillRestore, Drain, Drain, Undrain}},
-		"a node is lost":        {moved, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
+		"a node is lost":        {moved, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, PowerOn, Drain, Drain, Drain}},
 		"the service is down":   {moving, web.RoleOperate, []string{MaintenanceOn, DrillRestore, Drain, Drain, Drain}},
 		"under Pacemaker":       {managed, web.RoleOperate, []string{MaintenanceOn, Switchover, DrillRestore, Drain, Drain, Drain}},
 		"no other node is left": {func() op.Snapshot { return cluster(1, 1) }, web.RoleOperate, []string{MaintenanceOn, Drain}},

@@ -43,6 +43,9 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 	service, node := core.ServiceName(a.Service), core.NodeName(a.Node)
 	unknownService := a.Service != "" && spec.Service(service) == nil
 	unknownNode := a.Node != "" && spec.Node(node) == nil
+	if a.Kind == page.PowerOn {
+		unknownNode = spec.Machine(node) == nil
+	}
 	if unknownService || unknownNode {
 		return errNoSuch
 	}
@@ -74,6 +77,8 @@ func (s *Server) describe(ctx context.Context, seen clusterView, a *page.Action)
 		a.Text = fmt.Sprintf("All services move off %[1]s. It stays a member and votes. It runs no service until you undrain it.", node)
 	case page.Undrain:
 		a.Text = fmt.Sprintf("%s may run services again.", node)
+	case page.PowerOn:
+		a.Text = fmt.Sprintf("Make sure that nobody is working on %s. VMs of it that have not restarted elsewhere yet will wait until it has booted.", node)
 	case page.MaintenanceOn:
 		a.Text = "Until maintenance mode ends, keepone starts, moves and fences nothing. Running services continue, even if their node loses its connection to the cluster."
 	case page.MaintenanceOff:
@@ -229,6 +234,9 @@ func (s *Server) carryOut(token string, a page.Action, lasts time.Duration, say 
 	method, ask := op.MethodRequest, any(requestOf(a, lasts))
 	if a.Kind == page.Mute || a.Kind == page.Unmute {
 		method, ask = op.MethodMute, op.Mute{ID: a.ID, For: lasts}
+	}
+	if a.Kind == page.PowerOn {
+		method, ask = op.MethodPowerOn, op.PowerOn{Machine: core.NodeName(a.Node)}
 	}
 	var answer op.Answer
 	if err := s.daemon.Call(ctx, token, method, ask, onLine, &answer); err != nil {

@@ -67,12 +67,17 @@ func (d *fakeDaemon) Call(_ context.Context, token, method string, request any, 
 	case op.MethodSnapshot:
 		reply = op.Snapshot{
 			State: core.State{
-				Cluster: "c1", Spec: core.Spec{Cluster: "garage", Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}}, Services: []core.ServiceSpec{{Name: "one"}}},
+				Cluster: "c1", Spec: core.Spec{
+					Cluster: "garage", Nodes: []core.NodeSpec{{Name: "n1"}, {Name: "n2"}}, Services: []core.ServiceSpec{{Name: "one"}},
+					Hosts: []core.HostSpec{{Name: "h1", BMC: &core.BMCSpec{}}},
+				},
 				Nodes:    map[core.NodeName]core.Node{"n1": {Name: "n1", State: core.NodeOnline}, "n2": {Name: "n2", State: core.NodeOnline}},
 				Services: map[core.ServiceName]core.Service{"one": {Name: "one", Epoch: 1, Grant: &core.Grant{Node: d.holder, Epoch: 1, Phase: core.PhaseRunning}}},
 			},
 			Facts: op.Facts{Self: "n1", FromFollower: true},
 		}
+	case op.MethodPowerOn:
+		reply = op.Answer{State: core.RequestDone, Text: string(request.(op.PowerOn).Machine) + " is powered on"}
 	case op.MethodRequest:
 		d.asked = append(d.asked, request.(op.Request))
 		found, err := d.answer(func(text string) {
@@ -337,6 +342,10 @@ func TestActions(t *testing.T) {
 	})
 	s.ask(ann, "/do/switchover", move)
 	shows(ann, "Refused: no other node can take it.")
+	for machine, want := range map[string]string{"n2": "Done: n2 is powered on.", "h1": "Done: h1 is powered on.", "": "no such service or node"} {
+		s.ask(ann, "/do/power-on", url.Values{"node": {machine}, "confirm": {"yes"}})
+		shows(ann, want)
+	}
 }
 
 // events reads the events of an open page until it ends.
