@@ -27,6 +27,8 @@ type Details struct {
 	DeployID      string // its name or UUID in libvirt
 	Needs         Needs
 	Lock          Lock
+	// DiskNames are the names that libvirt may have for any of its disks, see UnlistedDisks.
+	DiskNames []string
 }
 
 // Placement is a time that a VM spent on one host. A step that was not reached has the zero time.
@@ -115,6 +117,7 @@ func (v vmDocument) details() Details {
 	d.TPM = strings.TrimSpace(v.Template.TPM)
 	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
 	d.Lock = v.Lock
+	d.DiskNames = v.Template.diskNames(v.ID)
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)
 	d.Error = strings.TrimSpace(v.User.Error)
 	if d.Message == "" {

@@ -14,7 +14,7 @@ func TestDetails(t *testing.T) {
 	got, err := client.Details(t.Context(), 12)
 	want := oned.Details{
 		State: oned.StateActive, LCM: oned.LCMUnknown, Resched: true, Message: "Cannot dispatch VM: No host meets capacity", Heard: time.Unix(1767236000, 0),
-		DeployID: "one-12", Needs: oned.Needs{Size: oned.Size{CPU: 100}, WritesOutsideCeph: true},
+		DeployID: "one-12", Needs: oned.Needs{Size: oned.Size{CPU: 100}, WritesOutsideCeph: true}, DiskNames: []string{"disk.0"},
 		Placements: []oned.Placement{
 			{
 				Host: "n2", HostID: 2, Datastore: 100, Driver: "ceph", Action: oned.ActionMigrate,

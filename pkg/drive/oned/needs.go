@@ -59,6 +59,7 @@ type vmTemplate struct {
 	TPM          string     `xml:"TPM>MODEL"`
 	PCI          []struct{} `xml:"PCI"`
 	Disks        []vmDisk   `xml:"DISK"`
+	ContextDisk  string     `xml:"CONTEXT>DISK_ID"`
 }
 
 // userTemplate contains the attributes that the owner of a VM can change.

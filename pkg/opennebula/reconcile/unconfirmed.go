@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
@@ -71,6 +72,7 @@ const (
 	notRunning
 	notAsked
 	diskMissing
+	diskUnlisted
 )
 
 // doubtAbout returns why a VM is still unconfirmed.
@@ -98,7 +100,7 @@ func (f Comparison) doubtOfHost(vm oned.VM) doubt {
 	}
 	place := f.Places[at]
 	if place.Failure != "" || place.Checked {
-		if d.State == oned.StateActive && d.Heard.After(f.turned()) { // only a host that runs it sends its monitoring data
+		if f.isConfirmedByMonitoring(vm) {
 			return noDoubt
 		}
 		return notAsked
@@ -111,7 +113,28 @@ func (f Comparison) doubtOfHost(vm oned.VM) doubt {
 	if domain.Disks != nil && slices.ContainsFunc(d.Needs.Persistent, isDetached) {
 		return diskMissing
 	}
+	if domain.Disks == nil && len(d.Needs.Persistent) > 0 {
+		return notAsked
+	}
+	if len(f.unlistedDisks(vm)) > 0 {
+		return diskUnlisted
+	}
 	return noDoubt
+}
+
+// isConfirmedByMonitoring reports whether OpenNebula's monitoring data replaces a response of the VM's host. That data shows
+// only that the VM has run somewhere: it names no disks, and monitord stores it whichever host sends it. So it counts only
+// for a hypervisor that keepone can never query, and for a VM without a disk that another VM could have got (I3).
+func (f Comparison) isConfirmedByMonitoring(vm oned.VM) bool {
+	d := f.Details[vm.ID]
+	runsElsewhere := slices.ContainsFunc(f.Places, func(p Place) bool {
+		_, runs := p.domain(vm.ID)
+		return runs
+	})
+	if f.Offers[vm.HostID].HasLibvirt() || len(d.Needs.Persistent) > 0 || runsElsewhere {
+		return false
+	}
+	return d.State == oned.StateActive && d.Heard.After(f.turned())
 }
 
 // describe returns a doubt as the reason of one VM or of several.
@@ -121,6 +144,8 @@ func (f Comparison) describe(d doubt) string {
 		return fmt.Sprintf("listed as active before %s, on a host that keepone could not query since", f.turn())
 	case diskMissing:
 		return fmt.Sprintf("running without a persistent disk that OpenNebula lists from before %s", f.turn())
+	case diskUnlisted:
+		return fmt.Sprintf("running with a disk that OpenNebula has not listed since %s", f.turn())
 	default:
 		return fmt.Sprintf("listed as active before %s, and not found running since", f.turn())
 	}
@@ -141,18 +166,30 @@ func (f Comparison) unconfirmedFindings(found ...[]Finding) []Finding {
 			continue
 		}
 		doubt := cmp.Or(f.doubtAbout(vm), notRunning)
-		advice := "It may have been deleted since, and another VM may use its disks. If it was deleted, terminate it again. " +
-			"If it is meant to run and no other VM has its disks, start it with `onevm resume` once OpenNebula shows POWEROFF. " +
-			"To leave it off, set KEEPONE_RESTART = no"
-		if doubt == diskMissing {
-			advice = "Another VM may use that disk now, so keepone would not restart this one. Compare with `virsh domblklist` on its host. " +
-				"Then power the VM off, and remove the disk with `onevm disk-detach`"
-		}
 		machine, _ := f.State.Spec.MachineOf(vm.Host)
 		all = append(all, Finding{HostID: vm.HostID, InStatus: true, Finding: opennebula.Finding{
 			Host: vm.Host, Node: machine, VM: vm.ID, Name: vm.Name, State: vmstate.OfListed(vm).Name, Needs: opennebula.NeedsOperator,
-			Reason: "it is " + f.describe(doubt) + ". " + advice, Command: OrderShow.command(vm.ID, host{}),
+			Reason: "it is " + f.describe(doubt) + ". " + f.adviceFor(vm, doubt), Command: OrderShow.command(vm.ID, host{}),
 		}})
 	}
 	return all
+}
+
+// adviceFor returns what an operator should do about an unconfirmed VM.
+func (f Comparison) adviceFor(vm oned.VM, d doubt) string {
+	taken := f.takenDisks(vm.ID)
+	switch {
+	case d == diskMissing:
+		return "Another VM may use that disk now, so keepone would not restart this one. Compare with `virsh domblklist` on its host. " +
+			"Then power the VM off, and remove the disk with `onevm disk-detach`"
+	case d == diskUnlisted:
+		return fmt.Sprintf("OpenNebula may give %s to another VM, and would start this one without it, so keepone would not restart it. "+
+			"Power the VM off, and add the disk again with `onevm disk-attach`", strings.Join(f.unlistedDisks(vm), ", "))
+	case taken != "":
+		return fmt.Sprintf("Never start it as it is, because %s. If it was deleted, terminate it again. "+
+			"Otherwise remove the disk with `onevm disk-detach` once OpenNebula shows POWEROFF", taken)
+	}
+	return "It may have been deleted since, and another VM may use its disks. If it was deleted, terminate it again. " +
+		"If it is meant to run and no other VM has its disks, start it with `onevm resume` once OpenNebula shows POWEROFF. " +
+		"To leave it off, set KEEPONE_RESTART = no"
 }

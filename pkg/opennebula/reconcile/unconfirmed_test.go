@@ -62,6 +62,10 @@ func together(changes ...func(*Comparison)) func(*Comparison) {
 func TestConfirm(t *testing.T) {
 	const confirmed, notFound, unasked, detached = "", "not found running", "could not query", "without a persistent disk"
 	silent := func(f *Comparison) { f.Places[0].Failure = "no route" }
+	withoutLibvirt := func(f *Comparison) { f.Offers = map[int]oned.Offer{aliveHost: {Driver: "lxc"}} }
+	volatile := func(f *Comparison) { f.edit(func(d *oned.Details) { d.Needs.Persistent = nil }) }
+	elsewhere := func(f *Comparison) { f.Places[1].VMs = []libvirt.VM{{ID: 12}} }
+	container := together(silent, withoutLibvirt, volatile)
 	heard := func(ago time.Duration) func(*Comparison) {
 		return func(f *Comparison) { f.edit(func(d *oned.Details) { d.Heard = at(-ago) }) }
 	}
@@ -72,16 +76,23 @@ func TestConfirm(t *testing.T) {
 		"no host runs it":                {together(), notFound, notFound},
 		"its host runs it":               {runsWith("one/one-4"), confirmed, confirmed},
 		"with its disk as a file":        {runsWith("/var/lib/one/datastores/0/12/disk.1"), confirmed, confirmed},
-		"its host reports no disks":      {runsWith(), confirmed, confirmed},
+		"its host reports no disks":      {runsWith(), unasked, unasked},
+		"it has no disk to compare":      {together(volatile, runsWith()), confirmed, confirmed},
+		"a disk was attached":            {runsWith("one/one-4", "one/one-9"), "with a disk that", "with a disk that"},
 		"its disk was detached":          {runsWith("one/one-40", "/var/lib/one/datastores/0/12/disk.11"), detached, detached},
-		"another host runs it":           {func(f *Comparison) { f.Places[1].VMs = []libvirt.VM{{ID: 12}} }, notFound, notFound},
-		"its host is not the first":      {together(runsWith(), func(f *Comparison) { slices.Reverse(f.Places) }), confirmed, confirmed},
+		"another host runs it":           {elsewhere, notFound, notFound},
+		"its host is not the first":      {together(runsWith("one/one-4"), func(f *Comparison) { slices.Reverse(f.Places) }), confirmed, confirmed},
 		"its host runs another VM 12":    {func(f *Comparison) { f.Places[0].VMs = []libvirt.VM{{ID: 12, Created: at(-time.Minute)}} }, notFound, notFound},
 		"its host was removed":           {func(f *Comparison) { f.Places = f.Places[1:] }, notFound, notFound},
 		"its host does not respond":      {together(silent, heard(time.Hour)), unasked, unasked},
 		"an operator has looked there":   {func(f *Comparison) { f.Places[0].Checked = true }, unasked, unasked},
-		"its monitoring data arrives":    {together(silent, heard(time.Minute)), confirmed, confirmed},
-		"its data arrived, and it ended": {together(silent, heard(time.Minute), poweredOff(oned.ActionMonitor, 0)), unasked, unasked},
+		"its monitoring data arrives":    {together(silent, volatile, heard(time.Minute)), unasked, unasked},
+		"another host sends its data":    {together(silent, elsewhere, heard(time.Minute)), unasked, unasked},
+		"a container's data arrives":     {together(container, heard(time.Minute)), confirmed, confirmed},
+		"a container's data is old":      {together(container, heard(time.Hour)), unasked, unasked},
+		"a VM has a container's ID":      {together(container, elsewhere, heard(time.Minute)), unasked, unasked},
+		"a container has an image":       {together(silent, withoutLibvirt, heard(time.Minute)), unasked, unasked},
+		"its data arrived, and it ended": {together(container, heard(time.Minute), poweredOff(oned.ActionMonitor, 0)), unasked, unasked},
 		"OpenNebula has missed it since": {poweredOff(oned.ActionMonitor, time.Minute), notFound, notFound},
 		"it was off in the snapshot":     {poweredOff(oned.ActionMonitor, 30*time.Minute), confirmed, notFound},
 		"it stopped after the comparison": {
@@ -118,7 +129,7 @@ func TestTooManyUnconfirmedVMs(t *testing.T) {
 	if len(list.VMs) != opennebula.MaxUnconfirmed || !list.Has(last) {
 		t.Fatalf("%d VMs, and above: %t", len(list.VMs), list.AndAbove)
 	}
-	runsWith()(&f)
+	runsWith("one/one-4")(&f)
 	if list = f.Confirm(list); list.AndAbove || list.Has(12) || !slices.Contains(list.VMs, last) {
 		t.Errorf("%d VMs, and above: %t", len(list.VMs), list.AndAbove)
 	}
@@ -151,6 +162,34 @@ func TestAdviceForADetachedDisk(t *testing.T) {
 	if found := f.Compare(nil); len(found) != 1 || !found[0].InStatus || !strings.Contains(found[0].Reason, "onevm disk-detach") {
 		t.Errorf("%+v", found)
 	}
+}
+
+// TestDiskThatAnotherVMHasGot: after the snapshot VM 12 has left its dead host, and its disk was given to VM 13.
+func TestDiskThatAnotherVMHasGot(t *testing.T) {
+	f := afterRollback()
+	f.edit(func(d *oned.Details) { d.Heard = at(-time.Minute) })
+	f.add(f.Places[1].HostID, oned.StateActive, oned.LCMRunning)
+	f.Places[0].Failure = "no route"
+	f.Places[1].VMs = []libvirt.VM{
+		{ID: 13, Disks: &libvirt.Disks{Sources: []string{"one/one-4"}}},
+		{ID: 12, Disks: &libvirt.Disks{Sources: []string{"one/one-3-12-0"}}},
+	}
+	f.Unconfirmed = opennebula.Unconfirmed{AndAbove: true}
+	expect := func(vm int, advice string) {
+		t.Helper()
+		f.Unconfirmed = f.Confirm(f.Unconfirmed)
+		found := f.Compare(nil)
+		isAdvised := slices.ContainsFunc(found, func(one Finding) bool { return one.VM == vm && strings.Contains(one.Reason, advice) })
+		if !f.Unconfirmed.Has(vm) || !isAdvised {
+			t.Errorf("VM %d: unconfirmed are %v, want the advice %q in %+v", vm, f.Unconfirmed.VMs, advice, found)
+		}
+	}
+	expect(12, "then remove one/one-4 with `onevm disk-detach`")
+	expect(13, "may give one/one-4 to another VM")
+	f.Places[1].VMs = f.Places[1].VMs[:1] // an operator shuts it down
+	expect(12, "VM 13 on kvm1 uses its disk one/one-4")
+	f.Places[0].Failure = ""
+	expect(12, "Never start it as it is")
 }
 
 func TestVMThatWasOffInTheSnapshotStaysOff(t *testing.T) {

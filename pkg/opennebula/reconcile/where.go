@@ -221,7 +221,7 @@ func (f Comparison) misplaced() []Finding {
 			default:
 				one.Name, one.Host = vm.Name, cmp.Or(vm.Host, place.Name)
 				one.State = oned.StateName(vm.State, vm.LCM)
-				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then use `onevm resume %d`", place.Name, vm.ID)
+				one.Reason = fmt.Sprintf("it runs on %s. Never start it in OpenNebula meanwhile: two copies destroy its disks. Shut it down on %[1]s, then %s", place.Name, f.resumeAdvice(runs))
 			}
 			if slices.ContainsFunc(f.Later, func(is oned.VM) bool {
 				hasChanged := !has || is.HostID != vm.HostID || is.State != vm.State
