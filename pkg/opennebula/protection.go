@@ -139,6 +139,7 @@ type ReasonKind string
 const (
 	ReasonLocalDisks  ReasonKind = "local-disks"
 	ReasonPCI         ReasonKind = "pci-device"
+	ReasonHostDevice  ReasonKind = "host-device"
 	ReasonTPM         ReasonKind = "tpm"
 	ReasonUEFI        ReasonKind = "uefi-variables"
 	ReasonOutsideCeph ReasonKind = "outside-ceph"

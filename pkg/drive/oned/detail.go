@@ -27,6 +27,7 @@ type Details struct {
 	DeployID      string // its name or UUID in libvirt
 	Needs         Needs
 	Lock          Lock
+	Raw           Raw // of its own template, see RawOn
 	// DiskNames are the names that libvirt may have for any of its disks, see UnlistedDisks.
 	DiskNames []string
 }
@@ -116,6 +117,7 @@ func (v vmDocument) details() Details {
 	d.Firmware = strings.TrimSpace(v.Template.Firmware)
 	d.TPM = strings.TrimSpace(v.Template.TPM)
 	d.HostFiles = d.TPM != "" || IsUEFI(d.Firmware)
+	d.Raw = rawOf(v.Template.Raw)
 	d.Lock = v.Lock
 	d.DiskNames = v.Template.diskNames(v.ID)
 	d.DeployID, d.Needs = v.DeployID, needsOf(v.ID, v.Template, v.User)

@@ -52,14 +52,15 @@ type Size struct {
 
 // vmTemplate is what keepone reads of the template of a VM.
 type vmTemplate struct {
-	Memory       string     `xml:"MEMORY"` // MiB
-	CPU          string     `xml:"CPU"`
-	Requirements string     `xml:"AUTOMATIC_REQUIREMENTS"`
-	Firmware     string     `xml:"OS>FIRMWARE"`
-	TPM          string     `xml:"TPM>MODEL"`
-	PCI          []struct{} `xml:"PCI"`
-	Disks        []vmDisk   `xml:"DISK"`
-	ContextDisk  string     `xml:"CONTEXT>DISK_ID"`
+	Memory       string       `xml:"MEMORY"` // MiB
+	CPU          string       `xml:"CPU"`
+	Requirements string       `xml:"AUTOMATIC_REQUIREMENTS"`
+	Firmware     string       `xml:"OS>FIRMWARE"`
+	TPM          string       `xml:"TPM>MODEL"`
+	PCI          []struct{}   `xml:"PCI"`
+	Disks        []vmDisk     `xml:"DISK"`
+	Raw          []rawSection `xml:"RAW"`
+	ContextDisk  string       `xml:"CONTEXT>DISK_ID"`
 }
 
 // userTemplate contains the attributes that the owner of a VM can change.

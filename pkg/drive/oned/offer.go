@@ -26,6 +26,8 @@ type Offer struct {
 	// Firmware and TPM are OS/FIRMWARE and TPM/MODEL of the host's template, or else of its cluster's. oned uses
 	// them for a VM that has none.
 	Firmware, TPM string
+	// Raw is what RAW of the host's template, or else of its cluster's, adds to each VM.
+	Raw Raw
 	// Heard is the time of the host's newest monitoring data, by the front-end's clock and in whole seconds.
 	// It is zero if there is none, or if oned did not return the monitoring data.
 	Heard time.Time
@@ -127,6 +129,7 @@ func offerOf(host element) Offer {
 		RestartsAgent: host.child("TEMPLATE", agentRestartMark).Text == "yes",
 		Firmware:      vmDefault(host, "OS", "FIRMWARE"),
 		TPM:           vmDefault(host, "TPM", "MODEL"),
+		Raw:           parseRaw(vmDefault(host, "RAW")),
 		Attributes:    map[string][]string{},
 		document:      &host,
 	}

@@ -149,7 +149,11 @@ func (s *inventory) simulateLoss(lost *host, results requirementResults) (powere
 		return poweredOff, poweredOff
 	}
 	for _, vm := range uncovered {
-		cutOff.plan[vm] = waitFor(opennebula.ForProof, "its storage is not all on Ceph, so only a switched PDU protects it from a pulled plug")
+		cause := "its storage is not all on Ceph"
+		if s.Details[vm].RawOn(lost.Offer).MayWrite {
+			cause = "a RAW section may let it write outside of Ceph"
+		}
+		cutOff.plan[vm] = waitFor(opennebula.ForProof, "%s, so only a switched PDU protects it from a pulled plug", cause)
 		cutOff.kinds[vm] = opennebula.ReasonOutsideCeph
 	}
 	s.placeSimulated(cutOff, lost, records, results)

@@ -88,7 +88,7 @@ func (s *inventory) placeMigrations(vms []int, source *host) map[int]string {
 	records := map[int]*vmRecord{}
 	for _, id := range vms {
 		details := s.Details[id]
-		reasons[id] = migrationObstacle(id, details, source.Name)
+		reasons[id] = migrationObstacle(id, details, source.Offer)
 		if reasons[id] != "" {
 			continue
 		}
@@ -114,16 +114,18 @@ func (s *inventory) isUndecidable(requirement string) bool {
 
 // migrationObstacle returns why OpenNebula does not migrate a VM to any host, or "". Unlike a restart, a migration can copy
 // disks, UEFI variables and the state of a TPM from the old host.
-func migrationObstacle(id int, d oned.Details, host string) string {
+func migrationObstacle(id int, d oned.Details, host oned.Offer) string {
 	switch {
 	case needsRepair(d):
 		return fmt.Sprintf("it is in the state %s. `onevm show %d` shows the cause", vmstate.Of(d).Name, id)
 	case d.Lock != oned.Unlocked:
 		return fmt.Sprintf("it is locked (%s). `onevm unlock %d` removes the lock", d.Lock, id)
 	case d.Needs.PCI:
-		return "it has a PCI device of " + host
+		return "it has a PCI device of " + host.Name
+	case d.RawOn(host).HostDevice:
+		return "a RAW section gives it a device of " + host.Name
 	case vmstate.UsesDriver(d, "dev"):
-		return "its disk is a block device of " + host
+		return "its disk is a block device of " + host.Name
 	}
 	return ""
 }

@@ -176,7 +176,7 @@ func (in *Input) reasonsOf(o Outcome) []opennebula.Reason {
 	switch o.Kind {
 	case opennebula.ReasonLocalDisks:
 		advice = "move it to a datastore on Ceph, or " + accept
-	case opennebula.ReasonPCI, opennebula.ReasonTPM:
+	case opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM:
 		advice = "remove the device, or " + accept
 	case opennebula.ReasonUEFI:
 		advice = "use a system datastore on a shared file system, or " + accept
@@ -208,5 +208,5 @@ func hasKind(reasons []opennebula.Reason, kinds ...opennebula.ReasonKind) bool {
 
 // isTiedToHost reports whether the VM could not move in any cluster.
 func isTiedToHost(vm opennebula.VMProtection) bool {
-	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonTPM, opennebula.ReasonUEFI)
+	return hasKind(vm.Reasons, opennebula.ReasonLocalDisks, opennebula.ReasonPCI, opennebula.ReasonHostDevice, opennebula.ReasonTPM, opennebula.ReasonUEFI)
 }

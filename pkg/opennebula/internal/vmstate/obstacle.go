@@ -46,6 +46,8 @@ func ClassifyObstacle(d oned.Details, host oned.Offer, storage Storage) (kind op
 		return opennebula.ReasonLocalDisks, "OpenNebula 6 can't move disks of the driver " + SANDriver + " without " + host.Name
 	case d.Needs.PCI:
 		return opennebula.ReasonPCI, "it has a PCI device of " + host.Name
+	case d.RawOn(host).HostDevice:
+		return opennebula.ReasonHostDevice, "a RAW section gives it a device of " + host.Name
 	case hasTPM(d, host):
 		return opennebula.ReasonTPM, "the state of its TPM is only on " + host.Name
 	case hasLocalUEFIVariables(d, host):
@@ -60,12 +62,18 @@ func HasFilesOnHost(d oned.Details, host oned.Offer) bool {
 }
 
 func hasLocalUEFIVariables(d oned.Details, host oned.Offer) bool {
+	if d.RawOn(host).UEFI { // libvirt keeps them outside of the VM's directory
+		return true
+	}
 	return oned.IsUEFI(cmp.Or(d.Firmware, host.Firmware)) && !slices.Contains(sharedDirectoryDrivers, d.Last().Driver)
 }
 
 // hasTPM reports whether the VM has a TPM. While the VM runs, libvirt keeps the TPM's state on the host, whatever the
 // datastore is. Without that state, a disk that the TPM unlocks asks for its recovery key.
 func hasTPM(d oned.Details, host oned.Offer) bool {
+	if d.RawOn(host).TPM {
+		return true
+	}
 	unexplainedFiles := d.HostFiles && !oned.IsUEFI(d.Firmware)
 	return d.TPM != "" || host.TPM != "" || unexplainedFiles
 }
