@@ -91,8 +91,9 @@ func adoptCommand(c *console.Console) *cobra.Command {
 		if err := atMostOneFlag(cmd, "check", "undo", "commit", "resume"); err != nil {
 			return err
 		}
-		if len(o.Checked) > 0 && !o.Undo && !o.Commit {
-			return console.WrongUsage(errors.New("--checked needs --undo or --commit"))
+		takesChecked := o.Undo || o.Commit || o.Resume
+		if len(o.Checked) > 0 && !takesChecked {
+			return console.WrongUsage(errors.New("--checked needs --undo, --commit or --resume"))
 		}
 		if o.Target != "" {
 			if err := adopt.CheckTarget(o.Target); err != nil {
@@ -115,7 +116,7 @@ func adoptCommand(c *console.Console) *cobra.Command {
 	f.BoolVar(&o.Check, "check", false, "only report what would be done")
 	f.BoolVar(&o.Undo, "undo", false, "stop the service and start the old front-end again")
 	f.StringSliceVar(&o.Checked, "checked", nil, "with --undo: do not query this `host`, because you have verified that it runs only VMs that it ran at the switch. "+
-		"With --undo or --commit: skip this server of an HA zone if it is unreachable")
+		"With --undo or --commit: skip this server of an HA zone if it is unreachable. With --resume: this old machine is gone permanently")
 	f.BoolVar(&o.Commit, "commit", false, "make the migration final, which disables --undo")
 	f.BoolVar(&o.Resume, "resume", false, "complete an interrupted switch (done automatically at boot)")
 	return cmd

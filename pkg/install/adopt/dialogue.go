@@ -30,7 +30,7 @@ type Options struct {
 	Servers map[string]string
 
 	Check, Undo, Commit, Resume bool     // at most one is set
-	Checked                     []string // with Undo: hosts whose VMs are not checked; with Undo or Commit: servers that may be unreachable
+	Checked                     []string // with Undo: hosts whose VMs are not checked; with Undo, Commit or Resume: servers that may be unreachable
 }
 
 // Run is `keepone adopt`. It begins, continues, undoes or commits the adoption for a service,
@@ -63,7 +63,7 @@ func Run(ctx context.Context, c *console.Console, o Options) error {
 	case o.Commit:
 		return commitAdoption(ctx, c, a)
 	case o.Resume:
-		return a.Continue(ctx)
+		return a.resume(ctx)
 	case begun && o.Target != "" && o.Target != a.Target:
 		return fmt.Errorf("%w: the adoption of %s is in progress. Undo it first: keepone adopt --undo", console.ErrRefused, a.Target)
 	case begun && a.Step != Copying && o.Check: // a check must not continue the adoption
@@ -245,7 +245,7 @@ func explainAdoption(err error, a *Adoption) error {
 		return err
 	case errors.Is(err, ErrFull):
 		return fmt.Errorf("%w: the volume of %s is full. The old front-end is still running. Run `keepone adopt --undo`, then start again with a larger --size", console.ErrFailed, a.Service)
-	case errors.Is(err, errServersChanged):
+	case errors.Is(err, errServersChanged), errors.Is(err, errUndoneByHand), errors.Is(err, errOldMayRun):
 		return fmt.Errorf("%w: %w", console.ErrRefused, err)
 	case a.Step == Restoring:
 		return fmt.Errorf("%w: %w. The service was not started. The other servers run again, and the zone works if they are a majority. "+

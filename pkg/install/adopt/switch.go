@@ -109,6 +109,9 @@ func (a *Adoption) Continue(ctx context.Context) error {
 		}
 		err = a.start(ctx)
 	case Moved, Starting:
+		if err := a.checkStillMoved(ctx); err != nil {
+			return err
+		}
 		err = a.start(ctx)
 	case Running:
 	}
