@@ -17,6 +17,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/keepone-ha/keepone/pkg/base/atomicfile"
 )
 
 // guardedDisk watches the writes to Raft's log. After the first failed write, this node leaves the
@@ -288,6 +290,10 @@ func openDisk(dir string) (raft.LogStore, raft.StableStore, raft.SnapshotStore, 
 	if err != nil {
 		return nil, nil, nil, nil, errors.Join(openError(filepath.Join(dir, "snapshots"), err), bolt.Close())
 	}
+	// Otherwise a power cut could remove a new log, and leave its logMarker.
+	if err := errors.Join(atomicfile.SyncDir(dir), atomicfile.SyncDir(filepath.Dir(dir))); err != nil {
+		return nil, nil, nil, nil, errors.Join(openError(dir, err), bolt.Close())
+	}
 	return bolt, bolt, snaps, bolt.Close, nil
 }
 
@@ -308,6 +314,6 @@ func openError(path string, err error) error {
 // it.
 func damagedError(what string, err error) error {
 	return fmt.Errorf("%s: %w: %w; if the disk is healthy, the log is damaged: "+
-		"run `systemctl stop keeponed keepone-guard` and `keepone reset`,"+
+		"run `systemctl stop keeponed keepone-guard` and `keepone reset`, "+
 		"then join again (keepone node add, keepone join)", what, ErrDisk, err)
 }

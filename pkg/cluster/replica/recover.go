@@ -76,6 +76,10 @@ func Recover(opts Options) (core.State, error) {
 	if err = errors.Join(err, closeDisk()); err != nil {
 		return core.State{}, fmt.Errorf("recover cluster: %w", err)
 	}
+	// The operator has accepted this State, also if it comes from a snapshot alone. The next start writes the marker again.
+	if err := os.RemoveAll(logMarker(opts.DataDir)); err != nil {
+		return core.State{}, fmt.Errorf("recover cluster: %w", err)
+	}
 	return state, nil
 }
 

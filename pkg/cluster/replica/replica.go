@@ -116,6 +116,7 @@ type Replica struct {
 
 // New opens the log in DataDir and starts Raft. A node without a log is passive until Bootstrap
 // makes it the first member of a cluster, or the leader of a cluster adds it. Stop shuts it down.
+// New returns ErrDisk for a member that has lost its log.
 func New(opts Options) (*Replica, error) {
 	if !opts.isComplete() {
 		return nil, errors.New("start replica: an option is missing")
@@ -145,6 +146,9 @@ func New(opts Options) (*Replica, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start replica: %w", err)
 	}
+	if err := r.checkLogIsKept(stable); err != nil {
+		return nil, errors.Join(fmt.Errorf("start replica: %w", err), closeDisk())
+	}
 	r.closeDisk = closeDisk
 	logger := newLogger(opts.Logger)
 	r.trans = newTransport(opts, r.id, r.disk, logger, r.notifyCommitted)
@@ -159,6 +163,9 @@ func New(opts Options) (*Replica, error) {
 	go r.watchLeadership(notify)
 	go r.notifyFollowers()
 	go r.shutdownOnFailure()
+	if err := writeLogMarker(opts.DataDir); err != nil {
+		return nil, errors.Join(fmt.Errorf("start replica: %w", err), r.Stop())
+	}
 	return r, nil
 }
 
