@@ -228,6 +228,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.status = a.newStatus()
 	a.warnIdentity()
 	a.peers.Handle(replica.MethodPropose, a.replica.HandlePropose)
+	a.peers.Handle(replica.MethodProbeDisk, a.replica.HandleProbeDisk)
 	if err := a.listen(ctx, mux); err != nil {
 		return err
 	}

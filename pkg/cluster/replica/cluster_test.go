@@ -120,6 +120,13 @@ func addrOf(name core.NodeName) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, name[0]}), 7480)
 }
 
+// quickClose shortens the 5 s for which the Close of TLS waits until a busy peer reads from the pipe. TCP has a buffer instead.
+type quickClose struct{ net.Conn }
+
+func (c quickClose) SetWriteDeadline(time.Time) error {
+	return c.Conn.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+}
+
 // opener opens a disk for a replica.
 type opener interface {
 	open(dir string) (raft.LogStore, raft.StableStore, raft.SnapshotStore, func() error, error)
@@ -140,7 +147,11 @@ func (c *cluster) tryStart(name core.NodeName, dir string, disk opener) (*member
 	log := slog.New(slog.DiscardHandler)
 	dialer := api.NewDialer(m.id, func(to core.NodeName) []netip.AddrPort { return []netip.AddrPort{addrOf(to)} }, nil,
 		func(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
-			return c.net.Dial(ctx, m.addr.Addr(), to)
+			conn, err := c.net.Dial(ctx, m.addr.Addr(), to)
+			if err != nil {
+				return nil, err
+			}
+			return quickClose{conn}, nil
 		})
 	m.mux = api.NewMux(m.id, nil, log)
 	m.node = api.NewNode(name, m.mux, dialer, log)
@@ -167,6 +178,7 @@ func (c *cluster) tryStart(name core.NodeName, dir string, disk opener) (*member
 	}
 	m.Replica = r
 	m.node.Handle(MethodPropose, r.HandlePropose)
+	m.node.Handle(MethodProbeDisk, r.HandleProbeDisk)
 	go m.mux.Serve(c.net.Listen(m.addr))
 	c.nodes[name] = m
 	return m, nil

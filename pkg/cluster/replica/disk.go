@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -32,14 +33,18 @@ import (
 // It also detects a write that hangs. Raft's main loop waits for the write, but a leader's
 // heartbeats continue. They would prevent another leader for as long as the disk hangs.
 type guardedDisk struct {
-	dir             string
-	log             *slog.Logger
-	fail            func(error)
-	failed          <-chan struct{}
-	hangTimeout     func() time.Duration // for a write, before others may lead
-	electionTimeout func() time.Duration // minimum time for an election
-	hasOtherVoters  func() bool          // reports whether there are other voters
-	hanging         atomic.Int32         // number of writes that take longer than hangTimeout
+	dir       string
+	log       *slog.Logger
+	fail      func(error)
+	failed    <-chan struct{}
+	slowAfter time.Duration // a write that takes longer is slow
+	// whileSlow runs during each slow write. Its context is cancelled when the write finishes.
+	whileSlow func(ctx context.Context, began time.Time)
+	wroteVote func(took time.Duration) // called after each write of a term or a vote
+
+	writing atomic.Int32 // number of writes in progress
+	slow    atomic.Int32 // those that are slow
+	hanging atomic.Int32 // those for which this node lets the others elect a leader
 	// another node may lead now; this node does not lead until Raft has noticed
 	yielded        atomic.Bool
 	yieldedChanged chan struct{} // signals a change of yielded; capacity 1
@@ -59,8 +64,8 @@ func (g *guardedDisk) write(what string, f func() error) error {
 	return g.unlessFailed(what, func() error { return g.runTimed(what, f) })
 }
 
-// writeSnapshot runs a write to a snapshot. A leader's main loop does not wait for it.
-func (g *guardedDisk) writeSnapshot(what string, f func() error) error {
+// writeBeside runs a write that a leader's main loop does not wait for, such as one to a snapshot.
+func (g *guardedDisk) writeBeside(what string, f func() error) error {
 	return g.unlessFailed(what, func() error {
 		defer g.failAfterTimeout(what).Stop()
 		return recoverPanic(f)
@@ -89,30 +94,30 @@ func (g *guardedDisk) unlessFailed(what string, f func() error) error {
 	return err
 }
 
-// runTimed runs a write. After hangTimeout, heartbeats stop. After another electionTimeout, other
-// nodes had time for an election, and this node has yielded. It then waits until Raft has noticed
-// that it does not lead any more. Otherwise a disk that recovers a moment later could leave the
-// cluster with a leader that decides nothing.
+// runTimed runs a write, and whileSlow beside it if it is slow.
 func (g *guardedDisk) runTimed(what string, f func() error) error {
-	patience := g.hangTimeout()
-	late := time.AfterFunc(patience, func() {
-		g.hanging.Add(1)
+	g.writing.Add(1)
+	defer g.writing.Add(-1)
+	ctx, finish := context.WithCancel(context.Background())
+	defer finish()
+	began := time.Now()
+	watch := time.AfterFunc(g.slowAfter, func() {
+		g.slow.Add(1)
+		defer g.slow.Add(-1)
+		g.whileSlow(ctx, began)
 	})
-	yield := time.AfterFunc(patience+g.electionTimeout(), func() {
-		if g.hasOtherVoters() && !g.yielded.Swap(true) {
-			g.signalYielded() // before the log message, which may go to the same disk
-			g.log.Warn(fmt.Sprintf("the disk under %s has not finished a write for %s: this node can't lead until it does",
-				g.dir, patience+g.electionTimeout()))
-		}
-	})
-	lost := g.failAfterTimeout(what)
-	err := recoverPanic(f)
-	lost.Stop()
-	yield.Stop()
-	if !late.Stop() {
-		g.hanging.Add(-1)
+	defer watch.Stop()
+	defer g.failAfterTimeout(what).Stop()
+	return recoverPanic(f)
+}
+
+// yield ends this node's leadership until Raft has noticed that it is over.
+func (g *guardedDisk) yield(waited time.Duration) {
+	if !g.yielded.Swap(true) {
+		g.signalYielded() // before the log message, which may go to the same disk
+		g.log.Warn(fmt.Sprintf("the disk under %s has not finished a write for %s: this node can't lead until it does",
+			g.dir, waited.Round(100*time.Millisecond)))
 	}
-	return err
 }
 
 // clearYielded allows this node to lead again, after Raft has made it a follower.
@@ -203,11 +208,18 @@ func (s *guardedStable) GetUint64(key []byte) (uint64, error) {
 }
 
 func (s *guardedStable) Set(key, value []byte) error {
-	return s.endOnError(s.guard.write("write vote", func() error { return s.StableStore.Set(key, value) }))
+	return s.write("write vote", func() error { return s.StableStore.Set(key, value) })
 }
 
 func (s *guardedStable) SetUint64(key []byte, value uint64) error {
-	return s.endOnError(s.guard.write("write term", func() error { return s.StableStore.SetUint64(key, value) }))
+	return s.write("write term", func() error { return s.StableStore.SetUint64(key, value) })
+}
+
+func (s *guardedStable) write(what string, f func() error) error {
+	began := time.Now()
+	err := s.guard.write(what, f)
+	s.guard.wroteVote(time.Since(began))
+	return s.endOnError(err)
 }
 
 // endOnError terminates the calling goroutine after an error. No vote and no term counts that is not on
@@ -229,7 +241,7 @@ func (s *guardedSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c 
 	cindex uint64, t raft.Transport,
 ) (raft.SnapshotSink, error) {
 	var sink raft.SnapshotSink
-	err := s.guard.writeSnapshot("create snapshot", func() (err error) {
+	err := s.guard.writeBeside("create snapshot", func() (err error) {
 		sink, err = s.SnapshotStore.Create(v, index, term, c, cindex, t)
 		return err
 	})
@@ -257,7 +269,7 @@ type guardedSink struct {
 }
 
 func (s *guardedSink) Write(b []byte) (n int, err error) {
-	err = s.guard.writeSnapshot("write snapshot", func() error {
+	err = s.guard.writeBeside("write snapshot", func() error {
 		n, err = s.SnapshotSink.Write(b)
 		return err
 	})
@@ -265,7 +277,7 @@ func (s *guardedSink) Write(b []byte) (n int, err error) {
 }
 
 func (s *guardedSink) Close() error {
-	return s.guard.writeSnapshot("finish snapshot", s.SnapshotSink.Close)
+	return s.guard.writeBeside("finish snapshot", s.SnapshotSink.Close)
 }
 
 // openDisk opens the log and the snapshots in dir. Each write is synced before it returns.

@@ -12,7 +12,10 @@ import (
 // Raft derives the interval from the leader's own heartbeat timeout, which has no other use on a
 // leader. In an idle cluster these heartbeats would cost more than everything else. So Raft's own
 // timers then only replace sendIdleHeartbeats if that is late.
-func (r *Replica) setHeartbeatInterval(leads bool) {
+func (r *Replica) setHeartbeatInterval() {
+	r.reloading.Lock()
+	defer r.reloading.Unlock()
+	leads := r.Leads()
 	timeout := r.electionTimeout()
 	if leads {
 		timeout = r.lease
@@ -22,13 +25,41 @@ func (r *Replica) setHeartbeatInterval(leads bool) {
 		timeout = max(r.lease, 8*r.shortestTimeout())
 	}
 	now := r.raft.ReloadableConfig()
-	now.HeartbeatTimeout, now.ElectionTimeout = timeout, timeout
+	now.HeartbeatTimeout = timeout
+	now.ElectionTimeout = max(timeout, r.campaignTime())
+	if idle && r.expectsWrites.Load() {
+		now.HeartbeatTimeout = r.lease
+	}
 	if err := r.raft.ReloadConfig(now); err != nil {
 		r.opts.Logger.Warn("heartbeat interval not changed", "node", string(r.opts.Self), "err", err)
 	}
 	if leads {
 		r.heartbeat.Reset(0) // Raft uses the new interval after its next heartbeat
 	}
+}
+
+// busyHeartbeat returns the longest interval between Raft's own heartbeats in a cluster that is not idle.
+func (r *Replica) busyHeartbeat() time.Duration { return r.lease / 5 }
+
+// prepareWrite makes an idle leader use Raft's own heartbeats until its writes are over. Those of sendIdleHeartbeats need
+// Raft's main loop, so the followers would hear nothing during a slow write.
+func (r *Replica) prepareWrite(ctx context.Context) {
+	r.writesOver.Reset(r.lease)
+	if !r.expectsWrites.Swap(true) && r.idle.Load() {
+		r.setHeartbeatInterval()
+		_ = r.VerifyQuorum(ctx) // this heartbeat begins the short interval. Without a quorum the write fails
+	}
+}
+
+// checkWritesOver undoes prepareWrite, unless a write is still in progress. A follower always expects writes, because it
+// begins with one if it is elected.
+func (r *Replica) checkWritesOver() {
+	if r.disk.writing.Load() > 0 {
+		r.writesOver.Reset(r.lease)
+		return
+	}
+	r.expectsWrites.Store(!r.Leads())
+	r.setHeartbeatInterval()
 }
 
 // shortestTimeout returns the shorter of this leader's lease and the current election timeout, which

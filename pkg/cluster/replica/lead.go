@@ -60,6 +60,13 @@ func (l *leadership) stop() {
 	l.set(false)
 }
 
+// isActive reports whether a period is in progress.
+func (l *leadership) isActive() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.ctx != nil
+}
+
 // wait waits until this node leads, and returns the context of that period.
 func (l *leadership) wait(ctx context.Context) (context.Context, error) {
 	for {
@@ -97,7 +104,9 @@ func (r *Replica) watchLeadership(notify <-chan bool) {
 				r.disk.clearYielded()
 			}
 			r.lead.set(leads && !r.disk.yielded.Load())
-			r.setHeartbeatInterval(leads)
+			r.expectsWrites.Store(true)
+			r.writesOver.Reset(r.lease)
+			r.setHeartbeatInterval()
 			led = leads
 		case <-r.disk.yieldedChanged:
 			// Raft can't report it while it waits for the disk, and another node may lead
@@ -106,7 +115,9 @@ func (r *Replica) watchLeadership(notify <-chan bool) {
 			}
 			r.lead.set(led && !r.disk.yielded.Load())
 		case <-r.timeoutChanged:
-			r.setHeartbeatInterval(led)
+			r.setHeartbeatInterval()
+		case <-r.writesOver.C:
+			r.checkWritesOver()
 		case <-r.stopping:
 			return
 		}
@@ -162,7 +173,7 @@ func (r *Replica) RunWhileLeading(ctx context.Context, f func(context.Context, L
 // term changed meanwhile.
 func (r *Replica) barrier(leading context.Context) (Leadership, error) {
 	term := r.raft.CurrentTerm()
-	if err := r.waitFor(leading, func() raft.Future { return r.raft.Barrier(barrierTimeout) }); err != nil {
+	if err := r.waitForWrite(leading, func() raft.Future { return r.raft.Barrier(barrierTimeout) }); err != nil {
 		return Leadership{}, fmt.Errorf("pass barrier: %w", err)
 	}
 	l := Leadership{Term: term, BarrierPassed: r.opts.Clock()}
@@ -182,11 +193,17 @@ func (r *Replica) awaitTerm(ctx context.Context) error {
 	if r.passed.Load() == term {
 		return nil
 	}
-	if err := r.waitFor(ctx, func() raft.Future { return r.raft.Barrier(barrierTimeout) }); err != nil {
+	if err := r.waitForWrite(ctx, func() raft.Future { return r.raft.Barrier(barrierTimeout) }); err != nil {
 		return fmt.Errorf("pass barrier: %w", err)
 	}
 	r.passed.Store(term)
 	return nil
+}
+
+// waitForWrite is waitFor for a request that adds an entry to the log.
+func (r *Replica) waitForWrite(ctx context.Context, request func() raft.Future) error {
+	r.prepareWrite(ctx)
+	return r.waitFor(ctx, request)
 }
 
 // waitFor starts a request to Raft and waits for its result, or until ctx is done. It does not ask a

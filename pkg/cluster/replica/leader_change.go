@@ -24,6 +24,9 @@ func (r *Replica) announceLeaders(changes <-chan raft.Observation) {
 			return
 		case <-changes:
 		}
+		if r.Leader() != "" {
+			r.forgetVoteWrites()
+		}
 		select {
 		case r.newLeader <- struct{}{}:
 		default: // a notification is already pending

@@ -66,12 +66,12 @@ func (r *Replica) add(ctx context.Context, name core.NodeName, incarnation strin
 	id := serverID(name, incarnation)
 	for _, m := range r.Members() {
 		if m.Name == name && m.Incarnation != incarnation {
-			if err := r.waitFor(ctx, func() raft.Future { return r.raft.RemoveServer(m.id(), 0, proposeTimeout) }); err != nil {
+			if err := r.waitForWrite(ctx, func() raft.Future { return r.raft.RemoveServer(m.id(), 0, proposeTimeout) }); err != nil {
 				return fmt.Errorf("remove earlier member %s: %w", m.id(), err)
 			}
 		}
 	}
-	if err := r.waitFor(ctx, func() raft.Future { return add(id, raft.ServerAddress(name), 0, proposeTimeout) }); err != nil {
+	if err := r.waitForWrite(ctx, func() raft.Future { return add(id, raft.ServerAddress(name), 0, proposeTimeout) }); err != nil {
 		return fmt.Errorf("add member %s: %w", id, err)
 	}
 	return nil
@@ -96,7 +96,7 @@ func (r *Replica) forEachMember(ctx context.Context, name core.NodeName, what st
 		if m.Name != name {
 			continue
 		}
-		if err := r.waitFor(ctx, func() raft.Future { return f(m.id(), 0, proposeTimeout) }); err != nil {
+		if err := r.waitForWrite(ctx, func() raft.Future { return f(m.id(), 0, proposeTimeout) }); err != nil {
 			errs = append(errs, fmt.Errorf("%s %s: %w", what, m.id(), err))
 		}
 	}

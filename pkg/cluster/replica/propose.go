@@ -83,6 +83,7 @@ func (r *Replica) commit(ctx context.Context, by core.NodeName, c core.Command) 
 	if err := r.awaitTerm(ctx); err != nil {
 		return core.Refused, 0, ErrNotLeader // it did not reach the log
 	}
+	r.prepareWrite(ctx)
 	// The level is that of committed entries, and never falls. So no entry of a new format comes
 	// before its Finalize, at which an older version halts. One of the old format may follow it.
 	data, err := wire.EncodeEntry(core.Entry{At: r.Now(), Wall: time.Now(), By: by, Command: c}, r.State().Level)
@@ -143,6 +144,7 @@ func (r *Replica) notifyFollowers() {
 	for {
 		select {
 		case <-r.committed:
+			r.prepareWrite(context.Background()) // bounded by itself
 			// an error means that another node leads and notifies the followers
 			r.raft.Barrier(r.electionTimeout())
 		case <-r.stopping:

@@ -2,11 +2,14 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/keepone-ha/keepone/pkg/base/clock"
 )
 
 // round is one check of the quorum. All callers that asked before it began share it.
@@ -69,10 +72,8 @@ func (r *Replica) verifyRounds() {
 // then called again.
 func (r *Replica) verifyOnce() error { return r.verifySince(r.trans.clock.Add(1)) }
 
-// quorumTimeout limits a round of VerifyQuorum, and how long a write may take before other nodes
-// may lead. After that time the round has failed anyway, and the remaining leases are long enough
-// for an election. A slow disk does not cost leadership: with an fsync of 300 ms an entry takes 600
-// ms, because the log waits for two.
+// quorumTimeout limits a round of VerifyQuorum. It is also the least time that a write may take before other nodes may
+// lead, because the remaining leases are then still long enough for an election.
 func (r *Replica) quorumTimeout() time.Duration { return 2 * r.electionTimeout() }
 
 func (r *Replica) verifySince(began uint64) error {
@@ -84,7 +85,7 @@ func (r *Replica) verifySince(began uint64) error {
 	ctx, cancel := context.WithTimeout(context.Background(), r.quorumTimeout())
 	defer cancel()
 	for {
-		if err := r.waitFor(ctx, r.raft.VerifyLeader); err != nil {
+		if err := r.awaitHeartbeats(ctx); err != nil {
 			return fmt.Errorf("verify quorum: %w: %w", ErrNoQuorum, err)
 		}
 		agreed := r.agreed(term, began)
@@ -95,6 +96,26 @@ func (r *Replica) verifySince(began uint64) error {
 			return nil
 		}
 	}
+}
+
+// awaitHeartbeats returns nil when new responses to heartbeats may have arrived. VerifyLeader needs Raft's main loop. While
+// that waits for the disk, the periodic heartbeats are all there is.
+func (r *Replica) awaitHeartbeats(ctx context.Context) error {
+	select {
+	case <-r.failed:
+		return ErrStopped
+	default:
+	}
+	if r.disk.slow.Load() > 0 {
+		return clock.Pause(ctx, r.busyHeartbeat())
+	}
+	interval, cancel := context.WithTimeout(ctx, r.busyHeartbeat())
+	defer cancel()
+	err := r.waitFor(interval, r.raft.VerifyLeader)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return ctx.Err()
+	}
+	return err
 }
 
 // agreed reports whether a majority of voters, with this node, has accepted it as leader of the

@@ -92,11 +92,19 @@ type Replica struct {
 	disk  *guardedDisk
 	fsm   *fsm
 
+	stable        raft.StableStore // for HandleProbeDisk
+	probing       atomic.Bool
+	lastVoteWrite atomic.Int64 // a time.Duration, see noteVoteWrite
+	campaign      atomic.Int64 // a time.Duration, see campaignTime
+
 	lease          time.Duration // of a leader; fixed at the start
 	election       atomic.Int64  // a time.Duration
 	idle           atomic.Bool   // see SetIdle
 	heartbeat      *time.Timer   // see sendIdleHeartbeats
 	timeoutChanged chan struct{} // capacity 1
+	reloading      sync.Mutex    // of setHeartbeatInterval
+	expectsWrites  atomic.Bool   // see prepareWrite
+	writesOver     *time.Timer   // resets expectsWrites
 
 	lead      leadership
 	passed    atomic.Uint64 // newest term whose barrier this node has passed as the leader
@@ -130,16 +138,17 @@ func New(opts Options) (*Replica, error) {
 	r := &Replica{
 		lease: opts.ElectionTimeout,
 		opts:  opts, id: serverID(opts.Self, opts.Incarnation), fsm: newFSM(opts),
-		timeoutChanged: make(chan struct{}, 1), heartbeat: time.NewTimer(time.Hour),
+		timeoutChanged: make(chan struct{}, 1), heartbeat: time.NewTimer(time.Hour), writesOver: time.NewTimer(time.Hour),
 		committed: make(chan struct{}, 1), newLeader: make(chan struct{}, 1), fatal: make(chan error, 1),
 		failed: make(chan struct{}), stopping: make(chan struct{}),
 	}
 	r.election.Store(int64(opts.ElectionTimeout))
+	r.expectsWrites.Store(true)
 	r.fsm.fail = r.fail
 	r.fsm.failed = r.failed
 	r.disk = &guardedDisk{
 		dir: opts.DataDir, log: opts.Logger.With("node", string(opts.Self)), fail: r.fail, failed: r.failed,
-		hangTimeout: r.quorumTimeout, electionTimeout: r.electionTimeout, hasOtherVoters: r.othersVote,
+		slowAfter: r.busyHeartbeat(), whileSlow: r.watchSlowWrite, wroteVote: r.noteVoteWrite,
 		yieldedChanged: make(chan struct{}, 1),
 	}
 	logs, stable, snaps, closeDisk, err := opts.disk(filepath.Join(opts.DataDir, "raft"))
@@ -150,8 +159,10 @@ func New(opts Options) (*Replica, error) {
 		return nil, errors.Join(fmt.Errorf("start replica: %w", err), closeDisk())
 	}
 	r.closeDisk = closeDisk
+	r.stable = stable
 	logger := newLogger(opts.Logger)
 	r.trans = newTransport(opts, r.id, r.disk, logger, r.notifyCommitted)
+	r.trans.campaign = r.campaignTime
 	notify := make(chan bool, 16)
 	if err := r.startRaft(logs, stable, snaps, notify); err != nil {
 		return nil, errors.Join(fmt.Errorf("start replica: %w", err), r.trans.Close(), closeDisk())

@@ -50,6 +50,7 @@ type transport struct {
 	contacts map[raft.ServerID]contact
 	missed   map[raft.ServerID]bool // peers that the last message did not reach
 	resumed  func()                 // called when such a peer responds again
+	campaign func() time.Duration   // see Replica.campaignTime
 }
 
 // rpcTimeout limits one request of Raft. It is long enough for a slow fsync on the peer, and short
@@ -83,7 +84,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		return errDiskHangs
 	}
 	asked := t.clock.Add(1)
-	err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+	err := t.appendPatiently(id, target, args, resp)
 	accepted := err == nil && resp.Success && resp.Term == args.Term
 	t.mu.Lock()
 	if accepted {
@@ -99,6 +100,25 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	return err
 }
+
+// appendPatiently repeats a request that has timed out while the peer was responding to heartbeats, which means that its
+// disk is slow. The same entries need no second write. Raft would add newer ones, so that each attempt could time out.
+func (t *transport) appendPatiently(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest,
+	resp *raft.AppendEntriesResponse,
+) error {
+	began := time.Now()
+	for {
+		sent, asked := time.Now(), t.clock.Load()
+		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+		isSlow := hasTimedOut(sent, err) && len(args.Entries) > 0 && t.agreed(id, args.Term, asked)
+		if !isSlow || t.disk.mustStaySilent() || time.Since(began) > writeTimeout {
+			return err
+		}
+	}
+}
+
+// hasTimedOut reports whether a request has failed after rpcTimeout.
+func hasTimedOut(sent time.Time, err error) bool { return err != nil && time.Since(sent) >= rpcTimeout }
 
 // InstallSnapshot sends a snapshot.
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest,
