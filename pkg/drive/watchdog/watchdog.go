@@ -10,6 +10,7 @@ import (
 	"math"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -44,6 +45,14 @@ const requiredOptions = unix.WDIOF_SETTIMEOUT | unix.WDIOF_KEEPALIVEPING | unix.
 // blocking lists the drivers whose keepalive waits for another component. That would delay heartbeats and deadlines.
 var blocking = map[string]string{"IPMI": "its keepalive waits for the BMC"}
 
+// twoStage lists the drivers that may reset the node only at the second expiry of the timeout that they report. Whether the
+// first one has an effect depends on the board, so both count (I5).
+var twoStage = []string{
+	"iTCO_wdt",
+	"wdat_wdt",              // ACPI's interface, usually to the same timer
+	"SBSA Generic Watchdog", // with action=1
+}
+
 // kernel is the part of Linux that this package uses.
 type kernel interface {
 	Attribute(name string) (string, error) // reads a file below /sys/class/watchdog
@@ -65,6 +74,7 @@ type Device struct {
 	device      string
 	name        string
 	open        openDevice
+	stages      int // expiries until the reset
 	timeout     time.Duration
 	unsuitable  error
 	nowayout    bool
@@ -113,6 +123,10 @@ func (d *Device) inspect(timeout time.Duration) error {
 	if why, bad := blocking[identity]; bad {
 		return fmt.Errorf("%w: %s, which could delay the guard", ErrUnsuitable, why)
 	}
+	d.stages = 1
+	if slices.Contains(twoStage, identity) {
+		d.stages = 2
+	}
 	nowayout, err := d.kernel.Attribute(d.name + "/nowayout")
 	if err != nil {
 		return err
@@ -141,21 +155,27 @@ func (d *Device) arm(timeout time.Duration) error {
 	if options&requiredOptions != requiredOptions {
 		return fmt.Errorf("%w: its driver lacks a feature that keepone needs (options %#x)", ErrUnsuitable, options)
 	}
-	if err := d.open.SetTimeout(int(math.Ceil(timeout.Seconds()))); err != nil {
+	seconds := int(math.Ceil(timeout.Seconds()))
+	if d.stages > 1 { // a valid setting must not leave the node without a watchdog
+		seconds = min(seconds, int(MaxTimeout.Seconds())/d.stages)
+	}
+	if err := d.open.SetTimeout(seconds); err != nil {
 		return err
 	}
 	real, err := d.open.Timeout()
 	if err != nil {
 		return err
 	}
-	d.timeout = time.Duration(real) * time.Second
-	if d.timeout < MinTimeout || d.timeout > MaxTimeout {
+	earliest := time.Duration(real) * time.Second
+	d.timeout = time.Duration(d.stages) * earliest
+	if earliest < MinTimeout || d.timeout > MaxTimeout {
 		return fmt.Errorf("%w: its real timeout is %s, not within %s to %s", ErrUnsuitable, d.timeout, MinTimeout, MaxTimeout)
 	}
 	return d.open.KeepAlive()
 }
 
-// Timeout returns the real timeout, as it was read back. An error explains why the cluster can't count on the watchdog.
+// Timeout returns the longest time until a reset, from the timeout that was read back.
+// An error explains why the cluster can't count on the watchdog.
 func (d *Device) Timeout() (time.Duration, error) { return d.timeout, d.unsuitable }
 
 // CausedReset reports whether this watchdog caused the last reset, according to its driver.
