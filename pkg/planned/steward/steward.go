@@ -56,6 +56,8 @@ type Steward struct {
 	// Hypervisor runs virsh on this node. Without it the node does not check for VMs before it powers off.
 	Hypervisor libvirt.Exec
 
+	isRejectedBy func(context.Context, core.NodeName) bool
+
 	once  sync.Once
 	roll  *roll.Controller
 	power *power.Controller
@@ -69,6 +71,7 @@ func Register(d *feature.Daemon) {
 		Machine:              machine{Runner: roll.NewRunner(d.File.RunDir, d.File.DataDir), data: d.File.DataDir},
 	}
 	s.Hypervisor = libvirt.Here
+	s.isRejectedBy = d.Peers.IsRejectedBy
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
@@ -89,6 +92,7 @@ func (s *Steward) connect() {
 		s.roll = &roll.Controller{Daemon: d, Machine: s.Machine}
 		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn, PowerOnAfterShutdown: s.PowerOnAfterShutdown}
 		s.power.Hypervisor = s.Hypervisor
+		s.power.IsRejectedBy = s.isRejectedBy
 	})
 }
 

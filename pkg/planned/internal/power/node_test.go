@@ -37,7 +37,8 @@ type site struct {
 	disk       []byte
 	diskFails  bool
 	deadBMCs   []core.NodeName
-	guests     *ownGuests // nil: the node has no libvirt
+	rejecting  core.NodeName // it runs, and does not accept a as a member
+	guests     *ownGuests    // nil: the node has no libvirt
 	done       []string
 }
 
@@ -141,6 +142,7 @@ func (s *site) start(boot core.BootID) {
 			return true, nil
 		},
 	}
+	s.controller.IsRejectedBy = s.isRejectedBy
 	if s.guests != nil {
 		s.controller.Hypervisor = s.guests.run
 	}

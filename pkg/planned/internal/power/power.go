@@ -53,6 +53,8 @@ type Controller struct {
 	PowerOn func(ctx context.Context, node core.NodeName, known []core.NodeSpec) error
 	// PowerOnAfterShutdown may also cycle the node's outlets. It may be nil.
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
+	// IsRejectedBy reports whether another node runs, and does not accept this one as a member. It may be nil.
+	IsRejectedBy func(context.Context, core.NodeName) bool
 
 	mu       sync.Mutex
 	record   bootRecord

@@ -38,6 +38,7 @@ type wakeState struct {
 	waitingSince time.Time // for the batteries
 	wakingSince  time.Time
 	sawOutage    bool // a UPS was without mains or silent while this node had no leader
+	wasRejected  bool // see isRemoved
 }
 
 // startCluster is one round of a node without a leader.
@@ -46,10 +47,16 @@ func (n *node) startCluster(ctx context.Context, state *core.State, record bootR
 	if slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() || r.state != planned.Mains }) {
 		n.wake.sawOutage = true
 	}
+	isForcedByRecord := record.Shutdown != nil && record.Shutdown.Force
+	mayWake := n.hasToStart(record) || len(record.Asleep) > 0 || isForcedByRecord
+	if mayWake && n.forcer() == "" && n.isRemoved(ctx, record) {
+		n.publishStart(nil)
+		return
+	}
 	if record.Shutdown == nil && n.leaderless() >= electionTime {
 		n.wakeSleepers(ctx, state, record, readings)
 	}
-	isForced := n.forcer() != "" || (record.Shutdown != nil && record.Shutdown.Force)
+	isForced := n.forcer() != "" || isForcedByRecord
 	if !isForced && !n.hasToStart(record) {
 		n.publishStart(nil)
 		return
