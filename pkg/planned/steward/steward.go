@@ -57,6 +57,7 @@ type Steward struct {
 	Hypervisor libvirt.Exec
 
 	isRejectedBy func(context.Context, core.NodeName) bool
+	runsCommand  func() bool
 
 	once  sync.Once
 	roll  *roll.Controller
@@ -65,13 +66,15 @@ type Steward struct {
 
 // Register adds this feature to a daemon.
 func Register(d *feature.Daemon) {
+	runner := roll.NewRunner(d.File.RunDir, d.File.DataDir)
 	s := &Steward{
 		Server: d.Requests, Boot: d.BootID, Leads: d.Leads, View: d.View, AskCeph: d.AskCeph, PowerOn: d.Power.On, UPSes: upsd{d.Keys.Unseal},
 		PowerOnAfterShutdown: d.Power.OnAfterShutdown,
-		Machine:              machine{Runner: roll.NewRunner(d.File.RunDir, d.File.DataDir), data: d.File.DataDir},
+		Machine:              machine{Runner: runner, data: d.File.DataDir},
 	}
 	s.Hypervisor = libvirt.Here
 	s.isRejectedBy = d.Peers.IsRejectedBy
+	s.runsCommand = runner.IsRunning
 	s.Handle()
 	d.Own, d.Loops = append(d.Own, s.AddOwn), append(d.Loops, s.Wake)
 	d.WhenCurrent(s.Loops()...)
@@ -93,6 +96,7 @@ func (s *Steward) connect() {
 		s.power = &power.Controller{Daemon: d, Machine: s.Machine, UPSes: s.UPSes, PowerOn: s.PowerOn, PowerOnAfterShutdown: s.PowerOnAfterShutdown}
 		s.power.Hypervisor = s.Hypervisor
 		s.power.IsRejectedBy = s.isRejectedBy
+		s.power.RunsCommand = s.runsCommand
 	})
 }
 

@@ -38,6 +38,7 @@ type site struct {
 	diskFails  bool
 	deadBMCs   []core.NodeName
 	rejecting  core.NodeName // it runs, and does not accept a as a member
+	commandEnd time.Time     // of a roll on this node
 	guests     *ownGuests    // nil: the node has no libvirt
 	done       []string
 }
@@ -143,6 +144,7 @@ func (s *site) start(boot core.BootID) {
 		},
 	}
 	s.controller.IsRejectedBy = s.isRejectedBy
+	s.controller.RunsCommand = func() bool { return time.Now().Before(s.commandEnd) }
 	if s.guests != nil {
 		s.controller.Hypervisor = s.guests.run
 	}
@@ -252,6 +254,18 @@ func TestLastNodeGoesOffOnlyIfANodeWillBoot(t *testing.T) {
 					t.Errorf("the start waits for the boot of this node: %t", isListed)
 				}
 			})
+		})
+	}
+}
+
+func TestPowerOffWaitsForTheCommandOfARoll(t *testing.T) {
+	for _, remaining := range []time.Duration{20 * time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			s := running(t, func(s *site) { s.commandEnd = time.Now().Add(10*time.Second + remaining) })
+			s.report(lowBattery(10), lowBattery(10))
+			s.put(lastStep("", "a"))
+			s.after(min(remaining, commandTimeout) - time.Second)
+			s.after(5*time.Second, "cut left", "cut right", "off")
 		})
 	}
 }

@@ -55,6 +55,8 @@ type Controller struct {
 	PowerOnAfterShutdown func(ctx context.Context, node core.NodeName, known []core.NodeSpec) (cycled bool, err error)
 	// IsRejectedBy reports whether another node runs, and does not accept this one as a member. It may be nil.
 	IsRejectedBy func(context.Context, core.NodeName) bool
+	// RunsCommand reports whether the command of a roll runs on this node. It may be nil.
+	RunsCommand func() bool
 
 	mu       sync.Mutex
 	record   bootRecord

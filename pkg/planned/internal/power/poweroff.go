@@ -20,6 +20,9 @@ const (
 	leaderTimeout = 15 * time.Second
 	// repeatedGuestsTimeout is enough for a shutdown request to a VM that has started since the first round.
 	repeatedGuestsTimeout = 3 * time.Second
+	// commandTimeout is how long a node waits for the command of a roll, including the wait for its VMs. It races the
+	// battery, and followTimeout, after which the last node has the outlets cut.
+	commandTimeout = 45 * time.Second
 )
 
 // offState is this node's progress in the step off.
@@ -127,9 +130,26 @@ func (n *node) awaitOwnGuests(ctx context.Context, state *core.State) {
 		ctx, cancel = clock.WithTimeout(ctx, repeatedGuestsTimeout)
 		defer cancel()
 	}
-	n.rememberGuests(state, n.stopOwnGuests(ctx))
+	n.finishOwnWork(ctx, state)
 	n.off.hasAwaitedGuests = true
 	n.polled = clock.Now(ctx) // that wait does not count as a pause
+}
+
+// finishOwnWork shuts down the VMs of this node, and waits for the command of a roll. A node whose dpkg is killed between a
+// new kernel and its initrd may not boot again (I9).
+func (n *node) finishOwnWork(ctx context.Context, state *core.State) {
+	began := clock.Now(ctx)
+	n.rememberGuests(state, n.stopOwnGuests(ctx))
+	if n.RunsCommand == nil || !n.RunsCommand() {
+		return
+	}
+	n.Log.Info("waiting for the command of the roll before this node powers off")
+	for n.RunsCommand() {
+		if clock.Since(ctx, began) >= commandTimeout || clock.Pause(ctx, followInterval) != nil {
+			n.Log.Warn("the command of the roll still runs, and the power-off will interrupt it. Run `dpkg --configure -a` after the next boot")
+			return
+		}
+	}
 }
 
 // isOverruled reports whether something has changed since this round began. The next round then decides again.
@@ -169,7 +189,7 @@ func (n *node) stayOn(reason string) {
 }
 
 func (n *node) switchOff(ctx context.Context, state *core.State) {
-	n.rememberGuests(state, n.stopOwnGuests(ctx))
+	n.finishOwnWork(ctx, state)
 	n.shutDownMachine(ctx)
 }
 

@@ -69,6 +69,21 @@ func (m Runner) Run(ctx context.Context, name string, command []string, timeout 
 	return nil
 }
 
+// IsRunning reports whether a command has begun in this boot and has not exited, even if its roll has halted.
+func (m Runner) IsRunning() bool {
+	files, _ := os.ReadDir(m.runs) // the first command creates the directory
+	for _, file := range files {
+		name, hasBegun := strings.CutSuffix(file.Name(), ".begun")
+		if !hasBegun {
+			continue
+		}
+		if _, err := os.Stat(filepath.Join(m.runs, name)); err != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // start starts the wrapper. With systemd it runs in a separate unit, because the command may upgrade keepone, and must
 // not get the daemon's share of the CPU.
 func (m Runner) start(ctx context.Context, codeFile string, command []string, timeout time.Duration) error {

@@ -43,6 +43,24 @@ func TestACommandRunsOnce(t *testing.T) {
 	}
 }
 
+func TestCommandIsRunningUntilItExits(t *testing.T) {
+	m := testRunner(t)
+	command := []string{"sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, m.rebootMark}
+	m.Run(t.Context(), "a", command, time.Minute)
+	for end := time.Now().Add(30 * time.Second); !m.IsRunning(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatal("the command does not count as running")
+		}
+	}
+	if err := os.WriteFile(m.rebootMark, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	runToEnd(t, m, "a", time.Minute, command...)
+	if m.IsRunning() {
+		t.Error("it counts as running after its exit")
+	}
+}
+
 func TestFailedCommands(t *testing.T) {
 	m := testRunner(t)
 	for want, result := range map[string]planned.Result{
