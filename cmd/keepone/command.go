@@ -93,8 +93,12 @@ func nodeRequestCommand(c *console.Console, kind core.RequestKind, cmd *cobra.Co
 	var noWait bool
 	cmd.Args = cobra.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if question != "" {
-			if err := c.Confirm(cmd.Context(), fmt.Sprintf(question, args[0])); err != nil {
+		if question != "" && !c.Yes {
+			text := fmt.Sprintf(question, args[0])
+			if kind == core.RequestFence {
+				text = withVMs(text, queryOccupancy(cmd.Context(), c), core.NodeName(args[0]))
+			}
+			if err := c.Confirm(cmd.Context(), text); err != nil {
 				return err
 			}
 		}

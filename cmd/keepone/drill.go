@@ -35,7 +35,7 @@ func drillCommand(c *console.Console) *cobra.Command {
 		Use:   "fence [NODE]",
 		Short: "Test the fencing of a node",
 		Long: "Powers the node off through its BMC, and on again. VMs on the node lose their power. Without NODE, keepone chooses a " +
-			"node that runs no service.",
+			"node that runs no service and the fewest VMs.",
 		Args:    cobra.MaximumNArgs(1),
 		Example: "keepone drill fence\nkeepone drill fence n1",
 	}
@@ -58,6 +58,8 @@ func runDrill(ctx context.Context, c *console.Console, d whatif.Drill) error {
 		return err
 	}
 	d.AskedOn = node.Name
+	vms := queryOccupancy(ctx, c)
+	d.VMs = vms.Counts()
 	snapshot, plan, err := planDrill(ctx, c, d)
 	if err != nil {
 		return err
@@ -66,7 +68,7 @@ func runDrill(ctx context.Context, c *console.Console, d whatif.Drill) error {
 	if d.Service != "" {
 		name = string(d.Service)
 	}
-	if err := confirmDrill(ctx, c, report.DrillText(snapshot, plan), name); err != nil {
+	if err := confirmDrill(ctx, c, withVMs(report.DrillText(snapshot, plan), vms, plan.Node), name); err != nil {
 		return err
 	}
 	request := op.Request{Kind: core.RequestFence, Node: plan.Node, Drill: true}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -51,8 +52,7 @@ func failoverCommand(c *console.Console) *cobra.Command {
 		Example:     "keepone failover one",
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.Confirm(cmd.Context(), fmt.Sprintf("The node that runs %[1]s will be fenced, and may be powered off for that. "+
-			"%[1]s then starts on another node.", args[0])); err != nil {
+		if err := confirmFailover(cmd.Context(), c, core.ServiceName(args[0])); err != nil {
 			return err
 		}
 		return runRequest(cmd.Context(), c, op.Request{
@@ -62,4 +62,19 @@ func failoverCommand(c *console.Console) *cobra.Command {
 	cmd.Flags().StringVar(&to, "to", "", "`node` to start the service on (default: the best candidate)")
 	noWaitFlag(cmd, &noWait)
 	return cmd
+}
+
+// confirmFailover names the node that would be fenced and its VMs, and asks for a confirmation.
+func confirmFailover(ctx context.Context, c *console.Console, service core.ServiceName) error {
+	if c.Yes {
+		return nil
+	}
+	const effect = "will be fenced, and may be powered off for that. %[1]s then starts on another node."
+	snapshot, err := c.Snapshot(ctx)
+	grant := snapshot.State.Services[service].Grant
+	if err != nil || grant == nil { // the request reports what is wrong
+		return c.Confirm(ctx, fmt.Sprintf("The node that runs %[1]s "+effect, service))
+	}
+	question := fmt.Sprintf("%[2]s, which runs %[1]s, "+effect, service, grant.Node)
+	return c.Confirm(ctx, withVMs(question, queryOccupancy(ctx, c), grant.Node))
 }

@@ -19,11 +19,12 @@ var ErrDrillRefused = errors.New("can't run a drill now")
 // Drill is a rehearsal of the loss of a node. The node comes back afterwards.
 type Drill struct {
 	Service core.ServiceName // lose its holder; empty: lose Node
-	Node    core.NodeName    // empty: the best node without a grant
+	Node    core.NodeName    // empty: the node without a grant that has the fewest VMs
 	// the node on which the operator requested the drill; it controls the drill until the end
 	AskedOn         core.NodeName
 	ManagerExcludes map[core.NodeName]string // see Loss
 	Ceph            ceph.Survey              // the zero value: not known
+	VMs             map[core.NodeName]int    // how many run on each node; nil: not known
 }
 
 // DrillPlan describes what a drill would do.
@@ -141,8 +142,9 @@ func (d Drill) chooseNode(s core.State, v core.View) (node core.NodeName, why st
 		return d.Node, ""
 	}
 	idle := slices.DeleteFunc(s.NodeNames(), func(name core.NodeName) bool { return holds(s, name) || d.unfitReason(s, v, name) != "" })
+	slices.SortStableFunc(idle, func(a, b core.NodeName) int { return d.VMs[a] - d.VMs[b] })
 	for _, name := range idle {
-		if name != v.Self { // losing the leader costs an election too
+		if name != v.Self && d.VMs[name] == d.VMs[idle[0]] { // losing the leader costs an election too
 			return name, ""
 		}
 	}
