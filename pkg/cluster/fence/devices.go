@@ -36,7 +36,7 @@ func Open(spec core.BMCSpec, unseal func(string) (string, error)) (Handle, error
 		if len(spec.Devices) == 0 {
 			return bmc, nil
 		}
-		c.levels = []*deviceLevel{{devices: []Device{bmcDevice{bmc}}, identity: bmc.Identity}}
+		c.levels = []*deviceLevel{{devices: []Device{bmcDevice{bmc}}, identity: bmc.Identity, session: bmc.BeginCheck}}
 		c.close = bmc.Close
 	}
 	option := func(value string) (string, error) {
@@ -109,6 +109,8 @@ type deviceLevel struct {
 	cameOn   time.Time                             // when it first reported on after that; zero: it has not
 	failed   time.Time                             // when it last did not respond
 	ordered  time.Time                             // when it took the first order of the present power-off
+
+	session func(context.Context) (_ context.Context, end func()) // for one check; nil: the devices keep none open
 }
 
 const (
@@ -352,15 +354,18 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 	report := ipmi.Report{GUID: c.guid}
 	var faults []error
 	for _, s := range c.levels {
+		ctx, endSession := s.beginCheck(ctx)
 		if s.identity != nil {
 			guid, err := c.identify(ctx, s)
 			if err != nil {
+				endSession()
 				faults = append(faults, err)
 				continue
 			}
 			report.GUID = guid
 		}
 		reading, off, err := c.read(ctx, s, false)
+		endSession()
 		if err == nil {
 			s.prepare(ctx)
 		}
@@ -380,6 +385,14 @@ func (c *chain) Check(ctx context.Context) (ipmi.Report, error) {
 		report.Degraded = fault.Error()
 	}
 	return report, nil
+}
+
+// beginCheck returns the context for a check of the level, and a function that frees the BMC's session for other nodes.
+func (s *deviceLevel) beginCheck(ctx context.Context) (_ context.Context, end func()) {
+	if s.session == nil {
+		return ctx, func() {}
+	}
+	return s.session(ctx)
 }
 
 // Close implements Handle.

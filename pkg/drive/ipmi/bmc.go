@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,6 +30,7 @@ type BMC struct {
 	turn chan struct{}   // holds one element while a call runs
 	ctx  context.Context // of every call: Close cancels it
 	end  context.CancelFunc
+	used atomic.Pointer[time.Time] // see noteUse
 
 	// The fields below belong to the call that holds turn. During a login, pace and accepted belong
 	// to the login.
@@ -63,6 +65,7 @@ func (b *BMC) Close() error {
 // call makes one call: it takes its turn, logs in if needed, and tries until f has a response or time is up.
 func call[T any](parent context.Context, b *BMC, verb string, f func(context.Context, *session) (T, error)) (T, error) {
 	var none T
+	b.noteUse(parent)
 	ctx, cancel := b.pace.within(parent)
 	defer cancel()
 	defer context.AfterFunc(b.ctx, cancel)()
@@ -83,6 +86,7 @@ func call[T any](parent context.Context, b *BMC, verb string, f func(context.Con
 
 // tries runs f with the session, and with a new one if the old one does not respond. The caller must hold turn.
 func tries[T any](ctx context.Context, b *BMC, f func(context.Context, *session) (T, error)) (T, error) {
+	var previous error
 	for {
 		err := b.ready(ctx)
 		if err == nil {
@@ -95,10 +99,14 @@ func tries[T any](ctx context.Context, b *BMC, f func(context.Context, *session)
 				b.drop()
 			}
 		}
+		if errors.Is(err, ErrUnreachable) && errors.Is(previous, ErrBusy) && ctx.Err() != nil {
+			err = previous // the time was spent on a BMC that responds
+		}
 		if !retryable(err) || ctx.Err() != nil {
 			var none T
 			return none, err
 		}
+		previous = err
 	}
 }
 

@@ -181,20 +181,6 @@ func (b *BMC) Identity(ctx context.Context) (string, error) {
 	return call(ctx, b, "read GUID of", func(ctx context.Context, s *session) (string, error) { return s.identity(ctx) })
 }
 
-// Check tests all that a fence needs except the power-off itself: login, the privilege to power off, the power
-// state and the system GUID. A BMC without a GUID passes with an empty one.
-func (b *BMC) Check(ctx context.Context) (Report, error) {
-	guid, err := b.Identity(ctx)
-	if err != nil && !errors.Is(err, ErrGUID) {
-		return Report{}, err
-	}
-	power, err := b.Power(ctx)
-	if err != nil {
-		return Report{}, err
-	}
-	return Report{GUID: guid, Power: power}, nil
-}
-
 // SameGUID reports whether a GUID as Identity reads it is the one that an operator wrote down. Tools print
 // the same sixteen bytes in three orders (RFC 4122, SMBIOS, IPMI §20.8), so each of them counts as the same.
 // Nothing equals an empty, all-zero or malformed GUID.
