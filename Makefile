@@ -12,7 +12,7 @@ LDFLAGS := -s -w -X github.com/keepone-ha/keepone/pkg/base/version.Commit=$(COMM
 # Packages that bind Ceph or LXC: tested in `make test`, and linted by test/run.sh in CI.
 PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper)(/|$$)|/cmd/keeponed$$')
 # One thing at a time happens there: the race detector would find nothing, and multiply the time.
-SINGLE := %/pkg/core %/test/sim %/test/scenario %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
+SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
 # These run with and without the race detector: their tests that replay scenarios have the build tag !race.
 REPLAY := %/pkg/notify %/pkg/availability
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
@@ -34,7 +34,7 @@ ONLY ?=
 FOR ?=
 SAMPLE ?= 0
 
-.PHONY: help check apidiff manual build test demo bench lab sim chaos deps deb-deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
+.PHONY: help check apidiff manual build test demo bench lab sim model chaos deps deb-deps clean mutants fuzz golden deb packages apt-repo test-deb vmlab vmlab-ssh test-vm vm-build vm-packages test-others
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## /  make \1\t/' | expand -t 16
@@ -101,6 +101,9 @@ sim: ## play SEEDS=n seeds of whole clusters in virtual time, from SEED=n (0: fr
 	@mkdir -p build
 	CGO_ENABLED=0 go build -o build/sim ./test/sim/cmd/sim
 	@build/sim -seeds $(SEEDS) -first $(SEED) -jobs $(shell nproc) -save build
+
+model: deps ## check the lease protocol with spin, and that it fails without each of its rules
+	CGO_ENABLED=0 go test -vet=off -count=1 -v ./test/model
 
 chaos: $(if $(filter vm,$(LAB)),vm-build,build) ## faults on real parts for DURATION=15m by SEED=n (0: a fresh one), then a verdict; LAB=cloud has Ceph and VMs on the nodes, LAB=vm strikes virtual machines, MANAGER=pacemaker has Pacemaker order
 	@$(if $(filter cloud,$(LAB)),test/deps.sh --guests)

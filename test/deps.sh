@@ -22,6 +22,7 @@ lab=(
 	ceph-common ceph-mon ceph-osd lxc                     # real Ceph and LXC
 	openipmi ipmitool                                     # ipmi_sim, and a second opinion on it
 	libxml2-utils resource-agents strace                  # xmllint, ocf-tester and a count of forks, for the resource agents
+	spin                                                  # checks the model of the leases
 	rsync                                                 # keepone adopt copies with it
 	restic                                                # a place for backups
 	nut-server ceph-mgr                                   # a UPS, and who tells a roll that Ceph has caught up
