@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
@@ -14,6 +15,9 @@ const (
 	// heardBefore is the least time between the loss of a host and the host hook's request: OpenNebula waits
 	// for 3 minutes, and the hook for one. If all hosts were lost together, the data of each is older.
 	heardBefore = 4 * time.Minute
+	// catchUpTime is how long old data says nothing after the front-end was paused. With the 40 s for which a host is
+	// watched afterwards, it exceeds the 2 minutes between two reports of a host without VMs.
+	catchUpTime = 90 * time.Second
 )
 
 // Reach describes the monitoring data that the front-end receives from OpenNebula's hosts. It distinguishes a lost host from
@@ -65,10 +69,20 @@ func (f Facts) Doubt(machine core.NodeName) string {
 		return f.Reach.cutOff()
 	case !known:
 		return "OpenNebula has no such host"
+	case f.isCatchingUp():
+		return "the front-end has just been without a quorum, so OpenNebula's monitoring data is outdated. Try again in two minutes"
 	case !f.othersAnswer(h.ID):
 		return alone + fmt.Sprintf(". Check that network. If it works: `keepone fence %s`", machine)
 	}
 	return ""
+}
+
+// isCatchingUp reports whether the front-end's node has recently had an outage for lack of a quorum. OpenNebula received
+// no data then, and takes healthy hosts for lost.
+func (f Facts) isCatchingUp() bool {
+	return slices.ContainsFunc(f.State.History, func(e core.Event) bool {
+		return e.Kind == core.EventOutage && e.Node == f.Reach.Holder && f.Now.Sub(e.At) < min(catchUpTime, f.Settle)
+	})
 }
 
 // alone is the cause of a front-end that may have lost its network.
