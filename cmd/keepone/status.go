@@ -158,6 +158,8 @@ func localService(runDir string, r release.Record, g guard.Status) report.LocalS
 	}
 	if facts, err := release.ReadFacts(runDir, r); err != nil {
 		s.Reason = err.Error()
+	} else if facts.InitAlive && r.Marks.IsPaused() {
+		s.State = "paused"
 	} else {
 		s.State = localState(facts)
 	}

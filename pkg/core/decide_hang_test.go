@@ -47,7 +47,7 @@ func TestHolderThatCephWaitsFor(t *testing.T) {
 		"another node hears it":          expect(false, editReport("c", func(r *Report) { r.HeartbeatsFrom = []NodeName{"b"} })),
 		"a member has an older version":  expect(false, atLevel(levelHangs-1)),
 		"the policy never powers off":    expect(false, editSpec(func(s *Spec) { s.Fencing = Policy{Require: RequireAny, Proofs: []ProofKind{ProofStorage}} })),
-		"it may be booting":              expect(false, slowToBoot("b")),
+		"it may be booting":              expect(false, hangsFor(holderReturnTime), slowToBoot("b")),
 		"VMs":                            expect(false, hangsFor(DefaultGuestsAfter-time.Millisecond), hasGuests, restartsGuests),
 		"VMs, after guests_after":        expect(true, due),
 		"VMs, and a longer guests_after": expect(false, due, guests(func(g *GuestsSpec) { g.After = time.Minute })),

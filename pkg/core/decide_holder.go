@@ -21,6 +21,7 @@ func (d *decider) superviseGrant(svc Service) {
 		d.orderFence(svc, "stopped, but the volume was not released", false)
 	case svc.failoverPending():
 		d.orderFence(svc, "failover requested", true)
+	case v.Live == LiveDown && d.awaitsHolder(v):
 	case v.Live == LiveDown:
 		reason := fmt.Sprintf("holder silent for %.1f s", v.Silent.Seconds())
 		if signs := d.s.SignsOfLife(d.v, g.Node); signs != "" {

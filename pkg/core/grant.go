@@ -240,11 +240,14 @@ func (n *nextState) addFailure(svc Service, node NodeName, reason string) Servic
 	if spec == nil {
 		return svc
 	}
+	n.addEvent(Event{Kind: EventFailed, Service: svc.Name, Node: node, Epoch: svc.Epoch, Reason: reason})
+	if !n.countsAsFailure(reason) {
+		return svc
+	}
 	restart := spec.Restart
 	svc.Failures = append(recentFailures(svc.Failures, n.Now, restart.Window), Failure{At: n.Now, Node: node, Reason: reason})
 	svc.Failures = svc.Failures[max(0, len(svc.Failures)-maxFailures):]
 	svc.NotBefore = n.Now.Add(restart.backoff(len(svc.Failures)))
-	n.addEvent(Event{Kind: EventFailed, Service: svc.Name, Node: node, Epoch: svc.Epoch, Reason: reason})
 	return svc
 }
 

@@ -10,13 +10,15 @@ import (
 // service's lease.
 const EventOutage EventKind = "outage"
 
-// LeaseEnd records that a guard stopped a service at the end of its lease. No leader with a quorum
+// LeaseEnd records that a guard stopped or paused a service at the end of its lease. No leader with a quorum
 // had renewed it.
 type LeaseEnd struct {
 	Service ServiceName
 	Node    NodeName
 	Epoch   Epoch
 	At      Time
+	// PausedFor is the length of the pause if the same run has continued, and otherwise 0.
+	PausedFor time.Duration
 }
 
 // AddOutage adds an outage to the history after it has ended. It changes nothing else.
@@ -44,7 +46,7 @@ func (c AddOutage) apply(n *nextState) error {
 }
 
 // Outages returns the outages for lack of a quorum that have ended and are not in the history yet. Each
-// one starts with one of ends, and lasts until the service responds under its next grant. These are the
+// one starts with one of ends, and lasts until the service continues, or responds under its next grant. These are the
 // only outages that the history can't show by itself, because nothing is committed without a quorum.
 func Outages(s State, ends []LeaseEnd) []AddOutage {
 	if s.Level < levelOutages {
@@ -52,6 +54,12 @@ func Outages(s State, ends []LeaseEnd) []AddOutage {
 	}
 	var list []AddOutage
 	for _, end := range ends {
+		if end.PausedFor > 0 {
+			if outage, isNew := s.pauseOutage(end); isNew {
+				list = append(list, outage)
+			}
+			continue
+		}
 		if back, ok := s.answerAfter(end); ok {
 			list = append(list, s.outage(end, back))
 		}
@@ -65,8 +73,7 @@ func Outages(s State, ends []LeaseEnd) []AddOutage {
 // covers all of it: a failover counts from the last heartbeat of the old holder.
 func (s *State) answerAfter(end LeaseEnd) (Event, bool) {
 	var back Event
-	// A leader that has booted continues the cluster time of the last entry, so end.At may be before all events.
-	if len(s.History) >= maxEvents && s.History[0].At > end.At {
+	if !s.historyReaches(end.At) {
 		return back, false
 	}
 	for _, e := range s.History {
@@ -88,6 +95,12 @@ func (s *State) answerAfter(end LeaseEnd) (Event, bool) {
 	}
 	isCoveredByFailover := back.Kind == EventFailover && back.Phases.Total() >= back.At.Sub(end.At)
 	return back, back.ID != 0 && !isCoveredByFailover && !s.endedByFence(end)
+}
+
+// historyReaches reports whether no event since the given time has left the history.
+func (s *State) historyReaches(at Time) bool {
+	// A leader that has booted continues the cluster time of the last entry, so the time may be before all events.
+	return len(s.History) < maxEvents || s.History[0].At <= at
 }
 
 // endedByFence reports whether the lease ended because the holder was being fenced, and not for lack

@@ -114,7 +114,11 @@ func (n *nextState) addActivationFailure(svc Service, node NodeName, failure str
 	if failure == "" || spec == nil {
 		return svc
 	}
-	return n.addFailure(svc, node, failure).avoidNode(node, n.Now.Add(spec.Restart.Window))
+	svc = n.addFailure(svc, node, failure)
+	if !n.countsAsFailure(failure) {
+		return svc
+	}
+	return svc.avoidNode(node, n.Now.Add(spec.Restart.Window))
 }
 
 // Contained is the holder's report that nothing of the service runs there, but that it could not be

@@ -187,6 +187,10 @@ func (w *writer) withoutQuorum(r event.Record, away []string) note {
 		what:     fmt.Sprintf("%s. It is running again on %s.%s", event.WithoutQuorum(name, took), r.Node, w.ownStart(r)),
 		advice:   []string{"Find out why so many nodes were off or disconnected at the same time."},
 	}
+	if r.What == event.PauseEnded {
+		n.what = fmt.Sprintf("%s. It continues on %s without a restart.", event.Paused(name, took), r.Node)
+		n.advice = []string{"Check the network between the nodes, and whether keeponed was running on them."}
+	}
 	if len(away) > 0 {
 		n.advice = []string{"Find out why " + terminal.Names(away, "and") + " had been unreachable."}
 	}

@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
-	"slices"
+	"os"
 	"strings"
 	"time"
 
@@ -18,40 +17,39 @@ func init() {
 	add("i5/guard-killed", kind{}, guardKilled)
 }
 
-// quorumLost stops the daemons of all other nodes for longer than a lease. The holder stops the
-// service. When the daemons are back, the service runs again with all acknowledged records.
+// quorumLost stops the daemons of all other nodes for several leases. The guards consent, so clients notice nothing.
 func quorumLost(ctx context.Context, c *cluster) error {
-	holder, epoch, err := c.holder(ctx, c.anyUp())
+	return c.undisturbed(ctx, time.Second, func(ctx context.Context, holder *lab.Node) error {
+		return inTurn(
+			func() error { return awaitMark(ctx, holder, "pausable") },
+			func() error {
+				return each(c.others(holder), func(n *lab.Node) error { return n.Stop(ctx, lab.Daemon) })
+			},
+			func() error { return pass(ctx, 3*lease) },
+			func() error {
+				out, err := c.keepone(ctx, holder, "status")
+				if err == nil || !strings.Contains(strings.ToLower(out), "quorum") {
+					return fmt.Errorf("status without quorum does not say so: %s", out)
+				}
+				c.Logf("%s", out)
+				return nil
+			},
+			func() error {
+				return each(c.others(holder), func(n *lab.Node) error { return n.Start(ctx, lab.Daemon) })
+			},
+			func() error { return c.awaitOnline(ctx, formLimit) },
+		)
+	})
+}
+
+// executes reports whether a process of the service can run on a node now.
+func executes(n *lab.Node) bool {
+	path, err := n.LivePath("/sys/fs/cgroup/keepone/" + service + "/run/cgroup.freeze")
 	if err != nil {
-		return err
+		return populated(n)
 	}
-	client, written, err := c.writing(ctx)
-	if err != nil {
-		return err
-	}
-	defer client.Stop()
-	others := slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *lab.Node) bool { return n == holder })
-	if err := each(others, func(n *lab.Node) error { return n.Stop(ctx, lab.Daemon) }); err != nil {
-		return err
-	}
-	if err := c.containedByLease(ctx, holder, time.Now()); err != nil {
-		return err
-	}
-	stopped := time.Now()
-	if err := c.saysStopped(ctx, holder); err != nil {
-		return err
-	}
-	out, err := c.keepone(ctx, holder, "status")
-	if err == nil || !strings.Contains(strings.ToLower(out), "quorum") {
-		return fmt.Errorf("status without quorum does not say so: %s", out)
-	}
-	if err := each(others, func(n *lab.Node) error { return n.Start(ctx, lab.Daemon) }); err != nil {
-		return err
-	}
-	if err := c.awaitAnew(ctx, takeoverBound, epoch); err != nil {
-		return err
-	}
-	return errors.Join(c.outageTold(ctx, stopped), written())
+	frozen, _ := os.ReadFile(path) // a cgroup that can't be read is not frozen
+	return string(frozen) != "1\n" && populated(n)
 }
 
 // awaitContained waits until a node that was suspended has no process of the service.
@@ -72,11 +70,11 @@ const (
 	busyMachine = 800 * time.Millisecond
 )
 
-// containedByLease checks that a node stops its service when its lease ends (I5). No heartbeat
+// haltedByLease checks that a node pauses or kills its service when its lease ends (I5). No heartbeat
 // after cut is acknowledged, so nothing of the service may run one lease later. It must not stop
 // much earlier either: then the guard would have lost its state.
-func (c *cluster) containedByLease(ctx context.Context, n *lab.Node, cut time.Time) error {
-	for populated(n) {
+func (c *cluster) haltedByLease(ctx context.Context, n *lab.Node, cut time.Time) error {
+	for executes(n) {
 		if time.Since(cut) > 3*lease {
 			break
 		}
@@ -85,9 +83,9 @@ func (c *cluster) containedByLease(ctx context.Context, n *lab.Node, cut time.Ti
 		}
 	}
 	took := time.Since(cut)
-	c.Logf("%s: contained %s after the last heartbeat that could be acknowledged", n.Name, took)
+	c.Logf("%s: halted %s after the last heartbeat that could be acknowledged", n.Name, took)
 	if took < lease/2 || took > lease+busyMachine {
-		return fmt.Errorf("%s was contained %s after the last heartbeat that could be acknowledged, expected %s and at most %s more", n.Name, took, lease, busyMachine)
+		return fmt.Errorf("%s was halted %s after the last heartbeat that could be acknowledged, expected %s and at most %s more", n.Name, took, lease, busyMachine)
 	}
 	return nil
 }
@@ -98,24 +96,33 @@ func cutLinks(ctx context.Context, n *lab.Node) (time.Time, error) {
 	return time.Now(), err
 }
 
-// leaseEnd isolates the holder while its daemon is stopped: the guard alone must stop the service
-// (I5).
+// leaseEnd isolates the holder while its daemon is stopped: the guard alone must pause the service, and kill
+// it when it hears that the service has moved (I5).
 func leaseEnd(ctx context.Context, c *cluster) error {
 	holder, _, err := c.holder(ctx, c.anyUp())
 	if err != nil {
 		return err
 	}
-	if err := holder.Stop(ctx, lab.Daemon); err != nil {
+	if err := errors.Join(awaitMark(ctx, holder, "pausable"), holder.Stop(ctx, lab.Daemon)); err != nil {
 		return err
 	}
 	cut, err := cutLinks(ctx, holder)
 	if err != nil {
 		return err
 	}
-	if err := c.containedByLease(ctx, holder, cut); err != nil {
+	if err := errors.Join(c.haltedByLease(ctx, holder, cut), checkLink(ctx, holder, false)); err != nil {
 		return err
 	}
-	_, err = c.awaitHolder(ctx, takeoverBound, holder)
+	if _, err := c.awaitHolder(ctx, takeoverBound, holder); err != nil {
+		return err
+	}
+	if err := errors.Join(holder.Heal(ctx), c.awaitContained(ctx, holder)); err != nil {
+		return err
+	}
+	marks, err := sh(ctx, holder, currentMarks)
+	if err == nil && strings.Contains(marks, "resumed") {
+		err = fmt.Errorf("the old container has continued: %s", marks)
+	}
 	return err
 }
 
@@ -134,44 +141,15 @@ func guardKilled(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	for last := false; !last && populated(holder); {
+	for last := false; !last && executes(holder); {
 		left := lease - 50*time.Millisecond - time.Since(cut)
 		last = left <= 0
 		if err := errors.Join(holder.Kill(ctx, lab.Guard), pass(ctx, min(left, 400*time.Millisecond))); err != nil {
 			return err
 		}
 	}
-	return c.containedByLease(ctx, holder, cut)
+	return c.haltedByLease(ctx, holder, cut)
 }
 
 // statusBound is how soon status must be right.
 const statusBound = 2 * time.Second
-
-// saysStopped returns an error unless the status of a holder without a leader says that its guard
-// stopped the service.
-func (c *cluster) saysStopped(ctx context.Context, holder *lab.Node) error {
-	return await(ctx, statusBound, "a status that says that the guard stopped the service", func() error {
-		out, err := c.keepone(ctx, holder, "status", "--all")
-		if err == nil {
-			return fmt.Errorf("status without quorum ended with 0: %s", out)
-		}
-		return contains("status of "+holder.Name, out, []string{"no leader renewed its lease"})
-	})
-}
-
-// outageTold checks that the history says how long users waited since the service was stopped.
-func (c *cluster) outageTold(ctx context.Context, stopped time.Time) error {
-	waited := time.Since(stopped)
-	if err := c.told(ctx, "outage", "users waited"); err != nil {
-		return err
-	}
-	e, err := c.lastEvent(ctx, c.anyUp(), "outage")
-	if err != nil {
-		return err
-	}
-	const slack = 1.5 // seconds, for reading the status on a busy machine
-	if total := e.Phases["total"]; math.Abs(total-waited.Seconds()) > slack {
-		err = fmt.Errorf("the history says that users waited %.1f s, it was %.1f s: %v", total, waited.Seconds(), e.Phases)
-	}
-	return errors.Join(err, c.explains(ctx, c.anyUp(), "started", "Users waited"))
-}

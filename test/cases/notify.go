@@ -210,7 +210,7 @@ func trueCauses(ctx context.Context, c *cluster) error {
 		func() error { return c.recover(ctx) },
 		func() error { _, err := c.keepone(ctx, c.anyUp(), "failover", service, "--yes"); return err },
 		gets(`Front-end moved from n. to n. in .*, as requested by root\.`),
-		cut(true), gets(`Front-end was down for [1-4]\d s because the cluster had no quorum`),
+		cut(true), gets(`Front-end was paused for [1-4]\d s because its node reached no quorum`),
 		cut(false), gets(`Most nodes were off at the same time, for up to \d\d+ s`),
 	)
 	for _, wrong := range []string{"lost its connection", "unreachable for 0."} {

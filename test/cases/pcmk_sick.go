@@ -236,41 +236,29 @@ func (m *managed) runsOut(ctx context.Context) error {
 }
 
 // leaseEnded: no keeponed and no guard reaches another, while Pacemaker and corosync work. The
-// holder stops the service when its lease ends. The service returns with the connections, and the
-// history explains it.
+// holder pauses the service when its lease ends. Pacemaker's monitors leave it alone, so that it
+// continues with the connections.
 func leaseEnded(ctx context.Context, m *managed) error {
-	var held *lab.Node
-	if err := m.recovers(ctx, func(ctx context.Context, s stand, _ *lab.Client) error {
-		held = s.node
-		var errs []error
-		for _, talk := range []lab.Traffic{lab.RaftTraffic, lab.HeartbeatTraffic} {
-			for _, n := range m.Nodes() {
-				errs = append(errs, n.BlockTraffic(ctx, talk))
-			}
-		}
-		errs = append(errs, await(ctx, managedBound, "the holder contained", func() error {
-			if at := m.inits(); len(at) > 0 {
-				return fmt.Errorf("a container runs on %v", at)
-			}
-			return nil
-		}))
-		for _, n := range m.Nodes() {
-			errs = append(errs, n.Heal(ctx))
-		}
-		return errors.Join(errs...)
-	}, func(before, after stand) error {
-		if after.init == before.init && after.node == before.node {
-			return fmt.Errorf("it was never stopped: %s", after)
-		}
-		return nil
-	}); err != nil {
+	o, err := m.observe(ctx)
+	if err != nil {
 		return err
 	}
-	e, err := m.lastEvent(ctx, m.anyUp(), "failed")
-	if err == nil && (e.Node != held.Name || !strings.Contains(e.Reason, "its lease has ended")) {
-		err = fmt.Errorf("the history says of %s: %q", e.Node, e.Reason)
+	defer o.client.Stop()
+	holder := o.before.node
+	block := func(n *lab.Node) error {
+		return errors.Join(n.BlockTraffic(ctx, lab.HeartbeatTraffic), n.BlockTraffic(ctx, lab.RaftTraffic))
 	}
-	return err
+	return inTurn(
+		func() error { return awaitMark(ctx, holder, "pausable") },
+		func() error { return each(m.Nodes(), block) },
+		func() error { return errors.Join(awaitMark(ctx, holder, "paused"), pass(ctx, away)) },
+		func() error { return each(m.Nodes(), func(n *lab.Node) error { return n.Heal(ctx) }) },
+		o.written,
+		func() error {
+			return errors.Join(m.awaitManaged(ctx, managedBound), m.told(ctx, "outage", "paused for"))
+		},
+		func() error { return errors.Join(sameInit(holder, o.before.init), m.nothingShot()) },
+	)
 }
 
 // inits lists the nodes on which the service's container runs.

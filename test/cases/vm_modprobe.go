@@ -30,10 +30,11 @@ setsid sh /root/watch >/dev/null 2>&1 </dev/null &`
 
 // endLease suspends the leading daemon until the guard has stopped the service at the end of its
 // lease, and prints the kernel's module requests. The daemon continues before systemd's watchdog
-// notices.
+// notices. The guard pauses the service first, and kills it because the script thaws it.
 const endLease = `contained() { grep -cs 'contained lease has ended' /run/keepone/services/one/marks; }
 was=$(contained); daemon=$(systemctl show -P MainPID keeponed); kill -STOP $daemon
-for i in $(seq 20); do [ "$(contained)" = "$was" ] || break; sleep 1; done
+cgroup=$(sed -n 's/.*"Run": "\(.*\)".*/\1/p' /run/keepone/services/one/record.json)
+for i in $(seq 20); do [ "$(contained)" = "$was" ] || break; echo 0 >"$cgroup/cgroup.freeze" || true; sleep 1; done
 asked=$(cat /run/modprobe.log); now=$(contained)
 kill -CONT $daemon
 echo "$asked"

@@ -144,7 +144,7 @@ func (h agentParts) findWork(_ context.Context, name core.ServiceName) core.Work
 // answers reports whether the service answers. One that can't write soon stops answering. One that
 // shuts down closes its ports first, and its init ends seconds later.
 func (h *holding) answers() bool {
-	return h.running && !h.spoilt && !h.withoutInit && h.haltedTurn != h.turn && h.client != nil && !h.client.cut && !h.n.wrong.container.sick && !h.faulty(runFails) && h.n.w.now >= h.startedAt+100*time.Millisecond
+	return h.executes() && !h.spoilt && !h.withoutInit && h.haltedTurn != h.turn && h.client != nil && !h.client.cut && !h.n.wrong.container.sick && !h.faulty(runFails) && h.n.w.now >= h.startedAt+100*time.Millisecond
 }
 
 // Start implements agent.Starter.

@@ -77,7 +77,7 @@ func (c *checks) alone(i int) {
 			}
 			writers = at
 		}
-		if h.running && n.alive() && n.guard != nil && n.read() < n.guard.loop.Deadline(h.grant()) && !(n.belied && c.w.trustsBMCs(h.name)) {
+		if h.executes() && n.alive() && n.guard != nil && n.read() < n.guard.loop.Deadline(h.grant()) && !(n.belied && c.w.trustsBMCs(h.name)) {
 			if runners != "" {
 				c.breaks("I3: %s runs by a lease on %s and %s", h.name, runners, at)
 			}
@@ -142,6 +142,12 @@ func (c *checks) contained() {
 			if !h.running || h.undying() {
 				continue
 			}
+			if h.frozen {
+				if paused := c.w.now - max(h.pausedAt, n.guardFreeSince); paused > core.MaxPause+containBound {
+					c.breaks("I5: %s@%d has been paused on %s for %s", h.name, h.record.Epoch, n.name, paused)
+				}
+				continue
+			}
 			late := n.read().Sub(n.guard.loop.Deadline(h.grant()))
 			if late < 0 {
 				h.leasedAt = c.w.now
@@ -194,6 +200,7 @@ func (c *checks) step(was core.State, e core.Entry, is core.State) {
 	if i := slices.IndexFunc(c.w.nodes, func(n *node) bool { return n.older }); i >= 0 && core.LevelOf(e.Command) > 0 {
 		c.breaks("%s halts: its version is older than %s %+v", c.w.nodes[i].name, e.Kind(), e.Command)
 	}
+	c.leasesOver(is)
 	switch v := e.Command.(type) {
 	case core.Vacated:
 		if h := c.of(e.By, v.Service, v.BootID); h != nil && h.hasRecord && h.record.Epoch == v.Epoch {
@@ -228,7 +235,7 @@ func (c *checks) of(by core.NodeName, name core.ServiceName, instance core.BootI
 // proof compares a proof with the truth. Only a BMC that reports a wrong state can make it false.
 func (c *checks) proof(p core.Proof) {
 	for _, n := range c.w.nodes {
-		if h := c.of(n.name, p.Service, p.BootID); p.Kind == core.ProofWatchdog && h != nil && h.record.Epoch == p.Epoch && h.running {
+		if h := c.of(n.name, p.Service, p.BootID); p.Kind == core.ProofWatchdog && h != nil && h.record.Epoch == p.Epoch && h.executes() {
 			c.breaks("I3: %s@%d on %s is proven gone by its watchdog, and runs", p.Service, p.Epoch, p.BootID)
 		}
 		if n.power && n.life == p.BootID && p.Kind.Scope() == core.ScopeNode && !n.belied {

@@ -42,7 +42,8 @@ type daemon struct {
 	log       []*entry
 	wall      time.Duration // error of the wall clock
 
-	managerStart boottime.Time // 0: it has not seen Pacemaker on its node
+	managerStart     boottime.Time // 0: it has not seen Pacemaker on its node
+	withholdsConsent bool          // it has the lock that keeps its guard from consenting
 
 	leader        *leader.Leader
 	wake          chan struct{} // 1: wakes the leader
@@ -91,6 +92,7 @@ func (n *node) startDaemon() {
 	}
 	d.agent = d.newAgent()
 	d.leader = d.newLeader()
+	d.leader.Restrain(d)
 	n.spawn(d, func(p *process) {
 		p.await(forever, func() bool { return d.ready })
 		close(d.current)

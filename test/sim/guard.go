@@ -29,10 +29,12 @@ type guardProcess struct {
 	main         *process
 	stop         context.CancelFunc
 	acks         []guard.Ack // that have arrived
+	consents     []guard.Consent
 	woken        bool
 	conf         guard.Conf // that the loop has read
 	records      map[core.ServiceName]recordVersion
 	containHangs bool // containments never end
+	dropsAcks    bool // as behind a firewall
 }
 
 // recordVersion differs if a record or its marks have changed.
@@ -50,7 +52,7 @@ func (n *node) startGuard() {
 	}
 	g := &guardProcess{program: program{n: n}, records: map[core.ServiceName]recordVersion{}}
 	n.guard, n.guardFreeSince = g, n.w.now
-	c := guard.Config{BootID: n.life, Log: slog.New(guardLog{n}), Node: g, Files: g, Links: g}
+	c := guard.Config{BootID: n.life, Log: slog.New(guardLog{n}), Node: g, Pauser: g, Files: g, Links: g, Peers: g}
 	if n.w.shape.Watchdog {
 		c.OpenWatchdog = n.openWatchdog
 	}
@@ -102,6 +104,9 @@ func (g *guardProcess) wake() {
 
 // receive takes an acknowledgement from the network.
 func (g *guardProcess) receive(a guard.Ack) {
+	if g.dropsAcks {
+		return
+	}
 	g.acks = append(g.acks, addressed(a))
 	g.stir()
 }
@@ -161,6 +166,9 @@ func (g *guardProcess) Conf() (guard.Conf, bool, error) {
 	if d := g.n.daemon; d != nil && !d.hung {
 		g.loop.ReportDaemonHealthy()
 		g.n.guardConf = d.state().Spec.Timing
+		if d.ready {
+			_ = d.UpdateMembers()
+		}
 	}
 	timing := g.n.guardConf
 	if timing.Heartbeat == 0 {

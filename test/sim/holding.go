@@ -34,6 +34,10 @@ type holding struct {
 	activation   *process      // the running activation
 	turn         uint64        // counts the inits, so that the writes of an earlier one end
 	spoilt       bool          // a failed upgrade keeps the service from answering
+
+	frozen          bool // the guard has paused the container. It still counts as running
+	mustNotContinue bool // its grant was ordered to end before the pause, or its lease was counted as over
+	pausedAt        time.Duration
 }
 
 // tombstone is a tombstone. It stops every run up to its own.
@@ -59,7 +63,10 @@ func (h *holding) hasTombstone(epoch core.Epoch, run int) bool {
 func (h *holding) writeTombstone(epoch core.Epoch, run int, reason string) {
 	if !h.hasTombstone(epoch, run) {
 		h.tombstone, h.stopReason = tombstone{epoch, run}, reason
-		if reason == release.LeaseEnded {
+		switch {
+		case h.frozen:
+			h.leaseEnded, h.leaseEndedAt = epoch, h.pausedAt
+		case reason == release.LeaseEnded:
 			h.leaseEnded, h.leaseEndedAt = epoch, h.n.w.now
 		}
 	}
@@ -67,7 +74,7 @@ func (h *holding) writeTombstone(epoch core.Epoch, run int, reason string) {
 
 // start starts the container.
 func (h *holding) start() {
-	h.withoutInit = false
+	h.withoutInit, h.frozen = false, false
 	h.running, h.startedAt, h.exited = true, h.n.w.now, make(chan struct{})
 	h.turn++
 	h.firstInit = int(h.turn)
@@ -100,7 +107,7 @@ func (h *holding) reboot() {
 // exit ends the container.
 func (h *holding) exit() {
 	if h.running {
-		h.running, h.withoutInit = false, false
+		h.running, h.withoutInit, h.frozen = false, false, false
 		close(h.exited)
 		h.n.w.checks.dirty = true
 		h.n.stir()
@@ -114,7 +121,9 @@ func (h *holding) work(turn uint64) {
 		if !h.running || h.turn != turn || h.client == nil || !h.client.alive {
 			return
 		}
-		h.client.write(w.rng.IntN(objects))
+		if !h.frozen {
+			h.client.write(w.rng.IntN(objects))
+		}
 		h.work(turn)
 	})
 }

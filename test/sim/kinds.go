@@ -194,7 +194,7 @@ func containerDies(w *World, n *node, a Act) func() {
 // containerReboots reboots a container from inside.
 func containerReboots(w *World, n *node, _ Act) func() {
 	for _, h := range n.here {
-		if h.running && !h.withoutInit && h.haltedTurn != h.turn && h.record.Init.PID != 0 {
+		if h.executes() && !h.withoutInit && h.haltedTurn != h.turn && h.record.Init.PID != 0 {
 			h.reboot()
 			return nil
 		}

@@ -72,7 +72,8 @@ type node struct {
 	monitored time.Time     // OpenNebula has monitoring data of then
 	freeSince time.Duration // since then it runs its virtual machines
 
-	guardConf core.Timing // that guard.conf has. Zero until a daemon has run in this boot
+	guardConf    core.Timing // that guard.conf has. Zero until a daemon has run in this boot
+	guardMembers core.State  // from which guard.members was written
 }
 
 // wrongs are the present faults of a node.
@@ -113,6 +114,7 @@ func (n *node) forget() {
 	n.life = core.BootID(fmt.Sprintf("%s/%d", n.name, n.boots))
 	n.clock = localClock{since: n.w.now, read: boottime.Time(10 * time.Second), ppm: n.clock.ppm}
 	n.savedLeases, n.guardConf, n.watchdogArmed, n.belied = nil, core.Timing{}, false, false
+	n.guardMembers = core.State{}
 	n.agents.n, n.shells.n, n.view, n.asked = n, n, nil, nil
 	n.leaving, n.commands = false, map[string]*planned.Result{}
 	n.kept, n.links = map[string][]byte{}, map[string]string{}

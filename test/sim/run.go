@@ -194,7 +194,7 @@ func (w *World) serves(i int) bool {
 	}
 	n := w.names[g.Node]
 	h := n.here[i]
-	return n.alive() && n.life == g.BootID && h.running && h.record.Epoch == g.Epoch &&
+	return n.alive() && n.life == g.BootID && h.executes() && h.record.Epoch == g.Epoch &&
 		h.client.alive && !h.client.barred() && w.net.reachesCeph(n)
 }
 

@@ -86,7 +86,7 @@ func (t *teardown) next() {
 // halt asks the record's init to shut down, and waits for it.
 func (t *teardown) halt() {
 	h := t.h
-	if !h.running || !h.newest(t.rec) {
+	if !h.executes() || !h.newest(t.rec) {
 		return
 	}
 	h.record.Marks.ShutdownRequested = true

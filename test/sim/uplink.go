@@ -73,7 +73,7 @@ func (c clientNetwork) Reaches(_ context.Context, _ string, addr netip.Addr) (bo
 	}
 	for _, n := range w.nodes {
 		for i, h := range n.here {
-			if addr == serviceAddr(i) && h.running && n.alive() && !w.clients.unplugged[n] {
+			if addr == serviceAddr(i) && h.executes() && n.alive() && !w.clients.unplugged[n] {
 				return true, nil
 			}
 		}

@@ -105,7 +105,7 @@ func (c *checks) watchdogReset() {
 		}
 		for _, h := range n.here {
 			late := n.read().Sub(n.guard.loop.Deadline(h.grant()))
-			if bound := core.OverdueAfter + watchdogTimeout + containBound; h.running && late > bound && c.w.now-n.guardFreeSince > bound {
+			if bound := core.OverdueAfter + watchdogTimeout + containBound; h.executes() && late > bound && c.w.now-n.guardFreeSince > bound {
 				c.breaks("I5: %s@%d runs on %s %s after its lease, and the watchdog has not reset the node", h.name, h.record.Epoch, n.name, late)
 			}
 		}

@@ -81,11 +81,11 @@ func (k kernel) Stop(ctx context.Context, r release.Record, graceful time.Durati
 	return result
 }
 
-// stopOptions gives a slow volume more time, unless the guard has stopped its service: then the lease has expired,
+// stopOptions gives a slow volume more time, unless the guard has stopped or paused its service: then the lease has expired,
 // and another node may wait for the volume (I5).
 func stopOptions(r release.Record, graceful time.Duration) release.Options {
 	o := release.Options{ShutdownTimeout: graceful, Reason: "stopped by keeponed"}
-	if !r.Marks.Contained {
+	if !r.Marks.Contained && !r.Marks.Paused {
 		o = o.Patient(r)
 	}
 	return o
@@ -97,6 +97,18 @@ func (k kernel) StopContainer(ctx context.Context, r release.Record, graceful ti
 
 func (k kernel) MarkContested(name core.ServiceName, epoch core.Epoch, run int) error {
 	return release.Mark(k.runDir, name, epoch, run, release.MarkAddressConflict, "an old holder's kernel answers for its addresses")
+}
+
+var _ agent.Pauses = kernel{}
+
+// AllowPause implements agent.Pauses.
+func (k kernel) AllowPause(r release.Record) error {
+	return release.Mark(k.runDir, r.Service, r.Epoch, r.Run, release.MarkPausable, "")
+}
+
+// Marks implements agent.Pauses.
+func (k kernel) Marks(r release.Record) (release.Marks, error) {
+	return release.ReadMarks(k.runDir, r.Service, r.Epoch, r.Run)
 }
 
 func (kernel) VolumeFailure(ctx context.Context, r release.Record) string {

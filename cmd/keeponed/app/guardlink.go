@@ -28,6 +28,8 @@ type guardLink struct {
 
 	mu   sync.Mutex
 	runs string // version of this node's guard; empty if not known yet
+
+	writingMembers sync.Mutex
 }
 
 func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
@@ -35,6 +37,7 @@ func newGuardLink(a *App) *guardLink { return &guardLink{app: a} }
 // run keeps guard.conf up to date, and reports to the guard that this daemon is healthy.
 func (g *guardLink) run(ctx context.Context) {
 	defer clock.Go(ctx, g.reportHealthy)()
+	defer clock.Go(ctx, g.followMembers)()
 	g.follow(ctx, g.app.replica.Watch, g.app.replica.Leader)
 }
 

@@ -20,6 +20,7 @@ const quorumTimeout = time.Second
 type acks struct {
 	arrived chan struct{} // capacity 1; signals that a heartbeat waits
 	urgent  chan struct{} // capacity 1; signals that a waiting heartbeat must not be delayed
+	paused  pauseRenewals
 
 	mu      sync.Mutex
 	newest  map[core.NodeName]guard.Arrival
@@ -104,11 +105,12 @@ func (k *acks) take() []guard.Arrival {
 	return all
 }
 
-// markAllOverdue makes the next heartbeat of every node urgent.
+// markAllOverdue makes the next heartbeat of every node urgent, at the start of a term.
 func (k *acks) markAllOverdue() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	clear(k.taken)
+	k.paused.reset()
 }
 
 // again queues a node's newest heartbeat once more, so that a new grant gets its lease now and
@@ -181,5 +183,7 @@ func (l *Leader) Acknowledge(a guard.Arrival) (guard.Ack, bool) {
 	if !ok || !l.cfg.Observer.NoteAck(a.Heartbeat.Node, ack, a.At) || !observe.AckStands(l.cfg.Replica.State(), ack) {
 		return guard.Ack{}, false
 	}
+	ack = withoutEndedPauses(l.cfg.Replica.State(), a.Heartbeat, ack)
+	l.acks.paused.add(a.Heartbeat, ack)
 	return ack, true
 }

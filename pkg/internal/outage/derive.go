@@ -134,7 +134,7 @@ func (t *tracker) add(r event.Record) {
 		t.addPromotion(r)
 	case r.Kind == core.EventOutage:
 		o := t.addEnded(NoQuorum, r.Service, r)
-		if answer := t.lastAnswer[r.Service]; answer.Epoch == r.Epoch {
+		if answer := t.lastAnswer[r.Service]; answer.Epoch == r.Epoch && r.What != event.PauseEnded {
 			o.Answer = answer.ID
 		}
 	case r.Kind == core.EventBlackout:

@@ -36,6 +36,7 @@ type runner struct {
 	heldStop    heldStop
 	warner      warner
 	repair      repairState
+	pause       pauseState
 	recheck     chan struct{}
 
 	mu       sync.Mutex
@@ -234,8 +235,8 @@ func (r *runner) failureOr(g core.Grant, otherwise string) string {
 	return otherwise
 }
 
-// leaseEnded is a failure even under Pacemaker, because Pacemaker did not request that stop.
-const leaseEnded = "stopped: its lease has ended"
+// leaseEnded is reported even under Pacemaker, because Pacemaker did not request that stop.
+const leaseEnded = core.StoppedAtLeaseEnd
 
 // unlessManaged returns the reason, or nothing with Pacemaker: there a stop on this node is not a failure.
 func unlessManaged(state core.State, words string) string {
@@ -367,9 +368,18 @@ func (r *runner) report(ctx context.Context, c core.Command) {
 // before that.
 const epochReported = 2 * time.Second
 
+// wasStoppedByGuard reports whether the guard has stopped the newest run of the grant.
+func (r *runner) wasStoppedByGuard(grant core.Grant) bool {
+	here, err := r.cfg.Node.Inspect(r.name)
+	return err == nil && here.StoppedByGuard && here.Record.Epoch == grant.Epoch
+}
+
 // stopAfter takes down what a failed start left, and reports the failure.
 func (r *runner) stopAfter(ctx context.Context, state core.State, grant core.Grant, failure *worker.Failure) time.Duration {
 	r.log.Error("activation failed", "epoch", grant.Epoch, "code", string(failure.Code), "err", failure.Message)
+	if failure.Code == worker.CodeLease && state.Level >= core.LevelPatience && r.wasStoppedByGuard(grant) {
+		failure = &worker.Failure{Code: failure.Code, Message: leaseEnded} // which causes no back-off
+	}
 	r.failedStart = failedStart{grant.Epoch, failure.Message}
 	r.cfg.StartFailed()
 	if failure.Code == worker.CodeEpochAhead && state.Spec.Manager == core.ManagerPacemaker {

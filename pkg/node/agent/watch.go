@@ -44,6 +44,15 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 	nextVolumeCheck := clock.Now(ctx).Add(volumeEvery)
 	failures, found := 0, streak{} // in a row, outside maintenance mode
 	var stopped time.Time          // start of another program's stop
+	skipsForPause := func() bool {
+		if !r.followPause(ctx, *spec, here) {
+			return false
+		}
+		failures = 0
+		probes = clock.Now(ctx).Add(pausePoll)
+		return true
+	}
+	skipsForPause() // Pacemaker's monitor must not wait for the first probe to learn of a pause
 	for {
 		now, changed := r.cfg.Replica.Watch()
 		if r.superseded(now, grant, here) {
@@ -56,6 +65,7 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		if spec == nil {
 			return recheckInterval
 		}
+		r.allowPause(now, &here)
 		next := nextVolumeCheck
 		if probes.Before(nextVolumeCheck) {
 			next = probes
@@ -76,10 +86,16 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 			nextVolumeCheck = nextDue(nextVolumeCheck, volumeEvery, clock.Now(ctx))
 			continue
 		}
+		if skipsForPause() {
+			continue
+		}
 		serving := spec.WithProbes(false)
 		r.warn(watching, *spec, probeInterval(serving))
 		err = r.probe(ctx, serving)
 		probes = nextDue(probes, probeInterval(serving), clock.Now(ctx))
+		if !Healthy(err) && skipsForPause() {
+			continue
+		}
 		// I7: while a container shuts down, its probes fail and its init exits seconds later. That is not a
 		// failure of the run.
 		if !Healthy(err) && r.stopping() {

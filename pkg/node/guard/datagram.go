@@ -23,14 +23,16 @@ const MaxDatagram = 1400
 // starts with its length in one byte. The MAC covers the type, so that a heartbeat is never taken
 // for an acknowledgement.
 const (
-	magic         = 0x4b31 // "K1"
-	format        = 1
-	typeHeartbeat = 1
-	typeAck       = 2
-	macSize       = 16
-	headSize      = 4
-	maxName       = 63
-	maxBootID     = 100
+	magic              = 0x4b31 // "K1"
+	format             = 1
+	typeHeartbeat      = 1
+	typeAck            = 2
+	typeConsentRequest = 3
+	typeConsent        = 4
+	macSize            = 16
+	headSize           = 4
+	maxName            = 63
+	maxBootID          = 100
 )
 
 // The reasons why a datagram is dropped.
@@ -125,7 +127,7 @@ func DecodeHeartbeat(datagram []byte, key *Key) (Heartbeat, error) {
 	h.Flags, h.Watchdog = Flags(flags)&flagBits, time.Duration(flags>>flagWidth)*time.Second
 	for range d.byte() {
 		held := HeldService{GrantID: d.grant(), State: ServiceState(d.byte())}
-		d.failed = d.failed || held.State > ServiceStuck
+		d.failed = d.failed || held.State > ServicePaused
 		h.Services = append(h.Services, held)
 		if d.failed {
 			break

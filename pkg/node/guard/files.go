@@ -108,6 +108,7 @@ func (f *runFiles) SaveLeases(text []byte) error {
 // RemoveState removes what a guard keeps for the next one.
 func RemoveState(runDir string) error {
 	err := errors.Join(os.RemoveAll(filepath.Join(runDir, leasesName)), os.RemoveAll(filepath.Join(runDir, confName)))
+	err = errors.Join(err, os.RemoveAll(filepath.Join(runDir, membersName)))
 	if err != nil {
 		return fmt.Errorf("remove state of guard: %w", err)
 	}

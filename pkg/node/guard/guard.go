@@ -1,5 +1,5 @@
 // Package guard keeps the leases of a node. The process keepone-guard sends heartbeats, takes the leader's
-// acknowledgements and contains each service whose lease has expired (I5). It must work when the rest of the node
+// acknowledgements and pauses or contains each service whose lease has expired (I5). It must work when the rest of the node
 // fails. So it uses no Raft, TLS or cgo, and its only configuration is guard.conf.
 //
 // The package also has the leader's side of the leases, and the part of the daemon that receives
@@ -63,8 +63,10 @@ type Config struct {
 	BootID       core.BootID
 	Log          *slog.Logger
 	Node         Node
+	Pauser       Pauser // nil: every service is contained when its lease expires
 	Files        Files
 	Links        Links
+	Peers        Peers // nil: the guard neither requests nor gives consent
 	OpenWatchdog func(device string, timeout time.Duration) (Watchdog, error)
 	OnBeat       func() // called after each heartbeat. It must not block. nil: none
 }
@@ -87,8 +89,9 @@ type Guard struct {
 }
 
 type lastAck struct {
-	at   boottime.Time
-	from core.NodeName
+	at       boottime.Time
+	from     core.NodeName
+	watchdog time.Duration // timeout of the watchdog at that time
 }
 
 // New returns a guard with the leases that the previous guard of this boot has saved.
@@ -120,6 +123,8 @@ func (g *Guard) Run(ctx context.Context) {
 		g.containExpired(ctx, now)
 		g.collectResults(now)
 		g.receiveAcks(ctx)
+		g.receiveConsents()
+		g.endPauses(ctx, g.Node.Now())
 		if g.serve != nil {
 			g.serve()
 		}
@@ -141,6 +146,7 @@ func (g *Guard) beat(ctx context.Context, now boottime.Time) {
 	g.leases.Prune(now, g.services.has)
 	if g.conf.Cluster != "" {
 		g.Links.SendHeartbeat(g.NextHeartbeat(now))
+		g.requestConsents(now)
 	}
 	g.updateWatchdog(g.Node.Now()) // I5: not now. If this beat has hung, a containment may be overdue
 	if g.OnBeat != nil {
@@ -193,7 +199,7 @@ func (g *Guard) updateRecord(service core.ServiceName, r release.Record, err err
 		// guard that crashes again and again never contain anything. The time is never before the
 		// boot, because guard.leases has no negative times.
 		seen = max(0, now.Add(-maxGrace))
-		g.problems.log.Warn("the leases of the previous guard are unknown: stopping the service", "service", service, "err", g.noGrace)
+		g.problems.log.Warn("the leases of the previous guard are unknown: the lease of the service counts as expired", "service", service, "err", g.noGrace)
 	}
 	if g.services.update(r, seen) {
 		g.saveLeases()
@@ -257,7 +263,7 @@ func (g *Guard) Acknowledge(a Ack) {
 	if err != nil {
 		return
 	}
-	g.lastAck = lastAck{at: now, from: a.Node}
+	g.lastAck = lastAck{at: now, from: a.Node, watchdog: g.watchdog.timeout()}
 	if changed {
 		g.saveLeases()
 	}
@@ -271,9 +277,14 @@ func (g *Guard) Lease(id GrantID) (until boottime.Time, ok bool) {
 // Deadline returns when a grant's service must be contained.
 func (g *Guard) Deadline(id GrantID) boottime.Time { return g.leases.Deadline(id) }
 
-// containExpired starts to contain each service whose lease has expired (I5).
+// containExpired starts to pause or contain each service whose lease has expired (I5).
 func (g *Guard) containExpired(ctx context.Context, now boottime.Time) {
 	for _, r := range g.services.expired(now) {
+		if svc := g.services.all[r.Service]; g.mayPause(svc) {
+			g.problems.log.Warn("lease has expired: pausing the service on this node", "service", r.Service, "epoch", r.Epoch, "run", r.Run)
+			g.startPause(ctx, svc, now)
+			continue
+		}
 		g.problems.log.Warn("lease has expired: stopping the service on this node", "service", r.Service, "epoch", r.Epoch,
 			"run", r.Run, "late", now.Sub(g.leases.Deadline(GrantID{r.Service, r.Epoch})))
 		g.containments.start(ctx, g.Node, r)
@@ -283,6 +294,12 @@ func (g *Guard) containExpired(ctx context.Context, now boottime.Time) {
 // collectResults takes the results of the containments that have finished.
 func (g *Guard) collectResults(now boottime.Time) {
 	for _, c := range g.containments.take() {
+		if c.goal != ServiceContained {
+			g.collectPause(c, now)
+			if c.err == nil {
+				continue
+			}
+		}
 		before, after, known := g.services.contained(c.record, c.result, now)
 		log := g.problems.log.With("service", c.record.Service, "epoch", c.record.Epoch, "run", c.record.Run,
 			"took", c.result.Took, "reasons", strings.Join(c.result.Reasons, "; "))

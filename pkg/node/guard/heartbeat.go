@@ -27,13 +27,14 @@ const (
 	ServiceRunning   ServiceState = iota // a process of it may run
 	ServiceContained                     // no process of it can run. It may still be mounted and mapped
 	ServiceStuck                         // its lease has expired and it can't be contained
+	ServicePaused                        // its lease has expired and it is frozen. A renewal lets it continue. From level 20 on
 )
 
 func (s ServiceState) String() string {
-	if s > ServiceStuck {
+	if s > ServicePaused {
 		return "invalid"
 	}
-	return [...]string{"running", "contained", "stuck"}[s]
+	return [...]string{"running", "contained", "stuck", "paused"}[s]
 }
 
 // Flags are the state of a node in its heartbeat. There are two of them: the other six bits of

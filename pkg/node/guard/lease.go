@@ -13,9 +13,11 @@ import (
 type Leases struct {
 	until       map[GrantID]boottime.Time // end of each acknowledged lease
 	renewedBy   map[GrantID]boottime.Time // when the heartbeat was sent that renewed it. None: a previous guard did
+	extended    map[GrantID]boottime.Time // end of its extension by the guards' consent, which permits no start (I4)
 	seen        map[GrantID]boottime.Time // when the record was seen first
 	sent        [maxSent]sentHeartbeat    // ring of the newest heartbeats
 	heartbeats  int                       // that were written to the ring
+	newestAcked boottime.Time             // when the newest heartbeat was sent that was acknowledged
 	term        uint64                    // highest seen
 	lease       time.Duration             // newest seen
 	order       ackOrder                  // of the acknowledgement that set maintenance
@@ -48,7 +50,10 @@ var (
 // NewLeases returns leases without any grant. lease is the grace for a record that never had a lease, until an
 // acknowledgement states the lease duration.
 func NewLeases(lease time.Duration) *Leases {
-	return &Leases{until: map[GrantID]boottime.Time{}, renewedBy: map[GrantID]boottime.Time{}, seen: map[GrantID]boottime.Time{}, lease: lease}
+	return &Leases{
+		until: map[GrantID]boottime.Time{}, renewedBy: map[GrantID]boottime.Time{}, extended: map[GrantID]boottime.Time{},
+		seen: map[GrantID]boottime.Time{}, lease: lease,
+	}
 }
 
 // NoteHeartbeat notes a heartbeat before it is sent. seq must rise.
@@ -86,6 +91,7 @@ func (l *Leases) Acknowledge(a Ack, now boottime.Time) (changed bool, err error)
 		return false, ErrOldTerm
 	}
 	l.term, l.lease = a.Term, a.Lease
+	l.newestAcked = max(l.newestAcked, a.Sent)
 	for _, id := range a.Grants {
 		until, had := l.until[id]
 		isTableFull := !had && len(l.until) >= maxGrants
@@ -96,6 +102,7 @@ func (l *Leases) Acknowledge(a Ack, now boottime.Time) (changed bool, err error)
 		}
 		renewed := a.Sent.Add(a.Lease)
 		l.until[id], l.renewedBy[id] = renewed, a.Sent
+		delete(l.extended, id)
 		changed = changed || renewed != until
 	}
 	if order := (ackOrder{a.Term, a.Seq}); order.after(l.order) && now.Sub(a.Sent) <= a.Lease {
@@ -134,7 +141,7 @@ func (l *Leases) Deadline(id GrantID) boottime.Time {
 			until = seen.Add(l.lease)
 		}
 	}
-	return max(until, l.maintenance)
+	return max(until, l.extended[id], l.maintenance)
 }
 
 // Lease returns the end of the lease that the leader has acknowledged for a grant. ok is false if it has none, or
@@ -154,6 +161,7 @@ func (l *Leases) Lease(id GrantID, now boottime.Time) (until boottime.Time, ok b
 func (l *Leases) Revoke() {
 	clear(l.until)
 	clear(l.renewedBy)
+	clear(l.extended)
 	l.heartbeats = 0
 }
 
@@ -169,6 +177,7 @@ func (l *Leases) Prune(now boottime.Time, held func(GrantID) bool) {
 		if now.Sub(until) > forgetAfter && !held(id) {
 			delete(l.until, id)
 			delete(l.renewedBy, id)
+			delete(l.extended, id)
 		}
 	}
 	for id := range l.seen {

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // udpLinks are the guard's UDP sockets, one for each link.
@@ -12,8 +14,9 @@ type udpLinks struct {
 	conf     Conf
 	sockets  []int // in the order of conf.Links. Those at the end may not be open yet
 	buf      []byte
-	next     int // socket that ReceiveAck reads from
-	received int // datagrams that it has read from that socket
+	next     int       // socket that ReceiveAck reads from
+	received int       // datagrams that it has read from that socket
+	consents []Consent // that ReceiveAck has found between the acknowledgements
 	watch    func(socket int) error
 	problems *problems
 }
@@ -78,11 +81,15 @@ func (l *udpLinks) SendHeartbeat(h Heartbeat) {
 }
 
 // encode removes services from the heartbeat until it fits into a datagram. A service that is not
-// named gets no lease and is contained. Without the heartbeat, all of them would be.
+// named gets no lease and is contained. Without the heartbeat, all of them would be. A paused service is never
+// removed, because the leader would renew it without checking that it may continue (I4).
 func (l *udpLinks) encode(h *Heartbeat, key *Key) ([]byte, error) {
 	datagram, err := AppendHeartbeat(l.buf[:0], *h, key)
-	for errors.Is(err, ErrTooLong) && len(h.Services) > 0 {
-		h.Services = h.Services[:len(h.Services)-1]
+	for i := len(h.Services) - 1; errors.Is(err, ErrTooLong) && i >= 0; i-- {
+		if h.Services[i].State == ServicePaused {
+			continue
+		}
+		h.Services = slices.Concat(h.Services[:i], h.Services[i+1:])
 		datagram, err = AppendHeartbeat(l.buf[:0], *h, key)
 	}
 	return datagram, err
@@ -107,16 +114,30 @@ func (l *udpLinks) ReceiveAck() (Ack, bool) {
 	return Ack{}, false
 }
 
+// verify decodes an acknowledgement. It keeps a consent for udpPeers instead.
 func (l *udpLinks) verify(datagram []byte) (Ack, bool) {
 	sender, err := Sender(datagram)
 	if err != nil {
 		return Ack{}, false
 	}
+	peer := l.peer(sender)
+	if peer == nil {
+		return Ack{}, false
+	}
+	if c, err := decodeConsent(datagram, &peer.Key); err == nil {
+		l.consents = append(l.consents, c)
+		return Ack{}, false
+	}
+	a, err := DecodeAck(datagram, &peer.Key)
+	return a, err == nil
+}
+
+// peer returns nil for an unknown node.
+func (l *udpLinks) peer(name core.NodeName) *Peer {
 	for i := range l.conf.Peers {
-		if l.conf.Peers[i].Node == sender {
-			a, err := DecodeAck(datagram, &l.conf.Peers[i].Key)
-			return a, err == nil
+		if l.conf.Peers[i].Node == name {
+			return &l.conf.Peers[i]
 		}
 	}
-	return Ack{}, false
+	return nil
 }

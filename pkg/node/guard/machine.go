@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -13,7 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/release"
 )
 
-// machine is this computer as a Node.
+// machine is this computer as a Node and a Pauser.
 type machine struct {
 	runDir   string
 	problems *problems
@@ -106,6 +107,19 @@ func (m *machine) Wait(_ context.Context, until boottime.Time) {
 func (m *machine) Contain(ctx context.Context, r release.Record, reason string) release.ContainResult {
 	return m.contain(ctx, r, reason)
 }
+
+// Pause implements Pauser.
+func (m *machine) Pause(ctx context.Context, r release.Record) error {
+	return release.Pause(ctx, m.runDir, r, time.Duration(m.now()))
+}
+
+// Resume implements Pauser.
+func (m *machine) Resume(ctx context.Context, r release.Record, leaseEnd boottime.Time) error {
+	return release.Resume(ctx, m.runDir, r, time.Duration(m.now()), func() bool { return m.now() < leaseEnd })
+}
+
+// IsFrozen implements Pauser.
+func (m *machine) IsFrozen(r release.Record) bool { return release.IsFrozen(r) }
 
 // HasNoProcess implements Node.
 func (m *machine) HasNoProcess(r release.Record) bool { return release.HasNoProcess(r) }

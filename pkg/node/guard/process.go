@@ -37,7 +37,7 @@ func NewProcess(o Options) (*Process, error) {
 	p := &Process{machine: newMachine(o.RunDir), links: &udpLinks{buf: make([]byte, MaxDatagram+1)}}
 	p.guard = New(Config{
 		BootID: bootID, Log: o.Log, OpenWatchdog: o.OpenWatchdog, OnBeat: o.OnBeat,
-		Node: p.machine, Links: p.links,
+		Node: p.machine, Pauser: p.machine, Links: p.links, Peers: udpPeers{o.RunDir, p.links},
 		Files: &runFiles{dir: o.RunDir, confFile: o.ConfFile, records: map[core.ServiceName][2]fileStamp{}},
 	})
 	p.control = &controlSocket{guard: p.guard}

@@ -18,11 +18,13 @@ type services struct {
 type service struct {
 	record     release.Record
 	state      ServiceState
-	containing bool          // a containment is running
+	containing bool          // it is being contained, paused or resumed
 	noProcess  bool          // no process of it runs
 	vacated    bool          // it is also unmounted and unmapped
 	retryAt    boottime.Time // the next containment does not start before
 	reasons    []string      // of the last containment
+	pause      pause
+	consents   consents
 }
 
 func (s *service) id() GrantID { return GrantID{s.record.Service, s.record.Epoch} }
@@ -42,7 +44,7 @@ func (s *services) update(r release.Record, seen boottime.Time) (isNew bool) {
 	}
 	svc := s.all[r.Service]
 	if svc == nil || svc.record.Epoch != r.Epoch || svc.record.Run != r.Run {
-		svc = &service{containing: svc != nil && svc.containing}
+		svc = &service{containing: svc != nil && svc.containing, pause: inheritedPause(r.Marks)}
 		s.all[r.Service] = svc
 	}
 	svc.record = r
@@ -77,13 +79,12 @@ func (s *services) known(name core.ServiceName) bool {
 // has reports whether the grant has a record here and is not vacated.
 func (s *services) has(id GrantID) bool { return s.known(id.Service) && s.all[id.Service].id() == id }
 
-// expired returns the records whose lease has expired, sorted by service (I5). The caller must contain each one
-// and then call contained.
+// expired returns the records whose lease has expired, sorted by service (I5). The caller must contain or pause each
+// one, and then call contained or finished.
 func (s *services) expired(now boottime.Time) []release.Record {
 	var records []release.Record
 	for _, svc := range s.all {
-		isHandled := svc.state == ServiceContained || svc.containing
-		if isHandled || now < svc.retryAt || now < s.leases.Deadline(svc.id()) {
+		if due, isPending := s.due(svc); !isPending || now < due {
 			continue
 		}
 		svc.containing = true
@@ -95,16 +96,39 @@ func (s *services) expired(now boottime.Time) []release.Record {
 	return records
 }
 
+// due returns when a service must be contained or paused. isPending is false if that is done or under way.
+func (s *services) due(svc *service) (at boottime.Time, isPending bool) {
+	switch {
+	case svc.state == ServiceContained || svc.containing:
+		return 0, false
+	case svc.pause.failed || svc.pause.inherited: // a lease alone does not let it continue
+		return svc.retryAt, true
+	case svc.state == ServicePaused:
+		return 0, false
+	}
+	return max(s.leases.Deadline(svc.id()), svc.retryAt), true
+}
+
+// finished notes that the work on a run has finished, and returns its service. It returns nil if the run was vacated
+// or replaced meanwhile.
+func (s *services) finished(r release.Record) *service {
+	svc := s.all[r.Service]
+	if svc == nil || svc.vacated {
+		return nil
+	}
+	svc.containing = false
+	if svc.record.Epoch != r.Epoch || svc.record.Run != r.Run {
+		return nil
+	}
+	return svc
+}
+
 // contained takes the result of a containment and returns the state of the service before and after
 // it. A service that could not be contained is expired again after retryContain. known is false if
 // a later run has replaced the one that was contained.
 func (s *services) contained(r release.Record, result release.ContainResult, now boottime.Time) (before, after ServiceState, known bool) {
-	svc := s.all[r.Service]
-	if svc == nil || svc.vacated {
-		return 0, 0, false
-	}
-	svc.containing = false
-	if svc.record.Epoch != r.Epoch || svc.record.Run != r.Run {
+	svc := s.finished(r)
+	if svc == nil {
 		return 0, 0, false
 	}
 	before, svc.reasons = svc.state, result.Reasons
@@ -119,8 +143,8 @@ func (s *services) contained(r release.Record, result release.ContainResult, now
 // nextDeadline returns when the next service expires, or latest if that is earlier.
 func (s *services) nextDeadline(latest boottime.Time) boottime.Time {
 	for _, svc := range s.all {
-		if svc.state != ServiceContained && !svc.containing {
-			latest = min(latest, max(s.leases.Deadline(svc.id()), svc.retryAt))
+		if due, isPending := s.due(svc); isPending {
+			latest = min(latest, due)
 		}
 	}
 	return latest
@@ -129,6 +153,9 @@ func (s *services) nextDeadline(latest boottime.Time) boottime.Time {
 // needContainment reports whether a service has passed its deadline and is not contained yet.
 func (s *services) needContainment(now boottime.Time) bool {
 	for _, svc := range s.all {
+		if svc.state == ServicePaused { // a late acknowledgement may have moved its deadline
+			return true
+		}
 		if svc.state != ServiceContained && now >= s.leases.Deadline(svc.id()) {
 			return true
 		}
@@ -136,10 +163,13 @@ func (s *services) needContainment(now boottime.Time) bool {
 	return false
 }
 
-// overdue reports whether a service should have been contained overdueAfter ago. The watchdog is
+// overdue reports whether a service should have been contained or paused overdueAfter ago. The watchdog is
 // not petted then.
 func (s *services) overdue(now boottime.Time) bool {
 	for _, svc := range s.all {
+		if svc.state == ServicePaused {
+			continue
+		}
 		if svc.state != ServiceContained && now.Sub(s.leases.Deadline(svc.id())) > overdueAfter {
 			return true
 		}

@@ -39,7 +39,7 @@ type ServiceStatus struct {
 	Service core.ServiceName `json:"service"`
 	Epoch   core.Epoch       `json:"epoch"`
 	Run     int              `json:"attempt"`
-	State   string           `json:"state"` // running, contained, stuck
+	State   string           `json:"state"` // running, contained, stuck, paused
 	Lease   time.Duration    `json:"lease"` // time left of it. Negative: since it expired
 	Reasons []string         `json:"reasons"`
 }

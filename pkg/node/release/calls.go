@@ -86,6 +86,22 @@ func (c *pendingCalls) start(key string, f func() error) (one *pendingCall, ours
 	return one, true
 }
 
+// isRunning reports whether a call with the key has not returned yet.
+func (c *pendingCalls) isRunning(key string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	one := c.byKey[key]
+	if one == nil {
+		return false
+	}
+	select {
+	case <-one.returned:
+		return false
+	default:
+		return true
+	}
+}
+
 // remove removes a call whose result was taken.
 func (c *pendingCalls) remove(key string, one *pendingCall) {
 	c.mu.Lock()

@@ -75,13 +75,52 @@ func (c cgroupFS) Kill(path string) error {
 	if _, gone := os.Stat(path); errors.Is(gone, fs.ErrNotExist) {
 		return nil
 	}
-	_ = writeControlFile(path, "cgroup.freeze", "1")
+	wasFrozen := c.IsFrozen(path)
+	_ = c.SetFrozen(path, true)
 	each := c.killEach(path)
-	_ = writeControlFile(path, "cgroup.freeze", "0")
+	if !wasFrozen { // I5: a process of a paused container that was missed must not continue
+		_ = c.SetFrozen(path, false)
+	}
 	if each != nil && !errors.Is(err, fs.ErrNotExist) {
 		each = errors.Join(err, each)
 	}
 	return each
+}
+
+// SetFrozen implements cgroupTree. After a freeze, no thread in the cgroup or below it returns from the kernel. That
+// includes threads that wait for a disk, although cgroup.events does not count them as frozen yet.
+func (cgroupFS) SetFrozen(path string, frozen bool) error {
+	if frozen {
+		return writeControlFile(path, "cgroup.freeze", "1")
+	}
+	return writeControlFile(path, "cgroup.freeze", "0")
+}
+
+// IsFrozen implements cgroupTree.
+func (cgroupFS) IsFrozen(path string) bool {
+	text, err := os.ReadFile(filepath.Join(path, "cgroup.freeze"))
+	return err == nil && strings.TrimSpace(string(text)) == "1"
+}
+
+// KillOutsiders implements cgroupTree. It returns an error if the init itself is not in the cgroup.
+func (c cgroupFS) KillOutsiders(path string, init Process) error {
+	members, err := c.pids(path)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(members, init.PID) {
+		return fmt.Errorf("the container's init is not running in %s", path)
+	}
+	isMember := func(pid int) bool {
+		if err == nil && !slices.Contains(members, pid) {
+			members, err = c.pids(path) // a fork may have been under way during the freeze
+		}
+		return err != nil || slices.Contains(members, pid)
+	}
+	if !init.killNamespaceExcept(isMember) {
+		return fmt.Errorf("a process of the container outside of %s can't be killed", path)
+	}
+	return err
 }
 
 // writeControlFile writes to a file of the kernel. It never creates one.

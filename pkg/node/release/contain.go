@@ -45,6 +45,9 @@ func (h *host) contain(ctx context.Context, runDir string, r Record, reason stri
 		_ = h.setLinkDown(link)
 	}
 	empty := note(h.emptyCgroup(ctx, r.Cgroups.Container, limit))
+	if empty && h.cgroups.IsFrozen(r.Cgroups.Container) {
+		_ = h.setFrozen(r, false) // systemd may give the same cgroup to the next run
+	}
 	exited := note(killInit(ctx, r))
 	if !empty {
 		c.Reasons = append(c.Reasons, h.cgroups.Survivors(r.Cgroups.Container)...)
@@ -121,6 +124,9 @@ func (h *host) setLinkDown(link string) error {
 	index, err := h.links.Find(link)
 	if err != nil || index == 0 {
 		return err
+	}
+	if up := linkUpCall(link, index); h.calls.isRunning(up) { // I5: it could take effect after this call
+		return fmt.Errorf("%s: %w", up, errStillRunning)
 	}
 	return h.calls.doOnce(fmt.Sprintf("set link %s (%d) down", link, index), callTimeout, func() error { return h.links.Down(index) })
 }

@@ -20,6 +20,9 @@ type fakeHost struct {
 	dying                  bool          // its processes were killed and wait in the kernel
 	cgroupsUnreadable      bool          // cgroups can't be read
 	cgroupsLocked          chan struct{} // until it is closed, the kernel's lock on cgroups is held
+	frozen                 bool
+	freezeErr              error
+	outsiderErr            error
 	linkGone               bool
 	linkStaysUp            bool
 	linksLocked            chan struct{} // until it is closed, the kernel's lock on links is held
@@ -85,7 +88,28 @@ func (f fakeCgroups) Init(string) (Process, bool) { return f.w.init, f.w.init.PI
 func (f fakeCgroups) AllDying(string) bool        { return f.w.dying }
 func (fakeCgroups) Survivors(string) []string     { return []string{"pid 7 (x) in state D at io_schedule"} }
 
+func (f fakeCgroups) SetFrozen(_ string, frozen bool) error {
+	if f.w.freezeErr != nil {
+		return f.w.freezeErr
+	}
+	f.w.frozen = frozen
+	f.w.note(map[bool]string{true: "freeze", false: "continue"}[frozen])
+	return nil
+}
+func (f fakeCgroups) IsFrozen(string) bool                { return f.w.frozen }
+func (f fakeCgroups) KillOutsiders(string, Process) error { return f.w.outsiderErr }
+
 type fakeLinks struct{ w *fakeHost }
+
+func (f fakeLinks) Up(int) error {
+	f.w.note("up")
+	return nil
+}
+
+func (f fakeLinks) Unpin(int, [6]byte) error {
+	f.w.note("unpin")
+	return nil
+}
 
 func (f fakeLinks) Find(string) (int, error) {
 	if f.w.linkGone {

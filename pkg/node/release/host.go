@@ -17,11 +17,17 @@ type (
 		Init(path string) (Process, bool)    // the init of the container in it
 		AllDying(path string) bool           // all processes were killed, and never return from the kernel
 		Survivors(path string) []string      // describes the processes that are left
+
+		SetFrozen(path string, frozen bool) error      // may hang
+		IsFrozen(path string) bool                     // false if that can't be read
+		KillOutsiders(path string, init Process) error // kills the container's processes in other cgroups
 	}
 	// linkTable is the network links of the host.
 	linkTable interface {
 		Find(name string) (index int, err error) // 0 if there is none. It never waits
 		Down(index int) error                    // may hang
+		Up(index int) error                      // may hang
+		Unpin(index int, mac [6]byte) error      // removes an entry of its bridge. May hang
 		LeaveBridge(index int) error             // may hang
 	}
 	// mountTable is the mounts of this mount namespace. Calls that may hang end with their context.

@@ -61,6 +61,13 @@ func (s cgroupsSparingLaterRuns) Kill(path string) error {
 	return s.cgroupTree.Kill(path)
 }
 
+func (s cgroupsSparingLaterRuns) SetFrozen(path string, frozen bool) error {
+	if err := s.check(); err != nil {
+		return err
+	}
+	return s.cgroupTree.SetFrozen(path, frozen)
+}
+
 // Init checks after the init was found, so that it is not a later run's.
 func (s cgroupsSparingLaterRuns) Init(path string) (Process, bool) {
 	init, ok := s.cgroupTree.Init(path)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// netLinks finds links and sets them down. It has no netlink library, which would double the size
+// netLinks finds links and sets them down or up. It has no netlink library, which would double the size
 // of the guard. It never uses an ioctl with a link's name, such as SIOCGIFFLAGS: if the link does
 // not exist, the kernel runs modprobe, and the caller waits for that.
 type netLinks struct{}
@@ -38,6 +38,27 @@ func (netLinks) Find(name string) (int, error) {
 // Down implements linkTable.
 func (netLinks) Down(index int) error { return setLink(downRequest(index)) }
 
+// Up implements linkTable.
+func (netLinks) Up(index int) error { return setLink(flagRequest(index, unix.IFF_UP)) }
+
+// Unpin implements linkTable. The request is an RTM_DELNEIGH with a struct ndmsg and the attribute NDA_LLADDR.
+func (netLinks) Unpin(index int, mac [6]byte) error {
+	const attribute, padding = unix.SizeofRtAttr + len(mac), 2
+	order := binary.NativeEndian
+	b := order.AppendUint32(nil, uint32(unix.SizeofNlMsghdr+unix.SizeofNdMsg+attribute+padding))
+	b = order.AppendUint16(b, unix.RTM_DELNEIGH)
+	b = order.AppendUint16(b, unix.NLM_F_REQUEST|unix.NLM_F_ACK)
+	b = append(b, make([]byte, 8)...) // sequence, port
+	b = append(b, unix.AF_BRIDGE, 0, 0, 0)
+	b = order.AppendUint32(b, uint32(index))
+	b = order.AppendUint16(b, unix.NUD_NOARP)
+	b = append(b, unix.NTF_MASTER, 0)
+	b = order.AppendUint16(b, uint16(attribute))
+	b = order.AppendUint16(b, unix.NDA_LLADDR)
+	b = append(b, mac[:]...)
+	return setLink(append(b, make([]byte, padding)...))
+}
+
 // LeaveBridge implements linkTable. It adds the attribute IFLA_MASTER with the index 0. The kernel refuses that for
 // a port of Open vSwitch, which has no static entry for the container and learns the next holder by itself.
 func (netLinks) LeaveBridge(index int) error {
@@ -66,9 +87,11 @@ func setLink(request []byte) error {
 	return ignoreErrno(downAnswer(answer[:n]), unix.ENODEV) // it was removed since it was found
 }
 
-// downRequest returns an RTM_SETLINK request: a struct nlmsghdr and a struct ifinfomsg that sets
-// only IFF_UP, to 0.
-func downRequest(index int) []byte {
+func downRequest(index int) []byte { return flagRequest(index, 0) }
+
+// flagRequest returns an RTM_SETLINK request: a struct nlmsghdr and a struct ifinfomsg that changes
+// only IFF_UP.
+func flagRequest(index int, flags uint32) []byte {
 	const size = unix.SizeofNlMsghdr + unix.SizeofIfInfomsg
 	order := binary.NativeEndian
 	b := order.AppendUint32(nil, size)
@@ -76,7 +99,7 @@ func downRequest(index int) []byte {
 	b = order.AppendUint16(b, unix.NLM_F_REQUEST|unix.NLM_F_ACK)
 	b = append(b, make([]byte, 12)...) // sequence, port; family, type
 	b = order.AppendUint32(b, uint32(index))
-	b = order.AppendUint32(b, 0)
+	b = order.AppendUint32(b, flags)
 	return order.AppendUint32(b, unix.IFF_UP)
 }
 

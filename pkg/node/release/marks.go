@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 )
@@ -21,8 +22,16 @@ type Marks struct {
 	Dirty             bool   // it could not be flushed, unmounted and unmapped without an error. It is never vacated
 	Vacated           bool   // it was flushed, unmounted and unmapped without an error
 	AddressConflict   bool   // when it started, another node responded for its addresses
-	Reason            string // of the newest mark, other than those about Locking
+	Reason            string // of the newest mark, other than those about Locking and pauses
+
+	Pausable  bool          // when its lease expires, the guard may pause it instead of killing it
+	Paused    bool          // the guard has begun to pause it, and has not resumed it. A stop does not change that
+	PausedAt  time.Duration // start of the newest pause, since the node's boot
+	ResumedAt time.Duration // end of the newest pause after which it continued, since the node's boot
 }
+
+// IsPaused reports whether the run is paused, and has not been killed.
+func (m Marks) IsPaused() bool { return m.Paused && !m.Contained }
 
 // MarkKind is the kind of a mark.
 type MarkKind string
@@ -38,6 +47,9 @@ const (
 	MarkDirty             MarkKind = "dirty"
 	MarkVacated           MarkKind = "vacated"
 	MarkAddressConflict   MarkKind = "contested"
+	MarkPausable          MarkKind = "pausable"
+	MarkPaused            MarkKind = "paused"  // its text is the time since the boot in nanoseconds
+	MarkResumed           MarkKind = "resumed" // with the time, like MarkPaused
 )
 
 // Mark adds a mark to a run. Marks stay until the node reboots. They are not in the record, so that
@@ -88,6 +100,12 @@ func (m Marks) has(kind MarkKind) bool {
 		return m.Vacated
 	case MarkAddressConflict:
 		return m.AddressConflict
+	case MarkPausable:
+		return m.Pausable
+	case MarkPaused:
+		return m.Paused
+	case MarkResumed:
+		return !m.Paused
 	}
 	return false
 }
@@ -110,10 +128,25 @@ func (m *Marks) set(text string) {
 		m.Contained, m.Vacated = true, true
 	case MarkAddressConflict:
 		m.AddressConflict = true
+	case MarkPausable:
+		m.Pausable = true
+		return
+	case MarkPaused:
+		m.Paused, m.PausedAt = true, parseMarkTime(reason)
+		return
+	case MarkResumed:
+		m.Paused, m.ResumedAt = false, parseMarkTime(reason)
+		return
 	default:
 		return
 	}
 	m.Reason = reason
+}
+
+// parseMarkTime returns 0 for a time that a full file system has cut off. The guard has killed that run.
+func parseMarkTime(text string) time.Duration {
+	nanos, _ := strconv.ParseInt(text, 10, 64)
+	return time.Duration(nanos)
 }
 
 // markLine is a line "EPOCH RUN TEXT" of a tombstone or marks file. Lines are only appended, and

@@ -15,6 +15,11 @@ const maxKillRounds = 20
 // init has closed its files, and that may wait for a disk. One of them may be an operator's shell.
 // Nothing of a contained service may run (I5).
 func (p Process) killNamespace() bool {
+	return p.killNamespaceExcept(func(int) bool { return false })
+}
+
+// killNamespaceExcept is killNamespace for the processes that are not spared.
+func (p Process) killNamespaceExcept(isSpared func(pid int) bool) bool {
 	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/pid", p.PID)) // while it is open, no other namespace gets its number
 	if err != nil {
 		return hasExited(err)
@@ -36,7 +41,7 @@ func (p Process) killNamespace() bool {
 	// find.
 	empty := 0
 	for range maxKillRounds {
-		switch found, err := p.killOthers(name); {
+		switch found, err := p.killOthers(name, isSpared); {
 		case err != nil:
 			return false
 		case found:
@@ -66,7 +71,7 @@ func (p Process) isNamespaceInit() (bool, error) {
 
 // killOthers kills the other processes of a PID namespace. It reports whether it found any that was
 // not dying already.
-func (p Process) killOthers(namespace string) (found bool, err error) {
+func (p Process) killOthers(namespace string, isSpared func(pid int) bool) (found bool, err error) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return false, fmt.Errorf("list processes: %w", err)
@@ -83,6 +88,9 @@ func (p Process) killOthers(namespace string) (found bool, err error) {
 		// The namespace of a process with more permissions than this program can't be read. No process of a
 		// container has more.
 		if its, err := os.Readlink("/proc/" + entry.Name() + "/ns/pid"); err != nil || its != namespace || other.isDying() {
+			continue
+		}
+		if isSpared(pid) {
 			continue
 		}
 		found = true

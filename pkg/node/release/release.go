@@ -65,10 +65,13 @@ func HostsDir(runDir string, service core.ServiceName) string {
 	return filepath.Join(Dir(runDir, service), "hosts")
 }
 
+// BootIDPath returns the file with the ID of this boot. It is never replaced.
+func BootIDPath(runDir string) string { return filepath.Join(runDir, "instance") }
+
 // BootID returns the ID of this boot, "<kernel's boot ID>/<random>". The first caller in a boot
 // creates it.
 func BootID(runDir string) (core.BootID, error) {
-	path := filepath.Join(runDir, "instance")
+	path := BootIDPath(runDir)
 	if id, err := readBootID(path); err == nil || !errors.Is(err, fs.ErrNotExist) {
 		return id, err
 	}
@@ -94,7 +97,7 @@ func BootID(runDir string) (core.BootID, error) {
 // see Leftovers.
 func RemoveState(runDir string) error {
 	var errs []error
-	for _, path := range []string{ServicesDir(runDir), filepath.Join(runDir, "instance"), filepath.Join(runDir, ShutdownFile)} {
+	for _, path := range []string{ServicesDir(runDir), BootIDPath(runDir), filepath.Join(runDir, ShutdownFile)} {
 		errs = append(errs, os.RemoveAll(path))
 	}
 	return errors.Join(errs...)

@@ -99,6 +99,9 @@ func (t *teardown) shutDown(ctx context.Context) {
 	if t.options.ShutdownTimeout <= 0 || t.record.HaltSignal <= 0 || t.record.Init.PID == 0 {
 		return
 	}
+	if t.cgroups.IsFrozen(t.record.Cgroups.Container) { // I5: without a lease it must not even run to shut down
+		return
+	}
 	started := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, t.options.ShutdownTimeout)
 	defer cancel()

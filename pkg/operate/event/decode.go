@@ -72,6 +72,7 @@ var forms = map[core.EventKind][]form{
 		{ReleasedForManager, "the cluster manager starts it on another node, and no container runs on {word}"},
 		{ReleasedForNetwork, "its network is lost on {word}: {detail}"},
 		{ReleasedForFailure, "its storage clients were cut off"},
+		{ReleasedForFailure, "it is paused, because the leader's acknowledgements do not reach {word}"},
 		{ReleasedForFailure, "the start did not finish in time"},
 		{ReleasedForFailure, "the start on {word} failed"},
 		{ReleasedForFailure, "failed {number} times on {word} within {word}"},
@@ -85,6 +86,7 @@ var forms = map[core.EventKind][]form{
 		{FailoverAfterLease, "{word} stopped it when its lease ended; answers on {word}"},
 	},
 	core.EventOutage: {
+		{PauseEnded, "paused for {duration}: {detail}; continues on {word}"},
 		{QuorumRestored, "users waited {duration}: {detail}; answers on {word}"},
 	},
 	core.EventRequest: {

@@ -49,6 +49,7 @@ var examples = map[core.EventKind]map[string]Record{
 		"the cluster manager starts it on another node, and no container runs on n1": {What: ReleasedForManager},
 		"its network is lost on n1: no carrier. n2 has the connection":               {What: ReleasedForNetwork, Detail: "no carrier. n2 has the connection"},
 		"its storage clients were cut off":                                           {What: ReleasedForFailure},
+		"it is paused, because the leader's acknowledgements do not reach n1":        {What: ReleasedForFailure},
 		"the start did not finish in time":                                           {What: ReleasedForFailure},
 		"start not answered within its bound":                                        {What: ReleasedForFailure},
 		"the start on n1 failed":                                                     {What: ReleasedForFailure},
@@ -60,7 +61,10 @@ var examples = map[core.EventKind]map[string]Record{
 		"n1 has rebooted; answers on n2":                    {What: FailoverAfterReboot},
 		"n1 stopped it when its lease ended; answers on n2": {What: FailoverAfterLease},
 	},
-	core.EventOutage: {"users waited 1m27s: no leader; answers on n2": {What: QuorumRestored, Duration: 87 * time.Second, Detail: "no leader"}},
+	core.EventOutage: {
+		"users waited 1m27s: no leader; answers on n2": {What: QuorumRestored, Duration: 87 * time.Second, Detail: "no leader"},
+		"paused for 45s: no leader; continues on n2":   {What: PauseEnded, Duration: 45 * time.Second, Detail: "no leader"},
+	},
 	core.EventRequest: {
 		"stop requested by root on n1":                  {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},
 		"stop asked by root on n1":                      {What: RequestMade, RequestKind: core.RequestStop, By: "root on n1", ByPerson: true},

@@ -20,11 +20,19 @@ func (r Record) headline(service string) string {
 	case core.EventSwitchover:
 		return Moved(service, r.From, r.To) + took(r.Event, " in ")
 	case core.EventOutage:
+		if r.What == PauseEnded {
+			return Paused(service, took(r.Event, ""))
+		}
 		return WithoutQuorum(service, took(r.Event, ""))
 	case core.EventGuests:
 		return r.Summary
 	}
 	return ""
+}
+
+// Paused returns the sentence that a service was paused for the given time.
+func Paused(service, took string) string {
+	return fmt.Sprintf("%s was paused for %s because its node reached no quorum", service, took)
 }
 
 // Moved returns the sentence that a service has moved, or was restarted on the same node.

@@ -83,6 +83,7 @@ const (
 	FailoverAfterReboot What = "failover-after-reboot"
 	FailoverAfterLease  What = "failover-after-lease" // the last holder had stopped the service by itself
 	QuorumRestored      What = "quorum-restored"
+	PauseEnded          What = "pause-ended" // the same run continues
 )
 
 // Values for requests and maintenance mode.

@@ -24,6 +24,8 @@ type Own struct {
 	MissingImages []core.ServiceName `json:",omitempty"`
 	// Runs contains the state of each service that this node has run.
 	Runs map[core.ServiceName]core.RunState `json:",omitempty"`
+	// Paused lists the services that its guard has paused. The collector of a status takes them from its heartbeats.
+	Paused []core.ServiceName `json:",omitempty"`
 	// ShuttingDown means that the machine is shutting down, and its services are stopping or have stopped.
 	ShuttingDown bool  `json:",omitempty"`
 	Extra        Extra `json:"-"`
@@ -35,10 +37,12 @@ type Validity struct {
 	CA   time.Time `json:",omitzero"` // certificate of the cluster's CA
 }
 
-// LeaseEnding is a run that the node's guard stopped because its lease had expired.
+// LeaseEnding is a run that the node's guard stopped or paused because its lease had expired.
 type LeaseEnding struct {
 	Epoch core.Epoch
 	Ago   time.Duration
+	// PausedFor is the length of the pause if the run has continued, and otherwise 0.
+	PausedFor time.Duration `json:",omitempty"`
 }
 
 // Guarded is the state of one service as the node's guard knows it.
@@ -46,5 +50,6 @@ type Guarded struct {
 	Epoch   core.Epoch
 	Attempt int
 	Stopped bool          // no process of it runs
+	Paused  bool          `json:",omitempty"`
 	Lease   time.Duration // time until the lease expires; negative once it has expired
 }

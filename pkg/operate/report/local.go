@@ -35,7 +35,7 @@ type LocalService struct {
 	State  string `json:"state"` // according to the kernel
 	Reason string `json:"reason"`
 	Since  string `json:"since"` // when its record was last changed
-	// according to the guard: "running", "contained", "stuck" or empty
+	// according to the guard: "running", "paused", "contained", "stuck" or empty
 	Guard string  `json:"guard"`
 	Lease float64 `json:"leaseSeconds"` // time until the lease expires. Negative once it has expired
 }

@@ -95,7 +95,7 @@ func (b builder) quorumProblem(s Status) Finding {
 	f := Finding{
 		Kind: KindQuorum, Subject: AboutCluster(),
 		Title:  Fact("no quorum"),
-		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and running services stop when their leases expire",
+		Effect: "No leader reaches a majority of the nodes. Nothing can be started or moved, and " + b.withoutQuorum(),
 	}
 	if len(noDaemon) > 0 {
 		f.Steps = append(f.Steps, "Start keeponed on "+strings.Join(noDaemon, ", ")+": `systemctl start keeponed`")
@@ -152,6 +152,9 @@ func (b builder) downProblem(svc Service) (Finding, bool) {
 	case StateBlocked:
 		return Finding{Title: It("can't be started"), Cause: svc.Reason, Steps: b.afterBlocked(svc)}, true
 	case StateFailed, StateWaiting, StateStarting:
+		if svc.detail == detailPaused {
+			return pausedProblem(svc), true
+		}
 		if svc.detail == detailLeaseExpired {
 			return Finding{
 				Title: It(stoppedWithoutLeader),

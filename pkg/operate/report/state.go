@@ -27,6 +27,8 @@ const (
 	detailLeaseExpired stateDetail = iota + 1
 	// detailContainerFailed: the volume is mapped for Pacemaker, and the container has failed under this grant.
 	detailContainerFailed
+	// detailPaused: the holder's guard has paused the service.
+	detailPaused
 )
 
 // leaseExpired returns the condition of a service that the guard has stopped.
@@ -60,6 +62,9 @@ func (b builder) serviceState(svc core.Service) serviceCondition {
 	}
 	if node := b.state.Nodes[g.Node]; node.State == core.NodeDown || node.State == core.NodeFenced {
 		return serviceCondition{state: StateLost, reason: string(g.Node) + " is " + string(node.State)}
+	}
+	if b.isPaused(svc) {
+		return pausedOn(g.Node)
 	}
 	if _, stopped := b.stoppedByGuard(svc); stopped {
 		return leaseExpired()
@@ -108,7 +113,7 @@ func affects(f core.Fence, service core.ServiceName) bool {
 // stoppedWithoutLeader is the reason of a service that the guard has stopped.
 const stoppedWithoutLeader = "was stopped on this node, because no leader renewed its lease"
 
-// stoppedByGuard reports whether the guard of this node has stopped a service that runs here
+// stoppedByGuard reports whether the guard of this node has stopped or paused a service that runs here
 // according to State, and since when (RFC 3339). The agent may report it late, because a stop
 // without a network can take long.
 func (b builder) stoppedByGuard(svc core.Service) (since string, stopped bool) {
@@ -120,7 +125,8 @@ func (b builder) stoppedByGuard(svc core.Service) (since string, stopped bool) {
 	if !known { // if the guard responds, nothing of the service is left here
 		return "", b.facts.FromFollower && b.facts.Guarded != nil
 	}
-	return b.facts.At.Add(here.Lease).UTC().Format(time.RFC3339), here.Stopped && g.Epoch == here.Epoch && g.Run == here.Attempt
+	isHalted := here.Stopped || here.Paused
+	return b.facts.At.Add(here.Lease).UTC().Format(time.RFC3339), isHalted && g.Epoch == here.Epoch && g.Run == here.Attempt
 }
 
 // localState returns the state that this node's agent reports, because without a leader the newest committed grant

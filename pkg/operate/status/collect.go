@@ -111,6 +111,7 @@ func (c *Collector) here() op.Facts {
 	c.AddFacts(&f, state.Spec)
 	c.Members.add(&f)
 	f.Own[c.Self], f.Failing[c.Self] = c.Own(), c.Agent.Probes()
+	c.addPaused(&f)
 	own := c.BMCProblems(state.Spec.Machines())
 	for _, name := range state.NodeNames() {
 		f.Links[name] = c.Observer.Links(name, now)

@@ -7,13 +7,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/base/boottime"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 )
 
-// EndedLeases remembers when the guard stopped a service on this node because its lease had expired. The next run
+// EndedLeases remembers when the guard stopped or paused a service on this node because its lease had expired. The next run
 // of the service replaces the record that shows this, often before a leader has received a report. The zero value
 // is ready for use.
 type EndedLeases struct {
@@ -22,43 +23,54 @@ type EndedLeases struct {
 }
 
 type leaseEnd struct {
-	epoch core.Epoch
-	at    time.Time
+	epoch     core.Epoch
+	at        time.Time
+	pausedFor time.Duration // 0 unless the run has continued
 }
 
-// Read searches the records of this boot for such stops. A stop by the guard writes the first line for its run into
-// the tombstone, so that file shows the time of the stop. Most services have no tombstone, and their records then
-// need not be read.
+// Read searches the records of this boot for such stops and pauses.
 func (e *EndedLeases) Read(runDir string, now time.Time) {
-	services, _ := os.ReadDir(release.ServicesDir(runDir))
-	for _, entry := range services {
-		name := core.ServiceName(entry.Name())
-		tombstone, err := os.Stat(filepath.Join(release.Dir(runDir, name), "tombstone"))
-		if err != nil {
-			continue
-		}
-		if r, err := release.Load(runDir, name); err == nil { // the report lists records that can't be read
-			e.keep(runDir, r, tombstone.ModTime(), now)
+	records, _ := release.List(runDir) // the report lists records that can't be read
+	for _, r := range records {
+		if end, hasEnded := readLeaseEnd(runDir, r, now); hasEnded {
+			e.keep(r.Service, end)
 		}
 	}
 }
 
-func (e *EndedLeases) keep(runDir string, r release.Record, written, now time.Time) {
+// readLeaseEnd returns when a run last lost its lease. A pause counts once the run has continued or was stopped.
+func readLeaseEnd(runDir string, r release.Record, now time.Time) (leaseEnd, bool) {
+	stopped, reason, err := release.HasTombstone(runDir, r.Service, r.Epoch, r.Run)
+	if err != nil {
+		return leaseEnd{}, false
+	}
+	end := leaseEnd{epoch: r.Epoch, at: now.Add(r.Marks.PausedAt - time.Duration(boottime.Now()))}
+	switch {
+	case r.Marks.Paused:
+		return end, stopped
+	case stopped && reason == release.LeaseEnded:
+		// The guard has written the first line for this run into the tombstone, so that file shows the time of the stop.
+		end.at = now
+		tombstone, err := os.Stat(filepath.Join(release.Dir(runDir, r.Service), "tombstone"))
+		if err == nil && tombstone.ModTime().Before(now) {
+			end.at = tombstone.ModTime()
+		}
+		return end, true
+	}
+	end.pausedFor = r.Marks.ResumedAt - r.Marks.PausedAt
+	return end, end.pausedFor > 0
+}
+
+func (e *EndedLeases) keep(service core.ServiceName, end leaseEnd) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	stopped, reason, err := release.HasTombstone(runDir, r.Service, r.Epoch, r.Run)
-	hasExpired := err == nil && stopped && reason == release.LeaseEnded
-	if !hasExpired || e.ends[r.Service].epoch == r.Epoch {
+	if known := e.ends[service]; known.epoch == end.epoch && known.pausedFor == end.pausedFor {
 		return
 	}
 	if e.ends == nil {
 		e.ends = map[core.ServiceName]leaseEnd{}
 	}
-	at := now
-	if written.Before(now) {
-		at = written
-	}
-	e.ends[r.Service] = leaseEnd{r.Epoch, at}
+	e.ends[service] = end
 }
 
 // All returns the newest lease expiry of each service.
@@ -67,7 +79,7 @@ func (e *EndedLeases) All(now time.Time) map[core.ServiceName]op.LeaseEnding {
 	defer e.mu.Unlock()
 	all := map[core.ServiceName]op.LeaseEnding{}
 	for name, end := range e.ends {
-		all[name] = op.LeaseEnding{Epoch: end.epoch, Ago: now.Sub(end.at)}
+		all[name] = op.LeaseEnding{Epoch: end.epoch, Ago: now.Sub(end.at), PausedFor: end.pausedFor}
 	}
 	return all
 }
@@ -90,7 +102,10 @@ func Guarded(ctx context.Context, runDir string) map[core.ServiceName]op.Guarded
 	}
 	all := map[core.ServiceName]op.Guarded{}
 	for _, s := range status.Services {
-		all[s.Service] = op.Guarded{Epoch: s.Epoch, Attempt: s.Run, Stopped: s.State == guard.ServiceContained.String(), Lease: s.Lease}
+		all[s.Service] = op.Guarded{
+			Epoch: s.Epoch, Attempt: s.Run, Lease: s.Lease,
+			Stopped: s.State == guard.ServiceContained.String(), Paused: s.State == guard.ServicePaused.String(),
+		}
 	}
 	return all
 }

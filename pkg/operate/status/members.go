@@ -45,7 +45,7 @@ func (m *Members) LeaseEnds(now boottime.Time, cluster core.Time) []core.LeaseEn
 	for name, r := range m.newest {
 		for service, end := range r.Own.Ended {
 			list = append(list, core.LeaseEnd{
-				Service: service, Node: name, Epoch: end.Epoch, At: cluster.Add(-end.Ago - now.Sub(r.at)),
+				Service: service, Node: name, Epoch: end.Epoch, At: cluster.Add(-end.Ago - now.Sub(r.at)), PausedFor: end.PausedFor,
 			})
 		}
 	}

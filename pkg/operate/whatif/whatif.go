@@ -282,7 +282,7 @@ func (w *simulation) haltReason() string {
 		}
 	}
 	if live <= len(w.view.Voters)/2 {
-		return fmt.Sprintf("no quorum: only %d of %d voters would be left; holders stop their services when their leases expire", live, len(w.view.Voters))
+		return fmt.Sprintf("no quorum: only %d of %d voters would be left; services are interrupted when their leases expire", live, len(w.view.Voters))
 	}
 	return ""
 }
