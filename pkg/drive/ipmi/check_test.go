@@ -16,10 +16,11 @@ const fakeSessions = 4
 // `keepone doctor` makes all nodes check each BMC. The leader's reading of a silent node must not wait for them afterwards.
 func TestFinishedChecksLeaveTheirSessions(t *testing.T) {
 	r := fakeBMC(t, testGUID)
-	for range 4 {
+	impatient := func(c *ipmi.Config) { c.Limit = time.Second } // it gives up before an idle session is closed
+	for range 2 {
 		var checks sync.WaitGroup
 		for range fakeSessions - 1 {
-			bmc := open(t, r, nil)
+			bmc := open(t, r, impatient)
 			checks.Go(func() {
 				if _, err := bmc.Check(t.Context()); err != nil {
 					t.Error(err)
@@ -29,7 +30,7 @@ func TestFinishedChecksLeaveTheirSessions(t *testing.T) {
 		checks.Wait()
 	}
 	for range fakeSessions {
-		wantPower(t, open(t, r, nil), ipmi.On)
+		wantPower(t, open(t, r, impatient), ipmi.On)
 	}
 }
 
