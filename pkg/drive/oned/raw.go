@@ -79,7 +79,9 @@ func parseRaw(text string) Raw {
 			}
 		case name == "os":
 			hasFlash := slices.ContainsFunc(e.Children, func(c domainElement) bool { return c.Type == "pflash" })
-			raw.UEFI = raw.UEFI || e.Firmware == "efi" || e.has("nvram") || hasFlash
+			if e.Firmware == "efi" || e.has("nvram") || hasFlash {
+				raw.UEFI = true
+			}
 		case name == "commandline" && onlyDescribesMachine(e):
 		case !slices.Contains(harmlessSettings, name):
 			raw.MayWrite = true
