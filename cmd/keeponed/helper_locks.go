@@ -38,6 +38,9 @@ func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]
 	if len(job.CutOffAt) > 0 {
 		return cutOffMachine(ctx, conn, job, owners)
 	}
+	if len(job.ListAt) > 0 {
+		return listLocks(ctx, conn, job, owners)
+	}
 	for _, pool := range job.Pools {
 		failed = cmp.Or(failed, conn.CheckReadable(pool))
 	}
@@ -45,6 +48,18 @@ func doLocksJob(ctx context.Context, job frontend.LocksJob, owners map[string][]
 	maps.Copy(owners, found)
 	failed = cmp.Or(failed, err)
 	return cmp.Or(failed, conn.BlocklistAll(ctx, job.Blocklist))
+}
+
+// listLocks adds the clients of one machine's VMs to owners.
+func listLocks(ctx context.Context, conn *rbd.Conn, job frontend.LocksJob, owners map[string][]string) error {
+	for _, pool := range job.Pools {
+		found, err := conn.GuestLocksAt(ctx, pool, job.ListAt)
+		if err != nil && !worker.HasCode(err, worker.CodeImageMissing) { // that pool is in another Ceph cluster
+			return err
+		}
+		maps.Copy(owners, found)
+	}
+	return nil
 }
 
 // cutOffMachine blocklists the clients of one machine's VMs, and then adds them to owners.

@@ -44,6 +44,8 @@ func Decide(s State, v View, now Time) []Command {
 func (d *decider) applyRules() {
 	d.updateNodes()
 	d.updateRefutations()
+	d.forgetRemovedMachines(TableRefutedProofs)
+	d.forgetRemovedMachines(TableOSDMarks)
 	d.updateMaintenance()
 	for _, name := range d.s.ServiceNames() {
 		d.updateService(name)

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -21,8 +20,7 @@ const (
 // requested is true if an operator has declared the holder lost.
 //
 // The first attempt powers the node off only if the fencing policy can't be met without that.
-// Otherwise it cuts off the storage clients only. A later attempt may do both: after a failure, or while Ceph waits for
-// the node. See powerOffHelps.
+// Otherwise it cuts off the storage clients only. A later attempt may do both after a failure. See powerOffHelps.
 func (d *decider) orderFence(svc Service, reason string, requested bool) {
 	g := *svc.Grant
 	contained := g.Phase == PhaseContained
@@ -50,7 +48,7 @@ func (d *decider) orderFence(svc Service, reason string, requested bool) {
 	}
 	mayPowerOff := noLease
 	if !noLease && d.needsPowerOff(targets) {
-		mayPowerOff = requested || d.automaticPowerOffVeto(g.Node) == ""
+		mayPowerOff = requested || d.verdict(Intervention{Kind: PowerOffByPolicy, Machine: g.Node, BootID: g.BootID}).Allows()
 	}
 	d.propose(OrderFence{
 		Node:            g.Node,
@@ -202,8 +200,7 @@ func (d *decider) powerOffDecisionChanged(f Fence) bool {
 	if f.MayPowerOff {
 		return d.shouldCancelPowerOff(f)
 	}
-	isUrgent := f.WholeNode || d.needsPowerOff(d.attemptTargets(f)) || d.attemptSkipsCutOff(f)
-	return isUrgent && d.attemptPowersOff(f)
+	return d.attemptPowersOff(f)
 }
 
 // shouldCancelPowerOff reports whether the reason for which the current attempt may power off its node is gone.
@@ -216,7 +213,9 @@ func (d *decider) shouldCancelPowerOff(f Fence) bool {
 		return true
 	}
 	allStopped := !slices.ContainsFunc(f.Targets, func(t Target) bool { return !d.s.Services[t.Service].Stopped })
-	return (d.mayBootSlowly(f.Node) || allStopped) && !d.s.wantedByOperator(f)
+	verdict := d.verdict(d.powerOffFor(f))
+	mayBeWell := verdict.Waits() || verdict.Rule == RuleVMsWork
+	return (mayBeWell || allStopped) && !d.s.wantedByOperator(f)
 }
 
 // explainFence commits, for each target, why the fence can't succeed without an operator.
@@ -232,7 +231,7 @@ func (d *decider) explainFence(f Fence) {
 				why = d.s.leaselessReason(svc)
 			}
 		case !f.WholeNode && !d.s.wantedByOperator(f) && d.needsPowerOff([]Target{t}):
-			if veto := cmp.Or(d.automaticPowerOffVeto(f.Node), d.powerOffVeto(f.Node, f.BootID)); veto != "" {
+			if veto := d.verdict(d.powerOffFor(f)).refusal(); veto != "" {
 				why = fmt.Sprintf("%s is not powered off: %s", f.Node, veto)
 			}
 		}
@@ -333,14 +332,12 @@ func (d *decider) startAttempt(f Fence) {
 	if len(executors) == 0 {
 		return
 	}
-	powersOff := d.attemptPowersOff(f)
 	d.propose(AssignFence{
 		Fence:           f.ID,
 		Attempt:         f.Attempt,
 		Executor:        executors[f.Attempt%len(executors)],
 		Targets:         d.markLeasesOver(d.attemptTargets(f)),
-		MayPowerOff:     powersOff,
-		CephWaits:       powersOff && d.attemptSkipsCutOff(f),
+		MayPowerOff:     d.attemptPowersOff(f),
 		RecordsPowerOff: d.recordsPowerOff(),
 	})
 }
@@ -430,10 +427,7 @@ func (d *decider) orderNodeFence(r Request) {
 	targets := d.markLeasesOver(d.s.grantsOf(node.BootID))
 	open := d.s.openFence(node.BootID)
 	veto := d.powerOffVeto(r.Node, node.BootID)
-	throttled := ""
-	if r.isAutomatic() {
-		throttled = d.powerOffThrottled(r.Node)
-	}
+	throttled := d.requestThrottled(r)
 	if !d.s.Spec.hasBMC(r.Node) && d.cutOffMayAnswer(r) {
 		// The fence is ordered without permission to power off.
 		throttled = veto
@@ -469,7 +463,7 @@ func (d *decider) orderNodeFence(r Request) {
 			MayPowerOff:     throttled == "",
 			WholeNode:       true,
 			LastHeartbeat:   d.lastHeartbeat(r.Node),
-			Reason:          "request of " + r.By,
+			Reason:          r.fenceReason(d.verdict(r.powerOff())),
 			Request:         r.ID,
 			RecordsPowerOff: d.recordsPowerOff(),
 		})

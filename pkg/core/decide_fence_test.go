@@ -164,7 +164,7 @@ func TestPowerOffIsAdded(t *testing.T) {
 }
 
 func TestAttemptPowersOff(t *testing.T) {
-	failed := fenceIs(FenceFailed)
+	failed := together(fenceIs(FenceFailed), cephHasResponded(Impact{}))
 	checkValues(t, func(x *situation) bool { return x.decider().attemptPowersOff(x.fence()) }, variants[bool]{
 		"storage has not failed":          expect(false),
 		"storage has failed":              expect(true, failed),
@@ -223,7 +223,9 @@ func TestVotersThatAreGoingDownDoNotCount(t *testing.T) {
 
 func TestNodeMayBootSlowly(t *testing.T) {
 	up := func(name NodeName, d time.Duration) step { return editReport(name, func(r *Report) { r.Uptime = d }) }
-	checkValues(t, func(x *situation) bool { return x.decider().mayBootSlowly("b") }, variants[bool]{
+	checkValues(t, func(x *situation) bool {
+		return gate{x.decider(), Intervention{Kind: PowerOffByPacemaker, Machine: "b"}}.longestWait().Waits()
+	}, variants[bool]{
 		"all have just booted":           expect(true),
 		"it was heard":                   expect(false, editView("b", func(v *NodeView) { v.NeverHeard = false })),
 		"one has been up for long":       expect(false, up("c", slowBootTime)),

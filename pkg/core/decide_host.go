@@ -32,6 +32,10 @@ func (d *decider) answerHostFence(r Request) (RequestState, string) {
 		// I3: it may run virtual machines again, and its boot is not known
 		return refuseHostFence(r, fmt.Sprintf("it was fenced before, and its BMC has reported on since. It may be booting. "+
 			"If it stays silent, start keepone-guard there. If it is off: `keepone fence confirm %s`", r.Node))
+	case !off && d.requestThrottled(r) != "":
+		// I10: the request must not stay open, because the front-end's checks would be outdated when the wait expires. The
+		// leader reads the BMC of a silent node anyway.
+		return refuseHostFence(r, d.requestThrottled(r))
 	}
 	return d.answerFence(r)
 }
@@ -105,7 +109,7 @@ func (d *decider) cancelStandaloneFence(r Request, f Fence, why string) (Request
 // orderStandaloneFence orders the fence of a standalone host, and returns the state of the request. If the host must not
 // be powered off now, the fence only reads its BMC, because the host may be off already.
 func (d *decider) orderStandaloneFence(r Request) (RequestState, string) {
-	f := Fence{Node: r.Node, BootID: r.BootID, WholeNode: true}
+	f := Fence{Node: r.Node, BootID: r.BootID, WholeNode: true, Request: r.ID}
 	switch err := d.s.MayPowerOff(f, d.now); {
 	case d.s.Spec.Host(r.Node) == nil:
 		return RequestFailed, fmt.Sprintf("%s was removed from the cluster document", r.Node)
@@ -118,25 +122,17 @@ func (d *decider) orderStandaloneFence(r Request) (RequestState, string) {
 	case errors.Is(err, ErrOtherPowerOff):
 		return RequestOpen, "waits: " + err.Error()
 	}
+	verdict := d.verdict(d.powerOffFor(f))
 	d.propose(OrderFence{
-		Node: r.Node, BootID: r.BootID, Executor: d.executors(f)[0], MayPowerOff: d.hostThrottled(f) == "", WholeNode: true,
-		Reason: "request of " + r.By, Request: r.ID, RecordsPowerOff: true,
+		Node: r.Node, BootID: r.BootID, Executor: d.executors(f)[0], MayPowerOff: verdict.Allows(), WholeNode: true,
+		Reason: r.fenceReason(verdict), Request: r.ID, RecordsPowerOff: true,
 	})
 	return RequestOpen, ""
 }
 
-// hostThrottled returns why a standalone host must not be powered off for a front-end now, or "".
+// hostThrottled returns why the gate withholds the power-off for the fence of a standalone host, or "".
 func (d *decider) hostThrottled(f Fence) string {
-	if d.s.wantedByOperator(f) {
-		return ""
-	}
-	if d.mayBootSlowly(f.Node) {
-		return "the nodes have just booted, and this host may be slower"
-	}
-	if err := d.s.MayPowerOff(f, d.now); errors.Is(err, ErrPowerOffLimit) {
-		return err.Error()
-	}
-	return ""
+	return d.verdict(d.powerOffFor(f)).refusal()
 }
 
 // updateHostFence starts the next attempt to fence a standalone host when it is due. answerStandaloneHost closes
@@ -150,11 +146,13 @@ func (d *decider) updateHostFence(f Fence) {
 		return
 	}
 	executors := d.executors(f)
+	// I10: a front-end that has only wanted a reading has not checked the host's VMs.
+	isWanted := f.MayPowerOff || d.s.wantedByOperator(f)
 	d.propose(AssignFence{
 		Fence:           f.ID,
 		Attempt:         f.Attempt,
 		Executor:        executors[f.Attempt%len(executors)],
-		MayPowerOff:     d.hostThrottled(f) == "",
+		MayPowerOff:     isWanted && d.hostThrottled(f) == "",
 		WholeNode:       true,
 		Request:         f.Request,
 		RecordsPowerOff: true,

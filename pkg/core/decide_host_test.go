@@ -87,9 +87,10 @@ func TestPowerOffOfAStandaloneHostIsThrottled(t *testing.T) {
 	frontEnd := commit(hostFenceKVM7)
 	guard := commit(SetRow{Table: TableHostGuards, Key: "kvm7"})
 	coldStart := func(x *situation) {
-		x.v.Hosts = map[NodeName]HostView{"kvm7": {NeverHeard: true}}
+		x.v.Hosts = map[NodeName]HostView{"kvm7": {NeverHeard: true, Silent: time.Minute}}
 		justBooted(x)
 	}
+	heardBefore := func(x *situation) { x.v.Hosts = map[NodeName]HostView{"kvm7": {Silent: time.Minute}} }
 	checkValues(t, func(x *situation) bool {
 		orderedForRequest(x)
 		return x.fence().MayPowerOff
@@ -97,7 +98,8 @@ func TestPowerOffOfAStandaloneHostIsThrottled(t *testing.T) {
 		"below the limit":                expect(true, frontEnd),
 		"above the limit":                expect(false, frontEnd, hostLimitReached),
 		"its guard may be booting":       expect(false, frontEnd, guard, coldStart),
-		"its guard was heard":            expect(true, frontEnd, guard, justBooted),
+		"its guard was heard":            expect(true, frontEnd, guard, justBooted, heardBefore),
+		"it has just fallen silent":      expect(false, frontEnd, guard),
 		"it has no guard to wait for":    expect(true, frontEnd, coldStart),
 		"an operator overrides the wait": expect(true, commit(fenceKVM7), guard, coldStart),
 	})

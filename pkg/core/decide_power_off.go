@@ -1,48 +1,94 @@
 package core
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 )
 
-// slowBootTime is how long a node that has not been heard yet is considered slow, not lost, after
-// all nodes lost power or network. Some servers test themselves for minutes, and some switches open
-// their ports one after the other.
-const slowBootTime = 5 * time.Minute
+// impactValid is how long the leader acts on a response of Ceph about a silent holder. It races the next query.
+const impactValid = 30 * time.Second
 
-// Reasons against any power-off.
-const (
-	reasonNoBMC    = "it has no BMC in the cluster document"
-	reasonNoQuorum = "without it Raft would have no quorum, and nothing could be started"
-)
+// FenceVerdict returns the gate's verdict on a power-off for an open fence.
+func FenceVerdict(s *State, v View, now Time, f Fence) Verdict {
+	d := &decider{s: *s, v: v, now: max(now, s.Now)}
+	return d.verdict(d.powerOffFor(f))
+}
+
+// NeedsImpact reports whether the power-off for an open fence depends on nothing but SignsOfLife.Impact.
+func NeedsImpact(s *State, v View, now Time, f Fence) bool {
+	d := &decider{s: *s, v: v, now: max(now, s.Now)}
+	i := d.powerOffFor(f)
+	i.Impact = nil
+	return i.Kind == PowerOffForFailover && d.verdict(i).Rule == RuleUnchecked
+}
+
+// powerOffFor returns the power-off of a fence as a question to the gate.
+func (d *decider) powerOffFor(f Fence) Intervention {
+	i := Intervention{Machine: f.Node, BootID: f.BootID}
+	switch {
+	case d.s.wantedByOperator(f):
+		i.Kind = PowerOffByOperator
+	case d.s.isOnlyForFrontEnd(f):
+		at := slices.IndexFunc(d.s.Requests, func(r Request) bool { return r.ID == f.Request })
+		return d.s.Requests[at].powerOff()
+	case f.WholeNode:
+		i.Kind = PowerOffByPacemaker
+	case d.needsPowerOff(d.attemptTargets(f)):
+		i.Kind = PowerOffByPolicy
+	default:
+		i.Kind = PowerOffForFailover
+		i.NoGain = !d.anyGainsFromPowerOff(f)
+		if signs := d.v.Nodes[f.Node].SignsOfLife; d.now.Sub(signs.ImpactAt) <= impactValid {
+			i.Impact = signs.Impact
+		}
+	}
+	return i
+}
+
+// powerOff returns a request for a fence as a question to the gate.
+func (r Request) powerOff() Intervention {
+	i := Intervention{Kind: PowerOffByOperator, Machine: r.Node, BootID: r.BootID}
+	switch {
+	case r.Kind == RequestHostFence:
+		i.Kind = PowerOffForVMs
+		i.Service = r.Service
+		i.Impact = &Impact{} // the front-end makes its request only after the gate has accepted the real one
+	case r.byManager():
+		i.Kind = PowerOffByPacemaker
+	}
+	return i
+}
+
+// fenceReason returns the reason of the fence for a request, with the wait that it has had.
+func (r Request) fenceReason(verdict Verdict) string {
+	reason := "request of " + r.By
+	if r.Kind == RequestHostFence && verdict.Allows() && verdict.Reason != "" {
+		reason += ". The wait is over: " + verdict.Reason
+	}
+	return reason
+}
 
 // attemptPowersOff reports whether the next attempt may order a power-off.
 func (d *decider) attemptPowersOff(f Fence) bool {
-	if !d.canPowerOff(f.Node, f.BootID) {
-		return false
-	}
-	requested := d.s.wantedByOperator(f)
-	if f.WholeNode {
-		return requested || d.powerOffThrottled(f.Node) == ""
-	}
-	return (requested || d.automaticPowerOffVeto(f.Node) == "") && d.powerOffHelps(f)
+	isUseful := f.WholeNode || d.powerOffHelps(f)
+	return isUseful && d.verdict(d.powerOffFor(f)).Allows()
 }
 
 // powerOffHelps reports whether a power-off is justified. Cutting off storage clients must have
 // failed or can't be enough. A target must need more than that, with a policy that accepts bmc-off
 // and a candidate for the service.
 func (d *decider) powerOffHelps(f Fence) bool {
-	targets := d.attemptTargets(f)
-	if d.attemptSkipsCutOff(f) {
-		return true
-	}
-	if !d.needsPowerOff(targets) && (f.State != FenceFailed || d.s.isDrillFence(f)) {
+	hasFailed := f.State == FenceFailed || f.Note != "" // the note is that of an earlier attempt
+	if !d.needsPowerOff(d.attemptTargets(f)) && (!hasFailed || d.s.isDrillFence(f)) {
 		return false // a drill does only what its preview announced
 	}
-	return slices.ContainsFunc(targets, func(t Target) bool { return d.gainsFromPowerOff(t, f.Node) })
+	return d.anyGainsFromPowerOff(f)
+}
+
+func (d *decider) anyGainsFromPowerOff(f Fence) bool {
+	return slices.ContainsFunc(d.attemptTargets(f), func(t Target) bool { return d.gainsFromPowerOff(t, f.Node) })
 }
 
 // gainsFromPowerOff reports whether a power-off of the target's holder would let its service start elsewhere.
@@ -54,17 +100,16 @@ func (d *decider) gainsFromPowerOff(t Target, holder NodeName) bool {
 	return len(found) > 0
 }
 
-// attemptSkipsCutOff reports whether the next attempt should not wait for a cut-off. A drill does only what its preview
-// announced.
-func (d *decider) attemptSkipsCutOff(f Fence) bool {
-	return !d.s.isDrillFence(f) && d.cephWaitsFor(f.Node, d.attemptTargets(f))
-}
-
 // needsPowerOff reports whether the policy of a target can't be met without a power-off.
 func (d *decider) needsPowerOff(targets []Target) bool {
 	return slices.ContainsFunc(targets, func(t Target) bool {
 		return d.needsMoreThanCutOff(t) && d.s.Spec.PolicyOf(t.Service).needsOff()
 	})
+}
+
+// PolicyNeedsPowerOff reports whether a node holds a service whose fencing policy requires a power-off if the node is lost.
+func (s *State) PolicyNeedsPowerOff(node NodeName) bool {
+	return slices.ContainsFunc(s.grantsOf(s.Nodes[node].BootID), func(t Target) bool { return s.Spec.PolicyOf(t.Service).needsOff() })
 }
 
 // needsMoreThanCutOff reports whether cutting off storage clients may not be enough for the target.
@@ -79,42 +124,13 @@ func (d *decider) needsMoreThanCutOff(t Target) bool {
 	return g.Phase != PhaseContained && !svc.Stopped && d.holderLost(svc)
 }
 
-// automaticPowerOffVeto returns why an automatic power-off must not be ordered, or "".
-func (d *decider) automaticPowerOffVeto(target NodeName) string {
-	if d.s.managed() && (d.v.CorosyncQuorate == nil || !*d.v.CorosyncQuorate) {
-		return "corosync has no quorum on the leader's side, and the other side may power off nodes too"
+// requestThrottled returns why the gate withholds the power-off for a program's request although an operator could order it,
+// or "". The fence then only reads the BMC, because the machine may be off already.
+func (d *decider) requestThrottled(r Request) string {
+	if !d.canPowerOff(r.Node, r.BootID) {
+		return ""
 	}
-	return d.powerOffThrottled(target)
-}
-
-// powerOffThrottled returns why a power-off that no operator requested would be too early or one
-// too many, or "". It also applies to requests of a cluster manager.
-func (d *decider) powerOffThrottled(target NodeName) string {
-	if d.mayBootSlowly(target) {
-		return "the other nodes have just booted, and this one may be slower"
-	}
-	if err := d.s.MayPowerOff(Fence{Node: target, BootID: d.s.Nodes[target].BootID}, d.now); errors.Is(err, ErrPowerOffLimit) {
-		return err.Error()
-	}
-	return ""
-}
-
-// mayBootSlowly reports whether a node, or a host with a guard, may be slow rather than lost. That is the case if it
-// was never heard, and every other online member has booted or regained its network only recently. The node's
-// storage clients may still be cut off, and a bmc-off proof still counts.
-func (d *decider) mayBootSlowly(target NodeName) bool {
-	neverHeard := d.v.Nodes[target].NeverHeard || (d.s.HasGuard(target) && d.v.Hosts[target].NeverHeard)
-	if !neverHeard {
-		return false
-	}
-	return !slices.ContainsFunc(d.s.NodeNames(), func(name NodeName) bool {
-		v := d.v.Nodes[name]
-		if name == target || v.Live != LiveOnline || v.Report == nil {
-			return false
-		}
-		// An older version reports no uptime, and counts as up for long.
-		return v.Report.Uptime == 0 || v.Report.Uptime >= slowBootTime
-	})
+	return d.verdict(r.powerOff()).refusal()
 }
 
 // canPowerOff reports whether a power-off of the node may be ordered at all.
@@ -122,19 +138,9 @@ func (d *decider) canPowerOff(target NodeName, boot BootID) bool {
 	return d.powerOffVeto(target, boot) == ""
 }
 
-// powerOffVeto returns why a power-off must not be ordered, even on request, or "". The node must
-// still run that boot, the boot must not be proven off, and Raft must keep its quorum without the
-// node.
+// powerOffVeto returns why a power-off must not be ordered, even by an operator, or "".
 func (d *decider) powerOffVeto(target NodeName, boot BootID) string {
-	switch {
-	case !d.s.Spec.hasBMC(target):
-		return reasonNoBMC
-	case d.bootIsOver(target, boot):
-		return "it is rebooting now"
-	case !d.keepsQuorum(target):
-		return reasonNoQuorum
-	}
-	return ""
+	return d.verdict(Intervention{Kind: PowerOffByOperator, Machine: target, BootID: boot}).refusal()
 }
 
 // hasBMC reports whether the cluster document gives the node a BMC or a fence device.

@@ -178,9 +178,9 @@ func (d *decider) answerFence(r Request) (RequestState, string) {
 		return RequestFailed, f.Note
 	case triedSinceRequest && f.attemptsExhausted():
 		return RequestFailed, f.Note
-	case triedSinceRequest && failed && d.isThrottled(r):
+	case triedSinceRequest && failed && d.requestThrottled(r) != "":
 		// Pacemaker and OpenNebula have their own timeouts
-		return RequestFailed, fmt.Sprintf("%s is not powered off: %s; %s", r.Node, d.powerOffThrottled(r.Node), f.Note)
+		return RequestFailed, fmt.Sprintf("%s is not powered off: %s; %s", r.Node, d.requestThrottled(r), f.Note)
 	case !triedSinceRequest && d.now.Sub(r.At) > fenceOrderTimeout:
 		return RequestFailed, fmt.Sprintf("not started within %s: %s is the leader, and no other voter can lead",
 			fenceOrderTimeout, d.v.Self)
@@ -191,11 +191,6 @@ func (d *decider) answerFence(r Request) (RequestState, string) {
 		d.orderNodeFence(r)
 	}
 	return RequestOpen, f.Note
-}
-
-// isThrottled reports whether a program made the fence request, and an automatic power-off is not allowed now.
-func (d *decider) isThrottled(r Request) bool {
-	return r.isAutomatic() && d.powerOffThrottled(r.Node) != ""
 }
 
 // answerFromProofs returns the state of a fence request as far as the proofs about the boot decide it.

@@ -18,6 +18,7 @@
 //	members.go, nodes.go, hosts.go, document.go    members, standalone hosts, the cluster document
 //	requests.go, operation.go, maintenance.go      what operators request
 //	decide*.go, placement.go, uplink.go            the leader's rules
+//	gate*.go, osd_marks.go, shutdowns.go           when a machine may be powered off or cut off
 //	manager.go                                     the rules under Pacemaker
 //	table.go                                       data of features, which Apply does not interpret
 //

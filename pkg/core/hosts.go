@@ -20,6 +20,9 @@ type HostSpec struct {
 // TableHostGuards has a row for each host on which keepone-guard is installed, by its name.
 const TableHostGuards TableName = "host-guards"
 
+// TableOpenNebulaSetups has a row for each front-end that `keepone opennebula setup` has configured.
+const TableOpenNebulaSetups TableName = "opennebula-setups"
+
 // Host returns the standalone host with this name, or nil.
 func (s *Spec) Host(name NodeName) *HostSpec {
 	for i := range s.Hosts {
@@ -98,11 +101,42 @@ type GuestsSpec struct {
 
 // The defaults of GuestsSpec.
 const (
-	DefaultGuestsAfter   = 15 * time.Second
+	// DefaultGuestsAfter outlasts spanning tree, which blocks a port for 30 to 50 s.
+	DefaultGuestsAfter   = time.Minute
 	DefaultStartsPerHost = 4
 )
 
-// WithDefaults returns the settings with a value in each field.
+// guestsAfterBeforePatience is the default of guests_after below levelPatience, which all members then share.
+const guestsAfterBeforePatience = 15 * time.Second
+
+// GuestsAfter returns how long one silent machine is left alone for a front-end. Without a service it returns the longest
+// time of all front-ends.
+func (s *State) GuestsAfter(service ServiceName) time.Duration {
+	byDefault := DefaultGuestsAfter
+	if s.Level < levelPatience {
+		byDefault = guestsAfterBeforePatience
+	}
+	if spec := s.Spec.Service(service); spec != nil {
+		return cmp.Or(spec.Guests.After, byDefault)
+	}
+	var longest time.Duration
+	for _, spec := range s.Spec.Services {
+		if spec.IsFrontEnd() || spec.Guests.After != 0 {
+			longest = max(longest, cmp.Or(spec.Guests.After, byDefault))
+		}
+	}
+	return cmp.Or(longest, byDefault)
+}
+
+// keepGuestsAfter stores values of guests_after that are in the cluster document, but missing from Spec.
+func (n *nextState) keepGuestsAfter(values map[ServiceName]time.Duration) {
+	n.Spec.Services = slices.Clone(n.Spec.Services)
+	for i, spec := range n.Spec.Services {
+		n.Spec.Services[i].Guests.After = cmp.Or(spec.Guests.After, values[spec.Name])
+	}
+}
+
+// WithDefaults returns the settings with a value in each field. State.GuestsAfter also considers an unfinished upgrade.
 func (g GuestsSpec) WithDefaults() GuestsSpec {
 	g.After = cmp.Or(g.After, DefaultGuestsAfter)
 	g.StartsPerHost = cmp.Or(g.StartsPerHost, DefaultStartsPerHost)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 )
 
 // LevelOf returns the lowest State.Level at which the command may be committed.
@@ -184,6 +185,9 @@ type Finalize struct {
 	Version string // version of the nodes, shown to operators
 	By      string
 	Keys    map[NodeName][]byte `json:",omitempty"` // public keys of the members' certificates
+	// GuestsAfter contains the values of guests_after in the cluster document. Versions below levelPatience left a value
+	// out of Spec if it was their default, and it must not follow the new default.
+	GuestsAfter map[ServiceName]time.Duration `json:",omitempty"`
 }
 
 // Kind implements Command.
@@ -200,6 +204,7 @@ func (c Finalize) apply(n *nextState) error {
 	}
 	n.Level = c.Level
 	n.addCertificateKeys(c.Keys)
+	n.keepGuestsAfter(c.GuestsAfter)
 	n.addEvent(Event{Kind: EventUpgrade, Reason: fmt.Sprintf("upgrade to %s finalised by %s", c.Version, c.By)})
 	return nil
 }

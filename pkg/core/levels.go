@@ -67,7 +67,7 @@ const (
 
 	levelHostSettings = 18 // VLANs, shares, the choice of the mapper by each node, and the rotation of the Ceph key
 
-	levelHangs = 19 // a holder is powered off at once if Ceph waits for it
+	levelHangs = 19 // AssignFence.CephWaits, which only leaders of version 0.4 set
 
 	levelPatience = 20 // silent machines get time to return, and an expired lease pauses a service
 )

@@ -166,9 +166,6 @@ func (s *State) wantedByOperator(f Fence) bool {
 // byManager reports whether the request came from Pacemaker, not from an operator.
 func (r Request) byManager() bool { return strings.HasPrefix(r.By, FenceAgent) }
 
-// isAutomatic reports whether a program made the request. The power-off limit applies to such requests.
-func (r Request) isAutomatic() bool { return r.byManager() || r.Kind == RequestHostFence }
-
 // PowerOffLimit returns how many nodes may be powered off within an hour without an operator's request.
 // The same limit applies separately to standalone hosts.
 func (s *Spec) PowerOffLimit() int {

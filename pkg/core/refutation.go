@@ -125,11 +125,7 @@ func (s *State) wasHeardAfter(v View, name NodeName, at, now Time) bool {
 
 // lastHeartbeat returns the age of the newest heartbeat of a node or host, or false if none is known.
 func (v View) lastHeartbeat(name NodeName) (time.Duration, bool) {
-	seen, isHost := v.Hosts[name]
-	if !isHost {
-		node := v.Nodes[name]
-		seen = HostView{Live: node.Live, Silent: node.Silent, LastHeard: node.LastHeard}
-	}
+	seen := v.heartbeatsOf(name)
 	if seen.LastHeard > 0 {
 		return seen.LastHeard, true
 	}
@@ -143,7 +139,7 @@ func (d *decider) heardAfterProof(name NodeName, boot BootID) bool {
 	return proven && !d.hasRebooted(name, boot) && d.s.refutationOf(d.v, name, proof, d.now) == RefutedByHeartbeat
 }
 
-// updateRefutations stores new evidence against proofs, and removes the rows of machines that have left the cluster.
+// updateRefutations stores new evidence against proofs.
 func (d *decider) updateRefutations() {
 	for _, name := range d.s.NodeNames() {
 		if d.s.Nodes[name].State == NodeFenced {
@@ -153,10 +149,14 @@ func (d *decider) updateRefutations() {
 	for _, host := range d.s.Spec.Hosts {
 		d.storeRefutation(host.Name)
 	}
-	rows := d.s.Tables[TableRefutedProofs]
+}
+
+// forgetRemovedMachines removes the rows of machines that have left the cluster from a table.
+func (d *decider) forgetRemovedMachines(table TableName) {
+	rows := d.s.Tables[table]
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		if !d.s.hasMachine(NodeName(key)) {
-			d.propose(SetRow{Table: TableRefutedProofs, Key: key, Expect: rows[key].Version, Remove: true})
+			d.propose(SetRow{Table: table, Key: key, Expect: rows[key].Version, Remove: true})
 		}
 	}
 }

@@ -7,13 +7,16 @@ import (
 )
 
 // SignsOfLife are other observations of a node that fell silent. They are shown to operators, may
-// hasten a power-off, and prove nothing.
+// prevent a power-off, and prove nothing.
 type SignsOfLife struct {
 	Power    string        // response of its BMC: on, off, or an error; empty: not read yet
 	Watches  []ServiceName // services whose image still has a watcher on the node
 	Corosync bool          // corosync counts the node as a member
-	// CephWaits means that Ceph has not responded, or that it has counted on daemons of the node which do not respond.
+	// Deprecated: CephWaits is neither set nor read.
 	CephWaits bool `json:",omitempty"`
+	// Impact is Ceph's newest response about a holder for which NeedsImpact is true, and ImpactAt its time.
+	Impact   *Impact `json:",omitempty"`
+	ImpactAt Time    `json:",omitempty"`
 }
 
 // PowerReadsOn is SignsOfLife.Power of a BMC that reports on.

@@ -230,6 +230,7 @@ type Fence struct {
 	Request         uint64
 	PowerOn         *PowerOnAttempt `json:",omitempty"` // last order to switch the node on again
 	// CephWaits means that the attempt powers the node off without waiting for a cut-off, because Ceph waits for the node.
+	// Only a leader of version 0.4 sets it.
 	CephWaits bool `json:",omitempty"`
 }
 

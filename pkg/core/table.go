@@ -46,6 +46,14 @@ const (
 	maxUnread = 1536
 )
 
+// tableLimit returns how many tables a cluster of this level may have.
+func (s *State) tableLimit() int {
+	if s.Level >= levelPatience {
+		return 2 * maxTables
+	}
+	return maxTables
+}
+
 // isName reports whether a string is a valid name for a table or a kind of event.
 func isName(text string) bool {
 	return text != "" && len(text) <= maxName && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
@@ -127,7 +135,7 @@ func (c SetRow) apply(n *nextState) error {
 	case c.Remove:
 		n.removeRow(c.Table, c.Key)
 	default:
-		if err := c.checkCapacity(n.Tables); err != nil {
+		if err := c.checkCapacity(n.Tables, n.tableLimit()); err != nil {
 			return err
 		}
 		n.putRow(c.Table, c.Key, Row{
@@ -164,7 +172,7 @@ func (c SetRow) hasValidEvent() bool {
 }
 
 // checkCapacity returns an error if the row would exceed a limit of the tables. A row that does not grow is always accepted.
-func (c SetRow) checkCapacity(tables map[TableName]map[string]Row) error {
+func (c SetRow) checkCapacity(tables map[TableName]map[string]Row, tableLimit int) error {
 	rows, hasTable := tables[c.Table]
 	old, had := rows[c.Key]
 	growth := len(c.Value) - len(old.Value)
@@ -178,7 +186,7 @@ func (c SetRow) checkCapacity(tables map[TableName]map[string]Row) error {
 		}
 	}
 	switch {
-	case !hasTable && len(tables) >= maxTables:
+	case !hasTable && len(tables) >= tableLimit:
 		return fmt.Errorf("there is no room for table %s: the cluster has %d tables already: %w", c.Table, len(tables), ErrRefused)
 	case !had && len(rows) >= maxRows:
 		return fmt.Errorf("table %s has %d rows already: remove those that are not needed: %w", c.Table, len(rows), ErrRefused)

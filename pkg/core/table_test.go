@@ -67,7 +67,10 @@ func TestTableLimits(t *testing.T) {
 		}
 		return full
 	}
-	full := fill(maxTables, func(i int) SetRow { return SetRow{Table: TableName(fmt.Sprint("t", i)), Key: "k"} })
+	newTable := func(i int) SetRow { return SetRow{Table: TableName(fmt.Sprint("t", i)), Key: "k"} }
+	mustRefuse(t, fill(2*maxTables, newTable), SetRow{Table: "more", Key: "k"}, ErrRefused, "64 tables")
+	full := fill(maxTables, newTable)
+	full.Level = levelPatience - 1
 	mustRefuse(t, full, SetRow{Table: "more", Key: "k"}, ErrRefused, "32 tables")
 	apply(t, full, SetRow{Table: "t0", Key: "more"})
 

@@ -23,6 +23,23 @@ type View struct {
 	CorosyncQuorate *bool
 	// ProofsInUse lists the machines that keepone has powered off, and whose VMs may still have to start elsewhere.
 	ProofsInUse []NodeName `json:",omitempty"`
+	// Gaps lists the interruptions of heartbeats that have ended within NetworkEventWait.
+	Gaps []Gap `json:",omitempty"`
+}
+
+// Gap is a period of several seconds in which the heartbeats of a node or standalone host were lost, or in which it rebooted.
+type Gap struct {
+	Machine            NodeName
+	BeganAgo, EndedAgo time.Duration
+}
+
+// heartbeatsOf returns what is observed of the heartbeats of a node or standalone host.
+func (v View) heartbeatsOf(name NodeName) HostView {
+	if host, isHost := v.Hosts[name]; isHost {
+		return host
+	}
+	node := v.Nodes[name]
+	return HostView{Live: node.Live, Silent: node.Silent, BootID: node.BootID, NeverHeard: node.NeverHeard, LastHeard: node.LastHeard}
 }
 
 // CanVote reports whether the node can vote in Raft now. Heartbeats alone do not show that: the guard sends them,
@@ -71,7 +88,7 @@ type NodeView struct {
 	// services of which nothing has run there for longer than a stop takes, in its newest heartbeat
 	Contained   []ServiceName
 	SignsOfLife SignsOfLife // other observations while it is silent
-	// NoGuests means that it is silent, and that it ran no VM by its last report.
+	// Deprecated: NoGuests is neither set nor read.
 	NoGuests bool `json:",omitempty"`
 	// bmc-off proof for this boot, read since it fell silent; nil: none
 	OffProof *Proof
@@ -112,6 +129,8 @@ type HostView struct {
 	// NeverHeard and LastHeard are as in NodeView.
 	NeverHeard bool          `json:",omitempty"`
 	LastHeard  time.Duration `json:",omitempty"`
+	// ShuttingDown means that its last heartbeat has announced a shutdown.
+	ShuttingDown bool `json:",omitempty"`
 }
 
 // Liveness is the state of a node as its heartbeats show it.
@@ -165,7 +184,7 @@ type Report struct {
 	Caches map[ServiceName]Cache `json:",omitempty"`
 	// Uplinks has the node's connection to the network of each service that it may run.
 	Uplinks map[ServiceName]Uplink `json:",omitempty"`
-	// NoGuests means that libvirt runs no VM on the node. It is false if that is not known.
+	// Deprecated: NoGuests is neither set nor read.
 	NoGuests bool `json:",omitempty"`
 	// ManagerUptime is the time since Pacemaker started in this boot. 0: it has not started, it does not manage the
 	// cluster, or an older version does not report it.

@@ -102,12 +102,14 @@ func lossProblems(snapshot op.Snapshot, s report.Status, list *report.Problems) 
 	unconfirmedProblems(snapshot, list)
 	rollbackProblems(snapshot, list)
 	for _, h := range GuardedHosts.Of(s.Extra) {
-		if !named[h.Name] && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
+		spared := s.Hosts[slices.IndexFunc(s.Hosts, func(host report.Host) bool { return host.Name == h.Name })].Spared
+		isExplained := named[h.Name] && spared == nil
+		if !isExplained && snapshot.Facts.View.Hosts[core.NodeName(h.Name)].Live == core.LiveDown {
 			list.Report(report.RankAtRisk, report.Finding{
 				Kind: report.KindLost, Subject: report.AboutHost(h.Name),
 				Title: report.Its("guard has sent no heartbeat to the leader").For(h.Silent),
 				Steps: []string{fmt.Sprintf("if it runs, check its network, and run `keepone host add root@%s` again", h.Name)},
-			})
+			}.WithVerdict(snapshot, spared))
 		}
 	}
 }

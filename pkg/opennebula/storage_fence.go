@@ -122,7 +122,19 @@ const (
 	FenceSignOfLife     FenceObstacleKind = "sign-of-life"    // Detail: the sign
 	FenceDeviceResponds FenceObstacleKind = "device-responds" // Detail: the node that reaches it
 	FenceFailed         FenceObstacleKind = "failed"          // Detail: the error
+	FenceWithheld       FenceObstacleKind = "withheld"        // Detail: the reason of the gate
 )
+
+// ObstacleOfVerdict returns the gate's verdict on a storage fence as an obstacle.
+func ObstacleOfVerdict(v core.Verdict) FenceObstacle {
+	switch {
+	case v.Allows():
+		return FenceObstacle{}
+	case v.Rule == core.RuleAlive, v.Rule == core.RuleVMsWork:
+		return FenceObstacle{Kind: FenceSignOfLife, Detail: v.Reason}
+	}
+	return FenceObstacle{Kind: FenceWithheld, Detail: v.Reason}
+}
 
 // Exists reports whether there is an obstacle.
 func (o FenceObstacle) Exists() bool { return o.Kind != "" }
@@ -149,7 +161,7 @@ func (o FenceObstacle) Text() string {
 		return "its VMs do not use " + o.Detail + " in keepone's Ceph cluster"
 	case FenceDeviceResponds:
 		return o.Detail + " reaches its fence device"
-	case FenceNoPermission, FenceSignOfLife, FenceFailed:
+	case FenceNoPermission, FenceSignOfLife, FenceFailed, FenceWithheld:
 	}
 	return o.Detail
 }
@@ -165,7 +177,7 @@ func (o FenceObstacle) Advice(service core.ServiceName) string {
 		return "let each host reach Ceph from an address of its own, without NAT"
 	case FenceOtherCluster:
 		return "add a switched PDU as a second fence device"
-	case FenceDisabled, FenceUnchecked, FenceSignOfLife, FenceDeviceResponds, FenceFailed:
+	case FenceDisabled, FenceUnchecked, FenceSignOfLife, FenceDeviceResponds, FenceFailed, FenceWithheld:
 	}
 	return ""
 }

@@ -68,7 +68,7 @@ func (l line) Power(context.Context) (ipmi.Reading, error) {
 	if err != nil {
 		return ipmi.Reading{}, err
 	}
-	off := !b.n.power
+	off := !b.n.power && !b.n.isInSelfTest
 	switch {
 	case l.b.lies:
 		off = true

@@ -42,6 +42,7 @@ type cloud struct {
 
 // cloudHost is a KVM host.
 type cloudHost struct {
+	heartbeats uint64 // that the guard of a standalone host has sent
 	hostRecord
 	agentState
 	hostFence

@@ -342,7 +342,6 @@ func (d *daemon) says() core.Report {
 		}
 	}
 	if !d.n.older {
-		r.NoGuests = d.n.runsNoGuest()
 		r.ManagerUptime = d.managerUptime()
 		r.Uplinks = d.uplinks.Report(time.Unix(0, 0).Add(d.n.w.now))
 	}

@@ -50,11 +50,11 @@ func TestNodeIsLostAfterARefutedProof(t *testing.T) {
 		until  time.Duration
 	}{
 		"it loses its power": {"at 2m power-cut n3", 125 * time.Second},
-		"it hangs":           {"at 2m pause n3", 145 * time.Second},
+		"it hangs":           {"at 2m pause n3", 190 * time.Second},
 		"it is confirmed":    {"at 2m bmc-dead n3\nat 2m power-cut n3\nat 150s ask-confirm n3", 155 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := play(t, refutedInMaintenance+c.script+"\nrun 3m")
+			p := play(t, refutedInMaintenance+c.script+"\nrun 200s")
 			p.wantStart(2*time.Minute, c.until)
 			p.wantEachGuestOnce()
 		})
@@ -107,10 +107,9 @@ func TestSlowBMCDelaysNoOtherHost(t *testing.T) {
 func TestNodeWithoutKeeponeStaysOn(t *testing.T) {
 	p := play(t, `guests 2
 prefer one n2
-at 10s ask-drain n3
 at 20s daemon-down n3
 at 20s guard-hangs n3
-run 60s`)
+run 100s`)
 	p.never(0, eventPowerOff, "n3", "the front-end can log in there")
 	if _, told := p.first(0, "guests", "can log in there"); !told {
 		t.Error("no event says why n3 stays on")

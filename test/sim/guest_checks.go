@@ -249,6 +249,9 @@ func (c *cloud) couldRestart(g *guest) bool {
 	if g.byHand != noHandwork || !c.w.faults.onlyHarmless() || c.mayRunOnRemovedNode(g) {
 		return false
 	}
+	if slices.ContainsFunc(c.hosts, c.hasLongWait) {
+		return false
+	}
 	for _, h := range c.hosts {
 		if !h.n.belied && g.gainsFromStorageFence() && c.couldCutOff(h) {
 			continue

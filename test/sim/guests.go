@@ -209,9 +209,12 @@ func (c *cloud) sendHeartbeats(h *node) {
 }
 
 func (c *cloud) heartbeat(h *node) {
+	if h.alive() {
+		c.hosts[h.id].heartbeats++
+	}
 	for _, n := range c.w.nodes {
 		if !h.isLost() && n.alive() {
-			n.heard(guard.Heartbeat{Node: h.name, BootID: h.life}, 0)
+			n.heard(guard.Heartbeat{Node: h.name, BootID: h.life, Seq: c.hosts[h.id].heartbeats}, 0)
 		}
 	}
 }
@@ -226,12 +229,14 @@ func (d *daemon) guests() frontend.Guests {
 		return onedOf{c, d}, nil
 	}
 	return frontend.Guests{
-		Cloud:       cloud,
-		ListDomains: func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
-		Hypervisor:  d.n.hypervisor,
-		Locks:       guestLocks{c, d},
-		Fences:      d.storageFences(),
-		OwnView:     func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
+		Cloud:        cloud,
+		ListDomains:  func(ctx context.Context) (libvirt.Domains, error) { return c.askLibvirt(ctx, d.n) },
+		Hypervisor:   d.n.hypervisor,
+		Locks:        guestLocks{c, d},
+		Fences:       d.storageFences(),
+		AskCeph:      d.askCeph,
+		LockedImages: fenceCeph{c, d.n}.lockedImages,
+		OwnView:      func(s core.State) core.View { return d.observer.View(s, d.n.read(), nil) },
 	}
 }
 
@@ -407,10 +412,4 @@ func (l guestLocks) Blocklist(ctx context.Context, addresses []string) error {
 		}
 	}
 	return nil
-}
-
-// runsNoGuest reports whether libvirt has no domain on a node.
-func (n *node) runsNoGuest() bool {
-	c := n.w.cloud
-	return c == nil || !slices.ContainsFunc(c.vms, func(g *guest) bool { return g.copyOn(n) != nil })
 }

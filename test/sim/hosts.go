@@ -82,6 +82,7 @@ func (n *node) isLost() bool { return !n.alive() || n.w.clients.unplugged[n] }
 
 // spares checks that a host that runs its virtual machines is not powered off.
 func (c *checks) spares(n *node) {
+	c.doesNoHarm("%s is powered off", n.name)
 	if n.outside && !n.isLost() && c.w.now-n.freeSince > time.Minute {
 		c.breaks("%s runs its virtual machines, and is powered off for the front-end", n.name)
 	}

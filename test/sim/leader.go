@@ -13,7 +13,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
 // raftMember is a daemon's part of the Raft group. It implements what the real leader needs.
@@ -25,18 +24,13 @@ func (d *daemon) newLeader() *leader.Leader {
 	return leader.New(leader.Config{
 		Self: d.n.name, Replica: m, Raft: m, Members: m, BMCs: d.devices.reader, Observer: d.observer, BootTime: d.n.read, Wake: d.wake,
 		SendAck: d.sendAck, CorosyncQuorate: d.corosyncQuorate, ProofsInUse: opennebula.ProofsInUse,
-		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds, CephWaits: d.cephWaits,
+		TermBegins: d.leadPacemaker, LeaseEnds: d.leaseEnds, Impact: d.impact,
 		Log: slog.New(traceHandler{d.n}),
 	})
 }
 
-// cephWaits reports whether Ceph does not respond to this node. The simulated Ceph has no daemons on the nodes.
-// The timeout is the shorter one of a leader that has not found that out yet, which leads to more power-offs.
-func (d *daemon) cephWaits(ctx context.Context, state core.State, _ core.NodeName) bool {
-	timeout := readiness.WaitsTimeout(state.Spec.Timing, false)
-	w := d.n.w
-	isAway := func() bool { return w.ceph.away || !w.net.reachesCeph(d.n) }
-	return isAway() && clock.Pause(ctx, timeout) == nil && isAway()
+func (d *daemon) impact(ctx context.Context, state core.State, node core.NodeName) core.Impact {
+	return d.frontEnd.ImpactOf(ctx, state, node)
 }
 
 // leaseEnds returns what the nodes that run would report. Only a test that reads the history needs it.

@@ -19,6 +19,7 @@ var manual = []struct {
 }{
 	{"Power and programs of a node", []usage{
 		{"power-cut", "NODE", "The node loses its power, until `boot`"},
+		{"orderly-reboot", "NODE", "`reboot`: the machine announces it, and stops its services and VMs. Its BMC reports on during the self-test, which lasts until the end of the fault"},
 		{"pull-plug", "NODE", "The node and its BMC lose their power. The node boots at the end of the fault"},
 		{"boot", "NODE", "The node has power again and boots"},
 		{"reboot", "NODE", "The node loses its power, and boots after a quarter of the time given by `for`"},

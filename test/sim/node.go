@@ -31,6 +31,7 @@ type node struct {
 	deviceRepairedAt time.Duration // when the last fault of its fence devices ended; 0: they had none
 	isPlugPulled     bool          // its BMC has no power either
 	isBMCPortDown    bool
+	isInSelfTest     bool          // nothing runs there, and its BMC reports on
 	hasBootedAtOnce  bool          // within instantBoot after a loss of power
 	belied           bool          // a fence device reported off while it was on, in this boot
 	beliedAt         time.Duration // last
@@ -157,6 +158,7 @@ func (n *node) takes(d time.Duration) time.Duration {
 
 // cut cuts the power. Only the disk and the BMC keep their state.
 func (n *node) cut() {
+	n.isInSelfTest = false
 	if !n.power {
 		return
 	}

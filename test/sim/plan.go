@@ -17,6 +17,9 @@ const (
 // Draw returns the plan of a seed.
 func Draw(seed uint64) Plan {
 	rng := rand.New(rand.NewPCG(seed, 1))
+	if isOrdinarySeed(seed) {
+		return drawOrdinaryDay(rng, seed)
+	}
 	sizes := []int{3, 3, 3, 3, 3, 4, 5, 5, 7, 9, 15}
 	names := []string{"default", "default", "default", "bmc-only", "storage", "both"}
 	shape := Shape{
@@ -35,6 +38,9 @@ func Draw(seed uint64) Plan {
 	}
 	if (seed%5 == 0 && seed%4 != 1) || seed%12 == 10 {
 		shape.Guests, shape.Hosts = 2, int(seed%3)
+	}
+	if shape.Hosts+shape.Guests > 0 && seed%11 > 2 {
+		shape.GuestsAfter = 15 // most faults of a seed are over before the default
 	}
 	shape.Plans = seed%6 == 4
 	shape.PowerOn = seed%11 < 4 && seed%4 != 1 // not in a cluster of an older version

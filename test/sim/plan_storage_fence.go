@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/keepone-ha/keepone/pkg/core"
 )
 
 // storageFenceEpisodes is the number of further episodes in a seed with VMs.
@@ -28,7 +30,8 @@ func drawStorageFence(rng *rand.Rand, shape Shape) Episode {
 	name, _ := drawMachine(rng, shape)
 	lost := drawOn(rng, shape, name, "pull-plug", "pull-plug", "unreachable", "unreachable", "pause", "pause", "reaches-only-ceph")
 	lost.At = slowOperation
-	lost.For = 10*time.Second + time.Duration(1+rng.IntN(3))*lost.For
+	checksBegin := cmp.Or(time.Duration(shape.GuestsAfter)*time.Second, core.DefaultGuestsAfter) - 5*time.Second
+	lost.For = checksBegin + time.Duration(1+rng.IntN(3))*lost.For
 	acts := []Act{lost}
 	for _, device := range []string{"bmc-dead", "outlet-dead"} {
 		dead := lost
@@ -40,7 +43,7 @@ func drawStorageFence(rng *rand.Rand, shape Shape) Episode {
 		a.At /= 4
 		acts = append(acts, a)
 	}
-	fenceBegins, releaseBegins := lost.At+10*time.Second, lost.At+lost.For-2*time.Second
+	fenceBegins, releaseBegins := lost.At+checksBegin, lost.At+lost.For-2*time.Second
 	for range rng.IntN(4) {
 		a := drawAct(rng, shape, commandOf(duringStorageFence[rng.IntN(len(duringStorageFence))]))
 		if name[0] == 'n' && rng.IntN(3) == 0 {

@@ -201,11 +201,7 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 	n.leaving = true
 	witnesses, began := w.memberBoots(), w.now
 	n.shells.run(func(p *process) {
-		for _, h := range n.here {
-			if h.hasRecord {
-				h.stop(p, h.record, stopOptions{reason: "this node shuts down", graceful: stopLimit})
-			}
-		}
+		n.stopServices(p)
 		w.on(n, shutdownTakes, func() {
 			n.cut()
 			n.shutDown, n.shutDownAt = !reboot, w.now
@@ -217,6 +213,15 @@ func (m machine) ShutDown(_ context.Context, reboot bool) error {
 		})
 	})
 	return nil
+}
+
+// stopServices is the stop of the services during a shutdown.
+func (n *node) stopServices(p *process) {
+	for _, h := range n.here {
+		if h.hasRecord {
+			h.stop(p, h.record, stopOptions{reason: "this node shuts down", graceful: stopLimit})
+		}
+	}
 }
 
 // plan returns what a roll or an orderly stop still has to do; empty: nothing.

@@ -112,6 +112,9 @@ func (w *World) episode(e Episode) string {
 	}
 	w.checks.lone = lone(e)
 	w.Run(began + last + time.Millisecond)
+	for w.shape.NoFailure && !w.calmed() && !w.checks.failed() { // a disturbance must last long enough to tempt keepone
+		w.Run(w.now + lookSettled)
+	}
 	for until := w.now + mixTime; (w.now < until || w.underWay() || w.awaitsMains()) && !w.checks.failed(); {
 		w.Run(w.now + lookSettled)
 		if w.calmed() && w.allServed() && w.busy == 0 && w.raft.newest().Idle() && !w.underWay() && !w.cloud.anyDown() {

@@ -37,6 +37,8 @@ type Shape struct {
 
 	Level          int // of the cluster; 0: the newest
 	NoStorageFence bool
+	GuestsAfter    int  // seconds; 0: the default
+	NoFailure      bool // no machine fails, so none may be harmed
 }
 
 func (s Shape) level() int { return cmp.Or(s.Level, core.Level) }
@@ -131,6 +133,12 @@ var settings = []setting{
 		read:  func(s *Shape, args []string) error { return number(&s.Guests, 1, 100, args) },
 		write: func(s Shape) []string { return given(s.Guests > 0, strconv.Itoa(s.Guests)) },
 	},
+	{
+		name: "guests-after", args: "SECONDS", help: "The cluster document has this `guests_after`",
+		read:  func(s *Shape, args []string) error { return number(&s.GuestsAfter, 5, 3600, args) },
+		write: func(s Shape) []string { return given(s.GuestsAfter > 0, strconv.Itoa(s.GuestsAfter)) },
+	},
+	toggle("no-failure", "", "No machine fails, so a power-off, a reset, a storage fence or a destroyed VM breaks I10", func(s *Shape) *bool { return &s.NoFailure }),
 	toggle("no-storage-fence", "", "With `guests`: the cluster document has `storage_fence = false`", func(s *Shape) *bool { return &s.NoStorageFence }),
 	{
 		name: "level", args: "N", help: "The cluster has this level, as before `keepone upgrade finalize`. The storage fence needs 17",

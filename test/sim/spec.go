@@ -58,6 +58,7 @@ func makeService(shape Shape, i int) core.ServiceSpec {
 		StartLimit: 20 * time.Second, StopLimit: stopLimit,
 		Probes: []core.ProbeSpec{{Kind: "tcp", Interval: 2 * time.Second, Timeout: time.Second, Failures: 3}},
 	}
+	s.Guests.After = time.Duration(shape.GuestsAfter) * time.Second
 	if shape.LUN {
 		s.Volume = lunOf(s.Name)
 	}

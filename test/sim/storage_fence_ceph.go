@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -152,6 +153,20 @@ func (f fenceCeph) Clients(ctx context.Context, images []string, ping bool) (map
 		return all, clock.Pause(ctx, notifyTimeout)
 	}
 	return all, nil
+}
+
+// lockedImages returns the disks whose lock belongs to a client at one of the addresses.
+func (f fenceCeph) lockedImages(ctx context.Context, _ []string, at []netip.Addr) ([]string, error) {
+	if err := f.connect(ctx); err != nil {
+		return nil, err
+	}
+	var images []string
+	for _, image := range slices.Sorted(maps.Keys(f.c.disks)) {
+		if slices.Contains(at, pkgceph.ClientIP(f.c.disks[image].owner)) {
+			images = append(images, image)
+		}
+	}
+	return images, f.readOSDs(ctx)
 }
 
 // clientsOf returns the clients of a VM's disk. An OSD drops the watches of blocked clients.

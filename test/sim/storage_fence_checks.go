@@ -72,6 +72,7 @@ func (c *cloud) showsLife(h *cloudHost) bool {
 
 // checkBlock checks a machine whose entries keepone sends to the monitors.
 func (c *cloud) checkBlock(h *cloudHost) {
+	c.w.checks.doesNoHarm("%s is cut off from Ceph", h.n.name)
 	switch {
 	case !c.hasStorageFence():
 		c.w.checks.breaks("%s is cut off from Ceph, and the storage fence is disabled", h.n.name)
@@ -101,6 +102,7 @@ func (c *cloud) checkUnblock(h *cloudHost) {
 
 // checkDestroy checks that a release destroys only what the fence has affected.
 func (c *cloud) checkDestroy(g *guest, p *guestCopy) {
+	c.w.checks.doesNoHarm("%s is destroyed on %s", g.name(), p.n.name)
 	if !p.wasFenced {
 		c.w.checks.breaks("%s is destroyed on %s, and was never cut off from Ceph", g.name(), p.n.name)
 	}

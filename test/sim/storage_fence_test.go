@@ -11,7 +11,7 @@ import (
 )
 
 // In these tests the front-end runs on n2, n1 leads, and vm4 and vm5 run on n3.
-const fenceCluster = "guests 2\nprefer one n2\n"
+const fenceCluster = "guests-after 15\nguests 2\nprefer one n2\n"
 
 // atFenceStep returns a preparation for play that calls do once, when the storage fence of n3 reaches a step.
 func atFenceStep(t *testing.T, step opennebula.FenceStep, do func(*World)) func(*World) {

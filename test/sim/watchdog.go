@@ -61,6 +61,7 @@ func (n *node) startWatchdog() {
 			n.startWatchdog()
 		default:
 			n.w.note(eventWatchdog, "resets %s", n.name)
+			n.w.checks.doesNoHarm("the watchdog resets %s", n.name)
 			n.watchdogResets++
 			n.cut()
 			n.w.at(n.w.between(2*time.Second, 20*time.Second), n.boot)

@@ -147,7 +147,7 @@ func (w *World) kvmHosts() []*node {
 func (w *World) hostPool() string {
 	var b strings.Builder
 	for _, n := range w.kvmHosts() {
-		offer := oned.Offer{Host: oned.Host{State: oned.HostMonitored}}
+		offer := oned.Offer{Host: oned.Host{State: oned.HostMonitored, VMs: []int{n.id}}} // without `guests`, its VM is not simulated
 		var marks map[string]string
 		if w.cloud != nil {
 			offer, marks = w.cloud.offer(w.cloud.hosts[n.id]), w.cloud.hosts[n.id].marks

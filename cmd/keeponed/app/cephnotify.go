@@ -5,16 +5,13 @@ import (
 	"errors"
 	"net/netip"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/ceph"
 	"github.com/keepone-ha/keepone/pkg/base/clock"
 	"github.com/keepone-ha/keepone/pkg/cluster/cephnotify"
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/cephmon"
 	"github.com/keepone-ha/keepone/pkg/drive/netif"
-	"github.com/keepone-ha/keepone/pkg/operate/readiness"
 )
 
 // restoreEvery is how often the daemon retries to restore the settings of a monitor that did not respond.
@@ -44,17 +41,8 @@ func (a *App) restoreMonitors(ctx context.Context) {
 func (a *App) newCephNotifier() cephnotify.Notifier {
 	return cephnotify.Notifier{
 		Watch: a.replica.Watch, Now: a.replica.Now, Leads: a.leads, Machine: cephMachine{a.overrides}, Connect: a.checks.ceph.LostOSDs, Log: a.log,
-		MoreAddresses: a.offers.CephAddresses, Placement: &a.placement,
+		MoreAddresses: a.offers.CephAddresses, Placement: &a.placement, Propose: a.replica.Propose,
 	}
-}
-
-// cephWaits reports whether Ceph waits for a silent node.
-func (a *App) cephWaits(ctx context.Context, state core.State, name core.NodeName) bool {
-	addresses := state.AddressesOf(name)
-	if a.offers.CephAddresses != nil {
-		addresses = slices.Concat(addresses, a.offers.CephAddresses(&state, name))
-	}
-	return a.checks.ceph.WaitsForNode(ctx, addresses, readiness.WaitsTimeout(state.Spec.Timing, a.placement.IsApart()))
 }
 
 // cephMachine implements cephnotify.Machine.

@@ -55,8 +55,8 @@ func newBMC(ctx context.Context, node core.NodeSpec, spec core.BMCSpec, machines
 	return spec, err
 }
 
-// costs returns what Ceph would lose if the node were powered off now. A Ceph that does not respond does not keep
-// a node on.
+// costs returns what Ceph would lose if the node were powered off now. A missing response does not stop the power-off
+// here: operators, Pacemaker and fencing policies keep their say, and core.Gate has required a response for all others.
 func (a *App) costs(ctx context.Context, node core.NodeName) string {
 	state := a.replica.State()
 	why, err := a.checks.ceph.PowerOffCost(ctx, state.Spec.Machine(node))

@@ -154,7 +154,9 @@ func (a *App) newLeader() *leader.Leader {
 		Signs: func(ctx context.Context, state core.State, node core.NodeName) ([]core.ServiceName, bool) {
 			return a.checks.ceph.WatchedBy(ctx, state, node), a.offers.Manager.Member(node)
 		},
-		CephWaits:       a.cephWaits,
+		Impact: func(ctx context.Context, state core.State, node core.NodeName) core.Impact {
+			return a.offers.Impact(ctx, state, node)
+		},
 		LeaseEnds:       func() []core.LeaseEnd { return a.status.Members.LeaseEnds(boottime.Now(), a.replica.Now()) },
 		CorosyncQuorate: func() *bool { return a.offers.Manager.Quorate() },
 		ProofsInUse:     func(state *core.State) []core.NodeName { return a.offers.ProofsInUse(state) },

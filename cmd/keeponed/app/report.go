@@ -12,7 +12,6 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/observe"
 	"github.com/keepone-ha/keepone/pkg/cluster/wire/format1"
 	"github.com/keepone-ha/keepone/pkg/core"
-	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/status"
@@ -62,7 +61,6 @@ func (a *App) report() sentReport {
 		Level:          core.Level,
 		Caches:         a.checks.caches.Status(),
 		Uplinks:        a.checks.uplinks.Report(time.Now()),
-		NoGuests:       libvirt.RunsNothing(libvirt.RunDir),
 		HeartbeatsFrom: a.observer.Hears(state, boottime.Now()),
 	}
 	if state.Spec.Manager == core.ManagerPacemaker {

@@ -9,6 +9,7 @@ import (
 	"github.com/keepone-ha/keepone/cmd/features"
 	"github.com/keepone-ha/keepone/pkg/base/version"
 	"github.com/keepone-ha/keepone/pkg/cluster/api"
+	"github.com/keepone-ha/keepone/pkg/cluster/config"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/operate/op"
@@ -71,6 +72,10 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 		}
 	}
 	var err error
+	command.GuestsAfter, err = config.GuestsAfterValues(a.replica.State().Document.Text)
+	if err != nil {
+		return nil, err
+	}
 	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
 		if a.replica.Leader() == "" {
 			return nil, &api.Error{Code: api.CodeNoQuorum, Message: replica.ErrNoLeader.Error()}

@@ -2,6 +2,7 @@ package ceph
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -39,6 +40,33 @@ func (h Health) Unwell() string {
 	return ""
 }
 
+// groupStates is the part "pgmap" of Ceph's status.
+type groupStates struct {
+	States []struct {
+		Name  string `json:"state_name"`
+		Count int
+	} `json:"pgs_by_state"`
+}
+
+// InactiveGroups returns how many placement groups serve no requests, from the response to `status`.
+func InactiveGroups(status []byte) (int, error) {
+	var s struct{ PGMap *groupStates }
+	if err := Unmarshal(status, &s); err != nil {
+		return 0, fmt.Errorf("read Ceph's status: %w", err)
+	}
+	if s.PGMap == nil {
+		return 0, errors.New("read Ceph's status: it lists no placement groups")
+	}
+	inactive := 0
+	for _, pgs := range s.PGMap.States {
+		state := strings.Split(pgs.Name, "+")
+		if !slices.Contains(state, "active") || slices.Contains(state, "stale") {
+			inactive += pgs.Count
+		}
+	}
+	return inactive, nil
+}
+
 // ParseHealth reads the responses to `status` and `osd dump`.
 func ParseHealth(status, dump []byte, layout Layout, nodes []core.NodeSpec) (Health, error) {
 	var s struct {
@@ -50,12 +78,7 @@ func ParseHealth(status, dump []byte, layout Layout, nodes []core.NodeSpec) (Hea
 			}
 		}
 		MgrMap struct{ Available bool }
-		PGMap  struct {
-			States []struct {
-				Name  string `json:"state_name"`
-				Count int
-			} `json:"pgs_by_state"`
-		}
+		PGMap  groupStates
 	}
 	var d struct {
 		OSDs []struct {

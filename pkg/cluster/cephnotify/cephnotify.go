@@ -85,6 +85,8 @@ type Notifier struct {
 	MoreAddresses func(*core.State, core.NodeName) []netip.Addr
 	// Placement is kept up to date by Run. If it is nil, Ceph is queried at once after each proof.
 	Placement *Placement
+	// Propose commits the record of a mark. If it is nil, OSDs are marked down only after a proof.
+	Propose func(context.Context, core.Command) (core.Outcome, error)
 }
 
 // Run notifies Ceph of lost nodes until ctx is done. State must be up to date when it starts. It ignores nodes that are

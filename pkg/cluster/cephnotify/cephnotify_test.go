@@ -30,7 +30,7 @@ type cluster struct {
 func newCluster() *cluster {
 	spec := core.Spec{Nodes: []core.NodeSpec{{Name: "a"}, {Name: "b", Links: []netip.Addr{netip.MustParseAddr("192.0.2.2")}}}}
 	nodes := map[core.NodeName]core.Node{"a": {Name: "a", State: core.NodeOnline}, "b": {Name: "b", BootID: "b1", State: core.NodeOnline}}
-	return &cluster{state: core.State{Spec: spec, Nodes: nodes}, changed: make(chan struct{}), began: time.Now(), leads: true, up: true}
+	return &cluster{state: core.State{Cluster: "test", Level: core.Level, Spec: spec, Nodes: nodes}, changed: make(chan struct{}), began: time.Now(), leads: true, up: true}
 }
 
 func (c *cluster) lock() func() {
@@ -41,11 +41,22 @@ func (c *cluster) lock() func() {
 // set changes node b, with a proof of this kind about its last boot.
 func (c *cluster) set(node core.Node, kind core.ProofKind) {
 	defer c.lock()()
-	next := core.State{Spec: c.state.Spec, Nodes: map[core.NodeName]core.Node{"a": c.state.Nodes["a"], "b": node}}
+	next := c.state
+	next.Nodes = map[core.NodeName]core.Node{"a": c.state.Nodes["a"], "b": node}
 	next.Fences = []core.Fence{{Node: "b", BootID: "b1", Proofs: []core.Proof{{Kind: kind, BootID: "b1", At: core.Time(time.Since(c.began))}}}}
 	c.state = next
 	close(c.changed)
 	c.changed = make(chan struct{})
+}
+
+func (c *cluster) propose(_ context.Context, command core.Command) (core.Outcome, error) {
+	defer c.lock()()
+	next, err := core.Apply(c.state, core.Entry{At: core.Time(time.Since(c.began)), Command: command})
+	if err != nil {
+		return core.Unknown, err
+	}
+	c.state = next
+	return core.Done, nil
 }
 
 func (c *cluster) note(what string) {
@@ -86,6 +97,7 @@ func (c *cluster) notifier() Notifier {
 		Watch:   func() (core.State, <-chan struct{}) { defer c.lock()(); return c.state, c.changed },
 		Now:     func() core.Time { return core.Time(time.Since(c.began)) },
 		Leads:   func() bool { defer c.lock()(); return c.leads },
+		Propose: c.propose,
 		Machine: c, Connect: func() OSDs { return c }, Log: slog.New(slog.DiscardHandler),
 	}
 }

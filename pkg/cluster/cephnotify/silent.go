@@ -3,6 +3,7 @@ package cephnotify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -53,8 +54,7 @@ func (n Notifier) notifySilent(ctx context.Context, machine SilentMachine, down 
 	}
 }
 
-// awaitSilentDown returns true once no OSD of the node is up for Ceph. The leader marks them down at most once, because an OSD
-// that is marked down again and again exits.
+// awaitSilentDown returns true once no OSD of the node is up for Ceph. The leader marks them down at most once.
 func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *slog.Logger) bool {
 	osds := n.Connect()
 	defer osds.Close()
@@ -68,7 +68,7 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 		leaderMayMark := mayMark && n.Leads()
 		if err == nil && leaderMayMark && n.stillDown(down) {
 			mayMark = false
-			marked, err := marker.MarkSilentDown(ctx, down.Addresses)
+			marked, err := n.markSilentDown(ctx, marker, down)
 			failure, _ := errors.AsType[*worker.Failure](err)
 			switch {
 			case len(marked) > 0:
@@ -84,6 +84,22 @@ func (n Notifier) awaitSilentDown(ctx context.Context, down core.OffNode, log *s
 		_ = clock.Pause(ctx, pause)
 	}
 	return false
+}
+
+// markSilentDown marks the OSDs of a node down if the gate allows it, and returns them.
+func (n Notifier) markSilentDown(ctx context.Context, marker SilentOSDs, down core.OffNode) ([]string, error) {
+	state, _ := n.Watch()
+	verdict := core.Gate(&state, core.View{}, n.Now(), core.Intervention{Kind: core.MarkOSDsDown, Machine: down.Name})
+	if !verdict.Allows() { // I10
+		return nil, errors.New(verdict.Reason)
+	}
+	if n.Propose == nil {
+		return nil, errors.New("the mark can't be recorded")
+	}
+	if outcome, err := n.Propose(ctx, state.RecordOSDMark(down.Name, n.Now())); outcome != core.Done {
+		return nil, fmt.Errorf("record the mark: %s: %w", outcome, err)
+	}
+	return marker.MarkSilentDown(ctx, down.Addresses)
 }
 
 func (n Notifier) stillDown(down core.OffNode) bool {

@@ -72,3 +72,24 @@ func TestNodeThatIsDownWithoutAProof(t *testing.T) {
 		})
 	}
 }
+
+// An OSD exits at its sixth mark within ten minutes. Each minute has a new Notifier, as after a change of leaders.
+func TestOSDsOfAFlappingNodeAreMarkedOnlyTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := silentCluster{cluster: newCluster()}
+		for range 10 {
+			n := c.notifier()
+			n.Machine, n.Connect = c, func() OSDs { return c }
+			for after, state := range map[time.Duration]core.NodeState{3 * time.Second: core.NodeDown, 6 * time.Second: core.NodeOnline} {
+				time.AfterFunc(after, func() { c.set(core.Node{Name: "b", BootID: "b1", State: state, Since: n.Now()}, "") })
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			n.Run(ctx)
+			cancel()
+		}
+		marks := slices.DeleteFunc(c.did, func(did string) bool { return did != "plain down" })
+		if len(marks) != 2 {
+			t.Errorf("the OSDs were marked down %d times", len(marks))
+		}
+	})
+}

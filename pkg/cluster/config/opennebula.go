@@ -22,11 +22,12 @@ var openNebulaSettings = settingTable[core.ServiceSpec]{name: "service.opennebul
 		effect: EffectAtOnce,
 	},
 	{
-		key: "guests_after", kind: kindDuration, example: `"1m"`,
-		about: "Silence after which a host with VMs is powered off if its BMC reports on. " +
+		key: "guests_after", kind: kindDuration, byDefault: "`\"1m\"`", example: `"15s"`,
+		about: "Time that one silent machine gets before it is powered off or cut off from Ceph. " +
 			"At least 5 s, and longer than any pause of your switches",
-		value:  func(s core.ServiceSpec) any { return s.Guests.WithDefaults().After },
-		effect: EffectAtOnce,
+		value:    func(s core.ServiceSpec) any { return s.Guests.After },
+		omitZero: true,
+		effect:   EffectAtOnce,
 	},
 	{
 		key: "starts_per_host", kind: kindNumber, byDefault: "by the host's size", example: "8",
@@ -76,14 +77,15 @@ const (
 	maxStartsPerHost = 100
 )
 
-// readGuests returns zero values for the defaults, so that the defaults need no level.
+// readGuests returns zero values for the defaults, so that the defaults need no level. It keeps any value of
+// guests_after, because that default depends on the level.
 func readGuests(s section) (g core.GuestsSpec) {
 	g.ByHook = s.oneOf("restart_by", restartByKeepone, restartByKeepone, restartByHook) == restartByHook
-	after := s.duration("guests_after", core.DefaultGuestsAfter)
-	if after < minGuestsAfter {
+	after := s.duration("guests_after", 0)
+	if after != 0 && after < minGuestsAfter {
 		s.problem("guests_after", fmt.Sprintf("%s is %s: use at least %s, and longer than any pause of your switches",
 			s.fullKey("guests_after"), FormatDuration(after), FormatDuration(minGuestsAfter)))
-	} else if after != core.DefaultGuestsAfter {
+	} else {
 		g.After = after
 	}
 	g.StartsPerHost = s.number("starts_per_host", 0, 1, maxStartsPerHost)
@@ -96,4 +98,19 @@ func formatRestartBy(g core.GuestsSpec) string {
 		return restartByHook
 	}
 	return restartByKeepone
+}
+
+// GuestsAfterValues returns the value of guests_after of each service for which a stored document has one.
+func GuestsAfterValues(document string) (map[core.ServiceName]time.Duration, error) {
+	spec, err := Parse(document, Options{File: "cluster document", Growing: true})
+	if err != nil {
+		return nil, fmt.Errorf("read guests_after: %w", err)
+	}
+	values := map[core.ServiceName]time.Duration{}
+	for _, service := range spec.Services {
+		if service.Guests.After != 0 {
+			values[service.Name] = service.Guests.After
+		}
+	}
+	return values, nil
 }

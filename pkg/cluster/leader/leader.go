@@ -70,7 +70,10 @@ type Config struct {
 	// Signs returns which services' volumes a silent node still uses, and whether corosync still
 	// counts it as a member. Operators see them; they prove nothing. Nil: not known.
 	Signs func(context.Context, core.State, core.NodeName) (volumes []core.ServiceName, corosync bool)
-	// CephWaits reports whether Ceph does not respond, or counts on daemons of a silent node that do not. Nil: not known.
+	// Impact returns whether the VMs of a silent holder work, and whether Ceph needs the node. Nil: there are no VMs, and
+	// Ceph does not run on the nodes.
+	Impact func(context.Context, core.State, core.NodeName) core.Impact
+	// Deprecated: CephWaits is never called.
 	CephWaits func(context.Context, core.State, core.NodeName) bool
 	// LeaseEnds returns the ends of leases that nodes reported. Nil: none.
 	LeaseEnds func() []core.LeaseEnd

@@ -29,7 +29,7 @@ type queryKind int
 const (
 	powerQuery queryKind = iota
 	signsQuery
-	cephQuery
+	impactQuery
 )
 
 // queries tracks the running queries. There is at most one of each kind for each node. A query of an
@@ -82,9 +82,6 @@ func (l *Leader) querySuspects(ctx context.Context, state core.State) {
 		if l.cfg.Signs != nil && !fenced {
 			l.queries.begin(ctx, query{node: name, kind: signsQuery}, func(ctx context.Context) { l.readSigns(ctx, state, name) })
 		}
-		if l.cfg.CephWaits != nil && !fenced && holdsImage(state, name) {
-			l.queries.begin(ctx, query{node: name, kind: cephQuery}, func(ctx context.Context) { l.checkCeph(ctx, state, name) })
-		}
 	}
 }
 
@@ -108,22 +105,27 @@ func (l *Leader) readSigns(ctx context.Context, state core.State, name core.Node
 	_ = clock.Pause(ctx, signsEvery)
 }
 
-// holdsImage reports whether the node has the grant of a service whose volume is on Ceph.
-func holdsImage(state core.State, name core.NodeName) bool {
-	return slices.ContainsFunc(state.Spec.Services, func(spec core.ServiceSpec) bool {
-		g := state.Services[spec.Name].Grant
-		return g != nil && g.Node == name && spec.Volume.LUN == ""
-	})
+// impactEvery is the pause between two queries of a holder's impact, each of which reads the locks of all disks.
+const impactEvery = 10 * time.Second
+
+// queryImpacts starts querying Ceph about each holder whose power-off waits for that.
+func (l *Leader) queryImpacts(ctx context.Context, state core.State, view core.View) {
+	for _, f := range state.Fences {
+		if f.Open() && core.NeedsImpact(&state, view, l.cfg.Replica.Now(), f) {
+			l.queries.begin(ctx, query{node: f.Node, kind: impactQuery}, func(ctx context.Context) { l.readImpact(ctx, state, f.Node) })
+		}
+	}
 }
 
-// checkCeph records that Ceph waits for a silent holder. That stays on record until the node is heard, because Ceph still waits
-// for the read leases of OSDs that it has marked down.
-func (l *Leader) checkCeph(ctx context.Context, state core.State, name core.NodeName) {
+func (l *Leader) readImpact(ctx context.Context, state core.State, name core.NodeName) {
 	began := l.cfg.BootTime()
-	if l.cfg.CephWaits(ctx, state, name) && ctx.Err() == nil {
-		l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.CephWaits = true })
+	var impact core.Impact
+	if l.cfg.Impact != nil {
+		impact = l.cfg.Impact(ctx, state, name)
 	}
-	_ = clock.Pause(ctx, signsEvery)
+	at := l.cfg.Replica.Now()
+	l.cfg.Observer.AddSigns(name, began, func(s *core.SignsOfLife) { s.Impact, s.ImpactAt = &impact, at })
+	_ = clock.Pause(ctx, impactEvery)
 }
 
 // readPower reads the BMC of a silent node, with the full timeout of its devices.

@@ -1,7 +1,6 @@
 package leader
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,29 +103,5 @@ func TestLeaderLeavesFenceDevicesToItsAttempt(t *testing.T) {
 		if got := New(Config{Self: "a"}).usesFenceDevices(state, "b"); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
-	}
-}
-
-func TestLeaderRecordsThatCephWaitsForASilentHolder(t *testing.T) {
-	for name, c := range map[string]struct {
-		heard     []core.NodeName
-		silent    core.NodeName
-		cephWaits bool
-		want      bool
-	}{
-		"Ceph waits for the holder": {[]core.NodeName{"a", "c"}, "b", true, true},
-		"Ceph does not wait":        {[]core.NodeName{"a", "c"}, "b", false, false},
-		"the node holds nothing":    {[]core.NodeName{"a", "b"}, "c", true, false},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			cluster := newLateCluster(t, &bmcOfB{})
-			cluster.leader.cfg.CephWaits = func(context.Context, core.State, core.NodeName) bool { return c.cephWaits }
-			defer cluster.lead()()
-			cluster.run(4*time.Second, "a", "b", "c")
-			cluster.run(2*time.Second, c.heard...)
-			if got := cluster.leader.view(cluster.State()).Nodes[c.silent].SignsOfLife.CephWaits; got != c.want {
-				t.Errorf("%s: %t", name, got)
-			}
-		})
 	}
 }

@@ -77,6 +77,7 @@ func (t *term) poll(ctx context.Context) time.Duration {
 	if t.cfg.Idle != nil {
 		t.cfg.Idle(observe.Idle(state, view))
 	}
+	t.queryImpacts(ctx, state, view)
 	t.decide(ctx, state, view)
 	t.record(ctx, state, view)
 	t.logPowerOffLimit(state)

@@ -38,6 +38,7 @@ func (o *Observer) HeardHost(a guard.Arrival) {
 	if r.accepts(a.Heartbeat) {
 		r.heard, r.boot = max(r.heard, a.At), a.Heartbeat.BootID
 		r.returning = returningBoot{}
+		o.gaps.heard(a)
 	}
 	o.hosts[a.Heartbeat.Node] = r
 }

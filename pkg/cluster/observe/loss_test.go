@@ -60,27 +60,6 @@ func TestSettledSoonerAfterALoss(t *testing.T) {
 
 const reportValidMS = boottime.Time(reportValid)
 
-func TestNoGuestsNeedsARecentReport(t *testing.T) {
-	const lastHeartbeat = 10_000 * ms
-	for name, c := range map[string]struct {
-		at     boottime.Time
-		report core.Report
-		want   bool
-	}{
-		"no VMs":                     {lastHeartbeat - 500*ms, core.Report{BootID: "b1", NoGuests: true}, true},
-		"VMs, or an older version":   {lastHeartbeat - 500*ms, core.Report{BootID: "b1"}, false},
-		"its daemon was down before": {lastHeartbeat - reportValidMS, core.Report{BootID: "b1", NoGuests: true}, false},
-		"of an earlier boot":         {lastHeartbeat - 500*ms, core.Report{BootID: "b0", NoGuests: true}, false},
-	} {
-		o, _ := listening()
-		o.Reported("b", c.at, c.report)
-		beat(o, lastHeartbeat, 0, "b1", 1, 0)
-		if got := b(o, lastHeartbeat+60_000*ms).NoGuests; got != c.want {
-			t.Errorf("%s: NoGuests is %t", name, got)
-		}
-	}
-}
-
 // The VMs of a lost node wait until no report lists it as heard.
 func TestReportsFollowAProof(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -28,6 +28,7 @@ type Observer struct {
 	unheardUntil boottime.Time // end of the last time without any heartbeat; 0: there was none
 	nodes        map[core.NodeName]*nodeRecord
 	hosts        map[core.NodeName]hostRecord
+	gaps         gapLog
 	leases       *guard.LeaderLeases // nil while this node does not lead
 	term         uint64              // of leases
 	termBegan    boottime.Time
@@ -132,6 +133,7 @@ func (o *Observer) noteSilence(a guard.Arrival, t core.Timing) {
 	if a.Heartbeat.Node == o.self {
 		return
 	}
+	o.gaps.heard(a)
 	if a.At.Sub(o.anyHeard) > t.Suspect {
 		for _, s := range o.nodes {
 			if s.heard != 0 && o.anyHeard.Sub(max(s.heard, o.since)) >= t.Down {

@@ -29,6 +29,7 @@ func (o *Observer) View(state core.State, now boottime.Time, voters []core.NodeN
 	defer o.mu.Unlock()
 	v := core.View{Self: o.self, Voters: voters, Nodes: map[core.NodeName]core.NodeView{}, LeaseOver: map[core.ServiceName]core.Epoch{}}
 	v.Hosts = o.hostViews(state.Spec, now)
+	v.Gaps = o.gaps.recent(now)
 	for name := range state.Nodes {
 		v.Nodes[name] = o.node(name, now, state.Spec.Timing)
 	}
@@ -104,7 +105,6 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 	}
 	if v.Live != core.LiveOnline {
 		v.SignsOfLife = s.signs
-		v.NoGuests = s.hadNoGuests()
 	}
 	for _, held := range s.last.Services {
 		if held.State == guard.ServiceStuck {
@@ -127,15 +127,6 @@ func (o *Observer) node(name core.NodeName, now boottime.Time, t core.Timing) co
 		v.OnlyReports = v.Live != core.LiveOnline && reportsOutlastHeartbeats
 	}
 	return v
-}
-
-// hadNoGuests reports whether the node is known to have run no VM when it fell silent.
-func (s *nodeRecord) hadNoGuests() bool {
-	if s.report == nil || s.report.BootID != s.last.BootID {
-		return false
-	}
-	// An older report says nothing, because VMs may have started while the daemon was down.
-	return s.report.NoGuests && s.heard.Sub(s.reported) < reportValid
 }
 
 // liveness returns the state of a node, for how long it has been silent, and whether it was heard.

@@ -15,7 +15,7 @@ import (
 )
 
 // Costs queries whether Ceph would miss the monitors and OSDs at a machine's addresses. Those that are already
-// down cost nothing more. If a monitor is needed, the OSDs are not checked, because that takes a query to the
+// down count only with IncludeDown. If a monitor is needed, the OSDs are not checked, because that takes a query to the
 // manager, which not every key permits.
 func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 	if len(of.Names) > 0 {
@@ -40,13 +40,35 @@ func (c *Conn) Costs(of storage.Costs) (*storage.Cost, error) {
 			return nil, classify(err, "check whether monitors may stop")
 		}
 	}
-	return c.costsOfOSDs(of.At)
+	osds, err := c.osdsAt(of.At)
+	if err != nil {
+		return nil, err
+	}
+	if of.IncludeDown && len(osds.down) > 0 {
+		cost, err := c.costsOfDownOSDs(osds.down)
+		if err != nil || cost.Reason != "" {
+			return cost, err
+		}
+	}
+	return c.costsOfOSDs(osds.up)
 }
 
-func (c *Conn) costsOfOSDs(at []netip.Addr) (*storage.Cost, error) {
-	osds, err := c.upOSDsAt(at)
-	if err != nil || len(osds) == 0 {
+// costsOfDownOSDs checks for unavailable data, because `osd ok-to-stop` ignores OSDs that are down.
+func (c *Conn) costsOfDownOSDs(osds []string) (*storage.Cost, error) {
+	status, err := c.command(map[string]any{"prefix": "status", "format": "json"})
+	if err != nil {
+		return nil, classify(err, "query Ceph's status")
+	}
+	inactive, err := ceph.InactiveGroups(status)
+	if err != nil || inactive == 0 {
 		return &storage.Cost{}, err
+	}
+	return &storage.Cost{Reason: fmt.Sprintf("placement groups of Ceph's are unavailable while osd.%s there is down", strings.Join(osds, ", osd."))}, nil
+}
+
+func (c *Conn) costsOfOSDs(osds []string) (*storage.Cost, error) {
+	if len(osds) == 0 {
+		return &storage.Cost{}, nil
 	}
 	text, err := json.Marshal(map[string]any{"prefix": "osd ok-to-stop", "ids": osds, "format": "json"})
 	if err != nil {

@@ -118,11 +118,6 @@ func (c *Conn) osdsAt(at []netip.Addr) (machineOSDs, error) {
 	return found, nil
 }
 
-func (c *Conn) upOSDsAt(at []netip.Addr) ([]string, error) {
-	osds, err := c.osdsAt(at)
-	return osds.up, err
-}
-
 // FollowMaps makes the client poll for the newest OSD map until stop is called. Otherwise a client that tries to
 // connect to a lost OSD requests another map only after 10 s.
 func (c *Conn) FollowMaps() (stop func()) {

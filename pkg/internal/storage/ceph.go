@@ -23,6 +23,8 @@ type Costs struct {
 	// Names are the machine's host names if its addresses are not known. Ceph knows the hosts of its
 	// daemons.
 	Names []string `json:",omitempty"`
+	// IncludeDown also counts OSDs that are down already, if Ceph lacks data meanwhile. They may be about to return.
+	IncludeDown bool `json:",omitempty"`
 }
 
 // Cost is the result of Costs.

@@ -53,6 +53,7 @@ func (c answeredAtOnce) Propose(ctx context.Context, command core.Command) (core
 func TestDrainCountsGuests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, cluster, cloud := newCloud(t, "")
+		changeFacts(s, func(f *op.Facts) { f.View.Voters = nil }) // no remark about the quorum
 		if text, _ := cluster.request(t, s, core.RequestDrain); text != "n3 is empty and on standby" {
 			t.Errorf("no guests: %q", text)
 		}

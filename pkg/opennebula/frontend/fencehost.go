@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -65,14 +66,33 @@ func (f *hostFence) isOver(cluster requests.Cluster, machine core.NodeName, now 
 }
 
 // FenceHost fences the node or host that the front-end of a service knows as host. It returns when the whole machine is
-// proven off, or with the reason why it is not. Only the holder of the service may call it. The fence continues if the
+// proven off, or with the reason why it is not. It waits while the machine may still return.
+// Only the holder of the service may call it. The fence continues if the
 // caller disconnects.
 func (s *Server) FenceHost(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
+	machine, err := s.machineOf(service, host)
+	if err != nil {
+		return op.Answer{}, err
+	}
+	patient, cancel := clock.WithTimeout(ctx, core.PlannedAbsenceWait)
+	defer cancel()
+	for {
+		s.awaitPatience(patient, service, machine, say)
+		answer, err := s.fenceHostNow(ctx, service, host, say)
+		// A wait may begin during the checks, as after a lost quorum.
+		if _, isEarly := errors.AsType[tooEarly](err); !isEarly || clock.Pause(patient, patiencePoll) != nil {
+			return answer, err
+		}
+	}
+}
+
+// fenceHostNow is FenceHost with a refusal instead of a wait for a machine that may still return.
+func (s *Server) fenceHostNow(ctx context.Context, service core.ServiceName, host string, say func(string)) (op.Answer, error) {
 	advice := func(machine core.NodeName) string { return ". " + s.afterFailedFence(service, machine) }
 	return s.fenceHost(ctx, service, host, say, advice)
 }
 
-// fenceHost is FenceHost for a caller with its own advice, which is appended to the reason of a failure.
+// fenceHost is fenceHostNow for a caller with its own advice, which is appended to the reason of a failure.
 func (s *Server) fenceHost(
 	ctx context.Context, service core.ServiceName, host string, say func(string), advice func(core.NodeName) string,
 ) (op.Answer, error) {
@@ -157,7 +177,7 @@ func (s *Server) requestHostFence(ctx context.Context, service core.ServiceName,
 			defer close(f.ended)
 			f.err = s.checkLost(daemon, service, machine)
 			if f.err != nil {
-				f.well = true
+				f.well = api.CodeOf(f.err) != api.CodeNoQuorum
 			} else {
 				f.err = s.Commit(daemon, core.AddRequest{
 					RequestKind: core.RequestHostFence, Service: service, Node: machine, Token: f.token, By: "front-end " + string(service),

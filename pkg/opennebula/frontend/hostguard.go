@@ -195,7 +195,7 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 		return s.checkReportedOff(ctx, host, login)
 	}
 	state := s.Cluster.State()
-	after := state.Spec.Service(service).Guests.WithDefaults().After
+	after := state.GuestsAfter(service)
 	views := s.hostViews(ctx, host.Name)
 	for _, node := range state.NodeNames() {
 		view, answered := views[node]
@@ -208,7 +208,11 @@ func (s *Server) checkGuardedLost(ctx context.Context, service core.ServiceName,
 			return api.Refuse("%s is not fenced, because %s has missed its heartbeats for only %s", host.Name, node, view.Silent.Round(time.Second))
 		}
 	}
-	return s.checkLoginFails(ctx, service, host.Name, login, fmt.Sprintf("Only its guard is silent: run `keepone host add root@%s` again", host.Name))
+	advice := fmt.Sprintf("Only its guard is silent: run `keepone host add root@%s` again", host.Name)
+	if err := s.checkLoginFails(ctx, service, host.Name, login, advice); err != nil {
+		return err
+	}
+	return s.checkGate(ctx, service, host.Name)
 }
 
 // checkReportedOff returns an error if a host runs although its device reports off. Otherwise the fence reads the

@@ -19,6 +19,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/operate/op"
 	"github.com/keepone-ha/keepone/pkg/operate/requests/requeststest"
 )
 
@@ -49,6 +50,7 @@ func guardedFront(l *led, off bool, own core.HostView, others func() core.HostVi
 	}
 	s, other := l.front("b", off, nil), l.front("a", off, nil)
 	s.OwnView, other.OwnView = viewOf(func() core.HostView { return own }), viewOf(others)
+	changeFacts(s, func(f *op.Facts) { f.View.Hosts = hostViews{"kvm7": own} })
 	s.Call = func(ctx context.Context, _ core.NodeName, _ string, request, response any) error {
 		body, _ := json.Marshal(request)
 		answer, err := other.ServeHolder(ctx, "b", body)

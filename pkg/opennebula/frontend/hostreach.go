@@ -91,7 +91,11 @@ func (s *Server) checkNodeLost(ctx context.Context, service core.ServiceName, no
 	if err == nil && (fenced || state.IsHeard(view, node)) { // the leader responds to the request without a power-off
 		return s.checkNetwork(ctx, service, node)
 	}
-	return s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), "Only keepone is silent: run `systemctl start keepone-guard keeponed` there")
+	const advice = "Only keepone is silent: run `systemctl start keepone-guard keeponed` there"
+	if err := s.checkLoginFails(ctx, service, node, s.loginFor(ctx, service, node), advice); err != nil {
+		return err
+	}
+	return s.checkGate(ctx, service, node)
 }
 
 // checkLost returns an error if a machine may be well although OpenNebula has lost it. A node, or a host with a
@@ -106,6 +110,14 @@ func (s *Server) checkLost(ctx context.Context, service core.ServiceName, machin
 	if _, guarded := opennebula.Guards.Get(&state, string(machine)); guarded && state.Spec.Service(service) != nil {
 		return s.checkGuardedLost(ctx, service, *host)
 	}
+	if err := s.checkUnmonitored(ctx, service, machine); err != nil {
+		return err
+	}
+	return s.checkGate(ctx, service, machine)
+}
+
+// checkUnmonitored returns nil once OpenNebula has had no monitoring data from a host without a guard for long enough.
+func (s *Server) checkUnmonitored(ctx context.Context, service core.ServiceName, machine core.NodeName) error {
 	r, err := s.newRepair(service, "", nil)
 	if err != nil {
 		return err

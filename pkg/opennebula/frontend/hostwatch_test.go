@@ -133,7 +133,7 @@ func TestCheckOfANode(t *testing.T) {
 				return sshFailed
 			})
 			err := s.checkLost(t.Context(), "one", c.node)
-			if err != nil || int(logins.Load()) != c.logins {
+			if (err == nil) != c.quorum || int(logins.Load()) != c.logins {
 				t.Errorf("%v after %d logins", err, logins.Load())
 			}
 		})

@@ -2,7 +2,9 @@ package frontend
 
 import (
 	"context"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
@@ -20,6 +22,8 @@ type LocksJob struct {
 	// CutOffAt replaces the check of Pools: the clients at these addresses that have locks there are blocklisted, and
 	// returned as Owners.
 	CutOffAt []netip.Addr `json:",omitempty"`
+	// ListAt is CutOffAt without the blocklist.
+	ListAt []netip.Addr `json:",omitempty"`
 }
 
 // LocksDone is the response. With a Failure, Owners has those that were found.
@@ -55,6 +59,11 @@ var _ restart.MachineLocks = helperLocks{}
 
 func (h helperLocks) CutOffMachine(ctx context.Context, pools []string, at []netip.Addr) (map[string][]string, error) {
 	return h.run(ctx, LocksJob{Pools: pools, CutOffAt: at})
+}
+
+func (h helperLocks) lockedImages(ctx context.Context, pools []string, at []netip.Addr) ([]string, error) {
+	owners, err := h.run(ctx, LocksJob{Pools: pools, ListAt: at})
+	return slices.Sorted(maps.Keys(owners)), err
 }
 
 func (h helperLocks) Check(ctx context.Context, pools []string) error {

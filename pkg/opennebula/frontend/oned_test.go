@@ -455,9 +455,13 @@ func fenced(s *core.State, name core.NodeName, now core.Time) {
 func (c *clouded) facts(context.Context) op.Facts {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	view := core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}
+	view := core.View{Settled: true, Self: "n3", Voters: []core.NodeName{"n1", "n2", "n3"}, Nodes: map[core.NodeName]core.NodeView{}}
 	for name, live := range c.live {
-		view.Nodes[name] = core.NodeView{Live: live, BootID: core.BootID("boot of " + name)}
+		seen := core.NodeView{Live: live, BootID: core.BootID("boot of " + name)}
+		if live == core.LiveDown {
+			seen.Silent = core.DefaultGuestsAfter
+		}
+		view.Nodes[name] = seen
 	}
 	n2 := view.Nodes["n2"]
 	n2.Report = &core.Report{Uplinks: map[core.ServiceName]core.Uplink{"one": {Problem: c.lost, For: time.Hour}}}

@@ -287,7 +287,7 @@ var commands = map[reconcile.Order]vmstate.Command{
 // run executes one order that is recorded in the history.
 func (r *repair) run(ctx context.Context, f reconcile.Finding) error {
 	if f.Order == reconcile.OrderFence {
-		answer, err := r.server.FenceHost(ctx, r.service, f.Host, r.say)
+		answer, err := r.server.fenceHostNow(ctx, r.service, f.Host, r.say)
 		if err == nil && answer.State != core.RequestDone {
 			err = errors.New(strings.TrimSuffix(answer.Text, "."))
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/libvirt"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
+	"github.com/keepone-ha/keepone/pkg/node/worker"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/hostsocket"
 	"github.com/keepone-ha/keepone/pkg/opennebula/restart"
@@ -48,6 +50,7 @@ type Server struct {
 	settingUp  sync.Mutex // held while this node changes a front-end's setup
 	hostFences hostFences // requested by front-ends here
 	loginPacer loginPacer
+	workingVMs workingVMs
 
 	evacuations evacuationRecords
 	undrains    undrains
@@ -69,6 +72,10 @@ type Guests struct {
 	// ListForeign returns the domains of this node that OpenNebula has not created. Nil: there are none.
 	ListForeign func(context.Context) ([]string, error)
 	Fences      StorageFences
+	// AskCeph queries Ceph about its daemons, and LockedImages returns the disks in some pools whose lock belongs to one of the
+	// addresses. Both are nil without Ceph.
+	AskCeph      func(context.Context, worker.Request) (worker.Response, error)
+	LockedImages func(ctx context.Context, pools []string, at []netip.Addr) ([]string, error)
 }
 
 // Register adds this feature to a daemon.
@@ -92,6 +99,9 @@ func Register(d *feature.Daemon) {
 	d.Loops = append(d.Loops, s.KeepStorageFences) // a node that is cut off may never get a current State
 	d.CephAddresses = opennebula.CephAddressesOf
 	d.ProofsInUse = opennebula.ProofsInUse
+	s.AskCeph = d.AskCeph
+	s.LockedImages = helperLocks{d.Helpers, d.Ceph}.lockedImages
+	d.Impact = s.ImpactOf
 	s.Handle()
 	sockets := &hostSockets{
 		runDir: d.File.RunDir, boot: d.BootID, watch: s.Cluster.Watch, log: d.Log, unconnected: &unconnected{},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -74,10 +75,15 @@ func (w witness) Probe(ctx context.Context, machine core.NodeName) opennebula.Fe
 	})
 	var reacher core.NodeName
 	joinDevices := clock.Go(ctx, func(ctx context.Context) { reacher = w.nodeThatReachesDevice(ctx, machine) })
+	// The Fencer pings the clients of the disks itself, see JudgeVMs.
+	state := w.Cluster.State()
+	var impact core.Impact
+	joinImpact := clock.Go(ctx, func(ctx context.Context) { impact = w.impactOn(ctx, &state, machine, nil) })
 	began := clock.Now(ctx)
 	hasLoggedIn := login.succeedsWithin(ctx, loginTimeout)
 	wasPaused := login.wasOverslept(began, clock.Now(ctx))
 	joinDevices()
+	joinImpact()
 	switch err := errors.Join(login.whyNotTried(), ctx.Err()); {
 	case hasLoggedIn:
 		return signOfLife("the front-end can log in there")
@@ -88,7 +94,24 @@ func (w witness) Probe(ctx context.Context, machine core.NodeName) opennebula.Fe
 	case wasPaused:
 		return checkFailed("%s was paused during the login there", w.Node)
 	}
-	return opennebula.FenceObstacle{}
+	return w.objectionTo(machine, impact)
+}
+
+func (w witness) JudgeVMs(ctx context.Context, machine core.NodeName, workingDisk string, failure error) opennebula.FenceObstacle {
+	state := w.Cluster.State()
+	impact := failedImpact(failure)
+	impact.WorkingDisk = workingDisk
+	return w.objectionTo(machine, w.workingVMs.note(machine, impact, state.GuestsAfter(w.service), clock.Now(ctx)))
+}
+
+// objectionTo returns the gate's verdict on an impact. CheckSilence applies the waits, which may not have expired yet.
+func (w witness) objectionTo(machine core.NodeName, impact core.Impact) opennebula.FenceObstacle {
+	state := w.Cluster.State()
+	verdict := core.Gate(&state, core.View{}, w.Cluster.Now(), storageFenceOf(w.service, machine, impact))
+	if verdict.Waits() {
+		return opennebula.FenceObstacle{}
+	}
+	return opennebula.ObstacleOfVerdict(verdict)
 }
 
 // nodeThatReachesDevice returns a node to which a fence device of the machine responds, or "".
@@ -137,17 +160,14 @@ func (w witness) CheckSilence(ctx context.Context, machine core.NodeName) openne
 	if obstacle := w.checkMayFence(&state, view); obstacle.Exists() {
 		return obstacle
 	}
-	return judgeSilence(&state, view, hostViews, machine, state.Spec.Service(w.service).Guests.WithDefaults().After)
+	return judgeSilence(&state, view, hostViews, w.Cluster.Now(), storageFenceOf(w.service, machine, core.Impact{})) // the Fencer has checked Ceph
 }
 
 // checkMayFence returns an obstacle if the cluster has changed since the restart has requested the fence.
 func (w witness) checkMayFence(state *core.State, view core.View) opennebula.FenceObstacle {
 	service := state.Services[w.service]
-	switch {
-	case service.Grant == nil || service.Grant.Node != w.Node || service.TurnedBack.Pending():
+	if service.Grant == nil || service.Grant.Node != w.Node || service.TurnedBack.Pending() {
 		return checkFailed("the front-end has moved, or was rolled back")
-	case state.Maintenance.On:
-		return checkFailed("maintenance mode has begun")
 	}
 	if lost := core.MaybeCutOff(*state, view, w.Cluster.Now(), w.service); lost != "" { // its failed login proves nothing then
 		return checkFailed("the front-end may have lost its network on %s: %s", w.Node, lost)
@@ -158,21 +178,23 @@ func (w witness) checkMayFence(state *core.State, view core.View) opennebula.Fen
 // silenceSlack is how much two nodes may differ about the beginning of a silence.
 const silenceSlack = time.Second
 
-// judgeSilence returns an obstacle if a node has received a heartbeat from the machine within the duration after. hostViews
-// contains each node's view of a standalone host.
-func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeName]core.HostView, machine core.NodeName, after time.Duration) opennebula.FenceObstacle {
-	node, isNode := leader.Nodes[machine]
-	switch {
-	case state.IsHeard(leader, machine), isNode && node.Silent+silenceSlack < after:
-		return signOfLife("it sent a heartbeat a moment ago")
-	case node.SignsOfLife.Corosync:
-		return signOfLife("corosync counts it as a member")
-	}
+func storageFenceOf(service core.ServiceName, machine core.NodeName, impact core.Impact) core.Intervention {
+	return core.Intervention{Kind: core.StorageFenceForVMs, Machine: machine, Service: service, Impact: &impact}
+}
+
+// judgeSilence returns the gate's verdict on a storage fence. hostViews contains each node's view of a standalone host, and the
+// newest heartbeat counts.
+func judgeSilence(state *core.State, leader core.View, hostViews map[core.NodeName]core.HostView, now core.Time, i core.Intervention) opennebula.FenceObstacle {
+	leader.Hosts = maps.Clone(leader.Hosts)
 	for _, name := range state.NodeNames() {
 		// A node that has never received a heartbeat from the host may have been listening for only a short time.
-		if view := hostViews[name]; view.BootID != "" && view.Silent+silenceSlack < after {
-			return signOfLife("%s receives its heartbeats", name)
+		if view := hostViews[name]; view.BootID != "" && view.Silent < leader.Hosts[i.Machine].Silent {
+			leader.Hosts[i.Machine] = view
 		}
 	}
-	return opennebula.FenceObstacle{}
+	verdict := core.Gate(state, leader, now, i)
+	if verdict.Waits() && verdict.Until.Sub(now) <= silenceSlack {
+		return opennebula.FenceObstacle{}
+	}
+	return opennebula.ObstacleOfVerdict(verdict)
 }

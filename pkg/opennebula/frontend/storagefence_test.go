@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -53,13 +54,18 @@ func TestProbeForSignsOfLife(t *testing.T) {
 }
 
 func TestSilenceBeforeAStorageFence(t *testing.T) {
-	const after = 15 * time.Second
-	state := core.State{Nodes: map[core.NodeName]core.Node{"a": {}, "b": {}}}
+	const after = core.DefaultGuestsAfter
+	const now = core.Time(time.Hour)
+	state := core.State{
+		Level: core.Level, Nodes: map[core.NodeName]core.Node{"a": {BootID: "a1"}, "b": {BootID: "b1"}},
+		Tables: map[core.TableName]map[string]core.Row{core.TableHostGuards: {"kvm7": {}}},
+	}
+	leader := core.View{Hosts: hostViews{"kvm7": {Silent: after}}}
 	ofNode := func(seen core.NodeView) bool {
-		return judgeSilence(&state, core.View{Nodes: map[core.NodeName]core.NodeView{"a": seen}}, nil, "a", after).Exists()
+		return judgeSilence(&state, core.View{Nodes: map[core.NodeName]core.NodeView{"a": seen}}, nil, now, storageFenceOf("one", "a", core.Impact{})).Exists()
 	}
 	ofHost := func(seen core.HostView) bool {
-		return judgeSilence(&state, core.View{}, hostViews{"b": seen}, "kvm7", after).Exists()
+		return judgeSilence(&state, leader, hostViews{"b": seen}, now, storageFenceOf("one", "kvm7", core.Impact{})).Exists()
 	}
 	for name, c := range map[string]struct{ showsLife, want bool }{
 		"a silent node":             {ofNode(core.NodeView{Silent: after}), false},
@@ -91,7 +97,8 @@ func TestClusterChangesBeforeAStorageFence(t *testing.T) {
 			state = l.State()
 			s := l.front("b", false, nil)
 			change(&state, s)
-			if got := (witness{s, "one"}).checkMayFence(&state, core.View{}); got.Exists() != (says != "") || !strings.Contains(got.Text(), says) {
+			ofGate := judgeSilence(&state, core.View{}, nil, state.Now, storageFenceOf("one", "kvm7", core.Impact{}))
+			if got := cmp.Or((witness{s, "one"}).checkMayFence(&state, core.View{}), ofGate); got.Exists() != (says != "") || !strings.Contains(got.Text(), says) {
 				t.Errorf("obstacle %+v", got)
 			}
 		})

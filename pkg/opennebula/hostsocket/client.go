@@ -14,7 +14,7 @@ import (
 
 const (
 	// responseTimeout is the timeout for a request with all its attempts. keeponed responds to each attempt earlier.
-	responseTimeout = 10 * time.Minute
+	responseTimeout = 25 * time.Minute
 	// away is how long keeponed may be unreachable, because it restarts for an upgrade.
 	away       = 2 * time.Minute
 	firstRetry = 500 * time.Millisecond // doubles

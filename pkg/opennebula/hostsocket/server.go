@@ -25,7 +25,7 @@ const (
 	maxHost        = 255
 	requestTimeout = 2 * time.Second // until the line has arrived
 	writeTimeout   = 5 * time.Second
-	answerTimeout  = 10 * time.Minute // longer than the handler needs
+	answerTimeout  = 25 * time.Minute // longer than the handler needs, which may wait 15 minutes for a reboot
 	maxConnections = 128              // at the same time
 	burst          = 256              // connections after a quiet time
 	refill         = time.Second / 4  // then one in this time

@@ -3,6 +3,7 @@ package restart
 import (
 	"context"
 	"maps"
+	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
@@ -35,7 +36,9 @@ func (r *Restarter) Forecast(ctx context.Context, node core.NodeName) (opennebul
 	obstacle := opennebula.FenceObstacles(&state, r.Service)[node]
 	fence := opennebula.StorageForecast{Obstacle: obstacle.Kind, Detail: obstacle.Detail, Starts: map[string][]int{}, Waits: []opennebula.Wait{}}
 	if !obstacle.Exists() {
-		fence.After = state.Spec.Service(r.Service).Guests.WithDefaults().After.Seconds()
+		now := r.Cluster.Now()
+		wait := core.Patience(&state, view, now, r.intervention(core.StorageFenceForVMs, &loss{machine: lost.machine, host: lost}))
+		fence.After = max(wait.Until.Sub(now).Round(time.Second), state.GuestsAfter(r.Service)).Seconds()
 		fence.Starts, fence.Waits = s.startsAndWaits(cutOff.plan)
 	}
 	forecast.StorageFence = &fence

@@ -46,7 +46,7 @@ func (l *loss) trackedVMs() []int {
 func (r *Restarter) losses(s *core.State, machines []power.Machine) (all []*loss, next pace) {
 	setup, _ := opennebula.Restarts(s, r.Service)
 	since := max(setup.Since, s.Services[r.Service].TurnedBack.At)
-	after := s.Spec.Service(r.Service).Guests.WithDefaults().After
+	after := s.GuestsAfter(r.Service)
 	for i, m := range slices.Concat(machines, r.removedMachines(s, machines)) {
 		row, _ := opennebula.Losses.Get(s, opennebula.LossKey(r.Service, m.Name))
 		l := &loss{Loss: row.Value, remaining: row.Value.Remaining, machine: m, isRemoved: i >= len(machines)}

@@ -43,6 +43,7 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	if err != nil {
 		return paceWatch, err
 	}
+	r.view, r.viewAt = view, r.Cluster.Now()
 	state, _ := r.Cluster.Watch()
 	machines := r.powerReader().Machines(ctx, &state, view)
 	var losses []*loss
@@ -78,7 +79,7 @@ func (r *Restarter) handleLosses(ctx context.Context) (pace, error) {
 	if err != nil {
 		return paceWatch, err
 	}
-	if err := r.requestStorageFences(ctx, &state, s, p); err != nil {
+	if err := r.requestStorageFences(ctx, &state, s, losses, p); err != nil {
 		return paceWatch, err
 	}
 	for _, l := range losses {

@@ -20,6 +20,7 @@
 //	agent_mark.go   marks a host that is offline only for the restart of its monitoring agent
 //	silent.go       has a host powered off that hangs
 //	storagefence.go has a host cut off from Ceph whose fence devices do not respond
+//	gain.go         predicts whether either would let more VMs run
 //	stopped.go      starts the VMs that keepone has shut down because of an outage
 //	forecast.go     the same decisions for `keepone what-if`
 //
@@ -152,6 +153,8 @@ type memory struct {
 	running   context.Context // of Run, because queries and requests for a fence outlast their pass
 	failure   string          // of the last pass
 	selection selection
+	view      core.View // of the leader, at the start of the pass
+	viewAt    core.Time
 	busyRest  time.Duration // the pause that the last pass needs if it has returned paceBusy
 }
 

@@ -144,7 +144,9 @@ func (r *Restarter) readDetails(ctx context.Context, s *inventory, wanted func(o
 	defer func() { s.readingTook += clock.Since(ctx, began) }()
 	var vms []int
 	reused := map[int]oned.Details{}
-	s.isReused = map[int]bool{}
+	if s.isReused == nil {
+		s.isReused = map[int]bool{}
+	}
 	for _, vm := range s.VMs {
 		known, isKnown := r.selection.waiting[vm.ID]
 		switch {

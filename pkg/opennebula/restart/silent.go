@@ -9,17 +9,22 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
+	"github.com/keepone-ha/keepone/pkg/cluster/api"
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
+	"github.com/keepone-ha/keepone/pkg/operate/report"
 )
 
 // The time between two requests to fence a machine doubles from the first to the last.
 const (
 	firstFencePause = 15 * time.Second
 	lastFencePause  = 10 * time.Minute
+	// lastRefusalPause replaces lastFencePause while the machine seems well, because that can change at any time, and a refusal
+	// commits nothing.
+	lastRefusalPause = 30 * time.Second
 )
 
 // LoginAhead is how long before the request to fence a machine that hangs the login there begins. It covers the login's
@@ -38,7 +43,7 @@ func (r *Restarter) prepareFences(ctx context.Context, state *core.State, machin
 	if !canPrepare {
 		return
 	}
-	after := state.Spec.Service(r.Service).Guests.WithDefaults().After
+	after := state.GuestsAfter(r.Service)
 	for _, m := range machines {
 		isDueSoon := m.Silent >= after-LoginAhead && m.Silent < after
 		if m.State == power.Silent && m.BMC.On && isDueSoon {
@@ -56,6 +61,12 @@ type fenceTry struct {
 	failure string
 	next    time.Time
 	pause   time.Duration
+}
+
+func (t *fenceTry) isOpen() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.open
 }
 
 // updateSilent handles a loss whose machine is not proven off. Nothing of it starts elsewhere (I3).
@@ -117,29 +128,78 @@ func (s *inventory) isLeaving(vm int, source *host) bool {
 // fenceIfDue requests the fence of a silent machine, or records why it does not. core and the front-end's checks may still
 // refuse the request. A host whose BMC reports off is fenced immediately, because that only commits the proof.
 func (r *Restarter) fenceIfDue(ctx context.Context, state *core.State, s *inventory, l *loss) {
-	m, after := l.machine, state.Spec.Service(r.Service).Guests.WithDefaults().After
-	fence := fmt.Sprintf("If it hangs: `keepone fence %s`", m.Name)
+	m, after := l.machine, state.GuestsAfter(r.Service)
 	noStorageFence, isPending := r.storageObstacle(state, m.Name)
 	deviceResponds := m.BMC.On || noStorageFence.Kind == opennebula.FenceDeviceResponds
+	storageVerdict := r.verdict(state, r.intervention(core.StorageFenceForVMs, l))
 	switch {
 	case l.host == nil || (m.BMC.Off && m.IsNode): // the leader commits the proof of a node
 	case m.BMC.Off:
 		l.Obstacle = r.requestFence(ctx, l)
 	case m.Silent < after || len(s.activeOn(l.host))+len(s.dueOn(l.host)) == 0:
-	case !deviceResponds && isPending:
-	case !deviceResponds:
+	case deviceResponds:
+		r.powerOffIfAllowed(ctx, state, s, l, slices.Concat(s.activeOn(l.host), s.dueOn(l.host)))
+	case r.lacksDevice(state, m) && storageVerdict.Waits():
+		l.withhold(state, storageVerdict)
+	case !isPending:
 		l.Obstacle, l.Advice = noProof(state, m)
 		l.NeedsConfirmation = m.IsNode && l.Obstacle != ""
 		r.explainNoStorageFence(l, noStorageFence)
-	case l.mayBeUnderMaintenance():
-		l.Obstacle, l.Advice = fmt.Sprintf("%s is silent, and is not powered off because it is %s in OpenNebula", m.Name, l.host.State), fence
-	case !m.IsNode && s.mostHostsHang():
-		l.Obstacle, l.Advice = "Most hosts are silent and on, so their network may be the cause, and none is powered off", "Check that network. "+fence
-	default:
-		l.Obstacle = r.requestFence(ctx, l)
-		if l.Obstacle != "" {
-			l.Advice = fence
+	}
+}
+
+// intervention returns the question to the gate about the machine of a loss.
+func (r *Restarter) intervention(kind core.InterventionKind, l *loss) core.Intervention {
+	return core.Intervention{Kind: kind, Machine: l.machine.Name, Service: r.Service, IsDisabled: l.host != nil && l.mayBeUnderMaintenance()}
+}
+
+// verdict asks the gate with the view of this pass. The best result is core.RuleUnchecked, because Ceph is queried by the
+// fence itself.
+func (r *Restarter) verdict(state *core.State, i core.Intervention) core.Verdict {
+	return core.Gate(state, r.view, r.viewAt, i)
+}
+
+// powerOffIfAllowed requests the power-off of a silent machine for some of its VMs, or records why the gate withholds it.
+func (r *Restarter) powerOffIfAllowed(ctx context.Context, state *core.State, s *inventory, l *loss, vms []int) {
+	i := r.intervention(core.PowerOffForVMs, l)
+	verdict := r.verdict(state, i)
+	if verdict.Rule == core.RuleUnchecked && !r.isBeingFenced(i.Machine) {
+		gains, err := r.gainsFromFence(ctx, s, l.host, vms)
+		if err != nil {
+			l.Obstacle = fmt.Sprintf("keepone can't read the VMs of %s: %s", i.Machine, core.Truncate(err.Error(), maxReason))
+			return
 		}
+		i.NoGain = !gains
+		verdict = r.verdict(state, i)
+	}
+	if verdict.Rule != core.RuleUnchecked {
+		l.withhold(state, verdict)
+		return
+	}
+	l.Obstacle = r.requestFence(ctx, l)
+	if l.Obstacle != "" {
+		l.Advice = ifItHangs(i.Machine)
+	}
+}
+
+func ifItHangs(machine core.NodeName) string {
+	return fmt.Sprintf("Check its network. If it hangs: `keepone fence %s`", machine)
+}
+
+// withhold records the verdict of the gate as the obstacle of a loss.
+func (l *loss) withhold(state *core.State, verdict core.Verdict) {
+	name := l.machine.Name
+	switch {
+	case verdict.Rule == core.RuleSilence: // the leader has received one heartbeat more than this node
+	case verdict.Rule == core.RuleRebooting:
+		l.Obstacle, l.Advice = slowBoot(l.machine)
+		l.NeedsConfirmation = true
+	case verdict.Waits():
+		l.Obstacle = fmt.Sprintf("%s is not fenced yet, because %s", name, verdict.Reason)
+		l.Advice = report.SkipWait(state, name)
+	default:
+		l.Obstacle = fmt.Sprintf("%s is silent, and is not powered off, because %s", name, verdict.Reason)
+		l.Advice = ifItHangs(name)
 	}
 }
 
@@ -197,22 +257,6 @@ func slowBoot(m power.Machine) (obstacle, advice string) {
 	return obstacle, fmt.Sprintf("If it does not boot, pull its power cord. Only then: `keepone fence confirm %s`", m.Name)
 }
 
-// mostHostsHang reports whether several hosts with a guard are silent without being off, and outnumber those that send
-// heartbeats.
-func (s *inventory) mostHostsHang() bool {
-	silent, up := 0, 0
-	for _, h := range s.hosts {
-		switch {
-		case h.machine.IsNode:
-		case h.machine.State == power.Silent && !h.machine.BMC.Off:
-			silent++
-		case h.machine.State == power.Up:
-			up++
-		}
-	}
-	return silent > max(up, 1)
-}
-
 // requestFence begins a request unless one is open or has just failed. It returns why the last one has failed.
 func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 	try := r.fences[l.machine.Name]
@@ -232,6 +276,9 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 		try.mu.Lock()
 		defer try.mu.Unlock()
 		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
+		if api.IsRefused(err) {
+			try.pause = min(try.pause, lastRefusalPause)
+		}
 		try.open, try.failure = false, ""
 		try.next = clock.Now(ctx).Add(try.pause)
 		if err != nil {

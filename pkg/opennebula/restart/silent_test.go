@@ -11,7 +11,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 )
 
-const guestsAfter = core.DefaultGuestsAfter
+const guestsAfter = 15 * time.Second
 
 // silenceN1 starts a Restarter, and stops the heartbeats of n1.
 func (w *world) silenceN1(power string, then time.Duration) {
@@ -56,9 +56,9 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 	}{
 		"keepone has disabled it": {"on", inState(oned.HostDisabled, true), "fence n1", waits},
 		"an operator has disabled it": {
-			"on", inState(oned.HostDisabled, false), "", "*not powered off because it is " + oned.HostDisabled.String() + " in OpenNebula. If it hangs: `keepone fence n1`",
+			"on", inState(oned.HostDisabled, false), "", "*not powered off, because it is disabled or offline in OpenNebula. *If it hangs: `keepone fence n1`",
 		},
-		"it is offline":                 {"on", inState(oned.HostOffline, false), "", "*not powered off because it is " + oned.HostOffline.String() + " in OpenNebula*"},
+		"it is offline":                 {"on", inState(oned.HostOffline, false), "", "*not powered off, because it is disabled or offline in OpenNebula*"},
 		"its VM is powered off":         {"on", func(w *world) { w.vms[0].set("POWEROFF") }, "", "no VM of n1 waits*"},
 		"its VM is being migrated away": {"on", func(w *world) { w.beginMigration(w.vms[0], n2) }, "fence n1", waits},
 		"a VM of another host is being migrated": {"on", func(w *world) {
@@ -70,11 +70,18 @@ func TestWhichSilentNodeIsFenced(t *testing.T) {
 		"its BMC is still queried": {core.PowerPending, func(*world) {}, "", waits},
 		"its BMC does not respond": {"nothing (dead)", func(*world) {}, "", "1 VM of n1 may be down. *its BMC can't be read, and reports nothing (dead). *`keepone fence confirm n1`"},
 		"it has no BMC":            {"", func(w *world) { w.state.Spec.Nodes[n1].BMC = nil }, "", "*it has no BMC in the cluster document*"},
-		"the request is refused":   {"on", func(w *world) { w.refuses["fence"] = "Ceph would stop." }, "refused: fence n1", "*Ceph would stop. If it hangs: `keepone fence n1`"},
+		"the request is refused":   {"on", func(w *world) { w.refuses["fence"] = "Ceph would stop." }, "refused: fence n1", "*Ceph would stop. *If it hangs: `keepone fence n1`"},
 		"standalone hosts hang too": {"on", func(w *world) {
 			w.silence(w.addHost("h1"), "on")
 			w.silence(w.addHost("h2"), "on")
-		}, "fence n1", waits},
+		}, "", "*fell silent together with h1, h2*To skip the wait: `keepone fence n1`"},
+		"it is drained": {"on", func(w *world) {
+			node := w.state.Nodes["n1"]
+			node.Standby = true
+			w.state.Nodes["n1"] = node
+		}, "", "*it is drained, and a reboot gets 15 min*"},
+		"no host has room":              {"on", func(w *world) { w.vms[0].Needs.Memory = 200 }, "", "*nothing that runs there could start elsewhere*"},
+		"its VM is not to be restarted": {"on", func(w *world) { w.vms[0].Needs.NoRestart = true }, "", "*nothing that runs there could start elsewhere*"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -137,7 +144,7 @@ func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
 		"it hangs, but not for long": {power: "on"},
 		"it is off":                  {power: "off", sent: "fence h1"},
 		"its BMC does not respond":   {power: "dead", after: guestsAfter, advice: "Repair its BMC"},
-		"both hosts hang":            {power: "on", otherPower: "on", after: guestsAfter, advice: "Check that network"},
+		"both hosts hang":            {power: "on", otherPower: "on", after: guestsAfter, advice: "Check its network"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, func(w *world) {
@@ -157,37 +164,6 @@ func TestWhichSilentStandaloneHostIsFenced(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-func TestNetworkIsSuspectedOnlyIfMostStandaloneHostsHang(t *testing.T) {
-	var (
-		hangs    = power.Machine{State: power.Silent, BMC: power.BMCReading{On: true}}
-		off      = power.Machine{State: power.Silent, BMC: power.BMCReading{Off: true}}
-		proven   = power.Machine{State: power.Off}
-		heard    = power.Machine{State: power.Up}
-		node     = power.Machine{State: power.Up, IsNode: true}
-		deadNode = power.Machine{State: power.Silent, IsNode: true}
-	)
-	for name, c := range map[string]struct {
-		machines []power.Machine
-		want     bool
-	}{
-		"the only host":             {[]power.Machine{hangs}, false},
-		"two of three":              {[]power.Machine{hangs, hangs, heard}, true},
-		"two of four":               {[]power.Machine{hangs, hangs, heard, heard}, false},
-		"the other one is off":      {[]power.Machine{hangs, off}, false},
-		"the others are proven off": {[]power.Machine{hangs, hangs, proven, proven}, true},
-		"only nodes are heard":      {[]power.Machine{hangs, hangs, node, node}, true},
-		"the other one is a node":   {[]power.Machine{hangs, deadNode}, false},
-	} {
-		s := &inventory{}
-		for _, m := range c.machines {
-			s.hosts = append(s.hosts, &host{machine: m})
-		}
-		if got := s.mostHostsHang(); got != c.want {
-			t.Errorf("%s: %t, want %t", name, got, c.want)
-		}
 	}
 }
 
@@ -253,7 +229,10 @@ func TestNodeThatHangsAgainDuringItsLossIsFenced(t *testing.T) {
 		w.loseN1(time.Second)
 		w.change(time.Second, func() { w.boot(n1) })
 		w.forgetSent()
-		w.change(guestsAfter-time.Second, func() { w.silence(n1, "on") })
+		w.change(guestsAfter-time.Second, func() {
+			w.silence(n1, "on")
+			w.vms[0].Needs.PCI = false // so the fence has a gain
+		})
 		w.wantSent("")
 		w.pass(3 * time.Second)
 		w.wantSent("fence n1")

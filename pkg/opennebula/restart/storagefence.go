@@ -82,16 +82,31 @@ func (a *storageAttempt) finish(obstacle opennebula.FenceObstacle, now time.Time
 	a.next = now.Add(a.pause)
 }
 
-// needsStorageFence reports whether a machine has almost been silent for guests_after, and its fence devices have failed.
-// The checks for signs of life use the remaining time.
-func (r *Restarter) needsStorageFence(state *core.State, m power.Machine) bool {
-	after := state.Spec.Service(r.Service).Guests.WithDefaults().After
-	if r.StorageFencer == nil || m.State != power.Silent || m.Silent < after-LoginAhead {
+func (a *storageAttempt) isUnderWay() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.isRunning
+}
+
+// lacksDevice reports whether a machine is silent and its fence devices have failed, so that only a storage fence can help.
+func (r *Restarter) lacksDevice(state *core.State, m power.Machine) bool {
+	if r.StorageFencer == nil || m.State != power.Silent {
 		return false
 	}
 	spec := state.Spec.Machine(m.Name)
 	hasNoDevice := spec != nil && spec.BMC == nil
 	return (hasNoDevice || m.BMC.Failure != "") && !opennebula.ServiceFenceObstacle(state, r.Service).Exists()
+}
+
+// storageFenceWait returns the wait of the gate for a storage fence.
+func (r *Restarter) storageFenceWait(state *core.State, l *loss) core.Verdict {
+	return core.Patience(state, r.view, r.viewAt, r.intervention(core.StorageFenceForVMs, l))
+}
+
+// needsStorageFence reports whether a machine lacks a fence device, and its wait has almost expired. The checks for signs of
+// life use the remaining time.
+func (r *Restarter) needsStorageFence(state *core.State, l *loss) bool {
+	return r.lacksDevice(state, l.machine) && r.storageFenceWait(state, l).Until.Sub(r.viewAt) <= LoginAhead
 }
 
 // anyNeedsStorageFence reports whether a machine needs a storage fence. It also forgets the attempts for the machines that
@@ -102,29 +117,62 @@ func (r *Restarter) anyNeedsStorageFence(state *core.State, machines []power.Mac
 			delete(r.storage, m.Name)
 		}
 	}
-	return slices.ContainsFunc(machines, func(m power.Machine) bool { return r.needsStorageFence(state, m) })
+	return slices.ContainsFunc(machines, func(m power.Machine) bool { return r.needsStorageFence(state, &loss{machine: m}) })
 }
 
 // requestStorageFences begins the fences that are due, and extends those that lack a VM. They run in the background.
-func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State, s *inventory, p plan) error {
+func (r *Restarter) requestStorageFences(ctx context.Context, state *core.State, s *inventory, losses []*loss, p plan) error {
 	for _, h := range s.hosts {
-		isNeeded := r.needsStorageFence(state, h.machine) || (r.StorageFencer != nil && h.machine.IsCutOff())
+		l := &loss{machine: h.machine, host: h}
+		if at := slices.IndexFunc(losses, func(l *loss) bool { return l.host == h }); at >= 0 {
+			l = losses[at]
+		}
+		isNeeded := r.needsStorageFence(state, l) || (r.StorageFencer != nil && h.machine.IsCutOff())
 		if !isNeeded || !h.HasLibvirt() || !r.storageAttemptOf(h.machine.Name).isDue(s.now) {
 			continue
 		}
-		vms, err := r.vmsToFence(ctx, s, h, p)
-		if err != nil {
+		if err := r.requestStorageFence(ctx, state, s, l, p); err != nil {
 			return err
 		}
-		// A fence also takes their disks from the VMs that can't move, so at least one VM must gain from it.
-		gains := func(vm storagefence.VM) bool {
-			return vm.CanMove && (h.machine.IsCutOff() || !s.Details[vm.ID].Needs.NoRestart)
-		}
-		if slices.ContainsFunc(vms, gains) {
-			after := state.Spec.Service(r.Service).Guests.WithDefaults().After
-			r.beginStorageFence(storagefence.Request{Machine: h.machine.Name, Heard: h.machine.Heard, Due: h.machine.Heard.Add(after), VMs: vms})
+	}
+	return nil
+}
+
+func (r *Restarter) requestStorageFence(ctx context.Context, state *core.State, s *inventory, l *loss, p plan) error {
+	m := l.host.machine
+	vms, err := r.vmsToFence(ctx, s, l.host, p)
+	if err != nil {
+		return err
+	}
+	var movable []int
+	for _, vm := range vms {
+		if vm.CanMove {
+			movable = append(movable, vm.ID)
 		}
 	}
+	if len(movable) == 0 {
+		return nil
+	}
+	request := storagefence.Request{Machine: m.Name, Heard: m.Heard, VMs: vms}
+	if m.IsCutOff() {
+		r.beginStorageFence(request)
+		return nil
+	}
+	// A fence also takes their disks from the VMs that can't move, so at least one VM must gain from it.
+	gains, err := r.gainsFromFence(ctx, s, l.host, movable)
+	if err != nil {
+		return err
+	}
+	i := r.intervention(core.StorageFenceForVMs, l)
+	i.NoGain = !gains
+	verdict := r.verdict(state, i)
+	if verdict.Rule != core.RuleUnchecked && !verdict.Waits() {
+		r.storageAttemptOf(m.Name).finish(opennebula.ObstacleOfVerdict(verdict), s.now)
+		return nil
+	}
+	request.Due = verdict.Until
+	request.Wait = r.storageFenceWait(state, l).Reason
+	r.beginStorageFence(request)
 	return nil
 }
 
@@ -219,7 +267,7 @@ func (r *Restarter) storageObstacle(state *core.State, machine core.NodeName) (o
 }
 
 // fenceCutOffHost tries to get a proof for the VMs that a storage fence does not cover, once the host's BMC responds again.
-func (r *Restarter) fenceCutOffHost(ctx context.Context, s *inventory, l *loss) {
+func (r *Restarter) fenceCutOffHost(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	m, attempt := l.machine, r.storageAttemptOf(l.machine.Name)
 	if obstacle := attempt.lastObstacle(); obstacle.Exists() && len(l.Pending) > 0 {
 		l.Obstacle = fmt.Sprintf("keepone can't confirm that %s is cut off from Ceph: %s", m.Name, obstacle.Text())
@@ -230,11 +278,14 @@ func (r *Restarter) fenceCutOffHost(ctx context.Context, s *inventory, l *loss) 
 	} else if attempt.bmcOnSince.IsZero() {
 		attempt.bmcOnSince = s.now
 	}
-	hangs := m.BMC.On && s.now.Sub(attempt.bmcOnSince) >= pluggedInTime && !l.mayBeUnderMaintenance()
+	hangs := m.BMC.On && s.now.Sub(attempt.bmcOnSince) >= pluggedInTime
 	needsProof := slices.ContainsFunc(l.Waits, func(w opennebula.Wait) bool { return w.For == opennebula.ForProof })
 	isHostOff := m.BMC.Off && !m.IsNode // the leader commits the proof of a node that is off
-	if needsProof && (hangs || isHostOff) {
+	switch {
+	case needsProof && isHostOff:
 		l.Obstacle = r.requestFence(ctx, l)
+	case needsProof && hangs:
+		r.powerOffIfAllowed(ctx, state, s, l, l.Pending)
 	}
 }
 

@@ -197,6 +197,7 @@ func TestBlocklistIsVerifiedBeforeALateStart(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.withStorageFence()
 		w.addVMOnCeph().Needs.Memory = 200
+		w.addVMOnCeph().Needs.Memory = 0 // the fence is for this one
 		w.silenceN1(deadBMC, time.Minute)
 		w.forgetSent()
 		w.change(time.Minute, func() {
@@ -268,6 +269,7 @@ func TestVMsMoveIfTheReleaseCannotBegin(t *testing.T) {
 		w.withStorageFence()
 		w.addVMOnCeph().Needs.Memory = 200
 		w.addVMOnCeph().Needs.WritesOutsideCeph = true
+		w.addVMOnCeph().Needs.Memory = 0 // the fence is for this one
 		w.silenceN1(deadBMC, time.Minute)
 		w.forgetSent()
 		w.change(time.Second, func() { w.hearAgain(n1) })

@@ -94,7 +94,7 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inve
 		r.updateSilentAgain(ctx, state, s, l)
 	}
 	if l.machine.IsCutOff() {
-		r.fenceCutOffHost(ctx, s, l)
+		r.fenceCutOffHost(ctx, state, s, l)
 	}
 	var next pace
 	switch {

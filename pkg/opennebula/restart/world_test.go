@@ -87,7 +87,7 @@ func inWorld(t *testing.T, test func(w *world)) {
 		grant.Times.Granted = core.Time(time.Hour)
 		w.state = core.State{
 			Level: core.Level, NextID: 1, Nodes: map[core.NodeName]core.Node{}, Machines: map[core.NodeName]core.Machine{},
-			Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one"}}},
+			Spec:     core.Spec{Services: []core.ServiceSpec{{Name: "one", Guests: core.GuestsSpec{After: guestsAfter}}}},
 			Services: map[core.ServiceName]core.Service{"one": {Name: "one", Grant: grant}},
 			Tables:   map[core.TableName]map[string]core.Row{opennebula.Setups.Name: {"one": {Version: 1}}},
 		}
@@ -345,10 +345,14 @@ func (w *world) Propose(ctx context.Context, c core.Command) (core.Outcome, erro
 func (w *world) OwnView(s core.State) core.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	view := core.View{Settled: true, Nodes: map[core.NodeName]core.NodeView{}}
-	for id, name := range []core.NodeName{"n1", "n2", "n3"} {
+	view := core.View{Settled: true, Voters: []core.NodeName{"n1", "n2", "n3"}, Nodes: map[core.NodeName]core.NodeView{}}
+	for id, name := range view.Voters {
 		h := w.hosts[id]
-		view.Nodes[name] = core.NodeView{Live: h.live, BootID: s.Nodes[name].BootID, Silent: h.silent(), SignsOfLife: core.SignsOfLife{Power: h.power}}
+		seen := core.NodeView{Live: h.live, BootID: s.Nodes[name].BootID, Silent: h.silent(), SignsOfLife: core.SignsOfLife{Power: h.power}}
+		if h.live == core.LiveOnline {
+			seen.Report = &core.Report{BootID: seen.BootID}
+		}
+		view.Nodes[name] = seen
 	}
 	if w.n3HearsN1 {
 		seen := view.Nodes["n3"]

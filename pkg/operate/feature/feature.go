@@ -99,6 +99,8 @@ type Offers struct {
 	CephAddresses func(*core.State, core.NodeName) []netip.Addr
 	// ProofsInUse returns the machines that must not be powered on yet, because their VMs still have to start elsewhere.
 	ProofsInUse func(*core.State) []core.NodeName
+	// Impact returns whether the VMs of a silent machine work, and whether Ceph needs the machine.
+	Impact func(context.Context, core.State, core.NodeName) core.Impact
 }
 
 // WhenCurrent adds loops that start once State contains everything that was committed before this daemon started.

@@ -15,6 +15,8 @@ type Host struct {
 	Fenced bool   `json:"fenced"` // the host is proven off, and its BMC has not reported "on" since
 	Since  string `json:"since"`  // when that was proven, or empty
 	Reason string `json:"reason"` // the proof
+	// why keepone leaves the machine alone although it is silent. Missing otherwise
+	Spared *Verdict `json:"spared,omitempty"`
 
 	// CanPowerOn means that keepone has a device that starts the host if it is off.
 	CanPowerOn bool `json:"-"`

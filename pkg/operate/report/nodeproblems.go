@@ -107,9 +107,11 @@ func (b builder) silentNode(node Node) Finding {
 	}
 	if b.onlyStorageCutOff(node) {
 		f.Effect = sentences(f.Effect, "Its storage is cut off, but it may still have power, and may respond at the addresses of services that have moved")
-		f.Steps = append(f.Steps, b.powerOffStep(name))
+		if node.Spared == nil || node.Spared.Wait == 0 {
+			f.Steps = append(f.Steps, b.powerOffStep(name))
+		}
 	}
-	return f
+	return f.WithVerdict(op.Snapshot{State: b.state, Facts: b.facts}, node.Spared)
 }
 
 // powerOffStep returns how an operator powers off a node that hangs.

@@ -11,25 +11,15 @@ import (
 // ShutdownTable contains a row for each node that has announced a shutdown. The time of the row is that of the last
 // announcement. Messages use it, because a BMC can't tell a shutdown from a loss of power. A roll also waits for
 // such a node, and so do the nodes that shut down with it.
-var ShutdownTable = table.Table[struct{}]{Name: "shutdowns"}
+var ShutdownTable = table.Table[struct{}]{Name: core.TableShutdowns}
 
-const (
-	// shutdownTakes is an upper limit for the time from the announcement to the node's last heartbeat. An older
-	// announcement does not explain a loss.
-	shutdownTakes = 15 * time.Minute
-	// announcedLate allows for an announcement that was committed after the last heartbeat.
-	announcedLate = 5 * time.Second
-)
+// shutdownTakes is an upper limit for the time from the announcement to the node's last heartbeat. An older
+// announcement does not explain a loss.
+const shutdownTakes = 15 * time.Minute
 
 // WasShutDown reports whether a node that fell silent at the given time had announced a shutdown.
 func WasShutDown(s *core.State, node core.NodeName, silent core.Time) bool {
-	row, has := ShutdownTable.Get(s, string(node))
-	if !has || row.At.Sub(silent) > announcedLate || silent.Sub(row.At) > shutdownTakes {
-		return false
-	}
-	booted := s.Machines[node].Booted
-	wasEarlierBoot := row.At < booted && booted <= silent
-	return !wasEarlierBoot
+	return s.AnnouncedShutdown(node, silent, shutdownTakes)
 }
 
 // wasShutDown reports whether a node that is lost now had announced a shutdown.

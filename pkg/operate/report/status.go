@@ -79,6 +79,8 @@ type Node struct {
 	Instance string   `json:"instance"` // its boot ID
 
 	CertificateEnds string `json:"certificateEnds"` // when its certificate expires. The node keeps working after that
+	// why keepone leaves the machine alone although it is silent. Missing otherwise
+	Spared *Verdict `json:"spared,omitempty"`
 
 	// CanPowerOn means that keepone has a device that starts the node if it is off.
 	CanPowerOn bool `json:"-"`
@@ -219,10 +221,14 @@ func NewStatus(snapshot op.Snapshot, features []Feature) Status {
 		s.Maintenance = &Maintenance{Until: b.clock.text(m.End), Reason: m.Reason, ForShutdown: event.PlanOf(m.Reason) == event.PlanPower}
 	}
 	for _, name := range b.state.NodeNames() {
-		s.Nodes = append(s.Nodes, b.node(b.state.Nodes[name]))
+		node := b.node(b.state.Nodes[name])
+		node.Spared = b.spared(name)
+		s.Nodes = append(s.Nodes, node)
 	}
-	for _, host := range b.state.Spec.Hosts {
-		s.Hosts = append(s.Hosts, b.host(host))
+	for _, spec := range b.state.Spec.Hosts {
+		host := b.host(spec)
+		host.Spared = b.spared(spec.Name)
+		s.Hosts = append(s.Hosts, host)
 	}
 	excluded := excludedNodes(snapshot, features)
 	for _, name := range b.services() {

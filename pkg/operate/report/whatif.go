@@ -34,7 +34,10 @@ type WhatIf struct {
 	Steps    []WhatIfStep    `json:"steps"` // like events of the history
 	// the prediction if the plug is pulled, so that the BMC has no power either. Missing with "--bmc-dead"
 	Unplugged *WhatIfUnplugged `json:"unplugged,omitempty"`
-	Extra     op.Extra         `json:"-"`
+	// the time that the machine would get if it only fell silent. Missing if keepone does not fence it for VMs, or if Pacemaker
+	// or a fencing policy would not wait
+	IfSilent *Verdict `json:"ifSilent,omitempty"`
+	Extra    op.Extra `json:"-"`
 }
 
 // WhatIfUnplugged is the part of a prediction that differs if the machine's plug is pulled.
@@ -83,7 +86,7 @@ func NewWhatIf(snapshot op.Snapshot, features []Feature, q whatif.Loss) (WhatIf,
 	out := WhatIf{
 		Schema: Schema, Lose: string(q.Node), BMCDead: q.BMCDead, BMC: a.BMC, Leader: string(a.Leader), Election: Seconds(a.Election),
 		NoAction: a.Halted, State: string(a.NodeState), Services: []WhatIfService{}, Steps: []WhatIfStep{},
-		Ceph: append([]string{}, q.Ceph.Lost...),
+		Ceph: append([]string{}, q.Ceph.Lost...), IfSilent: ifSilent(snapshot, q.Node),
 	}
 	for _, o := range a.Services {
 		out.Services = append(out.Services, whatIfService(snapshot.State, o))
@@ -153,6 +156,8 @@ func WhatIfText(w io.Writer, a WhatIf, style terminal.Style) error {
 	}
 	if a.NotPoweredOff != "" {
 		remarks.Problem(fmt.Sprintf("If %s hangs instead, keepone does not power it off: %s", a.Lose, a.NotPoweredOff), "")
+	} else if a.IfSilent != nil {
+		remarks.Wrap("", "", fmt.Sprintf("If %s only falls silent, keepone leaves it and its VMs alone at first, because %s.", a.Lose, a.IfSilent.Reason), 0)
 	}
 	p.Paragraph(&remarks)
 	if len(a.Steps) > 0 {

@@ -200,6 +200,8 @@ func predictionFields(w report.WhatIf) []field {
 	}
 	if w.NotPoweredOff != "" {
 		add("If it hangs", "keepone does not power it off: "+w.NotPoweredOff, true)
+	} else if w.IfSilent != nil {
+		add("If it hangs", "keepone leaves it and its VMs alone at first, because "+w.IfSilent.Reason, false)
 	}
 	return list
 }

@@ -16,13 +16,16 @@ import (
 	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
-// Witness checks for signs of life outside of Ceph. A method returns no obstacle only if it has completed its check and
+// Witness checks for signs of life. A method returns no obstacle only if it has completed its check and
 // found none.
 type Witness interface {
-	// Probe makes the front-end log in to the machine, and every node read the machine's fence devices.
+	// Probe makes the front-end log in to the machine, and every node read the machine's fence devices. It also
+	// checks that Ceph can do without the machine's daemons.
 	Probe(context.Context, core.NodeName) opennebula.FenceObstacle
-	// CheckSilence checks that no node has received a heartbeat from the machine for guests_after, and that the front-end
-	// may fence now.
+	// JudgeVMs returns the verdict of core.Gate on a ping of the VMs' clients. workingDisk is an image whose client on the machine
+	// has responded, or "".
+	JudgeVMs(ctx context.Context, machine core.NodeName, workingDisk string, failure error) opennebula.FenceObstacle
+	// CheckSilence checks that the waits of core.Gate have expired, and that the front-end may fence now.
 	CheckSilence(context.Context, core.NodeName) opennebula.FenceObstacle
 }
 
@@ -39,7 +42,8 @@ type Fencer struct {
 type Request struct {
 	Machine core.NodeName
 	Heard   core.Time // its last heartbeat
-	Due     core.Time // when it will have been silent for guests_after. The checks run before that
+	Due     core.Time // when the wait of the gate expires. The checks run before that
+	Wait    string    // the gate's reason for that wait
 	VMs     []VM
 }
 
@@ -115,6 +119,7 @@ func (f Fencer) begin(r *record, request Request) {
 		next.VMs = r.VMs
 	}
 	r.StorageFence = next
+	r.wait = request.Wait
 }
 
 // checkLifeless returns the clients of the VMs' disks, or why the machine must not be cut off.
@@ -128,6 +133,7 @@ func (f Fencer) checkLifeless(ctx context.Context, r *record, vms []VM) (map[str
 	checks.Go(ctx, func(ctx context.Context) { refusal = f.Ceph.CheckPermissions(ctx, nil) })
 	clients, err := f.Ceph.Clients(ctx, imagesOf(vms), true)
 	checks.Wait()
+	ofVMs := f.Witness.JudgeVMs(ctx, r.machine, workingDisk(clients, r.Addresses), err)
 	switch {
 	case probed.Exists():
 		return nil, probed
@@ -135,23 +141,32 @@ func (f Fencer) checkLifeless(ctx context.Context, r *record, vms []VM) (map[str
 		return nil, obstacleOf(err)
 	case refusal != nil: // the host could never be released without an operator
 		return nil, obstacleOf(refusal)
+	case ofVMs.Exists():
+		return nil, ofVMs
 	}
-	if obstacle := judgeClients(clients, r.Addresses, opennebula.AddressOwners(&r.state)); obstacle.Exists() {
+	if obstacle := judgeClients(clients, opennebula.AddressOwners(&r.state)); obstacle.Exists() {
 		return nil, obstacle
 	}
 	return clients, coverageOf(r, vms, clients).obstacle()
 }
 
-// judgeClients returns an obstacle if a client of the machine responds. A client at the address of no known machine is
-// one too, because the machine may use that address, and the fence would miss it (I3).
-func judgeClients(clients map[string]ceph.ImageClients, own []netip.Addr, owners map[netip.Addr][]core.NodeName) opennebula.FenceObstacle {
+// workingDisk returns an image whose client at one of the addresses responds, or "".
+func workingDisk(clients map[string]ceph.ImageClients, own []netip.Addr) string {
+	for _, image := range slices.Sorted(maps.Keys(clients)) {
+		if found := clients[image]; !found.Missing && len(clientsAt(own, found.Responding)) > 0 {
+			return image
+		}
+	}
+	return ""
+}
+
+// judgeClients returns an obstacle for a client at the address of no known machine, because the silent machine may use that
+// address, and the fence would miss it (I3).
+func judgeClients(clients map[string]ceph.ImageClients, owners map[netip.Addr][]core.NodeName) opennebula.FenceObstacle {
 	for _, image := range slices.Sorted(maps.Keys(clients)) {
 		found := clients[image]
 		if found.Missing {
 			continue
-		}
-		if len(clientsAt(own, found.Responding)) > 0 {
-			return opennebula.FenceObstacle{Kind: opennebula.FenceSignOfLife, Detail: "its Ceph client of " + image + " responds"}
 		}
 		for _, client := range slices.Concat(found.Watchers, found.Owners) {
 			if len(owners[ceph.ClientIP(client)]) == 0 {
@@ -218,6 +233,9 @@ func (f Fencer) block(ctx context.Context, r *record, vms []VM, clients map[stri
 	if r.Proven == 0 {
 		r.Proven = f.Cluster.Now()
 		event = fmt.Sprintf("%s is cut off from Ceph (%s), because it shows no sign of life and no fence device responds", r.machine, r.AddressList())
+		if r.wait != "" {
+			event += ". The wait is over: " + r.wait
+		}
 	}
 	return r.commit(ctx, opennebula.FenceBlocked, event)
 }

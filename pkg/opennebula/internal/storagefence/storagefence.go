@@ -82,6 +82,7 @@ type record struct {
 	cluster Cluster
 	machine core.NodeName
 	state   core.State // that contains the row
+	wait    string     // see Request.Wait
 }
 
 func readRecord(cluster Cluster, machine core.NodeName) *record {

@@ -195,6 +195,11 @@ func (w *world) apply(c core.Command) (core.Outcome, error) {
 
 func (w *world) Probe(context.Context, core.NodeName) opennebula.FenceObstacle { return w.probed }
 
+func (w *world) JudgeVMs(_ context.Context, machine core.NodeName, workingDisk string, _ error) opennebula.FenceObstacle {
+	i := core.Intervention{Kind: core.StorageFenceForVMs, Machine: machine, Impact: &core.Impact{WorkingDisk: workingDisk}}
+	return opennebula.ObstacleOfVerdict(core.Gate(&core.State{}, core.View{}, 0, i))
+}
+
 func (w *world) CheckSilence(context.Context, core.NodeName) opennebula.FenceObstacle {
 	_ = w.call("CheckSilence", func() {})
 	return w.heardNow

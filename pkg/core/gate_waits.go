@@ -1,0 +1,216 @@
+package core
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+const (
+	// NetworkEventWait is the time for a switch to boot and to open its ports.
+	NetworkEventWait = 5 * time.Minute
+	// PlannedAbsenceWait is the time for a server to reboot, with its self-test and a firmware update.
+	PlannedAbsenceWait = 15 * time.Minute
+	// slowBootTime is how long a node that has not been heard yet is considered slow, not lost, after
+	// all nodes lost power or network. Some servers test themselves for minutes, and some switches open
+	// their ports one after the other.
+	slowBootTime = 5 * time.Minute
+	// togetherWithin is how far apart the ports of a switch that reboots may go down.
+	togetherWithin = 10 * time.Second
+	// slowestShutdown is how long heartbeats may continue after the announcement of a shutdown. libvirt shuts the VMs down one
+	// after the other, and gives each five minutes.
+	slowestShutdown = 4 * time.Hour
+)
+
+// Patience returns the wait that a machine gets before keepone powers it off or cuts it off for its VMs. For a machine
+// that is online, it assumes that its heartbeats stop now. Other rules of the gate may still object after the wait.
+func Patience(s *State, v View, now Time, i Intervention) Verdict {
+	if node := v.Nodes[i.Machine]; node.Live == LiveOnline {
+		v.Nodes = maps.Clone(v.Nodes)
+		v.Nodes[i.Machine] = NodeView{Live: LiveDown, BootID: node.BootID}
+	}
+	if host := v.Hosts[i.Machine]; host.Live == LiveOnline {
+		v.Hosts = maps.Clone(v.Hosts)
+		v.Hosts[i.Machine] = HostView{Live: LiveDown, BootID: host.BootID}
+	}
+	return gate{&decider{s: *s, v: v, now: max(now, s.Now)}, i}.longestWait()
+}
+
+// longestWait returns the verdict of the rules in waits.
+func (g gate) longestWait() Verdict {
+	if g.Kind == StorageFenceForVMs && g.isFenceDemanded() {
+		return Verdict{Reason: "an operator has requested its fence"}
+	}
+	var longest Verdict
+	for _, w := range waits {
+		if !slices.Contains(w.kinds, g.Kind) {
+			continue
+		}
+		until, reason := w.wait(g)
+		isLonger := longest.Rule == "" || until > longest.Until
+		if reason != "" && isLonger {
+			longest = Verdict{Rule: w.rule, Reason: reason, Until: until}
+		}
+	}
+	if longest.Rule != "" && longest.Until <= g.now {
+		return Verdict{Reason: longest.Reason}
+	}
+	return longest
+}
+
+// isFenceDemanded reports whether an operator has run `keepone fence` during the machine's current silence. So that command
+// also skips the wait if no fence device responds.
+func (g gate) isFenceDemanded() bool {
+	return slices.ContainsFunc(g.s.Requests, func(r Request) bool {
+		isByOperator := r.Kind == RequestFence && !r.byManager() && r.State != RequestRefused
+		return isByOperator && r.Node == g.Machine && r.At > g.fellSilent(g.Machine)
+	})
+}
+
+// afterSilence returns when the machine will have been silent for a duration. A time in which the leader heard no node at
+// all does not count.
+func (g gate) afterSilence(d time.Duration) Time {
+	return g.now.Add(d - g.v.heartbeatsOf(g.Machine).Silent)
+}
+
+// fellSilent returns the time of a machine's last heartbeat, or when the leader began to listen if that is not known.
+func (g gate) fellSilent(name NodeName) Time {
+	seen := g.v.heartbeatsOf(name)
+	node := g.s.Nodes[name]
+	if seen.LastHeard == 0 && node.State != NodeOnline && node.LastHeartbeat != 0 {
+		return node.LastHeartbeat
+	}
+	return g.now.Add(-cmp.Or(seen.LastHeard, seen.Silent))
+}
+
+// sendsHeartbeats reports whether silence says anything about a machine. The front-end watches the monitoring data of a
+// host without a guard instead.
+func (g gate) sendsHeartbeats(name NodeName) bool {
+	return g.s.Nodes[name].BootID != "" || g.s.HasGuard(name)
+}
+
+// isSilentWithoutProof reports whether a machine's heartbeats are missing, and no loss of power explains that.
+func (g gate) isSilentWithoutProof(name NodeName) bool {
+	if !g.sendsHeartbeats(name) || g.v.heartbeatsOf(name).Live != LiveDown {
+		return false
+	}
+	_, isProven := g.s.LastProof(name)
+	return !isProven || g.s.Refutation(g.v, name) != NotRefuted
+}
+
+func (g gate) waitForSilence() (Time, string) {
+	if !g.sendsHeartbeats(g.Machine) {
+		return 0, ""
+	}
+	after := g.s.GuestsAfter(g.Service)
+	return g.afterSilence(after), fmt.Sprintf("a silent machine gets %s to return", formatWait(after))
+}
+
+// waitForNetworkEvent also counts the machines that are back, because the last port of a switch may open much later.
+func (g gate) waitForNetworkEvent() (Time, string) {
+	if !g.sendsHeartbeats(g.Machine) {
+		return 0, ""
+	}
+	began := g.fellSilent(g.Machine)
+	var others []NodeName
+	addIfTogether := func(name NodeName, at Time) {
+		if name != g.Machine && at.Sub(began).Abs() <= togetherWithin {
+			others = append(others, name)
+		}
+	}
+	for _, m := range g.s.Spec.Machines() {
+		if g.isSilentWithoutProof(m.Name) {
+			addIfTogether(m.Name, g.fellSilent(m.Name))
+		}
+	}
+	for _, gap := range g.v.Gaps {
+		addIfTogether(gap.Machine, g.now.Add(-gap.BeganAgo))
+	}
+	if len(others) == 0 {
+		return 0, ""
+	}
+	reason := fmt.Sprintf("it fell silent together with %s, and a network fault gets %s", nameMachines(others), formatWait(NetworkEventWait))
+	return g.afterSilence(NetworkEventWait), reason
+}
+
+// nameMachines returns the names of a few machines, or the number of many.
+func nameMachines(names []NodeName) string {
+	const most = 3
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) > most {
+		return fmt.Sprintf("%d other machines", len(names))
+	}
+	return joinNames(names)
+}
+
+// waitAfterLostQuorum counts from the return of the quorum, however long the outage was.
+func (g gate) waitAfterLostQuorum() (until Time, reason string) {
+	for _, gap := range g.v.Gaps {
+		if slices.Contains(g.v.Voters, gap.Machine) && !g.heardMajority(gap.EndedAgo) {
+			until = max(until, g.now.Add(NetworkEventWait-gap.EndedAgo))
+			reason = fmt.Sprintf("most nodes were unreachable a short time ago, and a network fault gets %s", formatWait(NetworkEventWait))
+		}
+	}
+	return until, reason
+}
+
+// heardMajority reports whether the leader's node heard a majority of the voters just before a moment in the past.
+func (g gate) heardMajority(ago time.Duration) bool {
+	heard := 0
+	for _, name := range g.v.Voters {
+		isStillSilent := g.v.Nodes[name].Live != LiveOnline && g.fellSilent(name) < g.now.Add(-ago)
+		wasSilent := slices.ContainsFunc(g.v.Gaps, func(gap Gap) bool {
+			return gap.Machine == name && gap.BeganAgo > ago && gap.EndedAgo <= ago
+		})
+		if !isStillSilent && !wasSilent {
+			heard++
+		}
+	}
+	return heard > len(g.v.Voters)/2
+}
+
+// waitForSlowBoot applies to a machine that was never heard, if every other online member has booted or regained its
+// network only recently.
+func (g gate) waitForSlowBoot() (Time, string) {
+	if !g.sendsHeartbeats(g.Machine) || !g.v.heartbeatsOf(g.Machine).NeverHeard {
+		return 0, ""
+	}
+	var longest time.Duration
+	for name, v := range g.v.Nodes {
+		if name == g.Machine || v.Live != LiveOnline || v.Report == nil {
+			continue
+		}
+		// An older version reports no uptime, and counts as up for long.
+		longest = max(longest, cmp.Or(v.Report.Uptime, slowBootTime))
+	}
+	return g.now.Add(slowBootTime - longest), "the other nodes have just booted or reconnected, and it may be slower"
+}
+
+func (g gate) waitForShutdown() (Time, string) {
+	if !g.v.Hosts[g.Machine].ShuttingDown && !g.s.AnnouncedShutdown(g.Machine, g.fellSilent(g.Machine), slowestShutdown) {
+		return 0, ""
+	}
+	return g.afterSilence(PlannedAbsenceWait), fmt.Sprintf("it has announced a shutdown, and a reboot gets %s", formatWait(PlannedAbsenceWait))
+}
+
+func (g gate) waitForDrain() (Time, string) {
+	state := "drained"
+	switch {
+	case g.s.Nodes[g.Machine].Standby:
+	case g.IsDisabled:
+		state = "disabled in OpenNebula"
+	default:
+		return 0, ""
+	}
+	return g.afterSilence(PlannedAbsenceWait), fmt.Sprintf("it is %s, and a reboot gets %s", state, formatWait(PlannedAbsenceWait))
+}
+
+// formatWait returns a duration such as "60 s" or "5 min".
+func formatWait(d time.Duration) string {
+	if d > time.Minute && d%time.Minute == 0 {
+		return fmt.Sprintf("%d min", d/time.Minute)
+	}
+	return fmt.Sprintf("%.0f s", d.Seconds())
+}
