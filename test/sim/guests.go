@@ -212,9 +212,13 @@ func (c *cloud) heartbeat(h *node) {
 	if h.alive() {
 		c.hosts[h.id].heartbeats++
 	}
+	beat := guard.Heartbeat{Node: h.name, BootID: h.life, Seq: c.hosts[h.id].heartbeats}
+	if h.leaving {
+		beat.Flags = guard.HostShuttingDown
+	}
 	for _, n := range c.w.nodes {
 		if !h.isLost() && n.alive() {
-			n.heard(guard.Heartbeat{Node: h.name, BootID: h.life, Seq: c.hosts[h.id].heartbeats}, 0)
+			n.heard(beat, 0)
 		}
 	}
 }
