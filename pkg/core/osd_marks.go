@@ -1,8 +1,8 @@
 package core
 
 import (
+	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -26,8 +26,8 @@ func (s *State) recentOSDMarks(name NodeName, now Time) []Time {
 	}
 	var marks []Time
 	for number := range strings.SplitSeq(strings.Trim(row.Value, "[]"), ",") {
-		at, err := strconv.ParseInt(number, 10, 64)
-		if err != nil { // a value of a later version
+		var at int64
+		if _, err := fmt.Sscan(number, &at); err != nil { // a value of a later version
 			at = int64(row.At)
 		}
 		marks = append(marks, Time(at))
@@ -43,7 +43,7 @@ func (s *State) RecordOSDMark(name NodeName, now Time) SetRow {
 	key := string(name)
 	var numbers []string
 	for _, at := range append(s.recentOSDMarks(name, now), now) {
-		numbers = append(numbers, strconv.FormatInt(int64(at), 10))
+		numbers = append(numbers, fmt.Sprint(int64(at)))
 	}
 	value := "[" + strings.Join(numbers, ",") + "]"
 	return SetRow{Table: TableOSDMarks, Key: key, Expect: s.Tables[TableOSDMarks][key].Version, Value: value}
