@@ -168,7 +168,7 @@ func (d *decider) verdict(i Intervention) Verdict {
 	}
 	verdict := g.longestWait()
 	if verdict.Allows() && i.Impact == nil && slices.Contains(forSilence, i.Kind) {
-		return Verdict{Rule: RuleUnchecked, Reason: "keepone has not checked yet whether its VMs work, and whether Ceph needs it"}
+		return Verdict{Rule: RuleUnchecked, Reason: "it is not known yet whether its VMs work, or whether Ceph needs it"}
 	}
 	return verdict
 }
