@@ -14,7 +14,7 @@ import (
 // mutant is the code without one of its checks.
 type mutant struct {
 	id        string
-	guarantee string // the first one that breaks without the check: I1 to I9
+	guarantee string // the first one that breaks without the check: I1 to I10
 	why       string // what goes wrong without the check
 	hunks     []hunk
 	killers   []killer
@@ -45,7 +45,7 @@ func (k killer) pattern() string {
 	return strings.Join(all, "|")
 }
 
-var guarantees = []string{"I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "-"}
+var guarantees = []string{"I1", "I2", "I3", "I4", "I5", "I6", "I7", "I8", "I9", "I10", "-"}
 
 // parseAll returns the mutants of all lists. An ID must be unique in all of them.
 func parseAll(lists fs.FS) ([]mutant, error) {

@@ -9,7 +9,8 @@ import (
 // variableConstants lists the constants whose value may differ from the baseline, each with the reason
 // why that breaks no program. Their names and types are still compared.
 var variableConstants = map[string]string{
-	"pkg/core.Level": "it is the highest level that a build knows, and rises with each new feature",
+	"pkg/core.Level":              "it is the highest level that a build knows, and rises with each new feature",
+	"pkg/core.DefaultGuestsAfter": "it is the default of a setting, which a program reads so that it need not know the value",
 }
 
 // testHelpers lists the packages that only serve tests although their name does not end in "test".
