@@ -74,3 +74,20 @@ func TestAnnounceErrorsAndCancel(t *testing.T) {
 		}
 	})
 }
+
+func TestAnnounceWhileTheOldHolderIsSilent(t *testing.T) {
+	for isContested, perSecond := range map[bool]int{false: 4, true: 20} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			begin := time.Now()
+			isSilent := func() bool { return time.Since(begin) < 100*time.Second }
+			sent := map[bool]int{}
+			a := Announcement{Contested: isContested, OldHolderIsSilent: isSilent}
+			announce(ctx, a.pauses(), always, nil, func() error { sent[isSilent()]++; return nil })
+			if sent[true] != 100*perSecond || sent[false] != 9 {
+				t.Errorf("contested %t: %d announcements during the silence, and %d after it", isContested, sent[true], sent[false])
+			}
+		})
+	}
+}

@@ -66,9 +66,11 @@ type Announcement struct {
 	MAC       net.HardwareAddr
 	Addresses []netip.Addr
 	// Contested means that an old holder's kernel still responds for the addresses, with the same MAC. Each of its
-	// frames changes the tables of the switches, so announcements must outnumber them as long as the service runs
-	// here.
+	// frames changes the tables of the switches, so announcements must outnumber them.
 	Contested bool
+	// OldHolderIsSilent reports whether an old holder is neither heard nor proven off. Its kernel may then respond at any
+	// time. It may be nil.
+	OldHolderIsSilent func() bool
 }
 
 // Announce sends an announcement now, and again for a minute with longer and longer pauses, since switches and
@@ -106,10 +108,34 @@ func AnnounceInside(ctx context.Context, a Announcement, port string, namespace 
 }
 
 func (a Announcement) pauses() iter.Seq[time.Duration] {
-	if a.Contested {
+	if a.OldHolderIsSilent != nil && a.OldHolderIsSilent() {
+		return a.whileOldHolderIsSilent
+	}
+	if a.Contested { // by an unknown machine, so nothing tells when that is over
 		return contested
 	}
 	return announcePauses
+}
+
+const (
+	contestedPause = 50 * time.Millisecond
+	// precautionPause applies for days if the old holder has lost its power together with its BMC. Switches with ARP
+	// inspection disable a port that sends many ARP packets.
+	precautionPause = 250 * time.Millisecond
+)
+
+// whileOldHolderIsSilent yields short pauses, and then announcePauses, which correct the old holder's last frames.
+func (a Announcement) whileOldHolderIsSilent(yield func(time.Duration) bool) {
+	pause := precautionPause
+	if a.Contested {
+		pause = contestedPause
+	}
+	for a.OldHolderIsSilent() {
+		if !yield(pause) {
+			return
+		}
+	}
+	announcePauses(yield)
 }
 
 // announcePauses yields the pauses between announcements. They are short while a switch may still be learning, and
@@ -127,7 +153,7 @@ func announcePauses(yield func(time.Duration) bool) {
 
 // contested yields short pauses indefinitely, so that the announcements of an old holder's kernel are soon corrected.
 func contested(yield func(time.Duration) bool) {
-	for yield(50 * time.Millisecond) {
+	for yield(contestedPause) {
 	}
 }
 

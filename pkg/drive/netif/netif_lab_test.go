@@ -191,3 +191,35 @@ func TestPinnedAgainstTheUplink(t *testing.T) {
 		t.Errorf("a port that is gone: %v", err)
 	}
 }
+
+func TestReachesAtQueriesAllHostsOnlyAsALastResort(t *testing.T) {
+	inNamespaces(t)
+	link, err := net.InterfaceByName(nstest.PortName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, err := packet.Listen(link, packet.Raw, unix.ETH_P_ALL, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	wereAllQueried := func(addr netip.Addr) (found bool) {
+		_ = port.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
+		for frame := make([]byte, maxFrame); ; {
+			size, _, err := port.ReadFrom(frame)
+			if err != nil {
+				return found
+			}
+			isToGroup := frame[0]&1 != 0
+			found = found || (isToGroup && bytes.Contains(frame[:size], addr.AsSlice()))
+		}
+	}
+	for _, addr := range []netip.Addr{addr4, addr6} {
+		for _, expected := range []net.HardwareAddr{otherMAC, testMAC} {
+			reached, err := OnBridge(nstest.BridgeName).ReachesAt(t.Context(), addr, expected)
+			if all := wereAllQueried(addr); !reached || err != nil || all == bytes.Equal(expected, otherMAC) {
+				t.Errorf("%s at %s: reached %t, all hosts queried %t, %v", addr, expected, reached, all, err)
+			}
+		}
+	}
+}

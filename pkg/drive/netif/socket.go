@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/mdlayher/packet"
@@ -30,7 +31,7 @@ func FindDuplicate(ctx context.Context, bridge string, addr netip.Addr) (net.Har
 
 // FindDuplicate is like the function FindDuplicate, for the endpoint's network.
 func (e Endpoint) FindDuplicate(ctx context.Context, addr netip.Addr) (net.HardwareAddr, error) {
-	return e.findClaimant(ctx, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	return e.findClaimant(ctx, addr.Unmap(), nil, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arpProbe(link.HardwareAddr, addr)
 		}
@@ -50,7 +51,13 @@ func Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error) 
 
 // Reaches is like the function Reaches, for the endpoint's network.
 func (e Endpoint) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
-	mac, err := e.findClaimant(ctx, addr.Unmap(), func(link *net.Interface, addr netip.Addr) []byte {
+	return e.ReachesAt(ctx, addr, nil)
+}
+
+// ReachesAt is like Reaches, but queries the expected hardware address before it queries all hosts. An old holder with the
+// same hardware address would respond to a broadcast, and the switches would then send it the service's traffic.
+func (e Endpoint) ReachesAt(ctx context.Context, addr netip.Addr, expected net.HardwareAddr) (bool, error) {
+	mac, err := e.findClaimant(ctx, addr.Unmap(), expected, func(link *net.Interface, addr netip.Addr) []byte {
 		if addr.Is4() {
 			return arp(link.HardwareAddr, link.HardwareAddr, e.sourceAddress(link, addr), addr)
 		}
@@ -71,9 +78,9 @@ func ownAddress(link *net.Interface, addr netip.Addr) netip.Addr {
 }
 
 // findClaimant sends a request up to three times, and returns the hardware address of the first host
-// that responds for addr, or nil.
+// that responds for addr, or nil. If a hardware address is expected, it first sends the request there.
 func (e Endpoint) findClaimant(
-	ctx context.Context, addr netip.Addr, request func(*net.Interface, netip.Addr) []byte,
+	ctx context.Context, addr netip.Addr, expected net.HardwareAddr, request func(*net.Interface, netip.Addr) []byte,
 ) (net.HardwareAddr, error) {
 	link, err := net.InterfaceByName(e.link)
 	if err != nil {
@@ -86,7 +93,7 @@ func (e Endpoint) findClaimant(
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
-	who, err := probe(ctx, conn, e.tagged(request(link, addr)), addr)
+	who, err := probe(ctx, conn, attempts(e.tagged(request(link, addr)), expected), addr)
 	if err != nil {
 		return nil, fmt.Errorf("probe %s on %s: %w", addr, e.link, err)
 	}
@@ -117,9 +124,19 @@ const (
 	probeWait = 100 * time.Millisecond // after each request; a host on the same Ethernet responds within a few ms
 )
 
-func probe(ctx context.Context, conn *packet.Conn, frame []byte, addr netip.Addr) (net.HardwareAddr, error) {
-	to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:6])}
-	for range probes {
+// attempts returns the frames of one query. The request to all hosts stays as the last resort, because a container keeps its
+// hardware address until its next start when the configured one changes.
+func attempts(toAll []byte, expected net.HardwareAddr) [][]byte {
+	if len(expected) != len(broadcast) {
+		return slices.Repeat([][]byte{toAll}, probes)
+	}
+	toOne := slices.Concat(expected, toAll[len(expected):]) // an IPv6 packet keeps its multicast address (RFC 6085)
+	return [][]byte{toOne, toOne, toAll, toAll}
+}
+
+func probe(ctx context.Context, conn *packet.Conn, frames [][]byte, addr netip.Addr) (net.HardwareAddr, error) {
+	for _, frame := range frames {
+		to := &packet.Addr{HardwareAddr: net.HardwareAddr(frame[:6])}
 		if _, err := conn.WriteTo(frame, to); err != nil {
 			return nil, fmt.Errorf("send: %w", err)
 		}

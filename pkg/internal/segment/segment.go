@@ -76,19 +76,26 @@ func (s Segment) FindDuplicate(ctx context.Context, addr netip.Addr) (net.Hardwa
 
 // Reaches reports whether a host responds for addr. See netif.Reaches.
 func (s Segment) Reaches(ctx context.Context, addr netip.Addr) (bool, error) {
+	return s.ReachesAt(ctx, addr, "")
+}
+
+// ReachesAt is Reaches for a service, whose MAC address is known. See netif.Endpoint.ReachesAt.
+func (s Segment) ReachesAt(ctx context.Context, addr netip.Addr, mac string) (bool, error) {
+	expected, _ := net.ParseMAC(mac) // without one, all hosts are queried
 	e, err := s.endpoint(ctx)
 	if err != nil {
 		return false, err
 	}
-	return e.Reaches(ctx, addr)
+	return e.ReachesAt(ctx, addr, expected)
 }
 
 // Container is a running container on a segment.
 type Container struct {
-	Port      string // host end of its link
-	MAC       net.HardwareAddr
-	Addresses []netip.Addr
-	Contested bool // see netif.Announcement
+	Port              string // host end of its link
+	MAC               net.HardwareAddr
+	Addresses         []netip.Addr
+	Contested         bool        // see netif.Announcement
+	OldHolderIsSilent func() bool // the same
 	// Namespace opens the container's network namespace.
 	Namespace func() (*os.File, error)
 }
@@ -106,7 +113,7 @@ func (s Segment) Announce(ctx context.Context, c Container, good func() bool, fa
 			failed(err)
 		}
 	}
-	a := netif.Announcement{Bridge: s.Bridge, MAC: c.MAC, Addresses: c.Addresses, Contested: c.Contested}
+	a := netif.Announcement{Bridge: s.Bridge, MAC: c.MAC, Addresses: c.Addresses, Contested: c.Contested, OldHolderIsSilent: c.OldHolderIsSilent}
 	if kind == netif.KindOpenVSwitch || s.VLAN != 0 {
 		netif.AnnounceInside(ctx, a, c.Port, c.Namespace, good, failed)
 		return

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/base/clock"
@@ -57,6 +58,30 @@ func (r *runner) announce(ctx context.Context, epoch core.Epoch, a Announcement)
 	r.announcing.stop()
 	ctx, cancel := clock.WithCancel(ctx)
 	r.announcing = announcement{cancel, goBounded(ctx, func(ctx context.Context) {
-		r.cfg.Net.Announce(ctx, a, func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) })
+		isLeased := func() bool { return ctx.Err() == nil && r.cfg.Leased(r.name, epoch) }
+		if net, ok := r.cfg.Net.(TakeoverNet); ok {
+			net.AnnounceTakeover(ctx, a, isLeased, r.oldHolderIsSilent)
+			return
+		}
+		r.cfg.Net.Announce(ctx, a, isLeased)
 	})}
+}
+
+// TakeoverNet is a Net that adapts its announcements to what is known about old holders.
+type TakeoverNet interface {
+	// AnnounceTakeover is like Announce, but announces frequently for as long as oldHolderIsSilent returns true.
+	AnnounceTakeover(ctx context.Context, a Announcement, good, oldHolderIsSilent func() bool)
+}
+
+// oldHolderIsSilent reports whether a node that has lost the service is neither heard again nor proven off. Its kernel may
+// respond for the service's addresses at any time, even if it did not during the takeover.
+func (r *runner) oldHolderIsSilent() bool {
+	state := r.cfg.Replica.State()
+	return slices.ContainsFunc(state.Fences, func(f core.Fence) bool {
+		hadService := slices.ContainsFunc(f.Targets, func(t core.Target) bool { return t.Service == r.name })
+		node := state.Nodes[f.Node]
+		isSilent := node.State == core.NodeSuspect || node.State == core.NodeDown
+		wasHeardSince := node.BootID != f.BootID || node.LastHeartbeat > max(f.Ordered, f.Closed)
+		return hadService && isSilent && !wasHeardSince
+	})
 }

@@ -54,6 +54,12 @@ func (n network) Duplicate(ctx context.Context, spec core.NetworkSpec) (agent.Ad
 }
 
 func (n network) Announce(ctx context.Context, a agent.Announcement, good func() bool) {
+	n.AnnounceTakeover(ctx, a, good, nil)
+}
+
+var _ agent.TakeoverNet = network{}
+
+func (n network) AnnounceTakeover(ctx context.Context, a agent.Announcement, good, oldHolderIsSilent func() bool) {
 	spec := a.Network
 	mac, err := net.ParseMAC(spec.MAC)
 	if err != nil || spec.Bridge == "" {
@@ -74,7 +80,7 @@ func (n network) Announce(ctx context.Context, a agent.Announcement, good func()
 		}
 		return openNetwork(r)
 	}
-	what := segment.Container{Port: a.Link, MAC: mac, Addresses: addrs, Contested: a.Contested, Namespace: namespace}
+	what := segment.Container{Port: a.Link, MAC: mac, Addresses: addrs, Contested: a.Contested, OldHolderIsSilent: oldHolderIsSilent, Namespace: namespace}
 	where.Announce(ctx, what, good, func(err error) { n.warn("announce addresses", err) })
 }
 

@@ -31,7 +31,7 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 	if err != nil {
 		return nil, err
 	}
-	if err := answersOnBridge(ctx, segmentOf(r), address); err != nil {
+	if err := answersOnBridge(ctx, segmentOf(r), r.Network.MAC, address); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
@@ -39,12 +39,12 @@ func (c *Containers) Dial(ctx context.Context, service core.ServiceName, network
 }
 
 // answersOnBridge returns an error if the address, with a port, does not respond on the bridge.
-func answersOnBridge(ctx context.Context, s segment.Segment, address string) error {
+func answersOnBridge(ctx context.Context, s segment.Segment, mac, address string) error {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil || s.Bridge == "" {
 		return err
 	}
-	answers, err := s.Reaches(ctx, at.Addr())
+	answers, err := s.ReachesAt(ctx, at.Addr(), mac)
 	if err == nil && !answers {
 		err = fmt.Errorf("the container does not respond on bridge %s: %w", s, unix.EHOSTUNREACH)
 	}

@@ -33,6 +33,11 @@ type Network interface {
 	Reaches(ctx context.Context, bridge string, addr netip.Addr) (bool, error)
 }
 
+// unicastNetwork is a Network that can query one MAC address, so that an old holder's kernel does not respond too.
+type unicastNetwork interface {
+	reachesAt(ctx context.Context, bridge string, addr netip.Addr, mac string) (bool, error)
+}
+
 // NetworkFunc returns the Network in which all checks apply to one VLAN of the bridge. VLAN 0 is the bridge's default. ctx
 // applies to the checks that have no context of their own.
 type NetworkFunc func(ctx context.Context, vlan int) Network
@@ -145,9 +150,23 @@ func (u *Uplinks) look(ctx context.Context, st core.State, svc core.ServiceSpec)
 	g := st.Services[svc.Name].Grant
 	runsElsewhere := g != nil && g.Node != u.self && g.Phase == core.PhaseRunning
 	if runsElsewhere && len(network.Addresses) > 0 {
-		found.service = askAddress(ctx, checks, network.Bridge, network.Addresses[0].Addr())
+		found.service = askService(ctx, checks, network)
 	}
 	return found, nil
+}
+
+// askService is askAddress for the first address of a service.
+func askService(ctx context.Context, network Network, service core.NetworkSpec) *bool {
+	addr := service.Addresses[0].Addr()
+	unicast, ok := network.(unicastNetwork)
+	if !ok {
+		return askAddress(ctx, network, service.Bridge, addr)
+	}
+	answers, err := unicast.reachesAt(ctx, service.Bridge, addr, service.MAC)
+	if err != nil {
+		return nil
+	}
+	return &answers
 }
 
 // askAddress reports whether an address responds. It returns nil if there is no address, or if the check failed.
