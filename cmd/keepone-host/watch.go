@@ -82,6 +82,10 @@ func (w *cephWatch) check(ctx context.Context) error {
 
 func (w *cephWatch) list(ctx context.Context) error {
 	listed, err := w.host.Writers(ctx)
+	if incomplete, is := errors.AsType[*libvirt.IncompleteListing](err); is && len(w.users) > 0 {
+		w.keepRunning(incomplete.Writers)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -101,6 +105,17 @@ func (w *cephWatch) list(ctx context.Context) error {
 	w.listed, w.users = listed, users
 	w.listedAt = time.Now()
 	return nil
+}
+
+// keepRunning updates the listing while libvirt does not respond. Only libvirt knows the logins, so no copy is added.
+func (w *cephWatch) keepRunning(listed libvirt.Writers) {
+	for login, known := range w.users {
+		w.users[login] = slices.DeleteFunc(slices.Clone(listed.Copies), func(c libvirt.Copy) bool {
+			return !slices.ContainsFunc(known, func(k libvirt.Copy) bool { return k.VM == c.VM && k.DomainID == c.DomainID })
+		})
+	}
+	w.listed = listed
+	w.listedAt = time.Time{} // the next check tries libvirt again
 }
 
 // refusedCopies returns the listed VMs with a login that Ceph refuses. It continues after a probe that fails.

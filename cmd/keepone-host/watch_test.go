@@ -65,3 +65,21 @@ func TestWatchDestroysOnlyRefusedVMs(t *testing.T) {
 		}
 	}
 }
+
+type hostWithoutLibvirt struct{ *watchedHost }
+
+func (h hostWithoutLibvirt) Writers(ctx context.Context) (libvirt.Writers, error) {
+	processes, _ := h.watchedHost.Writers(ctx)
+	return libvirt.Writers{}, &libvirt.IncompleteListing{Writers: processes, Cause: errors.New("timeout")}
+}
+
+func TestWatchDestroysVMsWhileLibvirtHangs(t *testing.T) {
+	host := &watchedHost{}
+	watch := cephWatch{host: host, log: io.Discard}
+	_ = watch.check(t.Context())
+	host.refusals = 2
+	watch.host = hostWithoutLibvirt{host}
+	if err := watch.check(t.Context()); !slices.Equal(host.destroyed, []int{1}) {
+		t.Errorf("destroyed %v, %v", host.destroyed, err)
+	}
+}

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -60,15 +61,22 @@ func (f fencedHost) Copies(ctx context.Context) ([]libvirt.Copy, error) {
 		return nil, err
 	}
 	if _, err := f.c.askLibvirt(ctx, f.h.n); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", errNoLibvirt, err)
 	}
+	return f.processes(), f.travel(ctx)
+}
+
+var errNoLibvirt = errors.New("list the VMs")
+
+// processes returns the copies on the host. Each has its domain ID as its PID.
+func (f fencedHost) processes() []libvirt.Copy {
 	var all []libvirt.Copy
 	for _, g := range f.c.vms {
 		if p := g.copyOn(f.h.n); p != nil {
-			all = append(all, libvirt.Copy{VM: g.id, DomainID: p.id, Images: slices.Clone(p.disks), HasTPM: g.hasTPM})
+			all = append(all, libvirt.Copy{VM: g.id, DomainID: p.id, PID: p.id, Images: slices.Clone(p.disks), HasTPM: g.hasTPM})
 		}
 	}
-	return all, f.travel(ctx)
+	return all
 }
 
 func (f fencedHost) Writers(ctx context.Context) (libvirt.Writers, error) {
@@ -82,12 +90,16 @@ func (f fencedHost) Writers(ctx context.Context) (libvirt.Writers, error) {
 	if f.c.w.now < f.h.unsentUntil {
 		found.UnsentTo = []uint16{osdPort}
 	}
+	withoutLibvirt := libvirt.Writers{Boot: found.Boot, Uptime: found.Uptime, Copies: f.processes()}
 	var err error
 	found.Copies, err = f.Copies(ctx)
+	if errors.Is(err, errNoLibvirt) {
+		return libvirt.Writers{}, &libvirt.IncompleteListing{Writers: withoutLibvirt, Cause: err}
+	}
 	return found, err
 }
 
-// Kill succeeds even if libvirt destroys nothing, as the real script does.
+// Kill needs no libvirt, as the real script does not.
 func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 	if err := f.travel(ctx); err != nil {
 		return err
@@ -103,14 +115,14 @@ func (f fencedHost) Kill(ctx context.Context, listed libvirt.Writers) error {
 	}
 	for _, one := range listed.Copies {
 		g := f.c.vms[one.VM]
-		if p := g.copyOn(f.h.n); p != nil && p.id == one.DomainID && !f.h.libvirtHangs {
+		if p := g.copyOn(f.h.n); p != nil && p.id == one.PID {
 			f.c.destroy(g, p)
 		}
 	}
 	return f.travel(ctx)
 }
 
-// destroy is `virsh destroy`. The process keeps its locks, because Ceph refuses it.
+// destroy kills a copy. The process keeps its locks, because Ceph refuses it.
 func (c *cloud) destroy(g *guest, p *guestCopy) {
 	w, h := c.w, c.hosts[p.n.id]
 	w.note(eventGuest, "%s is destroyed on %s", g.name(), p.n.name)

@@ -15,6 +15,7 @@ type Copy struct {
 	DomainID int      // libvirt's number of this run. The next start of the VM gets another one
 	Images   []string // its disks on Ceph, as POOL/IMAGE
 	HasTPM   bool
+	PID      int // of its qemu; 0: not known. Only Writers sets it
 }
 
 // IsBrokenWithoutCeph reports whether the copy has lost a disk if its host is cut off from Ceph, and can be destroyed

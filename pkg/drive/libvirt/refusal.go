@@ -84,7 +84,7 @@ func parseCephLogins(text []byte) ([]CephLogin, error) {
 
 // refusalScript takes the UUID of a secret, and arguments of rbd. If libvirt does not reveal the key, rbd uses the keyring
 // that OpenNebula's drivers use.
-const refusalScript = `key=$(virsh --quiet --connect qemu:///system secret-get-value "$0" 2>/dev/null) || exec rbd "$@"
+const refusalScript = `key=$(timeout 3 virsh --quiet --connect qemu:///system secret-get-value "$0" 2>/dev/null) || exec rbd "$@"
 printf %s "$key" | rbd --keyfile=- "$@"`
 
 // exitBlocklisted is ESHUTDOWN. The exit code of rbd is an errno.

@@ -31,11 +31,12 @@ type Writers struct {
 const writersScript = `echo "boot $(cat /proc/sys/kernel/random/boot_id) $(cut -d. -f1 /proc/uptime) $$"
 processes=$(ps -e -ww -o pid= -o ppid= -o user:32= -o args=) || exit
 printf '%s\n' "$processes" | awk '
-	$4 ~ /qemu|kvm$/ && / guest=one-/ { print "qemu"; next }
+	$4 ~ /qemu|kvm$/ && / guest=one-/ ` + describeQemu + `
 	$3 == "oneadmin" || /virsh|\/vmm\// { $1 = $1; print "process", substr($0, 1, 160) }' || exit
 cat /proc/net/tcp /proc/net/tcp6 2>/dev/null | awk '$4 ~ /^(04|09|0B)$/ && $5 !~ /^0000000[01]:/ { sub(/.*:/, "", $3); print "unsent", $3 }' || exit`
 
-// Writers lists the writers on the host. A host on which no VM has a process needs no working libvirt for that.
+// Writers lists the writers on the host. A host on which no VM has a process needs no working libvirt for that. Otherwise
+// a failure of libvirt is an *IncompleteListing.
 func (h Host) Writers(ctx context.Context) (Writers, error) {
 	// The processes come first, so that a deployment that finishes in between shows as a copy.
 	lines, err := h.script(ctx, writersScript)
@@ -46,10 +47,12 @@ func (h Host) Writers(ctx context.Context) (Writers, error) {
 	if err != nil {
 		return Writers{}, fmt.Errorf("list processes: %w", err)
 	}
+	processes := parseQemuProcesses(lines)
 	found.Copies, err = h.Copies(ctx)
 	if err != nil && (slices.Contains(lines, "qemu") || !h.isLibvirtStopped(ctx)) {
-		return Writers{}, err
+		return Writers{}, &IncompleteListing{Writers: Writers{Boot: found.Boot, Uptime: found.Uptime, Copies: processes}, Cause: err}
 	}
+	addPIDs(found.Copies, processes)
 	return found, nil
 }
 
@@ -145,6 +148,9 @@ func (h Host) Kill(ctx context.Context, w Writers) error {
 	}
 	for _, c := range w.Copies {
 		domains = append(domains, strconv.Itoa(c.DomainID))
+		if c.PID > 0 { // libvirt may hang. It is still needed where qemu runs as another user
+			pids = append(pids, strconv.Itoa(c.PID))
+		}
 	}
 	_, err := h.script(ctx, fmt.Sprintf(killScript, w.Boot, w.Uptime+listingValid, strings.Join(pids, " "), strings.Join(domains, " ")))
 	if err != nil {

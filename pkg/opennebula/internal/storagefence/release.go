@@ -27,6 +27,9 @@ func (k *Keeper) release(ctx context.Context, machine core.NodeName, host Host) 
 	}
 	if r.Step != opennebula.FenceUnblocking {
 		writers, err := host.Writers(ctx)
+		if incomplete, is := errors.AsType[*libvirt.IncompleteListing](err); is {
+			return errors.Join(err, k.killWithoutLibvirt(ctx, r, host, incomplete.Writers))
+		}
 		if err != nil {
 			return err
 		}
@@ -52,6 +55,22 @@ func (k *Keeper) release(ctx context.Context, machine core.NodeName, host Host) 
 	r.Released = k.Cluster.Now()
 	r.Failure = ""
 	return r.commit(ctx, opennebula.FenceReleased, fmt.Sprintf("%s may use Ceph again: it is back, and runs no old copy of a VM", machine))
+}
+
+// killWithoutLibvirt kills the old copies on a machine whose libvirt does not respond, because they can still use the
+// network. The fence stays in its step.
+func (k *Keeper) killWithoutLibvirt(ctx context.Context, r *record, host Host, writers libvirt.Writers) error {
+	old := oldWriters(writers, r.StorageFence)
+	if len(old.Copies) == 0 {
+		return nil
+	}
+	if haveLostDisks, err := k.hadEffect(ctx, r); err != nil || !haveLostDisks {
+		return err
+	}
+	if err := r.commit(ctx, r.Step, ""); err != nil { // as in clean
+		return err
+	}
+	return k.kill(ctx, r.machine, host, old)
 }
 
 // hadEffect returns false for a fence that has failed before it added an entry. The VMs of that machine are unharmed.
@@ -133,7 +152,9 @@ func (k *Keeper) noteFailure(ctx context.Context, machine core.NodeName, failure
 func (k *Keeper) destroyIfRefused(ctx context.Context) error {
 	var fence opennebula.StorageFence
 	writers, err := k.Local.Writers(ctx)
-	if err != nil {
+	if incomplete, is := errors.AsType[*libvirt.IncompleteListing](err); is {
+		writers = incomplete.Writers
+	} else if err != nil {
 		return err
 	}
 	old := oldWriters(writers, fence)

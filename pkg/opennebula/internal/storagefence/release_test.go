@@ -172,3 +172,24 @@ func TestFenceOutlivesItsMachine(t *testing.T) {
 		}
 	})
 }
+
+func TestOldCopyIsKilledWhileLibvirtHangs(t *testing.T) {
+	for name, c := range map[string]struct {
+		given func(*world)
+		did   string
+		step  opennebula.FenceStep
+	}{
+		"the host stays cut off": {(*world).cutOff, "blocked: kill [1] []", opennebula.FenceBlocked},
+		"it has no leader":       {func(w *world) { w.leader, w.blocked = "", []netip.Addr{storageIP} }, ": kill [1] []", ""},
+		"no entry was added":     {func(w *world) { w.setFence(opennebula.FenceBlocking) }, "", opennebula.FenceBlocking},
+		"the fence may be over":  {func(w *world) { w.cutOff(); w.breaks("Propose", errBroken) }, "", opennebula.FenceBlocked},
+	} {
+		inWorld(t, name, func(w *world) {
+			c.given(w)
+			w.writers.Copies = append(w.writers.Copies, libvirt.Copy{VM: 2})
+			w.during["Writers"] = func() error { return &libvirt.IncompleteListing{Writers: w.writers, Cause: errBroken} }
+			w.runKeeper("n1", 5*time.Minute)
+			w.wantDid(c.did, c.step)
+		})
+	}
+}

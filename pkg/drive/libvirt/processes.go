@@ -1,0 +1,67 @@
+package libvirt
+
+import (
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// IncompleteListing is the error of Writers if libvirt does not respond. Its copies are those that the processes of qemu show.
+// They can be killed, but their absence proves nothing: libvirt may still have a start to execute.
+type IncompleteListing struct {
+	Writers Writers
+	Cause   error
+}
+
+func (e *IncompleteListing) Error() string { return e.Cause.Error() }
+
+func (e *IncompleteListing) Unwrap() error { return e.Cause }
+
+// describeQemu is an action of awk for a line of ps. It prints the PID and the few needed parts of qemu's long command line.
+const describeQemu = `{
+		parts = ""
+		for (i = 5; i <= NF; i++)
+			if (match($i, /^guest=one-[0-9]+(,|$)|\/domain-[0-9]+-one-[0-9]+\/master|"pool":"[^"]+","image":"[^"]+"|^file=rbd:[^:,]+|^-tpmdev$/))
+				parts = parts " " substr($i, RSTART, RLENGTH)
+		print "qemu"; print "copy " $1 parts; next
+	}`
+
+var (
+	qemuPattern       = regexp.MustCompile(`^copy (\d{1,9}) guest=` + namePrefix + `(0|[1-9]\d{0,8}),? /domain-(\d{1,9})-`)
+	qemuImagesPattern = regexp.MustCompile(`"pool":"([^"]+)","image":"([^"]+)"|file=rbd:(\S+)`)
+)
+
+// parseQemuProcesses reads the output of describeQemu. A copy has the disks with which it was started.
+func parseQemuProcesses(lines []string) []Copy {
+	var all []Copy
+	for _, line := range lines {
+		match := qemuPattern.FindStringSubmatch(line)
+		if match == nil {
+			continue
+		}
+		c := Copy{HasTPM: strings.Contains(line, " -tpmdev")}
+		c.PID, _ = strconv.Atoi(match[1]) // the pattern allows only a few digits
+		c.VM, _ = strconv.Atoi(match[2])
+		c.DomainID, _ = strconv.Atoi(match[3])
+		for _, disk := range qemuImagesPattern.FindAllStringSubmatch(line, -1) {
+			image := disk[3]
+			if image == "" {
+				image = disk[1] + "/" + disk[2]
+			}
+			c.Images = append(c.Images, image)
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// addPIDs sets the PID of each copy that has one of the processes.
+func addPIDs(copies, processes []Copy) {
+	for i, c := range copies {
+		for _, p := range processes {
+			if p.VM == c.VM && p.DomainID == c.DomainID {
+				copies[i].PID = p.PID
+			}
+		}
+	}
+}
