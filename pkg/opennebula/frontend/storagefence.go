@@ -50,6 +50,9 @@ func (s *Server) KeepStorageFences(ctx context.Context) {
 			return s.Fences.Remote(service, s.nameInOpenNebula(ctx, service, machine))
 		},
 	}
+	if _, canAnnounce := s.Fences.Local.(announcer); canAnnounce {
+		keeper.Announce = s.announceVMs
+	}
 	keeper.Run(ctx)
 }
 

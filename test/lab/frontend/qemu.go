@@ -71,7 +71,7 @@ func startLibvirt(ctx context.Context) error {
 }
 
 // deployment takes the ID, the node's name and the guest's folder. qemu keeps a lock on the file of the second disk,
-// which stands for the context's CD.
+// which stands for the context's CD. The frames of its network card go to the lab as datagrams. The guest has no driver for it.
 const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'>96</memory><on_reboot>destroy</on_reboot>
 <os><type arch='x86_64'>hvm</type><kernel>` + guestKernel + `</kernel><initrd>` + guestInitrd + `</initrd>
 <cmdline>console=ttyS0 quiet panic=1 mitigations=off cryptomgr.notests node=%[2]s</cmdline></os>
@@ -80,6 +80,8 @@ const deployment = `<domain type='qemu'><name>one-%[1]s</name><memory unit='MiB'
 <source protocol='rbd' name='` + guestPool + `/one-sys-%[1]s-0'><config file='/etc/ceph/ceph.conf'/></source>
 <auth username='libvirt'><secret type='ceph' uuid='` + secretUUID + `'/></auth></disk>
 <disk type='file' device='disk'><driver name='qemu' type='raw'/><source file='%[3]s/%[1]s.context'/><target dev='vdb' bus='virtio'/><readonly/></disk>
+<interface type='udp'><source address='10.77.0.254' port='2636'><local address='0.0.0.0' port='2%04[1]s'/></source>
+<model type='virtio'/><rom enabled='no'/></interface>
 <serial type='file'><source path='%[3]s/%[1]s.console' append='on'/></serial>
 </devices></domain>`
 

@@ -26,7 +26,9 @@ type Keeper struct {
 	Local   Host
 	// Remote returns a machine as the front-end on this node reaches it.
 	Remote func(context.Context, core.ServiceName, core.NodeName) Host
-	Log    *slog.Logger
+	// Announce announces the MAC addresses of VMs from the hosts on which they run. It is nil if hosts can't do that.
+	Announce func(context.Context, core.ServiceName, []int) error
+	Log      *slog.Logger
 
 	began     time.Time
 	hadLeader bool // since began. Until then State may be old or empty
@@ -173,6 +175,7 @@ func (k *Keeper) tasks(state *core.State, now time.Time) []task {
 		grant := state.Services[service].Grant
 		if grant != nil && grant.Node == k.Node && grant.Phase == core.PhaseRunning {
 			all = append(all, k.fenceTasks(state, service)...)
+			all = append(all, k.announcements(state, service)...)
 			all = append(all, k.hostChecks(state, service)...)
 		}
 	}

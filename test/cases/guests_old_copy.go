@@ -1,0 +1,67 @@
+package cases
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+func init() {
+	c := guestCase{nodes: 3, real: true, run: oldCopyReturnsWithoutLibvirt}.labCase("guests/old-copy")
+	c.Limit, c.Takes = 8*time.Minute, 3*time.Minute
+	lab.Register(c)
+}
+
+// oldCopyReturnsWithoutLibvirt: a host that is cut off returns while its libvirt hangs. Its old copy is killed, and the new
+// copy announces itself.
+func oldCopyReturnsWithoutLibvirt(ctx context.Context, s *estate) error {
+	n, ids, err := s.fenceableVictim(ctx, "")
+	if err != nil {
+		return err
+	}
+	signalLibvirt := func(signal string) error {
+		_, err := sh(ctx, n, "kill -"+signal+" $(cat /run/libvirtd.pid)")
+		return err
+	}
+	s.loseBMC(n)
+	return steps(
+		func() error { return errors.Join(signalLibvirt("STOP"), n.Isolate(ctx, lab.AllLinks, lab.BothWays)) },
+		func() error { return pass(ctx, defaultGuestsAfter) },
+		func() error { return s.awaitRestart(ctx, ids, n) },
+		func() error { return errors.Join(s.awaitCopies(ctx, n, 1), n.Heal(ctx), s.awaitCopies(ctx, n, 0)) },
+		func() error { return awaitAnnouncement(s.named(s.GuestLives(ids[0])[1].Node), 20*time.Second) },
+		func() error { return s.awaitBlocked(ctx, n.Address(0), true) },
+		func() error { return errors.Join(signalLibvirt("CONT"), s.awaitBack(ctx, n)) },
+		func() error { return s.keepsWriting(ctx, ids[0]) },
+	)
+}
+
+// awaitAnnouncement waits for a RARP frame from the network card of a real guest on a node.
+func awaitAnnouncement(from *lab.Node, timeout time.Duration) error {
+	const guestFramesPort, etherRARP = 2636, 0x8035
+	conn, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.ParseIP(lab.LabAddress), Port: guestFramesPort})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	frame := make([]byte, 1500)
+	size, sender, err := conn.ReadFromUDP(frame)
+	if err != nil {
+		return fmt.Errorf("receive an announcement from %s: %w", from.Name, err)
+	}
+	if sender.IP.String() != from.Address(0) || binary.BigEndian.Uint16(frame[12:]) != etherRARP {
+		return fmt.Errorf("%s has sent %x, expected an announcement from %s", sender, frame[:size], from.Name)
+	}
+	return nil
+}
+
+// defaultGuestsAfter is how long keepone waits for one silent machine.
+const defaultGuestsAfter = 60 * time.Second
