@@ -71,11 +71,21 @@ func Control(ceph storage.Ceph) (*Conn, error) {
 // Data opens a data connection. Only connecting has a timeout, even if Ceph's configuration sets one for requests,
 // because a single write that timed out would fail the volume.
 func Data(ceph storage.Ceph) (*Conn, error) {
-	return dial(ceph, map[string]string{
+	c, err := dial(ceph, map[string]string{
 		"client_mount_timeout": timeoutOption(ceph),
 		"rados_osd_op_timeout": "0",
 		"rados_mon_op_timeout": "0",
 	})
+	if err != nil {
+		return nil, err
+	}
+	// A watch expires during a pause of Ceph or of the network. Without this setting, librbd may then release the lock and
+	// take it again, and a write in between fails the volume. An entry that librbd adds lasts as long as ours (I6).
+	if err := c.conn.SetConfigOption("rbd_blocklist_on_break_lock", "true"); err != nil {
+		c.Close()
+		return nil, fail(fault.CodeCephConfig, "set Ceph's rbd_blocklist_on_break_lock: %v", err)
+	}
+	return c, nil
 }
 
 // timeoutOption returns the timeout as Ceph takes it, in whole seconds.
@@ -154,7 +164,7 @@ func keyTypeHint(ceph storage.Ceph) string {
 
 // ownSettings keeps librbd from blocklisting by itself when a lock is broken. It would replace our
 // entry by one with Ceph's short default expiry, and a client that resumes after that could write
-// again (I6). If an image's own setting enables it nevertheless, the expiry is as long as ours.
+// again (I6). If Data or an image's own setting enables it nevertheless, the expiry is as long as ours.
 func (c *Conn) ownSettings() error {
 	for _, s := range unsafeSettings {
 		if value, err := c.conn.GetConfigOption(s.name); err == nil { // unknown to this Ceph: harmless
