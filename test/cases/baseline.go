@@ -31,6 +31,9 @@ func measureStock(ctx context.Context, host *lab.Host, b benchCase, runs int) (b
 	if b.stock == nil || runs <= 0 {
 		return stock, nil
 	}
+	if b.runs > 0 {
+		runs = min(runs, b.runs)
+	}
 	text, err := inOwnLab(ctx, host, "baseline-inside", b, runs)
 	if err != nil {
 		return stock, err

@@ -67,8 +67,8 @@ var benches = append([]benchCase{
 	{name: "powercut-3", unit: "s", nodes: 3, mark: mark{Median: 1.5, Max: 5}, run: lose(powerCut), stock: stockLose(powerCut)},
 	{name: "powercut-5", unit: "s", nodes: 5, mark: mark{Median: 2.5, Max: 5}, run: lose(powerCut), stock: stockLose(powerCut)},
 	{name: "powercut-leader-is-holder", unit: "s", nodes: 3, mark: mark{Median: 3.5, Max: 7}, run: loseLeadingHolder},
-	{name: "hang", unit: "s", nodes: 3, mark: mark{Median: 5, Max: 10}, run: lose(hang), stock: stockLose(hang)},
-	{name: "bmc-dead", unit: "s", nodes: 3, mark: mark{Median: 6, Max: 12}, run: lose(cutWithBMC), stock: stockLose(cutWithBMC)},
+	{name: "hang", unit: "s", nodes: 3, mark: mark{Median: 5, Max: 6}, run: lose(hang), stock: stockLose(hang)},
+	{name: "bmc-dead", unit: "s", nodes: 3, mark: mark{Median: 6, Max: 6}, run: lose(cutWithBMC), stock: stockLose(cutWithBMC)},
 	{name: "switchover", unit: "s", nodes: 3, mark: mark{Median: 1.5, Max: 3}, run: measureSwitchover, stock: stockSwitchover},
 	{
 		name: "daemon-kill", unit: "s", nodes: 3, mark: mark{zero: true}, run: measureDaemonKill,

@@ -11,14 +11,15 @@ import (
 
 // These measure how long a real virtual machine is down. Ceph has its default timing.
 func init() {
+	wait := defaultGuestsAfter.Seconds()
 	for _, b := range []benchCase{
 		{name: "guests", mark: mark{Median: 2.3, Max: 4.6}, run: guestLoss{bad: powerCut}.measure},
 		{name: "guests-leader", mark: mark{Median: 3.5, Max: 7}, run: guestLoss{bad: powerCut, ofLeader: true}.measure, note: "the lost host is also keepone's leader"},
 		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: powerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
-		{name: "guests-hang", mark: mark{Median: 30, Max: 40}, run: guestLoss{bad: hang}.measure},
-		{name: "guests-unplugged", mark: mark{Median: 20, Max: 20}, run: guestLoss{bad: cutWithBMC}.measure, note: "host and BMC die together"},
+		{name: "guests-hang", mark: mark{Median: wait + 15, Max: wait + 25}, run: guestLoss{bad: hang}.measure},
+		{name: "guests-unplugged", mark: mark{Median: wait + 4, Max: wait + 4}, run: guestLoss{bad: cutWithBMC}.measure, note: "host and BMC die together"},
 		{
-			name: "guests-unplugged-converged", mark: mark{Median: 25, Max: 25}, run: guestLoss{bad: cutWithBMC}.measure,
+			name: "guests-unplugged-converged", mark: mark{Median: wait + 10, Max: wait + 10}, run: guestLoss{bad: cutWithBMC}.measure,
 			opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, note: "the host also runs a monitor and an OSD",
 		},
 	} {
@@ -107,7 +108,7 @@ func (s *estate) timeBoot(ctx context.Context, before int) (runs, written time.T
 			runs = time.Now()
 		case !runs.IsZero() && len(lives) > s.endedLives[0] && lives[len(lives)-1].Wrote > 0:
 			written = time.Now()
-		case time.Since(began) > bootLimit:
+		case time.Since(began) > defaultGuestsAfter+bootLimit:
 			return runs, written, fmt.Errorf("the virtual machine was started on %v, and has booted as %+v", starts, lives)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -16,7 +15,6 @@ import (
 // processes, because two cores can't emulate twenty machines.
 func init() {
 	converged := lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}
-	const hangTarget = float64(core.DefaultGuestsAfter/time.Second) + 4
 	for _, b := range []benchCase{
 		{
 			name: "guests-worst", mark: mark{Median: 15, Max: 30}, system: &system{mariaDB: true, fast: true}, edit: probesByDefault,
@@ -24,12 +22,12 @@ func init() {
 			note: "until the last of 20 VMs runs",
 		},
 		{
-			name: "converged-hang", mark: mark{Median: 6, Max: 12}, run: lose(hang), stock: stockLose(hang),
+			name: "converged-hang", mark: mark{Median: 20, Max: 20}, run: lose(hang), stock: stockLose(hang),
 			note: "the holder hangs with its monitor and OSD, and has no VMs",
 		},
 		{
-			name: "converged-hang-guests", mark: mark{Median: hangTarget, Max: 2 * hangTarget}, edit: limitsByDefault, run: hangWithGuests,
-			note: "as converged-hang, but the holder has a VM, so it stays on for guests_after",
+			name: "converged-hang-guests", mark: mark{Median: 20, Max: 20}, edit: limitsByDefault, run: hangWithGuests,
+			note: "as converged-hang, but the holder has a VM, which starts elsewhere after guests_after",
 		},
 	} {
 		b.unit = "s"
@@ -100,11 +98,11 @@ func hangWithGuests(ctx context.Context, c *cluster) (sample, error) {
 		return sample{}, err
 	}
 	began := time.Now()
-	if err := errors.Join(hang(ctx, n), staysOn(ctx, n, core.DefaultGuestsAfter-time.Second)); err != nil {
+	responded, err := doAndAwait(ctx, c.address, defaultGuestsAfter, n, hang)
+	if err != nil {
 		return sample{}, err
 	}
-	responded, err := lab.AwaitAnswer(ctx, c.address, session, time.Minute)
-	if err != nil {
+	if err := staysOn(ctx, n, defaultGuestsAfter-time.Second-time.Since(began)); err != nil {
 		return sample{}, err
 	}
 	_, runs, err := c.estate.timeSecondStarts(ctx, ids)

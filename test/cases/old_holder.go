@@ -53,7 +53,7 @@ func (c *cluster) expectConnections(ctx context.Context) error {
 		calling.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
-			if _, err := lab.AskVersion(ctx, c.address, session); err != nil {
+			if _, err := lab.CallOned(ctx, c.address, session, "one.system.version"); err != nil {
 				failed.Add(1)
 			}
 		})

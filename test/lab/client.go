@@ -55,16 +55,27 @@ type ack struct {
 
 // Client starts to append records to the front-end at an address.
 func (l *Lab) Client(ctx context.Context, address string) *Client {
-	ctx, stop := context.WithCancel(ctx)
-	c := &Client{addr: address, bound: callBound, pace: appendPace, stop: stop, done: make(chan struct{}), numbers: &l.records}
+	c := &Client{addr: address, bound: callBound, pace: appendPace, numbers: &l.records}
 	if l.opts.Machines {
 		c.bound, c.pace = machineCallBound, machineAppendPace
 	}
+	return startClient(ctx, c)
+}
+
+func startClient(ctx context.Context, c *Client) *Client {
+	ctx, c.stop = context.WithCancel(ctx)
+	c.done = make(chan struct{})
 	go func() {
 		defer close(c.done)
 		c.run(ctx)
 	}()
 	return c
+}
+
+// PatientClient is like Client, but appends only four records a second, and waits longer for each. It suits a long case on a
+// busy machine.
+func (l *Lab) PatientClient(ctx context.Context, address string) *Client {
+	return startClient(ctx, &Client{addr: address, bound: 2 * time.Second, pace: 250 * time.Millisecond, numbers: &l.records})
 }
 
 // Stop ends the appending.

@@ -249,6 +249,8 @@ var (
 	RaftTraffic = Traffic{"Raft", "tcp", []int{7480}}
 	// HeartbeatTraffic has the guards' heartbeats and the leader's acknowledgements.
 	HeartbeatTraffic = Traffic{"heartbeats", "udp", []int{7481, 7482}}
+	// HostTraffic stands for the front-end's SSH logins to a KVM host, and for its monitoring.
+	HostTraffic = Traffic{"the front-end's logins", "tcp", []int{2635}}
 )
 
 // BlockTraffic blocks one kind of the node's traffic on all links until Heal.
@@ -299,7 +301,7 @@ func (n *Node) Heal(ctx context.Context) error {
 			script.WriteString(n.pairs("add", other) + n.pairs("delete", other))
 		}
 	}
-	for _, t := range []Traffic{CorosyncTraffic, RaftTraffic, HeartbeatTraffic} {
+	for _, t := range []Traffic{CorosyncTraffic, RaftTraffic, HeartbeatTraffic, HostTraffic} {
 		script.WriteString(n.traffic("add", t, AllLinks) + n.traffic("delete", t, AllLinks))
 	}
 	n.lab.Logf("%s: heal", n.Name)
