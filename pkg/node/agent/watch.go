@@ -26,8 +26,9 @@ func (r *runner) watch(ctx context.Context, state core.State, grant core.Grant, 
 		return recheckInterval
 	}
 	r.setState(core.RunRunning, "running")
-	if here.Marks.AddressConflict && r.announcing.cancel == nil { // found by an earlier daemon, whose announcements have ended
-		r.announce(ctx, grant.Epoch, Announcement{Network: spec.Network, Link: linkName(r.name), Contested: true})
+	// The announcements of an earlier daemon have ended with it.
+	if r.announcing.cancel == nil && (here.Marks.AddressConflict || r.oldHolderIsSilent()) {
+		r.announce(ctx, grant.Epoch, Announcement{Network: spec.Network, Link: linkName(r.name), Contested: here.Marks.AddressConflict})
 	}
 	if r.rebootsTooOften(ctx, state, grant, here) {
 		return retryShort
