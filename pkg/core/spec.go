@@ -95,7 +95,7 @@ type Timing struct {
 	Heartbeat time.Duration // between two heartbeats of a guard on each link
 	// silence after which a node is suspect, and the leader looks for signs of life
 	Suspect time.Duration
-	// a holder stops its services this long after it sent its last acknowledged heartbeat
+	// a holder pauses its services this long after it sent its last acknowledged heartbeat
 	Lease time.Duration
 	// extra time before the leader considers a lease ended, for clock rates and scheduling
 	LeaseMargin  time.Duration

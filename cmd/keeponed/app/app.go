@@ -218,6 +218,7 @@ func (a *App) Start(ctx context.Context) (err error) {
 	a.onStop(func() { _ = a.replica.Stop() })
 	a.members.UseReplica(a.replica)
 	a.leader = a.newLeader()
+	a.leader.Restrain(a.guard) // I5: before any loop runs
 	a.local = api.NewLocal(a.log)
 	a.requests = a.newRequests(ctx)
 	a.power = power.New(a.replica.State, a.bmcs, a.log)

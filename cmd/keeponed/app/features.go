@@ -35,7 +35,6 @@ var registered = []func(*feature.Daemon){
 
 // register lets each feature add its part. The replica and the request server must exist.
 func (a *App) register() feature.Offers {
-	a.leader.Restrain(a.guard) // I5: before any loop runs
 	d := &feature.Daemon{
 		Node: feature.Node{
 			File: a.file, BootID: a.instance, Keys: a.id, Programs: a.programs, Log: a.log, Stderr: a.helpers.Log,

@@ -21,14 +21,13 @@ type problems struct {
 	since     map[core.AddEvent]time.Time // the keys have no reason: it may change meanwhile
 }
 
-// record adds problems that last, and outages that are over, to the history. It also ends pauses that last.
+// record adds problems that last, and outages that are over, to the history.
 func (t *term) record(ctx context.Context, state core.State, view core.View) {
 	now := clock.Now(ctx)
 	if now.Sub(t.problems.lastCheck) < problemsEvery {
 		return
 	}
 	t.problems.lastCheck = now
-	t.releaseUnrenewed(ctx, state, view)
 	if t.cfg.LeaseEnds != nil {
 		for _, c := range core.Outages(state, t.cfg.LeaseEnds()) {
 			t.addToHistory(ctx, c, "service", string(c.Service), "reason", c.Reason)

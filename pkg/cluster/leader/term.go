@@ -79,6 +79,7 @@ func (t *term) poll(ctx context.Context) time.Duration {
 	}
 	t.queryImpacts(ctx, state, view)
 	t.decide(ctx, state, view)
+	t.releaseUnrenewed(ctx, state, view)
 	t.record(ctx, state, view)
 	t.logPowerOffLimit(state)
 	if to := t.successor.due(state, view, clock.Now(ctx)); to != "" {
