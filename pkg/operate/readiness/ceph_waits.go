@@ -21,8 +21,10 @@ const (
 )
 
 // WaitsTimeout returns how long Ceph may take to respond while a holder is silent. That includes the start of a helper
-// process, which is slow on a busy node. The query begins when the holder is suspect, and no power-off is ordered before it
-// is down, so the query may use that time. isApart means that no node has an OSD.
+// process, which is slow on a busy node. The query may use the time between suspect and down. isApart means that no node has
+// an OSD.
+//
+// Deprecated: See WaitsForNode.
 func WaitsTimeout(timing core.Timing, isApart bool) time.Duration {
 	timeout := max(minWaitsTimeout, timing.Down-timing.Suspect-waitsMargin)
 	if isApart {
@@ -33,6 +35,8 @@ func WaitsTimeout(timing core.Timing, isApart bool) time.Duration {
 
 // WaitsForNode reports whether Ceph does not respond within the timeout, or counts on daemons at the addresses that do not.
 // Any other failure, such as a missing permission, says nothing about that.
+//
+// Deprecated: That Ceph waits for a node is no reason for a power-off. Use core.Gate.
 func (c *Ceph) WaitsForNode(ctx context.Context, at []netip.Addr, timeout time.Duration) bool {
 	conn := c.connect() // the other connections may be waiting for a lost daemon of another node
 	defer conn.Close()
@@ -48,7 +52,7 @@ func (c *Ceph) WaitsForNode(ctx context.Context, at []netip.Addr, timeout time.D
 
 // WaitsFor is WaitsForNode with the shortest timeout.
 //
-// Deprecated: Use WaitsForNode.
+// Deprecated: See WaitsForNode.
 func (c *Ceph) WaitsFor(ctx context.Context, at []netip.Addr) bool {
 	return c.WaitsForNode(ctx, at, minWaitsTimeout)
 }
