@@ -93,7 +93,7 @@ func awaitOverrides(ctx context.Context, n *lab.Node, want map[string]string) er
 	})
 }
 
-// hangWithoutGuests freezes the holder with its monitor and OSD. It is powered off without waiting for the cut-off.
+// hangWithoutGuests freezes the holder with its monitor and OSD. It is cut off from the volume, and stays on.
 func hangWithoutGuests(ctx context.Context, c *cluster) error {
 	if err := c.awaitSettled(ctx); err != nil {
 		return err
@@ -103,13 +103,11 @@ func hangWithoutGuests(ctx context.Context, c *cluster) error {
 		return err
 	}
 	c.Logf("%s → %s in %.2f s, event %+v", f.From.Name, f.To.Name, f.took().Seconds(), f.Event)
-	history, err := c.keepone(ctx, f.To, "history")
-	if err != nil {
-		return err
-	}
-	if f.Event.Proof != "bmc-off" {
+	if f.Event.Proof != "storage" {
 		return fmt.Errorf("the failover has the proof %q", f.Event.Proof)
 	}
-	said := contains("history", strings.Join(strings.Fields(history), " "), []string{"Ceph waits for it"})
-	return errors.Join(said, nothingLost(f.Verdict), c.awaitDead(ctx, f.From), c.neverFailed(ctx, f.To))
+	if f.From.BMC().OffOrders() > 0 {
+		return fmt.Errorf("%s was powered off", f.From.Name)
+	}
+	return errors.Join(nothingLost(f.Verdict), c.neverFailed(ctx, f.To))
 }

@@ -17,14 +17,14 @@ import (
 func init() {
 	for name, c := range map[string]guestCase{
 		"dies":           {nodes: 3, real: true, run: hostOfGuestsDies},
-		"hangs":          {nodes: 3, real: true, run: hostOfGuestsHangs},
-		"network":        {nodes: 3, real: true, run: managementNetworkLost},
+		"hangs":          {nodes: 3, real: true, edits: []edit{withShortWait}, run: hostOfGuestsHangs},
+		"network":        {nodes: 3, real: true, edits: []edit{withShortWait}, run: managementNetworkLost},
 		"holder":         {nodes: 3, real: true, run: holderOfGuestsDies},
 		"holder-between": {nodes: 5, real: true, run: lostBetween(func(s status) string { return s.Services[0].Holder })},
 		"leader-between": {nodes: 5, real: true, run: lostBetween(func(s status) string { return s.Leader })},
 		"returns":        {nodes: 3, real: true, run: hostReturnsBetween},
 		"two-hosts":      {nodes: 5, real: true, run: twoHostsDie},
-		"guard":          {nodes: 4, real: true, run: hostWithGuard, guard: true},
+		"guard":          {nodes: 4, real: true, edits: []edit{withShortWait}, run: hostWithGuard, guard: true},
 		"hundred":        {nodes: 3, edits: []edit{withFourStartsPerHost}, run: hundredGuests},
 		"placement":      {nodes: 3, run: placementOfGuests},
 		"states":         {nodes: 3, run: guestsInEachState},
@@ -158,8 +158,11 @@ func (s *estate) untouched(n *lab.Node, ids []int) error {
 	return nil
 }
 
-// beyondGuestsAfter is longer than the default of guests_after, and than a fence takes after that.
-const beyondGuestsAfter = 20 * time.Second
+// withShortWait is for the cases that are about what follows guests_after. The cases day/* have the default.
+func withShortWait(c *cluster) { c.document += "\n[service.opennebula]\nguests_after = \"15s\"\n" }
+
+// beyondGuestsAfter is longer than the wait of withShortWait, and than a fence takes after that.
+const beyondGuestsAfter = 24 * time.Second
 
 func hostOfGuestsHangs(ctx context.Context, s *estate) error {
 	nodes, err := s.bystanders(ctx)
@@ -182,25 +185,26 @@ func hostOfGuestsHangs(ctx context.Context, s *estate) error {
 	)
 }
 
-// managementNetworkLost leaves a node its connection to Ceph, so that its virtual machine writes until the
-// power-off. First only OpenNebula loses it.
+// managementNetworkLost leaves a node its connection to Ceph, so that its virtual machine keeps writing. First only OpenNebula
+// loses it. The node is powered off only after it has lost Ceph too.
 func managementNetworkLost(ctx context.Context, s *estate) error {
 	n, ids, err := s.victim(ctx, "")
 	if err != nil {
 		return err
 	}
-	var before int
 	return steps(
 		func() error { return s.failMonitoring(ctx, n) },
 		func() error { return s.untouched(n, ids) },
-		func() error {
-			s.away, before = []*lab.Node{n}, s.GuestLives(ids[0])[0].Wrote
-			return s.partition(ctx, n)
-		},
+		func() error { s.away = []*lab.Node{n}; return s.partition(ctx, n) },
+		func() error { return s.awaitOutput(ctx, "status", "its VMs work") },
+		func() error { return errors.Join(s.untouched(n, ids), s.keepsWriting(ctx, ids[0])) },
+		func() error { return n.Isolate(ctx, lab.AllLinks, lab.BothWays) },
+		func() error { return pass(ctx, beyondGuestsAfter/2) },
+		func() error { return s.untouched(n, ids) },
 		func() error { return s.awaitRestart(ctx, ids, n) },
 		func() error {
-			if first := s.GuestLives(ids[0])[0]; first.Wrote < before+5 || n.IsUp() {
-				return fmt.Errorf("the virtual machine had written %d, then %+v, and %s is on: %t", before, first, n.Name, n.IsUp())
+			if n.IsUp() {
+				return fmt.Errorf("%s is on", n.Name)
 			}
 			return s.startedOnce(ids, n)
 		},

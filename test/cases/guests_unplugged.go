@@ -28,6 +28,7 @@ func init() {
 	} {
 		play := c.run
 		c.real = true
+		c.edits = []edit{withShortWait}
 		c.run = func(ctx context.Context, s *estate) error {
 			if err := play(ctx, s); err != nil {
 				return err
@@ -38,7 +39,7 @@ func init() {
 		labCase.LogWriters = true
 		lab.Register(labCase)
 	}
-	converged := guestCase{nodes: 3, real: true, run: convergedHolderIsUnplugged}.labCase("guests/unplugged-converged")
+	converged := guestCase{nodes: 3, real: true, edits: []edit{withShortWait}, run: convergedHolderIsUnplugged}.labCase("guests/unplugged-converged")
 	converged.CephSpread = true
 	converged.CephTiming = lab.CephDefaults
 	lab.Register(converged)
@@ -88,6 +89,7 @@ func isolatedHostKeepsWriting(ctx context.Context, s *estate) error {
 			return errors.Join(s.untouched(n, ids), s.keepsWriting(ctx, ids[0]), s.awaitBlocked(ctx, n.Address(0), false))
 		},
 		func() error { return n.PowerCut(ctx) },
+		func() error { return pass(ctx, beyondGuestsAfter) }, // VMs that have worked get a wait of their own
 		func() error { return s.awaitRestart(ctx, ids, n) },
 	)
 }

@@ -68,7 +68,7 @@ func TestSelectedCasesExist(t *testing.T) {
 
 // CI selects the upgrades by the pattern upgrade/from-*.
 func TestEachReleaseHasAnUpgradeCase(t *testing.T) {
-	for _, commit := range []string{"a25cc87", "092d305", "a4b27073", "769b1afd", "eed8db74", "bf3d6f3b", "cb692c23", "76802933", "eea83367", "c10e0723"} {
+	for _, commit := range []string{"a25cc87", "092d305", "a4b27073", "769b1afd", "eed8db74", "bf3d6f3b", "cb692c23", "76802933", "eea83367", "c10e0723", "4fc2b517"} {
 		i := slices.IndexFunc(releases, func(r release) bool { return r.commit == commit })
 		if i < 0 {
 			t.Errorf("commit %s is not in the list of releases", commit)

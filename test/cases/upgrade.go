@@ -44,6 +44,7 @@ var releases = []release{
 	{name: "0.4.1", commit: "76802933", features: true},
 	{name: "0.4.2", commit: "eea83367", features: true},
 	{name: "0.4.3", commit: "c10e0723", features: true},
+	{name: "0.4.4", commit: "4fc2b517", features: true},
 }
 
 // withWakeOnLAN adds a setting of level 16.

@@ -14,7 +14,7 @@ import (
 )
 
 // baseline is the newest release. Its exported names must keep working, and include those of all releases since 769b1afd.
-const baseline = "c10e0723"
+const baseline = "4fc2b517"
 
 const advice = `Programs that import these packages would not compile, or would behave differently.
   - For a name that was renamed or moved, keep an alias in the package's deprecated.go.
