@@ -46,6 +46,7 @@ func (d *decider) applyRules() {
 	d.updateRefutations()
 	d.forgetRemovedMachines(TableRefutedProofs)
 	d.forgetRemovedMachines(TableOSDMarks)
+	d.updateHostShutdowns()
 	d.updateMaintenance()
 	for _, name := range d.s.ServiceNames() {
 		d.updateService(name)
