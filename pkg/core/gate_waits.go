@@ -189,7 +189,9 @@ func (g gate) waitForSlowBoot() (Time, string) {
 }
 
 func (g gate) waitForShutdown() (Time, string) {
-	if !g.v.Hosts[g.Machine].ShuttingDown && !g.s.AnnouncedShutdown(g.Machine, g.fellSilent(g.Machine), slowestShutdown) {
+	// Cluster time stands still while no daemon counts it, so the silence may seem to be older than what has preceded it.
+	silent := max(g.fellSilent(g.Machine), g.s.Tables[TableShutdowns][string(g.Machine)].At, g.s.Machines[g.Machine].Booted)
+	if !g.v.Hosts[g.Machine].ShuttingDown && !g.s.AnnouncedShutdown(g.Machine, silent, slowestShutdown) {
 		return 0, ""
 	}
 	return g.afterSilence(PlannedAbsenceWait), fmt.Sprintf("it has announced a shutdown, and a reboot gets %s", formatWait(PlannedAbsenceWait))
