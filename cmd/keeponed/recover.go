@@ -12,6 +12,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/cluster/pki"
 	"github.com/keepone-ha/keepone/pkg/cluster/replica"
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/node/release"
 	"github.com/keepone-ha/keepone/pkg/planned/steward"
 )
 
@@ -31,6 +32,10 @@ func runRecover(path string, stdout io.Writer) error {
 	})
 	if err != nil {
 		return err
+	}
+	// I4: the lost nodes may have fenced a service that is paused here, and this log would not show that.
+	if err := release.AbandonPaused(file.RunDir); err != nil {
+		return fmt.Errorf("keep paused services from continuing: %w", err)
 	}
 	// With its boot record this node would switch on the nodes that the operator has declared lost.
 	if err := os.RemoveAll(filepath.Join(file.DataDir, steward.DarkFile)); err != nil {

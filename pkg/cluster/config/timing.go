@@ -25,7 +25,7 @@ var timingSettings = settingTable[core.Timing]{name: "timing", diffPrefix: "timi
 	},
 	{
 		key: "lease", kind: kindDuration, example: `"5s"`,
-		about:     "A node stops its services this long after its last acknowledged heartbeat. More than `suspect`, at most 1 minute",
+		about:     "A node pauses its services this long after its last acknowledged heartbeat. More than `suspect`, at most 1 minute",
 		value:     func(t core.Timing) any { return t.Lease },
 		commented: true,
 		effect:    EffectMaintenance, consequence: "services still have leases of the old length",

@@ -28,6 +28,17 @@ func Resume(ctx context.Context, runDir string, r Record, sinceBoot time.Duratio
 	return system().sparingLaterRuns(runDir, r).resume(ctx, runDir, r, sinceBoot, hasLease)
 }
 
+// AbandonPaused makes sure that no run that is paused on this node continues. The guard kills it instead.
+func AbandonPaused(runDir string) error {
+	records, err := List(runDir)
+	for _, r := range records {
+		if r.Marks.IsPaused() {
+			err = errors.Join(err, WriteTombstone(runDir, r.Service, r.Epoch, r.Run, LeaseEnded))
+		}
+	}
+	return err
+}
+
 // IsFrozen reports whether the cgroup of the record's container is frozen. It returns false if that can't be read. It
 // never waits.
 func IsFrozen(r Record) bool { return system().cgroups.IsFrozen(r.Cgroups.Container) }

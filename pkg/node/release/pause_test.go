@@ -71,6 +71,16 @@ func TestNoThawAfterAStopOrTheLease(t *testing.T) {
 	}
 }
 
+func TestOnlyPausedRunsAreAbandoned(t *testing.T) {
+	w, dir, r := newFakeHost(), t.TempDir(), exampleRecord()
+	if err := errors.Join(r.Save(dir), AbandonPaused(dir), w.host().pause(t.Context(), dir, r, time.Minute), AbandonPaused(dir)); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.host().resume(t.Context(), dir, r, time.Hour, withLease); err == nil || slices.Contains(w.log, "up") {
+		t.Errorf("%v, %v", w.log, err)
+	}
+}
+
 func TestStopOfPausedContainer(t *testing.T) {
 	for _, unkillable := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
