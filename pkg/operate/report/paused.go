@@ -23,7 +23,7 @@ func pausedOn(holder core.NodeName) serviceCondition {
 
 func pausedProblem(svc Service) Finding {
 	return Finding{
-		Title: It(svc.Reason),
+		Title: It("%s", svc.Reason),
 		Effect: fmt.Sprintf("It continues where it was if %s reaches a quorum within %s of the pause's start. Otherwise it is restarted",
 			svc.Holder, terminal.Duration(core.MaxPause.Seconds())),
 		Steps: []string{"run `keepone status` on another node. If that has a quorum, the service moves there. Otherwise restore the quorum"},
