@@ -76,13 +76,13 @@ func (g gate) afterSilence(d time.Duration) Time {
 }
 
 // fellSilent returns the time of a machine's last heartbeat, or when the leader began to listen if that is not known.
-func (g gate) fellSilent(name NodeName) Time {
-	seen := g.v.heartbeatsOf(name)
-	node := g.s.Nodes[name]
+func (d *decider) fellSilent(name NodeName) Time {
+	seen := d.v.heartbeatsOf(name)
+	node := d.s.Nodes[name]
 	if seen.LastHeard == 0 && node.State != NodeOnline && node.LastHeartbeat != 0 {
 		return node.LastHeartbeat
 	}
-	return g.now.Add(-cmp.Or(seen.LastHeard, seen.Silent))
+	return d.now.Add(-cmp.Or(seen.LastHeard, seen.Silent))
 }
 
 // sendsHeartbeats reports whether silence says anything about a machine. The front-end watches the monitoring data of a
@@ -146,29 +146,39 @@ func nameMachines(names []NodeName) string {
 }
 
 // waitAfterLostQuorum counts from the return of the quorum, however long the outage was.
-func (g gate) waitAfterLostQuorum() (until Time, reason string) {
-	for _, gap := range g.v.Gaps {
-		if slices.Contains(g.v.Voters, gap.Machine) && !g.heardMajority(gap.EndedAgo) {
-			until = max(until, g.now.Add(NetworkEventWait-gap.EndedAgo))
-			reason = fmt.Sprintf("most nodes were unreachable a short time ago, and a network fault gets %s", formatWait(NetworkEventWait))
+func (g gate) waitAfterLostQuorum() (Time, string) {
+	ago, wasLost := g.quorumReturned()
+	if !wasLost {
+		return 0, ""
+	}
+	return g.now.Add(NetworkEventWait - ago), fmt.Sprintf("most nodes were unreachable a short time ago, and a network fault gets %s", formatWait(NetworkEventWait))
+}
+
+// quorumReturned returns how long ago the leader's node began to hear a majority of the voters again, if that was recently.
+func (d *decider) quorumReturned() (ago time.Duration, wasLost bool) {
+	for _, gap := range d.v.Gaps {
+		isNewest := !wasLost || gap.EndedAgo < ago
+		if isNewest && slices.Contains(d.v.Voters, gap.Machine) && !d.heardMajority(gap.EndedAgo) {
+			ago = gap.EndedAgo
+			wasLost = true
 		}
 	}
-	return until, reason
+	return ago, wasLost
 }
 
 // heardMajority reports whether the leader's node heard a majority of the voters just before a moment in the past.
-func (g gate) heardMajority(ago time.Duration) bool {
+func (d *decider) heardMajority(ago time.Duration) bool {
 	heard := 0
-	for _, name := range g.v.Voters {
-		isStillSilent := g.v.Nodes[name].Live != LiveOnline && g.fellSilent(name) < g.now.Add(-ago)
-		wasSilent := slices.ContainsFunc(g.v.Gaps, func(gap Gap) bool {
+	for _, name := range d.v.Voters {
+		isStillSilent := d.v.Nodes[name].Live != LiveOnline && d.fellSilent(name) < d.now.Add(-ago)
+		wasSilent := slices.ContainsFunc(d.v.Gaps, func(gap Gap) bool {
 			return gap.Machine == name && gap.BeganAgo > ago && gap.EndedAgo <= ago
 		})
 		if !isStillSilent && !wasSilent {
 			heard++
 		}
 	}
-	return heard > len(g.v.Voters)/2
+	return heard > len(d.v.Voters)/2
 }
 
 // waitForSlowBoot applies to a machine that was never heard, if every other online member has booted or regained its

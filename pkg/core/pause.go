@@ -35,9 +35,12 @@ func (s *State) MayContinue(name ServiceName) bool {
 }
 
 // awaitsHolder reports whether a silent holder gets more time, because this leader has only just come into contact with
-// the other nodes. Its service is paused, and would continue. A proof needs no fence, and so does not wait for this.
+// a majority. Its service is paused, and would continue. A proof needs no fence, and so does not wait for this.
 func (d *decider) awaitsHolder(v NodeView) bool {
-	return d.s.Level >= levelPatience && v.NeverHeard && v.Silent < holderReturnTime
+	ago, wasLost := d.quorumReturned()
+	hasNewQuorum := wasLost && ago < holderReturnTime
+	hasNewContact := v.NeverHeard && v.Silent < holderReturnTime
+	return d.s.Level >= levelPatience && (hasNewQuorum || hasNewContact)
 }
 
 // ReleaseUnrenewed returns the order to release a service that stays paused although the leader renews its lease. It

@@ -28,11 +28,16 @@ func TestHolderGetsTimeAfterALostQuorum(t *testing.T) {
 	silent := func(d time.Duration, neverHeard bool) step {
 		return editView("b", func(v *NodeView) { v.Silent, v.NeverHeard = d, neverHeard })
 	}
+	othersReturned := func(ago time.Duration) step {
+		return func(x *situation) { x.v.Gaps = []Gap{{"c", time.Minute, ago}, {"w", time.Minute, ago}} }
+	}
 	orders := func(x *situation) string { return x.proposed(func(d *decider) { d.superviseGrant(x.one()) }) }
 	checkValues(t, orders, variants[string]{
 		"only the holder fell silent":    expect("OrderFence", silent(3*time.Second, false)),
 		"the others have just returned":  expect("", silent(holderReturnTime-1, true)),
 		"its time is over":               expect("OrderFence", silent(holderReturnTime, true)),
+		"a majority has just returned":   expect("", silent(time.Minute, false), othersReturned(time.Second)),
+		"it has returned earlier":        expect("OrderFence", silent(time.Minute, false), othersReturned(holderReturnTime)),
 		"an older version has killed it": expect("OrderFence", silent(3*time.Second, true), atLevel(levelPatience-1)),
 	}, lost("b"))
 }

@@ -43,7 +43,8 @@ func (b builder) spared(machine core.NodeName) *Verdict {
 	isDown := view.Nodes[machine].Live == core.LiveDown || (b.state.HasGuard(machine) && view.Hosts[machine].Live == core.LiveDown)
 	_, isProven := b.state.LastProof(machine)
 	isOff := isProven && b.state.Refutation(view, machine) != core.RefutedByHeartbeat
-	if b.facts.FromFollower || !b.facts.Quorum || !isDown || isOff || b.state.Maintenance.On {
+	mayIntervene := !b.facts.FromFollower && b.facts.Quorum && !b.state.Maintenance.On
+	if !mayIntervene || !isDown || isOff {
 		return nil
 	}
 	for _, f := range b.state.Fences {
