@@ -37,6 +37,7 @@ type demoResult struct {
 	PausedSeconds       float64            `json:"paused_failover_seconds"`
 	PausedProof         string             `json:"paused_proof"`
 	FormationSeconds    float64            `json:"formation_seconds"`
+	SwitchPauseSeconds  float64            `json:"switch_pause_seconds,omitempty"`
 	GuestSeconds        float64            `json:"guest_seconds,omitempty"`
 	GuestWrittenSeconds float64            `json:"guest_written_seconds,omitempty"`
 }
@@ -115,7 +116,7 @@ func (t teller) say(format string, args ...any) {
 }
 
 func demoInside(ctx context.Context, ns *lab.Namespaces, args []string) error {
-	const limit = 6 * time.Minute
+	const limit = 8 * time.Minute
 	if len(args) != 3 {
 		return fmt.Errorf("%w: MANAGER NODES GUESTS", lab.ErrUsage)
 	}
@@ -205,7 +206,7 @@ func (c *cluster) wake(ctx context.Context, t takeover, late lateWriter) (string
 func (c *cluster) steps(takeover) []string { return nil }
 
 // tell runs the demo: it forms a cluster, cuts the holder's power, then suspends the next holder
-// and continues it after the failover.
+// and continues it after the failover. At the end it reboots the switch.
 func tell(ctx context.Context, t teller, l *lab.Lab, p play, guests bool) (demoResult, error) {
 	r := demoResult{Schema: 1}
 	t.say("Ceph: %s", l.CephSettings())
@@ -249,6 +250,11 @@ func tell(ctx context.Context, t teller, l *lab.Lab, p play, guests bool) (demoR
 	if r.Present != r.Acknowledged {
 		return r, fmt.Errorf("%d acknowledged records are missing", r.Acknowledged-r.Present)
 	}
+	if !guests {
+		if err := tellSwitchReboot(ctx, t, all, &r); err != nil {
+			return r, err
+		}
+	}
 	fmt.Fprintf(t.out, "records: acknowledged=%d present=%d after-takeover-by-old-holder=%d\n", r.Acknowledged, r.Present, r.AfterTakeover)
 	fmt.Fprintf(t.out, "failover: power cut to answering %.2f s\n", r.FailoverSeconds)
 	if guests {
@@ -280,7 +286,7 @@ func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error 
 		return err
 	}
 	t.say("the virtual machine writes numbers to its disk; pulling the plug of its node %s now, so its BMC dies too", n.Name)
-	t.say("after 15 s without a sign of life, keepone cuts %s off from Ceph", n.Name)
+	t.say("after %.0f s without a sign of life, keepone cuts %s off from Ceph", defaultGuestsAfter.Seconds(), n.Name)
 	began := time.Now()
 	if err := cutWithBMC(ctx, n); err != nil {
 		return err
@@ -292,6 +298,9 @@ func tellGuests(ctx context.Context, t teller, all troupe, r *demoResult) error 
 	lives := s.GuestLives(ids[0])
 	r.GuestSeconds, r.GuestWrittenSeconds = runs.Sub(began).Seconds(), written.Sub(began).Seconds()
 	t.say("it had written %d on %s, and has found %d on %s", lives[0].Wrote, n.Name, lives[1].Found, lives[1].Node)
+	if err := errors.Join(tellSwitchReboot(ctx, t, all, r), s.keepsWriting(ctx, ids[0]), s.expectStarts(ids[0], n.Name, lives[1].Node)); err != nil {
+		return err
+	}
 	fmt.Fprintf(t.out, "guest: pulled plug to running on %s %.2f s, to writing again %.2f s\n", lives[1].Node, r.GuestSeconds, r.GuestWrittenSeconds)
 	return nil
 }
