@@ -76,7 +76,7 @@ func nodeReboots(ctx context.Context, s daySite, victim *lab.Node) error {
 		func() error { return s.shutDown(ctx, victim) },
 		func() error { return errors.Join(victim.Isolate(ctx, lab.AllLinks, lab.BothWays), victim.Pause(ctx)) },
 		func() error { return pass(ctx, longSilence) },
-		func() error { return errors.Join(victim.Reset(ctx), victim.Heal(ctx)) },
+		func() error { return errors.Join(victim.PowerCut(ctx), victim.Heal(ctx), victim.PowerOn(ctx)) },
 	)
 }
 

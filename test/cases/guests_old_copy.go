@@ -63,5 +63,6 @@ func awaitAnnouncement(from *lab.Node, timeout time.Duration) error {
 	return nil
 }
 
-// defaultGuestsAfter is how long keepone waits for one silent machine.
+// defaultGuestsAfter is the documented wait for one silent machine. It is not taken from the product, so that the cases notice
+// a change.
 const defaultGuestsAfter = 60 * time.Second
