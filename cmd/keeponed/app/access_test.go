@@ -32,7 +32,12 @@ type daemons struct {
 func newDaemons(t *testing.T, level int) *daemons {
 	d := &daemons{t: t, files: map[core.NodeName]config.NodeFile{}, apps: map[core.NodeName]*App{}}
 	first := initiated(t)
-	if err := os.Remove(filepath.Join(first.DataDir, config.FirstDocumentFile)); err != nil {
+	founding := filepath.Join(first.DataDir, config.FirstDocumentFile)
+	document, err := os.ReadFile(founding)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Remove(founding); err != nil {
 		t.Fatal(err)
 	}
 	spec := core.Spec{Cluster: "test", Timing: core.Timing{
@@ -54,7 +59,7 @@ func newDaemons(t *testing.T, level int) *daemons {
 	if level >= core.Level {
 		keys = core.PublicKeys(keys, a.id.Key())
 	}
-	err := a.replica.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: spec, Level: level, Document: core.Document{Text: "x", Digest: "x"}},
+	err = a.replica.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: spec, Level: level, Document: core.Document{Text: string(document), Digest: "x"}},
 		core.Join{Node: "n1", Incarnation: a.id.Incarnation, PublicKey: keys, Level: level})
 	if err != nil {
 		t.Fatal(err)

@@ -74,7 +74,7 @@ func (a *App) opFinalize(ctx context.Context, c api.Caller, _ json.RawMessage, _
 	var err error
 	command.GuestsAfter, err = config.GuestsAfterValues(a.replica.State().Document.Text)
 	if err != nil {
-		return nil, err
+		return nil, api.Refuse("%v. Correct the document with `keepone config edit`, and finalize again", err)
 	}
 	if command.Keys, err = a.members.MissingKeys(ctx); err != nil {
 		if a.replica.Leader() == "" {
