@@ -45,7 +45,7 @@ func (g guestCase) labCase(name string) lab.Case {
 	c := lab.Case{Name: name, Nodes: g.nodes, Limit: 2 * caseLimit, Needs: needs, Run: func(ctx context.Context, t *lab.T) error {
 		edits := slices.Clone(g.edits)
 		if g.guard {
-			edits = append(edits, withKVMHost)
+			edits = slices.Insert(edits, 0, withKVMHost) // first, because it writes a new document
 		}
 		c, err := form(ctx, t.Lab, edits...)
 		if err != nil {
