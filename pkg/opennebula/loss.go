@@ -81,6 +81,7 @@ type Loss struct {
 	// cut off from Ceph.
 	Migrating []int `json:",omitempty"`
 	// Unreachable lists the VMs of a machine that is silent again before it is back in use, and that can't be fenced.
+	// It also lists those of a machine that has rebooted, and whose libvirt does not respond.
 	Unreachable []int `json:",omitempty"`
 	// Remaining contains the VMs that were still down when the machine was back in use.
 	Remaining Remaining `json:",omitzero"`

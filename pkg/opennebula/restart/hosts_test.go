@@ -205,3 +205,16 @@ func TestHostOfALossBeforeARollbackIsStillLookedAfter(t *testing.T) {
 		w.wantSent("disable n1; offline n3; enable n3")
 	})
 }
+
+func TestVMsOfARebootedHostWithoutLibvirtAreNamed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.addVM("RUNNING", n1)
+		w.start()
+		w.pass(time.Second)
+		w.change(5*time.Minute, func() {
+			w.boot(n1)
+			w.hosts[n1].libvirtDown = true
+		})
+		w.wantReason("1 VM of n1 may be down*libvirt on n1 does not respond*")
+	})
+}

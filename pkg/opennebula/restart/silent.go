@@ -92,6 +92,11 @@ func (r *Restarter) updateSilent(ctx context.Context, state *core.State, s *inve
 // loss, and the status has to name them if no fence follows.
 func (r *Restarter) updateSilentAgain(ctx context.Context, state *core.State, s *inventory, l *loss) {
 	r.fenceIfDue(ctx, state, s, l)
+	l.addUnreachableVMs(s)
+}
+
+// addUnreachableVMs lists the VMs about which nothing is known while the loss has an obstacle.
+func (l *loss) addUnreachableVMs(s *inventory) {
 	if l.Obstacle == "" {
 		return
 	}

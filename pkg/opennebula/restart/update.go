@@ -100,6 +100,9 @@ func (r *Restarter) updateProven(ctx context.Context, state *core.State, s *inve
 	switch {
 	case l.host.isUp(): // VMs that are being started do not hold the host back
 		next = r.returnHost(ctx, state, s, l)
+		if l.host.domains == nil { // only its libvirt can tell which VMs have stopped with the reboot
+			l.addUnreachableVMs(s)
+		}
 	case l.host.isOff() && len(l.Pending) == 0 && !r.isWatchingLogins(s, l.host):
 		next = paceNone // its boot causes the next pass
 	default:
