@@ -450,9 +450,12 @@ func TestCosts(t *testing.T) {
 
 // TestCostsByManager: only the manager knows the placement groups. Without one the call fails.
 func TestCostsByManager(t *testing.T) {
-	here := []netip.Addr{netip.MustParseAddr("127.0.0.1")}
+	here, err := control(t, "asker").osdsAt([]netip.Addr{netip.MustParseAddr("127.0.0.1")})
+	if err != nil {
+		t.Fatal(err)
+	}
 	t.Cleanup(func() {
-		if cost, err := control(t, "asker").costsOfOSDs(here); err == nil {
+		if cost, err := control(t, "asker").costsOfOSDs(here.up); err == nil {
 			t.Errorf("no manager: %+v", cost)
 		}
 	})
@@ -472,12 +475,12 @@ func TestCostsByManager(t *testing.T) {
 		t.Fatalf("wait for the manager: %v %s", err, out)
 	}
 	asker := control(t, "asker")
-	cost, err := asker.costsOfOSDs(here)
+	cost, err := asker.costsOfOSDs(here.up)
 	for (errno(err) == unix.EAGAIN || asker.hung) && ctx.Err() == nil { // it still starts, or has not heard of every group yet
 		if time.Sleep(200 * time.Millisecond); asker.hung {
 			asker = control(t, "asker")
 		}
-		cost, err = asker.costsOfOSDs(here)
+		cost, err = asker.costsOfOSDs(here.up)
 	}
 	if err != nil || !strings.Contains(cost.Reason, "placement groups of Ceph's would become unavailable without osd.0 there") {
 		t.Errorf("the only OSD: %+v, %v", cost, err)
