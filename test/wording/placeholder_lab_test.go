@@ -23,6 +23,7 @@ var speakToPrograms = []string{
 	"pkg/drive",
 	"pkg/base/xmlrpc",
 	"pkg/node/guard/lease_file.go",
+	"pkg/node/guard/peers.go",
 }
 
 var (
