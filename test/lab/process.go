@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -20,6 +21,14 @@ const fuseControl = "/sys/fs/fuse/connections"
 // groupProcesses returns the pids of all processes in a cgroup and below it, in the caller's pid
 // namespace.
 func groupProcesses(group string) []int {
+	return slices.DeleteFunc(listedProcesses(group), func(pid int) bool { return pid == foreignPID })
+}
+
+// foreignPID is how cgroup.procs lists a process outside the reader's pid namespace.
+const foreignPID = 0
+
+// listedProcesses is groupProcesses with foreignPID.
+func listedProcesses(group string) []int {
 	var pids []int
 	_ = filepath.WalkDir(group, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() || entry.Name() != "cgroup.procs" {
@@ -27,7 +36,7 @@ func groupProcesses(group string) []int {
 		}
 		text, _ := os.ReadFile(path)
 		for _, field := range strings.Fields(string(text)) {
-			if pid, err := strconv.Atoi(field); err == nil && pid > 0 {
+			if pid, err := strconv.Atoi(field); err == nil {
 				pids = append(pids, pid)
 			}
 		}
@@ -71,10 +80,13 @@ func noneRunning(pids []int) bool {
 }
 
 // MayRun reports whether a process in a cgroup, or below it, may still execute its program. A
-// process that was killed and waits for its disk in the kernel does not.
+// process that was killed and waits for its disk in the kernel does not. Neither does one that has
+// exited: the kernel stops listing it a moment before cgroup.events stops counting it.
 func MayRun(group string) bool {
-	pids := groupProcesses(group)
-	for _, pid := range pids {
+	for _, pid := range listedProcesses(group) {
+		if pid == foreignPID {
+			return true
+		}
 		tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
 		for _, task := range tasks {
 			status, _ := os.ReadFile(filepath.Join(task, "status"))
@@ -84,7 +96,7 @@ func MayRun(group string) bool {
 			}
 		}
 	}
-	return len(pids) == 0 // the kernel counts a process that it does not show
+	return false
 }
 
 // Running returns how many processes of a program run on the node and in its containers. A node that
