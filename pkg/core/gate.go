@@ -135,6 +135,7 @@ var waits = []struct {
 }{
 	{RuleSilence, forSilence, gate.waitForSilence},
 	{RuleNetworkEvent, forSilence, gate.waitForNetworkEvent},
+	{RuleNetworkEvent, forSilence, gate.waitForUnobservedSilence},
 	{RuleLostQuorum, forSilence, gate.waitAfterLostQuorum},
 	{RuleSlowBoot, append([]InterventionKind{StorageFenceForVMs}, automaticPowerOffs...), gate.waitForSlowBoot},
 	{RuleShutdown, forSilence, gate.waitForShutdown},

@@ -135,6 +135,18 @@ func (g gate) waitForNetworkEvent() (Time, string) {
 	return g.afterSilence(NetworkEventWait), reason
 }
 
+// waitForUnobservedSilence applies if the leader's daemon has started during the machine's silence. It then can't know
+// which other machines fell silent at the same time and have returned since.
+func (g gate) waitForUnobservedSilence() (Time, string) {
+	seen := g.v.heartbeatsOf(g.Machine)
+	wasObserved := !seen.NeverHeard || seen.LastHeard != 0
+	if wasObserved || !g.sendsHeartbeats(g.Machine) {
+		return 0, ""
+	}
+	reason := fmt.Sprintf("it fell silent before the leader's keeponed started, and a possible network fault gets %s", formatWait(NetworkEventWait))
+	return g.fellSilent(g.Machine).Add(NetworkEventWait), reason
+}
+
 // nameMachines returns the names of a few machines, or the number of many.
 func nameMachines(names []NodeName) string {
 	const most = 3

@@ -214,7 +214,7 @@ func TestSlowBootOfAHost(t *testing.T) {
 		for _, node := range v.Nodes {
 			node.Report.Uptime = c.uptime
 		}
-		v.Hosts = map[NodeName]HostView{"kvm7": {Live: LiveDown, Silent: time.Minute, NeverHeard: c.neverHeard}}
+		v.Hosts = map[NodeName]HostView{"kvm7": {Live: LiveDown, Silent: time.Minute, LastHeard: time.Hour, NeverHeard: c.neverHeard}}
 		if orders := decided[OrderFence](s, v); len(orders) != 1 || orders[0].MayPowerOff != c.powersOff {
 			t.Errorf("%s: %+v", name, orders)
 		}
