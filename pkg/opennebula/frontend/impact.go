@@ -114,10 +114,18 @@ func mayBeClientOf(state *core.State, machine core.NodeName, client string, lock
 	switch {
 	case slices.Contains(users, machine):
 		return true
+	case len(users) > 0 && !isMasqueraded(state, machine): // the VM has moved, although OpenNebula still lists it here
+		return false
 	case len(lockOwners) > 0: // the address may belong to a router
 		return slices.Contains(lockOwners, client)
 	}
 	return len(users) == 0 && len(opennebula.CephAddressesOf(state, machine)) == 0
+}
+
+// isMasqueraded reports whether Ceph saw the machine's VMs at a foreign address during the last check.
+func isMasqueraded(state *core.State, machine core.NodeName) bool {
+	checked, _ := opennebula.CephAddresses.Get(state, string(machine))
+	return checked.Value.Obstacle.Kind == opennebula.FenceUnknownAddress
 }
 
 // addressesOf returns the known addresses of a node or host.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/pkg/core"
+	"github.com/keepone-ha/keepone/pkg/opennebula"
 )
 
 func TestVMsThatHaveWorkedGetTheirOwnWait(t *testing.T) {
@@ -44,7 +45,8 @@ func TestClientsThatMayBeTheVM(t *testing.T) {
 		want   bool
 	}{
 		"at its address":                 {own, nil, true},
-		"the lock owner behind a router": {other, []string{other}, true},
+		"the lock owner behind a router": {unknown, []string{unknown}, true},
+		"the target of a migration":      {other, []string{other}, false},
 		"a mirror beside the lock owner": {unknown, []string{own}, false},
 		"a backup on another node":       {other, nil, false},
 		"no lock and no known address":   {unknown, nil, true},
@@ -52,5 +54,14 @@ func TestClientsThatMayBeTheVM(t *testing.T) {
 		if got := mayBeClientOf(&state, "a", c.client, c.owners); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
+	}
+	masqueraded := opennebula.HostAddresses{Obstacle: opennebula.FenceObstacle{Kind: opennebula.FenceUnknownAddress}}
+	put, err := opennebula.CephAddresses.Put(&state, "a", masqueraded)
+	if err != nil {
+		t.Fatal(err)
+	}
+	state.Tables = map[core.TableName]map[string]core.Row{put.Table: {put.Key: {Value: put.Value}}}
+	if !mayBeClientOf(&state, "a", other, []string{other}) {
+		t.Error("the lock owner does not count, although another node masquerades the machine")
 	}
 }
