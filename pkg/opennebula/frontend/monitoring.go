@@ -46,7 +46,7 @@ type hostMonitoring struct {
 // These exemptions expire automatically, so they do not show that a fault is over.
 const (
 	justBooted  = "it has just booted"
-	justStarted = "OpenNebula has just started"
+	justStarted = "OpenNebula has just started or continued"
 )
 
 // readMonitoring returns the monitoring of each host of a front-end on this node.
@@ -68,10 +68,7 @@ func (s *Server) readMonitoring(ctx context.Context, service core.ServiceName) (
 		return nil, err
 	}
 	state, now := s.Cluster.State(), s.Cluster.Now()
-	running := time.Duration(0)
-	if g := state.Services[service].Grant; g != nil {
-		running = now.Sub(g.Since)
-	}
+	running := uninterruptedFor(&state, service, now)
 	period := sync.OnceValue(func() time.Duration { return s.dataPeriod(ctx, service) })
 	var all []hostMonitoring
 	for _, host := range hosts {
@@ -83,13 +80,28 @@ func (s *Server) readMonitoring(ctx context.Context, service core.ServiceName) (
 		case len(heard) == 0: // OpenNebula is configured to store no data
 		case silent > staleAfter(defaultDataPeriod) && silent > staleAfter(period()):
 			m.fault = "sends no monitoring data, although its state is on"
-			if m.exempt == "" && running < staleAfter(period()) { // it has stored none while it was down
+			if m.exempt == "" && running < staleAfter(period()) { // it has stored none while it was down or paused
 				m.exempt = justStarted
 			}
 		}
 		all = append(all, m)
 	}
 	return all, nil
+}
+
+// uninterruptedFor returns the time since a service has started, or has continued after a pause.
+func uninterruptedFor(state *core.State, service core.ServiceName, now core.Time) time.Duration {
+	grant := state.Services[service].Grant
+	if grant == nil {
+		return 0
+	}
+	since := grant.Since
+	for _, e := range state.History {
+		if e.Kind == core.EventOutage && e.Service == service {
+			since = max(since, e.At)
+		}
+	}
+	return now.Sub(since)
 }
 
 // staleAfter returns the age at which a host's data shows that its agent does not run. One message may get lost.

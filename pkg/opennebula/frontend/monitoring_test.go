@@ -108,6 +108,13 @@ func TestUnmonitoredHosts(t *testing.T) {
 			}
 		}
 	}
+	continuedBefore := func(ago time.Duration) func(*monitored) {
+		return func(m *monitored) {
+			m.cluster.Change(func(s *core.State) {
+				s.History = append(s.History, core.Event{Kind: core.EventOutage, Service: "one", At: m.cluster.Now().Add(-ago)})
+			})
+		}
+	}
 	type changes []func(*monitored)
 	for name, c := range map[string]struct {
 		changes changes
@@ -121,6 +128,8 @@ func TestUnmonitoredHosts(t *testing.T) {
 		"a long period":                  {changes{noAgent, func(m *monitored) { m.conf = " MONITOR_HOST   = 3600,\n" }}, ""},
 		"no data is stored":              {changes{noAgent, func(m *monitored) { m.cloud.storesNone = true }}, ""},
 		"the front-end has just started": {changes{noAgent, func(m *monitored) { m.setGrant(core.PhaseRunning, "n2") }}, ""},
+		"its pause has just ended":       {changes{noAgent, continuedBefore(0)}, ""},
+		"its pause ended long ago":       {changes{noAgent, continuedBefore(5 * time.Minute)}, noData},
 		"disabled":                       {changes{func(m *monitored) { m.cloud.hosts[2].state = oned.HostDisabled }}, ""},
 		"offline":                        {changes{func(m *monitored) { m.cloud.hosts[2].state = oned.HostOffline }}, ""},
 		"lost":                           {changes{broken, func(m *monitored) { m.cluster.live["n3"] = core.LiveDown }}, ""},
