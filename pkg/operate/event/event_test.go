@@ -21,11 +21,14 @@ func TestLine(t *testing.T) {
 	}
 	cutOff, outage := held(core.EventFence, "storage: clients cut off"), held(core.EventOutage, "users waited 2m30s: its guard stopped one; answers on a")
 	cutOff.Proof, outage.Phases = core.ProofStorage, long
+	pause := held(core.EventOutage, "paused for 2m30s: no leader renewed its lease; continues on a")
+	pause.Phases = long
 	for _, c := range []struct {
 		event core.Event
 		want  string
 	}{
 		{moved(core.EventGrant, "b", core.ProofHuman, "failover", nil), "one is assigned to b: failover; it was on a (epoch 8, proof human)"},
+		{pause, "one was paused for 2 min 30 s because its node reached no quorum: no leader renewed its lease; one continues on a (epoch 7)"},
 		{moved(core.EventStarted, "a", "", "answers on a", short), "one responds on a after 2.10 s (epoch 8)"},
 		{
 			moved(core.EventFailover, "b", core.ProofBMCOff, "a was fenced; answers on b", short),

@@ -64,6 +64,8 @@ func (r Record) why() string {
 		return fmt.Sprintf("%s; %s", r.Cause, answers)
 	case QuorumRestored:
 		return fmt.Sprintf("%s; %s", r.Detail, answers)
+	case PauseEnded:
+		return fmt.Sprintf("%s; %s continues on %s", r.Detail, r.Service, r.Node)
 	case VMsStillDown:
 		return fmt.Sprintf("%s was lost. %s", r.Node, r.Detail)
 	}
