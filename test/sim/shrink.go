@@ -50,7 +50,11 @@ func dropEpisodes(p Plan, try func(Plan) bool) bool {
 
 func dropActs(p Plan, try func(Plan) bool) bool {
 	for i, e := range p.Episodes {
-		for k := range e.Acts {
+		for k, act := range e.Acts {
+			// A part of a disturbance may be no ordinary one: a single port gets less time than a whole switch.
+			if p.Shape.NoFailure && !slices.Contains(besideDisturbance, act.Command) {
+				continue
+			}
 			q := p
 			q.Episodes = slices.Clone(p.Episodes)
 			q.Episodes[i].Acts = slices.Delete(slices.Clone(e.Acts), k, k+1)
