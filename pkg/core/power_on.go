@@ -163,7 +163,10 @@ func (s *State) isProofInUse(v View, f Fence, now Time) bool {
 // the machine stays off, or if the power-on was ordered already.
 func (s *State) PendingPowerOn(name NodeName) (latest Time, isPending bool) {
 	for _, f := range s.Fences {
-		if f.Node == name && f.PowerOn == nil && s.wantsPowerOn(f) && s.powerOnVeto(f) == "" {
+		if f.Node != name || f.PowerOn != nil {
+			continue
+		}
+		if s.wantsPowerOn(f) && s.powerOnVeto(f) == "" {
 			return f.Closed.Add(maxProofUse), true
 		}
 	}

@@ -45,6 +45,8 @@ func IsUnused(runDir string) bool {
 
 // RunsNothing reports whether libvirt is known to run no domain on this machine. It only lists directories, so it is cheap, and
 // works while libvirt's daemon hangs.
+//
+// Deprecated: keepone treats a silent machine alike with and without VMs, and does not call this function.
 func RunsNothing(runDir string) bool {
 	return hasNoStatusFile(filepath.Join(runDir, "qemu")) && hasNoStatusFile(filepath.Join(runDir, "lxc"))
 }
