@@ -22,9 +22,6 @@ import (
 const (
 	firstFencePause = 15 * time.Second
 	lastFencePause  = 10 * time.Minute
-	// lastRefusalPause replaces lastFencePause while the machine seems well, because that can change at any time, and a refusal
-	// commits nothing.
-	lastRefusalPause = 30 * time.Second
 )
 
 // LoginAhead is how long before the request to fence a machine that hangs the login there begins. It covers the login's
@@ -281,8 +278,8 @@ func (r *Restarter) requestFence(ctx context.Context, l *loss) string {
 		try.mu.Lock()
 		defer try.mu.Unlock()
 		try.pause = min(max(2*try.pause, firstFencePause), lastFencePause)
-		if api.IsRefused(err) {
-			try.pause = min(try.pause, lastRefusalPause)
+		if api.IsRefused(err) { // the machine seems well, which can change at any time, and a refusal commits nothing
+			try.pause = firstFencePause
 		}
 		try.open, try.failure = false, ""
 		try.next = clock.Now(ctx).Add(try.pause)
