@@ -18,7 +18,7 @@ var diskCommands = []command{
 
 // recovered loses a majority of the voters for good. An operator runs `keepone recover` on the
 // survivor with the newest log, as documented: the lost nodes are off, each keeponed is stopped,
-// and the lost nodes join again with empty disks.
+// and the lost nodes join again with empty disks. The command waits for one lease, as replica.Recover does.
 func recovered(w *World, n *node, a Act) func() {
 	r := w.raft
 	if r.recovering {
@@ -43,7 +43,8 @@ func recovered(w *World, n *node, a Act) func() {
 		m.out = true
 	}
 	best := slices.MaxFunc(kept, func(x, y *node) int { return int(x.disk.stored) - int(y.disk.stored) })
-	w.at(a.For/4+time.Second, func() { r.recover(best, lost) })
+	timing := r.newest().Spec.Timing
+	w.at(a.For/4+time.Second+timing.Lease+timing.LeaseMargin, func() { r.recover(best, lost) })
 	return nil
 }
 

@@ -71,7 +71,8 @@ func run(t *testing.T, n int, f func(*testing.T, *cluster)) {
 			c.start(name, t.TempDir(), nil)
 		}
 		first := c.nodes["a"]
-		if err := first.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: core.Spec{Nodes: []core.NodeSpec{{Name: "a"}}}}); err != nil {
+		spec := core.Spec{Nodes: []core.NodeSpec{{Name: "a"}}, Timing: core.Timing{Lease: 3 * time.Second}}
+		if err := first.Bootstrap(t.Context(), core.Init{Cluster: "test", Spec: spec}); err != nil {
 			t.Fatal(err)
 		}
 		for _, name := range names[:n] {

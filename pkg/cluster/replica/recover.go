@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/hashicorp/raft"
 	bolterrors "go.etcd.io/bbolt/errors"
@@ -46,7 +47,7 @@ const recoverGap = 1 << 20
 
 // Recover makes this node the only member of Raft after a majority was lost for good. It needs
 // Self, Incarnation and DataDir of opts. No replica may run on them. It returns the recovered
-// State.
+// State, once the leases of the last leader have expired.
 //
 // Every entry in the log counts as committed, whether it was or not. Entries that only other
 // members had are lost. The epochs in the images and the owners of their locks still prevent two
@@ -73,6 +74,12 @@ func Recover(opts Options) (core.State, error) {
 		return core.State{}, fmt.Errorf("recover cluster: %w", err)
 	}
 	state, err := recoverAlone(opts, logs, stable, snaps)
+	if err == nil {
+		// I3: a remaining node may have a lease for a grant that this log lacks. The log stays locked meanwhile, so that
+		// no daemon can lead with it.
+		timing := state.Spec.Timing
+		time.Sleep(timing.Lease + timing.Lease/core.ClockRate + timing.LeaseMargin)
+	}
 	if err = errors.Join(err, closeDisk()); err != nil {
 		return core.State{}, fmt.Errorf("recover cluster: %w", err)
 	}

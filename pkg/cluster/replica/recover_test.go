@@ -111,3 +111,16 @@ func TestRecoverRefuses(t *testing.T) {
 		})
 	})
 }
+
+func TestRecoverWaitsForTheLastLeases(t *testing.T) {
+	run(t, 1, func(t *testing.T, c *cluster) {
+		mustPropose(t, c.leader(), 1)
+		left := c.kill("a")
+		began := time.Now()
+		state, err := Recover(recoverOptions(left))
+		lease := state.Spec.Timing.Lease
+		if took := time.Since(began); err != nil || lease == 0 || took <= lease {
+			t.Errorf("returned %v after %s, with a lease of %s", err, took, lease)
+		}
+	})
+}
