@@ -570,6 +570,18 @@ func TestNodeThatIsCutOffDuringAStartCyclesNothing(t *testing.T) {
 	})
 }
 
+// The operator's command has reached a leader, which then loses its majority to the node that was already powering off.
+func TestCancelledShutdownCyclesOutletsWithoutTheUPS(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := running(t)
+		s.put(planned.Power{Order: &planned.Shutdown{Step: planned.StepCharge, Force: true, Off: map[core.NodeName]core.BootID{"c": "c1"}}})
+		s.after(time.Second)
+		s.report(silence, silence)
+		s.loseLeader()
+		s.after(time.Hour, "cycle c", "on b", "on c")
+	})
+}
+
 func TestPowerOnWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := booted(t, "")

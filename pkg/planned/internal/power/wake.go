@@ -25,7 +25,7 @@ const (
 	fencedDelay = 4 * time.Minute
 	// wakeWindow limits the attempts for a node that was powered on and stays silent. An operator may want it off.
 	wakeWindow = time.Hour
-	// freshTime is how long after the loss of the leader the record proves that a node still sleeps. A majority that this
+	// freshTime is how long after the loss of the leader the record proves that a node is still off. A majority that this
 	// node can't reach may wake it.
 	freshTime = time.Minute
 	// linkTime is how long a network switch may need after upsd is reachable, until this node receives heartbeats from
@@ -111,12 +111,17 @@ func (n *node) wakeSleepers(ctx context.Context, state *core.State, record bootR
 		if !sleeps || !slices.ContainsFunc(feeding(readings, name), reading.canFeed) {
 			continue
 		}
-		if n.isInformed() && n.leaderless() < freshTime && n.isSilent(state, name) {
+		if n.hasFreshRecord() && n.isSilent(state, name) {
 			n.cycle(ctx, name, boot, record.Nodes)
 		} else {
 			n.switchOn(ctx, name, record.Nodes)
 		}
 	}
+}
+
+// hasFreshRecord reports whether a node that the record lists as off can't be running again yet.
+func (n *node) hasFreshRecord() bool {
+	return n.isInformed() && n.leaderless() < freshTime
 }
 
 // canFeed reports whether the UPS has mains power, or a battery that is not low.
@@ -137,6 +142,8 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 	// them, a UPS that is silent too means that the node's own network has failed.
 	hasNetwork := !slices.ContainsFunc(readings, func(r reading) bool { return !r.responds() })
 	hasWatched := n.isInformed() && waking >= linkTime && (n.off.stays || hasNetwork)
+	// An operator who has cancelled the shutdown has done so regardless of the UPSes.
+	isJustCancelled := record.Shutdown != nil && record.Shutdown.Force && n.hasFreshRecord()
 	var failures, names []string
 	for _, name := range record.others(n.Node) {
 		last := n.powerOnOf(name)
@@ -146,7 +153,7 @@ func (n *node) wakeOthers(ctx context.Context, state *core.State, record bootRec
 			continue
 		}
 		boot, hasShutDown := record.shutDownBoot(name)
-		isDue := hasWatched || isForced
+		isDue := hasWatched || isForced || isJustCancelled
 		if hasShutDown && isDue && n.isSilent(state, name) {
 			n.cycle(ctx, name, boot, record.Nodes)
 		} else {
