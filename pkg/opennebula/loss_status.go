@@ -30,6 +30,7 @@ type LostHost struct {
 	Text    string `json:"text"`    // the numbers below as a sentence
 	Running int    `json:"running"` // VMs that run again
 	Down    int    `json:"down"`    // VMs that are to run again, and do not
+	DownIDs []int  `json:"downIds"` // of those VMs
 	// from its last heartbeat until the last of those VMs ran. 0: none runs
 	Seconds float64 `json:"seconds"`
 	Waits   []Wait  `json:"waits"` // of "down", those that can't start now
@@ -67,7 +68,7 @@ func describe(snapshot op.Snapshot, s *report.Status) {
 		}
 		one := LostHost{
 			Service: service, Name: machine, Open: l.Open, Text: text, Down: len(l.DownVMs()),
-			Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
+			DownIDs: append([]int{}, l.DownVMs()...), Waits: append([]Wait{}, l.AllWaits()...), Obstacle: l.Obstacle, loss: l,
 		}
 		one.canPowerOn = snapshot.State.CanPowerOn(core.NodeName(machine))
 		_, one.isNode = snapshot.State.Nodes[core.NodeName(machine)]

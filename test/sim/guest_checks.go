@@ -341,6 +341,9 @@ func (c *cloud) namedInStatus() func(*guest) bool {
 	waits := c.stoppedByKeepone().Waits
 	for _, h := range opennebula.LostHosts.Of(status.Extra) {
 		waits = append(waits, h.Waits...)
+		if names := h.DownNames(); len(names) > 0 && slices.Contains(words, names[0]) {
+			listed = append(listed, h.DownIDs...)
+		}
 	}
 	for _, wait := range waits {
 		if len(wait.Names) > 0 && slices.Contains(words, wait.Names[0]) {
