@@ -167,7 +167,7 @@ func (s *Server) upgradeOn(ctx, daemon context.Context, c requests.Caller, holde
 	if result.Failure != "" {
 		text = "failed: " + result.Failure
 	}
-	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: holder, Reason: fmt.Sprintf(
+	s.AddEvent(daemon, core.AddEvent{EventKind: core.EventVolume, Service: request.Service, Node: s.Node, Reason: fmt.Sprintf(
 		"upgrade by a command in the container, requested by %s on %s: %s. Snapshot %s contains the previous state", c.Name, s.Node, text, result.Snapshot)})
 	if result.Failure == "" {
 		s.updateUpgrade(daemon, request.Service, upgrade.Token, nil)

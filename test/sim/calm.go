@@ -6,6 +6,10 @@ import (
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
 
+// calmStep is the time between two heartbeats of a quiet time. A longer one would look like a fault of the network, after
+// which keepone waits five minutes for a silent machine.
+const calmStep = 2500 * time.Millisecond
+
 // rest lets a quiet time pass without simulating it: nothing but heartbeats, acknowledgements and
 // reports would happen. All events are delayed by its length. The time just before and after it is
 // simulated.
@@ -15,16 +19,11 @@ func (w *World) rest(calm time.Duration) {
 	if w.checks.failed() || w.unsettled() != "" {
 		return
 	}
-	w.now += calm
-	w.calm += calm
-	w.queue.shift(calm)
+	for left := calm; left > 0; left -= calmStep {
+		w.skip(min(left, calmStep))
+	}
 	for _, n := range w.nodes {
 		w.freshen(n)
-	}
-	for _, h := range w.hosts {
-		if w.cloud != nil {
-			w.cloud.heartbeat(h)
-		}
 	}
 	if w.managed() {
 		for _, n := range w.nodes {
@@ -33,6 +32,25 @@ func (w *World) rest(calm time.Duration) {
 		}
 	}
 	w.Run(w.now + played)
+}
+
+// skip delays all events, and delivers one heartbeat of each machine.
+func (w *World) skip(d time.Duration) {
+	w.now += d
+	w.calm += d
+	w.queue.shift(d)
+	for _, n := range w.nodes {
+		n.guard.loop.ReportDaemonHealthy()
+		h := n.guard.loop.NextHeartbeat(n.read())
+		for _, peer := range w.nodes {
+			peer.daemon.observer.Heard(guard.Arrival{At: peer.read(), Heartbeat: h}, peer.daemon.state().Spec.Timing)
+		}
+	}
+	for _, h := range w.hosts {
+		if w.cloud != nil {
+			w.cloud.heartbeat(h)
+		}
+	}
 }
 
 // freshen delivers a heartbeat and a report of a node to all others, and the leader's

@@ -249,6 +249,9 @@ func (d *daemon) forward(p *process, s *span, l *node, c core.Command) (outcome 
 		return core.Refused, nil, false
 	}
 	if err := core.Authority(*l.daemon.state(), d.n.name, l.name, c); err != nil {
+		if event, isEvent := c.(core.AddEvent); isEvent && event.EventKind == core.EventVolume && event.Node != d.n.name {
+			p.w.checks.breaks("the history loses an event: %v", err)
+		}
 		return core.Refused, err, true
 	}
 	e, ok := p.w.raft.append(l, d.n.name, c)

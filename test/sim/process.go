@@ -54,6 +54,7 @@ func (g *program) run(body func(*process)) *process {
 			}
 		}()
 		body(p)
+		g.stir() // another process may wait for what this one did last
 	})
 	g.processes = append(slices.DeleteFunc(g.processes, func(o *process) bool { return o.gone }), p)
 	p.wakeIn(0)

@@ -12,22 +12,14 @@ import (
 const (
 	// minGap is longer than the delays of a busy network, and shorter than the reboot of any switch.
 	minGap = 3 * time.Second
-	// minLost is how many heartbeats must be missing. A machine that was only paused has skipped none.
-	minLost = 2
 	// maxGapsOfMachine limits the size of a view while links flap.
 	maxGapsOfMachine = 4
 )
 
 // gapLog remembers the recent interruptions of heartbeats, from which core.Gate recognizes a fault of the network.
 type gapLog struct {
-	newest map[core.NodeName]lastArrival
+	newest map[core.NodeName]boottime.Time
 	gaps   []gap // oldest end first
-}
-
-type lastArrival struct {
-	at   boottime.Time
-	boot core.BootID
-	seq  uint64
 }
 
 type gap struct {
@@ -35,20 +27,20 @@ type gap struct {
 	began, ended boottime.Time
 }
 
-// heard records a heartbeat, and the gap that it ends.
+// heard records a heartbeat, and the gap that it ends. A pause of the sender is a gap too: its heartbeats are numbered
+// by its clock, so they don't show whether any were lost.
 func (l *gapLog) heard(a guard.Arrival) {
 	if l.newest == nil {
-		l.newest = map[core.NodeName]lastArrival{}
+		l.newest = map[core.NodeName]boottime.Time{}
 	}
-	h := a.Heartbeat
-	last, isKnown := l.newest[h.Node]
-	if a.At < last.at {
+	machine := a.Heartbeat.Node
+	last, isKnown := l.newest[machine]
+	if a.At < last {
 		return
 	}
-	l.newest[h.Node] = lastArrival{at: a.At, boot: h.BootID, seq: h.Seq}
-	wasInterrupted := h.BootID != last.boot || h.Seq > last.seq+minLost
-	if isKnown && wasInterrupted && a.At.Sub(last.at) >= minGap {
-		l.add(gap{machine: h.Node, began: last.at, ended: a.At})
+	l.newest[machine] = a.At
+	if isKnown && a.At.Sub(last) >= minGap {
+		l.add(gap{machine: machine, began: last, ended: a.At})
 	}
 }
 

@@ -19,7 +19,6 @@ func TestGapsOfHeartbeats(t *testing.T) {
 	}{
 		"heartbeats were lost":  {20_000 * ms, "b1", 200, true},
 		"it has rebooted":       {20_000 * ms, "b2", 1, true},
-		"it was paused":         {20_000 * ms, "b1", 101, false},
 		"a few packets dropped": {2_000 * ms, "b1", 110, false},
 	} {
 		o, _ := listening()
