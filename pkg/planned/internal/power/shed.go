@@ -210,7 +210,7 @@ func (s *Controller) leave(ctx context.Context, p poll, a *planned.Evacuation) s
 	s.ExpectLoss(ctx, a.Node, longestSleep)
 	result := evacuation.Leave(ctx, s.Daemon, p.state, *a, powerActor)
 	if result.IsDone() && a.Step == planned.StepDrain {
-		result = step.Unless(s.whyAwake(ctx, p, nil))
+		result = step.Unless(cmp.Or(upgradeRunBy(p.state, a.Node), s.whyAwake(ctx, p, nil)))
 	}
 	if !result.IsDone() {
 		return result

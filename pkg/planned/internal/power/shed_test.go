@@ -161,6 +161,9 @@ func TestStepsOfASleep(t *testing.T) {
 		l.SetState("c", core.NodeOnline)
 	}
 	starts := func(l *leader) { l.row.Order = &planned.Shutdown{Step: planned.StepStartGuests, Since: l.At} }
+	upgrades := func(l *leader) {
+		l.Has.Operations = []core.Operation{{Kind: core.OperationUpgrade, Service: "one", Node: "c", Token: "token", By: "ann", BootID: "c1", Renewed: l.At}}
+	}
 	for name, c := range map[string]struct {
 		step      planned.Step
 		prepare   func(*leader)
@@ -171,6 +174,7 @@ func TestStepsOfASleep(t *testing.T) {
 		"the VMs have left":    {planned.StepGuests, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain", ""},
 		"drain":                {planned.StepDrain, nothing, "c off", "drain c"},
 		"Ceph needs it now":    {planned.StepDrain, func(l *leader) { l.CephCost = func([]string) string { return "too few copies" } }, "c drain: too few copies", "drain c"},
+		"it runs an upgrade":   {planned.StepDrain, upgrades, "c drain: one is being upgraded, requested by ann", "drain c"},
 		"the mains return":     {planned.StepDrain, func(l *leader) { l.getsMains(10) }, "c wake", ""},
 		"a step times out":     {planned.StepDrain, func(l *leader) { l.Pass(sleepStepTimeout + 1) }, "c wake", ""},
 		"another node is lost": {planned.StepDrain, func(l *leader) { l.lose("a", time.Minute) }, "c wake", ""},

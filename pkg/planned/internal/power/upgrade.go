@@ -47,6 +47,19 @@ func (u upgrade) isAttended(state *core.State) bool {
 	return slices.ContainsFunc(state.RunningOperations(u.service), func(o core.Operation) bool { return o.Token == u.Operation })
 }
 
+// upgradeRunBy describes an upgrade that a node is running, or returns "". Only that node, or the start after a shutdown
+// of the whole cluster, rolls a failed upgrade back.
+func upgradeRunBy(state *core.State, node core.NodeName) string {
+	for _, name := range state.ServiceNames() {
+		for _, o := range state.RunningOperations(name) {
+			if o.Kind == core.OperationUpgrade && o.Node == node {
+				return o.String()
+			}
+		}
+	}
+	return ""
+}
+
 // isRolledBack reports whether a rollback has succeeded since the upgrade.
 func (u upgrade) isRolledBack(state *core.State) bool {
 	return slices.ContainsFunc(state.Requests, func(r core.Request) bool {
