@@ -15,6 +15,7 @@ PURE = $(shell go list ./... | grep -vE '/pkg/(drive/rbd|drive/lxc|volume/helper
 SINGLE := %/pkg/core %/test/sim %/test/scenario %/test/model %/cmd/features %/test/wording %/pkg/operate/event %/pkg/cluster/wire/format1
 # These run with and without the race detector: their tests that replay scenarios have the build tag !race.
 REPLAY := %/pkg/notify %/pkg/availability
+NEWEST_RELEASE = $(shell awk '/^[0-9a-z]/ { commit = $$2 } END { print commit }' test/released/releases.txt)
 GOFILES = $(shell git ls-files -co --exclude-standard '*.go')
 
 N ?= 3
@@ -51,7 +52,7 @@ check: ## format, vet, staticcheck, import rules, exported API, fast tests with 
 	@cd tools && CGO_ENABLED=0 go vet ./... && CGO_ENABLED=0 go test -vet=off ./...
 
 apidiff: ## compare the exported Go API below pkg/ with the last release; CGO=1 includes the packages that bind Ceph and LXC
-	@CGO_ENABLED=0 go -C tools run ./apidiff $(if $(CGO),-ceph $(CEPH_TAG))
+	@CGO_ENABLED=0 go -C tools run ./apidiff -baseline $(NEWEST_RELEASE) $(if $(CGO),-ceph $(CEPH_TAG))
 
 deps: ## install what build, demo and test need from Debian
 	@test/deps.sh

@@ -49,7 +49,7 @@ func selection() labtest.Selection {
 }
 
 func TestSelectedCasesExist(t *testing.T) {
-	all, machines := lab.Cases(), 0
+	all, machines := All(), 0
 	for _, name := range selection().Short {
 		i := slices.IndexFunc(all, func(c lab.Case) bool { return c.Name == name })
 		switch {
@@ -63,21 +63,6 @@ func TestSelectedCasesExist(t *testing.T) {
 	}
 	if machines != 1 {
 		t.Errorf("%d cases have virtual machines, expected 1", machines)
-	}
-}
-
-// CI selects the upgrades by the pattern upgrade/from-*.
-func TestEachReleaseHasAnUpgradeCase(t *testing.T) {
-	for _, commit := range []string{"a25cc87", "092d305", "a4b27073", "769b1afd", "eed8db74", "bf3d6f3b", "cb692c23", "76802933", "eea83367", "c10e0723", "4fc2b517"} {
-		i := slices.IndexFunc(releases, func(r release) bool { return r.commit == commit })
-		if i < 0 {
-			t.Errorf("commit %s is not in the list of releases", commit)
-			continue
-		}
-		name := "upgrade/from-" + releases[i].name
-		if !slices.ContainsFunc(lab.Cases(), func(c lab.Case) bool { return c.Name == name }) {
-			t.Errorf("there is no case %s", name)
-		}
 	}
 }
 

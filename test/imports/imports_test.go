@@ -156,7 +156,7 @@ func lowerFolders(name string) ([]string, bool) {
 }
 
 func TestImportsPointDown(t *testing.T) {
-	for _, p := range list(t, "./pkg/...") {
+	for _, p := range listWithCgo(t, "./pkg/...") {
 		name := strings.TrimPrefix(p.ImportPath, module+"pkg/")
 		may, known := allowed(name)
 		if !known {
@@ -206,7 +206,7 @@ func TestFoldersAreDescribed(t *testing.T) {
 }
 
 func TestDriversNeverImportEachOther(t *testing.T) {
-	for _, p := range list(t, "./pkg/drive/...") {
+	for _, p := range listWithCgo(t, "./pkg/drive/...") {
 		name := strings.TrimPrefix(p.ImportPath, module)
 		own := strings.Join(strings.Split(name, "/")[:min(3, strings.Count(name, "/")+1)], "/")
 		for _, i := range p.Imports {
@@ -232,7 +232,7 @@ func TestDriversLinkNothingAboveThem(t *testing.T) {
 }
 
 func TestRaftIsKnownToReplicaAlone(t *testing.T) {
-	for _, p := range list(t, "./...") {
+	for _, p := range listWithCgo(t, "./...") {
 		name := strings.TrimPrefix(p.ImportPath, module)
 		for _, i := range p.Imports {
 			if strings.HasPrefix(i, "github.com/hashicorp/raft") && name != "pkg/cluster/replica" {
@@ -291,7 +291,7 @@ func TestSetupStandsAlone(t *testing.T) {
 
 // TestSimulatorIsForTests: no installed program links it.
 func TestSimulatorIsForTests(t *testing.T) {
-	for _, p := range list(t, "./pkg/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
+	for _, p := range listWithCgo(t, "./pkg/...", "./cmd/...", "./resource-agents/...", "./fencing/...") {
 		if slices.Contains(p.Imports, module+"test/sim") {
 			t.Errorf("%s imports test/sim", strings.TrimPrefix(p.ImportPath, module))
 		}
@@ -305,6 +305,18 @@ func TestCoreIsPure(t *testing.T) {
 			case "cmp", "errors", "fmt", "maps", "net/netip", "reflect", "slices", "strings", "time":
 			default:
 				t.Errorf("pkg/core imports %s", i)
+			}
+		}
+	}
+}
+
+// What the cases of several features share belongs in test/harness.
+func TestCasesAreImportedOnlyByTheirList(t *testing.T) {
+	for _, p := range list(t, "./test/...") {
+		name := strings.TrimPrefix(p.ImportPath, module)
+		for _, i := range p.Imports {
+			if name != "test/cases" && below(strings.TrimPrefix(i, module), "test/cases") {
+				t.Errorf("%s imports %s", name, i)
 			}
 		}
 	}

@@ -49,7 +49,7 @@ func (s Skip) Error() string { return string(s) }
 
 var cases = map[string]Case{}
 
-// Register adds a case. Call it from an init function. No name may be the folder of another one, as
+// Register adds a case. labtest.Main calls it. No name may be the folder of another one, as
 // in "a" and "a/b": go test's -run can't select a/b without a.
 func Register(c Case) {
 	for name := range cases {

@@ -1,4 +1,4 @@
-// Package released compares what programs rely on with the releases, commits a25cc87 and 092d305:
+// Package released lists the releases, and compares what programs rely on with the first two:
 // commands, flags, fields, metrics and parameters. Each list has the lines that the code of these
 // commits wrote, sorted by bytes.
 package released

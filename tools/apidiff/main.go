@@ -13,19 +13,21 @@ import (
 	"os"
 )
 
-// baseline is the newest release. Its exported names must keep working, and include those of all releases since 769b1afd.
-const baseline = "4fc2b517"
-
 const advice = `Programs that import these packages would not compile, or would behave differently.
   - For a name that was renamed or moved, keep an alias in the package's deprecated.go.
   - For a signature, field or method that changed, restore it and add the new one under another name.
   - For a constant whose value is expected to change, add it to tools/apidiff/scope.go with the reason.`
 
 func main() {
-	c := comparison{commit: baseline, variable: variableConstants}
+	c := comparison{variable: variableConstants}
 	flag.StringVar(&c.checkout, "checkout", "..", "top `directory` of the checkout")
 	flag.StringVar(&c.cephTag, "ceph", "", "go-ceph's build `tag`; includes the packages that bind Ceph and LXC")
+	flag.StringVar(&c.commit, "baseline", "", "`commit` of the newest release, whose exported names include those of the earlier ones")
 	flag.Parse()
+	if c.commit == "" {
+		fmt.Fprintln(os.Stderr, "apidiff: -baseline is missing: run `make apidiff`")
+		os.Exit(2)
+	}
 	if err := run(c, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "apidiff:", err)
 		os.Exit(1)

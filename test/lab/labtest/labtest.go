@@ -23,7 +23,10 @@ import (
 
 // Main is the TestMain of a package with cases. The lab starts the test binary again for its
 // processes in namespaces. Then Main is the lab program.
-func Main(m *testing.M) {
+func Main(m *testing.M, cases []lab.Case) {
+	for _, c := range cases {
+		lab.Register(c)
+	}
 	if len(os.Args) < 2 || strings.HasPrefix(os.Args[1], "-test.") {
 		os.Exit(m.Run())
 	}

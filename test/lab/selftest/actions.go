@@ -14,10 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/actions", OnHost: actions})
-}
-
 // operator follows the instructions that a running lab has printed.
 type operator struct {
 	exe, work string

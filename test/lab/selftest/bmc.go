@@ -11,11 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/bmc-power", Nodes: 2, NoCeph: true, Run: bmcPower})
-	lab.Register(lab.Case{Name: "lab/bmc-faults", Nodes: 2, NoCeph: true, Run: bmcFaults})
-}
-
 // ipmi runs ipmitool against a BMC.
 func ipmi(ctx context.Context, b *lab.BMC, args ...string) (string, error) {
 	argv := append([]string{"-I", "lanplus", "-C", fmt.Sprint(lab.CipherSuite), "-N", "1", "-R", "1", "-H", b.Address, "-U", b.User, "-P", b.Password}, args...)

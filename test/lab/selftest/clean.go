@@ -16,13 +16,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/clean-after-end", OnHost: cleanAfter(syscall.SIGTERM)})
-	lab.Register(lab.Case{Name: "lab/clean-after-ctrl-c", OnHost: cleanAfter(syscall.SIGINT)})
-	lab.Register(lab.Case{Name: "lab/clean-after-kill", OnHost: cleanAfter(syscall.SIGKILL)})
-	lab.Register(lab.Case{Name: "lab/side-by-side", OnHost: sideBySide})
-}
-
 // runningLab is a lab in another process.
 type runningLab struct {
 	cmd *exec.Cmd

@@ -14,14 +14,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/power", Nodes: 2, NoCeph: true, Run: power})
-	lab.Register(lab.Case{Name: "lab/isolate", Nodes: 3, NoCeph: true, Run: isolate})
-	lab.Register(lab.Case{Name: "lab/pause", Nodes: 2, NoCeph: true, Run: pause})
-	lab.Register(lab.Case{Name: "lab/daemons", Nodes: 1, NoCeph: true, Run: daemons})
-	lab.Register(lab.Case{Name: "lab/node-is-shut-off", Nodes: 1, NoCeph: true, Run: isolation})
-}
-
 // reach returns true if a TCP connection from one node to an address of another is answered. A
 // refusal is an answer.
 func reach(ctx context.Context, from *lab.Node, addr string) bool {

@@ -12,10 +12,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/pacemaker", NoCeph: true, Limit: 90 * time.Second, Run: pacemaker})
-}
-
 const (
 	// quickTotem detects a lost node after about 1.4 s, because this case is about fencing.
 	quickTotem  = "token: 600\ntoken_coefficient: 0"

@@ -11,13 +11,6 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-func init() {
-	lab.Register(lab.Case{Name: "lab/ceph", Nodes: 1, Run: ceph})
-	lab.Register(lab.Case{Name: "lab/ceph-spread", CephSpread: true, Limit: 2 * time.Minute, Run: cephSpread})
-	lab.Register(lab.Case{Name: "lab/writers", Nodes: 2, LogWriters: true, Run: writers})
-	lab.Register(lab.Case{Name: "lab/container", Nodes: 1, NoCeph: true, Needs: []string{lab.FrontendProgram}, Run: container})
-}
-
 // rbd runs the rbd tool on a node with keepone's keyring.
 func rbd(ctx context.Context, n *lab.Node, bound time.Duration, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, bound)

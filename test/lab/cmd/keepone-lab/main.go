@@ -8,10 +8,12 @@ import (
 	"os/signal"
 	"syscall"
 
-	_ "github.com/keepone-ha/keepone/test/cases" // the product's cases, demo and bench
+	_ "github.com/keepone-ha/keepone/test/bench"          // the command bench
+	_ "github.com/keepone-ha/keepone/test/demo"           // demo and cluster
+	_ "github.com/keepone-ha/keepone/test/harness/script" // share
 	"github.com/keepone-ha/keepone/test/lab"
-	_ "github.com/keepone-ha/keepone/test/lab/selftest" // the lab's own cases
-	_ "github.com/keepone-ha/keepone/test/vmlab"        // virtual machines as nodes
+	_ "github.com/keepone-ha/keepone/test/storm" // chaos
+	_ "github.com/keepone-ha/keepone/test/vmlab" // virtual machines as nodes
 )
 
 func main() {

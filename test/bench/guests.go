@@ -1,0 +1,139 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// These measure how long a real virtual machine is down. Ceph has its default timing.
+func init() {
+	wait := cloud.DefaultGuestsAfter.Seconds()
+	for _, b := range []benchCase{
+		{name: "guests", mark: mark{Median: 2.3, Max: 4.6}, run: guestLoss{bad: harness.PowerCut}.measure},
+		{name: "guests-leader", mark: mark{Median: 3.5, Max: 7}, run: guestLoss{bad: harness.PowerCut, ofLeader: true}.measure, note: "the lost host is also keepone's leader"},
+		{name: "guests-holder", mark: mark{Median: 10, Max: 20}, run: guestLoss{bad: harness.PowerCut, ofHolder: true}.measure, note: "from the first answer of the next front-end"},
+		{name: "guests-hang", mark: mark{Median: wait + 15, Max: wait + 25}, run: guestLoss{bad: harness.Hang}.measure},
+		{name: "guests-unplugged", mark: mark{Median: wait + 4, Max: wait + 4}, run: guestLoss{bad: harness.CutWithBMC}.measure, note: "host and BMC die together"},
+		{
+			name: "guests-unplugged-converged", mark: mark{Median: wait + 10, Max: wait + 10}, run: guestLoss{bad: harness.CutWithBMC}.measure,
+			opts: lab.Options{CephSpread: true, CephTiming: lab.CephDefaults}, note: "the host also runs a monitor and an OSD",
+		},
+	} {
+		b.unit, b.nodes, b.prepare = "s", 3, lab.PrepareGuests
+		b.opts.DefaultPaxos = !b.opts.CephSpread
+		b.views = []view{{name: b.name + "-written", phase: "written"}, {name: b.name + "-first-boot", phase: "first-boot"}}
+		benches = append(benches, b)
+	}
+}
+
+// guestLoss is the loss of the node of a real virtual machine.
+type guestLoss struct {
+	bad      func(context.Context, *lab.Node) error
+	ofHolder bool // the node runs the front-end too
+	ofLeader bool // the node is the leader
+}
+
+// measure returns the time until the process of the virtual machine runs on another node. The phase written ends
+// with its first write there. first-boot is how long it needed from its process to its first write when it was new.
+func (l guestLoss) measure(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	s, err := harness.Once(c, func() (*cloud.Estate, error) { return l.begin(ctx, c) })
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	n, err := l.arrange(ctx, s)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	starts, err := s.GuestStarts(0)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	s.ExpectLoss(s.All)
+	began := time.Now()
+	if l.ofHolder {
+		began, err = harness.DoAndAwait(ctx, c.Address, harness.TakeoverBound, n, l.bad)
+	} else {
+		err = l.bad(ctx, n)
+	}
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	runs, written, err := s.TimeBoot(ctx, len(starts))
+	phases := map[string]float64{"written": written.Sub(began).Seconds(), "first-boot": s.FirstBoot.Seconds()}
+	return harness.Sample{Value: runs.Sub(began).Seconds(), Phases: phases}, errors.Join(err, s.AwaitRestart(ctx, s.All, n))
+}
+
+// realProlog gives the stand-in's prolog the processor time of OpenNebula's driver for Ceph after `keepone opennebula setup`.
+const realProlog = "LAB_PROLOG = 100ms"
+
+func useRealProlog(ctx context.Context, s *cloud.Estate) error {
+	for _, n := range s.Lab.Nodes() {
+		if _, err := s.Oned(ctx, "one.host.update", n.Index-1, realProlog, 1); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// begin makes the cloud with one virtual machine.
+func (l guestLoss) begin(ctx context.Context, c *harness.Cluster) (*cloud.Estate, error) {
+	s, err := cloud.AddEstate(ctx, c, true, "kvm")
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(useRealProlog(ctx, s), s.AddGuestDisk(ctx, 0)); err != nil {
+		return nil, err
+	}
+	if _, err := s.Deploy(ctx, "0", ""); err != nil {
+		return nil, err
+	}
+	runs, written, err := s.TimeBoot(ctx, 0)
+	s.All, s.FirstBoot = []int{0}, written.Sub(runs)
+	return s, err
+}
+
+// arrange moves the front-end and the leadership to the node of the virtual machine, or away from it, and returns that node.
+func (l guestLoss) arrange(ctx context.Context, s *cloud.Estate) (*lab.Node, error) {
+	if err := s.AwaitBack(ctx, s.Node(1)); err != nil {
+		return nil, err
+	}
+	if err := s.AwaitAddressesKnown(ctx); err != nil {
+		return nil, err
+	}
+	starts, err := s.GuestStarts(0)
+	if err != nil {
+		return nil, err
+	}
+	n := s.Named(starts[len(starts)-1])
+	// The leadership leaves a node that gets the front-end, so each move of the front-end to the leader chooses another one.
+	const maxMoves = 8
+	for range maxMoves {
+		now, err := s.Status(ctx, n)
+		if err != nil {
+			return nil, err
+		}
+		holder, leader := s.Named(now.Services[0].Holder), s.Named(now.Leader)
+		to := leader
+		switch {
+		case (holder == n) == l.ofHolder && (leader == n) == l.ofLeader:
+			return n, nil
+		case l.ofHolder:
+			to = n
+		case holder == n:
+			to = s.AnyUp(n, leader)
+		}
+		if _, err := s.Keepone(ctx, n, "switchover", harness.Service, "--to", to.Name, "--yes"); err != nil {
+			return nil, err
+		}
+		if err := s.Recover(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("%s does not have the wanted roles after %d moves of the front-end", n.Name, maxMoves)
+}

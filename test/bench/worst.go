@@ -1,0 +1,70 @@
+package bench
+
+import (
+	"context"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// These lose the node that has everything: the front-end, a monitor, an OSD and VMs. Ceph has its default timing. The VMs are
+// processes, because two cores can't emulate twenty machines.
+func init() {
+	converged := lab.Options{CephSpread: true, CephTiming: lab.CephDefaults, SlowBoot: true}
+	for _, b := range []benchCase{
+		{
+			name: "guests-worst", mark: mark{Median: 15, Max: 30}, system: &harness.System{MariaDB: true, Fast: true}, edit: harness.ProbesByDefault,
+			run: worstLoss, views: []view{{name: "guests-worst-front-end", phase: "front-end"}, {name: "guests-worst-first", phase: "first"}},
+			note: "until the last of 20 VMs runs",
+		},
+		{
+			name: "converged-hang", mark: mark{Median: 20, Max: 20}, run: lose(harness.Hang), stock: stockLose(harness.Hang),
+			note: "the holder hangs with its monitor and OSD, and has no VMs",
+		},
+		{
+			name: "converged-hang-guests", mark: mark{Median: 20, Max: 20}, edit: harness.LimitsByDefault, run: cloud.HangWithGuests,
+			note: "as converged-hang, but the holder has a VM, which starts elsewhere after guests_after",
+		},
+	} {
+		b.unit = "s"
+		b.nodes = 3
+		b.opts = converged
+		benches = append(benches, b)
+	}
+}
+
+const (
+	worstGuests = 20
+	// slowStart makes the start of a VM that is only a process take as long as that of qemu through OpenNebula's drivers.
+	slowStart = "COPY = 2.5s"
+)
+
+// worstLoss returns the time until the last VM runs on another node.
+func worstLoss(ctx context.Context, c *harness.Cluster) (harness.Sample, error) {
+	n, ids, clients, err := cloud.GuestsOnHolder(ctx, c, worstGuests, slowStart)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	s, err := cloud.EstateOf(ctx, c)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	if err := useRealProlog(ctx, s); err != nil {
+		return harness.Sample{}, err
+	}
+	began := time.Now()
+	responded, err := harness.DoAndAwait(ctx, c.Address, time.Minute, n, harness.PowerCut)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	first, last, err := s.TimeSecondStarts(ctx, ids)
+	if err != nil {
+		return harness.Sample{}, err
+	}
+	result := harness.Sample{Value: last.Sub(began).Seconds(), Phases: map[string]float64{
+		"front-end": responded.Sub(began).Seconds(), "first": first.Sub(began).Seconds(),
+	}}
+	return result, s.FinishRun(ctx, n, ids, clients)
+}

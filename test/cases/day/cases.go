@@ -1,0 +1,20 @@
+// Package day disturbs a cloud in which no machine fails (I10).
+package day
+
+import (
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// Cases returns the cases of this package.
+func Cases() []lab.Case {
+	var cases []lab.Case
+	setup := cloud.Setup{Real: true, Converged: true, Edits: []harness.Edit{harness.WithDefaults}, Takes: 4 * time.Minute}
+	for _, d := range cloud.Disturbances {
+		cases = append(cases, setup.Case("day/"+d.Name, d.ExpectNoHarm))
+	}
+	return cases
+}

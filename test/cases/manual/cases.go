@@ -1,0 +1,21 @@
+// Package manual runs the commands of the tutorial.
+package manual
+
+import (
+	"context"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// Cases returns the cases of this package.
+func Cases() []lab.Case {
+	return []lab.Case{
+		{
+			Name: "manual/tutorial", Nodes: 3, Takes: 2 * time.Minute, Limit: 12 * time.Minute, Needs: harness.Needs,
+			Prepare: harness.GetSSHServer,
+			Run:     func(ctx context.Context, t *lab.T) error { return followTutorial(ctx, t.Lab) },
+		},
+	}
+}

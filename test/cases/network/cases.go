@@ -1,0 +1,32 @@
+// Package network tests bonds, bridges and VLANs, and installations on them, on virtual machines.
+package network
+
+import (
+	"context"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/machines"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// Cases returns the cases of this package.
+func Cases() []lab.Case {
+	cases := []lab.Case{
+		{Name: "vm/bridge", Nodes: 1, NoCeph: true, Machines: true, Takes: machines.AloneTakes, Limit: machines.CaseLimit, Run: bridgesCreated},
+		{Name: "vm/own-bmc", Nodes: 1, NoCeph: true, Machines: true, Takes: machines.AloneTakes, Limit: machines.CaseLimit, Run: ownBMC},
+		bareMachines{}.Case("vm/first-evening", func(ctx context.Context, c *harness.Cluster) error { return firstEvening(ctx, c) }),
+		machines.Setup{Group: vmBond}.Case("vm/bond-heartbeats", heartbeatsOnBond),
+		machines.Setup{Group: vmBond}.Case("vm/bond-lost", bondLost),
+		bareMachines{bonds: true}.Case("vm/first-evening-ovs", switchBridge.firstEvening),
+		bareMachines{bonds: true}.Case("vm/first-evening-vlan-bridge", usualVLANBridge.firstEvening),
+	}
+	for _, u := range []uplink{bondLACP, bondBackup, bondVLAN} {
+		cases = append(cases, machines.Setup{Group: vmBond}.Case("vm/bond-"+u.name, func(ctx context.Context, c *harness.Cluster) error { return staysOn(ctx, c, u) }))
+	}
+	for _, b := range []trunkBridge{switchBridge, vlanAwareBridge} {
+		// Three nodes, because the two of vmBond would lose their quorum with a power cut.
+		group := &lab.Group{Name: "vm-" + b.name, Nodes: 3, Bonds: true, Limit: machines.GroupLimit, Form: b.form, Begin: beginOnTrunk}
+		cases = append(cases, machines.Setup{Group: group, Limit: 2 * machines.CaseLimit}.Case("vm/"+b.name, b.run))
+	}
+	return cases
+}

@@ -1,0 +1,116 @@
+package cloud
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// dayEstate implements DaySite for keepone.
+type dayEstate struct {
+	*Estate
+	guests map[*lab.Node]dayGuest // that have to survive
+}
+
+type dayGuest struct {
+	id      int
+	process string
+}
+
+// DayRecovery is how long Ceph and the front-end may need to respond again.
+const DayRecovery = 3 * time.Minute
+
+func guestProcess(ctx context.Context, n *lab.Node, id int) string {
+	return identifyProcess(ctx, n, fmt.Sprintf("^[^ ]*qemu.* guest=one-%d,", id))
+}
+
+// Endure runs a disturbance while a client writes to the front-end, and returns its harm. Lost records are an error, and so
+// is a VM that survives and does not write any more.
+func (s *Estate) Endure(ctx context.Context, d Disturbance) (Harm, error) {
+	site, err := s.withGuestOnEachNode(ctx)
+	if err != nil {
+		return Harm{}, err
+	}
+	bystanders, err := s.Bystanders(ctx)
+	if err != nil {
+		return Harm{}, err
+	}
+	holder, _, err := s.Holder(ctx, s.AnyUp())
+	if err != nil {
+		return Harm{}, err
+	}
+	client := s.PatientClient(ctx, s.Address)
+	defer client.Stop()
+	acknowledged := func() error {
+		_, err := client.AwaitAck(ctx, time.Now(), DayRecovery)
+		return err
+	}
+	began := time.Now()
+	h, err := HarmOf(ctx, s.Nodes(), holder, func() error {
+		return harness.InTurn(
+			acknowledged,
+			func() error { return d.Run(ctx, site, bystanders[0]) },
+			acknowledged,
+			func() error { return harness.Pass(ctx, Aftermath) },
+			func() error { return errors.Join(s.AwaitOnline(ctx, DayRecovery), s.AwaitRunning(ctx, DayRecovery)) },
+		)
+	})
+	client.Stop()
+	for n, guest := range site.guests {
+		if guestProcess(ctx, n, guest.id) != guest.process {
+			h.VMs++
+			continue
+		}
+		err = errors.Join(err, s.KeepsWriting(ctx, guest.id))
+	}
+	s.Printf("%s: %s, longest pause of the front-end %.0f s", d.Name, h, client.GapAround(began).Length().Seconds())
+	verdict, errVerify := client.Verify(ctx)
+	return h, errors.Join(err, errVerify, harness.NothingLost(verdict), s.NothingBroken(ctx))
+}
+
+// withGuestOnEachNode starts a VM on each node that has none, and waits until keepone could fence every node.
+func (s *Estate) withGuestOnEachNode(ctx context.Context) (dayEstate, error) {
+	site := dayEstate{s, map[*lab.Node]dayGuest{}}
+	find := func(n *lab.Node) bool {
+		for _, id := range s.All {
+			if process := guestProcess(ctx, n, id); process != "" {
+				site.guests[n] = dayGuest{id, process}
+				return true
+			}
+		}
+		return false
+	}
+	for _, n := range s.Nodes() {
+		if find(n) {
+			continue
+		}
+		if _, err := s.Create(ctx, n, ""); err != nil || !find(n) {
+			return site, errors.Join(fmt.Errorf("%s runs no VM", n.Name), err)
+		}
+	}
+	return site, errors.Join(s.AwaitAddressesKnown(ctx), s.AwaitSettled(ctx), s.AwaitCephAtRest(ctx))
+}
+
+// ShutDown stops the programs in the order of their units. The guest takes a while, and sshd has stopped by then.
+func (s dayEstate) ShutDown(ctx context.Context, n *lab.Node) error {
+	const guestShutdownTime = 30 * time.Second
+	guest := s.guests[n]
+	return harness.InTurn(
+		func() error { _, err := s.Keepone(ctx, n, "service", "stop", "--shutdown", "--yes"); return err },
+		func() error { return errors.Join(n.Stop(ctx, lab.Daemon), n.BlockTraffic(ctx, lab.HostTraffic)) },
+		func() error { return harness.Pass(ctx, guestShutdownTime) },
+		func() error { return s.KeepsWriting(ctx, guest.id) },
+		func() error {
+			if guestProcess(ctx, n, guest.id) == guest.process {
+				delete(s.guests, n)
+			}
+			_, err := n.Exec(ctx, "virsh", "--connect", "qemu:///system", "destroy", fmt.Sprint("one-", guest.id)) // it ignores ACPI
+			return err
+		},
+		func() error { return n.Stop(ctx, lab.Guard) },
+	)
+}

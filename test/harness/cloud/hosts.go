@@ -1,0 +1,290 @@
+package cloud
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// BootLimit bounds the time until real guests write. Several share two emulated processors.
+const BootLimit = 90 * time.Second
+
+// Estate is a cloud whose virtual machines keepone restarts.
+type Estate struct {
+	*Cloud
+	real       bool          // the guests are machines of qemu, and not processes that stand for them
+	All        []int         // IDs
+	EndedLives map[int]int   // how many boots of each real guest are over
+	Away       []*lab.Node   // are on, and do not answer
+	FirstBoot  time.Duration // of the virtual machine of a benchmark
+}
+
+// AddEstate makes every node a host with the driver kvm or qemu and without virtual machines, and runs `keepone
+// opennebula setup`.
+func AddEstate(ctx context.Context, c *harness.Cluster, real bool, driver string) (*Estate, error) {
+	s, err := AddKVMHosts(ctx, c, real, driver)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.SetUp(ctx, EnabledRestarts, EnabledStorageFence)
+}
+
+// Output of `keepone opennebula setup`.
+const (
+	EnabledRestarts     = "the restart of the VMs" // older versions print "Switched on" instead of "Enabled" before it
+	EnabledStorageFence = "Enabled the storage fence"
+)
+
+// AddKVMHosts is AddEstate without the setup.
+func AddKVMHosts(ctx context.Context, c *harness.Cluster, real bool, driver string) (*Estate, error) {
+	s := &Estate{Cloud: &Cloud{Cluster: c}, real: real, EndedLives: map[int]int{}}
+	if err := c.AddGuestPool(ctx); err != nil {
+		return nil, err
+	}
+	if real {
+		if err := c.UseRealGuests(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if err := c.AddHypervisors(ctx); err != nil {
+		return nil, err
+	}
+	for _, n := range c.Lab.Nodes() {
+		if _, err := s.Oned(ctx, "one.host.allocate", n.Name, driver, driver, 0); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.AwaitHosts(ctx); err != nil {
+		return nil, err
+	}
+	// Only now, because a first start of an agent that fails is repeated after this time.
+	for _, n := range c.Lab.Nodes() {
+		if err := s.noticeAfter(ctx, n, defaultMonitoring); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// defaultMonitoring is how long OpenNebula needs to notice that a host is away. With the stand-in's own time the host
+// hook would come before keepone.
+const defaultMonitoring = 3 * time.Minute
+
+// noticeAfter sets the silence after which the stand-in takes a host for lost.
+func (s *Estate) noticeAfter(ctx context.Context, n *lab.Node, silence time.Duration) error {
+	_, err := s.Oned(ctx, "one.host.update", n.Index-1, "LAB_SILENCE = "+silence.String(), 1)
+	return err
+}
+
+// FailMonitoring ends what answers OpenNebula on a host, and waits until keepone has refused the hook's fence.
+func (s *Estate) FailMonitoring(ctx context.Context, n *lab.Node) error {
+	if err := errors.Join(s.noticeAfter(ctx, n, 2*time.Second), n.Stop(ctx, lab.Hypervisor)); err != nil {
+		return err
+	}
+	return s.AwaitLog(ctx, "receives its heartbeats")
+}
+
+// SetUp runs the setup on a node that has the key of Ceph's administrator for a moment. Before it, keepone's user may
+// use only its own pool. want lists what the setup must print besides the new permission.
+func (s *Estate) SetUp(ctx context.Context, want ...string) error {
+	const adminKeyring = "/etc/ceph/ceph.client.admin.keyring"
+	key, err := s.Ceph(ctx, "auth", "get-key", "client.admin")
+	if err != nil {
+		return err
+	}
+	if err := s.SetCaps(ctx, lab.CephUser, "mon", `profile rbd, allow command "osd down"`, "osd", "profile rbd pool=rbd"); err != nil {
+		return err
+	}
+	n := s.AnyUp()
+	if err := harness.Write(n, adminKeyring, "[client.admin]\nkey = "+strings.TrimSpace(key)+"\n"); err != nil {
+		return err
+	}
+	want = append(want, "Allowed Ceph's user client.keepone to read one", "keepone can find the locks of lost VMs")
+	return errors.Join(s.Says(ctx, n, []string{"opennebula", "setup", harness.Service}, want...), os.Remove(n.Path(adminKeyring)))
+}
+
+// HostStates returns the state of each of OpenNebula's hosts, in the order of the nodes.
+func (s *Estate) HostStates(ctx context.Context) (states []int, err error) {
+	text, err := s.Oned(ctx, "one.hostpool.info")
+	for _, host := range strings.Split(text, "<STATE>")[1:] {
+		state, _ := strconv.Atoi(host[:1]) // a wrong one is not the expected one
+		states = append(states, state)
+	}
+	return states, err
+}
+
+// States of OpenNebula's hosts.
+const (
+	HostMonitored = 2
+	HostDisabled  = 4
+)
+
+// AwaitHosts waits until OpenNebula uses each host.
+func (s *Estate) AwaitHosts(ctx context.Context) error {
+	return harness.Await(ctx, BootLimit, "every host in use", func() error {
+		states, err := s.HostStates(ctx)
+		if slices.ContainsFunc(states, func(state int) bool { return state != HostMonitored }) {
+			return fmt.Errorf("their states are %v", states)
+		}
+		return err
+	})
+}
+
+// Create starts virtual machines on a node, one for each template, and returns their IDs.
+func (s *Estate) Create(ctx context.Context, n *lab.Node, templates ...string) (ids []int, err error) {
+	for _, template := range templates {
+		if s.real {
+			if err := s.AddGuestDisk(ctx, len(s.All)); err != nil {
+				return nil, err
+			}
+		}
+		id, err := s.Deploy(ctx, strconv.Itoa(n.Index-1), template)
+		if err != nil {
+			return nil, err
+		}
+		ids, s.All = append(ids, id), append(s.All, id)
+	}
+	return ids, errors.Join(s.AwaitGuests(ctx, ids, nil), s.AwaitWrites(ctx, ids))
+}
+
+// AwaitWrites waits until real guests have written to their disks since their last start.
+func (s *Estate) AwaitWrites(ctx context.Context, ids []int) error {
+	if !s.real {
+		return nil
+	}
+	return harness.Await(ctx, BootLimit, fmt.Sprintf("writes of the virtual machines %v", ids), func() error {
+		for _, id := range ids {
+			starts, err := s.GuestStarts(id)
+			lives := s.GuestLives(id)
+			if n := len(lives); err != nil || n == 0 || lives[n-1].Node != starts[len(starts)-1] || lives[n-1].Wrote == 0 || s.EndedLives[id] >= n {
+				return errors.Join(err, fmt.Errorf("%d was started on %v, and has booted as %+v", id, starts, lives))
+			}
+		}
+		return nil
+	})
+}
+
+// ExpectLoss notes that the present lives of the virtual machines are about to end.
+func (s *Estate) ExpectLoss(ids []int) {
+	for _, id := range ids {
+		s.EndedLives[id] = len(s.GuestLives(id))
+	}
+}
+
+// AwaitRestart waits until virtual machines run and write on another node than the lost one, which may be nil.
+func (s *Estate) AwaitRestart(ctx context.Context, ids []int, lost *lab.Node) error {
+	err := s.AwaitGuests(ctx, ids, lost)
+	if err == nil {
+		err = s.AwaitWrites(ctx, ids)
+	}
+	return errors.Join(err, s.NothingBroken(ctx))
+}
+
+// NothingBroken checks that no virtual machine has run twice, and that each boot has found the last write that the
+// one before was told is on disk.
+func (s *Estate) NothingBroken(ctx context.Context) error {
+	for _, id := range s.All {
+		lives := s.GuestLives(id)
+		for i := 1; i < len(lives); i++ {
+			if was := max(lives[i-1].Wrote, lives[i-1].Found); lives[i].Found < was {
+				return fmt.Errorf("%w: virtual machine %d has lost writes: %+v", lab.ErrBroken, id, lives)
+			}
+		}
+	}
+	return s.RanOnce(ctx)
+}
+
+// AwaitOutput is AwaitPrinted for the commands that shorten their output without --all.
+func (s *Estate) AwaitOutput(ctx context.Context, command string, texts ...string) error {
+	return s.AwaitPrinted(ctx, command+" --all", texts...)
+}
+
+// AwaitPrinted waits until a command of keepone prints all the texts, however it wraps its lines.
+func (s *Estate) AwaitPrinted(ctx context.Context, command string, texts ...string) error {
+	return harness.Await(ctx, RestartLimit, "the output of keepone "+command, func() error {
+		out, _ := s.AnyUp(s.Away...).Exec(ctx, append([]string{s.Program()}, strings.Fields(command)...)...) // with a problem the exit code is 1
+		err := harness.Contains(command, strings.Join(strings.Fields(out), " "), texts)
+		if err == nil {
+			s.Logf("keepone %s:\n%s", command, out)
+		}
+		return err
+	})
+}
+
+// lostHost is a line of the status.
+type lostHost struct {
+	Name          string
+	Open          bool
+	Running, Down int
+}
+
+// AwaitBack switches a node on, and waits until OpenNebula uses it and keepone has nothing left to do.
+func (s *Estate) AwaitBack(ctx context.Context, n *lab.Node) error {
+	if s.Away = nil; !n.IsUp() {
+		if err := n.PowerOn(ctx); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(s.Recover(ctx), s.AwaitHosts(ctx)); err != nil {
+		return err
+	}
+	return harness.Await(ctx, RestartLimit, "the end of every loss", func() error {
+		var status struct{ LostHosts []lostHost }
+		out, _ := s.AnyUp().Exec(ctx, s.Program(), "status", "-o", "json") // with a problem the exit code is 1
+		err := json.Unmarshal([]byte(out), &status)
+		if slices.ContainsFunc(status.LostHosts, func(h lostHost) bool { return h.Open }) {
+			return fmt.Errorf("the status has %+v", status.LostHosts)
+		}
+		return err
+	})
+}
+
+// Bystanders returns the nodes that do not run the front-end. One that leads comes last.
+func (s *Estate) Bystanders(ctx context.Context) ([]*lab.Node, error) {
+	now, err := s.Status(ctx, s.AnyUp(s.Away...))
+	if err != nil {
+		return nil, err
+	}
+	holder, _, err := s.HolderIn(now)
+	all := s.Others(holder)
+	if at := slices.Index(all, s.Named(now.Leader)); at >= 0 {
+		all = append(slices.Delete(all, at, at+1), s.Named(now.Leader))
+	}
+	return all, err
+}
+
+// AddGuard runs `keepone host add` for a node without keeponed. The lab has no systemd, so it starts the guard
+// when the command asks for that.
+func (s *Estate) AddGuard(ctx context.Context, host *lab.Node) error {
+	if err := errors.Join(harness.InstallSSHServer(ctx, s.Lab), harness.GiveSystemctl(ctx, host)); err != nil {
+		return err
+	}
+	if err := (&harness.Cluster{Lab: s.Lab}).TrustFirst(ctx); err != nil {
+		return err
+	}
+	started := make(chan error, 1)
+	go func() {
+		started <- errors.Join(harness.Await(ctx, harness.FormLimit, "the start of the guard's unit", func() error {
+			out, err := harness.Sh(ctx, host, "cat "+harness.AskedOfSystemd)
+			return errors.Join(err, harness.Contains("systemctl", out, []string{"restart keepone-host-guard.service"}))
+		}), host.Start(ctx, lab.HostGuard))
+	}()
+	err := s.Says(ctx, s.Node(1), []string{"host", "add", "root@" + host.Address(0)}, "Done: "+KvmHost+" runs keepone-guard")
+	_, differs := host.Exec(ctx, "cmp", filepath.Join(s.BinDir, "keepone-guard"), "/usr/local/lib/keepone/keepone-guard")
+	return errors.Join(err, <-started, differs)
+}
+
+// EstateOf returns the cluster's KVM hosts, whose VMs are plain processes. The first call adds them.
+func EstateOf(ctx context.Context, c *harness.Cluster) (*Estate, error) {
+	return harness.Once(c, func() (*Estate, error) { return AddEstate(ctx, c, false, "kvm") })
+}

@@ -1,0 +1,78 @@
+package cloud
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// LCM states of OpenNebula's virtual machines beside those of opennebula_site.go. One that is off has 0.
+const (
+	GuestOff     = 0
+	GuestBoot    = 2
+	GuestUnknown = 16
+	GuestMoves   = 60 // PROLOG_MIGRATE_UNKNOWN
+)
+
+// DefaultGuestsAfter is the documented wait for one silent machine. It is not taken from the product, so that the cases notice
+// a change.
+const DefaultGuestsAfter = 60 * time.Second
+
+// Victim starts virtual machines on a node that neither holds the front-end nor leads, and expects their end.
+func (s *Estate) Victim(ctx context.Context, templates ...string) (*lab.Node, []int, error) {
+	nodes, err := s.Bystanders(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	ids, err := s.Create(ctx, nodes[0], templates...)
+	s.ExpectLoss(ids)
+	return nodes[0], ids, err
+}
+
+func (s *Estate) ExpectStarts(id int, want ...string) error {
+	if starts, err := s.GuestStarts(id); err != nil || !slices.Equal(starts, want) {
+		return errors.Join(err, fmt.Errorf("virtual machine %d was started on %v, expected %v", id, starts, want))
+	}
+	return nil
+}
+
+// This file has the steps and checks of the cases with a storage fence.
+
+// GuestStarts is that of the lab. A start beside an old copy is not marked if the case expects old copies.
+func (o *Cloud) GuestStarts(id int) ([]string, error) {
+	starts, err := o.Lab.GuestStarts(id)
+	if o.KeepsOldCopies {
+		for i := range starts {
+			starts[i] = strings.TrimSuffix(starts[i], " twice")
+		}
+	}
+	return starts, err
+}
+
+// AwaitAddressesKnown waits until keepone could cut off each host. It finds their addresses after the setup and after a boot.
+func (s *Estate) AwaitAddressesKnown(ctx context.Context) error {
+	return s.AwaitPrinted(ctx, "opennebula setup "+harness.Service+" --check", "Each host is checked")
+}
+
+// AwaitLife waits until a boot of a real guest exists and meets a condition.
+func (s *Estate) AwaitLife(ctx context.Context, id, life int, what string, meets func(lab.GuestLife) bool) error {
+	return harness.Await(ctx, BootLimit, fmt.Sprintf("virtual machine %d: %s", id, what), func() error {
+		if lives := s.GuestLives(id); len(lives) <= life || !meets(lives[life]) {
+			return fmt.Errorf("it has booted as %+v", lives)
+		}
+		return nil
+	})
+}
+
+// KeepsWriting checks that the newest copy of a real guest goes on writing, and has had no error.
+func (s *Estate) KeepsWriting(ctx context.Context, id int) error {
+	lives := s.GuestLives(id)
+	last := len(lives) - 1
+	return s.AwaitLife(ctx, id, last, "further writes", func(now lab.GuestLife) bool { return now.Wrote > lives[last].Wrote && now.Failed == 0 })
+}

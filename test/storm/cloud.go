@@ -1,0 +1,107 @@
+package storm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/keepone-ha/keepone/test/harness"
+	"github.com/keepone-ha/keepone/test/harness/cloud"
+	"github.com/keepone-ha/keepone/test/lab"
+)
+
+// This file has what a storm needs in addition if Ceph and virtual machines run on the nodes.
+
+// stormGuests is the number of virtual machines. Each one is emulated, and writes to its disk all the time.
+const stormGuests = 2
+
+// formCloud forms a cluster with virtual machines on the holder and on another node.
+func formCloud(ctx context.Context, l *lab.Lab) (subject, error) {
+	c, err := harness.Form(ctx, l, harness.LimitsByDefault)
+	if err != nil {
+		return subject{}, err
+	}
+	s, err := cloud.AddEstate(ctx, c, true, "kvm")
+	if err != nil {
+		return subject{}, err
+	}
+	holder, _, err := c.Holder(ctx, c.AnyUp())
+	if err != nil {
+		return subject{}, err
+	}
+	for _, n := range [stormGuests]*lab.Node{holder, c.AnyUp(holder)} {
+		if _, err := s.Create(ctx, n, ""); err != nil {
+			return subject{}, err
+		}
+	}
+	return subject{Cluster: c, estate: s}, s.AwaitAddressesKnown(ctx)
+}
+
+// cloudUnhealthy returns what is missing for a healthy cloud: Ceph has all its daemons, OpenNebula uses every host, and every
+// virtual machine runs and writes.
+func (s *storm) cloudUnhealthy(ctx context.Context) error {
+	states, err := s.estate.HostStates(ctx)
+	if err != nil || slices.ContainsFunc(states, func(state int) bool { return state != cloud.HostMonitored }) {
+		return errors.Join(err, fmt.Errorf("OpenNebula's hosts have the states %v", states))
+	}
+	guests, err := s.estate.Guests(ctx)
+	if err != nil {
+		return err
+	}
+	for _, g := range guests {
+		if g.State != cloud.GuestActive || g.LCM != cloud.GuestRunning {
+			return fmt.Errorf("virtual machine %d has the state %d and the LCM state %d", g.ID, g.State, g.LCM)
+		}
+		if err := s.writesAgain(g.ID); err != nil {
+			return err
+		}
+	}
+	summary, err := s.Ceph(ctx, "status")
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(summary, "3 up") || strings.Contains(summary, "out of quorum") {
+		return errors.New("a monitor or an OSD of Ceph is missing")
+	}
+	return nil
+}
+
+// guestProgress is the newest write of a virtual machine.
+type guestProgress struct{ lives, wrote int }
+
+// writesAgain returns an error unless a virtual machine has written since the first check after the last fault.
+func (s *storm) writesAgain(id int) error {
+	lives := s.GuestLives(id)
+	if len(lives) == 0 {
+		return fmt.Errorf("virtual machine %d has never booted", id)
+	}
+	now := guestProgress{len(lives), lives[len(lives)-1].Wrote}
+	first, wasChecked := s.guestsAtRepair[id]
+	if !wasChecked {
+		s.guestsAtRepair[id] = now
+	}
+	if !wasChecked || now == first || now.wrote == 0 {
+		return fmt.Errorf("virtual machine %d has not written since the repair", id)
+	}
+	return nil
+}
+
+// judgeGuests adds the virtual machines that have lost a write or have run twice to the verdict.
+func (s *storm) judgeGuests(ctx context.Context, v *verdict) {
+	boots := 0
+	for _, id := range s.estate.All {
+		boots += len(s.GuestLives(id))
+	}
+	s.tell.Say("%d virtual machines were restarted %d times", stormGuests, boots-stormGuests)
+	if err := s.estate.NothingBroken(ctx); err != nil {
+		v.Broken = v.Broken || errors.Is(err, lab.ErrBroken)
+		v.Violations = append(v.Violations, err.Error())
+	}
+}
+
+// ofFirstImage returns the writes to the image that was written first, which is the service's volume.
+func ofFirstImage(spans []lab.WriteSpan) []lab.WriteSpan {
+	return slices.DeleteFunc(slices.Clone(spans), func(span lab.WriteSpan) bool { return span.Image != spans[0].Image })
+}
