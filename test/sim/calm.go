@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/node/guard"
 )
 
@@ -19,7 +20,9 @@ func (w *World) rest(calm time.Duration) {
 	if w.checks.failed() || w.unsettled() != "" {
 		return
 	}
-	for left := calm; left > 0; left -= calmStep {
+	remembered := min(calm, core.NetworkEventWait) // an earlier gap between heartbeats has no effect
+	w.skip(calm - remembered)
+	for left := remembered; left > 0; left -= calmStep {
 		w.skip(min(left, calmStep))
 	}
 	for _, n := range w.nodes {

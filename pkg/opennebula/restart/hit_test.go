@@ -57,6 +57,47 @@ func TestVMThatARebootedHostRunsIsNotHit(t *testing.T) {
 	}
 }
 
+// Cluster time skips the half hour, so the loss seems to be newer than the end of the VM.
+func TestVMIsHitAlthoughTheClusterWasOffSince(t *testing.T) {
+	s := newSurvey()
+	vm := s.add("POWEROFF", n1)
+	s.Details[vm].Placements[0].Action = oned.ActionMonitor
+	s.Details[vm].Placements[0].RunEnd = s.now.Add(time.Minute)
+	l := s.lossOfN1()
+	s.history = []core.Event{{At: s.at, Wall: s.now}}
+	s.at = s.at.Add(2 * time.Minute)
+	s.now = s.now.Add(32 * time.Minute)
+	l.addHitVMs(s)
+	if !slices.Contains(l.Pending, vm) {
+		t.Errorf("the VM is not pending: %+v", l.Loss)
+	}
+}
+
+// The fence has made the VM's start fail, and the host has booted ten minutes later.
+func TestBootDoesNotHideAStorageFence(t *testing.T) {
+	fence := &opennebula.StorageFence{Heard: core.Time(time.Second), Proven: core.Time(time.Minute)}
+	for name, c := range map[string]struct {
+		lastLoss core.Time
+		isHit    bool
+	}{
+		"no pass has seen the fence":     {0, true},
+		"an earlier loss has handled it": {fence.Proven, false},
+	} {
+		s := newSurvey()
+		vm := s.add("POWEROFF", n1)
+		h := s.hosts[n1]
+		h.machine = power.Machine{
+			State: power.Up, Proof: core.ProofRebooted, Heard: core.Time(10 * time.Minute), Down: core.Time(11 * time.Minute), Fence: fence,
+		}
+		l := &loss{Loss: opennebula.Loss{Down: c.lastLoss}, machine: h.machine, host: h}
+		l.begin(&core.State{}, 0)
+		l.addHitVMs(s)
+		if slices.Contains(l.Pending, vm) != c.isHit {
+			t.Errorf("%s: pending are %v", name, l.Pending)
+		}
+	}
+}
+
 // The VM was being shut down at the loss.
 func TestVMStaysOffUntilSomebodyStartsIt(t *testing.T) {
 	for name, c := range map[string]struct {

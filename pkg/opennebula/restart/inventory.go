@@ -24,6 +24,7 @@ type inventory struct {
 	now     time.Time // by the clock of this node, which is also OpenNebula's
 	at      core.Time // the same moment
 	started time.Time // of the front-end. Operations that began before have lost their driver
+	history []core.Event
 	hosts   []*host
 	rules   map[int]oned.Rules
 	asked   bool // the hosts have been queried for their running VMs
@@ -69,8 +70,15 @@ func (h *host) isOff() bool { return h.machine.State == power.Off }
 // lacks reports whether the host has responded, and has no process for the VM.
 func (h *host) lacks(vm int) bool { return h.domains != nil && !h.domains.Has(vm) }
 
-// wall returns the wall clock at a cluster time.
+// wall returns the wall clock at a cluster time. The result is too late if the whole cluster was off since.
 func (s *inventory) wall(t core.Time) time.Time { return s.now.Add(-s.at.Sub(t)) }
+
+// earliestWall is wall with the time that cluster time has skipped while the whole cluster was off. The result is too
+// early if the leader's clock was behind.
+func (s *inventory) earliestWall(t core.Time) time.Time {
+	state := core.State{History: s.history}
+	return s.now.Add(-state.AgeOf(t, s.at, s.now))
+}
 
 // host returns the host with an ID, or a placeholder if OpenNebula has none.
 func (s *inventory) host(id int) *host {
@@ -91,7 +99,7 @@ func (s *inventory) hostOf(name core.NodeName) *host {
 // read returns OpenNebula's hosts and the short form of its VMs. With losses it may leave out the VMs that they don't concern.
 func (r *Restarter) read(ctx context.Context, state *core.State, machines []power.Machine, losses ...*loss) (*inventory, error) {
 	s := &inventory{
-		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started,
+		now: clock.Now(ctx), at: r.Cluster.Now(), started: r.started, history: state.History,
 		unconfirmed: opennebula.UnconfirmedOf(state, r.Service), canUnlock: r.executor().CanUnlock(),
 	}
 	if turn := state.Services[r.Service].TurnedBack; turn.Cause != "" {

@@ -157,6 +157,9 @@ func (l *loss) begin(s *core.State, since core.Time) {
 	if l.Open && l.Down == 0 {
 		times.Heard = l.Times.Heard
 	}
+	if !l.Open && m.WasCutOffAfter(max(l.Down, since)) { // maintenance mode began before any pass had seen that fence
+		times.Heard = min(times.Heard, m.Fence.Heard)
+	}
 	for _, f := range s.Fences {
 		if f.Node == m.Name && f.State == core.FenceConfirmed && f.Closed == m.Down {
 			times.Noticed = f.Ordered

@@ -175,7 +175,7 @@ func (l *loss) concerns(vm oned.VM) bool {
 	case vm.State == oned.StateActive:
 		return vm.HostID == l.host.ID || isMigrating
 	}
-	mayBeHit := vm.Action == oned.ActionMonitor || (vm.Action == noAction && l.machine.Proof == core.ProofStorage)
+	mayBeHit := vm.Action == oned.ActionMonitor || (vm.Action == noAction && hadStorageFence(l.machine, l.Times.Heard))
 	return vm.HostID == l.host.ID && vm.State == oned.StatePoweroff && mayBeHit
 }
 

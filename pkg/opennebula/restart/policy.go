@@ -8,6 +8,7 @@ import (
 	"github.com/keepone-ha/keepone/pkg/core"
 	"github.com/keepone-ha/keepone/pkg/drive/oned"
 	"github.com/keepone-ha/keepone/pkg/opennebula"
+	"github.com/keepone-ha/keepone/pkg/opennebula/internal/power"
 	"github.com/keepone-ha/keepone/pkg/opennebula/internal/vmstate"
 )
 
@@ -77,18 +78,23 @@ func (s *inventory) isHit(vm int, d oned.Details, lost *host, heard core.Time) b
 		placement = vmstate.Previous(d)
 	case placement.HostID != lost.ID, phase == vmstate.Resting:
 		return false
-	case phase == vmstate.PoweredOff && lost.machine.Proof == core.ProofStorage && hasFailedToResume(d):
-		wasInFlight := placement.Run.After(s.wall(heard).Add(-resumeTime)) && placement.Run.Before(down)
+	case phase == vmstate.PoweredOff && hadStorageFence(lost.machine, heard) && hasFailedToResume(d):
+		wasInFlight := placement.Run.After(s.earliestWall(heard).Add(-resumeTime)) && placement.Run.Before(down)
 		return wasInFlight && placement.Run.After(s.turned)
 	case phase == vmstate.PoweredOff:
 		// An earlier state of the database says nothing about a later loss.
-		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.wall(heard), down) && placement.RunEnd.After(s.turned)
+		return vmstate.StoppedWithHost(vmstate.WithRealStart(d, placement), s.earliestWall(heard), down) && placement.RunEnd.After(s.turned)
 	}
 	if lost.isOff() {
 		return true
 	}
 	// The host has booted. A VM that runs there, or that was started since, was not hit.
 	return lost.lacks(vm) && vmstate.RunsSince(d, placement).Before(down)
+}
+
+// hadStorageFence reports whether a machine was cut off from Ceph during a loss. heard is its last heartbeat before it.
+func hadStorageFence(m power.Machine, heard core.Time) bool {
+	return m.Proof == core.ProofStorage || m.WasCutOffAfter(heard)
 }
 
 // vmCase is a VM that was hit, with everything that is known about it.
@@ -253,7 +259,7 @@ func (c vmCase) waitForOtherHosts() (decision, bool) {
 	for _, possible := range vmstate.PossibleCopies(c.details) {
 		h := c.host(possible.HostID)
 		down := h.machine.Physical().Down // the release from a storage fence leaves some VMs running
-		wasDownSince := down != 0 && possible.IsGoneAfter(c.wall(down))
+		wasDownSince := down != 0 && possible.IsGoneAfter(c.earliestWall(down))
 		switch {
 		case h.removed, h.isOff(), wasDownSince, c.hasConfirmedAbsence(h):
 			continue

@@ -43,6 +43,9 @@ func (m Machine) Physical() Machine {
 // IsCutOff reports whether the machine counts as Off only for the VMs that its storage fence covers.
 func (m Machine) IsCutOff() bool { return m.State == Off && m.Physical().State != Off }
 
+// WasCutOffAfter reports whether the machine was cut off from Ceph after a time. It may have booted since.
+func (m Machine) WasCutOffAfter(t core.Time) bool { return m.Fence != nil && m.Fence.Proven > t }
+
 // IsBeingReleased reports whether the machine sends heartbeats again, and still has its storage fence.
 func (m Machine) IsBeingReleased() bool { return m.State == Unknown && m.Physical().State == Up }
 
