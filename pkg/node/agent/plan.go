@@ -73,6 +73,12 @@ func nextStep(s core.State, self core.NodeName, instance core.BootID, name core.
 	return step, g
 }
 
+// declinesStart reports whether a step tells the leader that Pacemaker does not want the start that it has ordered.
+func declinesStart(step Step, g core.Grant) bool {
+	isContainerOrdered := g.Phase == core.PhaseStarting && g.Stage == core.StageRunning
+	return step == StepReturnGrant || (step == StepReportPromoted && isContainerOrdered)
+}
+
 // stepFor returns the next step without regard to claims.
 func stepFor(d duty, g core.Grant, here LocalService) Step {
 	rec, facts := here.Record, here.Facts

@@ -17,6 +17,9 @@ const (
 	retryShort      = 200 * time.Millisecond // after a step that normally succeeds
 	recheckInterval = 2 * time.Second        // not every change wakes the runner
 	maxStopInterval = time.Minute            // between stops of a service that is contained and can't be vacated
+	// declineInterval is the least time between two starts that this node declines. The leader orders the next one at once
+	// while the report that withdraws the claim is delayed, and hundreds of them would displace the history.
+	declineInterval = 500 * time.Millisecond
 )
 
 // runner manages one service on this node, in one goroutine. Only the guard and operators change the service
@@ -37,6 +40,7 @@ type runner struct {
 	warner      warner
 	repair      repairState
 	pause       pauseState
+	nextDecline time.Time // see declineInterval
 	recheck     chan struct{}
 
 	mu       sync.Mutex
@@ -159,6 +163,12 @@ func (r *runner) step(ctx context.Context, state core.State) time.Duration {
 	}
 	r.reboots.observe(here)
 	step, grant := nextStep(state, r.cfg.Self, r.cfg.BootID, r.name, here, r.claimed(state))
+	if declinesStart(step, grant) {
+		if wait := r.nextDecline.Sub(clock.Now(ctx)); wait > 0 {
+			return wait
+		}
+		r.nextDecline = clock.Now(ctx).Add(declineInterval)
+	}
 	switch step {
 	case StepActivate:
 		return r.activate(ctx, state, grant, false)

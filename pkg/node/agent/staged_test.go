@@ -61,6 +61,28 @@ func TestNotClaimed(t *testing.T) {
 	})
 }
 
+// The leader repeats its order while it has not received the report that withdraws the claim.
+func TestStartsAreDeclinedAtALimitedRate(t *testing.T) {
+	for name, grant := range map[string]core.Grant{"grant": starts(5), "container": staged(core.PhaseStarting, core.StageRunning, 2)} {
+		bubble(t, func(t *testing.T) {
+			b := newManagedTestNode(t, grant)
+			b.claimed = false
+			if grant.Staged {
+				b.keeps(1, false)
+			}
+			declined := 0
+			b.propose = func(core.Command) (core.Outcome, error) { // the order stays in State
+				declined++
+				return core.Refused, core.ErrStale
+			}
+			b.run(1900 * time.Millisecond)
+			if declined != 4 {
+				t.Errorf("%s: declined %d starts, want 4", name, declined)
+			}
+		})
+	}
+}
+
 // TestClaimWithdrawn: when the claim ends, at any moment of a start, the start is taken down. That
 // is no failure.
 func TestClaimWithdrawn(t *testing.T) {
