@@ -1,3 +1,5 @@
+//go:build cgo
+
 // Command keeponed is the daemon of a node. It starts itself with the argument helper for calls to
 // Ceph and LXC, which may hang.
 package main

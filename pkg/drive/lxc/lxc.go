@@ -1,3 +1,5 @@
+//go:build cgo
+
 // Package lxc starts a service's container, whose files are all on the volume, and runs commands in
 // it. Only short-lived helper processes call it: LXC forks, and its monitor must not be a child of
 // the daemon. Stopping a container needs no LXC, but signals and the cgroup (pkg/node/release).

@@ -1,3 +1,5 @@
+//go:build cgo
+
 // Package rbd talks to Ceph. It checks an image and its cluster, cuts off an old holder's clients, and provides
 // the new holder's data client. Calls into librbd can't be canceled, so they run in a helper process that is
 // killed if it hangs. Control connections time out after five seconds. A data connection never does, because a

@@ -1,3 +1,5 @@
+//go:build cgo
+
 // Package helper is the part of the volume's jobs that calls Ceph and LXC. It runs in helper processes of
 // keeponed, because such a call may hang. Package volume defines the requests, and starts the processes.
 package helper
