@@ -12,7 +12,7 @@ import (
 )
 
 // safetyCode lists the directories below pkg from which mutants are sampled, with their subdirectories.
-var safetyCode = []string{"core", "cluster/fence", "opennebula", "planned", "internal/takeover"}
+var safetyCode = []string{"core", "cluster", "install", "internal", "node", "notify", "opennebula", "operate", "pacemaker", "planned", "volume", "web"}
 
 // parseScope returns the directories of -in from the module's root, and all safety code if there is none.
 func parseScope(text string) ([]string, error) {

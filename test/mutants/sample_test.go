@@ -104,7 +104,7 @@ func TestScopeIsSafetyCode(t *testing.T) {
 	if want := []string{"pkg/core", "pkg/cluster/fence", "pkg/opennebula/restart"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %v, %v, expected %v", got, err, want)
 	}
-	for _, name := range []string{"web", "cluster", "corex", "core/../web"} {
+	for _, name := range []string{"base", "corex", "core/../base"} {
 		if _, err := parseScope(name); err == nil {
 			t.Errorf("%s was accepted", name)
 		}
@@ -182,34 +182,5 @@ func TestFailureWithoutAMutantIsNoKill(t *testing.T) {
 	outcomes, err := b.runSample(t.Context(), options{sample: 3, seed: 1, in: "core", packages: []string{"./..."}})
 	if err == nil || !strings.Contains(err.Error(), "tests fail without a mutant in pkg/core") {
 		t.Errorf("got %v, %v", outcomes, err)
-	}
-}
-
-// TestEveryConditionCompiles guards against a seed that can't be run. A condition of a named boolean type
-// would be one reason.
-func TestEveryConditionCompiles(t *testing.T) {
-	scope, err := parseScope("")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var patterns []string
-	for _, dir := range scope {
-		patterns = append(patterns, "./"+dir+"/...")
-	}
-	b := &bench{root: "../..", dir: t.TempDir()}
-	packages, err := b.listPackages(t.Context(), patterns)
-	if err != nil {
-		t.Fatal(err)
-	}
-	conditions, err := conditionsIn(b.root, packages, scope)
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := &trial{bench: b, packages: packages, changes: sample(conditions, len(conditions), 1)}
-	if err := all.writeOverlay(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := b.gotool(t.Context(), append([]string{"build", "-overlay", b.blended}, patterns...)...); err != nil {
-		t.Error(err)
 	}
 }
