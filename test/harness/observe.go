@@ -49,8 +49,8 @@ func (c *Cluster) Stayed(ctx context.Context, o *Observation, watch, gap time.Du
 	if err == nil && after != o.life {
 		err = fmt.Errorf("the container was restarted: its init was %s, and is %s", o.life, after)
 	}
-	longest := o.Client.GapAround(o.Began).Length()
-	c.Logf("longest gap %s", longest)
+	longest := o.Client.LongestSilence(o.Began)
+	c.Logf("longest gap %s, or %s without late answers", longest, o.Client.GapAround(o.Began).Length())
 	if longest > gap {
 		err = errors.Join(err, fmt.Errorf("the front-end was away for %s, expected %s at most", longest, gap))
 	}

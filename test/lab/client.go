@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,6 +23,8 @@ const (
 	// callBound is how long a client waits for an answer. It is much longer than a commit and
 	// shorter than any failover.
 	callBound = 300 * time.Millisecond
+	// lateAnswerBound is how long the connection of such a call stays open. It covers the queue of a slow front-end.
+	lateAnswerBound = 5 * time.Second
 	// appendPace is the shortest time between two records.
 	appendPace = 10 * time.Millisecond
 
@@ -44,7 +47,8 @@ type Client struct {
 
 	mu     sync.Mutex
 	acked  []ack
-	cutOff time.Time // see CutOff
+	late   []time.Time // of the answers that came after the client had gone on to its next record
+	cutOff time.Time   // see CutOff
 }
 
 // ack is one acknowledged record.
@@ -89,6 +93,8 @@ func (c *Client) run(ctx context.Context) {
 	defer tick.Stop()
 	var conn *recordConn
 	defer func() { conn.close() }()
+	var abandoned sync.WaitGroup
+	defer abandoned.Wait()
 	for {
 		select {
 		case <-ctx.Done():
@@ -102,8 +108,13 @@ func (c *Client) run(ctx context.Context) {
 			continue
 		}
 		number := c.numbers.Add(1) // a number without an answer is not used again
-		if conn.append(number) != nil {
-			conn.close()
+		if err := conn.append(number); err != nil {
+			old := conn
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				abandoned.Go(func() { c.awaitLateAnswer(ctx, old) })
+			} else {
+				old.close()
+			}
 			conn = nil
 			continue
 		}
@@ -111,6 +122,38 @@ func (c *Client) run(ctx context.Context) {
 		c.acked = append(c.acked, ack{number, time.Now()})
 		c.mu.Unlock()
 	}
+}
+
+// awaitLateAnswer notes when the front-end finishes a call that the client has given up, and closes the connection.
+func (c *Client) awaitLateAnswer(ctx context.Context, r *recordConn) {
+	defer r.close()
+	stop := context.AfterFunc(ctx, r.close)
+	defer stop()
+	_ = r.conn.SetDeadline(time.Now().Add(lateAnswerBound))
+	if line, _ := r.in.ReadString('\n'); strings.HasPrefix(line, "ok ") {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.late = append(c.late, time.Now())
+	}
+}
+
+// LongestSilence returns the longest time between two answers that ended after a moment. Unlike GapAround it counts late
+// answers, because a front-end whose commits each take a little longer than callBound is not away.
+func (c *Client) LongestSilence(moment time.Time) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	answers := slices.Clone(c.late)
+	for _, a := range c.acked {
+		answers = append(answers, a.at)
+	}
+	slices.SortFunc(answers, time.Time.Compare)
+	var longest time.Duration
+	for i := 1; i < len(answers); i++ {
+		if !answers[i].Before(moment) {
+			longest = max(longest, answers[i].Sub(answers[i-1]))
+		}
+	}
+	return longest
 }
 
 // Acknowledged returns how many records were acknowledged so far.
