@@ -156,16 +156,7 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 	}
 	f := op.Facts{
 		View: by.observer.View(*by.state(), by.n.read(), d.n.w.raft.voterNames()), Now: by.clusterNow(), At: time.Unix(0, 0).Add(by.n.w.now + by.wall),
-		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: map[core.NodeName]map[int]time.Duration{},
-	}
-	for _, name := range by.state().NodeNames() {
-		f.Links[name] = by.observer.Links(name, by.n.read())
-		age, heard := f.Links[name][0]
-		if heard && (!d.n.w.net.rough || name == by.n.name) { // the model uses only the first link then
-			for link := range links {
-				f.Links[name][link] = age
-			}
-		}
+		FromFollower: !by.leads || !by.barrier, Quorum: d.n.w.raft.verified(by.n), Links: by.linkAges(),
 	}
 	if d.manager == nil {
 		return f
@@ -174,6 +165,21 @@ func (d *daemon) facts(ctx context.Context) op.Facts {
 		pacemaker.FactsOf.Set(&f.Extra, &pacemaker.Facts{Maintenance: status.Options.MaintenanceMode})
 	}
 	return f
+}
+
+// linkAges returns how long ago the daemon has heard each node on each link.
+func (d *daemon) linkAges() map[core.NodeName]map[int]time.Duration {
+	ages := map[core.NodeName]map[int]time.Duration{}
+	for _, name := range d.state().NodeNames() {
+		ages[name] = d.observer.Links(name, d.n.read())
+		age, heard := ages[name][0]
+		if heard && (!d.n.w.net.rough || name == d.n.name) { // the model uses only the first link then
+			for link := range links {
+				ages[name][link] = age
+			}
+		}
+	}
+	return ages
 }
 
 // managerParts are what pkg/pacemaker uses of a daemon and its node.

@@ -316,6 +316,7 @@ func (w *World) status() report.Status {
 	facts := op.Facts{
 		Self: leader.name, Leader: leader.name, Quorum: true, Now: leader.daemon.clusterNow(), At: w.wall(),
 		View: leader.daemon.observer.View(state, leader.read(), w.raft.voterNames()), Own: map[core.NodeName]op.Own{},
+		Links: leader.daemon.linkAges(),
 	}
 	for _, n := range w.nodes {
 		if n.daemon != nil {

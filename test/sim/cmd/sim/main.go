@@ -37,8 +37,16 @@ func run(args []string, out io.Writer) error {
 	flags.StringVar(&file, "scenario", "", "replay this scenario with all events, instead of seeds")
 	flags.StringVar(&file, "story", "", "the same")
 	behaviour := flags.Bool("behaviour", false, "print what happens in the scenarios that are named as arguments, without keepone's sentences")
+	isDemo := flags.Bool("demo", false, "play the story of make demo, instead of seeds")
+	var demo sim.DemoOptions
+	flags.IntVar(&demo.Nodes, "n", 3, "with -demo: number of nodes")
+	flags.StringVar(&demo.Manager, "manager", "keepone", "with -demo: keepone or pacemaker")
+	flags.BoolVar(&demo.Guests, "guests", false, "with -demo: a node with a virtual machine is unplugged too")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	if *isDemo {
+		return sim.Demo(out, demo)
 	}
 	if *behaviour {
 		return printBehaviour(flags.Args(), out)
