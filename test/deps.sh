@@ -1,10 +1,15 @@
 #!/usr/bin/env bash
-# Installs the missing Debian packages of one of these sets.
-#   deps.sh --deb            what building the programs and the package needs
-#   deps.sh                  that, and the lab: Ceph, Pacemaker, qemu and more
-#   deps.sh --guests         that, and what real virtual machines on the lab's nodes need
-#   deps.sh --test           that, and what only a full test run needs
-#   deps.sh --list RELEASE   installs nothing, and prints the packages for the lab in a clean root of that release
+# Installs the missing Debian packages of one or more sets. Without an argument: --lab.
+#   --go             none. It only checks the version of Go, as all others do
+#   --build          what the programs need to compile
+#   --deb            that, and what builds the package
+#   --demo           --build, and a lab with Ceph, LXC and BMCs
+#   --pacemaker      corosync and Pacemaker on the lab's nodes
+#   --guests         real virtual machines on the lab's nodes
+#   --short          what `make test` needs
+#   --lab            what most lab cases need, including the stock stack and nodes that are virtual machines
+#   --test           everything
+#   --list RELEASE   installs nothing, and prints the packages for the lab in a clean root of that release
 set -euo pipefail
 cd "$(dirname "$0")/.."
 release=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
@@ -14,49 +19,67 @@ bookworm) fence_agents=(fence-agents) ;; # all agents are one package there
 *) fence_agents=(fence-agents-ipmilan fence-agents-redfish) ;;
 esac
 building=(
-	gcc libc6-dev pkg-config                              # cgo
-	librados-dev librbd-dev lxc-dev                       # what go-ceph and go-lxc bind
-	debhelper                                             # the package
+	gcc libc6-dev pkg-config         # cgo
+	librados-dev librbd-dev lxc-dev  # what go-ceph and go-lxc bind
+)
+nodes=(
+	ceph-common ceph-mon ceph-osd lxc                # real Ceph and LXC
+	openipmi                                         # ipmi_sim
+	busybox-static e2fsprogs iproute2 nftables kmod  # containers, file systems and networks of the lab
+)
+pacemaker=(corosync pacemaker pacemaker-cli-utils)
+short=(
+	"${nodes[@]}" "${pacemaker[@]}"
+	ipmitool                              # a second opinion on ipmi_sim
+	libxml2-utils resource-agents strace  # xmllint, ocf-tester and a count of forks, for the resource agents
+	spin                                  # checks the model of the leases
+	restic                                # a place for backups
+	nut-server                            # a UPS
+	xfsprogs                              # the other file system
 )
 lab=(
-	ceph-common ceph-mon ceph-osd lxc                     # real Ceph and LXC
-	openipmi ipmitool                                     # ipmi_sim, and a second opinion on it
-	libxml2-utils resource-agents strace                  # xmllint, ocf-tester and a count of forks, for the resource agents
-	spin                                                  # checks the model of the leases
+	"${short[@]}"
 	rsync                                                 # keepone adopt copies with it
-	restic                                                # a place for backups
-	nut-server ceph-mgr                                   # a UPS, and who tells a roll that Ceph has caught up
-	busybox-static e2fsprogs iproute2 nftables xfsprogs   # containers, file systems and networks of the lab
+	ceph-mgr                                              # tells a roll that Ceph has caught up
 	openvswitch-switch                                    # the other kind of bridge
 	apparmor                                              # its parser, for the tests of pkg/internal/apparmor
-	corosync pacemaker pacemaker-cli-utils crmsh pcs      # the stock stack on the lab's nodes
-	"${fence_agents[@]}" psmisc kmod rbd-fuse             # its agents, what they call, and its block device without krbd
+	crmsh pcs                                             # the shells of Pacemaker
+	"${fence_agents[@]}" psmisc rbd-fuse                  # the stock stack's agents, what they call, and its block device without krbd
 	qemu-system-x86 qemu-utils mmdebstrap openssh-client  # the lab's virtual machines
 )
-package_checks=(lintian apt-utils gpg) # the checks of the package, and its repository
-guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra)
+packaging=(debhelper lintian apt-utils gpg) # the package, its checks, and its repository
+guests=(libvirt-clients libvirt-daemon libvirt-daemon-driver-qemu qemu-block-extra qemu-system-x86 qemu-utils)
 [ "$release" = bookworm ] || guests+=(libvirt-daemon-driver-secret) # for the key of Ceph
-# Chromium opens the web page, curl downloads its accessibility check, promtool tests the alert rules, and tgt is an iSCSI target.
-full_test=(chromium curl prometheus tgt)
-case ${1:-} in
---deb) packages=("${building[@]}") ;;
-'') packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}") ;;
---guests) packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}" "${guests[@]}") ;;
---test) packages=("${building[@]}" "${lab[@]}" "${package_checks[@]}" "${guests[@]}" "${full_test[@]}") ;;
---list)
+browser=(chromium curl ca-certificates) # curl downloads the accessibility check
+rest=(prometheus tgt)                   # promtool tests the alert rules, and tgt is an iSCSI target
+
+if [ "${1:-}" = --list ]; then
 	# The package is built on Debian 12 and only installed on other releases. Its libraries are not named here, so
 	# that the installation shows whether the release has them under the names that the package asks for.
 	read -ra depends < <(sed -n 's/^Depends: //p' packaging/deb/control | sed -E 's/\$\{[^}]*\}|\([^)]*\)|\|[^,]*//g; s/,/ /g')
 	packages=("${depends[@]}" "${lab[@]}" "${guests[@]}" make ca-certificates procps)
-	[ "$release" != bookworm ] || packages+=("${building[@]}" "${package_checks[@]}")
+	[ "$release" != bookworm ] || packages+=("${building[@]}" "${packaging[@]}")
 	printf '%s\n' "${packages[@]}" | LC_ALL=C sort -u
 	exit 0
-	;;
-*)
-	echo "test/deps.sh: unknown argument $1, expected --deb, --guests, --test or --list RELEASE" >&2
-	exit 2
-	;;
-esac
+fi
+packages=()
+for set in "${@:---lab}"; do
+	case $set in
+	--go) ;;
+	--build) packages+=("${building[@]}") ;;
+	--deb) packages+=("${building[@]}" debhelper) ;;
+	--demo) packages+=("${building[@]}" "${nodes[@]}") ;;
+	--pacemaker) packages+=("${pacemaker[@]}") ;;
+	--guests) packages+=("${guests[@]}") ;;
+	--short) packages+=("${building[@]}" "${short[@]}" "${browser[@]}") ;;
+	--lab) packages+=("${building[@]}" "${lab[@]}" "${packaging[@]}") ;;
+	--test) packages+=("${building[@]}" "${lab[@]}" "${packaging[@]}" "${guests[@]}" "${browser[@]}" "${rest[@]}") ;;
+	*)
+		echo "test/deps.sh: unknown argument $set. The top of this file lists the sets" >&2
+		exit 2
+		;;
+	esac
+done
 # Debian 12 has no Go that is new enough. Said before anything is installed; a go that fetches what go.mod asks for is one.
 want=$(sed -n 's/^go //p' go.mod)
 have=$(go env GOVERSION 2>&1) || true
@@ -70,9 +93,9 @@ for package in "${packages[@]}"; do
 	dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
 done
 [ ${#missing[@]} -eq 0 ] && exit 0
-if [ "$(id -u)" -ne 0 ]; then
+if [ "$(id -u)" -ne 0 ] || ! command -v apt-get >/dev/null; then
 	echo "missing Debian packages: ${missing[*]}" >&2
-	echo "run as root, or: apt-get install --no-install-recommends ${missing[*]}" >&2
+	echo "run as root on Debian, or: apt-get install --no-install-recommends ${missing[*]}" >&2
 	exit 1
 fi
 echo "installing from Debian: ${missing[*]}"

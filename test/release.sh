@@ -46,7 +46,6 @@ esac
 release=$1 cases=$2 deb=${3:-}
 [[ $release =~ ^[a-z]+$ ]] || refuse "RELEASE is '$release', expected a code name such as trixie"
 [ -z "$deb" ] || [ -f "$deb" ] || refuse "DEB is '$deb', which is not a file"
-export GOFLAGS="${GOFLAGS:+$GOFLAGS }-trimpath" # as in packaging/deb/build.sh, so that nothing is compiled twice
 test/deps.sh && make lab-programs || refuse "nothing was tested, because the lab can't be built"
 packages=("$deb")
 if [ -z "$deb" ]; then

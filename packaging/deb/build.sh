@@ -18,7 +18,7 @@ mkdir -p "$sbin" "$ocf" "$work/pages" "$root"/usr/share/{bash-completion/complet
 
 module=github.com/keepone-ha/keepone/pkg/base/version
 build() { go build -trimpath -buildvcs=false -tags "$1" -ldflags "-s -w -buildid= -X $module.Version=$version -X $module.Commit=$commit" -o "$2" "${@:3}"; }
-CGO_ENABLED=1 CGO_CFLAGS="-g0 -O2 -ffile-prefix-map=$PWD=." CGO_LDFLAGS="-Wl,-z,relro,-z,now" build "$tag" "$sbin/" ./cmd/keeponed
+CGO_ENABLED=1 CGO_CFLAGS="-g0 -O2" CGO_LDFLAGS="-Wl,-z,relro,-z,now" build "$tag" "$sbin/" ./cmd/keeponed
 export CGO_ENABLED=0
 build "$tag" "$sbin/" ./cmd/keepone ./cmd/keepone-guard ./cmd/keepone-web ./cmd/keepone-notify ./cmd/keepone-host ./fencing/fence_keepone
 mkdir -p "$root/usr/bin"

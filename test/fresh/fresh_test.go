@@ -21,7 +21,7 @@ type machine struct {
 func newMachine(t *testing.T) machine {
 	t.Helper()
 	m := machine{t, t.TempDir()}
-	for _, name := range []string{"go.mod", "test/deps.sh", "test/run.sh"} {
+	for _, name := range []string{"go.mod", "test/deps.sh", "test/run.sh", "test/prepare.sh", "test/demo.sh", "test/drivers.sh"} {
 		text, err := os.ReadFile(filepath.Join("../..", name))
 		if err != nil {
 			t.Fatal(err)
@@ -88,17 +88,23 @@ func TestOnlyTheLabNeedsItsPackages(t *testing.T) {
 	m.write("bin/go", "#!/bin/sh\necho go1.99.0\n")
 	m.write("bin/dpkg-query", "#!/bin/sh\nexit 1\n")
 	m.write("bin/id", "#!/bin/sh\necho 1000\n") // a user who may not install packages
-	const building = "missing Debian packages: gcc libc6-dev pkg-config librados-dev librbd-dev lxc-dev debhelper"
-	m.expect(m.run("test/deps.sh", "--deb"), building+"\n")
+	const building = "missing Debian packages: gcc libc6-dev pkg-config librados-dev librbd-dev lxc-dev"
+	m.expect(m.run("test/deps.sh", "--build"), building+"\n")
+	m.expect(m.run("test/deps.sh", "--deb"), building+" debhelper\n")
 	m.expect(m.run("test/deps.sh"), building, " ceph-osd ", " pacemaker ", " qemu-system-x86 ")
-	m.expect(m.run("test/deps.sh", "--guests"), building, " pacemaker ", " libvirt-daemon ")
+	m.expect(m.run("test/deps.sh", "--demo", "--guests"), building, " ceph-osd ", " libvirt-daemon ")
 	m.expect(m.run("test/deps.sh", "--test"), building, " pacemaker ", " libvirt-daemon ", " chromium ")
+	for set, unused := range map[string]string{"--demo": "qemu|openvswitch|lintian|pacemaker|chromium", "--short": "qemu|openvswitch|lintian"} {
+		if found := regexp.MustCompile(unused).FindString(m.run("test/deps.sh", set)); found != "" {
+			t.Errorf("%s installs %s", set, found)
+		}
+	}
 	m.expect(m.run("test/deps.sh", "--tset"), "unknown argument")
 }
 
 // TestMakeDebInstallsNoLab reads the commands that make would run.
 func TestMakeDebInstallsNoLab(t *testing.T) {
-	for target, want := range map[string]string{"deb": "test/deps.sh --deb", "test-deb": "test/deps.sh", "demo": "test/deps.sh"} {
+	for target, want := range map[string]string{"deb": "test/deps.sh --deb", "test-deb": "test/deps.sh", "build": "test/deps.sh --build"} {
 		cmd := exec.Command("make", "--dry-run", "-C", "../..", target, "MAKE=true")
 		cmd.Env = append(os.Environ(), "MAKEFLAGS=")
 		out, err := cmd.Output()
@@ -108,34 +114,6 @@ func TestMakeDebInstallsNoLab(t *testing.T) {
 	}
 }
 
-func TestUnfitMachineIsToldFirst(t *testing.T) {
-	m := newMachine(t)
-	m.write("test/deps.sh", "#!/bin/sh\n")
-	m.write("test/axe.sh", "#!/bin/sh\n")
-	m.write("bin/go", "#!/bin/sh\nprintf '#!/bin/sh\\necho no /dev/fuse >&2; exit 1' >build/keepone-lab; chmod +x build/keepone-lab\n")
-	m.write("bin/make", "#!/bin/sh\necho make $*; exit 1\n")
-	said := m.run("test/run.sh")
-	m.expect(said, "no /dev/fuse", "\n0 passed, 1 failed, 0 skipped\n")
-	if strings.Contains(said, "make --") {
-		t.Errorf("it tested first: %s", said)
-	}
-	report, err := os.ReadFile(filepath.Join(m.dir, "build/test.json"))
-	if want := `{"schema":1,"parts":{},"cases":[]}`; err != nil || strings.TrimSpace(string(report)) != want {
-		t.Errorf("test.json is %q, %v", report, err)
-	}
-}
-
-func TestLabThatDiesCountsAsFailed(t *testing.T) {
-	m := newMachine(t)
-	m.write("test/deps.sh", "#!/bin/sh\n")
-	m.write("test/axe.sh", "#!/bin/sh\n")
-	m.write("bin/go", "#!/bin/sh\n[ \"$1\" != build ] || cp /bin/true \"$3\"\n") // go build -o PROGRAM
-	m.write("test/lab.sh", "#!/bin/sh\necho ok lab/x; kill -9 $$\n")
-	m.write("bin/make", "#!/bin/sh\n[ \"$2\" != test-vm ] || echo vm: scenarios=4 passed=3 failed=0 skipped=1 accel=tcg\n")
-	m.write("pkg/cluster/fence/sim_lab_test.go", "//go:build lab\n\nfunc TestSim(t *testing.T) {}\n")
-	m.expect(m.run("test/run.sh"), "failed parts: lab\n3 passed, 1 failed, 1 skipped\n")
-}
-
 // TestSlowTestsExist: a name in test/slow.txt that no test has would make `make test` slow again.
 func TestSlowTestsExist(t *testing.T) {
 	list, err := os.ReadFile("../slow.txt")
@@ -143,12 +121,19 @@ func TestSlowTestsExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(list)) {
-		name, _, _ := strings.Cut(line, "#")
-		if name = strings.TrimSpace(name); name == "" {
+		entry, _, _ := strings.Cut(line, "#")
+		class, name, _ := strings.Cut(strings.TrimSpace(entry), " ")
+		if class == "" {
 			continue
 		}
-		if out, err := exec.Command("grep", "-rl", "--include=*_test.go", "^func "+name+"(", "../../pkg", "../../cmd").Output(); err != nil || strings.Count(string(out), "\n") != 1 {
-			t.Errorf("%s must be the name of one test, and is in %q: %v", name, out, err)
+		if class != "ci" && class != "full" {
+			t.Errorf("%s has the class %q, so nothing would run it", name, class)
+		}
+		if _, err := os.Stat(filepath.Join("../..", name)); err == nil {
+			continue
+		}
+		if out, err := exec.Command("grep", "-rl", "--include=*_test.go", "^func "+name+"(", "../../pkg", "../../cmd", "../mutants").Output(); err != nil || strings.Count(string(out), "\n") != 1 {
+			t.Errorf("%s must be a package or the name of one test, and is in %q: %v", name, out, err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package fresh
 
 import (
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,32 +11,59 @@ import (
 	"testing"
 )
 
-// newWorkingMachine returns a machine on which every part passes at once. A make target fails while
-// there is a file broken-TARGET.
+// realSuite is the path of the real build/test-suite.
+var realSuite string
+
+func TestMain(m *testing.M) {
+	dir, err := os.MkdirTemp("", "fresh-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	realSuite = filepath.Join(dir, "test-suite")
+	if out, err := exec.Command("go", "build", "-buildvcs=false", "-o", realSuite, "../internal/cmd/suite").CombinedOutput(); err != nil {
+		log.Panicf("%v: %s", err, out)
+	}
+	m.Run()
+}
+
+// newWorkingMachine returns a machine on which every part passes at once, and each go test has one test. A make target
+// fails while there is a file broken-TARGET, and no lab can run while there is a file no-root. The file commands lists
+// what has run.
 func newWorkingMachine(t *testing.T) machine {
 	t.Helper()
 	m := newMachine(t)
-	m.write("test/deps.sh", "#!/bin/sh\n")
-	m.write("test/axe.sh", "#!/bin/sh\n")
-	m.write("test/lab.sh", "#!/bin/sh\necho lab \"$@\"; echo 2 passed, 0 failed, 0 skipped\n")
-	m.write("test/slow.txt", "TestSim\n")
-	m.write("pkg/cluster/fence/sim_lab_test.go", "//go:build lab\n\nfunc TestSim(t *testing.T) {}\n")
-	m.write("bin/go", `#!/bin/sh
-[ "$1" = build ] || exit 0
-if [ "$3" = build/test-progress ]; then cp progress "$3"; else cp /bin/true "$3"; fi
+	for _, name := range []string{"test/deps.sh", "test/axe.sh", "bin/apt-get", "test/lab/frontend/go.mod", "cmd/doc.go", "test/mutants/doc.go"} {
+		m.write(name, "#!/bin/sh\n")
+	}
+	m.write("build/keepone-lab", "#!/bin/sh\necho keepone-lab \"$@\"\n")
+	m.write("build/sim", "#!/bin/sh\necho sim \"$@\"\n")
+	m.write("test/lab.sh", "#!/bin/sh\necho lab \"$@\"\n")
+	m.write("test/slow.txt", "ci ./pkg/slow # a reason\nfull TestSlowest\n")
+	m.write("pkg/quick/a_test.go", "//go:build lab\n\nfunc TestQuick(t *testing.T) {}\n")
+	m.write("pkg/slow/a_test.go", "//go:build cgo && lab\n\nfunc TestSlow(t *testing.T) {}\nfunc TestSlowest(t *testing.T) {}\n")
+	m.write("build/test-suite", `#!/bin/bash
+[ "$1" = machine ] || exec -a "$0" '`+realSuite+`' "$@"
+[ ! -e no-root ] || { echo it needs root; exit 1; }
 `)
-	m.write("progress", `#!/bin/sh
-case $1 in
-fingerprint) echo abc ;;
-passed) grep -qsx "$2 $3" recorded ;;
-record) echo "$2 $3" >>recorded ;;
-esac
+	m.write("bin/go", `#!/bin/sh
+[ "$1" = build ] || echo go "$@" >>"$HOME/commands"
+[ "$1" != test ] || printf '{"Action":"pass","Package":"p","Test":"%s"}\n' TestA ''
 `)
 	m.write("bin/make", `#!/bin/sh
-[ "$2" != test-vm ] || echo vm: scenarios=1 passed=1 failed=0 skipped=0 accel=tcg
-[ ! -e "broken-$2" ]
+shift
+echo make "$@" >>"$HOME/commands"
+[ ! -e "broken-$1" ]
 `)
+	m.write("bin/git", "#!/bin/sh\nprintf 'go.mod\\0'\n") // the files of the fingerprint
 	return m
+}
+
+// commands returns what has run since the last call.
+func (m machine) commands() string {
+	text, _ := os.ReadFile(filepath.Join(m.dir, "commands")) // nothing may have run
+	m.write("commands", "")
+	return string(text)
 }
 
 // expectParts runs test/run.sh, checks its result and the parts that followed the build, and returns
@@ -57,31 +85,63 @@ func (m machine) expectParts(args string, passes bool, want string) string {
 	return string(out)
 }
 
-func TestCIAddsChecksAndUpgradesToMakeTest(t *testing.T) {
+const ciParts = "check bindings wording drivers sim vm lab"
+
+func TestCIAddsToMakeTest(t *testing.T) {
 	m := newWorkingMachine(t)
-	m.expectParts("", true, "fast drivers sim vm lab")
-	const parts = "check bindings wording drivers sim vm lab upgrades"
-	m.expect(m.expectParts("--ci", true, parts), "lab upgrade/from-*\n", "\n5 passed, 0 failed, 0 skipped\n")
+	m.expect(m.expectParts("", true, "fast drivers lab"), "lab * -short\n", "\n3 passed, 0 failed, 0 skipped\n")
+	if ran := m.commands(); !strings.Contains(ran, "^(TestQuick)$ ./pkg/quick") || strings.Contains(ran, "TestSlow") {
+		t.Errorf("make test must run only the quick driver:\n%s", ran)
+	}
+	m.expect(m.expectParts("--ci", true, ciParts), "-short -ci\n")
+	m.expect(m.commands(), "^(TestQuick)$ ./pkg/quick", "^(TestSlow)$ ./pkg/slow")
+	m.expectParts("--ci sim check", true, "check sim")
+	m.expect(m.expectParts("--ci chek", false, ""), "PARTS contains 'chek'")
 	m.write("broken-check", "")
-	m.expect(m.expectParts("--ci", false, parts), "failed parts: check\n5 passed, 1 failed, 0 skipped\n")
+	m.expect(m.expectParts("--ci", false, ciParts), "failed parts: check\n3 passed, 1 failed, 0 skipped\n")
+}
+
+func TestWithoutRootTheRestIsSkippedExceptInCI(t *testing.T) {
+	m := newWorkingMachine(t)
+	m.write("no-root", "")
+	m.expect(m.expectParts("", true, "fast drivers lab"), "skipped: TestQuick: it needs root\n2 passed, 0 failed, 1 skipped\n")
+	if ran := m.commands(); strings.Contains(ran, "daemon") {
+		t.Errorf("it installs or builds the daemon:\n%s", ran)
+	}
+	for _, args := range []string{"--ci", "power-cut"} {
+		m.expect(m.expectParts(args, false, ""), "it needs root", "\n0 passed, 1 failed, 0 skipped\n")
+	}
+}
+
+func TestLabThatDiesCountsAsFailed(t *testing.T) {
+	m := newWorkingMachine(t)
+	m.write("test/lab.sh", "#!/bin/sh\nkill -9 $$\n")
+	m.expect(m.run("test/run.sh"), "failed parts: lab\n3 passed, 1 failed, 0 skipped\n")
+}
+
+func TestDemoIsSimulatedOnlyWithoutALab(t *testing.T) {
+	m := newWorkingMachine(t)
+	demo := func() string {
+		cmd := exec.Command("bash", filepath.Join(m.dir, "test/demo.sh"), "keepone", "3")
+		cmd.Env = m.environment()
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("%v: %s", err, out)
+		}
+		return string(out)
+	}
+	m.expect(demo(), "keepone-lab demo")
+	m.expect(m.commands(), "SETS=--demo daemon-after-deps demo-programs\n")
+	m.write("no-root", "")
+	m.expect(demo(), "it needs root\nThe demo runs in the simulator instead.", "sim -demo -manager keepone -n 3")
+	m.expect(m.run("test/demo.sh", "keepone", "2"), "3 to 15")
 }
 
 func TestEmulatedMachineStartsAfterTheCompilers(t *testing.T) {
 	m := newWorkingMachine(t)
-	m.write("bin/go", `#!/bin/sh
-if [ "$1" = build ]; then cp /bin/true "$3"; else echo go "$1" >>commands; fi
-`)
-	m.write("bin/make", `#!/bin/sh
-echo make "$2" >>commands
-[ "$2" != test-vm ] || echo vm: scenarios=1 passed=1 failed=0 skipped=0 accel=tcg
-`)
-	m.expectParts("--ci", true, "check bindings wording drivers sim vm lab upgrades")
-	commands, err := os.ReadFile(filepath.Join(m.dir, "commands"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.HasSuffix(string(commands), "\nmake test-vm\n") {
-		t.Errorf("make test-vm is not the last of these commands:\n%s", commands)
+	m.expectParts("--ci", true, ciParts)
+	if ran := m.commands(); !strings.HasSuffix(ran, "\nmake test-vm DAILY=1\n") {
+		t.Errorf("make test-vm is not the last of these commands:\n%s", ran)
 	}
 }
 
@@ -89,6 +149,7 @@ func TestOthersRepeatOnlyPartsThatHaveNotPassed(t *testing.T) {
 	m := newWorkingMachine(t)
 	m.write("broken-check", "")
 	m.expect(m.expectParts("--others 30 parts", false, "check bindings wording sim drivers"), "4 of 5 parts have passed on this code, 1 are left (check)")
+	m.expect(m.commands(), "^(TestSlow|TestSlowest)$")
 	if err := os.Remove(filepath.Join(m.dir, "broken-check")); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +159,7 @@ func TestOthersRepeatOnlyPartsThatHaveNotPassed(t *testing.T) {
 
 func TestOthersCanBeRestricted(t *testing.T) {
 	m := newWorkingMachine(t)
-	m.expect(m.expectParts("--others 0 namespaces", true, "others"), "-others -code abc -only=namespaces -for=0s\n")
+	m.expect(m.expectParts("--others 0 namespaces", true, "others"), "-others -code ", " -only=namespaces -for=0s\n")
 	m.expect(m.expectParts("--others 30 vm", true, "package others"), "-only=vm -for=1")
 	m.expect(m.expectParts("--others 30 machines", false, ""), "ONLY is 'machines'")
 	m.expect(m.expectParts("--others 1h", false, ""), "MINUTES is '1h'")
@@ -108,5 +169,5 @@ func TestOthersCanBeRestricted(t *testing.T) {
 
 func TestAdoptionsIncludeTheLUN(t *testing.T) {
 	m := newWorkingMachine(t)
-	m.expect(m.expectParts("adopt/*", true, "lab vm"), "lab adopt/*\n", "\n3 passed, 0 failed, 0 skipped\n")
+	m.expect(m.expectParts("adopt/*", true, "lab vm"), "lab adopt/*\n")
 }

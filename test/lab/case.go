@@ -23,6 +23,8 @@ type Case struct {
 	Limit      time.Duration // 0 means a minute
 	Group      *Group        // the cluster that it shares with other cases; nil: it has a lab of its own
 	Takes      time.Duration // roughly, on two cores; needed only if it is far above half a minute, or 90 s with Machines
+	// Alone keeps other cases from running meanwhile, because this one occupies all processors.
+	Alone bool
 	// Needs names the programs in BinDir without which the case is skipped.
 	Needs []string
 	// Prepare runs on the machine itself before the lab exists. It may write to the lab's work

@@ -64,7 +64,7 @@ func (h *Host) Share(g *Group) *SharedCluster { return &SharedCluster{host: h, g
 
 // Run runs a case on the cluster.
 func (s *SharedCluster) Run(ctx context.Context, c Case) Result {
-	r := Result{Name: c.Name}
+	r := newResult(c)
 	if s.work == "" && s.failed == nil {
 		if err := s.form(ctx, c); err != nil {
 			err = fmt.Errorf("form the cluster %s: %w", s.group.Name, err)

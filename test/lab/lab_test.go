@@ -42,24 +42,6 @@ func TestSplitFlags(t *testing.T) {
 	}
 }
 
-func TestReport(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "test.json")
-	for _, results := range [][]Result{{{Name: "a"}, {Name: "b"}}, {{Name: "b", OK: true}, {Name: "c", Skipped: "no KVM"}}} {
-		if err := UpdateReport(path, func(r *Report) error { r.Add("lab", results, 1500*time.Millisecond); return nil }); err != nil {
-			t.Fatal(err)
-		}
-	}
-	err := UpdateReport(path, func(r *Report) error {
-		if passed, failed, skipped := r.Count(); passed != 1 || failed != 1 || skipped != 1 || r.Parts["lab"] != 1.5 {
-			t.Errorf("%d passed, %d failed, %d skipped, parts %v", passed, failed, skipped, r.Parts)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestGapAround(t *testing.T) {
 	start := time.Unix(1000, 0)
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
@@ -69,6 +51,14 @@ func TestGapAround(t *testing.T) {
 	}
 	if got := c.GapAround(at(3000)).Length(); got != 0 {
 		t.Errorf("gap without an end: got %v", got)
+	}
+}
+
+func TestSlowCommitsAreNoOutage(t *testing.T) {
+	at := func(ms int64) time.Time { return time.UnixMilli(ms) }
+	c := &Client{acked: []ack{{1, at(0)}, {5, at(1200)}}, late: []time.Time{at(400), at(750), at(1100)}}
+	if got := c.LongestSilence(at(1)); got != 400*time.Millisecond {
+		t.Errorf("got %s, want 400ms", got)
 	}
 }
 
@@ -108,15 +98,5 @@ func TestTools(t *testing.T) {
 			t.Errorf("tool %q", tool.name)
 		}
 		seen[tool.name] = true
-	}
-}
-
-func TestSlowest(t *testing.T) {
-	r := Report{Cases: []Result{{Name: "a", Seconds: 1}, {Name: "b", Seconds: 9, Skipped: "no tool"}, {Name: "c", Seconds: 3}, {Name: "d", Seconds: 2}}}
-	if got := r.Slowest(2); len(got) != 2 || got[0].Name != "c" || got[1].Name != "d" {
-		t.Errorf("got %+v, want c and d", got)
-	}
-	if got := r.Slowest(10); len(got) != 3 {
-		t.Errorf("got %+v, want all that ran", got)
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/keepone-ha/keepone/test/internal/machine"
 )
 
 // Pacemaker is the configuration of corosync and Pacemaker in a lab.
@@ -97,6 +99,9 @@ func (b *BMC) FenceLocation() string {
 // StartPacemaker configures corosync and Pacemaker on all nodes, and starts them on those that are
 // on. Call it once in a lab. Use AwaitPacemaker to wait until the cluster has formed.
 func (l *Lab) StartPacemaker(ctx context.Context, p Pacemaker) error {
+	if err := machine.Unsupported(missingTools(pacemakerTools)); err != nil {
+		return err
+	}
 	if err := l.writeCorosync(p); err != nil {
 		return err
 	}
@@ -153,9 +158,12 @@ func pacemakerUser() (uid, gid int, err error) {
 	return uid, gid, nil
 }
 
-// runFolders makes the folders that systemd-tmpfiles makes at boot.
+// runFolders makes the folders that systemd-tmpfiles makes at boot, if Pacemaker is installed.
 func runFolders() error {
 	uid, gid, err := pacemakerUser()
+	if _, isMissing := errors.AsType[user.UnknownUserError](err); isMissing {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/keepone-ha/keepone/test/internal/results"
 )
 
 // Files that a case leaves in its work folder.
@@ -19,6 +21,19 @@ const (
 	ResultFolder = "results"
 )
 
+// Result is the outcome of a case.
+type Result struct {
+	results.Case
+	Err error
+}
+
+// ResultOf returns the result of a case that has not begun. err may be a Skip.
+func ResultOf(c Case, err error) Result { return newResult(c).end(time.Now(), err) }
+
+func newResult(c Case) Result { return Result{Case: results.Case{Name: c.Name}} }
+
+func seconds(d time.Duration) float64 { return float64(d.Milliseconds()) / 1000 }
+
 func init() {
 	Handle(Command{Name: "case", Help: "case NAME: run one case (used by go test)", InLab: runCase})
 }
@@ -26,7 +41,7 @@ func init() {
 // RunCase runs a case in a lab of its own. The work folder of a failed case is kept, and with
 // h.Keep that of each case.
 func (h *Host) RunCase(ctx context.Context, c Case) Result {
-	r := Result{Name: c.Name}
+	r := newResult(c)
 	began := time.Now()
 	ctx, cancel := context.WithTimeoutCause(ctx, c.Limit, fmt.Errorf("the case took longer than %v", c.Limit))
 	defer cancel()

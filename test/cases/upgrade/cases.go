@@ -10,11 +10,11 @@ import (
 	"github.com/keepone-ha/keepone/test/released"
 )
 
-// Cases returns the cases of this package.
+// Cases returns the cases of this package. They run alone, because each one compiles a release first.
 func Cases() []lab.Case {
 	cases := []lab.Case{
 		{
-			Name: "upgrade/outages", Limit: 12 * time.Minute, Takes: 3 * time.Minute, Needs: harness.Needs, Programs: oldDir,
+			Name: "upgrade/outages", Limit: 12 * time.Minute, Takes: 3 * time.Minute, Needs: harness.Needs, Programs: oldDir, Alone: true,
 			Prepare: firstReleaseWith(levelOfBatteries).prepare,
 			Run: func(ctx context.Context, t *lab.T) error {
 				c, err := harness.Form(ctx, t.Lab)
@@ -28,7 +28,7 @@ func Cases() []lab.Case {
 	for _, r := range released.Distinct(released.All()) {
 		from := release(r)
 		cases = append(cases, lab.Case{
-			Name: "upgrade/from-" + from.Name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: harness.Needs, Programs: oldDir,
+			Name: "upgrade/from-" + from.Name, LogWriters: true, Limit: 8 * time.Minute, Takes: 2 * time.Minute, Needs: harness.Needs, Programs: oldDir, Alone: true,
 			Prepare: from.prepare, Run: from.rollingUpgrade,
 		})
 	}

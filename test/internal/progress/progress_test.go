@@ -79,14 +79,14 @@ func expectEntries(t *testing.T, log Log, want map[string]Entry) {
 func TestResultsBelongToOneStateOfTheCode(t *testing.T) {
 	log := newLog(t)
 	expectEntries(t, log, nil)
-	if err := errors.Join(log.Record("a", Failed), log.Record("b", Skipped), log.Record("a", Passed)); err != nil {
+	if err := errors.Join(log.Record("a", Failed, 9), log.Record("b", Skipped, 0), log.Record("a", Passed, 1.5)); err != nil {
 		t.Fatal(err)
 	}
-	recorded := map[string]Entry{"a": {Passed, 2}, "b": {Skipped, 1}}
+	recorded := map[string]Entry{"a": {Passed, 2, 1.5}, "b": {Skipped, 1, 0}}
 	expectEntries(t, log, recorded)
 
 	shell(t, log.Root, "echo more >>a.go")
-	if err := log.Record("c", Passed); !errors.Is(err, ErrCodeChanged) {
+	if err := log.Record("c", Passed, 1); !errors.Is(err, ErrCodeChanged) {
 		t.Errorf("recording after an edit returned %v", err)
 	}
 	expectEntries(t, Log{Root: log.Root, Code: fingerprint(t, log.Root)}, nil)
@@ -97,6 +97,6 @@ func TestResultsBelongToOneStateOfTheCode(t *testing.T) {
 
 func TestIncompleteLineIsNoResult(t *testing.T) {
 	log := newLog(t)
-	shell(t, log.Root, `mkdir -p build/progress; printf 'passed a\npassed vm/lun' >build/progress/`+log.Code)
-	expectEntries(t, log, map[string]Entry{"a": {Passed, 1}})
+	shell(t, log.Root, `mkdir -p build/progress; printf 'passed a 2.0s\npassed vm/lun' >build/progress/`+log.Code)
+	expectEntries(t, log, map[string]Entry{"a": {Passed, 1, 2}})
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/test/internal/progress"
+	"github.com/keepone-ha/keepone/test/internal/results"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -36,21 +37,25 @@ func Main(m *testing.M, cases []lab.Case) {
 	os.Exit(code)
 }
 
+var ciFlag = flag.Bool("ci", false, "with -short: also run the cases that CI adds")
+
 // suite is one run of cases.
 type suite struct {
 	t    *testing.T
 	ctx  context.Context
 	host *lab.Host
 
-	pace     *pace
-	machines func() error // prepares virtual machines once
+	unsupported error // why no lab can run here
+	pace        *pace
+	shares      shares
+	machines    func() error // prepares virtual machines once
 
 	deadline time.Time     // for cases to end; zero: there is none
 	exempt   string        // the case that begins in spite of the deadline
 	progress *progress.Log // nil without -others
 
 	mu      sync.Mutex
-	results []lab.Result
+	results results.Report
 	again   []lab.Case // failed while others ran
 	ran     bool
 }
@@ -73,9 +78,12 @@ func Run(t *testing.T, binDir string, selection Selection) {
 	s := &suite{t: t, ctx: ctx, host: &lab.Host{BinDir: binDir, Keep: lab.KeepsLogs(), Stdio: lab.Stdio{Out: t.Output(), Err: t.Output()}}}
 	s.machines = sync.OnceValue(func() error { return s.host.PrepareMachines(ctx) })
 	if err := s.host.Prepare(); errors.Is(err, lab.ErrUnsupported) {
-		t.Skip(err)
+		s.unsupported = err
 	} else if err != nil {
 		t.Fatal(err)
+	}
+	if *ciFlag {
+		selection.Short = slices.Concat(selection.Short, selection.CI)
 	}
 	switch {
 	case *othersFlag:
@@ -104,7 +112,7 @@ func (s *suite) runAll(list []lab.Case) {
 func (s *suite) runStages(list []lab.Case) {
 	for _, stage := range stages(list) {
 		n := 1
-		if stage.way == parallel {
+		if stage.way == parallel && s.unsupported == nil {
 			n = jobs()
 		}
 		s.run(stage.rows, n)
@@ -223,14 +231,26 @@ func (s *suite) runCase(t *testing.T, c lab.Case, shared *lab.SharedCluster, bes
 	if s.ctx.Err() != nil {
 		t.Skipf("not run: %v", context.Cause(s.ctx))
 	}
+	s.shares.begin(c.Name, time.Now())
 	r := s.result(t, c, shared)
+	r.Share = s.shares.end(c.Name, time.Now()).Round(time.Millisecond).Seconds()
+	if r.Err != nil {
+		r.Error = r.Err.Error()
+	}
 	logs := ""
 	if r.Logs != "" {
 		logs = "\nlogs: " + r.Logs
 	}
 	again := r.Err != nil && beside && s.pace.begun.Load() > 1 && !r.Broken && s.ctx.Err() == nil
 	s.mu.Lock()
-	s.results = append(s.results, r)
+	for _, first := range s.results.Cases {
+		if first.Name == r.Name {
+			r.FirstError = first.Error
+			r.Logs = first.Logs
+			r.Share += first.Share
+		}
+	}
+	s.results.AddCase(r.Case)
 	if again {
 		s.again = append(s.again, c)
 	}
@@ -256,14 +276,17 @@ func (s *suite) runCase(t *testing.T, c lab.Case, shared *lab.SharedCluster, bes
 }
 
 func (s *suite) result(t *testing.T, c lab.Case, shared *lab.SharedCluster) lab.Result {
+	if s.unsupported != nil {
+		return lab.ResultOf(c, lab.Skip(s.unsupported.Error()))
+	}
 	if missing := s.host.Missing(c); missing != "" {
-		return lab.Result{Name: c.Name, Skipped: missing}
+		return lab.ResultOf(c, lab.Skip(missing))
 	}
 	if c.Machines {
 		if err := s.machines(); errors.Is(err, lab.ErrUnsupported) {
-			return lab.Result{Name: c.Name, Skipped: err.Error()}
+			return lab.ResultOf(c, lab.Skip(err.Error()))
 		} else if err != nil {
-			return lab.Result{Name: c.Name, Err: err}
+			return lab.ResultOf(c, err)
 		}
 	}
 	if shared != nil {
@@ -277,14 +300,14 @@ func (s *suite) result(t *testing.T, c lab.Case, shared *lab.SharedCluster) lab.
 // againLimit bounds the second runs. If many cases fail, the machine was not the reason.
 const againLimit = 10 * time.Minute
 
-// runAgain runs the cases alone that failed while others ran. This result counts.
+// runAgain runs the cases alone that failed while others ran. This result counts, and the summary names the first error.
 func (s *suite) runAgain() {
 	began := time.Now()
 	for _, c := range s.again {
 		if s.ctx.Err() != nil || time.Since(began) > againLimit {
 			err := fmt.Errorf("%s failed while other cases ran, and there was no time to run it again", c.Name)
 			s.t.Error(err)
-			s.record(lab.Result{Name: c.Name, Err: err})
+			s.record(lab.ResultOf(c, err))
 			continue
 		}
 		s.t.Run(c.Name+"/alone", func(t *testing.T) { s.runCase(t, c, nil, false) })
@@ -292,25 +315,27 @@ func (s *suite) runAgain() {
 	s.again = nil
 }
 
-// report adds the results since the last call to test.json, and prints their number.
+// report adds the results since the last call to test.json, and prints their summary.
 func (s *suite) report(part string, began time.Time) {
-	if len(s.results) == 0 {
+	if len(s.results.Cases) == 0 {
 		return
 	}
-	err := lab.UpdateReport(filepath.Join(s.host.BinDir, "test.json"), func(r *lab.Report) error {
-		r.Add(part, s.results, time.Since(began))
-		return nil
+	err := results.Update(filepath.Join(s.host.BinDir, "test.json"), func(r *results.Report) {
+		r.Parts[part] = time.Since(began).Round(time.Millisecond).Seconds()
+		for _, c := range s.results.Cases {
+			r.AddCase(c)
+		}
 	})
 	if err != nil {
 		s.t.Error(err)
 	}
-	var own lab.Report
-	own.Add(part, s.results, 0) // the second result of a case replaces the first
-	passed, failed, skipped := own.Count()
+	s.results.PrintFindings(os.Stdout)
+	n := s.results.Count()
 	if part == "vm" {
-		fmt.Printf("vm: scenarios=%d passed=%d failed=%d skipped=%d accel=%s\n", len(own.Cases), passed, failed, skipped, lab.DescribeMachines())
+		fmt.Printf("vm: scenarios=%d passed=%d failed=%d skipped=%d accel=%s\n", len(s.results.Cases), n.Passed, n.Failed, n.Skipped, lab.DescribeMachines())
 	} else {
-		fmt.Printf("%d passed, %d failed, %d skipped\n", passed, failed, skipped)
+		fmt.Println(n)
 	}
-	s.results, s.ran = nil, true
+	s.results = results.Report{}
+	s.ran = true
 }

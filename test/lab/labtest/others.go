@@ -4,10 +4,14 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/keepone-ha/keepone/test/internal/progress"
+	"github.com/keepone-ha/keepone/test/internal/results"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -33,11 +37,29 @@ func (s *suite) runOthers(selection Selection) {
 	todo := pending(all, s.readProgress())
 	s.setDeadline(began, *forFlag, todo)
 	s.runStages(todo)
+	printHistory(s.readProgress())
 	fmt.Println(describeProgress(all, s.readProgress()))
 	s.report("others", began)
 	if !s.ran {
 		fmt.Println("0 passed, 0 failed, 0 skipped")
 		s.ran = true // it is no error that nothing is left
+	}
+}
+
+// printHistory prints where the time of all runs on this code has gone, and which cases they had to repeat.
+func printHistory(known map[string]progress.Entry) {
+	shares := map[string]float64{}
+	var repeated []string
+	for name, e := range known {
+		shares[name] = e.Seconds
+		if e.Last == progress.Repeated {
+			repeated = append(repeated, name)
+		}
+	}
+	results.PrintHours(os.Stdout, shares)
+	if len(repeated) > 0 {
+		slices.Sort(repeated)
+		fmt.Println("others: passed only when repeated:", strings.Join(repeated, " "))
 	}
 }
 
@@ -73,8 +95,10 @@ func (s *suite) record(r lab.Result) {
 		return // interrupted, which says nothing about the case
 	case r.Err != nil:
 		outcome = progress.Failed
+	case r.FirstError != "":
+		outcome = progress.Repeated
 	}
-	err := s.progress.Record(r.Name, outcome)
+	err := s.progress.Record(r.Name, outcome, r.Share)
 	if errors.Is(err, progress.ErrCodeChanged) {
 		fmt.Println("others:", err)
 	} else if err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/keepone-ha/keepone/test/internal/progress"
+	"github.com/keepone-ha/keepone/test/internal/results"
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
@@ -72,13 +73,15 @@ func TestInterruptionKeepsEarlierResults(t *testing.T) {
 	}
 	ctx, interrupt := context.WithCancel(t.Context())
 	s := &suite{t: t, ctx: ctx, progress: &progress.Log{Root: root, Code: code}}
-	s.record(lab.Result{Name: "good", OK: true})
-	s.record(lab.Result{Name: "bad", Err: errors.New("no failover")})
-	s.record(lab.Result{Name: "unsupported", Skipped: "no qemu"})
+	s.record(lab.ResultOf(lab.Case{Name: "good"}, nil))
+	s.record(lab.Result{Case: results.Case{Name: "flaky", OK: true, FirstError: "too slow", Share: 7}})
+	s.record(lab.ResultOf(lab.Case{Name: "bad"}, errors.New("no failover")))
+	s.record(lab.ResultOf(lab.Case{Name: "unsupported"}, lab.Skip("no qemu")))
 	interrupt()
-	s.record(lab.Result{Name: "interrupted", Err: context.Canceled})
+	s.record(lab.ResultOf(lab.Case{Name: "interrupted"}, context.Canceled))
 	want := map[string]progress.Entry{
 		"good":        {Last: progress.Passed, Runs: 1},
+		"flaky":       {Last: progress.Repeated, Runs: 1, Seconds: 7},
 		"bad":         {Last: progress.Failed, Runs: 1},
 		"unsupported": {Last: progress.Skipped, Runs: 1},
 	}

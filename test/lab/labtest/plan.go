@@ -21,7 +21,7 @@ func wayOf(c lab.Case) way {
 	switch {
 	case c.Machines:
 		return onMachines
-	case c.OnHost != nil && !c.Parallel:
+	case c.Alone, c.OnHost != nil && !c.Parallel:
 		return alone
 	}
 	return parallel

@@ -10,9 +10,10 @@ import (
 	"github.com/keepone-ha/keepone/test/lab"
 )
 
-// Selection names the cases of `make test`.
+// Selection names the cases of `make test` and of CI.
 type Selection struct {
 	Short []string // run with -short. The rest runs with -others
+	CI    []string // run with -short -ci, in addition
 }
 
 // short returns the cases of -short.
@@ -38,7 +39,7 @@ func (s Selection) others(all []lab.Case, only string) ([]lab.Case, error) {
 // pending returns the cases that have not passed, in the order in which they run. Those with the
 // fewest runs come first, so that a case that always fails can't use up the time of every run.
 func pending(list []lab.Case, known map[string]progress.Entry) []lab.Case {
-	list = ordered(slices.DeleteFunc(slices.Clone(list), func(c lab.Case) bool { return known[c.Name].Last == progress.Passed }))
+	list = ordered(slices.DeleteFunc(slices.Clone(list), func(c lab.Case) bool { return known[c.Name].HasPassed() }))
 	slices.SortStableFunc(list, func(a, b lab.Case) int { return cmp.Compare(known[a.Name].Runs, known[b.Name].Runs) })
 	return list
 }
@@ -49,7 +50,7 @@ func describeProgress(list []lab.Case, known map[string]progress.Entry) string {
 	for _, c := range list {
 		count[known[c.Name].Last]++
 	}
-	passed := count[progress.Passed]
+	passed := count[progress.Passed] + count[progress.Repeated]
 	return fmt.Sprintf("others: %d of %d cases have passed on this code, %d are left (failed=%d skipped=%d not_run=%d)",
 		passed, len(list), len(list)-passed, count[progress.Failed], count[progress.Skipped], count[progress.NotRun])
 }
